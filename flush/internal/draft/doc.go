@@ -1,16 +1,71 @@
-// Package draft makes the file that the command flush init prints. It writes to neither Redis nor the database.
+// Package draft generates the config file that flush init prints. It writes to neither Redis nor the database.
 //
-// A line of the file is active only on evidence. A guess becomes a comment or a question. There are four steps:
+// A line of the file is enabled only when there is evidence for it. A guess becomes a comment or a question. If a
+// generated file damages data, fix the evidence instead of special-casing that data layout. There are four steps:
 //
-//   - Sample. Package sample reads some keys of a pattern. layouts.go lists the ways to read them, and pieces.go cuts
-//     each way into pieces: the parts of names, such as the 7 of views:7, and the fields. table.go looks these up in
-//     the rows.
+//   - Sample. Package sample reads some Redis keys that match a pattern. layouts.go lists their possible
+//     interpretations, and pieces.go splits each into pieces: fields, and parts of names such as the 7 in views:7.
+//     table.go looks these up in the rows.
 //   - Propose. key*.go, column_choices.go, merge.go, take.go and settings.go list the options for each line, with the
-//     evidence for each. A guess (guess.go) only puts them in order. new_table.go proposes the columns of a new table.
-//   - Judge. The function judge turns each choice into a line. No other code makes a line active. draft.go calls it
-//     after each proposal, because the columns depend on the key, and their merges on the columns.
-//   - Print. print.go writes the lines as YAML. print_sql.go writes statements if no mapping with table can write the
-//     rows. refusal.go has the questions that the user answers with another command.
+//     evidence for and against each. Guesses (guess.go) only rank them. new_table.go proposes a new table's columns.
+//   - Judge. The judge function turns each choice into a line, and is the only code that enables one. draft.go calls it
+//     after each proposal, because the columns depend on the row key, and the merge rules on the columns.
+//   - Print. print.go renders the lines as YAML. refusal.go has the questions that are answered with another command.
 //
-// Without a pattern, survey.go lists the patterns that Redis has, and suggests a table for each.
+// If no table mapping can write the rows, print_sql.go generates SQL that uses only values present in the sample. Its
+// INSERT needs the same evidence as "write: upsert", or else has a FILL_IN in its condition. It deletes no rows, and
+// says so.
+//
+// Without a pattern, survey.go lists the key patterns in Redis and suggests a table for each.
+//
+// # Ranking options
+//
+// Users tend to copy the first option, so it must be harmless or backed by a clue: a similar name, totals close to the
+// stored ones, or a table with no other column. A similar name alone isn't enough for a column that already has values.
+// Without a clue, the user has to type the field, column or group, picking from a list with sample values.
+//
+// "totals" ranks above interpretations that remove or overwrite data, unless at least five rows were compared and Redis
+// is far below each. "max" ranks above "replace", unless the sample shows a small decrease or the user specified "copy"
+// for a number that isn't a count.
+//
+// # Interpreting the data
+//
+// Deltas and running totals look alike, so init never suggests an alternative to --as. Without --as, it asks when the
+// counts differ from most stored ones, when numbers would replace stored JSON, or when a row is newer than Redis.
+//
+// A cache looks like a queue or a copy. init asks before consuming a queue whose entries are named, expire or are already
+// in the table, and before a field overwrites rows that mostly hold its values already. A list that the application reads
+// back may show none of these signs.
+//
+// Unmapped data may change what an entry means, as with an unlike among likes. init asks about it if it divides the
+// entries into a few kinds, is named like an action, or is their only value. If the rows hold only IDs and times, it also
+// asks about a field that is constant across the sample.
+//
+// # Choosing the row key
+//
+// The key must identify one row. It either has the columns of a unique index, or the user named it and neither the
+// indexes nor the rows suggest duplicates. Before making a queue insert-only, init asks if a unique column already
+// contains the strings in one of its fields.
+//
+// Most tables count from 1, so numeric IDs match by chance and rows can't overrule a name. init asks before matching
+// {user_id} to cart_id, or parent_id to id. It also asks about cart:* if most of the IDs appear in carts.user_id too.
+//
+// # Choosing columns
+//
+// A column without evidence stays unmapped, even updated_at. init asks if new rows require it, or if take would discard
+// a value that it could hold. It warns if a queue's new rows leave a column empty, since the sample may miss a rare field.
+//
+// An unknown word can change what a name means. A pattern names a column only if its other words come from the table,
+// its IDs, or a Django or Laravel prefix. So init asks about daily:views:*, post:comment:likes:*, and an unknown word
+// before a numeric ID. A string among deltas or totals may be a stale copy of the row, so its line is commented out.
+//
+// A format mismatch counts against a column, even one that the user named: a number for a JSON object, milliseconds for
+// seconds, an object missing stored members, or a type that can't read the rows. Unix times stay numeric if the rows
+// store them that way.
+//
+// A JSON null may just mean "no value". If the sample has one, init asks before that field replaces stored values.
+//
+// No merge rule is safe for every running total: max ignores decreases, and without it a recreated Redis key resets the
+// row. So init asks, except for a few counters that can't decrease, such as views. Likes in the same hash are also exempt
+// if the Redis keys don't expire and both counters are ahead of every compared row.
 package draft
