@@ -17,7 +17,7 @@ type rule struct {
 }
 
 // shownBy are the possible titles of that column.
-var shownBy = []string{"test", "shown by"}
+var shownBy = []string{"test", "Tested by"}
 
 var cellBorder = regexp.MustCompile(`\s*\|\s*`)
 
@@ -89,7 +89,7 @@ func TestRulesNameTheirTests(t *testing.T) {
 // A check that can't fail is useless.
 func TestRulesSeeViolations(t *testing.T) {
 	tests := testsIn(map[string]string{"a_test.go": "\nfunc TestThere(t *testing.T) {\nfunc FuzzThere(f *testing.F) {\n"})
-	const head = "text | no row |\n\n| rule | shown by |\n|---|---|\n"
+	const head = "text | no row |\n\n| Guarantee | Tested by |\n|---|---|\n"
 	for row, want := range map[string]string{
 		"| a | `TestThere` |":                 "",
 		"| a | `TestThere`, `FuzzThere` |":    "",
