@@ -1,7 +1,7 @@
 // Command bench measures Lockkeeper beside other lock libraries on Redis, and beside
 // the raw commands of the same clients. From the root of the repository:
 //
-//	go run ./lab/bench [-quick] [-unix] [-run S1,S3] [-systems A,B] [-reps N] [-own-rate] [-json FILE] [-md FILE]
+//	make bench-peers ARGS='[-quick] [-unix] [-run S1,S3] [-systems A,B] [-reps N] [-own-rate] [-json FILE] [-md FILE]'
 //
 // The systems take turns in each scenario. Each measurement has its own redis-server on a
 // free port, and its own client processes, so that nothing is left over from the one before.

@@ -100,7 +100,7 @@ func runAll(ctx context.Context, o options, args []string) error {
 	if err != nil {
 		return err
 	}
-	r.Head.Command = strings.Join(append([]string{"go run ./lab/bench"}, args...), " ")
+	r.Head.Command = "make bench-peers ARGS='" + strings.Join(args, " ") + "'"
 	if err := errors.Join(writeFile(o.markdown, os.Stdout, r.markdown), writeFile(o.json, io.Discard, r.asJSON)); err != nil {
 		return err
 	}

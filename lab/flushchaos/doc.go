@@ -1,7 +1,7 @@
 // Command flushchaos runs a flush under faults with real servers, and checks that no change was
 // lost and no stale value was written. From the root of the repository:
 //
-//	go run ./lab/flushchaos [-duration 3m] [-db sqlite,postgres,mariadb] [-episodes RE] [-seed N] [-keep DIR] [-plant BUG]
+//	make chaos-flush ARGS='[-duration 3m] [-db sqlite,postgres,mariadb] [-episodes RE] [-seed N] [-keep DIR] [-plant BUG]'
 //
 // Writers write hashes, strings, JSON, sets, lists, sorted sets and streams at full speed. Most use
 // flush.Producer; one marks its keys itself. They move on to new keys all the time, so that

@@ -1,7 +1,7 @@
 // Command scriptbench measures how long each Lua script keeps a real Redis busy at the limits that
 // the Go code sets. While a script runs, Redis answers no other client. From the root of the repository:
 //
-//	go run ./lab/scriptbench [-runs N] [-only RE]
+//	make bench-scripts ARGS='[-runs N] [-only RE]'
 //
 // It prints a table in Markdown. A script without a case is an error. Redis answers other clients between the parts of a
 // pipeline. So for the pipelines that a flush sends to a cluster, the table has the longest wait of another client.

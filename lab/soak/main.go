@@ -1,11 +1,11 @@
 // Command soak uses the lock from many processes and under faults for a given time, and checks
 // what the processes saw. From the root of the repository:
 //
-//	go run ./lab/soak [-duration 10m] [-seed N] [-keep DIR] [-workers N] [-loops N] [-overtakes N]
-//	go run ./lab/soak -topology sentinel|cluster [-pause] [-failovers N] [...]
-//	go run ./lab/soak -duration 0 -scenes N [-only REGEXP] [-topology sentinel|cluster] [-seed N]
-//	go run ./lab/soak -planned bin/lockkeeper -failovers N [-keep DIR]
-//	go run ./lab/soak -check DIR
+//	make soak ARGS='[-duration 10m] [-seed N] [-keep DIR] [-workers N] [-loops N] [-overtakes N]'
+//	make soak ARGS='-topology sentinel|cluster [-pause] [-failovers N] [...]'
+//	make soak ARGS='-duration 0 -scenes N [-only REGEXP] [-topology sentinel|cluster] [-seed N]'
+//	make soak ARGS='-planned bin/lockkeeper -failovers N [-keep DIR]'
+//	make soak ARGS='-check DIR'
 //
 // It starts a redis-server of its own, which keeps its data over a restart, and worker processes
 // with a proxy each. The workers ask for a few locks, wait, give up at random moments, hold,
@@ -224,7 +224,7 @@ func (o options) folder() (string, error) {
 // finish removes the history unless a violation or -keep needs it.
 func (o options) finish(w io.Writer, dir string, violations int) error {
 	if violations > 0 {
-		fmt.Fprintf(w, "the seed was %d; the history is in %s; judge it again with: go run ./lab/soak -check %s\n", o.seed, dir, dir)
+		fmt.Fprintf(w, "the seed was %d; the history is in %s; check it again with: make soak ARGS='-check %s'\n", o.seed, dir, dir)
 		return errViolated
 	}
 	if o.keep == "" {
