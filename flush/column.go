@@ -13,32 +13,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// A Type is the type of a column's values. Values are checked and converted before
-// the database sees them, in the same way for every database. Only a Float64 passes
-// through a float.
+// A Type is the data type of a column. The engine validates and converts values before it sends them, so the same
+// rules apply to every database. Only Float64 values are converted through floating point.
 type Type string
 
-// The types. Decimal returns more.
+// Column types. For exact decimal numbers, see [Decimal].
+//
+// For Unix time, use "timestamp(s)", "timestamp(ms)", "timestamp(us)" or "timestamp(ns)". For dates that have no
+// dashes in Redis, use "date(yyyymmdd)".
 const (
 	Text      Type = "text"      // UTF-8 without NUL
-	Bytes     Type = "bytes"     // anything
-	Int64     Type = "int64"     // a whole number, also as 1.0 or 1e3
-	Uint64    Type = "uint64"    // a whole number up to 2^64-1
+	Bytes     Type = "bytes"     // arbitrary bytes
+	Int64     Type = "int64"     // an integer; 1.0 and 1e3 are also accepted
+	Uint64    Type = "uint64"    // an unsigned integer, up to 2^64-1
 	Float64   Type = "float64"   // a finite decimal number
-	Bool      Type = "bool"      // 1 0 true false t f yes no y n on off, in any case
-	Timestamp Type = "timestamp" // RFC 3339, in UTC if it has no zone; also timestamp(s), (ms), (us), (ns): since 1970, in that unit. Kept in UTC to the microsecond
-	Date      Type = "date"      // a day, as 2006-01-02; date(yyyymmdd) has no dashes in Redis
-	UUID      Type = "uuid"      // kept in lower case with dashes
-	JSON      Type = "json"      // checked, and kept unchanged
+	Bool      Type = "bool"      // 1/0, true/false, t/f, yes/no, y/n or on/off, case-insensitive
+	Timestamp Type = "timestamp" // RFC 3339, UTC by default; stored in UTC with microsecond precision
+	Date      Type = "date"      // a date in the format 2006-01-02
+	UUID      Type = "uuid"      // stored in lowercase, with dashes
+	JSON      Type = "json"      // validated, and stored unchanged
 )
 
-// Decimal returns the type of exact numbers with precision digits in all, at most 38,
-// and scale of them after the point.
+// Decimal returns an exact numeric type, like SQL's DECIMAL. The precision is the total number of digits, at most
+// 38, and the scale is the number of decimal places.
 func Decimal(precision, scale int) Type {
 	return Type(fmt.Sprintf("decimal(%d,%d)", precision, scale))
 }
 
-// Check returns why a text is not a value of this type, or nil.
+// Check returns an error if s is not a valid value of type t.
 func (t Type) Check(s string) error {
 	parsed, err := value.Parse(string(t))
 	if err != nil {
@@ -48,72 +50,78 @@ func (t Type) Check(s string) error {
 	return err
 }
 
-// A Column is one column of a table and where its value comes from.
+// A Column describes a table column and the source of its value.
 type Column struct {
 	Name string
 
-	// Field is the source of the value: a field of the hash or of the stream's entry, a
-	// part of the key, the path to a value in a JSON text such as "address.city" or "tags.0" (a
-	// single point is the whole text), or, for other sources, one of the fields listed
-	// with Source. "" means the column's Name, and for Strings "value".
+	// Field selects the value to read. It defaults to Name, or to "value" for Strings. It can be:
 	//
-	// In a hash or an entry of a stream, "data.sku" is a path into the JSON of the field data, unless a field has that
-	// very name. A single point gives a JSON or Text column all fields as an object.
+	//   - a field of a hash or stream entry
+	//   - a placeholder in the key pattern
+	//   - a JSON path such as "address.city" or "tags.0", or "." for the whole document
+	//   - one of the fields listed with the Source constants
+	//
+	// In a hash or stream entry, "data.sku" reads sku from the JSON in the field data, unless a field is literally
+	// named "data.sku". For a JSON or Text column, "." reads all fields as one JSON object.
 	Field string
 
 	Type Type
 
-	// Required parks a row that has no value for the column, or NULL. With a Default, NULL becomes that instead.
+	// Required parks the row if the value is missing or NULL. If Default is set, NULL is replaced by the default
+	// instead.
 	Required bool
 
-	// Default is the value for a missing field. nil means NULL. See also Now.
+	// Default is the value to use when the field is missing. Nil means NULL. See also Now.
 	Default *string
 
-	// Nulls are texts that mean NULL, such as "null" or "\\N".
+	// Nulls lists strings to treat as NULL, such as "null" or "\\N".
 	Nulls []string
 
-	// Empty says what to do with an empty text. The zero value keeps it as a text of
-	// length 0, which only Text and Bytes accept.
+	// Empty is the policy for empty strings. By default, an empty string is an ordinary value, which only Text and
+	// Bytes accept.
 	Empty Empty
 
-	// Round rounds a decimal that has more digits after the point than the column,
-	// half away from zero. Without Round, the row is parked.
+	// Round rounds a decimal with too many decimal places half away from zero, instead of parking the row.
 	Round bool
 
-	// Replace puts U+FFFD in place of NUL and of bytes that are not UTF-8, in a Text.
-	// Without Replace, the row is parked. Bytes accept anything.
+	// Replace substitutes U+FFFD for NUL and invalid UTF-8 in a Text column, instead of parking the row. To store
+	// arbitrary data, use Bytes.
 	Replace bool
 
-	// Merge combines a new value with the stored one. With the zero value, the new one replaces it.
+	// Merge combines the new value with the stored one. By default, the stored value is overwritten.
 	Merge Merge `json:",omitempty"`
 
-	// Absent says what a missing field does to the column. The zero value is Mapping.Absent.
+	// Absent is the policy for a missing field. It defaults to Mapping.Absent.
 	Absent Absent `json:",omitempty"`
 
-	// Zone is the zone of a Timestamp that has none, such as "Asia/Shanghai". The zero value is StoredIn. A time that the
-	// clocks skip or repeat is read with the offset from before their change. The column gets the moment in UTC,
-	// or in StoredIn.
-	// A program for machines without a database of zones imports time/tzdata.
+	// Zone is the time zone, such as "Asia/Shanghai", of Timestamp values in Redis that don't specify one. It
+	// defaults to StoredIn. Values are converted to UTC, or to StoredIn, for writing.
+	//
+	// A time that is skipped or repeated at a daylight saving transition uses the offset from before the
+	// transition. Import time/tzdata if your hosts have no time zone database.
 	Zone string `json:",omitempty"`
 
-	// StoredIn is the zone whose local times a Timestamp column holds, also for Now. The zero value is UTC. A column whose
-	// type has moments, such as timestamptz, gets the right moment in any case. A WriteFunc gets the time in this zone.
+	// StoredIn is the time zone of the local times in a Timestamp column, including those written by Now. It
+	// defaults to UTC. A zone-aware column, such as timestamptz, gets the correct instant regardless. A WriteFunc
+	// receives times in this zone.
 	StoredIn string `json:",omitempty"`
 
-	// KeepSerialized lets a Text take the values of PHP's serialize and Ruby's Marshal as they are. Otherwise they are parked.
+	// KeepSerialized lets a Text column store PHP serialized scalars and Ruby Marshal data unchanged. By default,
+	// such values are parked.
 	KeepSerialized bool `json:",omitempty"`
 
-	// Constant is the value in each row, whatever Redis has. With Add, "1" counts the entries.
+	// Constant is a fixed value for every row. For example, "1" with the merge rule Add counts entries.
 	Constant *string `json:",omitempty"`
 
-	// Overwrite says that a taken number is no increment, and so has no Merge on purpose. It only ends the warning
-	// of Describe. A file writes it as merge: replace.
+	// Overwrite confirms that a consumed number is not a delta, so Merge is deliberately unset. Its only effect is
+	// to silence the warning from Describe. The config file equivalent is "merge: replace".
 	Overwrite bool `json:"-"`
 }
 
-// Now is a Default or Constant for a Timestamp or Date: the worker's clock when it makes the row. A Date is the
-// day in the column's Zone or StoredIn. Engine.Verify does not compare such a column, and Engine.Load writes it into Redis only
-// if it has a Field.
+// Now is a special Column.Default or Column.Constant that fills a Timestamp or Date from the worker's clock at the
+// time it builds the row. Dates use the column's Zone or StoredIn.
+//
+// [Engine.Verify] ignores the column, and [Engine.Load] copies it to Redis only if it has a Field.
 const Now = "now"
 
 // usesClock reports whether the column can get the value Now.
@@ -125,13 +133,13 @@ func (c *Column) usesClock() bool {
 // isGenerated reports whether the worker, and not the application, is meant to fill the column.
 func (c *Column) isGenerated() bool { return c.Constant != nil || (c.Field == "" && c.usesClock()) }
 
-// An Empty says what to do with an empty text.
+// Empty is a column's policy for empty strings.
 type Empty string
 
-// The policies for empty texts.
+// Policies for empty strings.
 const (
-	EmptyValue Empty = "value" // keep it; the zero value does the same
-	EmptyNull  Empty = "null"  // it is NULL
+	EmptyValue Empty = "value" // keep the empty string (the default)
+	EmptyNull  Empty = "null"  // treat it as NULL
 	EmptyPark  Empty = "park"  // park the row
 )
 

@@ -12,23 +12,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// A Pause says that a job, or the mapping of a table, is paused.
+// A Pause describes a paused job or mapping.
 type Pause struct {
-	Table  string    `json:"table,omitempty"` // "" is the whole job
+	Table  string    `json:"table,omitempty"` // empty for the whole job
 	Reason string    `json:"reason"`
 	By     string    `json:"by,omitempty"`
 	Since  time.Time `json:"since"`
 
-	// Auto means that the active process has paused the mapping, because its table can't
-	// be written to, or too many of its keys would have been parked.
+	// Auto reports that the active worker paused the mapping, because its table isn't writable or too many of its
+	// keys would have been parked.
 	Auto bool `json:"auto,omitempty"`
 
-	// Retries means that the active process tries again by itself from time to time.
+	// Retries reports that the active worker periodically retries the mapping.
 	Retries bool `json:"retries,omitempty"`
 
-	// ChangesMeaning means that the mapping would change what its keys mean: whether they hold increments or totals, which
-	// job takes them, or whether their rows are deleted with them. It also stands for a first pass that would delete most rows
-	// of a table, see Mapping.Missing. Engine.Resume accepts the change that Reason describes.
+	// ChangesMeaning reports that the mapping is waiting for confirmation of the change described in Reason. Call
+	// Engine.Resume to confirm it. Confirmation is needed if the mapping would:
+	//
+	//   - treat deltas as running totals, or the reverse
+	//   - change which job consumes the Redis keys
+	//   - change whether rows are deleted with their Redis keys
+	//   - delete most of a table's rows in its first pass (see Mapping.Missing)
 	ChangesMeaning bool `json:"changes_meaning,omitempty"`
 }
 
@@ -40,9 +44,11 @@ func exportPauses(stored map[string]ledger.Pause) []Pause {
 	})
 }
 
-// PreviewPauses returns the pauses that a worker with these mappings would set because they change what their keys mean,
-// see Pause.ChangesMeaning. It writes nothing, and needs no database. Only with the sink of NewSQL does it find a mapping
-// whose first pass would delete most rows, or erase a column.
+// PreviewPauses returns the pauses that a worker with this engine's mappings would set to request confirmation; see
+// Pause.ChangesMeaning. It is read-only.
+//
+// It works without a database, but needs a sink from [NewSQL] to detect a first pass that would delete most rows or
+// erase a column.
 func (e *Engine) PreviewPauses(ctx context.Context) ([]Pause, error) {
 	return e.previewPauses(ctx, e.sink)
 }
@@ -56,8 +62,9 @@ func (e *Engine) previewPauses(ctx context.Context, db resolvedSink) ([]Pause, e
 	return exportPauses(pauses), err
 }
 
-// Pause pauses the job, or the mappings with a name or table, until Resume. The active process stays active, and
-// notices the pause within a second. Marks are kept.
+// Pause suspends flushing until [Engine.Resume] is called. It pauses the mappings whose name or table is p.Table,
+// or the whole job if p.Table is empty. The active worker notices within a second and remains active. Dirty keys
+// stay marked.
 func (e *Engine) Pause(ctx context.Context, p Pause) error {
 	routes, err := e.job.Routes.Named(p.Table)
 	if err != nil {
@@ -76,9 +83,11 @@ func (e *Engine) Pause(ctx context.Context, p Pause) error {
 	return err
 }
 
-// Resume ends the pause of the job (""), or of one table's mapping. It changes nothing if
-// there is no pause. The table may also be a paused one that no mapping has any more. Resume does not
-// end a halt, see ErrEmptied. It accepts the change that a pause with ChangesMeaning describes, and no other one.
+// Resume resumes the mapping for table, or the job if table is empty. It does nothing if there is no such pause. It
+// also accepts a paused table whose mapping has been removed.
+//
+// Resuming a pause that has ChangesMeaning set confirms only the change that this pause describes. Resume does not
+// end a halt; see [ErrEmptied].
 func (e *Engine) Resume(ctx context.Context, table string) error {
 	if table == "" {
 		return e.job.Ledger.ResumeJob(ctx)
@@ -93,24 +102,30 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 	return errors.Join(lists.Map(names, func(name string) error { return e.job.Ledger.ResumeTable(ctx, name) })...)
 }
 
-// Now asks the active process for a pass at once. It is for jobs with long intervals.
+// Now asks the active worker to start a pass immediately, which is useful for jobs with a long interval.
 func (e *Engine) Now(ctx context.Context) error {
 	return e.job.Ledger.RequestPass(ctx)
 }
 
-// StepDown asks the active process with this epoch to hand over to a standby.
+// StepDown asks the active worker with the given epoch to hand over to a standby.
 func (e *Engine) StepDown(ctx context.Context, epoch int64) error {
 	return e.job.Ledger.RequestStepDown(ctx, epoch)
 }
 
-// AcceptEmpty ends the halt of a job whose data Redis has lost, in whole or since some time, also before a worker has
-// noticed the loss. From now on, the keys that the application writes replace their rows. A load that runs ends with an error.
+// AcceptEmpty resumes a job that halted because Redis lost all its data or its recent writes. Any key that the
+// application then writes overwrites its rows.
+//
+// It can be called before a worker has detected the loss. A running [Engine.Load] fails with an error.
 func (e *Engine) AcceptEmpty(ctx context.Context) error {
 	_, err := e.job.Ledger.AcceptLoss(ctx, true)
 	return err
 }
 
-// AcceptRestored lets a job take again after ErrRestored. Entries that are back in their keys are written once more,
-// and those that the database has lost stay lost. Entries that were on their way are written, or parked if the
-// database may have them. If Redis has gone back in time, it also does the work of AcceptEmpty.
+// AcceptRestored resumes Take mappings after [ErrRestored], with these consequences:
+//
+//   - Entries that have reappeared in their Redis keys are written a second time.
+//   - Entries that the database lost are not recovered.
+//   - In-flight entries are written, or parked if the database may already contain them.
+//
+// If it was Redis that was restored, the call also has the effect of [Engine.AcceptEmpty].
 func (e *Engine) AcceptRestored(ctx context.Context) error { return e.job.Ledger.AcceptRestored(ctx) }

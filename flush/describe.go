@@ -9,20 +9,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 )
 
-// A Description says what follows from the settings of a mapping. Its texts are for people, and may change.
+// A Description summarizes a mapping's effective behavior. Its messages are meant for display, and their wording
+// may change.
 type Description struct {
 	Name      string // see Names
-	Write     Write  // with its default; "" for SQL and Func
-	Absent    Absent // with its default
-	KeepsRows bool   // it never deletes a row
-	IsPolled  bool   // the worker looks for changes at each Config.Interval
+	Write     Write  // the effective write mode; empty with SQL or Func
+	Absent    Absent // the effective policy for missing fields
+	KeepsRows bool   // the mapping never deletes rows
+	IsPolled  bool   // the worker polls for changes every Config.Interval
 
-	Removes  string            // what Take removes from Redis, or ""
-	Origins  map[string]string // where the value of each column comes from
-	Warnings []string          // about what is allowed, and probably not meant
+	Removes  string            // what Take removes from Redis, if anything
+	Origins  map[string]string // the source of each column's value
+	Warnings []string          // settings that are valid but probably unintended
 }
 
-// Describe returns a description of each mapping of a job, or what is wrong with them.
+// Describe returns a [Description] for each of a job's mappings, or an error if they are invalid.
 func Describe(mappings []Mapping) ([]Description, error) {
 	if err := cmp.Or(checkEach(mappings)...); err != nil {
 		return nil, err

@@ -1,100 +1,113 @@
-// Package flush writes counters, queues and other data in Redis to a SQL database.
+// Package flush implements write-behind from Redis to a SQL database. Your application writes counters, queues and
+// other data to Redis, and a background worker saves the changes to the database in batches.
 //
-// A program needs a dozen names:
+// To set up a flush job:
 //
-//   - [Mapping] and [Column] say which keys go to which table, with the constants of [Source], [Write], [Type] and [Merge].
-//   - [NewSQL] wraps the database, and [SQL.Migrate] creates Lockkeeper's own tables in it.
-//   - [New] makes an engine from a [Config], and [Engine.Run] flushes until its context ends.
-//   - [Engine.Status] says how the job is doing.
+//  1. Describe how Redis keys become rows with [Mapping] and [Column].
+//  2. Wrap your database with [NewSQL], and create Lockkeeper's own tables with [SQL.Migrate].
+//  3. Create an engine with [New], and call [Engine.Run], which flushes until its context is canceled.
+//  4. Monitor the job with [Engine.Status].
 //
-// Most of the others serve the tools: see "The other names" below.
-//
-// An application counts views with INCR views:7. This adds the counts to the column views of its table
-// articles, each increment exactly once:
+// For example, suppose an application counts page views with INCR views:7. This job adds each increment to the
+// articles.views column exactly once:
 //
 //	mappings := []flush.Mapping{{
 //		Keys: "views:{id}", Source: flush.Strings,
-//		Take:   true, // what is written leaves Redis
-//		Follow: true, // Redis reports which keys have changed
+//		Take:   true, // remove flushed counters from Redis
+//		Follow: true, // enable change capture
 //		Table:  "articles", Write: flush.Update,
 //		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 //		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 //	}}
 //	sink, err := flush.NewSQL(db, sqlfence.Postgres, mappings)
 //	err = sink.Migrate(ctx) // creates Lockkeeper's own tables
-//	prefix := cmp.Or(locks.Prefix(), lockkeeper.NoPrefix) // that of the lock client
+//	prefix := cmp.Or(locks.Prefix(), lockkeeper.NoPrefix) // must match the lock client's prefix
 //	engine, err := flush.New(locks.Conn(), sink, flush.Config{Job: "views", Prefix: prefix, Mappings: mappings})
-//	err = engine.Run(ctx, locks) // in every process: one works, and the others stand by
+//	err = engine.Run(ctx, locks) // call in every process; only one is active
 //
-// Config.Interval says how often Run writes. Do not call [Session.Pass] from a schedule instead.
+// Set Config.Interval to control how often Run flushes. Don't call [Session.Pass] from a scheduler instead.
 //
-// The examples also show a queue, a mirror, [Engine.Plan] and [Engine.Load]. The package uses database/sql and
-// imports no driver. docs/guides/flush.md is the guide, and docs/operations/flush.md is for operators.
+// The package uses database/sql and imports no driver. The examples also cover a queue, a mirror, [Engine.Plan] and
+// [Engine.Load]. See docs/guides/flush.md for the guide, and docs/operations/flush.md for the runbook.
 //
 // # Mappings
 //
-// A [Mapping] names the keys, their type (hash, string, JSON text, set, list, sorted set or stream) and their table.
-// It can mirror keys, so that each key has its rows. Or it works on the application's own keys and tables: it updates or
-// appends rows ([Write]), makes a row of every field, member or element ([Each]), adds to a column ([Merge]), or runs your
-// own statements or a [WriteFunc]. With Take, it removes counters and entries of queues from Redis, and writes each
-// exactly once.
+// A [Mapping] specifies a Redis key pattern, the keys' data type ([Source]) and a target table. It can read hashes,
+// strings, JSON documents, sets, lists, sorted sets and streams.
 //
-// A missing key may have expired or been evicted. So only a recorded delete deletes a row, unless the mapping says
-// otherwise (Missing, ScanDeletes).
+// By default, a mapping copies values and leaves them in Redis. With Mapping.Take, it consumes counter deltas or
+// queue entries: each is removed from Redis and written exactly once.
 //
-// # How changes are noticed
+// In a mirror mapping, each Redis key owns its rows. To work with existing keys and tables, a mapping can also
+// update or append rows ([Write]), write one row per field, member or element ([Each]), add to a column ([Merge]),
+// or run custom SQL or a [WriteFunc].
 //
-// The engine finds the keys to take, and keys with a fixed name, by itself. With Mapping.Follow, it hears of changes
-// from Redis. Other changes have to be marked: a mark is the note in Redis that a key has changed.
+// A missing Redis key may have expired or been evicted, so by default rows are deleted only if the key was
+// explicitly marked as deleted. Mapping.Missing and Mapping.ScanDeletes change this.
 //
-// A producer writes through [Producer], or in any language through the script that [MarkScript] returns. The write and
-// the mark are one atomic step, and each change gets its own version. An application with transactions of its own adds
-// the key to a set instead ([Keys]). If an application can't be changed, the worker compares its keys on a schedule
-// (Mapping.Scan). Several changes of a key make one mark, so a database that is down costs memory per changed key, not
-// per write.
+// # Change detection
 //
-// On a Redis Cluster, a key can be marked only if it has the hash tag of the job, such as player:{players}:7. Other
-// keys need Follow, Scan, Take or a fixed name.
+// The engine automatically finds the keys of Take mappings, and keys with a fixed name. Any other key is flushed
+// only after it has been marked as dirty, in one of these ways:
 //
-// # How they are written
+//   - Change capture: with Mapping.Follow, Redis notifies the worker of changes.
+//   - Periodic scans: with Mapping.Scan, the worker searches for changed keys. Like change capture, this works
+//     without modifying the application.
+//   - A Lua script: [Producer], or [MarkScript] in other languages, writes and marks a key atomically, and assigns
+//     each change its own version.
+//   - A dirty set: the application adds the key to a set in its own Redis transaction. See [Keys].
 //
-// No marked change is lost, and a worker that another one has replaced writes nothing.
+// Repeated changes to a key share one mark, so during a database outage, memory use grows with the number of dirty
+// keys rather than the number of writes.
 //
-// An [Engine] works while its process is elected. First it claims the job in the database (package sqlfence). In a pass
-// it reads marks, and then the values. It writes upserts and recorded deletes in one transaction, whose last statement
-// checks the claim. After the commit it removes the marks whose version is still the one that it read. A crash at any
-// point leaves marks, and the next worker continues with them. Writing a row again is harmless, because a marked key
-// only sets values. While one batch is written, the next one is read.
+// On Redis Cluster, the application can mark only keys that use the job name as their hash tag, such as
+// player:{players}:7. Other keys need Follow, Scan, Take or a fixed name.
 //
-// # When something fails
+// # Failover and fencing
 //
-// Values are checked and converted in Go to the type of the column, in the same way for every database. If a value
-// can't become a row, or the database refuses the row, the key is parked with the reason and does not delay the others;
-// a later change of the key tries again. A mapping is paused, and its marks are kept, if its table can't be written to
-// or too many of its keys would be parked.
+// A job's workers elect one active worker, and the rest are standbys. Marked changes survive a worker failover, and
+// a worker that has been replaced can't commit.
 //
-// If Redis loses the job's data, the application's next writes would replace good rows. So the job halts ([ErrEmptied])
-// until [Engine.Load] has filled Redis from the rows, or [Engine.AcceptEmpty] is called. If Redis or the database is
-// restored from older data, the job stops taking ([ErrRestored]).
+// The active worker starts its epoch by claiming the job in the database (see [sqlfence]). In each pass, it then:
 //
-// # The other names
+//  1. Reads a batch of marks, followed by the values of those keys.
+//  2. Writes the upserts and deletes in one transaction, whose last statement checks the claim.
+//  3. Acknowledges the committed batch by clearing each mark whose version hasn't changed.
 //
-// Some programs need a few more:
+// The worker reads the next batch while it writes the current one. If it crashes at any point, the next worker
+// picks up the remaining marks. Repeating a write is safe, because flushing a dirty key only sets values.
 //
-//   - further settings of a mapping: [Each], [Absent], [Empty], [End], [Missing], [NoRow], and [WriteFunc] with [Entry];
-//   - to mark changes: [Producer], [MarkScript] and [KeysOf];
-//   - for metrics: [Trace] and [Stats];
-//   - to end a halt: [Engine.Load], [Engine.Resync], [Engine.AcceptEmpty] and [Engine.AcceptRestored];
-//   - for a store of their own: [Sink], [Term], [Change] and [Class];
-//   - for a test, or an election of their own: [Engine.Begin], [Session] and [Engine.Lead].
+// # Error handling
 //
-// The rest serves the lockkeeper command and its web page, together with the types of its options and results:
+// Values are validated and converted to their column's [Type] in Go, with the same rules for every database. If a
+// value is invalid or the database rejects its row, the key is parked: it goes to the job's dead-letter queue with
+// the reason, and doesn't delay other keys. It is retried when it next changes.
+//
+// If a mapping's table isn't writable, or too many of its keys would be parked, the mapping is paused and its keys
+// stay dirty.
+//
+// If Redis loses the job's data, flushing the application's next writes would overwrite correct rows. The job
+// therefore halts with [ErrEmptied] until you repopulate Redis with [Engine.Load] or call [Engine.AcceptEmpty]. If
+// Redis or the database is restored from an older snapshot, Take mappings halt with [ErrRestored].
+//
+// # API overview
+//
+// Beyond the basic setup, an application may need:
+//
+//   - More mapping options: [Each], [Absent], [Empty], [End], [Missing], [NoRow], [WriteFunc] and [Entry].
+//   - Marking keys as dirty: [Producer], [MarkScript] and [KeysOf].
+//   - Metrics: [Trace] and [Stats].
+//   - Recovery from a halt: [Engine.Load], [Engine.Resync], [Engine.AcceptEmpty] and [Engine.AcceptRestored].
+//   - A custom data store: [Sink], [Term], [Row] and [Class].
+//   - Tests or custom leader election: [Engine.Begin], [Session] and [Engine.Lead].
+//
+// The rest of the API, with its option and result types, supports the lockkeeper command and its dashboard:
 //
 //   - init, check and plan: [Draft], [Describe], [CheckMappings], [Names], [DefaultBatchOf], [Engine.Plan] and
-//     [Engine.PreviewPauses];
-//   - migrate and doctor: [TryFollow], [FurtherCommands], [SQL.Migration], [SQL.Losses], [SQL.SideEffects], and the methods
-//     of SQL that begin with Check;
-//   - status: [NewObserver], [LockName], [ErrorCode], and the parts of [Status], such as [Member] and [Backlog];
-//   - an operator's commands: [Engine.Pause], [Engine.Resume], [Engine.Now], [Engine.Scan], [Engine.StepDown],
-//     [Engine.Verify], [Engine.BeginDrain], and the methods for [Parked] keys.
+//     [Engine.PreviewPauses].
+//   - migrate and doctor: [TryFollow], [FurtherCommands], [SQL.Migration], [SQL.Losses], [SQL.SideEffects] and the
+//     Check methods of [SQL].
+//   - status: [NewObserver], [LockName], [ErrorCode] and the types in [Status], such as [Member] and [Backlog].
+//   - Operator commands: [Engine.Pause], [Engine.Resume], [Engine.Now], [Engine.Scan], [Engine.StepDown],
+//     [Engine.Verify], [Engine.BeginDrain] and the methods for [Parked] keys.
 package flush

@@ -11,28 +11,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// DraftOptions say what Draft looks at. All are optional.
+// DraftOptions configures [Draft]. All fields are optional.
 type DraftOptions struct {
-	Keys   string // a pattern with *, such as "article:*:views", or as in Mapping.Keys
-	Each   string // as in Each.Name, or with *; "" leaves it to the names in Redis
-	Table  string // "" for a new table that is named after the keys
-	Column string // for the value or score; "" for the column that the keys name
-	As     string // what the keys mean: increments, totals, queue or copy; with "", no mapping has Take
-	Group  string // of a stream, the consumer group that has written the rows so far, or "none"; "" leaves it to the evidence
+	Keys   string // a glob such as "article:*:views", or a pattern as in Mapping.Keys
+	Each   string // a glob, or a pattern as in Each.Name; if empty, inferred from the names in Redis
+	Table  string // if empty, a new table named after the Redis keys
+	Column string // the column for the value or score; if empty, inferred from the key names
+	As     string // what the keys hold: increments, totals, queue or copy; if empty, no mapping uses Take
+	Group  string // the consumer group that has flushed the stream so far, or "none"; inferred if empty
 
-	DB      *sql.DB // nil for a database without tables
+	DB      *sql.DB // nil is treated as a database without tables
 	Dialect sqlfence.Dialect
 
-	Command string // how the commands in its texts begin; "" means lockkeeper flush init
+	Command string // the start of suggested commands; defaults to "lockkeeper flush init"
 }
 
-// Draft does the work of the command flush init. It looks at a sample of the keys and at the table, and writes to
-// neither. It returns the table's name, and the setting "mappings" of a file as commented YAML. Without Keys, it returns
-// no name, and a list of the patterns that Redis has. These texts are for people, and may differ in the next release.
-// conn has to be a lockkeeper.Scanner.
+// Draft implements "lockkeeper flush init". It samples the Redis keys and inspects the table, without modifying
+// either. conn must implement [lockkeeper.Scanner].
 //
-// The error matches lockkeeper.ErrInvalid if Draft would have to guess, and lockkeeper.ErrUnavailable if it is from Redis.
-// With ErrInvalid, Draft may also return mappings, in which FILL_IN marks the places that only the user can fill.
+// It returns the table name and the "mappings" section of a config file, as commented YAML. If o.Keys is empty, it
+// returns an empty name and a list of the key patterns found in Redis. The output is meant for people to read, and
+// may change between releases.
+//
+// If Draft would have to guess, the error matches [lockkeeper.ErrInvalid]. It may then still return mappings, with
+// FILL_IN placeholders for the user to complete. Errors from Redis match [lockkeeper.ErrUnavailable].
 func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, mappings string, err error) {
 	options := draft.Options{Keys: o.Keys, Each: o.Each, Table: o.Table, Column: o.Column, Group: o.Group, As: draft.Meaning(o.As), Command: o.Command}
 	var db *draft.Database

@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A Drain follows the changes from before its beginning until they are written or parked. Unlike Status.Dirty, their
-// number reaches 0 while the application goes on writing. Only one goroutine may use it.
+// A Drain tracks the changes made before [Engine.BeginDrain] until they are written or parked. Unlike Status.Dirty,
+// its count reaches zero even while the application keeps writing. It is not safe for concurrent use.
 type Drain struct {
 	engine *Engine
 	first  Status
@@ -29,13 +29,14 @@ type Drain struct {
 	streamEnds      map[string]string // the IDs that the cursors of streams have to reach
 }
 
-// Undrained is what a Drain still waits for.
+// Undrained counts the changes that a [Drain] is still waiting for.
 type Undrained struct {
 	Keys int
-	Held map[string]int // of them, those that a pause has put aside, by the name of their mapping
+	Held map[string]int // how many of Keys are held back by a pause, by mapping name
 }
 
-// BeginDrain notes which changes there are now. Any process may call it. The active process does the work.
+// BeginDrain starts tracking the changes that are currently pending. Any process can call it; the active worker
+// does the flushing.
 func (e *Engine) BeginDrain(ctx context.Context) (*Drain, error) {
 	d := &Drain{engine: e, streamEnds: make(map[string]string)}
 	return d, d.begin(ctx)
@@ -83,8 +84,8 @@ func (d *Drain) findPaged(old ledger.OldMarks) map[string]bool {
 	return paged
 }
 
-// Remaining returns how many of the earlier changes are not flushed yet. Until it has succeeded once, it first calls
-// Engine.AwaitScans, and returns the errors of that.
+// Remaining returns the number of tracked changes that are still pending. Until its first success, it starts by
+// calling [Engine.AwaitScans], and returns any error from that call.
 func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 	if d.scanned == 0 {
 		if err := d.engine.AwaitScans(ctx); err != nil {

@@ -19,8 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// An Engine flushes one job. It is safe for concurrent use, except that Run may be called
-// only once at a time.
+// An Engine runs one flush job. It is safe for concurrent use, but calls to [Engine.Run] must not overlap.
 type Engine struct {
 	cfg    Config
 	conn   lockkeeper.Conn
@@ -33,9 +32,8 @@ type Engine struct {
 	hasGivenBatch bool // the user has set Config.Batch
 }
 
-// New makes an engine that reads from conn and writes to sink. It sends nothing. The sink needs the
-// same mappings and columns, in any order. The error lists everything that is wrong with the
-// config.
+// New returns an engine that reads from conn and writes to sink, without contacting either. The sink must have the
+// same mappings and columns as cfg, in any order. If cfg is invalid, the error lists every problem.
 func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 	if conn == nil || sink == nil {
 		return nil, errors.New("flush: nil Conn or Sink")
@@ -56,9 +54,10 @@ func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 	return e, nil
 }
 
-// NewObserver makes an engine for a process that looks at a job, or controls it, and has neither its
-// mappings nor its database. Status, Now, Pause, Resume, AcceptEmpty, StepDown and the methods for parked keys work. It
-// knows only the given tables: Status tells of changes that were put aside for these, and these can be paused.
+// NewObserver returns an engine for monitoring or controlling a job without its mappings or database. It supports
+// Status, Now, Pause, Resume, AcceptEmpty, StepDown and the methods for parked keys.
+//
+// The observer knows only the given tables: it can pause those, and Status.Held covers only those.
 func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*Engine, error) {
 	if conn == nil {
 		return nil, errors.New("flush: nil Conn")

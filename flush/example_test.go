@@ -14,8 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// The application counts views in Redis, and an engine adds them to its table. In all examples, both Redis and the
-// database are in memory.
+// This example adds view counts from Redis to an existing table. All examples use an in-memory Redis and database.
 func Example() {
 	check := func(err error) {
 		if err != nil {
@@ -26,9 +25,9 @@ func Example() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 
-	// This is what the application has done.
+	// Simulate the application's writes.
 	_, err = db.ExecContext(ctx, "CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)")
 	check(err)
 	_, err = conn.Eval(ctx, "return redis.call('INCRBY', KEYS[1], 3)", []string{"views:7"}, nil)
@@ -44,7 +43,7 @@ func Example() {
 	check(err)
 	check(sink.Migrate(ctx))
 
-	// A service runs its engine until it shuts down. This one stops when it has written what it took.
+	// A real service runs the engine until shutdown. This example stops once the entries are written.
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	engine, err := flush.New(conn, sink, flush.Config{Job: "views", Mappings: mappings, Trace: flush.Trace{Wrote: func(s flush.Stats) {
@@ -66,7 +65,8 @@ func Example() {
 	// 1003
 }
 
-// The application pushes JSON to a list. Each element leaves Redis, and becomes a row exactly once.
+// This example consumes a list of JSON events. Each element is removed from Redis and inserted as a row exactly
+// once.
 func Example_queue() {
 	check := func(err error) {
 		if err != nil {
@@ -77,9 +77,9 @@ func Example_queue() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 
-	// This is what the application has done.
+	// Simulate the application's writes.
 	_, err = db.ExecContext(ctx, "CREATE TABLE request_log (id INTEGER PRIMARY KEY, user_id INTEGER, path TEXT)")
 	check(err)
 	_, err = conn.Eval(ctx, "return redis.call('RPUSH', KEYS[1], unpack(ARGV))", []string{"requests"},
@@ -95,7 +95,7 @@ func Example_queue() {
 	check(err)
 	check(sink.Migrate(ctx))
 
-	// A service runs its engine until it shuts down. This one stops when it has written what it took.
+	// A real service runs the engine until shutdown. This example stops once the entries are written.
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	engine, err := flush.New(conn, sink, flush.Config{Job: "requests", Mappings: mappings, Trace: flush.Trace{Wrote: func(s flush.Stats) {
@@ -121,7 +121,7 @@ func Example_queue() {
 	// 0 left in Redis
 }
 
-// Plan shows what the view counter would write, and changes neither Redis nor the database.
+// This example previews a view counter's writes without modifying Redis or the database.
 func ExampleEngine_Plan() {
 	check := func(err error) {
 		if err != nil {
@@ -132,9 +132,9 @@ func ExampleEngine_Plan() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 
-	// This is what the application has done.
+	// Simulate the application's writes.
 	_, err = db.ExecContext(ctx, "CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)")
 	check(err)
 	_, err = conn.Eval(ctx, "return redis.call('INCRBY', KEYS[1], 3)", []string{"views:7"}, nil)
@@ -168,7 +168,7 @@ func ExampleEngine_Plan() {
 	// the row still has 1000
 }
 
-// Redis is empty, and Load makes its keys again from the rows of a mirror.
+// This example repopulates an empty Redis from a mirror's table.
 func ExampleEngine_Load() {
 	check := func(err error) {
 		if err != nil {
@@ -179,7 +179,7 @@ func ExampleEngine_Load() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 
 	mappings := []flush.Mapping{{
 		Keys: "player:{id}", Table: "player", Create: true,
@@ -189,7 +189,7 @@ func ExampleEngine_Load() {
 	sink, err := flush.NewSQL(db, sqlfence.SQLite, mappings)
 	check(err)
 	check(sink.Migrate(ctx))
-	// These rows stand for what an earlier flush has written.
+	// Simulate the rows written by an earlier flush.
 	_, err = db.ExecContext(ctx, "INSERT INTO player (id, name, lockkeeper_version) VALUES (7, 'Ann', 1), (8, 'Bob', 2)")
 	check(err)
 
@@ -209,7 +209,7 @@ func ExampleEngine_Load() {
 	// Ann
 }
 
-// A mirror: a producer changes a hash and marks it, and an engine writes its row.
+// This example mirrors a hash. A producer updates it and marks it as dirty, and the engine writes its row.
 func ExampleProducer() {
 	check := func(err error) {
 		if err != nil {
@@ -220,7 +220,7 @@ func ExampleProducer() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 
 	mappings := []flush.Mapping{{
 		Keys: "player:{id}", Table: "player", Create: true,
@@ -235,7 +235,7 @@ func ExampleProducer() {
 	check(err)
 	check(players.Set(ctx, "player:7", "name", "Ann"))
 
-	// A service runs its engine until it shuts down. This one stops after its first batch.
+	// A real service runs the engine until shutdown. This example stops after its first batch.
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	engine, err := flush.New(conn, sink, flush.Config{Job: "players", Mappings: mappings, Trace: flush.Trace{Wrote: func(flush.Stats) { stop() }}})
@@ -253,7 +253,8 @@ func ExampleProducer() {
 	// Ann
 }
 
-// A function adds the counters of one hash to the application's table. Each increment is committed exactly once.
+// This example uses custom Go code to add a hash's counters to an existing table. Each increment is committed
+// exactly once.
 func ExampleWriteFunc() {
 	check := func(err error) {
 		if err != nil {
@@ -264,9 +265,9 @@ func ExampleWriteFunc() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 
-	// This is what the application has done.
+	// Simulate the application's writes.
 	_, err = db.ExecContext(ctx, "CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)")
 	check(err)
 	_, err = conn.Eval(ctx, "return redis.call('HINCRBY', KEYS[1], 7, 3)", []string{"views"}, nil)
@@ -288,7 +289,7 @@ func ExampleWriteFunc() {
 	check(err)
 	check(sink.Migrate(ctx))
 
-	// A service runs its engine until it shuts down. This one stops after its first entry.
+	// A real service runs the engine until shutdown. This example stops after its first entry.
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	engine, err := flush.New(conn, sink, flush.Config{Job: "views", Mappings: mappings, Trace: flush.Trace{Wrote: func(s flush.Stats) {

@@ -8,9 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 )
 
-// TryFollow subscribes to the changes of the mappings with Follow as a worker does, and ends the subscription as soon
-// as each primary has proved it. It returns how a worker would learn of changes, or the reason why it would have to
-// scan. It needs no database, and leaves nothing in Redis.
+// TryFollow tests change capture for the mappings that use Follow. It subscribes as a worker would, and
+// unsubscribes once the subscription is verified on every primary. It returns the method that a worker would use,
+// or the reason it would fall back to scans. It needs no database and leaves nothing in Redis.
 func TryFollow(ctx context.Context, conn lockkeeper.Conn, cfg Config) (FollowState, error) {
 	cfg = cfg.withDefaults()
 	if conn == nil {

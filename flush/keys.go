@@ -13,38 +13,38 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// LockName returns the name of a job's election. Its key shares the cluster slot of
-// the job's other keys.
+// LockName returns the name of the lock that elects a job's active worker. Its Redis key is in the same hash slot
+// as the job's other keys.
 func LockName(job string) string { return core.FlushLockPrefix + job + "}" }
 
-// Keys are the keys of one job on Redis. They have no TTL, because an expired mark would
-// be a lost change.
+// Keys holds the names of the Redis keys that store a job's state. They have no TTL, because a change would be lost
+// if its mark expired.
 type Keys struct {
-	Dirty    string // sorted set: changed key, by the time when it became dirty
-	Versions string // hash: changed key, version of its latest change and U or D
-	Clock    string // the last version
-	Changed  string // set: keys that an application has changed, in its own transaction
-	Deleted  string // set: keys that an application has deleted, in its own transaction
-	Epoch    string // epoch of the worker that may acknowledge
-	Parked   string // hash: key that can't be flushed, and the reason
-	Waiting  string // sorted set: marks whose rows are tried again later, such as those that refer to missing rows
-	Cursors  string // hash: key of a stream, ID of the last entry that is in the database
-	Control  string // hash: requests of operators, and paused mappings
-	Members  string // hash: process, and its state
+	Dirty    string // sorted set: dirty keys, scored by the time they became dirty
+	Versions string // hash: dirty key to its latest version, and U (update) or D (delete)
+	Clock    string // the most recently assigned version
+	Changed  string // set: keys that the application marked as changed in its own transaction
+	Deleted  string // set: keys that the application marked as deleted in its own transaction
+	Epoch    string // the epoch of the worker that is allowed to acknowledge writes
+	Parked   string // hash: parked key to the reason it was parked
+	Waiting  string // sorted set: dirty keys awaiting a retry, for example because a parent row is missing
+	Cursors  string // hash: stream key to the ID of its last flushed entry
+	Control  string // hash: operator requests and paused mappings
+	Members  string // hash: worker to its state
 
 	prefix   string // Lockkeeper's key prefix, or base if there is none
 	base     string // the beginning of all keys above
 	registry string // the hash in which all jobs with the prefix list their mappings
 }
 
-// Held returns the sorted set for the marks of a paused mapping.
+// Held returns the name of the sorted set that holds a paused mapping's dirty keys.
 func (k Keys) Held(table string) string { return k.base + "held:" + table }
 
-// Digests returns the hash with the digests of a mapping's keys, see Mapping.Scan.
+// Digests returns the name of the hash that holds a mapping's scan digests. See Mapping.Scan.
 func (k Keys) Digests(table string) string { return k.base + "digests:" + table }
 
-// KeysOf returns the keys of a job under a prefix. "" means lockkeeper.DefaultPrefix, and
-// lockkeeper.NoPrefix means no prefix.
+// KeysOf returns the Redis key names for a job. An empty prefix means [lockkeeper.DefaultPrefix]. To use no prefix,
+// pass [lockkeeper.NoPrefix].
 func KeysOf(prefix, job string) Keys {
 	switch prefix {
 	case "":
@@ -71,14 +71,13 @@ func KeysOf(prefix, job string) Keys {
 	}
 }
 
-// Mark returns the keys that the mark script needs to change a data key.
+// Mark returns the KEYS arguments that [MarkScript] needs to modify and mark key.
 func (k Keys) Mark(key string) []string {
 	return []string{key, k.Dirty, k.Versions, k.Clock}
 }
 
-// CheckCluster returns nil if the job can flush the mapping on a Redis Cluster: its keys have the
-// hash tag of the job's own keys, or need no marks. Otherwise the error matches ErrCluster
-// and says what to do.
+// CheckCluster checks that the job can flush m on Redis Cluster: the mapping's keys must either share the job's
+// hash tag or need no marking. Otherwise, it returns an error that matches [ErrCluster] and suggests a fix.
 func (k Keys) CheckCluster(m *Mapping) error {
 	p, err := rows.ParsePattern(m.Keys)
 	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != ""

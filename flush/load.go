@@ -17,78 +17,80 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 )
 
-// A Prefer says which side counts for Engine.Load if a key exists and differs from its rows.
+// Prefer selects which side wins when [Engine.Load] finds a Redis key that differs from its rows.
 type Prefer string
 
-// The sides. With the zero value, Load only reports such keys.
+// Conflict policies. With the zero value, Load only reports conflicts.
 const (
-	PreferDatabase Prefer = "database" // the key gets the values of its rows
-	PreferRedis    Prefer = "redis"    // the key is marked, so that its rows get its values
+	PreferDatabase Prefer = "database" // overwrite the Redis key with the values in its rows
+	PreferRedis    Prefer = "redis"    // mark the Redis key as dirty, so that it overwrites its rows
 )
 
-// LoadOptions say what Engine.Load does.
+// LoadOptions configures [Engine.Load].
 type LoadOptions struct {
-	// Table is the name or table of the mappings to load; "" means all.
+	// Table selects mappings by name or table. If empty, all mappings are loaded.
 	Table string
 
-	// Prefer decides about keys that exist and differ, and about keys whose deletion is recorded and not flushed.
+	// Prefer resolves conflicts: Redis keys that differ from their rows, or that have a pending delete.
 	Prefer Prefer
 
-	// Expire is the TTL of the keys that Load writes. With 0, new keys have none, and replaced keys keep theirs.
+	// Expire is the TTL for the keys that Load writes. If zero, new keys have no TTL and replaced keys keep theirs.
 	Expire time.Duration
 
-	// DryRun counts what would be done, and writes neither to Redis nor to the database.
+	// DryRun computes the result without writing to Redis or the database.
 	DryRun bool
 
-	// Progress, which may be nil, is called from time to time.
+	// Progress, if non-nil, is called periodically.
 	Progress func(Progress)
 }
 
-// A LoadResult says what Engine.Load did, or in a dry run what it would do.
+// A LoadResult reports what [Engine.Load] did or, in a dry run, would do.
 type LoadResult struct {
 	Tables    []Loaded `json:"tables"`
-	HoldEnded bool     `json:"hold_ended"`         // the job was halted, and goes on now
-	Unloaded  []string `json:"unloaded,omitempty"` // the tables for which the job stays halted
+	HoldEnded bool     `json:"hold_ended"`         // the job was halted and has resumed
+	Unloaded  []string `json:"unloaded,omitempty"` // tables that must still be loaded to end the halt
 
-	// Halted says that Redis had lost the job's data. A key that differs from its rows has then changed since the loss.
-	// With GoneBack, it may also have lost a change instead.
+	// Halted reports that Redis had lost the job's data. In that case, a key that differs from its rows has changed
+	// since the loss. If GoneBack is also set, the key may instead be missing a change.
 	Halted   bool `json:"halted,omitempty"`
 	GoneBack bool `json:"gone_back,omitempty"`
 
-	// LeftOut has the names of the mappings that need no load, with the reasons.
+	// LeftOut maps the name of each mapping that needs no load to the reason.
 	LeftOut map[string]string `json:"left_out,omitempty"`
 
-	// Untaken is a key with entries that a mapping with Take would write, if the job is halted and Redis has one. Unless Redis
-	// shows that it has started without data, they may be from a snapshot and written already, so only Engine.AcceptEmpty ends the halt.
+	// Untaken names a Redis key with entries for a Take mapping, if the job is halted and such a key exists. Unless
+	// Redis shows that it started empty, those entries may come from a snapshot and already be written, so only
+	// Engine.AcceptEmpty ends the halt.
 	Untaken string `json:"untaken,omitempty"`
 }
 
-// Loaded is the result for one mapping. All numbers but Rows count keys, or with Mapping.Each entries.
+// Loaded is the result of loading one mapping. Except for Rows, the counts are of Redis keys, or of entries with
+// Mapping.Each.
 type Loaded struct {
 	Table      string `json:"table"`
-	Rows       int    `json:"rows"`       // that were read
-	Created    int    `json:"created"`    // were missing
-	Same       int    `json:"same"`       // exist, and have the values of their rows
-	Differ     int    `json:"differ"`     // differ from their rows, and need LoadOptions.Prefer
-	Replaced   int    `json:"replaced"`   // differed, and have the values of their rows now
-	Kept       int    `json:"kept"`       // differ, and are flushed: Redis is preferred, or has lost nothing of them
-	Skipped    int    `json:"skipped"`    // their rows have only NULL, or a primary key that no key of the mapping can have
-	Unloadable int    `json:"unloadable"` // no value would give their rows, so they were left alone
+	Rows       int    `json:"rows"`       // rows read
+	Created    int    `json:"created"`    // missing from Redis, and created
+	Same       int    `json:"same"`       // already matched their rows
+	Differ     int    `json:"differ"`     // unresolved conflicts; set LoadOptions.Prefer
+	Replaced   int    `json:"replaced"`   // conflicts overwritten from the database
+	Kept       int    `json:"kept"`       // conflicts left to be flushed, because Redis is preferred or lost none of their data
+	Skipped    int    `json:"skipped"`    // the rows are all NULL, or have a primary key that the mapping can't produce
+	Unloadable int    `json:"unloadable"` // left unchanged, because no Redis value would reproduce the rows
 
-	// Lower and Higher say by how much the numbers of the keys that differ are below and above their rows, in sum. For
-	// counters, that shows which side has more to lose.
+	// Lower and Higher are the total amounts by which the numbers in conflicting keys are below and above those in
+	// their rows. For counters, they show which side has more to lose.
 	Lower  float64 `json:"lower,omitempty"`
 	Higher float64 `json:"higher,omitempty"`
 
-	Refusal     string       `json:"refusal,omitempty"`     // why no key of the mapping can be loaded
-	Differences []Difference `json:"differences,omitempty"` // some of the keys that differ or can't be loaded
-	Discarded   []Difference `json:"discarded,omitempty"`   // some of the replaced keys, with the values that they had
+	Refusal     string       `json:"refusal,omitempty"`     // why the whole mapping can't be loaded
+	Differences []Difference `json:"differences,omitempty"` // a sample of the conflicting or unloadable keys
+	Discarded   []Difference `json:"discarded,omitempty"`   // a sample of the replaced keys, with their previous values
 }
 
-// IsComplete reports whether nothing is left to decide about the mapping.
+// IsComplete reports whether the mapping has no unresolved conflicts, unloadable keys or refusal.
 func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && l.Refusal == "" }
 
-// Check returns why the options do not fit a job with these mappings, or nil.
+// Check returns an error if the options are invalid for a job with the given mappings.
 func (o *LoadOptions) Check(mappings []Mapping) error {
 	if o.Prefer != "" && o.Prefer != PreferDatabase && o.Prefer != PreferRedis {
 		return fmt.Errorf("flush: a load can prefer %q or %q, not %q", PreferDatabase, PreferRedis, o.Prefer)
@@ -112,14 +114,18 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 	return nil
 }
 
-// Load fills Redis from the rows of the database. It creates the keys that are missing, so that flushing them
-// changes no row. Keys that exist and differ are only reported, unless o.Prefer says which side counts. Mappings
-// with Take or Insert, and streams, are left out. A mapping is refused if its keys do not follow from its rows.
-// When all mappings are complete, in one call or in several, a halt ends, unless Redis has entries to take that may be old; see
-// ErrEmptied and LoadResult.Untaken.
+// Load repopulates Redis from the database. It creates missing keys with values that, when flushed, leave their
+// rows unchanged. Existing keys that differ from their rows are only reported, unless o.Prefer is set. Load is safe
+// to repeat.
 //
-// Workers may run: they write nothing until Load returns, or for 30 seconds after its process has died. Load can
-// be repeated. It can't restore TTLs, fields that no column takes, or the spelling of values.
+// Load skips streams and mappings that use Take or Insert, and refuses a mapping whose Redis keys can't be
+// reconstructed from its rows. It can't restore TTLs, unmapped fields or the original formatting of values.
+//
+// A halted job resumes once all its mappings are completely loaded, in one call or several, unless Redis holds
+// possibly stale entries for a Take mapping. See [ErrEmptied] and LoadResult.Untaken.
+//
+// Workers can stay running. They suspend writes until Load returns, or for 30 seconds after the loading process
+// dies.
 func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, error) {
 	if e.sink.Sink == nil {
 		return LoadResult{}, errObserver
@@ -189,9 +195,10 @@ func (e *Engine) checkWorkers(ctx context.Context) error {
 	return err
 }
 
-// ErrOtherMappings means that Engine.Load would end a halt for workers whose keys it may not load.
+// ErrOtherMappings indicates that a worker has different mappings, so [Engine.Load] could end the halt without
+// loading all of that worker's keys.
 var ErrOtherMappings = errors.New("flush: a worker has other mappings than the load")
 
-// ErrLoadCutShort means that Engine.Load has to be repeated: Redis has lost data again, another load or
-// Engine.AcceptEmpty has taken its place, or it has stalled for so long that the workers went on.
+// ErrLoadCutShort indicates that [Engine.Load] was interrupted and must be repeated. Either Redis lost data again,
+// another load or [Engine.AcceptEmpty] superseded it, or it stalled for so long that the workers resumed.
 var ErrLoadCutShort = ledger.ErrLoadLost

@@ -14,131 +14,148 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A Mapping says which keys become rows of which table, and how.
+// A Mapping describes how the Redis keys that match a pattern become rows in a table.
 type Mapping struct {
-	// Keys is the pattern of the keys: literal text with parts in braces, such as
-	// "player:{id}:stats:{day}". A part matches at least one byte, up to the first
-	// occurrence of the text that follows it. It matches no colon, so "player:{id}"
-	// leaves "player:7:stats" to another mapping; {id*} also matches colons. A pattern without
-	// parts names one key, which the worker polls at each Config.Interval. The first mapping that matches
-	// a key gets it. If none does, a part with a * goes on to later occurrences, until the rest fits.
-	// Doubled braces match braces of the key: "player:{{players}}:{id}" matches player:{players}:7.
+	// Keys is the Redis key pattern: literal text with placeholders in braces, such as "player:{id}:stats:{day}". A
+	// pattern without placeholders is a fixed key name, which the worker polls every Config.Interval.
+	//
+	//   - {id} matches one or more bytes other than a colon, so "player:{id}" doesn't match player:7:stats.
+	//   - {id*} also matches colons.
+	//   - {{ and }} match literal braces, so "player:{{players}}:{id}" matches player:{players}:7.
+	//
+	// A Redis key belongs to the first mapping that matches it. Placeholders are non-greedy: each ends at the first
+	// occurrence of the text that follows it. If no mapping matches that way, a * placeholder extends to later
+	// occurrences until the rest of the pattern matches.
 	Keys string
 
-	// Source is the type of the keys. The zero value is Hashes.
+	// Source is the data type of the Redis keys. It defaults to Hashes.
 	Source Source
 
-	// Table is the table's name. On PostgreSQL a schema may stand before it, and on MySQL and
-	// MariaDB a database: "shop.orders".
+	// Table is the target table. The name can be qualified, as in "shop.orders", with a schema on PostgreSQL or a
+	// database on MySQL and MariaDB.
 	Table string
 
-	// Key has the columns that find a row. A column with an empty Field takes the part with the column's name.
+	// Key lists the columns that identify a row. A column without a Field reads the placeholder of the same name.
 	//
-	// If the columns take all parts of the pattern and nothing else, each key has rows of its own, which are
-	// deleted with it. Then their types must have one spelling per value: Text, Bytes, Int64, Uint64, Date or UUID.
-	// An integer has no leading zeros, and a UUID is in lower case; a key with another spelling is parked.
+	// If Key consists of exactly the pattern's placeholders, each Redis key owns its rows, and they are deleted
+	// with it. The columns must then have a type with a canonical form: Text, Bytes, Int64, Uint64, Date or UUID. A
+	// Redis key that isn't canonical, such as one with leading zeros in an integer or an uppercase UUID, is parked.
 	//
-	// Key may also leave parts out, or take fields of the value. Such a mapping deletes rows only as Missing describes.
+	// Key can also omit placeholders, or read fields of the value. The mapping then deletes rows only as described
+	// under Missing.
 	Key []Column
 
-	// Columns are set from the value.
+	// Columns lists the columns to set from the Redis value.
 	Columns []Column
 
-	// Missing says what to do with a changed key that no longer exists: it has
-	// expired, was evicted, or was deleted without a mark. The zero value is Keep.
+	// Missing is the policy for a dirty key that doesn't exist because it expired, was evicted, or was deleted
+	// without being marked as deleted. It defaults to Keep.
 	//
-	// With Each, or for a set or sorted set with a fixed name, Delete also deletes the row of each entry that a key no longer
-	// has. Key then needs all parts of Keys. The rows of a key are those with these parts and with the constants of Key, so
-	// for a fixed key perhaps the whole table. If the first pass would delete most rows of the table, the mapping is paused.
+	// With Each, or for a set or sorted set with a fixed name, Delete also deletes the rows of entries that were
+	// removed from the Redis key. Key must then include every placeholder in Keys. A Redis key owns all rows that
+	// match its placeholder values and the constants in Key, so one with a fixed name may own the whole table. If
+	// the first pass would delete most of the table's rows, the mapping is paused.
 	Missing Missing
 
-	// Limit is the largest number of elements of a set, list, sorted set, whole hash or Each.Path. A larger key is
-	// parked, because all its rows are written in one transaction. 0 means 10,000.
+	// Limit is the maximum number of elements in a set, list, sorted set, whole hash or Each.Path. Larger keys are
+	// parked, because all of a key's rows are written in one transaction. If zero, the limit is 10,000.
 	Limit int
 
-	// Scan is for applications that do not mark their changes. It is how often the active
-	// process compares all keys of the mapping with their last digests, and marks those
-	// that differ. 0 means never. Redis keeps a digest of each key for this.
+	// Scan is the interval between scans, which detect changes that the application doesn't mark. The active worker
+	// stores a digest of each key in Redis, and each scan marks the keys that differ from their digests. Zero means
+	// no periodic scans, except as described under Take and Follow.
 	Scan time.Duration
 
-	// ScanDeletes is the largest share of the keys, from 0 to 1, whose rows one scan may
-	// delete because the keys no longer exist. If more keys are missing, the scan deletes
-	// none, so that an emptied Redis does not empty the database. 0 deletes none.
+	// ScanDeletes lets a scan delete the rows of Redis keys that have disappeared, up to this fraction of the keys,
+	// from 0 to 1. If more are missing, the scan deletes nothing, so that emptying Redis doesn't empty the
+	// database. If zero, scans never delete rows.
 	ScanDeletes float64
 
-	// Create makes the table if it does not exist.
+	// Create lets SQL.Migrate create the table if it doesn't exist.
 	Create bool
 
-	// Name stands for the mapping wherever the engine takes or reports a table, see Names. A mapping with SQL or
-	// Func needs one.
+	// Name identifies the mapping wherever the engine accepts or reports a table name; see Names. It is required
+	// with SQL or Func.
 	Name string `json:",omitempty"`
 
-	// Each makes a row of every field, member or element. Such a mapping deletes rows only if Missing is Delete.
+	// Each, if non-nil, writes one row per field, member or element. The mapping then deletes rows only if Missing
+	// is Delete.
 	Each *Each `json:",omitempty"`
 
-	// Take removes from Redis what it writes, and writes it exactly once. It removes only keys and names that fit
-	// their patterns and types, and of a hash only the mapped fields. Such a mapping never deletes a row. It needs
-	// no marks: without a Scan, the worker looks for its keys at each Config.Interval, and less often in a large Redis.
+	// Take consumes entries: the worker removes them from Redis and writes each exactly once. Keys and entry names
+	// that don't match their patterns and types stay in Redis, as do unmapped hash fields. A Take mapping never
+	// deletes rows.
+	//
+	// Keys don't have to be marked. Unless Scan is set, the worker searches for them every Config.Interval, or less
+	// often in a large keyspace.
 	Take bool `json:",omitempty"`
 
-	// KeepKeys is for counters whose application fails on a missing key, as Django's cache.incr does. Take then
-	// subtracts what it has taken, and leaves each key, field or member at 0, with its TTL. Every column that gets a
-	// value needs the Merge Add. The worker never removes such a key: only its TTL or the application does.
+	// KeepKeys makes Take subtract the amount that it consumes, leaving the key, field or member at 0 with its TTL
+	// intact. Use it for clients that fail on a missing counter, such as Django's cache.incr.
+	//
+	// Every column that receives a value must use the merge rule Add. The worker never deletes these keys, so they
+	// remain until they expire or the application deletes them.
 	KeepKeys bool `json:",omitempty"`
 
-	// Group is for a stream with Take. It names the consumer group whose place the worker takes: the entries that this
-	// group has acknowledged are left out, and the worker acknowledges the others for it. With or without Group, an
-	// entry stays in its stream until no other group needs it.
+	// Group names the consumer group that the worker replaces when it consumes a stream with Take. The worker skips
+	// entries that the group has acknowledged, and acknowledges the rest on its behalf. Whether or not Group is
+	// set, entries stay in the stream while another group needs them.
 	Group string `json:",omitempty"`
 
-	// Changed names a set to which the application adds a member after each change: the whole key, or its id, which is
-	// the text from the first part of Keys to the last. At each Config.Interval, the worker moves the members to the
-	// marks of their keys. Mappings can share a set. Members that fit none of them stay in it.
+	// Changed names a dirty set that the application adds to after each change. A member is either a full key name
+	// or an ID, which is the text from the first placeholder in Keys through the last.
+	//
+	// Every Config.Interval, the worker removes the members and marks their keys as dirty. Several mappings can
+	// share a set. Members that match none of them stay in the set.
 	Changed string `json:",omitempty"`
 
-	// Follow is for applications that do not mark their changes. The active process hears of them from Redis: by
-	// keyspace notifications if these are on, or else by CLIENT TRACKING, which needs a Conn that is a
-	// lockkeeper.Watcher. Whenever it may have missed a change, it scans; and while it hears nothing, it scans for up to
-	// a tenth of the time. Scan is then only the period of repair scans, and 0 means DefaultRepairScan.
+	// Follow enables change capture, so the application doesn't have to mark keys. The active worker uses keyspace
+	// notifications if they are enabled. Otherwise it uses CLIENT TRACKING, which requires the Conn to implement
+	// lockkeeper.Watcher.
 	//
-	// A key that disappears keeps its rows, unless Missing or ScanDeletes say otherwise.
+	// The worker scans whenever it may have missed a change. While change capture is unavailable, it spends up to
+	// 10% of its time scanning. With Follow, Scan sets only the interval between repair scans, and defaults to
+	// DefaultRepairScan.
+	//
+	// Rows are kept when their Redis key disappears, unless Missing or ScanDeletes allows deleting them.
 	Follow bool `json:",omitempty"`
 
-	// Write says which rows may be changed. The zero value is Upsert.
+	// Write is the write mode. It defaults to Upsert.
 	Write Write `json:",omitempty"`
 
-	// NoRow says what becomes of a value if Update finds no row for it. With Upsert and Insert, it applies to a value whose
-	// foreign key refers to a missing row, after some retries. The zero value is NoRowPark.
+	// NoRow is the policy for a value whose row doesn't exist in Update mode. With Upsert or Insert, it applies
+	// when a foreign key's parent row is still missing after several retries. It defaults to NoRowPark.
 	NoRow NoRow `json:",omitempty"`
 
-	// Absent is the default of Column.Absent. The zero value is AbsentNull, but AbsentKeep for hashes whose fields
-	// are taken.
+	// Absent is the default for Column.Absent. If unset, it is AbsentKeep for hashes whose fields are consumed with
+	// Take, and AbsentNull otherwise.
 	Absent Absent `json:",omitempty"`
 
-	// SQL has statements that run for each entry, in the fenced transaction, instead of the writes to a Table.
-	// :name is a bound parameter from Values or Key.
+	// SQL lists custom statements to run for each entry, instead of writing to Table. They run in the fenced
+	// transaction. Use :name to bind a parameter from Values or Key.
 	SQL []string `json:",omitempty"`
 
-	// Func takes the place of SQL.
+	// Func is a Go function to call instead of running SQL statements.
 	Func WriteFunc `json:"-"`
 
-	// Values take the place of Columns for SQL and Func.
+	// Values declares the parameters for SQL or Func, and is used instead of Columns.
 	Values []Column `json:",omitempty"`
 
-	// Repeatable says that SQL or Func do no harm if they get an entry twice. Otherwise they need Take.
+	// Repeatable declares that SQL or Func is idempotent, so it can safely receive an entry twice. They require
+	// either Repeatable or Take.
 	Repeatable bool `json:",omitempty"`
 
-	// Quoted says that a JSON serializer has written the values, as those of Spring and Redisson do. Texts lose
-	// their quotes, null is NULL, and the fields of a hash or stream are also found under their names in quotes.
-	// Engine.Load refuses such a mapping.
+	// Quoted decodes values written by a JSON serializer, such as Spring's or Redisson's. Strings are unquoted,
+	// null becomes NULL, and hash and stream fields are also looked up by their quoted names. Engine.Load refuses a
+	// mapping that uses Quoted.
 	//
-	// Only a mapping that mirrors whole keys needs Quoted for what can mean nothing else, such as "5", 5L or
-	// ["java.lang.Long",5] for a number.
+	// Unambiguous formats, such as "5", 5L or ["java.lang.Long",5] for a number, are recognized without Quoted,
+	// except in a mapping that mirrors whole keys.
 	Quoted bool `json:",omitempty"`
 }
 
-// Names returns the name of each mapping of a job: its Name, or else its Table. Mappings without a Name that share a
-// table are numbered, as in articles:1 and articles:2.
+// Names returns the effective name of each of a job's mappings: its Name if set, and otherwise its Table. Unnamed
+// mappings that share a table are numbered, as in articles:1 and articles:2.
 func Names(mappings []Mapping) []string {
 	names, users := make([]string, len(mappings)), make(map[string]int)
 	for i := range mappings {
@@ -156,20 +173,22 @@ func Names(mappings []Mapping) []string {
 	return names
 }
 
-// A Source is the type of keys on Redis. It decides how they become rows.
+// A Source is the data type of a mapping's Redis keys, which determines how they become rows.
 type Source string
 
-// The sources. Each element of a set, list or sorted set is a row, and all rows of a key
-// are replaced in one transaction. The comments name the fields that columns can take. If a
-// key has several rows, the first of these fields is the last column of the primary key.
+// Sources, and the fields that columns can read from each.
+//
+// A set, list or sorted set produces one row per element, and all of a Redis key's rows are replaced in one
+// transaction. For sources with several rows per Redis key, the first field listed is the last column of the
+// primary key.
 const (
-	Hashes     Source = "hash"   // one row: columns take fields
-	Strings    Source = "string" // one row: columns take "value"
-	Documents  Source = "json"   // strings that are JSON, one row: columns take paths
-	Sets       Source = "set"    // columns take "member"
-	Lists      Source = "list"   // columns take "position", from 0, and "value"
-	SortedSets Source = "zset"   // columns take "member" and "score"
-	Streams    Source = "stream" // each entry is a row that stays: columns take "id" and fields
+	Hashes     Source = "hash"   // one row; the hash fields
+	Strings    Source = "string" // one row; "value"
+	Documents  Source = "json"   // one row from a string containing JSON; JSON paths
+	Sets       Source = "set"    // "member"
+	Lists      Source = "list"   // "position" (zero-based) and "value"
+	SortedSets Source = "zset"   // "member" and "score"
+	Streams    Source = "stream" // one row per entry, kept after trimming; "id" and the entry's fields
 )
 
 // source returns the mapping's source, and Hashes for the zero value.
@@ -177,29 +196,29 @@ func (m *Mapping) source() Source { return cmp.Or(m.Source, Hashes) }
 
 const defaultLimit = 10_000
 
-// MaxLimit is the largest Mapping.Limit.
+// MaxLimit is the maximum Mapping.Limit.
 const MaxLimit = 1_000_000
 
-// MinScan is the shortest Mapping.Scan.
+// MinScan is the minimum interval for Mapping.Scan.
 const MinScan = time.Second
 
-// A Missing says what to do with a changed key that no longer exists.
+// Missing is the policy for a dirty key that doesn't exist in Redis.
 type Missing string
 
-// The policies. A missing key may have expired, so only Delete deletes its row.
+// Policies for missing keys. The key may merely have expired, so only Delete deletes its row.
 const (
-	Keep   Missing = "keep"   // leave the row as it is
+	Keep   Missing = "keep"   // leave the row unchanged
 	Park   Missing = "park"   // keep the row, and park the key
 	Delete Missing = "delete" // delete the row
 )
 
-// VersionColumn is a column that says which batch of which epoch wrote the row last. It is written if a
-// table has it.
+// VersionColumn is the name of an optional column that records the epoch and batch that last wrote each row. The
+// engine sets it if the table has it.
 const VersionColumn = dialect.VersionColumn
 
-// Covers reports whether m matches every key that other matches. Then other gets no key if
-// it comes after m. Covers recognizes simple cases only: the same pattern with other names
-// of parts, or with {id*} for {id}.
+// Covers reports whether m matches every Redis key that other matches, which makes other unreachable if it is
+// listed after m. It detects only simple cases: patterns that differ in their placeholder names, or where m has
+// {id*} in place of {id}.
 func (m *Mapping) Covers(other *Mapping) bool {
 	a, err := rows.ParsePattern(m.Keys)
 	if err != nil {
@@ -245,97 +264,107 @@ func hashMappings(mappings ...Mapping) string {
 	return hex.EncodeToString(sum[:6])
 }
 
-// Each makes a row of every field of a hash, member of a set or sorted set, or element of a list. The worker reads
-// such keys in pages, so they can have any size.
+// Each configures a mapping to write one row per hash field, set or sorted set member, or list element. The worker
+// reads these keys in pages, so they can be of any size.
 //
-// Columns take the parts of the patterns, or the fields "name" and "value" of a hash, or those that Source lists.
+// Columns can read the placeholders of any pattern, a hash entry's "name" and "value", or the fields listed under
+// [Source].
 type Each struct {
-	// Name is a pattern, as in Mapping.Keys, for the name of a field or for a member: "{user}::{post}". Names that
-	// do not fit are left alone. If the pattern has no colon, its parts may have some. Mappings with the same Keys
-	// can share a key if they have different patterns for Name.
+	// Name is a pattern for the field name or member, such as "{user}::{post}", with the syntax of Mapping.Keys.
+	// Entries that don't match are ignored. If the pattern contains no colon, its placeholders can match colons.
+	//
+	// Mappings with the same Keys can share a Redis key if their Name patterns differ.
 	Name string `json:",omitempty"`
 
-	// Value is a pattern for the value of a field, a member or an element: "{status}:{time}". Its last part takes
-	// the rest of the text. With EachJSON, columns take paths instead. A value that does not fit is parked.
+	// Value is a pattern for the field value, member or element, such as "{status}:{time}". The last placeholder
+	// captures the rest of the string. Set Value to EachJSON to read JSON paths instead. Values that don't match
+	// are parked.
 	Value string `json:",omitempty"`
 
-	// Path leads to an array or map in JSON, as Column.Field does; a single point is the whole text. Each of its
-	// elements gives a row. The JSON is that of a string, of each member or element, or of a field of a hash or stream
-	// that Path begins with. With EachJSON, it is that of each field of a hash.
+	// Path selects a JSON array or map, and expands it into one row per element. It has the syntax of Column.Field,
+	// where "." is the whole document.
 	//
-	// Columns take paths inside the element, or "value" for all of it, "position" in an array, and "name" in a map. "$.id"
-	// is a path in the value around the elements. Unless Name applies to fields or members, it applies to the names in
-	// the map. The rows of one value are written or parked together, so Mapping.Limit applies.
+	// The JSON comes from a string, from each member or element, or from the hash or stream field named at the
+	// start of Path. With EachJSON, it comes from every field of a hash. Columns can read:
+	//
+	//   - a path within the element, or "value" for the whole element
+	//   - "position" for the index in an array, or "name" for the name in a map
+	//   - a path within the enclosing value, such as "$.id"
+	//
+	// The Name pattern matches the names in the map, unless it already applies to fields or members. All rows from
+	// one value are written or parked together, so Mapping.Limit applies.
 	Path string `json:",omitempty"`
 
-	// Oldest is the end of a list from which Mapping.Take removes elements. The zero value is Left.
+	// Oldest is the end of a list that Mapping.Take consumes from. It defaults to Left.
 	Oldest End `json:",omitempty"`
 }
 
-// EachJSON is the Each.Value for values that are JSON.
+// EachJSON is a special Each.Value that parses each value as JSON.
 const EachJSON = "json"
 
 // An End is one end of a list.
 type End string
 
-// The ends.
+// List ends, for Each.Oldest.
 const (
-	Left  End = "left"  // for an application that calls RPUSH
-	Right End = "right" // for one that calls LPUSH
+	Left  End = "left"  // use with RPUSH
+	Right End = "right" // use with LPUSH
 )
 
-// A Write says which rows a mapping may change.
+// Write is a mapping's write mode, which determines whether it inserts rows, updates them, or both.
 type Write string
 
-// The ways to write.
+// Write modes.
 const (
-	Upsert Write = "upsert" // make missing rows, and change existing ones
-	Update Write = "update" // change the mapped columns of existing rows; never make or delete a row
-	Insert Write = "insert" // make missing rows, and leave existing ones alone; without a Key, append
+	Upsert Write = "upsert" // insert missing rows and update existing ones
+	Update Write = "update" // update the mapped columns of existing rows; never insert or delete
+	Insert Write = "insert" // only insert missing rows; without Mapping.Key, append rows
 )
 
-// A NoRow says what becomes of a value that needs a row which does not exist.
+// NoRow is the policy for a value whose target row or parent row doesn't exist.
 type NoRow string
 
-// The policies for missing rows.
+// Policies for missing rows.
 const (
 	NoRowPark NoRow = "park" // park the value
-	NoRowDrop NoRow = "drop" // forget the value
+	NoRowDrop NoRow = "drop" // discard the value
 )
 
-// A Merge says how a new value and the stored value of a column become one. A stored NULL counts as no value, and
-// a new NULL changes nothing.
+// A Merge is a rule for combining a new value with the one stored in a column. A stored NULL counts as no value,
+// and a new NULL leaves the column unchanged.
 type Merge string
 
-// The ways to merge.
+// Merge rules.
 const (
-	Add   Merge = "add"   // the sum; it needs Mapping.Take
-	Max   Merge = "max"   // the larger number, or the later time
-	First Merge = "first" // the stored value: the column is set only in a new row, or while it is NULL
+	Add   Merge = "add"   // add to the stored value; requires Mapping.Take
+	Max   Merge = "max"   // keep the larger number or the later time
+	First Merge = "first" // set the column only in a new row, or if it is NULL
 )
 
-// An Absent says what becomes of a column whose field is missing, and that has no Default.
+// Absent is the policy for a column whose field is missing and that has no Default.
 type Absent string
 
-// The policies for missing fields.
+// Policies for missing fields.
 const (
-	AbsentNull Absent = "null" // the column becomes NULL
-	AbsentKeep Absent = "keep" // the column stays as it is; in a new row, it gets the table's default
+	AbsentNull Absent = "null" // set the column to NULL
+	AbsentKeep Absent = "keep" // leave the column unchanged; a new row gets the table's default
 )
 
-// A WriteFunc writes entries in the fenced transaction, in the order in which they were read. It must not end the
-// transaction, and should have no effects outside of it: after a rollback, it gets the same entries again.
+// A WriteFunc writes entries within the engine's fenced transaction. It receives them in the order they were read.
+// It must not commit or roll back tx, and should have no side effects outside tx, because it receives the same
+// entries again after a rollback.
 //
-// If it returns an error, the engine calls it with fewer entries until it has found the one to park. That does not
-// apply to errors of the database that no entry has caused, such as a lost connection or a missing table, if the
-// function returns them unchanged or wrapped.
+// If it returns an error, the engine retries with fewer entries until it isolates the one to park. The exception is
+// a database error that no entry caused, such as a lost connection or a missing table. Return database errors
+// unchanged or wrapped, so that the engine can recognize them.
 type WriteFunc func(ctx context.Context, tx *sql.Tx, entries []Entry) error
 
-// An Entry is a key, or with Mapping.Each one of its fields, members or elements.
+// An Entry is one item passed to a [WriteFunc]: a Redis key or, with Mapping.Each, one of its fields, members or
+// elements.
 type Entry struct {
 	Key string
 
-	// Values has a value for each name in Mapping.Key and Mapping.Values: nil, or by its Type an int64, uint64,
-	// float64, bool, []byte, time.Time or string.
+	// Values maps each name in Mapping.Key and Mapping.Values to its value. A value is nil or, depending on its
+	// Type, an int64, uint64, float64, bool, []byte, time.Time or string.
 	Values map[string]any
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// Check returns everything that is wrong with the mapping, joined, or nil.
+// Check validates the mapping. It returns all problems joined into one error, or nil.
 func (m *Mapping) Check() error {
 	errs := slices.Concat(m.checkTarget(), m.checkColumns(), m.checkOptions(), m.checkSourceOptions(), m.checkOwner(), m.checkNumbers())
 	if shape, known := rows.ShapeOf(string(m.source())); !known {
@@ -176,9 +176,9 @@ func (m *Mapping) checkOwner() (errs []error) {
 		"missing: delete needs a row for each entry: add a column for its name or for a part of it to key"))
 }
 
-// A ConflictError says that a mapping does not go with the others of its job.
+// A ConflictError reports that a mapping conflicts with another in the same job.
 type ConflictError struct {
-	Index  int // of the mapping
+	Index  int // the index of the conflicting mapping
 	Keys   string
 	Reason string
 }
@@ -187,8 +187,8 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("flush: mapping of %q: %s", e.Keys, e.Reason)
 }
 
-// CheckMappings returns what is wrong with the mappings of a job as a whole, joined, or nil: two have the same name,
-// one would never get a key, or one would delete the rows of another. Each error is a *ConflictError.
+// CheckMappings checks a job's mappings for conflicts: duplicate names, an unreachable mapping, or one that would
+// delete another's rows. It returns a [*ConflictError] for each, joined into one error, or nil.
 func CheckMappings(mappings []Mapping) error {
 	var errs []error
 	names := Names(mappings)

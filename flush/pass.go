@@ -45,13 +45,16 @@ type pendingBatch struct {
 
 func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.HasWork }
 
-// Pass flushes until no key is dirty, and returns what it did. It stops at the first error. If another transaction has
-// locked some rows, it writes the others, and returns an error unless those become free within five seconds.
-// An error that matches sqlfence.ErrFenced or ErrSteppedDown ends the session, and the
-// caller should release the lease. An error that matches ErrPaused means that an operator has paused
-// the job, that a load runs, or that the job is halted (ErrEmptied). Keys that were not flushed stay marked.
+// Pass flushes until no keys are dirty or an error occurs, and returns the counters for its work. Keys that weren't
+// flushed stay dirty. It starts by searching for the keys of mappings that use Take, Follow, Changed or a fixed key
+// name, unless they set Scan.
 //
-// Pass first looks for the keys of mappings that have Take, Follow, Changed or a fixed key, and no Scan.
+// If another transaction has locked some rows, Pass writes the rest, and returns an error unless the locks are
+// released within five seconds.
+//
+// An error that matches [sqlfence.ErrFenced] or [ErrSteppedDown] ends the session, and the caller should release
+// the lease. An error that matches [ErrPaused] means that an operator paused the job, a load is running, or the job
+// is halted ([ErrEmptied]).
 func (s *Session) Pass(ctx context.Context) (Stats, error) {
 	if polled := s.engine.job.Routes.Scanned().Filter(func(r *route.Route) bool { return r.IsPolled }); len(polled) > 0 {
 		const marksDeletes = true

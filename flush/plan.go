@@ -18,87 +18,90 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// PlanOptions limit the work of Engine.Plan.
+// PlanOptions configures [Engine.Plan].
 type PlanOptions struct {
-	Keys     int            // most marks to look at, and most entries of each mapping; 0 means all
-	Changes  int            // how many changes of each table to return; 0 means 10
+	Keys     int            // maximum dirty keys, and entries per mapping, to examine; 0 means all
+	Changes  int            // maximum changes to return per table; 0 means 10
 	Progress func(Progress) // may be nil
 }
 
-// A Plan is what a pass would do now.
+// A Plan describes what a pass would do if it ran now.
 type Plan struct {
-	Keys       int         `json:"keys"` // marks that were looked at
+	Keys       int         `json:"keys"` // dirty keys examined
 	Tables     []TablePlan `json:"tables"`
-	Parked     []Parked    `json:"parked,omitempty"` // some of the keys that would be parked
+	Parked     []Parked    `json:"parked,omitempty"` // a sample of the keys that would be parked
 	Unmapped   int         `json:"unmapped"`         // keys that match no mapping, and would be parked
 	Pauses     []Pause     `json:"pauses,omitempty"`
 	WouldPause []Pause     `json:"would_pause,omitempty"` // see Engine.PreviewPauses
-	Entries    int         `json:"entries,omitempty"`     // keys, fields, members and elements that were looked at without a mark of their own
+	Entries    int         `json:"entries,omitempty"`     // keys, fields, members and elements examined that weren't individually marked
 }
 
-// A TablePlan is what a pass would do for a mapping. With Mapping.Each, its numbers count entries instead of keys.
+// A TablePlan is the part of a [Plan] for one mapping. With Mapping.Each, it counts entries instead of Redis keys.
 type TablePlan struct {
 	Table   string   `json:"table"`
 	Insert  int      `json:"insert"`  // keys that have no row
-	Update  int      `json:"update"`  // keys whose row is different
-	Same    int      `json:"same"`    // keys whose row is right
+	Update  int      `json:"update"`  // keys that differ from their row
+	Same    int      `json:"same"`    // keys that match their row
 	Delete  int      `json:"delete"`  // keys whose rows would be deleted
-	Missing int      `json:"missing"` // keys that no longer exist, and whose rows would be kept
-	Park    int      `json:"park"`    // keys whose value can't become a row
-	Held    int      `json:"held"`    // keys of all these that are put aside, because the mapping is paused
+	Missing int      `json:"missing"` // missing keys whose rows would be kept
+	Park    int      `json:"park"`    // keys whose value can't be converted to a row
+	Held    int      `json:"held"`    // keys counted above that are held back because the mapping is paused
 	Changes []Change `json:"changes,omitempty"`
 
-	Run     int       `json:"run,omitempty"`      // entries that Mapping.SQL or Mapping.Func would get
-	NoRow   int       `json:"no_row,omitempty"`   // entries of Park and Drop for which Update finds no row
-	Drop    int       `json:"drop,omitempty"`     // entries that would be forgotten, see NoRowDrop
-	Take    int       `json:"take,omitempty"`     // entries that would leave Redis, also to be parked or dropped
-	Stay    int       `json:"stay,omitempty"`     // keys and names that do not fit the mapping, and are left alone
-	Staying []Staying `json:"staying,omitempty"`  // some of them
-	HasMore bool      `json:"has_more,omitempty"` // Redis has entries beyond PlanOptions.Keys
+	Run     int       `json:"run,omitempty"`      // entries that would be passed to Mapping.SQL or Mapping.Func
+	NoRow   int       `json:"no_row,omitempty"`   // entries counted in Park or Drop because Update finds no row
+	Drop    int       `json:"drop,omitempty"`     // entries that NoRowDrop would discard
+	Take    int       `json:"take,omitempty"`     // entries that would be consumed, including parked and dropped ones
+	Stay    int       `json:"stay,omitempty"`     // keys and entry names ignored because they don't match the mapping
+	Staying []Staying `json:"staying,omitempty"`  // a sample of those counted in Stay
+	HasMore bool      `json:"has_more,omitempty"` // the PlanOptions.Keys limit left some entries unexamined
 
-	// Unmatched counts the keys that begin like the pattern, up to its first part, and fit no mapping. With
-	// PlanOptions.Keys, there may be more.
+	// Unmatched counts the keys that start with the pattern's literal prefix but match no mapping. If
+	// PlanOptions.Keys is set, it is a lower bound.
 	Unmatched        int    `json:"unmatched,omitempty"`
 	UnmatchedExample string `json:"unmatched_example,omitempty"`
 
-	// Warnings say which fields Take would lose, that the numbers in Redis would lower most stored ones, or that no key
-	// fits although one differs only by a prefix or by quotes. They are for people, and may change.
+	// Warnings are meant for display, and their wording may change. They report that:
+	//
+	//   - Take would lose some fields
+	//   - the numbers in Redis would decrease most of the stored ones
+	//   - no key matches, but one differs only by a prefix or quotes
 	Warnings []string `json:"warnings,omitempty"`
 
-	SQL     string `json:"sql"`               // the statements of a pass
+	SQL     string `json:"sql"`               // the statements that a pass would run
 	DDL     string `json:"ddl,omitempty"`     // the statement that would create a missing table
-	Problem string `json:"problem,omitempty"` // why the table can't be written to
+	Problem string `json:"problem,omitempty"` // why the table isn't writable
 }
 
-// A Staying is a key, or one of its fields or members, that a mapping leaves alone.
+// Staying describes a Redis key, field or member that a mapping ignores.
 type Staying struct {
 	Key    string `json:"key"`
 	Entry  string `json:"entry,omitempty"`
 	Reason string `json:"reason"`
 }
 
-// A Change is what a pass would do with one key or entry.
+// A Change describes the planned write for one Redis key or entry.
 type Change struct {
 	Key     string         `json:"key"`
 	Do      string         `json:"do"` // insert, update, delete, drop, or run for Mapping.SQL and Mapping.Func
 	Columns []ColumnChange `json:"columns,omitempty"`
 	Entry   string         `json:"entry,omitempty"` // the field, member or position
-	Row     string         `json:"row,omitempty"`   // the key of the row that an entry updates, such as id = 7
+	Row     string         `json:"row,omitempty"`   // identifies the row that the entry updates, as in "id = 7"
 }
 
-// A ColumnChange is a value before and after.
+// A ColumnChange holds a column's current and planned values.
 type ColumnChange struct {
 	Column string `json:"column"`
-	Old    string `json:"old"` // "" if there is no row
+	Old    string `json:"old"` // empty if the row doesn't exist
 	New    string `json:"new"`
 }
 
-// Plan says what a pass would do, and writes nothing, neither to Redis nor to the
-// database. It leaves out keys that an application has put into a set in its own
-// transaction, until a pass has given them versions.
+// Plan performs a dry run of a pass. It doesn't write to Redis or the database, and doesn't run Mapping.SQL or
+// Mapping.Func.
 //
-// Plan finds fixed keys and those of mappings with Take or Follow by itself, and with a Scan all keys that are not simply
-// mirrored. It runs neither Mapping.SQL nor Mapping.Func.
+// In addition to dirty keys, Plan examines keys with a fixed name, the keys of mappings that use Take or Follow,
+// and those of mappings that use Scan and aren't plain mirrors. It omits keys that the application added to a dirty
+// set in its own transaction, until a pass has assigned them versions.
 func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error) {
 	if o.Keys < 0 || o.Changes < 0 {
 		return nil, errors.New("flush: plan: a number of keys can't be negative")

@@ -20,20 +20,20 @@ var markSource string
 
 var markScript = script.New(markSource)
 
-// MarkScript returns the source of the script that writes and marks in one step, for
-// producers in any language. Call it with EVAL and the four keys of Keys.Mark. Its header
-// describes the arguments; docs/guides/flush.md#the-script has examples.
+// MarkScript returns the Lua script that atomically writes a key and marks it as dirty, for use from any language.
+// Run it with EVAL and the four keys from [Keys.Mark]. The script's header documents its arguments, and
+// docs/guides/flush.md#the-script has examples.
 func MarkScript() string { return markSource }
 
-// A Producer changes keys on Redis and marks them, in one atomic step and one
-// round trip. It is safe for concurrent use.
+// A Producer writes Redis keys and marks them as dirty, atomically and in one round trip. It is safe for concurrent
+// use.
 type Producer struct {
 	keys   Keys
 	marker ledger.Marker
 }
 
-// NewProducer makes a producer for a job. The prefix must be that of the engine; ""
-// means the default.
+// NewProducer returns a producer for a job. The prefix must match the engine's. If empty,
+// [lockkeeper.DefaultPrefix] is used.
 func NewProducer(conn lockkeeper.Conn, prefix, job string) (*Producer, error) {
 	if conn == nil {
 		return nil, errors.New("flush: nil Conn")
@@ -44,8 +44,8 @@ func NewProducer(conn lockkeeper.Conn, prefix, job string) (*Producer, error) {
 	return &Producer{marker: ledger.Marker{Conn: conn, Script: markScript}, keys: KeysOf(prefix, job)}, nil
 }
 
-// Set sets fields of the hash at key, given as field, value, field, value, and keeps
-// its other fields, as HSET does.
+// Set sets fields in the hash at key, and marks the key as dirty. Like HSET, it takes alternating field names and
+// values, and leaves other fields unchanged.
 func (p *Producer) Set(ctx context.Context, key string, fieldsAndValues ...string) error {
 	if len(fieldsAndValues) == 0 || len(fieldsAndValues)%2 != 0 {
 		return fmt.Errorf("flush: set %q: %d fields and values: they come in pairs", key, len(fieldsAndValues))
@@ -54,20 +54,21 @@ func (p *Producer) Set(ctx context.Context, key string, fieldsAndValues ...strin
 	return err
 }
 
-// Delete deletes the key, and records that its row must be deleted.
+// Delete deletes key and marks its row for deletion.
 func (p *Producer) Delete(ctx context.Context, key string) error {
 	_, err := p.Do(ctx, key, "DEL")
 	return err
 }
 
-// Do runs any write command that changes one key, and returns its reply, such as
-// Do(ctx, "player:7", "HINCRBY", "points", "10"). DEL, UNLINK and GETDEL record a
-// delete, and other commands a new value. After an error that is no
-// *lockkeeper.ReplyError, the command may have run; if it has, the key is marked.
+// Do runs a single-key write command, marks the key, and returns the command's reply. For example, Do(ctx,
+// "player:7", "HINCRBY", "points", "10") increments a field. DEL, UNLINK and GETDEL mark the key as deleted, and
+// other commands mark it as updated.
 //
-// On a Redis Cluster the key needs the hash tag of the job, such as {players}:player:7. Otherwise
-// nothing is written, and the error matches ErrCluster. While that slot moves to another node, Do may have to wait
-// for the end of the move: until ctx ends, or for a minute if ctx has no deadline.
+// After any error other than a [*lockkeeper.ReplyError], the command may have run. If it did, the key is marked.
+//
+// On Redis Cluster, key must have the job's hash tag, as in {players}:player:7. Otherwise nothing is written, and
+// the error matches [ErrCluster]. If that hash slot is migrating, Do may wait for the migration to finish. It gives
+// up when ctx is canceled, or after a minute if ctx has no deadline.
 func (p *Producer) Do(ctx context.Context, key, command string, args ...string) (any, error) {
 	if key == "" || command == "" {
 		return nil, errors.New("flush: empty key or command")

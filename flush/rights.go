@@ -7,8 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// FurtherCommands returns the Redis commands that a worker needs for valid mappings, beyond those that
-// docs/operations/redis.md#rights lists for every worker. The names are in lower case.
+// FurtherCommands returns the lowercase names of the Redis commands that a worker needs for the given mappings,
+// which must be valid. It omits the permissions that every worker needs, which are listed in
+// docs/operations/redis.md#rights.
 func FurtherCommands(mappings []Mapping) (commands []string) {
 	if cmp.Or(checkEach(mappings)...) != nil {
 		return nil

@@ -14,9 +14,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// Scan compares all keys of one table's mapping with their digests, and marks those that differ, see
-// Mapping.Scan. The active process also does it on schedule. While the job is halted or is loaded, the error
-// matches ErrPaused.
+// Scan compares every Redis key in the mapping for table with its digest, and marks the changed keys as dirty. The
+// active worker also does this periodically; see Mapping.Scan. If the job is halted or a load is running, the error
+// matches [ErrPaused].
 func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 	routes, err := e.job.Routes.Named(table)
 	if err != nil || table == "" {
@@ -27,18 +27,19 @@ func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 	return ScanResult(result), err
 }
 
-// ErrScanFailed means that a scan for Engine.AwaitScans could not mark all changes.
+// ErrScanFailed indicates that a scan requested by [Engine.AwaitScans] couldn't mark all changes.
 var ErrScanFailed = scan.ErrFailed
 
 // scanPoll is how often AwaitScans looks for the answer.
 const scanPoll = 100 * time.Millisecond
 
-// AwaitScans returns when each mapping with a Scan has had a scan that began after the call. Then all earlier
-// changes are marked or flushed. It asks the active process for these scans, and for a comparison of Redis with the
-// database. If no process takes such requests, it scans by itself, but marks no deletes. While the job is halted,
-// it returns ErrEmptied or ErrRestored.
+// AwaitScans waits until every mapping that uses Scan, Changed, Take or a fixed key name has completed a scan that
+// started after the call. All earlier changes are then marked or flushed. For Take mappings, it waits until the
+// entries are written or parked.
 //
-// Fixed keys and mappings with Changed or Take count too. For those with Take, AwaitScans waits until the entries are written or parked.
+// It asks the active worker to run the scans and to compare Redis with the database. If no worker accepts such
+// requests, AwaitScans runs the scans itself, but marks no deletes. If the job is halted, it returns [ErrEmptied]
+// or [ErrRestored].
 func (e *Engine) AwaitScans(ctx context.Context) error {
 	scanned, err := e.awaitWorkerScans(ctx)
 	left := slices.DeleteFunc(e.job.Routes.Scanned(), func(r *route.Route) bool {
@@ -187,8 +188,9 @@ func explainFailedScan(scans []ScanResult, progress flushstate.Progress) error {
 	return nil
 }
 
-// A ScanRefusedError is the error of Engine.AwaitScans after a scan with ScanResult.Refused, and has the Table, Keys and
-// Gone of that result. It matches ErrScanFailed.
+// A ScanRefusedError is returned by [Engine.AwaitScans] when a scan refuses to delete rows because too many keys
+// have disappeared (ScanResult.Refused). Its Table, Keys and Gone fields come from that [ScanResult]. It matches
+// [ErrScanFailed].
 type ScanRefusedError = scan.RefusedError
 
 // ForgetScan takes the result of a mapping's last scan back, so that the status shows only that one is due.

@@ -13,14 +13,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// SQL is a Sink on a database/sql database. It is safe for concurrent use.
+// SQL is a [Sink] backed by database/sql. It is safe for concurrent use.
 type SQL struct{ db *sink.SQL }
 
 var _ Sink = (*SQL)(nil)
 
-// NewSQL makes a sink for the tables of mappings. An engine that writes to it may have these
-// mappings, or some of them, in any order. The caller closes the database, and opens it as the
-// constants of sqlfence.Dialect describe. NewSQL sends nothing.
+// NewSQL returns a sink for the tables in mappings, without contacting the database. An engine that writes to it
+// can use all or some of these mappings, in any order.
+//
+// Open db as documented for its [sqlfence.Dialect]. The caller is responsible for closing it.
 func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	fence, err := sqlfence.New(db, d)
 	if err != nil {
@@ -49,56 +50,65 @@ func (s *SQL) rowFinder() batch.RowFinder   { return s.db }
 func (s *SQL) tableSink() *sink.SQL         { return s.db }
 func (s *SQL) takeStore() take.Store        { return s.db }
 
-// Guard installs a check that runs before every transaction, and again after its commit, before the
-// marks are removed: for example that other processes still find the same database. If it returns an
-// error, the marks stay.
-// Call Guard before the sink is used. nil checks nothing.
+// Guard sets a check to run before each transaction, and again between the commit and the clearing of its marks. If
+// check returns an error, the keys stay dirty. It could verify, for example, that other processes still see the
+// same database.
+//
+// Call Guard before using the sink. A nil check disables it.
 func (s *SQL) Guard(check func() error) { s.db.Guard = check }
 
-// SetAddress names the place at which this process reaches the database, such as "db.example.com:5432/app". While no
-// worker is active, a server that the job does not know counts as the job's database only at a known address, or if it
-// shows that it has replicated from the last one. Without an address, the name of the database is enough then, so a copy
-// on another server passes too. See ErrOtherDatabase. Call SetAddress before the sink is used.
+// SetAddress sets the address that this process uses for the database, such as "db.example.com:5432/app". The
+// address helps to tell the job's database from a copy; see [ErrOtherDatabase]. Call SetAddress before using the
+// sink.
+//
+// While no worker is active, the job accepts an unknown server only if it is at a known address, or shows that it
+// replicated from the previous server. If no address is set, a matching database name is enough in that situation,
+// so a copy on another server is accepted too.
 func (s *SQL) SetAddress(address string) { s.db.Address = address }
 
-// Codes installs a function that returns the database's own code of a driver's error, for
-// drivers that ErrorCode does not know: the SQLSTATE of PostgreSQL, the error number of
-// MySQL and MariaDB, the primary result code of SQLite, in digits; "" for errors that
-// do not come from the database. Call it before the sink is used.
+// Codes sets the function that extracts database error codes, for drivers that [ErrorCode] doesn't support. Call it
+// before using the sink. The function must return:
+//
+//   - the SQLSTATE for PostgreSQL
+//   - the error number for MySQL and MariaDB, in digits
+//   - the primary result code for SQLite, in digits
+//   - "" for an error that didn't come from the database
 func (s *SQL) Codes(code func(error) string) { s.db.Code = code }
 
-// ErrorCode reads the code from errors with a method SQLState, as PostgreSQL's drivers have,
-// or Code, as modernc.org/sqlite has.
+// ErrorCode returns the database error code from an error that has a SQLState method, as in PostgreSQL drivers, or
+// a Code method, as in modernc.org/sqlite.
 func ErrorCode(err error) string { return dialect.ReadCode(err) }
 
-// Migration returns the SQL that Migrate runs.
+// Migration returns the statements that [SQL.Migrate] runs.
 func (s *SQL) Migration() string { return s.db.Migration() }
 
-// Migrate creates Lockkeeper's own tables, and the tables of the mappings with Create, if they do
-// not exist. It changes no existing table.
+// Migrate creates Lockkeeper's own tables, and those of mappings that set Create, if they don't exist. It never
+// alters an existing table.
 func (s *SQL) Migrate(ctx context.Context) error { return s.db.Migrate(ctx) }
 
-// Check implements Sink: the database answers, has Lockkeeper's own tables, and lets this user write to them.
+// Check implements [Sink]. It verifies that the database responds, and that Lockkeeper's own tables exist and are
+// writable by the current user.
 func (s *SQL) Check(ctx context.Context) error { return s.db.Check(ctx) }
 
-// CheckTables returns why the tables of the mappings do not fit, joined, or nil: a table or a
-// column is missing, the key has no index, or a statement does not prepare.
+// CheckTables checks the mappings against the schema. It reports missing tables and columns, key columns without an
+// index, and statements that can't be prepared, joined into one error.
 func (s *SQL) CheckTables(ctx context.Context) error { return s.db.CheckTables(ctx) }
 
-// CheckMappings returns for each mapping what CheckTables finds, or else what CheckWrites finds, joined.
+// CheckMappings checks each mapping as [SQL.CheckTables] does and, if it passes, as [SQL.CheckWrites] does. It
+// returns all problems joined into one error.
 func (s *SQL) CheckMappings(ctx context.Context) error { return s.db.CheckMappings(ctx) }
 
-// CheckWrites returns why the database would refuse all rows of a mapping although its table fits,
-// joined, or nil. A right may be missing, for example. CheckWrites writes nothing.
+// CheckWrites checks whether the database would reject all of a mapping's rows even though the schema matches, for
+// example because of a missing privilege. It writes nothing, and returns all problems joined into one error.
 func (s *SQL) CheckWrites(ctx context.Context) error { return s.db.CheckRights(ctx) }
 
-// CheckZones returns an error for each column that has Now and a Column.Zone where Column.StoredIn is evidently meant:
-// its type has no zone, and the database's is not UTC. A worker writes UTC to such a column.
+// CheckZones reports each [Now] column that sets Column.Zone where Column.StoredIn was evidently intended: the SQL
+// type has no time zone, and the database's time zone isn't UTC. A worker writes UTC to such a column.
 func (s *SQL) CheckZones(ctx context.Context) error { return s.db.CheckZones(ctx) }
 
-// Losses returns sentences about the columns that keep less than the types of the mappings, and change
-// values without an error: a DATETIME without a fraction, or a DECIMAL with fewer digits after the
-// point. In a key, such a column may give different keys the same row.
+// Losses returns warnings about columns that silently alter values because they store less than the mapped type,
+// such as a DATETIME without fractional seconds or a DECIMAL with fewer decimal places. In Mapping.Key, such a
+// column can make different Redis keys share a row.
 func (s *SQL) Losses(ctx context.Context) ([]string, error) {
 	ofTables, err := s.db.CollectWarnings(ctx, s.db.Tables.Losses)
 	if err != nil {
@@ -108,28 +118,28 @@ func (s *SQL) Losses(ctx context.Context) ([]string, error) {
 	return append(ofTables, ofStatements...), err
 }
 
-// SideEffects returns sentences about what the flush does to the database beyond the mapped columns. Above
-// all, it makes and deletes whole rows, also in a table that has other columns or cascades its deletes.
+// SideEffects returns warnings about how flushing affects data outside the mapped columns. In particular, it
+// inserts and deletes whole rows, even in tables with unmapped columns or cascading deletes.
 func (s *SQL) SideEffects(ctx context.Context) ([]string, error) {
 	return s.db.CollectWarnings(ctx, s.db.Tables.SideEffects)
 }
 
-// Identity returns a text that identifies this database. It is created at the first call, and kept
-// in the table lockkeeper_fence, so a restored backup has it too.
+// Identity returns the database's identifier, generating it on the first call. It is stored in the lockkeeper_fence
+// table, so a restored backup has the same identity.
 func (s *SQL) Identity(ctx context.Context) (string, error) { return s.db.Fence.Identity(ctx) }
 
-// Current returns the last claim of a job.
+// Current returns the job's most recent claim.
 func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 	return s.db.Current(ctx, job)
 }
 
-// Class implements Sink.
+// Class implements [Sink].
 func (s *SQL) Class(err error) Class { return Class(s.db.Classify(err)) }
 
-// Code returns the database's own code of an error, or "".
+// Code returns the database error code for err, or "" if it has none.
 func (s *SQL) Code(err error) string { return s.db.Code(err) }
 
-// Claim implements Sink.
+// Claim implements [Sink].
 func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Term, error) {
 	claim, err := s.db.Claim(ctx, job, holder)
 	if err != nil {

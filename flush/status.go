@@ -15,87 +15,89 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A Status is the state of a job on Redis.
+// Status is a job's state, as recorded in Redis.
 type Status struct {
-	Dirty    int           // changed keys that are not flushed, with Unaged, Waiting and Held
-	Oldest   time.Duration // how long the oldest of them has been dirty
-	Unaged   int           // of them, those that an application has put into a set: their age is unknown
-	Waiting  int           // of them, those whose rows are tried again later, because they are locked or refer to missing ones
-	Held     []Held        // of them, those of mappings that are or were paused
-	Parked   int           // keys that can't be flushed
-	Epoch    int64         // of the worker that may acknowledge; 0 if there was none
-	Pauses   []Pause       // of the job and of its mappings
-	Members  []Member      // the processes, the active one first
-	Config   string        // of this engine's mappings, as in Member; to an observer, that of the newest process
-	StepDown int64         // the epoch that was last asked to end
+	Dirty    int           // keys waiting to be flushed, including Unaged, Waiting and Held
+	Oldest   time.Duration // the age of the oldest pending change
+	Unaged   int           // dirty keys of unknown age, which the application added to a dirty set
+	Waiting  int           // dirty keys awaiting a retry because of a locked row or a missing parent row
+	Held     []Held        // dirty keys held back for mappings that are or were paused
+	Parked   int           // keys in the dead-letter queue
+	Epoch    int64         // the epoch that is allowed to acknowledge writes; 0 if there hasn't been one
+	Pauses   []Pause       // pauses of the job and its mappings
+	Members  []Member      // the workers, with the active one first
+	Config   string        // this engine's Member.Config; for an observer, the newest worker's
+	StepDown int64         // the last epoch that was asked to step down
 
-	Stranded int      // of the dirty keys, those that were put aside for a table that this engine does not have
+	Stranded int      // dirty keys held back for a table that this engine doesn't know
 	Emptied  *Emptied // nil unless the job is halted because Redis has lost its data
-	Loading  bool     // a load keeps the workers from writing
+	Loading  bool     // a running load has suspended writes
 
-	Polls    bool      // the job has mappings with Take or a fixed key, whose changes only the active process sees
-	Backlogs []Backlog // of the mappings with Take, as the active process reports them; Oldest covers them, Dirty does not
-	Busy     int       // of the entries in Backlogs, those that are taken, and wait for rows that are locked or missing
-	Restored time.Time // since when the job takes nothing, see ErrRestored; zero if it is not halted
-	Gap      *Gap      // the size of that loss; nil if it is unknown
+	Polls    bool      // some mappings use Take or a fixed key, so only the active worker sees their changes
+	Backlogs []Backlog // the active worker's backlog per Take mapping; included in Oldest, but not in Dirty
+	Busy     int       // consumed entries in Backlogs that are waiting for locked or missing rows
+	Restored time.Time // when Take mappings halted with ErrRestored; zero if they aren't halted
+	Gap      *Gap      // how much that restore lost; nil if unknown
 
-	Rewriting    bool     // the database has gone back in time, and not all keys are marked again yet
-	Losses       []Loss   // of the last 24 hours, after which the job has gone on
-	StrandedJobs []string // former jobs of these keys that have left taken entries, and that no process runs
+	Rewriting    bool     // the database reverted to an earlier state, and keys are still being marked for rewriting
+	Losses       []Loss   // data losses in the last 24 hours that didn't halt the job
+	StrandedJobs []string // previous jobs for these keys that left consumed entries behind and have no workers
 
-	// Successor is the job that has taken over all mappings of this one, as after a rename. It is "" if this job has something
-	// left that the other one does not flush.
+	// Successor names the job that has taken over all of this job's mappings, for example after a rename. It is
+	// empty if this job still has data that the other job doesn't flush.
 	Successor string
 
-	Mappings MappingCounts // of this engine; to an observer, those of the workers
+	Mappings MappingCounts // this engine's mappings; for an observer, the workers'
 
 	scanRequest int64
 	busyEntries ledger.BusyList // the IDs of the entries in Busy
 }
 
-// MappingCounts say which kinds of mappings a job has. The ways to end a halt depend on them.
+// MappingCounts counts a job's mappings by kind, which determines the recovery options for a halt.
 type MappingCounts struct {
-	All        int `json:"all"` // 0 if nothing is known
+	All        int `json:"all"` // 0 if unknown
 	Taking     int `json:"taking"`
-	NeedLoad   int `json:"need_load"`  // would harm their rows after Redis has lost their keys, see Engine.Load
-	Unloadable int `json:"unloadable"` // of NeedLoad, those whose keys do not follow from their rows
+	NeedLoad   int `json:"need_load"`  // mappings that would corrupt their rows after Redis loses their keys; see Engine.Load
+	Unloadable int `json:"unloadable"` // mappings in NeedLoad whose keys can't be reconstructed from their rows
 }
 
-// A Held says how many changes of a mapping are put aside, because it is or was paused.
+// Held counts the changes that are held back because their mapping is or was paused.
 type Held struct {
 	Table  string
 	Keys   int
 	Oldest time.Duration
 }
 
-// A Loss says that Redis or the database has lost data, and that the job had no reason to halt.
+// A Loss records a data loss in Redis or the database that didn't require the job to halt.
 type Loss struct {
 	Kind string    `json:"kind"` // redis_writes, redis_emptied, database, entries, parked or unwritten
-	At   time.Time `json:"at"`   // when a process noticed the last one of this kind, by the clock of Redis
+	At   time.Time `json:"at"`   // when the latest loss of this kind was detected, by the Redis clock
 	Text string    `json:"text"`
 }
 
-// Emptied describes the halt of a job whose data Redis has lost, see ErrEmptied.
+// Emptied describes a halt caused by data loss in Redis. See [ErrEmptied].
 type Emptied struct {
-	Since  time.Time `json:"since"`            // when a process noticed the loss, by the clock of Redis
-	Loaded []string  `json:"loaded,omitempty"` // the tables that were loaded since
+	Since  time.Time `json:"since"`            // when the loss was detected, by the Redis clock
+	Loaded []string  `json:"loaded,omitempty"` // the tables loaded since then
 
-	GoneBack bool `json:"gone_back,omitempty"` // Redis has older data than the rows, as after a start from a snapshot
+	GoneBack bool `json:"gone_back,omitempty"` // Redis has older data than the database, as after restoring a snapshot
 
-	// With GoneBack, these say for how long Redis has lost its writes at most, and about when. They are zero if that is unknown.
+	// If GoneBack is set, these fields give the maximum length and approximate time of the period whose writes
+	// Redis lost. They are zero if unknown.
 	LostSeconds float64   `json:"lost_seconds,omitempty"`
 	LostAt      time.Time `json:"lost_at,omitzero"`
 }
 
-// A Gap says how far Redis and the database are apart, see ErrRestored.
+// A Gap describes how far Redis and the database have diverged after a restore. See [ErrRestored].
 type Gap struct {
-	// Older is "database" if that has lost taken entries, and "redis" if that has entries again that are written.
+	// Older is the side that is behind: "database" if it lost consumed entries, or "redis" if entries that were
+	// already written have reappeared there.
 	Older   string  `json:"older"`
-	Entries int64   `json:"entries"`           // at most so many
-	Seconds float64 `json:"seconds,omitempty"` // they were taken within this time; 0 if that is unknown
+	Entries int64   `json:"entries"`           // an upper bound on the entries affected
+	Seconds float64 `json:"seconds,omitempty"` // the period over which they were consumed; 0 if unknown
 }
 
-// Status reads the state of the job, usually in one round trip. Any process may call it.
+// Status returns the job's current state, usually in one round trip. Any process can call it.
 func (e *Engine) Status(ctx context.Context) (Status, error) {
 	stored, err := e.job.Ledger.ReadStatus(ctx)
 	if err != nil {
@@ -237,16 +239,17 @@ func (s *Status) judgeProgress() flushstate.Progress {
 	return flushstate.JudgeFlush(facts)
 }
 
-// IsReady reports whether Run has found that this process could work: it has reached the job's database, and that has
-// Lockkeeper's tables. A halt or a pause does not matter. It sends no request, so it suits a readiness probe.
+// IsReady reports whether [Engine.Run] has reached the job's database and found Lockkeeper's tables there. Halts
+// and pauses don't affect the result. It sends no requests, so it is suitable for a readiness probe.
 func (e *Engine) IsReady() bool {
 	e.self.mu.Lock()
 	defer e.self.mu.Unlock()
 	return e.self.me.Ready
 }
 
-// IsEmptied reports whether the job is halted, or will halt as soon as a worker notices that Redis has lost its data, or has
-// gone back in time. It writes nothing. With Config.AcceptEmpty, no job halts.
+// IsEmptied reports whether the job is halted, or will halt once a worker detects that Redis lost its data or was
+// restored from an older snapshot. It is read-only. With Config.AcceptEmpty, the job doesn't halt for these
+// reasons.
 func (e *Engine) IsEmptied(ctx context.Context, s *SQL) (bool, error) {
 	return e.guard.IsEmptied(ctx, guard.Database{Identity: s.Identity, Current: s.Current, Store: s.db})
 }

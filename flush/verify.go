@@ -9,67 +9,70 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 )
 
-// VerifyOptions say what Engine.Verify compares, and whether it repairs differences.
+// VerifyOptions configures [Engine.Verify].
 type VerifyOptions struct {
-	// Table is the name or table of the mappings to verify; "" means all.
+	// Table selects mappings by name or table. If empty, all mappings are verified.
 	Table string
 
-	// Sample is how many keys of each mapping are compared, chosen at random. 0 compares
-	// all keys, and also looks for rows without a key.
+	// Sample is the number of randomly chosen Redis keys to compare per mapping. If zero, Verify compares all keys,
+	// and also looks for orphans: rows without a Redis key.
 	Sample int
 
-	// Repair marks the keys that differ, so that the active process flushes them again. If Redis has
-	// lost the job's data, Verify refuses that with ErrEmptied.
+	// Repair marks mismatched keys as dirty, so that the active worker flushes them again. If Redis has lost the
+	// job's data, Verify refuses to repair and returns ErrEmptied.
 	Repair bool
 
-	// Deletes is, with Repair, the largest share of a table's rows, from 0 to 1, that may
-	// be deleted because their keys no longer exist. If there are more, none is deleted.
+	// Deletes lets Repair delete orphans, up to this fraction of a table's rows, from 0 to 1. If there are more
+	// orphans than that, none are deleted.
 	Deletes float64
 
-	// Differences is how many differences of each mapping are returned. 0 means 20.
+	// Differences is the maximum number of differences to return per mapping. If zero, the limit is 20.
 	Differences int
 
-	// Progress, which may be nil, is called from time to time.
+	// Progress, if non-nil, is called periodically.
 	Progress func(Progress)
 }
 
-// Verified is the result for one mapping. With Mapping.Each, it counts entries instead of keys, except in Repaired.
+// Verified is the result of verifying one mapping. With Mapping.Each, it counts entries instead of Redis keys,
+// except in Repaired.
 type Verified struct {
 	Table      string `json:"table"`
-	Keys       int    `json:"keys"` // that were compared
-	Rows       int    `json:"rows"` // that were checked for a key
+	Keys       int    `json:"keys"` // Redis keys compared
+	Rows       int    `json:"rows"` // rows checked for a corresponding Redis key
 	Same       int    `json:"same"`
-	Differ     int    `json:"differ"`     // keys whose rows are wrong
-	Orphans    int    `json:"orphans"`    // rows, or groups of rows, whose key no longer exists
-	Pending    int    `json:"pending"`    // keys that have changed and are not flushed yet, which counts as no difference
-	Parked     int    `json:"parked"`     // keys that are parked
-	Unreadable int    `json:"unreadable"` // keys whose value can't become a row, and that are not parked
-	Repaired   int    `json:"repaired"`   // keys that were marked
-	Deleted    int    `json:"deleted"`    // keys that were marked as deleted
-	TooMany    bool   `json:"too_many"`   // there are more orphans than may be deleted, so none is deleted
+	Differ     int    `json:"differ"`     // keys that don't match their rows
+	Orphans    int    `json:"orphans"`    // rows, or groups of rows, without a Redis key
+	Pending    int    `json:"pending"`    // keys with unflushed changes, which don't count as differences
+	Parked     int    `json:"parked"`     // keys in the dead-letter queue
+	Unreadable int    `json:"unreadable"` // keys that can't be converted to a row but aren't parked
+	Repaired   int    `json:"repaired"`   // keys marked as dirty
+	Deleted    int    `json:"deleted"`    // keys marked as deleted
+	TooMany    bool   `json:"too_many"`   // the orphans exceed VerifyOptions.Deletes, so none are deleted
 
-	Differences []Difference `json:"differences,omitempty"` // some of them
+	Differences []Difference `json:"differences,omitempty"` // a sample of the differences
 
-	Dropped     int    `json:"dropped,omitempty"`      // keys that have no row, which NoRowDrop allows
-	KeepsRows   bool   `json:"keeps_rows,omitempty"`   // the mapping deletes no rows, so rows without a key are not looked for
-	NotCompared string `json:"not_compared,omitempty"` // why Verify can't judge the mapping
+	Dropped     int    `json:"dropped,omitempty"`      // keys without a row, as allowed by NoRowDrop
+	KeepsRows   bool   `json:"keeps_rows,omitempty"`   // the mapping never deletes rows, so the orphan check was skipped
+	NotCompared string `json:"not_compared,omitempty"` // why the mapping can't be verified
 }
 
-// A Difference is a difference between a key and its row.
+// A Difference describes a mismatch between a Redis key and its row.
 type Difference struct {
 	Key      string `json:"key"`
 	Table    string `json:"table"`
-	Column   string `json:"column,omitempty"` // "" means the whole row
-	Redis    string `json:"redis"`            // the value that the row should have, or "no key"
-	Database string `json:"database"`         // the value that the row has, or "no row"
+	Column   string `json:"column,omitempty"` // empty for the whole row
+	Redis    string `json:"redis"`            // the expected value, or "no key"
+	Database string `json:"database"`         // the stored value, or "no row"
 	Entry    string `json:"entry,omitempty"`  // the field, member or position, with Mapping.Each
 }
 
-// Verify compares keys with their rows, field by field, while both may change: a marked key is no
-// difference, and a key that seems to differ is read again. A change that a running worker will find by itself is
-// no difference either, if it follows the keys, or if they keep changing during the call. Of streams, it only checks that the
-// database has their entries. A key differs if flushing it would change its row, so with Max the row may be larger.
-// Some mappings can't be judged, see Verified.NotCompared.
+// Verify compares Redis keys with their rows, field by field. A key differs if flushing it would change its row, so
+// a column that uses [Max] may hold a larger value. For streams, Verify checks only that the entries exist in the
+// database. Some mappings can't be verified; see Verified.NotCompared.
+//
+// Both sides may change during the call. Verify rereads any key that appears to differ, and doesn't count dirty
+// keys as differences. Nor does it count changes that a running worker will detect on its own, provided that the
+// worker uses Follow for those keys or they keep changing during the call.
 func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verified, error) {
 	routes, err := e.job.Routes.Named(o.Table)
 	if err != nil {

@@ -1,23 +1,23 @@
-# Write when each user was last seen. A time never replaces a later one.
+# Record when each user was last seen. An older timestamp never overwrites a newer one.
 #
-# The table:
+# Create the table:
 #   sql> CREATE TABLE users (id bigint PRIMARY KEY, name text NOT NULL, last_seen timestamp NULL)
 #   sql> INSERT INTO users VALUES (42, 'Ann', NULL)
-# The application, with seconds since 1970:
+# The application writes a Unix timestamp:
 #   redis> HSET last_seen 42 1798192800
 # After the flush:
 #   sql> SELECT name, last_seen FROM users => Ann 2026-12-25T10:00:00Z
-# A slow request writes an earlier time, and the row stays:
+# If a slow request writes an older timestamp, the row doesn't change:
 #   redis> HSET last_seen 42 1798192000
 #   sql> SELECT name, last_seen FROM users => Ann 2026-12-25T10:00:00Z
 #   redis> EXISTS last_seen => 0
 job: last-seen
 database: sqlite:app.db
-interval: 10s         # a busy user costs one update in this time
+interval: 10s         # each row is updated at most once per interval
 mappings:
   - keys: last_seen
     each: {name: "{id}"}
-    take: true        # leave it out if the application also reads the hash
+    take: true        # remove flushed fields from Redis; omit if the application reads them
     table: users
     write: update
     no_row: drop

@@ -1,8 +1,8 @@
-# Copy the scores of one sorted set, which stays in Redis. A member that is removed keeps its row.
+# Copy a sorted set's scores to a table, leaving them in Redis. Removing a member doesn't delete its row.
 #
-# The table:
+# Create the table:
 #   sql> CREATE TABLE scores (player varchar(100) PRIMARY KEY, points bigint NOT NULL)
-# The application:
+# The application writes:
 #   redis> ZADD leaderboard 120 ann 80 bob
 #   redis> ZINCRBY leaderboard 50 bob
 # After the flush:
@@ -11,9 +11,9 @@
 job: leaderboard
 database: sqlite:app.db
 mappings:
-  - keys: leaderboard   # a fixed name is polled, so the application marks nothing
+  - keys: leaderboard   # a fixed key name is polled, so there is no need to mark it as dirty
     source: zset
-    each: true          # a row for each member, read in pages
+    each: true          # one row per member; the set is read in pages
     table: scores
     key:
       player: {type: text, field: member}

@@ -1,15 +1,15 @@
-# Keep who likes which post, and add up the likes of each post. Two hashes hold all ids.
+# Record who likes each post, and update the post's like count. Each mapping reads one hash for all posts.
 #
-# The tables:
+# Create the tables:
 #   sql> CREATE TABLE likes (user_id bigint, post_id bigint, status int NOT NULL, PRIMARY KEY (user_id, post_id))
 #   sql> CREATE TABLE posts (id bigint PRIMARY KEY, title text NOT NULL, like_count bigint NOT NULL)
 #   sql> INSERT INTO posts VALUES (7, 'Hello', 10)
-# The application, when user 42 likes post 7:
+# When user 42 likes post 7, the application writes:
 #   redis> HSET liked 42::7 1
 #   redis> HINCRBY like_counts 7 1
 # After the flush:
 #   sql> SELECT user_id, status, like_count FROM likes JOIN posts ON id = post_id => 42 1 11
-# The application, when the user takes it back:
+# When the user unlikes the post:
 #   redis> HSET liked 42::7 0
 #   redis> HINCRBY like_counts 7 -1
 # After the flush:
@@ -20,7 +20,7 @@ job: likes
 database: sqlite:app.db
 mappings:
   - keys: liked
-    each: {name: "{user_id}::{post_id}"}   # a row for each field; no take, because the application reads them
+    each: {name: "{user_id}::{post_id}"}   # one row per field; no "take", because the application reads this hash
     table: likes
     key: {user_id: int64, post_id: int64}
     columns:
@@ -30,7 +30,7 @@ mappings:
     take: true
     table: posts
     write: update
-    no_row: drop                           # the post was deleted meanwhile
+    no_row: drop                           # discard counts for deleted posts
     key: {id: int64}
     columns:
       like_count: {type: int64, field: value, merge: add}

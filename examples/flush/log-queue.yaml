@@ -1,8 +1,8 @@
-# Empty a list into a log table, each entry exactly once.
+# Consume a Redis list as a queue, inserting each entry into a log table exactly once.
 #
-# The table, which may also have an automatic id:
+# Create the table, optionally with an auto-increment ID:
 #   sql> CREATE TABLE request_log (user_id bigint, path text NOT NULL, logged_at timestamp NOT NULL)
-# The application:
+# The application writes:
 #   redis> RPUSH requests {"user":{"id":42},"path":"/cart","time":"2026-12-25T11:00:00"}
 #   redis> RPUSH requests {"path":"/login","time":"2026-12-25T11:00:05"}
 # After the flush:
@@ -13,10 +13,10 @@ database: sqlite:app.db
 mappings:
   - keys: requests
     source: list
-    each: {value: json, oldest: left}   # oldest: right if the application calls LPUSH
+    each: {value: json, oldest: left}   # with LPUSH, use "oldest: right"
     take: true
     table: request_log
-    write: insert                       # without a key, each entry is a new row
+    write: insert                       # without a "key" setting, every entry becomes a new row
     columns:
       user_id: {type: int64, field: user.id}
       path: {type: text, required: true}

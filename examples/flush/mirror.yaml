@@ -1,7 +1,7 @@
-# Keep a row for each hash. "flush verify" compares both sides, and "flush load" fills an empty Redis again.
+# Mirror each hash to a row. Use "flush verify" to compare them, and "flush load" to repopulate an empty Redis.
 #
-# "flush migrate" makes the table player (id, name, score, lockkeeper_version).
-# The application:
+# "flush migrate" creates the player table (id, name, score, lockkeeper_version).
+# The application writes:
 #   redis> HSET player:7 name Ann points 30
 #   redis> HINCRBY player:7 points 5
 # After the flush:
@@ -13,9 +13,9 @@ mappings:
   - keys: "player:{id}"
     table: player
     create: true
-    scan:             # for an application that does not mark its changes
+    scan:             # detect changes without modifying the application
       every: 10s
-      deletes: 5%     # if more keys are gone at once, their rows stay
+      deletes: 5%     # delete the rows of missing keys, unless a scan finds over 5% missing
     key: {id: int64}
     columns:
       name: text

@@ -1,9 +1,9 @@
-# Add view counts to a column of the application's own table, each increment exactly once.
+# Add view counts to a column in an existing table. Each increment is written exactly once.
 #
-# The table:
+# Create the table:
 #   sql> CREATE TABLE articles (id bigint PRIMARY KEY, title text NOT NULL, views bigint NOT NULL)
 #   sql> INSERT INTO articles VALUES (7, 'Hello', 1000)
-# The application:
+# The application writes:
 #   redis> INCR views:7
 #   redis> INCRBY views:7 2
 # After the flush:
@@ -11,14 +11,14 @@
 #   redis> EXISTS views:7 => 0
 job: views
 database: sqlite:app.db
-interval: 5s          # a busy row costs one update in this time
+interval: 5s          # each row is updated at most once per interval
 mappings:
   - keys: "views:{id}"
     source: string
-    take: true        # remove from Redis what is written
+    take: true        # remove flushed counters from Redis
     table: articles
-    write: update     # never make or delete a row
-    no_row: drop      # a view of a deleted article is forgotten
+    write: update     # never insert or delete rows
+    no_row: drop      # discard views of deleted articles
     key: {id: int64}
     columns:
       views: {type: int64, merge: add}
