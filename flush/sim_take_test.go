@@ -63,7 +63,6 @@ func (w *world) runTakes() {
 		for i := range k.mappings {
 			w.produceItems(&k.mappings[i])
 		}
-		w.note("-", "now", w.admin.Now(context.Background())) // a scan that a jump of the clock has made slow rests long
 		w.settleTakes()
 	}
 	w.checkReceived(k.written, "at the end")
@@ -205,9 +204,6 @@ func (w *world) checkDrain(ctx context.Context, s *slot) {
 func (w *world) checkSeen() {
 	if w.redis.Peek("seen").Len() > 0 && w.events.losses != nil {
 		_, _ = w.admin.Resync(context.Background(), "seen", nil)
-		w.settleTakes()
-	} else if w.redis.Peek("seen").Len() > 0 {
-		w.note("-", "now", w.admin.Now(context.Background())) // a scan that a jump of the clock has made slow rests long
 		w.settleTakes()
 	}
 	for field, value := range w.redis.Peek("seen").Fields {

@@ -59,8 +59,9 @@ type follower struct {
 // A followedScan is the last successful scan of a mapping.
 type followedScan struct {
 	began, ended time.Time
-	deleted      int       // rows whose keys were reported and gone since then
-	heldBackAt   time.Time // when more keys were gone than the follower may delete
+	cost         time.Duration // see rest.usualCost
+	deleted      int           // rows whose keys were reported and gone since then
+	heldBackAt   time.Time     // when more keys were gone than the follower may delete
 }
 
 // newFollower returns nil if no mapping has Follow.
@@ -282,10 +283,10 @@ func (f *follower) markGone(ctx context.Context, r *route.Route, keys []string) 
 	return scan.recordGone(ctx, goneKeys{fresh: keys})
 }
 
-// noteScan records a successful scan, which may close the gap.
-func (f *follower) noteScan(r *route.Route, began time.Time) {
+// noteScan records a complete, successful scan, which may close the gap.
+func (f *follower) noteScan(r *route.Route, began time.Time, cost time.Duration) {
 	f.update(func() {
-		f.lastScans[r] = followedScan{began: began, ended: time.Now(), heldBackAt: f.lastScans[r].heldBackAt}
+		f.lastScans[r] = followedScan{began: began, ended: time.Now(), cost: cost, heldBackAt: f.lastScans[r].heldBackAt}
 		if !f.heardSince.IsZero() && !slices.ContainsFunc(f.routes, func(r *route.Route) bool {
 			scan := f.lastScans[r]
 			return !scan.began.After(later(f.heardSince, scan.heldBackAt))
@@ -300,18 +301,17 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	last := f.lastScans[r]
-	took := last.ended.Sub(last.began)
 	switch {
 	case f.heardSince.IsZero():
 		return later(nextPoll, f.pollsFrom)
 	case !last.began.After(f.heardSince): // gaps in a row keep Redis busy for half of the time at most
-		return later(f.heardSince, last.ended.Add(took))
+		return later(f.heardSince, last.ended.Add(last.cost))
 	}
-	period := cmp.Or(r.Scan, max(DefaultRepairScan, job.PollRest*took))
+	period := cmp.Or(r.Scan, max(DefaultRepairScan, job.PollRest*last.cost))
 	if last.began.After(last.heldBackAt) {
 		return last.ended.Add(period)
 	}
-	return later(last.heldBackAt, last.ended.Add(min(period, max(minDeletesScan, job.PollRest*took))))
+	return later(last.heldBackAt, last.ended.Add(min(period, max(minDeletesScan, job.PollRest*last.cost))))
 }
 
 // whenChanged returns a channel that is closed when nextScan may have another answer.

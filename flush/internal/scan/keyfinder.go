@@ -3,6 +3,7 @@ package scan
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -31,10 +32,16 @@ type walkResult struct {
 	unmatched *route.UnmatchedKeys // nil if the walk has not counted
 }
 
-func (t *Term) walk(ctx context.Context, routes route.Routes, isRequested bool, restart func() error, visit job.Visit) (result walkResult) {
+// errIncomplete ends a walk that may have missed keys, because hash slots moved or the server changed. A resharding can
+// take hours, so the scan uses the keys that were found, and leaves the others to the next scan.
+var errIncomplete = errors.New("the scan may have missed keys")
+
+// walk goes through the keyspace once.
+func (t *Term) walk(ctx context.Context, routes route.Routes, isRequested bool, visit job.Visit) (result walkResult) {
 	result.unmatched = t.prepareCount(ctx, routes, isRequested)
 	began := time.Now()
-	result.err = t.Job.WalkKeysWith(ctx, routes, job.WalkOptions{Restart: restart, Unmatched: result.unmatched}, func(i int, keys []string, share float64) error {
+	options := job.WalkOptions{Restart: func() error { return errIncomplete }, Unmatched: result.unmatched}
+	result.err = t.Job.WalkKeysWith(ctx, routes, options, func(i int, keys []string, share float64) error {
 		defer func(since time.Time) { result.took -= time.Since(since) }(time.Now())
 		return visit(i, keys, share)
 	})
@@ -42,8 +49,8 @@ func (t *Term) walk(ctx context.Context, routes route.Routes, isRequested bool, 
 	return result
 }
 
-// visitKeys is a keySource. It also passes on what a failed walk has found.
-func (f *keyFinder) visitKeys(ctx context.Context, restart func() error, visit job.Visit) error {
+// visitKeys calls visit with the keys of one walk, even if that walk fails or ends with errIncomplete.
+func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
 	if f.shared != nil {
 		if err := f.shared.await(ctx); err != nil {
 			return err
@@ -54,11 +61,7 @@ func (f *keyFinder) visitKeys(ctx context.Context, restart func() error, visit j
 		}
 	}
 	maxBytes := max(64<<10, f.term.shareOfBytes()/4) // on a cluster, a script can then take several keys of a slot
-	startAgain := func() error {
-		f.foundBytes = 0
-		return cmp.Or(f.passOn(visit), restart())
-	}
-	f.walkResult = f.term.walk(ctx, f.routes, f.isRequested, startAgain, func(i int, keys []string, _ float64) error {
+	f.walkResult = f.term.walk(ctx, f.routes, f.isRequested, func(i int, keys []string, _ float64) error {
 		f.keepKeys(i, keys)
 		if f.keptBytes < maxBytes {
 			return nil

@@ -65,6 +65,18 @@ type tableScan struct {
 	waited time.Duration // of result.Took, for the database
 	walked time.Duration // of result.Took, for the walk through all keys
 	hasFit bool          // a name in one of the keys fits Each
+
+	isIncomplete  bool // the walk may have missed keys
+	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
+}
+
+// acceptIncomplete records errIncomplete, which is not a failure, and returns any other error.
+func (s *tableScan) acceptIncomplete(err error) error {
+	if errors.Is(err, errIncomplete) {
+		s.isIncomplete = true
+		return nil
+	}
+	return err
 }
 
 func (s *tableScan) finish(began time.Time) {
@@ -92,7 +104,8 @@ func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes
 	return first, scans.Err()
 }
 
-// A keySource calls visit with all keys of the mappings of a scan, and restart before they come again.
+// A keySource calls visit with all keys of the mappings of a scan, and restart before they come again. Instead of
+// restarting, it may return errIncomplete.
 type keySource func(ctx context.Context, restart func() error, visit job.Visit) error
 
 // scanRoutes scans several mappings in one walk. An error of one mapping, such as a missing
@@ -123,7 +136,7 @@ func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, marksDelet
 	}
 	for i := range scans {
 		s := &scans[i]
-		s.err = cmp.Or(s.err, err)
+		s.err = cmp.Or(s.err, s.acceptIncomplete(err))
 		if s.err == nil {
 			s.err = s.handleGone(ctx, marksDeletes)
 		}
@@ -234,6 +247,8 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 		if !marksDeletes {
 			return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
 		}
+	case deletes && s.isIncomplete:
+		s.defersDeletes = true
 	case marksDeletes:
 		return s.recordGone(ctx, gone)
 	case deletes:

@@ -1,12 +1,18 @@
 package scan_test
 
 import (
+	"context"
 	"fmt"
+	"iter"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestRunScans: the active process scans by itself, and reports the result.
@@ -26,4 +32,71 @@ func TestRunScans(t *testing.T) {
 	w.AwaitStatus("the member says so", func(st flush.Status) bool {
 		return len(st.Members) == 1 && len(st.Members[0].Scans) == 1 && st.Members[0].Scans[0].Keys == 3
 	})
+}
+
+// A reshardingConn migrates an unrelated key during each walk, as long as isMoving is set.
+type reshardingConn struct {
+	flushtest.PatientConn
+	moveKey  func()
+	isMoving atomic.Bool
+	mu       sync.Mutex
+}
+
+func (c *reshardingConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isMoving.Load() {
+		c.moveKey()
+	}
+	return c.PatientConn.Scan(ctx, match)
+}
+
+func TestOnlyDrainsAndDeletesWaitForAResharding(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	c := flushtest.StartCluster(t)
+	players := flushtest.Players()
+	players.Scan = time.Second
+	players.ScanDeletes = 1
+	w := flushtest.NewWorld(t, c.Client, append(counterMappings(2), players)...)
+	w.Do("SET", "unrelated", 1)
+	w.Do("HSET", "player:1", "points", 1)
+	cluster := redistest.ClusterOf(t, c.Nodes)
+	owner := c.NodeOf("unrelated")
+	conn := &reshardingConn{PatientConn: w.Conn, moveKey: func() {
+		owner = (owner + 1) % len(c.Nodes)
+		cluster.MoveSlot("unrelated", c.Nodes[owner])
+	}}
+	runWorkerOn(w, conn, 100*time.Millisecond)
+	w.AwaitRows(flushtest.SelectScoreSum, "1 1")
+
+	rounds := 0
+	writeTwice := func() { // the second round needs scans that began after the call
+		for range 2 {
+			rounds++
+			w.Do("INCR", "a:1")
+			w.Do("INCR", "b:1")
+			w.Do("HSET", fmt.Sprint("player:", 1+rounds), "points", 1)
+			w.AwaitRows("SELECT a.n, b.n FROM a, b", fmt.Sprint(rounds, rounds))
+			w.AwaitRows(flushtest.SelectScoreSum, fmt.Sprint(1+rounds, 1+rounds))
+		}
+	}
+	conn.isMoving.Store(true)
+	writeTwice()
+	w.Do("DEL", "player:1")
+	drained := make(chan error, 1)
+	var drain sync.WaitGroup
+	t.Cleanup(drain.Wait)
+	operator := w.NewEngine(w.Conn, nil)
+	drain.Go(func() { drained <- operator.AwaitScans(t.Context()) })
+	writeTwice()
+	writeTwice()
+	if len(drained) > 0 {
+		t.Error("an incomplete scan has answered the drain")
+	}
+
+	conn.isMoving.Store(false)
+	w.AwaitRows(flushtest.SelectScoreSum, fmt.Sprint(rounds, rounds))
+	w.Await("the drain ends", func() bool { return len(drained) > 0 })
+	w.Must(<-drained)
 }

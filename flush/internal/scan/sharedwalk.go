@@ -47,13 +47,7 @@ func (w *sharedWalk) run(ctx context.Context) {
 		finderOf = append(finderOf, slices.Repeat([]*keyFinder{f}, len(f.routes))...)
 	}
 	isRequested := slices.ContainsFunc(w.finders, func(f *keyFinder) bool { return f.isRequested })
-	restart := func() error {
-		for _, f := range w.finders {
-			f.forgetKeys()
-		}
-		return nil
-	}
-	result := w.term.walk(ctx, routes, isRequested, restart, func(i int, keys []string, _ float64) error {
+	result := w.term.walk(ctx, routes, isRequested, func(i int, keys []string, _ float64) error {
 		if f := finderOf[i]; !f.isGivenUp {
 			f.keepKeys(slices.Index(f.routes, routes[i]), keys)
 		}

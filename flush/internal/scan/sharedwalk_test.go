@@ -93,7 +93,14 @@ func counterMappings(n int) (mappings []flush.Mapping) {
 func runCountedWorker(w *flushtest.World, interval time.Duration) *walkCounter {
 	w.T.Helper()
 	counter := &walkCounter{PatientConn: w.Conn}
-	engine := w.NewEngine(counter, func(cfg *flush.Config) { cfg.Interval = interval })
+	runWorkerOn(w, counter, interval)
+	return counter
+}
+
+// runWorkerOn is runCountedWorker for any connection.
+func runWorkerOn(w *flushtest.World, conn lockkeeper.Conn, interval time.Duration) {
+	w.T.Helper()
+	engine := w.NewEngine(conn, func(cfg *flush.Config) { cfg.Interval = interval })
 	locks := w.NewLocks(lockkeeper.Config{Label: "counted"})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -105,7 +112,6 @@ func runCountedWorker(w *flushtest.World, interval time.Duration) *walkCounter {
 	w.AwaitStatus("all mappings are scanned", func(s flush.Status) bool {
 		return len(s.Members) == 1 && len(s.Members[0].Scans) == len(w.Config.Mappings)
 	})
-	return counter
 }
 
 // lastScan returns what the worker has last reported of a mapping.

@@ -39,21 +39,16 @@ const (
 )
 
 // scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all staged batches.
-func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, visitKeys keySource) tableScan {
+func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, finder *keyFinder) tableScan {
 	j := t.Job
 	w := &takeScan{tableScan: tableScan{Finder: t.Finder, route: r, result: Result{Table: r.Name}}, term: t, began: time.Now(), shownAt: time.Now()}
 	w.isRequested, w.lastRequest = isRequested, t.lastRequest.Load()
-	restart := func() error { // the keys that are left in Redis come again
-		err := w.awaitTasks(ctx, 0)
-		w.result.Keys, w.result.Ignored, w.result.WhyIgnored = 0, 0, ""
-		return err
-	}
-	err := visitKeys(ctx, restart, func(_ int, keys []string, _ float64) error {
+	err := finder.visitKeys(ctx, func(_ int, keys []string, _ float64) error {
 		w.result.Keys += len(keys)
 		return w.submit(ctx, take.NewTask(r, keys))
 	})
-	err = cmp.Or(err, w.awaitTasks(ctx, 0))
-	if err == nil && isRequested {
+	err = cmp.Or(w.acceptIncomplete(err), w.awaitTasks(ctx, 0))
+	if err == nil && isRequested && !w.isIncomplete {
 		task := take.NewTask(r, nil)
 		task.ChecksStagingLogs = true
 		err = cmp.Or(w.submit(ctx, task), w.awaitTasks(ctx, 0))

@@ -38,10 +38,16 @@ type walker struct {
 	share float64
 }
 
-// The rest before a walk is repeated is as long as the walk, within these limits.
+// WalkRetryDelay returns how long to sleep before an incomplete walk is repeated for a caller that is waiting.
+func WalkRetryDelay(took time.Duration) time.Duration {
+	const shortest, longest = 200 * time.Millisecond, 5 * time.Second
+	return min(max(took, shortest), longest)
+}
+
+// KeysKeepMoving is logged after WarnAtWalk consecutive incomplete walks.
 const (
-	minWalkRest = 200 * time.Millisecond
-	maxWalkRest = 5 * time.Second
+	KeysKeepMoving = "keys keep moving between servers, so the scan is repeated until they rest"
+	WarnAtWalk     = 3
 )
 
 // errDisturbed says that a walk may have missed keys.
@@ -51,6 +57,7 @@ var errDisturbed = errors.New("keys have moved between servers during a scan")
 // the index of the pattern that gets a key, or -1. share estimates how much is done, from 0 to 1; it is negative on
 // a cluster. Walk may pass a key twice. It misses no key that exists during the whole walk: if a slot moves or another
 // server takes over, it calls restart, which may be nil, and begins again, until a walk is undisturbed or ctx ends.
+// An error from restart ends the walk, after visit has received every key found so far.
 func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func(key string) int,
 	visit func(index int, keys []string, share float64) error, restart func() error,
 ) error {
@@ -68,17 +75,16 @@ func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func
 		if err := w.visitAll(); err != nil || isComplete {
 			return err
 		}
-		if attempt == 3 {
-			r.job.Log.Warn("keys keep moving between servers, so the scan is repeated until they rest")
+		if restart != nil {
+			if err := restart(); err != nil {
+				return err
+			}
 		}
-		if err := backoff.Sleep(ctx, min(max(time.Since(began), minWalkRest), maxWalkRest), nil); err != nil {
+		if attempt == WarnAtWalk {
+			r.job.Log.Warn(KeysKeepMoving)
+		}
+		if err := backoff.Sleep(ctx, WalkRetryDelay(time.Since(began)), nil); err != nil {
 			return r.wrapError(fmt.Errorf("%w: %w", errDisturbed, err))
-		}
-		if restart == nil {
-			continue
-		}
-		if err := restart(); err != nil {
-			return err
 		}
 	}
 }

@@ -1,0 +1,57 @@
+package scan
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// maxFirstCost caps the cost of a worker's first scan, which has no earlier scan to be compared with.
+const maxFirstCost = 3 * time.Second
+
+// A rest is the time after the last scan of a mapping.
+type rest struct {
+	began   time.Time
+	ownPart time.Duration // what is not due to the walk, which costs no more if another mapping joins it
+	worked  time.Duration // how long the scan took, without its waits for the passes
+
+	// usualCost is the lesser of worked and the cost of the previous successful scan. A large keyspace makes every scan
+	// slow. A single slow scan points to an outage or a suspended process, which is no reason to sleep longer.
+	usualCost time.Duration
+	lastCost  time.Duration // worked, as of the last successful scan; 0 before the first
+
+	incompleteScans int // consecutive
+}
+
+// after returns the rest that follows the next scan.
+func (r rest) after(scan *tableScan, now time.Time) rest {
+	next := rest{began: now, worked: scan.result.Took - scan.waited, lastCost: r.lastCost}
+	next.usualCost = min(next.worked, cmp.Or(r.lastCost, maxFirstCost))
+	next.ownPart = job.PollRest * min(next.worked-scan.walked, next.usualCost)
+	if scan.err == nil {
+		next.lastCost = max(next.worked, time.Millisecond) // a fast scan is rounded to 0
+	}
+	if scan.isIncomplete {
+		next.incompleteScans = r.incompleteScans + 1
+	}
+	return next
+}
+
+// length returns how long a mapping sleeps after a successful scan. The time that the scan has waited for the database
+// put no load on Redis, so it counts as sleep.
+func (r rest) length(mapping *route.Route, interval, waited time.Duration) time.Duration {
+	sparesRedis := job.PollRest*r.usualCost - waited
+	pause := mapping.Scan
+	if mapping.IsPolled || mapping.Follow {
+		pause = max(interval, sparesRedis)
+	}
+	if mapping.Scan > 0 {
+		pause = min(pause, mapping.Scan)
+	}
+	if r.incompleteScans > 0 { // missed keys must not wait for a long period
+		pause = min(pause, max(job.ControlInterval, sparesRedis))
+	}
+	return pause
+}
