@@ -75,7 +75,9 @@ func (c *Column) unwrap(text string) string {
 	}
 	standard, err := c.Quoting.readJSON(text)
 	if err == nil && c.Quoting == Quoted {
-		return c.Quoting.openString(standard)
+		if inner := c.Quoting.openString(standard); inner == standard || c.Rules.SyntaxOnly || isStorableJSON(inner) {
+			return inner
+		}
 	}
 	return standard
 }
@@ -146,7 +148,7 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 		return c.convertNull("it is null")
 	case raw == "", kind == value.JSON: // the text is converted as it is
 	case text[0] == '"':
-		text = decodeString(text)
+		text = value.UnquoteJSON(text)
 	case text[0] == '[' && c.Rules.Calendar != nil && (kind == value.Timestamp || kind == value.Date): // a time may be written as an array
 	case isContainer(text):
 		return nil, errors.New("it is an object or array: only a json column takes these; for an array column of PostgreSQL, use sql with a json value, as in ARRAY(SELECT json_array_elements_text(:tags::json))")

@@ -24,7 +24,7 @@ func FuzzPaths(f *testing.F) {
 		}
 		m, _ := NewMapper(Layout{Shape: Shape{Source: JSON}, Keys: &Pattern{}, IsJSON: true, ExactKey: true}, nil, []Column{{Field: path, Type: value.Type{Kind: value.Text}}})
 		m.convertDocument(&Item{Value: Quoted.unwrap(text)}, make([]any, 1))
-		if !isJSON(text) {
+		if !isStorableJSON(text) {
 			return
 		}
 		want := json.RawMessage(text)

@@ -44,7 +44,7 @@ func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 		ofOuter[i].isFilledByOther = !isOuter
 		ofInner[i].isFilledByOther = isOuter
 	}
-	array := Column{Field: l.Path, Type: value.Type{Kind: value.JSON}, KeepsAbsent: true, isExplicit: true}
+	array := Column{Field: l.Path, Type: value.Type{Kind: value.JSON}, Rules: value.Rules{SyntaxOnly: true}, KeepsAbsent: true, isExplicit: true}
 	if len(ofOuter) > 0 {
 		array.Quoting = ofOuter[0].Quoting
 	}

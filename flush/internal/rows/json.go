@@ -1,9 +1,9 @@
 package rows
 
 import (
-	"encoding/json"
 	"strconv"
-	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A memberReader goes through the members of an object, or the elements of an array, in valid JSON. It copies nothing.
@@ -32,7 +32,7 @@ func (r *memberReader) next() bool {
 		return false
 	case r.isObject:
 		end := endOfString(rest)
-		r.name, rest = decodeString(rest[:end]), skipSpace(skipSpace(rest[end:])[1:])
+		r.name, rest = value.UnquoteJSON(rest[:end]), skipSpace(skipSpace(rest[end:])[1:])
 	default:
 		r.name = strconv.Itoa(r.count)
 		r.count++
@@ -84,14 +84,4 @@ func endOfValue(s string) int {
 		}
 	}
 	return len(s)
-}
-
-// decodeString returns the text of a valid JSON string.
-func decodeString(raw string) string {
-	if !strings.Contains(raw, `\`) {
-		return raw[1 : len(raw)-1]
-	}
-	var text string
-	_ = json.Unmarshal([]byte(raw), &text) // it is valid
-	return text
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -43,11 +44,11 @@ func (q Quoting) unwrap(text string) string {
 	}
 	switch last := len(text) - 1; text[last] {
 	case '"', ']':
-		if (text[0] != '"' && text[0] != '[') || !isJSON(text) {
+		if (text[0] != '"' && text[0] != '[') || !isStorableJSON(text) {
 			return text
 		}
 		if text = removeClass(text); text[0] == '"' {
-			return decodeString(text)
+			return value.UnquoteJSON(text)
 		}
 	case 'L', 'D', 'F', 'S', 'B':
 		if javaNumber.MatchString(text) || (q == Quoted && last <= 20 && strings.Trim(text[:last], "-0123456789") == "") {
@@ -57,13 +58,19 @@ func (q Quoting) unwrap(text string) string {
 	return text
 }
 
-// checkJSON returns why a text is not JSON that every database takes.
+// checkJSON returns why a text is not JSON. The contents of a string are checked by the column that receives it.
 func checkJSON(text string) error {
-	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{})
+	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{SyntaxOnly: true})
 	return err
 }
 
 func isJSON(text string) bool { return checkJSON(text) == nil }
+
+// isStorableJSON reports whether a json column accepts a text.
+func isStorableJSON(text string) bool {
+	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{})
+	return err == nil
+}
 
 // readJSON returns a text as valid JSON.
 func (q Quoting) readJSON(text string) (string, error) {
@@ -110,7 +117,7 @@ func (q Quoting) openString(raw string) string {
 	if q == Verbatim || raw[0] != '"' {
 		return raw
 	}
-	if inner := skipSpace(decodeString(strings.TrimSpace(raw))); isContainer(inner) {
+	if inner := skipSpace(value.UnquoteJSON(strings.TrimSpace(raw))); isContainer(inner) {
 		if standard, err := q.readJSON(inner); err == nil {
 			return standard
 		}
@@ -134,6 +141,9 @@ func removeClass(raw string) string {
 
 // quoteName returns the name of a field as a JSON string.
 func quoteName(name string) string {
+	if !utf8.ValidString(name) { // the encoder would hide the invalid bytes from the column that checks them
+		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(name) + `"`
+	}
 	var quoted strings.Builder
 	encoder := json.NewEncoder(&quoted)
 	encoder.SetEscapeHTML(false)

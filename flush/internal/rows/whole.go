@@ -34,7 +34,7 @@ func (c *Column) encodeFields(fields []string) (string, error) {
 		encoded := quoteName(text)
 		if q := c.Quoting; q == Quoted {
 			name = q.unwrap(name)
-			if standard, err := q.readJSON(text); err == nil {
+			if standard := removeJavaTypes(text); isStorableJSON(standard) {
 				encoded = standard
 			}
 		}
@@ -57,14 +57,14 @@ func (c *Column) checkMember(text string) error {
 // decodeFields is the reverse of encodeFields. It returns nil for all but an object of strings.
 func decodeFields(stored any) (fields []string) {
 	text, _ := stored.(string)
-	if !isJSON(text) {
+	if !isStorableJSON(text) {
 		return nil
 	}
 	for r := readMembers(text); r.isObject && r.next(); {
 		if r.value[0] != '"' {
 			return nil
 		}
-		fields = append(fields, r.name, decodeString(r.value))
+		fields = append(fields, r.name, value.UnquoteJSON(r.value))
 	}
 	return fields
 }

@@ -124,3 +124,51 @@ func TestIDOfStreamEntryAroundElements(t *testing.T) {
 	w.Pass()
 	w.WantRows("SELECT sku, entry FROM line", "a 1-1")
 }
+
+// JSON allows \u0000 and lone surrogates (RFC 8259, sections 7 and 8.2), but a text in PostgreSQL can't hold them.
+func TestInvalidTextInJSONAffectsOnlyItsColumn(t *testing.T) {
+	t.Parallel()
+	for name, shape := range map[string]struct {
+		source  flush.Source
+		each    *flush.Each
+		prefix  string
+		command func(object string) []any
+	}{
+		"entry":   {flush.Lists, &flush.Each{Value: flush.EachJSON}, "", func(o string) []any { return []any{"RPUSH", "events", o} }},
+		"element": {flush.Lists, &flush.Each{Path: "items"}, "", func(o string) []any { return []any{"RPUSH", "events", `{"items":[` + o + `]}`} }},
+		"field":   {flush.Streams, nil, "data.", func(o string) []any { return []any{"XADD", "events", "*", "data", o} }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := flush.Mapping{Keys: "events", Source: shape.source, Each: shape.each, Take: true, Table: "event", Write: flush.Insert, Columns: []flush.Column{
+				{Name: "title", Field: shape.prefix + "title", Type: flush.Text, Replace: true},
+				{Name: "code", Field: shape.prefix + "code", Type: flush.Text},
+				{Name: "extra", Field: shape.prefix + "extra", Type: flush.JSON},
+			}}
+			flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+				w.Exec("CREATE TABLE event (title text, code text, extra jsonb)")
+				for _, invalid := range []string{`\ud83d`, `\ude00`, `\u0000`, "\xff"} {
+					for _, format := range []string{`{"title":"a","other%[1]s":"%[1]s"}`, `{"title":"b\t%s"}`, `{"code":"\t%s"}`, `{"extra":["%s"]}`} {
+						w.Do(shape.command(fmt.Sprintf(format, invalid))...)
+					}
+				}
+				w.Pass()
+				w.WantRows("SELECT title, count(*) FROM event GROUP BY 1 ORDER BY 1", "a 4;b\t\uFFFD 4")
+				w.WantRows("SELECT count(*) FROM lockkeeper_parked", "8")
+			}, m)
+		})
+	}
+}
+
+// Replacing the surrogates would give two different names the same primary key.
+func TestInvalidMemberNameIsNoPrimaryKey(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
+		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "."}, Take: true, Table: "tag", Create: true,
+		Key: flushtest.Columns("tag text name"), Columns: flushtest.Columns("n int64 value"),
+	})
+	w.Do("RPUSH", "batches", `{"a\ud83d": 1}`, `{"a\ud83e": 2}`, `{"a": 3}`)
+	w.Pass()
+	w.WantRows("SELECT tag, n FROM tag", "a 3")
+	w.WantRows("SELECT count(*) FROM lockkeeper_parked", "2")
+}

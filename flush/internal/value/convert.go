@@ -13,6 +13,9 @@ type Rules struct {
 	Round   bool // Decimal: digits beyond the scale are rounded, half away from zero
 	Replace bool // Text: each NUL and each run of bytes that are not UTF-8 becomes U+FFFD
 
+	// SyntaxOnly accepts JSON whatever its strings contain. It is for a document that is split into columns, not stored.
+	SyntaxOnly bool
+
 	Calendar *Calendar // Timestamp and Date; may be nil
 
 	IsKey, IsMerged bool // an error offers no setting or type that such a column can't have
@@ -78,7 +81,7 @@ func (t Type) convert(s string, r Rules) (any, error) {
 	case UUID:
 		return toUUID(s)
 	case JSON:
-		return toJSON(s)
+		return toJSON(s, r.SyntaxOnly)
 	}
 	return nil, errInvalid(t)
 }

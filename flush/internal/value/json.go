@@ -5,13 +5,17 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode/utf16"
 	"unicode/utf8"
 )
 
 // maxNesting is far below the nesting at which a database's parser gives up or runs out of stack.
 const maxNesting = 500
 
-func toJSON(s string) (any, error) {
+func toJSON(s string, syntaxOnly bool) (any, error) {
+	if syntaxOnly && !tooDeep(s) && json.Valid([]byte(s)) {
+		return s, nil
+	}
 	if !utf8.ValidString(s) {
 		return nil, fmt.Errorf("%s is not UTF-8", quote(s))
 	}
@@ -88,6 +92,46 @@ func escapedUnit(s string) (uint64, bool) {
 	}
 	unit, err := strconv.ParseUint(s[2:6], 16, 16)
 	return unit, err == nil
+}
+
+// UnquoteJSON returns the contents of a valid JSON string. Unlike encoding/json, it never substitutes U+FFFD, because
+// that is each column's decision: invalid bytes are kept, and a lone surrogate becomes three bytes that are not UTF-8.
+func UnquoteJSON(raw string) string {
+	const letters, meanings = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
+	s := raw[1 : len(raw)-1]
+	if !strings.Contains(s, `\`) {
+		return s
+	}
+	text := make([]byte, 0, len(s))
+	for {
+		i := strings.IndexByte(s, '\\')
+		if i < 0 {
+			return string(append(text, s...))
+		}
+		text = append(text, s[:i]...)
+		if s[i+1] == 'u' {
+			text, s = appendEscapedRune(text, s[i:])
+			continue
+		}
+		text = append(text, meanings[strings.IndexByte(letters, s[i+1])])
+		s = s[i+2:]
+	}
+}
+
+// appendEscapedRune decodes the \u escape or the surrogate pair that s starts with.
+func appendEscapedRune(text []byte, s string) (longer []byte, rest string) {
+	const escapeLen = len(`\u0000`)
+	unit, _ := escapedUnit(s)
+	rest = s[escapeLen:]
+	if !utf16.IsSurrogate(rune(unit)) {
+		return utf8.AppendRune(text, rune(unit)), rest
+	}
+	low, _ := escapedUnit(rest)
+	if r := utf16.DecodeRune(rune(unit), rune(low)); r != utf8.RuneError {
+		return utf8.AppendRune(text, r), rest[escapeLen:]
+	}
+	// This is the three-byte pattern of UTF-8, which package utf8 refuses to apply to a surrogate.
+	return append(text, 0xE0|byte(unit>>12), 0x80|byte(unit>>6)&0x3F, 0x80|byte(unit)&0x3F), rest
 }
 
 // RoundedInJSON returns the first number in a JSON text that is not kept by a parser that stores numbers as

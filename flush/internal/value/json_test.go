@@ -1,6 +1,7 @@
 package value
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 )
@@ -68,4 +69,22 @@ func TestJSON(t *testing.T) {
 			checkReason(t, s, err)
 		}
 	}
+}
+
+// FuzzUnquoteJSON compares UnquoteJSON with encoding/json, which replaces what UnquoteJSON leaves invalid.
+func FuzzUnquoteJSON(f *testing.F) {
+	for _, s := range []string{``, `a\"\\\/\b\f\n\r\té`, `\u00e9\u0000\ufffd`, `\ud83d\ude00`, `\ud83d`, `\ud83d\u0041`, `\ude00\ud83d\ud83d\ude00`, "\xff\\n"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		raw := `"` + s + `"`
+		var want string
+		if json.Unmarshal([]byte(raw), &want) != nil {
+			return
+		}
+		got := UnquoteJSON(raw)
+		if strings.ReplaceAll(strings.ToValidUTF8(got, ""), "\uFFFD", "") != strings.ReplaceAll(want, "\uFFFD", "") {
+			t.Errorf("%s gives %q, want %q", raw, got, want)
+		}
+	})
 }
