@@ -248,8 +248,9 @@ func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error
 	if err != nil && script.Denied(err.Error()) && !c.HasCanaries() {
 		return nil // the workers may not write canary keys either, so every slot counts as lost
 	}
-	// If the keys could not be read, canaries is empty, and err is returned below. ReadCanaries returns both keys and an error
-	// if it can't tell whether the missing ones were only evicted. They then count as lost, and a real load goes on.
+	if err != nil {
+		return err
+	}
 	isNewLoss := canaries.HasMissing()
 	if isNewLoss {
 		l.isHalted, l.loaded = true, nil
@@ -258,7 +259,7 @@ func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error
 		l.canaries = canaries
 	}
 	if !isNewLoss || l.o.DryRun {
-		return err
+		return nil
 	}
 	if _, err := j.Ledger.HaltForCanary(ctx, c); err != nil {
 		return err

@@ -1,14 +1,18 @@
 package reconcile_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -154,4 +158,41 @@ func TestLoadLeavesOutWhatIsTaken(t *testing.T) {
 	w.Do("HSET", "views", "post_1", 2)
 	w.Pass()
 	w.WantRows(flushtest.SelectViews, "107;200;300")
+}
+
+// An infoFailingConn fails the first eviction query after the canary keys were read.
+type infoFailingConn struct {
+	flushtest.PatientConn
+	hasReadCanaries, hasFailed atomic.Bool
+}
+
+var errNoInfo = errors.New("the eviction query has failed")
+
+func (c *infoFailingConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	if strings.HasSuffix(commands[0].Key, ":lk-witness") {
+		c.hasReadCanaries.Store(true)
+	}
+	return c.PatientConn.Pipeline(ctx, commands)
+}
+
+func (c *infoFailingConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if slices.Contains(args, "memory") && c.hasReadCanaries.Load() && !c.hasFailed.Swap(true) {
+		return nil, errNoInfo
+	}
+	return c.PatientConn.EvalSha(ctx, sha, keys, args)
+}
+
+// A missing canary key may only have been evicted. Treating it as lost would overwrite newer keys with their rows.
+func TestLoadReturnsTheErrorOfItsEvictionQuery(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	c := flushtest.StartCluster(t)
+	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers())
+	w.Do("HSET", "player:1", "name", "Ann")
+	w.ScanAndPass(w.NewSession())
+	w.Do("DEL", c.Nodes[0].Do(t, "KEYS", "*:lk-witness").([]any)[0])
+	_, err := w.NewEngine(&infoFailingConn{PatientConn: w.Conn}, nil).Load(t.Context(), w.Sink, flush.LoadOptions{})
+	if !errors.Is(err, errNoInfo) {
+		t.Errorf("got %v, want %v", err, errNoInfo)
+	}
 }
