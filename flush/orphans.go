@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// An orphan is an entry that refers to a missing row, in a mapping with NoRowDrop that makes rows. It waits for that row
-// during up to batch.MaxAttempts attempts, as a backlog and not as a parked entry. Then it is dropped.
+// An orphan is an entry whose new row refers to a missing parent row. It waits for that row during up to
+// batch.MaxAttempts attempts, as a backlog. Then it is parked, or dropped if its mapping has NoRowDrop.
 
 // reasonParkedParent begins the reason of an orphan that is parked through no fault of its mapping.
 const reasonParkedParent = "it refers to a missing row, and a parked key or entry of "
@@ -29,16 +30,25 @@ func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []bat
 	lacking := s.engine.sink.tables.FindRefusedOrphans(ctx, list, refusal)
 	searches := make(map[[2]string]*parentSearch) // by the names of the mapping and of the parent's table
 	for i := range lacking {
-		row, stays := list[i], true
-		if table := cmp.Or(lacking[i]...); table != "" {
+		row := list[i]
+		table := cmp.Or(lacking[i]...)
+		if table == "" {
+			others = append(others, row)
+			continue
+		}
+		hasOrphans = true
+		var stays bool
+		if row.Route.DropsOrphans {
 			pair := [2]string{row.Route.Name, table}
 			if searches[pair] == nil {
 				searches[pair] = s.newParentSearch(ctx, b, row.Route, table)
 			}
-			stays, err = s.settleOrphan(ctx, b, &row, lacking[i], searches[pair])
-			if err != nil {
-				return nil, true, err
-			}
+			stays, err = s.postponeOrDrop(ctx, b, &row, lacking[i], searches[pair])
+		} else {
+			stays, err = s.postponeOrPark(ctx, b, &row, table, refusal)
+		}
+		if err != nil {
+			return nil, true, err
 		}
 		if stays {
 			others = append(others, row)
@@ -47,11 +57,42 @@ func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []bat
 	for _, search := range searches {
 		err = errors.Join(err, search.markParents(ctx))
 	}
-	return others, len(searches) > 0, err
+	return others, hasOrphans, err
 }
 
-// settleOrphan lets an orphan wait, or drops or parks it. It reports whether a transaction has to do that.
-func (s *Session) settleOrphan(ctx context.Context, b *pendingBatch, row *batch.Row, lacking []string, search *parentSearch) (stays bool, err error) {
+// postponeOrPark lets an orphan wait, or parks it. It reports whether a transaction has to do that. Parking can be undone,
+// so it needs no parentSearch.
+func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batch.Row, parent string, refusal error) (stays bool, err error) {
+	if s.dependsOnBusyRow(row, BadReference, refusal) {
+		return s.postponeRow(b, row), nil
+	}
+	if row.Taken != nil && waitsBeforeParking(row, b.Control.ReadAt()) { // refuseRow counts the attempts of a dirty key
+		return s.postponeOrphan(b, row, false), nil
+	}
+	why := "its foreign key refers to a missing row"
+	if parent != dialect.SomeTable {
+		why += " of the table " + parent
+	}
+	return s.refuseRow(ctx, b, row, rowRefusal{class: BadReference, code: s.engine.sink.code(refusal), why: why})
+}
+
+// waitsBeforeParking reports whether a consumed orphan gets another attempt as a backlog. now is the time of Redis.
+func waitsBeforeParking(row *batch.Row, now time.Time) bool {
+	retry := row.Taken.Retry
+	switch {
+	case retry == nil: // its parent may be in the same batch, where no lookup finds it
+		return true
+	case retry.WaitsFor == "": // it is already parked, and stays visible to operators
+		return false
+	case !row.Route.IgnoresOrder && !row.Route.NamesOneRow(): // all later entries wait behind it
+		return !retry.AwaitsParent()
+	}
+	return !retry.IsLastAttempt(now)
+}
+
+// postponeOrDrop lets an orphan wait, or drops it, or parks it if a drop is in doubt. It reports whether a transaction has
+// to do that.
+func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batch.Row, lacking []string, search *parentSearch) (stays bool, err error) {
 	search.addOrphan(ctx, row, lacking)
 	if s.countAttempt(b, row, search.isBehind) {
 		return s.postponeOrphan(b, row, search.isBehind), nil

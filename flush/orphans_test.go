@@ -49,7 +49,45 @@ func awaitDropped(w *flushtest.World, want int) {
 func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) { takeOrphans(w, 3000) }, lateEvents())
+	for name, m := range map[string]flush.Mapping{"drop": lateEvents(), "park": parkedEvents()} {
+		t.Run(name, func(t *testing.T) {
+			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) { takeOrphans(w, 3000) }, m)
+		})
+	}
+}
+
+// parkedEvents is lateEvents with the default for NoRow.
+func parkedEvents() flush.Mapping {
+	m := lateEvents()
+	m.NoRow = ""
+	return m
+}
+
+func TestOrphansAreParkedByDefault(t *testing.T) {
+	testcost.Long(t, "ten attempts, a second apart")
+	t.Parallel()
+	const orphans = 30
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		takeOrphans(w, orphans)
+		w.StartWorker("next", w.Sink, nil)
+		w.AwaitStatus("the orphans are parked", func(s flush.Status) bool { return s.Parked == orphans && s.Busy == 0 })
+		w.WantRows("SELECT count(*) FROM lockkeeper_parked", fmt.Sprint(orphans))
+		w.WantText(w.AllParked()[0].Reason, "missing row of the table post; if the row that it refers to is gone for good, set no_row: drop")
+		w.WantPauses()
+		w.Exec("INSERT INTO post VALUES (100)")
+		w.RetryEntries()
+		w.AwaitRows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
+	}, parkedEvents())
+}
+
+func TestParentInsertedByATriggerIsNotMissing(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), parkedEvents())
+	w.Exec("CREATE TABLE post (id bigint PRIMARY KEY)", "CREATE TABLE event (post bigint REFERENCES post (id), n bigint)",
+		"CREATE TRIGGER add_post BEFORE INSERT ON event WHEN NEW.post = 5 BEGIN INSERT INTO post VALUES (5); END")
+	w.Do("RPUSH", "events", `{"post":9,"n":1}`, `{"post":5,"n":2}`)
+	w.Pass()
+	w.WantRows("SELECT post, n FROM event", "5 2")
 }
 
 // Retries get a quarter of the time, so a database server on a busy machine would need minutes for thousands.

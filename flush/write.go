@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
@@ -219,21 +218,42 @@ func (s *Session) handleRefusal(ctx context.Context, b *pendingBatch, row *batch
 		return s.writeLater(ctx, b, row)
 	}
 	column, why := s.explainRefusal(ctx, row, class, err)
-	if class == BadReference && !row.IsDelete && !row.Route.IsCustom() && row.Route.Table.Write != dialect.Update && !row.Route.DropsOrphans {
-		why += "; if the row that it refers to is gone for good, set no_row: drop"
+	stays, err := s.refuseRow(ctx, b, row, rowRefusal{class: class, code: s.engine.sink.code(err), column: column, why: why})
+	if err != nil {
+		return err
 	}
-	p := row.Parking(&rows.BadValue{Column: column, Reason: "the database refuses it: " + why})
-	p.Code = s.engine.sink.code(err)
-	if row.Taken != nil {
-		row.Taken.Cause, row.Taken.MayRepeat = &p.Cause, class != BadRow && row.Route.IgnoresOrder
-		return s.writeRows(ctx, b, []batch.Row{*row})
-	}
-	if class != BadRow && s.waiting.NoteRefused(row, time.Now()) {
-		b.DeferRow(row, false)
+	if !stays {
 		return nil
 	}
+	return s.writeRows(ctx, b, []batch.Row{*row})
+}
+
+// A rowRefusal says why the database rejects one row.
+type rowRefusal struct {
+	class             Class
+	code, column, why string
+}
+
+// refuseRow parks a rejected row, or defers it if it has attempts left. It reports whether a transaction has to do that.
+func (s *Session) refuseRow(ctx context.Context, b *pendingBatch, row *batch.Row, refused rowRefusal) (stays bool, err error) {
+	why := refused.why
+	if refused.class == BadReference && !row.IsDelete && row.Route.InsertsRows() && !row.Route.DropsOrphans {
+		why += "; if the row that it refers to is gone for good, set no_row: drop"
+	}
+	p := row.Parking(&rows.BadValue{Column: refused.column, Reason: "the database refuses it: " + why})
+	p.Code = refused.code
+	maySucceedLater := refused.class != BadRow
+	if row.Taken != nil {
+		row.Taken.Cause = &p.Cause
+		row.Taken.MayRepeat = maySucceedLater && row.Route.IgnoresOrder
+		return true, nil
+	}
+	if maySucceedLater && s.waiting.NoteRefused(row, time.Now()) {
+		b.DeferRow(row, false)
+		return false, nil
+	}
 	b.Parks = append(b.Parks, p)
-	return s.breaker.countParked(ctx, &p)
+	return false, s.breaker.countParked(ctx, &p)
 }
 
 // explainRefusal returns the column whose value the database has refused, if it is known, and the reason.

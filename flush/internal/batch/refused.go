@@ -6,7 +6,7 @@ import (
 )
 
 // A row that refers to a missing one is tried again, because that one may still come. The database does not say which row
-// of a transaction it refuses, so each such row costs about two transactions, during which other rows wait.
+// of a transaction it refuses, so other rows wait while a lookup, or else bisection, finds it.
 
 const (
 	// MaxAttempts is how often a row is tried that refers to a missing row, or that the database
@@ -88,7 +88,7 @@ func (l *WaitList) NoteRefused(row *Row, now time.Time) (triesAgain bool) {
 		return false
 	}
 	l.refused[name] = refused
-	// Its mark waits for WaitingDelay anyway. The attempts of orphans cost little, because a lookup finds them.
+	// Its mark waits for WaitingDelay anyway. A mapping that drops orphans checks for late parents instead of backing off.
 	if delay := AttemptDelay(refused.attempts, len(l.refused)); delay > WaitingDelay && !row.Route.DropsOrphans {
 		refused.notBefore = now.Add(delay)
 	}

@@ -80,7 +80,7 @@ const CodeProbablyWritten = "probably_written"
 var busyCause = ledger.Cause{Code: CodeBusy, Reason: "another transaction has locked its row or table; the worker writes it when that is free"}
 
 // parentCause has the same code, because the entry is no reason to call an operator either.
-var parentCause = ledger.Cause{Code: CodeBusy, Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise drops it"}
+var parentCause = ledger.Cause{Code: CodeBusy, Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise parks or drops it"}
 
 // ItemOf returns the item of a parked entry.
 func ItemOf(e *dialect.ParkedEntry) *rows.Item {
@@ -95,8 +95,8 @@ func ItemOf(e *dialect.ParkedEntry) *rows.Item {
 //	                                   WaitsFor  IsBusy  Attempts
 //	the end of its mapping's pause     set       false   0
 //	a locked row                       set       true    0
-//	a missing row, or is dropped       set       true    1 or more
-//	a missing row, or stays parked     ""        false   1 or more
+//	a missing row, as a backlog        set       true    1 or more
+//	a missing row, as a parked entry   ""        false   1 or more
 type Retry struct {
 	ledger.Request
 	WaitsFor  string // the mapping whose pause or busy row has parked it, or ""
@@ -106,7 +106,7 @@ type Retry struct {
 	NotBefore time.Time
 }
 
-// AwaitsParent reports whether the entry waits for a missing row, and is dropped after its last attempt.
+// AwaitsParent reports whether the entry waits for a missing row, and is parked or dropped after its last attempt.
 func (r *Retry) AwaitsParent() bool { return r.IsBusy && r.Attempts > 0 }
 
 // IsLastAttempt reports whether an entry that lacks its parent again has waited long enough. Many such entries get fewer

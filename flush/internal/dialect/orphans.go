@@ -43,6 +43,16 @@ func (db *DB) FindOrphans(ctx context.Context, pool *sql.DB, t *Table, rows [][]
 	return lacking, isComplete
 }
 
+// HasWriteTrigger reports whether the table is known to have a trigger for inserts or updates.
+func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
+	p, err := db.currentPlan(ctx, q, t)
+	if err != nil {
+		return false
+	}
+	// PostgreSQL implements foreign keys as triggers.
+	return slices.ContainsFunc(p.traits[writeCode], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
+}
+
 // ExcuseStoredRows clears lacking for the rows that the table has. Their change is refused, which is no late event.
 func (db *DB) ExcuseStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, lacking []string) {
 	var orphans [][]any

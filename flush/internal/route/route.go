@@ -62,6 +62,9 @@ type Route struct {
 // Unmapped is the route of taken items that no mapping fits any more.
 var Unmapped = &Route{Rank: -1, Table: &dialect.Table{}}
 
+// InsertsRows reports whether the worker's own statements insert rows for the mapping.
+func (r *Route) InsertsRows() bool { return !r.IsCustom() && r.Table.Write != dialect.Update }
+
 // IsCustom reports whether the user's own code writes the rows.
 func (r *Route) IsCustom() bool { return len(r.SQL) > 0 || r.Func != nil }
 

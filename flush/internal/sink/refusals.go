@@ -87,7 +87,8 @@ func sentRows(row *batch.Row) [][]any {
 // at the new rows of mappings with DropsOrphans, and writes nothing. isComplete is as in dialect.DB.FindOrphans.
 func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]string, isComplete bool) {
 	isComplete = true
-	lacking = s.findNewOrphans(ctx, list, func(r *route.Route, all [][]any) []string {
+	dropping := routesOf(list).Filter(func(r *route.Route) bool { return r.DropsOrphans })
+	lacking = s.findNewOrphans(ctx, list, dropping, func(r *route.Route, all [][]any) []string {
 		found, isKnown := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
 		isComplete = isComplete && isKnown
 		return found
@@ -95,14 +96,19 @@ func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]st
 	return lacking, isComplete
 }
 
-// FindRefusedOrphans is FindOrphans after a foreign key has refused the rows. If no lookup shows the cause, the refusal of a
-// single row is evidence enough, and several are tried.
+// FindRefusedOrphans is FindOrphans after a foreign key has refused the rows, for every mapping that inserts rows. If no
+// lookup shows the cause, the refusal of a single row is evidence enough, and several are tried.
 func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row, refusal error) [][]string {
-	return s.findNewOrphans(ctx, list, func(r *route.Route, all [][]any) []string {
-		lacking, isComplete := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+	return s.findNewOrphans(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, all [][]any) []string {
+		if r.DropsOrphans || !s.Tables.HasWriteTrigger(ctx, s.DB, r.Table) { // a trigger may insert the parent
+			lacking, isComplete := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+			if isComplete || cmp.Or(lacking...) != "" {
+				return lacking
+			}
+		}
 		switch {
-		case isComplete, cmp.Or(lacking...) != "", !s.Tables.BlamesEntry(ctx, s.DB, r.Table, refusal):
-			return lacking
+		case !s.Tables.BlamesEntry(ctx, s.DB, r.Table, refusal):
+			return make([]string, len(all))
 		case len(list) == 1 && len(all) == 1 && !r.ReplacesSet: // a set also deletes rows, to which others may refer
 			return []string{dialect.SomeTable}
 		}
@@ -110,10 +116,10 @@ func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row, refusal 
 	})
 }
 
-// findNewOrphans calls find with the table rows of each mapping with DropsOrphans, and returns its results for new rows.
-func (s *SQL) findNewOrphans(ctx context.Context, list []batch.Row, find func(r *route.Route, all [][]any) []string) [][]string {
+// findNewOrphans calls find with the table rows of each of the routes, and returns its results for new rows.
+func (s *SQL) findNewOrphans(ctx context.Context, list []batch.Row, routes route.Routes, find func(r *route.Route, all [][]any) []string) [][]string {
 	results := make([][]string, len(list))
-	for _, r := range routesOf(list).Filter(func(r *route.Route) bool { return r.DropsOrphans }) {
+	for _, r := range routes {
 		var all [][]any
 		var indexes []int
 		for i := range list {

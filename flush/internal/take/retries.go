@@ -119,7 +119,7 @@ func (c *Consumer) HasBusyEntries() bool {
 	return len(c.slowChecks) > 0 || c.retries.has(func(again *batch.Retry) bool { return again.IsBusy && !again.AwaitsParent() })
 }
 
-// HasOrphans reports whether entries wait for missing rows, until they are dropped.
+// HasOrphans reports whether entries wait for missing rows, until they are parked or dropped.
 func (c *Consumer) HasOrphans() bool { return c.retries.has((*batch.Retry).AwaitsParent) }
 
 // addRetries adds the parked entries that are due, the oldest first.
