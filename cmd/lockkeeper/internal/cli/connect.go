@@ -157,7 +157,9 @@ func (s *Server) newClusterClient(o *redis.ClusterOptions) *redis.ClusterClient 
 	o.Dialer = s.connections.track(redis.NewDialer(s.server))
 	o.NewClient = func(node *redis.Options) *redis.Client {
 		node.DB = s.server.DB
-		return redis.NewClient(node)
+		client := redis.NewClient(node)
+		client.AddHook(skipRemovedNode{})
+		return client
 	}
 	return redis.NewClusterClient(o)
 }

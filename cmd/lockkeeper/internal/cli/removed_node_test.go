@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+func TestRemovedSeedNodeIsSkipped(t *testing.T) {
+	t.Parallel()
+	member := redistest.StartCluster(t, 1, 0)[0]
+	removed := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
+	for range 20 { // go-redis asks the seed nodes in random order
+		s := connectTo(t, "redis-cluster://"+removed.Addr()+","+member.Addr()+"?read_timeout=1m")
+		if primaries, err := s.Primaries(t.Context()); err != nil || len(primaries) != 1 {
+			t.Fatalf("the primaries are %v, %v", primaries, err)
+		}
+	}
+	alone := connectTo(t, "redis-cluster://"+removed.Addr()+"?read_timeout=1m")
+	if err := alone.Redis.Get(t.Context(), "key").Err(); err == nil || !strings.Contains(err.Error(), "CLUSTERDOWN") {
+		t.Errorf("without another seed node: %v", err)
+	}
+}
