@@ -120,6 +120,12 @@ func (d Database) IgnoredVariables() (names []string) {
 	return names
 }
 
+// VerifiesLessThanJDBC reports whether connections accept any server certificate, although the JDBC driver that the URL
+// was written for verifies it. Such a URL is not rejected, because working deployments use it.
+func (d Database) VerifiesLessThanJDBC() bool {
+	return d.server != nil && d.server.mysql.verifiesInJDBC && d.server.mysql.tlsMode < tlsVerifyCA
+}
+
 // NetworkFileSystem returns the kind of network file system that has the SQLite file, such as nfs, or
 // "" if there is none or it is unknown.
 func (d Database) NetworkFileSystem() string {

@@ -48,3 +48,21 @@ func TestAbout(t *testing.T) {
 		}
 	}
 }
+
+// See https://mariadb.com/kb/en/using-tls-ssl-with-mariadb-java-connector/.
+func TestVerifiesLessThanJDBC(t *testing.T) {
+	for url, want := range map[string]bool{
+		"jdbc:mariadb://u@h/d?useSsl=true":                     true,
+		"jdbc:mariadb://u@h/d?useSSL=1":                        true,
+		"jdbc:mariadb://u@h/d?useSsl=true&sslMode=verify-full": false,
+		"jdbc:mariadb://u@h/d?useSsl=true&ssl-ca=ca.pem":       false,
+		"jdbc:mariadb://u@h/d?useSsl=false":                    false,
+		"jdbc:mysql://u@h/d?useSSL=true":                       false,
+		"sqlite:app.db":                                        false,
+	} {
+		d, err := store.Parse(url)
+		if err != nil || d.VerifiesLessThanJDBC() != want {
+			t.Errorf("%s: want %v (%v)", url, want, err)
+		}
+	}
+}

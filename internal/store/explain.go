@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -53,17 +54,39 @@ func (d Database) reason(err error) string {
 	case "":
 		return d.reasonOfNetwork(err)
 	}
+	if reason := poolerOutage(err); reason != "" {
+		return reason
+	}
 	if refusesSetting(err) {
 		return "the server refuses a setting of the session: remove it from the URL, from PGOPTIONS or from the service file, and behind a pooler set it with ALTER ROLE"
 	}
 	return "the server refuses the connection"
 }
 
+// poolerOutage returns why PgBouncer temporarily can't serve a client, or "" for any other error. Only the message tells,
+// because PgBouncer sends the same SQLSTATE for a wrong password or database name.
+func poolerOutage(err error) string {
+	if ErrorCode(err) != "08P01" {
+		return ""
+	}
+	mentions := func(phrases ...string) bool {
+		return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(err.Error(), phrase) })
+	}
+	switch {
+	case mentions("no more connections allowed", "connections exceeded", "too many"):
+		return "the pooler has no free connection: raise its limit, or close other connections"
+	case mentions("server_login_retry", "cannot connect to server", "query_wait_timeout", "client_login_timeout", "server conn crashed",
+		"the database system is", "shutting down", "is disabled"):
+		return "the pooler can't get a connection to the database: check that the database is up"
+	}
+	return ""
+}
+
 // IsDown reports whether Open has failed for a reason that can pass while the URL stays: the server can't be reached,
-// is starting or stopping, or has no free connection.
+// is starting or stopping, or has no free connection. The same goes for a pooler in front of it.
 func IsDown(err error) bool {
 	switch ErrorCode(err) {
-	case "57P03", "53300", "1040", "1053":
+	case "57P01", "57P03", "53300", "1040", "1053":
 		return true
 	case "":
 		isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, mysql.ErrInvalidConn)
@@ -71,7 +94,7 @@ func IsDown(err error) bool {
 		isOfNetwork := errors.As(err, &failed) && failed.Op != "remote error" // that is a refusal of TLS
 		return isCut || isOfNetwork || errors.As(err, new(*net.DNSError)) || errors.Is(err, context.DeadlineExceeded)
 	}
-	return false
+	return poolerOutage(err) != ""
 }
 
 func (d Database) reasonOfNetwork(err error) string {

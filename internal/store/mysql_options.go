@@ -20,6 +20,7 @@ type mysqlOptions struct {
 	tlsMode                   tlsMode
 	caFile, certFile, keyFile string
 	allowsCleartext           bool
+	verifiesInJDBC            bool
 
 	connectTimeout, readTimeout, writeTimeout time.Duration
 }
@@ -29,7 +30,7 @@ func readMySQL(parts urlParts) (*server, error) {
 	if err := parts.options.checkRepeats(); err != nil {
 		return nil, err
 	}
-	var o mysqlOptions
+	o := mysqlOptions{verifiesInJDBC: verifiesInJDBC(parts)}
 	for _, given := range parts.options {
 		if err := o.add(given); err != nil {
 			return nil, err

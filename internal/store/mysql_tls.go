@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 )
 
@@ -95,16 +96,30 @@ func (o *mysqlOptions) tlsConfig() (*tls.Config, error) {
 		}
 	}
 	if o.certFile != "" {
-		pair, err := tls.LoadX509KeyPair(o.certFile, o.keyFile)
+		pair, err := o.loadClientCertificate()
 		if err != nil {
 			return nil, fmt.Errorf("the files of ssl-cert and ssl-key can't be read: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
+		reloadClientCertificate(config, o.loadClientCertificate)
 	}
 	if o.tlsMode == tlsVerifyCA {
 		config.VerifyConnection = func(state tls.ConnectionState) error { return verifyAuthority(state.PeerCertificates, config.RootCAs) }
 	}
 	return config, nil
+}
+
+func (o *mysqlOptions) loadClientCertificate() (tls.Certificate, error) {
+	return tls.LoadX509KeyPair(o.certFile, o.keyFile)
+}
+
+// verifiesInJDBC reports whether MariaDB Connector/J verifies the server's certificate for a URL because of useSsl=true.
+// In MySQL's driver, and here, that option only encrypts. The prefix jdbc: is optional, because flush init drops it.
+func verifiesInJDBC(parts urlParts) bool {
+	return parts.scheme == "mariadb" && slices.ContainsFunc(parts.options, func(given option) bool {
+		isOn, _ := given.isTrue() // any other value names a mode
+		return given.key() == "usessl" && isOn
+	})
 }
 
 // verifyAuthority checks the certificates of a server, but not its name. Without roots, those of the machine count.

@@ -7,7 +7,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestRefusedSettings: a pooler refuses even the user's own settings of a session, PgBouncer with 08P01 and Amazon's RDS Proxy
@@ -28,10 +30,28 @@ func TestRefusedSettings(t *testing.T) {
 			}
 		})
 		_, _, err = store.Open(t.Context(), "postgres://u@"+l.Addr().String()+"/d?sslmode=disable")
-		if err == nil || !strings.Contains(err.Error(), "behind a pooler set it with ALTER ROLE") || store.ErrorCode(err) != code {
+		if err == nil || !strings.Contains(err.Error(), "behind a pooler set it with ALTER ROLE") || store.ErrorCode(err) != code || store.IsDown(err) {
 			t.Errorf("%s: %v", code, err)
 		}
 		_ = l.Close()
 		wg.Wait()
 	}
+}
+
+func TestPoolerOutageCountsAsDown(t *testing.T) {
+	testcost.Long(t, "PgBouncer")
+	server := sqltest.Start(t, sqltest.Postgres)
+	direct := server.NewDatabase(t)
+	wantDown := func(url, reason string) {
+		t.Helper()
+		if _, _, err := store.Open(t.Context(), url); !store.IsDown(err) || !strings.Contains(err.Error(), reason) {
+			t.Errorf("got %v, want an outage with %q", err, reason)
+		}
+	}
+	full := sqltest.StartPooler(t, server, "max_client_conn = 0")
+	wantDown(strings.Replace(direct, server.Addr(), full, 1), "no free connection")
+
+	pooled := strings.Replace(direct, server.Addr(), sqltest.StartPooler(t, server, "query_wait_timeout = 1"), 1)
+	server.Kill()
+	wantDown(pooled, "can't get a connection to the database")
 }

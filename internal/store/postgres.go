@@ -65,6 +65,9 @@ func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("database %s: the driver refuses the URL: %s", d, causeOf(err))
 	}
+	for _, config := range tlsConfigs(cfg) {
+		reloadClientCertificate(config, o.loadClientCertificate)
+	}
 	cfg.Password = cmp.Or(d.password, cfg.Password)
 	if len(d.server.addresses) > 1 {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, hostTimeout)
@@ -99,12 +102,34 @@ func (o *postgresOptions) parse() (*pgx.ConnConfig, error) {
 			return nil, err
 		}
 	}
-	for _, attempt := range append(cfg.Fallbacks, &pgconn.FallbackConfig{TLSConfig: cfg.TLSConfig}) {
-		if o.needsTLS13 && attempt.TLSConfig != nil {
-			attempt.TLSConfig.MinVersion = tls.VersionTLS13
+	if o.needsTLS13 {
+		for _, config := range tlsConfigs(cfg) {
+			config.MinVersion = tls.VersionTLS13
 		}
 	}
 	return cfg, nil
+}
+
+// tlsConfigs returns the TLS settings of each connection attempt that uses TLS.
+func tlsConfigs(cfg *pgx.ConnConfig) []*tls.Config {
+	configs := []*tls.Config{cfg.TLSConfig}
+	for _, fallback := range cfg.Fallbacks {
+		configs = append(configs, fallback.TLSConfig)
+	}
+	return slices.DeleteFunc(configs, func(config *tls.Config) bool { return config == nil })
+}
+
+// loadClientCertificate lets pgx find the files, which the URL, the environment or a service file can name.
+func (o *postgresOptions) loadClientCertificate() (tls.Certificate, error) {
+	cfg, err := o.parse()
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	configs := tlsConfigs(cfg)
+	if len(configs) == 0 || len(configs[0].Certificates) == 0 {
+		return tls.Certificate{}, errors.New("the client certificate was removed")
+	}
+	return configs[0].Certificates[0], nil
 }
 
 func (d Database) preparePostgres(via route) (*sql.DB, error) {
@@ -174,7 +199,7 @@ func isBehindPooler(ctx context.Context, db *sql.DB) (isPooled bool, err error) 
 	return isPooled, err
 }
 
-// A sessionError says that a session is not as the URL demands.
+// A sessionError says that a session is not as the URL demands, or that its server is too old.
 type sessionError string
 
 func (e sessionError) Error() string { return string(e) }
@@ -189,9 +214,25 @@ func droppedSetting(name string) error {
 // and the changes end with the statement. A setting that only a login can make gives an error.
 const compareSetting = "SELECT coalesce(set_config($1, NULL, true), '') = set_config($1, $2, true)"
 
-// checkSession makes sure that the settings of the URL have arrived. Each new connection is checked, because a pooler
-// can appear at an address at any time.
+// oldestPostgres is the oldest major version that has all of postgresParams.
+const oldestPostgres = 12
+
+// checkPostgresVersion checks a server_version such as "11.22 (Debian 11.22-1)". It accepts one that it can't parse.
+func checkPostgresVersion(version string) error {
+	major := oldestPostgres
+	_, _ = fmt.Sscanf(version, "%d", &major)
+	if major < oldestPostgres {
+		return sessionError(fmt.Sprintf("the server is PostgreSQL %s: upgrade it to PostgreSQL %d or newer", version, oldestPostgres))
+	}
+	return nil
+}
+
+// checkSession checks the server's version, and that the settings of the URL have arrived. Each new connection is checked,
+// because a pooler can appear at an address at any time.
 func (o *postgresOptions) checkSession(ctx context.Context, conn *pgx.Conn) error {
+	if err := checkPostgresVersion(conn.PgConn().ParameterStatus("server_version")); err != nil {
+		return err
+	}
 	for _, setting := range o.settings {
 		var isSame bool
 		if conn.QueryRow(ctx, compareSetting, pgx.QueryExecModeExec, setting.name, setting.value).Scan(&isSame) == nil && !isSame {

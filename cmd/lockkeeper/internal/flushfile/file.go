@@ -68,6 +68,9 @@ func Parse(a *cli.App, name string, text []byte) (*Definition, error) {
 	if ignored := j.Target.IgnoredVariables(); ignored != nil {
 		a.Log.Warn("the PostgreSQL driver does not read these variables, so they protect nothing; use sslmode=verify-full", "variables", ignored)
 	}
+	if j.Target.VerifiesLessThanJDBC() {
+		a.Log.Warn("unlike in MariaDB Connector/J, useSsl=true does not verify the database's certificate; add sslMode=verify-full to the URL")
+	}
 	return j, nil
 }
 

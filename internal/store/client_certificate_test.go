@@ -1,0 +1,81 @@
+package store_test
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"net/url"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// selfSigned returns a private key followed by its client certificate, in PEM form.
+func selfSigned(t *testing.T, notAfter time.Time) []byte {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "app"}, NotBefore: time.Now().Add(-24 * time.Hour), NotAfter: notAfter}
+	certDER, certErr := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	if err := errors.Join(certErr, keyErr); err != nil {
+		t.Fatal(err)
+	}
+	return slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER}))
+}
+
+// publicFile writes a temporary file that a server under another account can read.
+func publicFile(t *testing.T, content []byte) string {
+	t.Helper()
+	f, err := os.CreateTemp("", "lockkeeper-*.pem")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.Remove(f.Name()) })
+	_, err = f.Write(content)
+	if err := errors.Join(err, f.Chmod(0o644), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return f.Name()
+}
+
+func TestNewConnectionsUseARenewedClientCertificate(t *testing.T) {
+	testcost.Long(t, "two more database servers")
+	renewed := selfSigned(t, time.Now().Add(time.Hour))
+	authority := publicFile(t, renewed)
+	for kind, trust := range map[sqltest.Kind]string{sqltest.Postgres: "--ssl_ca_file=", sqltest.MariaDB: "--ssl-ca="} {
+		t.Run(kind.String(), func(t *testing.T) {
+			server := sqltest.Start(t, kind, sqltest.TLS(), sqltest.Args(trust+authority))
+			file := publicFile(t, selfSigned(t, time.Now().Add(-time.Hour)))
+			d, err := store.Parse(with(t, server.NewDatabase(t), func(u *url.URL) { u.RawQuery = "sslmode=require&sslcert=" + file + "&sslkey=" + file }))
+			if err != nil {
+				t.Fatal(err)
+			}
+			db, err := d.Prepare()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer db.Close()
+			if db.PingContext(t.Context()) == nil {
+				t.Fatal("the server accepts the expired certificate")
+			}
+			if err := os.WriteFile(file, renewed, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if err := db.PingContext(t.Context()); err != nil {
+				t.Errorf("after the renewal: %v", err)
+			}
+		})
+	}
+}
