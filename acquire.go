@@ -28,6 +28,9 @@ import (
 // again, because another server may have taken over, unless 2,000 calls do that already. Cancelling ctx does not interrupt a request that is
 // on its way; a deadline does. On a slow link, a lock that waits for replicas has up to 6 s more for that,
 // within ctx's deadline.
+//
+// The lease is renewed until it is released, so defer [Lease.Release]: otherwise a recovered panic holds the lock
+// forever. Run the work under the context from [Lease.Bind], so that it stops if the lease is lost.
 func (l *Lock) Try(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, acquireMode{until: core.Never})
 }
@@ -45,6 +48,8 @@ func (l *Lock) Try(ctx context.Context) (*Lease, error) {
 //
 // Waiters are served in the order in which they came, see "Waiting" in the package's documentation. If
 // the line is full, the error matches ErrQueueFull and ErrHeld.
+//
+// As with Try, defer [Lease.Release] and run the work under the context from [Lease.Bind].
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, acquireMode{waits: true, until: core.Never})
 }

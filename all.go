@@ -175,6 +175,11 @@ func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 // combineParts returns the lease of All, and begins the time of WithMaxHold for each of its parts.
 func (l *Lock) combineParts(parts []*Lease) *Lease {
 	whole := &Lease{lock: l, parts: parts}
+	l.c.mu.Lock()
+	for _, part := range parts {
+		part.whole = whole
+	}
+	l.c.mu.Unlock()
 	end := func(err error) { whole.finish(err) }
 	for _, part := range parts {
 		part.startMaxHold()

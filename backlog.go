@@ -18,8 +18,6 @@ type backlog struct {
 	key    backlogKey
 	core   core.Backlog
 	wakeUp chan struct{} // wakes its goroutine
-
-	isGivenUp bool // a request has failed since Close began
 }
 
 type backlogKey struct {
@@ -125,6 +123,5 @@ func (b *backlog) noteEnd(hasFailed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b.core.Ended(c.clock.Now(), hasFailed)
-	b.isGivenUp = b.isGivenUp || hasFailed && c.closed
 	b.wake()
 }

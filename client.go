@@ -3,9 +3,6 @@ package lockkeeper
 import (
 	"context"
 	"crypto/rand"
-	"errors"
-	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +34,7 @@ type Client struct {
 	batchers    clientBatchers
 	withdrawals withdrawals    // releases in the background that a later Try waits for
 	watches     replicaWatches // whether the replicas confirm the grants of each lock
+	losses      recentLosses   // rate-limits the warnings about lost leases
 	ended       chan struct{}  // closed when everything has ended
 
 	lockTemplate  Lock          // a mutex without a name and options; each new Lock begins as a copy
@@ -53,7 +51,7 @@ type Client struct {
 	// Locked needs it.
 	mu              sync.Mutex
 	closed          bool
-	closedAt        core.Instant
+	shutdown        shutdown // valid once closed is set
 	keeper          core.Keeper
 	isKeeperStarted bool
 	keeperWakesAt   core.Instant
@@ -118,7 +116,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		lines:           make(map[string]*line),
 		sharerQueues:    make(map[sharerQueueKey]*sharerQueue),
 		backlogs:        make(map[backlogKey]*backlog),
-		undos:           undos{awaitingAnswer: make(map[lockOwner]*undo)},
+		undos:           undos{running: make(map[*undo]struct{}), awaitingAnswer: make(map[lockOwner]*undo)},
 		pendingReleases: make(map[string][]*pendingRelease),
 		pastMaxHold:     make(map[*hold]struct{}),
 		releasing:       make(map[lockOwner]struct{}),
@@ -141,107 +139,6 @@ func (c *Client) TTL() time.Duration { return c.cfg.TTL }
 // Replicas is for the packages schedule and flush, whose own writes follow Config.Sentinel and
 // Config.Replicas too. Its result is internal, and not part of the stable API.
 func (c *Client) Replicas() *replication.Replicas { return c.replicas }
-
-// Close ends the client. Waits return ErrClosed, and contexts of leases end with ErrClosed as the
-// cause. Close waits for the bodies of Do and Election.Run, releases all locks, and joins every
-// goroutine of the client. If ctx ends first, Close returns ctx's error. If ctx had ended before, as
-// that of a deferred Close after a signal, Close takes a second at most. The TTL frees the locks that
-// could not be released, and the log names those for which Redis gave no answer. The Conn stays open. A
-// second Close waits as well.
-//
-// If Redis does not answer, Close tries for about 10 s, also for the releases that go on in the background. If such a
-// Release has just stopped waiting because of its context, Close has the rest of its 9 s even if ctx had ended before.
-func (c *Client) Close(ctx context.Context) error {
-	if ctx.Err() != nil {
-		var cancel context.CancelFunc
-		grace := max(closeGrace, c.clock.Until(c.releasesPromisedUntil()))
-		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, contextError(ctx))
-		defer cancel()
-	}
-	leases, toRelease, first := c.beginClose()
-	if !first {
-		return c.awaitClose(ctx)
-	}
-	for _, lease := range leases {
-		lease.finish(ErrClosed)
-	}
-	go func() { // outlives Close only if a body does not return or the server does not answer
-		defer close(c.ended)
-		c.releaseAll(ctx, toRelease)
-		c.tasks.Finish()
-		c.transport.Close()
-	}()
-	return c.awaitClose(ctx)
-}
-
-// closeGrace is the time limit of Close if its context had already ended.
-const closeGrace = time.Second
-
-const notReleasedAtClose = "lock not released at close; its TTL frees it"
-
-// awaitClose waits until everything has ended, or until ctx ends.
-func (c *Client) awaitClose(ctx context.Context) error {
-	select {
-	case <-c.ended:
-		return nil
-	case <-ctx.Done():
-		c.tasks.Stop()
-		c.dropPendingReleases()
-		return fmt.Errorf("lockkeeper: close: not all work has ended: %w", contextError(ctx))
-	}
-}
-
-// beginClose ends all waits and lets no call begin. It returns all leases that are held, and those that Close has to
-// release: Do releases its own lease when its function has returned. first is false if Close was called before.
-func (c *Client) beginClose() (leases, toRelease []*Lease, first bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		return nil, nil, false
-	}
-	c.closed = true
-	c.tasks.RefuseCalls()
-	now := c.clock.Now()
-	c.closedAt = now
-	for _, ln := range c.lines {
-		ln.apply(now, ln.core.Close())
-		ln.rejectAll(func(*Lock) error { return ErrClosed })
-	}
-	for _, l := range c.keeper.Leases() {
-		c.keeper.Drop(l)
-		leases = holdOf(l).current.appendWithInnerLocked(leases)
-	}
-	for _, lease := range leases {
-		if lease.markClosedLocked() {
-			toRelease = append(toRelease, lease)
-		}
-	}
-	for h := range c.pastMaxHold {
-		if slices.ContainsFunc(h.current.appendWithInnerLocked(nil), (*Lease).markClosedLocked) {
-			h.startPendingReleaseLocked(h.backgroundCtx, h.core.Unanswered)
-		}
-	}
-	c.retryReleasesDuringCloseLocked()
-	return leases, toRelease, true
-}
-
-// releaseAll gives back the locks of these leases.
-func (c *Client) releaseAll(ctx context.Context, leases []*Lease) {
-	began := c.clock.Now()
-	_ = forEach(leases, func(_ int, lease *Lease) error {
-		r := release{lease: lease, began: began, isStartedByClose: true}
-		if err := r.send(ctx); errors.Is(err, ErrUnavailable) {
-			c.cfg.Logger.Warn(notReleasedAtClose, "error", err)
-		}
-		return nil
-	})
-}
-
-func (c *Client) isClosed() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.closed
-}
 
 // defaultScripts serve all clients with the default settings, so that New need not load them.
 var defaultScripts = lockproto.Load(lockproto.Settings{FenceTTL: DefaultFenceTTL})

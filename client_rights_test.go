@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // leastRights are the rights that a client with the default prefix needs, as listed in docs/operations/redis.md#rights. Client
@@ -76,8 +77,10 @@ func (r *real) useWith(t *testing.T, rights []string) (denied []string, err erro
 	}
 	closes(t, a)
 	closes(t, b)
-	if text := log.String(); text != "" {
-		err = errors.Join(err, errors.New(text))
+	for line := range strings.Lines(log.String()) {
+		if !strings.Contains(line, script.NotOurs) { // the scenario breaks its own locks
+			err = errors.Join(err, errors.New(line))
+		}
 	}
 	for _, entry := range r.Do(t, "ACL", "LOG").([]any) {
 		fields := entry.([]any)

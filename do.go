@@ -36,6 +36,11 @@ func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lea
 	defer func() {
 		lost := l.Err() // read first, because Release also sets the lease's error
 		cancel()
+		if lost == ErrClosed { // other goroutines may have bound the lease, as the tasks of a gocron leader do
+			for _, part := range l.partsOrSelf() {
+				part.awaitWork()
+			}
+		}
 		releaseErr := l.Release(ctx)
 		if lost == errPassed { // fn has handed the lease on, which is no loss
 			lost = nil

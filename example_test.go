@@ -81,24 +81,34 @@ func ExampleLock_Try() {
 	defer there.Close(ctx)
 
 	lease, err := here.Mutex("orders").Try(ctx)
-	fmt.Println("worker-1:", err)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer lease.Release(ctx)        // also runs if the work panics
+	work, cancel := lease.Bind(ctx) // canceled if the lease is lost
+	defer cancel()
+	process(work, "worker-1: processing orders")
 
-	_, err = there.Mutex("orders").Try(ctx)
+	other, err := there.Mutex("orders").Try(ctx)
 	var held *lockkeeper.HeldError
 	if errors.As(err, &held) {
 		fmt.Println("worker-2: held by", held.Holder.Label)
+		return
 	}
-
-	fmt.Println("release:", lease.Release(ctx))
-	lease, err = there.Mutex("orders").Try(ctx)
-	fmt.Println("worker-2:", err)
-	fmt.Println("release:", lease.Release(ctx))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer other.Release(ctx)
 	// Output:
-	// worker-1: <nil>
+	// worker-1: processing orders
 	// worker-2: held by worker-1
-	// release: <nil>
-	// worker-2: <nil>
-	// release: <nil>
+}
+
+// process stands for work that stops when its context is canceled.
+func process(ctx context.Context, what string) {
+	if ctx.Err() == nil {
+		fmt.Println(what)
+	}
 }
 
 // Acquire waits until the lock is free. If the context ends first, the error names the holder.
@@ -118,7 +128,9 @@ func ExampleLock_Acquire() {
 		log.Fatal(err)
 	}
 	defer lease.Release(ctx)
-	fmt.Println("holding", lease.Name())
+	work, stop := lease.Bind(context.Background()) // canceled if the lease is lost
+	defer stop()
+	process(work, "holding "+lease.Name())
 	// Output:
 	// holding orders
 }
@@ -172,7 +184,9 @@ func ExampleClient_Semaphore() {
 			log.Fatal(err)
 		}
 		defer lease.Release(ctx)
-		fmt.Println(user, "uses", licences[lease.Slot()])
+		work, cancel := lease.Bind(ctx)
+		defer cancel()
+		process(work, user+" uses "+licences[lease.Slot()])
 	}
 	// Output:
 	// ann uses licence A
@@ -195,10 +209,17 @@ func ExampleClient_Shared() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println("exporting as", format)
+		defer lease.Release(ctx) // a second Release does nothing
+		work, cancel := lease.Bind(ctx)
+		defer cancel()
+		process(work, "exporting as "+format)
 		exports = append(exports, lease)
 	}
-	if _, err := locks.Mutex("catalog").Try(ctx); errors.Is(err, lockkeeper.ErrHeld) {
+	state, err := locks.Inspect(ctx, "catalog")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if state.Held {
 		fmt.Println("the import has to wait")
 	}
 	for _, lease := range exports {
@@ -295,6 +316,7 @@ func ExampleLease_Pass() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer lease.Release(ctx)                  // does nothing after Pass
 	ticket, err := lease.Pass(ctx, time.Hour) // the job may wait in the queue for an hour
 	if err != nil {
 		log.Fatal(err)
@@ -309,7 +331,9 @@ func ExampleLease_Pass() {
 			log.Fatal(err)
 		}
 		defer lease.Release(ctx)
-		fmt.Println("encoding", lease.Name())
+		work, cancel := lease.Bind(ctx)
+		defer cancel()
+		process(work, "encoding "+lease.Name())
 	}
 	// Output:
 	// encoding video:7

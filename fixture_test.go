@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"runtime"
 	"slices"
@@ -273,10 +274,12 @@ func newClient(t *testing.T, conn lockkeeper.Conn, cfg lockkeeper.Config) *lockk
 	return c
 }
 
+// closes fails if Close takes a minute. It sets no deadline, which Close would use up during an outage.
 func closes(t *testing.T, c *lockkeeper.Client) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	defer time.AfterFunc(time.Minute, cancel).Stop()
 	if err := c.Close(ctx); err != nil {
 		t.Errorf("Close: %v", err)
 	}
@@ -492,6 +495,7 @@ type port struct {
 	server *server
 	wire   *wire
 	client *lockkeeper.Client
+	log    *logBuffer
 	lock   func(...lockkeeper.Option) *lockkeeper.Lock
 }
 
@@ -503,8 +507,9 @@ func withEachKindAndLongTTL(t *testing.T, test func(*testing.T, *port)) {
 			bubble(t, func(t *testing.T) {
 				s := newServer()
 				w := s.wire()
-				c := newClient(t, w, lockkeeper.Config{TTL: longTTL})
-				test(t, &port{s, w, c, func(opts ...lockkeeper.Option) *lockkeeper.Lock {
+				log := new(logBuffer)
+				c := newClient(t, w, lockkeeper.Config{TTL: longTTL, Logger: slog.New(slog.NewTextHandler(log, nil))})
+				test(t, &port{s, w, c, log, func(opts ...lockkeeper.Option) *lockkeeper.Lock {
 					mutex := c.Mutex("{t}a", opts...)
 					return map[string]*lockkeeper.Lock{
 						"Mutex":              mutex,

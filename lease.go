@@ -43,7 +43,9 @@ type Lease struct {
 	released         bool  // Release was called
 	isGrantTraced    bool  // Trace.Grant was called, so Trace.End has to follow
 	done             chan struct{}
-	boundContexts    map[*context.CancelCauseFunc]struct{} // cancel the contexts that Bind has made
+	boundContexts    map[*context.CancelCauseFunc]struct{} // the contexts from Bind whose cancel function has not been called
+	workStopped      chan struct{}                         // wakes awaitWork; nil unless that is waiting
+	whole            *Lease                                // the lease of All that this one is a part of, or nil
 	nesting          *nesting                              // the inner leases of reentrant calls; nil until the first one
 	atEnd            func(error)                           // tells the lease of All that this part has ended
 }
@@ -144,9 +146,12 @@ func (l *Lease) Err() error {
 	return l.errAt(l.lock.c.clock.Now())
 }
 
-// Bind returns a context that ends when parent does, or when the lease is over,
-// with Err as its cause. Several contexts can be bound. Calling cancel frees it and
-// does not touch the lease. A lock that is Reentrant finds the lease in this context.
+// Bind returns a context that is canceled when parent is, or when the lease ends, with Err as its cause. Run the work
+// under this context, so that it stops if the lease is lost. A lease can have several bound contexts, and a Reentrant
+// lock finds the lease in them.
+//
+// Call cancel once the work has stopped. It does not release the lease. Until then, [Client.Close] assumes that the
+// work is still running, and gives it the safety margin to stop.
 func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFunc) {
 	inner, cancel := context.WithCancelCause(parent)
 	b := &boundContext{Context: inner, lease: l, cancel: cancel}
@@ -169,6 +174,9 @@ func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFun
 	return b, func() {
 		c.mu.Lock()
 		delete(l.boundContexts, &b.cancel)
+		for _, part := range l.partsOrSelf() {
+			part.signalIfStoppedLocked()
+		}
 		c.mu.Unlock()
 		cancel(context.Canceled)
 	}
@@ -213,6 +221,10 @@ func (l *Lease) errAt(now core.Instant) error {
 	c := l.lock.c
 	c.mu.Lock()
 	h := l.hold
+	if c.closed && h.core.Lease.End() == core.Withdrawn { // Close has stopped the renewals, which is not a loss
+		c.mu.Unlock()
+		return l.finish(ErrClosed)
+	}
 	if l.err == nil && c.keeper.Expire(&h.core.Lease, now) {
 		c.mu.Unlock()
 		h.lose(h.core.Lease.End(), now)
@@ -228,10 +240,15 @@ func (l *Lease) loseWithInner(end core.End) {
 	c.mu.Lock()
 	err, leases := l.lostError(end), l.appendWithInnerLocked(nil)
 	c.mu.Unlock()
+	wasActive := false
 	for _, lease := range leases {
 		if lease.finish(err) == err {
+			wasActive = true
 			lease.traceLoss(err)
 		}
+	}
+	if wasActive {
+		c.logLoss(l.lock.name, err)
 	}
 }
 
@@ -247,11 +264,14 @@ func (l *Lease) finish(err error) error {
 	if l.done != nil {
 		close(l.done)
 	}
-	cancels, isGrantTraced, atEnd := l.boundContexts, l.isGrantTraced, l.atEnd
-	l.boundContexts = nil
+	var cancels []context.CancelCauseFunc
+	for cancel := range l.boundContexts {
+		cancels = append(cancels, *cancel)
+	}
+	isGrantTraced, atEnd := l.isGrantTraced, l.atEnd
 	c.mu.Unlock()
-	for cancel := range cancels {
-		(*cancel)(err) // outside the lock: it runs callers' code
+	for _, cancel := range cancels {
+		cancel(err) // outside the lock: it runs callers' code
 	}
 	if atEnd != nil {
 		atEnd(err)
@@ -296,6 +316,7 @@ func (l *Lease) changeEndToLoss() error {
 	err := l.lostError(core.Taken)
 	l.err = err
 	c.mu.Unlock()
+	c.logLoss(l.lock.name, err)
 	l.traceLoss(err)
 	return err
 }
@@ -448,11 +469,7 @@ func (l *Lease) endAtMaxHold() {
 	c.mu.Lock()
 	leases, ctx := l.appendWithInnerLocked(nil), l.hold.backgroundCtx
 	c.mu.Unlock()
-	for _, lease := range leases {
-		r := lease.beginRelease(ctx)
-		r.isTraced = false // its own Release is still to come, and reports the loss
-		_ = r.finish(ctx)
-	}
+	releaseForHolders(ctx, leases...)
 }
 
 // freeAfterMarginLocked frees the lock of a hold that has reached its WithMaxHold, once the work has had the margin to stop.

@@ -167,6 +167,7 @@ func (l *Lease) appendWithInnerLocked(to []*Lease) []*Lease {
 // leases are released now, so that the lock has to be given back.
 func (l *Lease) markReleasedLocked() (isLast bool) {
 	l.released = true
+	l.signalIfStoppedLocked()
 	for ; l.released && !l.hasInnerLocked(); l = l.outer {
 		if l.outer == nil {
 			return true
@@ -175,11 +176,6 @@ func (l *Lease) markReleasedLocked() (isLast bool) {
 		l.outer.nesting.endTurn()
 	}
 	return false
-}
-
-// markClosedLocked is markReleasedLocked for Close, which leaves the lease of Do to its call.
-func (l *Lease) markClosedLocked() (isLast bool) {
-	return !l.released && !l.isReleasedByCall && l.markReleasedLocked()
 }
 
 func (l *Lease) hasInnerLocked() bool { return l.nesting != nil && len(l.nesting.inner) > 0 }

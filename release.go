@@ -42,16 +42,26 @@ func (l *Lease) Release(ctx context.Context) error {
 	return r.finish(ctx)
 }
 
+// releaseForHolders releases leases whose holders have not done so. A holder's own Release still reports a loss, and
+// calls Trace.Release.
+func releaseForHolders(ctx context.Context, leases ...*Lease) {
+	releases := make([]release, len(leases))
+	for i, lease := range leases { // begin them together, so that their time limits don't add up
+		releases[i] = lease.beginRelease(ctx)
+		releases[i].isTraced = false
+	}
+	_ = forEach(releases, func(_ int, r release) error { return r.finish(ctx) }) // a failed release continues in the background
+}
+
 // A release is one call of Lease.Release. beginRelease does what the process can do alone, and finish sends what
 // is left to the server.
 type release struct {
-	lease            *Lease
-	began            core.Instant
-	isTraced         bool
-	isStartedByClose bool // Client.Close releases the lease, and not its caller
-	needsServer      bool
-	isPassed         bool  // another call of this process uses the lock
-	err              error // the result, if it is known without the server
+	lease       *Lease
+	began       core.Instant
+	isTraced    bool
+	needsServer bool
+	isPassed    bool  // another call of this process uses the lock
+	err         error // the result, if it is known without the server
 
 	next acquireRequest // asks for the lock again, for the calls that still wait; its Owner is "" if none does
 
@@ -74,6 +84,9 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 	c.mu.Lock()
 	r.isTraced = l.isGrantTraced
 	isFirst := !l.released
+	if isFirst && c.closed {
+		c.shutdown.WorkStopped(now)
+	}
 	switch end := h.core.Lease.End(); {
 	case !isFirst || !l.markReleasedLocked(): // a reentrant call may still use the lock
 		r.isPassed = isFirst && r.err == nil
@@ -88,6 +101,7 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 		if why == errReleased { // it has ended in the meantime
 			r.err = l.lostError(end)
 			l.err = r.err
+			c.logLoss(l.lock.name, r.err)
 			defer l.traceLoss(r.err) // runs after the mutex is unlocked
 		}
 	default:
@@ -169,6 +183,9 @@ func (r *release) send(ctx context.Context) error {
 				continue
 			}
 			if classifyError(err).Answer == core.Rejected {
+				c.mu.Lock()
+				c.logUnreleasedLocked(l.lock, err)
+				c.mu.Unlock()
 				return unavailable("release", l.lock.name, err)
 			}
 			if last == nil || !transport.IsCutOff(err) { // an earlier error says more than a request that was cut off
@@ -187,22 +204,28 @@ func (r *release) send(ctx context.Context) error {
 		case core.NotHeld:
 			return l.changeEndToLoss()
 		default: // core.GiveUp
-			r.continueInBackground(ctx)
+			r.continueInBackground(ctx, last)
 			return &UnavailableError{Op: "release", Name: l.lock.name, Err: last}
 		}
 	}
 }
 
 // continueInBackground leaves the release to an undo.
-func (r *release) continueInBackground(ctx context.Context) {
+func (r *release) continueInBackground(ctx context.Context, cause error) {
 	h, c := r.lease.hold, r.lease.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.isStartedByClose && h.current.lock.maxHold == 0 { // Close has tried for long enough, unless WithMaxHold has cut that short
+	if c.tasks.IsStopped() {
+		c.logUnreleasedLocked(h.lock, cause)
 		return
 	}
 	p := h.startPendingReleaseLocked(ctx, core.Unanswered{})
-	p.usedFence, p.promisedUntil = r.usedFence(), min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
+	p.lastErr = cause
+	p.usedFence = r.usedFence()
+	p.promisedUntil = min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
+	if c.closed { // don't delay the shutdown for a key that has expired
+		p.machine.ExpiresBy(r.began.Add(h.core.Lease.KeyLife(r.began)))
+	}
 }
 
 // usedFence returns the last fence that this process has used, or 0 if the server knows it. The server does not know the
@@ -276,6 +299,7 @@ func (h *hold) undoUnanswered(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.releasing, h.id())
+	delete(c.shutdown.held, h)
 	if h.core.Unanswered.Count > 0 {
 		c.undoLocked(ctx, h.lock, h.core.Owner, h.core.Unanswered, h.core.Used())
 	}
@@ -293,47 +317,28 @@ func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 	c.withdrawals.await(ctx, c.clock, key, until)
 }
 
-// A pendingRelease is an undo for a lock that is known to be held. Its key may have minutes left, so Close tries harder
-// than for other undos, and Try does not take it for another holder. The client's mutex guards it.
+// A pendingRelease is an undo for a lock that is known to be held. Try does not mistake it for another holder.
+// The client's mutex guards it.
 type pendingRelease struct {
 	*undo
-	usefulUntil   core.Instant // after that, the key expires within a second
 	promisedUntil core.Instant // its caller would have waited until then, if its context had not ended
 }
 
 // startPendingReleaseLocked releases a hold in the background. c.mu must be held.
 func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Unanswered) *pendingRelease {
 	c, key := h.lock.c, h.lock.key()
-	p := &pendingRelease{undo: h.newUndoLocked(ctx, unanswered), usefulUntil: h.core.Lease.Proven().Add(h.core.Kind.Terms.Margin - time.Second)}
+	p := &pendingRelease{undo: h.newUndoLocked(ctx, unanswered)}
 	p.atEnd = p.remove
 	c.pendingReleases[key] = append(c.pendingReleases[key], p)
-	p.retryDuringClose()
 	c.startUndoLocked(p.undo)
 	return p
 }
 
-// retryDuringClose lets the release retry for as long as the releases that Close begins. Before Close, it has no effect.
-func (p *pendingRelease) retryDuringClose() {
-	p.retriesInCloseUntil = min(p.usefulUntil, p.lock.c.closedAt.Add(core.MaxRetry))
-}
-
-func (p *pendingRelease) remove(isFreed bool) {
+func (p *pendingRelease) remove() {
 	c, key := p.lock.c, p.lock.key()
 	c.pendingReleases[key] = slices.DeleteFunc(c.pendingReleases[key], func(other *pendingRelease) bool { return other == p })
 	if len(c.pendingReleases[key]) == 0 {
 		delete(c.pendingReleases, key)
-	}
-	if !isFreed && c.closed {
-		c.cfg.Logger.Warn(notReleasedAtClose, "name", p.lock.name)
-	}
-}
-
-// retryReleasesDuringCloseLocked calls retryDuringClose for the releases that are pending when Close begins.
-func (c *Client) retryReleasesDuringCloseLocked() {
-	for _, ofKey := range c.pendingReleases {
-		for _, p := range ofKey {
-			p.retryDuringClose()
-		}
 	}
 }
 
@@ -347,18 +352,6 @@ func (c *Client) releasesPromisedUntil() (until core.Instant) {
 		}
 	}
 	return until
-}
-
-// dropPendingReleases logs the releases that are left when Close gives up.
-func (c *Client) dropPendingReleases() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, ofKey := range c.pendingReleases {
-		for _, p := range slices.Clone(ofKey) {
-			p.remove(notFreed)
-			p.atEnd = func(bool) {} // so that the undo does not log it again
-		}
-	}
 }
 
 // resendPendingReleases sends the pending releases of a lock now, and makes Try wait for them. It reports whether there are any.
@@ -381,6 +374,7 @@ func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *u
 		h.marginTimer.Stop()
 		delete(h.lock.c.pastMaxHold, h)
 	}
+	delete(h.lock.c.shutdown.held, h)
 	u := newUndo(ctx, h.lock, h.core.Owner, unanswered, h.core.Used())
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
 	u.send = func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {

@@ -81,7 +81,8 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 // Adopt takes over the lock that [Lease.Pass] has kept, in one round trip and without waiting. The lease is of the same
 // kind and has the same slot, but a new owner and a larger fence. The caller releases it, or passes it on again. The
 // options are those of Mutex. The client needs the server and the Config.Prefix of the one that made the ticket.
-// A ticket of All costs a round trip for each lock.
+// A ticket of All costs a round trip for each lock. As with Try, defer [Lease.Release] and run the work under the
+// context from [Lease.Bind].
 //
 // A ticket works once. If it has expired or was adopted before, the error matches ErrLost, and the work must not be
 // done. After any other error, the ticket stays valid for the rest of its ttl: Adopt gives back to the ticket what it

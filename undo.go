@@ -37,22 +37,21 @@ type undo struct {
 	// send sends one request: a release, or the transfer that restores a ticket.
 	send func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error)
 
-	ttl                 time.Duration // how long the server may keep the owner's lock or place
-	retriesInCloseUntil core.Instant  // until then, the undo retries after a failure even if the client is closing
+	ttl        time.Duration // how long the server may keep the owner's lock or place
+	isAnswered bool          // the last request succeeded, so the owner held nothing at that time
+	lastErr    error         // why the last request failed, or nil
 
-	atEnd         func(isFreed bool)
+	atEnd         func()
 	endWithdrawal func() // lets a Try go on that waits for this undo
 }
 
-// notFreed names the argument isFreed for an undo that gives up, and leaves the lock to its TTL.
-const notFreed = false
-
-// maxUndos limits the undos of a client. The TTL frees the locks of further ones.
+// maxUndos limits the undos of a client. The TTL frees the locks of further ones. It does not apply during Close, which
+// accepts no new calls and has to release every lock.
 const maxUndos = 10_000
 
 // undos keeps track of a client's running undos.
 type undos struct {
-	count          int
+	running        map[*undo]struct{}
 	awaitingAnswer map[lockOwner]*undo // the undos whose owner has a request without an answer
 	dropped        int                 // how many undos were not started because of maxUndos
 	warnedAt       core.Instant
@@ -61,7 +60,7 @@ type undos struct {
 // newUndo returns an undo that sends releases. It uses only the values of ctx. used is the last fence that the owner has
 // used, or 0.
 func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) *undo {
-	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func(bool) {}, endWithdrawal: func() {}}
+	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func() {}, endWithdrawal: func() {}}
 	u.backgroundCtx, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
 	u.send, u.request = u.sendRelease, newBacklogEntry(u.prepare)
 	return u
@@ -77,13 +76,13 @@ func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswer
 // startUndoLocked puts the first request of an undo into the backlog, unless the client has maxUndos already.
 func (c *Client) startUndoLocked(u *undo) {
 	now := c.clock.Now()
-	if c.undos.count >= maxUndos {
+	if len(c.undos.running) >= maxUndos && !c.closed {
 		u.endWithdrawal()
-		u.atEnd(notFreed)
+		u.atEnd()
 		c.countDroppedUndoLocked(now)
 		return
 	}
-	c.undos.count++
+	c.undos.running[u] = struct{}{}
 	if u.unanswered.Count > 0 {
 		c.undos.awaitingAnswer[u.id()] = u
 	}
@@ -133,8 +132,8 @@ func (u *undo) schedule(due core.Instant) {
 func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
 	step := u.machine.Resume(now)
-	if step.Do != core.Send || u.request.backlog.isGivenUp && now >= u.retriesInCloseUntil {
-		u.end(notFreed)
+	if step.Do != core.Send || c.closed && c.shutdown.GivesUp(now, &u.request.backlog.core) {
+		u.end()
 		return nil
 	}
 	var ctx context.Context = &u.backgroundCtx
@@ -142,6 +141,9 @@ func (u *undo) prepare(now core.Instant) func() bool {
 		ctx = gate.WithPriority(ctx, gate.Backlog)
 	}
 	deadline := c.health.StretchDeadline(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
+	if c.closed { // the last retry must not outlive Close
+		deadline = min(deadline, c.shutdown.Deadline())
+	}
 	return func() bool {
 		reply, err := u.send(ctx, deadline)
 		u.handleResponse(now, reply, err)
@@ -156,7 +158,9 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.clock.Now()
-	if c.closed && now >= u.retriesInCloseUntil {
+	u.isAnswered = err == nil
+	u.lastErr = err
+	if c.closed {
 		u.machine.Hurry()
 	}
 	var step core.ReleaseStep
@@ -174,19 +178,27 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 		step = u.machine.Failed(now)
 	}
 	if step.Do != core.Sleep {
-		u.end(step.Do == core.Freed)
+		u.end()
 		return
 	}
 	u.schedule(step.Until)
 }
 
-func (u *undo) end(isFreed bool) {
-	u.atEnd(isFreed)
+func (u *undo) end() {
+	u.logIfUnreleased()
+	u.atEnd()
 	u.endWithdrawal()
 	all := &u.lock.c.undos
-	all.count--
+	delete(all.running, u)
 	if all.awaitingAnswer[u.id()] == u {
 		delete(all.awaitingAnswer, u.id())
+	}
+}
+
+// logIfUnreleased reports the lock of an undo that Close abandons.
+func (u *undo) logIfUnreleased() {
+	if !u.isAnswered {
+		u.lock.c.logUnreleasedLocked(u.lock, u.lastErr)
 	}
 }
 

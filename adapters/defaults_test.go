@@ -67,15 +67,16 @@ type service struct {
 	*link
 	locks       *lockkeeper.Client
 	closeClient func()
+	server      *redistest.Server
 }
 
 func withDefaultClients(t *testing.T, test func(*testing.T, service)) {
-	addr := redistest.Start(t).Addr()
+	server := redistest.Start(t)
 	for name, open := range busyClients {
 		runInBubble(t, name, func(t *testing.T, k *link) {
-			conn, closeClient := open(t, k, addr)
+			conn, closeClient := open(t, k, server.Addr())
 			t.Cleanup(closeClient)
-			test(t, service{k, warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)}), closeClient})
+			test(t, service{k, warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)}), closeClient, server})
 		})
 	}
 }
@@ -126,6 +127,32 @@ func TestReleaseOutlivesItsCall(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestCloseReleasesAcrossAnOutage(t *testing.T) {
+	const outage = 20 * time.Second
+	for name, closeAfter := range map[string]time.Duration{"during": 0, "just after": outage} {
+		t.Run(name, func(t *testing.T) {
+			withDefaultClients(t, func(t *testing.T, s service) {
+				acquire(t, s.locks, "held")
+				released := acquire(t, s.locks, "released")
+				s.dead.Store(math.MaxInt32)
+				if err := released.Release(t.Context()); !errors.Is(err, lockkeeper.ErrUnavailable) {
+					t.Errorf("Release: got %v, want ErrUnavailable", err)
+				}
+				time.AfterFunc(outage, func() { s.dead.Store(s.made.Load()) })
+				time.Sleep(closeAfter)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				if err := s.locks.Close(ctx); err != nil {
+					t.Error(err)
+				}
+				if left := s.server.Do(t, "EXISTS", s.locks.Prefix()+"held", s.locks.Prefix()+"released"); left != int64(0) {
+					t.Errorf("%v locks are left", left)
+				}
+			})
+		})
+	}
 }
 
 func TestClosedClientIsNotAskedAgain(t *testing.T) {

@@ -22,14 +22,17 @@ func Example() {
 	defer locks.Close(ctx)
 
 	// This is the code under test.
-	runReport := func(work func()) string {
+	runReport := func(work func(context.Context)) string {
 		lease, err := locks.Mutex("report").Try(ctx)
 		if errors.Is(err, lockkeeper.ErrHeld) {
 			return "skipped"
 		} else if err != nil {
 			return "failed"
 		}
-		work()
+		defer lease.Release(ctx)       // also runs if the work panics
+		ctx, cancel := lease.Bind(ctx) // canceled if the lease is lost
+		defer cancel()
+		work(ctx)
 		if err := lease.Release(ctx); err != nil {
 			return "may have run twice"
 		}
@@ -37,10 +40,10 @@ func Example() {
 	}
 
 	memory.Set("lockkeeper:report", "another process", time.Hour)
-	fmt.Println("the lock is held:", runReport(func() {}))
+	fmt.Println("the lock is held:", runReport(func(context.Context) {}))
 	memory.Del("lockkeeper:report")
-	fmt.Println("the lock is free:", runReport(func() {}))
-	fmt.Println("Redis loses its data:", runReport(memory.Flush))
+	fmt.Println("the lock is free:", runReport(func(context.Context) {}))
+	fmt.Println("Redis loses its data:", runReport(func(context.Context) { memory.Flush() }))
 	// Output:
 	// the lock is held: skipped
 	// the lock is free: done

@@ -21,6 +21,7 @@ func lockCases() []conformanceCase {
 		{"list", listLocks},
 		{"semaphore", semaphoreCounts},
 		{"pass, adopt and exec", ticketIsAdopted},
+		{"close waits for running work", closeWaitsForWork},
 	}
 }
 
@@ -260,4 +261,24 @@ func ticketIsAdopted(t *testing.T, f Fixture) {
 			t.Errorf("Exec: got %v, %v; want %v", reply, err, want)
 		}
 	}
+}
+
+func closeWaitsForWork(t *testing.T, f Fixture) {
+	leaving, next := client(t, f.Conn, time.Hour), client(t, f.Conn, time.Hour)
+	try(t, leaving, "idle")
+	work, cancel := try(t, leaving, "orders").Bind(t.Context())
+	defer cancel()
+	closed := make(chan error, 1)
+	go func() { closed <- leaving.Close(t.Context()) }()
+	<-work.Done()
+	waitFor(t, "the release of the lease without work", func() bool {
+		_, isHeld := f.Get("lockkeeper:idle")
+		return !isHeld
+	})
+	wantHeld(t, next, "orders")
+	cancel()
+	if err := <-closed; err != nil {
+		t.Fatal(err)
+	}
+	try(t, next, "orders")
 }

@@ -83,6 +83,8 @@ func ExampleClaim_Write() {
 		defer locks.Close(ctx)
 		lease, err := locks.Mutex("report").Try(ctx)
 		check(err)
+		defer lease.Release(ctx)
+		// Real work runs under lease.Bind. These workers don't, to show a holder that misses the loss of its lease.
 		claims[worker], err = store.Claim(ctx, "report", lease)
 		check(err)
 	}

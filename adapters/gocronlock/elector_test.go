@@ -100,3 +100,32 @@ func TestElectorOfAClosedClient(t *testing.T) {
 		}
 	})
 }
+
+func TestClientCloseWaitsForTheLeadersTask(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
+		locks := newClient(t, server)
+		elector := NewElector(locks, "jobs")
+		defer elector.Close()
+		scheduler := newScheduler(t, gocron.WithDistributedElector(elector))
+		started, wasHeld := make(chan struct{}), make(chan bool, 1)
+		_, err := scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), elector.Task(func(ctx context.Context, _ *lockkeeper.Lease) error {
+			close(started)
+			<-ctx.Done()
+			time.Sleep(time.Millisecond)
+			_, isHeld := server.Get("lockkeeper:jobs")
+			wasHeld <- isHeld
+			return nil
+		}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		scheduler.Start()
+		<-started
+		if err := locks.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if !<-wasHeld {
+			t.Error("leadership was released while the task was running")
+		}
+	})
+}

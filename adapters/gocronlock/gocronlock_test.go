@@ -283,3 +283,22 @@ func TestOldTicksAreForgotten(t *testing.T) {
 		t.Errorf("%s since the last tick; remembered are %v", since, l.ticks)
 	}
 }
+
+func TestClientCloseWaitsForAPlainJob(t *testing.T) {
+	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
+		locks := newClient(t, server)
+		lock, err := NewLocker(locks).Lock(t.Context(), "report")
+		if err != nil {
+			t.Fatal(err)
+		}
+		closed := make(chan error, 1)
+		go func() { closed <- locks.Close(t.Context()) }()
+		time.Sleep(time.Millisecond)
+		if _, isHeld := server.Get("lockkeeper:" + lockName("report")); !isHeld {
+			t.Error("the lock was released while the job was running")
+		}
+		if err := errors.Join(lock.Unlock(t.Context()), <-closed); err != nil {
+			t.Error(err)
+		}
+	})
+}

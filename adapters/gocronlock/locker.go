@@ -78,10 +78,11 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 		_ = lease.Release(ctx) // if that fails, its TTL frees it
 		return nil, fmt.Errorf("gocronlock: job %q: %w", job, err)
 	}
+	_, unbind := lease.Bind(ctx) // tells Client.Close that a job is running, even if Task did not create it
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.held[job] = lease
-	return &hold{locker: l, job: job, lease: lease}, nil
+	return &hold{locker: l, job: job, lease: lease, unbind: unbind}, nil
 }
 
 func lockName(job string) string { return "gocron:{" + job + "}" }
@@ -145,10 +146,12 @@ type hold struct {
 	locker *Locker
 	job    string
 	lease  *lockkeeper.Lease
+	unbind context.CancelFunc
 }
 
 // Unlock is called by gocron when the run has ended. It ignores the error.
 func (h *hold) Unlock(ctx context.Context) error {
+	defer h.unbind()
 	h.locker.mu.Lock()
 	if h.locker.held[h.job] == h.lease { // otherwise it was lost, and the next run has begun
 		delete(h.locker.held, h.job)

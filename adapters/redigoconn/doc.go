@@ -1,7 +1,9 @@
 // Package redigoconn connects Lockkeeper to Redis through redigo.
 //
 //	pool := &redis.Pool{
-//		MaxIdle: 16,
+//		MaxIdle:   16,
+//		MaxActive: 64,
+//		Wait:      true,
 //		DialContext: func(ctx context.Context) (redis.Conn, error) {
 //			return redis.DialContext(ctx, "tcp", "localhost:6379")
 //		},
@@ -27,8 +29,8 @@
 //
 //	redis.DialURLContext(ctx, "rediss://worker:secret@redis.example.com:6379/2")
 //
-// Set MaxIdle: it is 0 by default, and then every request makes a connection of its own. If you set
-// MaxActive, set Wait as well, or a request fails while your program uses all connections.
+// Set MaxIdle: it is 0 by default, and then every request makes a connection of its own. Set MaxActive too,
+// because the pool is unbounded by default, and Wait, or a request fails while all connections are in use.
 //
 // # Failover
 //

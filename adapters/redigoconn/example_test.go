@@ -20,7 +20,9 @@ import (
 func Example() {
 	ctx := context.Background()
 	pool := &redis.Pool{
-		MaxIdle: 16,
+		MaxIdle:   16,
+		MaxActive: 64,
+		Wait:      true,
 		DialContext: func(ctx context.Context) (redis.Conn, error) {
 			return redis.DialContext(ctx, "tcp", os.Getenv("REDIS_ADDR"))
 		},
@@ -59,6 +61,8 @@ func ExamplePrimaryAddr() {
 	name := os.Getenv("REDIS_MASTER_NAME")
 	pool := &redis.Pool{
 		MaxIdle:         16,
+		MaxActive:       64,
+		Wait:            true,
 		MaxConnLifetime: 2 * time.Second, // so that a planned failover is noticed
 		DialContext: func(ctx context.Context) (redis.Conn, error) {
 			addr, err := redigoconn.PrimaryAddr(ctx, name, sentinels)

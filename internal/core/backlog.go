@@ -20,6 +20,7 @@ type Backlog struct {
 	limit     int
 	sending   int
 	restUntil Instant
+	isFailing bool // the last request failed
 }
 
 // A Task is a request in a backlog.
@@ -79,6 +80,7 @@ func (b *Backlog) Sent() { b.sending++ }
 // Ended records the end of a request.
 func (b *Backlog) Ended(now Instant, hasFailed bool) {
 	b.sending--
+	b.isFailing = hasFailed
 	b.limit, b.restUntil = MaxSending, now
 	if hasFailed {
 		b.limit, b.restUntil = b.least, now.Add(backlogRest)

@@ -82,16 +82,16 @@ func (u *Undo) Answered() {
 // IsAfterFailure reports whether a request of the owner or of the undo has had no answer.
 func (u *Undo) IsAfterFailure() bool { return u.unanswered.Count > 0 || u.failures > 0 }
 
-// Hurry means that the client is closing. From now on, the undo waits only if an answer of the server
-// has said how long.
+// ExpiresBy tells the undo that the lock expires by then, so later retries are pointless.
+func (u *Undo) ExpiresBy(at Instant) { u.expiresAt = min(u.expiresAt, at) }
+
+// Hurry means that the client is closing. The undo still retries after failures. But it ends if the server refuses it,
+// or responds without saying how long to wait.
 func (u *Undo) Hurry() { u.isHurried = true }
 
 // Failed handles a request without a usable reply.
 func (u *Undo) Failed(now Instant) ReleaseStep {
 	u.isSending, u.isAnswerStale = false, false
-	if u.isHurried {
-		return ReleaseStep{Do: GiveUp}
-	}
 	pause := backoff(u.failures, minReleasePause, maxReleasePause)
 	u.failures++
 	return u.sleep(now, pause)
@@ -100,7 +100,7 @@ func (u *Undo) Failed(now Instant) ReleaseStep {
 // Refused is Failed for an error that only an operator can mend.
 func (u *Undo) Refused(now Instant) ReleaseStep {
 	u.refusals++
-	if u.refusals >= maxRefusals {
+	if u.isHurried || u.refusals >= maxRefusals {
 		return ReleaseStep{Do: GiveUp}
 	}
 	return u.Failed(now)

@@ -81,13 +81,14 @@ func TestUndoWithoutAnswers(t *testing.T) {
 	wantStep(t, u.Resume(at(2000)), core.GiveUp, 0)
 }
 
-// When the client closes, an undo does not wait for answers that may never come.
+// When the client closes, an undo retries after a failure, but not after a refusal.
 func TestUndoHurries(t *testing.T) {
 	u := core.NewUndo(0, unanswered(1, 5_000_000), time.Second)
 	u.Resume(0)
 	u.Hurry()
 	wantStep(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // this wait has a known end
-	wantStep(t, u.Failed(at(1200)), core.GiveUp, 0)
+	wantStep(t, u.Failed(at(1200)), core.Sleep, at(1225))
+	wantStep(t, u.Refused(at(1230)), core.GiveUp, 0)
 
 	unbounded := core.NewUndo(0, unanswered(1, 0), time.Second)
 	unbounded.Resume(0)

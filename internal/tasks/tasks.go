@@ -130,6 +130,9 @@ func (g *Group) Stop() {
 	g.cancel()
 }
 
+// IsStopped reports whether the group has stopped.
+func (g *Group) IsStopped() bool { return g.ctx.Err() != nil }
+
 // Context returns the context of the goroutines, which Stop ends.
 func (g *Group) Context() context.Context { return g.ctx }
 

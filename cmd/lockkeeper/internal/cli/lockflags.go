@@ -48,6 +48,9 @@ func (f *LockFlags) check() error {
 // LockConfig completes the settings of a lock client from the flags and the URL of Redis.
 func (a *App) LockConfig(conn lockkeeper.Conn, cfg lockkeeper.Config) lockkeeper.Config {
 	cfg.Prefix = a.KeyPrefix()
+	if cfg.Logger != nil {
+		cfg.Logger = WithoutLossWarnings(cfg.Logger)
+	}
 	cfg.Replicas, cfg.FailoverPause, cfg.FenceTTL = a.Locks.Replicas, a.Locks.FailoverPause, a.Locks.FenceTTL
 	if cfg.TTL == 0 && cfg.FailoverPause > 0 { // a TTL that the user has not chosen must not be in the way
 		cfg.TTL = min(lockkeeper.DefaultTTL, cfg.FailoverPause)

@@ -122,7 +122,7 @@ func (w *worker) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	locks, err := lockkeeper.New(server.Conn, lockkeeper.Config{Prefix: w.app.KeyPrefix(), TTL: w.TTL, Label: w.Name, Logger: w.log})
+	locks, err := lockkeeper.New(server.Conn, lockkeeper.Config{Prefix: w.app.KeyPrefix(), TTL: w.TTL, Label: w.Name, Logger: cli.WithoutLossWarnings(w.log)})
 	if err != nil {
 		return err
 	}

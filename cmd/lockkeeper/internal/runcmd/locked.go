@@ -32,6 +32,7 @@ type lockedRun struct {
 	waits   bool // run waits for the lock
 
 	server  *cli.Server
+	conn    *cli.WatchedConn
 	log     *slog.Logger
 	locks   *lockkeeper.Client
 	signals chan os.Signal
@@ -41,6 +42,9 @@ type lockedRun struct {
 // partMost bounds the last requests to Redis, after the command has ended or if it will not run: the TTL
 // does the rest.
 const partMost = 3 * time.Second
+
+// closeTimeoutInOutage replaces partMost if Redis is known to be down, because Close retries until its deadline.
+const closeTimeoutInOutage = time.Second
 
 // run waits for the lock and runs the command. The error has the exit code.
 func (r *lockedRun) run(ctx context.Context) error {
@@ -52,6 +56,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 	r.server, r.log = server, r.PlainLog(r.quiet)
 	r.queued = make(chan struct{}, 1)
 	conn := server.WatchOutages(r.log)
+	r.conn = conn
 	conn.Does(r.patience())
 	own, err := metrics.Listen(ctx, r.log, r.metrics, conn, r.KeyPrefix())
 	if err != nil {
@@ -100,6 +105,12 @@ func (r *lockedRun) begun(lockkeeper.WaitTrace) {
 
 // close closes the lock client, which frees its locks and its place in the line.
 func (r *lockedRun) close() {
+	if r.conn.Ready() != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeoutInOutage)
+		defer cancel()
+		_ = r.locks.Close(ctx) // the outage is already logged
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), partMost)
 	defer cancel()
 	if err := r.locks.Close(ctx); err != nil {
@@ -188,8 +199,17 @@ func (r *lockedRun) newChild(lease *lockkeeper.Lease) *child.Command {
 	}
 	return &child.Command{
 		Args: r.command, Env: env, Mark: lease.Owner(), Stdin: r.Stdin, Stdout: r.Stdout, Stderr: r.Stderr,
-		Grace: r.grace, Latest: latest, Signals: r.signals, Terminal: true,
+		Grace: r.grace, Latest: latest, Signals: r.signals, Terminal: true, Leftover: r.warnOfLeftovers,
 	}
+}
+
+// warnOfLeftovers reports the background processes that are killed after the command has exited. --quiet doesn't hide it.
+func (r *lockedRun) warnOfLeftovers(names []string) {
+	var attrs []any
+	if len(names) > 0 {
+		attrs = []any{"processes", strings.Join(names, ", ")}
+	}
+	r.PlainLog(false).Warn(monitor.LeftoversKilled+"; start a daemon with setsid to keep it running without the lock", attrs...)
 }
 
 // giveBack releases the lease and closes the client. If the lease was lost, it returns the reason.

@@ -58,6 +58,13 @@ func TestRunUsage(t *testing.T) {
 	}
 }
 
+func TestRunWarnsOfKilledBackgroundProcesses(t *testing.T) {
+	t.Parallel()
+	env := []string{"LOCKKEEPER_REDIS=" + redistest.Start(t).URL()}
+	r := clitest.Finish(t, clitest.Command(t, env, "run", "--quiet", "--shell", "nohup sleep 600 >/dev/null 2>&1 &", "deploy"))
+	r.Want(t, 0, "", "were killed; start a daemon with setsid")
+}
+
 func TestRun(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)

@@ -14,12 +14,31 @@ func TestAcquireBesideClose(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.beginClose()
+		c.beginClose(t.Context())
 		for _, mode := range []acquireMode{{until: core.Never}, {waits: true, until: core.Never}} {
 			if lease, err := obtainExclusive(t.Context(), c.Mutex("orders"), mode); err != ErrClosed || lease != nil {
 				t.Errorf("%+v: got %v, %v; want ErrClosed", mode, lease, err)
 			}
 		}
 		c.tasks.Stop()
+	})
+}
+
+// Work may check its lease after Close has stopped the renewals, and before it has canceled that lease.
+func TestErrDuringCloseIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := New(new(grantor), Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.tasks.Stop()
+		lease, err := c.Mutex("orders").Try(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.beginClose(t.Context())
+		if err := lease.Err(); err != ErrClosed {
+			t.Errorf("got %v, want ErrClosed", err)
+		}
 	})
 }

@@ -1,0 +1,195 @@
+package lockkeeper
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+)
+
+// Close shuts the client down and joins its goroutines. Waiting calls return ErrClosed, renewals stop, and the context
+// of every lease is canceled with ErrClosed as the cause. Each lock is released once its work has stopped:
+//
+//   - Under Do or Election.Run, Close waits for the function to return.
+//   - For a lease with a context from [Lease.Bind], Close waits until the lease is released, all cancel functions
+//     have been called, or the safety margin (Config.Margin) has passed.
+//   - Any other lease is released immediately.
+//
+// If Redis is unavailable, Close retries all pending releases until ctx's deadline, or for about 10 s if it has none.
+// That includes the cleanup after a failed acquire. Each lock that remains is logged once, and expires with its TTL.
+//
+// If ctx is done first, Close returns its error. Work that is still running keeps its lock until it releases the lease
+// or the TTL expires.
+//
+// If ctx is already done, as in a deferred Close after a signal, Close takes at most a second. If a Release has just
+// been cut short by its own context, Close may use the rest of that call's 9 s.
+//
+// Close does not close the Conn. A second Close waits for the same shutdown.
+func (c *Client) Close(ctx context.Context) error {
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		grace := max(closeGrace, c.clock.Until(c.releasesPromisedUntil()))
+		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, contextError(ctx))
+		defer cancel()
+	}
+	leases, isFirst := c.beginClose(ctx)
+	if !isFirst {
+		return c.awaitClose(ctx)
+	}
+	for _, lease := range leases {
+		lease.finish(ErrClosed)
+	}
+	go func() { // outlives Close only if work is still running or Redis is unresponsive
+		defer close(c.ended)
+		c.releaseAfterWork(ctx, leases)
+		c.tasks.Finish()
+		c.transport.Close()
+	}()
+	return c.awaitClose(ctx)
+}
+
+// closeGrace is the time limit of Close if its context is already done.
+const closeGrace = time.Second
+
+// A shutdown is the state of a client after Close was called. The client's mutex guards it.
+type shutdown struct {
+	core.Shutdown
+	held   map[*hold]struct{} // the locks held at Close, until their release ends or moves to the background
+	logged map[string]bool    // the names that were logged as not released
+}
+
+// beginClose ends all waits, stops renewals and rejects new calls. It returns the leases whose locks are still held.
+// isFirst is false if Close was called before.
+func (c *Client) beginClose(ctx context.Context) (leases []*Lease, isFirst bool) {
+	deadline := c.clock.DeadlineOf(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return nil, false
+	}
+	c.closed = true
+	c.tasks.RefuseCalls()
+	now := c.clock.Now()
+	c.shutdown = shutdown{
+		Shutdown: core.NewShutdown(now, deadline),
+		held:     make(map[*hold]struct{}),
+		logged:   make(map[string]bool),
+	}
+	for _, ln := range c.lines {
+		ln.apply(now, ln.core.Close())
+		ln.rejectAll(func(*Lock) error { return ErrClosed })
+	}
+	for _, l := range c.keeper.Leases() {
+		c.keeper.Drop(l)
+		c.shutdown.held[holdOf(l)] = struct{}{}
+	}
+	for h := range c.pastMaxHold {
+		c.shutdown.held[h] = struct{}{}
+	}
+	for h := range c.shutdown.held {
+		leases = h.current.appendWithInnerLocked(leases)
+	}
+	return leases, true
+}
+
+// releaseAfterWork releases each lease once its work has stopped, so that slow work delays only its own lock.
+func (c *Client) releaseAfterWork(ctx context.Context, leases []*Lease) {
+	var waits sync.WaitGroup
+	var idle []*Lease
+	c.mu.Lock()
+	for _, lease := range leases {
+		if lease.isReleasedByCall {
+			continue
+		}
+		if !lease.hasWorkLocked() {
+			idle = append(idle, lease)
+			continue
+		}
+		waits.Go(func() {
+			lease.awaitWork()
+			if !c.tasks.IsStopped() { // if Close has run out of time, only the holder releases the lock
+				releaseForHolders(ctx, lease)
+			}
+		})
+	}
+	c.mu.Unlock()
+	releaseForHolders(ctx, idle...)
+	waits.Wait()
+}
+
+// hasWorkLocked reports whether work may be running under the lease: it is not released, and has a bound context whose
+// cancel function has not been called.
+func (l *Lease) hasWorkLocked() bool {
+	isBound := len(l.boundContexts) > 0 || l.whole != nil && len(l.whole.boundContexts) > 0
+	return isBound && !l.released
+}
+
+// awaitWork waits, after Close has canceled the lease, until its work has stopped or its margin has passed.
+func (l *Lease) awaitWork() {
+	c, h := l.lock.c, l.hold
+	stopped := make(chan struct{})
+	c.mu.Lock()
+	l.workStopped = stopped
+	l.signalIfStoppedLocked()
+	margin := h.core.Kind.Terms.Margin
+	if l.lock.maxHold > 0 { // Extend does not change the margin of WithMaxHold
+		margin = l.lock.kind.Terms.Margin
+	}
+	until := c.shutdown.WorkDeadline(&h.core.Lease, margin)
+	c.mu.Unlock()
+	_ = backoff.Sleep(context.Background(), c.clock.Until(until), stopped) // outlasts Close's context, for a second Close
+}
+
+// signalIfStoppedLocked wakes awaitWork if the lease has no work left.
+func (l *Lease) signalIfStoppedLocked() {
+	if l.workStopped != nil && !l.hasWorkLocked() {
+		close(l.workStopped)
+		l.workStopped = nil
+	}
+}
+
+// awaitClose waits until the shutdown is complete or ctx is done.
+func (c *Client) awaitClose(ctx context.Context) error {
+	select {
+	case <-c.ended:
+		return nil
+	case <-ctx.Done():
+		c.tasks.Stop()
+		c.logRemainingLocks()
+		return fmt.Errorf("lockkeeper: close: not all work has ended: %w", contextError(ctx))
+	}
+}
+
+// logRemainingLocks logs the locks that are left when Close runs out of time. The process may exit right afterward.
+func (c *Client) logRemainingLocks() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for h := range c.shutdown.held {
+		c.logUnreleasedLocked(h.lock, nil)
+	}
+	for u := range c.undos.running {
+		u.logIfUnreleased()
+	}
+}
+
+// logUnreleasedLocked logs, once per name, a lock that Close leaves behind. cause may be nil. It does nothing before Close.
+func (c *Client) logUnreleasedLocked(l *Lock, cause error) {
+	if !c.closed || c.shutdown.logged[l.name] {
+		return
+	}
+	c.shutdown.logged[l.name] = true
+	attrs := []any{"name", l.name}
+	if cause != nil {
+		attrs = append(attrs, "error", cause)
+	}
+	c.cfg.Logger.Warn("lock not released at close; its TTL frees it", attrs...)
+}
+
+func (c *Client) isClosed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.closed
+}

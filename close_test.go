@@ -1,0 +1,738 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+// Every test here ends a bubble, which fails if a goroutine is left.
+
+func TestCloseOfAnUnusedClient(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		n := s.Requests()
+		c := newClient(t, s.wire(), lockkeeper.Config{})
+		closes(t, c)
+		closes(t, c) // a second one returns nil
+		if s.Requests() != n {
+			t.Error("the client sent a request")
+		}
+	})
+}
+
+func TestCloseReleasesWhatIsHeld(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c, err := lockkeeper.New(w, lockkeeper.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var leases []*lockkeeper.Lease
+		var bound []context.Context
+		for i := range 100 {
+			lease := mustTry(t, c.Mutex(fmt.Sprint(i)))
+			ctx, cancel := lease.Bind(t.Context())
+			defer cancel()
+			leases, bound = append(leases, lease), append(bound, ctx)
+		}
+		closes(t, c)
+		for i, lease := range leases {
+			wantKey(t, s, "lockkeeper:"+lease.Name(), false)
+			wantErr(t, lease.Err(), lockkeeper.ErrClosed)
+			wantErr(t, context.Cause(bound[i]), lockkeeper.ErrClosed)
+			<-lease.Done()
+		}
+		// A deferred release of a lease that Close has released returns no error.
+		n := w.sent("")
+		if err := leases[0].Release(t.Context()); err != nil {
+			t.Errorf("Release after Close: %v", err)
+		}
+		if w.sent("") != n {
+			t.Error("the client sent a request after Close")
+		}
+	})
+}
+
+func TestCloseEndsWaits(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		mustTry(t, p.holder)
+		c := newClient(t, p.wire, lockkeeper.Config{})
+		lock := c.Mutex("orders")
+		results := []<-chan outcome{
+			waits(t.Context(), lock), waits(t.Context(), lock),
+			goes(func() outcome {
+				err := lock.Do(t.Context(), func(context.Context, *lockkeeper.Lease) error { return nil })
+				return outcome{err: err}
+			}),
+			goes(func() outcome {
+				err := c.Election("orders").Run(t.Context(), func(context.Context, *lockkeeper.Lease) error { return nil })
+				return outcome{err: err}
+			}),
+		}
+		settled(3 * time.Second)
+		start := time.Now()
+		closes(t, c)
+		for _, result := range results {
+			if got := <-result; got.err != lockkeeper.ErrClosed {
+				t.Errorf("got %v", got.err)
+			}
+		}
+		wantTook(t, start, 0)
+		wantKey(t, p.server, lineKey, false) // the client has given up its place in the line
+	})
+}
+
+func TestCloseWaitsForBodies(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{})
+		var ended bool
+		body := func(ctx context.Context, _ *lockkeeper.Lease) error {
+			<-ctx.Done()
+			wantErr(t, context.Cause(ctx), lockkeeper.ErrClosed)
+			time.Sleep(3 * time.Second)
+			wantKey(t, s, ordersKey, true) // held until the body has ended
+			ended = true
+			return nil
+		}
+		result := goes(func() error { return c.Mutex("orders").Do(t.Context(), body) })
+		synctest.Wait()
+		start := time.Now()
+		closes(t, c)
+		wantTook(t, start, 3*time.Second)
+		if !ended {
+			t.Error("Close did not wait for the body")
+		}
+		wantKey(t, s, ordersKey, false)
+		wantErr(t, <-result, lockkeeper.ErrClosed)
+	})
+}
+
+func TestCloseWaitsForElections(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{})
+		terms := 0
+		result := goes(func() error {
+			return c.Election("orders").Run(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
+				terms++
+				<-ctx.Done()
+				return context.Cause(ctx)
+			})
+		})
+		synctest.Wait()
+		closes(t, c)
+		if err := <-result; err != lockkeeper.ErrClosed || terms != 1 {
+			t.Errorf("%v after %d terms", err, terms)
+		}
+		wantKey(t, s, ordersKey, false)
+	})
+}
+
+// The body does not end: Close returns when its context ends, and the body may end later.
+func TestCloseHonoursItsContext(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{})
+		result := goes(func() error {
+			return c.Mutex("orders").Do(t.Context(), func(context.Context, *lockkeeper.Lease) error {
+				time.Sleep(5 * time.Second)
+				return nil
+			})
+		})
+		synctest.Wait()
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, errWork)
+		defer cancel()
+		start := time.Now()
+		err := c.Close(ctx)
+		wantTook(t, start, time.Second)
+		wantErr(t, err, context.DeadlineExceeded, errWork)
+		wantErr(t, <-result, lockkeeper.ErrClosed)
+		wantTook(t, start, 5*time.Second)
+		wantKey(t, s, ordersKey, false) // released by the body's end
+	})
+}
+
+// A deferred Close often has a context that a signal has ended. It still releases the locks, but does
+// not wait long for a server that hangs.
+func TestCloseAfterItsContextHasEnded(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(errWork)
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{})
+		mustTry(t, c.Mutex("orders"))
+		if err := c.Close(ctx); err != nil {
+			t.Error(err)
+		}
+		wantKey(t, s, ordersKey, false)
+
+		w := s.wire()
+		c = newClient(t, w, lockkeeper.Config{})
+		mustTry(t, c.Mutex("orders"))
+		w.breaks(hangs)
+		start := time.Now()
+		wantErr(t, c.Close(ctx), context.Canceled, errWork)
+		wantTook(t, start, time.Second)
+	})
+}
+
+// Redis hangs: Close returns when the keys have expired or its context is done.
+func TestCloseWithRedisHanging(t *testing.T) {
+	for _, timeout := range []time.Duration{time.Second, time.Minute} {
+		t.Run(timeout.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var log logBuffer
+				s := newServer()
+				w := s.wire()
+				c := newClient(t, w, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+				for i := range 100 {
+					mustTry(t, c.Mutex(fmt.Sprint(i)))
+				}
+				wait := waits(t.Context(), c.Mutex("1"))
+				settled(time.Second)
+				w.breaks(hangs)
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				start := time.Now()
+				err := c.Close(ctx)
+				took := time.Since(start)
+				if timeout == time.Second {
+					wantErr(t, err, context.DeadlineExceeded)
+					wantTook(t, start, time.Second)
+				} else if err != nil || took > lockkeeper.DefaultTTL+time.Second {
+					t.Errorf("%v after %s", err, took)
+				}
+				wantErr(t, (<-wait).err, lockkeeper.ErrClosed)
+				time.Sleep(time.Minute)
+				if n := strings.Count(log.String(), "not released at close"); n != 100 {
+					t.Errorf("%d leases were logged as not released", n)
+				}
+			})
+		})
+	}
+}
+
+// The client closes during an acquisition: the lock that this takes is given back.
+func TestCloseDuringAnAcquisition(t *testing.T) {
+	for name, get := range map[string]func(*lockkeeper.Lock, context.Context) (*lockkeeper.Lease, error){
+		"try":     (*lockkeeper.Lock).Try,
+		"acquire": (*lockkeeper.Lock).Acquire,
+	} {
+		for _, f := range []struct {
+			name  string
+			fault fault
+		}{
+			{"slow request", on(slow(300*ms, 0), "acquire")},
+			{"slow reply", on(slow(0, 300*ms), "acquire")},
+			{"lost reply", on(losesReplies, "acquire")},
+			{"late run", on(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+				go func() { time.Sleep(700 * ms); _, _ = run() }()
+				time.Sleep(300 * ms)
+				return nil, errNetwork
+			}, "acquire")},
+		} {
+			t.Run(name+" "+f.name, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					s := newServer()
+					w := s.wire()
+					c := newClient(t, w, lockkeeper.Config{})
+					mustRelease(t, mustTry(t, c.Mutex("other"))) // learns the server's clock
+					w.breaks(f.fault)
+					result := goes(func() error { _, err := get(c.Mutex("orders"), t.Context()); return err })
+					time.Sleep(100 * ms)
+					closes(t, c)
+					wantErr(t, <-result, lockkeeper.ErrClosed)
+					wantKey(t, s, ordersKey, false)
+					time.Sleep(time.Second)
+					wantKey(t, s, ordersKey, false)
+				})
+			})
+		}
+	}
+}
+
+// The client closes while a waiter's request is on its way.
+func TestCloseDuringAWaitersRequest(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		mustTry(t, p.holder)
+		c := newClient(t, p.wire, lockkeeper.Config{})
+		result := waits(t.Context(), c.Mutex("orders"))
+		settled(300 * ms)
+		p.wire.breaks(on(slow(0, 400*ms), "acquire"))
+		p.server.Del(ordersKey)
+		p.server.BreakSubscriptions() // the waiter asks and takes the lock, but does not know yet
+		synctest.Wait()
+		start := time.Now()
+		closes(t, c)
+		if got := <-result; got.err != lockkeeper.ErrClosed || got.at != start {
+			t.Errorf("%v after %s", got.err, got.at.Sub(start))
+		}
+		wantKey(t, p.server, ordersKey, false)
+	})
+}
+
+// ... and the request runs after the undo of the wait, which has found the lock. It makes a new place
+// in the line, which would get the lock although no call waits.
+func TestCloseBeforeAWaitersRequestRuns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		lease := mustTry(t, p.holder)
+		c := newClient(t, p.wire, lockkeeper.Config{})
+		result := waits(t.Context(), c.Mutex("orders"))
+		settled(300 * ms)
+		p.wire.breaks(func(ctx context.Context, call call, run func() (any, error)) (any, error) {
+			if call.Script == "acquire" {
+				return slow(400*ms, 0)(ctx, call, run)
+			}
+			return slow(10*ms, 0)(ctx, call, run)
+		})
+		for asked := p.wire.sent("acquire"); p.wire.sent("acquire") == asked; {
+			settled(100 * ms) // until the waiter asks again
+		}
+		closing := goes(func() error { return c.Close(t.Context()) })
+		settled(5 * ms)
+		mustRelease(t, lease) // hands the lock to the waiter; the undo takes it back
+		settled(50 * ms)
+		p.server.Set(ordersKey, "another's", 0)
+		if err := <-closing; err != nil {
+			t.Error(err)
+		}
+		wantErr(t, (<-result).err, lockkeeper.ErrClosed)
+		wantKey(t, p.server, lineKey, false)
+	})
+}
+
+// The first request of a new client has no time limit on the server, and goes on beside the second one. Here it
+// arrives when the second one has got the lock and Close has released it, as after the failover of a cluster.
+func TestCloseReleasesWhatAnOverdueRequestTakes(t *testing.T) {
+	for name, get := range map[string]func(*testing.T, *lockkeeper.Lock) *lockkeeper.Lease{"try": mustTry, "acquire": mustAcquire} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				w := s.wire()
+				c := newClient(t, w, lockkeeper.Config{})
+				w.breaks(on(once(slow(1200*ms, 0)), "acquire"))
+				start := time.Now()
+				get(t, c.Mutex("orders"))
+				if took := time.Since(start); took >= 1200*ms {
+					t.Fatalf("no second request got the lock: it took %s", took)
+				}
+				closes(t, c)
+				wantTook(t, start, 1200*ms)
+				wantKey(t, s, ordersKey, false)
+			})
+		})
+	}
+}
+
+// Close waits for undos that the server answers.
+func TestCloseWaitsForUndos(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		mustRelease(t, mustTry(t, c.Mutex("other")))
+		w.breaks(on(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			go func() { time.Sleep(time.Second); _, _ = run() }()
+			return nil, errNetwork
+		}, "acquire"))
+		_, err := c.Mutex("orders").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		start := time.Now()
+		closes(t, c)
+		wantKey(t, s, ordersKey, false)
+		if took := time.Since(start); took < time.Second || took > 3500*ms {
+			t.Errorf("it took %s", took)
+		}
+	})
+}
+
+// Without a deadline, Close retries an unanswered undo for about 10 s. It doesn't wait for a request without a time limit.
+func TestCloseLimitsTheWaitForUndos(t *testing.T) {
+	for name, test := range map[string]struct {
+		fault fault
+		limit time.Duration
+	}{
+		"unbounded": {on(fails(errNetwork), "acquire"), 1100 * ms},
+		"down":      {fails(errNetwork), 11 * time.Second},
+		"hangs":     {hangs, 11 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newServer().wire()
+				c := newClient(t, w, lockkeeper.Config{})
+				w.breaks(test.fault)
+				_, err := c.Mutex("orders").Try(t.Context())
+				wantErr(t, err, lockkeeper.ErrUnavailable)
+				start := time.Now()
+				wantErr(t, c.Close(t.Context()), nil)
+				wantTookAtMost(t, "Close", start, test.limit)
+			})
+		})
+	}
+}
+
+// When Close returns, the keeper, the listener and all goroutines that they started have ended.
+func TestCloseJoinsGoroutines(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		mustTry(t, p.holder)
+		c, err := lockkeeper.New(p.wire, lockkeeper.Config{TTL: 100 * ms})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustTry(t, c.Mutex("a"))
+		wait := waits(t.Context(), c.Mutex("orders"))
+		settled(time.Second)
+		p.wire.breaks(on(hangs, "renew", "leave"))
+		time.Sleep(35 * ms) // a renewal is on its way
+		closes(t, c)
+		<-wait
+		n := p.wire.sent("")
+		time.Sleep(time.Minute)
+		if p.wire.sent("") != n {
+			t.Error("requests were sent after Close")
+		}
+	})
+}
+
+// Close runs beside all other calls, for the race detector.
+func TestCloseBesideEverything(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		for round := range 50 {
+			s := newServer()
+			ttl := 10 * time.Second
+			if round%2 == 0 {
+				ttl = 20 * ms // with renewals and losses
+			}
+			w := s.wire()
+			w.breaks(slow(0, ms))
+			c := newClient(t, w, lockkeeper.Config{TTL: ttl})
+			results := make([]<-chan error, 0, 20)
+			for i := range 20 {
+				lock := c.Mutex(fmt.Sprint(i % 3))
+				results = append(results, goes(func() error {
+					for range 100 {
+						ctx, cancel := context.WithTimeout(t.Context(), 8*ms)
+						err := lock.Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
+						cancel()
+						if err == lockkeeper.ErrClosed {
+							return nil
+						}
+					}
+					return nil
+				}))
+			}
+			time.Sleep(time.Duration(round) * ms) // at the same instant as replies and deadlines
+			closes(t, c)
+			for _, result := range results {
+				soon(t, "a caller", result)
+			}
+			if ttl == 20*ms {
+				time.Sleep(ttl) // locks that were lost expire
+			}
+			for _, key := range s.Keys() {
+				if !strings.HasSuffix(key, ":lk-fence") {
+					t.Errorf("key %q is left", key)
+				}
+			}
+		}
+	})
+}
+
+// A second Close waits for the work that outlived the first one.
+func TestSecondCloseWaits(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, err := lockkeeper.New(newServer().wire(), lockkeeper.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		started, done := make(chan struct{}), time.Time{}
+		go func() {
+			_ = c.Mutex("orders").Do(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
+				close(started)
+				<-ctx.Done()
+				time.Sleep(time.Second)
+				done = time.Now()
+				return nil
+			})
+		}()
+		<-started
+		ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
+		defer cancel()
+		wantErr(t, c.Close(ctx), context.DeadlineExceeded)
+		if err := c.Close(t.Context()); err != nil || done.IsZero() {
+			t.Errorf("%v; the work ended at %s", err, done)
+		}
+	})
+}
+
+// After Close, every call returns ErrClosed and sends nothing.
+func TestUseAfterClose(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		lock, e := h.client.Mutex("orders"), h.client.Election("orders")
+		closes(t, h.client)
+		n := h.wire.sent("")
+		nothing := func(context.Context, *lockkeeper.Lease) error { return errors.New("the function ran") }
+		for name, f := range map[string]func() error{
+			"try":        func() error { _, err := lock.Try(t.Context()); return err },
+			"acquire":    func() error { _, err := lock.Acquire(t.Context()); return err },
+			"do":         func() error { return lock.Do(t.Context(), nothing) },
+			"run":        func() error { return e.Run(t.Context(), nothing) },
+			"leader":     func() error { _, err := e.Leader(t.Context()); return err },
+			"observe":    func() error { return first(e.Observe(t.Context())) },
+			"inspect":    func() error { _, err := h.client.Inspect(t.Context(), "orders"); return err },
+			"queue":      func() error { _, err := h.client.Queue(t.Context(), "orders", 5); return err },
+			"list":       func() error { return first(h.client.List(t.Context(), "*")) },
+			"break":      func() error { return h.client.Break(t.Context(), "orders", 5) },
+			"err":        h.lease.Err,
+			"extend":     func() error { return h.lease.Extend(t.Context(), time.Minute) },
+			"raise":      func() error { return h.lease.RaiseFence(t.Context(), 5) },
+			"new mutex":  func() error { _, err := h.client.Mutex("x").Try(t.Context()); return err },
+			"bind cause": func() error { ctx, cancel := h.lease.Bind(t.Context()); defer cancel(); return context.Cause(ctx) },
+		} {
+			if err := f(); err != lockkeeper.ErrClosed {
+				t.Errorf("%s: got %v, want ErrClosed", name, err)
+			}
+		}
+		if h.wire.sent("") != n {
+			t.Error("the client sent a request")
+		}
+	})
+}
+
+// longMargin is the default margin of longTTL.
+const longMargin = longTTL / 10
+
+func TestCloseWaitsForBoundWork(t *testing.T) {
+	const stopsAfter = 20 * time.Second
+	for name, test := range map[string]struct {
+		stop func(*lockkeeper.Lease, context.CancelFunc)
+		want time.Duration
+	}{
+		"released": {func(l *lockkeeper.Lease, _ context.CancelFunc) { _ = l.Release(context.Background()) }, stopsAfter},
+		"canceled": {func(_ *lockkeeper.Lease, cancel context.CancelFunc) { cancel() }, stopsAfter},
+		"hangs":    {func(*lockkeeper.Lease, context.CancelFunc) {}, longMargin},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+				_, cancelIdle := mustTry(t, p.client.Mutex("orders")).Bind(t.Context())
+				cancelIdle()
+				lease := mustTry(t, p.lock())
+				_, cancelFirst := lease.Bind(t.Context())
+				_, cancelSecond := lease.Bind(withTimeout(t, 0)) // a canceled parent doesn't mean that the work has stopped
+				time.AfterFunc(time.Second, cancelFirst)
+				time.AfterFunc(stopsAfter, func() { test.stop(lease, cancelSecond) })
+
+				start := time.Now()
+				closed := goes(func() error { return p.client.Close(t.Context()) })
+				synctest.Wait()
+				wantKey(t, p.server, ordersKey, false)
+				settled(test.want - ms)
+				wantKey(t, p.server, portKey, true)
+				wantErr(t, <-closed, nil)
+				wantTook(t, start, test.want)
+				wantKey(t, p.server, portKey, false)
+				if log := p.log.String(); log != "" {
+					t.Errorf("a clean shutdown logged %s", log)
+				}
+			})
+		})
+	}
+}
+
+func TestCloseWaitsForTheMarginOfAnyLease(t *testing.T) {
+	for name, acquire := range map[string]func(*testing.T, *port) *lockkeeper.Lease{
+		"reentrant": func(t *testing.T, p *port) *lockkeeper.Lease {
+			ctx, cancel := mustTry(t, p.lock()).Bind(t.Context())
+			defer cancel()
+			inner, err := p.lock(lockkeeper.Reentrant()).Try(ctx)
+			wantErr(t, err, nil)
+			return inner
+		},
+		"adopted": func(t *testing.T, p *port) *lockkeeper.Lease {
+			ticket, err := mustTry(t, p.lock()).Pass(t.Context(), time.Minute)
+			wantErr(t, err, nil)
+			lease, err := p.client.Adopt(t.Context(), ticket)
+			wantErr(t, err, nil)
+			return lease
+		},
+		"shared by Do": func(t *testing.T, p *port) *lockkeeper.Lease {
+			shared := make(chan *lockkeeper.Lease)
+			go p.lock().Do(t.Context(), func(ctx context.Context, lease *lockkeeper.Lease) error {
+				shared <- lease
+				<-ctx.Done()
+				return nil
+			})
+			return <-shared
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+				_, cancel := acquire(t, p).Bind(t.Context())
+				defer cancel()
+				wantCloseToReleaseAfter(t, p, longMargin)
+			})
+		})
+	}
+}
+
+func TestCloseWaitsForTheRestOfTheMarginAfterMaxHold(t *testing.T) {
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		work, cancel := mustTry(t, p.lock(lockkeeper.WithMaxHold(time.Second))).Bind(t.Context())
+		defer cancel()
+		<-work.Done()
+		time.Sleep(time.Minute)
+		wantCloseToReleaseAfter(t, p, longMargin-time.Minute)
+	})
+}
+
+func wantCloseToReleaseAfter(t *testing.T, p *port, d time.Duration) {
+	t.Helper()
+	start := time.Now()
+	closed := goes(func() error { return p.client.Close(t.Context()) })
+	settled(d - ms)
+	wantKey(t, p.server, portKey, true)
+	wantErr(t, <-closed, nil)
+	wantTook(t, start, d)
+	wantKey(t, p.server, portKey, false)
+}
+
+func TestCloseOutOfTimeLeavesTheLockToItsWork(t *testing.T) {
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		lease := mustTry(t, p.lock())
+		_, cancel := lease.Bind(t.Context())
+		defer cancel()
+		wantErr(t, p.client.Close(withTimeout(t, time.Second)), context.DeadlineExceeded)
+		wantLoggedOnce(t, p, unreleasedWarning)
+		settled(2 * longMargin)
+		wantKey(t, p.server, portKey, true)
+		mustRelease(t, lease)
+		wantKey(t, p.server, portKey, false)
+	})
+}
+
+const unreleasedWarning = "lock not released at close; its TTL frees it"
+
+func wantLoggedOnce(t *testing.T, p *port, msg string) {
+	t.Helper()
+	if n := strings.Count(p.log.String(), fmt.Sprintf("level=WARN msg=%q name={t}a", msg)); n != 1 {
+		t.Errorf("%q was logged %d times:\n%s", msg, n, p.log)
+	}
+}
+
+// withEachPendingRelease runs a test during an outage, for each way in which a client can have a lock left to release.
+func withEachPendingRelease(t *testing.T, test func(*testing.T, *port)) {
+	for name, prepare := range map[string]func(*testing.T, *port){
+		"held": func(t *testing.T, p *port) { mustTry(t, p.lock()) },
+		"failed release": func(t *testing.T, p *port) {
+			lease := mustTry(t, p.lock())
+			p.wire.breaks(hangs)
+			wantErr(t, lease.Release(t.Context()), lockkeeper.ErrUnavailable)
+		},
+		"failed acquire": func(t *testing.T, p *port) {
+			mustRelease(t, mustTry(t, p.lock())) // loads the scripts
+			p.wire.breaks(losesReplies)
+			time.AfterFunc(200*ms, func() { p.wire.breaks(hangs) })
+			wantErr(t, errOf(p.lock().Try(t.Context())), lockkeeper.ErrUnavailable)
+		},
+	} {
+		for outageName, outage := range map[string]fault{"unresponsive": hangs, "down": fails(errNetwork)} {
+			t.Run(name+", "+outageName, func(t *testing.T) {
+				withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+					prepare(t, p)
+					p.wire.breaks(outage)
+					wantKey(t, p.server, portKey, true)
+					test(t, p)
+				})
+			})
+		}
+	}
+}
+
+func TestCloseOutlastsAnOutage(t *testing.T) {
+	withEachPendingRelease(t, func(t *testing.T, p *port) {
+		time.AfterFunc(40*time.Second, func() { p.wire.breaks(nil) })
+		wantErr(t, p.client.Close(withTimeout(t, time.Minute)), nil)
+		wantKey(t, p.server, portKey, false)
+		if strings.Contains(p.log.String(), unreleasedWarning) {
+			t.Errorf("a released lock was logged: %s", p.log)
+		}
+	})
+}
+
+func TestCloseJustAfterAnOutage(t *testing.T) {
+	withEachPendingRelease(t, func(t *testing.T, p *port) {
+		settled(20 * time.Second)
+		p.wire.breaks(nil)
+		wantErr(t, p.client.Close(t.Context()), nil)
+		wantKey(t, p.server, portKey, false)
+	})
+}
+
+func TestCloseGivesUpAtItsDeadline(t *testing.T) {
+	for _, timeout := range []time.Duration{0, 30 * time.Second} {
+		withEachPendingRelease(t, func(t *testing.T, p *port) {
+			start := time.Now()
+			wantErr(t, p.client.Close(withTimeout(t, timeout)), context.DeadlineExceeded)
+			wantTook(t, start, max(timeout, time.Second))
+			wantLoggedOnce(t, p, unreleasedWarning)
+			settled(time.Minute)
+			wantLoggedOnce(t, p, unreleasedWarning)
+		})
+	}
+}
+
+func TestNoRetryOutlivesClose(t *testing.T) {
+	withEachPendingRelease(t, func(t *testing.T, p *port) {
+		wantErr(t, p.client.Close(withTimeout(t, 20*time.Second)), context.DeadlineExceeded)
+		start := time.Now()
+		closes(t, p.client) // waits for the remaining goroutines
+		wantTook(t, start, 0)
+	})
+}
+
+func TestCloseWithoutADeadlineGivesUp(t *testing.T) {
+	withEachPendingRelease(t, func(t *testing.T, p *port) {
+		start := time.Now()
+		wantErr(t, p.client.Close(t.Context()), nil)
+		if took := time.Since(start); took < 9*time.Second || took > 11*time.Second {
+			t.Errorf("Close took %s, want about 10 s", took)
+		}
+		wantLoggedOnce(t, p, unreleasedWarning)
+	})
+}
+
+func TestCloseRetriesAfterSlowWork(t *testing.T) {
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		lease := mustTry(t, p.lock())
+		work, cancel := lease.Bind(t.Context())
+		defer cancel()
+		p.wire.breaks(fails(errNetwork))
+		time.AfterFunc(30*time.Second, func() { _ = lease.Release(work) })
+		time.AfterFunc(35*time.Second, func() { p.wire.breaks(nil) })
+		wantErr(t, p.client.Close(t.Context()), nil)
+		wantKey(t, p.server, portKey, false)
+	})
+}
+
+func TestCloseDoesNotRetryARefusedRelease(t *testing.T) {
+	withEachPendingRelease(t, func(t *testing.T, p *port) {
+		p.wire.breaks(fails(replies("NOPERM this user has no permissions")))
+		wantErr(t, p.client.Close(withTimeout(t, 5*time.Second)), nil)
+		wantLoggedOnce(t, p, unreleasedWarning)
+	})
+}

@@ -1,0 +1,35 @@
+package core
+
+import "time"
+
+// A Shutdown has the time limits of a client that is closing.
+type Shutdown struct {
+	began      Instant
+	deadline   Instant // the caller's, or Never
+	retryUntil Instant
+}
+
+// NewShutdown begins a shutdown. If its caller has a deadline, failed releases are retried until the caller stops
+// them. Otherwise they are retried for MaxRetry.
+func NewShutdown(now, deadline Instant) Shutdown {
+	s := Shutdown{began: now, deadline: deadline, retryUntil: Never}
+	if deadline == Never {
+		s.retryUntil = now.Add(MaxRetry)
+	}
+	return s
+}
+
+// Deadline returns when the caller stops waiting, or Never.
+func (s *Shutdown) Deadline() Instant { return s.deadline }
+
+// WorkDeadline returns when the work under a lease has used up its margin. The margin starts when the work is canceled:
+// at the shutdown, or at the end of the lease if that came first.
+func (s *Shutdown) WorkDeadline(l *Lease, margin time.Duration) Instant {
+	return min(s.began, l.Until()).Add(margin)
+}
+
+// WorkStopped restarts the retry period, so that waiting for work doesn't use up the time for releasing its lock.
+func (s *Shutdown) WorkStopped(now Instant) { s.retryUntil = max(s.retryUntil, now.Add(MaxRetry)) }
+
+// GivesUp reports whether to drop the releases in a backlog. They are never dropped while the server responds.
+func (s *Shutdown) GivesUp(now Instant, b *Backlog) bool { return b.isFailing && now >= s.retryUntil }

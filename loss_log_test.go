@@ -1,0 +1,58 @@
+package lockkeeper_test
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+func TestLostLeaseIsLogged(t *testing.T) {
+	for name, test := range map[string]struct {
+		lose  func(*port)
+		wait  time.Duration
+		cause string
+	}{
+		"outage":           {func(p *port) { p.wire.breaks(fails(errNetwork)) }, longTTL, errNetwork.Error()},
+		"found by renewal": {func(p *port) { p.server.Flush() }, longTTL, script.NotOurs},
+		"found by release": {func(p *port) { p.server.Flush() }, 0, script.NotOurs},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+				lease := mustTry(t, p.lock())
+				test.lose(p)
+				settled(test.wait)
+				p.wire.breaks(nil)
+				wantErr(t, lease.Release(t.Context()), lockkeeper.ErrLost)
+				closes(t, p.client)
+				wantLoggedOnce(t, p, "lease lost")
+				if !strings.Contains(p.log.String(), test.cause) {
+					t.Errorf("the log lacks the cause %q: %s", test.cause, p.log)
+				}
+			})
+		})
+	}
+}
+
+func TestLossWarningsAreRateLimited(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s, log := newServer(), new(logBuffer)
+		c := newClient(t, s.wire(), lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(log, nil))})
+		for round := 1; round <= 2; round++ {
+			for i := range 100 {
+				mustTry(t, c.Mutex(fmt.Sprint(i)))
+			}
+			s.Flush()
+			settled(time.Minute)
+			named := strings.Count(log.String(), `"lease lost"`)
+			summaries := strings.Count(log.String(), `"more leases lost" count=90`)
+			if named != 10*round || summaries != round {
+				t.Fatalf("after %d outages, the log is:\n%s", round, log)
+			}
+		}
+	})
+}
