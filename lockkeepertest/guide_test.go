@@ -1,6 +1,6 @@
 package lockkeepertest_test
 
-// This file has the code of docs/guides/library.md and docs/reference/library.md, and runs it.
+// This file has the code of docs/guides/library.md, docs/guides/moving.md and docs/reference/library.md, and runs it.
 
 import (
 	"cmp"
@@ -32,9 +32,26 @@ func cleanUp(ctx context.Context, locks *lockkeeper.Client, removeOldFiles func(
 	} else if err != nil {
 		return err
 	}
-	ctx, cancel := lease.Bind(ctx) // this context ends before the lock can be lost
+	defer lease.Release(ctx)       // in case of a panic; a second Release does nothing
+	ctx, cancel := lease.Bind(ctx) // canceled if the lease is lost
 	defer cancel()
 	return errors.Join(removeOldFiles(ctx), lease.Release(ctx))
+}
+
+func consume(ctx context.Context, locks *lockkeeper.Client, handleNext func(context.Context) error) error {
+	lease, err := locks.Mutex("worker").Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer lease.Release(ctx)
+	ctx, cancel := lease.Bind(ctx) // canceled if the lease is lost
+	defer cancel()
+	for ctx.Err() == nil {
+		if err := handleNext(ctx); err != nil {
+			return errors.Join(err, lease.Err())
+		}
+	}
+	return context.Cause(ctx)
 }
 
 func exportOneOfFive(ctx context.Context, locks *lockkeeper.Client, export func(context.Context, int) error) error {
@@ -85,6 +102,7 @@ func finishExport(ctx context.Context, locks *lockkeeper.Client, ticket string, 
 	if err != nil {
 		return err // ErrLost: the ticket has expired, or the queue has delivered it twice
 	}
+	defer lease.Release(ctx)
 	ctx, cancel := lease.Bind(ctx)
 	defer cancel()
 	return errors.Join(export(ctx), lease.Release(ctx))
@@ -181,6 +199,35 @@ func inMemory(t *testing.T, test func(t *testing.T, locks *lockkeeper.Client)) {
 		}
 		defer locks.Close(t.Context())
 		test(t, locks)
+	})
+}
+
+func TestGuidesReleaseAfterAPanic(t *testing.T) {
+	for _, example := range []func(context.Context, *lockkeeper.Client, work) error{cleanUp, consume} {
+		inMemory(t, func(t *testing.T, locks *lockkeeper.Client) {
+			defer func() {
+				_ = recover()
+				for state := range locks.List(t.Context(), "*") {
+					t.Errorf("%q is still held", state.Name)
+				}
+			}()
+			t.Errorf("returned %v", example(t.Context(), locks, func(context.Context) error { panic("a bug") }))
+		})
+	}
+}
+
+func TestMigratedWorkerStopsWhenItsLeaseIsLost(t *testing.T) {
+	inMemory(t, func(t *testing.T, locks *lockkeeper.Client) {
+		ctx, cancel := context.WithTimeout(t.Context(), lockkeeper.DefaultTTL)
+		defer cancel()
+		err := consume(ctx, locks, func(context.Context) error {
+			locks.Conn().(*lockkeepertest.Memory).Flush()
+			time.Sleep(time.Second)
+			return nil
+		})
+		if !errors.Is(err, lockkeeper.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -131,6 +132,49 @@ func TestGoGetUpgradesNothing(t *testing.T) {
 			t.Errorf("go get has replaced %s", strings.TrimSpace(line))
 		}
 	}
+}
+
+// serviceWithPgxmock imports pgxmock v4, which doesn't compile with the pgx version that Lockkeeper requires.
+const serviceWithPgxmock = `package service
+
+import (
+	_ "github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	_ "github.com/lockkeeper/lockkeeper/flush"
+	_ "github.com/lockkeeper/lockkeeper/schedule"
+	_ "github.com/lockkeeper/lockkeeper/sqlfence"
+	_ "github.com/pashagolub/pgxmock/v4"
+)
+`
+
+func TestDocumentedReplaceKeepsPgx(t *testing.T) {
+	u := newUser(t)
+	directive := pgxReplaceIn(t, "docs/guides/moving.md")
+	if other := pgxReplaceIn(t, "docs/operations/upgrade.md"); other != directive {
+		t.Errorf("the migration guide has %q, but the upgrade page has %q", directive, other)
+	}
+	goMod := "module example.com/service\n\ngo 1.25.0\n\nrequire github.com/pashagolub/pgxmock/v4 v4.9.0\n\n" + directive + "\n"
+	for name, text := range map[string]string{"go.mod": goMod, "service.go": serviceWithPgxmock} {
+		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	u.env = append(u.env, "CGO_ENABLED=0")
+	u.run("go get github.com/lockkeeper/lockkeeper@main && go build -mod=mod .")
+
+	out := u.run("go mod edit -dropreplace github.com/jackc/pgx/v5 && ! go build -mod=mod .")
+	if !strings.Contains(out, "does not implement pgx.") {
+		t.Errorf("without the directive, the build fails for another reason:\n%s", out)
+	}
+}
+
+// pgxReplaceIn returns the replace directive for pgx that a page shows.
+func pgxReplaceIn(t *testing.T, page string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("..", page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return regexp.MustCompile("replace github.com/jackc/pgx/v5 [^`\n]+").FindString(string(text))
 }
 
 // The former path of an adapter can be fetched by itself, and names the new path.
