@@ -77,6 +77,9 @@ func checkUnit(t *testing.T, name, command string) {
 	t.Helper()
 	text := readPackaging(t, name)
 	checkVariables(t, name, text)
+	if !strings.Contains(text, "\nAfter=redis.service redis-server.service") { // units stop in reverse order, see systemd.unit(5)
+		t.Errorf("%s may stop after a local Redis", name)
+	}
 	calls := 0
 	for line := range strings.Lines(text) {
 		if call, ok := strings.CutPrefix(line, "ExecStart="); ok {
@@ -150,11 +153,6 @@ func TestKubernetesManifest(t *testing.T) {
 	if _, err := config.Parse([]byte(flush["players.yaml"]), "players.yaml"); err != nil {
 		t.Errorf("the file of the flush: %v", err)
 	}
-	worker := manifests(t, "kubernetes/flush.yaml")["Deployment"].Spec.Template.Spec.Containers[0]
-	probe, port := worker.ReadinessProbe.HTTPGet, worker.Ports[0]
-	if probe.Path != "/readyz" || probe.Port != port.Name || !strings.Contains(strings.Join(worker.Args, " "), fmt.Sprint("--metrics :", port.ContainerPort)) {
-		t.Errorf("the readiness probe does not reach the worker: %+v", worker)
-	}
 	checkManifest(t, "kubernetes/schedule.yaml", 3) // packaging/dist runs its file
 }
 
@@ -173,6 +171,11 @@ func checkManifest(t *testing.T, name string, replicas int) map[string]string {
 	container := deployment.Spec.Template.Spec.Containers[0]
 	if err := understand(container.Args); err != nil || len(container.Args) == 0 {
 		t.Errorf("%s: %q: %v", name, container.Args, err)
+	}
+	probe := container.ReadinessProbe.HTTPGet
+	port := container.Ports[0]
+	if probe.Path != "/readyz" || probe.Port != port.Name || !strings.Contains(strings.Join(container.Args, " "), fmt.Sprint("--metrics :", port.ContainerPort)) {
+		t.Errorf("%s: the readiness probe does not reach the process: %+v", name, container)
 	}
 	for _, env := range container.Env {
 		ref := env.ValueFrom.SecretKeyRef

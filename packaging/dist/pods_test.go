@@ -40,6 +40,7 @@ func checkPods(t *testing.T, buildah func(args ...string) *exec.Cmd, container s
 	}
 
 	command := strings.Join(findAll(t, manifest, `(?:command|args): \[(.*?)\]`), ", ")
+	command = strings.Replace(command, `":7576"`, "127.0.0.1:0", 1) // unlike pods, these processes share a network
 	for range 3 {
 		startPod(t, inPod(strings.Split(command, ", ")...))
 	}

@@ -31,7 +31,8 @@ metadata:
     app.kubernetes.io/instance: tasks
 spec:
   replicas: 3
-  # A new pod that exits because of a mistake in its file replaces no old one.
+  # A rollout stops an old pod only after a new one has been ready for this long, so a pod with an invalid
+  # schedule file or a wrong Redis address replaces none.
   minReadySeconds: 30
   selector:
     matchLabels: *labels
@@ -52,7 +53,15 @@ spec:
         - name: schedule
           image: registry.example.com/lockkeeper:v1
           command: [/lockkeeper] # your own image has another entry point
-          args: [schedule, run, -f, /etc/lockkeeper/tasks.yaml, --finish, 1m]
+          # Add --reload to apply changes to the ConfigMap without restarting the pods.
+          args: [schedule, run, -f, /etc/lockkeeper/tasks.yaml, --finish, 1m, --metrics, ":7576"]
+          # This port has no authentication, and exposes the names of jobs. Restrict it with a NetworkPolicy.
+          ports:
+            - {name: metrics, containerPort: 7576}
+          # The pod is ready while Redis responds. There is no liveness probe, because a restart wouldn't fix an outage.
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
           env:
             - name: LOCKKEEPER_REDIS
               value: redis://redis.example.com:6379
