@@ -18,6 +18,7 @@ const backgroundPoll = time.Second
 type Background struct {
 	closing  chan struct{}
 	watchers sync.WaitGroup
+	tasks    sync.WaitGroup // counts the groups that still have processes
 
 	mu   sync.Mutex
 	left int // commands whose tasks were still running at Close
@@ -28,35 +29,46 @@ func NewBackground() *Background { return &Background{closing: make(chan struct{
 
 // watch takes over a group whose command has ended, and its output. It calls ended when both are over.
 func (b *Background) watch(g *group, isGone bool, output *pipes, ended func()) {
+	b.tasks.Add(1)
 	b.watchers.Go(func() {
 		defer ended()
-		tick := time.NewTicker(backgroundPoll)
-		defer tick.Stop()
-		for !isGone || !output.haveEnded() {
-			select {
-			case <-tick.C:
-				isGone = isGone || g.gone() // once it has gone, its number may be that of another group
-				reap()
-			case <-b.closing:
-				isGone = isGone || g.gone()
-				g.close(0)
-				if output.abandon() || !isGone {
-					b.mu.Lock()
-					b.left++
-					b.mu.Unlock()
-				}
-				return
-			}
+		if !isGone && !b.await(g.gone) {
+			b.mu.Lock()
+			b.left++
+			b.mu.Unlock()
 		}
+		b.tasks.Done()
+		b.await(output.haveEnded) // a daemon in its own session may keep the pipes open forever
 		g.close(0)
+		select {
+		case <-output.ended:
+		case <-time.After(lingerMost): // long enough to copy the last lines of a task that has just exited
+			output.abandon()
+		}
 	})
 }
 
-// Close waits until all tasks have ended, or ctx has. It returns of how many commands tasks are still running.
-// These go on by themselves, and their further output is dropped. No command may run any more.
+// await reaps processes until isDone returns true or Close stops waiting. It returns the last result of isDone.
+func (b *Background) await(isDone func() bool) bool {
+	for !isDone() {
+		select {
+		case <-time.After(backgroundPoll):
+			reap()
+		case <-b.closing:
+			return isDone()
+		}
+	}
+	return true
+}
+
+// Close waits until all tasks have exited or ctx is canceled, and returns how many commands still have tasks. It does
+// not wait for daemons that have started their own session. Remaining processes keep running, and their further output
+// is dropped. No command may run after Close.
 func (b *Background) Close(ctx context.Context) (left int) {
-	stop := context.AfterFunc(ctx, func() { close(b.closing) })
-	defer stop()
+	stopWaiting := sync.OnceFunc(func() { close(b.closing) })
+	defer context.AfterFunc(ctx, stopWaiting)()
+	b.tasks.Wait()
+	stopWaiting()
 	b.watchers.Wait()
 	return b.left
 }
@@ -120,8 +132,8 @@ func (p *pipes) haveEnded() bool {
 }
 
 // abandon ends the copies. A pipe that is still open goes to cat, which outlives this process, so that the tasks
-// can go on writing. It reports whether there was one.
-func (p *pipes) abandon() (wereOpen bool) {
+// can go on writing.
+func (p *pipes) abandon() {
 	for _, r := range p.readers {
 		if errors.Is(r.SetReadDeadline(time.Now()), os.ErrNoDeadline) { // as on Windows; it also fails for one that is closed
 			_ = r.Close()
@@ -138,7 +150,5 @@ func (p *pipes) abandon() (wereOpen bool) {
 			_ = drain.Process.Release()
 		}
 		_ = r.Close()
-		wereOpen = true
 	}
-	return wereOpen
 }

@@ -501,3 +501,18 @@ func TestScheduleKeepsADetachedTask(t *testing.T) {
 	f.schedule("trigger", "go").Want(t, 0, "", "")
 	f.writes("done")
 }
+
+func TestFinishDoesNotWaitForADaemon(t *testing.T) {
+	testcost.Long(t, "the run waits for the daemon's output")
+	if _, err := exec.LookPath("setsid"); err != nil {
+		t.Skip("this system has no setsid")
+	}
+	t.Parallel()
+	f := newFleet(t, `  - name: tunnel
+    every: 100000h
+    shell: setsid sh -c 'echo begun >> OUT; while [ -e OUT ]; do sleep 0.2; done' & until [ -s OUT ]; do sleep 0.1; done
+`)
+	p := f.runs("LOCKKEEPER_SCHEDULE_RUN_FINISH=1h")
+	f.schedule("trigger", "tunnel", "--wait").Want(t, 0, "", "")
+	p.Stop()
+}
