@@ -86,7 +86,9 @@ func (r *runner) conclude(leaseCtx context.Context, w work, t Tick, outcome Outc
 	}
 	if r.Leader && outcome.isCutShort() {
 		// The next leader repeats such a run, unless its tick counts as done, or a deploy has removed the job.
-		willNotBeRepeated := !w.isOpen || (outcome == Stopped && r.isRemoved(leaseCtx))
+		// Redis records the report of a removed job's run, so that a rollback doesn't report it again.
+		isLeaving := outcome == Stopped || r.isRetired()
+		willNotBeRepeated := !w.isOpen || (isLeaving && r.isRemoved(leaseCtx) && r.isChosenToReport(leaseCtx, r, w.Attempt))
 		if willNotBeRepeated {
 			jobErr = notRepeatedError{jobErr}
 		}

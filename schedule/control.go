@@ -61,7 +61,7 @@ func (s *Scheduler) Resume(ctx context.Context, job string) error {
 // It is for jobs that no process runs any more. A process that does run one reports the last tick that it
 // knows, as after a loss of data. Locks that are held stay.
 func (s *Scheduler) Forget(ctx context.Context) error {
-	return s.forEach(s.jobs, func(_ int, r *runner) error { return s.store.Forget(ctx, r.Name) })
+	return s.forEach(s.jobs(), func(_ int, r *runner) error { return s.store.Forget(ctx, r.Name) })
 }
 
 // Stop asks the process that has a run to end it, and does not wait for that. run is the ID of any attempt

@@ -39,7 +39,12 @@
 //
 // Ticks that come while a job runs, or while no process lives, become one: the latest runs as soon as
 // possible, or is dropped, see CatchUp. A new job has nothing to catch up, nor does a job whose times
-// have changed or that was paused.
+// have changed, that was paused, or that the running schedulers didn't have.
+//
+// # Changing jobs
+//
+// Schedulers with different jobs can run side by side during a rolling deploy. [Scheduler.Reload] changes the jobs of a
+// running scheduler without interrupting its runs.
 //
 // # Clocks
 //
@@ -54,6 +59,6 @@
 //
 // Redis keeps two small keys for a job beside its lock, in the same cluster slot: a hash, and a list of its
 // last runs. They expire 90 days after the last process. If Redis loses them, live processes restore which
-// ticks have run, and pauses. A schedule also has a hash for its processes, and one for the output of its runs.
+// ticks have run, and pauses. A schedule also has hashes for its processes, their job names, and the output of its runs.
 // docs/internals/protocol.md describes the keys, and docs/operations/redis.md#rights the rights needed.
 package schedule

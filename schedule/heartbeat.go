@@ -33,9 +33,7 @@ func (s *Scheduler) report(ctx context.Context) {
 	for ctx.Err() == nil {
 		if !time.Now().Before(reportAt) {
 			reportAt = time.Now().Add(reportEvery)
-			roster, err := s.store.Report(ctx, s.id, jobstore.Report{
-				Label: s.cfg.Label, Since: since, Now: s.cfg.Now().UnixMicro(), Hash: s.hash, Unable: s.unable(), Zones: s.zones(), Rests: s.rests(),
-			})
+			roster, err := s.sendReport(ctx, since)
 			switch {
 			case err == nil:
 				s.roster.Store(&roster)
@@ -68,8 +66,8 @@ func (s *Scheduler) report(ctx context.Context) {
 		case <-s.heard: // a server that is back may have lost the report
 			reportAt, refreshAt = time.Time{}, time.Time{}
 		case <-s.changed:
-			stale := slices.DeleteFunc(slices.Clone(s.jobs), func(r *runner) bool { return !r.isStale.Swap(false) })
-			forgotten = s.syncJobs(ctx, members, stale) != nil || forgotten
+			stale := slices.DeleteFunc(slices.Clone(s.jobs()), func(r *runner) bool { return !r.isStale.Swap(false) })
+			forgotten = s.syncJobs(ctx, members, stale, s.store.Join) != nil || forgotten
 		case <-time.After(time.Until(next)):
 		case <-ctx.Done():
 		}
@@ -77,12 +75,31 @@ func (s *Scheduler) report(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	_ = s.store.Leave(ctx, s.id) // after an error, the report expires some seconds later
+	s.saveJobList(ctx, s.started.Load())
+}
+
+// sendReport tells Redis that this scheduler is alive, and which jobs it has. since is its start time in microseconds.
+func (s *Scheduler) sendReport(ctx context.Context, since int64) (jobstore.Roster, error) {
+	set := s.started.Load()
+	roster, err := s.store.Report(ctx, s.id, jobstore.Report{
+		Label: s.cfg.Label, Since: since, Now: s.cfg.Now().UnixMicro(), Hash: set.hash, Unable: s.unable(), Zones: s.zones(), Rests: s.rests(),
+	})
+	if err != nil {
+		return roster, err
+	}
+	s.saveJobList(ctx, set)
+	s.store.PrepareBatching(ctx, len(set.runners))
+	return roster, nil
+}
+
+func (s *Scheduler) saveJobList(ctx context.Context, set *jobSet) {
+	_ = s.store.SaveJobList(ctx, set.hash, set.names()) // every report saves it again
 }
 
 // unable returns the jobs that this process can't run, with the reasons.
 func (s *Scheduler) unable() map[string]string {
 	jobs := make(map[string]string)
-	for _, r := range s.jobs {
+	for _, r := range s.jobs() {
 		if why := r.unable.Load(); why != nil && *why != "" {
 			jobs[r.Name] = shorten(errors.New(*why))
 		}
@@ -93,7 +110,7 @@ func (s *Scheduler) unable() map[string]string {
 // rests returns the MinHold, in ms, of jobs that skip ticks because of it.
 func (s *Scheduler) rests() map[string]int64 {
 	rests := make(map[string]int64)
-	for _, r := range s.jobs {
+	for _, r := range s.jobs() {
 		if r.MinHold > 0 {
 			next := r.When.Next(s.cfg.Now())
 			if after := r.When.Next(next); after.Sub(next) < r.MinHold {
@@ -107,7 +124,7 @@ func (s *Scheduler) rests() map[string]int64 {
 // zones returns the offsets of the jobs' places in this process's database.
 func (s *Scheduler) zones() map[string]cron.Offsets {
 	zones := make(map[string]cron.Offsets)
-	for _, r := range s.jobs {
+	for _, r := range s.jobs() {
 		if c := r.zoned(); c != nil && zones[c.Location().String()] == nil {
 			zones[c.Location().String()] = c.OffsetsAt(s.cfg.Now())
 		}
@@ -119,7 +136,7 @@ func (s *Scheduler) zones() map[string]cron.Offsets {
 func (s *Scheduler) compare(members []jobstore.Member, hasWarned bool) bool {
 	var others []string
 	for _, m := range members {
-		if m.Hash != s.hash {
+		if m.ID != s.id && m.Hash != s.set.Load().hash {
 			others = append(others, m.Label)
 		}
 	}
@@ -146,35 +163,39 @@ func (s *Scheduler) checkClock(members []jobstore.Member, hasWarned bool) bool {
 // times.
 func (s *Scheduler) refresh(ctx context.Context, members []jobstore.Member, all bool) error {
 	now := s.cfg.Now()
-	for _, r := range s.jobs {
+	runners := s.jobs()
+	for _, r := range runners {
 		if w := r.awaited.Load(); w != nil && w.due(now.Add(-time.Second)) { // the wall clock was set
 			nudge(r.wake)
 		}
 	}
-	n := len(s.jobs)
 	hadOutage := time.Since(s.store.LastOutage().Ended) < lookEvery
-	switch {
-	case all, hadOutage, !s.isListening.Load(): // read all jobs
-	case s.store.AsksAlone(): // a cluster can lose some of the jobs
-		n = min(n, max(maxRefreshed, (n+1)/2))
-	default:
-		n = min(n, maxRefreshed)
+	if all || hadOutage {
+		return s.syncJobs(ctx, members, runners, s.store.Join)
+	}
+	n := len(runners)
+	if s.isListening.Load() {
+		limit := maxRefreshed
+		if s.store.AsksAlone() { // a cluster can lose some of the jobs
+			limit = max(limit, (n+1)/2)
+		}
+		n = min(n, limit)
 	}
 	jobs := make([]*runner, n)
 	for i := range jobs {
-		jobs[i] = s.jobs[(s.refreshed+i)%len(s.jobs)]
+		jobs[i] = runners[(s.refreshed+i)%len(runners)]
 	}
 	s.refreshed += n
-	return s.syncJobs(ctx, members, jobs)
+	return s.syncJobs(ctx, members, jobs, s.store.NewPoll(n))
 }
 
 // syncJobs reads the state of some jobs, gives Redis what it lacks of them, and wakes the runners that have new work.
-func (s *Scheduler) syncJobs(ctx context.Context, members []jobstore.Member, jobs []*runner) error {
+func (s *Scheduler) syncJobs(ctx context.Context, members []jobstore.Member, jobs []*runner, join jobstore.JoinFunc) error {
 	return s.forEach(jobs, func(_ int, r *runner) error {
 		if !r.joined.Load() {
 			return nil
 		}
-		st, err := r.join(ctx)
+		st, err := r.joinVia(ctx, join)
 		if err != nil {
 			nudge(r.wake) // the runner's own request fails too, or shows that the job can go on
 			if jobstore.IsRefusal(err) {

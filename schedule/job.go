@@ -94,8 +94,8 @@ type Job struct {
 	RetryPause time.Duration
 
 	// Ended, if it is not nil, is called with the outcome of a run after its last attempt. With Leader,
-	// the next leader repeats a run that is Stopped or Lost, unless err matches ErrStopped or ErrNotRepeated. The
-	// job waits until Ended returns.
+	// the next leader repeats a run that is Stopped or Lost, or runs a later tick in its place, unless err matches
+	// ErrStopped or ErrNotRepeated. The job waits until Ended returns.
 	//
 	// If a process dies during a run that is not repeated, one other process calls Ended with Lost, soon after the lock has
 	// expired. Tick.Lease is then its own lease. It does the same for a run that a leader has left to be repeated in vain.
@@ -109,7 +109,7 @@ type Job struct {
 	DiscardOutput bool
 
 	// Detail is anything else that must be the same on all machines, such as the command that Run starts.
-	// It is only compared, see Status.
+	// It is only compared, see Status and Scheduler.Reload.
 	Detail string
 }
 
@@ -200,6 +200,11 @@ func (j *Job) maxHold() time.Duration {
 		return 2 * j.Timeout
 	}
 	return j.MaxHold
+}
+
+// hasSettingsOf reports whether two jobs behave the same, apart from their functions.
+func (j *Job) hasSettingsOf(other Job) bool {
+	return hashOf([]Job{*j}) == hashOf([]Job{other}) && j.FormerName == other.FormerName && j.DiscardOutput == other.DiscardOutput
 }
 
 // hashOf returns a short hash of all settings that must be the same on all machines.

@@ -12,8 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// A process that has the lock of a job, and finds a run without a final outcome, knows that this run is lost. A leader
-// gets that lock anyway. The processes of a guarded job watch the lock during another process's run.
+// A process that has the lock of a job, and finds a run without a final outcome, knows that this run is lost, unless
+// Redis has lost the lock and the run's scheduler still confirms that it is alive. A leader gets that lock anyway.
+// The processes of a guarded job watch the lock during another process's run.
 //
 // A leader keeps the lock between runs, and a guarded job takes it for each run. A run is unsettled if it has no final
 // outcome, no process has reported that, and none will repeat it. r.former is the runner for the job's former name.
@@ -22,9 +23,28 @@ const (
 	// reconnectTime is how long other processes get after an outage to tell Redis what they know.
 	reconnectTime = 3 * time.Second
 
+	// alivePoll is how often a scheduler checks on a run that is alive but has no lock.
+	alivePoll = 500 * time.Millisecond
+
 	// maxRest is how long an idle runner goes without reading its job itself.
 	maxRest = time.Hour
 )
+
+// A liveAttempt is an attempt that this scheduler is running.
+type liveAttempt struct {
+	id    string
+	lease *lockkeeper.Lease
+}
+
+// alive returns the confirmation that this runner's attempt is still running, if there is one. It expires before the
+// lock does, so it doesn't delay the detection of a crash.
+func (r *runner) alive() jobstore.Alive {
+	current := r.current.Load()
+	if current == nil || current.lease.Err() != nil {
+		return jobstore.Alive{}
+	}
+	return jobstore.Alive{ID: current.id, For: time.Until(current.lease.Deadline())}
+}
 
 // watch reports the job's last run if it is lost, and returns when to look again.
 func (r *runner) watch(ctx context.Context, w work) (time.Duration, error) {
@@ -59,12 +79,16 @@ func (r *runner) watchLock(ctx context.Context, named *runner) (time.Duration, e
 	if err := rest(bound, r.reconnectLeft()); err != nil {
 		return 0, err
 	}
-	return raceRest, r.reportLoss(bound, named, lease)
+	return alivePoll, r.reportLoss(bound, named, lease)
 }
 
 // reconnectLeft returns how much of reconnectTime is left after the last outage.
 func (r *runner) reconnectLeft() time.Duration {
-	return max(0, time.Until(r.store.LastOutage().Ended.Add(reconnectTime)))
+	outage := r.store.LastOutage()
+	if !outage.Began.IsZero() && outage.Ended.IsZero() {
+		return reconnectTime
+	}
+	return max(0, time.Until(outage.Ended.Add(reconnectTime)))
 }
 
 // isInDoubt reports whether another process may know better than Redis after an outage: the end of the last run, or
@@ -90,6 +114,12 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone { // this process knows the end that Redis lacks
 		_, err := r.store.Finish(ctx, named.Name, end)
 		return err
+	}
+	if found.IsRunAlive() {
+		return nil
+	}
+	if r.isReplaced(lost, found.State, r.cfg.Now()) && (r.isAble() || r.mayHaveStandby(ctx)) {
+		return nil
 	}
 	if !r.isChosenToReport(ctx, named, lost) || named.memory.isSettled(lost) {
 		return nil
@@ -147,16 +177,34 @@ func describeLoss(found jobstore.Look, lost jobstore.Attempt) (attempts int, _ O
 	return attempts, Lost, fmt.Errorf("%s ended or lost the lock before it could repeat %s", last.Who, last.Error)
 }
 
-// isRemoved reports whether a deploy has removed a leader's job, so that no process is left to repeat or report its
-// run: other processes live, but all have other jobs or settings, and none stands by for this one.
+// isRemoved reports whether a deploy or a reload has removed a leader job, so that no scheduler is left to repeat or
+// report its run.
 func (r *runner) isRemoved(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	roster, err := r.store.Members(ctx)
-	others := slices.DeleteFunc(roster.Members, func(m jobstore.Member) bool { return m.ID == r.id })
-	if err != nil || len(others) == 0 || slices.ContainsFunc(others, func(m jobstore.Member) bool { return m.Hash == r.hash }) {
+	if err != nil {
 		return false
 	}
-	line, err := r.locks.Queue(ctx, jobstore.LockName(r.cfg.Name, r.Name), 1)
-	return err == nil && len(line.Waiters) == 0
+	lists, err := r.store.JobLists(ctx)
+	if err != nil {
+		return false
+	}
+	own := r.set.Load()
+	isInOwnSet := own.find(r.Name) != nil
+	others := slices.DeleteFunc(roster.Members, func(m jobstore.Member) bool { return m.ID == r.id })
+	if len(others) == 0 { // a single scheduler is presumably restarting with the same jobs
+		return !isInOwnSet
+	}
+	hasJob := func(m jobstore.Member) bool { return lists[m.Hash].Names[r.Name] || isInOwnSet && m.Hash == own.hash }
+	return !slices.ContainsFunc(others, hasJob) && !r.mayHaveStandby(ctx)
+}
+
+// mayHaveStandby returns false only if the wait queue of the job's lock is known to be empty.
+func (r *runner) mayHaveStandby(ctx context.Context) bool {
+	queue, err := r.locks.Queue(ctx, jobstore.LockName(r.cfg.Name, r.Name), 1)
+	if err != nil {
+		return true
+	}
+	return len(queue.Waiters) > 0
 }

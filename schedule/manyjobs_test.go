@@ -53,7 +53,7 @@ func manyJobs(t *testing.T, server *redistest.Server, n int, run func(context.Co
 }
 
 func (s *Scheduler) joinAll(ctx context.Context) error {
-	return s.forEach(s.jobs, func(_ int, r *runner) error { _, err := r.join(ctx); return err })
+	return s.forEach(s.jobs(), func(_ int, r *runner) error { _, err := r.join(ctx); return err })
 }
 
 func TestManyJobsNeedFewRequests(t *testing.T) {
@@ -70,7 +70,7 @@ func TestManyJobsNeedFewRequests(t *testing.T) {
 			{"a process that begins", func() error { return s.joinAll(ctx) }, n/jobstore.MaxTogether + 20},
 			{"the status", func() error {
 				st, err := s.Status(ctx)
-				if err == nil && (len(st.Jobs) != n || st.Jobs[n-1].Name != s.jobs[n-1].Name || st.Jobs[n-1].Next.IsZero()) {
+				if err == nil && (len(st.Jobs) != n || st.Jobs[n-1].Name != s.jobs()[n-1].Name || st.Jobs[n-1].Next.IsZero()) {
 					err = fmt.Errorf("%d jobs, the last is %+v", len(st.Jobs), st.Jobs[n-1])
 				}
 				return err
@@ -98,11 +98,11 @@ func TestManyJobsRunAtOnce(t *testing.T) {
 		if err := s.joinAll(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for _, r := range s.jobs {
+		for _, r := range s.jobs() {
 			server.Do(t, "HSET", r.store.Keys(r.Name).State, "last", "1")
 			server.Do(t, "HDEL", r.store.Keys(r.Name).State, "new")
 		}
-		lease, err := s.jobs[0].lock.Try(t.Context()) // locks travel together once the client knows the server's time
+		lease, err := s.jobs()[0].lock.Try(t.Context()) // locks travel together once the client knows the server's time
 		if err != nil || lease.Release(t.Context()) != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +111,7 @@ func TestManyJobsRunAtOnce(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- s.Run(ctx) }()
 		redistest.Until(t, "all jobs have run, and wait", func() bool {
-			return ran.Load() == n && !slices.ContainsFunc(s.jobs, func(r *runner) bool { return r.awaited.Load() == nil })
+			return ran.Load() == n && !slices.ContainsFunc(s.jobs(), func(r *runner) bool { return r.awaited.Load() == nil })
 		})
 		got := conn.Requests() - before
 		cancel()
@@ -149,10 +149,10 @@ func TestManyJobsOnACluster(t *testing.T) {
 func TestBrokenJobAmongMany(t *testing.T) {
 	onServer(t, redistest.Start(t), func(t *testing.T, server *redistest.Server) {
 		s, _ := manyJobs(t, server, 50, func(context.Context, Tick) error { return nil })
-		broken := s.jobs[20]
+		broken := s.jobs()[20]
 		server.Do(t, "SET", broken.store.Keys(broken.Name).State, "x")
 		var failed atomic.Int64
-		_ = s.forEach(s.jobs, func(_ int, r *runner) error {
+		_ = s.forEach(s.jobs(), func(_ int, r *runner) error {
 			if _, err := r.join(t.Context()); (err != nil) != (r == broken) {
 				t.Errorf("%s: %v", r.Name, err)
 			} else if err != nil {

@@ -50,6 +50,7 @@ type work struct {
 	// These are about the job's last run, under its name and its former name; see Job.unsettled.
 	unsettled, unsettledFormer jobstore.Attempt
 	isForgotten                bool          // this process saw it begin, but Redis does not have it
+	isRunAlive                 bool          // see jobstore.State.IsRunAlive
 	watchIn                    time.Duration // how long its lock needs no watching
 
 	id   string // of the attempt that was claimed, see Run.ID
@@ -104,6 +105,7 @@ func (j *Job) next(st jobstore.State, now time.Time) work {
 	}
 	w.postpone(now, wait)
 	w.unsettled = j.unsettled(st, now)
+	w.isRunAlive = st.IsRunAlive()
 	if age := time.Duration(serverNow-st.Started) * time.Millisecond; age >= 0 {
 		w.watchIn = watchAfter - age
 	}
@@ -129,19 +131,28 @@ func (j *Job) unsettled(st jobstore.State, now time.Time) jobstore.Attempt {
 	if !isUnfinished || last == st.Reported {
 		return jobstore.Attempt{}
 	}
-	isGivenUp := st.Running != nil && st.Lost+1 >= mostLost
-	if !isGivenUp && j.nextTick(st, now).RunName == last.RunName { // the run will be repeated
+	if !isGivenUp(st) && j.nextTick(st, now).RunName == last.RunName { // the run will be repeated
 		return jobstore.Attempt{}
 	}
 	return last
 }
 
-// canRepeat reports whether the next leader would repeat a run that is cut short now.
+// isGivenUp reports whether too many leaders in a row have died during a run, if the one in progress is lost too.
+func isGivenUp(st jobstore.State) bool { return st.Running != nil && st.Lost+1 >= mostLost }
+
+// isReplaced reports whether a tick is due that takes the place of a leader's interrupted run.
+func (j *Job) isReplaced(interrupted jobstore.Attempt, st jobstore.State, now time.Time) bool {
+	next := j.nextTick(st, now)
+	return j.Leader && interrupted.Kind == jobstore.Tick && !isGivenUp(st) && next.due(now)
+}
+
+// canRepeat reports whether the next leader would repeat a run that is interrupted now, or run a later tick in its place.
 func (j *Job) canRepeat(w work, now time.Time) bool {
 	if !j.Leader || w.Kind != jobstore.Tick || w.stop != nil {
 		return false
 	}
-	return j.counts(j.tickAt(w.scheduled), now) && (w.following.IsZero() || w.following.After(now))
+	later := j.tickAt(latest(j.When, w.scheduled, now))
+	return j.counts(j.tickAt(w.scheduled), now) || j.counts(later, now)
 }
 
 // nextTick returns the tick that is due, or the next one. Of several missed ticks it returns the latest.

@@ -135,7 +135,7 @@ func TestEachRightIsNeeded(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r := s.jobs[0]
+			r := s.jobs()[0]
 			err = r.lock.Do(t.Context(), func(ctx context.Context, lease *lockkeeper.Lease) error {
 				_, err := r.next(ctx)
 				errs := []error{err}

@@ -28,7 +28,11 @@ type runner struct {
 	formerLease *lockkeeper.Lease    // a leader has the lock of that name for its whole term
 	formerWork  atomic.Pointer[work] // the last one that this process has claimed under that name
 
-	memory    memory
+	isReloaded bool                        // Reload added it to a running scheduler, which an error of this job must not stop
+	isBusy     atomic.Bool                 // from before the claim of a run until after its last attempt
+	current    atomic.Pointer[liveAttempt] // nil unless Job.Run is running
+
+	memory    *memory
 	mayBeLost atomic.Bool      // the last state had an unsettled attempt
 	isStale   atomic.Bool      // a message has come, and refresh has not read the job since
 	reported  jobstore.Attempt // the last loss that this process has handled
@@ -50,6 +54,7 @@ func newRunner(s *shared, j Job) *runner {
 		shared:   s,
 		lock:     s.locks.Mutex(name, label),
 		election: s.locks.Election(name, label),
+		memory:   new(memory),
 		wake:     make(chan struct{}, 1),
 	}
 	r.linkFormer()
@@ -73,20 +78,20 @@ func (r *runner) run(ctx context.Context) error {
 	if r.Leader {
 		step = r.stand
 	}
-	for failures := 0; ctx.Err() == nil; {
+	for failures := 0; ctx.Err() == nil && !r.isRetired(); {
 		if !r.isAble() {
 			r.standAside(ctx)
 			continue
 		}
-		joined := r.joined.Load()
+		isStartup := !r.joined.Load() && !r.isReloaded
 		err := step(ctx)
 		switch {
 		case err == nil:
 			failures = 0
 			continue
-		case errors.Is(err, lockkeeper.ErrClosed), errors.Is(err, lockkeeper.ErrInvalid), !joined && jobstore.IsRefusal(err):
+		case errors.Is(err, lockkeeper.ErrClosed), errors.Is(err, lockkeeper.ErrInvalid), isStartup && jobstore.IsRefusal(err):
 			return err
-		case ctx.Err() != nil:
+		case ctx.Err() != nil, errors.Is(err, errRetired):
 			return nil
 		case errors.Is(err, errUnable): // isAble has logged it
 			continue
@@ -96,7 +101,7 @@ func (r *runner) run(ctx context.Context) error {
 			continue
 		case errors.Is(err, lockkeeper.ErrLost):
 			r.log("lock lost", err)
-		case errors.Is(err, lockkeeper.ErrUnavailable) && !jobstore.IsRefusal(err) && !errors.Is(err, errUntold) && !errors.Is(err, replication.ErrNotReplicated):
+		case isOutage(err) && !errors.Is(err, errUntold) && !errors.Is(err, replication.ErrNotReplicated):
 			r.cfg.Logger.Debug("a job waits for Redis", "schedule", r.cfg.Name, "job", r.Name, "error", err)
 		default:
 			r.log("it can't go on here; trying again", err)
@@ -240,6 +245,9 @@ func (r *runner) stand(ctx context.Context) error {
 func (r *runner) lead(ctx, bound context.Context, lease *lockkeeper.Lease) error {
 	for failures := 0; bound.Err() == nil; {
 		_, err := r.turn(ctx, bound, lease)
+		if r.isRetired() {
+			return errRetired
+		}
 		switch {
 		case err == nil:
 			failures = 0
@@ -292,21 +300,25 @@ func (r *runner) rest(ctx context.Context, w work, d time.Duration) error {
 
 // join reads the state of the job, for a process that runs it, and gives Redis what it lacks.
 func (r *runner) join(ctx context.Context) (jobstore.State, error) {
-	st, needsMark, err := r.joinWith(ctx, cron.Mark{})
+	return r.joinVia(ctx, r.store.Join)
+}
+
+func (r *runner) joinVia(ctx context.Context, join jobstore.JoinFunc) (jobstore.State, error) {
+	st, needsMark, err := r.joinWith(ctx, join, cron.Mark{})
 	if needsMark {
-		st, _, err = r.joinWith(ctx, st.Mark)
+		st, _, err = r.joinWith(ctx, join, st.Mark)
 	}
 	if end, isMissing := r.memory.missingEnd(st); isMissing {
 		if _, err := r.store.Finish(ctx, r.Name, end); err != nil {
 			return st, err
 		}
-		st, _, err = r.joinWith(ctx, cron.Mark{})
+		st, _, err = r.joinWith(ctx, join, cron.Mark{})
 	}
 	return st, err
 }
 
-func (r *runner) joinWith(ctx context.Context, mark cron.Mark) (st jobstore.State, needsMark bool, err error) {
-	st, err = r.store.Join(ctx, r.Name, jobstore.Join{When: r.When.String(), Begins: !r.joined.Load(), Known: r.memory.recall(), Settle: settleMost, Mark: mark})
+func (r *runner) joinWith(ctx context.Context, join jobstore.JoinFunc, mark cron.Mark) (st jobstore.State, needsMark bool, err error) {
+	st, err = join(ctx, r.Name, jobstore.Join{When: r.When.String(), Begins: !r.joined.Load(), Known: r.memory.recall(), Settle: settleMost, Mark: mark, Alive: r.alive()})
 	if err != nil {
 		return st, false, err
 	}

@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,9 +24,9 @@ type Scheduler struct {
 	*shared
 	running atomic.Bool
 
-	jobs         []*runner
-	byName       map[string]*runner
-	byFormerName map[string]*runner
+	reloading sync.Mutex             // serializes calls of Reload
+	reloaded  chan struct{}          // wakes runJobs
+	started   atomic.Pointer[jobSet] // the last set whose runners were started; other schedulers see this one
 
 	observes bool // it has only the names of the jobs
 
@@ -46,37 +45,17 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 		return nil, errors.New("schedule: nil Client")
 	}
 	cfg = cfg.withDefaults()
-	errs := []error{cfg.check()}
-	s := &Scheduler{shared: newShared(locks, cfg, jobs), byName: make(map[string]*runner, len(jobs))}
-	for _, j := range jobs {
-		errs = append(errs, check(j))
-		if s.job(j.Name) != nil {
-			errs = append(errs, fmt.Errorf("schedule: job %q: there are two of this name", j.Name))
-		}
-		r := newRunner(s.shared, j)
-		s.jobs, s.byName[j.Name] = append(s.jobs, r), r
-	}
-	errs = append(errs, s.indexFormerNames())
-	if err := errors.Join(errs...); err != nil {
+	s := &Scheduler{shared: newShared(locks, cfg), reloaded: make(chan struct{}, 1)}
+	set, err := newJobSet(jobs, check, func(j Job) *runner { return newRunner(s.shared, j) })
+	if err := errors.Join(cfg.check(), err); err != nil {
 		return nil, err
 	}
+	s.set.Store(set)
 	return s, nil
 }
 
-// indexFormerNames fills byFormerName, and refuses a former name that another job has or had.
-func (s *Scheduler) indexFormerNames() error {
-	s.byFormerName = make(map[string]*runner)
-	for _, r := range s.jobs {
-		if r.FormerName == "" {
-			continue
-		}
-		if other := cmp.Or(s.job(r.FormerName), s.byFormerName[r.FormerName]); other != nil && other != r {
-			return fmt.Errorf("schedule: job %q: its former name belongs to the job %q too", r.Name, other.Name)
-		}
-		s.byFormerName[r.FormerName] = r
-	}
-	return nil
-}
+// jobs returns the current jobs.
+func (s *Scheduler) jobs() []*runner { return s.set.Load().runners }
 
 // forEach calls f for several jobs at a time, so that their requests travel together. It stops at the first error.
 func (s *Scheduler) forEach(jobs []*runner, f func(i int, r *runner) error) error {
@@ -84,7 +63,7 @@ func (s *Scheduler) forEach(jobs []*runner, f func(i int, r *runner) error) erro
 }
 
 // job returns the job of a name, or nil.
-func (s *Scheduler) job(name string) *runner { return s.byName[name] }
+func (s *Scheduler) job(name string) *runner { return s.set.Load().byName[name] }
 
 // findJob returns the job that a caller has named, or an error that matches ErrNoJob.
 func (s *Scheduler) findJob(name string) (*runner, error) {
@@ -113,17 +92,13 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	work, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
-	for _, r := range s.jobs {
+	startReports := sync.OnceFunc(func() {
 		wg.Go(func() {
-			if err := r.run(work); err != nil {
-				cancel(err)
-			}
+			_ = s.store.CheckTags(work) // the jobs wait for it and report its error; the process should not show up without them
+			s.report(work)
 		})
-	}
-	wg.Go(func() {
-		_ = s.store.CheckTags(work) // the jobs wait for it and report its error; the process should not show up without them
-		s.report(work)
 	})
+	wg.Go(func() { s.runJobs(work, cancel, startReports) })
 	wg.Go(func() { s.listen(work) })
 	uploading, endUploads := context.WithCancel(context.WithoutCancel(ctx)) // runs write while they end
 	var uploads sync.WaitGroup
@@ -145,11 +120,11 @@ func (s *Scheduler) listen(ctx context.Context) {
 			failures = 0
 			s.isListening.Store(true)
 			nudge(s.heard)
-			for _, r := range s.jobs {
+			for _, r := range s.jobs() {
 				nudge(r.wake) // a message may have come before
 			}
 		}, func(name string) {
-			if r := cmp.Or(s.job(name), s.byFormerName[name]); r != nil {
+			if r := s.set.Load().find(name); r != nil {
 				nudge(r.wake)
 				if r.awaited.Load() == nil { // a standby has to know of a pause and its end too
 					r.isStale.Store(true)

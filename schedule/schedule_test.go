@@ -507,7 +507,7 @@ func TestFenceIsRaised(t *testing.T) {
 func TestClaim(t *testing.T) {
 	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 		p := newProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(ten)}, 0))
-		r := p.s.jobs[0]
+		r := p.s.jobs()[0]
 		claim := func(number int64) string {
 			t.Helper()
 			lease, err := r.lock.Try(t.Context())
@@ -774,7 +774,7 @@ func TestLongHistory(t *testing.T) {
 		p := newProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(time.Hour)}, 0))
 		defer func() { _ = p.locks.Close(t.Context()) }()
 		const kept = 2*mostRead + 100
-		key := p.s.jobs[0].store.Keys(p.s.jobs[0].Name).Runs
+		key := p.s.jobs()[0].store.Keys(p.s.jobs()[0].Name).Runs
 		for i := range kept {
 			server.do(t, "LPUSH", key, fmt.Sprintf("%d tick 1000 5 6 ok a", i+1))
 		}

@@ -43,7 +43,7 @@ func TestJobsBehindTwemproxy(t *testing.T) {
 		if err := s.joinAll(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for _, r := range s.jobs {
+		for _, r := range s.jobs() {
 			if n, err := conn.Do(t.Context(), "EXISTS", r.store.Keys(r.Name).State); n != int64(1) {
 				t.Fatalf("%s: EXISTS answers %v, %v", r.store.Keys(r.Name).State, n, err)
 			}

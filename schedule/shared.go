@@ -17,21 +17,20 @@ type shared struct {
 	store    *jobstore.Store
 	uploader uploader
 	id       string        // among the members
-	hash     string        // of the jobs
 	heard    chan struct{} // wakes report: the subscription is there, perhaps again
 	changed  chan struct{} // wakes report: a job is stale
 
+	set        atomic.Pointer[jobSet]          // from New, or the last Reload
 	roster     atomic.Pointer[jobstore.Roster] // as it was read last
 	rosterRead atomic.Int64                    // when updateRoster last asked, in s
 }
 
-func newShared(locks *lockkeeper.Client, cfg Config, jobs []Job) *shared {
+func newShared(locks *lockkeeper.Client, cfg Config) *shared {
 	s := &shared{
 		cfg:     cfg,
 		locks:   locks,
 		store:   jobstore.New(locks, cfg.Name, cfg.Runs),
 		id:      rand.Text()[:13],
-		hash:    hashOf(jobs),
 		changed: make(chan struct{}, 1),
 		heard:   make(chan struct{}, 1),
 	}

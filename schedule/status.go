@@ -133,17 +133,18 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 			Unable: m.Unable,
 		})
 	}
-	hash := s.hash
+	set := s.set.Load()
+	hash := set.hash
 	if s.observes && len(status.Members) > 0 { // an observer has no jobs to compare
 		hash = slices.MaxFunc(status.Members, func(a, b Member) int { return a.Since.Compare(b.Since) }).Hash
 	}
 	for i := range status.Members {
 		m := &status.Members[i]
-		m.Differs = len(s.jobs) > 0 && m.Hash != hash
+		m.Differs = len(set.runners) > 0 && m.Hash != hash
 		status.Differs = status.Differs || m.Differs
 	}
-	status.Jobs = make([]JobStatus, len(s.jobs))
-	err = s.forEach(s.jobs, func(i int, r *runner) (err error) {
+	status.Jobs = make([]JobStatus, len(set.runners))
+	err = s.forEach(set.runners, func(i int, r *runner) (err error) {
 		status.Jobs[i], err = r.status(ctx, roster.Members)
 		return err
 	})

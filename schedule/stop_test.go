@@ -189,7 +189,7 @@ func TestStopOfARunOfARelease(t *testing.T) {
 	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 		a, ask := startProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(time.Hour)}, time.Minute)), observer(t, server)
 		time.Sleep(time.Hour + ten)
-		server.do(t, "HSET", a.s.jobs[0].store.Keys(a.s.jobs[0].Name).State, "stoppable", "1")
+		server.do(t, "HSET", a.s.jobs()[0].store.Keys(a.s.jobs()[0].Name).State, "stoppable", "1")
 		j := statusOfReport(t, ask)
 		if err := ask.Stop(t.Context(), "report", j.Current().ID, annStops); !errors.Is(err, ErrUnstoppable) || !j.Unstoppable {
 			t.Errorf("unstoppable %t, %v", j.Unstoppable, err)

@@ -63,6 +63,11 @@ func (r *runner) turn(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) (r
 		}
 		return false, err
 	}
+	r.isBusy.Store(true) // before the check, so that a concurrent reload either prevents the run or waits for it
+	defer r.isBusy.Store(false)
+	if r.isRetired() {
+		return false, errRetired
+	}
 	if ran, err = r.claim(leaseCtx, lease, &w); err != nil || !ran {
 		if err == nil && r.Leader {
 			err = rest(leaseCtx, raceRest)
@@ -84,9 +89,20 @@ func (r *runner) settle(leaseCtx context.Context, lease *lockkeeper.Lease) (work
 		}
 		w, err = r.next(leaseCtx)
 	}
+	if err != nil {
+		return w, err
+	}
+	for w.isRunAlive { // Redis has lost the lock of the previous run, whose scheduler will record the outcome
+		if err := rest(leaseCtx, alivePoll); err != nil {
+			return w, err
+		}
+		if w, err = r.next(leaseCtx); err != nil {
+			return w, err
+		}
+	}
 	// For the time watchIn, the previous run may still report its end. Unless a new run is due, watch (loss.go) looks later.
 	canWait := !r.Leader && w.watchIn > 0 && !w.due(r.cfg.Now())
-	if err == nil && w.unsettled != (jobstore.Attempt{}) && !canWait {
+	if w.unsettled != (jobstore.Attempt{}) && !canWait {
 		err = r.reportLoss(leaseCtx, r, lease)
 	}
 	if err == nil && w.unsettledFormer != (jobstore.Attempt{}) && r.Leader {
@@ -149,6 +165,8 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 		t.Output = io.Discard
 	}
 	done := make(chan error, 1)
+	r.current.Store(&liveAttempt{id: w.id, lease: lease})
+	defer r.current.Store(nil)
 	go r.call(runCtx, t, done)
 	returned, err := r.awaitReturn(ctx, w, done, func() {
 		close(stopped)

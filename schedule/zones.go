@@ -61,7 +61,7 @@ func (r *runner) views(members []jobstore.Member, st jobstore.State) (views []*v
 	for _, m := range members {
 		z := m.Zones[c.Location().String()]
 		if !z.IsValid() {
-			if m.Hash == r.hash {
+			if m.Hash == r.set.Load().hash {
 				unseen = append(unseen, m.Label)
 			}
 			continue

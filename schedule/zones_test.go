@@ -200,7 +200,7 @@ func TestRunAtAnotherTimeIsTold(t *testing.T) {
 		old.stop()
 		p.stop()
 		time.Sleep(24*time.Hour + 39*time.Minute)
-		p = startProcess(t, server, "new", 0, p.s.jobs[0].Job)
+		p = startProcess(t, server, "new", 0, p.s.jobs()[0].Job)
 		time.Sleep(2 * time.Minute)
 		if st, err := p.s.Status(t.Context()); err != nil || st.Jobs[0].Instants != nil {
 			t.Errorf("it has run at the right time: %v, %v", st.Jobs[0].Instants, err)
@@ -253,7 +253,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 					}
 				}
 				time.Sleep(time.Until(dueAt(t, p)))
-				r := p.s.jobs[0]
+				r := p.s.jobs()[0]
 				w, err := r.next(t.Context())
 				lease, lerr := r.lock.Try(t.Context())
 				if err != nil || lerr != nil {
@@ -284,7 +284,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 // dueAt returns the time of a process's next run.
 func dueAt(t *testing.T, p *process) time.Time {
 	t.Helper()
-	w, err := p.s.jobs[0].next(t.Context())
+	w, err := p.s.jobs()[0].next(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 const (
 	processes  = 100
 	unableJobs = 10
+	listedJobs = 10_000
 	mostRuns   = 10_000 // of Config.Runs of package schedule
 
 	fullHistory = 100 // runs; the default of Config.Runs
@@ -65,20 +66,28 @@ func scheduleCases(l *limits) []benchCase {
 		{script: jobstore + "/lua/stop.lua", what: "a run in progress", fill: append(job, []string{"HSET", "state", "stoppable", "1"}), keys: keys[1:2],
 			args: []string{"tick", "1796078002000", `{"reason":"` + problem + `"}`, problem, label, "lockkeeper:wake:schedule:s", "job", life}, wantPrefix: "asked"},
 		{script: jobstore + "/lua/join.lua", what: "a job that is paused and runs", fill: job, keys: keys[1:],
-			args: []string{"every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", ""}, wantPrefix: "[1"},
+			args: []string{"every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", "", "", "0"}, wantPrefix: "[1"},
 		{script: jobstore + "/lua/look.lua", what: rig.Thousands(read) + " runs of " + history, fill: job, keys: keys, args: []string{strconv.Itoa(read), "0"}, wantPrefix: "[1",
 			plain: [][]string{{"LRANGE", "runs", "0", strconv.Itoa(read - 1)}}},
 		{script: jobstore + "/lua/member.lua", what: fmt.Sprintf("%d processes, each with %d jobs that it can't run", processes, unableJobs),
 			fill: [][]string{gather([]string{"HSET", "members"}, processes, func(i int) []string { return []string{strconv.Itoa(i), forever + " " + says} })},
 			keys: []string{"members"}, args: []string{"me", says, "30000"}, wantPrefix: "[1", plain: [][]string{{"HGETALL", "members"}}},
+		jobListsCase(life),
 		{script: jobstore + "/lua/reportloss.lua", what: "a run without an end", fill: job, keys: keys[1:2],
 			args: []string{"1", "tick", "1796078002000", "me", life}, wantPrefix: "1"},
-		each("joins", keys[1:], "[[1", "every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", ""),
+		each("joins", keys[1:], "[[1", "every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", "", "", "0"),
 		each("claims", keys, "[[run", owner(0), "2", "trigger", "7", "guarded", "0", "5000", label, "100", life, "3", "", ""),
 		each("finishes", keys[1:], "[1 1", "1", "tick", "1796078002000", "failed", problem, "1", "100", life, "", ""),
 		each("looks", keys, "[[1", "1", "0"),
 		{script: "adapters/gocronlock/lua/tick.lua", what: "one job", keys: keys[1:2], args: []string{"me", "60000", life}, wantPrefix: "-1"},
 	}...)
+}
+
+// jobListsCase saves a job list during a rolling deploy.
+func jobListsCase(life string) benchCase {
+	names := strings.Repeat("report-1f0c9a3e ", listedJobs)
+	return benchCase{script: jobstore + "/lua/joblists.lua", what: "two lists of " + rig.Thousands(listedJobs) + " jobs",
+		fill: [][]string{{"HSET", "lists", "old", forever + " " + names}}, keys: []string{"lists"}, args: []string{"new", names, "30000", life}, wantPrefix: "[]"}
 }
 
 // outputCases are the cases of the scripts for the output of runs.

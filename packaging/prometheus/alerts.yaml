@@ -48,6 +48,14 @@ groups:
           summary: The job {{ $labels.name }} of {{ $labels.schedule }} has failed, or has not succeeded for two of its intervals
           description: "See what it said: lockkeeper schedule history {{ $labels.schedule }}/{{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#when-a-run-fails
+      - alert: LockkeeperScheduleReloadFailed
+        expr: lockkeeper_schedule_reload_ok == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not reload the schedule {{ $labels.schedule }}, and still runs the old jobs"
+          description: Fix the file. The scheduler's log has the error.
+          runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#reloading
       - alert: LockkeeperChangesWait
         expr: lockkeeper_flush_oldest_change_seconds > 60 unless on (name) lockkeeper_flush_paused == 1
         for: 1m

@@ -162,3 +162,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="LockkeeperFlushVanished"}', value: 1}
           - {labels: '{alertname="LockkeeperScheduleVanished"}', value: 1}
+  - name: a reload fails on two schedulers, and the file is soon fixed on one
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="a"}', values: 1x20}
+      - {series: 'lockkeeper_schedule_reload_ok{job="cron",instance="b",schedule="nightly"}', values: 1 0x20}
+      - {series: 'lockkeeper_schedule_reload_ok{job="cron",instance="c",schedule="nightly"}', values: 1 0 1x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperScheduleReloadFailed",instance="b"}', value: 1}

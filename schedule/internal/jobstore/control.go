@@ -31,6 +31,12 @@ func (s *Store) Resume(ctx context.Context, job string) error {
 	return err
 }
 
+// SkipTicks marks all ticks of a job up to the given time as done.
+func (s *Store) SkipTicks(ctx context.Context, job string, until time.Time) error {
+	_, err := s.control(ctx, job, "skip", []byte(digits(until.UnixMilli())))
+	return err
+}
+
 // Forget deletes the output, the state and the history of a job.
 func (s *Store) Forget(ctx context.Context, job string) error {
 	if err := s.DeleteOutput(ctx, job); err != nil { // first: without its state, the job can't be found again

@@ -24,6 +24,7 @@ var (
 	looksScript      = loadScript("looks")
 	controlScript    = loadScript("control")
 	memberScript     = loadScript("member")
+	jobListsScript   = loadScript("joblists")
 	stopScript       = loadScript("stop")
 	reportLossScript = loadScript("reportloss")
 

@@ -15,7 +15,8 @@ import (
 
 // usualArgs has the arguments of each script, which a scriptCase changes by their numbers in ARGV.
 var usualArgs = map[string][]string{
-	"join":       {"hourly", "0", "100000", "0", "100000", "", "", "0", "", "", "0", ""},
+	"join":       {"hourly", "0", "100000", "0", "100000", "", "", "0", "", "", "0", "", "", "0"},
+	"joblists":   {"x", "a b", "100000", "100000"},
 	"reportloss": {"7", "tick", "20", "x", "100000"},
 	"claim":      {"a.1", "7", "tick", "20", "guarded", "0", "10000", "me", "2", "100000", "3", "", ""},
 	"finish":     {"7", "tick", "20", "ok", "", "1", "2", "100000", "", ""},
@@ -57,6 +58,7 @@ var scriptCases = map[string][]scriptCase{
 		{"another When takes the mark back", "last=MS+2h,local=MS+2h MS+1h 3", nil, "", "last=MS+1h"},
 		{"but no further than to now", "last=MS+2h,local=MS+2h 10 3", nil, "", "last=MS"},
 		{"and not that of an earlier tick", "last=MS+2h,local=11 10 3", nil, "", "last=MS+2h"},
+		{"a live attempt", "last=10,when=hourly", argv{13: "5", 14: "3600000"}, "", "alive=5 MS+1h,last=10,when=hourly"},
 		{"a lost job", "", argv{4: "10"}, "", "back=MS,last=10,when=hourly"},
 		{"a lost job that seemed new", "last=MS,new=MS", argv{4: "10"}, "", "back=MS,last=10"},
 		{"and has run since", "last=MS+1h,new=MS", argv{4: "10"}, "", "back=MS,last=MS+1h"},
@@ -116,6 +118,7 @@ var scriptCases = map[string][]scriptCase{
 		{"a run that has ended since", "ended=7 tick 20 ", nil, "0", unchanged},
 	},
 	"control": {
+		{"skipping ticks keeps a pause", "last=10,pause={}", argv{1: "skip", 2: "20"}, "US", "last=20,pause={},since=20"},
 		{"pause", "", argv{1: "pause"}, "US", "pause={},switched=US paused"},
 		{"resume", "last=10,pause={}", nil, "US", "last=MS,since=MS,switched=US resumed"},
 		{"resume keeps a later tick", "last=MS+1h,pause={}", nil, "US", "last=MS+1h,since=MS,switched=US resumed"},
@@ -136,6 +139,11 @@ var scriptCases = map[string][]scriptCase{
 		{"only attempts have failed", ">9 tick 2 7 8 failed it,>8 tick 2 5 6 timeout it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] 7 tick 1 3 4 ok me -2 <nil>]", unchanged},
 		{"an earlier run has failed", ">9 tick 2 7 8 failed it,>7 tick 1 3 4 stopped me", nil, "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] <nil> -2 7 tick 1 3 4 stopped me]", unchanged},
 		{"a page of runs", ">d,>c,>b,>a", argv{1: "2", 2: "1"}, "[US lk1:a.1:7:8: [] [c b] <nil> -2 <nil>]", unchanged},
+	},
+	"joblists": {
+		{"the first list", "", nil, "[]", "x=US a b"},
+		{"a write deletes outdated lists", "z=1 c", nil, "[]", "x=US a b"},
+		{"a read keeps them", "z=1 c", argv{1: ""}, "[z 1 c]", unchanged},
 	},
 	"member": {
 		{"a new process beside a dead one", "z=1 {}", nil, "[US [x US {}] 0]", "x=US {}"},

@@ -33,6 +33,14 @@ func (s *Store) mayCombine(n int) bool {
 	return spread == script.OnOneServer
 }
 
+// PrepareBatching finds out whether requests can be combined, unless that is known or there are too few jobs. The search
+// uses several connections, so a scheduler does it at startup rather than during some later poll.
+func (s *Store) PrepareBatching(ctx context.Context, jobs int) {
+	if jobs > maxApart+1 && !s.AsksAlone() {
+		_, _ = s.shards.ofAll.Find(ctx) // after an error, mayCombine searches again
+	}
+}
+
 // CheckTags returns an error if the keys of one job can be on different servers.
 func (s *Store) CheckTags(ctx context.Context) error {
 	if conn, ok := s.conn.(lockkeeper.OneServer); ok && !conn.OneServer() {

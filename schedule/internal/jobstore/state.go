@@ -36,6 +36,7 @@ type State struct {
 	Reported Attempt // the last attempt that a process has reported as lost
 	Lost     int     // how many of a leader's runs in a row were found without an end
 
+	alive   string  // ID MS of the last Join.Alive
 	cut     Attempt // it has ended, and was left for a leader to repeat
 	stop    *Stop
 	stopped RunName // the run that stop is about
@@ -68,6 +69,16 @@ func (st *State) Unfinished() (a Attempt, found bool) {
 		return st.Ended, true
 	}
 	return Attempt{}, false
+}
+
+// IsRunAlive reports whether the scheduler of the run in progress has recently confirmed that it is still running it.
+func (st *State) IsRunAlive() bool {
+	id, until, _ := strings.Cut(st.alive, " ")
+	if st.Running == nil || st.Running.ID != id {
+		return false
+	}
+	left := time.Duration(number(until)-st.Now/1000) * time.Millisecond
+	return left > 0 && left <= maxAlive // more means that the server's clock was set back
 }
 
 // StopOf returns the request to stop a run, or nil.
@@ -106,6 +117,7 @@ func parseState(now, fields any) State {
 		Ended:     parseAttempt(m["ended"]),
 		Reported:  parseAttempt(m["reported"]),
 		Lost:      int(number(m["lost"])),
+		alive:     m["alive"],
 		cut:       parseAttempt(m["cut"]),
 		output:    m["output"],
 	}

@@ -17,13 +17,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/internal/web"
-	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // A Process has the metrics of this process, and serves them at the address of --metrics. Without that flag it is
-// nil, and Trace, Runs, Transactions and Close do nothing.
+// nil, and Trace, Schedule, Transactions and Close do nothing.
 type Process struct {
 	*prometheus.Registry
 	server    *http.Server
@@ -31,7 +29,8 @@ type Process struct {
 	locks     *lockkeeper.Client
 	collector *monitor.Collector
 
-	leader                   *prometheus.GaugeVec
+	leaders                  *leaderGauge
+	reloadOK                 *prometheus.GaugeVec
 	leases                   prometheus.Gauge
 	lost, late               prometheus.Counter
 	renewals                 *prometheus.CounterVec
@@ -150,7 +149,8 @@ func newProcess(locks *lockkeeper.Client) *Process {
 		Registry:                prometheus.NewRegistry(),
 		locks:                   locks,
 		collector:               monitor.NewCollector(locks),
-		leader:                  prometheus.NewGaugeVec(gauge("leader", "1 while this process has the lock of its work, and 0 while it stands by."), []string{"name"}),
+		leaders:                 newLeaderGauge(prometheus.NewGaugeVec(gauge("leader", "1 while this process has the lock of its work, and 0 while it stands by."), []string{"name"})),
+		reloadOK:                prometheus.NewGaugeVec(gauge("schedule_reload_ok", "0 if the last reload of the schedule file failed, and otherwise 1. Only with --reload."), []string{"schedule"}),
 		leases:                  prometheus.NewGauge(gauge("leases", "Locks that this process holds.")),
 		lost:                    prometheus.NewCounter(counter("leases_lost_total", "Locks that this process lost before it released them.")),
 		late:                    prometheus.NewCounter(counter("woken_late_total", "Times that this process was late to renew or check its locks, because it got too little CPU, or it or its machine was stopped.")),
@@ -163,7 +163,7 @@ func newProcess(locks *lockkeeper.Client) *Process {
 		flushDropped:            prometheus.NewCounterVec(counter("flush_dropped_values_total", "Values that this process has dropped for lack of a row or its parent (no_row: drop)."), []string{"name", "table"}),
 		flushTransactionSeconds: prometheus.NewHistogramVec(seconds("flush_transaction", "Time that a transaction of the database took."), []string{"name"}),
 	}
-	p.MustRegister(p.leader, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTaken, p.flushDropped, p.flushTransactionSeconds)
+	p.MustRegister(p.leaders.vec, p.reloadOK, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTaken, p.flushDropped, p.flushTransactionSeconds)
 	return p
 }
 
@@ -173,15 +173,10 @@ func (p *Process) Trace(names ...string) *lockkeeper.Trace {
 	if p == nil {
 		return nil
 	}
-	leaders := make(map[string]prometheus.Gauge, len(names))
-	for _, name := range names {
-		leaders[name] = p.leader.WithLabelValues(text.JSONName(name))
-	}
+	p.leaders.setNames(names)
 	count := func(lease *lockkeeper.Lease, by float64) {
 		p.leases.Add(by)
-		if leader := leaders[lease.Name()]; leader != nil {
-			leader.Add(by)
-		}
+		p.leaders.add(lease.Name(), by)
 	}
 	renewed, failed := p.renewals.WithLabelValues("ok"), p.renewals.WithLabelValues("failed")
 	return &lockkeeper.Trace{
@@ -203,20 +198,6 @@ func (p *Process) Trace(names ...string) *lockkeeper.Trace {
 			}
 		},
 	}
-}
-
-// Runs returns the function that counts the runs of these jobs. All counts begin with 0, so that Prometheus sees the
-// first failure as an increase.
-func (p *Process) Runs(name string, jobs []string) func(job string, outcome schedule.Outcome) {
-	if p == nil {
-		return func(string, schedule.Outcome) {}
-	}
-	for _, job := range jobs {
-		for _, outcome := range []schedule.Outcome{schedule.OK, schedule.Failed, schedule.TimedOut, schedule.Stopped, schedule.Lost, schedule.Hanging} {
-			p.runs.WithLabelValues(name, job, string(outcome))
-		}
-	}
-	return func(job string, outcome schedule.Outcome) { p.runs.WithLabelValues(name, job, string(outcome)).Inc() }
 }
 
 // Transactions returns the function with which a flush reports its transactions.

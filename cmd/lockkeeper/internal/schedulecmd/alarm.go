@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -45,7 +46,7 @@ const (
 // ended reports the outcome of a run after its last attempt, by a metric, a ping and the command of
 // on_failure. If the next leader repeats the run, only the metric changes.
 func (c *crew) ended(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) {
-	c.count(job.Name, outcome)
+	c.metrics.CountRun(job.Name, outcome)
 	switch {
 	case outcome == schedule.OK:
 		c.ping(job, "", "")
@@ -92,7 +93,7 @@ func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []stri
 	defer stdout.close()
 	defer stderr.close()
 	command := child.Command{
-		Args: job.OnFailure, Env: env, Dir: job.Dir, Stdout: stdout, Stderr: stderr, Grace: time.Second,
+		Args: job.OnFailure, Env: env, Dir: onFailureDir(job), Stdout: stdout, Stderr: stderr, Grace: time.Second,
 		Background: c.background, OutputEnded: closeStreams(stdout, stderr),
 	}
 	began := time.Now()
@@ -108,12 +109,21 @@ func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []stri
 	return nil
 }
 
+// onFailureDir returns the job's directory, or "" for the scheduler's own if this host lacks it. Such a host never runs
+// the job, but it may have to report that another host has lost a run.
+func onFailureDir(job *config.Command) string {
+	if _, err := os.Stat(job.Dir + "/."); err != nil { // the dot also requires permission to enter it
+		return ""
+	}
+	return job.Dir
+}
+
 // checkAlarms warns of on_failure commands that this machine lacks: otherwise nobody notices before a
 // failure.
 func (c *crew) checkAlarms(t timetable) {
 	for i := range t.Jobs {
 		if job := &t.Jobs[i]; job.OnFailure != nil {
-			if err := findProgram(job.OnFailure[0], job.Dir); err != nil {
+			if err := findProgram(job.OnFailure[0], onFailureDir(job)); err != nil {
 				c.Log.Warn("this machine can't run the command of on_failure", "schedule", c.schedule, "job", job.Name, "error", err)
 			}
 		}

@@ -243,3 +243,12 @@ ttl: 1h
 		t.Errorf("the service got %q", pings)
 	}
 }
+
+func TestOnFailureRunsWithoutTheJobsDirectory(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := newFleet(t, "  - {name: export, every: 100000h, dir: "+dir+", shell: 'rmdir "+dir+"; false', on_failure: [sh, -c, 'echo alert >> OUT']}\n")
+	f.runs()
+	f.schedule("trigger", "export").Want(t, 0, "", "")
+	f.writes("alert")
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -41,7 +42,19 @@ type crew struct {
 	background *child.Background // has the tasks that commands leave behind
 
 	pings, alarms *outbox // alarms are the commands of on_failure
-	count         func(job string, outcome schedule.Outcome)
+	metrics       *metrics.Schedule
+}
+
+// jobs returns the jobs of a timetable, with this crew running their commands.
+func (c *crew) jobs(t timetable) []schedule.Job {
+	jobs := t.Work(c.run)
+	for i := range jobs {
+		job := &t.Jobs[i]
+		jobs[i].DiscardOutput = job.DropsOutput
+		jobs[i].Able = func() error { return findProgramOf(job) }
+		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, withPrivateOutput(err)) }
+	}
+	return jobs
 }
 
 // run runs the command of a job for one tick. Its error has the reason of a failure, and the last lines
@@ -224,17 +237,6 @@ func (c *crew) mustEnd(ctx, over context.Context, lost, stopped <-chan struct{})
 	case <-ctx.Done():
 	case <-over.Done():
 		return false
-	}
-	if errors.Is(context.Cause(ctx), errRenamed) {
-		select {
-		case <-c.stopping:
-		case <-lost:
-			return true
-		case <-stopped:
-			return true
-		case <-over.Done():
-			return false
-		}
 	}
 	select {
 	case <-c.stopping:

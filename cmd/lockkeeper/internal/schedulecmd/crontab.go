@@ -36,6 +36,18 @@ func AddCrontabFlags(c *cobra.Command) {
 // LoadCrontab reads the crontab that a command names, and looks whether cron runs it too. It returns nil if
 // the command names none.
 func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
+	src, err := readCrontab(a, c)
+	if err != nil {
+		return nil, err
+	}
+	if src == nil {
+		return nil, nil
+	}
+	return src.parse(src.text, src.path)
+}
+
+// readCrontab reads the file that --crontab names. It returns nil without that flag.
+func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 	file, err := c.Flags().GetString(crontabFlag)
 	if err != nil || file == "" {
 		for _, flag := range []string{crontabNameFlag, crontabUsersFlag} {
@@ -55,6 +67,12 @@ func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 		return nil, err
 	}
 	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers, Machine: thisMachine{a.Env["PATH"]}}
+	parse := func(text []byte, file string) (*config.Schedule, error) { return parseCrontab(text, file, o) }
+	return &source{path: file, text: text, parse: parse}, nil
+}
+
+// parseCrontab parses a crontab with the options that its location implies.
+func parseCrontab(text []byte, file string, o config.Crontab) (*config.Schedule, error) {
 	path := ""
 	if abs, err := filepath.Abs(file); err == nil && file != "-" {
 		path = abs

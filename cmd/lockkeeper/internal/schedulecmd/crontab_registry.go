@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -222,10 +223,11 @@ func (r *registry) prune(ctx context.Context, records jobRecords, ofJobs []jobRe
 	return nil
 }
 
-// forgetRecords deletes the records of a schedule, if it has any.
+// forgetRecords deletes the crontab records and the job lists of a schedule.
 func forgetRecords(ctx context.Context, locks *lockkeeper.Client, schedule string) error {
 	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 	defer cancel()
-	_, err := recordsScript.Run(ctx, locks.Conn(), new(script.Dialect), []string{recordsKey(locks.Prefix(), schedule)}, []string{"delete"})
+	keys := []string{recordsKey(locks.Prefix(), schedule), schedulerules.JobListsKey(locks.Prefix(), schedule)}
+	_, err := recordsScript.Run(ctx, locks.Conn(), new(script.Dialect), keys, []string{"delete"})
 	return err
 }

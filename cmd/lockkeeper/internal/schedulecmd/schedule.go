@@ -79,15 +79,40 @@ type timetable struct{ *config.Schedule }
 
 // loadSchedule reads the file that -f or --crontab names. It touches nothing else.
 func loadSchedule(a *cli.App, c *cobra.Command) (timetable, error) {
-	if crontab, err := LoadCrontab(a, c); crontab != nil || err != nil {
-		return timetable{crontab}, err
-	}
-	name, data, err := a.ReadFile(c, "schedule")
+	src, err := readSource(a, c)
 	if err != nil {
 		return timetable{}, err
 	}
-	f, err := config.ParseSchedule(data, name)
-	return timetable{f}, err
+	return src.load(src.text)
+}
+
+// A source is a schedule file or a crontab.
+type source struct {
+	path  string
+	text  []byte // as first read
+	parse func(text []byte, path string) (*config.Schedule, error)
+}
+
+// readSource reads the file that -f or --crontab names.
+func readSource(a *cli.App, c *cobra.Command) (*source, error) {
+	crontab, err := readCrontab(a, c)
+	if err != nil {
+		return nil, err
+	}
+	if crontab != nil {
+		return crontab, nil
+	}
+	path, data, err := a.ReadFile(c, "schedule")
+	if err != nil {
+		return nil, err
+	}
+	return &source{path: path, text: data, parse: config.ParseSchedule}, nil
+}
+
+// load parses one version of the file.
+func (s *source) load(data []byte) (timetable, error) {
+	parsed, err := s.parse(data, s.path)
+	return timetable{parsed}, err
 }
 
 // command returns a command line of this program for people, about the same file.
@@ -210,18 +235,11 @@ func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context
 
 // newScheduler makes a scheduler whose commands a crew runs. A scheduler that only asks Redis has nil.
 func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*schedule.Scheduler, error) {
-	jobs := t.Work(c.run)
-	for i := range jobs {
-		job := &t.Jobs[i]
-		jobs[i].DiscardOutput = job.DropsOutput
-		jobs[i].Able = func() error { return findProgramOf(job) }
-		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, withPrivateOutput(err)) }
-	}
 	runTTL := t.RunTTL
 	if pause := a.Locks.FailoverPause; pause > 0 { // no lock may outlast it
 		runTTL = min(runTTL, pause)
 	}
-	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, RunTTL: runTTL, Now: a.Clock, Logger: a.Log}, jobs...)
+	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, RunTTL: runTTL, Now: a.Clock, Logger: a.Log}, c.jobs(t)...)
 }
 
 // FileHelp explains the file of a schedule.

@@ -8,6 +8,7 @@
 --          7 the mark of the tick in 4, or ''  8 the field 'started' as the process knows it
 --          9 the latest 'switched' that it knows, or ''  10 the pause of that time  11 the last request that it saw taken
 --          12 the field 'run' if the process saw the tick in 4 without an end, or ''
+--          13 the ID of the attempt that the process is running, or ''  14 for how many ms that attempt counts as alive
 -- Returns: {us, {field, value, ...}, 1 if a pause or its end was restored, else 0}
 -- Keeps:   a new job, or one with a new When, has nothing to catch up: all ticks before now count as done.
 --          Processes restore a job that Redis has lost; the latest tick that any of them knows is the last one.
@@ -16,6 +17,7 @@
 --          got a new When, or was resumed: it is expected to run from then on.
 --          Redis may also go back to a snapshot, so a later tick that a process knows always counts. Of a pause and
 --          its end, the later one counts. A change by hand or by a release gets its time from the next join.
+--          'alive' is 'ID MS': until then, that attempt is not lost, even if Redis has lost its lock.
 -- include: switched.lua
 local t = redis.call('TIME')
 local us = t[1] .. string.sub('000000' .. t[2], -6)
@@ -92,6 +94,9 @@ elseif knowsPause and not isPaused and isBehind then -- it was resumed before an
 end
 if string.match(was['trigger'] or '', '^%d+') == ARGV[11] then
   redis.call('HDEL', KEYS[1], 'trigger')
+end
+if ARGV[13] ~= '' then
+  redis.call('HSET', KEYS[1], 'alive', ARGV[13] .. ' ' .. string.format('%.0f', ms + ARGV[14]))
 end
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
 redis.call('PEXPIRE', KEYS[2], ARGV[3])

@@ -1,0 +1,98 @@
+package schedulecmd
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+const reloadOK = `lockkeeper_schedule_reload_ok{schedule="nightly"} `
+
+func overwrite(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestReloadLetsARunFinish(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, quiet+"  - {name: export, every: 100000h, shell: 'echo begun >> OUT; until [ -e OUT.go ]; do sleep 0.05; done; echo v1 >> OUT'}\n")
+	p := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
+	f.sees(p)
+	f.schedule("trigger", "export").Want(t, cli.ExitOK, "", "")
+	f.writes("begun")
+
+	overwrite(t, f.file, clitest.ReadFile(t, f.with("  - {name: export, every: 100000h, leader: true, shell: 'echo v2 >> OUT'}\n")))
+	p.Send(syscall.SIGHUP)
+	p.Says("msg=reloaded schedule=nightly jobs=1")
+	f.until("one scheduler has the new file", func(s *status) bool { return len(s.Processes) == 1 && !s.Processes[0].ConfigDiffers })
+	f.schedule("trigger", "export").Want(t, cli.ExitOK, "", "")
+	overwrite(t, f.out+".go", "")
+
+	p.Measures(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`, `lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
+	if got := f.written(); !slices.Equal(got, []string{"begun", "v1", "v2"}) {
+		t.Errorf("the runs wrote %q", got)
+	}
+	if _, body := p.Get("/metrics"); strings.Contains(body, "quiet") {
+		t.Errorf("the removed job still has metrics:\n%s", body)
+	}
+	p.Stop()
+}
+
+func TestFailedReloadKeepsTheOldJobs(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, quiet)
+	valid := clitest.ReadFile(t, f.file)
+	p := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
+	f.sees(p)
+	p.Measures(reloadOK + "1")
+	wantRejected := func(message string) {
+		t.Helper()
+		p.Send(syscall.SIGHUP)
+		p.Says(message)
+		p.Measures(reloadOK + "0")
+		clitest.Run(t, "schedule", "trigger", "nightly/quiet", "--wait", "--redis", f.server.URL()).Want(t, cli.ExitOK, "", "")
+		overwrite(t, f.file, valid)
+		p.Send(syscall.SIGHUP)
+		p.Measures(reloadOK + "1")
+	}
+	for _, tt := range []struct{ text, message string }{
+		{"", "nightly.yaml:1:1: "},
+		{valid + "  - {name: other}\n", "nightly.yaml:5:5: "},
+		{valid + "ttl: 10s\nhistory: 5\n", "changing 'ttl' and 'history' requires a restart"},
+		{strings.Replace(valid, "nightly", "daily", 1), "changing 'schedule' requires a restart"},
+	} {
+		overwrite(t, f.file, tt.text)
+		wantRejected(tt.message)
+	}
+	if err := os.Remove(f.file); err != nil {
+		t.Fatal(err)
+	}
+	wantRejected("no such file")
+}
+
+func TestReloadNoticesAnEditedCrontab(t *testing.T) {
+	testcost.Long(t, "it waits for the file to settle")
+	t.Parallel()
+	f := newFleet(t, quiet)
+	crontab := clitest.WriteFile(t, "nightly.crontab", "CRON_TZ=UTC\n@yearly true\n")
+	p := clitest.Start(t, nil, "schedule", "run", "--reload", "--crontab", crontab, "--redis", f.server.URL())
+	f.sees(p)
+	overwrite(t, crontab, "CRON_TZ=UTC\n@yearly true\n@yearly echo added\n")
+	p.Says("msg=reloaded schedule=nightly jobs=2")
+	p.Stop()
+}
+
+func TestSIGHUPStopsASchedulerWithoutReload(t *testing.T) {
+	t.Parallel()
+	if code := newFleet(t, quiet).runs().Signal(syscall.SIGHUP); code != cli.ExitOK {
+		t.Errorf("exit code %d", code)
+	}
+}

@@ -1,0 +1,96 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
+)
+
+// Redis keeps the state of a removed job. When a rollback brings the job back, that state looks exactly as it would
+// after an outage. To tell the two apart, every scheduler records the names of its jobs with each report.
+
+// presumedRunning is how long a scheduler counts as running after a report: until its next one is overdue.
+const presumedRunning = reportEvery + 5*time.Second
+
+// A deployment describes the schedulers that are running or, if there are none, the last one that ran.
+type deployment struct {
+	lists []jobstore.JobList // empty if their jobs are unknown
+	until time.Time          // up to when they were running, by the server's clock
+}
+
+func lastDeployment(roster jobstore.Roster, lists map[string]jobstore.JobList) deployment {
+	var running []jobstore.JobList
+	for _, m := range roster.Members {
+		if roster.Now.Sub(time.UnixMicro(m.Seen)) > presumedRunning {
+			continue
+		}
+		list, isKnown := lists[m.Hash]
+		if !isKnown { // an older release, which may have any job
+			return deployment{}
+		}
+		running = append(running, list)
+	}
+	if len(running) > 0 {
+		return deployment{lists: running, until: roster.Now}
+	}
+	var last deployment
+	for _, list := range lists {
+		if until := list.Seen.Add(presumedRunning); until.After(last.until) {
+			last = deployment{lists: []jobstore.JobList{list}, until: until}
+		}
+	}
+	if last.until.After(roster.Now) {
+		last.until = roster.Now
+	}
+	return last
+}
+
+// lacks reports whether the job is known to be absent from all schedulers, under both of its names.
+func (d deployment) lacks(j *Job) bool {
+	hasJob := func(list jobstore.JobList) bool { return list.Names[j.Name] || list.Names[j.FormerName] }
+	return len(d.lists) > 0 && !slices.ContainsFunc(d.lists, hasJob)
+}
+
+// skipAbsentTicks marks the ticks as done that passed while the running schedulers didn't have a job. It must complete
+// before this scheduler reports the set, because others then assume that its jobs are being run.
+func (s *Scheduler) skipAbsentTicks(ctx context.Context, set *jobSet) error {
+	roster, err := s.store.Members(ctx)
+	if err != nil {
+		return err
+	}
+	lists, err := s.store.JobLists(ctx)
+	if err != nil {
+		return err
+	}
+	deployed := lastDeployment(roster, lists)
+	var absent []*runner
+	for _, r := range set.runners {
+		if r.joined.Load() || !deployed.lacks(&r.Job) {
+			continue
+		}
+		absent = append(absent, r)
+		if r.former != nil {
+			absent = append(absent, r.former)
+		}
+	}
+	return s.forEach(absent, func(_ int, r *runner) error {
+		found, err := r.look(ctx, 1, 0)
+		if err != nil {
+			return err
+		}
+		isNew := found.Last == 0
+		if isNew || found.Last >= deployed.until.UnixMilli() {
+			return nil
+		}
+		return s.store.SkipTicks(ctx, r.Name, deployed.until)
+	})
+}
+
+// isOutage reports whether a failed request may succeed later.
+func isOutage(err error) bool {
+	return errors.Is(err, lockkeeper.ErrUnavailable) && !jobstore.IsRefusal(err)
+}
