@@ -110,26 +110,6 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 	return isDefault && len(slices.Compact(values)) == 1
 }
 
-// IsAlwaysFilled reports whether the last rows of a table, by its primary key, all have a value in a column that neither a default
-// nor a trigger explains. It returns false if it can't tell, as with few rows.
-func (db *DB) IsAlwaysFilled(ctx context.Context, q Queryer, t *Table, column string) bool {
-	const minRows, maxRows = 20, 500
-	p, err := db.renewPlan(ctx, q, t)
-	if err != nil || p.findColumn(column) == nil || p.hasTrait(writeCode) {
-		return false
-	}
-	text := "SELECT " + p.server.quote(column) + " FROM " + p.name
-	if len(p.primary) > 0 {
-		text += " ORDER BY " + p.server.quote(p.primary[0]) + " DESC"
-	}
-	values, err := queryColumn[sql.NullString](ctx, q, fmt.Sprint(text, " LIMIT ", maxRows))
-	mayBeOldest := len(p.primary) == 0 && len(values) == maxRows
-	if err != nil || len(values) < minRows || mayBeOldest {
-		return false
-	}
-	return !slices.Contains(values, sql.NullString{}) && len(slices.Compact(values)) > 1
-}
-
 // readRows is Read for the columns of a plan, in any order, and without the rows of the version except.
 func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, maxBytes int) (out [][]any, err error) {
 	if len(parents) == 0 {

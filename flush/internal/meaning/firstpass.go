@@ -31,7 +31,6 @@ type Sampler interface {
 	ReadSample(ctx context.Context, r *route.Route) (Sample, error)
 	ReadEntries(ctx context.Context, r *route.Route, keys []string) ([]batch.Row, error)
 	IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool
-	IsAlwaysFilled(ctx context.Context, r *route.Route, f rows.Fallback) bool
 }
 
 // A Sample has some entries of a mapping, and some rows of its table.
@@ -76,25 +75,17 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 // findEdit compares a mapping with the record. One with take that the record lacks may be new, or come from another job. After
 // a loss of Redis it may also have worked for years.
 func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *Meaning) edit {
-	i := rec.find(now)
 	recorded := newEdit(r, rec.findErasing(now, rv.job.Routes))
-	afterLoss := edit{added: r.Mapper.Fallbacks(), isAfterLoss: true}
 	inherited, isInherited := rv.registry.findErasing(now)
-	// IsUnchecked is set, for example, if a load has restored the record, without a look at any entry.
-	isStillUnchecked := i >= 0 && rec[i].IsUnchecked && len(recorded.added) == 0
-	isRecorded := i >= 0 || recorded.former != nil
+	isRecorded := rec.find(now) >= 0 || recorded.former != nil
 	isRecordLost := c.Meanings() == "" && (c.IsHalted() || c.Generation() > 0)
 	switch {
-	case r.Take && isStillUnchecked:
-		return afterLoss
 	case !r.Take || isRecorded:
 		return recorded
 	case isInherited: // from another job
 		return newEdit(r, inherited)
-	case c.HasFit(r.Name, r.Patterns): // its patterns have matched items before
+	case c.HasFit(r.Name, r.Patterns), isRecordLost: // the mapping is probably not new, and there is nothing to compare it with
 		return edit{}
-	case isRecordLost:
-		return afterLoss
 	}
 	return newEdit(r, []string{}) // a new mapping: all its fields are added
 }
@@ -111,10 +102,6 @@ type edit struct {
 	former  []string // the fields that could do so before; nil if they are unknown
 	added   []rows.Fallback
 	removed []string // those of former that the mapping no longer reads
-
-	isAfterLoss bool // Redis has lost the record, so any field may be new, and probably none is
-
-	mayBeNull []int // the places of the columns that the reviewer has looked up, and has not found always filled
 }
 
 func newEdit(r *route.Route, former []string) edit {
@@ -141,7 +128,6 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 		return e.objectToUnread(r, err)
 	}
 	if r.Take {
-		e.mayBeNull = rv.learnNullable(ctx, r, e, entries)
 		open := e
 		open.added = e.findUnanswered(r, entries)
 		rv.openEdits[r] = open
@@ -155,10 +141,6 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 
 // keepOpen changes a meaning so that the next review finds the same question.
 func (e edit) keepOpen(m *Meaning) {
-	if e.isAfterLoss {
-		m.IsUnchecked = true
-		return
-	}
 	answered := slices.DeleteFunc(slices.Clone(m.Erasing), func(field string) bool {
 		return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return f.Field == field })
 	})

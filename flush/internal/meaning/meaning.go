@@ -27,7 +27,6 @@ type Meaning struct {
 	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases or loses a value
 
 	FormerErasing []string `json:"former_erasing,omitzero"` // Erasing before an edit, while no entry has shown that the edit is right
-	IsUnchecked   bool     `json:"unchecked,omitempty"`     // no entry has been compared with Erasing since Redis lost the record
 
 	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
 	OpensFields bool `json:"opens_fields,omitempty"`

@@ -21,8 +21,7 @@ import (
 // and its objection pauses the mapping. A rows.Fallback is a field with the value that its column gets without it.
 //
 // Reviewer.openEdits keeps each question as an edit, which compares the mapping with the record on Redis of what it read
-// before: former has the fields of that record, and added and removed the difference. If Redis has lost the record
-// (isAfterLoss), all fields count as added, although the mapping has probably worked for long. So their spelling is trusted.
+// before: former has the fields of that record, and added and removed the difference.
 
 // An evidence has the entries that may answer a question, or their keys.
 type evidence struct {
@@ -118,31 +117,18 @@ func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, searche
 }
 
 // A finding is what some entries say about a new field. For the new field amount, replaced could be total, which the mapping
-// read before; meant could be amuont; and unused could be any field, such as price.
+// read before, and meant could be amuont.
 type finding struct {
 	hasField bool   // one of them has it
 	replaced string // one lacks it, and has this field, which the edit has removed
 	meant    string // none has it, but one has this field, whose name is nearly the same or that of the column
-	unused   string // none has it, no record tells what the mapping read before, and one has this field, which no column takes
 }
 
-func (f finding) isSuspect() bool { return f.replaced != "" || f.meant != "" || f.unused != "" }
+func (f finding) isSuspect() bool { return f.replaced != "" || f.meant != "" }
 
 // suspects reports whether one of some entries may lose a value.
 func (e edit) suspects(r *route.Route, entries []sampledEntry) bool {
 	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isSuspect() })
-}
-
-// learnNullable returns the value for edit.mayBeNull. It asks the table only about the columns that some entries put in doubt,
-// and remembers those that may be NULL, so that it does not ask about them again.
-func (rv *Reviewer) learnNullable(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) []int {
-	e.mayBeNull = rv.mayBeNull[r]
-	for _, f := range e.added {
-		if e.examine(r, f, entries).unused != "" && !rv.tables.Samples.IsAlwaysFilled(ctx, r, f) {
-			rv.mayBeNull[r] = append(rv.mayBeNull[r], f.Place)
-		}
-	}
-	return rv.mayBeNull[r]
 }
 
 // examine returns what some entries say about the new field f.
@@ -151,7 +137,6 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 	found.hasField = len(lacking) < len(entries)
 	found.replaced = e.findReplaced(lacking)
 	if !found.hasField {
-		found.unused = e.findUnused(r, f, lacking)
 		found.meant = e.findMeant(r, f, lacking)
 	}
 	return found
@@ -168,29 +153,29 @@ func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
 	return replaced
 }
 
-// hasFormerFields is false for a new mapping, and for one whose record is lost.
-func (e edit) hasFormerFields() bool { return len(e.former) > 0 }
-
-// findUnused returns a field that no column takes, if a new mapping with take expects a value for f. Otherwise it returns "".
-func (e edit) findUnused(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
-	isNewTake := r.Take && !e.hasFormerFields()
-	expectsValue := f.Value == nil && !r.Mapper.Column(f.Place).IsMerged && !slices.Contains(e.mayBeNull, f.Place)
-	if !isNewTake || !expectsValue {
-		return ""
-	}
-	return findUnmapped(entries, func(name string) bool { return name != f.Field })
-}
-
 // findMeant returns a field of the entries that is spelt nearly like f, or exactly like its column, or "".
 func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
 	column := r.Mapper.Column(f.Place).Name
-	isOnlyAdded := e.hasFormerFields() && len(e.removed) == 0 && f.Field == column // a new column has no setting "field" to misspell
-	if e.isAfterLoss || isOnlyAdded {
+	isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column has no setting "field" to misspell
+	if isOnlyAdded {
 		return ""
+	}
+	if isHarmlessIfMissing(r, f) {
+		// Only a typo in an explicit "field" setting counts. A hash often holds a total next to its delta, such as
+		// likes and new_likes or _likes.
+		return findUnmapped(entries, func(name string) bool {
+			return f.Field != column && IsMisspelt(f.Field, name) && !strings.Contains(f.Field, name)
+		})
 	}
 	return findUnmapped(entries, func(name string) bool {
 		return name != f.Field && (name == column || IsMisspelt(f.Field, name) || isMisspeltStep(f.Field, name))
 	})
+}
+
+// isHarmlessIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the column is unchanged.
+func isHarmlessIfMissing(r *route.Route, f rows.Fallback) bool {
+	keepsColumn := f.Value == value.Absent{} || r.Mapper.Column(f.Place).IsMerged
+	return keepsColumn && r.Mapper.LeavesUnmapped(f.Place)
 }
 
 // isAnsweredBy reports whether some entries answer the question for at least one new field.
@@ -205,7 +190,7 @@ func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fall
 
 // isFieldAnswered reports whether some entries are enough to judge the new field f.
 func (e edit) isFieldAnswered(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
-	isSpellingTrusted := e.isAfterLoss || f.Field == r.Mapper.Column(f.Place).Name
+	isSpellingTrusted := f.Field == r.Mapper.Column(f.Place).Name
 	switch {
 	case len(entries) == 0:
 		return false
@@ -230,7 +215,7 @@ func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, en
 
 // losesValue reports whether the entries seem to have the value for the new field f under another name.
 func (rv *Reviewer) losesValue(ctx context.Context, r *route.Route, e edit, f rows.Fallback, found finding) bool {
-	if found.meant != "" || found.unused != "" {
+	if found.meant != "" {
 		return true
 	}
 	// A mapping without take can't leave the question open. If its edit has also removed a field, that counts as a rename
@@ -245,14 +230,10 @@ func (e edit) remedyFor(found finding) string {
 	if found.meant != "" {
 		return fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
 	}
-	remedy := e.adviseField()
 	if found.replaced != "" { // of all removed fields, the advice names this one
-		remedy = edit{removed: []string{found.replaced}}.adviseField()
+		return edit{removed: []string{found.replaced}}.adviseField()
 	}
-	if found.unused != "" {
-		return fmt.Sprintf("the latest rows all have a value there, and the entries have fields that no column takes, such as %s; %s", value.Show(found.unused), remedy)
-	}
-	return remedy
+	return e.adviseField()
 }
 
 func describeLostValues(r *route.Route, f rows.Fallback, remedy string) string {

@@ -212,40 +212,48 @@ func TestWorkingMappingIsNotNewAfterALoss(t *testing.T) {
 	w.WantRows("SELECT n FROM orders ORDER BY n", "1;2")
 }
 
-// No record says which field the column had, so only its rows tell a wrong field from an optional one.
-func TestColumnRenamedWithoutARecord(t *testing.T) {
+func TestOptionalFieldThatAllRowsHaveDoesNotPause(t *testing.T) {
 	t.Parallel()
 	k := orderKinds()["list"]
-	for name, forget := range map[string]func(w *flushtest.World){
+	for name, prepare := range map[string]func(w *flushtest.World){
 		"a new job": func(*flushtest.World) {},
-		"an emptied Redis": func(w *flushtest.World) {
+		"after FLUSHDB": func(w *flushtest.World) {
 			k.push(w, 0)
 			w.Pass()
 			w.Do("FLUSHDB")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-				w.Exec("CREATE TABLE orders (n bigint PRIMARY KEY, amount bigint, coupon bigint)")
-				for n := 1; n <= 20; n++ {
-					w.Exec(fmt.Sprintf("INSERT INTO orders VALUES (%d, %[1]d, NULLIF(%[1]d, 7))", n))
-				}
-				forget(w)
-				w.Exec("ALTER TABLE orders RENAME COLUMN amount TO cents")
-				w.EditMappings(k.with("cents int64", "coupon int64"))
-				_, _ = w.NewSession().Pass(t.Context()) // it may halt
-				w.AcceptEmpty()
-				w.Pass() // the question outlasts this worker
-				k.push(w, 21)
-				w.Pass()
-				w.WantPauses("orders*")
-				w.WantText(w.ReadStatus().Pauses, "amount")
-				w.EditMappings(k.with("cents int64 amount", "coupon int64"))
-				w.PassUntilIdle(w.NewSession())
-				w.WantPauses()
-				w.WantRows("SELECT cents, coupon FROM orders WHERE n = 21", "5 -")
-			}, k.with("amount int64", "coupon int64"))
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), k.with("amount int64"))
+			w.Exec(createOrders)
+			for n := 1; n <= 20; n++ {
+				w.Exec(fmt.Sprintf("INSERT INTO orders VALUES (%d, %[1]d, %[1]d)", n))
+			}
+			prepare(w)
+			w.Do("RPUSH", "orders", `{"n":21,"debug":1}`)
+			w.PassUntilIdle(w.NewSession())
+			w.WantPauses()
+			w.WantRows("SELECT n, amount FROM orders WHERE n = 21", "21 -")
 		})
+	}
+}
+
+func TestSimilarFieldThatStaysInRedisDoesNotPause(t *testing.T) {
+	t.Parallel()
+	for field, similar := range map[string]string{"new_amount": "amount", "_amount": "amount", "amount": "amounts"} {
+		for _, merge := range []flush.Merge{flush.Add, ""} {
+			t.Run(field+" "+string(merge), func(t *testing.T) {
+				m := orderKinds()["hash"].with("amount int64 " + field)
+				m.Columns[1].Merge = merge
+				w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+				w.Exec(createOrders, "INSERT INTO orders VALUES (1, 0, 10)")
+				w.Do("HSET", "order:1", "n", 3, similar, 10)
+				w.Pass()
+				w.WantPauses()
+				w.WantRows("SELECT n, amount FROM orders", "3 10")
+				w.WantReply("10", "HGET", "order:1", similar)
+			})
+		}
 	}
 }
 

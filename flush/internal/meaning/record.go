@@ -69,12 +69,10 @@ func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Rou
 	return err
 }
 
-// newRecord returns a record of just these mappings. Those with take still have to be checked against their entries.
+// newRecord returns a record of just these mappings.
 func newRecord(routes route.Routes) (rec record) {
 	for _, r := range routes {
-		m := Of(r)
-		m.IsUnchecked = r.Take
-		rec = rec.with(m)
+		rec = rec.with(Of(r))
 	}
 	return rec
 }
@@ -86,7 +84,9 @@ func (rec record) describeActive() string {
 		if m.Mapping != "" {
 			m.Mapping, m.Table = "", ""
 			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing, m.FormerErasing = nil, nil, nil, nil, nil
-			m.OpensFields, m.OnlyUpdates, m.IsUnchecked, m.ScanDelay = false, false, false, 0
+			m.OpensFields = false
+			m.OnlyUpdates = false
+			m.ScanDelay = 0
 			texts = append(texts, record{m}.encode())
 		}
 	}

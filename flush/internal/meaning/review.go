@@ -29,8 +29,7 @@ type Reviewer struct {
 	objections map[*route.Route]objection
 	openEdits  map[*route.Route]edit // each with the added fields about which no entry has said anything yet
 	evidence   map[*route.Route]evidence
-	mayBeNull  map[*route.Route][]int // see edit
-	isSampled  map[*route.Route]bool  // AdmitsKeys has seen entries
+	isSampled  map[*route.Route]bool // AdmitsKeys has seen entries
 
 	seen string // the meanings and the pauses after the last review
 }
@@ -40,8 +39,8 @@ func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name stri
 	return &Reviewer{
 		job: j, label: label, tables: tables, objections: make(map[*route.Route]objection),
 		openEdits: make(map[*route.Route]edit), evidence: make(map[*route.Route]evidence),
-		mayBeNull: make(map[*route.Route][]int), isSampled: make(map[*route.Route]bool),
-		registry: registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
+		isSampled: make(map[*route.Route]bool),
+		registry:  registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
 	}
 }
 

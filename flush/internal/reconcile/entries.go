@@ -53,10 +53,3 @@ func (rc *Reconciler) IsNewColumn(ctx context.Context, r *route.Route, f rows.Fa
 	defer cancel()
 	return !r.IsCustom() && rc.Sink.Tables.HasOnlyDefaults(ctx, rc.Sink.DB, r.Table, r.Mapper.Column(f.Place).Name, f.Value)
 }
-
-// IsAlwaysFilled reports whether the table of a mapping shows that the field of a column is not optional.
-func (rc *Reconciler) IsAlwaysFilled(ctx context.Context, r *route.Route, f rows.Fallback) bool {
-	ctx, cancel := context.WithTimeout(ctx, sampleTime)
-	defer cancel()
-	return !r.IsCustom() && rc.Sink.Tables.IsAlwaysFilled(ctx, rc.Sink.DB, r.Table, r.Mapper.Column(f.Place).Name)
-}
