@@ -17,6 +17,7 @@ import (
 func (s *Session) settleBatch(ctx context.Context, b *pendingBatch) (*receipt, error) {
 	r := &receipt{Ack: ledger.NewAck(&b.Page), stats: Stats{Keys: len(b.Marks), Missing: len(b.Skips)}}
 	s.noteFoundRows(ctx, b.Batch)
+	s.engine.self.discards.Sample(b.Committed, s.engine.job.Log)
 	for i := range b.Committed {
 		if err := s.settleRow(ctx, b, &b.Committed[i], r); err != nil {
 			return nil, err

@@ -93,6 +93,8 @@ type FlushProcess struct {
 	Scans         []flush.ScanResult `json:"scans,omitempty"`
 	Follow        *flush.FollowState `json:"follow,omitempty"`
 
+	Discarded map[string][]string `json:"discarded,omitempty"` // unmapped fields that take has discarded, by mapping
+
 	// See flush.Member for these.
 	scanDelays    map[string]time.Duration
 	troubleSource string
@@ -193,6 +195,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		Refused:       m.Refused,
 		Scans:         m.Scans,
 		Follow:        m.Follow,
+		Discarded:     m.Discarded,
 		scanDelays:    m.ScanDelays,
 		troubleSource: m.TroubleSource,
 	}

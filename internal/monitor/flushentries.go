@@ -3,6 +3,8 @@ package monitor
 import (
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/text"
@@ -130,6 +132,24 @@ func (s *Flush) UnmatchedNotes() (notes []string) {
 		if scan.WhyNoKeys != "" {
 			notes = append(notes, scan.Table+": "+text.Line(scan.WhyNoKeys))
 		}
+	}
+	slices.Sort(notes)
+	return notes
+}
+
+// DiscardNotes returns a sentence for each take mapping whose unmapped fields the active worker has discarded. The notes
+// don't affect the job's state.
+func (s *Flush) DiscardNotes() (notes []string) {
+	w := s.Worker()
+	if w == nil {
+		return nil
+	}
+	for mapping, names := range w.Discarded {
+		var quoted []string
+		for _, name := range names {
+			quoted = append(quoted, strconv.Quote(name))
+		}
+		notes = append(notes, fmt.Sprintf("%s: take discards unmapped fields: %s; to keep a field, map it to a column", text.Line(mapping), strings.Join(quoted, ", ")))
 	}
 	slices.Sort(notes)
 	return notes

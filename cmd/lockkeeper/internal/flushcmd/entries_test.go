@@ -56,6 +56,16 @@ func TestDrainOfEntries(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitOK, "1 entry fits no mapping", "")
 }
 
+func TestStatusNamesDiscardedFields(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
+	s.Server.Do(t, "RPUSH", "log", `{"n":1,"total":5,"\u001b[2J":1}`)
+	reports(s)
+	until(s, "the fields are reported", func(j *jobStatus) bool { return len(j.DiscardNotes()) > 0 })
+	s.Flush("status").Want(t, cli.ExitOK, `note    events: take discards unmapped fields: "total", "\x1b[2J";`, "")
+	s.Flush("status", "--check").Want(t, cli.ExitOK, "", "")
+}
+
 func TestPausedQueueIsLate(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Taking("interval: 1h\n")

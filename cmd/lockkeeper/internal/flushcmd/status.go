@@ -130,7 +130,7 @@ func (s *jobStatus) lines(now time.Time) []string {
 	for _, loss := range s.Losses {
 		lines = append(lines, "lost    "+s.DescribeLoss(loss))
 	}
-	for _, note := range s.UnmatchedNotes() {
+	for _, note := range slices.Concat(s.DiscardNotes(), s.UnmatchedNotes()) {
 		lines = append(lines, "note    "+note)
 	}
 	for _, advice := range s.Advice() {

@@ -3,6 +3,7 @@ package statuscmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -99,7 +100,7 @@ func tables(o *monitor.Overview) (lines []string) {
 		})...)
 	}
 	for _, f := range o.Flushes {
-		for _, note := range append(f.UnmatchedNotes(), f.Advice()...) {
+		for _, note := range slices.Concat(f.DiscardNotes(), f.UnmatchedNotes(), f.Advice()) {
 			lines = append(lines, f.Job+": "+note)
 		}
 	}

@@ -1,0 +1,88 @@
+package take
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+const (
+	// Finding unmapped fields parses an entry a second time. So the sample is the first entries of each mapping in a
+	// batch, plus a random fraction of the rest.
+	alwaysSampled = 32
+	sampledOneIn  = 32
+
+	// Field names come from the application and may be IDs, so their number and length are limited.
+	maxDiscardedNames = 200 // per mapping
+	maxNameLength     = 100 // in characters
+)
+
+// Discards collects the names of the fields that were consumed with their entries but not written to any column.
+// The zero value is ready to use, and it is safe for concurrent use.
+type Discards struct {
+	mu    sync.Mutex
+	names map[string][]string // by mapping, oldest first; elements are never modified, so readers can share a slice
+}
+
+// Sample inspects some rows of a committed batch, and logs the field names that are new.
+func (d *Discards) Sample(committed []batch.Row, log *slog.Logger) {
+	counts := make(map[*route.Route]int)
+	for r, run := range batch.ByRoute(committed) {
+		if !r.Take {
+			continue
+		}
+		earlier := counts[r]
+		counts[r] += len(run)
+		for i := range run {
+			row := &run[i]
+			isSampled := earlier+i < alwaysSampled || rand.IntN(sampledOneIn) == 0
+			if !isSampled || !isStored(row) {
+				continue
+			}
+			if names := d.add(r.Name, r.Mapper.ListUnmapped(row.Item)); len(names) > 0 {
+				log.Warn("take discards unmapped fields; to keep a field, map it to a column", "table", r.Name, "fields", names)
+			}
+		}
+	}
+}
+
+// isStored reports whether a consumed entry reached its table. A parked or waiting entry still has all its fields.
+func isStored(row *batch.Row) bool {
+	return row.Taken != nil && (row.Outcome() == batch.Written || row.Outcome() == batch.Unchanged)
+}
+
+// add records field names, and returns those to log. In a full list, a new name evicts the oldest and isn't logged.
+func (d *Discards) add(mapping string, names []string) (toLog []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.names == nil {
+		d.names = make(map[string][]string)
+	}
+	for _, name := range names {
+		name = fmt.Sprintf("%.*s", maxNameLength, name) // also a copy, which doesn't keep the entry in memory
+		known := d.names[mapping]
+		if slices.Contains(known, name) {
+			continue
+		}
+		if len(known) < maxDiscardedNames {
+			toLog = append(toLog, name)
+		} else {
+			known = known[1:]
+		}
+		d.names[mapping] = append(known, name)
+	}
+	return toLog
+}
+
+// Fields returns the field names by mapping. The caller must not modify the slices.
+func (d *Discards) Fields() map[string][]string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return maps.Clone(d.names)
+}

@@ -1,0 +1,81 @@
+package take_test
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+func newOrdersWorld(t *testing.T, m flush.Mapping) *flushtest.World {
+	m.Take = true
+	m.Table = "orders"
+	m.Write = flush.Insert
+	m.Columns = flushtest.Columns("n int64", "amount int64 price.net")
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w.Exec("CREATE TABLE orders (id bigint UNIQUE, n bigint, amount bigint)")
+	return w
+}
+
+func orderQueue() flush.Mapping {
+	return flush.Mapping{Keys: "orders", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}}
+}
+
+func TestDiscardedFieldsAreLoggedOnce(t *testing.T) {
+	t.Parallel()
+	stream := flush.Mapping{Keys: "orders", Source: flush.Streams}
+	hash := flush.Mapping{Keys: "order:{id}", Key: flushtest.Columns("id int64")}
+	for name, tt := range map[string]struct {
+		mapping flush.Mapping
+		command []any
+		want    string
+	}{
+		"list":                 {orderQueue(), []any{"RPUSH", "orders", `{"n":1,"total":5}`}, "[total]"},
+		"nested field":         {orderQueue(), []any{"RPUSH", "orders", `{"n":1,"price":{"gross":5}}`}, "[price.gross]"},
+		"stream":               {stream, []any{"XADD", "orders", "*", "n", 1, "total", 5}, "[total]"},
+		"all fields mapped":    {orderQueue(), []any{"RPUSH", "orders", `{"n":1,"price":{"net":5}}`}, ""},
+		"parked entry":         {orderQueue(), []any{"RPUSH", "orders", `{"n":"x","total":5}`}, ""},
+		"field stays in Redis": {hash, []any{"HSET", "order:1", "n", 1, "total", 5}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newOrdersWorld(t, tt.mapping)
+			var log strings.Builder
+			w.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			s := w.NewSession()
+			for range 2 {
+				w.Do(tt.command...)
+				w.PassOf(s)
+			}
+			w.WantPauses()
+			got := ""
+			for line := range strings.Lines(log.String()) {
+				_, fields, _ := strings.Cut(line, " fields=")
+				got += strings.TrimSpace(fields)
+			}
+			if got != tt.want {
+				t.Errorf("logged fields %q, want %q:\n%s", got, tt.want, &log)
+			}
+		})
+	}
+}
+
+func TestDiscardedNamesAreBounded(t *testing.T) {
+	t.Parallel()
+	w := newOrdersWorld(t, orderQueue())
+	var ids strings.Builder
+	for id := range 1000 {
+		fmt.Fprintf(&ids, `,"%d%s":1`, id, strings.Repeat("x", 200))
+	}
+	w.Do("RPUSH", "orders", `{"n":1`+ids.String()+"}", `{"n":2,"total":5}`)
+	w.StartWorker("worker", w.Sink, nil)
+	w.AwaitStatus("the newest field is reported", func(s flush.Status) bool {
+		return len(s.Members) > 0 && slices.Contains(s.Members[0].Discarded["orders"], "total")
+	})
+	if names := w.ReadStatus().Members[0].Discarded["orders"]; len(names) != 200 || len(names[0]) != 100 {
+		t.Errorf("got %d names of length %d, want 200 of length 100", len(names), len(names[0]))
+	}
+}
