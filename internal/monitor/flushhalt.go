@@ -38,13 +38,8 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 	h := halt{command: s.of.Command, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
 	d := Decision{Summary: SummarizeHalt(reason, "the job", s.Gap), Details: h.listDetails(reason), Choices: h.listChoices(reason)}
 	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for the ways on: " + s.of.Command("status")}
-	if reason != flushstate.Restored {
-		return state.withDecision(d)
-	}
-	state.Name = StateRestored
-	if s.Emptied != nil { // the choices for the whole job cover this halt
-		state.Text, state.Do = d.Summary, ""
-		return state
+	if reason == flushstate.Restored {
+		state.Name = StateRestored
 	}
 	return state.withDecision(d)
 }
@@ -79,13 +74,20 @@ func (h halt) countLoaded() int {
 
 func (h halt) listDetails(reason flushstate.Reason) []string {
 	if reason == flushstate.Restored {
-		return []string{describeGap(h.gap), "A worker noticed it at " + h.restored.Format(time.RFC3339) + ". New entries wait in Redis."}
+		return []string{
+			describeGap(h.gap),
+			"A worker noticed it at " + h.restored.Format(time.RFC3339) + ". New entries wait in Redis.",
+			"To accept duplicate or lost entries automatically instead of halting, set accept_restored: true in the config file.",
+		}
 	}
 	details := []string{"The changes that were not flushed are gone."}
 	if reason == flushstate.RedisGoneBack {
 		details[0] = "It has probably started from a snapshot, and lacks " + h.describeLostWrites() + ", which the rows have."
 	}
 	details[0] += " A worker noticed it at " + h.emptied.Since.Format(time.RFC3339) + "."
+	if !h.restored.IsZero() {
+		details = append(details, "The take mappings are affected too: resuming "+describeCostOfGap(h.gap)+".")
+	}
 	if h.countLoaded() > 0 {
 		details = append(details, "These mappings are loaded so far: "+strings.Join(h.emptied.Loaded, ", ")+".")
 	}
@@ -214,8 +216,10 @@ func (h halt) listChoicesAfterEmptied() []Choice {
 
 func (h halt) listChoicesAfterRollback() []Choice {
 	var twice, nextHalt string
+	resume := "resume --accept-empty"
 	switch {
 	case !h.restored.IsZero():
+		resume += " --accept-restored"
 		twice = ", and " + describeCostOfGap(h.gap)
 		nextHalt = " The job then stays " + StateRestored + " until you accept that it " + describeCostOfGap(h.gap) + "."
 	case mayTake(h.mappings):
@@ -224,7 +228,7 @@ func (h halt) listChoicesAfterRollback() []Choice {
 	keepKeys := Choice{
 		"If the application has written more since the loss than Redis lacks, keep the keys.",
 		"This discards " + h.describeLostWrites() + " from the rows" + twice + ".",
-		h.command("resume --accept-empty"),
+		h.command(resume),
 	}
 	if !h.canLoad() {
 		keepKeys.When = "If you have corrected the keys yourself, or can do without the lost writes, keep the keys."
@@ -252,6 +256,6 @@ func (h halt) listChoicesAfterRestore() []Choice {
 	}
 	return []Choice{
 		{"If you have no newer copy of " + server + ", go on, but only after a running restore has ended.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
-		{"If you have a newer copy, restore that. The job then goes on by itself, without a command.", "This discards " + cost + ".", ""},
+		{"If you have a newer copy, restore that. The halt then ends automatically.", "This discards " + cost + ".", ""},
 	}
 }

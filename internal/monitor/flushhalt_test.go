@@ -22,6 +22,7 @@ func TestHaltInATerminal(t *testing.T) {
 	})
 	const want = `REDIS EMPTIED: Redis has gone back in time, and the job changes no row until you decide
   It has probably started from a snapshot, and lacks the writes of up to 12s, which the rows have. A worker noticed it at 2026-12-01T12:00:00Z.
+  The take mappings are affected too: resuming writes up to 7 taken entries a second time.
 
   If you do not know which side has more to lose, look first.
   This changes nothing.
@@ -29,14 +30,12 @@ func TestHaltInATerminal(t *testing.T) {
 
   If the application has written more since the loss than Redis lacks, keep the keys.
   This discards the writes of up to 12s from the rows, and writes up to 7 taken entries a second time.
-      lockkeeper flush resume --accept-empty -f f.yaml
+      lockkeeper flush resume --accept-empty --accept-restored -f f.yaml
 
   If Redis lacks more than the application has written since, keep the rows.
   In keys that have rows, this discards what the application has written since the loss (about 1h0m0s). ` +
 		`The job then stays RESTORED until you accept that it writes up to 7 taken entries a second time.
-      lockkeeper flush load --prefer database -f f.yaml
-
-also RESTORED: Redis has gone back in time, and the job takes nothing until you decide`
+      lockkeeper flush load --prefer database -f f.yaml`
 	if got := strings.Join(StateLines(f.States), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}

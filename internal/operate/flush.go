@@ -34,11 +34,6 @@ func (f *Flush) sendRequest(ctx context.Context, send func() error) error {
 	return sendConfirmed(ctx, f.Locks, flush.LockName(f.Job), func() error { return f.explain(send()) })
 }
 
-// goOnAfter ends a halt with accept, ends the pause of the job, and asks for a pass.
-func (f *Flush) goOnAfter(ctx context.Context, accept func(context.Context) error) error {
-	return f.sendRequest(ctx, func() error { return errors.Join(accept(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)) })
-}
-
 // selects reports whether a request about a table, or with "" about the job, means what has this name.
 func (f *Flush) selects(table, name string) bool {
 	return name == table || (table != "" && slices.Contains(f.NamesOf(table), name))
@@ -80,55 +75,67 @@ func (f *Flush) HaltError(s flush.Status, reason flushstate.Reason) error {
 	return refuse("%s", monitor.WithChoices(monitor.SummarizeHalt(reason, f.Job, s.Gap), monitor.ListChoices(reason, s, f.Command)...))
 }
 
-// checkHaltToEnd reports whether the job has halted for the reason that an operator accepts. It refuses if the most
-// urgent halt is another one, which the request could end without saying so. Both requests end the halt after a
-// rollback of Redis.
-func (f *Flush) checkHaltToEnd(ctx context.Context, accepted flushstate.Reason) (s flush.Status, isHalted bool, err error) {
+// An Acceptance says which kinds of data loss an operator accepts.
+type Acceptance struct {
+	Empty    bool // Redis has lost the job's data
+	Restored bool // consumed entries may be written twice or stay lost
+}
+
+// covers reports whether the acceptance may end a halt. A restart from an older snapshot is a loss of both kinds.
+func (a Acceptance) covers(halt flushstate.Reason) bool {
+	switch halt {
+	case flushstate.RedisEmptied:
+		return a.Empty
+	case flushstate.Restored:
+		return a.Restored
+	}
+	return a.Empty || a.Restored
+}
+
+// Accept ends the halt after a data loss, and the pause of the job. It refuses if the job is halted for another kind of
+// loss. A restore is never accepted in advance, because that could hide one that the operator doesn't know about.
+func (f *Flush) Accept(ctx context.Context, accepted Acceptance) (string, error) {
 	s, lock, err := f.Look(ctx)
 	if err != nil {
-		return s, false, err
+		return "", err
 	}
 	halt := monitor.JudgeProgress(s, lock).Halt()
-	if halt != nil && halt.Reason != accepted && halt.Reason != flushstate.RedisGoneBack {
-		return s, false, f.HaltError(s, halt.Reason)
-	}
-	return s, halt != nil, nil
-}
-
-// AcceptRestored ends the halt after a restore, and the pause of the job. It accepts nothing in advance, because
-// that would also hide a restore of which the operator does not know.
-func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
-	_, isHalted, err := f.checkHaltToEnd(ctx, flushstate.Restored)
-	if err != nil {
-		return "", err
-	}
-	if !isHalted {
+	if halt == nil && !accepted.Empty {
 		return "", refuse("no process of %s reports a restore, so nothing is accepted; it takes an active one to notice that: see %s", f.Job, f.Command("status"))
 	}
-	if err := f.goOnAfter(ctx, f.Engine.AcceptRestored); err != nil {
-		return "", err
+	if halt != nil && !accepted.covers(halt.Reason) {
+		return "", f.HaltError(s, halt.Reason)
 	}
-	return f.Job + " takes again: entries that are back in Redis are written a second time, and those that the database has lost stay lost; " +
-		"if any may be written already, they are parked: see " + f.Command("status"), nil
-}
-
-// AcceptEmpty ends the halt of a job whose data Redis has lost, and the pause of the job.
-func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
-	s, isHalted, err := f.checkHaltToEnd(ctx, flushstate.RedisEmptied)
+	accept := f.AcceptEmpty // ends both halts if the job has both
+	if halt != nil && halt.Reason == flushstate.Restored {
+		accept = f.AcceptRestored
+	}
+	err = f.sendRequest(ctx, func() error { return errors.Join(accept(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)) })
 	if err != nil {
 		return "", err
 	}
-	if err := f.goOnAfter(ctx, f.Engine.AcceptEmpty); err != nil {
-		return "", err
-	}
-	said := f.Job + " goes on with what Redis has now"
+	return f.describeAccepted(s), nil
+}
+
+// describeAccepted describes the consequences of Accept for a job that had the status s.
+func (f *Flush) describeAccepted(s flush.Status) string {
+	entries := "entries that are back in Redis are written a second time, and those that the database has lost stay lost; " +
+		"if any may be written already, they are parked: see " + f.Command("status")
+	keys := f.Job + " goes on with what Redis has now"
 	if s.Mappings.NeedLoad > 0 {
-		said += ": keys that the application writes replace their rows"
+		keys += ": keys that the application writes replace their rows"
 	}
-	if !isHalted {
-		said += "; no process had reported a loss"
+	isEmptied := s.Emptied != nil
+	isRestored := !s.Restored.IsZero()
+	switch {
+	case isEmptied && isRestored:
+		return keys + "; " + entries
+	case isEmptied:
+		return keys
+	case isRestored:
+		return f.Job + " takes again: " + entries
 	}
-	return said, nil
+	return keys + "; no process had reported a loss"
 }
 
 // PauseOf returns the pause of the job, or of the mapping of a table, or nil.

@@ -77,7 +77,7 @@ func requestsOf(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.Lease)
 		"flush pause":     func() (any, error) { return f.Pause(ctx, flush.Pause{Reason: "audit", By: "ann"}) },
 		"flush resume":    func() (any, error) { return f.Resume(ctx, "") },
 		"flush now":       func() (any, error) { return f.Now(ctx) },
-		"flush accept":    func() (any, error) { return f.AcceptEmpty(ctx) },
+		"flush accept":    func() (any, error) { return f.Accept(ctx, operate.Acceptance{Empty: true}) },
 		"flush step-down": func() (any, error) { return f.StepDown(ctx, 0) },
 		"break":           func() (any, error) { return operate.Break(ctx, locks, "orders", lease.Fence()) },
 	}

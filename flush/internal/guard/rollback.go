@@ -54,14 +54,15 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 	return list, nil
 }
 
-// describeLostWrites returns the report of a rollback that halts nothing.
+// describeLostWrites returns the report of a rollback that doesn't halt the whole job. It may still halt the take
+// mappings, so the text must not say that the job continues.
 func describeLostWrites(r *flushstate.Rollback) string {
 	size := ""
 	if lost := r.Lost(); lost > 0 {
 		size = ", those of at most " + (lost.Truncate(time.Second) + time.Second).String()
 	}
 	return "Redis has lost its last writes" + size + ", as in a failover or a power cut; " +
-		"the job goes on, and some rows are newer than their keys until these change"
+		"some rows may be newer than their Redis keys"
 }
 
 // findHalt returns the index of the first rollback that halts the job, or -1.

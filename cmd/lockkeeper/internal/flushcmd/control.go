@@ -76,7 +76,7 @@ func (c *console) pause(ctx context.Context, p flush.Pause) error {
 
 func resumeCommand(a *cli.App) *cobra.Command {
 	var table string
-	var acceptEmpty, acceptRestored bool
+	var accepted operate.Acceptance
 	c := &cobra.Command{
 		Use:   "resume -f FILE",
 		Short: "Go on after a pause",
@@ -91,29 +91,29 @@ that: a counter that starts again at 1 then replaces the value in its row.
 If Redis or the database has gone back in time, for example to a backup, mappings with take
 halt, and resume alone exits with 1. With --accept-restored they go on: entries that are
 back in Redis are written a second time, and those that the database has lost stay lost.
-flush status says how much each way on discards.`,
+flush status says how much each way on discards.
+
+A restart from a snapshot can cause both halts. You can pass both flags together.`,
 		Example: `  lockkeeper flush resume -f players.yaml
   lockkeeper flush resume -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table, acceptEmpty, acceptRestored) })
+			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table, accepted) })
 		},
 	}
 	addTableFlag(c, &table, "resume only the mappings with this name or `table`")
-	c.Flags().BoolVar(&acceptEmpty, "accept-empty", false, "go on although Redis has lost the job's data, and let new keys replace their rows")
-	c.Flags().BoolVar(&acceptRestored, "accept-restored", false, "take again after a restore, although entries may be written twice or stay lost")
+	c.Flags().BoolVar(&accepted.Empty, "accept-empty", false, "go on although Redis has lost the job's data, and let new keys replace their rows")
+	c.Flags().BoolVar(&accepted.Restored, "accept-restored", false, "take again after a restore, although entries may be written twice or stay lost")
 	return c
 }
 
-func (c *console) resume(ctx context.Context, table string, acceptEmpty, acceptRestored bool) error {
+func (c *console) resume(ctx context.Context, table string, accepted operate.Acceptance) error {
 	switch {
-	case acceptRestored && (acceptEmpty || table != ""):
-		return cli.Usagef("--accept-restored is for the whole job, and for one kind of halt: leave out --table and --accept-empty")
-	case acceptRestored:
-		return c.say(c.operated().AcceptRestored(ctx))
-	case acceptEmpty && table != "":
+	case accepted.Restored && table != "":
+		return cli.Usagef("--accept-restored is for the whole job: leave out --table")
+	case accepted.Empty && table != "":
 		return cli.Usagef("--accept-empty is for the whole job: first load the tables that you need with %s, then leave out --table", c.Command("load --table TABLE"))
-	case acceptEmpty:
-		return c.say(c.operated().AcceptEmpty(ctx))
+	case accepted.Empty || accepted.Restored:
+		return c.say(c.operated().Accept(ctx, accepted))
 	}
 	if unknown := c.CheckTable(table); unknown != nil { // a table can be paused, and then removed from the file
 		if s, _, err := c.status(ctx); err != nil || operate.PauseOf(s, table) == nil {

@@ -247,3 +247,41 @@ func TestHoldOfTake(t *testing.T) {
 	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "goes on with what Redis has now\n", "")
 	wantQuery(s, postsQuery, "100 15")
 }
+
+func TestBothAcceptFlagsAfterASnapshot(t *testing.T) {
+	t.Parallel()
+	const mirror = `  - {keys: "player:{id}", scan: {every: 1h}, table: player, create: true, key: {id: int64}, columns: {points: int64}}`
+	for state, tt := range map[string]struct{ mappings, advice string }{
+		"RESTORED":      {"", "accept_restored: true"},
+		"REDIS EMPTIED": {mirror, "resume --accept-empty --accept-restored"},
+	} {
+		t.Run(state, func(t *testing.T) {
+			t.Parallel()
+			s := clitest.NewStage(t, "").Taking(tt.mappings)
+			drainAndStop := func() {
+				s.Server.Do(t, "HINCRBY", "player:1", "points", "1")
+				worker := reports(s)
+				s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+				worker.Stop()
+			}
+			s.Server.Do(t, "INCR", "likes:1")
+			drainAndStop()
+			s.Server.Do(t, "INCRBY", "likes:1", "5")
+			s.Server.Do(t, "SAVE")
+			drainAndStop()
+			s.Server.Restart()
+			runs(s)
+			until(s, "the job is halted", func(j *jobStatus) bool { return j.State == state && !j.Restored.IsZero() })
+			status := s.Flush("status")
+			status.Want(t, cli.ExitOK, tt.advice, "")
+			if strings.Contains(status.Stdout, "goes on") || strings.Contains(status.Stdout, "also RESTORED") {
+				t.Errorf("want one halt, and no claim that the job continues:\n%s", status.Stdout)
+			}
+			wantQuery(s, postsQuery, "100 16")
+
+			s.Flush("resume", "--accept-empty", "--accept-restored").Want(t, cli.ExitOK, "are written a second time", "")
+			s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+			wantQuery(s, postsQuery, "100 21")
+		})
+	}
+}
