@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
@@ -34,6 +35,10 @@ type Parked struct {
 	// MayBeWritten says that the entry was on its way at a restore, see ErrRestored. A retry could write it twice.
 	MayBeWritten bool `json:"may_be_written,omitempty"`
 
+	// MayOverwrite says that a retry could overwrite newer values: the entry has left Redis, and its mapping replaces
+	// column values, runs custom code, or is unknown. The row itself is not checked.
+	MayOverwrite bool `json:"may_overwrite,omitempty"`
+
 	// Unlisted is not 0 if this is no single entry, but stands for so many taken ones. Redis lists only the oldest 10,000.
 	// A drop of it drops those entries, and a retry retries all that its mapping has parked.
 	Unlisted int `json:"unlisted,omitempty"`
@@ -57,9 +62,13 @@ func (p *Parked) Name() string { return ledger.ParkedName(p.Key, p.Entry) }
 // key that is parked meanwhile, and may pass a key twice.
 func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
 	enough := errors.New("f wants no more keys")
-	err := e.job.Ledger.EachParked(ctx, func(list []ledger.Parked) error {
+	err := e.job.Ledger.EachParked(ctx, func(stored []ledger.Parked) error {
+		list, err := e.exportParked(ctx, stored)
+		if err != nil {
+			return err
+		}
 		for _, p := range list {
-			if !f(newParked(p)) {
+			if !f(p) {
 				return enough
 			}
 		}
@@ -74,12 +83,43 @@ func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.
 func (e *Engine) GetParked(ctx context.Context, names ...string) ([]Parked, error) {
 	list, err := e.job.Ledger.GetParked(ctx, names)
-	return lists.Map(list, newParked), err
+	if err != nil {
+		return nil, err
+	}
+	return e.exportParked(ctx, list)
+}
+
+// exportParked converts stored records, and sets MayOverwrite from the current mappings.
+func (e *Engine) exportParked(ctx context.Context, stored []ledger.Parked) ([]Parked, error) {
+	list := lists.Map(stored, newParked)
+	if !slices.ContainsFunc(list, func(p Parked) bool { return p.Taken }) {
+		return list, nil
+	}
+	order, err := e.readWriteOrder(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range list {
+		list[i].MayOverwrite = list[i].Taken && order.Matters(list[i].Key)
+	}
+	return list, nil
+}
+
+// readWriteOrder uses the engine's mappings. An observer has none, and reads what the workers have recorded.
+func (e *Engine) readWriteOrder(ctx context.Context) (meaning.WriteOrder, error) {
+	if len(e.cfg.Mappings) > 0 {
+		return meaning.WriteOrderOf(e.job.Routes), nil
+	}
+	status, err := e.job.Ledger.ReadStatus(ctx)
+	if err != nil {
+		return meaning.WriteOrder{}, err
+	}
+	return meaning.RecordedWriteOrder(status.Control), nil
 }
 
 // RetryParked marks parked keys again, as changed or deleted like before, and returns how many
 // it has marked. Each key stays parked until it is flushed. Keys that are marked already, or
-// no longer parked, are left alone.
+// no longer parked, are left alone. Retrying an entry can overwrite newer values, see Parked.MayOverwrite.
 func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
 	return e.job.Ledger.RetryParked(ctx, lists.Map(list, func(p Parked) string { return p.Name() }))
 }

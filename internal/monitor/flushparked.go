@@ -15,6 +15,8 @@ type parkedCauses struct {
 	inDoubt int // see flush.Parked.MayBeWritten
 	written int // of those, the ones that the database most likely has
 	noRow   int // no_row: drop would have dropped them
+
+	overwriting int // see flush.Parked.MayOverwrite
 }
 
 // ReadParkedCauses looks at up to so many parked entries, and judges the job again. If it can't, only advice is missing.
@@ -30,6 +32,12 @@ func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, most int)
 	s.Judge()
 }
 
+// RetryMayOverwrite reports whether retrying the parked entries may overwrite newer values. In a job with take, it assumes
+// so for the entries that ReadParkedCauses hasn't read.
+func (s *Flush) RetryMayOverwrite() bool {
+	return s.parkedCauses.overwriting > 0 || (s.parkedCauses.read < s.Parked && mayTake(s.mappings))
+}
+
 const (
 	dropSetting         = "no_row: drop"
 	codeProbablyWritten = "probably_written" // the database has entries that were taken later
@@ -37,6 +45,9 @@ const (
 
 func (c *parkedCauses) add(p *flush.Parked) {
 	c.read++
+	if p.MayOverwrite {
+		c.overwriting++
+	}
 	switch {
 	case p.MayBeWritten:
 		c.inDoubt++

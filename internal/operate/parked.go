@@ -68,10 +68,23 @@ func CountFurther(list []flush.Parked) (n int) {
 	return n
 }
 
-// Retry passes a list to retry, which calls RetryParked, and describes the result. An entry that could be written
-// twice is tried only if the user has chosen it.
+// OverwriteWarning returns a warning if retrying the entries may overwrite newer values, and otherwise "".
+func OverwriteWarning(list []flush.Parked) string {
+	n := CountTaken(slices.DeleteFunc(slices.Clone(list), func(p flush.Parked) bool { return !p.MayOverwrite }))
+	if n == 0 {
+		return ""
+	}
+	return text.Count(n, "parked entry", "parked entries") + " may overwrite newer values in the database when retried"
+}
+
+// Retryable returns the entries that Retry tries. An entry in doubt is included only if the user has chosen it.
+func Retryable(list []flush.Parked, isChosen bool) []flush.Parked {
+	return slices.DeleteFunc(slices.Clone(list), func(p flush.Parked) bool { return p.MayBeWritten && !isChosen })
+}
+
+// Retry passes the Retryable entries to retry, which calls RetryParked, and describes the result.
 func Retry(list []flush.Parked, isChosen bool, retry func([]flush.Parked) (int, error)) (string, error) {
-	safe := slices.DeleteFunc(slices.Clone(list), func(p flush.Parked) bool { return p.MayBeWritten && !isChosen })
+	safe := Retryable(list, isChosen)
 	n, err := retry(safe)
 	said := text.Count(n, "key is marked again; it stays parked until it is flushed", "keys are marked again; each stays parked until it is flushed")
 	if slices.ContainsFunc(list, func(p flush.Parked) bool { return p.Taken || p.Field != "" }) {

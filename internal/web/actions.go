@@ -38,7 +38,7 @@ var actions = []action{
 	{"/api/v1/flush/{job}/pause", "flush pause", pauseFlush, askPauseFlush},
 	{"/api/v1/flush/{job}/resume", "flush resume", resumeFlush, nil},
 	{"/api/v1/flush/{job}/step-down", "flush step-down", stepDown, askStepDown},
-	{"/api/v1/flush/{job}/retry", "flush parked retry", retryParked, nil},
+	{"/api/v1/flush/{job}/retry", "flush parked retry", retryParked, askRetryParked},
 	{"/api/v1/locks/{name}/break", "break", breakLock, askBreak},
 }
 

@@ -39,7 +39,7 @@ func (p *page) Buttons() (list []button) {
 			list = append(list, button{"Step down...", to("step-down"), true})
 		}
 		if d.Flush.Parked > 0 {
-			list = append(list, button{"Retry parked keys", to("retry"), false})
+			list = append(list, retryButton(to("retry"), d.Flush.RetryMayOverwrite()))
 		}
 	case monitor.Queue:
 		if p.MayBreak() {
@@ -54,6 +54,13 @@ func pauseButton(to func(verb string) target, isPaused bool) button {
 		return button{"Resume", to("resume"), false}
 	}
 	return button{"Pause...", to("pause"), true}
+}
+
+func retryButton(to target, mayOverwrite bool) button {
+	if mayOverwrite {
+		return button{"Retry parked keys...", to, true}
+	}
+	return button{"Retry parked keys", to, false}
 }
 
 // BackFrom returns the link from the path of an action to this page.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/operate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -108,6 +109,22 @@ func askPauseFlush(ctx context.Context, h *handler, o *order) (*question, error)
 		Button: "Pause",
 		Why:    true,
 	}, nil
+}
+
+func askRetryParked(ctx context.Context, h *handler, o *order) (*question, error) {
+	f, err := h.flushOf(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	list, err := parkedOf(ctx, f, o)
+	if err != nil {
+		return nil, err
+	}
+	q := &question{Title: fmt.Sprintf("Retry the parked entries of %s?", f.Job), Button: "Retry"}
+	if warning := operate.OverwriteWarning(operate.Retryable(list, len(o.Names) > 0)); warning != "" {
+		q.Facts = []string{warning + ".", "Compare the entries with their rows first, and drop outdated ones with lockkeeper flush parked drop."}
+	}
+	return q, nil
 }
 
 func askStepDown(ctx context.Context, h *handler, o *order) (*question, error) {

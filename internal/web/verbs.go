@@ -147,22 +147,38 @@ func stepDown(ctx context.Context, h *handler, o *order) (string, error) {
 	return done, err
 }
 
-func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
-	f, err := h.flushOf(ctx, o)
-	if err != nil {
-		return "", err
-	}
-	var list []flush.Parked
+// parkedOf returns the parked entries that an order selects. It is an error if there are none.
+func parkedOf(ctx context.Context, f *operate.Flush, o *order) (list []flush.Parked, err error) {
 	if len(o.Names) > 0 {
 		list, err = f.FindParked(ctx, o.Names...)
 	} else {
 		list, err = f.AllParked(ctx, "")
 	}
-	switch {
-	case err != nil:
-		return "", err
-	case len(list) == 0:
-		return "", &operate.Refusal{Text: "no such key of " + f.Job + " is parked"}
+	if err != nil {
+		return nil, err
 	}
-	return operate.Retry(list, len(o.Names) > 0, func(list []flush.Parked) (int, error) { return f.RetryParked(ctx, list...) })
+	if len(list) == 0 {
+		return nil, &operate.Refusal{Text: "no such key of " + f.Job + " is parked"}
+	}
+	return list, nil
+}
+
+func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
+	f, err := h.flushOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	list, err := parkedOf(ctx, f, o)
+	if err != nil {
+		return "", err
+	}
+	isChosen := len(o.Names) > 0
+	done, err := operate.Retry(list, isChosen, func(list []flush.Parked) (int, error) { return f.RetryParked(ctx, list...) })
+	if err != nil {
+		return "", err
+	}
+	if warning := operate.OverwriteWarning(operate.Retryable(list, isChosen)); warning != "" {
+		done += "; warning: " + warning
+	}
+	return done, nil
 }

@@ -34,6 +34,8 @@ type Meaning struct {
 	OnlyUpdates bool          `json:"only_updates,omitempty"` // the mapping makes no rows
 	ScanDelay   time.Duration `json:"scan_delay,omitempty"`   // see route.Route.ScanDelay
 
+	IgnoresOrder bool `json:"ignores_order,omitempty"` // see route.Route; for readers without the config file
+
 	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
 
 	IsTaken  bool     `json:"take,omitempty"`
@@ -58,6 +60,7 @@ func Of(r *route.Route) Meaning {
 	m := Meaning{Mapping: r.Name, Keys: r.Mapper.Keys.Text, Type: r.Mapper.Type, IsTaken: r.Take, OwnsRows: r.OwnsRows && r.Mapper.Type != rows.Stream}
 	m.Table, m.Changed, m.OnlyUpdates = r.Table.Name, r.Changed, r.Table.Write == dialect.Update
 	m.ScanDelay, m.Erasing = r.ScanDelay(), []string{}
+	m.IgnoresOrder = r.IgnoresOrder
 	for _, f := range r.Mapper.Fallbacks() {
 		m.Erasing = append(m.Erasing, f.Field)
 	}

@@ -86,6 +86,7 @@ func (rec record) describeActive() string {
 			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing, m.FormerErasing = nil, nil, nil, nil, nil
 			m.OpensFields = false
 			m.OnlyUpdates = false
+			m.IgnoresOrder = false
 			m.ScanDelay = 0
 			texts = append(texts, record{m}.encode())
 		}

@@ -127,6 +127,12 @@ func readLine(ctx context.Context, file *os.File) (string, error) {
 	}
 }
 
+// IsInteractive reports whether a user can see and answer the question of Confirm.
+func (a *App) IsInteractive() bool {
+	stdin, ok := a.Stdin.(*os.File)
+	return ok && isTerminal(stdin) && isTerminal(a.Stderr)
+}
+
 // Confirm asks a question on the terminal. If standard input is no terminal, the flag must have
 // answered it.
 func (a *App) Confirm(ctx context.Context, question, flag string) error {

@@ -78,6 +78,7 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 		return err
 	}
 	total := len(list)
+	warning := operate.OverwriteWarning(list)
 	if limit > 0 {
 		list = list[:min(limit, total)]
 	}
@@ -95,8 +96,17 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 		_, err := fmt.Fprintln(c.Stdout, "no key is parked")
 		return err
 	}
+	lines := parkedTable(shown, total)
+	if warning != "" {
+		lines = append(lines, "warning: "+warning)
+	}
+	return cli.PrintLines(c.Stdout, lines)
+}
+
+// parkedTable formats the entries that are shown, out of total.
+func parkedTable(shown []shownParked, total int) []string {
 	isCut := false
-	hasValues := slices.ContainsFunc(list, func(p flush.Parked) bool { return p.Field != "" || p.Value != "" })
+	hasValues := slices.ContainsFunc(shown, func(p shownParked) bool { return p.Field != "" || p.Value != "" })
 	lines := cli.TableLines(func(addRow func(cells ...string)) {
 		row := func(cells ...string) {
 			if !hasValues {
@@ -119,7 +129,7 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 	if isCut {
 		lines = append(lines, "--json shows long names in full")
 	}
-	return cli.PrintLines(c.Stdout, lines)
+	return lines
 }
 
 // allParked returns all parked keys, or those of a table, in the order in which they were
@@ -176,6 +186,9 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 		}
 		if p.Taken {
 			fmt.Fprintf(c.Stdout, "taken     it has left Redis; its only copy is in the table lockkeeper_parked, with the id %s\n", text.Line(p.Entry))
+		}
+		if p.MayOverwrite {
+			fmt.Fprintln(c.Stdout, "warning   a retry may overwrite newer values in the database")
 		}
 	}
 	return err
@@ -257,6 +270,7 @@ func (ch *choice) find(ctx context.Context, c *console) ([]flush.Parked, error) 
 
 func parkedRetryCommand(a *cli.App) *cobra.Command {
 	var ch choice
+	var yes bool
 	c := &cobra.Command{
 		Use:   "retry -f FILE NAME... | --all | --table TABLE | --in-doubt",
 		Short: "Try parked keys again",
@@ -265,7 +279,10 @@ corrected. Each stays parked until it is flushed. A key that is changed by the
 application is tried without this, but a taken entry is not.
 
 --all and --table leave out the entries that were on their way at a restore, because these
-may be written already. --in-doubt writes them, so some may count twice.`,
+may be written already. --in-doubt writes them, so some may count twice.
+
+If an entry may overwrite newer values in its row, the command asks for confirmation.
+With --yes or without a terminal, it prints a warning and proceeds.`,
 		Example: `  lockkeeper flush parked retry -f players.yaml player:7
   lockkeeper flush parked retry -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, names []string) error {
@@ -273,21 +290,39 @@ may be written already. --in-doubt writes them, so some may count twice.`,
 			if err := ch.check(c); err != nil {
 				return err
 			}
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.retryParked(ctx, &ch) })
+			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.retryParked(ctx, &ch, yes) })
 		},
 	}
 	ch.flags(c)
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
 
-func (c *console) retryParked(ctx context.Context, ch *choice) error {
+func (c *console) retryParked(ctx context.Context, ch *choice, yes bool) error {
 	list, err := ch.find(ctx, c)
 	if err != nil {
 		return err
 	}
-	return c.say(operate.Retry(list, len(ch.names) > 0 || ch.inDoubt, func(list []flush.Parked) (int, error) {
+	isChosen := len(ch.names) > 0 || ch.inDoubt
+	if err := c.confirmOverwrite(ctx, operate.Retryable(list, isChosen), yes); err != nil {
+		return err
+	}
+	return c.say(operate.Retry(list, isChosen, func(list []flush.Parked) (int, error) {
 		return c.inChunks(ctx, "retry", list, c.engine.RetryParked)
 	}))
+}
+
+// confirmOverwrite warns if a retry may overwrite newer values. It asks only on a terminal, so scripts keep running.
+func (c *console) confirmOverwrite(ctx context.Context, list []flush.Parked, yes bool) error {
+	warning := operate.OverwriteWarning(list)
+	if warning == "" {
+		return nil
+	}
+	if yes || !c.IsInteractive() {
+		fmt.Fprintln(c.Stderr, "warning: "+warning)
+		return nil
+	}
+	return c.Confirm(ctx, warning+". Retry anyway?", "--yes")
 }
 
 // parkedChunk is how many keys are handled between two updates of the progress.

@@ -98,6 +98,39 @@ func TestParked(t *testing.T) {
 	total(s.App, 1, 3)
 }
 
+func TestRetryWarnsOfOverwrites(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
+	s.Exec("INSERT INTO orders (id, step) VALUES (1, 0)")
+	s.Exec("CREATE TRIGGER reject BEFORE UPDATE ON orders WHEN new.step = 1 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
+	reports(s)
+	for _, entry := range []string{`{"id":1,"step":1}`, `{"id":1,"step":2}`} {
+		s.Server.Do(t, "RPUSH", "orders", entry)
+		s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
+	}
+	const warning, retried = "may overwrite newer values", "try 1 entry again"
+	s.Flush("parked ls").Want(t, cli.ExitOK, warning, "")
+	s.Flush("parked show", "orders").Want(t, cli.ExitOK, warning, "")
+	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, retried, warning)
+
+	terminal := clitest.NewTerminal(t, s.Server)
+	retry := "${run% run} flush parked retry --all -f " + s.File
+	for _, unattended := range []string{" --yes", " 2>&1 | cat"} {
+		terminal.Type(retry + unattended + "\n")
+		terminal.See(retried)
+	}
+	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
+	s.Exec("DROP TRIGGER reject")
+	for _, tt := range []struct{ answer, output, step string }{{"n", "nothing was changed", "2"}, {"y", retried, "1"}} {
+		terminal.Type(retry + "\n")
+		terminal.See("Retry anyway? [y/N]")
+		terminal.Type(tt.answer + "\n")
+		terminal.See(tt.output)
+		s.Flush("drain").Want(t, cli.ExitOK, "", "")
+		wantQuery(s, "SELECT step FROM orders", tt.step)
+	}
+}
+
 // TestManyParked: more than a request takes.
 func TestManyParked(t *testing.T) {
 	t.Parallel()

@@ -38,3 +38,20 @@ func TestEntriesAreShown(t *testing.T) {
 	p.AwaitAnswer("/", http.StatusOK, `"Oldest change">not known<`)
 	clitest.Run(t, "status", "--redis", s.Server.URL()).Want(t, cli.ExitOK, "it is not known how many entries wait", "")
 }
+
+func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
+	s.Server.Do(t, "RPUSH", "log", `{"n":1,"<b>":2}`)
+	s.Server.Do(t, "HSET", "views", "post_2", "1")
+	clitest.Start(t, nil, s.Args("run")...).Says("key parked")
+	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
+	p.AwaitAnswer("/flush/players", http.StatusOK, "take discards unmapped fields: &#34;&lt;b&gt;&#34;")
+	p.AwaitAnswer("/flush/players", http.StatusOK, "<button>Retry parked keys</button>") // a delta overwrites nothing
+
+	const warning = "1 parked entry may overwrite newer values"
+	s.Server.Do(t, "RPUSH", "orders", `{"id":1,"step":"x"}`)
+	p.AwaitAnswer("/flush/players", http.StatusOK, "<button>Retry parked keys...</button>")
+	p.AwaitAnswer("/api/v1/flush/players/retry", http.StatusOK, warning)
+	p.Wants(http.StatusOK, warning, "flush/players/retry", nil)
+}

@@ -1,0 +1,49 @@
+package meaning_test
+
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+func TestWhichParkedEntriesMayOverwrite(t *testing.T) {
+	t.Parallel()
+	kinds := orderKinds()
+	counter := kinds["keyed list"].with()
+	counter.Columns[0].Merge = flush.Add
+	statement := flush.Mapping{
+		Name: "orders", Keys: "orders", Source: flush.Lists, Each: counter.Each, Take: true,
+		Values: flushtest.Columns("n int64"), SQL: []string{"UPDATE orders SET n = :n"},
+	}
+	for name, tt := range map[string]struct {
+		mapping flush.Mapping
+		want    bool
+	}{
+		"upsert":      {kinds["keyed list"].with(), true},
+		"key pattern": {kinds["hash"].with(), true},
+		"custom SQL":  {statement, true},
+		"insert":      {kinds["list"].with(), false},
+		"counter":     {counter, false},
+		"mirror":      {kinds["kept hash"].with(), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), tt.mapping)
+			w.Exec(createOrders)
+			w.Do("RPUSH", "orders", `{"n":"x"}`)
+			w.Do("HSET", "order:1", "n", "x")
+			w.Pass()
+			parked := w.AllParked()
+			if len(parked) != 1 || parked[0].MayOverwrite != tt.want {
+				t.Fatalf("got %+v, want one entry with MayOverwrite %t", parked, tt.want)
+			}
+			observer, err := flush.NewObserver(w.Conn, "", flushtest.JobName)
+			w.Must(err)
+			observed, err := observer.GetParked(t.Context(), parked[0].Name())
+			w.Must(err)
+			if observed[0].MayOverwrite != tt.want {
+				t.Errorf("an observer got %+v, want MayOverwrite %t", observed, tt.want)
+			}
+		})
+	}
+}
