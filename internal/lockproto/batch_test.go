@@ -46,3 +46,12 @@ func TestBatchLosesNoArgument(t *testing.T) {
 		want(t, fmt.Sprint(release), lockproto.CanBatchRelease(release.Encode(scripts).Args), can)
 	}
 }
+
+func TestDuplicateReleaseInABatchSucceedsOnce(t *testing.T) {
+	s := start(t)
+	r := lockproto.Release{Keys: s.take(mutex("a"), ann).Keys, Owner: ann}.Encode(scripts)
+	batch := lockproto.Request{Script: scripts.ReleaseBatch, Keys: slices.Concat(r.Keys, r.Keys), Args: lockproto.PackReleases([][]string{r.Args, r.Args})}
+	for i, reply := range s.send(batch).([]any) {
+		want(t, fmt.Sprint("release ", i), must(lockproto.ReadRelease(reply)).IsReleased, i == 0)
+	}
+}

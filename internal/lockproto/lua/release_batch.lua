@@ -13,12 +13,13 @@ local lines = {}
 for i = 3, #KEYS, 4 do
   lines[#lines + 1] = KEYS[i]
 end
-local replies, ours = {}, {}
+local replies, ours, seen = {}, {}, {}
 if redis.call('EXISTS', unpack(lines)) == 0 then
   for i = 1, #ARGV do
     local lock, owner = KEYS[4 * i - 3], ARGV[i]
     local value = redis.pcall('GET', lock)
-    if type(value) == 'string' and string.sub(value, 1, #owner) == owner then
+    if type(value) == 'string' and string.sub(value, 1, #owner) == owner and not seen[lock] then
+      seen[lock] = true -- a duplicate of this release must find the lock gone
       ours[#ours + 1], replies[i] = lock, 1
     end
   end
