@@ -6,4 +6,6 @@
 //	Bulk          skipped     runs, without the race detector
 //
 // A plain go test runs all three kinds.
+//
+// A simulation that draws from [Seeds] gets fresh seeds from make histories.
 package testcost

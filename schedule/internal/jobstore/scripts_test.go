@@ -172,27 +172,7 @@ func TestScripts(t *testing.T) {
 
 // run sets a case up, and returns the reply and the data after the call.
 func (c scriptCase) run(t *testing.T, server *redistest.Server, name, form string) (reply, after string) {
-	in := func(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMilli()) }
-	times := strings.NewReplacer("MS+2h", in(2*time.Hour), "MS+1h", in(time.Hour), "MS", in(0))
-	server.Do(t, "DEL", "state", "runs")
-	server.Do(t, "SET", "lock", "lk1:a.1:7:8:")
-	for item := range strings.SplitSeq(times.Replace(c.before), ",") {
-		switch field, value, isField := strings.Cut(item, "="); {
-		case field == "lock":
-			server.Do(t, "SET", "lock", value)
-		case isField:
-			server.Do(t, "HSET", "state", field, value)
-		case item != "":
-			server.Do(t, "RPUSH", "runs", item[1:])
-		}
-	}
-	keys, args := []string{"state", "runs"}, slices.Clone(usualArgs[name])
-	if name == "claim" || name == "look" {
-		keys = slices.Insert(keys, 0, "lock")
-	}
-	for i, arg := range c.args {
-		args[i-1] = times.Replace(arg)
-	}
+	keys, args := c.setUp(t, server, name, "")
 	if form != name {
 		args = slices.Insert(args, 0, strconv.Itoa(len(keys)), strconv.Itoa(len(args)))
 	}
@@ -200,18 +180,50 @@ func (c scriptCase) run(t *testing.T, server *redistest.Server, name, form strin
 	if form != name {
 		got = got.([]any)[0]
 	}
-	var items []string
-	for pair := range slices.Chunk(script.Texts(server.Do(t, "HGETALL", "state")), 2) {
-		items = append(items, pair[0]+"="+pair[1])
-	}
-	slices.Sort(items)
-	for _, run := range script.Texts(server.Do(t, "LRANGE", "runs", "0", "-1")) {
-		items = append(items, ">"+run)
-	}
 	if (c.before == "" && server.Do(t, "TTL", "state") == int64(-1)) || (!strings.Contains(c.before, ">") && server.Do(t, "TTL", "runs") == int64(-1)) {
 		t.Errorf("%s, %s: a new key has no TTL", form, c.what)
 	}
-	return nameTimes(fmt.Sprint(got)), nameTimes(strings.Join(items, ","))
+	return nameTimes(fmt.Sprint(got)), readJob(t, server, "")
+}
+
+// setUp stores the initial state of a case in keys that begin with job, and returns the request.
+func (c scriptCase) setUp(t *testing.T, server *redistest.Server, name, job string) (keys, args []string) {
+	in := func(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMilli()) }
+	times := strings.NewReplacer("MS+2h", in(2*time.Hour), "MS+1h", in(time.Hour), "MS", in(0))
+	server.Do(t, "DEL", job+"state", job+"runs")
+	server.Do(t, "SET", job+"lock", "lk1:a.1:7:8:")
+	for item := range strings.SplitSeq(times.Replace(c.before), ",") {
+		switch field, value, isField := strings.Cut(item, "="); {
+		case field == "lock":
+			server.Do(t, "SET", job+"lock", value)
+		case isField:
+			server.Do(t, "HSET", job+"state", field, value)
+		case item != "":
+			server.Do(t, "RPUSH", job+"runs", item[1:])
+		}
+	}
+	keys = []string{job + "state", job + "runs"}
+	args = slices.Clone(usualArgs[name])
+	if name == "claim" || name == "look" {
+		keys = slices.Insert(keys, 0, job+"lock")
+	}
+	for i, arg := range c.args {
+		args[i-1] = times.Replace(arg)
+	}
+	return keys, args
+}
+
+// readJob returns the state of a job in the format of scriptCase.after.
+func readJob(t *testing.T, server *redistest.Server, job string) string {
+	var items []string
+	for pair := range slices.Chunk(script.Texts(server.Do(t, "HGETALL", job+"state")), 2) {
+		items = append(items, pair[0]+"="+pair[1])
+	}
+	slices.Sort(items)
+	for _, run := range script.Texts(server.Do(t, "LRANGE", job+"runs", "0", "-1")) {
+		items = append(items, ">"+run)
+	}
+	return nameTimes(strings.Join(items, ","))
 }
 
 // nameTimes writes the times and durations in a text as a scriptCase does, rounded to hours.
