@@ -92,7 +92,22 @@ func (c *call) fail(ctx context.Context, err error) {
 }
 
 // allowed returns the errors that are true for a call that got no lock. w.mu must be held.
-func (c *call) allowed(ctx context.Context) (all []string) {
+//
+// A batch carries the context of only one of its callers. So any request for this lock that the process batched during
+// the call may have been the call's own.
+func (c *call) allowed(ctx context.Context) []string {
+	all := c.allowedByOwnReply(ctx)
+	for told, sent := range c.p.on(c.lock).batched {
+		if sent >= c.from {
+			candidate := *c
+			candidate.told = told
+			all = append(all, candidate.allowedByOwnReply(ctx)...)
+		}
+	}
+	return all
+}
+
+func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 	w, p := c.k.w, c.p
 	now := w.now()
 	if p.closing {

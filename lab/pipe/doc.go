@@ -9,7 +9,7 @@
 //
 // Half of the histories also draw the options of their clients and calls, and check their promises.
 // A third use all kinds of locks: semaphores and readers beside the mutex, All, reentrant calls,
-// tickets and Exec.
+// tickets and Exec. A fifth of the others call in bursts, so that the clients batch their requests.
 //
 // A bubble fakes the time, but not the scheduling of goroutines. So a seed repeats the faults and
 // the work, but not the order of goroutines within an instant. A failing seed may need several

@@ -65,10 +65,15 @@ var paths = []string{
 	"share: the counter is ahead", "share: others wait", "unshare: others wait",
 	"All: held", "All: failed", "reentrant: a turn", "reentrant: outlives the outer lease",
 	"ticket: adopted", "ticket: refused", "ticket: expired", "Exec: run", "Exec: refused by the server",
+	string(acquireBatch), string(releaseBatch), string(acquireAll), string(releaseAll),
 }
 
-// countPath counts the state in which a script of sharers finds its lock.
+// countPath counts a batch, or the state in which a script of sharers finds its lock.
 func (w *world) countPath(keys, args []string) {
+	if batch := batchKindOf(keys, args); batch != unbatched {
+		w.count(string(batch))
+		return
+	}
 	script := map[string]string{"acquire": "share", "release": "unshare"}[scriptOf(keys, args)]
 	if script == "" || len(keys) < 6 {
 		return

@@ -39,14 +39,17 @@ type owner struct {
 	since []oracle.Time // when the server gave it the lock
 }
 
+// An ownerID includes the lock, because All may use one token for all its locks.
+type ownerID struct{ lock, token string }
+
 // owner returns the owner with this token, and creates it at the first use. If the process has passed
 // the lock on among its calls, the token must come from baseOf.
 func (w *world) owner(p *process, lock, mine string) *owner {
 	token := tokenOf(mine)
-	o := w.owners[token]
+	o := w.owners[ownerID{lock, token}]
 	if o == nil {
 		o = &owner{p: p, lock: lock, token: token}
-		w.owners[token] = o
+		w.owners[ownerID{lock, token}] = o
 		w.order = append(w.order, o)
 	}
 	return o

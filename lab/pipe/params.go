@@ -29,6 +29,24 @@ type params struct {
 	flaw       flaw   // in the use of the database
 	proto      int    // RESP 2 or 3
 	rueidis    []bool // by client: whether it uses rueidis or go-redis
+
+	oneServer     bool          // clients know that the server is not a cluster, so they may batch requests
+	burstInterval time.Duration // if set, calls start only at multiples of it
+}
+
+// paramsOf returns the parameters of a history in TestHistories. The divisors are coprime, so all combinations occur.
+func paramsOf(seed uint64) params {
+	p := newParams(source(seed, 1))
+	p.oneServer = seed%5 < 3
+	if seed%3 == 0 {
+		p.drawMix(source(seed, 7))
+	} else if seed%5 == 0 {
+		p.drawBursts(source(seed, 8))
+	}
+	if seed%4 >= 2 {
+		p.drawOptions(source(seed, 6))
+	}
+	return p
 }
 
 func newParams(rng *rand.Rand) params {

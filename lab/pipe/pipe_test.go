@@ -95,14 +95,7 @@ func campaign(t *testing.T, first, n uint64) total {
 		lanes.Go(func() {
 			for i := next.Add(1); i <= n && failed.Load() < 5; i = next.Add(1) {
 				seed := first + i - 1
-				p := newParams(source(seed, 1))
-				if seed%4 >= 2 {
-					p.drawOptions(source(seed, 6))
-				}
-				if seed%3 == 0 {
-					p.drawMix(source(seed, 7))
-				}
-				r := play(t, seed, p)
+				r := play(t, seed, paramsOf(seed))
 				if r.world == nil { // play has reported a panic
 					return
 				}
@@ -137,6 +130,20 @@ func TestHistories(t *testing.T) {
 		n += sum.faults[k]
 		t.Logf("%-24s %d", k, sum.faults[k])
 	}
+	if sum.histories >= minHistoriesForCoverage {
+		checkCoverage(t, sum)
+	}
+	took := time.Since(began)
+	fmt.Fprintf(t.Output(), "pipe: histories=%d operations=%d faults=%d kinds=%d violations=%d requests=%d holds=%d writes=%d checked=%d lossy=%d broken=%d us_each=%d\n",
+		sum.histories, sum.operations, n, len(sum.faults), sum.violations, sum.requests, sum.holds, sum.writes, sum.checked,
+		sum.lossy, sum.broken, took.Microseconds()/int64(max(1, sum.histories)))
+}
+
+// minHistoriesForCoverage is the size from which a campaign must reach every case. A replay of a few seeds can't.
+const minHistoriesForCoverage = 500
+
+// checkCoverage fails if the histories were too tame to exercise the oracles.
+func checkCoverage(t *testing.T, sum total) {
 	for _, k := range slices.Concat(ofRequests, ofProcesses, outOfModel) {
 		if sum.faults[k] < sum.histories/20 {
 			t.Errorf("%q has happened only %d times in %d histories", k, sum.faults[k], sum.histories)
@@ -144,14 +151,14 @@ func TestHistories(t *testing.T) {
 	}
 	for i, a := range features[:len(features)-3] {
 		for _, b := range features[i+1:] {
-			if !sum.pairs[[2]string{a, b}] && sum.histories >= 500 {
+			if !sum.pairs[[2]string{a, b}] {
 				t.Errorf("no hold has combined %s with %s", a, b)
 			}
 		}
 	}
 	for _, path := range paths {
 		t.Logf("%-40s %d", path, sum.paths[path])
-		if sum.paths[path] == 0 && sum.histories >= 500 {
+		if sum.paths[path] == 0 {
 			t.Errorf("%q has never happened", path)
 		}
 	}
@@ -161,10 +168,6 @@ func TestHistories(t *testing.T) {
 	if sum.broken*5 < sum.lossy {
 		t.Errorf("of %d histories with a broken assumption, only %d had two holders at a time", sum.lossy, sum.broken)
 	}
-	took := time.Since(began)
-	fmt.Fprintf(t.Output(), "pipe: histories=%d operations=%d faults=%d kinds=%d violations=%d requests=%d holds=%d writes=%d checked=%d lossy=%d broken=%d us_each=%d\n",
-		sum.histories, sum.operations, n, len(sum.faults), sum.violations, sum.requests, sum.holds, sum.writes, sum.checked,
-		sum.lossy, sum.broken, took.Microseconds()/int64(max(1, sum.histories)))
 }
 
 // TestSameFaultsForASeed checks that a seed always gives the same faults and work, and that different

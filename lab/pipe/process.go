@@ -64,13 +64,15 @@ type knowledge struct {
 
 	heldAt  oracle.Time // of the last answer to the line that another has the lock
 	ranLate oracle.Time // of the last answer that the server has run a request too late
+
+	batched map[told]oracle.Time // when the last batched acquire with each outcome was sent
 }
 
 // on returns what the process knows of a lock. w.mu must be held.
 func (p *process) on(lock string) *knowledge {
 	k := p.known[lock]
 	if k == nil {
-		k = new(knowledge)
+		k = &knowledge{batched: make(map[told]oracle.Time)}
 		p.known[lock] = k
 	}
 	return k

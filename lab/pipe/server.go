@@ -185,7 +185,7 @@ func (s *server) run(verb string, args []string) any {
 	} else {
 		reply, err = s.memory.EvalSha(context.Background(), script, keys, rest)
 	}
-	s.w.saw(keys, rest, reply)
+	s.w.sawScript(keys, rest, reply)
 	if err != nil {
 		return replyError(err)
 	}

@@ -285,7 +285,8 @@ func kindOfScript(args []string) string {
 	if !ok {
 		return ""
 	}
-	return scriptOf(keys, rest)
+	first := batchKindOf(keys, rest).split(keys, rest)[0]
+	return scriptOf(first.keys, first.args)
 }
 
 // scriptOf recognizes a script by the form of its keys and arguments, which docs/internals/protocol.md describes. It

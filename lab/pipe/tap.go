@@ -23,6 +23,9 @@ type tap struct {
 // do.
 func (t *tap) InProcess() bool { return true }
 
+// OneServer implements lockkeeper.OneServer.
+func (t *tap) OneServer() bool { return t.p.w.oneServer }
+
 // EvalSha implements lockkeeper.Conn.
 func (t *tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	return t.script(ctx, true, keys, args, func() (any, error) { return t.conn.EvalSha(ctx, sha, keys, args) })
@@ -51,20 +54,29 @@ func (t *tap) Listen(ctx context.Context, channel string, ready func(), message 
 // only that answer counts.
 func (t *tap) script(ctx context.Context, short bool, keys, args []string, run func() (any, error)) (any, error) {
 	isFirstStep := len(args) > 0 && args[0] == "find"
-	args = asRenewal(args)
-	w, kind := t.p.w, scriptOf(keys, args)
+	w := t.p.w
+	batch := batchKindOf(keys, args)
+	singles := batch.split(keys, asRenewal(args))
+	kind := scriptOf(singles[0].keys, singles[0].args)
 	if kind == "" {
 		return run()
 	}
-	q := w.asks(t.p, ctx, kind, keys, args)
-	q.short = short
+	var queries []*query
+	for _, r := range singles {
+		q := w.asks(t.p, ctx, kind, r.keys, r.args)
+		q.short = short
+		q.batch = batch
+		queries = append(queries, q)
+	}
 	reply, err := run()
 	own := reply
 	if list, _ := reply.([]any); len(list) == 3 && list[1] == memredis.ID { // inside replicas.lua
 		own = list[2]
 	}
 	if _, hasMoreSteps := own.([]any); !isFirstStep || !hasMoreSteps {
-		w.answered(q, own, err)
+		for i, q := range queries {
+			w.answered(q, batch.replyTo(i, own), err)
+		}
 	}
 	return reply, err
 }
@@ -76,7 +88,8 @@ type query struct {
 	kind  string
 	lock  string
 	sent  oracle.Time
-	short bool // it names the script by its hash
+	short bool      // it names the script by its hash
+	batch batchKind // that carried it
 	keys  []string
 	args  []string
 	owner *owner // acquire, adopt, release
@@ -132,6 +145,9 @@ func (w *world) answered(q *query, reply any, err error) {
 	now := w.now()
 	if q.waits() {
 		q.p.on(q.lock).asking--
+	}
+	if reply == (skipped{}) {
+		return
 	}
 	var refused *lockkeeper.ReplyError
 	if errors.As(err, &refused) && refused.Code == "NOSCRIPT" && q.short {
@@ -213,7 +229,10 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 	if q.waits() && !o.leaving && ((told != toldTrouble && told != toldLate) || q.sent >= o.heldSent) {
 		q.p.tells(q.lock, told)
 	}
-	if q.call != nil && o == q.owner { // a release that waits again does so for another call
+	if q.batch == acquireBatch {
+		k := q.p.on(q.lock)
+		k.batched[told] = max(k.batched[told], q.sent)
+	} else if q.call != nil && o == q.owner { // a release that waits again does so for another call
 		q.call.told = told
 	}
 }
@@ -230,7 +249,7 @@ func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
 	}
 	k := p.on(part[6])
 	leave, k.leave = k.leave, nil
-	o := w.owners[part[2]]
+	o := w.owners[ownerID{part[6], part[2]}]
 	if o == nil || o.p != p {
 		return leave
 	}

@@ -36,7 +36,7 @@ const mostNotes = 60
 func (r Result) Tell(out io.Writer) {
 	w := r.world
 	fmt.Fprintf(out, "seed %d: %d clients with %d goroutines, %d locks, TTLs %v, latency %s, RESP%d, on rueidis: %v, server clock +%d/1000, lossy: %t\n",
-		r.Seed, w.clients, w.workers, len(w.ttls), w.ttls, w.latency, w.proto, w.rueidis, w.drift, r.Lossy)
+		r.Seed, w.clients, w.workers, len(w.ttls), slices.Compact(slices.Clone(w.ttls)), w.latency, w.proto, w.rueidis, w.drift, r.Lossy)
 	fmt.Fprintf(out, "options: %+v\nviolations:\n", w.settings)
 	for i, v := range r.Violations {
 		if i == 10 {

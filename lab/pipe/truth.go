@@ -3,10 +3,12 @@ package pipe
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
@@ -62,6 +64,33 @@ func (w *world) runs(kind string, keys, args []string) {
 	}
 }
 
+// sawScript records the effect of a script, which may be a batch.
+func (w *world) sawScript(keys, args []string, reply any) {
+	batch := batchKindOf(keys, args)
+	released := make(map[string]bool)
+	for i, r := range batch.split(keys, args) {
+		own := batch.replyTo(i, reply)
+		if batch == releaseBatch && own == int64(1) {
+			lock := r.keys[0]
+			if released[lock] {
+				w.sawHandOffWithinBatch(lock, tokenOf(r.args[0]))
+			}
+			released[lock] = true
+		}
+		w.saw(r.keys, r.args, own)
+	}
+}
+
+// sawHandOffWithinBatch records a grant that leaves no trace in the keys: one release in a batch handed the lock to a
+// waiter, and a later one released it for that waiter.
+func (w *world) sawHandOffWithinBatch(lock, token string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if o := w.owners[ownerID{lock, token}]; o.place != nil {
+		o.since = append(o.since, w.now())
+	}
+}
+
 // saw records the state of a lock after a script. Nothing else runs on the server in between.
 func (w *world) saw(keys, args []string, reply any) {
 	args = asRenewal(args)
@@ -81,7 +110,7 @@ func (w *world) saw(keys, args []string, reply any) {
 	now, lock := w.now(), keys[0]
 	grants, line := w.server.grants(lock), w.server.memory.Line(keys[2])
 	for token, g := range grants {
-		o := w.owners[token]
+		o := w.owners[ownerID{lock, token}]
 		if before, had := w.grants[lock][token]; o == nil || (had && before.since == g.since) {
 			continue
 		}
@@ -99,7 +128,7 @@ func (w *world) saw(keys, args []string, reply any) {
 	w.grants[lock] = grants
 	w.sawRoom(lock, grants, line)
 	for _, token := range line {
-		if o := w.owners[token]; o != nil && o.place == nil {
+		if o := w.owners[ownerID{lock, token}]; o != nil && o.place == nil && slices.Contains(args, "lk1:"+token+":") {
 			o.place = o.joins(now, sinceOf(kind, args, serverTimeOf(reply)))
 			w.note("server", "takes into the line of", lock, token)
 		}
@@ -179,7 +208,7 @@ func (w *world) leftovers(settled bool) {
 			w.odd("the server", key, "keeps this key without a TTL")
 		}
 		for token := range w.server.grants(key) {
-			if settled || !w.excused(token) {
+			if settled || !w.excused(key, token) {
 				w.odd("the server", key, "keeps the hold of "+token)
 			}
 		}
@@ -187,7 +216,7 @@ func (w *world) leftovers(settled bool) {
 			continue
 		}
 		for _, token := range w.server.memory.Line(key) {
-			if !w.excused(token) {
+			if !w.excused(core.HashTag(key), token) {
 				w.odd("the server", key, "keeps the place of "+token)
 			}
 		}
@@ -195,9 +224,9 @@ func (w *world) leftovers(settled bool) {
 }
 
 // excused reports whether a fault may have kept the owner's process from giving up the lock or place.
-func (w *world) excused(token string) bool {
+func (w *world) excused(lock, token string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	o := w.owners[token]
+	o := w.owners[ownerID{lock, token}]
 	return o == nil || isTicket(token) || w.harmed(o.p.name, o.first, w.now())
 }

@@ -30,16 +30,23 @@ func newWorker(s *slot, i int) *worker {
 // run makes calls until none are left, or until the time for new calls has ended.
 func (k *worker) run() {
 	for ; k.left > 0; k.left-- {
-		think := k.w.think
-		if k.rng.IntN(10) == 0 {
-			think *= 8
-		}
-		time.Sleep(upTo(k.rng, think))
+		time.Sleep(k.untilNextCall())
 		if time.Since(k.w.zero)-time.Second > k.w.until {
 			return
 		}
 		k.call()
 	}
+}
+
+func (k *worker) untilNextCall() time.Duration {
+	if interval := k.w.burstInterval; interval > 0 {
+		return interval - time.Since(k.w.zero)%interval
+	}
+	think := k.w.think
+	if k.rng.IntN(10) == 0 {
+		think *= 8
+	}
+	return upTo(k.rng, think)
 }
 
 // errWork is the error of a body that fails on purpose.

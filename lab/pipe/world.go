@@ -23,7 +23,7 @@ type world struct {
 	plan   []fault
 
 	mu        sync.Mutex
-	owners    map[string]*owner
+	owners    map[ownerID]*owner
 	order     []*owner // in the order in which they were first seen
 	ran       map[running][]oracle.Time
 	grants    map[string]map[string]grant // by lock, after the last script
@@ -145,7 +145,7 @@ func Play(seed uint64, p params) Played {
 func newWorld(seed uint64, p params) *world {
 	w := &world{
 		seed: seed, params: p, zero: time.Now().Add(-time.Second), table: newTable(p.flaw),
-		owners: make(map[string]*owner), ran: make(map[running][]oracle.Time), grants: make(map[string]map[string]grant), happens: make(map[kind]int),
+		owners: make(map[ownerID]*owner), ran: make(map[running][]oracle.Time), grants: make(map[string]map[string]grant), happens: make(map[kind]int),
 		pairs: make(map[[2]string]bool), paths: make(map[string]int), roomSince: make(map[string]oracle.Time),
 	}
 	w.plan = plan(w.params, source(seed, 2))
