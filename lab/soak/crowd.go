@@ -101,10 +101,13 @@ func (n *nemesis) silenceCrowds() action {
 // slowRecoveries finds times without faults in which a crowd's calls or its application's commands still fail.
 func slowRecoveries(h *history) (found []violation) {
 	for _, q := range h.quiets {
+		if h.isTooBusy(q.At, q.Until) {
+			continue
+		}
 		from, to := q.At+int64(crowdRecovers), q.Until-int64(rig.InTime+rig.Moment)
-		isBusy := h.stalled(q.At, q.Until) > 0 // then it is enough that the crowd has not stayed down
+		hasStalls := h.stalled(q.At, q.Until) > 0 // then it is enough that the crowd has not stayed down
 		for adapter, sum := range h.sumCrowds(from, to) {
-			if 10*sum.Working < sum.Calls || !isBusy && (10*sum.Working < 9*sum.Calls || sum.FailedCommands > 0) {
+			if 10*sum.Working < sum.Calls || !hasStalls && (10*sum.Working < 9*sum.Calls || sum.FailedCommands > 0) {
 				found = append(found, violation{at: from, text: fmt.Sprintf("%s after the last fault, %d of %d calls of the crowd on %s worked, and %d commands of its application failed",
 					crowdRecovers, sum.Working, sum.Calls, adapter, sum.FailedCommands)})
 			}

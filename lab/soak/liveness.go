@@ -101,6 +101,15 @@ func (h *history) stalled(from, to int64) int64 {
 	return min(total, to-from)
 }
 
+// maxStalledShare is the share of a period that may be lost to stalls before its throughput says more about the host
+// than about the lock.
+const maxStalledShare = 0.2
+
+// isTooBusy reports whether the host was too busy to judge timing in a period. Safety checks must not call it.
+func (h *history) isTooBusy(from, to int64) bool {
+	return float64(h.stalled(from, to)) > maxStalledShare*float64(to-from)
+}
+
 // isStalled reports whether a process, or the server, was stalled between two times.
 func (h *history) isStalled(who string, from, to int64) bool {
 	return slices.ContainsFunc(h.stalls, func(s event) bool {

@@ -37,6 +37,8 @@ type summary struct {
 	violations int
 	announced  map[string]int // violations that a failover explains, by promise
 
+	periods, busyPeriods int // fault-free periods, and those in which the host was too busy to judge timing
+
 	scenes                 int
 	sceneTime, sceneStalls int64 // the oracles judge little of what happens during a stall
 	failedAdoptions        int   // while replicas hung
@@ -68,6 +70,12 @@ func (s *summary) add(h *history, violations int) {
 	s.calls += len(h.calls)
 	if !h.Scenes {
 		s.steps += len(h.seen().steps)
+	}
+	for _, q := range h.quiets {
+		s.periods++
+		if h.isTooBusy(q.At, q.Until) {
+			s.busyPeriods++
+		}
 	}
 	for _, scene := range h.scenes {
 		s.addScene(h, scene)
@@ -251,6 +259,9 @@ func (s *summary) print(w io.Writer) {
 		for _, promise := range slices.Sorted(maps.Keys(s.announced)) {
 			line("  %4d %s", s.announced[promise], promise)
 		}
+	}
+	if s.busyPeriods > 0 {
+		line("TIMING INCONCLUSIVE: the host was too busy in %d of %d fault-free periods; rerun on an idle host. All safety checks were applied.", s.busyPeriods, s.periods)
 	}
 	line("%d violations", s.violations)
 }
