@@ -63,9 +63,11 @@ func (r *lockedRun) run(ctx context.Context) error {
 		return err
 	}
 	defer own.Close()
-	trace := cmp.Or(own.Trace(r.name), &lockkeeper.Trace{})
-	trace.Wait = r.begun
-	r.locks, err = lockkeeper.New(conn, r.LockConfig(conn, lockkeeper.Config{TTL: r.ttl, Margin: r.margin(), Trace: trace, Logger: r.clientLog()}))
+	cfg := r.leaseConfig()
+	cfg.Logger = r.clientLog()
+	cfg.Trace = cmp.Or(own.Trace(r.name), &lockkeeper.Trace{})
+	cfg.Trace.Wait = r.begun
+	r.locks, err = lockkeeper.New(conn, r.LockConfig(conn, cfg))
 	if err != nil {
 		return err
 	}
@@ -82,6 +84,11 @@ func (r *lockedRun) run(ctx context.Context) error {
 	}
 	conn.Does("") // during an outage, renewals wait
 	return r.under(context.WithoutCancel(ctx), lease)
+}
+
+// leaseConfig returns the settings that decide when a lease expires.
+func (r *lockedRun) leaseConfig() lockkeeper.Config {
+	return lockkeeper.Config{TTL: r.ttl, Margin: r.margin()}
 }
 
 // patience describes what run does if Redis does not answer before it has the lock.

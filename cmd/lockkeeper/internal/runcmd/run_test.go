@@ -286,13 +286,13 @@ func TestRunLosesItsKey(t *testing.T) {
 	}
 }
 
-// TestRunLosesRedis: the command ends before another process can get the lock.
+// TestRunLosesRedis: with the default --grace, the command ends before another process can get the lock.
 func TestRunLosesRedis(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
-	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "15s", "--grace", "100ms", "x", "--", "sh", "-c", stubborn)
+	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
 	pid := pid(p)
 	proxy.Swallow()
 	redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })

@@ -1,0 +1,82 @@
+package runcmd
+
+import (
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
+)
+
+// With the default --grace, which is also the longest, SIGKILL leaves at least a tenth of the TTL for clock drift.
+func TestKillDeadlinePrecedesKeyExpiry(t *testing.T) {
+	for _, ttl := range []time.Duration{time.Second, cli.DefaultRunTTL, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			r := parseRun(t, "--ttl", ttl.String(), "x", "--", "true")
+			server := lockkeepertest.NewMemory()
+			locks, err := lockkeeper.New(server, r.leaseConfig())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer locks.Close(t.Context())
+			lease, err := locks.Mutex("x").Try(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			command := r.newChild(lease)
+			if command.Latest == nil {
+				t.Fatal("the lease does not bound SIGKILL")
+			}
+			time.Sleep(ttl / 2) // the deadline must follow renewals
+			if grace := command.Latest().Sub(lease.Deadline()); grace != ttl/6 {
+				t.Errorf("--ttl %s: SIGKILL is due %s after the lease expires, want %s", ttl, grace, ttl/6)
+			}
+			if spare := server.TTL("lockkeeper:x") - time.Until(command.Latest()); spare < ttl/10 {
+				t.Errorf("--ttl %s: SIGKILL is due %s before the key expires, want at least %s", ttl, spare, ttl/10)
+			}
+		})
+	}
+}
+
+func parseRun(t *testing.T, args ...string) *lockedRun {
+	t.Helper()
+	var flags lockedFlags
+	c := new(cobra.Command)
+	flags.addTo(c)
+	if err := c.ParseFlags(args); err != nil {
+		t.Fatal(err)
+	}
+	r, err := newLockedRun(new(cli.App), c, c.Flags().Args(), &flags)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// A lockkeeper process that resumes with less than the grace period left must kill its command immediately.
+func TestRunFrozenUntilJustBeforeExpiry(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a whole TTL")
+	t.Parallel()
+	server := redistest.Start(t)
+	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
+	pid := pid(p)
+	p.Send(syscall.SIGSTOP)
+	redistest.Until(t, "less than the grace period of 5 s is left", func() bool { return script.Number(server.Do(t, "PTTL", "lockkeeper:x")) < 4000 })
+	p.Send(syscall.SIGCONT)
+	redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
+	if alive(t, pid) {
+		t.Error("the command outlived its lock")
+	}
+	if code := p.ExitCode(); code != cli.ExitLost {
+		t.Errorf("exit code %d, want %d", code, cli.ExitLost)
+	}
+}
