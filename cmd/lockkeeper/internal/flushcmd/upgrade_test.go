@@ -35,6 +35,9 @@ func TestUpgradeFlush(t *testing.T) {
 		if first.IsBefore("7211ad763472") { // the test goes both ways; that release has take
 			t.Run("take", func(t *testing.T) { testMixedTake(t, first) })
 		}
+		if !cmp.Or(first, second).IsBefore("7211ad763472") {
+			t.Run("both take", func(t *testing.T) { testBothVersionsTake(t, first, second) })
+		}
 	})
 }
 

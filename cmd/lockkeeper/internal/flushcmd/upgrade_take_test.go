@@ -1,0 +1,51 @@
+package flushcmd
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// testBothVersionsTake alternates between two versions that consume the same keys. Each worker is killed while entries
+// are pending. The next one must continue from its checkpoint, without a halt and without reporting a loss.
+func testBothVersionsTake(t *testing.T, first, second clitest.Version) {
+	// Only a job with a mirror mapping reports a missing checkpoint row.
+	const mirror = `  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {points: int64}}`
+	s := clitest.NewStage(t, "")
+	s.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+s.Database+"\n"+clitest.TakenMappings+mirror)
+	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
+	s.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 0, 0); CREATE TABLE event (n integer)")
+	first.Program(t, s.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
+	written := 0
+	write := func() {
+		for range 20 {
+			written++
+			s.App.SetPoints(1, written)
+			s.Server.Do(t, "HINCRBY", "views", "post_1", "1")
+			s.Server.Do(t, "INCR", "likes:1")
+			s.Server.Do(t, "RPUSH", "log", fmt.Sprintf(`{"n": %d}`, written))
+		}
+	}
+	for _, v := range []clitest.Version{first, second, first} {
+		write()
+		p := v.Start(t, s.Args("run")...)
+		p.Says("term began")
+		for _, query := range []string{
+			"SELECT points FROM player", "SELECT views FROM post", "SELECT likes FROM post", "SELECT count(*) FROM event", "SELECT count(DISTINCT n) FROM event",
+		} {
+			redistest.Until(t, fmt.Sprint(query, " returns ", written), func() bool { return rows(t, s.App.DB, query) == strconv.Itoa(written) })
+		}
+		if control := fmt.Sprint(s.Server.Do(t, "HGETALL", lockKey+":control")); strings.Contains(control, "loss:") {
+			t.Errorf("the job reports a loss: %s", control)
+		}
+		write()
+		p.Signal(syscall.SIGKILL)
+		expireLock(s)
+	}
+}
