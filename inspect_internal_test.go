@@ -36,6 +36,7 @@ func TestHolderInWords(t *testing.T) {
 		"nobody":                          {},
 		"a holder that is not Lockkeeper": {Foreign: true},
 		"host/7 (fence 5)":                {Owner: "x", Fence: 5, Label: "host/7"},
+		`"a\u202eb" (fence 5)`:            {Owner: "x", Fence: 5, Label: "a\u202eb"},
 	} {
 		if got := h.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)

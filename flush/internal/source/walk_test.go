@@ -246,3 +246,16 @@ func TestOwnKeysAreNoData(t *testing.T) {
 	w.WantRows("SELECT id, name FROM player", "player:1 Ann")
 	w.WantDirtyAndParked(0, 0)
 }
+
+func TestScanFindsKeysWithGlobCharacters(t *testing.T) {
+	t.Parallel()
+	m := flushtest.ScannedPlayers()
+	m.Keys = `App\Player[eu]:{id}`
+	for name, rdb := range map[string]redis.UniversalClient{"server": flushtest.StartRedis(t), "cluster": flushtest.StartCluster(t).Client} {
+		w := flushtest.NewWorld(t, rdb, m)
+		w.Do("HSET", `App\Player[eu]:1`, "name", "Ann")
+		if found := w.Resync(); found.Keys != 1 {
+			t.Errorf("%s: the scan found %d keys, want 1", name, found.Keys)
+		}
+	}
+}

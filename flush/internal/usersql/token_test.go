@@ -29,3 +29,11 @@ func TestSyntaxDecidesWhatIsAParameter(t *testing.T) {
 		}
 	}
 }
+
+func TestNameRemovesDoubledQuotes(t *testing.T) {
+	for text, want := range map[string]string{`"a""b"`: `a"b`, "`a``b`": "a`b"} {
+		if got := (usersql.Token{Kind: usersql.Quoted, Text: text}).Name(); got != want {
+			t.Errorf("%s is read as %s, want %s", text, got, want)
+		}
+	}
+}

@@ -108,7 +108,7 @@ func find(t *testing.T, server *redistest.Server, use rights.Use, have []string)
 // TestUserNames: redis-cli can read any name of a user.
 func TestUserNames(t *testing.T) {
 	for user, want := range map[string]string{
-		"locks": "locks", "größe": "größe", "two words": `"two words"`, `it's "me"`: `"it's \"me\""`, `a\b`: `"a\\b"`,
+		"locks": "locks", "it's": `"it's"`, "größe": "größe", "two words": `"two words"`, `it's "me"`: `"it's \"me\""`, `a\b`: `"a\\b"`,
 		"a\nb\xff": `"a\x0ab\xff"`, "a\u202eb": `"a\xe2\x80\xaeb"`,
 	} {
 		for _, line := range []string{rights.Grant(user, []string{"+get"}), rights.Locks("").Rule(user)} {

@@ -1,0 +1,29 @@
+package text
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Operators paste printed commands into a shell, so bash must read each word back unchanged.
+func TestShellWordRoundTrip(t *testing.T) {
+	words := []string{"", "~", "*", "#", "{a,b}", "\xff", "\\\"\n"}
+	for c := rune(1); c < 128; c++ {
+		words = append(words, "a"+string(c)+"b", "\n"+string(c)+"b")
+	}
+	line := `printf '%s\0'`
+	for _, word := range words {
+		line += " " + ShellWord(word)
+	}
+	bash := exec.Command("bash", "-O", "failglob", "-c", line)
+	bash.Dir = t.TempDir()
+	out, err := bash.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %q", err, out)
+	}
+	if got := strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"); !slices.Equal(got, words) {
+		t.Errorf("bash read\n%q\nwant\n%q", got, words)
+	}
+}
