@@ -2,7 +2,7 @@
 
 SHELL    := bash
 FUZZTIME ?= 10s
-HISTORIES ?= 20000
+HISTORIES ?= 6000
 SEED      := $(or $(SEED),$(shell date +%s))
 
 # Users import and install the module in the root. lab has benchmarks and long tests. The others are the former paths
@@ -23,7 +23,7 @@ lab = go build -C lab $(2) -o ../bin/$(1) ./$(1) && bin/$(1) $(ARGS)
 # Only make test and make demo keep the user's flags, to share what the README's go run has compiled.
 USER_GOFLAGS := $(GOFLAGS)
 export GOFLAGS += -trimpath
-vet lint test-install test-plain-%: export CGO_ENABLED := 0
+vet lint test-install histories test-plain-%: export CGO_ENABLED := 0
 test demo: export GOFLAGS := $(USER_GOFLAGS)
 
 # Most of a first make test is compiling, which is faster with fewer garbage collections.
@@ -58,11 +58,18 @@ lint: vet ## gofmt, go vet and staticcheck in every module
 # linking is faster without symbols for a debugger, and stack traces still have line numbers.
 gotest = $(if $(filter test-race-%,$@),CGO_ENABLED=0) go run -C lab gotest.tools/gotestsum --format-hide-empty-pkg --hide-summary=$(if $(SKIPPED),none,skipped) \
 	--post-run-command '../scripts/counts.sh $@' --raw-command -- \
-	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 60m -ldflags='-s -w'
+	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off $(CACHING) -p 4 -parallel 4 -timeout 60m -ldflags='-s -w'
+
+# Outside CI, make test reuses the results of unchanged packages. The pattern of -skip matches no test. It is part of
+# the cache key, so a change to the servers or the environment runs all tests again.
+CACHING = -count=1
+ifndef CI
+test: CACHING = -skip=^environment-$(shell scripts/test-environment.sh)
+endif
 
 # The packages that take longest start first.
 ALL_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush . ./schedule ./...
-PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/internal/(dialect|memredis|store)$$')
+PACKAGES      = $$($(ALL_PACKAGES) | grep -v /packaging)
 
 # A test that is too long for this says so itself, with package internal/testcost.
 test: deps ## the quick tests of the lock, the schedule, the flush, the commands and the adapters, on real servers; SKIPPED=1 lists the skipped tests
@@ -160,10 +167,17 @@ soak: deps-race ## every kind of lock with every setting, then ten minutes of fa
 chaos-flush: deps ## three minutes of faults on the flush with each database; ARGS='-duration 1h -db postgres -seed N'
 	@$(call lab,flushchaos)
 
-histories: ## clients under a fake clock and the flush in simulation, HISTORIES (20000) of each from SEED on, about 20 minutes
-	@echo "from seed $(SEED) on"
-	cd lab && LOCKKEEPER_PIPE_HISTORIES=$(HISTORIES) LOCKKEEPER_PIPE_SEED=$(SEED) go test -count=1 -v -timeout 5h -run '^TestHistories$$' ./pipe
-	LOCKKEEPER_SIM_SCHEDULES=$(HISTORIES) LOCKKEEPER_SIM_SEED=$(SEED) go test -count=1 -timeout 5h -v -run '^TestSimulation(OfTake)?$$' ./flush
+# Each of the five flush simulations gets a third as many seeds as the lock, so that both halves take equally long.
+histories: export LOCKKEEPER_PIPE_SEED = $(SEED)
+histories: export LOCKKEEPER_PIPE_HISTORIES = $(HISTORIES)
+histories: export LOCKKEEPER_SIM_SEED = $(SEED)
+histories: export LOCKKEEPER_SIM_SCHEDULES = $(shell echo $$((($(HISTORIES) + 2) / 3)))
+histories: deps ## every simulation with fresh seeds, about 10 minutes; HISTORIES (6000) sets the size, and SEED replays a run
+	@echo "replay with: make histories SEED=$(SEED) HISTORIES=$(HISTORIES)"
+	go test -C lab -vet=off -count=1 -timeout 5h -v -run '^TestHistories$$' ./pipe
+	go test -vet=off -count=1 -timeout 5h -v -run '^Test(Simulation(Of.*)?|PassLeavesNothing)$$' ./flush
+	go test -vet=off -count=1 -run '^Test(Fleet|NoLocalTimeTwice|BatchesAgreeWithSingleRequests|ScriptsAgreeInMemory)$$' \
+		./schedule ./schedule/internal/jobstore ./internal/lockproto
 
 fuzz: ## every fuzz function of every module for FUZZTIME (10s)
 	@FUZZTIME=$(FUZZTIME) scripts/fuzz.sh $(MODULES)

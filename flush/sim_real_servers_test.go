@@ -191,14 +191,14 @@ func (s *simulation) diverged() (n int) {
 func simulate(t *testing.T, w *flushtest.World, runs int, plant func(*simulation)) (diverged, wentBack int) {
 	t.Helper()
 	refused := 0
-	for seed := range runs {
+	for _, seed := range testcost.Seeds(t, runs) {
 		w.Do("FLUSHALL")
 		storetest.Exec(t, w.DB, "DELETE FROM player")
 		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_fence")
 		w.NewSession() // binds the database, whose identity the tapped sink hides
 		s := &simulation{
 			World: w,
-			dice:  rand.New(rand.NewPCG(uint64(seed), 7)),
+			dice:  rand.New(rand.NewPCG(seed, 7)),
 			seen:  make(map[string]int),
 		}
 		if plant != nil {

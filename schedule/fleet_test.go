@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -232,7 +233,7 @@ func TestFleet(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		f := &fleet{
-			t: t, rnd: rand.New(rand.NewPCG(6, 5)), server: newFakeServer(),
+			t: t, rnd: rand.New(rand.NewPCG(6+testcost.Seeds(t, 1)[0], 5)), server: newFakeServer(),
 			active: make(map[string]*process), starts: make(map[int64]int), effects: make(map[int64][]effect),
 			cutOff: make(map[*process]time.Time),
 		}

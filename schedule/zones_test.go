@@ -213,11 +213,11 @@ func TestRunAtAnotherTimeIsTold(t *testing.T) {
 func TestNoLocalTimeTwice(t *testing.T) {
 	testcost.Bulk(t)
 	berlin, london := zone(t, "Europe/Berlin"), zone(t, "Europe/London")
-	seeds := uint64(40)
+	seeds := 40
 	if testing.Short() {
 		seeds = 10
 	}
-	for seed := range seeds {
+	for _, seed := range testcost.Seeds(t, seeds) {
 		bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
 			rnd := rand.New(rand.NewPCG(seed, 3))
 			time.Sleep(time.Duration(80+rnd.IntN(220)) * 24 * time.Hour)

@@ -449,11 +449,11 @@ func TestScriptsAgreeInMemory(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	w := newTwin(t)
-	seeds := uint64(40) // make fuzz plays more
+	seeds := 40 // make fuzz plays more
 	if testing.Short() {
 		seeds = 10
 	}
-	for seed := range seeds {
+	for _, seed := range testcost.Seeds(t, seeds) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		moves := make([]byte, 250)
 		for i := range moves {
