@@ -130,17 +130,19 @@ func (w *world) checkShaped(row *Row) {
 	}
 }
 
-// checkRemoved finds rows whose fields are gone. No resync finds a key that Redis has lost together with its digest.
-func (w *world) checkRemoved() {
+// findSurplusRow describes a row whose field is gone, or returns "". No resync finds a key that Redis has lost
+// together with its digest.
+func (w *world) findSurplusRow() string {
 	fields := w.redis.Peek("seen").Fields
 	if w.takes.wasRemoved == nil || (len(fields) == 0 && (w.events.losses != nil || w.takes.wasRestored)) {
-		return
+		return ""
 	}
 	for id := range w.db.items.seen {
 		if field := fmt.Sprint(id); fields[field] == "" && !w.isParked(simEntryName("seen", field)) {
-			w.fail("%s: the field %d is gone, and the rows are %v", diverged, id, w.db.items.seen)
+			return fmt.Sprintf("the field %d is gone", id)
 		}
 	}
+	return ""
 }
 
 func (s simSink) rowFinder() batch.RowFinder { return s }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -72,7 +73,6 @@ func (w *world) runTakes() {
 	w.checkLossIsReported()
 	w.checkSeen()
 	w.checkKeptKeys()
-	w.checkRemoved()
 	w.crashAll()
 }
 
@@ -206,13 +206,33 @@ func (w *world) checkSeen() {
 		_, _ = w.admin.Resync(context.Background(), "seen", nil)
 		w.settleTakes()
 	}
+	// After two slow scans in a row, the worker sleeps nine times as long as the faster one. It must wake up by itself.
+	deadline := time.Now().Add(maxScanSleep)
+	for w.failure == "" {
+		difference := cmp.Or(w.findStaleRow(), w.findSurplusRow())
+		if difference == "" {
+			return
+		}
+		if time.Now().After(deadline) {
+			w.fail("%s: %s, and the rows are %v", diverged, difference, w.db.items.seen)
+		}
+		w.settleTakes()
+	}
+}
+
+// maxScanSleep allows for two consecutive scans that each stalled for half a minute.
+const maxScanSleep = job.PollRest * 30 * time.Second
+
+// findStaleRow describes a field whose row is missing or has another value, or returns "".
+func (w *world) findStaleRow() string {
 	for field, value := range w.redis.Peek("seen").Fields {
 		id, _ := strconv.ParseInt(field, 10, 64)
 		n, exists := w.db.items.seen[id]
 		if (!exists || fmt.Sprint(n) != strings.TrimPrefix(value, simPadding)) && !(id == refusedEvery && w.isParked(simEntryName("seen", field))) {
-			w.fail("%s: the field %s is %s, and the rows are %v", diverged, field, value, w.db.items.seen)
+			return fmt.Sprintf("the field %s is %s", field, value)
 		}
 	}
+	return ""
 }
 
 // The events that a census counts for these schedules, beside those of counted.
