@@ -121,7 +121,7 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 	case over && (c.countsReplicas() || w.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry), mayConnectTooLong:
 		all = append(all, "unavailable")
 	}
-	if over && c.from < p.born+oracle.Time(10*w.latency) { // it connects, and InProcess has told it that the server is near
+	if over && c.from < max(p.born+oracle.Time(10*w.latency), p.firstReply) { // it connects, and InProcess has told it that the server is near
 		all = append(all, "unavailable")
 	}
 	if w.maxQueue > 0 && (c.how == byAcquire || c.how == byDo) {

@@ -46,6 +46,8 @@ type process struct {
 	live    bool                  // its subscription works
 	closing bool
 	dead    bool
+
+	firstReply oracle.Time // when a script first succeeded
 }
 
 // A knowledge is the state of a lock as its process knows it.
@@ -121,7 +123,7 @@ func (s *slot) replace() {
 	s.count++
 	p := &process{
 		w: w, name: fmt.Sprintf("p%d.%d", s.index, s.count), margin: w.margins[s.index],
-		known: make(map[string]*knowledge), born: w.now(),
+		known: make(map[string]*knowledge), born: w.now(), firstReply: oracle.Never,
 	}
 	p.link = w.server.link(p.name, source(w.seed, 4, uint64(s.index), uint64(s.count)))
 	conn := p.connect(w.rueidis[s.index])

@@ -146,6 +146,9 @@ func (w *world) answered(q *query, reply any, err error) {
 	if q.waits() {
 		q.p.on(q.lock).asking--
 	}
+	if err == nil {
+		q.p.firstReply = min(q.p.firstReply, now)
+	}
 	if reply == (skipped{}) {
 		return
 	}
@@ -203,7 +206,8 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 	case err != nil, reply == int64(0): // 0: the ticket is gone
 	case word == "late":
 		q.p.on(q.lock).ranLate = now
-		if o.heldSent > 0 {
+		w.note(q.p.name, "is told: too late", q.lock, o.token)
+		if o.heldSent > 0 || q.sent < q.p.on(q.lock).answeredSent {
 			told = toldLate
 		}
 	case word == "held" || word == "full" || word == "paused":
