@@ -112,3 +112,12 @@ func TestIsOldCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyInAnotherSchemaIsNotAdmitted(t *testing.T) {
+	own := Location{Name: "app", Schema: "public", Server: "db", Instance: "db-1"}
+	staging := own
+	staging.Schema = "staging"
+	if all := (Locations{Current: own}); !all.Admits(own) || all.Admits(staging) {
+		t.Error("only the job's own schema must be admitted")
+	}
+}

@@ -165,3 +165,16 @@ func TestOperatorsPauseOutlastsEdits(t *testing.T) {
 	w.Pass()
 	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
 }
+
+func TestEditThatStartsDeletingRowsIsPaused(t *testing.T) {
+	t.Parallel()
+	updates := flushtest.Players()
+	updates.Write = flush.Update
+	updates.Create = false
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players())
+	w.EditMappings(updates)
+	w.Pass()
+	w.EditMappings(flushtest.Players())
+	w.Pass()
+	w.WantPauses("player*")
+}
