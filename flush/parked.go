@@ -12,35 +12,38 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A Parked is a key that is not flushed, and the reason.
+// Parked describes a Redis key or entry in the job's dead-letter queue, and why it couldn't be flushed.
 type Parked struct {
 	Key     string `json:"key"`
-	Table   string `json:"table,omitempty"` // "" if no mapping fits the key
+	Table   string `json:"table,omitempty"` // empty if no mapping matches the key
 	Column  string `json:"column,omitempty"`
 	Reason  string `json:"reason"`
-	Code    string `json:"code,omitempty"`  // the database's code, if it refused the row
-	Entry   string `json:"entry,omitempty"` // ID of the parked entry, field, member or element; the others of the key are flushed
-	Version string `json:"version"`         // of the change that could not be written
+	Code    string `json:"code,omitempty"`  // the database's error code, if it rejected the row
+	Entry   string `json:"entry,omitempty"` // the parked entry, field, member or element; the rest of the key is flushed
+	Version string `json:"version"`         // the version of the change that failed
 
 	Attempts int       `json:"attempts"` // how many times it was parked
-	First    time.Time `json:"first"`    // when it was parked first, by the clock of Redis
+	First    time.Time `json:"first"`    // when it was first parked, by the Redis clock
 	Last     time.Time `json:"last"`
 
-	// Taken says that the entry has left Redis, and is kept in the table lockkeeper_parked. Field is the name of a
-	// field or member, and Value the beginning of the value. Both are quoted as in Go if they are not UTF-8.
+	// Taken reports that the entry was consumed from Redis and is stored in the lockkeeper_parked table. Field is
+	// the field name or member, and Value is the start of the value. Either is quoted in Go syntax if it isn't
+	// valid UTF-8.
 	Taken bool   `json:"taken,omitempty"`
 	Field string `json:"field,omitempty"`
 	Value string `json:"value,omitempty"`
 
-	// MayBeWritten says that the entry was on its way at a restore, see ErrRestored. A retry could write it twice.
+	// MayBeWritten reports that the entry is in doubt: it was in flight during a restore, so a retry could write it
+	// twice. See ErrRestored.
 	MayBeWritten bool `json:"may_be_written,omitempty"`
 
-	// MayOverwrite says that a retry could overwrite newer values: the entry has left Redis, and its mapping replaces
+	// MayOverwrite reports whether a retry could overwrite newer values: the entry has left Redis, and its mapping replaces
 	// column values, runs custom code, or is unknown. The row itself is not checked.
 	MayOverwrite bool `json:"may_overwrite,omitempty"`
 
-	// Unlisted is not 0 if this is no single entry, but stands for so many taken ones. Redis lists only the oldest 10,000.
-	// A drop of it drops those entries, and a retry retries all that its mapping has parked.
+	// Unlisted, if nonzero, is the number of consumed entries that this record summarizes, because Redis lists only
+	// the oldest 10,000. Dropping the record drops those entries. Retrying it retries everything that its mapping
+	// has parked.
 	Unlisted int `json:"unlisted,omitempty"`
 
 	kind string // see ledger.Cause
@@ -55,11 +58,11 @@ func newParked(p ledger.Parked) Parked {
 	}
 }
 
-// Name returns the name for GetParked: the key, and for an entry of a stream also its ID.
+// Name returns the name to pass to [Engine.GetParked]: the Redis key, plus the ID for a stream entry.
 func (p *Parked) Name() string { return ledger.ParkedName(p.Key, p.Entry) }
 
-// EachParked calls f for every parked key, in no order, until f returns false. It may miss a
-// key that is parked meanwhile, and may pass a key twice.
+// EachParked calls f for each parked key, in no particular order, until f returns false. It may visit a key twice,
+// or miss one that is parked during the iteration.
 func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
 	enough := errors.New("f wants no more keys")
 	err := e.job.Ledger.EachParked(ctx, func(stored []ledger.Parked) error {
@@ -80,7 +83,7 @@ func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
 	return err
 }
 
-// GetParked returns the parked keys with these names. It leaves out those that are not parked.
+// GetParked looks up parked keys by name. Names that aren't parked are omitted from the result.
 func (e *Engine) GetParked(ctx context.Context, names ...string) ([]Parked, error) {
 	list, err := e.job.Ledger.GetParked(ctx, names)
 	if err != nil {
@@ -117,16 +120,18 @@ func (e *Engine) readWriteOrder(ctx context.Context) (meaning.WriteOrder, error)
 	return meaning.RecordedWriteOrder(status.Control), nil
 }
 
-// RetryParked marks parked keys again, as changed or deleted like before, and returns how many
-// it has marked. Each key stays parked until it is flushed. Keys that are marked already, or
-// no longer parked, are left alone. Retrying an entry can overwrite newer values, see Parked.MayOverwrite.
+// RetryParked marks parked keys as dirty again, repeating the original update or delete, and returns the number
+// marked. Each key stays parked until it is flushed. Keys that are already dirty or aren't parked are skipped.
+// Retrying a consumed entry can overwrite newer values. See Parked.MayOverwrite.
 func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
 	return e.job.Ledger.RetryParked(ctx, lists.Map(list, func(p Parked) string { return p.Name() }))
 }
 
-// DropParked forgets parked keys, and returns how many. Their rows stay as they are, and a
-// later change of a key is flushed like any other. A key that was parked again since it was
-// read stays parked. The active process deletes a taken entry for good.
+// DropParked removes keys from the dead-letter queue and returns the number removed. For a consumed entry, the
+// active worker permanently deletes the data.
+//
+// Rows are left unchanged, and later changes to the keys are flushed normally. A key that was parked again after
+// you read it stays parked.
 func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 	dropped := 0
 	for chunk := range slices.Chunk(list, source.MaxKeys) {
