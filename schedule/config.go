@@ -12,30 +12,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Config says how a Scheduler works.
+// Config configures a [Scheduler].
 type Config struct {
-	// Name names the schedule: all processes with the same name and prefix share its jobs. 1 to 100 bytes
-	// without braces, slashes, white space and control characters.
+	// Name identifies the schedule. Schedulers with the same name and key prefix share its jobs. It must be 1 to
+	// 100 bytes long, with no braces, slashes, whitespace or control characters.
 	Name string
 
-	// Label names this process to people. "" is the host's name and the process's number. At most 256
-	// bytes, without control characters.
+	// Label is a human-readable name for this scheduler, up to 256 bytes long with no control characters. It
+	// defaults to the hostname and process ID.
 	Label string
 
-	// Runs is how many runs of each job are kept in its history. 0 is 100; at most 10,000.
+	// Runs is the number of runs to keep in each job's history, up to 10,000. Zero means 100.
 	Runs int
 
-	// RunTTL is the TTL of a guarded job's lock during a run, if it is longer than the client's, so that the run survives
-	// a longer outage of Redis. It shrinks to the client's TTL as the next tick comes near, so a crash delays no tick
-	// further. It can't exceed the client's FailoverPause. A leader always has the client's TTL.
+	// RunTTL extends the TTL of a guarded job's lock during a run, so that the run can survive a longer Redis
+	// outage. It applies only if it is longer than the client's TTL, and can't exceed the client's
+	// FailoverPause. Leader jobs always use the client's TTL.
+	//
+	// As the next tick approaches, the TTL shrinks back to the client's, so RunTTL does not add to that tick's
+	// delay after a crash.
 	RunTTL time.Duration
 
-	// Now is the wall clock of this process and decides when a tick is due. nil is time.Now.
+	// Now returns the wall clock time, which determines when ticks are due. If nil, time.Now is used.
 	Now func() time.Time
 
-	// Logger gets runs, failures, and processes with other jobs. An unreachable Redis is logged at level
-	// Debug, once for each job and request: the owner of the connection can log it once for all. nil logs
-	// nothing.
+	// Logger logs runs, failures and schedulers whose jobs differ. If nil, nothing is logged.
+	//
+	// Failures to reach Redis occur once per job and request, so they are logged at Debug level. The code that
+	// owns the connection can log the outage once instead.
 	Logger *slog.Logger
 }
 
@@ -55,7 +59,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// The default of Config.Runs, and its largest value.
+// Default and maximum values of Config.Runs.
 const (
 	DefaultRuns = 100
 	MaxRuns     = 10_000

@@ -9,25 +9,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// A Pause stops the ticks of a job.
+// A Pause records who paused a job, when and why. See [Scheduler.Pause].
 type Pause struct {
 	Reason string    `json:"reason,omitempty"`
 	By     string    `json:"by,omitempty"`
 	Since  time.Time `json:"since"`
 }
 
-// A Request asks for one run of a job, in addition to its ticks.
+// A Request is a manual trigger for one extra run of a job. See [Scheduler.Trigger].
 type Request struct {
 	Reason string    `json:"reason,omitempty"`
 	By     string    `json:"by,omitempty"`
 	At     time.Time `json:"at"`
 }
 
-// Trigger asks for one run of a job as soon as possible, even if the job is paused. It does not wait for
-// the run. The process that runs the job hears of the request at once, or within seconds, and keeps
-// MinHold. The run happens at most once: if its process dies during the run, it is not repeated. Of
-// several requests that no process has taken yet, only the latest counts. Trigger returns the time of the
-// request by the server's clock, which is the run's Scheduled.
+// Trigger requests one run of a job as soon as possible, even if the job is paused, and returns without
+// waiting for it. The result is the time of the request on the Redis clock, which becomes the run's
+// Scheduled time.
+//
+// The request reaches a scheduler immediately or within seconds, and Job.MinHold still applies. A new
+// request replaces one that is still pending. A triggered run happens at most once: it is not rerun if its
+// scheduler crashes.
 func (s *Scheduler) Trigger(ctx context.Context, job string, r Request) (time.Time, error) {
 	if _, err := s.findJob(job); err != nil {
 		return time.Time{}, err
@@ -35,8 +37,9 @@ func (s *Scheduler) Trigger(ctx context.Context, job string, r Request) (time.Ti
 	return s.store.Trigger(ctx, job, jobstore.Request(r))
 }
 
-// Pause stops the ticks of a job on all machines, within seconds, until Resume. A run in progress
-// continues. Redis forgets a pause if no process has run the schedule for 90 days.
+// Pause suspends a job's ticks on all hosts until [Scheduler.Resume] is called. It takes effect within
+// seconds, and does not interrupt a run in progress. The pause expires if no scheduler runs the schedule for
+// 90 days.
 func (s *Scheduler) Pause(ctx context.Context, job string, p Pause) error {
 	if _, err := s.findJob(job); err != nil {
 		return err
@@ -48,8 +51,8 @@ func (s *Scheduler) Pause(ctx context.Context, job string, p Pause) error {
 	return s.store.Pause(ctx, job, jobstore.Pause(p))
 }
 
-// Resume ends the pause of a job. Ticks during the pause are not caught up. Resuming a job that is not
-// paused changes nothing.
+// Resume resumes a paused job, without catching up on ticks that fell within the pause. It has no effect if
+// the job is not paused.
 func (s *Scheduler) Resume(ctx context.Context, job string) error {
 	if _, err := s.findJob(job); err != nil {
 		return err
@@ -57,20 +60,24 @@ func (s *Scheduler) Resume(ctx context.Context, job string) error {
 	return s.store.Resume(ctx, job)
 }
 
-// Forget deletes what Redis has of the jobs of this scheduler: their ticks, pauses, requests, histories and output.
-// It is for jobs that no process runs any more. A process that does run one reports the last tick that it
-// knows, as after a loss of data. Locks that are held stay.
+// Forget deletes the recorded ticks, pauses, requests, history and output of this scheduler's jobs from
+// Redis. It does not delete locks that are held.
+//
+// Use it for retired jobs. A scheduler that still runs one of them restores its last known tick, as it would
+// after data loss.
 func (s *Scheduler) Forget(ctx context.Context) error {
 	return s.forEach(s.jobs(), func(_ int, r *runner) error { return s.store.Forget(ctx, r.Name) })
 }
 
-// Stop asks the process that has a run to end it, and does not wait for that. run is the ID of any attempt
-// of the run, see JobStatus.Current. The process hears of the request at once, or within seconds, and ends
-// the context of the run with a StopError. No further attempt begins, and no leader repeats the run, even
-// if its process dies. Other ticks and requests of the job run as usual. The history names By and Reason.
+// Stop asks the scheduler that is executing a run to stop it, and returns without waiting. The run argument
+// is the ID of any of the run's attempts; see [JobStatus.Current].
 //
-// The error matches ErrNoRun if that run is over, and ErrUnstoppable if its process can't hear the request.
-// Nothing has changed then.
+// That scheduler receives the request immediately or within seconds, and cancels the run's context with a
+// [StopError]. The run is not retried, and no leader reruns it, even if its scheduler crashes. The history
+// records stop.By and stop.Reason. The job's other ticks and triggers are unaffected.
+//
+// The error matches [ErrNoRun] if the run has already ended, or [ErrUnstoppable] if its scheduler does not
+// support stop requests. In both cases, Stop has no effect.
 func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error {
 	r, err := s.findJob(job)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package schedule runs jobs at their times on several machines as if they were one: one process
-// runs each tick of a job, and machines may come, go and die.
+// Package schedule is a distributed cron for Go functions. Every host runs a [Scheduler] with the same jobs,
+// and each scheduled time of a job, called a tick, runs on one of them. Hosts can join, leave or crash.
 //
 //	nightly, err := schedule.New(locks, schedule.Config{Name: "nightly"},
 //		schedule.Job{Name: "report", When: schedule.Cron("30 2 * * MON-FRI", berlin), Run: report},
@@ -8,57 +8,70 @@
 //	if err != nil {
 //		return err
 //	}
-//	return nightly.Run(ctx) // on as many machines as you like; until ctx ends
+//	return nightly.Run(ctx) // run on every host; blocks until ctx is canceled
 //
-// For jobs that are commands there is lockkeeper schedule, which needs no Go.
+// To schedule commands without writing Go, use "lockkeeper schedule".
 //
-// # Two kinds of jobs
+// # Guarded jobs
 //
-// A job is guarded unless it sets Leader: the first process at a tick runs it. The server remembers the
-// last tick that began, by its scheduled time, so a process whose clock is seconds late does not run it
-// again. A tick runs at most once, whatever happens. If its process dies during the run, the work is not
-// done, and another process tells Job.Ended. Config.RunTTL lets a run survive a longer outage of Redis.
+// By default, a job is guarded: the first scheduler to claim a tick runs it, and each tick runs at most
+// once. Redis records the scheduled time of the last tick that started, so a scheduler whose clock is a few
+// seconds slow does not repeat it.
 //
-// With Job.Leader one process is elected and runs all ticks. When it stops, a standby takes over within
-// milliseconds; when it dies, within the TTL of the client's locks and a second. The server remembers the
-// last finished tick. A tick that was begun but not finished begins again, so each tick runs at least
-// once, unless the next tick has come by then and replaces it. A tick runs twice only if its process did
-// the work, and then died or lost the lock before the server heard of it. A store that must not see the
-// work twice can check the fence of Tick.Lease, see package sqlfence, and remember Tick.Scheduled. A tick
-// on which five processes in a row have died is given up.
+// If a scheduler crashes during a run, the work is left unfinished, and another scheduler reports the lost
+// run to Job.Ended. Set Config.RunTTL to let runs survive longer Redis outages.
 //
-// Neither kind ever runs twice at a time, as far as a lock with a TTL can promise it: the
-// context of a run ends before another process can begin one.
+// # Leader jobs
 //
-// # Operators
+// With Job.Leader set, an elected leader runs all of the job's ticks. A standby takes over within
+// milliseconds if the leader shuts down, or within the client's lock TTL plus one second if it crashes.
 //
-// [Scheduler.Stop] ends a run on whichever process has it, and [Scheduler.Output] reads what a run writes to
-// Tick.Output. The command lockkeeper schedule and the web page do both for Go jobs too.
+// Redis records the last tick that finished, and a new leader reruns an unfinished one. Each tick therefore
+// runs at least once, unless the next tick is already due and supersedes it. A tick is abandoned after five
+// schedulers in a row have crashed while running it.
 //
-// # Ticks that are missed
+// The work is done twice only if a leader completes it, then crashes or loses the lock before Redis records
+// the result. To reject such duplicates, have your data store check the fencing token of Tick.Lease (see
+// package sqlfence) and record Tick.Scheduled.
 //
-// Ticks that come while a job runs, or while no process lives, become one: the latest runs as soon as
-// possible, or is dropped, see CatchUp. A new job has nothing to catch up, nor does a job whose times
-// have changed, that was paused, or that the running schedulers didn't have.
+// # Overlapping runs
+//
+// For both kinds of job, a run's context is canceled before another scheduler can start the job. This
+// prevents overlapping runs to the extent that a lock with a TTL can.
+//
+// # Stopping runs and reading output
+//
+// [Scheduler.Stop] stops a run on any host, and [Scheduler.Output] reads what a run writes to Tick.Output.
+// You can also do both for Go jobs with "lockkeeper schedule" or the dashboard.
+//
+// # Missed ticks
+//
+// A tick is missed if the job is still running or no scheduler is up. Missed ticks are coalesced: depending
+// on [CatchUp], the latest one either runs as soon as possible or is skipped. There is no catch-up for a job
+// that is new, was rescheduled, was paused, or was absent from the running schedulers.
 //
 // # Changing jobs
 //
-// Schedulers with different jobs can run side by side during a rolling deploy. [Scheduler.Reload] changes the jobs of a
-// running scheduler without interrupting its runs.
+// Schedulers with different jobs can run side by side during a rolling deploy. [Scheduler.Reload] changes
+// the jobs of a running scheduler without interrupting its runs.
 //
-// # Clocks
+// # Clocks and time zones
 //
-// Each process uses its own wall clock, so set the clocks. A process whose clock is more than 10 s ahead
-// of the server's waits, so it can't use up future ticks. For local times and clock changes see Cron.
+// Each scheduler uses its own wall clock, so keep the clocks synchronized. A scheduler that is more than 10
+// seconds ahead of Redis waits, so that it can't claim future ticks. See [Cron] for local times and daylight
+// saving time.
 //
-// Machines may have different versions of the time zone database. A tick of Cron is known by its local
-// time, so it runs once, at the earliest instant that any machine has for it. JobStatus.Instants lists
-// such ticks beforehand.
+// Hosts with different versions of the time zone database may disagree on when a tick is due. A Cron tick is
+// identified by its local time, so it still runs once, at the earliest instant that any host computes.
+// JobStatus.Instants reports such disagreements in advance.
 //
-// # Redis
+// # Redis keys
 //
-// Redis keeps two small keys for a job beside its lock, in the same cluster slot: a hash, and a list of its
-// last runs. They expire 90 days after the last process. If Redis loses them, live processes restore which
-// ticks have run, and pauses. A schedule also has hashes for its processes, their job names, and the output of its runs.
-// docs/internals/protocol.md describes the keys, and docs/operations/redis.md#rights the rights needed.
+// Each job has two small keys in the same hash slot as its lock: a hash and a list of recent runs. They
+// expire 90 days after the last scheduler stops. If Redis loses them, the running schedulers restore the
+// pause state and the record of which ticks have run. A schedule also has hashes for its schedulers, their
+// job names and run output.
+//
+// See docs/internals/protocol.md for the keys, and docs/operations/redis.md#acl-permissions for the required
+// ACL permissions.
 package schedule

@@ -25,7 +25,7 @@ func start(ctx context.Context, locks *lockkeeper.Client, berlin *time.Location)
 	if err != nil {
 		return err
 	}
-	return nightly.Run(ctx) // on as many machines as you like; until ctx ends
+	return nightly.Run(ctx) // run on every host; blocks until ctx is canceled
 }
 
 // The example in the documentation is a valid schedule, which ends with its context.
@@ -43,16 +43,16 @@ func TestDocumentation(t *testing.T) {
 	}
 }
 
-// A job sends the mails of an outbox, one at each tick. Any number of machines can run this code: each tick runs on
-// one of them.
+// This example sends one email from an outbox on each tick. Any number of hosts can run the same code, and
+// each tick runs on one of them.
 func Example() {
-	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // goredisconn.New(rdb)
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // in production, use goredisconn.New(rdb)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer locks.Close(context.Background())
 
-	// A service runs its scheduler until it shuts down. This one stops when the outbox is empty.
+	// A real service would run until shutdown. This example stops when the outbox is empty.
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	outbox := []string{"ann", "bob"}
@@ -79,8 +79,8 @@ func Example() {
 	// sending a mail to bob
 }
 
-// A report is due at half past two. On the day when clocks skip that time, it comes at the first instant
-// after the gap.
+// This example schedules a daily report for 02:30. When the switch to daylight saving time skips that time,
+// the tick moves to the first instant after the gap.
 func ExampleCron() {
 	newYork, err := time.LoadLocation("America/New_York")
 	if err != nil {

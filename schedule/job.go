@@ -17,126 +17,140 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
-// CatchUp says what happens to missed ticks: no process lived or could reach Redis, the job was still
-// running at its next tick, or its leader had died.
+// CatchUp is the policy for missed ticks. A tick is missed if no scheduler is up and able to reach Redis, if
+// the previous run is still in progress, or if the job's leader has crashed.
 type CatchUp int
 
 const (
 	// CatchUpOne runs the latest missed tick, once, as soon as possible. It is the default.
 	CatchUpOne CatchUp = iota
 
-	// CatchUpNone drops a tick that can't begin within 5 seconds of its time.
+	// CatchUpNone skips any tick that can't start within 5 seconds of its scheduled time.
 	CatchUpNone
 )
 
-// ErrDone marks an error of Run as a message: a run that returns an error wrapping it has done its work.
+// ErrDone lets Job.Run attach a message to a successful run. A run that returns an error wrapping ErrDone
+// counts as a success.
 var ErrDone = errors.New("done")
 
 // lateMost is how late a tick may begin with CatchUpNone.
 const lateMost = 5 * time.Second
 
-// A Job is what to run, and when.
+// A Job defines a function and when to run it.
 type Job struct {
-	// Name names the job within its schedule: 1 to 100 bytes without braces, white space and
+	// Name identifies the job within its schedule. It must be 1 to 100 bytes long, with no braces, whitespace or
 	// control characters.
 	Name string
 
-	// FormerName is the name that the job had before, and that other processes may still use; "" is none. Each
-	// tick then runs once under both names together, and a pause of one name holds for both. The history
-	// stays with the former name. A leader with the former name keeps the job until it ends.
+	// FormerName is the optional previous name of a renamed job, which other schedulers may still use. Each tick
+	// runs once across both names, and pausing either name pauses both. Existing history stays under the former
+	// name. A leader that uses the former name keeps the job until that leader stops.
 	FormerName string
 
-	// When returns the instants at which the job runs, see Every and Cron.
+	// When determines the job's ticks. See Every and Cron.
 	When When
 
-	// Run does the work. It should return soon after ctx has ended, and must return an error if the work
-	// is not done then. ctx ends before the job can run elsewhere, when Timeout or MaxHold have passed,
-	// when the process stops, and after Scheduler.Stop, whose cause matches ErrStopped. A panic counts as an
-	// error. An error that wraps ErrDone does not: the history keeps it with a successful run.
+	// Run does the job's work. Once ctx is canceled, it should return promptly, and must return an error if the
+	// work is incomplete.
+	//
+	// The context is canceled before the job can run elsewhere, when Timeout or MaxHold expires, when the
+	// scheduler shuts down, and by Scheduler.Stop. In the last case, its cause matches ErrStopped.
+	//
+	// A panic counts as a failure. An error that wraps ErrDone counts as a success, and is recorded in the
+	// history.
 	Run func(ctx context.Context, t Tick) error
 
-	// Able, if it is not nil, returns the reason why this process can't run the job now, such as a
-	// missing program. Other processes then run the job, and Able is called again every few seconds. It
-	// should return at once.
+	// Able is an optional readiness check. It returns an error if this scheduler can't currently run the job,
+	// for example because a program is missing. The job is then left to other schedulers, and the check is
+	// repeated every few seconds. Able should not block.
 	Able func() error
 
-	// Leader keeps one process active for the job, for as long as it lives, and the others on standby. If
-	// the leader dies, stops or loses the lock during a run, the next leader runs the tick again, with
-	// CatchUpOne: at least once, or the latest tick in its place if more have come by then. Without
-	// Leader, the first process at a tick runs it, at most once, whatever happens.
+	// Leader elects one scheduler to run the job for as long as that scheduler is up, with the others on
+	// standby. With CatchUpOne, ticks run at least once: if the leader crashes, shuts down or loses the lock
+	// during a run, the next leader reruns the tick, or runs the latest tick instead if newer ones are due.
 	//
-	// After a run has failed for good, another process gets the next one, if there is one: a leader resigns, and
-	// the process of a guarded job gives the others a head start.
+	// If Leader is false, the job is guarded: each tick runs at most once, on the first scheduler to claim it.
+	//
+	// When a run fails its final attempt, the next run goes to another scheduler, if there is one. A leader
+	// resigns, while a guarded job's scheduler gives the others a head start.
 	Leader bool
 
-	// CatchUp says what happens to missed ticks.
+	// CatchUp is the policy for missed ticks.
 	CatchUp CatchUp
 
-	// Timeout ends the context of a run. 0 is no limit.
+	// Timeout is how long an attempt can run before its context is canceled. Zero means no limit.
 	Timeout time.Duration
 
-	// MinHold is the shortest time between the starts of two runs, on all machines. Ticks in that time
-	// are missed. 0 is none.
+	// MinHold is the minimum interval between the starts of two runs, across all hosts. Ticks within the
+	// interval count as missed. Zero means no minimum.
 	MinHold time.Duration
 
-	// MaxHold is how long a run may keep the job. After that the job can run elsewhere, even if Run has
-	// not returned, and a leader resigns. The run's context ends earlier, by a tenth, at most a second. 0
-	// is twice the Timeout, or no limit without a Timeout: then a hanging run keeps its job for as long
-	// as its process lives. A process with a hanging run no longer runs the job.
+	// MaxHold limits how long a run can hold the job's lock. When it expires, a leader resigns, and the job can
+	// run elsewhere even if Run has not returned. The run's context is canceled shortly beforehand, by a tenth
+	// of MaxHold or one second, whichever is less. A scheduler with a hanging run stops running that job.
+	//
+	// Zero means twice the Timeout. If both are zero, there is no limit, and a hanging run blocks the job until
+	// its process exits.
 	MaxHold time.Duration
 
-	// Retries is how often a run is repeated if it fails, or if Timeout or MaxHold ends it, each time
-	// after RetryPause. Every attempt has the whole Timeout and MaxHold, and its own entry in the
-	// history. The job stays with this process, so ticks that come meanwhile are missed. After a pause or
-	// the end of the process there is no further attempt. Trigger starts the next one at once, and its own
-	// run after the last one. 0 is none.
+	// Retries is the maximum number of retries for a run that fails or exceeds Timeout or MaxHold, and
+	// RetryPause is the delay before each one. By default, runs are not retried. Each attempt gets the full
+	// Timeout and MaxHold, and its own history entry.
+	//
+	// The scheduler keeps the job between attempts, so ticks during that time are missed. Retrying stops if the
+	// job is paused or the scheduler exits. Scheduler.Trigger starts a pending retry immediately, and the
+	// triggered run follows the final attempt.
 	Retries    int
 	RetryPause time.Duration
 
-	// Ended, if it is not nil, is called with the outcome of a run after its last attempt. With Leader,
-	// the next leader repeats a run that is Stopped or Lost, or runs a later tick in its place, unless err matches
-	// ErrStopped or ErrNotRepeated. The job waits until Ended returns.
+	// Ended is an optional callback that receives a run's outcome after its final attempt. It blocks the job
+	// until it returns.
 	//
-	// If a process dies during a run that is not repeated, one other process calls Ended with Lost, soon after the lock has
-	// expired. Tick.Lease is then its own lease. It does the same for a run that a leader has left to be repeated in vain.
+	// If a leader job's outcome is Stopped or Lost, the next leader reruns the tick or runs a later one instead,
+	// unless err matches ErrStopped or ErrNotRepeated.
+	//
+	// If a scheduler crashes during a run that won't be rerun, one other scheduler calls Ended with Lost soon
+	// after the lock expires. Tick.Lease is then the reporting scheduler's lease. Another scheduler also reports
+	// a run that a leader left for its successor but that was never rerun.
 	Ended func(t Tick, outcome Outcome, err error)
 
-	// Jitter delays each tick by a random part of it that is the same on all machines, and shorter than
-	// the time to the next tick. 0 is none.
+	// Jitter is the maximum random delay added to each tick. A tick's delay is the same on all hosts, and is
+	// shorter than the interval to the next tick. Zero disables jitter.
 	Jitter time.Duration
 
-	// DiscardOutput makes Tick.Output drop everything, so that Redis gets none of it.
+	// DiscardOutput discards writes to Tick.Output instead of sending them to Redis.
 	DiscardOutput bool
 
-	// Detail is anything else that must be the same on all machines, such as the command that Run starts.
-	// It is only compared, see Status and Scheduler.Reload.
+	// Detail describes any other settings that must match on all hosts, such as the command that Run executes.
+	// It is used only to compare job definitions; see Status and Scheduler.Reload.
 	Detail string
 }
 
-// A Tick is one run of a job, as the job itself sees it.
+// A Tick describes a run to the job's Run and Ended functions.
 type Tick struct {
 	Job string
 
-	// Scheduled is the instant of the tick, or the time of the request if the run was triggered.
+	// Scheduled is the tick's scheduled time or, for a triggered run, the time of the request.
 	Scheduled time.Time
 	Triggered bool
-	Attempt   int // 1 is the first; see Job.Retries
+	Attempt   int // starts at 1; see Job.Retries
 
-	// Lease is the lease of the job's lock. A leader has the same one for many ticks. Its fence is for
-	// stores that check it, see package sqlfence. Run must not release it.
+	// Lease is the lease on the job's lock. Run must not release it. Use its fencing token for fenced writes;
+	// see package sqlfence. A leader keeps the same lease across ticks.
 	Lease *lockkeeper.Lease
 
-	// Output takes what the run wants operators to see, see Scheduler.Output. Redis gets it within a second,
-	// and keeps the last MaxOutput bytes. Write never waits for Redis, never fails, and is safe for concurrent
-	// use. What is written after Run has returned is dropped.
+	// Output records output that operators can read with Scheduler.Output. Writes reach Redis within a second,
+	// and the last MaxOutput bytes are kept. Write never blocks on Redis, never fails, and is safe for
+	// concurrent use. Anything written after Run returns is discarded.
 	Output io.Writer
 
-	// Stopped is closed when an operator stops the run. The context of the run ends then too, so only a Run
-	// that goes on after the end of its context needs it.
+	// Stopped is closed when an operator stops the run. That also cancels the run's context, so you need this
+	// channel only if Run keeps working after cancellation.
 	Stopped <-chan struct{}
 }
 
-// Check returns all mistakes in the job as one error, or nil. New checks jobs as well.
+// Check validates the job and returns all problems as a single error, or nil if there are none. [New] also
+// validates its jobs.
 func (j Job) Check() error {
 	errs := []error{checkName("job name", j.Name, "{}"), j.checkFormerName()}
 	switch w := j.When.(type) {

@@ -4,10 +4,11 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// NewObserver makes a scheduler for a process that watches or controls a schedule, and does not have its
-// jobs. It knows only their names, and reads the rest from Redis. All its methods but Run work. Facts
-// that Redis does not have are missing: a job with a leader shows as Leader only between its runs, and a
-// job with a program's own When has no Next.
+// NewObserver returns a Scheduler that monitors or controls a schedule without its job definitions. It needs
+// only the job names, and reads the rest from Redis. It supports every method except Run and Reload.
+//
+// Its status is limited to what Redis stores: JobStatus.Leader is set only between a leader job's runs, and
+// JobStatus.Next is zero for a job with a custom [When].
 func NewObserver(locks *lockkeeper.Client, name string, jobs ...string) (*Scheduler, error) {
 	named := make([]Job, len(jobs))
 	for i, job := range jobs {

@@ -9,20 +9,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// An Output is a part of what a run has written to Tick.Output.
+// An Output is a chunk of the data that a run wrote to Tick.Output.
 type Output struct {
-	// Run has no Outcome while it is in progress. With an Outcome, no more output will come.
+	// Run is the run that wrote the output. Its Outcome is empty while it is in progress. Once Outcome is set,
+	// no more output will arrive.
 	Run Run
 
-	// Text may have any bytes, also control characters. It does not end inside a character while more may come.
+	// Text can contain arbitrary bytes, including control characters. While more output may arrive, it never
+	// ends in a partial UTF-8 sequence.
 	Text string
 
-	// Offset is how many bytes the run had written before Text. If it is larger than the offset that was
-	// asked for, the bytes in between are not kept. Next is the offset from which to go on reading.
+	// Offset is the byte offset of Text in the run's output. If it exceeds the requested offset, the bytes in
+	// between were not retained. Next is the offset to request in the next call.
 	Offset, Next int64
 
-	// Absence says why Redis has no output of the run at all. It is "" if it has some, or can't tell: Redis
-	// records the reason only for the job's last attempt that has ended.
+	// Absence explains why Redis has no output at all for the run. It is empty if there is output or the reason
+	// is unknown. Redis records the reason only for the job's most recently ended attempt.
 	Absence Absence
 }
 
@@ -37,11 +39,13 @@ func absenceOf(st jobstore.State, run *jobstore.Run) Absence {
 	return ""
 }
 
-// Output returns what a run has written to Tick.Output from an offset on, as far as Redis keeps it. run is
-// the ID of an attempt; "" is the one in progress, or else the latest. To follow a run, call Output again
-// with the ID and the Next of the result, until the run has an Outcome.
+// Output returns what a run wrote to Tick.Output, starting at offset and limited to what Redis retains. The
+// run argument is an attempt ID. If it is empty, Output uses the attempt in progress, or else the latest
+// one.
 //
-// The error matches ErrNoRun if the job has not run yet, or its history does not have that run.
+// To tail a run, keep calling Output with the previous result's Run.ID and Next until Run.Outcome is set.
+//
+// The error matches [ErrNoRun] if the job has never run, or the run is not in its history.
 func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (Output, error) {
 	r, err := s.findJob(job)
 	switch {
@@ -93,7 +97,7 @@ func cutOutput(run Run, from int64, text string, offset int64) Output {
 	return Output{Run: run, Text: text, Offset: start, Next: start + int64(len(text))}
 }
 
-// DeleteOutput deletes the output of a job's runs from Redis. The errors in its history stay.
+// DeleteOutput deletes the output of a job's runs from Redis. Error messages in the history are kept.
 func (s *Scheduler) DeleteOutput(ctx context.Context, job string) error {
 	if _, err := s.findJob(job); err != nil {
 		return err

@@ -9,22 +9,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// A Run is one run of a job, in progress or in the history. All times but Scheduled are the server's.
+// A Run describes a current or past run of a job. All times except Scheduled come from the Redis clock.
 type Run struct {
 	Job       string           `json:"job"`
 	ID        string           `json:"id"`        // unique among the job's runs and their attempts
-	Scheduled time.Time        `json:"scheduled"` // the tick, or the time of the trigger
+	Scheduled time.Time        `json:"scheduled"` // time of the tick or trigger
 	Triggered bool             `json:"triggered,omitempty"`
 	Started   time.Time        `json:"started"`
-	Ended     time.Time        `json:"ended,omitzero"` // zero while it runs; if its process died, when the next claim found that out
-	Who       string           `json:"who"`            // the label of its process
+	Ended     time.Time        `json:"ended,omitzero"` // zero while running; after a crash, when the next claim detected it
+	Who       string           `json:"who"`            // the scheduler's label
 	Fence     lockkeeper.Fence `json:"fence,string"`
-	Outcome   Outcome          `json:"outcome,omitempty"` // "" while it runs
-	Error     string           `json:"error,omitempty"`   // at most about 1000 bytes of it
+	Outcome   Outcome          `json:"outcome,omitempty"` // empty while running
+	Error     string           `json:"error,omitempty"`   // truncated to about 1000 bytes
 }
 
-// IsEndKnown reports whether Ended is when the run has ended. It is false for a run in progress, and for a lost
-// run whose process never reported its end. The history has no error for such a run, except a request to stop it.
+// IsEndKnown reports whether Ended is the run's actual end time. It returns false for a run in progress, and
+// for a lost run whose scheduler never recorded a result. The Error of such a run is empty unless it
+// describes a stop request.
 func (r *Run) IsEndKnown() bool {
 	isUnreported := r.Outcome == Lost && (r.Error == "" || isStopNote(r.Error))
 	return !r.Ended.IsZero() && !isUnreported
@@ -49,41 +50,41 @@ func runOf(job string, r *jobstore.Run) *Run {
 	}
 }
 
-// Outcome is how a run has ended.
+// An Outcome is the result of a run.
 type Outcome string
 
-// The outcomes of runs.
+// Possible outcomes of a run.
 const (
 	OK       Outcome = "ok"      // Run returned nil
-	Failed   Outcome = "failed"  // it returned an error, or panicked
-	TimedOut Outcome = "timeout" // Timeout or MaxHold ended it
-	Stopped  Outcome = "stopped" // an operator stopped it, or its process was stopped, before the work was done
-	Lost     Outcome = "lost"    // the lock was lost before the work was done, or the process died
-	Hanging  Outcome = "hanging" // Run had not returned after MaxHold; the process gave up the job
+	Failed   Outcome = "failed"  // Run returned an error or panicked
+	TimedOut Outcome = "timeout" // the run exceeded Timeout or MaxHold
+	Stopped  Outcome = "stopped" // an operator or a shutdown stopped the run before it completed
+	Lost     Outcome = "lost"    // the lock was lost before the run completed, or the scheduler crashed
+	Hanging  Outcome = "hanging" // Run did not return within MaxHold, so the scheduler gave up the job
 )
 
-// The limits of the output that Redis keeps.
+// Limits on the run output stored in Redis.
 const (
-	// MaxOutput is how many of the last bytes of a run's output are kept.
+	// MaxOutput is the number of bytes kept from the end of a run's output.
 	MaxOutput = 64 << 10
 
-	// MaxOutputRuns is how many runs of a job keep their output in Redis. Runs without output don't count.
+	// MaxOutputRuns is the number of runs per job whose output is kept. Runs without output don't count.
 	MaxOutputRuns = 10
 
-	// MaxOutputMemory is how much of Redis's memory the output of a schedule takes at most. Beyond it the
-	// output of the oldest runs is deleted, and that of a job's latest run last.
+	// MaxOutputMemory limits the Redis memory, in bytes, that a schedule's output uses. Above the limit, the
+	// oldest output is evicted first, and the output of each job's latest run is evicted last.
 	MaxOutputMemory = 16 << 20
 )
 
-// An Absence is the reason why Redis has no output of a run.
+// An Absence explains why Redis has no output for a run.
 type Absence string
 
-// The reasons why Redis has no output of a run.
+// Possible reasons for missing output.
 const (
-	OutputEmpty       Absence = "empty"       // the run has written nothing
-	OutputDiscarded   Absence = "discarded"   // its job has DiscardOutput
-	OutputGone        Absence = "gone"        // it has written something, which Redis has deleted or never got
-	OutputUnsupported Absence = "unsupported" // its process has a version of Lockkeeper that sends no output
+	OutputEmpty       Absence = "empty"       // the run wrote nothing
+	OutputDiscarded   Absence = "discarded"   // the job sets DiscardOutput
+	OutputGone        Absence = "gone"        // the output was deleted or never reached Redis
+	OutputUnsupported Absence = "unsupported" // the scheduler's Lockkeeper version does not upload output
 )
 
 // afterStop returns the outcome and the error of a run that an operator has asked to stop. A run that has
@@ -107,8 +108,8 @@ func (o Outcome) isCutShort() bool { return o == Stopped || o == Lost }
 // isFailure reports whether the run has failed by itself.
 func (o Outcome) isFailure() bool { return o == Failed || o == TimedOut }
 
-// ErrNotRepeated is matched by the error that Job.Ended gets for the lost run of another process, and for a leader's
-// run that was cut short and that no next leader repeats.
+// ErrNotRepeated indicates that an interrupted run won't be rerun. The error passed to Job.Ended matches it
+// for another scheduler's lost run, and for a leader's interrupted run that no successor will rerun.
 var ErrNotRepeated = errors.New("schedule: no process repeats the run")
 
 // A notRepeatedError matches ErrNotRepeated, and has the text of its cause.

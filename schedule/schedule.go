@@ -12,14 +12,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// ErrNoJob is returned for a job that the schedule does not have.
+// ErrNoJob is returned when the named job is not in the schedule.
 var ErrNoJob = errors.New("schedule: no such job")
 
 // LockName returns the name of a job's lock.
 func LockName(schedule, job string) string { return jobstore.LockName(schedule, job) }
 
-// A Scheduler runs the jobs of a schedule together with the other processes of that schedule. It is safe
-// for concurrent use, but only one Run at a time.
+// A Scheduler runs a schedule's jobs in coordination with the schedule's other schedulers. It is safe for
+// concurrent use, but only one call to Run can be active at a time.
 type Scheduler struct {
 	*shared
 	running atomic.Bool
@@ -34,8 +34,8 @@ type Scheduler struct {
 	isListening atomic.Bool // requests of operators arrive as messages
 }
 
-// New makes a scheduler. It sends nothing. It returns all mistakes in the config and the jobs as one
-// error. A process that only asks may have no jobs.
+// New returns a Scheduler for the given jobs, without contacting Redis. It validates cfg and the jobs, and
+// returns all problems as a single error. A scheduler that is used only for queries can omit the jobs.
 func New(locks *lockkeeper.Client, cfg Config, jobs ...Job) (*Scheduler, error) {
 	return newScheduler(locks, cfg, jobs, Job.Check)
 }
@@ -78,9 +78,11 @@ var errObserver = errors.New("schedule: an observer has no jobs to run")
 // errRunning is returned by a second Run.
 var errRunning = errors.New("schedule: it runs already")
 
-// Run runs the jobs until ctx ends. Then it ends the contexts of runs, waits for the runs to return, and
-// resigns as a leader, so that a standby takes over at once. It returns ctx's error, or one that waiting
-// can't mend: the client is closed, or Redis refuses a request at the start. Run waits out later errors.
+// Run runs the jobs until ctx is canceled. It then cancels the runs in progress, waits for them to return,
+// and resigns any leadership so that a standby can take over immediately.
+//
+// Run returns ctx's error, or a permanent error if the client is closed or Redis rejects a request at
+// startup. On later errors, it waits and retries.
 func (s *Scheduler) Run(ctx context.Context) error {
 	if s.observes {
 		return errObserver

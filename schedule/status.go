@@ -10,21 +10,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// A Status is the status of a schedule.
+// A Status describes a schedule's jobs and schedulers.
 type Status struct {
 	Schedule string      `json:"schedule"`
-	Time     time.Time   `json:"time"` // of the server
+	Time     time.Time   `json:"time"` // current time on the Redis clock
 	Jobs     []JobStatus `json:"jobs"`
 	Members  []Member    `json:"members"`
 
-	// Differs is true if a live process has other jobs or settings than the process that asks.
+	// Differs reports whether any running scheduler's jobs or settings differ from the caller's.
 	Differs bool `json:"differs"`
 }
 
-// A Holder is the process that has the lock of a job.
+// A Holder identifies the process that holds a job's lock.
 type Holder struct {
-	Who   string           `json:"who"`          // its label; "" if the lock's value is not Lockkeeper's
-	Fence lockkeeper.Fence `json:"fence,string"` // 0 if Who is ""
+	Who   string           `json:"who"`          // the holder's label; empty for a foreign lock
+	Fence lockkeeper.Fence `json:"fence,string"` // fencing token; zero if Who is empty
 	Since time.Time        `json:"since,omitzero"`
 }
 
@@ -32,58 +32,61 @@ type Holder struct {
 type JobStatus struct {
 	Name   string `json:"name"`
 	When   string `json:"when"`
-	Words  string `json:"words,omitempty"` // When in plain words; "" for a program's own When
+	Words  string `json:"words,omitempty"` // human-readable form of When; empty for a custom When
 	Leader bool   `json:"leader,omitempty"`
 
-	// Next is the next tick to run, without its jitter; zero if there is none, or while the job is
+	// Next is the time of the next tick to run, excluding jitter. It is zero if there is none or the job is
 	// paused.
 	Next time.Time `json:"next,omitzero"`
 
-	// Instants is not nil if machines have different instants for the same tick, because their time zone
-	// databases differ. It lists the instants of the next such tick, the earliest first: the tick runs
-	// then. It is a pointer so that a JobStatus can be compared.
+	// Instants is non-nil if hosts disagree on when a tick is due because their time zone databases differ. It
+	// lists their times for the next such tick in ascending order, and the tick runs at the first. The field is
+	// a pointer to keep JobStatus comparable.
 	Instants *[]Instant `json:"instants,omitempty"`
 
 	Paused  *Pause   `json:"paused,omitempty"`
-	Request *Request `json:"request,omitempty"` // not yet taken by a process
+	Request *Request `json:"request,omitempty"` // a trigger that no scheduler has claimed yet
 
-	// Holder is the process that leads the job, or runs it now; nil if there is none.
+	// Holder is the job's leader or the scheduler currently running it, or nil if there is neither.
 	Holder *Holder `json:"holder,omitempty"`
 
-	// Running is the run in progress. Interrupted is a run whose process died or lost the lock before it
-	// recorded the end; it is shown until the next run begins.
+	// Running is the run in progress. Interrupted is a run whose scheduler crashed or lost the lock before
+	// recording a result, and stays set until the next run starts.
 	Running     *Run `json:"running,omitempty"`
 	Interrupted *Run `json:"interrupted,omitempty"`
 
-	// Stop is the request to stop the run that is Running or Interrupted. Unstoppable is true if the process
-	// of the current run is too old to hear such a request.
+	// Stop is the stop request for the Running or Interrupted run, if any. Unstoppable reports whether the
+	// current run's scheduler is too old to support stop requests.
 	Stop        *Stop `json:"stop,omitempty"`
 	Unstoppable bool  `json:"unstoppable,omitempty"`
 
-	// Overruns is true if the run in progress takes longer than the time between two ticks.
+	// Overruns reports whether the run in progress has lasted longer than the interval between ticks.
 	Overruns bool `json:"overruns,omitempty"`
 
-	// Latest is the last run, or attempt of a run, that has ended. Succeeded is the last successful run,
-	// if it is among the last hundred.
+	// Latest is the most recently ended run or attempt. Succeeded is the most recent successful run, if there is
+	// one among the last 100.
 	Latest    *Run `json:"latest,omitempty"`
 	Succeeded *Run `json:"succeeded,omitempty"`
 
-	// EarlierFailure is set only while the latest run is repeated. It is the last run since Succeeded that has
-	// failed for good, or the last attempt that was lost. It is nil if the job was well before the latest run.
+	// EarlierFailure is set only while the latest run is being repeated. It is the most recent run since
+	// Succeeded that failed its final attempt, or the most recent lost attempt. It is nil if the job was healthy
+	// before the latest run.
 	EarlierFailure *Run `json:"earlier_failure,omitempty"`
 
-	// Retry is when the next attempt begins; zero if there is none, or while it runs.
+	// Retry is when the next attempt will start. It is zero if no retry is pending or the retry is already
+	// running.
 	Retry time.Time `json:"retry,omitzero"`
 
-	// Due is the tick before the last one: a job without a success since then is late. It is zero for a
-	// paused job, and for a job with fewer ticks.
+	// Due is the second most recent tick. A job is late if it has not succeeded since then. Due is zero if the
+	// job is paused or has had fewer than two ticks.
 	Due time.Time `json:"due,omitzero"`
 
-	// Seen is when a process last reported that it has the job. Redis remembers jobs for 90 days.
+	// Seen is when a scheduler last reported having the job. Redis retains jobs for 90 days.
 	Seen time.Time `json:"-"`
 }
 
-// Current returns the attempt in progress, or the failed one whose retry is planned; nil if there is neither.
+// Current returns the attempt in progress, or the failed attempt that is awaiting a retry. It returns nil if
+// there is neither.
 func (j *JobStatus) Current() *Run {
 	if j.Running == nil && !j.Retry.IsZero() {
 		return j.Latest
@@ -91,7 +94,8 @@ func (j *JobStatus) Current() *Run {
 	return j.Running
 }
 
-// LastRun returns the last attempt that is over: the interrupted one, as lost and without an end, or else Latest.
+// LastRun returns the most recent attempt that is not still running. If Interrupted is set, it returns that
+// run with the outcome [Lost] and no end time. Otherwise, it returns Latest.
 func (j *JobStatus) LastRun() *Run {
 	if j.Interrupted == nil {
 		return j.Latest
@@ -101,12 +105,12 @@ func (j *JobStatus) LastRun() *Run {
 	return &lost
 }
 
-// Late reports whether the job has not succeeded since it was due.
+// Late reports whether the job has gone without a successful run since Due.
 func (j *JobStatus) Late() bool {
 	return !j.Due.IsZero() && (j.Succeeded == nil || j.Succeeded.Ended.Before(j.Due))
 }
 
-// IsRepeated reports whether the latest run has failed and its next attempt is running or due.
+// IsRepeated reports whether the latest run failed and a retry is running or pending.
 func (j *JobStatus) IsRepeated() bool {
 	if j.Running == nil || j.Latest == nil || j.Latest.Outcome == OK {
 		return !j.Retry.IsZero()
@@ -114,8 +118,8 @@ func (j *JobStatus) IsRepeated() bool {
 	return j.Running.Triggered == j.Latest.Triggered && j.Running.Scheduled.Equal(j.Latest.Scheduled)
 }
 
-// Status returns the status of the schedule, with the jobs that this process has. It sends one request
-// for the processes, and one for up to a hundred jobs, or one for each job on a cluster.
+// Status returns the status of the schedule and of this scheduler's jobs. It sends one Redis request to list
+// the schedulers, plus one per 100 jobs, or one per job on Redis Cluster.
 func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 	roster, err := s.store.Members(ctx)
 	if err != nil {
@@ -154,7 +158,7 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 	return status, nil
 }
 
-// History returns the last runs of a job that have ended, at most n, the latest first.
+// History returns up to n of a job's most recently ended runs, newest first.
 func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, error) {
 	r, err := s.findJob(job)
 	switch {
@@ -231,22 +235,22 @@ func (r *runner) status(ctx context.Context, members []jobstore.Member) (JobStat
 	return j, nil
 }
 
-// A Member is a process that runs the schedule.
+// A Member describes one of a schedule's schedulers.
 type Member struct {
 	ID    string    `json:"id"`
 	Label string    `json:"label"`
-	Since time.Time `json:"since"` // by its own clock
-	Seen  time.Time `json:"seen"`  // when it reported, by the server's clock
+	Since time.Time `json:"since"` // start time, on the member's clock
+	Seen  time.Time `json:"seen"`  // last heartbeat, on the Redis clock
 
-	// Hash covers its jobs and their settings. Differs is true if the process that asks has jobs with
-	// another hash.
+	// Hash is a hash of the member's jobs and their settings. Differs reports whether the caller's jobs have a
+	// different hash.
 	Hash    string `json:"hash"`
 	Differs bool   `json:"differs"`
 
-	// Ahead is how far its clock is ahead of the server's, minus the duration of a request.
+	// Ahead is how far the member's clock is ahead of the Redis clock, minus the latency of one request.
 	Ahead time.Duration `json:"ahead"`
 
-	// Unable maps the jobs that it leaves to others to the reasons.
+	// Unable gives the reason, by job name, for each job that the member leaves to other schedulers.
 	Unable map[string]string `json:"unable,omitempty"`
 }
 

@@ -9,23 +9,23 @@ import (
 )
 
 var (
-	// ErrStopped is matched by the cause of a run's context, and by the error that Job.Ended gets, after
-	// Scheduler.Stop. It is not matched when the run ends because its process does.
+	// ErrStopped indicates that a run was stopped with Scheduler.Stop. Both the cause of the run's context and
+	// the error passed to Job.Ended match it. They don't match it when a shutdown ends the run.
 	ErrStopped = errors.New("schedule: an operator has stopped the run")
 
-	// ErrNoRun is returned for a run that the job does not have, and by Stop also for one that is over.
+	// ErrNoRun is returned when a job has no such run. Scheduler.Stop also returns it if the run has ended.
 	ErrNoRun = errors.New("schedule: no such run")
 
-	// ErrUnstoppable is returned by Stop for a run whose process has a version of Lockkeeper that does
-	// not look for such requests.
+	// ErrUnstoppable is returned by Scheduler.Stop when the run's scheduler uses a version of Lockkeeper that
+	// does not support stop requests.
 	ErrUnstoppable = errors.New("schedule: the process of the run is too old to hear a request to stop")
 )
 
-// A Stop asks the process that has a run to end it.
+// A Stop is a request to stop a run. See [Scheduler.Stop].
 type Stop struct {
 	Reason string    `json:"reason,omitempty"`
 	By     string    `json:"by,omitempty"`
-	At     time.Time `json:"at,omitzero"` // by the server's clock; Scheduler.Stop sets it
+	At     time.Time `json:"at,omitzero"` // set by Scheduler.Stop from the Redis clock
 }
 
 // maxStopNote is how many bytes of the user and the reason the history keeps.
@@ -40,7 +40,7 @@ func isStopNote(text string) bool {
 	return found && (reason == "" || strings.HasSuffix(reason, ")") || strings.HasSuffix(reason, " ..."))
 }
 
-// String returns the line that the history has about the request.
+// String describes the request as it appears in the job's history.
 func (s Stop) String() string {
 	note := cmp.Or(s.By, "an operator") + stopWords
 	if s.Reason != "" {
@@ -58,7 +58,8 @@ func (s Stop) String() string {
 	return note
 }
 
-// A StopError is the cause of the context of a run that an operator has stopped. It matches ErrStopped.
+// A StopError is the cancellation cause of a run's context when an operator stops the run. It matches
+// [ErrStopped].
 type StopError struct{ Stop }
 
 func (e *StopError) Error() string      { return e.String() }

@@ -9,43 +9,58 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
-// A When returns the instants at which a job runs: its ticks. Every process of a job must have the same
-// When, because a tick is known by its instant; a tick of Cron is known by its local time.
+// A When determines a job's ticks, the times at which it runs. All schedulers must use the same When for a
+// job, because ticks are identified by their absolute time or, with [Cron], by their local time.
 type When interface {
-	// Next returns the first tick after an instant, or the zero time if there is none. It depends on
-	// nothing but that instant, and returns at once.
+	// Next returns the first tick after the given time, or the zero time if there is none. It must depend only
+	// on its argument, and must not block.
 	Next(after time.Time) time.Time
 
-	// String describes the ticks, for people to read and for processes to compare.
+	// String returns a human-readable description of the ticks, which schedulers also use to compare jobs.
 	String() string
 }
 
-// Cron runs a job at the local times of a place that fit an expression of five fields:
-// minute (0-59), hour (0-23), day of the month (1-31), month (1-12 or JAN-DEC) and day of
-// the week (0-7 or SUN-SAT; 0 and 7 are Sunday). A field is *, a number, a range (1-5), each of
-// these but a number with a step (*/15, 8-18/2), or a list of these with commas. @hourly, @daily or @midnight,
-// @weekly, @monthly, @yearly or @annually stand for an expression.
+// Cron returns a [When] that evaluates a cron expression in the given time zone. The expression has five
+// fields:
 //
-// L is the last day of the month. As a day of the week, TUE#2 or 2#2 is the second Tuesday of the month, and FRI#L
-// its last Friday. These can stand in lists, but not in ranges.
+//	minute        0-59
+//	hour          0-23
+//	day of month  1-31
+//	month         1-12 or JAN-DEC
+//	day of week   0-7 or SUN-SAT (both 0 and 7 are Sunday)
 //
-// If neither day field begins with *, a day that fits one of them is enough, as in POSIX. Otherwise it
-// must fit both.
+// A field is a wildcard (*), a number, a range (1-5), or a comma-separated list of these. Wildcards and
+// ranges accept a step (*/15, 8-18/2). The shorthands @hourly, @daily (or @midnight), @weekly, @monthly and
+// @yearly (or @annually) replace the whole expression.
 //
-// When clocks change, a fixed local time, that is any whose hour does not begin with *, comes exactly
-// once a local day. A skipped time comes at the first instant after the gap; several times skipped
-// together become one tick. A repeated time comes the first time. If the hour begins with *, real time
-// counts: every instant whose local time fits is a tick. A day that the calendar leaves out has no ticks.
+// In the day-of-month field, L means the last day of the month. In the day-of-week field, TUE#2 or 2#2 means
+// the second Tuesday of the month, and FRI#L the last Friday. These forms are allowed in lists, but not in
+// ranges.
 //
-// New returns an error for a malformed expression, for one that never fits, such as 31 February, for a
-// nil location, and for time.Local, which differs between machines.
+// If neither day field starts with *, a day needs to match only one of them, as in POSIX. Otherwise, it must
+// match both.
+//
+// [New] rejects an expression that is malformed or never matches, such as February 31. It also rejects a nil
+// location and [time.Local], which varies between hosts.
+//
+// # Daylight saving time
+//
+// If the hour field does not start with *, each matching time occurs exactly once per local day, even when
+// the clocks change. A skipped time moves to the first instant after the gap, and several times in the same
+// gap merge into one tick. A repeated time runs on its first occurrence.
+//
+// If the hour field starts with *, the job follows elapsed time: every instant whose local time matches is a
+// tick.
+//
+// A calendar day that the time zone skips entirely has no ticks.
 func Cron(expr string, location *time.Location) When { return cron.Parse(expr, location) }
 
 type every time.Duration
 
-// Every runs a job at all multiples of d since 1970-01-01 00:00:00 UTC, no matter when its processes
-// started: an hour means every full hour, UTC. d is at least 100 ms, in whole milliseconds; New refuses
-// other values.
+// Every returns a [When] that ticks at every multiple of d since the Unix epoch, regardless of when the
+// schedulers started. For example, Every(time.Hour) ticks on the hour in UTC.
+//
+// [New] returns an error unless d is a whole number of milliseconds and at least 100 ms.
 func Every(d time.Duration) When { return every(d) }
 
 func (e every) Next(after time.Time) time.Time {

@@ -13,13 +13,13 @@ import (
 // mostCompared is how many ticks are compared to find one that differs between machines.
 const mostCompared = 1500
 
-// An Instant is the time of a tick on some machines.
+// An Instant is the time at which a group of hosts considers a tick due. See JobStatus.Instants.
 type Instant struct {
-	At  time.Time `json:"at,omitzero"` // zero if unknown, because the processes have an older version
-	Who []string  `json:"who"`         // the labels of their processes
+	At  time.Time `json:"at,omitzero"` // zero if unknown because the schedulers run an older version
+	Who []string  `json:"who"`         // labels of the schedulers on those hosts
 }
 
-// String uses UTC, because the machines disagree about local times.
+// String formats the instant in UTC, because the hosts disagree about local time.
 func (i Instant) String() string {
 	at := "an unknown time"
 	if !i.At.IsZero() {
