@@ -9,30 +9,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/web"
 )
 
-// Config has the settings of a Page. The zero value is ready to use on this machine.
+// Config configures a [Page]. The zero value works for access through localhost.
 type Config struct {
-	// Hosts are the names under which browsers reach the page. localhost and IP addresses always
-	// work. Requests under other names are refused, since a foreign site could send them.
-	// Behind a proxy on plain HTTP, add its port, as in "ops.example.com:8080": pages on other ports
-	// of that name then can't act.
+	// Hosts lists the hostnames that browsers use to reach the dashboard. localhost and IP addresses are
+	// always allowed. Requests for other names are rejected, because they could come from another site.
+	//
+	// Behind a plain HTTP proxy, include the proxy's port, as in "ops.example.com:8080", so that pages
+	// served from other ports on that host can't perform actions.
 	Hosts []string
 
-	// OutputForAll shows the output of runs to all users. Output can hold secrets, so otherwise a
-	// user that [WithUser] names sees it only with the right to act.
+	// OutputForAll lets every user see the output of runs. Output may contain secrets, so by default it is
+	// hidden from users that [WithUser] marks as read-only.
 	OutputForAll bool
 
-	// Logger gets the actions of users. nil logs nothing.
+	// Logger records user actions. If nil, nothing is logged.
 	Logger *slog.Logger
 }
 
-// A Page is an http.Handler that shows all schedules, flushes and locks on the Redis of a client.
+// A Page is an [http.Handler] that serves the dashboard for all schedules, flush jobs and locks in a
+// client's Redis.
 type Page struct {
 	collector *monitor.Collector
 	handler   http.Handler
 }
 
-// New makes a page. It shows the locks that have the client's prefix, and sends its requests through
-// the client. Close it before the client.
+// New returns a Page that queries Redis through the given client and shows the locks under its prefix.
+// Close the Page before closing the client.
 func New(locks *lockkeeper.Client, cfg Config) *Page {
 	collector := monitor.NewCollector(locks)
 	collector.Record()
@@ -41,12 +43,13 @@ func New(locks *lockkeeper.Client, cfg Config) *Page {
 
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler.ServeHTTP(w, r) }
 
-// Close ends the requests to Redis, and waits for them.
+// Close cancels the Page's Redis requests and waits for them to return.
 func (p *Page) Close() { p.collector.Close() }
 
-// WithUser returns the request with the name of its user. If mayAct is true, the user may also act: for
-// example, pause a job, stop a run or break a lock. Call it in a handler that wraps the page and knows
-// the user.
+// WithUser returns r with a username attached. Call it from your authentication middleware.
+//
+// If mayAct is true, the user can perform actions such as pausing a job, stopping a run or breaking a
+// lock. Otherwise, access is read-only.
 func WithUser(r *http.Request, name string, mayAct bool) *http.Request {
 	return web.WithUser(r, name, mayAct)
 }

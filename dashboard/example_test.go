@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// A program shows the page at https://admin.example.com/locks/ to users who have logged in.
+// This example serves the dashboard to authenticated users at https://admin.example.com/locks/.
 func Example() {
 	ctx := context.Background()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // goredisconn.New(rdb)
@@ -26,15 +26,15 @@ func Example() {
 	mux := http.NewServeMux()
 	mux.Handle("/locks/", http.StripPrefix("/locks", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name, password, _ := r.BasicAuth()
-		if !passwordIsRight(name, password) { // the program's own check
+		if !passwordIsRight(name, password) { // your own authentication
 			w.Header().Set("WWW-Authenticate", "Basic")
 			http.Error(w, "log in first", http.StatusUnauthorized)
 			return
 		}
-		page.ServeHTTP(w, dashboard.WithUser(r, name, name == "ann")) // only ann may change something
+		page.ServeHTTP(w, dashboard.WithUser(r, name, name == "ann")) // only ann can perform actions
 	})))
 
-	// The program serves mux. Here three users try to break a lock.
+	// A real program would serve mux. Here, three users try to break a lock.
 	lease, err := locks.Mutex("orders").Try(ctx)
 	if err != nil {
 		log.Fatal(err)

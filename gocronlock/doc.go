@@ -1,4 +1,4 @@
-// Package gocronlock is the former path of adapters/gocronlock, for programs that import it.
+// Package gocronlock forwards to adapters/gocronlock for backward compatibility.
 //
 // Deprecated: import github.com/lockkeeper/lockkeeper/adapters/gocronlock.
 package gocronlock
@@ -9,18 +9,18 @@ import (
 )
 
 type (
-	// Elector is the Elector of the new path.
+	// Elector is an alias for [gocronlock.Elector].
 	Elector = gocronlock.Elector
-	// Locker is the Locker of the new path.
+	// Locker is an alias for [gocronlock.Locker].
 	Locker = gocronlock.Locker
 )
 
-// NewElector calls NewElector of the new path.
+// NewElector calls [gocronlock.NewElector].
 func NewElector(locks *lockkeeper.Client, name string, options ...lockkeeper.Option) *Elector {
 	return gocronlock.NewElector(locks, name, options...)
 }
 
-// NewLocker calls NewLocker of the new path.
+// NewLocker calls [gocronlock.NewLocker].
 func NewLocker(locks *lockkeeper.Client, options ...lockkeeper.Option) *Locker {
 	return gocronlock.NewLocker(locks, options...)
 }

@@ -1,4 +1,4 @@
-// Package goredisconn is the former path of adapters/goredisconn, for programs that import it.
+// Package goredisconn forwards to adapters/goredisconn for backward compatibility.
 //
 // Deprecated: import github.com/lockkeeper/lockkeeper/adapters/goredisconn.
 package goredisconn
@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 )
 
-// Conn is the Conn of the new path.
+// Conn is an alias for [goredisconn.Conn].
 type Conn = goredisconn.Conn
 
-// New calls New of the new path.
+// New calls [goredisconn.New].
 func New(rdb redis.UniversalClient) *Conn { return goredisconn.New(rdb) }

@@ -12,23 +12,23 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// A Fixture is one server and one connection to it, for one test.
+// A Fixture provides a server and a connection to it for a single test.
 type Fixture struct {
 	Conn lockkeeper.Conn
 
-	// Cut breaks every open connection; new ones work.
+	// Cut breaks all open connections without affecting new ones.
 	Cut func()
 
-	// Swallow makes the network drop everything in both directions from now on, without closing a connection.
+	// Swallow starts dropping all traffic in both directions, leaving connections open.
 	Swallow func()
 
-	// Set, Get and Del act like a plain client. A TTL of 0 is none.
+	// Set, Get and Del access keys as an ordinary Redis client would. A TTL of 0 means no expiry.
 	Set func(key, value string, ttl time.Duration)
 	Get func(key string) (value string, ok bool)
 	Del func(key string)
 }
 
-// Fixture returns a fixture on this server.
+// Fixture returns a Fixture backed by m.
 func (m *Memory) Fixture() Fixture {
 	return Fixture{
 		Conn: m,
@@ -45,9 +45,9 @@ func (m *Memory) Fixture() Fixture {
 	}
 }
 
-// Conformance runs the suite that every Conn has to pass: first tests of the connection, by the
-// documentation of lockkeeper.Conn, then tests of locks on it. open makes a fresh server for each test.
-// The suite takes some seconds.
+// Conformance runs the test suite that every adapter must pass. It checks the [lockkeeper.Conn]
+// contract, then tests locks over the connection. open must return a fresh server for each test. The
+// suite takes several seconds.
 func Conformance(t *testing.T, open func(t *testing.T) Fixture) {
 	for _, c := range append(connCases(), lockCases()...) {
 		t.Run(c.name, func(t *testing.T) {

@@ -1,10 +1,10 @@
-// Package lockkeepertest helps to test code that uses Lockkeeper, and adapters that
-// connect it to a Redis client.
+// Package lockkeepertest provides utilities for testing Redis client adapters and code that uses
+// Lockkeeper.
 //
-// [Memory] is a Conn in the test's own process, without a server or a port. It works inside a
-// testing/synctest bubble, where no test waits for a TTL or a renewal. It runs Lockkeeper's real Lua
-// scripts, so it serves locks, schedules, gocronlock, and the producers and engines of a flush. A hook can
-// lose replies, hang or fail.
+// [Memory] is an in-process Conn that needs no server or port. It runs Lockkeeper's real Lua scripts,
+// so it supports locks, schedules, gocronlock, and flush producers and engines. A [Hook] can inject
+// lost replies, hangs and errors. Inside a testing/synctest bubble, tests don't have to wait for TTLs
+// or renewals:
 //
 //	func TestReportRunsOnce(t *testing.T) {
 //		synctest.Test(t, func(t *testing.T) {
@@ -14,12 +14,14 @@
 //		})
 //	}
 //
-// Memory knows the common commands that change a string, hash, set, list, sorted set or stream. If a
-// producer or Lease.Exec sends another command, the error names it. Config.FailoverPause causes no delay on a Memory.
-// Config.Sentinel does not go with a Memory: the client would ask real Sentinels, which do not know this server.
+// Keep these limitations in mind:
 //
-// Each request costs CPU time, and a scheduler sends about one per second. To test a nightly job, sleep in the
-// bubble until shortly before its tick, and start the scheduler then.
+//   - Memory implements the common write commands for strings, hashes, sets, lists, sorted sets and
+//     streams. Any other command from a producer or Lease.Exec fails with an error that names it.
+//   - Config.FailoverPause causes no delay.
+//   - Config.Sentinel is unsupported, because the client would query real Sentinels.
+//   - Every request costs CPU time, and a scheduler sends about one per second. To test a nightly job,
+//     sleep in the bubble until just before its scheduled time, then start the scheduler.
 //
-// [Conformance] is the suite that every Conn has to pass.
+// [Conformance] is the test suite that every Conn implementation must pass.
 package lockkeepertest

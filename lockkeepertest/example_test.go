@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// A test checks that a job is skipped while another process has its lock, and that the job notices the loss of the lock.
+// This example checks that a job is skipped while its lock is held, and that it detects a lost lease.
 func Example() {
 	ctx, memory := context.Background(), lockkeepertest.NewMemory()
 	locks, err := lockkeeper.New(memory, lockkeeper.Config{})
@@ -50,7 +50,7 @@ func Example() {
 	// Redis loses its data: may have run twice
 }
 
-// Code that writes through a producer needs no Redis in its tests. A script reads what it has written.
+// This example tests a producer without Redis, using a Lua script to read back what it wrote.
 func ExampleMemory_producer() {
 	ctx, memory := context.Background(), lockkeepertest.NewMemory()
 	players, err := flush.NewProducer(memory, "", "players")

@@ -15,19 +15,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
-// A Call is one request, as a hook gets it.
+// A Call describes a request passed to a [Hook].
 type Call struct {
-	Script string // such as acquire, release, renew, share, unshare, reshare, acquireall, releaseall, transfer or exec; "" when the server does not know it yet
+	Script string // such as acquire, release, renew, share, unshare, reshare, acquireall, releaseall, transfer or exec; empty if the script is not cached yet
 	Keys   []string
 	Args   []string
 }
 
-// A Hook stands between the client and the server. It may call run, which runs the request on the
-// server, at any time or not at all, and returns the client's reply. An error after run is a lost
-// reply, an error without run a lost request. It must return when ctx ends.
+// A Hook intercepts a request and returns the reply that the client sees. It can call run at any time
+// to execute the request, or skip it. It must return when ctx is done.
+//
+// To simulate a lost reply, return an error after calling run. To simulate a lost request, return an
+// error without calling it.
 type Hook func(ctx context.Context, call Call, run func() (any, error)) (any, error)
 
-// A Memory is a server and the connection to it. All methods are safe for
+// A Memory is an in-memory Redis fake that acts as both server and connection. It is safe for
 // concurrent use.
 type Memory struct {
 	mu       sync.Mutex
@@ -54,7 +56,7 @@ func NewMemory() *Memory {
 
 func (m *Memory) now() time.Time { return time.Now().Add(m.skew) }
 
-// InProcess tells the client that this server is suspended together with it.
+// InProcess returns true, which tells the client that suspending its process also suspends the server.
 func (m *Memory) InProcess() bool { return true }
 
 // SetHook installs a hook; nil removes it.
@@ -64,22 +66,22 @@ func (m *Memory) SetHook(h Hook) {
 	m.hook = h
 }
 
-// Requests returns how many requests have been sent, including those that a hook has lost.
+// Requests returns the number of requests sent, including any that a hook dropped.
 func (m *Memory) Requests() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.requests
 }
 
-// StepClock moves the server's clock, forward or back. The times at which keys expire stay the same, as
-// on Redis: a step forward frees locks early.
+// StepClock moves the server's clock by d, which may be negative. As in Redis, expiry times are
+// absolute, so moving the clock forward expires locks early.
 func (m *Memory) StepClock(d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.skew += d
 }
 
-// Flush deletes all keys and scripts, like a restart of a server without persistence.
+// Flush deletes all keys and scripts, simulating a restart without persistence.
 func (m *Memory) Flush() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -87,14 +89,14 @@ func (m *Memory) Flush() {
 	clear(m.scripts)
 }
 
-// Set writes a string key like a plain client. A ttl of 0 is none.
+// Set writes a string key as an ordinary Redis client would. A ttl of 0 means no expiry.
 func (m *Memory) Set(key, value string, ttl time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.server.SetString(key, value, ttl)
 }
 
-// SetNX is like Set, but writes only a key that does not exist. It reports whether it has written.
+// SetNX is like Set, but writes only if the key doesn't exist. It reports whether the key was set.
 func (m *Memory) SetNX(key, value string, ttl time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,21 +115,23 @@ func (m *Memory) Get(key string) (value string, ok bool) {
 	return v.Text, v.Kind != memredis.None
 }
 
-// Line returns the owners that wait in a line, in their order.
+// Line returns the owner tokens in the wait queue stored at key, in queue order.
 func (m *Memory) Line(key string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.server.Peek(key).Members)
 }
 
-// Places returns the stored places of the owners in a line. key is the one of the places.
+// Places returns the stored queue position of each waiter, by owner token. Pass the key that holds the
+// positions, not the wait queue's key.
 func (m *Memory) Places(key string) map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.server.Peek(key).Fields)
 }
 
-// TTL returns how long a key lives; negative if it has no TTL or does not exist.
+// TTL returns a key's remaining time to live, or a negative value if the key has no expiry or doesn't
+// exist.
 func (m *Memory) TTL(key string) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -173,7 +177,7 @@ func (m *Memory) Eval(ctx context.Context, src string, keys, args []string) (any
 	})
 }
 
-// EvalSha runs a script that Eval has run before.
+// EvalSha runs a script cached by an earlier call to Eval.
 func (m *Memory) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	m.mu.Lock()
 	name := ""
@@ -192,7 +196,7 @@ func (m *Memory) EvalSha(ctx context.Context, sha string, keys, args []string) (
 	})
 }
 
-// EvalWait runs a script like Eval. All replicas always have its writes.
+// EvalWait is like Eval, and always reports that all replicas acknowledged the writes.
 func (m *Memory) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, _ time.Duration) (any, int, error) {
 	reply, err := m.Eval(ctx, src, keys, args)
 	return reply, replicas, err
@@ -256,8 +260,7 @@ func (m *Memory) Listen(ctx context.Context, channel string, ready func(), messa
 	}
 }
 
-// BreakSubscriptions ends every Listen with an error; messages that were not
-// delivered are lost.
+// BreakSubscriptions makes every active Listen call return an error. Undelivered messages are lost.
 func (m *Memory) BreakSubscriptions() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -267,7 +270,7 @@ func (m *Memory) BreakSubscriptions() {
 	}
 }
 
-// Publish sends a message like a plain client.
+// Publish publishes a message as an ordinary Redis client would.
 func (m *Memory) Publish(channel, payload string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

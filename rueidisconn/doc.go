@@ -1,4 +1,4 @@
-// Package rueidisconn is the former path of adapters/rueidisconn, for programs that import it.
+// Package rueidisconn forwards to adapters/rueidisconn for backward compatibility.
 //
 // Deprecated: import github.com/lockkeeper/lockkeeper/adapters/rueidisconn.
 package rueidisconn
@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
 )
 
-// Conn is the Conn of the new path.
+// Conn is an alias for [rueidisconn.Conn].
 type Conn = rueidisconn.Conn
 
-// New calls New of the new path.
+// New calls [rueidisconn.New].
 func New(client rueidis.Client) *Conn { return rueidisconn.New(client) }

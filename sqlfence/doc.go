@@ -1,18 +1,9 @@
-// Package sqlfence makes a SQL database refuse the writes of a holder that has
-// lost its lock.
+// Package sqlfence uses fencing tokens to make a SQL database reject writes from a lock holder that has
+// been replaced.
 //
-// No lock can do that by itself. A worker that was paused between its last check and its write may
-// write after the next worker has begun. Comparing fences at each write is not enough either if the
-// work reads before it writes: the old holder can write after the new one has read and before it first
-// writes, and its fence is still the largest that the database has seen.
-//
-// The solution is to claim first. [Store.Claim] puts fence and owner into the resource's row before the
-// work's first read. The last statement of every write transaction requires exactly this pair
-// ([Claim.Check]), under the row's lock. So accepted writes happen in the order of the claims, and each
-// was computed from the latest accepted state. That holds for any fences, also for duplicates and for a
-// counter that went backwards. If a claim is refused while the lock is still held, Claim repairs the
-// counter from the row and claims again. docs/reference/guarantees.md says what a claim promises,
-// and docs/internals/testing.md#why-the-claim-works sums up the proof and an exhaustive check.
+// A lock alone can't do this: a holder may pause just before a write and resume after the next holder
+// has started. With sqlfence, each holder claims the resource before reading it, and the database
+// rejects writes made under any earlier claim:
 //
 //	store, err := sqlfence.New(db, sqlfence.SQLite)
 //	err = locks.Mutex("report").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
@@ -26,11 +17,29 @@
 //		})
 //	})
 //
-// The databases are SQLite, PostgreSQL, MySQL and MariaDB; [Dialect] says how to open their
-// connections. With the latter three, there is one more reason to check last: a worker that is stopped
-// in a transaction holds up the next claim only if it was stopped between its check and its commit. It
-// does hold up other writes to the same rows, until the database ends its session.
+// Every read must come after the claim and go to the database that stores it. Other reads are not
+// protected.
 //
-// The package uses database/sql and no driver. All reads must come after the claim, and from the
-// database that has the fence's row: earlier reads, or those from elsewhere, are not covered.
+// The package supports SQLite, PostgreSQL, MySQL and MariaDB through database/sql, and imports no
+// driver. See [Dialect] for the connection settings.
+//
+// # How claims work
+//
+// Comparing tokens only at write time doesn't protect a read-modify-write. The old holder could write
+// between the new holder's read and its first write, while the old token is still the highest that the
+// database has seen.
+//
+// Instead, [Store.Claim] records the fencing token and owner token in the resource's row up front.
+// Every write transaction ends with [Claim.Check], which locks that row and requires both tokens to
+// match. Accepted writes therefore follow claim order, and each is based on the latest accepted state.
+//
+// This holds even if fencing tokens repeat or their counter goes backward. If a claim is rejected while
+// the lock is still held, Claim repairs the counter from the row and retries.
+//
+// On PostgreSQL, MySQL and MariaDB, checking last also means that a paused holder blocks the next claim
+// only if it paused between the check and the commit. It still blocks writes to the rows it has changed
+// until the database terminates its session.
+//
+// See docs/reference/guarantees.md for the exact guarantees, and
+// docs/internals/testing.md#why-the-claim-works for a summary of the proof and an exhaustive check.
 package sqlfence

@@ -14,8 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A worker reads a balance, adds the interest, and writes the result. The database accepts the write only if no other
-// worker has claimed the account since. Here both Redis and the database are in memory.
+// This example adds interest to a balance. The database accepts the write only if no other worker has
+// claimed the account in the meantime. Both Redis and the database run in memory.
 func Example() {
 	check := func(err error) {
 		if err != nil {
@@ -26,7 +26,7 @@ func Example() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 	_, err = db.ExecContext(ctx, "CREATE TABLE accounts (id INTEGER PRIMARY KEY, cents INTEGER); INSERT INTO accounts VALUES (7, 10000)")
 	check(err)
 
@@ -57,7 +57,8 @@ func Example() {
 	// Output: 10200
 }
 
-// Redis loses a lock, so two workers believe that they hold it. The database refuses the earlier one.
+// After Redis loses a lock, two workers believe they hold it. The database rejects the first worker's
+// write.
 func ExampleClaim_Write() {
 	check := func(err error) {
 		if err != nil {
@@ -68,7 +69,7 @@ func ExampleClaim_Write() {
 	db, err := sql.Open("sqlite", ":memory:")
 	check(err)
 	defer db.Close()
-	db.SetMaxOpenConns(1) // each connection would have its own memory
+	db.SetMaxOpenConns(1) // each connection would get a separate in-memory database
 	_, err = db.ExecContext(ctx, "CREATE TABLE reports (author TEXT)")
 	check(err)
 	store, err := sqlfence.New(db, sqlfence.SQLite)
@@ -84,7 +85,8 @@ func ExampleClaim_Write() {
 		lease, err := locks.Mutex("report").Try(ctx)
 		check(err)
 		defer lease.Release(ctx)
-		// Real work runs under lease.Bind. These workers don't, to show a holder that misses the loss of its lease.
+		// Production code should use lease.Bind. Omitting it simulates a holder that is unaware of its lost
+		// lease.
 		claims[worker], err = store.Claim(ctx, "report", lease)
 		check(err)
 	}

@@ -15,19 +15,19 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// ErrFenced is returned if the database has seen a newer claim: this holder must not write any more.
-// The error is a *FencedError.
+// ErrFenced indicates that the database has a newer claim, so this holder must stop writing. Use
+// errors.As with a [*FencedError] for details.
 var ErrFenced = errors.New("sqlfence: fenced: a newer claim is in the database")
 
 // ErrNoTable is returned if the table lockkeeper_fence does not exist; see Migrate.
 var ErrNoTable = errors.New("the table lockkeeper_fence is not there: is the database migrated?")
 
-// A FencedError has the holder that was refused, and the current claim in the database. It matches [ErrFenced].
+// A FencedError describes a rejected holder and the database's current claim. It matches [ErrFenced].
 type FencedError struct {
 	Resource string
-	Fence    lockkeeper.Fence // of the refused holder
+	Fence    lockkeeper.Fence // the rejected holder's fencing token
 	Owner    string
-	Current  Row // the row in the database, as far as it could be read
+	Current  Row // the current claim, to the extent that it could be read
 }
 
 func (e *FencedError) Error() string {
@@ -35,26 +35,26 @@ func (e *FencedError) Error() string {
 		e.Resource, e.Current.Fence, e.Current.Epoch, e.Fence)
 }
 
-// Is matches ErrFenced.
+// Is reports whether target is [ErrFenced].
 func (e *FencedError) Is(target error) bool { return target == ErrFenced }
 
-// A Row is a resource's row: its last claim. The zero value is no claim.
+// A Row records the latest claim on a resource. The zero value means that the resource is unclaimed.
 type Row struct {
 	Fence     lockkeeper.Fence
 	Owner     string
-	Epoch     int64  // how many claims there were, counted by the database
-	ClaimedAt string // the database's time, RFC 3339
+	Epoch     int64  // the claim's sequence number, assigned by the database
+	ClaimedAt string // database time, in RFC 3339 format
 }
 
-// A Holder is the hold for which a claim is made, such as a *lockkeeper.Lease.
+// A Holder represents one acquisition of a lock, typically a [*lockkeeper.Lease].
 type Holder interface {
 	Fence() lockkeeper.Fence
 	Owner() string
-	// RaiseFence gives the hold a fence above seen, or returns an error if the lock is not held any more.
+	// RaiseFence raises the fencing token above seen. It returns an error if the lock is not held.
 	RaiseFence(ctx context.Context, seen lockkeeper.Fence) error
 }
 
-// A Store is the fence table of one database. It is safe for concurrent use.
+// A Store manages the claims in one database's lockkeeper_fence table. It is safe for concurrent use.
 type Store struct {
 	db     *sql.DB
 	tx     *sql.TxOptions
@@ -62,7 +62,7 @@ type Store struct {
 	answer atomic.Pointer[answer] // the server's last answer
 }
 
-// New makes a store on a database, which the caller closes. It sends nothing.
+// New returns a Store without contacting the database. The caller is responsible for closing db.
 func New(db *sql.DB, d Dialect) (*Store, error) {
 	if db == nil {
 		return nil, errors.New("sqlfence: nil database")
@@ -74,11 +74,11 @@ func New(db *sql.DB, d Dialect) (*Store, error) {
 	return &Store{db: db, tx: d.txOptions(), sql: s}, nil
 }
 
-// Migration returns the SQL that Migrate runs, to apply it by hand.
+// Migration returns the SQL that [Store.Migrate] runs, so that you can apply it yourself.
 func (s *Store) Migration() string { return s.sql.migrate }
 
-// Migrate creates the table lockkeeper_fence if it does not exist. Running it again changes nothing,
-// and several processes may run it at the same time.
+// Migrate creates the lockkeeper_fence table if it doesn't exist. It is idempotent, and safe to call
+// from several processes concurrently.
 func (s *Store) Migrate(ctx context.Context) error {
 	err := again(ctx, isCreated, func() error {
 		_, err := s.db.ExecContext(ctx, s.sql.migrate)
@@ -90,7 +90,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 	return nil
 }
 
-// Current returns the last claim of a resource, or the zero Row if there is none.
+// Current returns the latest claim on resource, or the zero Row if there is none.
 func (s *Store) Current(ctx context.Context, resource string) (Row, error) {
 	row, err := readRow(ctx, s.db, s.sql.read, resource)
 	if err != nil && !errors.Is(err, errNoRow) {
@@ -118,16 +118,20 @@ func readRow(ctx context.Context, q queryer, query, resource string) (Row, error
 	return r, err
 }
 
-// Claim makes the holder the only one whose writes to the resource the database accepts from now on. It
-// must come before the first read of the data to write, and after each new hold. A repeated claim for
-// the same hold is the same claim.
+// Claim makes holder the resource's only writer. Call it each time you acquire the lock, before reading
+// the protected data. Calling it again with the same lease yields the same claim.
 //
-// If the database has already seen a fence that is not smaller, and the lock is still held, the counter
-// of the fences was lost or rolled back: Claim raises the hold's fence and claims again. Otherwise the
-// error matches ErrFenced. Claim waits for the database until ctx ends, which should be the hold's.
+// If the database already has an equal or higher fencing token while the lock is still held, the token
+// counter was lost or rolled back. Claim then raises the holder's token and retries. If the lock isn't
+// held, the error matches [ErrFenced].
 //
-// The holders of a Semaphore would push each other out of one resource: each claims a resource with its
-// Lease.Slot in the name. A reader can't claim, and the lease of All claims with Lease.Of.
+// Claim waits for the database until ctx is done, so pass a context that is bound to the lease.
+//
+// For locks other than a mutex:
+//
+//   - Semaphore holders must include Lease.Slot in the resource name, or they fence each other out.
+//   - Holders of a shared (read) lock can't claim.
+//   - With a multi-lock (All), pass the lease that Lease.Of returns.
 func (s *Store) Claim(ctx context.Context, resource string, holder Holder) (*Claim, error) {
 	if err := checkClaim(resource, holder); err != nil {
 		return nil, err
@@ -221,8 +225,8 @@ func isMissing(err error) bool {
 	return hasState(err, "42P01") || hasNumber(err, "1146") || strings.Contains(err.Error(), "no such table")
 }
 
-// A Claim is a hold's exclusive right to write to a resource, until a newer claim.
-// It is safe for concurrent use.
+// A Claim gives one holder exclusive write access to a resource until a newer claim replaces it. It is
+// safe for concurrent use.
 type Claim struct {
 	store    *Store
 	resource string
@@ -231,11 +235,11 @@ type Claim struct {
 	epoch    atomic.Int64
 }
 
-// Fence returns the fence of the claim.
+// Fence returns the claim's fencing token.
 func (c *Claim) Fence() lockkeeper.Fence { return c.fence }
 
-// Epoch returns the database's own number of this claim. It only grows, as long as the database keeps
-// its data, even if Redis loses its own.
+// Epoch returns the sequence number that the database assigned to the claim. Epochs increase
+// monotonically even if Redis loses data, provided that the database doesn't.
 func (c *Claim) Epoch() int64 { return c.epoch.Load() }
 
 // install writes the claim's pair into the row. It returns errNoRow if there was no row.
@@ -267,10 +271,11 @@ func (c *Claim) stands(row Row) error {
 	return nil
 }
 
-// Check returns an error that matches ErrFenced if there is a newer claim. It must be the last
-// statement of a write transaction. It locks the resource's row, so that no claim can come between it
-// and the commit, and as the last statement it delays the next claim as little as possible. After any
-// error, the transaction must be rolled back.
+// Check returns an error that matches [ErrFenced] if a newer claim exists. It must be the last
+// statement in a write transaction, and the caller must roll back on any error.
+//
+// Check locks the resource's row, so no other holder can claim it before the commit. Running it last
+// minimizes how long the next claim is blocked.
 func (c *Claim) Check(ctx context.Context, tx *sql.Tx) error {
 	if err := c.check(ctx, tx); err != nil {
 		return wrap("check the claim of", c.resource, err)
@@ -298,9 +303,10 @@ func (c *Claim) check(ctx context.Context, tx *sql.Tx) error {
 	return err
 }
 
-// Write runs f in one transaction with Check as its last statement, and commits. If the commit returns
-// an error other than ErrFenced, the transaction may be committed or not. So the writes must do no harm
-// if they are repeated.
+// Write runs f in a transaction, calls [Claim.Check], and commits.
+//
+// If the commit fails with an error other than [ErrFenced], the transaction may or may not have
+// committed, so the writes must be idempotent.
 func (c *Claim) Write(ctx context.Context, f func(ctx context.Context, tx *sql.Tx) error) error {
 	if f == nil {
 		return errors.New("sqlfence: nil function")
@@ -317,9 +323,9 @@ func (c *Claim) Write(ctx context.Context, f func(ctx context.Context, tx *sql.T
 	return nil
 }
 
-// RaiseEpoch gives the claim an epoch above seen. Use it if a store beside the database has seen a
-// larger epoch, because the database was restored from a backup. The error matches ErrFenced if there
-// is a newer claim.
+// RaiseEpoch raises the claim's epoch above seen. Use it when the database was restored from a backup
+// and another data store has already seen a higher epoch. If a newer claim exists, the error matches
+// [ErrFenced].
 func (c *Claim) RaiseEpoch(ctx context.Context, seen int64) error {
 	var raised Row
 	err := again(ctx, isPassing, func() error {

@@ -122,34 +122,34 @@ WHERE resource = ? AND fence = ? AND owner = ?`,
 	}
 }
 
-// A Dialect is a kind of database. The zero value is none.
+// A Dialect identifies a database engine. The zero value is invalid.
 //
-// The caller opens the connections, and their settings matter: a worker that was stopped in the middle
-// of a transaction still has its locks on rows. The next worker's claim hardly ever waits for them,
-// since the old worker locks the fence's row last. But its first write to the same data does, for as
-// long as the database lets a stopped client keep its locks. The comments below list the settings.
+// Open your connections with the settings listed for each dialect. A holder that pauses mid-transaction
+// keeps its row locks for as long as the database allows, which blocks the next holder's first write to
+// those rows. The next claim is rarely blocked, because the claim row is locked last.
 type Dialect int
 
-// The databases that are supported.
+// Supported databases.
 const (
-	// SQLite needs one file that all claimants open, in WAL mode, with a busy
-	// timeout and with transactions that begin immediate (_txlock=immediate with
-	// modernc.org/sqlite): a deferred one that reads before it writes can fail.
+	// SQLite requires all holders to open the same file, with WAL mode, a busy timeout and immediate
+	// transactions (_txlock=immediate for modernc.org/sqlite). A deferred transaction can fail if it reads
+	// before writing.
 	SQLite Dialect = iota + 1
 
-	// Postgres is PostgreSQL. Every session should have
+	// Postgres is PostgreSQL. Set these connection parameters for every session, or use ALTER ROLE if your
+	// pooler rejects them:
 	//
 	//	idle_in_transaction_session_timeout = 5s
 	//	lock_timeout = 5s
 	//	statement_timeout = 60s
 	//	tcp_user_timeout = 10s, and tcp_keepalives_idle, _interval and _count
 	//
-	// as parameters of the connection, or by ALTER ROLE if a pooler refuses these. The transactions of
-	// this package are READ COMMITTED, whatever the default is. If the caller passes a stricter one to
-	// Check, it may fail with SQLSTATE 40001 instead of being refused: nothing is written then either.
+	// This package's transactions always use READ COMMITTED. If you pass Check a transaction with stricter
+	// isolation, it may fail with SQLSTATE 40001 instead of ErrFenced. Nothing is written in either case.
 	Postgres
 
-	// MySQL is MySQL 8, with tables in InnoDB. Every session should have
+	// MySQL is MySQL 8 with InnoDB tables. Use the utf8mb4 character set and these settings for every
+	// session:
 	//
 	//	wait_timeout = 5
 	//	innodb_lock_wait_timeout = 5, or 1 for a flush
@@ -157,30 +157,30 @@ const (
 	//	sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ZERO_DATE,NO_ZERO_IN_DATE,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION'
 	//	time_zone = '+00:00'
 	//
-	// and the character set utf8mb4. The first setting ends idle transactions, but also other idle
-	// connections. So a pool must close these earlier: SetConnMaxIdleTime(3 * time.Second). REPEATABLE
-	// READ is just as safe, but transactions block each other for longer.
+	// wait_timeout terminates idle connections as well as idle transactions, so the pool must close them
+	// first: call SetConnMaxIdleTime(3 * time.Second). REPEATABLE READ is equally safe, but transactions
+	// block each other for longer.
 	//
-	// Group Replication may have several primaries. A worker must read and write at one of them, since another
-	// may be behind, or its sessions need group_replication_consistency = 'BEFORE'. If there is a newer claim
-	// at another server, a write may fail with error 1180, 1213 or 3101 instead of being refused: nothing is
-	// written then either. The writes of one claim are committed one after the other.
+	// With multi-primary Group Replication, a holder must avoid stale reads by reading and writing on one
+	// primary or setting group_replication_consistency = 'BEFORE'. If another server has a newer claim, a
+	// write may fail with error 1180, 1213 or 3101 instead of ErrFenced. Nothing is written in either
+	// case. Writes under the same claim commit serially.
 	MySQL
 
-	// MariaDB is MariaDB 10.6 or newer, with tables in InnoDB. Every session should have the settings
-	// of MySQL, where transaction_isolation is called tx_isolation, and
+	// MariaDB is MariaDB 10.6 or later with InnoDB tables. Use the MySQL session settings, with
+	// tx_isolation in place of transaction_isolation, and add:
 	//
 	//	idle_transaction_timeout = 5
 	//	max_statement_time = 60
 	//
-	// With REPEATABLE READ and innodb_snapshot_isolation, which is on from MariaDB 11.6 on, a
-	// transaction that has read before a newer claim fails with error 1020 instead of being refused:
-	// nothing is written then either.
+	// With REPEATABLE READ and innodb_snapshot_isolation (enabled since MariaDB 11.6), a transaction that
+	// read data before a newer claim fails with error 1020 instead of ErrFenced. Nothing is written in
+	// either case.
 	//
-	// A Galera cluster takes writes at every node. A worker must read and write at one of them, since
-	// another may be behind, or its sessions need wsrep_sync_wait = 7. If there is a newer claim at
-	// another node, a write may fail with error 1213 instead of being refused: nothing is written then
-	// either. The writes of one claim are committed one after the other.
+	// In a Galera cluster, where every node accepts writes, a holder must avoid stale reads by reading and
+	// writing on one node or setting wsrep_sync_wait = 7. If another node has a newer claim, a write may
+	// fail with error 1213 instead of ErrFenced. Again, nothing is written. Writes under the same claim
+	// commit serially.
 	MariaDB
 )
 
@@ -209,9 +209,8 @@ func (d Dialect) txOptions() *sql.TxOptions {
 	return nil
 }
 
-// Identity returns a random name that distinguishes this database from others. The first call creates
-// it in the table lockkeeper_fence. So it is the same for all processes that use the database, and
-// comes back with a backup.
+// Identity returns a random ID that distinguishes this database from others. The first call stores it
+// in the lockkeeper_fence table, so all processes see the same ID and backups preserve it.
 func (s *Store) Identity(ctx context.Context) (string, error) {
 	const identity = flushstate.IdentityResource
 	for {

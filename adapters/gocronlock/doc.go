@@ -1,4 +1,5 @@
-// Package gocronlock runs the jobs of gocron on one of several machines.
+// Package gocronlock provides distributed locking and leader election for gocron, so that a job
+// scheduled on several hosts runs on one of them.
 //
 //	locker := gocronlock.NewLocker(locks) // locks is a *lockkeeper.Client
 //	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
@@ -7,35 +8,38 @@
 //	}
 //	_, err = scheduler.NewJob(gocron.CronJob("30 2 * * *", false), gocron.NewTask(report), gocron.WithName("report"))
 //
-// With a [Locker], one process runs each tick of a job, whichever comes first. With an [Elector], one
-// process runs all jobs, and the others stand by. If gocron has both, it uses only the Elector.
+// With a [Locker], each tick (scheduled time) of a job goes to the first process that acquires the
+// job's lock. With an [Elector], the leader runs every job while the other processes stand by. If you
+// configure both, gocron uses only the Elector.
 //
-// # Names
+// # Job names
 //
-// A job has the same name on all machines. Without gocron.WithName, that is the name of its function.
-// Closures made in one place share a name, and then count as one job.
+// A job must have the same name on every host. Without gocron.WithName, it is named after its function,
+// so closures created by the same function literal count as one job.
 //
-// # Clocks
+// # Clock skew
 //
-// gocron holds a job's lock while the job runs. If the job is short and a machine's clock is late, that
-// machine finds the lock free again and would run the same tick a second time. So a Locker remembers on
-// Redis which process ran the job last, and when. A run of another process counts as this tick if it
-// began within the last nine tenths of the time since this process's previous tick. The wall clocks of
-// clients don't matter, there is nothing to set, and machines that start an interval at different times
-// share it. While one process goes on, every interval has a run.
+// gocron releases a job's lock as soon as the job finishes, so a host with a slow clock could repeat a
+// short job's tick. To prevent this, a Locker records in Redis which process last ran the job, and
+// when. A process skips a tick if another one started the job within the last 90% of the time since its
+// own previous tick.
 //
-// # Limits of gocron
+// This check needs no configuration and doesn't depend on the clients' wall clocks. It also covers
+// interval jobs whose hosts started at different times. As long as one process keeps running, the job
+// runs in every interval.
 //
-//   - When a job loses its lock, gocron lets it go on beside the next run. In jobs made with
-//     [Locker.Task] and [Elector.Task], the context ends.
-//   - A tick that no process could run is lost: no process runs it later. That happens if its process
-//     dies in the middle, if Redis does not answer, and with an Elector from the death of its process
-//     until the next one is elected, after the TTL.
-//   - An Elector does not learn which job is due. If a process with a late clock takes over, it can run
-//     the last tick again.
-//   - A job with gocron.WithStartImmediately runs at the start of each process.
-//   - Only listeners of gocron.AfterLockError get an error of the lock. No listener gets one of an
-//     Elector; ask Elector.IsLeader.
+// # Limitations
 //
-// Package schedule has none of these limits, because it knows each tick by its planned time.
+//   - gocron doesn't stop a job that loses its lock, so it can overlap the next run. Use [Locker.Task]
+//     or [Elector.Task] to have its context canceled.
+//   - There is no catch-up. A tick is lost if its process crashes mid-run or Redis is unresponsive.
+//     With an Elector, ticks are also lost between the leader's crash and the next election, after the
+//     TTL.
+//   - An Elector isn't told which job is due, so a new leader with a slow clock can repeat the last
+//     tick.
+//   - A job with gocron.WithStartImmediately runs every time a process starts.
+//   - Lock errors are reported only to gocron.AfterLockError listeners. Election errors reach no
+//     listener; call [Elector.IsLeader] to see them.
+//
+// Package schedule identifies each tick by its scheduled time, and has none of these limitations.
 package gocronlock

@@ -20,8 +20,8 @@ const (
 	standAgain = 5 * time.Second
 )
 
-// An Elector makes one process run all jobs, and the others stand by. It is a [gocron.Elector], for
-// [gocron.WithDistributedElector].
+// An Elector elects one process to run every job while the others stand by. It implements
+// [gocron.Elector] for use with [gocron.WithDistributedElector].
 type Elector struct {
 	election *lockkeeper.Election
 	name     string
@@ -39,8 +39,8 @@ type Elector struct {
 
 var _ gocron.Elector = (*Elector)(nil)
 
-// NewElector takes part in the election among all processes that use the same name, until Close. Name
-// and options follow the rules of [lockkeeper.Client.Mutex].
+// NewElector joins the leader election among all processes that use the same name. The process remains
+// a candidate until Close is called. See [lockkeeper.Client.Mutex] for the name and options.
 func NewElector(locks *lockkeeper.Client, name string, options ...lockkeeper.Option) *Elector {
 	ctx, cancel := context.WithCancel(context.Background())
 	e := &Elector{
@@ -55,8 +55,9 @@ func NewElector(locks *lockkeeper.Client, name string, options ...lockkeeper.Opt
 	return e
 }
 
-// Close gives up leadership, and the next process has it at once. It blocks until that is done, but no longer
-// than the TTL if Redis does not answer. Shut the scheduler down first, so that its jobs have ended.
+// Close resigns leadership so that the next process takes over immediately. It blocks until it has
+// resigned, or for at most the TTL if Redis is unresponsive. Shut down the scheduler first, so that no
+// jobs are still running.
 func (e *Elector) Close() {
 	e.cancel()
 	<-e.done
@@ -94,9 +95,10 @@ func (e *Elector) lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	return context.Cause(ctx)
 }
 
-// IsLeader is called by gocron when a job is due. It returns nil if this process is elected, without a
-// request. Only in the first two seconds it waits for the election, so that some process runs a job
-// that is due at the start.
+// IsLeader returns nil if this process is the leader. gocron calls it whenever a job is due.
+//
+// It doesn't contact Redis, and blocks only in the first two seconds after NewElector. During that time
+// it waits for the election, so that a job due at startup isn't skipped by every process.
 func (e *Elector) IsLeader(ctx context.Context) error {
 	if left := settling - time.Since(e.began); left > 0 {
 		timer := time.NewTimer(left)
@@ -126,9 +128,10 @@ func (e *Elector) term() (*lockkeeper.Lease, error) {
 	return nil, fmt.Errorf("gocronlock: election %q: this process is not elected: %w", e.name, lockkeeper.ErrNotHeld)
 }
 
-// Task makes a task of a function that notices the loss of leadership: fn's context ends before another
-// process can be elected, and the lease has the fence. gocron alone would leave the job running. If
-// leadership was lost, the job's error, for gocron's listeners, matches [lockkeeper.ErrLost].
+// Task wraps fn in a task whose context is canceled before another process can become the leader. An
+// ordinary gocron task would keep running. The lease provides the fencing token.
+//
+// If leadership is lost, gocron's listeners receive a job error that matches [lockkeeper.ErrLost].
 func (e *Elector) Task(fn func(ctx context.Context, lease *lockkeeper.Lease) error) gocron.Task {
 	return gocron.NewTask(func(ctx context.Context) error {
 		lease, err := e.term()

@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// Each machine runs this code, and the report of a night runs on one of them.
+// Every host runs this code, and one of them generates the nightly report.
 func Example() {
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // goredisconn.New(rdb)
 	if err != nil {
@@ -29,7 +29,7 @@ func Example() {
 	report := func(ctx context.Context, fence lockkeeper.Fence) error {
 		defer close(done)
 		fmt.Println("reporting with a fence:", fence.Valid())
-		return ctx.Err() // ctx ends before another machine can run the job
+		return ctx.Err() // ctx is canceled before another host can run the job
 	}
 	task, options := gocronlock.NewLocker(locks).Task("report", func(ctx context.Context, lease *lockkeeper.Lease) error {
 		return report(ctx, lease.Fence())
@@ -41,14 +41,14 @@ func Example() {
 	scheduler.Start()
 	defer scheduler.Shutdown()
 
-	if err := job.RunNow(); err != nil { // the example does not wait for the night
+	if err := job.RunNow(); err != nil { // don't wait for the scheduled time
 		log.Fatal(err)
 	}
 	<-done
 	// Output: reporting with a fence: true
 }
 
-// One process runs all jobs, and the others stand by. The lease of its term has the fence.
+// The leader runs every job while the other processes stand by. Its lease provides the fencing token.
 func ExampleElector() {
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // goredisconn.New(rdb)
 	if err != nil {
@@ -63,7 +63,7 @@ func ExampleElector() {
 	}
 	done := make(chan struct{})
 	_, err = scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()),
-		elector.Task(func(ctx context.Context, lease *lockkeeper.Lease) error { // ctx ends before another process is elected
+		elector.Task(func(ctx context.Context, lease *lockkeeper.Lease) error { // ctx is canceled before another process is elected
 			defer close(done)
 			fmt.Println("runs with a fence:", lease.Fence().Valid())
 			return ctx.Err()

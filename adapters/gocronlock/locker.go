@@ -31,9 +31,9 @@ const (
 	askAgain = 100 * time.Millisecond
 )
 
-// A Locker gives each tick of a job to one of the processes that have the job, whichever comes first.
-// It is a [gocron.Locker], for [gocron.WithDistributedLocker] and [gocron.WithDistributedJobLocker].
-// Each process has one, for one scheduler.
+// A Locker assigns each tick of a job to the first process that acquires the job's lock. It implements
+// [gocron.Locker] for use with [gocron.WithDistributedLocker] or [gocron.WithDistributedJobLocker].
+// Create one in each process, and don't share it between schedulers.
 type Locker struct {
 	locks   *lockkeeper.Client
 	options []lockkeeper.Option
@@ -49,8 +49,8 @@ type Locker struct {
 
 var _ gocron.Locker = (*Locker)(nil)
 
-// NewLocker makes a Locker, and sends nothing yet. The options are for the lock of each job, which is
-// "gocron:{JOB}".
+// NewLocker returns a Locker without contacting Redis. The options apply to each job's lock, which is
+// named "gocron:{JOB}".
 func NewLocker(locks *lockkeeper.Client, options ...lockkeeper.Option) *Locker {
 	now := time.Now()
 	return &Locker{
@@ -64,9 +64,11 @@ func NewLocker(locks *lockkeeper.Client, options ...lockkeeper.Option) *Locker {
 	}
 }
 
-// Lock is called by gocron when a job is due. It does not wait. It returns an error that matches
-// [lockkeeper.ErrHeld] if the job runs on another process, or if another process has already run this tick.
-// After an error, gocron leaves the tick out. Only event listeners of [gocron.AfterLockError] see the error.
+// Lock tries to acquire the job's lock without waiting. If another process is running the job or has
+// already run this tick, the error matches [lockkeeper.ErrHeld].
+//
+// gocron calls Lock whenever a job is due. On error, it skips the tick and notifies only
+// [gocron.AfterLockError] listeners.
 func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	since := l.due(job, time.Now())
 	name := lockName(job)
@@ -160,14 +162,15 @@ func (h *hold) Unlock(ctx context.Context) error {
 	return h.lease.Release(ctx)
 }
 
-// Task makes a job of a function that notices the loss of its lock: fn's context ends before another
-// process can run the job, and the lease has the fence. gocron alone would leave the job running. Give
-// both results to NewJob; they name the job and set its Locker:
+// Task wraps fn in a task whose context is canceled before another process can run the job. An ordinary
+// gocron task would keep running after losing its lock. The lease provides the fencing token.
+//
+// The returned options set the job's name and Locker, so pass both results to NewJob:
 //
 //	task, options := locker.Task("report", report)
 //	_, err = scheduler.NewJob(gocron.CronJob("30 2 * * *", false), task, options...)
 //
-// If the lease was lost, the job's error, for gocron's listeners, matches [lockkeeper.ErrLost].
+// If the lease is lost, gocron's listeners receive a job error that matches [lockkeeper.ErrLost].
 func (l *Locker) Task(job string, fn func(ctx context.Context, lease *lockkeeper.Lease) error) (gocron.Task, []gocron.JobOption) {
 	task := gocron.NewTask(func(ctx context.Context) error {
 		l.mu.Lock()

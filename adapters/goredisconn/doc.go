@@ -6,7 +6,7 @@
 //
 // # Options
 //
-// Everything about the server is set in the client's own options:
+// Configure the address, credentials, database and TLS on the go-redis client:
 //
 //	redis.NewClient(&redis.Options{
 //		Addr:      "redis.example.com:6379",
@@ -16,25 +16,27 @@
 //		TLSConfig: &tls.Config{ServerName: "redis.example.com"},
 //	})
 //
-// The same from a URL, where rediss stands for TLS:
+// You can also use a URL. The rediss scheme enables TLS:
 //
 //	opts, err := redis.ParseURL("rediss://worker:secret@redis.example.com:6379/2")
 //	// ...
 //	rdb := redis.NewClient(opts)
 //
-// A Redis Cluster needs a client that knows its nodes:
+// For Redis Cluster, use a cluster client:
 //
 //	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"node1:6379", "node2:6379"}})
 //
-// A redis.Ring works too. While one of its shards is down, requests for the keys of that shard fail, because
-// their locks would be free on any other. Don't change the shards with SetAddrs.
+// A redis.Ring is also supported, but don't change its shards with SetAddrs. While a shard is down,
+// requests for its keys fail, because its locks would appear free on any other shard.
 //
 // # Failover
 //
-// When the server behind the address changes, or a cluster has a new primary, the Conn makes go-redis
-// find it, and the subscription follows. With Sentinel, set these timeouts, because the machine that
-// falls silent may have the Sentinel that go-redis asks. go-redis looks for another one for as long as ReadTimeout.
-// Requests that wait for that need a longer DialTimeout, or go-redis begins again.
+// When the address points to a new server or a cluster promotes a new primary, the Conn makes go-redis
+// reconnect to it. The Pub/Sub subscription moves too.
+//
+// With Sentinel, set the timeouts below, because a failed host may also be running the Sentinel that
+// go-redis uses. go-redis spends up to ReadTimeout finding another Sentinel. DialTimeout must be longer
+// than that, or the search restarts.
 //
 //	redis.NewFailoverClient(&redis.FailoverOptions{
 //		MasterName:    "mymaster",
@@ -43,22 +45,24 @@
 //		ReadTimeout:   time.Second,
 //	})
 //
-// # Time
+// # Timeouts
 //
-// The deadline of a context ends a call, whatever the client's options say. By default, go-redis checks
-// deadlines only while it waits for a connection, and then reads for up to Options.ReadTimeout; [New]
-// describes the way around that. ReadTimeout and WriteTimeout also apply, whichever comes first.
+// A call returns by its context's deadline, regardless of the client's options. ReadTimeout and
+// WriteTimeout still apply if they expire first. By default, go-redis itself honors deadlines only
+// while waiting for a connection, and then reads for up to ReadTimeout. See [New] for how the adapter
+// handles this.
 //
-// A request whose deadline is less than 0.3 s away goes on in the background after its call has ended, because
-// go-redis would close its connection.
+// A request with less than 0.3 s until its deadline continues in the background after the call times
+// out, because go-redis would otherwise close the connection.
 //
-// If a context has no deadline, its cancellation is noticed only before a request is sent.
+// If a context has no deadline, cancellation is detected only before the request is sent.
 //
 // # Dead connections
 //
-// go-redis hands out the connections of its pool one by one, including those that a firewall or a
-// failover has silently cut off. When a request has had no answer, and the server answers on a new
-// connection, the Conn tries all idle ones at once, and go-redis closes those that stay silent. That takes
-// a second or two, which can cost a lease with a short TTL.
-// Set Options.ConnMaxIdleTime to a minute (the default is 30) to avoid it.
+// go-redis reuses pooled connections even if a firewall or failover has silently dropped them. When a
+// request gets no response but a new connection works, the Conn probes all idle connections
+// concurrently, and go-redis closes the unresponsive ones.
+//
+// This takes a second or two, which is long enough to lose a lease with a short TTL. To avoid it, lower
+// Options.ConnMaxIdleTime from its default of 30 minutes to one minute.
 package goredisconn

@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// A shop sells an item if it is in stock. The program and Lockkeeper share one client.
+// This example sells an item if it is in stock. The application shares its client with Lockkeeper.
 func Example() {
 	ctx := context.Background()
 	rdb := redis.NewClient(&redis.Options{Addr: os.Getenv("REDIS_ADDR")})
@@ -33,7 +33,7 @@ func Example() {
 		if stock == 0 {
 			return errors.New("sold out")
 		}
-		_, err = lease.Exec(ctx, "DECR", "stock:7") // only while this process has the lock
+		_, err = lease.Exec(ctx, "DECR", "stock:7") // runs only if the lock is still held
 		return err
 	})
 	if err != nil {

@@ -45,8 +45,8 @@ func (c *Conn) replaced(ctx context.Context, key string, err error) bool {
 // failoverAddr is the address in the options of clients that redis.NewFailoverClient has made.
 const failoverAddr = "FailoverClient"
 
-// TimeoutAdvice implements lockkeeper.TimeoutAdviser. go-redis asks all Sentinels at once, and then
-// waits for the slowest.
+// TimeoutAdvice implements lockkeeper.TimeoutAdviser. Timeouts matter with Sentinel because go-redis
+// queries all Sentinels concurrently and waits for the slowest.
 func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	rdb, ok := c.rdb.(*redis.Client)
 	if !ok || rdb.Options().Addr != failoverAddr {

@@ -19,8 +19,8 @@ import (
 // gives the gates what they need from go-redis. Conn.finder notices a failover from the errors of requests, and looks
 // for the new primary.
 
-// Gate is for package lockkeeper, which holds its requests back while their server fails. Its result is internal, and
-// not part of the stable API.
+// Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
+// The result is internal and not part of the stable API.
 func (c *Conn) Gate(key string) *gate.Gate {
 	server := c.serverOf(key)
 	if server == nil || c.OneServer() {

@@ -13,8 +13,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A Conn is a go-redis client with the methods that Lockkeeper needs. It is safe for concurrent use. It
-// has nothing to close: the connections belong to the client, which the caller closes after Lockkeeper.
+// A Conn adapts a go-redis client for Lockkeeper. It is safe for concurrent use.
+//
+// A Conn doesn't need closing. The go-redis client owns the connections; close it after closing the
+// Lockkeeper client.
 type Conn struct {
 	rdb redis.UniversalClient
 	// sender sends single requests: rdb, or a client over its pool that respects deadlines.
@@ -38,18 +40,18 @@ var (
 	_ lockkeeper.Pipeliner = (*Conn)(nil)
 )
 
-// New returns a Conn that sends its requests through rdb, with its hooks and its pool. Call it once for
-// each client, after adding hooks to it.
+// New returns a Conn that uses rdb's connection pool and hooks. Call it once per client, after adding
+// any hooks.
 //
-// For a *redis.Client, including one from redis.NewFailoverClient, the Conn sends its requests over the
-// same pool, but with options that respect the deadline of a context, which go-redis does not support
-// for a single request. Before go-redis 9.24, New adds a hook for that, which only affects the requests
-// of this Conn. Hooks that are added after New don't see these requests, unless the client has
-// Options.ContextTimeoutEnabled.
+// With a *redis.Client, including one from redis.NewFailoverClient, the Conn shares the pool but uses
+// its own options to honor context deadlines, which go-redis can't enable per request. For go-redis
+// versions before 9.24, New does this by adding a hook that affects only this Conn's requests. Hooks
+// added after New don't see the Conn's requests unless Options.ContextTimeoutEnabled is set.
 //
-// For any other client, such as a *redis.ClusterClient, a call returns when its context ends. go-redis goes on
-// with it in the background, and keeps its connection for at most the client's own timeouts. The same is true
-// for a *redis.Client whose ReadTimeout or WriteTimeout is -2, which forbids deadlines.
+// With any other client, such as a *redis.ClusterClient, a call returns when its context is done. The
+// request continues in the background and holds its connection no longer than the client's timeouts
+// allow. This also applies to a *redis.Client that disables deadlines with a ReadTimeout or
+// WriteTimeout of -2.
 func New(rdb redis.UniversalClient) *Conn {
 	c := newPlainConn(rdb, pingEvery)
 	setFinder(&c.finder, rdb)
@@ -155,14 +157,14 @@ func (c *Conn) OneServer() bool {
 	return ok
 }
 
-// EvalSha implements lockkeeper.Conn. Hooks, such as those for tracing, see the script's SHA-1 and the
-// keys, but only pointers in place of args. That saves an allocation for each, and keeps the owners'
-// tokens out of logs.
+// EvalSha implements lockkeeper.Conn. Hooks, such as tracing hooks, see the script's SHA-1 and keys,
+// but receive args as pointers. This saves one allocation per argument and keeps owner tokens out of
+// logs.
 func (c *Conn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	return c.do(ctx, newScriptRequest(ctx, "evalsha", sha, keys, args))
 }
 
-// Eval implements lockkeeper.Conn. Hooks see the same as for EvalSha.
+// Eval implements lockkeeper.Conn. See [Conn.EvalSha] for what hooks receive.
 func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
 	return c.do(ctx, newScriptRequest(ctx, "eval", src, keys, args))
 }

@@ -18,12 +18,12 @@ const pingEvery = 3 * time.Second
 // linger is how long Listen waits for go-redis to end a subscription.
 const linger = 100 * time.Millisecond
 
-// Listen implements lockkeeper.Conn, on a connection of its own. It pings the server every 3 s, and
-// returns an error after 6 s of silence. So it notices if the network has silently lost the connection.
+// Listen implements lockkeeper.Conn using a dedicated connection. It pings the server every 3 s to
+// detect a silently dropped connection, and returns an error after 6 s without a response.
 //
-// It calls ready and message from its own goroutine. While one of them blocks, Listen notices neither
-// the end of ctx nor that of the connection. If ctx ends while go-redis is still connecting, that goes
-// on in the background for at most the client's own timeouts.
+// The ready and message callbacks run on Listen's goroutine. While either callback blocks, Listen
+// detects neither cancellation nor a broken connection. If ctx is canceled while go-redis is
+// connecting, the attempt continues in the background, bounded by the client's timeouts.
 func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message func(payload string)) error {
 	if err := ctx.Err(); err != nil {
 		return failure(ctx, err)

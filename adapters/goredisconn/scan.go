@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Scan implements lockkeeper.Scanner. It scans the server, every master of a cluster, or every shard of
-// a ring, one after the other. The first error ends it.
+// Scan implements lockkeeper.Scanner. Cluster primaries and ring shards are scanned sequentially.
+// Iteration stops at the first error.
 func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		servers, err := c.servers(ctx)

@@ -16,8 +16,8 @@ import (
 
 var _ lockkeeper.Watcher = (*Conn)(nil)
 
-// Watch implements lockkeeper.Watcher. While go-redis connects, Watch notices the end of ctx only after the client's
-// own timeouts.
+// Watch implements lockkeeper.Watcher. While go-redis is connecting, cancellation can be delayed until
+// the client's timeouts expire.
 func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
 	switch rdb := c.rdb.(type) {
 	case *redis.Ring:

@@ -14,10 +14,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// The trace of a checkout shows how long it waited for its lock. The metrics have the kind of the lock: "order" for
-// "order:17".
+// This example records the lock wait in a checkout's trace. Metrics group locks by kind, so "order:17"
+// is reported as "order".
 func Example() {
-	spans := tracetest.NewSpanRecorder() // a service has an exporter
+	spans := tracetest.NewSpanRecorder() // use an exporter in production
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
 	trace := otellockkeeper.NewTrace(
 		otellockkeeper.WithTracerProvider(provider), // the default is the global provider

@@ -26,7 +26,7 @@ const (
 	errorType = attribute.Key("error.type")
 )
 
-// An Option changes what NewTrace does.
+// An Option configures [NewTrace].
 type Option func(*config)
 
 type config struct {
@@ -41,9 +41,9 @@ func WithTracerProvider(p trace.TracerProvider) Option { return func(c *config) 
 // WithMeterProvider sends metrics to this provider instead of the global one.
 func WithMeterProvider(p metric.MeterProvider) Option { return func(c *config) { c.meters = p } }
 
-// WithLockNames adds the names of locks to the metrics. nameOf returns the text for a name, such
-// as "order" for "order:17": each different text costs memory here and in the database of
-// metrics.
+// WithLockNames labels metrics by lock name. nameOf maps each name to an attribute value, such as
+// "order:17" to "order". Keep the cardinality low: every distinct value uses memory in this process and
+// in the metrics backend.
 func WithLockNames(nameOf func(lock string) string) Option {
 	return func(c *config) { c.nameOf = nameOf }
 }

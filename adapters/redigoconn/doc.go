@@ -11,12 +11,12 @@
 //	defer pool.Close()
 //	locks, err := lockkeeper.New(redigoconn.New(pool), lockkeeper.Config{})
 //
-// The pool may be one that your program already has. Redigo has no client for a Redis Cluster: use
-// package goredisconn or rueidisconn there.
+// You can share your application's existing pool. Redigo doesn't support Redis Cluster; for that, use
+// package goredisconn or rueidisconn.
 //
 // # Options
 //
-// Everything about the server is set where the pool dials:
+// Configure the address, credentials, database and TLS in the pool's dial function:
 //
 //	redis.DialContext(ctx, "tcp", "redis.example.com:6379",
 //		redis.DialUsername("worker"), // an ACL user; leave it out for the default user
@@ -25,30 +25,34 @@
 //		redis.DialUseTLS(true),
 //	)
 //
-// The same from a URL, where rediss stands for TLS:
+// You can also use a URL. The rediss scheme enables TLS:
 //
 //	redis.DialURLContext(ctx, "rediss://worker:secret@redis.example.com:6379/2")
 //
-// Set MaxIdle: it is 0 by default, and then every request makes a connection of its own. Set MaxActive too,
-// because the pool is unbounded by default, and Wait, or a request fails while all connections are in use.
+// Set these fields on the pool:
+//
+//   - MaxIdle: with the default of 0, every request opens a new connection.
+//   - MaxActive: the pool is unbounded by default.
+//   - Wait: without it, requests fail while all connections are in use.
 //
 // # Failover
 //
-// When the server behind the address changes, the Conn finds the new one by itself. As soon as a
-// server answers that it is a replica, or answers only on a new connection, the Conn closes the idle
-// connections of the pool, and the next request dials. The subscription follows within seconds.
+// The Conn reconnects automatically when the address points to a new server. If the server reports that
+// it is a replica, or responds only on a new connection, the Conn closes the pool's idle connections so
+// that the next request redials. The Pub/Sub subscription moves within seconds.
 //
-// With Sentinel, the pool has to ask for the primary whenever it dials: [PrimaryAddr] does that, and
-// has an example. A pool that asks through another package works too. Set MaxConnLifetime to 2 s,
-// because the old primary still takes writes for some ten seconds after an operator has started a
-// failover, and these writes are lost.
+// With Sentinel, the pool must look up the primary on every dial, using [PrimaryAddr] (see its example)
+// or another package. Set MaxConnLifetime to 2 s: after a manual failover starts, the old primary
+// accepts writes for about ten seconds, and those writes are lost.
 //
-// # Time
+// # Timeouts
 //
-// The deadline of a context ends a call, whatever the pool's functions do, and replaces redis.DialReadTimeout.
-// If Dial ignores the context, it goes on after its call has ended, and counts for MaxActive until then: 30 s
-// by default. So use DialContext, or set redis.DialConnectTimeout to a second.
+// A call returns by its context's deadline even if the pool's callbacks block. The deadline overrides
+// redis.DialReadTimeout.
 //
-// If the pool has MaxConnLifetime or a function that tests connections, each request takes some
-// microseconds more, because getting a connection may then take longer than the request may last.
+// Use DialContext, or set redis.DialConnectTimeout to one second. A Dial function that ignores the
+// context outlives the call, and counts toward MaxActive until it returns (up to 30 s by default).
+//
+// Setting MaxConnLifetime or a connection test function adds a few microseconds per request, because
+// the Conn must then allow for a pool checkout that outlasts the deadline.
 package redigoconn

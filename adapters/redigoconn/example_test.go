@@ -16,7 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// A shop sells an item if it is in stock. The program and Lockkeeper share one pool.
+// This example sells an item if it is in stock. The application shares its pool with Lockkeeper.
 func Example() {
 	ctx := context.Background()
 	pool := &redis.Pool{
@@ -47,7 +47,7 @@ func Example() {
 		if stock == 0 {
 			return errors.New("sold out")
 		}
-		_, err = lease.Exec(ctx, "DECR", "stock:7") // only while this process has the lock
+		_, err = lease.Exec(ctx, "DECR", "stock:7") // runs only if the lock is still held
 		return err
 	})
 	if err != nil {
@@ -55,7 +55,7 @@ func Example() {
 	}
 }
 
-// The pool finds the primary through Sentinel, also after a failover.
+// This pool asks Sentinel for the primary on every dial, so it follows failovers.
 func ExamplePrimaryAddr() {
 	sentinels := strings.Split(os.Getenv("REDIS_SENTINELS"), ",") // such as "node1:26379,node2:26379,node3:26379"
 	name := os.Getenv("REDIS_MASTER_NAME")

@@ -19,13 +19,15 @@ const pingEvery = 3 * time.Second
 
 var errMoved = errors.New("requests go to another server than the subscription")
 
-// Listen implements lockkeeper.Conn. It dials a connection like the pool, but outside the pool, so that it
-// counts for no limit there. It pings the server every 3 s, and returns an error after 6 s of silence. So it
-// notices if the network has silently lost the connection. At the same times it asks the server that answers
-// requests for the subscription, because the old server may still answer pings after a failover.
+// Listen implements lockkeeper.Conn using a dedicated connection, which is opened with the pool's dial
+// function but doesn't count toward its limits.
 //
-// It calls ready and message from its own goroutine. While one of them blocks, Listen notices neither
-// the end of ctx nor that of the connection.
+// It pings the server every 3 s to detect a silently dropped connection, and returns an error after 6 s
+// without a response. Because an old primary may still respond after a failover, it also checks at each
+// ping that the subscription exists on the server that handles requests.
+//
+// The ready and message callbacks run on Listen's goroutine. While either callback blocks, Listen
+// detects neither cancellation nor a broken connection.
 func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message func(payload string)) error {
 	if err := ctx.Err(); err != nil {
 		return failure(ctx, err)

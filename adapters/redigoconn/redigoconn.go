@@ -13,8 +13,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A Conn is a redigo pool with the methods that Lockkeeper needs. It is safe for concurrent use. It has
-// nothing to close: the connections belong to the pool, which the caller closes after Lockkeeper.
+// A Conn adapts a redigo pool for Lockkeeper. It is safe for concurrent use.
+//
+// A Conn doesn't need closing. The pool owns the connections; close it after closing the Lockkeeper
+// client.
 type Conn struct {
 	pool *redis.Pool
 	gate *gate.Gate
@@ -30,18 +32,18 @@ var (
 	_ lockkeeper.OneServer = (*Conn)(nil)
 )
 
-// New returns a Conn that sends its requests through pool, each of them once.
+// New returns a Conn that sends requests through pool, without retrying them.
 //
-// When a server answers that it is a replica, or gives no answer, the Conn closes the idle connections
-// of the pool. The next request dials, and finds the current primary.
+// If the server is unresponsive or reports that it is a replica, the Conn closes the pool's idle
+// connections so that the next request dials the current primary.
 func New(pool *redis.Pool) *Conn {
 	c := &Conn{pool: pool, ping: pingEvery}
 	c.gate = gate.New(gate.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime, PoolSize: pool.MaxActive})
 	return c
 }
 
-// Gate is for package lockkeeper, which holds its requests back while their server fails. Its result is internal, and
-// not part of the stable API.
+// Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
+// The result is internal and not part of the stable API.
 func (c *Conn) Gate(string) *gate.Gate {
 	return c.gate
 }

@@ -16,11 +16,12 @@ import (
 // otherSentinels is how long PrimaryAddr waits for more answers after the first.
 const otherSentinels = 250 * time.Millisecond
 
-// PrimaryAddr asks Sentinels for the address of the primary with this name. Use it in the function
-// DialContext of a pool. The options are for the connections to the Sentinels.
+// PrimaryAddr looks up the address of the named primary through Sentinel. Call it from a pool's
+// DialContext function. The options apply to the Sentinel connections.
 //
-// It asks all Sentinels at once, so that a silent one delays nothing, and returns the address that more
-// than half of them give. If there is none after 250 ms, it returns the most frequent answer.
+// It queries all Sentinels concurrently and returns as soon as a majority agree, without waiting for
+// unresponsive ones. If there is no majority 250 ms after the first address arrives, it returns the
+// most common address.
 func PrimaryAddr(ctx context.Context, name string, sentinels []string, options ...redis.DialOption) (string, error) {
 	if len(sentinels) == 0 {
 		return "", errors.New("no address of a Sentinel is given")

@@ -7,7 +7,7 @@
 //
 // # Options
 //
-// Everything about the server is set in the client's own options:
+// Configure the address, credentials, database and TLS on the rueidis client:
 //
 //	rueidis.NewClient(rueidis.ClientOption{
 //		InitAddress: []string{"redis.example.com:6379"},
@@ -18,32 +18,34 @@
 //		DisableCache: true,
 //	})
 //
-// Without DisableCache, rueidis sends CLIENT TRACKING, and does not connect if the server refuses that: for an
-// ACL user without this right, and on ElastiCache Serverless. Lockkeeper does not need the cache.
+// Lockkeeper doesn't need client-side caching. Unless DisableCache is set, rueidis sends CLIENT
+// TRACKING and fails to connect if it is rejected, as it is on ElastiCache Serverless and for ACL users
+// without that permission.
 //
-// The same from a URL, where rediss stands for TLS:
+// You can also use a URL. The rediss scheme enables TLS:
 //
 //	opts, err := rueidis.ParseURL("rediss://worker:secret@redis.example.com:6379/2")
 //	// ...
 //	client, err := rueidis.NewClient(opts)
 //
-// Rueidis finds out by itself that InitAddress names nodes of a Redis Cluster.
+// Rueidis automatically detects whether InitAddress points to a Redis Cluster.
 //
 // # Failover
 //
-// When the server behind the address changes, or a cluster has a new primary, the Conn finds it, and
-// the subscription follows. With Sentinel, rueidis needs the timeouts that [ForSentinel] sets.
+// When the address points to a new server or a cluster promotes a new primary, the Conn reconnects to
+// it. The Pub/Sub subscription moves too. With Sentinel, use [ForSentinel] to set the required
+// timeouts.
 //
-// # Time
+// # Timeouts
 //
-// The deadline of a context ends a call. It also makes the call fast: as long as there is one call at a
-// time, and each context has a deadline, rueidis reads and writes in the caller's goroutine. A call
-// that comes while another is in progress, or whose context can be cancelled but has no deadline, ends
-// that: from then on, the connection's requests go through goroutines.
+// A call returns by its context's deadline; see [New] for an exception. Deadlines also reduce latency:
+// while calls are sequential and each has a deadline, rueidis performs I/O on the calling goroutine. A
+// concurrent call, or a cancelable context without a deadline, permanently switches the connection to
+// background goroutines.
 //
-// ClientOption.ConnWriteTimeout, by default 10 s, is how long rueidis keeps a connection without an
-// answer. With one address, the Conn does not wait for that, but makes one connection of its own.
+// Rueidis keeps an unresponsive connection for ClientOption.ConnWriteTimeout (10 s by default). If the
+// client has a single address, the Conn opens one fallback connection instead of waiting.
 //
-// With ClientOption.ConnLifetime, rueidis may send a request twice when a connection is closed for its
-// age, so leave that at 0.
+// Leave ClientOption.ConnLifetime at 0. Otherwise, rueidis may send a request twice when a connection
+// expires.
 package rueidisconn

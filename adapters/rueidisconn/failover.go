@@ -53,12 +53,14 @@ func (c *failedOnce) Err() error {
 	return errors.New("look for the primary")
 }
 
-// ForSentinel returns an option for rueidis.NewClient with the timeouts that locks need behind
-// Sentinel. It does not change timeouts that are already set.
+// ForSentinel returns option with the timeouts that locks need under Sentinel, ready for
+// rueidis.NewClient. Timeouts that are already set are preserved.
 //
-// If the machine of the primary falls silent together with the Sentinel that the client uses, rueidis asks the
-// next Sentinel after these timeouts. By default it waits for the silent one, and all leases are lost.
-// ConnWriteTimeout becomes 1 s, which also ends the application's own commands, except blocking ones.
+// They let rueidis move to the next Sentinel when its current one becomes unresponsive along with the
+// primary. With the defaults, it keeps waiting and all leases are lost.
+//
+// ConnWriteTimeout is set to 1 s. This limit also applies to your application's commands, except
+// blocking ones.
 func ForSentinel(option rueidis.ClientOption) rueidis.ClientOption {
 	for _, timeout := range []*time.Duration{
 		&option.ConnWriteTimeout, &option.Dialer.Timeout, &option.Sentinel.Dialer.Timeout, &option.Sentinel.TopologyRefreshInterval,

@@ -20,8 +20,8 @@ import (
 // connection: a dedicated one, outside those that rueidis shares (own.go). Conn.finder notices a failover from the errors
 // of requests, and looks for the new primary.
 
-// Gate returns the gate of the server that has key. It is for package lockkeeper. Its result is internal, and not part of
-// the stable API.
+// Gate returns the circuit breaker for the server that owns key, for use by package lockkeeper. The
+// result is internal and not part of the stable API.
 func (c *Conn) Gate(key string) *gate.Gate {
 	ranges := c.slots.Load()
 	if ranges == nil || key == "" {

@@ -19,15 +19,15 @@ const pingEvery = 3 * time.Second
 // linger is how long Listen waits for rueidis to end a subscription.
 const linger = 100 * time.Millisecond
 
-// Listen implements lockkeeper.Conn, on a connection of its own, because sharing it would make requests
-// slower. It pings the server every 3 s, and returns an error if no answer comes within 3 s. So it
-// notices if the network has silently lost the connection. With RESP2 a subscription has a second
-// connection, which only rueidis itself pings.
+// Listen implements lockkeeper.Conn using a dedicated connection, to avoid slowing other requests. It
+// pings the server every 3 s to detect a silently dropped connection, and returns an error if a ping
+// gets no response within 3 s. With RESP2, the subscription uses a second connection that only rueidis
+// pings.
 //
-// It calls ready and message one at a time. message runs in the goroutine that reads the connection, so
-// that no switch to another delays it. While one of them blocks, Listen notices neither the end of ctx
-// nor that of the connection. If ctx ends while rueidis is still connecting, that goes on in the
-// background for at most the client's own timeouts.
+// The ready and message callbacks never run concurrently. To minimize latency, message runs on the
+// connection's reader goroutine. While either callback blocks, Listen detects neither cancellation nor
+// a broken connection. If ctx is canceled while rueidis is connecting, the attempt continues in the
+// background, bounded by the client's timeouts.
 func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message func(payload string)) error {
 	if err := ctx.Err(); err != nil {
 		return script.ContextError(ctx, "rueidisconn", err)

@@ -83,7 +83,7 @@ func (o *ownConn) closeIfIdle(conn *dedicated) {
 	o.giveUp(conn)
 }
 
-// CloseIdleConnections closes the connection that this Conn may have outside its client.
+// CloseIdleConnections closes the Conn's fallback connection, if it has one.
 func (c *Conn) CloseIdleConnections() {
 	if c.own == nil {
 		return

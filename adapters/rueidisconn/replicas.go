@@ -22,8 +22,8 @@ const (
 	slotsRetry = 50 * time.Millisecond
 )
 
-// EvalWait implements lockkeeper.ReplicaWaiter, on a connection of its own: on a shared one, WAIT would
-// hold up the other requests.
+// EvalWait implements lockkeeper.ReplicaWaiter. It uses a dedicated connection so that WAIT doesn't
+// block other requests.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
 	keys, args = slices.Clone(keys), slices.Clone(args) // the request may go on after this call has returned
 	return c.Gate(keys[0]).EvalWait(ctx, keys[0], replicas, func(ctx context.Context) (any, int, error) {

@@ -15,10 +15,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A Conn is a rueidis client with the methods that Lockkeeper needs. It is safe for concurrent use. It
-// has nothing to close: the connections belong to the client, which the caller closes after Lockkeeper.
-// After a failure behind one address, the Conn may make a connection of its own.
-// lockkeeper.Client.Close closes it, or it ends after 15 to 30 s without a request.
+// A Conn adapts a rueidis client for Lockkeeper. It is safe for concurrent use.
+//
+// A Conn doesn't need closing. The rueidis client owns the connections; close it after closing the
+// Lockkeeper client.
+//
+// If the client has a single address, the Conn may open a fallback connection after a failure. That
+// connection is closed by lockkeeper.Client.Close, or after 15 to 30 s of inactivity.
 type Conn struct {
 	client rueidis.Client
 	ping   time.Duration
@@ -39,13 +42,15 @@ var (
 	_ lockkeeper.OneServer = (*Conn)(nil)
 )
 
-// New returns a Conn that sends its requests through client, each of them once: rueidis repeats only
-// commands that are marked as read-only, which scripts are not.
+// New returns a Conn that sends requests through client, without retrying them. Rueidis retries only
+// commands marked read-only, which excludes these scripts.
 //
-// A call returns at its context's deadline. In two places, rueidis may wait longer: for another call that is
-// connecting, and for room in a full queue. So a call runs in a goroutine, which ends on its own within the client's
-// timeouts, unless a call of the last 10 ms was answered. If the connection breaks within these 10 ms, a call can
-// still wait for another one that connects, up to Dialer.Timeout.
+// A call returns by its context's deadline. Because rueidis can block longer while another call is
+// connecting or its queue is full, the request runs on a separate goroutine, which exits within the
+// client's timeouts.
+//
+// The Conn skips that goroutine if a call made in the last 10 ms got a response. If the connection
+// breaks in that window, a call can wait up to Dialer.Timeout for another call to reconnect.
 func New(client rueidis.Client) *Conn {
 	c := &Conn{client: client, ping: pingEvery}
 	described := c.describeServer()

@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Scan implements lockkeeper.Scanner. It scans the server, or every primary of a cluster, one after the
-// other. The first error ends it.
+// Scan implements lockkeeper.Scanner. Cluster primaries are scanned sequentially. Iteration stops at
+// the first error.
 func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		servers, err := c.servers(ctx)

@@ -13,8 +13,9 @@ import (
 
 var _ lockkeeper.Watcher = (*Conn)(nil)
 
-// Watch implements lockkeeper.Watcher. CLIENT TRACKING needs RESP3: with AlwaysRESP2, it reports no keys. While
-// rueidis connects, Watch notices the end of ctx only after the client's own timeouts.
+// Watch implements lockkeeper.Watcher. CLIENT TRACKING requires RESP3, so it reports no keys with
+// AlwaysRESP2. While rueidis is connecting, cancellation can be delayed until the client's timeouts
+// expire.
 func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
 	conn, _ := c.client.Dedicate()
 	defer conn.Close() // instead of giving it back to the pool
