@@ -20,36 +20,33 @@ import (
 //   - An undo is a release in the background of what a failed call may have taken. A withdrawal lets Try wait for it.
 //   - The keeper is the client's goroutine that renews leases and polls for waiters.
 
-// Try takes the lock if it is free, in one round trip, and does not wait. If the lock is held, the
-// error matches ErrHeld and names the holder. If Redis gave no usable answer, it matches
-// ErrUnavailable, and a lock that the request may have taken is given back in the background.
-//
-// It blocks for at most 3 s or until ctx's deadline. If the server is silent for half a second, Try asks
-// again, because another server may have taken over, unless 2,000 calls do that already. Cancelling ctx does not interrupt a request that is
-// on its way; a deadline does. On a slow link, a lock that waits for replicas has up to 6 s more for that,
-// within ctx's deadline.
+// Try acquires the lock if it is free, in one round trip and without waiting. If the lock is held, the error matches
+// [ErrHeld] and identifies the holder. If Redis is unavailable, the error matches [ErrUnavailable], and any lock that
+// the request acquired is released in the background.
 //
 // The lease is renewed until it is released, so defer [Lease.Release]: otherwise a recovered panic holds the lock
 // forever. Run the work under the context from [Lease.Bind], so that it stops if the lease is lost.
+//
+// Try blocks for at most 3 s. On a slow link, waiting for replicas can add up to 6 s. The deadline of ctx limits
+// both, but canceling ctx does not interrupt an in-flight request. If Redis does not respond within 500 ms, Try
+// retries in case of a failover, unless 2,000 calls are already retrying.
 func (l *Lock) Try(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, acquireMode{until: core.Never})
 }
 
-// Acquire takes the lock, and waits for it while it has another holder or Redis can't be
-// reached. ctx bounds the wait, never the hold. When the wait ends without
-// the lock, the error matches ctx's error (or context.DeadlineExceeded for
-// WithMaxWait) and ErrHeld, or ErrUnavailable if Redis gave no usable answer in the
-// end. A refusal that waiting can't mend, such as a missing right, is returned at
-// once.
+// Acquire blocks until it acquires the lock. It keeps waiting while the lock is held or Redis is unreachable. The
+// context limits only the wait, not the lease. As with [Lock.Try], defer [Lease.Release] and run the work under the
+// context from [Lease.Bind].
 //
-// When ctx ends, Acquire returns at once, but it waits for its first request, for half a second at
-// most. A call that was cancelled before its grant gets no lease: the lock is given back. Once the call has returned,
-// it is in the way of no Try of this client.
+// Waiters are served in arrival order; see "Waiting" in the package documentation. If the wait queue is full, the
+// error matches both [ErrQueueFull] and [ErrHeld].
 //
-// Waiters are served in the order in which they came, see "Waiting" in the package's documentation. If
-// the line is full, the error matches ErrQueueFull and ErrHeld.
+// If the wait times out or is canceled, the error matches ctx.Err(), or [context.DeadlineExceeded] for [WithMaxWait].
+// It also matches ErrHeld, or [ErrUnavailable] if Redis was unavailable at that point. Permanent errors, such as a
+// missing ACL permission, are returned immediately.
 //
-// As with Try, defer [Lease.Release] and run the work under the context from [Lease.Bind].
+// Acquire returns as soon as ctx is done, except that it waits up to 500 ms for its first request. A lock granted
+// after cancellation is released. An abandoned wait does not cause a later Try on the same client to fail.
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 	return l.acquire(ctx, acquireMode{waits: true, until: core.Never})
 }

@@ -24,17 +24,19 @@ import (
 // An owner is the random token under which a process asks for a lock. To withdraw a request means to release, in the
 // background, whatever the request may have taken.
 
-// All describes several locks that a caller holds together or not at all. They may be of any kind, each with its own
-// options, and in different slots of a cluster. [Lease.Of] returns the lease of one name, with its fence. The whole
-// lease is over as soon as one of them is.
+// All returns a multi-lock: a set of locks that are held together or not at all. It accepts 1 to 1000 locks created
+// by c, which may differ in kind, options and hash slot. If a name appears twice, the most exclusive lock is used.
 //
-// If all names are free and have no waiters, one request takes them and one releases them. That needs one server or a
-// common hash tag, and locks that wait for no replicas. Otherwise All takes its locks in the order of their names, so
-// that its callers can't deadlock each other. That costs a round trip for each lock, and the earlier ones are held while
-// a later one is waited for. If one of them is lost meanwhile, the wait begins again. After an error, all are given back.
-// The shortest WithMaxWait limits the whole wait, and the time of each WithMaxHold begins with the last grant.
+// The combined lease ends as soon as any individual lease does. Use [Lease.Of] to get an individual lease and its
+// fencing token. The shortest [WithMaxWait] limits the entire wait, and each [WithMaxHold] limit starts when the last
+// lock is acquired.
 //
-// If a name is there twice, the lock that excludes the most others counts. There may be 1 to 1000 locks, all of this client.
+// If all the locks are free and have no waiters, acquiring and releasing them takes one request each. This requires a
+// single server or a common hash tag, and locks that don't wait for replicas.
+//
+// Otherwise the locks are acquired in name order, one round trip each, so callers of All can't deadlock each other.
+// Earlier locks stay held while waiting for later ones. If one is lost during the wait, acquisition starts over. On
+// error, all of them are released.
 func (c *Client) All(locks ...*Lock) *Lock {
 	all := &Lock{c: c, obtain: obtainAll}
 	for _, l := range locks {

@@ -15,10 +15,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
-// A Client holds locks on one Redis server or cluster. It is safe for concurrent use, and a process
-// normally has one. Two goroutines serve any number of leases: the keeper renews leases, ends lost ones
-// and makes waiters ask in time, and the listener gets messages, from the first wait on. Short
-// goroutines send requests. Close joins them all.
+// A Client manages locks on one Redis server or cluster. It is safe for concurrent use, and a process normally needs
+// only one.
+//
+// A Client uses two long-lived goroutines for any number of leases. One handles renewals, expiry and polling. The
+// other, started by the first wait, receives notifications. Requests run in short-lived goroutines. [Client.Close]
+// waits for all of them to exit.
 type Client struct {
 	conn        Conn
 	cfg         Config
@@ -69,8 +71,8 @@ type Client struct {
 	nextOutageWarning core.Instant
 }
 
-// New returns a client that uses conn. It sends nothing yet. The caller closes conn, after the client.
-// An invalid config is an error that matches ErrInvalid.
+// New returns a client that uses conn. It does not contact Redis. If cfg is invalid, the error matches [ErrInvalid].
+// The caller is responsible for closing conn after closing the client.
 func New(conn Conn, cfg Config) (*Client, error) {
 	if conn == nil {
 		return nil, invalidf("nil Conn")
@@ -127,17 +129,17 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 	return c, nil
 }
 
-// Conn returns the client's connection, for packages that keep other keys beside the locks.
+// Conn returns the client's connection, for packages that store their own Redis keys alongside the locks.
 func (c *Client) Conn() Conn { return c.conn }
 
-// Prefix returns the text before each name in a lock's key; "" if there is none.
+// Prefix returns the prefix of the client's Redis keys, or "" if there is none.
 func (c *Client) Prefix() string { return c.cfg.Prefix }
 
-// TTL returns the TTL of the locks that have none of their own: Config.TTL, or its default.
+// TTL returns the TTL of locks that don't override it: Config.TTL, or [DefaultTTL] if that is unset.
 func (c *Client) TTL() time.Duration { return c.cfg.TTL }
 
-// Replicas is for the packages schedule and flush, whose own writes follow Config.Sentinel and
-// Config.Replicas too. Its result is internal, and not part of the stable API.
+// Replicas lets packages schedule and flush apply Config.Sentinel and Config.Replicas to their own writes. Its result
+// is internal and not part of the stable API.
 func (c *Client) Replicas() *replication.Replicas { return c.replicas }
 
 // defaultScripts serve all clients with the default settings, so that New need not load them.

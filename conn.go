@@ -10,121 +10,119 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Conn has the calls that Lockkeeper makes to a Redis client. The adapters goredisconn, rueidisconn and
-// redigoconn implement it; lockkeepertest has one in memory and the suite that every implementation has
-// to pass. It must be safe for concurrent use.
+// Conn is Lockkeeper's interface to a Redis client. The goredisconn, rueidisconn and redigoconn adapters implement
+// it. Package lockkeepertest provides an in-memory implementation, and a conformance suite that every implementation
+// must pass.
 //
-// A Conn sends at most one request for each call, and never retries. A call ends at the
-// deadline of ctx at the latest. It may notice a cancellation late, since no Redis client can stop a
-// sent request without giving up its connection.
+// A Conn must be safe for concurrent use. Each call sends at most one request, never retries, and returns by the
+// context's deadline. It may be slow to notice cancellation, because a Redis client can't abort an in-flight request
+// without dropping the connection.
 //
-// Replies are nil, int64, string or []any of these, in RESP2 and RESP3 alike. A
-// nil reply is (nil, nil). An error that the server sent is a *ReplyError; any
-// other error means that the outcome is unknown, except that a *net.OpError of a dial means that nothing was sent.
+// With both RESP2 and RESP3, a reply is nil, an int64, a string or a []any of these. A nil reply is returned as (nil,
+// nil), and an error reply as a [*ReplyError]. A *net.OpError from dialing means that nothing was sent. After any
+// other error, the outcome is unknown.
 //
-// The keys of a call may be in several hash slots. A Conn to a Redis Cluster returns the server's
-// CROSSSLOT error, and from then on Lockkeeper sends one request for each slot.
+// A call's Redis keys may span hash slots. On Redis Cluster, the Conn returns the server's CROSSSLOT error, and
+// Lockkeeper switches to one request per hash slot.
 type Conn interface {
-	// EvalSha runs a script by its SHA-1. If the server does not know it, the error is a *ReplyError
-	// with the code NOSCRIPT.
+	// EvalSha runs a cached script by its SHA-1 digest. If the script is not cached, it returns a *ReplyError with the
+	// code NOSCRIPT.
 	EvalSha(ctx context.Context, sha string, keys, args []string) (any, error)
 
-	// Eval runs a script by its source. The server remembers the script.
+	// Eval runs a script from source, which also caches it on the server.
 	Eval(ctx context.Context, src string, keys, args []string) (any, error)
 
-	// Listen subscribes to a channel, calls ready once the server has confirmed
-	// it, and then message for each payload, in order, until ctx ends (it returns
-	// promptly, with ctx's error) or the connection breaks. It calls neither
-	// function after it returned.
+	// Listen subscribes to channel. It calls ready when Redis confirms the subscription, and then message for each
+	// payload, in order. It blocks until the connection fails or ctx is done, and in the latter case promptly returns
+	// ctx.Err(). Neither callback is called after Listen returns.
 	Listen(ctx context.Context, channel string, ready func(), message func(payload string)) error
 }
 
-// Scanner is an optional interface of a Conn. Client.List needs it. Scan yields every key that matches
-// a glob pattern, on every primary of the deployment, without blocking the server. A key may come
-// twice. A key that exists during the whole scan is not missed.
+// Scanner is an optional [Conn] interface, required by [Client.List]. Scan yields the Redis keys that match a glob
+// pattern, across all primaries and without blocking the server. It yields every matching key that exists throughout
+// the scan, and may yield duplicates.
 type Scanner interface {
 	Scan(ctx context.Context, match string) iter.Seq2[string, error]
 }
 
-// Commander is an optional interface of a Conn. Package flush needs it. Command runs one command on one
-// key, which costs the server less than a script. Its reply may have the form of RESP3, such as pairs
-// of a member and its score.
+// Commander is an optional [Conn] interface, required by package flush. Command runs a single-key command, which is
+// cheaper for Redis than a script. The reply may have its RESP3 structure, such as member-score pairs.
 type Commander interface {
 	Command(ctx context.Context, name, key string, args ...string) (any, error)
 }
 
-// Pipeliner is an optional interface of a Conn. With it, package flush reads many keys of a cluster in one round trip
-// to each primary.
+// Pipeliner is an optional [Conn] interface. It lets package flush read many Redis keys from a cluster in one round
+// trip per primary.
 type Pipeliner interface {
-	// Pipeline sends commands to the primaries that have their keys, to all primaries at once. It returns a reply for
-	// each command, as Commander does, or a *ReplyError in its place. The Redis client may send a command twice.
+	// Pipeline sends each command to the primary that owns its key, contacting the primaries concurrently. It returns
+	// one result per command: a reply as for Commander, or a *ReplyError. The Redis client may send a command twice.
 	Pipeline(ctx context.Context, commands []Command) ([]any, error)
 }
 
-// A Command has the words of a command with one key.
+// A Command is a single-key Redis command.
 type Command struct {
-	Head []string // the command's name, and any other words before the key
+	Head []string // command name and any arguments before the key
 	Key  string
-	Tail []string // the words after the key
+	Tail []string // arguments after the key
 }
 
-// Watcher is an optional interface of a Conn. Package flush needs it to hear of changes, see flush.Mapping.Follow.
+// Watcher is an optional [Conn] interface, required for change capture. See flush.Mapping.Follow.
 type Watcher interface {
-	// Watch opens a connection of its own, calls ready once the server has confirmed the subscription, and calls
-	// message for each message, in order. It returns when ctx ends or the connection breaks, and never connects a
-	// second time. It calls neither function after it has returned. It does not have to notice a silent server.
+	// Watch subscribes on a dedicated connection. It calls ready when Redis confirms the subscription, and then
+	// message for each message, in order. It returns when ctx is done or the connection fails, and never reconnects.
+	// Neither callback is called after Watch returns. It need not detect an unresponsive server.
 	Watch(ctx context.Context, w Watch, ready func(), message func(channel, payload string)) error
 }
 
-// A Watch says what a Watcher subscribes to. It has either Patterns or Prefixes.
+// A Watch describes a [Watcher] subscription. Set either Patterns or Prefixes.
 type Watch struct {
-	// Key selects the server: the primary that has this key.
+	// Key selects the server to watch: the primary that owns this Redis key.
 	Key string
 
-	// Patterns are the arguments of PSUBSCRIBE.
+	// Patterns lists channel patterns for PSUBSCRIBE.
 	Patterns []string
 
-	// Prefixes are those of CLIENT TRACKING in broadcast mode. Each changed key is the payload of a message, and an
-	// emptied database ends the watch with an error. The connection also subscribes to __redis__:invalidate, so that
-	// the server limits its output buffer.
+	// Prefixes lists key prefixes for CLIENT TRACKING in broadcast mode. Each changed Redis key is delivered as a
+	// message payload. If the Redis database is emptied, the watch fails with an error. The connection also subscribes
+	// to __redis__:invalidate, so that Redis limits its output buffer.
 	Prefixes []string
 }
 
-// OneServer is an optional interface of a Conn that can tell whether it sends all keys to one address. If it
-// does, and Lockkeeper has found no proxy that shards there, requests can travel together while at least
-// eight calls use the client. The context of such a request has the values of one of its callers.
+// OneServer is an optional [Conn] interface that reports whether all requests go to a single address. If so, and no
+// sharding proxy is detected, Lockkeeper may batch requests while the client has at least eight concurrent calls. A
+// batch carries the context values of one of its callers.
 type OneServer interface {
 	OneServer() bool
 }
 
-// TimeoutAdviser is an optional interface of a Conn that can tell whether its client's timeouts are too
-// long. If a server falls silent, such a client finds the next one only after leases of this TTL have
-// ended. TimeoutAdvice names the setting to change, or returns "". New logs it.
+// TimeoutAdviser is an optional [Conn] interface that detects Redis client timeouts that are too long: leases with
+// the given TTL would be lost before the client fails over from an unresponsive server. TimeoutAdvice names the
+// setting to change, or returns "". [New] logs the advice.
 type TimeoutAdviser interface {
 	TimeoutAdvice(ttl time.Duration) string
 }
 
-// ReplicaWaiter is an optional interface of a Conn. WithReplicas needs it.
+// ReplicaWaiter is an optional [Conn] interface, required by [WithReplicas].
 type ReplicaWaiter interface {
-	// EvalWait runs a script by its source, and then WAIT on the same connection to the server that has
-	// the first key. It returns the script's reply, and how many replicas have the script's writes. It
-	// returns as soon as there are enough replicas, or after the timeout.
+	// EvalWait runs a script from source on the server that owns the first key, followed by WAIT on the same
+	// connection. It blocks until enough replicas acknowledge the script's writes or the timeout expires. It returns
+	// the script's reply and the number of acknowledgments.
 	EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (reply any, have int, err error)
 }
 
-// A ReplyError is an error that the Redis server itself answered.
+// A ReplyError is an error reply from Redis.
 type ReplyError struct {
 	Code    string // such as NOSCRIPT, READONLY or ERR
-	Message string // the whole line, with the code
+	Message string // full error line, including the code
 }
 
-// NewReplyError finds the code in the server's error line; adapters call it. It is the first word, except that
-// Redis 6.2 puts other words before the error of a command in a script, and some services put ERR before a code.
+// NewReplyError parses a Redis error line, for use by adapters. The code is normally the first word. NewReplyError
+// also handles the text that Redis 6.2 prepends to errors in scripts, and the ERR prefix that some services add.
 func NewReplyError(line string) *ReplyError {
 	return &ReplyError{Code: script.Code(line), Message: line}
 }
 
-// Error returns the server's message, followed by the remedy if one is known.
+// Error returns the server's message, followed by a suggested fix if one is known.
 func (e *ReplyError) Error() string {
 	message := script.OfCommand(e.Message)
 	if advice := e.Advice(); advice != "" {
@@ -159,7 +157,7 @@ var advice = map[string]string{
 	"NOSCRIPT":    "scripts are flushed faster than they are loaded",
 }
 
-// Advice returns the remedy for the error, or "" if none is known.
+// Advice returns a suggested fix for the error, or "" if none is known.
 func (e *ReplyError) Advice() string {
 	switch {
 	case e.Message == replication.Replaced:
@@ -175,8 +173,8 @@ func (e *ReplyError) Advice() string {
 	return advice[e.Code]
 }
 
-// Transient reports whether the same request may succeed later without any change by an
-// operator: the server is loading, busy, full, or not the primary now.
+// Transient reports whether a retry may succeed without operator action, because the server is loading, busy, at
+// capacity or not currently the primary.
 func (e *ReplyError) Transient() bool {
 	return script.Classify(e.Code, e.Message) == script.Transient
 }

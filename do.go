@@ -7,14 +7,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// Do acquires the lock, runs fn while it is held, and releases it when fn has
-// returned or panicked. fn's context ends, with the cause, when ctx does and before
-// the lock can be lost; fn should return soon then.
+// Do acquires the lock, calls fn, and releases the lock when fn returns or panics. The context passed
+// to fn is canceled when ctx is done or the lease is lost, before the lock can expire. fn should then
+// return promptly. [context.Cause] reports the reason.
 //
-// Do returns nil only if fn returned nil and the lock was held until then. If the
-// lease was lost, the error matches ErrLost, and fn's error as well. A release that
-// Redis did not answer is no error: the work was done under the lock, and the release
-// goes on in the background. [Lease.Release] says how long Do waits for it.
+// Do returns nil only if fn returned nil and the lock was held throughout. If the lease was lost, the
+// error matches both [ErrLost] and any error from fn.
+//
+// It is not an error if Redis does not respond to the release, because the work completed under the
+// lock. The release is retried in the background. See [Lease.Release] for how long Do waits for it.
 func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease) error) error {
 	if fn == nil {
 		return invalidf("nil function")

@@ -11,13 +11,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// An Election keeps one of many processes active and the others standing by. It is
-// a mutex that is held for as long as its holder works.
+// An Election keeps one process, the leader, active while the others stand by. It is a mutex that the
+// leader holds for as long as it works.
 type Election struct{ lock *Lock }
 
-// Election describes an election among all processes that use the same name. Name and options follow
-// the rules of Mutex. WithMaxWait has no effect: Run stands by for as long as its context allows, also
-// while replicas are away or the line is full.
+// Election returns a leader election among all processes that use name. The name and options are as for
+// [Client.Mutex], except that [WithMaxWait] has no effect. [Election.Run] waits as long as its context
+// allows, even if replicas are down or the wait queue is full.
 func (c *Client) Election(name string, opts ...Option) *Election {
 	lock := c.Mutex(name, opts...)
 	lock.maxWait, lock.failsOnTooFew = 0, false
@@ -27,17 +27,16 @@ func (c *Client) Election(name string, opts ...Option) *Election {
 	return &Election{lock: lock}
 }
 
-// Run stands by until this process is elected, runs lead, and stands by again if leadership is lost. It
-// takes over within milliseconds when the active process releases the lock, and at the end of the TTL
-// when that process has died.
+// Run waits until this process is elected and then calls lead. If leadership is lost, it returns to
+// standby. A standby takes over within milliseconds when the leader releases the lock, or when the TTL
+// expires if the leader crashes.
 //
-// lead's context ends, with the cause, before leadership can be lost. lead should then stop at once,
-// because another process may be active from the end of the TTL on. lead never runs twice at a time.
-// Leadership is given up only after lead has returned.
+// The context passed to lead is canceled, with a cause, before the lock can expire. lead should then
+// stop immediately, because another process may be elected once the TTL expires. Run never overlaps
+// calls to lead, and releases the lock only after lead returns.
 //
-// Run blocks. It returns nil when lead returned nil while elected, lead's error when
-// it returned one while elected, ctx's error when ctx ended, and otherwise only
-// errors that waiting can't mend, such as a missing right.
+// If lead returns while this process is still the leader, Run returns its result. If ctx is done, Run
+// returns ctx.Err(). Otherwise it returns only on a permanent error, such as a missing ACL permission.
 func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease *Lease) error) error {
 	if lead == nil {
 		return invalidf("nil function")
@@ -62,8 +61,8 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 	}
 }
 
-// Leader returns the process that is elected now, in one round trip, or an error that
-// matches ErrNotHeld if none is.
+// Leader returns the current leader, in one round trip. If there is none, the error matches
+// [ErrNotHeld].
 func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	s, err := e.state(ctx)
 	if err == nil && !s.Held {
@@ -82,9 +81,12 @@ func (e *Election) state(ctx context.Context) (State, error) {
 // observeEvery is the time between two requests of Observe, and of Run while the line is full.
 const observeEvery = 500 * time.Millisecond
 
-// Observe yields the elected process, now and at every change, until ctx ends or the loop is left. The zero
-// Holder means that no process is elected. Observe asks twice a second, so it can miss a short term. It yields
-// errors and goes on, except after ErrClosed; the first answer after an error is yielded again.
+// Observe yields the current leader and then each change, until ctx is done or the caller stops
+// iterating. A zero [Holder] means that there is no leader. Observe polls twice a second, so it can
+// miss a short term.
+//
+// It yields errors and continues, except after [ErrClosed]. The first result after an error is yielded
+// even if the leader is unchanged.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 	return func(yield func(Holder, error) bool) {
 		var last Holder

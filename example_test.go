@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// Three buyers want the last two tickets. Each checks and changes the stock under a lock, so no ticket is sold twice.
-// The examples use a server in memory. A service passes goredisconn.New(rdb) or another adapter to New.
+// Three buyers compete for the last two tickets. Each checks and updates the stock under a lock, so no ticket is sold
+// twice. The examples use an in-memory server. In production, pass goredisconn.New(rdb) or another adapter to New.
 func Example() {
 	ctx := context.Background()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
@@ -111,7 +111,7 @@ func process(ctx context.Context, what string) {
 	}
 }
 
-// Acquire waits until the lock is free. If the context ends first, the error names the holder.
+// Acquire waits until the lock is free. If the context is done first, the error identifies the holder.
 func ExampleLock_Acquire() {
 	server := lockkeepertest.NewMemory()
 	locks, err := lockkeeper.New(server, lockkeeper.Config{})
@@ -124,7 +124,7 @@ func ExampleLock_Acquire() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	lease, err := locks.Mutex("orders").Acquire(ctx)
-	if err != nil { // it matches ctx's error, and ErrHeld or ErrUnavailable
+	if err != nil { // matches ctx.Err(), and ErrHeld or ErrUnavailable
 		log.Fatal(err)
 	}
 	defer lease.Release(ctx)
@@ -139,7 +139,7 @@ func ExampleLock_Acquire() {
 func ExampleElection_Run() {
 	server := lockkeepertest.NewMemory()
 	results := make(chan error)
-	for range 3 { // three processes, each with a client of its own
+	for range 3 { // simulate three processes, each with its own client
 		locks, err := lockkeeper.New(server, lockkeeper.Config{})
 		if err != nil {
 			log.Fatal(err)
@@ -152,7 +152,7 @@ func ExampleElection_Run() {
 			})
 		}()
 	}
-	// Each becomes active when the one before it has returned.
+	// Each becomes the leader when the previous one returns.
 	for range 3 {
 		fmt.Println("done:", <-results)
 	}
@@ -165,7 +165,7 @@ func ExampleElection_Run() {
 	// done: <nil>
 }
 
-// A program has two licences. The slot of a lease says which of them its holder may use.
+// Three users share two licenses. The lease's slot determines which license its holder uses.
 func ExampleClient_Semaphore() {
 	ctx := context.Background()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
@@ -194,7 +194,8 @@ func ExampleClient_Semaphore() {
 	// cyd has to come back later
 }
 
-// Exports read a catalog at the same time. An import takes the Mutex of the same name, and waits until they are done.
+// Exports read a catalog concurrently. An import acquires the mutex with the same name, so it waits for them to
+// finish.
 func ExampleClient_Shared() {
 	ctx := context.Background()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
@@ -270,7 +271,7 @@ func ExampleClient_All() {
 	// Output: map[ann:75 bob:125]
 }
 
-// A refund locks its order. It can run by itself, or as a part of a cancellation that holds the lock already.
+// A refund locks its order. It can run alone or within a cancellation that already holds the lock.
 func ExampleReentrant() {
 	ctx := context.Background()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
@@ -322,7 +323,7 @@ func ExampleLease_Pass() {
 		log.Fatal(err)
 	}
 
-	for range 2 { // the queue delivers the job twice, but its ticket works once
+	for range 2 { // the queue delivers the job twice, but the ticket is single-use
 		lease, err := worker.Adopt(ctx, ticket)
 		if errors.Is(err, lockkeeper.ErrLost) {
 			fmt.Println("skipping the job")
@@ -340,8 +341,8 @@ func ExampleLease_Pass() {
 	// skipping the job
 }
 
-// Three requests miss the cache at the same time, and only one computes the value. Exec refuses the write of a holder
-// that has lost the lock meanwhile.
+// Three concurrent requests miss the cache, and only one computes the value. Exec rejects the write if the holder has
+// lost the lock in the meantime.
 func ExampleLease_Exec() {
 	ctx, server := context.Background(), lockkeepertest.NewMemory()
 	locks, err := lockkeeper.New(server, lockkeeper.Config{})
@@ -350,9 +351,9 @@ func ExampleLease_Exec() {
 	}
 	defer locks.Close(ctx)
 
-	const key = "{prices}:cached" // the hash tag keeps it on the server of the lock
+	const key = "{prices}:cached" // the hash tag puts it in the lock's hash slot
 	prices := func() (string, error) {
-		value, found := server.Get(key) // a service reads with its Redis client
+		value, found := server.Get(key) // in production, read with your Redis client
 		if found {
 			return value, nil
 		}

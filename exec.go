@@ -16,19 +16,25 @@ import (
 // maxExecArgs stays well below the 8000 values that Lua can pass to a function.
 const maxExecArgs = 4000
 
-// Exec runs one Redis command on one key, but only if the lease has its lock at that instant. The server checks
-// and writes in one step, so a former holder can't write, however long it was paused:
+// Exec runs a single-key Redis command only if the lease still holds its lock. The check and the command are atomic,
+// so a former holder can't write, no matter how long it was paused:
 //
 //	reply, err := lease.Exec(ctx, "HSET", "cart:7", "items", "2")
 //
-// The key is used as it is, without Config.Prefix, and the Redis user needs the rights to it and to the command. On
-// a cluster or behind a proxy that shards, the key needs the hash tag of the lock, as "{cart:7}:items" has for the
-// lock "{cart:7}". The lease of All checks all of its locks, so on a cluster use Of. A command can have 4000 arguments.
+// Config.Prefix is not applied to key. The Redis user needs permissions for both the key and the command. A command
+// can have up to 4000 arguments.
 //
-// The reply is nil, an int64, a string or a []any of these; it passes through Lua, so integers are exact up to 2^53.
-// If the error matches ErrLost, ErrNotHeld, ErrClosed or ErrInvalid, or only the error of ctx, nothing was written. If the
-// server has refused the command, the error is a *ReplyError. If it matches ErrUnavailable, the command may have run: Exec
-// never sends it twice.
+// On Redis Cluster or behind a sharding proxy, key must share the lock's hash tag, such as "{cart:7}:items" for the
+// lock "{cart:7}". A multi-lock lease checks all of its locks, so on a cluster, select one with [Lease.Of].
+//
+// The reply is nil, an int64, a string or a []any of these. It passes through Lua, so integers are exact only up to
+// 2^53.
+//
+// Exec never sends the command twice. The error indicates whether it ran:
+//
+//   - [ErrLost], [ErrNotHeld], [ErrClosed], [ErrInvalid] or a context error alone: nothing was written.
+//   - [*ReplyError]: Redis rejected the command.
+//   - [ErrUnavailable]: the command may have run.
 func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (any, error) {
 	const op = "write under"
 	leases := l.partsOrSelf()

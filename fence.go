@@ -16,21 +16,22 @@ import (
 //   - group.lua, for a lock with several holders, and raise.lua and transfer.lua, for RaiseFence and tickets;
 //   - keep.lua, which stores a counter that may be ahead of the clock.
 
-// A Fence is the number of one hold. For one name it grows from hold to hold, as long as the server
-// keeps its memory or its clock does not go back. docs/reference/guarantees.md covers the other cases. The zero
-// value is no fence, and is refused wherever one is needed.
+// A Fence is a fencing token. For a given lock name, it increases with each new holder, provided that Redis keeps its
+// data or its clock does not move backward. See docs/reference/guarantees.md for the other cases. The zero value is
+// invalid, and is rejected wherever a token is required.
 type Fence uint64
 
-// Valid reports whether f is a fence at all.
+// Valid reports whether f is nonzero.
 func (f Fence) Valid() bool { return f != 0 }
 
-// String returns the decimal digits.
+// String returns f in decimal.
 func (f Fence) String() string { return strconv.FormatUint(uint64(f), 10) }
 
-// RaiseFence gives the lease a fence above seen, in one round trip. Use it if a store has seen a larger
-// fence, because the counter on the server was lost or rolled back. Later holds get larger ones still.
-// If the lease does not have the lock any more, the error matches ErrLost. A seen above 2^52 is no
-// fence of Lockkeeper and is refused.
+// RaiseFence raises the lease's fencing token above seen, in one round trip. Later holders get higher tokens still.
+// Use it when a data store has seen a higher token because the counter in Redis was lost or rolled back.
+//
+// If the lease has lost its lock, the error matches [ErrLost]. Values of seen above 2^52 are not Lockkeeper tokens
+// and are rejected.
 func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	if l.parts != nil {
 		return invalidf("the lease of All has no fence: raise that of one name, see Lease.Of")

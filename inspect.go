@@ -23,33 +23,33 @@ import (
 // This file is for tools and operators. It reads who holds locks and who waits for them, and breaks a lock. A sharer is a
 // reader or a holder of a semaphore, and a group is all sharers that hold one lock together.
 
-// A State is the state of one lock on the server.
+// A State is a snapshot of a lock in Redis.
 type State struct {
 	Name   string
 	Held   bool
-	Holder Holder        // zero when it is not held
-	Left   time.Duration // until it is free unless renewed; negative: it has no TTL
+	Holder Holder        // zero if the lock is free
+	Left   time.Duration // remaining TTL; negative if the lock has no TTL
 }
 
 // A Holder describes the holder of a lock, as stored in the lock's value.
 type Holder struct {
-	Owner   string    // the hold's own random token; "" for a foreign holder
+	Owner   string    // random owner token; "" for a foreign holder
 	Fence   Fence     // 0 for a foreign holder
 	Since   time.Time // server time of the grant; zero for a foreign holder
-	Label   string    // its name for people, from Config.Label or WithLabel
-	Foreign bool      // the value is not ours: a plain SET, or another library
+	Label   string    // human-readable name, from Config.Label or WithLabel
+	Foreign bool      // the lock was created by a plain SET or another library
 
-	Reader bool // it holds a Shared lock
-	Slots  int  // the n with which it holds a Semaphore; 0 for other kinds
+	Reader bool // holds a shared lock
+	Slots  int  // the n that the holder passed to Semaphore; 0 for other kinds
 	Slot   int  // see Lease.Slot
 
-	// Group is the number of holders if a Semaphore or a Shared lock has had several at a time since it was free.
-	// Then this Holder stands for all of them, and Queue.Holds has each one. It may count dead holders. Above
-	// 900 holders, the number can be too small, except in a HeldError.
+	// Group is the number of holders of a semaphore or shared lock that has had concurrent holders since it was last
+	// free. This Holder then represents the group, and Queue.Holds lists its members. The count may include crashed
+	// holders. Above 900 holders it may be too low, except in a HeldError.
 	Group int
 }
 
-// String returns the holder in words.
+// String returns a human-readable description of the holder.
 func (h Holder) String() string {
 	switch {
 	case h.Foreign:
@@ -64,32 +64,32 @@ func (h Holder) String() string {
 	return quoteIfUnsafe(h.Label) + " (fence " + h.Fence.String() + ")"
 }
 
-// A Queue has the holder of a lock and the processes that wait for it, at one instant.
+// A Queue is a snapshot of a lock's holder and wait queue.
 type Queue struct {
 	State
-	At      time.Time // that instant by the server's clock, as all times here
-	Length  int       // how many waiters the lock has
-	Waiters []Waiter  // the first of them, in the order in which they are served
+	At      time.Time // time of the snapshot; all times use the server's clock
+	Length  int       // total number of waiters
+	Waiters []Waiter  // the front of the queue, in serving order
 	Holds   []Hold    // each holder of a Semaphore or a Shared lock, up to 1000; nil for a Mutex
 }
 
-// A Waiter is a process that waits for a lock. It has one place for a Mutex, however many of its
-// goroutines wait. For a Semaphore or a Shared lock it can have several places, and each is a Waiter.
+// A Waiter is one position in a lock's wait queue. For a mutex, a process has one position however many of its
+// goroutines are waiting. For a semaphore or shared lock, it can have several.
 type Waiter struct {
-	Owner string        // of the hold that it will have
-	Label string        // its name for people; "" when its place is gone
-	Since time.Time     // since when it waits
-	Left  time.Duration // until its place expires unless it asks again; 0: it has expired, and the waiter is passed over
+	Owner string        // owner token that the waiter will hold the lock with
+	Label string        // human-readable name; "" if the position is gone
+	Since time.Time     // when the wait began
+	Left  time.Duration // time until the position expires unless refreshed; if 0, it has expired and is skipped
 }
 
 // A Hold is one holder of a Semaphore or a Shared lock.
 type Hold struct {
 	Holder Holder
-	Left   time.Duration // until the hold ends unless it is renewed
+	Left   time.Duration // the holder's remaining TTL
 }
 
-// Inspect asks the server for the holder of a lock, in one round trip. The answer may be out of date
-// when it arrives: don't base a decision on it.
+// Inspect returns the state of a lock, in one round trip. The result may already be stale, so don't base decisions on
+// it.
 func (c *Client) Inspect(ctx context.Context, name string) (State, error) {
 	keys, err := keysOf(c.cfg.Prefix, name)
 	if err != nil {
@@ -102,17 +102,17 @@ func (c *Client) Inspect(ctx context.Context, name string) (State, error) {
 	return states[0], nil
 }
 
-// List yields the locks whose name matches a glob pattern of Redis ("*" is all), in no order. Locks of
-// foreign clients are included. List needs a Conn that is a Scanner, does not block the server, and may
-// miss a lock that is taken or released meanwhile. The first error ends it.
+// List yields the locks whose names match a Redis glob pattern ("*" for all), in no particular order and including
+// foreign locks. It does not block Redis, and may miss locks acquired or released during the scan. Iteration stops at
+// the first error. The Conn must implement [Scanner].
 func (c *Client) List(ctx context.Context, match string) iter.Seq2[State, error] {
 	read := func(page []string) ([]State, error) { return c.states(ctx, page) }
 	return listHeld(ctx, c, match, read, func(s *State) bool { return s.Held })
 }
 
-// Queue asks the server for the holder of a lock and the processes that wait for it, in one round trip.
-// It returns the first waiters, up to most, which may be 0 to 1000; Length counts all. A lock with several holders
-// takes a second round trip. As with Inspect, don't base a decision on it.
+// Queue returns a lock's holder and the front of its wait queue. The argument most, from 0 to 1000, limits Waiters
+// but not Length. Queue takes one round trip, or two if the lock has several holders. The result may already be
+// stale, so don't base decisions on it.
 func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error) {
 	keys, err := keysOf(c.cfg.Prefix, name)
 	switch {
@@ -128,8 +128,8 @@ func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error
 	return queues[0], nil
 }
 
-// Queues is like List, and adds the number of processes that wait for each lock; Waiters is nil. A
-// match without wildcards is a name, which needs no scan.
+// Queues is like [Client.List], but also reports the length of each wait queue. Waiters is nil. A pattern without
+// wildcards is looked up directly, without a scan.
 func (c *Client) Queues(ctx context.Context, match string) iter.Seq2[Queue, error] {
 	if !strings.ContainsAny(match, `*?[\`) {
 		return func(yield func(Queue, error) bool) {
@@ -142,8 +142,8 @@ func (c *Client) Queues(ctx context.Context, match string) iter.Seq2[Queue, erro
 	return listHeld(ctx, c, match, read, func(q *Queue) bool { return q.Held })
 }
 
-// QueuesOf is Queue for several locks, 100 in a request; Waiters is nil. Those that are free are there, too.
-// On a cluster the order may be another one.
+// QueuesOf is like [Client.Queue] for several locks, fetched 100 per request. Free locks are included, and Waiters is
+// nil. On Redis Cluster, the results may not be in the order of names.
 func (c *Client) QueuesOf(ctx context.Context, names ...string) ([]Queue, error) {
 	locks := make([]string, len(names))
 	for i, name := range names {
@@ -165,16 +165,17 @@ func (c *Client) QueuesOf(ctx context.Context, names ...string) ([]Queue, error)
 	return all, nil
 }
 
-// Break takes a lock away from its holder, if the hold still has this fence: an operator
-// breaks the hold that Inspect has shown, never a later one. The holder's context ends at
-// its next renewal, at a third of its TTL. Until then two processes may believe that they
-// hold the lock, and only a fence that the store checks keeps the old one from writing.
+// Break forcibly releases a lock if its fencing token is still fence. Pass the token from [Client.Inspect], so that a
+// later holder is never affected.
 //
-// If a Semaphore or a Shared lock has several holders, the fence of one of Queue.Holds ends only that hold, and
-// the fence of their group ends all.
+// The holder's context is not canceled until its next renewal, which is due every TTL/3. Until then, two processes
+// may believe that they hold the lock, and only a data store that checks fencing tokens stops the former holder from
+// writing.
 //
-// The error matches ErrNotHeld if the lock is free, and ErrHeld if its fence is another
-// one or its holder is foreign.
+// For a semaphore or shared lock with several holders, a token from Queue.Holds removes only that holder, and the
+// group's token removes them all.
+//
+// The error matches [ErrNotHeld] if the lock is free, and [ErrHeld] if the token differs or the lock is foreign.
 func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	keys, err := keysOf(c.cfg.Prefix, name)
 	switch {

@@ -24,8 +24,8 @@ import (
 // Without a renewal, a lease ends a margin before its key expires, so that the work has time to stop. That margin and the
 // interval of renewals are set in internal/core/margin_and_intervals.go.
 
-// A Lease is a lock while one call holds it. The client renews it until it is
-// released or lost. All methods are safe for concurrent use.
+// A Lease is one holder's time-limited ownership of a lock. The client renews it automatically until it is released
+// or lost. All methods are safe for concurrent use.
 type Lease struct {
 	lock  *Lock
 	hold  *hold         // nil for the lease of All
@@ -50,18 +50,18 @@ type Lease struct {
 	atEnd            func(error)                           // tells the lease of All that this part has ended
 }
 
-// Name returns the lock's name. For All, it returns the names with commas between them.
+// Name returns the lock's name, or a comma-separated list of names for a multi-lock.
 func (l *Lease) Name() string { return l.lock.name }
 
-// String returns the lock's name and the fence, for logs.
+// String returns the lock's name and fencing token, for logging.
 func (l *Lease) String() string { return fmt.Sprintf("%s (fence %d)", l.lock.name, l.Fence()) }
 
-// Client returns the client that has acquired the lease.
+// Client returns the client that acquired the lease.
 func (l *Lease) Client() *Client { return l.lock.c }
 
-// Owner returns the random token of this hold, which the lock's value on the server contains. If the
-// calls of a process pass the lock on among themselves, the value keeps the owner of the first call.
-// The owners of the others are the same with a number at the end. The lease of All has none: see Of.
+// Owner returns the random owner token stored in the lock's Redis value. After a handoff within a process, Redis
+// keeps the first lease's token, and later leases add a numeric suffix to it. A multi-lock lease has no owner token;
+// use [Lease.Of].
 func (l *Lease) Owner() string {
 	if l.parts != nil {
 		return ""
@@ -73,9 +73,9 @@ func (l *Lease) Owner() string {
 	return owner + "." + strconv.Itoa(l.turn)
 }
 
-// Fence returns the hold's number: larger than that of every earlier hold of the
-// name. It changes only by RaiseFence. The lease of All has the fence 0, which is none, because the fences of
-// different names can't be compared: see Of.
+// Fence returns the lease's fencing token, which is higher than that of every earlier holder of the lock. Only
+// [Lease.RaiseFence] changes it. For a multi-lock, Fence returns the invalid token 0, because tokens of different
+// locks are not comparable; use [Lease.Of].
 func (l *Lease) Fence() Fence {
 	for l.outer != nil {
 		l = l.outer
@@ -83,9 +83,11 @@ func (l *Lease) Fence() Fence {
 	return Fence(l.fence.Load())
 }
 
-// Slot returns the number of a Semaphore's slot, from 0 to n-1. No other holder has the same slot at the same time,
-// and the fences of a slot grow from hold to hold. A reader has a slot too, and a mutex has the slot 0. The lease of All
-// has the slot of its first Semaphore by name, or else that of its first reader; see Of for the others.
+// Slot returns the lease's semaphore slot, from 0 to n-1. Concurrent holders never share a slot, and fencing tokens
+// increase within each slot. Readers also have slots, and a mutex uses slot 0.
+//
+// For a multi-lock, Slot returns the slot of the first semaphore in name order or, if there is none, of the first
+// shared lock. Use [Lease.Of] for the others.
 func (l *Lease) Slot() int {
 	chosen := l.partsOrSelf()[0]
 	for _, part := range l.parts {
@@ -99,11 +101,11 @@ func (l *Lease) Slot() int {
 	return chosen.hold.core.Slot
 }
 
-// IsReader reports whether the lease is that of a Shared lock. Package sqlfence refuses its claims.
+// IsReader reports whether the lease holds a shared lock. Package sqlfence rejects claims by readers.
 func (l *Lease) IsReader() bool { return l.lock.sharing.isReader() }
 
-// Of returns the lease of one name of [Client.All], or nil if there is no such name. Any other lease returns itself for
-// its own name. Release the whole lease, not its parts.
+// Of returns the individual lease for name in a multi-lock (see [Client.All]), or nil if there is none. Any other
+// lease returns itself for its own name. Release the combined lease, not the individual ones.
 func (l *Lease) Of(name string) *Lease {
 	if l.parts == nil && l.lock.name == name {
 		return l
@@ -115,8 +117,8 @@ func (l *Lease) Of(name string) *Lease {
 	return l.parts[i]
 }
 
-// Deadline returns when the lease ends unless a renewal succeeds. The key expires later, by the margin
-// at least.
+// Deadline returns the time at which the lease ends unless it is renewed. The Redis key outlives it by at least the
+// safety margin.
 func (l *Lease) Deadline() time.Time {
 	c := l.lock.c
 	c.mu.Lock()
@@ -128,7 +130,7 @@ func (l *Lease) Deadline() time.Time {
 	return c.clock.WallTime(until)
 }
 
-// Done returns a channel that is closed when the lease is over: lost or released.
+// Done returns a channel that is closed when the lease is lost or released.
 func (l *Lease) Done() <-chan struct{} {
 	c := l.lock.c
 	c.mu.Lock()
@@ -136,9 +138,9 @@ func (l *Lease) Done() <-chan struct{} {
 	return l.doneLocked()
 }
 
-// Err returns nil while the lease may be relied on. After that it returns a *LostError, or an error
-// that matches ErrNotHeld (released) or ErrClosed. It checks the clock itself, so the first call after
-// a pause of the process notices a loss.
+// Err returns nil while the lease is valid. Afterward it returns a [*LostError], or an error that matches
+// [ErrNotHeld] (if released) or [ErrClosed]. Err reads the clock, so the first call after a process pause detects an
+// expired lease.
 func (l *Lease) Err() error {
 	if l.parts != nil {
 		return l.checkParts()

@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A Lock describes what to hold. It has no state, costs nothing on the server,
-// and is safe for concurrent use; one that is used often is worth keeping.
+// A Lock describes a named lock and its options. It is stateless, uses no Redis resources by itself, and is safe for
+// concurrent use. Reuse a Lock that you acquire often.
 type Lock struct {
 	c        *Client
 	name     string
@@ -34,13 +34,12 @@ type Lock struct {
 	err           error   // an invalid name or option; the first use returns it
 }
 
-// Mutex describes a lock that at most one holder has at a time. Its key is prefix
-// + name, a plain string: a client in any language that uses SET key value NX PX
-// on it excludes us and is excluded by us.
+// Mutex returns an exclusive lock. It is stored as a Redis string at prefix + name, so it is mutually exclusive with
+// any client that locks the same key with SET key value NX PX.
 //
-// The name is not empty and has at most 512 bytes with the prefix. Braces are allowed as a Redis
-// Cluster hash tag only: "{user:7}:cart", not "a}b". An invalid name or option is an error that matches
-// ErrInvalid at the first use, before anything is sent.
+// The name must be non-empty and at most 512 bytes, including the prefix. Braces are allowed only as a Redis Cluster
+// hash tag: "{user:7}:cart" is valid, but "a}b" is not. If the name or an option is invalid, the first use of the
+// lock fails with [ErrInvalid] without contacting Redis.
 func (c *Client) Mutex(name string, opts ...Option) *Lock { return c.newLock(name, sharing{}, opts) }
 
 func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {

@@ -6,15 +6,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// An Option changes one lock.
+// An Option configures a [Lock].
 type Option interface{ apply(*Lock) }
 
 type option func(*Lock)
 
 func (f option) apply(l *Lock) { f(l) }
 
-// WithTTL sets the lock's TTL instead of Config.TTL, with the same rules, but 0 is invalid. If
-// Config.Margin is too large for this TTL, the default margin is used.
+// WithTTL overrides Config.TTL for one lock. The same limits apply, except that zero is invalid. If Config.Margin is
+// too large for ttl, the default margin is used.
 func WithTTL(ttl time.Duration) Option {
 	ttl = roundTTL(ttl)
 	return option(func(l *Lock) {
@@ -23,7 +23,7 @@ func WithTTL(ttl time.Duration) Option {
 	})
 }
 
-// WithLabel sets the holder's name for people instead of Config.Label.
+// WithLabel overrides Config.Label for one lock.
 func WithLabel(label string) Option {
 	return option(func(l *Lock) {
 		l.fail(checkLabel(label))
@@ -31,9 +31,9 @@ func WithLabel(label string) Option {
 	})
 }
 
-// WithMaxWait bounds each Acquire: after d it returns an error that matches
-// ErrHeld (or ErrUnavailable) and context.DeadlineExceeded. 0 waits for as long as
-// the context allows.
+// WithMaxWait limits how long each [Lock.Acquire] waits. After d, it returns an error that matches
+// [context.DeadlineExceeded] and either [ErrHeld] or [ErrUnavailable]. If d is zero, only the context limits the
+// wait.
 func WithMaxWait(d time.Duration) Option {
 	return option(func(l *Lock) {
 		if d < 0 {
@@ -43,12 +43,14 @@ func WithMaxWait(d time.Duration) Option {
 	})
 }
 
-// WithMaxHold limits each lease to d from its grant on. Then the lease is lost, even if Redis works, and the
-// work has the margin to stop. After the margin the client frees the lock, also without a Release. The margin is a tenth
-// of the TTL unless Config.Margin is set. 0 is no limit. For the locks of All, the time begins with the last grant.
+// WithMaxHold limits each lease to d, measured from acquisition (of the last lock, in a multi-lock). Zero means no
+// limit.
 //
-// If the holder dies, its key expires a few seconds after the limit and the margin, or after the TTL if that is sooner. A
-// TTL up to the default, and that of an adopted lock, always run out in full.
+// After d, the lease is lost even if Redis is healthy. The work has the safety margin to stop, which is TTL/10 unless
+// Config.Margin is set. The client then releases the lock, whether or not Release was called.
+//
+// If the holder crashes, the lock expires a few seconds after d plus the margin, or after its TTL if that is sooner.
+// The full TTL always applies to adopted locks and to TTLs up to [DefaultTTL].
 func WithMaxHold(d time.Duration) Option {
 	return option(func(l *Lock) {
 		if d < 0 {
@@ -58,17 +60,17 @@ func WithMaxHold(d time.Duration) Option {
 	})
 }
 
-// WithReplicas makes an acquire succeed only after n replicas of the server have the lock too, instead
-// of Config.Replicas. If they do not have it within a second, or an eighth of the TTL, the lock is given
-// back, and the error says so and matches ErrUnavailable. An Election stands by until they are back. It
-// costs one more round trip for each hold, and needs the right to WAIT.
+// WithReplicas requires n replicas to acknowledge each acquisition, overriding Config.Replicas. If they don't within
+// a second, or an eighth of the TTL, the lock is released and the error, which gives the reason, matches
+// [ErrUnavailable]. An [Election] instead waits for them to recover. With exactly n replicas, every acquisition fails
+// while one is down.
 //
-// This narrows the window in which a failover can lose a lock, and does not close it: the promoted server may
-// be one that does not have the lock, and later changes, such as renewals, are not waited for. Fences protect
-// the data in any case. If the server has only n replicas, every acquire fails while one is away. Behind
-// Sentinel, Config.Sentinel is the better choice.
+// This reduces the risk of losing a lock in a failover, but does not eliminate it. The promoted replica may not have
+// the lock, and later changes such as renewals don't wait for replicas. Fencing tokens protect the data either way.
+// With Redis Sentinel, prefer Config.Sentinel.
 //
-// The Conn has to be a ReplicaWaiter, as those of the adapters are.
+// The option adds one round trip per acquisition and requires permission to run WAIT. The Conn must implement
+// [ReplicaWaiter], as the adapters do.
 func WithReplicas(n int) Option {
 	return option(func(l *Lock) {
 		l.fail(checkReplicas(l.c.conn, n))
@@ -76,14 +78,17 @@ func WithReplicas(n int) Option {
 	})
 }
 
-// Reentrant lets a call use the lease that its context already holds, instead of waiting for it. Such a context comes
-// from Do or [Lease.Bind], for the same name and client. With any other context, the option changes nothing.
+// Reentrant lets a nested call reuse the lease that its context holds, instead of blocking on it. The context must
+// come from [Lock.Do] or [Lease.Bind] for the same name and client. Otherwise the option has no effect.
 //
-// The inner call sends no request. Its lease has the fence, owner, slot, TTL and label of the outer one, and is lost
-// with it. Goroutines can share a context, so the inner calls of one lease take turns, unless that lease is a reader's.
-// So an inner call passes its own context down: that of its Do, or of Bind after Acquire. The lock is given back
-// when the outer lease and all inner ones are released.
+// A nested call does not contact Redis. Its lease inherits the outer lease's fencing token, owner token, slot, TTL
+// and label, and is lost along with it. The lock is held until the outer lease and all nested leases are released.
 //
-// An inner call can't exclude more than the outer one does: a Mutex inside a Shared lock or a Semaphore, and a
-// Semaphore inside a Shared lock or one with more slots, return an error that matches ErrInvalid.
+// Because goroutines can share a context, nested calls under the same lease run one at a time, unless it holds a
+// shared lock. Each nested call must therefore pass down its own context, from its Do or from Bind after Acquire.
+//
+// A nested call can't upgrade the lock. These combinations fail with [ErrInvalid]:
+//
+//   - A mutex inside a shared lock or a semaphore.
+//   - A semaphore inside a shared lock or a semaphore with more slots.
 func Reentrant() Option { return option(func(l *Lock) { l.isReentrant = true }) }

@@ -19,21 +19,22 @@ import (
 // If the server does not answer in time, the release becomes a pendingRelease. An undo (undo.go) then repeats the request
 // in the background.
 
-// Release gives the lock back. The work must have ended before, because the lease and its contexts end
-// at once. Release waits for the server's answer, and retries after failures until ctx or the lease ends, for 9 s at
-// most. Then the error matches ErrUnavailable, and the client goes on with the release in the background, unless Redis
-// has refused it or the Redis client is closed.
+// Release releases the lock. Finish the work first, because the lease ends and its contexts are canceled immediately.
+// If the lease was already lost, the error matches [ErrLost]. Calling Release again does nothing, and returns nil or
+// that loss.
 //
-// A context that has ended does not prevent a release, since others wait for the lock. Release then still has 1.5 s
-// from its start for two requests, and cancelling does not interrupt one that is on its way, which has a second.
+// Release waits for Redis to respond, and retries until ctx is done or the lease expires, for at most 9 s. It then
+// returns an error that matches [ErrUnavailable]. Retries continue in the background, unless Redis rejected the
+// release or the Redis client is closed.
 //
-// The error matches ErrLost if the lease was lost before. A second Release does
-// nothing; it returns nil, or the loss.
+// A canceled context does not prevent the release, because others may be waiting. Release still gets 1.5 s from the
+// start of the call for two requests. Cancellation does not interrupt an in-flight request, which times out after
+// 1 s.
 //
-// If other calls of this client wait for the lock, the next one has it when Release returns, without the
-// server. From time to time, and when other processes wait, the lock goes back to the server instead.
+// If other calls on the same client are waiting, the next one receives the lock before Release returns, without a
+// round trip. Periodically, and when other processes are waiting, the lock is released in Redis instead.
 //
-// The lease of All releases each of its locks, and joins the errors.
+// For a multi-lock, Release releases every lock and joins the errors.
 func (l *Lease) Release(ctx context.Context) error {
 	if l.parts != nil {
 		return releaseParts(ctx, l.parts)

@@ -19,14 +19,14 @@ import (
 //
 // The interval of renewals and the margin are set in internal/core/margin_and_intervals.go.
 
-// Extend renews the lease at once with a new TTL, in one round trip, and later renewals use this TTL
-// too. It is for work that is about to be busy for long. A shorter TTL does not shorten the time that
-// the server has granted. The TTL follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
-// Under WithMaxHold, Extend keeps the lock for no longer than that limit and the margin with which the lease began.
+// Extend immediately renews the lease with a new TTL, in one round trip. Later renewals also use this TTL. Call it
+// before a long busy period. A shorter TTL does not reduce the time already granted.
 //
-// It returns an error that matches ErrLost if the lease is over, and
-// ErrUnavailable if Redis gave no usable answer within a quarter of ttl, or 9 s; the lease then stands as
-// before, and the next renewal asks for the new TTL.
+// ttl has the same limits as Config.TTL, and can't exceed Config.FailoverPause if that is set. With [WithMaxHold],
+// Extend can't keep the lock beyond that limit plus the lease's original margin.
+//
+// The error matches [ErrLost] if the lease has ended. It matches [ErrUnavailable] if there is no usable response
+// within ttl/4, up to 9 s. In that case the lease is unchanged, and the next renewal requests the new TTL.
 func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	ttl = roundTTL(ttl)
 	if err := l.lock.c.cfg.checkTTL(ttl); err != nil {

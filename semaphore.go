@@ -17,18 +17,18 @@ import (
 // server, which a sharerQueue manages. Each place has its own owner, which is the random token that names it on the
 // server, and its own value of the type line, which sends its requests.
 
-// MaxSlots is the largest n of a Semaphore, and how many readers can hold a Shared lock at a time.
+// MaxSlots is the maximum number of concurrent holders of a semaphore or shared lock.
 const MaxSlots = 10_000
 
-// Semaphore describes a lock that at most n hold at a time, from 1 to MaxSlots. Each holder has a lease, a fence
-// and a [Lease.Slot] of its own. Callers are served in the order in which they came, and the slot of a dead holder
-// is free again after its TTL. The Mutex of the same name excludes all holders.
+// Semaphore returns a lock that allows up to n concurrent holders, where n is 1 to [MaxSlots]. Callers are served in
+// arrival order, and a crashed holder's slot is freed after its TTL. A mutex with the same name excludes all holders.
+// The name and options are as for [Client.Mutex].
 //
-// Each caller's own n counts: it enters while fewer than n hold the lock. So n can change in a rolling update, and
-// there are never more holders than the largest n. Config.Logger gets a warning while callers disagree.
+// Each holder has its own lease, fencing token and [Lease.Slot]. Several tokens are valid at the same time, so a data
+// store must not compare tokens from different slots.
 //
-// Several valid holders have several fences, so a store must not compare the fences of different slots. Name and
-// options follow the rules of Mutex.
+// A caller is admitted while there are fewer holders than its own n, so you can change n in a rolling deploy. The
+// number of holders never exceeds the largest n. Config.Logger receives a warning while callers disagree.
 func (c *Client) Semaphore(name string, n int, opts ...Option) *Lock {
 	l := c.newLock(name, sharing{isSharer: true, slots: n}, opts)
 	if n < 1 || n > MaxSlots {
@@ -37,11 +37,12 @@ func (c *Client) Semaphore(name string, n int, opts ...Option) *Lock {
 	return l
 }
 
-// Shared describes the lock of a reader. The lock of a writer is the Mutex of the same name. Up to MaxSlots readers
-// hold the lock together, and never beside a writer. All wait in one line, so neither readers nor writers starve: a
-// reader that comes after a waiting writer waits for that writer.
+// Shared returns the read side of a read-write lock. The write side is the mutex with the same name. Up to [MaxSlots]
+// readers can hold the lock concurrently, but never together with a writer. The name and options are as for
+// [Client.Mutex].
 //
-// A reader can't become a writer without a release. Name and options follow the rules of Mutex.
+// Readers and writers share one wait queue, so neither starves: a new reader queues behind a waiting writer. A read
+// lock can't be upgraded; release it first.
 func (c *Client) Shared(name string, opts ...Option) *Lock {
 	return c.newLock(name, sharing{isSharer: true}, opts)
 }

@@ -25,15 +25,18 @@ import (
 // If either fails halfway, an undo cleans up in the background: it releases the lock after Pass, and gives it back to the
 // ticket after Adopt. A withdrawal lets a later call of the client wait for that undo.
 
-// Pass ends the lease but keeps its lock, so that another process can finish the work. It returns a ticket for
-// [Client.Adopt]: a line of ASCII to send along with a job. No process renews the lock in between, so it is free after
-// ttl unless the ticket is adopted. ttl follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
+// Pass ends the lease without releasing the lock, so that another process can finish the work. It returns a ticket
+// for [Client.Adopt], a single line of ASCII that you can send with a job. A lease shared by [Reentrant] calls can't
+// be passed.
 //
-// The contexts of the lease end, as for Release, so send the ticket with another context than the one that Do has
-// passed to its function. A later Release does nothing, and Do returns the result of that function.
+// The lock is not renewed in transit, and expires after ttl unless it is adopted. ttl has the same limits as
+// Config.TTL, and can't exceed Config.FailoverPause if that is set.
 //
-// Pass retries until ctx or the lease ends, for 9 s at most. If the error matches ErrUnavailable or ErrLost, there is no
-// ticket, the lease is over, and the lock is given back. A lease that Reentrant shares among calls can't be passed.
+// Pass cancels the lease's contexts, including the one from [Lock.Do], so use a different context to send the ticket.
+// A later Release does nothing, and Do returns its function's result.
+//
+// Pass retries until ctx is done or the lease expires, for at most 9 s. If the error matches [ErrUnavailable] or
+// [ErrLost], no ticket is issued, the lease has ended, and the lock is released.
 func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err error) {
 	c, leases := l.lock.c, l.partsOrSelf()
 	ttl = roundTTL(ttl)
@@ -78,16 +81,18 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	return strings.Join(parts, ","), nil
 }
 
-// Adopt takes over the lock that [Lease.Pass] has kept, in one round trip and without waiting. The lease is of the same
-// kind and has the same slot, but a new owner and a larger fence. The caller releases it, or passes it on again. The
-// options are those of Mutex. The client needs the server and the Config.Prefix of the one that made the ticket.
-// A ticket of All costs a round trip for each lock. As with Try, defer [Lease.Release] and run the work under the
-// context from [Lease.Bind].
+// Adopt redeems a ticket from [Lease.Pass], without waiting and in one round trip per lock. The client must use the
+// same Redis server and Config.Prefix as the one that issued the ticket. The options are as for [Client.Mutex].
 //
-// A ticket works once. If it has expired or was adopted before, the error matches ErrLost, and the work must not be
-// done. After any other error, the ticket stays valid for the rest of its ttl: Adopt gives back to the ticket what it
-// has taken. If Redis does not answer, the client keeps trying in the background, and other clients may get ErrLost.
-// If the outage outlasts the TTL of the adopted lock, that lock expires, and the ticket with it.
+// The new lease has the same kind and slot, a new owner token and a higher fencing token. The caller must release it
+// or pass it on. As with [Lock.Try], defer [Lease.Release] and run the work under the context from [Lease.Bind].
+//
+// A ticket is single-use. If it has expired or was already adopted, the error matches [ErrLost], and the caller must
+// not do the work.
+//
+// After any other error, Adopt rolls back, and the ticket stays valid for the rest of its TTL. If Redis is
+// unresponsive, the rollback is retried in the background, and other clients may get ErrLost in the meantime. If the
+// outage outlasts the adopted lock's TTL, both the lock and the ticket expire.
 func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lease, error) {
 	all, err := c.parseTicket(ticket, opts)
 	if err != nil {

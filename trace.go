@@ -5,75 +5,76 @@ import (
 	"time"
 )
 
-// A Trace has functions that a client calls, for metrics and tests. Any of them may be nil, and a nil
-// *Trace costs nothing. They run after the event, in its goroutine and without a lock, several at a
-// time. They must be quick, since work waits for them, and must not panic.
+// Trace is a set of hooks for metrics and tests. Any hook may be nil, and a nil *Trace adds no
+// overhead.
+//
+// Hooks run synchronously after the event, with no internal mutex held, and may be called concurrently.
+// They must return quickly and must not panic.
 type Trace struct {
-	// Acquire is called at the end of each Try, Acquire and Do, and for each term of Election.Run. For All, this
-	// and the other functions are called for each of its locks.
+	// Acquire is called when the acquisition in Try, Acquire or Do finishes, and for each term of
+	// Election.Run. For a multi-lock, this and the other hooks are called per lock.
 	Acquire func(AcquireTrace)
-	// Wait is called when a call begins to wait, since the lock is held or Redis gave no answer.
-	// Acquire follows.
+	// Wait is called when a call starts waiting because the lock is held or Redis did not respond. The
+	// Acquire hook follows.
 	Wait func(WaitTrace)
-	// Grant is called when this process has got a lock, or when one of its calls has got it from
-	// another.
+	// Grant is called when a lock is acquired, from Redis or by a handoff within the process.
 	Grant func(GrantTrace)
-	// Renew is called after each request that renews leases.
+	// Renew is called after each renewal request.
 	Renew func(RenewTrace)
-	// Lose is called when a lease has ended before its release, also if only the release finds that.
+	// Lose is called when a lease is lost, even if the loss is only detected on release.
 	Lose func(LoseTrace)
 	// Release is called at the end of each Lease.Release.
 	Release func(ReleaseTrace)
-	// End is called once when a lease is over that Grant was called for: after its release or loss, or by
-	// Close. If the lease ends at once, End can come before Grant.
+	// End is called once for each Grant, when the lease is released, lost or ended by Close. If the
+	// lease ends immediately, End may be called before Grant.
 	End func(EndTrace)
-	// Late is called when the keeper was woken late: the process gets too little CPU, was stopped, or
-	// the machine was suspended.
+	// Late is called when the renewal goroutine wakes up late, because the process was starved of CPU or
+	// stopped, or the host was suspended.
 	Late func(by time.Duration)
 }
 
-// An AcquireTrace is an acquisition that has ended.
+// An AcquireTrace describes a finished attempt to acquire a lock.
 type AcquireTrace struct {
-	Context context.Context // of the call
+	Context context.Context // the caller's context
 	Name    string
-	Wait    bool // Acquire or Do, not Try
+	Wait    bool // true for Acquire and Do, false for Try
 	Took    time.Duration
-	Lease   *Lease // nil if there is none
+	Lease   *Lease // nil if the lock was not acquired
 	Err     error
 }
 
-// A WaitTrace is a call that has begun to wait.
+// A WaitTrace describes a call that has started waiting.
 type WaitTrace struct{ Name string }
 
-// A GrantTrace is a lock that a call has got.
+// A GrantTrace describes an acquired lock.
 type GrantTrace struct {
 	Lease  *Lease
-	Passed bool // from another call of this process, without the server
+	Passed bool // handed off within the process, without contacting Redis
 }
 
-// A RenewTrace is one request that renewed leases.
+// A RenewTrace describes one renewal request.
 type RenewTrace struct {
 	Leases int
 	Took   time.Duration
-	Err    error // of the whole request; then all leases stand as before
+	Err    error // set if the whole request failed, leaving all leases unchanged
 }
 
-// A LoseTrace is a lease that was lost.
+// A LoseTrace describes a lost lease.
 type LoseTrace struct {
 	Lease *Lease
 	Err   error // a *LostError
 }
 
-// A ReleaseTrace is a lease that was given back.
+// A ReleaseTrace describes the release of a lease.
 type ReleaseTrace struct {
-	Context context.Context // of the call
+	Context context.Context // the caller's context
 	Lease   *Lease
-	Passed  bool // to another call of this process, without the server
+	Passed  bool // handed off within the process, without contacting Redis
 	Took    time.Duration
 	Err     error
 }
 
-// An EndTrace is a lease that is over.
+// An EndTrace describes a lease that has ended.
 type EndTrace struct{ Lease *Lease }
 
 // traceAcquire calls Trace.Grant if the call has got a lease, and then Trace.Acquire.
