@@ -57,7 +57,7 @@ func ExampleLock_Do() {
 
 	err = locks.Mutex("nightly-report").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
 		fmt.Println("reporting under", lease.Name())
-		return ctx.Err() // ctx ends before the lock can be lost
+		return ctx.Err() // ctx is canceled if the lease is lost
 	})
 	fmt.Println("error:", err)
 	// Output:

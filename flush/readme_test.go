@@ -29,7 +29,7 @@ func nightlyReport(ctx context.Context, addr string, report func(context.Context
 	}
 	defer locks.Close(ctx)
 	return locks.Mutex("nightly-report").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
-		return report(ctx, lease.Fence()) // ctx ends before the lock can be lost
+		return report(ctx, lease.Fence()) // ctx is canceled if the lease is lost
 	})
 }
 

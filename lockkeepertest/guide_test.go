@@ -56,24 +56,24 @@ func consume(ctx context.Context, locks *lockkeeper.Client, handleNext func(cont
 
 func exportOneOfFive(ctx context.Context, locks *lockkeeper.Client, export func(context.Context, int) error) error {
 	return locks.Semaphore("exports", 5).Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
-		return export(ctx, lease.Slot()) // 0 to 4, and no other holder has the same number
+		return export(ctx, lease.Slot()) // 0 to 4, unique among current holders
 	})
 }
 
 func searchAndRebuild(ctx context.Context, locks *lockkeeper.Client, search, rebuild func(context.Context, *lockkeeper.Lease) error) error {
 	var err error
-	err = locks.Shared("index").Do(ctx, search) // many at a time
+	err = locks.Shared("index").Do(ctx, search) // concurrent readers
 	if err != nil {
 		return err
 	}
-	err = locks.Mutex("index").Do(ctx, rebuild) // alone
+	err = locks.Mutex("index").Do(ctx, rebuild) // exclusive writer
 	return err
 }
 
 func transfer(ctx context.Context, locks *lockkeeper.Client, from, to string, moveMoney work) error {
 	both := locks.All(locks.Mutex("account:"+from), locks.Mutex("account:"+to))
 	return both.Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
-		return moveMoney(ctx) // lease.Of("account:" + from) has the fence of one account
+		return moveMoney(ctx) // lease.Of("account:" + from) has that account's fencing token
 	})
 }
 
@@ -130,7 +130,7 @@ func addInterest(ctx context.Context, locks *lockkeeper.Client, fences *sqlfence
 
 func relay(ctx context.Context, locks *lockkeeper.Client, relayOutbox work) error {
 	return locks.Election("outbox").Run(ctx, func(ctx context.Context, _ *lockkeeper.Lease) error {
-		return relayOutbox(ctx) // works until ctx ends
+		return relayOutbox(ctx) // runs until ctx is canceled
 	})
 }
 
@@ -162,7 +162,7 @@ func flushViews(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, diale
 	}
 	engine, err := flush.New(locks.Conn(), sink, flush.Config{
 		Job: "views", Mappings: mappings, Interval: time.Second, Logger: slog.Default(),
-		Prefix: cmp.Or(locks.Prefix(), lockkeeper.NoPrefix), // that of the lock client
+		Prefix: cmp.Or(locks.Prefix(), lockkeeper.NoPrefix), // same prefix as the lock client
 	})
 	if err != nil {
 		return err
