@@ -63,6 +63,7 @@ type Client struct {
 	backlogs        map[backlogKey]*backlog         // the requests that wait for their turn after a failure
 	undos           undos                           // releases in the background of what failed calls may have taken
 	releasing       map[lockOwner]struct{}          // owners whose release is being tried again
+	awaitingRelease map[*hold]struct{}              // holds ended by Release or Close, until they are released or left to an undo
 	listener        listener
 
 	pendingReleases map[string][]*pendingRelease // releases that go on after their caller has returned, by key
@@ -121,6 +122,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		undos:           undos{running: make(map[*undo]struct{}), awaitingAnswer: make(map[lockOwner]*undo)},
 		pendingReleases: make(map[string][]*pendingRelease),
 		pastMaxHold:     make(map[*hold]struct{}),
+		awaitingRelease: make(map[*hold]struct{}),
 		releasing:       make(map[lockOwner]struct{}),
 	}
 	c.batchers = c.newBatchers()

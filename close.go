@@ -57,8 +57,7 @@ const closeGrace = time.Second
 // A shutdown is the state of a client after Close was called. The client's mutex guards it.
 type shutdown struct {
 	core.Shutdown
-	held   map[*hold]struct{} // the locks held at Close, until their release ends or moves to the background
-	logged map[string]bool    // the names that were logged as not released
+	logged map[string]bool // the names that were logged as not released
 }
 
 // beginClose ends all waits, stops renewals and rejects new calls. It returns the leases whose locks are still held.
@@ -75,7 +74,6 @@ func (c *Client) beginClose(ctx context.Context) (leases []*Lease, isFirst bool)
 	now := c.clock.Now()
 	c.shutdown = shutdown{
 		Shutdown: core.NewShutdown(now, deadline),
-		held:     make(map[*hold]struct{}),
 		logged:   make(map[string]bool),
 	}
 	for _, ln := range c.lines {
@@ -84,12 +82,12 @@ func (c *Client) beginClose(ctx context.Context) (leases []*Lease, isFirst bool)
 	}
 	for _, l := range c.keeper.Leases() {
 		c.keeper.Drop(l)
-		c.shutdown.held[holdOf(l)] = struct{}{}
+		c.awaitingRelease[holdOf(l)] = struct{}{}
 	}
 	for h := range c.pastMaxHold {
-		c.shutdown.held[h] = struct{}{}
+		c.awaitingRelease[h] = struct{}{}
 	}
-	for h := range c.shutdown.held {
+	for h := range c.awaitingRelease {
 		leases = h.current.appendWithInnerLocked(leases)
 	}
 	return leases, true
@@ -167,7 +165,7 @@ func (c *Client) awaitClose(ctx context.Context) error {
 func (c *Client) logRemainingLocks() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for h := range c.shutdown.held {
+	for h := range c.awaitingRelease {
 		c.logUnreleasedLocked(h.lock, nil)
 	}
 	for u := range c.undos.running {

@@ -696,6 +696,20 @@ func TestCloseGivesUpAtItsDeadline(t *testing.T) {
 	}
 }
 
+// The process may exit right after Close, so Release never gets to return its error.
+func TestCloseLogsAReleaseInFlight(t *testing.T) {
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		lease := mustTry(t, p.lock())
+		p.wire.breaks(hangs)
+		released := goes(func() error { return lease.Release(t.Context()) })
+		synctest.Wait()
+		wantErr(t, p.client.Close(withTimeout(t, 2*time.Second)), context.DeadlineExceeded)
+		wantLoggedOnce(t, p, unreleasedWarning)
+		wantErr(t, <-released, lockkeeper.ErrUnavailable)
+		wantLoggedOnce(t, p, unreleasedWarning)
+	})
+}
+
 func TestNoRetryOutlivesClose(t *testing.T) {
 	withEachPendingRelease(t, func(t *testing.T, p *port) {
 		wantErr(t, p.client.Close(withTimeout(t, 20*time.Second)), context.DeadlineExceeded)

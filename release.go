@@ -134,6 +134,7 @@ func (r *release) endTurnLocked() {
 		r.next = h.line.nextRequest(r.began, sentInBackground, h.core.Lease.Until())
 	}
 	r.needsServer = true
+	c.awaitingRelease[h] = struct{}{}
 	c.tasks.BeginWork() // finish ends it
 }
 
@@ -300,7 +301,7 @@ func (h *hold) undoUnanswered(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.releasing, h.id())
-	delete(c.shutdown.held, h)
+	delete(c.awaitingRelease, h)
 	if h.core.Unanswered.Count > 0 {
 		c.undoLocked(ctx, h.lock, h.core.Owner, h.core.Unanswered, h.core.Used())
 	}
@@ -375,7 +376,7 @@ func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *u
 		h.marginTimer.Stop()
 		delete(h.lock.c.pastMaxHold, h)
 	}
-	delete(h.lock.c.shutdown.held, h)
+	delete(h.lock.c.awaitingRelease, h)
 	u := newUndo(ctx, h.lock, h.core.Owner, unanswered, h.core.Used())
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
 	u.send = func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
