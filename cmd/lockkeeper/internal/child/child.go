@@ -47,6 +47,10 @@ type Command struct {
 	// was suspended.
 	Latest func() time.Time
 
+	// Interrupted, if it is not nil, is called when ctx is canceled before the group has exited. A later cancellation,
+	// while Run only waits for output, interrupts nothing.
+	Interrupted func()
+
 	// Leftover, if it is not nil, is called when the command has ended and processes that it left behind
 	// must end too. It gets their names, where the system provides them.
 	Leftover func(names []string)
@@ -241,8 +245,7 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			continue
 		case <-done:
 			done = nil
-			a.group.includeDetached()
-			a.end(a.deadline())
+			a.interrupt()
 			continue
 		}
 		if a.group.gone() {
@@ -252,6 +255,15 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			a.group.kill() // what was being started then
 		}
 		look = time.After(pause)
+	}
+}
+
+// interrupt terminates the group and its detached processes.
+func (a *attendant) interrupt() {
+	a.group.includeDetached()
+	a.end(a.deadline())
+	if a.Interrupted != nil {
+		a.Interrupted()
 	}
 }
 

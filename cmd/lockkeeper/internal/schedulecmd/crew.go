@@ -100,6 +100,7 @@ func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick)
 func (c *crew) supervise(ctx context.Context, command *child.Command, tick schedule.Tick) (code int, wasTold bool, err error) {
 	kill := make(chan os.Signal, 1)
 	command.Signals = kill
+	command.Interrupted = func() { wasTold = true }
 	work, tell := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer tell(nil)
 	over, end := context.WithCancel(context.Background())
@@ -118,7 +119,6 @@ func (c *crew) supervise(ctx context.Context, command *child.Command, tick sched
 		}
 	})
 	code, err = command.Run(work)
-	wasTold = work.Err() != nil
 	end()
 	watch.Wait()
 	return code, wasTold, err

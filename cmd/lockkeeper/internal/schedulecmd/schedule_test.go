@@ -516,3 +516,28 @@ func TestFinishDoesNotWaitForADaemon(t *testing.T) {
 	f.schedule("trigger", "tunnel", "--wait").Want(t, 0, "", "")
 	p.Stop()
 }
+
+// The daemon holds the output pipes, which keeps the run open for a few seconds after its command has exited.
+func TestShutdownDoesNotFailACommandThatHasExited(t *testing.T) {
+	testcost.Long(t, "the run waits for the daemon's output")
+	if _, err := exec.LookPath("setsid"); err != nil {
+		t.Skip("this system has no setsid")
+	}
+	t.Parallel()
+	f := newFleet(t, `  - name: tunnel
+    every: 100000h
+    shell: |
+      setsid sh -c '
+        echo begun >> OUT
+        while kill -0 $0; do sleep 0.1; done
+        sleep 1
+        echo exited >> OUT
+        while [ -e OUT ]; do sleep 0.2; done' $$ &
+      until [ -s OUT ]; do sleep 0.1; done
+`)
+	p := f.runs()
+	f.schedule("trigger", "tunnel").Want(t, 0, "", "")
+	f.writes("exited")
+	p.Stop()
+	f.schedule("history", "tunnel").Want(t, 0, " ok ", "")
+}
