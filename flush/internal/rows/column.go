@@ -75,9 +75,7 @@ func (c *Column) unwrap(text string) string {
 	}
 	standard, err := c.Quoting.readJSON(text)
 	if err == nil && c.Quoting == Quoted {
-		if inner := c.Quoting.openString(standard); inner == standard || c.Rules.SyntaxOnly || isStorableJSON(inner) {
-			return inner
-		}
+		return storableForm(standard, c.Quoting.openString(standard))
 	}
 	return standard
 }

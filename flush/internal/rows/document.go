@@ -101,18 +101,21 @@ func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 }
 
 func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
-	text, err := q.readJSON(it.payload())
+	payload, err := q.readJSON(it.payload())
 	if err != nil {
 		return &BadValue{Reason: err.Error()}
 	}
-	text = q.openString(text)
+	text := q.openString(payload)
 	var few [32]string
 	reached := slices.Grow(few[:0], len(m.paths.steps))[:len(m.paths.steps)]
 	m.paths.follow(text, q, reached)
 	valueOf := func(i int) string {
 		c, raw := &m.columns[m.inside[i]], reached[m.paths.ends[i]]
 		meansWholeValue := raw == "" && !m.ExactKey && c.Field == "value"
-		if meansWholeValue && (c.Type.Kind == value.JSON || !isContainer(removeClass(skipSpace(text)))) {
+		if c.Type.Kind == value.JSON && (meansWholeValue || c.Field == WholeField) {
+			return storableForm(payload, text)
+		}
+		if meansWholeValue && !isContainer(removeClass(skipSpace(text))) {
 			return text
 		}
 		if raw == "" {

@@ -125,6 +125,15 @@ func (q Quoting) openString(raw string) string {
 	return raw
 }
 
+// storableForm returns opened, the result of openString for raw, unless a json column would reject it. An escape such as
+// \u0000 is harmless while the document stays inside its string.
+func storableForm(raw, opened string) string {
+	if opened == raw || isStorableJSON(opened) {
+		return opened
+	}
+	return raw
+}
+
 // removeClass returns the value in Jackson's ["java.util.Date", value], and other valid JSON unchanged.
 func removeClass(raw string) string {
 	r := readMembers(raw)

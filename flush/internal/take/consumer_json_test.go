@@ -172,3 +172,15 @@ func TestInvalidMemberNameIsNoPrimaryKey(t *testing.T) {
 	w.WantRows("SELECT tag, n FROM tag", "a 3")
 	w.WantRows("SELECT count(*) FROM lockkeeper_parked", "2")
 }
+
+func TestDoubleEncodedDocumentWithInvalidTextIsStoredAsAString(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
+		Keys: "events", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "event", Write: flush.Insert,
+		Columns: flushtest.Columns("n int64", "whole json .", "value json"),
+	})
+	w.Exec("CREATE TABLE event (n bigint, whole text, value text)")
+	w.Do("RPUSH", "events", `"{\"n\":1}"`, `"{\"n\":2,\"s\":\"\\u0000\"}"`, `"{\"n\":3,\"s\":\"\\ud83d\"}"`)
+	w.Pass()
+	w.WantRows("SELECT n, json_type(whole) FROM event WHERE whole = value ORDER BY n", "1 object;2 text;3 text")
+}
