@@ -108,3 +108,7 @@ func (e *LossEvidence) judgeCommits() Verdict {
 	}
 	return GoOn
 }
+
+// JobContinuesClause is part of the report of lost writes. The same loss can still halt the take mappings, so the status
+// of a halted job omits it.
+const JobContinuesClause = "the job goes on, and "

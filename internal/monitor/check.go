@@ -84,7 +84,7 @@ func (o *Overview) Summary() []State {
 	if len(o.States) == 0 {
 		return []State{{Name: StateOK, Text: "nothing needs your attention"}}
 	}
-	return o.States
+	return WithoutImplied(o.States)
 }
 
 // CheckLock reports whether a lock is held, or free, as it should be.

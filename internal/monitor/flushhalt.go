@@ -37,6 +37,9 @@ func ListChoices(reason flushstate.Reason, s flush.Status, command func(verb str
 func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 	h := halt{command: s.of.Command, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
 	d := Decision{Summary: SummarizeHalt(reason, "the job", s.Gap), Details: h.listDetails(reason), Choices: h.listChoices(reason)}
+	if reason == flushstate.Restored && s.Emptied != nil {
+		return &State{Name: StateRestored, Text: d.Summary, IsImplied: true}
+	}
 	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for the ways on: " + s.of.Command("status")}
 	if reason == flushstate.Restored {
 		state.Name = StateRestored

@@ -39,6 +39,20 @@ func TestHaltInATerminal(t *testing.T) {
 	if got := strings.Join(StateLines(f.States), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
+	if f.StateNamed(StateRestored) == nil {
+		t.Errorf("the states for JSON lack %s: %+v", StateRestored, f.States)
+	}
+}
+
+func TestHaltedJobIsNotSaidToContinue(t *testing.T) {
+	t.Parallel()
+	loss := flush.Loss{At: now, Text: "Redis has lost its last writes; the job goes on, and some rows are newer"}
+	if got := judgeFlush(flush.Status{Restored: now}).DescribeLoss(loss); !strings.HasSuffix(got, "writes; some rows are newer") {
+		t.Errorf("a halted job reports %q", got)
+	}
+	if got := judgeFlush(flush.Status{}).DescribeLoss(loss); !strings.HasSuffix(got, loss.Text) {
+		t.Errorf("a running job reports %q", got)
+	}
 }
 
 func TestChoicesApplyToTheJob(t *testing.T) {

@@ -47,9 +47,6 @@ func (s *Flush) Progress() flushstate.Progress {
 func (s *Flush) describeObstacles() []State {
 	var states []State
 	for _, obstacle := range s.Progress().Obstacles {
-		if obstacle.Reason == flushstate.Restored && s.Emptied != nil {
-			continue // the halt of the whole job describes this one too
-		}
 		state := s.describeObstacle(obstacle)
 		state.Fails = obstacle.Reason.FailsCheck()
 		state.IsHalt = obstacle.Reason.IsHalt()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -207,7 +208,11 @@ func (s *Flush) describeLastLoss() string {
 
 // DescribeLoss says what was lost, and when.
 func (s *Flush) DescribeLoss(loss flush.Loss) string {
-	return text.Duration(max(0, s.At.Sub(loss.At))) + " ago, " + text.Line(loss.Text)
+	what := loss.Text
+	if progress := s.Progress(); progress.Halt() != nil {
+		what = strings.Replace(what, flushstate.JobContinuesClause, "", 1)
+	}
+	return text.Duration(max(0, s.At.Sub(loss.At))) + " ago, " + text.Line(what)
 }
 
 func (s *Flush) isBehind() *State {

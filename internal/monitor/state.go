@@ -3,6 +3,7 @@ package monitor
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,9 @@ type State struct {
 	Fails  bool   `json:"-"` // this state fails a check
 	IsHalt bool   `json:"-"` // a flush has halted until an operator decides about its data
 	Job    string `json:"-"` // the job of the schedule; "" is all jobs
+
+	// IsImplied means that an earlier state describes the same incident. JSON lists both; text and pages omit this one.
+	IsImplied bool `json:"-"`
 
 	// In an Overview, Kind is "schedule" or "flush", and Of is its name.
 	Kind string `json:"-"`
@@ -61,8 +65,14 @@ func (s State) Lines(isFirst bool) []string {
 	return append([]string{also + s.Line()}, s.Decision.lines()...)
 }
 
+// WithoutImplied returns the states to show to people.
+func WithoutImplied(states []State) []State {
+	return slices.DeleteFunc(slices.Clone(states), func(s State) bool { return s.IsImplied })
+}
+
 // StateLines returns states as lines for people, the most urgent one first.
 func StateLines(states []State) (lines []string) {
+	states = WithoutImplied(states)
 	for i := range states {
 		lines = AppendState(lines, states, i)
 	}

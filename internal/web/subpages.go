@@ -106,7 +106,8 @@ func (h *handler) flushPage(w http.ResponseWriter, r *http.Request) {
 			parked := h.collector.Parked(r.Context(), job, maxParked)
 			data.Parked, data.Unread = parked.Value, unread(parked.Err)
 		}
-		p.States, p.Data = f.States, data
+		p.States = monitor.WithoutImplied(f.States)
+		p.Data = data
 	})
 }
 

@@ -54,15 +54,15 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 	return list, nil
 }
 
-// describeLostWrites returns the report of a rollback that doesn't halt the whole job. It may still halt the take
-// mappings, so the text must not say that the job continues.
+// describeLostWrites returns the report of a rollback that doesn't halt the whole job. The text is also a log message
+// that alerts may match, so it must not change.
 func describeLostWrites(r *flushstate.Rollback) string {
 	size := ""
 	if lost := r.Lost(); lost > 0 {
 		size = ", those of at most " + (lost.Truncate(time.Second) + time.Second).String()
 	}
 	return "Redis has lost its last writes" + size + ", as in a failover or a power cut; " +
-		"some rows may be newer than their Redis keys"
+		flushstate.JobContinuesClause + "some rows are newer than their keys until these change"
 }
 
 // findHalt returns the index of the first rollback that halts the job, or -1.

@@ -241,6 +241,7 @@ func TestPowerCutIsReported(t *testing.T) {
 	w.Pass()
 	w.WantRows(flushtest.SelectPoints, "ann 10;bob 500")
 	w.WantLosses("redis_writes")
+	w.WantText(w.ReadStatus().Losses[0].Text, "; the job goes on, and some rows are newer than their keys until these change") // also a log message
 }
 
 // To restore a snapshot, an operator starts Redis without its append-only file, and turns that on again.
