@@ -13,8 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// An orphan is an entry whose new row refers to a missing parent row. It waits for that row during up to
-// batch.MaxAttempts attempts, as a backlog. Then it is parked, or dropped if its mapping has NoRowDrop.
+// An orphan is an entry whose new row refers to a missing parent row. It waits for that row as a backlog, for up to
+// batch.MaxAttempts attempts. Then it is parked, or dropped if its mapping has NoRowDrop. See also waitsBeforeParking.
 
 // reasonParkedParent begins the reason of an orphan that is parked through no fault of its mapping.
 const reasonParkedParent = "it refers to a missing row, and a parked key or entry of "
@@ -66,7 +66,7 @@ func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batc
 	if s.dependsOnBusyRow(row, BadReference, refusal) {
 		return s.postponeRow(b, row), nil
 	}
-	if row.Taken != nil && waitsBeforeParking(row, b.Control.ReadAt()) { // refuseRow counts the attempts of a dirty key
+	if row.Taken != nil && waitsBeforeParking(row) { // refuseRow counts the attempts of a dirty key
 		return s.postponeOrphan(b, row, false), nil
 	}
 	why := "its foreign key refers to a missing row"
@@ -76,18 +76,23 @@ func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batc
 	return s.refuseRow(ctx, b, row, rowRefusal{class: BadReference, code: s.engine.sink.code(refusal), why: why})
 }
 
-// waitsBeforeParking reports whether a consumed orphan gets another attempt as a backlog. now is the time of Redis.
-func waitsBeforeParking(row *batch.Row, now time.Time) bool {
+// maxAncestors is how many levels of parent rows may arrive in the same batch as an entry. Each attempt writes one level.
+const maxAncestors = 3
+
+// waitsBeforeParking reports whether a consumed orphan gets another attempt as a backlog. It gets few, because a drain
+// waits for them.
+func waitsBeforeParking(row *batch.Row) bool {
 	retry := row.Taken.Retry
 	switch {
 	case retry == nil: // its parent may be in the same batch, where no lookup finds it
 		return true
 	case retry.WaitsFor == "": // it is already parked, and stays visible to operators
 		return false
-	case !row.Route.IgnoresOrder && !row.Route.NamesOneRow(): // all later entries wait behind it
+	case row.Route.IgnoresOrder, // its attempts continue while it is parked
+		!row.Route.NamesOneRow(): // all later entries wait behind it
 		return !retry.AwaitsParent()
 	}
-	return !retry.IsLastAttempt(now)
+	return retry.Attempts < maxAncestors
 }
 
 // postponeOrDrop lets an orphan wait, or drops it, or parks it if a drop is in doubt. It reports whether a transaction has

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -51,7 +52,7 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 	t.Parallel()
 	for name, m := range map[string]flush.Mapping{"drop": lateEvents(), "park": parkedEvents()} {
 		t.Run(name, func(t *testing.T) {
-			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) { takeOrphans(w, 3000) }, m)
+			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) { takeOrphans(w, m, 3000) }, m)
 		})
 	}
 }
@@ -64,11 +65,11 @@ func parkedEvents() flush.Mapping {
 }
 
 func TestOrphansAreParkedByDefault(t *testing.T) {
-	testcost.Long(t, "ten attempts, a second apart")
+	testcost.Long(t, "waits for a second attempt")
 	t.Parallel()
 	const orphans = 30
 	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		takeOrphans(w, orphans)
+		takeOrphans(w, parkedEvents(), orphans)
 		w.StartWorker("next", w.Sink, nil)
 		w.AwaitStatus("the orphans are parked", func(s flush.Status) bool { return s.Parked == orphans && s.Busy == 0 })
 		w.WantRows("SELECT count(*) FROM lockkeeper_parked", fmt.Sprint(orphans))
@@ -78,6 +79,25 @@ func TestOrphansAreParkedByDefault(t *testing.T) {
 		w.RetryEntries()
 		w.AwaitRows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
 	}, parkedEvents())
+}
+
+// A drain waits until the orphans are parked.
+func TestSecondAttemptParksAllOrphans(t *testing.T) {
+	testcost.Long(t, "waits for a second attempt")
+	t.Parallel()
+	const orphans = 200
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), parkedEvents())
+	createChildren(w, "event (post bigint, n bigint")
+	for i := range orphans {
+		w.Do("RPUSH", "events", fmt.Sprintf(`{"post":%d,"n":1}`, 100+i))
+	}
+	session := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Batch = 500 }))
+	w.PassOf(session)
+	time.Sleep(batch.WaitingDelay)
+	w.PassOf(session)
+	if s := w.ReadStatus(); s.Parked != orphans || s.Busy != 0 {
+		t.Errorf("%d entries are parked and %d wait, want all %d parked", s.Parked, s.Busy, orphans)
+	}
 }
 
 func TestParentInsertedByATriggerIsNotMissing(t *testing.T) {
@@ -99,7 +119,7 @@ func TestNextWorkerDropsOrphans(t *testing.T) {
 		if w.Place.Kind == sqlfence.SQLite {
 			orphans = 3000
 		}
-		takeOrphans(w, orphans)
+		takeOrphans(w, lateEvents(), orphans)
 		w.Exec("INSERT INTO post VALUES (100)")
 		w.StartWorker("next", w.Sink, nil)
 		for step := 0; step < orphans; step += 200 { // each step has its own time limit
@@ -115,7 +135,7 @@ func TestNextWorkerDropsOrphans(t *testing.T) {
 }
 
 // takeOrphans queues entries for the missing posts from 100 on, and then two good ones, which one pass has to write.
-func takeOrphans(w *flushtest.World, orphans int) {
+func takeOrphans(w *flushtest.World, m flush.Mapping, orphans int) {
 	createChildren(w, "event (post bigint, n bigint")
 	w.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range orphans {
@@ -129,7 +149,7 @@ func takeOrphans(w *flushtest.World, orphans int) {
 		cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ }
 	})))
 	w.WantRows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
-	if status := w.ReadStatus(); transactions > 1000 || status.Parked > 0 {
+	if status := w.ReadStatus(); transactions > 1000 || (m.NoRow == flush.NoRowDrop && status.Parked > 0) {
 		w.T.Errorf("%d transactions have parked %d entries", transactions, status.Parked)
 	}
 }

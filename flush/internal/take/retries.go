@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // A taken entry that can't be written is parked in the database. This file brings such entries into a batch again: those
@@ -158,7 +159,8 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 	quota := c.retries.pace.Quota(b.retriedAt)
 	for _, id := range c.retries.dueIDs(b.retriedAt) {
 		again, isReady := c.retries.byID[id], true
-		if again.Attempts > 0 && b.retried >= quota {
+		isPaced := c.isPaced(again)
+		if isPaced && b.retried >= quota {
 			continue
 		}
 		if r, _ := c.job.Routes.Match(again.Key); r != nil && r.Take && !again.IsDrop {
@@ -167,15 +169,28 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 				return nil, err
 			}
 		}
-		if isReady {
-			ids = append(ids, id)
-			b.retried += min(1, again.Attempts) // only entries that were refused before count against the quota
+		if !isReady {
+			continue
+		}
+		ids = append(ids, id)
+		if isPaced {
+			b.retried++
 		}
 		if len(ids) == b.Size {
 			break
 		}
 	}
 	return ids, nil
+}
+
+// isPaced reports whether a retry counts against the quota for rejected entries. The attempts before an entry without a
+// parent row is parked don't: they are few, and a drain waits for them.
+func (c *Consumer) isPaced(again *batch.Retry) bool {
+	if !again.AwaitsParent() {
+		return again.Attempts > 0
+	}
+	r, _ := c.job.Routes.Match(again.Key)
+	return r == nil || slices.ContainsFunc(r.Family, func(m *route.Route) bool { return m.DropsOrphans })
 }
 
 // advanceSweeps makes retries of the next entries that the sweeps have left. A sweep ends in a batch after its last entries.
