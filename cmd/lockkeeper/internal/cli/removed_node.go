@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -16,11 +17,23 @@ func (skipRemovedNode) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		if err := next(ctx, cmd); err != nil {
 			return err
 		}
-		if slots, ok := cmd.(*redis.ClusterSlotsCmd); ok && len(slots.Val()) == 0 {
+		if isEmptyLayout(cmd) {
 			return noSlotsError{}
 		}
 		return nil
 	}
+}
+
+// isEmptyLayout reports whether cmd returned a cluster layout without hash slots. Newer versions of go-redis try
+// CLUSTER SHARDS before CLUSTER SLOTS.
+func isEmptyLayout(cmd redis.Cmder) bool {
+	switch cmd := cmd.(type) {
+	case *redis.ClusterSlotsCmd:
+		return len(cmd.Val()) == 0
+	case *redis.ClusterShardsCmd:
+		return !slices.ContainsFunc(cmd.Val(), func(shard redis.ClusterShard) bool { return len(shard.Slots) > 0 })
+	}
+	return false
 }
 
 func (skipRemovedNode) DialHook(next redis.DialHook) redis.DialHook { return next }
