@@ -115,7 +115,11 @@ func testMixedHold(t *testing.T, first, released clitest.Version) {
 	p = released.Start(t, s.Args("run")...)
 	p.Says("term began")
 	s.Flush("resume").Want(t, cli.ExitFailed, "", waysOut(s))
-	released.Program(t, s.Args("status")...).Want(t, cli.ExitOK, "Redis has lost the job's data", "")
+	halt := "REDIS EMPTIED: Redis has lost its data"
+	if released.IsBefore("82f1c142f492") {
+		halt = "Redis has lost the job's data"
+	}
+	released.Program(t, s.Args("status")...).Want(t, cli.ExitOK, halt, "")
 	s.Flush("step-down").Want(t, cli.ExitOK, "has stepped down", "") // so the worker has looked at the job
 	wantPlayers(s, goodPlayers)
 	p.Signal(syscall.SIGTERM)
