@@ -190,7 +190,12 @@ func TestLoadReturnsTheErrorOfItsEvictionQuery(t *testing.T) {
 	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers())
 	w.Do("HSET", "player:1", "name", "Ann")
 	w.ScanAndPass(w.NewSession())
-	w.Do("DEL", c.Nodes[0].Do(t, "KEYS", "*:lk-witness").([]any)[0])
+	for _, key := range c.Nodes[0].Do(t, "KEYS", "*:lk-witness").([]any) {
+		if !strings.Contains(key.(string), ":anchor:") { // the position's key has the same suffix as a canary key
+			w.Do("DEL", key)
+			break
+		}
+	}
 	_, err := w.NewEngine(&infoFailingConn{PatientConn: w.Conn}, nil).Load(t.Context(), w.Sink, flush.LoadOptions{})
 	if !errors.Is(err, errNoInfo) {
 		t.Errorf("got %v, want %v", err, errNoInfo)
