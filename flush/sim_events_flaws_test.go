@@ -4,7 +4,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
@@ -25,6 +27,32 @@ func TestSimulationOfEvents(t *testing.T) {
 		if seen[what] == 0 && n >= 400 {
 			t.Errorf("in no schedule: %s", what)
 		}
+	}
+}
+
+// A worker stalls after reading the control hash, and its successor writes a batch. A database failover then loses both
+// that batch and the successor's claim, so the stalled worker isn't fenced and is the first to see the loss.
+func TestStalledWorkerDoesNotHaltAfterDatabaseFailover(t *testing.T) {
+	t.Parallel()
+	w := worldsOf("queue")(1, "")
+	g := w.admin.guard
+	stale, err := g.BindDatabase(t.Context(), g.Database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.now += (3 * time.Second).Microseconds()
+	lostBatch := flushstate.StampBatch("0-LOST", "0", time.UnixMicro(w.now))
+	w.failOverDatabase()
+
+	isHalted, err := g.HandleMismatches(t.Context(), stale, []flushstate.Mismatch{{Written: "0", Dropped: lostBatch}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if isHalted {
+		t.Error("the worker mistook the failover for a restore and halted the job")
+	}
+	if w.redis.Peek(w.keys.Control).Fields["loss:entries"] == "" {
+		t.Error("the loss was not reported")
 	}
 }
 

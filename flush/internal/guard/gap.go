@@ -14,7 +14,13 @@ import (
 
 // HandleMismatches reports the loss that staging logs show, or halts the mappings with take.
 func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error) {
-	locations, err := g.recordCurrentLocation(ctx, c) // no check may have noticed a failover yet
+	// A failover is dated by the control hash, and only explains batches staged before that date. If this worker stalled
+	// after reading c, another worker may have staged the lost batches since.
+	latest, err := g.Job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return false, err
+	}
+	locations, err := g.recordCurrentLocation(ctx, latest) // no check may have noticed a failover yet
 	if err != nil {
 		return false, err
 	}
