@@ -165,6 +165,11 @@ func (w *world) failOverToLaggingDatabase() {
 
 func (w *world) rollBackDatabase(b *dbBackup) {
 	db := w.db
+	for id := range b.db.items.seen {
+		if _, exists := db.items.seen[id]; !exists {
+			w.takes.reappeared = append(w.takes.reappeared, id)
+		}
+	}
 	db.epoch, db.fence, db.owner, db.checkpoint = b.db.epoch, b.db.fence, b.db.owner, b.db.checkpoint
 	db.rows, db.items = b.db.rows, b.db.items
 	w.late = slices.DeleteFunc(w.late, func(r *request) bool { return r.isSQL })

@@ -138,6 +138,10 @@ func (w *world) findSurplusRow() string {
 		return ""
 	}
 	for id := range w.db.items.seen {
+		// Only existing Redis keys are written again. See docs/operations/flush.md#after-a-restore.
+		if len(fields) == 0 && slices.Contains(w.takes.reappeared, id) {
+			continue
+		}
 		if field := fmt.Sprint(id); fields[field] == "" && !w.isParked(simEntryName("seen", field)) {
 			return fmt.Sprintf("the field %d is gone", id)
 		}
