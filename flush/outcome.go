@@ -32,11 +32,9 @@ func (s *Session) settleBatch(ctx context.Context, b *pendingBatch) (*receipt, e
 // settleRow turns the outcome of a committed row into its acknowledgement, its counts and its report.
 func (s *Session) settleRow(ctx context.Context, b *pendingBatch, row *batch.Row, r *receipt) error {
 	mapping := row.Route
-	if row.LacksRow() && mapping.DropsNoRow {
-		s.dropped[mapping]++
-		if row.Taken == nil && mapping.HasFoundRow.Load() { // a later transaction of the batch may have found one
-			row.Result = batch.Dropped
-		}
+	// A later transaction of the batch may have found the mapping's first row.
+	if row.LacksRow() && mapping.DropsNoRow && row.Taken == nil && mapping.HasFoundRow.Load() {
+		row.Result = batch.Dropped
 	}
 	r.stats.countRow(row)
 	switch row.Outcome() {

@@ -2,6 +2,7 @@ package flush_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -59,5 +60,36 @@ func TestOptionalFieldWithANamesake(t *testing.T) {
 	found, err := engine.Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: "player"})
 	if err != nil || found[0].Same != 4 {
 		t.Errorf("verify: %+v, %v", found, err)
+	}
+}
+
+func TestDropLimitCountsPartlyCommittedBatch(t *testing.T) {
+	t.Parallel()
+	m := flushtest.ViewCounts()
+	m.NoRow = flush.NoRowDrop
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	dropped := 0
+	w.Config.Trace.Transaction = func(tx flush.TransactionTrace) {
+		if n := tx.Tables["post"].Dropped; tx.Err == nil && n > 0 {
+			dropped += n
+			interrupt()
+		}
+	}
+	viewMissingPost := func(i int) []any { return []any{"HINCRBY", "views", fmt.Sprint("post_", 100+i), 1} }
+	s := w.NewSession()
+
+	w.DoMany(10, viewMissingPost)
+	w.Do("HINCRBY", "views", "post_1", 1_000_000) // violates a constraint, which splits the batch
+	if _, err := s.Pass(ctx); err == nil {
+		t.Fatal("the pass was not interrupted")
+	}
+	w.PassUntilIdle(s)
+	w.DoMany(11, viewMissingPost)
+	w.PassUntilIdle(s)
+
+	if dropped > 20 {
+		t.Errorf("a mapping that never found a row dropped %d values, want at most 20", dropped)
 	}
 }

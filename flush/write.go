@@ -109,6 +109,12 @@ func (s *Session) noteCommitted(b *pendingBatch, rows []batch.Row, last attempt)
 	}
 	s.waiting.NoteCommitted(rows, time.Now())
 	b.NoteCommitted(rows)
+	// These drops are final even if a later transaction fails and the batch is never settled.
+	for i := range rows {
+		if row := &rows[i]; row.LacksRow() && row.Route.DropsNoRow {
+			s.dropped[row.Route]++
+		}
+	}
 }
 
 // handleFailure handles an error that the rows or their table may have caused.
