@@ -18,7 +18,7 @@
 //	likes      counters without marks change, and return to values that a scan has seen
 //	emptied-*  Redis is emptied, and the job must change no row; the hold ends with a load that may be
 //	           killed and repeated (prefer-database, prefer-redis), or without one (accept)
-//	snapshot   Redis is killed, and starts from older files; the job must change no row until a load
+//	snapshot   Redis is killed, and starts from an older snapshot; the job must change no row until a load
 //	copy       a worker runs on a copy of the database, also alone; it must never claim the job
 //	edit-*     the workers restart with a wrong file (table, pattern, order, removed), and then
 //	           with the right one; a file that would add up totals (meaning) must change no row

@@ -17,13 +17,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// restartFromSnapshot kills Redis, and starts it from older files while the workers run. The job has to hold until a load.
+// restartFromSnapshot kills Redis, and starts it from an older snapshot while the workers run. The job must halt until a load.
 func (r *run) restartFromSnapshot(ctx context.Context) error {
 	if err := errors.Join(r.writeDuring(ctx, writeAll, awaitWriteSpan), r.awaitOK(ctx)); err != nil {
 		return err
 	}
-	files, snapshot := filepath.Join(r.redis.DataDir(), "appendonlydir"), filepath.Join(r.dir, "snapshot")
-	if err := os.CopyFS(snapshot, os.DirFS(files)); err != nil {
+	if err := r.rdb.Save(ctx).Err(); err != nil {
 		return err
 	}
 	if err := errors.Join(r.writeDuring(ctx, writeAll, awaitWriteSpan), r.awaitOK(ctx)); err != nil {
@@ -37,8 +36,7 @@ func (r *run) restartFromSnapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.redis.Kill()
-	if err := errors.Join(os.RemoveAll(files), os.Rename(snapshot, files), r.redis.Start()); err != nil {
+	if err := r.restoreSnapshot(ctx); err != nil {
 		return err
 	}
 	if err := r.deleteRevivedKeys(ctx, before); err != nil {
@@ -54,6 +52,33 @@ func (r *run) restartFromSnapshot(ctx context.Context) error {
 		return err
 	}
 	return r.writeAfterHold(ctx, held)
+}
+
+// restoreSnapshot restarts Redis from its RDB file, and then rebuilds the append-only file that later faults rely on.
+// An append-only file that lacks a few seconds would not halt the job, because it looks like a power failure.
+func (r *run) restoreSnapshot(ctx context.Context) error {
+	r.redis.Kill()
+	if err := r.redis.Start("--appendonly", "no"); err != nil {
+		return err
+	}
+	if _, err := r.redis.Do(ctx, "CONFIG", "SET", "appendonly", "yes"); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, drainWithin)
+	defer cancel()
+	for {
+		reply, err := r.redis.Do(ctx, "INFO", "persistence")
+		if err != nil {
+			return err
+		}
+		info, _ := reply.(string)
+		if strings.Contains(info, "aof_rewrite_in_progress:0") && strings.Contains(info, "aof_rewrite_scheduled:0") {
+			return nil
+		}
+		if err := pause(ctx, passEvery); err != nil {
+			return err
+		}
+	}
 }
 
 // deleteRevivedKeys deletes the keys that only the snapshot has, which no load does. It also deletes the streams, whose
