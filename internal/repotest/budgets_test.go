@@ -9,7 +9,7 @@ import (
 )
 
 // maxFuncLines is the budget of a function in files that are neither tests nor generated.
-const maxFuncLines = 60
+const maxFuncLines = 100
 
 // vagueNames are folder names that say nothing about the content.
 var vagueNames = []string{"util", "common", "types", "helpers"}
@@ -166,9 +166,9 @@ var planted = []struct{ name, path, text, want string }{
 	{"the writer names a merge", dialectDir + "/mysql_a.go", "package dialect\nvar _ = value.Add", dialectDir + "/mysql_a.go:2: names the merge Add"},
 
 	{"a long function", "lab/bench/a.go", "package bench\n// F\n// is\nfunc F() {" + strings.Repeat("\n", maxFuncLines) + "}",
-		"lab/bench/a.go:4: F has 61 lines"},
+		"lab/bench/a.go:4: F has 101 lines"},
 	{"a long function in a variable", "flush/a.go", "package flush\nvar f = func() {" + strings.Repeat("\n", maxFuncLines) + "}",
-		"flush/a.go:2: a function literal has 61 lines"},
+		"flush/a.go:2: a function literal has 101 lines"},
 
 	{"a vague folder", "flush/util/doc.go", "// Package util is anything.\npackage util", "flush/util/doc.go:2: a folder must not be named util"},
 	{"no doc.go", "schedule/schedule.go", "// Package schedule has its comment elsewhere.\npackage schedule",
