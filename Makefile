@@ -68,7 +68,7 @@ test: CACHING = -skip=^environment-$(shell scripts/test-environment.sh)
 endif
 
 # The packages that take longest start first.
-ALL_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush . ./schedule ./...
+ALL_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush ./flush/internal/worker . ./schedule ./...
 PACKAGES      = $$($(ALL_PACKAGES) | grep -v /packaging)
 
 # A test that is too long for this says so itself, with package internal/testcost.
@@ -114,7 +114,7 @@ test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
 	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule/... \
-		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take} ./internal/{lockproto,replication,script} && \
+		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take,worker} ./internal/{lockproto,replication,script} && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
 test-race-lab:

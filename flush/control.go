@@ -66,21 +66,7 @@ func (e *Engine) previewPauses(ctx context.Context, db resolvedSink) ([]Pause, e
 // or the whole job if p.Table is empty. The active worker notices within a second and remains active. Dirty keys
 // stay marked.
 func (e *Engine) Pause(ctx context.Context, p Pause) error {
-	routes, err := e.job.Routes.Named(p.Table)
-	if err != nil {
-		return err
-	}
-	if p.Since.IsZero() {
-		p.Since = time.Now()
-	}
-	stored := ledger.Pause{Table: p.Table, Reason: p.Reason, By: p.By, Since: p.Since, Auto: p.Auto, Retries: p.Retries}
-	if p.Table == "" {
-		return e.job.Ledger.Pause(ctx, "", stored)
-	}
-	for _, r := range routes {
-		err = errors.Join(err, e.job.Ledger.Pause(ctx, r.Name, stored))
-	}
-	return err
+	return e.job.Pause(ctx, ledger.Pause{Table: p.Table, Reason: p.Reason, By: p.By, Since: p.Since, Auto: p.Auto, Retries: p.Retries})
 }
 
 // Resume resumes the mapping for table, or the job if table is empty. It does nothing if there is no such pause. It

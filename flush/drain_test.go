@@ -187,7 +187,7 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 			m := kind.mapping
 			m.Keys, m.Table = "log:{id}", "log"
 			w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
-			createChildren(w, "log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
+			w.CreateChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
 			s := w.NewSession()
 			addOrphan := func(post int) {
 				command := kind.command(fmt.Sprint(post))

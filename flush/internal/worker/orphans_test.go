@@ -1,4 +1,4 @@
-package flush_test
+package worker_test
 
 import (
 	"fmt"
@@ -21,20 +21,6 @@ func lateEvents() flush.Mapping {
 	return flush.Mapping{
 		Keys: "events", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
 		Table: "event", Write: flush.Insert, NoRow: flush.NoRowDrop, Columns: flushtest.Columns("post int64", "n int64"),
-	}
-}
-
-// createChildren makes the table post with the rows 1 and 2, and tables that refer to it. Like Django, it defers the
-// foreign keys if the database can.
-func createChildren(w *flushtest.World, tables ...string) {
-	w.T.Helper()
-	deferred := " DEFERRABLE INITIALLY DEFERRED"
-	if w.Place.IsMySQL() {
-		deferred = ""
-	}
-	w.Exec("CREATE TABLE post (id bigint PRIMARY KEY)", "INSERT INTO post VALUES (1), (2)")
-	for _, table := range tables {
-		w.Exec("CREATE TABLE " + table + ", FOREIGN KEY (post) REFERENCES post (id)" + deferred + ")")
 	}
 }
 
@@ -87,7 +73,7 @@ func TestSecondAttemptParksAllOrphans(t *testing.T) {
 	t.Parallel()
 	const orphans = 200
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t), parkedEvents())
-	createChildren(w, "event (post bigint, n bigint")
+	w.CreateChildren("event (post bigint, n bigint")
 	for i := range orphans {
 		w.Do("RPUSH", "events", fmt.Sprintf(`{"post":%d,"n":1}`, 100+i))
 	}
@@ -136,7 +122,7 @@ func TestNextWorkerDropsOrphans(t *testing.T) {
 
 // takeOrphans queues entries for the missing posts from 100 on, and then two good ones, which one pass has to write.
 func takeOrphans(w *flushtest.World, m flush.Mapping, orphans int) {
-	createChildren(w, "event (post bigint, n bigint")
+	w.CreateChildren("event (post bigint, n bigint")
 	w.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range orphans {
 			p.RPush(w.T.Context(), "events", fmt.Sprintf(`{"post":%d,"n":1}`, 100+i))
@@ -199,7 +185,7 @@ func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 		places = []string{"SQLite"}
 	}
 	flushtest.OnDatabases(t, places, func(t *testing.T, w *flushtest.World) {
-		createChildren(w, "whole (id bigint PRIMARY KEY, post bigint", "saved (id bigint, post bigint, PRIMARY KEY (id, post)",
+		w.CreateChildren("whole (id bigint PRIMARY KEY, post bigint", "saved (id bigint, post bigint, PRIMARY KEY (id, post)",
 			"fields (id bigint PRIMARY KEY, post bigint", "log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)",
 			"views (post bigint PRIMARY KEY, n bigint", "latest (id bigint PRIMARY KEY, post bigint", "cart (post bigint")
 		w.Exec("CREATE TABLE reply (id bigint PRIMARY KEY, parent bigint, FOREIGN KEY (parent) REFERENCES reply (id))")
@@ -229,7 +215,7 @@ func TestOrphansInDoubtAreKept(t *testing.T) {
 	other.Keys, other.Table = "others", "other"
 	posts := flush.Mapping{Keys: "posts", Source: flush.Sets, Table: "post", Columns: flushtest.Columns("id int64 member")}
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t), posts, lateEvents(), other)
-	createChildren(w, "event (post bigint, n bigint")
+	w.CreateChildren("event (post bigint, n bigint")
 	w.Exec("CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
 	w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post"}))
 	w.Do("SADD", "posts", 7)
@@ -250,7 +236,7 @@ func TestOrphansInDoubtAreKept(t *testing.T) {
 func TestOrphansWithFewRights(t *testing.T) {
 	t.Parallel()
 	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
-		createChildren(w, "event (post bigint, n bigint")
+		w.CreateChildren("event (post bigint, n bigint")
 		u, err := url.Parse(w.Place.URL)
 		w.Must(err)
 		role := "tenant_" + u.Path[1:]
@@ -307,7 +293,7 @@ func TestLateParentsLoseNoEntry(t *testing.T) {
 			witness := lateEvents()
 			witness.Keys, witness.Table = "others", "other"
 			w := flushtest.NewWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), flushtest.StartRedis(t), posts, lateEvents(), witness)
-			createChildren(w, "event (post bigint, n bigint")
+			w.CreateChildren("event (post bigint, n bigint")
 			w.Exec("ALTER TABLE post ADD likes bigint", "CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
 			w.StartWorker("a", w.Sink, nil)
 			w.AwaitScans()
@@ -328,7 +314,7 @@ func TestOtherRefusalsAreNoOrphans(t *testing.T) {
 	latest := lateEvents()
 	latest.Keys, latest.Table, latest.Write, latest.Key, latest.Columns = "latest", "latest", "", flushtest.Columns("id int64"), flushtest.Columns("post int64")
 	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		createChildren(w, "event (post bigint, n bigint, tenant bigint DEFAULT 0, FOREIGN KEY (tenant) REFERENCES post (id)", "latest (id bigint PRIMARY KEY, post bigint")
+		w.CreateChildren("event (post bigint, n bigint, tenant bigint DEFAULT 0, FOREIGN KEY (tenant) REFERENCES post (id)", "latest (id bigint PRIMARY KEY, post bigint")
 		w.Exec("INSERT INTO latest VALUES (1, 1)")
 		w.Do("RPUSH", "events", `{"post":1,"n":1}`)
 		w.Do("RPUSH", "latest", `{"id":1,"post":7}`)
@@ -342,7 +328,7 @@ func TestUncommittedParentBesideAnOrphan(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the other tests that wait for all attempts")
 	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
-		createChildren(w, "event (post bigint, n bigint")
+		w.CreateChildren("event (post bigint, n bigint")
 		tx := w.HoldLocks("INSERT INTO post VALUES (7)")
 		w.Do("RPUSH", "events", `{"post":9,"n":1}`, `{"post":7,"n":2}`)
 		w.StartWorker("a", w.Sink, nil)

@@ -1,4 +1,4 @@
-package flush_test
+package worker_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package flush_test
+package worker_test
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -184,4 +185,10 @@ func TestEditReplaysNoOldValue(t *testing.T) {
 	w.Pass()
 	w.WantRows(flushtest.SelectViews, "100;200;300;2")
 	w.WantDirtyAndParked(0, 1)
+}
+
+func TestMaxBatchMatchesPublicLimit(t *testing.T) {
+	if worker.MaxBatch != flush.MaxBatch {
+		t.Errorf("worker.MaxBatch is %d, but flush.MaxBatch is %d", worker.MaxBatch, flush.MaxBatch)
+	}
 }

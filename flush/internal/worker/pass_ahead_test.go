@@ -1,13 +1,15 @@
-package flush
+package worker_test
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -29,31 +31,30 @@ func tapAcks(tap func() error) *lockkeepertest.Memory {
 
 // A tapSink calls a function with the keys of each batch.
 type tapSink struct {
-	lonelySink
 	write func(ctx context.Context, keys []string) error
 }
 
-type tapTerm struct {
-	lonelyTerm
-	sink *tapSink
+func (s *tapSink) Check(context.Context) error             { return nil }
+func (s *tapSink) Class(error) flush.Class                 { return flush.Transient }
+func (s *tapSink) Epoch() int64                            { return 1 }
+func (s *tapSink) RaiseEpoch(context.Context, int64) error { return nil }
+
+func (s *tapSink) Claim(context.Context, string, sqlfence.Holder) (flush.Term, error) {
+	return s, nil
 }
 
-func (s *tapSink) Claim(context.Context, string, sqlfence.Holder) (Term, error) {
-	return &tapTerm{lonelyTerm{&s.lonelySink, 1}, s}, nil
-}
-
-func (t *tapTerm) Write(ctx context.Context, _ int64, rows []Row) error {
+func (s *tapSink) Write(ctx context.Context, _ int64, rows []flush.Row) error {
 	var keys []string
 	for i := range rows {
-		keys = append(keys, rows[i].origin.Mark.Key)
+		keys = append(keys, fmt.Sprint("player:", rows[i].Key[0]))
 	}
-	return t.sink.write(ctx, keys)
+	return s.write(ctx, keys)
 }
 
 // sessionOfThree returns a session with three changed keys, each in a batch of its own.
-func sessionOfThree(t *testing.T, conn *lockkeepertest.Memory, sink *tapSink) *Session {
+func sessionOfThree(t *testing.T, conn *lockkeepertest.Memory, sink *tapSink) *flush.Session {
 	t.Helper()
-	players, err := NewProducer(conn, "", "job")
+	players, err := flush.NewProducer(conn, "", "job")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,9 +63,9 @@ func sessionOfThree(t *testing.T, conn *lockkeepertest.Memory, sink *tapSink) *S
 			t.Fatal(err)
 		}
 	}
-	engine, err := New(conn, sink, Config{Job: "job", Batch: 1, Mappings: []Mapping{{
+	engine, err := flush.New(conn, sink, flush.Config{Job: "job", Batch: 1, Mappings: []flush.Mapping{{
 		Keys: "player:{id}", Table: "player",
-		Key: []Column{{Name: "id", Type: Int64}}, Columns: []Column{{Name: "name", Type: Text}},
+		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "name", Type: flush.Text}},
 	}}})
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +96,7 @@ func TestAcknowledgedBesideTheNext(t *testing.T) {
 			}
 		}}
 		stats, err := sessionOfThree(t, conn, sink).Pass(t.Context())
-		if err != nil || stats != (Stats{Keys: 3, Upserts: 3}) || writes.Load() != 3 {
+		if err != nil || stats != (flush.Stats{Keys: 3, Upserts: 3}) || writes.Load() != 3 {
 			t.Errorf("%+v, %v after %d writes", stats, err, writes.Load())
 		}
 	})
@@ -120,10 +121,10 @@ func TestAckFailsBesideTheNext(t *testing.T) {
 			return nil
 		}}
 		session := sessionOfThree(t, conn, sink)
-		if stats, err := session.Pass(t.Context()); !errors.Is(err, broken) || stats != (Stats{Keys: 1, Upserts: 1}) {
+		if stats, err := session.Pass(t.Context()); !errors.Is(err, broken) || stats != (flush.Stats{Keys: 1, Upserts: 1}) {
 			t.Errorf("with a lost acknowledgement: %+v, %v", stats, err)
 		}
-		if stats, err := session.Pass(t.Context()); err != nil || stats != (Stats{Keys: 2, Upserts: 2}) {
+		if stats, err := session.Pass(t.Context()); err != nil || stats != (flush.Stats{Keys: 2, Upserts: 2}) {
 			t.Errorf("after it: %+v, %v", stats, err)
 		}
 		if want := []string{"player:1", "player:2", "player:1", "player:3"}; !slices.Equal(written, want) {

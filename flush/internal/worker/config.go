@@ -1,0 +1,73 @@
+package worker
+
+import (
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
+	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
+	"github.com/lockkeeper/lockkeeper/flush/internal/take"
+)
+
+// Config holds the dependencies and settings of a [Session].
+type Config struct {
+	Job      *job.Job
+	Guard    *guard.Guard
+	Finder   *scan.Finder
+	Reviewer *meaning.Reviewer
+	Sink     Sink
+	Reporter Reporter
+	Discards *take.Discards // collects the unmapped fields of consumed entries
+	Trace    Trace
+
+	Label          string  // identifies this worker in the pauses that it sets
+	MappingsHash   string  // changes whenever the mappings are edited
+	MaxParked      float64 // see flush.Config.MaxParked
+	FixedBatchSize bool    // the user has set flush.Config.Batch
+}
+
+// A Sink is a flush.Sink together with the flush.Term under which the session writes to it.
+type Sink struct {
+	Epoch func() int64
+	Write WriteFunc
+	Check func(context.Context) error
+
+	Class        func(error) dialect.Class
+	Code         func(error) string      // returns the database's error code, or ""
+	AsTableError func(error) *TableError // returns nil if the error doesn't name a table
+
+	// The remaining fields are nil for a custom sink that doesn't embed flush.SQL.
+	Store take.Store
+	Rows  batch.RowFinder
+	SQL   *sink.SQL
+}
+
+// A WriteFunc writes rows in one fenced transaction, as flush.Term.Write does.
+type WriteFunc func(ctx context.Context, number int64, rows []batch.Row) error
+
+// A TableError holds the fields of a flush.TableError.
+type TableError struct {
+	Table string
+	Err   error
+}
+
+// A Reporter publishes this worker's state for the job's status, and knows the state of the other workers.
+type Reporter interface {
+	scan.Reporter
+
+	// RecordBatch adds the counters of an acknowledged batch.
+	RecordBatch(Stats)
+
+	// RecordPass records the outcome of a pass.
+	RecordPass(error)
+
+	// RecordCheckRequest records the latest scan request after which Redis was compared with the database.
+	RecordCheckRequest(request int64)
+
+	// StandbyIsReady reports whether a standby can reach the database.
+	StandbyIsReady() bool
+}
