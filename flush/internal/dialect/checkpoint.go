@@ -4,11 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A Checkpoint is what the database knows of a job's progress. It is a row of lockkeeper_fence, so it needs no migration
@@ -89,57 +85,4 @@ func (db *DB) AdvanceCheckpoint(ctx context.Context, q Queryer, job string, know
 		return ErrCheckpointMoved
 	}
 	return describeFailure("update the job's checkpoint in lockkeeper_fence", err)
-}
-
-// FindMissingTables returns those of Lockkeeper's own tables that the database does not have.
-func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string) (missing []string, err error) {
-	if query(ctx, q, ignoreRow, "SELECT 1 FROM "+strings.Join(tables, ", ")+" WHERE 1 = 0") == nil {
-		return nil, nil
-	}
-	for _, name := range tables {
-		info := newTableInfo(db.server, &Table{Name: name})
-		if err := db.server.readColumns(ctx, q, info); err != nil {
-			return nil, err
-		}
-		if len(info.found) == 0 {
-			missing = append(missing, name)
-		}
-	}
-	return missing, nil
-}
-
-// ReadAges returns how many seconds ago each of some tables was made, if a dump of this database restores one table after the other.
-func (db *DB) ReadAges(ctx context.Context, q Queryer, tables []string) (map[string]int64, error) {
-	format := db.server.facts().agesQuery
-	if format == "" || len(tables) == 0 {
-		return nil, nil
-	}
-	return queryMap[string, int64](ctx, q, fmt.Sprintf(format, repeated("?", len(tables))), lists.Map(tables, func(name string) any { return name })...)
-}
-
-// ownKeys has the primary key of each of Lockkeeper's own tables.
-var ownKeys = map[string][]string{"lockkeeper_fence": {"resource"}, "lockkeeper_taken": {"job", "slot"}, "lockkeeper_parked": {"job", "id", "part"}}
-
-// CheckOwnKeys returns an error for each of Lockkeeper's own tables that exists without its key. It says nothing of a table
-// whose catalog it can't read.
-func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
-	var errs []error
-	for _, name := range slices.Sorted(maps.Keys(ownKeys)) {
-		key := ownKeys[name]
-		info := newTableInfo(db.server, &Table{Name: name, Key: lists.Map(key, func(name string) Column { return Column{Name: name} })})
-		if db.server.readColumns(ctx, q, info) != nil || len(info.found) == 0 || info.found[0].isView || info.readIndexes(ctx, q) != nil {
-			continue
-		}
-		if len(info.keyIndex()) < len(key) {
-			errs = append(errs, fmt.Errorf("the table %[1]s lacks its primary key: if a restore is running, wait for its end; otherwise keep only one row for each (%[2]s), "+
-				"and run %[3]s", name, list(key), fmt.Sprintf(db.server.facts().addKey, name, list(key))))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// ReadLocation asks the database where it is. former is the lineage of the job's last location.
-func (db *DB) ReadLocation(ctx context.Context, q Queryer, former string) (Location, error) {
-	p, err := db.server.readLocation(ctx, q, former)
-	return p, describeFailure("ask the database for its server", err)
 }

@@ -1,12 +1,9 @@
 package dialect
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -47,28 +44,4 @@ func replaceTimes(columns []Column, rows [][]any, replace func(v any, zone *time
 		}
 	}
 	return rows
-}
-
-// Losses returns a sentence for each value with StoredIn that a statement may take for another moment.
-func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, err error) {
-	for n, one := range s.parsed {
-		for i, param := range s.params {
-			if param.StoredIn == nil || !slices.Contains(one.Params, i) {
-				continue
-			}
-			reader, err := s.db.server.findZonedReader(ctx, q, one)
-			if err != nil {
-				return nil, err
-			}
-			if reader != "" {
-				losses = append(losses, fmt.Sprintf("statement %d of sql gets :%s as the digits of %s, which %s reads in the zone of the statement: "+
-					"if the value goes there, remove its stored_in, and it gets the right moment", n+1, param.Name, param.StoredIn, reader))
-			}
-		}
-	}
-	return losses, nil
-}
-
-func (defaults) findZonedReader(context.Context, Queryer, *usersql.Statement) (string, error) {
-	return "", nil
 }

@@ -165,21 +165,6 @@ type facts struct {
 	unsendableMark    string   // a part of the error that the usual driver returns if it can't send an argument
 }
 
-// A Location is a flushstate.Location.
-type Location struct {
-	Name, ID, Schema, Server, Instance, Address, Lineage string
-	Ancestors                                            []string
-}
-
-// The places of the values in a move, and their number.
-const (
-	moveJob = iota
-	moveSlot
-	moveTo
-	moveFrom
-	moveWidth
-)
-
 // An onConflict says what an insert does if the row of a key exists.
 type onConflict string
 
@@ -234,4 +219,8 @@ func (defaults) explainRefusal(context.Context, Queryer, *plan, [][]any, error, 
 
 func (defaults) findRefused(context.Context, *DB, Queryer, *Table, [][]any, func(error) string) (column, why string) {
 	return "", ""
+}
+
+func (defaults) findZonedReader(context.Context, Queryer, *usersql.Statement) (string, error) {
+	return "", nil
 }

@@ -92,41 +92,6 @@ func (t *Table) neededRights() (rights []string) {
 	return rights
 }
 
-// checkParents checks that parents fit the key.
-func (t *Table) checkParents(parents [][]any) error {
-	for _, parent := range parents {
-		if len(parent) == 0 || len(parent) > len(t.Key) || len(parent) != len(parents[0]) {
-			return fmt.Errorf("flush: table %q: a key of %d values beside one of %d, for %d key columns",
-				t.Name, len(parent), len(parents[0]), len(t.Key))
-		}
-	}
-	return nil
-}
-
-// checkWidths checks that rows have a value for each column.
-func (t *Table) checkWidths(rows [][]any) error {
-	for _, row := range rows {
-		if width := len(t.Key) + len(t.Columns); len(row) != width {
-			return fmt.Errorf("flush: table %q: a row of %d values, not %d", t.Name, len(row), width)
-		}
-	}
-	return nil
-}
-
-func (t *Table) checkType(c Column, inKey bool) error {
-	err := c.Type.Check()
-	switch {
-	case err != nil:
-		return fmt.Errorf("column %q: %w", c.Name, err)
-	case !c.Merge.Accepts(c.Type.Kind):
-		return fmt.Errorf("column %q: merge: %s does not work with %s", c.Name, c.Merge, c.Type)
-	case t.KeepsRows && (c.Type.Kind == value.Timestamp || c.Type.Kind == value.Bool):
-	case inKey && !c.Type.Kind.InKey():
-		return fmt.Errorf("column %q: %s can't be in a key", c.Name, c.Type)
-	}
-	return nil
-}
-
 // Predict returns what Apply would make of a stored row, or why the values can't be merged.
 func (t *Table) Predict(stored, row []any) (after []any, err error) {
 	after = slices.Clone(stored)

@@ -75,38 +75,37 @@ func (db *DB) Check(t *Table) error {
 	return describeFailure(fmt.Sprintf("flush: table %q", t.Name), errors.Join(errs...))
 }
 
-// CreateTable returns the statement that creates the table if it does not exist, with a
-// semicolon and a newline at the end. It returns "" for a table that Check refuses.
-func (db *DB) CreateTable(t *Table) string {
-	p, err := db.cachedPlan(t)
-	if err != nil {
-		return ""
+func (t *Table) checkType(c Column, inKey bool) error {
+	err := c.Type.Check()
+	switch {
+	case err != nil:
+		return fmt.Errorf("column %q: %w", c.Name, err)
+	case !c.Merge.Accepts(c.Type.Kind):
+		return fmt.Errorf("column %q: merge: %s does not work with %s", c.Name, c.Merge, c.Type)
+	case t.KeepsRows && (c.Type.Kind == value.Timestamp || c.Type.Kind == value.Bool):
+	case inKey && !c.Type.Kind.InKey():
+		return fmt.Errorf("column %q: %s can't be in a key", c.Name, c.Type)
 	}
-	var b strings.Builder
-	b.WriteString("CREATE TABLE IF NOT EXISTS " + p.name + " (\n")
-	key := list(p.keyColumns(len(t.Key)))
-	if key == "" {
-		key = db.server.quote("id")
-		if slices.ContainsFunc(t.Columns, func(c Column) bool { return strings.EqualFold(c.Name, "id") }) {
-			key = db.server.quote("lockkeeper_id")
-		}
-		b.WriteString("  " + key + " " + db.server.facts().automaticID + ",\n")
-	}
-	for i, c := range p.columns {
-		b.WriteString("  " + defineColumn(db.server, c, i < len(t.Key)) + db.server.columnConstraint(c) + ",\n")
-	}
-	version := Column{Name: VersionColumn, Type: value.Type{Kind: value.Int64}, NotNull: true}
-	b.WriteString("  " + defineColumn(db.server, version, false) + " DEFAULT 0,\n")
-	b.WriteString("  PRIMARY KEY (" + key + ")\n")
-	b.WriteString(")" + db.server.facts().tableOptions + ";\n")
-	return b.String()
+	return nil
 }
 
-// defineColumn returns a column for CREATE TABLE and ADD COLUMN.
-func defineColumn(s server, c Column, inKey bool) string {
-	text := s.quote(c.Name) + " " + s.columnType(c.Type, inKey)
-	if inKey || c.NotNull {
-		text += " NOT NULL"
+// checkParents checks that parents fit the key.
+func (t *Table) checkParents(parents [][]any) error {
+	for _, parent := range parents {
+		if len(parent) == 0 || len(parent) > len(t.Key) || len(parent) != len(parents[0]) {
+			return fmt.Errorf("flush: table %q: a key of %d values beside one of %d, for %d key columns",
+				t.Name, len(parent), len(parents[0]), len(t.Key))
+		}
 	}
-	return text
+	return nil
+}
+
+// checkWidths checks that rows have a value for each column.
+func (t *Table) checkWidths(rows [][]any) error {
+	for _, row := range rows {
+		if width := len(t.Key) + len(t.Columns); len(row) != width {
+			return fmt.Errorf("flush: table %q: a row of %d values, not %d", t.Name, len(row), width)
+		}
+	}
+	return nil
 }

@@ -1,18 +1,12 @@
 package dialect
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
-
-// maxListed limits the ids in one statement. Any database also takes so many slots.
-const maxListed = 100
 
 // An entry has one row, whose part is 0, unless a text is longer than maxPartBytes. Such a text continues in the
 // same column of further parts. size is the length of all texts of the entry together.
@@ -24,119 +18,6 @@ const (
 	maxParkBytes   = 256 << 10 // of one statement, which then fits a server's limit of 1 MiB
 	maxListedValue = 1025
 )
-
-// CreateTaken returns the statements that create lockkeeper_taken and lockkeeper_parked if they do not exist.
-// Names and values are stored as bytes, so no encoding refuses them and no collation confuses them.
-func (db *DB) CreateTaken() []string {
-	f := db.server.facts()
-	create := func(table, key string, columns ...string) string {
-		return "CREATE TABLE IF NOT EXISTS " + table + " (\n  " + strings.Join(columns, " NOT NULL,\n  ") +
-			" NOT NULL,\n  PRIMARY KEY (" + key + ")\n)" + f.tableOptions + ";\n"
-	}
-	parked := []string{"job " + f.jobType, "id BIGINT", "part INTEGER", "size BIGINT", "waits SMALLINT"}
-	for name := range strings.SplitSeq(parkedTexts, ", ") {
-		parked = append(parked, name+" "+f.bytesType)
-	}
-	return []string{
-		create("lockkeeper_taken", "job, slot", "job "+f.jobType, "slot INTEGER", "position "+f.positionType),
-		create("lockkeeper_parked", "job, id, part", append(parked, "parked_at "+f.timeType)...),
-	}
-}
-
-// ProbeTaken returns why this user can't keep positions and parked entries, and a hint. It writes
-// nothing, and does not wait for a worker's transaction.
-func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
-	for i, t := range []struct{ name, columns, right, change string }{
-		{"lockkeeper_taken", "job, slot, position", "UPDATE", "UPDATE lockkeeper_taken SET position = position"},
-		{"lockkeeper_parked", parkedColumns, "DELETE", "DELETE FROM lockkeeper_parked"},
-	} {
-		for _, text := range []string{"INSERT INTO " + t.name + " (" + t.columns + ") SELECT " + t.columns + " FROM " + t.name, t.change} {
-			if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
-				if cause := db.Cause(ctx, q, err, code(err)); cause != "" {
-					return fmt.Errorf("check the table %s: %s: %w", t.name, cause, err)
-				}
-				if db.Classify(err, code) == Transient { // that says nothing about the table
-					return fmt.Errorf("check the table %s: %w", t.name, err)
-				}
-				hint := "it can be made with\n" + db.CreateTaken()[i]
-				if db.LacksRight(code(err)) {
-					hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.right, t.name)
-				}
-				return fmt.Errorf("check the table %s: %w; mappings with take need it, with the rights SELECT, INSERT and %s; %s", t.name, err, t.right, hint)
-			}
-		}
-		if err := db.server.checkTransactional(ctx, q, usersql.TableName{Name: t.name}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// ReadPositions returns the position of each slot of a job that has one.
-func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int]string, error) {
-	positions, err := queryMap[int, string](ctx, q, db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?"+unlimited), db.server.encodeBytes(job))
-	return positions, describeFailure("read lockkeeper_taken", err)
-}
-
-// A Move changes the position of a slot to another one. A position is printable ASCII of at most 80 bytes.
-// From is empty if the slot has none yet.
-type Move struct {
-	Slot     int
-	From, To string
-}
-
-// MovePositions makes the moves, and returns ErrMoved unless every slot was at From. If another transaction is
-// moving a slot away from there, MovePositions waits for its end.
-func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves []Move) error {
-	s := db.server
-	limit, err := db.capacityFor(ctx, tx, moves)
-	if err != nil {
-		return fmt.Errorf("ask for the size of a statement: %w", err)
-	}
-	var first, later [][]any
-	name := s.encodeBytes(job)
-	for _, m := range slices.SortedFunc(slices.Values(moves), func(a, b Move) int { return cmp.Compare(a.Slot, b.Slot) }) {
-		row := []any{name, int64(m.Slot), m.To, m.From}
-		if m.From == "" {
-			first = append(first, row)
-		} else {
-			later = append(later, row)
-		}
-	}
-	err = forEachGroup(later, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
-		text, args := s.updatePositions(group)
-		return changeExactly(ctx, s, tx, len(group), text, args)
-	})
-	if err != nil {
-		return fmt.Errorf("update lockkeeper_taken: %w", err)
-	}
-	err = forEachGroup(first, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
-		into, args := s.insertPositions(group)
-		return changeExactly(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into, "job, slot"), args)
-	})
-	return describeFailure("insert into lockkeeper_taken", err)
-}
-
-// capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a cluster.
-func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacity, error) {
-	if len(moves) <= maxListed {
-		return capacity{maxListed * moveWidth, maxStatementBytes}, nil
-	}
-	return db.server.readPositionCapacity(ctx, q)
-}
-
-// changeExactly runs a statement, and returns ErrMoved unless it has changed so many rows.
-func changeExactly(ctx context.Context, s server, q Queryer, rows int, text string, args []any) error {
-	result, err := q.ExecContext(ctx, s.rewritePlaceholders(text), args...)
-	if err != nil {
-		return err
-	}
-	changed, err := result.RowsAffected()
-	if err == nil && changed != int64(rows) {
-		return ErrMoved
-	}
-	return err
-}
 
 // A ParkedEntry has left Redis and was refused, so lockkeeper_parked has its only copy.
 type ParkedEntry struct {

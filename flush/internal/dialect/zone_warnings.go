@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -39,4 +40,24 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// Losses returns a sentence for each value with StoredIn that a statement may take for another moment.
+func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, err error) {
+	for n, one := range s.parsed {
+		for i, param := range s.params {
+			if param.StoredIn == nil || !slices.Contains(one.Params, i) {
+				continue
+			}
+			reader, err := s.db.server.findZonedReader(ctx, q, one)
+			if err != nil {
+				return nil, err
+			}
+			if reader != "" {
+				losses = append(losses, fmt.Sprintf("statement %d of sql gets :%s as the digits of %s, which %s reads in the zone of the statement: "+
+					"if the value goes there, remove its stored_in, and it gets the right moment", n+1, param.Name, param.StoredIn, reader))
+			}
+		}
+	}
+	return losses, nil
 }

@@ -1,0 +1,81 @@
+package dialect
+
+import (
+	"slices"
+	"strings"
+)
+
+// keyColumns returns the names of the first key columns.
+func (p *plan) keyColumns(width int) []string { return p.names[:width] }
+
+// qualifiedColumn returns the name of the i-th column, with its table.
+func (p *plan) qualifiedColumn(i int) string { return p.name + "." + p.names[i] }
+
+// insertedNames returns the columns of a new row.
+func (p *plan) insertedNames() []string {
+	if p.isVersioned {
+		return append(slices.Clip(p.names), p.server.quote(VersionColumn))
+	}
+	return p.names
+}
+
+// versionArgs returns the argument for the version, if the table has its column.
+func (p *plan) versionArgs(version int64) []any {
+	if p.isVersioned {
+		return []any{version}
+	}
+	return nil
+}
+
+// assignments returns what a statement sets: the result of set for each mapped column, and the version.
+func (p *plan) assignments(version string, set func(i int) string) string {
+	var terms []string
+	key := len(p.table.Key)
+	for i := key; i < min(len(p.columns), key+len(p.table.Columns)); i++ {
+		terms = append(terms, p.names[i]+" = "+set(i))
+	}
+	if p.isVersioned {
+		terms = append(terms, p.server.quote(VersionColumn)+" = "+version)
+	}
+	return list(terms)
+}
+
+// conflictText returns the clause for a database that has ON CONFLICT. excluded begins the names of the proposed row.
+func (p *plan) conflictText(existing onConflict, excluded string) string {
+	text := "ON CONFLICT (" + list(p.keyColumns(len(p.table.Key))) + ") DO "
+	set := p.assignments(excluded+p.server.quote(VersionColumn), func(i int) string { return p.server.mergeText(p, i, excluded+p.names[i]) })
+	if existing == leaveRow || set == "" {
+		return text + "NOTHING"
+	}
+	return text + "UPDATE SET " + set
+}
+
+// whereKeyed leaves out rows with NULL in the key, which a unique index allows. No key of Redis has such a row, and
+// no comparison would find the rows after it.
+func (p *plan) whereKeyed() string {
+	return " WHERE " + strings.Join(p.keyColumns(p.table.Parent), " IS NOT NULL AND ") + " IS NOT NULL"
+}
+
+// exceptVersion returns the condition that leaves out the rows of a version, or "" if except is false.
+func (p *plan) exceptVersion(except bool, parameter string) string {
+	if !except {
+		return ""
+	}
+	return " AND " + p.name + "." + p.server.quote(VersionColumn) + " <> " + parameter
+}
+
+// appendVersion appends the argument of exceptVersion, unless the version is 0.
+func appendVersion(args []any, version int64) []any {
+	if version == 0 {
+		return args
+	}
+	return append(args, version)
+}
+
+// list joins names.
+func list(names []string) string { return strings.Join(names, ", ") }
+
+// repeated returns "item, item, ..., item".
+func repeated(item string, n int) string {
+	return strings.TrimSuffix(strings.Repeat(item+", ", n), ", ")
+}

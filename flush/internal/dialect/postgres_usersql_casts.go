@@ -1,0 +1,126 @@
+package dialect
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// findCasts returns the text of the i-th statement, with casts with which it prepares. It begins with the last choice,
+// if there is one, because the server logs each failed attempt.
+func (b *postgresBinding) findCasts(ctx context.Context, tx preparer, i int) (string, error) {
+	one := b.user.parsed[i]
+	search := castSearch{tx: tx, tag: b.tag, statement: one, seen: make(map[string]bool)}
+	for n, param := range one.Params {
+		search.possible = append(search.possible, possibleCasts(b.user.params[param]))
+		search.casts = append(search.casts, search.possible[n][0])
+	}
+	copy(search.casts, b.casts[i])
+	if _, err := tx.ExecContext(ctx, "SAVEPOINT lockkeeper_casts"); err != nil {
+		return "", err
+	}
+	if err := search.tryCasts(ctx); err != nil {
+		return "", err
+	}
+	b.casts[i] = search.casts
+	_, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts")
+	return writeCasts(one, "$", search.casts, 0), err
+}
+
+// possibleCasts returns the casts that a parameter can have, the best first. PostgreSQL needs one type for each, and
+// no choice suits every statement: a date can be added to an integer but not to a bigint, for example.
+//
+// Without a cast, the server takes the type from the context, as for a literal in quotes. So a text fits an enum, and
+// a time stays in UTC for a column without a zone. Numbers always have one, or 1.5 * 2 would be read as integers.
+func possibleCasts(param Column) []string {
+	own := "::" + postgresSentTypes[param.Type.Kind]
+	switch param.Type.Kind {
+	case value.Text:
+		return []string{"", own}
+	case value.Timestamp:
+		if param.StoredIn != nil {
+			return []string{"", "::timestamp", own}
+		}
+		return []string{"", own, "::timestamp"}
+	case value.Int64, value.Uint64: // a numeric can't use an index on integers
+		return []string{"::bigint", "::integer", "::smallint", "::text"}
+	case value.Float64:
+		return []string{own, "::numeric", "::real"}
+	case value.Decimal:
+		return []string{own, own + "::money"}
+	case value.Bool:
+		return []string{own, own + "::integer"}
+	case value.JSON:
+		return []string{own, "::jsonb", "::text"}
+	case value.Date, value.UUID:
+		return []string{own, "::text"}
+	}
+	return []string{own}
+}
+
+// A castChoice has a cast for each parameter of a statement.
+type castChoice []string
+
+// writeCasts returns the text for PostgreSQL, in which a parameter is prefix and its number. It pads the casts to a width.
+func writeCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
+	n := 0
+	return s.Rewrite(func(int, usersql.Token) string {
+		n++
+		return fmt.Sprintf("(%s%d%-*s)", prefix, n, width, casts[n-1])
+	})
+}
+
+// A castSearch changes one cast at a time, and goes on from each change that leads to a new error about types.
+type castSearch struct {
+	tx        preparer
+	tag       tag
+	statement *usersql.Statement
+	possible  [][]string
+	casts     castChoice
+	seen      map[string]bool // errors, with their positions
+}
+
+var namedParameter = regexp.MustCompile(`\B\$\d+`)
+
+// tryCasts returns nil with the casts that it has found, or the error for those that it was called with.
+func (c *castSearch) tryCasts(ctx context.Context) error {
+	const castWidth = 20 // keeps the position of an error the same with any casts
+	refusal := tryPrepare(ctx, c.tx, c.tag.appendTo(writeCasts(c.statement, "$", c.casts, castWidth)))
+	if !isAboutTypes(refusal) {
+		return refusal
+	}
+	if _, err := c.tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_casts"); err != nil {
+		return err
+	}
+	identity := refusal.Error() + errorField(refusal, "Position")
+	if c.seen[identity] || len(c.seen) > 64+2*len(c.casts) {
+		return refusal
+	}
+	c.seen[identity] = true
+	named := namedParameter.FindString(refusal.Error())
+	for i, current := range c.casts {
+		if named != "" && named != fmt.Sprint("$", i+1) {
+			continue
+		}
+		for _, cast := range c.possible[i][slices.Index(c.possible[i], current)+1:] {
+			c.casts[i] = cast
+			if err := c.tryCasts(ctx); !isAboutTypes(err) {
+				return err
+			}
+		}
+		c.casts[i] = current
+	}
+	return refusal
+}
+
+func isAboutTypes(err error) bool {
+	return slices.Contains([]string{
+		"42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
+		"42883", "42725", // undefined_function, ambiguous_function: also for operators
+		"42804", "42846", // datatype_mismatch, cannot_coerce
+	}, postgres{}.guessCode(err))
+}

@@ -1,0 +1,92 @@
+package dialect
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+)
+
+// writeLoop returns a DO block that runs the statements for many rows, or "" if PL/pgSQL can't do that. Each parameter
+// becomes a variable of the same type. A block takes no arguments, so it reads them from settings of the transaction.
+// It changes the time zone and restores the settings as runRows does.
+func (r *postgresRun) writeLoop(ctx context.Context) (string, error) {
+	var body strings.Builder
+	for i, one := range r.parsed {
+		types, canLoop, err := r.readParameterTypes(ctx, i)
+		if err != nil || !canLoop || one.Has("LOOP") {
+			return "", err
+		}
+		body.WriteString("DECLARE ")
+		for n, param := range one.Params {
+			fmt.Fprintf(&body, "lockkeeper_%d %s := lockkeeper_row.v%d; ", n+1, types[n], param)
+		}
+		text := writeCasts(one, "lockkeeper_", r.casts[i], 0)
+		if one.At(one.Verb).Is("SELECT") || slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("RETURNING") }) {
+			text = "FOR lockkeeper_result IN " + text + " LOOP END LOOP"
+		}
+		body.WriteString("BEGIN " + text + "; END;\n")
+	}
+	columns := make([]string, len(r.params))
+	for i := range columns {
+		columns[i] = fmt.Sprintf("unnest(current_setting('lockkeeper.v%d')::text[]) AS v%[1]d", i)
+	}
+	quote := "$loop$"
+	if strings.Contains(body.String(), quote) {
+		quote = "$loop" + rand.Text() + "$"
+	}
+	zone := ""
+	if !r.staysInUTC() {
+		zone = postgresFacts.useLocalZone + ";\n"
+	}
+	return "DO " + quote + "\n#variable_conflict use_column\nDECLARE lockkeeper_row record; lockkeeper_result record;\n" +
+		"BEGIN " + zone + "FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" + body.String() + "END LOOP;\n" +
+		"PERFORM" + strings.TrimPrefix(postgresSettings, "SELECT") + "; END " + quote, nil
+}
+
+// readParameterTypes asks about the i-th prepared statement. It can't be in a loop if the user may not use PL/pgSQL,
+// or if it calls a procedure with output parameters.
+func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []string, canLoop bool, err error) {
+	one, procedure := r.parsed[i], ""
+	if one.At(one.Verb).Is("CALL") {
+		procedure = one.QualifiedName(one.Verb + 1).Name
+	}
+	names, err := queryColumn[sql.NullString](ctx, r.tx, `SELECT format_type(p.type, -1) FROM pg_prepared_statements LEFT JOIN unnest(parameter_types) WITH ORDINALITY AS p(type, n) ON true
+WHERE statement = $1::text AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
+  AND NOT EXISTS (SELECT FROM pg_proc WHERE proname IN ($2::text::name, lower($2::text)::name) AND prorettype <> 'void'::regtype)
+ORDER BY p.n`, r.sent[i], procedure)
+	types = lists.Map(names, func(name sql.NullString) string { return name.String })
+	return types, len(types) == max(1, len(one.Params)), err
+}
+
+func (r *postgresRun) runLoops(ctx context.Context, loop string, rows [][]any) error {
+	return forEachGroup(rows, len(rows), maxArrayBytes, func(rows [][]any) error { return r.runLoop(ctx, loop, rows) })
+}
+
+// runLoop binds an array of each value to its setting, and runs the block.
+func (r *postgresRun) runLoop(ctx context.Context, loop string, rows [][]any) error {
+	settings, args := make([]string, len(r.params)), make([]any, len(r.params))
+	var array []byte
+	for i := range r.params {
+		isUsed := slices.ContainsFunc(r.parsed, func(one *usersql.Statement) bool { return slices.Contains(one.Params, i) })
+		array = array[:0]
+		for _, row := range rows {
+			if text, is := r.encode(row[i]).(string); is && isUsed {
+				array = appendQuoted(append(array, ','), text)
+			} else {
+				array = append(array, ",NULL"...)
+			}
+		}
+		settings[i], args[i] = fmt.Sprintf("set_config('lockkeeper.v%d', $%d::text, true) IS NULL", i, i+1), "{"+string(array[1:])+"}"
+	}
+	_, err := r.tx.ExecContext(ctx, "SELECT "+list(settings), args...)
+	if err == nil {
+		_, err = r.tx.ExecContext(ctx, loop)
+	}
+	return err
+}

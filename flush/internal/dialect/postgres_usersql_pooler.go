@@ -1,0 +1,87 @@
+package dialect
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+)
+
+const schemaTagPrefix = "lockkeeper schema "
+
+// chooseTag returns the tag for a new binding. Since 1.21, PgBouncer can keep each text prepared after it is closed, in a
+// cache that it shares with the application. There, the tag has to stay the same. A prepared statement keeps the types of
+// its parameters when a column is altered, so the tag is a hash of what these types depend on.
+func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement) (tag, error) {
+	isKept, err := keepsClosedStatements(ctx, tx)
+	if err != nil || !isKept {
+		return "", err
+	}
+	return readSchemaTag(ctx, tx, statements)
+}
+
+// keepsClosedStatements reports whether a pooler keeps closed statements. Its trial stays in such a session, so it first
+// looks for the statements that a worker has left there.
+func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
+	isKept, err := isPrepared(ctx, tx, "/* "+schemaTagPrefix)
+	if err != nil || isKept {
+		return isKept, err
+	}
+	trial := tag(rand.Text())
+	if err := tryPrepare(ctx, tx, trial.appendTo("SELECT 1")); err != nil {
+		return false, err
+	}
+	return isPrepared(ctx, tx, string(trial))
+}
+
+// isPrepared reports whether the session has a statement with a part in its text.
+func isPrepared(ctx context.Context, tx Queryer, part string) (found bool, err error) {
+	err = query(ctx, tx, scanInto(&found), "SELECT EXISTS (SELECT FROM pg_prepared_statements WHERE strpos(statement, $1::text) > 0)", part)
+	return found, err
+}
+
+// namedObjects lists the columns, functions and types that a statement with some names can mean.
+const namedObjects = `WITH named AS (SELECT unnest($1::text::name[]) AS name),
+  schemas AS (SELECT oid FROM pg_namespace WHERE nspname = ANY (current_schemas(true)) OR nspname IN (SELECT name FROM named))
+SELECT concat_ws(' ', attrelid, attname, atttypid) FROM named JOIN pg_class c ON relname = name JOIN pg_attribute ON attrelid = c.oid
+  WHERE relnamespace IN (SELECT oid FROM schemas) AND attnum > 0
+UNION SELECT p.oid::text FROM named JOIN pg_proc p ON proname = name WHERE pronamespace IN (SELECT oid FROM schemas)
+UNION SELECT t.oid::text FROM named JOIN pg_type t ON typname = name WHERE typnamespace IN (SELECT oid FROM schemas)
+ORDER BY 1`
+
+// readSchemaTag returns the tag for a pooler that keeps statements.
+func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statement) (tag, error) {
+	names := []byte("{NULL")
+	for _, one := range statements {
+		for _, t := range one.Tokens {
+			if t.Kind == usersql.Word {
+				names = appendQuoted(append(names, ','), strings.ToLower(t.Text))
+			} else if t.Text[0] == '"' {
+				names = appendQuoted(append(names, ','), t.Name())
+			}
+		}
+	}
+	objects, err := queryColumn[string](ctx, tx, namedObjects, string(names)+"}")
+	hash := sha256.New()
+	for _, object := range objects {
+		fmt.Fprintln(hash, object)
+	}
+	return tag(fmt.Sprintf("%s%x", schemaTagPrefix, hash.Sum(nil)[:12])), err
+}
+
+// checkSchema returns an error unless the tag is still right. The statements may have waited for a migration. The error
+// is transient, since it has no code.
+func (r *postgresRun) checkSchema(ctx context.Context) error {
+	if r.tag == "" {
+		return nil
+	}
+	now, err := readSchemaTag(ctx, r.tx, r.parsed)
+	if err == nil && now != r.tag {
+		return errors.New("a table, function or type was changed while the statements of sql ran")
+	}
+	return err
+}
