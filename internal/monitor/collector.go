@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/foreign"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -33,6 +34,10 @@ var errBehind = errors.New("the subscriber is too slow")
 // Callers that ask for the same within two seconds share one answer, so many of them cost Redis
 // no more than one.
 type Collector struct {
+	// Commands formats the commands that states suggest. By default they carry only the client's prefix.
+	// Set it before calling any method.
+	Commands text.CommandBuilder
+
 	locks   *lockkeeper.Client
 	foreign *foreign.Reader
 	cache   *cache
@@ -54,7 +59,12 @@ type observer struct {
 
 // NewCollector makes a collector. It reads only what its callers ask for.
 func NewCollector(locks *lockkeeper.Client) *Collector {
+	var commands text.CommandBuilder
+	if locks.Prefix() != lockkeeper.DefaultPrefix {
+		commands.Flags = []string{"--prefix", locks.Prefix()}
+	}
 	return &Collector{
+		Commands:  commands,
 		locks:     locks,
 		foreign:   foreign.NewReader(locks),
 		cache:     newCache(),
@@ -160,7 +170,7 @@ func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string
 		isUnable := slices.ContainsFunc(s.Members, func(m schedule.Member) bool { return m.Unable[j.Name] != "" })
 		return !isUnable && s.Time.Sub(j.Seen) > most
 	})
-	return NewSchedule(ScheduleOnRedis(name), s), nil
+	return NewSchedule(ScheduleOnRedis(name).WithCommands(c.Commands), s), nil
 }
 
 // observer returns a scheduler that reads the state of these jobs. It is kept, since it knows
@@ -223,7 +233,7 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 && s.Emptied == nil {
 			return nil, notFoundError{fmt.Errorf("no process flushes a job %q on this Redis", job)}
 		}
-		f := NewFlush(FlushFile("", time.Minute), job, s, lock.State, time.Now())
+		f := NewFlush(FlushFile("", time.Minute).WithCommands(c.Commands), job, s, lock.State, time.Now())
 		f.inLine = lock.Length
 		f.ReadParkedCauses(ctx, e, maxParkedCauses)
 		c.mu.Lock()

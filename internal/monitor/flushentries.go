@@ -120,7 +120,7 @@ func (s *Flush) StateNamed(name string) *State {
 // DescribeRefusedScan returns the state after a scan that has found too many keys gone.
 func (o Origin) DescribeRefusedScan(table string, keys, gone int) *State {
 	return newState(StateScan, fmt.Sprintf("%d of %d keys of the table %s have disappeared at once, so no row is deleted", gone, keys+gone, table),
-		"restore the keys, or delete their rows too: "+o.Command("verify --repair --deletes 100% --table "+table))
+		"restore the keys, or delete their rows too: "+o.Command("verify --repair --deletes 100% --table", table))
 }
 
 // UnmatchedNotes returns a sentence for each mapping beside which the scans have found keys that fit no mapping.

@@ -29,7 +29,7 @@ func SummarizeHalt(reason flushstate.Reason, job string, gap *flush.Gap) string 
 }
 
 // ListChoices returns the ways to end a halt, also one that no worker has noticed yet. It is for commands that refuse their work.
-func ListChoices(reason flushstate.Reason, s flush.Status, command func(verb string) string) []Choice {
+func ListChoices(reason flushstate.Reason, s flush.Status, command CommandFunc) []Choice {
 	h := halt{command: command, mappings: s.Mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: time.Now()}
 	return h.listChoices(reason)
 }
@@ -49,7 +49,7 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 
 // A halt has the facts on which the choices depend.
 type halt struct {
-	command  func(verb string) string // returns the whole command line for a subcommand of flush
+	command  CommandFunc // returns the whole command line for a subcommand of flush
 	mappings flush.MappingCounts
 	emptied  *flush.Emptied // nil unless a worker has noticed that Redis has lost data
 	restored time.Time      // zero unless the mappings with take have halted
@@ -175,7 +175,7 @@ func (h halt) listChoices(reason flushstate.Reason) []Choice {
 }
 
 // ChooseEntries returns the way to end the halt after an emptied Redis, if only the entries to take are left.
-func ChooseEntries(command func(verb string) string) Choice {
+func ChooseEntries(command CommandFunc) Choice {
 	return Choice{
 		"If Redis has started empty, go on with the entries that it has now.",
 		"This discards nothing. But if Redis has started from a snapshot from before the job's first run, the entries of that snapshot count twice.",

@@ -34,7 +34,7 @@ func (s *Flush) describePausedMappings() *State {
 			what += " (the worker tries it again by itself)"
 			repair = s.suggestRepair(p.Reason)
 		} else if resume == "" {
-			resume = p.describeResume() + s.of.Command("resume --table "+p.Table)
+			resume = p.describeResume() + s.of.Command("resume --table", p.Table)
 		}
 		list = append(list, what)
 	}
@@ -61,8 +61,7 @@ func (p *FlushPause) summarize() string {
 const changesWait = "This discards nothing: the changes wait in Redis meanwhile."
 
 func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
-	table := text.ShellWord(p.Table)
-	resume := s.of.Command("resume --table " + table)
+	resume := s.of.Command("resume --table", p.Table)
 	switch {
 	case p.ChangesMeaning:
 		return []Choice{
@@ -74,7 +73,7 @@ func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
 		return []Choice{{"The worker goes on by itself once the cause is gone, so " + repair + ".", changesWait, command}}
 	}
 	return []Choice{
-		{"If the mapping is wrong, read the reasons, correct the file, and restart the workers.", changesWait, s.of.Command("parked ls --table " + table)},
+		{"If the mapping is wrong, read the reasons, correct the file, and restart the workers.", changesWait, s.of.Command("parked ls --table", p.Table)},
 		{"If the mapping is right and the values are bad, go on.", "This discards nothing: the worker parks the bad values.", resume},
 	}
 }

@@ -195,7 +195,7 @@ func (s *Schedule) haveOtherZones() {
 func (s *Schedule) haveFailed() {
 	for i := range s.Jobs {
 		j := &s.Jobs[i]
-		do := "see " + s.of.Command("history "+text.ShellWord(j.Name))
+		do := "see " + s.of.Command("history", j.Name)
 		switch {
 		case !hasFailed(j):
 		case j.Interrupted != nil: // the history has this run only after the next one begins
@@ -240,7 +240,7 @@ func (s *Schedule) areLate() {
 		if j.Succeeded != nil {
 			last = "last succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago, although at least two runs were due since then"
 		}
-		do := "see " + s.of.Command("history "+text.ShellWord(j.Name))
+		do := "see " + s.of.Command("history", j.Name)
 		if j.Running != nil {
 			last += fmt.Sprintf("; %s has been running it for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 			do = s.howToEnd(j)
@@ -257,7 +257,7 @@ func (s *Schedule) howToEnd(j *schedule.JobStatus) string {
 	case j.Unstoppable:
 		return "if it hangs, end it on that machine, whose version of Lockkeeper can't hear a request to stop"
 	}
-	return "if it hangs, end it: " + s.of.Command("stop "+text.ShellWord(j.Name))
+	return "if it hangs, end it: " + s.of.Command("stop", j.Name)
 }
 
 // afterStop returns the end of a sentence about a run that a user has asked to stop, or "".
@@ -311,7 +311,7 @@ func (s *Schedule) arePaused() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Paused != nil {
 			by := PausedBy(j.Paused.By, j.Paused.Since, s.Since(j.Paused.Since))
-			s.is(j.Name, StateJobPaused, "to resume it: "+s.of.Command("resume "+text.ShellWord(j.Name)), "%s was paused %s: %s", j.Name, by, text.Line(j.Paused.Reason))
+			s.is(j.Name, StateJobPaused, "to resume it: "+s.of.Command("resume", j.Name), "%s was paused %s: %s", j.Name, by, text.Line(j.Paused.Reason))
 		}
 	}
 }

@@ -109,7 +109,9 @@ type Origin struct {
 	group string // "schedule" or "flush", like the command
 	file  string // "" if the reader has no file
 	name  string // of the schedule, if there is no file
-	flags string // flags of a command; "" is -f with the file
+
+	flags    []string // flags that select the config file; nil means -f
+	commands text.CommandBuilder
 
 	interval time.Duration // how long a flush rests when no key waits
 }
@@ -125,32 +127,38 @@ func FlushFile(file string, interval time.Duration) Origin {
 	return Origin{group: "flush", file: file, interval: interval}
 }
 
-// Command returns a command with the same file, for people to type. The name of a job can follow the verb.
-func (o Origin) Command(verb string) string {
+// Command returns a command line for this schedule or flush job. verb is a subcommand with any fixed flags, separated
+// by spaces. Pass user-defined values, such as job and table names, in args.
+func (o Origin) Command(verb string, args ...string) string {
 	if o.name != "" {
-		verb, job, isOfJob := strings.Cut(verb, " ")
 		switch {
-		case isOfJob:
-			return "lockkeeper schedule " + verb + " " + o.name + "/" + job
+		case len(args) == 1:
+			return o.commands.Line("schedule", verb, o.name+"/"+args[0])
 		case verb == "ls":
-			return "lockkeeper status"
+			return o.commands.Line("status")
 		case verb == "forget":
-			return "lockkeeper schedule forget " + text.ShellWord(o.name)
+			return o.commands.Line("schedule", verb, o.name)
 		}
 	}
-	flags := "-f FILE"
-	switch {
-	case o.flags != "":
-		flags = o.flags
-	case o.file != "":
-		flags = "-f " + text.ShellWord(o.file)
+	flags := o.flags
+	if flags == nil {
+		flags = []string{"-f", cmp.Or(o.file, "FILE")}
 	}
-	return "lockkeeper " + o.group + " " + verb + " " + flags
+	return o.commands.Line(slices.Concat([]string{o.group}, strings.Fields(verb), args, flags)...)
 }
 
-// WithFlags returns the origin for commands that need these flags instead of a file.
-func (o Origin) WithFlags(flags string) Origin {
+// A CommandFunc formats a suggested command. See [Origin.Command].
+type CommandFunc func(verb string, args ...string) string
+
+// WithFlags returns a copy of o whose commands use flags instead of -f.
+func (o Origin) WithFlags(flags ...string) Origin {
 	o.flags = flags
+	return o
+}
+
+// WithCommands returns a copy of o whose commands carry the connection flags of commands.
+func (o Origin) WithCommands(commands text.CommandBuilder) Origin {
+	o.commands = commands
 	return o
 }
 

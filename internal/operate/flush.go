@@ -135,7 +135,7 @@ func (f *Flush) describeAccepted(s flush.Status) string {
 	case isRestored:
 		return f.Job + " takes again: " + entries
 	}
-	return keys + "; no process had reported a loss"
+	return f.Job + " was not halted on this Redis, so there was no halt to end; any data loss that no worker has reported yet is now accepted"
 }
 
 // PauseOf returns the pause of the job, or of the mapping of a table, or nil.
@@ -173,11 +173,11 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 	if err := f.sendRequest(ctx, func() error { return f.Engine.Pause(ctx, p) }); err != nil {
 		return "", err
 	}
-	resume := "resume"
+	resume := f.Command("resume")
 	if p.Table != "" {
-		resume += " --table " + p.Table
+		resume = f.Command("resume --table", p.Table)
 	}
-	said := fmt.Sprintf("%s is paused; its changes are kept until %s", f.part(p.Table), f.Command(resume))
+	said := fmt.Sprintf("%s is paused; its changes are kept until %s", f.part(p.Table), resume)
 	if i := slices.IndexFunc(s.Pauses, func(old flush.Pause) bool { return f.selects(p.Table, old.Table) }); i >= 0 {
 		said += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -44,7 +45,7 @@ func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, s
 type Hints struct {
 	// Command returns the words for doing something, such as resume: the command for it, if the
 	// readers type commands.
-	Command func(verb string) string
+	Command monitor.CommandFunc
 
 	// Explain says what an error of Redis means; nil leaves it as it is.
 	Explain func(error) error

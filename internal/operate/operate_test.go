@@ -49,7 +49,7 @@ func (g *group) replaceRunID(_ context.Context, _ lockkeepertest.Call, run func(
 
 // requestsOf returns an operator's requests by name. lease is what break takes away.
 func requestsOf(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.Lease) map[string]func() (any, error) {
-	ctx, hints := t.Context(), operate.Hints{Command: func(verb string) string { return verb }}
+	ctx, hints := t.Context(), operate.Hints{Command: func(verb string, _ ...string) string { return verb }}
 	scheduler, err := schedule.NewObserver(locks, "pay", "charge")
 	engine, err2 := flush.NewObserver(locks.Conn(), locks.Prefix(), "cents")
 	if err := errors.Join(err, err2); err != nil {

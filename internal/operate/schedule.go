@@ -78,7 +78,7 @@ func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (str
 	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Pause(ctx, job, p) }); err != nil {
 		return "", err
 	}
-	said := job + " is paused until " + s.Command("resume "+text.ShellWord(job))
+	said := job + " is paused until " + s.Command("resume", job)
 	if j := find(now, job); j != nil && j.Paused != nil {
 		said += wasPaused(j.Paused.By, j.Paused.Reason)
 	}
@@ -124,7 +124,7 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 			refusal = refuse("the run %s of %s is not in progress, so nothing was stopped", text.QuoteName(run), job)
 		case errors.Is(err, schedule.ErrUnstoppable):
 			refusal = refuse("%s has %s, and its version of Lockkeeper can't hear a request to stop, so nothing was stopped; "+
-				"end the run on that machine. To prevent retries and further runs, first use %s", who, job, s.Command("pause "+text.ShellWord(job)))
+				"end the run on that machine. To prevent retries and further runs, first use %s", who, job, s.Command("pause", job))
 		default:
 			return err
 		}

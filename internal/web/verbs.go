@@ -17,11 +17,11 @@ import (
 
 // hints adapts messages to the page. Its users have buttons, but no file of the schedule or the flush.
 func hints(of monitor.Origin) operate.Hints {
-	return operate.Hints{Command: func(verb string) string {
+	return operate.Hints{Command: func(verb string, args ...string) string {
 		if strings.HasPrefix(verb, "resume") && !strings.HasPrefix(verb, "resume --accept-") { // no button ends a hold
 			return "it is resumed"
 		}
-		return of.Command(verb)
+		return of.Command(verb, args...)
 	}}
 }
 
@@ -35,7 +35,7 @@ func (h *handler) scheduleOf(ctx context.Context, o *order) (*operate.Schedule, 
 	if err != nil {
 		return nil, job, err
 	}
-	origin := monitor.ScheduleOnRedis(name)
+	origin := monitor.ScheduleOnRedis(name).WithCommands(h.collector.Commands)
 	return &operate.Schedule{Scheduler: s, Locks: h.collector.Client(), Hints: hints(origin), Look: func(ctx context.Context) (*monitor.Schedule, error) {
 		status, err := s.Status(ctx)
 		return monitor.NewSchedule(origin, status), err
@@ -92,7 +92,8 @@ func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error)
 	if err != nil {
 		return nil, err
 	}
-	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(monitor.FlushFile("", time.Minute)), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
+	origin := monitor.FlushFile("", time.Minute).WithCommands(h.collector.Commands)
+	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(origin), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
 		lock, err := locks.Inspect(ctx, flush.LockName(job))
 		if err != nil {
 			return flush.Status{}, lock, err

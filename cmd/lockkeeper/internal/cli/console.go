@@ -38,6 +38,7 @@ func (a *App) OnConsole(ttl time.Duration, run func(*Console) error) error {
 // to a minute: to read the names of ten million keys takes some seconds. The caller closes it.
 func (c *Console) NewCollector() *monitor.Collector {
 	collector := monitor.NewCollector(c.Locks)
+	collector.Commands = c.Commands()
 	collector.Wait(time.Minute)
 	return collector
 }

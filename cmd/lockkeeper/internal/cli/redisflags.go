@@ -50,23 +50,6 @@ func (f *redisFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.sentinelPasswordFile, sentinelPasswordFlag, "", "`file` that has the password of the Sentinels")
 }
 
-// words returns the flags that reach the same Redis again, without a password in them.
-func (f *redisFlags) words(fromFlag bool) (words []string) {
-	if fromFlag {
-		url := f.urls[0]
-		if strings.Contains(url, "@") {
-			url = "URL"
-		}
-		words = append(words, "--redis", url)
-	}
-	for _, flag := range f.besidesURL() {
-		if flag.value != "" {
-			words = append(words, "--"+flag.name, flag.value)
-		}
-	}
-	return words
-}
-
 type flagValue struct{ name, value string }
 
 // besidesURL returns all flags except --redis. None of them has a password.

@@ -234,7 +234,7 @@ func unreadable(topology Topology) error {
 		"In a password write %%2F for /, %%23 for #, %%3F for ? and %%40 for @, or set "+envPassword+" instead", forms[topology])
 }
 
-// FormatURL returns a URL to paste, for a server that is reached with these settings for TLS.
+// FormatURL returns the URL of a server that is reached with these settings for TLS.
 func FormatURL(kind Topology, address string, config *tls.Config) string {
 	scheme := "redis"
 	if config != nil {
@@ -244,7 +244,7 @@ func FormatURL(kind Topology, address string, config *tls.Config) string {
 		scheme += "-" + string(kind)
 	}
 	if config != nil && config.InsecureSkipVerify {
-		return "'" + scheme + "://" + address + "?skip_verify=true'"
+		return scheme + "://" + address + "?skip_verify=true"
 	}
 	return scheme + "://" + address
 }

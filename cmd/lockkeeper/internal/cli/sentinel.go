@@ -148,7 +148,7 @@ func (s *Server) askServer(address string) (wrong error, answered bool) {
 
 // otherURL returns the URL of an address for another topology.
 func (s *Server) otherURL(kind Topology, address string) string {
-	return FormatURL(kind, address, s.server.TLSConfig)
+	return text.ShellWord(FormatURL(kind, address, s.server.TLSConfig))
 }
 
 // info returns a section of INFO, or "" if the user may not ask for it.

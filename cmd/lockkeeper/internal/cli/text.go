@@ -14,7 +14,6 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -107,25 +106,6 @@ func plainText(output string) string {
 	return strings.Join(lines, "\n")
 }
 
-// CommandLine returns a command of this program for people to copy, for the same server. It does not
-// repeat a URL with a password.
-func (a *App) CommandLine(words ...string) string {
-	words = append(words, a.redis.words(a.RedisFlag)...)
-	if value, set := a.Env[envPrefix]; a.Prefix != lockkeeper.DefaultPrefix && !(set && value == a.Prefix) {
-		words = append(words, "--prefix", a.Prefix)
-	}
-	return "lockkeeper " + ShellLine(words)
-}
-
-// ShellLine quotes words as one line for a shell.
-func ShellLine(words []string) string {
-	quoted := make([]string, len(words))
-	for i, word := range words {
-		quoted[i] = text.ShellWord(word)
-	}
-	return strings.Join(quoted, " ")
-}
-
 // CLILine returns a command of redis-cli for people to copy. It names the server, because redis-cli would
 // use the one on this machine, and asks for the password if there is one.
 func (s *Server) CLILine(words ...string) string {
@@ -163,5 +143,5 @@ func (s *Server) CLILine(words ...string) string {
 	if o.Password != "" {
 		line = append(line, "--askpass")
 	}
-	return ShellLine(append(line, words...))
+	return text.ShellLine(append(line, words...))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -60,33 +59,6 @@ func TestShellWord(t *testing.T) {
 	} {
 		if got := text.ShellWord(word); got != want {
 			t.Errorf("%q becomes %s, want %s", word, got, want)
-		}
-	}
-}
-
-// TestCommandLine: the command to copy names the same server, and has no password.
-func TestCommandLine(t *testing.T) {
-	for _, tt := range []struct {
-		args []string
-		want string
-	}{
-		{nil, "lockkeeper show a"},
-		{[]string{"--redis", "redis://db:1/2", "--prefix", ""}, "lockkeeper show a --redis redis://db:1/2 --prefix ''"},
-		{[]string{"--redis", "redis://:secret@db", "--redis-password-file", os.DevNull, "--prefix", "lockkeeper:"},
-			"lockkeeper show a --redis URL --redis-password-file /dev/null"},
-	} {
-		a := NewApp(nil, nil, nil, []string{"LOCKKEEPER_PREFIX=x:"})
-		if tt.args == nil {
-			a.Env["LOCKKEEPER_REDIS"] = "redis://:secret@db"
-		}
-		root := Program{}.rootCommand(a)
-		root.SetArgs(append([]string{"version"}, tt.args...))
-		a.Stdout = &strings.Builder{}
-		if err := root.Execute(); err != nil {
-			t.Fatal(err)
-		}
-		if got := a.CommandLine("show", "a"); got != tt.want {
-			t.Errorf("%q: %s, want %s", tt.args, got, tt.want)
 		}
 	}
 }

@@ -17,6 +17,7 @@ func (s *stage) serve(ctx context.Context) (stop func(), err error) {
 	}
 	s.page = "http://" + listener.Addr().String()
 	collector := monitor.NewCollector(s.locks)
+	collector.Commands = s.app.StandaloneCommands()
 	collector.Record()
 	ctx, cancel := context.WithCancel(ctx)
 	var server sync.WaitGroup

@@ -3,6 +3,7 @@ package doctor
 import (
 	"crypto/tls"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -22,18 +23,27 @@ func checkSentinel(f *Facts) []Finding {
 	var commands []string
 	for i := 0; f.Info[fmt.Sprint("master", i)] != ""; i++ {
 		name := pairs(f.Info[fmt.Sprint("master", i)])["name"]
-		commands = append(commands, "lockkeeper doctor --redis "+f.url(cli.Sentinel, f.Server+"/"+name))
+		commands = append(commands, f.doctorCommand(cli.Sentinel, f.Server+"/"+name))
 	}
 	return bad(Serious, "this is a Sentinel, not a server that keeps keys",
 		"Sentinel knows which server is the primary; there are no locks on it", "say so in the URL, and list the other Sentinels too", commands...)
 }
 
-// url returns the URL of another server that is reached like this one.
-func (f *Facts) url(kind cli.Topology, address string) string {
-	if !f.Network.TLS {
-		return cli.FormatURL(kind, address, nil)
+// doctorCommand returns the command that checks another address with the same connection settings.
+func (f *Facts) doctorCommand(kind cli.Topology, address string) string {
+	if f.User != "" && f.User != "default" {
+		address = url.User(f.User).String() + "@" + address
 	}
-	return cli.FormatURL(kind, address, &tls.Config{InsecureSkipVerify: f.Network.SkipsVerify})
+	if f.DB != 0 {
+		address += fmt.Sprintf("/%d", f.DB)
+	}
+	var config *tls.Config
+	if f.Network.TLS {
+		config = &tls.Config{InsecureSkipVerify: f.Network.SkipsVerify}
+	}
+	commands := f.CommandBuilder
+	commands.RedisURL = cli.FormatURL(kind, address, config)
+	return commands.Line("doctor")
 }
 
 func checkRole(f *Facts) []Finding {
@@ -43,7 +53,7 @@ func checkRole(f *Facts) []Finding {
 	case f.Info.isReplica():
 		primary := f.Info["master_host"] + ":" + f.Info["master_port"]
 		return bad(Serious, "this is a replica, of "+primary,
-			"a replica refuses writes: no lock can be taken there", "use the primary", "lockkeeper doctor --redis "+f.url(cli.OneServer, primary))
+			"a replica refuses writes: no lock can be taken there", "use the primary", f.doctorCommand(cli.OneServer, primary))
 	case f.Info["role"] == "active-replica":
 		return bad(Serious, "this server and another one are both a primary (active-replica)",
 			"each of them grants a lock without asking the other: two processes have it", "set active-replica no on both, and make one the replica")
@@ -71,13 +81,13 @@ func checkCluster(f *Facts) []Finding {
 	switch {
 	case f.Topology != cli.Cluster && f.HasAllKeys && broken == "":
 		return bad(Note, "this server is the only primary of a cluster", "if the cluster gets another one, locks that belong to that are refused (MOVED)",
-			"say so in the URL", "lockkeeper doctor --redis "+f.url(cli.Cluster, f.Server))
+			"say so in the URL", f.doctorCommand(cli.Cluster, f.Server))
 	case f.Topology != cli.Cluster:
 		what := "this server is a node of a cluster"
 		if broken != "" {
 			what += ", which " + broken
 		}
-		return bad(Serious, what, "locks that belong to another node are refused (MOVED)", "say so in the URL", "lockkeeper doctor --redis "+f.url(cli.Cluster, f.Server))
+		return bad(Serious, what, "locks that belong to another node are refused (MOVED)", "say so in the URL", f.doctorCommand(cli.Cluster, f.Server))
 	case broken != "":
 		return bad(Serious, "the cluster "+broken, "no lock of the other slots can be taken or renewed", "bring back the nodes that have these slots", "CLUSTER NODES")
 	case f.Info.tellsReplicas() && len(f.Replicas) == 0:

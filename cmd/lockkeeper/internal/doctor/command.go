@@ -116,6 +116,8 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 	}
 	for _, server := range facts {
 		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
+		server.DB = s.Options().DB
+		server.CommandBuilder = a.StandaloneCommands()
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // Facts describe one server, its surroundings, and how Lockkeeper will use it. An unknown fact has its
@@ -23,6 +24,9 @@ type Facts struct {
 	Follow  Follow
 	Trials  Trials
 	Unseen  []string // see flushstate.Server.Unseen
+
+	DB             int // Redis database number
+	CommandBuilder text.CommandBuilder
 
 	WaitDoubt       error // why a worker with take may not wait for replicas, or nil
 	NoChannelRights bool  // the server is Redis 6.0

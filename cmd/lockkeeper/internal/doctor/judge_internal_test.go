@@ -84,7 +84,7 @@ var sick = []struct {
 	{"failover", Note, "can't notice this; nor that", func(f *Facts) { f.Unseen = []string{"this", "that"} }},
 	{"replicas", Note, "does not name its replicas", func(f *Facts) { f.Replicas = nil; delete(f.Info, "slave0") }},
 	{"failover", Note, "a crash of the primary", func(f *Facts) { f.Locks.FailoverPause = 0; delete(f.Info, "role") }},
-	{"role", Serious, "'rediss://10.0.0.1:1?skip_verify=true'", func(f *Facts) {
+	{"role", Serious, "'rediss://locks@10.0.0.1:1?skip_verify=true'", func(f *Facts) {
 		f.Info["role"], f.Info["master_host"], f.Info["master_port"], f.Network.SkipsVerify = "slave", "10.0.0.1", "1", true
 	}},
 	{"cluster", Note, "the only primary", func(f *Facts) { f.Info["cluster_enabled"], f.HasAllKeys = "1", true }},
@@ -100,7 +100,7 @@ var sick = []struct {
 	}},
 	{"take", Note, "could not try", func(f *Facts) { f.Takes, f.WaitDoubt = true, errors.New("timeout") }},
 	{"take", Serious, "ACL SETUSER locks +wait", func(f *Facts) { f.Takes, f.LacksWait = true, true }},
-	{"sentinel", Serious, "lockkeeper doctor --redis rediss-sentinel://redis.example.com:6379/main", func(f *Facts) {
+	{"sentinel", Serious, "lockkeeper doctor --redis rediss-sentinel://locks@redis.example.com:6379/main", func(f *Facts) {
 		f.Info = Info{"sentinel_masters": "1", "master0": "name=main,status=ok,address=10.0.0.1:6379,slaves=2,sentinels=3"}
 	}},
 	{"sentinel", Warning, "the Sentinel at b:26379 gives no answer: i/o timeout", func(f *Facts) { underSentinels(f)[1].Err = errors.New("i/o timeout") }},

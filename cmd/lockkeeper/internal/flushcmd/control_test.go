@@ -74,7 +74,7 @@ func TestVerbsWithoutRedis(t *testing.T) {
 func TestPauseAndResume(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
-	s.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Want(t, cli.ExitOK, "players is paused; its changes are kept until lockkeeper flush resume -f "+s.File+"\n", "")
+	s.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Want(t, cli.ExitOK, "players is paused; its changes are kept until lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
 	works(s) // only now, since a pause does not end a pass that has begun
 	s.App.SetPoints(1, 1)
 	status := statusOf(s)
@@ -84,7 +84,7 @@ func TestPauseAndResume(t *testing.T) {
 	s.Flush("status").Want(t, cli.ExitOK, "PAUSED by ana ", "")
 	s.Flush("status").Want(t, cli.ExitOK, ": a migration; 1 key waits, the oldest for ", "")
 	s.Flush("now").Want(t, cli.ExitFailed, "", "players was paused by ana ")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: players is paused by ana (a migration), and 1 key waits; go on with lockkeeper flush resume -f "+s.File+"\n")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: players is paused by ana (a migration), and 1 key waits; go on with lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n")
 
 	s.Flush("pause", "--reason", "other").Want(t, cli.ExitOK, "; before it was paused by ana: a migration\n", "")
 	if by := statusOf(s).Pauses[0].By; !strings.Contains(by, "@") {
@@ -110,7 +110,7 @@ func TestPauseAndResume(t *testing.T) {
 func TestNow(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "interval: 1h\n").Migrated()
-	s.Flush("now").Want(t, cli.ExitFailed, "", "no process of players is active; the next one begins with a pass anyway; start one: lockkeeper flush run -f "+s.File+"\n")
+	s.Flush("now").Want(t, cli.ExitFailed, "", "no process of players is active; the next one begins with a pass anyway; start one: lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
 	p := works(s)
 	awaitFirstPass(s)
 	s.App.SetPoints(1, 7)
@@ -177,13 +177,13 @@ func TestDrain(t *testing.T) {
 	s := clitest.NewStage(t, endlessTTL).Migrated()
 	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits\n", "")
 	s.App.SetPoints(1, 1)
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: no process is active, and 1 key waits; start one with lockkeeper flush run -f "+s.File+", or see ")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: no process is active, and 1 key waits; start one with lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+", or see ")
 
 	p := works(s)
 	fill(s, 1200)
 	s.Flush("resync").Want(t, cli.ExitOK, "1200 keys of players: ", "")
 	do(s, "player:x", "HSET", "points", "1")
-	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits; 1 key is parked: lockkeeper flush parked ls -f "+s.File+"\n", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits; 1 key is parked: lockkeeper flush parked ls -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
 	total(s.App, 1200, 1200)
 
 	// A process that has died is waited for as long as its TTL.

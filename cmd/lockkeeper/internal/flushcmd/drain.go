@@ -249,7 +249,7 @@ func (d *drainer) explainObstacle(s flush.Status, o *flushstate.Obstacle) string
 	case flushstate.MappingPaused:
 		p := s.Pauses[o.Index]
 		return fmt.Sprintf("the table %s is paused by %s (%s), and %s of it wait; go on with %s",
-			p.Table, text.Line(p.By), text.Line(p.Reason), text.Count(d.left.Held[p.Table], "key", "keys"), d.Command("resume --table "+p.Table))
+			p.Table, text.Line(p.By), text.Line(p.Reason), text.Count(d.left.Held[p.Table], "key", "keys"), d.Command("resume --table", p.Table))
 	case flushstate.ForeignLock:
 		return fmt.Sprintf("the lock of %s is held by something that is not Lockkeeper, and %s; see %s", d.Job, left, d.Command("status"))
 	}

@@ -158,7 +158,7 @@ func TestRestored(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
 	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, "try 0 entries again", "")
 	wantQuery(s, postsQuery, "100 11")
-	s.Flush("status").Want(t, cli.ExitOK, "\n      lockkeeper flush parked retry --in-doubt -f "+s.File+"\n", "")
+	s.Flush("status").Want(t, cli.ExitOK, "\n      lockkeeper flush parked retry --in-doubt -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
 	s.Flush("parked retry", "--in-doubt").Want(t, cli.ExitOK, "try 1 entry again", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "at the start\n", "")
 	wantQuery(s, postsQuery, "107 11")

@@ -67,7 +67,7 @@ func wantReply(s *clitest.Stage, want any, command ...string) {
 }
 
 func waysOut(s *clitest.Stage) string {
-	return "look first.\n  This changes nothing.\n      lockkeeper flush load --dry-run -f " + s.File + "\n"
+	return "look first.\n  This changes nothing.\n      lockkeeper flush load --dry-run -f " + s.File + " --redis " + s.Server.URL() + "\n"
 }
 
 // TestHold: every command names the ways out of a hold, and none but these ends it or marks a delete.
@@ -125,7 +125,7 @@ func TestAcceptEmptyInTheFile(t *testing.T) {
 func TestAcceptEmptyBeforeAWorkerStarts(t *testing.T) {
 	t.Parallel()
 	s := newEmptiedStage(t, "")
-	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "no process had reported a loss", "")
+	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "there was no halt to end", "")
 	s.Flush("verify", "--repair", "--ignore-orphans").Want(t, cli.ExitOK, "", "")
 	works(s)
 	awaitPlayers(s, replacedPlayers)
@@ -161,7 +161,7 @@ func TestLoad(t *testing.T) {
 	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "has written 1 key; the halt of players has ended", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, goodPlayers)
-	s.Flush("load").Want(t, cli.ExitOK, "has written 0 keys\n", "")
+	s.Flush("load").Want(t, cli.ExitOK, "has written 0 keys; no data loss was detected in Redis, so there was no halt for the load to end\n", "")
 	do(s, "player:1", "HINCRBY", "points", "1")
 	awaitPlayers(s, "Ann 1001,Bob 5")
 }

@@ -197,13 +197,17 @@ func nameJob(table string, o flush.DraftOptions) string {
 // commandOfDraft returns the beginning of a command for the same Redis, database and job. It has no password.
 func commandOfDraft(a *cli.App, f initFlags, target store.Database) string {
 	words := []string{"flush", "init"}
+	commands := a.Commands()
 	if f.database != "" {
 		words = append(words, "--database", target.URLWithoutPassword())
+		if target.HasPassword() && a.Env[cli.EnvDatabasePasswordFile] == "" {
+			commands.PasswordVariables = append(commands.PasswordVariables, cli.EnvDatabasePassword)
+		}
 	}
 	if f.job != "" {
 		words = append(words, "--job", f.job)
 	}
-	return a.CommandLine(words...)
+	return commands.Line(words...)
 }
 
 // databaseOfDraft returns the database of the flag or the environment, or the zero value.

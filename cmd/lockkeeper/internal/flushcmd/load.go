@@ -196,10 +196,13 @@ func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
 	}
 	sum := sumOfLoaded(result.Tables)
 	verdict = fmt.Sprintf(verdict, text.Count(sum.Created+sum.Replaced, "key", "keys"))
-	if result.HoldEnded {
+	switch {
+	case result.HoldEnded:
 		verdict += fmt.Sprintf(ends, c.Job)
-	} else if result.Unloaded != nil {
+	case result.Unloaded != nil:
 		verdict += fmt.Sprintf(holds, c.Job, strings.Join(result.Unloaded, ", "))
+	case !result.Halted:
+		verdict += "; no data loss was detected in Redis, so there was no halt for the load to end"
 	}
 	return verdict
 }

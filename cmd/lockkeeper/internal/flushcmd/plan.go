@@ -177,7 +177,7 @@ func correctPath(path string) string {
 func (c *console) announcePauses(pauses []flush.Pause) (lines []string) {
 	for _, p := range pauses {
 		lines = append(lines, fmt.Sprintf("a worker with this file will pause the mapping %s before it writes: %s; to accept this change then: %s",
-			p.Table, text.Line(p.Reason), c.Command("resume --table "+p.Table)))
+			p.Table, text.Line(p.Reason), c.Command("resume --table", p.Table)))
 	}
 	return lines
 }

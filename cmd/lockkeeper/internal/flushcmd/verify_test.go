@@ -27,7 +27,7 @@ func TestVerify(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	s := clitest.NewStage(t, "")
-	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "there is no such file; lockkeeper flush migrate -f "+s.File+" makes it\n")
+	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "there is no such file; lockkeeper flush migrate -f "+s.File+" --redis "+s.Server.URL()+" makes it\n")
 	if _, err := os.Stat(s.Database); err == nil {
 		t.Error("verify has made the database")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // A Definition is a flush file, with the database that the flush writes to.
@@ -20,6 +21,7 @@ type Definition struct {
 	Target      store.Database
 	HasDatabase bool
 
+	commands    text.CommandBuilder
 	passwordErr error // stops only the commands that need the database
 }
 
@@ -35,24 +37,24 @@ func (j *Definition) CheckCluster(prefix string) error {
 
 // Load reads the file that -f names, and that of the password. It touches nothing else.
 func Load(a *cli.App, c *cobra.Command) (*Definition, error) {
-	name, text, err := a.ReadFile(c, "flush")
+	name, data, err := a.ReadFile(c, "flush")
 	if err != nil {
 		return nil, err
 	}
-	return Parse(a, name, text)
+	return Parse(a, name, data)
 }
 
 // Parse reads a flush file, and where its database is.
-func Parse(a *cli.App, name string, text []byte) (*Definition, error) {
+func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	var checks []config.Check
 	if a.OnCluster() {
 		checks = append(checks, func(job string, m *flush.Mapping) error { return flush.KeysOf(a.KeyPrefix(), job).CheckCluster(m) })
 	}
-	file, err := config.Parse(text, name, checks...)
+	file, err := config.Parse(data, name, checks...)
 	if err != nil {
 		return nil, err
 	}
-	j := &Definition{File: file}
+	j := &Definition{File: file, commands: a.Commands()}
 	url, from := file.Database, name
 	if v := a.Env[cli.EnvDatabase]; v != "" {
 		url, from = v, cli.EnvDatabase
@@ -76,7 +78,7 @@ func Parse(a *cli.App, name string, text []byte) (*Definition, error) {
 
 // Origin returns the source of the job's settings.
 func (j *Definition) Origin() monitor.Origin {
-	return monitor.FlushFile(j.Name, j.Interval)
+	return monitor.FlushFile(j.Name, j.Interval).WithCommands(j.commands)
 }
 
 // OnlyTakes reports whether all mappings have take.
@@ -84,8 +86,10 @@ func (j *Definition) OnlyTakes() bool {
 	return !slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return !m.Take })
 }
 
-// Command returns a command of this program for people, about the same file.
-func (j *Definition) Command(verb string) string { return j.Origin().Command(verb) }
+// Command returns a command line for the same config file and Redis. See [monitor.Origin.Command].
+func (j *Definition) Command(verb string, args ...string) string {
+	return j.Origin().Command(verb, args...)
+}
 
 // NamesOf returns the names of the mappings that have this name or table; "" is all mappings.
 func (j *Definition) NamesOf(table string) (names []string) {

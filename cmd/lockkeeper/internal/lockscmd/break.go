@@ -74,7 +74,7 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 	case errors.As(err, new(*operate.UnconfirmedError)):
 		return err
 	case errors.As(err, &unsure):
-		return fmt.Errorf("%w; it may be broken all the same: see %s", c.explain(ctx, unsure.Err), c.CommandLine("show", name))
+		return fmt.Errorf("%w; it may be broken all the same: see %s", c.explain(ctx, unsure.Err), c.lockCommand("show", name))
 	}
 	return c.explain(ctx, err)
 }
@@ -113,13 +113,13 @@ func (c *console) remedy(q *lockkeeper.Queue, fence lockkeeper.Fence, all bool) 
 	case all && isOfGroup:
 		return ""
 	case q.Holder.Group > 0 && (all || isOfGroup):
-		return "to break all holds: " + c.CommandLine("break", q.Name, "--all", "--fence", q.Holder.Fence.String())
+		return "to break all holds: " + c.lockCommand("break", q.Name, "--all", "--fence", q.Holder.Fence.String())
 	case found:
 		return ""
 	case len(holds) > 1 || holds[0].Holder.Group > 0:
-		return "give the --fence of one holder, or --all; to see the fences: " + c.CommandLine("show", q.Name)
+		return "give the --fence of one holder, or --all; to see the fences: " + c.lockCommand("show", q.Name)
 	case fence.Valid():
-		return "if that is the hold to break: " + c.CommandLine("break", q.Name, "--fence", holds[0].Holder.Fence.String())
+		return "if that is the hold to break: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
 	}
-	return "if that is the one to break: " + c.CommandLine("break", q.Name, "--fence", holds[0].Holder.Fence.String())
+	return "if that is the one to break: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
 }

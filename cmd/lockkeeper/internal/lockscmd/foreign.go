@@ -3,6 +3,8 @@ package lockscmd
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -23,9 +25,17 @@ func addForeignFlag(c *cobra.Command) {
 // commandFor returns the command line of a verb for a lock, with --foreign if this command has it.
 func (c *console) commandFor(verb, name string) string {
 	if c.isForeign {
-		return c.CommandLine(verb, "--"+foreignFlag, name)
+		return c.lockCommand(verb, name, "--"+foreignFlag)
 	}
-	return c.CommandLine(verb, name)
+	return c.lockCommand(verb, name)
+}
+
+// lockCommand returns a command line for the named lock. A name that looks like a flag goes after "--".
+func (c *console) lockCommand(verb, name string, flags ...string) string {
+	if strings.HasPrefix(name, "-") {
+		return c.CommandLine(slices.Concat([]string{verb}, flags, []string{"--", name})...)
+	}
+	return c.CommandLine(append([]string{verb, name}, flags...)...)
 }
 
 // newSearch returns the search of ls --foreign.
@@ -55,7 +65,7 @@ func (c *console) foreignNamesake(ctx context.Context, q *lockkeeper.Queue) stri
 		return ""
 	}
 	return fmt.Sprintf("%s holds the key %s, which has no prefix: %s",
-		monitor.HolderLabel(holder), text.QuoteName(q.Name), c.CommandLine("show", "--"+foreignFlag, q.Name))
+		monitor.HolderLabel(holder), text.QuoteName(q.Name), c.lockCommand("show", q.Name, "--"+foreignFlag))
 }
 
 // refuseForeignBreak is break --foreign, which changes nothing.

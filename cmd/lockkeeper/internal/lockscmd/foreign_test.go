@@ -186,7 +186,7 @@ func testForeignLocks(s *foreignStage) {
 
 	s.run("show --prefix= order:7").Want(t, cli.ExitOK, "holder   Redisson client 51355f03, thread 57", "")
 	s.run("show --foreign job-lock:default:report").Want(t, cli.ExitOK, "since    2020-01-02T03:04:05Z by the holder's clock, for ", "")
-	s.run("show order:7").Want(t, cli.ExitOK, "thread 57 holds the key order:7, which has no prefix: lockkeeper show --foreign order:7", "")
+	s.run("show order:7").Want(t, cli.ExitOK, "thread 57 holds the key order:7, which has no prefix: lockkeeper show order:7 --foreign", "")
 	s.run("show --foreign lockkeeper:report").Want(t, cli.ExitOK, "holder   web-2/77", "")
 	s.run("show --foreign --check nothing").Want(t, cli.ExitFailed, "", "")
 
@@ -196,7 +196,7 @@ func testForeignLocks(s *foreignStage) {
 		"--foreign lock:forever":                " GET lock:forever; ",
 		"--foreign data:stream":                 " TYPE data:stream; ",
 		"--prefix data: list":                   " LRANGE data:list 0 9; ",
-		"order:7":                               "show --foreign order:7",
+		"order:7":                               "show order:7 --foreign",
 		"--foreign nothing":                     "nothing is free",
 		"--foreign lockkeeper:report --fence 5": "leave out --foreign",
 	} {

@@ -25,6 +25,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // promtool runs Prometheus's own checks. It is in Debian's package prometheus.
@@ -121,7 +122,7 @@ var metric = regexp.MustCompile(`\blockkeeper_[a-z_]+`)
 func TestQueriesUseMetricsThatExist(t *testing.T) {
 	t.Parallel()
 	there := make(map[string]bool)
-	process, err := metrics.Listen(t.Context(), slog.New(slog.DiscardHandler), "127.0.0.1:0", metrics.SilentConn{}, "")
+	process, err := metrics.Listen(t.Context(), slog.New(slog.DiscardHandler), "127.0.0.1:0", metrics.SilentConn{}, "", text.CommandBuilder{})
 	if err != nil {
 		t.Fatal(err)
 	}

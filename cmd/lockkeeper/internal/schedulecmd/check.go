@@ -41,7 +41,7 @@ func (t timetable) describe(now time.Time) []string {
 		lines = append(lines, "", fmt.Sprintf("%s: %s", j.Name, j.When))
 		for _, line := range cli.TableLines(func(row func(cells ...string)) {
 			row("next", t.nextTicks(j, now))
-			row("runs", text.Line(cli.ShellLine(j.Args)))
+			row("runs", text.Line(text.ShellLine(j.Args)))
 			row("where", kindOf(j))
 			if j.FormerName != "" && j.Line == nil {
 				row("former name", j.FormerName)
@@ -59,7 +59,7 @@ func (t timetable) describe(now time.Time) []string {
 				row("retries", fmt.Sprintf("up to %d after a failure, each after %s", j.Retries, j.RetryPause))
 			}
 			if j.OnFailure != nil {
-				row("on failure", text.Line(cli.ShellLine(j.OnFailure)))
+				row("on failure", text.Line(text.ShellLine(j.OnFailure)))
 			}
 			if j.Ping != nil { // the rest of it is a secret
 				row("pings", j.Ping.Scheme+"://"+j.Ping.Host)

@@ -39,7 +39,7 @@ WHO="$USER "
 	if !strings.HasPrefix(job, "cat-") {
 		t.Fatalf("the job is %q", job)
 	}
-	run("trigger "+job).Want(t, cli.ExitFailed, "", "start one: lockkeeper schedule run --crontab "+file+" --name ann\n")
+	run("trigger "+job).Want(t, cli.ExitFailed, "", "start one: lockkeeper schedule run --crontab "+file+" --name ann --redis "+server.URL()+"\n")
 	p := clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--redis", server.URL())
 	p.Says("msg=started schedule=ann jobs=1")
 	redistest.Until(t, "others see the process", func() bool { return strings.HasPrefix(run("ls").Stdout, "OK: 1 process runs 1 job") })

@@ -90,7 +90,7 @@ func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what 
 	jobs, found := c.JobNames(ctx, name), c.Schedule(ctx, name)
 	switch err := errors.Join(jobs.Err, found.Err); {
 	case errors.Is(err, monitor.ErrNotFound), err == nil && (len(jobs.Value) == 0 || isJob && !slices.Contains(jobs.Value, job)):
-		return nil, cli.Usagef("this Redis has nothing of %s; lockkeeper status lists all schedules", cli.QuoteArg(what))
+		return nil, cli.Usagef("this Redis has nothing of %s; to list all schedules, run %s", cli.QuoteArg(what), k.CommandLine("status"))
 	case err != nil:
 		return nil, k.Server.Explain(err)
 	}

@@ -89,7 +89,7 @@ func (c *console) showLogs(ctx context.Context, job string, o logsOptions) error
 			c.Remark("%s has not run yet", job)
 			return nil
 		case errors.Is(err, schedule.ErrNoRun):
-			return fmt.Errorf("%s is not among the latest runs of %s; see %s", id, job, c.command("history "+text.ShellWord(job)))
+			return fmt.Errorf("%s is not among the latest runs of %s; see %s", id, job, c.command("history", job))
 		case err != nil || !o.follow:
 			return err
 		}

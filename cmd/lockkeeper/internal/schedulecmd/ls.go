@@ -72,11 +72,11 @@ func (c *console) look(ctx context.Context) (*status, error) {
 	if err != nil {
 		return nil, c.Server.Explain(err)
 	}
-	return newStatus(c.timetable, s), nil
+	return newStatus(c.timetable, s, c.Commands()), nil
 }
 
-func newStatus(t timetable, s schedule.Status) *status {
-	return &status{monitor.NewSchedule(t.origin(), s), t}
+func newStatus(t timetable, s schedule.Status, commands text.CommandBuilder) *status {
+	return &status{monitor.NewSchedule(t.origin().WithCommands(commands), s), t}
 }
 
 // lines shows a schedule to people: first its state, then its jobs, and the processes that run them.

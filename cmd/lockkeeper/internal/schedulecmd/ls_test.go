@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -130,7 +131,7 @@ func TestScheduleStates(t *testing.T) {
 	} {
 		s := goodSchedule()
 		tt.change(&s)
-		status := newStatus(table, s)
+		status := newStatus(table, s, text.CommandBuilder{})
 		var got []string
 		for _, state := range status.States {
 			got = append(got, state.Line())
@@ -156,7 +157,7 @@ func TestScheduleLines(t *testing.T) {
 	s.Jobs[1].Latest = &schedule.Run{Who: "web-2/77", Outcome: schedule.Failed, Error: "attempt 1 of 4: exit code 1", Ended: clitest.Now.Add(-15 * time.Second)}
 	s.Jobs[1].Retry = clitest.Now.Add(45 * time.Second)
 	s.Members[1].Differs = true
-	clitest.Golden(t, "schedule-ls.txt", strings.Join(newStatus(nightlyTable(t), s).lines(), "\n")+"\n")
+	clitest.Golden(t, "schedule-ls.txt", strings.Join(newStatus(nightlyTable(t), s, text.CommandBuilder{}).lines(), "\n")+"\n")
 }
 
 func TestScheduleHistoryLines(t *testing.T) {
@@ -220,7 +221,7 @@ func TestScheduleVerdict(t *testing.T) {
 		{long, true, "RUN TAKES LONG: report has not succeeded yet", "RUN TAKES LONG: report"},
 		{alone, false, "NO PROCESS: no process runs nightly", "NO PROCESS"},
 	} {
-		s := newStatus(nightlyTable(t), tt.s)
+		s := newStatus(nightlyTable(t), tt.s, text.CommandBuilder{})
 		if v := s.Check(); v.OK != tt.ok || !strings.HasPrefix(v.Text, tt.want) {
 			t.Errorf("%+v, want %q", v, tt.want)
 		}
@@ -248,7 +249,7 @@ func TestJobsWithoutAFile(t *testing.T) {
 	do("history", "nightly/report").Want(t, cli.ExitOK, "report has not run yet\n", "")
 	do("trigger", "nightly/report", "--wait").Want(t, cli.ExitFailed, "", "failed: exit code 3\n    No space left\n")
 	do("history", "nightly/report").Want(t, cli.ExitOK, " JST  ", "")
-	do("pause", "nightly/report", "--reason", "test").Want(t, cli.ExitOK, "report is paused until lockkeeper schedule resume nightly/report\n", "")
+	do("pause", "nightly/report", "--reason", "test").Want(t, cli.ExitOK, "report is paused until lockkeeper schedule resume nightly/report --redis "+f.server.URL()+"\n", "")
 	f.schedule("ls").Want(t, cli.ExitOK, "also JOB PAUSED: report was paused by ", "")
 	do("resume", "nightly/report").Want(t, cli.ExitOK, "report goes on\n", "")
 

@@ -95,7 +95,7 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	}
 	defer server.Close()
 	conn := server.WatchOutages(a.Log)
-	own, err := metrics.Listen(ctx, a.Log, o.metrics, conn, a.KeyPrefix())
+	own, err := metrics.Listen(ctx, a.Log, o.metrics, conn, a.KeyPrefix(), a.StandaloneCommands())
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -115,9 +114,6 @@ func (s *source) load(data []byte) (timetable, error) {
 	return timetable{parsed}, err
 }
 
-// command returns a command line of this program for people, about the same file.
-func (t timetable) command(verb string) string { return t.origin().Command(verb) }
-
 // origin describes the source of the schedule for people.
 func (t timetable) origin() monitor.Origin {
 	if t.File == "" {
@@ -127,11 +123,11 @@ func (t timetable) origin() monitor.Origin {
 	if t.Crontab == nil {
 		return origin
 	}
-	flags := "--" + crontabFlag + " " + text.ShellWord(t.File) + " --" + crontabNameFlag + " " + text.ShellWord(t.Name)
+	flags := []string{"--" + crontabFlag, t.File, "--" + crontabNameFlag, t.Name}
 	if t.Crontab.HasUsers {
-		flags += " --" + crontabUsersFlag
+		flags = append(flags, "--"+crontabUsersFlag)
 	}
-	return origin.WithFlags(flags)
+	return origin.WithFlags(flags...)
 }
 
 // job returns the job of a name.
@@ -157,6 +153,11 @@ type console struct {
 	timetable
 	scheduler *schedule.Scheduler
 	retrier   *cli.Retrier // nil until the command begins to wait
+}
+
+// command returns a command line for the same schedule and Redis. See [monitor.Origin.Command].
+func (c *console) command(verb string, args ...string) string {
+	return c.origin().WithCommands(c.Commands()).Command(verb, args...)
 }
 
 // onConsole reads the file that a command names, connects to Redis, and calls run. job is the command's
@@ -226,7 +227,7 @@ func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context
 		case err != nil:
 			return err
 		case s.Jobs[0].Seen.IsZero():
-			return cli.Usagef("no process has a job %s of a schedule %s on this Redis; lockkeeper status lists all", cli.QuoteArg(job), cli.QuoteArg(name))
+			return cli.Usagef("no process has a job %s of a schedule %s on this Redis; to list all jobs, run %s", cli.QuoteArg(job), cli.QuoteArg(name), a.CommandLine("status"))
 		}
 		c.Jobs = []config.Command{{Job: schedule.Job{Name: job}, Location: s.Zone(&s.Jobs[0])}}
 		return run(ctx, c, &c.Jobs[0])

@@ -28,7 +28,7 @@ func TestHoldIsShown(t *testing.T) {
 	p.Wants(http.StatusConflict, "flush resume --accept-empty", "flush/players/now", nil)
 	p.Wants(http.StatusConflict, "flush resume --accept-empty", "flush/players/resume", nil)
 	p.AwaitAnswer("/", http.StatusOK, "<b>REDIS EMPTIED</b>")
-	p.AwaitAnswer("/flush/players", http.StatusOK, "<pre><code>lockkeeper flush load --prefer database -f FILE</code></pre>")
+	p.AwaitAnswer("/flush/players", http.StatusOK, "<pre><code>lockkeeper flush load --prefer database -f FILE --redis "+s.Server.URL()+"</code></pre>")
 	p.AwaitAnswer("/", http.StatusOK, `<use href="#mark-bad"/></svg>REDIS EMPTIED</small>`)
 	for path, status := range map[string]int{
 		"/flush/players": http.StatusOK,

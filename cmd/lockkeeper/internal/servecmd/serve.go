@@ -92,6 +92,7 @@ func (s *server) run(ctx context.Context) error {
 	listener, scheme := s.withTLS(listener)
 	redis.WarnOfPart(ctx, s.App)
 	collector := monitor.NewCollector(locks)
+	collector.Commands = s.StandaloneCommands()
 	defer collector.Close()
 	collector.Record()
 	s.Log.Info("serve: started", "url", scheme+"://"+reachable(listener.Addr()), "redis", redis.Address)

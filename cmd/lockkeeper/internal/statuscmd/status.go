@@ -49,7 +49,7 @@ also fails while Redis refuses writes: it can't save, is full, lacks replicas, o
 				case asJSON:
 					return cli.PrintJSON(a.Stdout, o)
 				}
-				return cli.PrintLines(a.Stdout, append(states(c.Context(), collector, o), tables(o)...))
+				return cli.PrintLines(a.Stdout, append(states(c.Context(), collector, o), tables(o, a.Commands())...))
 			})
 		},
 	}
@@ -79,7 +79,7 @@ func states(ctx context.Context, c *monitor.Collector, o *monitor.Overview) (lin
 }
 
 // tables lists schedules and flushes, and counts locks.
-func tables(o *monitor.Overview) (lines []string) {
+func tables(o *monitor.Overview, commands text.CommandBuilder) (lines []string) {
 	if len(o.Schedules) > 0 {
 		lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
 			row("JOB", "NEXT", "IN", "NOW", "LAST RUN")
@@ -106,7 +106,7 @@ func tables(o *monitor.Overview) (lines []string) {
 	}
 	locks := "no lock is held"
 	if o.Locks.Held > 0 {
-		locks = text.Count(o.Locks.Held, "lock is held", "locks are held") + ", with those of jobs; see lockkeeper ls"
+		locks = text.Count(o.Locks.Held, "lock is held", "locks are held") + ", with those of jobs; see " + commands.Line("ls")
 	}
 	return append(lines, "", locks)
 }

@@ -42,7 +42,7 @@ func TestStatus(t *testing.T) {
 	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", s.Server.URL(), "report", "--wait")
 	redistest.Until(t, "the job's lock is free", func() bool { return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/report}") == int64(0) })
 
-	want := regexp.MustCompile(`^RUN FAILED: nightly/report: failed \S+ ago on \S+: exit code 3; see lockkeeper schedule history nightly/report
+	want := regexp.MustCompile(`^RUN FAILED: nightly/report: failed \S+ ago on \S+: exit code 3; see lockkeeper schedule history nightly/report --redis redis://\S+
     No space left
 
 JOB             NEXT +IN +NOW  LAST RUN
@@ -51,7 +51,7 @@ nightly/report  \w+ \d+ \w+ 02:30 UTC .* failed \S+ ago
 FLUSH    ACTIVE +STANDBYS  OLDEST CHANGE  PARKED
 players  \S+ +0         nothing waits  -
 
-1 lock is held, with those of jobs; see lockkeeper ls
+1 lock is held, with those of jobs; see lockkeeper ls --redis redis://\S+
 $`)
 	if r := status(); r.Code != cli.ExitOK || !want.MatchString(r.Stdout) {
 		t.Errorf("%d %s\n%s", r.Code, r.Stderr, r.Stdout)

@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"io"
+	"strings"
+	"testing"
+)
+
+const requirePassword = "LOCKKEEPER_REDIS_PASSWORD=${LOCKKEEPER_REDIS_PASSWORD:?} "
+
+func appWithFlags(t *testing.T, env, flags string) *App {
+	t.Helper()
+	a := NewApp(nil, io.Discard, nil, strings.Fields(env))
+	root := Program{}.rootCommand(a)
+	root.SetArgs(strings.Fields("version " + flags))
+	if err := root.Execute(); err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+func TestCommandLineKeepsConnectionAndOmitsPassword(t *testing.T) {
+	for _, tt := range []struct{ env, flags, want string }{
+		{"LOCKKEEPER_REDIS=redis://:secret@db LOCKKEEPER_PREFIX=x:", "", "lockkeeper ls"},
+		{"LOCKKEEPER_PREFIX=x:", "--prefix lockkeeper:", "lockkeeper ls --prefix lockkeeper:"},
+		{"", "--redis redis://db:1/2 --prefix=", "lockkeeper ls --redis redis://db:1/2 --prefix ''"},
+		{"", "--redis rediss://db?protocol=2 --redis-ca-file ca.pem", "lockkeeper ls --redis 'rediss://db?protocol=2' --redis-ca-file ca.pem"},
+		{"", "--redis redis://:secret@db", requirePassword + "lockkeeper ls --redis redis://db"},
+		{"", "--redis redis-cluster://me:sec@ret@a:1,b", requirePassword + "lockkeeper ls --redis redis-cluster://me@a:1,b"},
+		{"", "--redis unix://me:secret@/run/redis@1.sock", requirePassword + "lockkeeper ls --redis unix://me@/run/redis@1.sock"},
+		{"LOCKKEEPER_REDIS_PASSWORD=secret", "--redis redis://me@db", requirePassword + "lockkeeper ls --redis redis://me@db"},
+		{"", "--redis redis://me:secret@db --redis-password-file pw", "lockkeeper ls --redis redis://me@db --redis-password-file pw"},
+		{"", "--redis redis://secret@db", "lockkeeper ls --redis redis://db"},
+		{"", "--redis redis://:1#secret@db", "lockkeeper ls --redis URL"},
+		{"", "--redis redis://db?password=secret", "lockkeeper ls --redis URL"},
+	} {
+		if got := appWithFlags(t, tt.env, tt.flags).CommandLine("ls"); got != tt.want {
+			t.Errorf("%s %s: got %s, want %s", tt.env, tt.flags, got, tt.want)
+		}
+	}
+}
+
+func TestStandaloneCommandsIncludeEnvironment(t *testing.T) {
+	a := appWithFlags(t, "LOCKKEEPER_REDIS=redis://:secret@db LOCKKEEPER_PREFIX=x:", "")
+	want := requirePassword + "lockkeeper ls --redis redis://db --prefix x:"
+	if got := a.StandaloneCommands().Line("ls"); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

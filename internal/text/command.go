@@ -1,0 +1,46 @@
+package text
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A CommandBuilder formats the lockkeeper commands that messages suggest, so that a pasted command acts on the
+// Redis that the message is about. The zero value adds no flags.
+type CommandBuilder struct {
+	RedisURL string   // value of --redis, without a password; "" omits the flag
+	Flags    []string // other global flags and their values
+
+	// PasswordVariables are the environment variables that must supply the passwords omitted from the command.
+	PasswordVariables []string
+}
+
+// Line returns a shell command that runs lockkeeper with args and the global flags. If a password variable is
+// unset, the shell reports its name instead of running the command.
+func (b CommandBuilder) Line(args ...string) string {
+	flags := b.Flags
+	if b.RedisURL != "" {
+		flags = append([]string{"--redis", b.RedisURL}, flags...)
+	}
+	endOfFlags := slices.Index(args, "--")
+	if endOfFlags < 0 {
+		endOfFlags = len(args)
+	}
+	var line strings.Builder
+	for _, name := range b.PasswordVariables {
+		fmt.Fprintf(&line, "%[1]s=${%[1]s:?} ", name)
+	}
+	line.WriteString("lockkeeper ")
+	line.WriteString(ShellLine(slices.Concat(args[:endOfFlags], flags, args[endOfFlags:])))
+	return line.String()
+}
+
+// ShellLine joins words into a shell command, quoting them where necessary.
+func ShellLine(words []string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = ShellWord(word)
+	}
+	return strings.Join(quoted, " ")
+}

@@ -1,0 +1,24 @@
+package text
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestCommandRunsInShell(t *testing.T) {
+	if _, err := exec.LookPath("sh"); err != nil {
+		t.Skip("sh is not installed")
+	}
+	builder := CommandBuilder{RedisURL: "redis://db?a=1&b=2", Flags: []string{"--prefix", ""}, PasswordVariables: []string{"TEST_PASSWORD"}}
+	script := `lockkeeper() { printf '%s|' "$TEST_PASSWORD" "$@"; }; ` + builder.Line("show", "--", "-it's $x")
+
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", "TEST_PASSWORD='a b'; "+script).CombinedOutput()
+	if want := "a b|show|--redis|redis://db?a=1&b=2|--prefix||--|-it's $x|"; err != nil || string(out) != want {
+		t.Errorf("got %q, %v; want %q", out, err, want)
+	}
+	out, err = exec.CommandContext(t.Context(), "sh", "-c", script).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "TEST_PASSWORD") {
+		t.Errorf("without the password: got %q, %v; want an error that names the variable", out, err)
+	}
+}
