@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // If the worker finds the changes of a mapping by itself, a key has no mark between its change and the next scan or report.
@@ -248,25 +248,4 @@ func (v *verifier) readDigestsOfPages(ctx context.Context, keys []string) ([]str
 		return nil
 	})
 	return lists.Map(keys, func(key string) string { return digests[key] }), err
-}
-
-// withoutComingDeletes leaves out the rows whose keys have gone without a mark, if a worker is about to delete them and
-// the application is writing. An operator who asks for deletes does not want to wait for that.
-func (v *verifier) withoutComingDeletes(ctx context.Context, orphans []batch.Row) (others []batch.Row, err error) {
-	if len(orphans) == 0 || !v.isScanned() || v.route.DeletableShare() == 0 || v.o.Deletes > 0 {
-		return orphans, nil
-	}
-	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, lists.Map(orphans, func(row batch.Row) string { return row.Mark.Key }))
-	for i, digest := range digests {
-		if digest == "" {
-			others = append(others, orphans[i])
-		}
-	}
-	if err != nil || len(others) == len(orphans) {
-		return others, err
-	}
-	if isLive, err := v.isLive(ctx); isLive || err != nil {
-		return others, err
-	}
-	return orphans, nil
 }

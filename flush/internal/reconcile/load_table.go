@@ -1,15 +1,12 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -96,165 +93,6 @@ func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
 		return t.resolve(ctx, units, replace)
 	})
 	return t.result, err
-}
-
-// WhyUnloadable returns why the settings of a mapping rule out a load, or "". The load may find other reasons in the data.
-func WhyUnloadable(all route.Routes, r *route.Route) string {
-	if why := whyNotSoleWriter(all, r, func(*route.Route) bool { return false }); why != "" {
-		return why
-	}
-	if refusal := r.Mapper.CheckEncoding(); refusal != nil {
-		return refusal.Error()
-	}
-	return ""
-}
-
-// findRefusal sets the refusal of a mapping whose keys do not follow from its rows.
-func (t *tableLoader) findRefusal(ctx context.Context) error {
-	r := t.route
-	t.result.Refusal = WhyUnloadable(t.Job.Routes, r)
-	if t.result.Refusal != "" {
-		return nil
-	}
-	if err := t.checkCarriers(ctx); err != nil || t.result.Refusal != "" || r.Mapper.ExactKey {
-		return err
-	}
-	return t.checkNames(ctx)
-}
-
-// checkCarriers sets the refusal for a field such as data.sku, if a worker has met it as a path into JSON.
-func (t *tableLoader) checkCarriers(ctx context.Context) error {
-	refusal := t.route.Mapper.CheckCarriers()
-	if refusal == nil {
-		return nil
-	}
-	isPath, err := t.Sink.Tables.HasOpenedFields(ctx, t.Sink.DB, t.route.Table)
-	if err != nil {
-		return err
-	}
-	if isPath {
-		t.result.Refusal = refusal.Error()
-		return nil
-	}
-	checkpoint, err := t.Sink.Tables.ReadCheckpoint(ctx, t.Sink.DB, t.Job.Name)
-	if err == nil && checkpoint.Commit == 0 { // earlier releases know only such names, and their jobs must still load
-		t.Job.WarnOnce(t.route.Name, "the load takes a field with a point for a name of its own, and not for a path into JSON", "table", t.route.Name)
-	}
-	return err
-}
-
-// checkNames sets the refusal if Redis has an entry under another name than the load would give it, such as 07 for 7.
-// The application would not find the loaded values, and would go on to replace them.
-func (t *tableLoader) checkNames(ctx context.Context) error {
-	j, r := t.Job, t.route
-	return unlessEnough(j.WalkKeys(ctx, r.Family[:1], func(_ int, keys []string, _ float64) error {
-		return t.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
-			for _, row := range v.rowsOf(r) {
-				if it := r.Mapper.Encode(row.Cells); it.Key != row.Mark.Key || it.Name != row.ItemName() {
-					t.result.Refusal = fmt.Sprintf("the application writes %q, and a load would name that entry %q",
-						ledger.ParkedName(row.Mark.Key, row.ItemName()), ledger.ParkedName(it.Key, it.Name))
-					return errEnough
-				}
-			}
-			return t.renewLease(ctx)
-		})
-	}))
-}
-
-// encodePage returns the units for a page of rows. It counts those that it leaves out.
-func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
-	r := t.route
-	t.result.Rows += len(page)
-	for len(page) > 0 {
-		parent, n := page[0][:r.Table.Parent], 1
-		for r.Mapper.ExactKey && n < len(page) && rows.CompareKeys(parent, page[n]) == 0 {
-			n++
-		}
-		u := &unit{key: batch.Key{Mark: ledger.Mark{Key: r.Mapper.KeyName(parent)}}, stored: page[:n]}
-		page = page[n:]
-		if r.Mapper.ExactKey {
-			u.key.Parent = parent
-		} else {
-			u.item = r.Mapper.Encode(u.stored[0])
-		}
-		switch {
-		case u.item != nil && t.isForeign(u.stored[0]):
-			t.result.Skipped++
-		case slices.ContainsFunc(parent, isUnreadable): // the database may take it for the same as a readable one
-			u.key.Key = r.Mapper.Keys.Text
-			t.refuse(u, "", fmt.Sprintf("the primary key %v does not have the types of the mapping, or their format: map it as text", parent))
-		case !t.leadsToRows(u):
-			t.result.Skipped++
-		default:
-			if bad := t.encodeUnit(u); bad != nil {
-				t.refuse(u, bad.Column, bad.Reason)
-			} else {
-				units = append(units, u)
-			}
-		}
-	}
-	return units
-}
-
-// isForeign reports whether the mapping can't have written a row, or has written no value to it.
-func (t *tableLoader) isForeign(stored []any) bool {
-	m := t.route.Mapper
-	return !m.HasConstantsOf(stored) || (!m.HasValue(stored) && !t.route.DeletesEntries)
-}
-
-// leadsToRows reports whether a worker would write a key or item of this name to the unit's rows.
-func (t *tableLoader) leadsToRows(u *unit) bool {
-	r := t.route
-	owner, parts := t.Job.Routes.Match(u.key.Key)
-	if owner != r.Family[0] {
-		return false
-	}
-	if u.item != nil {
-		return r.WriterOf(u.item.Name) == r
-	}
-	parent, bad := r.Mapper.ParentKey(parts)
-	return bad == nil && rows.CompareKeys(parent, u.key.Parent) == 0
-}
-
-// encodeUnit sets the value of an exact key, and checks that flushing the unit would change no row.
-func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
-	for _, row := range u.stored {
-		t.route.Mapper.RespellWhole(row)
-		if i := slices.IndexFunc(row, isUnreadable); i >= 0 {
-			return &rows.BadValue{Column: t.route.Mapper.Column(i).Name,
-				Reason: "the type in the mapping has no value " + row[i].(dialect.Unreadable).Text + ": correct the row, or give the mapping the type of the column"}
-		}
-	}
-	flushed, noun := &t.scratch, "entry"
-	flushed.Rows, flushed.Parks, flushed.SimilarFields = flushed.Rows[:0], nil, nil
-	if u.item != nil {
-		flushed.AddItem(t.route, u.key, u.item, "")
-	} else {
-		var err error
-		u.value, err = t.route.Mapper.EncodeValue(u.stored)
-		if err != nil {
-			return &rows.BadValue{Reason: err.Error()}
-		}
-		if !u.value.Exists() {
-			return nil
-		}
-		noun = "key"
-		flushed.AddValue(t.route, u.key, &u.value)
-	}
-	if len(flushed.Parks) > 0 {
-		return &rows.BadValue{Column: flushed.Parks[0].Column, Reason: flushed.Parks[0].Reason}
-	}
-	if changes := compareRows(&flushed.Rows[0], u.stored, asInRedis); changes != nil {
-		d := changes[0]
-		return &rows.BadValue{Column: d.Column, Reason: fmt.Sprintf("a flush of the loaded %s would change %s to %s", noun, d.Database, d.Redis)}
-	}
-	return nil
-}
-
-// refuse counts a unit that can't be loaded.
-func (t *tableLoader) refuse(u *unit, column, reason string) {
-	t.result.Unloadable++
-	t.note(Difference{Key: u.key.Key, Entry: cmp.Or(u.item, &rows.Item{}).Name, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason})
 }
 
 func (t *tableLoader) note(d Difference) {

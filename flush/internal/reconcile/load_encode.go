@@ -1,0 +1,108 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// encodePage returns the units for a page of rows. It counts those that it leaves out.
+func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
+	r := t.route
+	t.result.Rows += len(page)
+	for len(page) > 0 {
+		parent, n := page[0][:r.Table.Parent], 1
+		for r.Mapper.ExactKey && n < len(page) && rows.CompareKeys(parent, page[n]) == 0 {
+			n++
+		}
+		u := &unit{key: batch.Key{Mark: ledger.Mark{Key: r.Mapper.KeyName(parent)}}, stored: page[:n]}
+		page = page[n:]
+		if r.Mapper.ExactKey {
+			u.key.Parent = parent
+		} else {
+			u.item = r.Mapper.Encode(u.stored[0])
+		}
+		switch {
+		case u.item != nil && t.isForeign(u.stored[0]):
+			t.result.Skipped++
+		case slices.ContainsFunc(parent, isUnreadable): // the database may take it for the same as a readable one
+			u.key.Key = r.Mapper.Keys.Text
+			t.refuse(u, "", fmt.Sprintf("the primary key %v does not have the types of the mapping, or their format: map it as text", parent))
+		case !t.leadsToRows(u):
+			t.result.Skipped++
+		default:
+			if bad := t.encodeUnit(u); bad != nil {
+				t.refuse(u, bad.Column, bad.Reason)
+			} else {
+				units = append(units, u)
+			}
+		}
+	}
+	return units
+}
+
+// isForeign reports whether the mapping can't have written a row, or has written no value to it.
+func (t *tableLoader) isForeign(stored []any) bool {
+	m := t.route.Mapper
+	return !m.HasConstantsOf(stored) || (!m.HasValue(stored) && !t.route.DeletesEntries)
+}
+
+// leadsToRows reports whether a worker would write a key or item of this name to the unit's rows.
+func (t *tableLoader) leadsToRows(u *unit) bool {
+	r := t.route
+	owner, parts := t.Job.Routes.Match(u.key.Key)
+	if owner != r.Family[0] {
+		return false
+	}
+	if u.item != nil {
+		return r.WriterOf(u.item.Name) == r
+	}
+	parent, bad := r.Mapper.ParentKey(parts)
+	return bad == nil && rows.CompareKeys(parent, u.key.Parent) == 0
+}
+
+// encodeUnit sets the value of an exact key, and checks that flushing the unit would change no row.
+func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
+	for _, row := range u.stored {
+		t.route.Mapper.RespellWhole(row)
+		if i := slices.IndexFunc(row, isUnreadable); i >= 0 {
+			return &rows.BadValue{Column: t.route.Mapper.Column(i).Name,
+				Reason: "the type in the mapping has no value " + row[i].(dialect.Unreadable).Text + ": correct the row, or give the mapping the type of the column"}
+		}
+	}
+	flushed, noun := &t.scratch, "entry"
+	flushed.Rows, flushed.Parks, flushed.SimilarFields = flushed.Rows[:0], nil, nil
+	if u.item != nil {
+		flushed.AddItem(t.route, u.key, u.item, "")
+	} else {
+		var err error
+		u.value, err = t.route.Mapper.EncodeValue(u.stored)
+		if err != nil {
+			return &rows.BadValue{Reason: err.Error()}
+		}
+		if !u.value.Exists() {
+			return nil
+		}
+		noun = "key"
+		flushed.AddValue(t.route, u.key, &u.value)
+	}
+	if len(flushed.Parks) > 0 {
+		return &rows.BadValue{Column: flushed.Parks[0].Column, Reason: flushed.Parks[0].Reason}
+	}
+	if changes := compareRows(&flushed.Rows[0], u.stored, asInRedis); changes != nil {
+		d := changes[0]
+		return &rows.BadValue{Column: d.Column, Reason: fmt.Sprintf("a flush of the loaded %s would change %s to %s", noun, d.Database, d.Redis)}
+	}
+	return nil
+}
+
+// refuse counts a unit that can't be loaded.
+func (t *tableLoader) refuse(u *unit, column, reason string) {
+	t.result.Unloadable++
+	t.note(Difference{Key: u.key.Key, Entry: cmp.Or(u.item, &rows.Item{}).Name, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason})
+}

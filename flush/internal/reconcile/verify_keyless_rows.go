@@ -1,0 +1,128 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+)
+
+// findOrphans looks for rows whose key no longer exists.
+func (v *verifier) findOrphans(ctx context.Context, progress func(share float64)) error {
+	err := v.eachParentPage(ctx, v.route, func(keys [][]any) error {
+		v.found.Rows += len(keys)
+		// The number of rows is not known before; most rows have a key.
+		defer progress(0.5 + 0.5*min(0.99, float64(v.found.Rows)/float64(max(1, v.found.Keys))))
+		return v.checkRows(ctx, keys)
+	})
+	if err != nil {
+		return err
+	}
+	progress(1)
+	return v.deleteOrphans(ctx)
+}
+
+// checkRows notes the rows of these primary keys that have no key on Redis.
+func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
+	var rows []batch.Row
+	for _, key := range keys {
+		if !v.route.Mapper.HasConstantsOf(key) { // another mapping may have it
+			continue
+		}
+		if slices.ContainsFunc(key, isUnreadable) {
+			v.found.Orphans++ // no key can have this row
+			v.note(Difference{Key: fmt.Sprint(key), Table: v.route.Name, Redis: "no key", Database: "a row"})
+			continue
+		}
+		rows = append(rows, batch.Row{Route: v.route, Cells: key, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(key)}})
+	}
+	// Look twice: a key may be deleted after its row was read, and then its row goes too.
+	for _, keep := range []func(context.Context, []batch.Row) ([]batch.Row, error){v.withoutKey, v.withRow, v.withoutComingDeletes, v.withoutKey, v.withRow} {
+		var err error
+		rows, err = keep(ctx, rows)
+		if err != nil {
+			return err
+		}
+	}
+	for i := range rows {
+		name := rows[i].Mark.Key
+		v.found.Orphans++
+		v.note(Difference{Key: name, Table: v.route.Name, Redis: "no key", Database: "a row"})
+		if r, _ := v.Job.Routes.Match(name); r == v.route.Family[0] { // otherwise its delete would delete another row
+			v.gone = append(v.gone, name)
+		}
+	}
+	return nil
+}
+
+// withoutKey returns the rows whose keys neither exist nor are marked.
+func (v *verifier) withoutKey(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
+	names := lists.Map(rows, func(row batch.Row) string { return row.Mark.Key })
+	states, err := v.keyStates(ctx, names)
+	var missing []batch.Row
+	for i, state := range states {
+		if !state.Exists && !state.Marked {
+			missing = append(missing, rows[i])
+		}
+	}
+	return missing, err
+}
+
+// withRow returns the rows that the database has.
+func (v *verifier) withRow(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
+	var still []batch.Row
+	err := v.eachStored(ctx, v.route.KeysOnly, rows, func(row *batch.Row, stored [][]any) {
+		if len(stored) > 0 {
+			still = append(still, *row)
+		}
+	})
+	return still, err
+}
+
+// withoutComingDeletes leaves out the rows whose keys have gone without a mark, if a worker is about to delete them and
+// the application is writing. An operator who asks for deletes does not want to wait for that.
+func (v *verifier) withoutComingDeletes(ctx context.Context, orphans []batch.Row) (others []batch.Row, err error) {
+	if len(orphans) == 0 || !v.isScanned() || v.route.DeletableShare() == 0 || v.o.Deletes > 0 {
+		return orphans, nil
+	}
+	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, lists.Map(orphans, func(row batch.Row) string { return row.Mark.Key }))
+	for i, digest := range digests {
+		if digest == "" {
+			others = append(others, orphans[i])
+		}
+	}
+	if err != nil || len(others) == len(orphans) {
+		return others, err
+	}
+	if isLive, err := v.isLive(ctx); isLive || err != nil {
+		return others, err
+	}
+	return orphans, nil
+}
+
+// deleteOrphans marks rows without a key as deleted, if the options allow it, and if there are
+// not too many.
+func (v *verifier) deleteOrphans(ctx context.Context) error {
+	if v.o.Deletes == 0 || len(v.gone) == 0 {
+		return nil
+	}
+	if float64(len(v.gone)) > v.o.Deletes*float64(v.found.Rows) {
+		v.found.TooMany = true
+		return nil
+	}
+	for chunk := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(v.gone))), source.MaxKeys) {
+		n, err := v.Job.Ledger.MarkDeleted(ctx, v.route.Family[0].Name, chunk)
+		v.found.Deleted += n
+		if err != nil {
+			return err
+		}
+		changed := len(chunk) - n // these have got a mark or a new value since they were compared
+		v.found.Orphans -= changed
+		v.found.Pending += changed
+	}
+	return nil
+}
