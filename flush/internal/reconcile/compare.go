@@ -42,9 +42,9 @@ func compareRows(row *batch.Row, stored [][]any, expect expectation) (list []Dif
 		}
 	}
 	pairs, surplus := r.Mapper.PairRows(wanted, stored)
-	isReplaced := findReplaced(r, wanted)
+	replaced := findReplaced(r, wanted)
 	for i, cells := range wanted {
-		if isReplaced[i] {
+		if replaced[i] {
 			continue
 		}
 		if pairs[i] == nil {
@@ -68,15 +68,15 @@ func findReplaced(r *route.Route, wanted [][]any) map[int]bool {
 	if !r.HasPath {
 		return nil
 	}
-	isReplaced, last := make(map[int]bool), make(map[string]int)
+	replaced, last := make(map[int]bool), make(map[string]int)
 	for i, cells := range wanted {
 		id := rowID(r.Table, cells)
-		if earlier, isKnown := last[id]; isKnown {
-			isReplaced[earlier] = true
+		if earlier, known := last[id]; known {
+			replaced[earlier] = true
 		}
 		last[id] = i
 	}
-	return isReplaced
+	return replaced
 }
 
 // describeParking describes a key or entry whose value can't become a row.

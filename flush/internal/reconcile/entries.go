@@ -23,11 +23,11 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 		entries = append(entries, v.rowsOf(r)...)
 		seen += len(v.Rows) + len(v.Parks) + len(v.ignored)
 		if len(entries) >= sampleEntries || seen >= 10*sampleEntries {
-			return errEnough
+			return errStopWalk
 		}
 		return nil
 	})
-	return entries, unlessEnough(err)
+	return entries, ignoreStop(err)
 }
 
 // readWithOtherFields is ReadEntries for hashes whose fields are taken. Their items also have the fields that a take would leave.

@@ -23,7 +23,7 @@ import (
 type finding struct {
 	differ, unreadable int
 	differences        []Difference // some of them
-	firstEntry         string       // see mismatch
+	firstEntry         string       // see keyMismatch
 }
 
 // findings has the findings by their keys.
@@ -37,55 +37,55 @@ func (v *verifier) addFinding(key string, list ...Difference) *finding {
 		v.findings[key] = &finding{}
 	}
 	f := v.findings[key]
-	f.differences = append(f.differences, list[:min(len(list), v.o.Differences-len(f.differences))]...)
+	f.differences = append(f.differences, list[:min(len(list), v.opts.Differences-len(f.differences))]...)
 	return f
 }
 
 // compare compares keys with their rows, counts the results, and repairs what differs.
 func (v *verifier) compare(ctx context.Context, keys []string) error {
-	lasting, err := v.findLasting(ctx, keys)
+	persistent, err := v.findPersistent(ctx, keys)
 	if err != nil {
 		return err
 	}
 	for _, key := range v.findings.keys() {
 		f := v.findings[key]
-		if lasting[key] == nil {
-			v.found.Pending += f.differ + f.unreadable
+		if persistent[key] == nil {
+			v.result.Pending += f.differ + f.unreadable
 			continue
 		}
-		v.found.Differ += f.differ
-		v.found.Unreadable += f.unreadable
-		v.note(f.differences...)
+		v.result.Differ += f.differ
+		v.result.Unreadable += f.unreadable
+		v.addDifferences(f.differences...)
 	}
-	if !v.o.Repair {
+	if !v.opts.Repair {
 		return nil
 	}
-	return v.repair(ctx, lasting)
+	return v.repair(ctx, persistent)
 }
 
 // repair marks the keys of all findings, so that none waits for a scan. The worker parks an unreadable one with the reason.
-func (v *verifier) repair(ctx context.Context, lasting findings) error {
+func (v *verifier) repair(ctx context.Context, persistent findings) error {
 	records := v.Job.Ledger
 	var starts []ledger.Position
-	for key, f := range lasting {
+	for key, f := range persistent {
 		if f.firstEntry != "" {
 			starts = append(starts, ledger.Position{Stream: key, ID: f.firstEntry})
 		}
 	}
 	err := records.RewindStreams(ctx, starts...)
-	if err == nil && v.route.IsPaged && len(lasting) > 0 {
+	if err == nil && v.route.IsPaged && len(persistent) > 0 {
 		err = records.RequestRewrite(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	marked, err := records.MarkChanged(ctx, v.findings.keys())
-	v.found.Repaired += marked
+	v.result.Repaired += marked
 	return err
 }
 
-// findLasting sets the findings of some keys, and returns those that are not due to changes on their way.
-func (v *verifier) findLasting(ctx context.Context, keys []string) (findings, error) {
+// findPersistent sets the findings of some keys, and returns those that are not due to changes on their way.
+func (v *verifier) findPersistent(ctx context.Context, keys []string) (findings, error) {
 	v.findings = make(findings)
 	if err := v.findDifferences(ctx, keys); err != nil || len(v.findings) == 0 || !v.isScanned() {
 		return v.findings, err
@@ -94,10 +94,10 @@ func (v *verifier) findLasting(ctx context.Context, keys []string) (findings, er
 	if err != nil || len(wrong) == len(v.findings) {
 		return wrong, err
 	}
-	if isLive, err := v.isLive(ctx); isLive || err != nil {
+	if isBeingWritten, err := v.isBeingWritten(ctx); isBeingWritten || err != nil {
 		return wrong, err
 	}
-	return v.findAgain(ctx, v.findings.keys())
+	return v.compareAgain(ctx, v.findings.keys())
 }
 
 // findWrongRows returns the findings of the keys that differ between two moments in which they have the value that was last flushed.
@@ -106,7 +106,7 @@ func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, 
 	if err != nil || len(before) == 0 {
 		return nil, err
 	}
-	wrong, err := v.findAgain(ctx, slices.Sorted(maps.Keys(before)))
+	wrong, err := v.compareAgain(ctx, slices.Sorted(maps.Keys(before)))
 	if err != nil {
 		return nil, err
 	}
@@ -115,9 +115,9 @@ func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, 
 	return wrong, err
 }
 
-// findAgain compares keys once more, and counts nothing.
-func (v *verifier) findAgain(ctx context.Context, keys []string) (findings, error) {
-	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, found: &Verified{}, findings: make(findings)}
+// compareAgain compares keys once more, and counts nothing.
+func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, error) {
+	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, result: &Verified{}, findings: make(findings)}
 	return again.findings, again.findDifferences(ctx, keys)
 }
 
@@ -132,26 +132,26 @@ const (
 
 // A mapping is quiet if so many of its keys stay the same for so long.
 const (
-	watchedKeys = 100_000
-	watchTime   = 2 * time.Second
-	watchRest   = 100 * time.Millisecond
+	watchedKeys   = 100_000
+	watchTime     = 2 * time.Second
+	watchInterval = 100 * time.Millisecond
 )
 
-// isLive reports whether a change that no worker has seen may have come after the start of the comparison. With Follow
-// it has, because a worker learns of each at once. Otherwise isLive watches the keys, once.
-func (v *verifier) isLive(ctx context.Context) (bool, error) {
+// isBeingWritten reports whether a change that no worker has seen may have come after the start of the comparison. With Follow
+// it has, because a worker learns of each at once. Otherwise isBeingWritten watches the keys, once.
+func (v *verifier) isBeingWritten(ctx context.Context) (bool, error) {
 	if v.route.Family[0].Follow || v.activity != unwatched {
 		return v.activity != quiet, nil
 	}
-	first, err := v.sumUpKeys(ctx)
+	first, err := v.checksumKeys(ctx)
 	last := first
 	for began := time.Now(); err == nil && last == first && time.Since(began) < watchTime; {
 		select {
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
-		case <-time.After(watchRest):
+		case <-time.After(watchInterval):
 		}
-		last, err = v.sumUpKeys(ctx)
+		last, err = v.checksumKeys(ctx)
 	}
 	v.activity = quiet
 	if last != first {
@@ -160,37 +160,37 @@ func (v *verifier) isLive(ctx context.Context) (bool, error) {
 	return v.activity == live, err
 }
 
-// sumUpKeys returns a number that changes with the keys of the findings, and with the first watchedKeys of the mapping.
-func (v *verifier) sumUpKeys(ctx context.Context) (sum uint64, err error) {
+// checksumKeys returns a number that changes with the keys of the findings, and with the first watchedKeys of the mapping.
+func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
 	seen := 0
 	add := func(_ int, keys []string, _ float64) error {
 		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
-		present, err := v.readPresent(ctx, keys)
+		present, err := v.computeDigests(ctx, keys)
 		for i := range present {
 			sum += maphash.Comparable(mismatchSeed, [2]string{keys[i], present[i]})
 		}
 		seen += len(keys)
 		if err == nil && seen >= watchedKeys {
-			return errEnough
+			return errStopWalk
 		}
 		return err
 	}
 	if err := add(0, v.findings.keys(), 0); err != nil {
-		return sum, unlessEnough(err)
+		return sum, ignoreStop(err)
 	}
 	err = v.Job.WalkKeys(ctx, v.route.Family[:1], add)
-	return sum, unlessEnough(err)
+	return sum, ignoreStop(err)
 }
 
 // isScanned reports whether a worker will find a key of the mapping that has changed without a mark.
 func (v *verifier) isScanned() bool {
 	reader := v.route.Family[0]
-	return reader.IsSearched && slices.Contains(v.o.Scanned, reader.Name)
+	return reader.IsSearched && slices.Contains(v.opts.Scanned, reader.Name)
 }
 
 // readFlushed returns those of the keys that have not changed since they were flushed, with their digests or cursors.
 func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]string, error) {
-	present, err := v.readPresent(ctx, keys)
+	present, err := v.computeDigests(ctx, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -209,14 +209,14 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 	return flushed, err
 }
 
-// readPresent returns the digest that a scan would give each key, or for a stream its last ID. It is "" for a missing key.
-func (v *verifier) readPresent(ctx context.Context, keys []string) (digests []string, err error) {
+// computeDigests returns the digest that a scan would give each key, or for a stream its last ID. It is "" for a missing key.
+func (v *verifier) computeDigests(ctx context.Context, keys []string) (digests []string, err error) {
 	r := v.route.Family[0]
 	if r.Mapper.Type == rows.Stream {
 		return v.Job.Ledger.ReadStreamEnds(ctx, keys)
 	}
 	if r.IsPaged {
-		return v.readDigestsOfPages(ctx, keys)
+		return v.computePagedDigests(ctx, keys)
 	}
 	for len(digests) < len(keys) {
 		unread := keys[len(digests):]
@@ -234,7 +234,7 @@ func (v *verifier) readPresent(ctx context.Context, keys []string) (digests []st
 	return digests, nil
 }
 
-func (v *verifier) readDigestsOfPages(ctx context.Context, keys []string) ([]string, error) {
+func (v *verifier) computePagedDigests(ctx context.Context, keys []string) ([]string, error) {
 	mapper, sums, digests := v.route.Mapper, make(map[string]rows.ItemDigest), make(map[string]string)
 	err := v.Job.Redis.WalkPages(ctx, mapper.Type, keys, func(pages []source.ItemPage) error {
 		for _, p := range pages {

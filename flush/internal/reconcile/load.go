@@ -49,29 +49,29 @@ type LoadResult struct {
 // A loader stops the workers for one load, and ends the halt afterwards.
 type loader struct {
 	*Reconciler
-	o LoadOptions
+	opts LoadOptions
 
 	lease         *ledger.LoadLease // nil in a dry run
 	flushAllStats string            // see ledger.ReadFlushAllStats
-	isHalted      bool              // Redis has lost the job's data
-	hasGoneBack   bool              // it has older data, and not none
+	halted        bool              // Redis has lost the job's data
+	rolledBack    bool              // it has older data, and not none
 	loaded        []string          // the tables that earlier loads have completed since then
 	canaries      ledger.Canaries   // while a job with remote keys is halted
 }
 
 // Load fills Redis from the rows of some mappings.
-func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, o LoadOptions) (result LoadResult, err error) {
-	l := &loader{Reconciler: rc, o: o}
+func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOptions) (result LoadResult, err error) {
+	l := &loader{Reconciler: rc, opts: opts}
 	defer l.releaseWorkers(ctx)
 	if err := l.begin(ctx); err != nil {
 		return result, err
 	}
-	if l.isHalted {
-		if err := o.CheckWorkers(ctx); err != nil {
+	if l.halted {
+		if err := opts.CheckWorkers(ctx); err != nil {
 			return result, err
 		}
 	}
-	result.IsAfterLoss, result.HasGoneBack = l.isHalted, l.hasGoneBack
+	result.IsAfterLoss, result.HasGoneBack = l.halted, l.rolledBack
 	result.Tables, result.LeftOut = []Loaded{}, make(map[string]string)
 	for _, r := range routes {
 		if why := r.WhyNoLoad(); why != "" {
@@ -100,10 +100,10 @@ type Refill struct {
 
 // EndHaltIfRefilled ends the halt after a loss if every row has its key. All mappings have to be plain mirrors, whose
 // rows are copies of their keys. It stops the workers as a load does, which also notices a second loss.
-func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, o LoadOptions) (result Refill, err error) {
-	l := &loader{Reconciler: rc, o: o}
+func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (result Refill, err error) {
+	l := &loader{Reconciler: rc, opts: opts}
 	defer l.releaseWorkers(ctx)
-	if err := l.begin(ctx); err != nil || !l.isHalted {
+	if err := l.begin(ctx); err != nil || !l.halted {
 		return result, err
 	}
 	for _, r := range rc.Job.Routes.Filter((*route.Route).NeedsLoad) {
@@ -146,7 +146,7 @@ func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]a
 // findKeyAtRiskOfReplay returns a key of a mapping with take that has entries although Redis has lost its data, or "".
 // Such entries may come from a snapshot and be in the database already. If the halt ended, a worker would write them again.
 func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (key string, err error) {
-	if !l.isHalted || l.hasGoneBack { // after a rollback, the consumer knows whether entries are back
+	if !l.halted || l.rolledBack { // after a rollback, the consumer knows whether entries are back
 		return "", nil
 	}
 	c, err := l.Job.Ledger.ReadControl(ctx)
@@ -170,7 +170,7 @@ func (l *loader) begin(ctx context.Context) error {
 		return err
 	}
 	readControl := l.stopWorkers
-	if l.o.DryRun {
+	if l.opts.DryRun {
 		readControl = j.Ledger.ReadControl
 	}
 	c, err := readControl(ctx)
@@ -181,12 +181,12 @@ func (l *loader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.hasGoneBack, err = l.Guard.HasGoneBack(ctx, l.Database(), c)
+	l.rolledBack, err = l.Guard.HasGoneBack(ctx, l.Database(), c)
 	if err != nil {
 		return err
 	}
-	l.isHalted, l.loaded = c.IsHalted() || isLost || l.hasGoneBack, c.LoadedTables()
-	if !hasRemoteKeys || (!l.isHalted && !c.HasCanaries()) {
+	l.halted, l.loaded = c.IsHalted() || isLost || l.rolledBack, c.LoadedTables()
+	if !hasRemoteKeys || (!l.halted && !c.HasCanaries()) {
 		return nil
 	}
 	return l.findLostSlots(ctx, c)
@@ -209,7 +209,7 @@ func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) 
 	if err != nil {
 		return c, err
 	}
-	epoch, err := l.o.ClaimJob(ctx)
+	epoch, err := l.opts.ClaimJob(ctx)
 	if err != nil {
 		return c, err
 	}
@@ -230,7 +230,7 @@ func (l *loader) releaseWorkers(ctx context.Context) {
 }
 
 func (l *loader) renewLease(ctx context.Context) error {
-	if l.o.DryRun {
+	if l.opts.DryRun {
 		return nil
 	}
 	return l.lease.Renew(ctx)
@@ -253,12 +253,12 @@ func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error
 	}
 	isNewLoss := canaries.HasMissing()
 	if isNewLoss {
-		l.isHalted, l.loaded = true, nil
+		l.halted, l.loaded = true, nil
 	}
-	if l.isHalted {
+	if l.halted {
 		l.canaries = canaries
 	}
-	if !isNewLoss || l.o.DryRun {
+	if !isNewLoss || l.opts.DryRun {
 		return nil
 	}
 	if _, err := j.Ledger.HaltForCanary(ctx, c); err != nil {
@@ -274,7 +274,7 @@ func (l *loader) preferenceFor(key string) Prefer {
 	if l.canaries.IsKept(key) {
 		return PreferRedis
 	}
-	return l.o.Prefer
+	return l.opts.Prefer
 }
 
 // finish records the complete tables, and ends the halt if no other table is left and nothing would be taken.
@@ -285,17 +285,17 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 		}
 	}
 	for _, r := range l.Job.Routes {
-		if l.isHalted && r.NeedsLoad() && !slices.Contains(l.loaded, r.Name) {
+		if l.halted && r.NeedsLoad() && !slices.Contains(l.loaded, r.Name) {
 			result.Unloaded = append(result.Unloaded, r.Name)
 		}
 	}
-	ends := l.isHalted && result.Unloaded == nil && result.Untaken == ""
+	ends := l.halted && result.Unloaded == nil && result.Untaken == ""
 	var err error
 	switch {
-	case l.o.DryRun: // records nothing
+	case l.opts.DryRun: // records nothing
 	case ends:
 		err = l.endHalt(ctx)
-	case l.isHalted:
+	case l.halted:
 		err = l.lease.RecordLoaded(ctx, l.loaded)
 	default:
 		err = l.lease.Renew(ctx)
@@ -305,7 +305,7 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 }
 
 func (l *loader) endHalt(ctx context.Context) error {
-	if err := cmp.Or(l.lease.Renew(ctx), l.o.CheckWorkers(ctx)); err != nil {
+	if err := cmp.Or(l.lease.Renew(ctx), l.opts.CheckWorkers(ctx)); err != nil {
 		return err
 	}
 	if l.canaries != nil {

@@ -33,7 +33,7 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 		case slices.ContainsFunc(parent, isUnreadable): // the database may take it for the same as a readable one
 			u.key.Key = r.Mapper.Keys.Text
 			t.refuse(u, "", fmt.Sprintf("the primary key %v does not have the types of the mapping, or their format: map it as text", parent))
-		case !t.leadsToRows(u):
+		case !t.mapsBackToRows(u):
 			t.result.Skipped++
 		default:
 			if bad := t.encodeUnit(u); bad != nil {
@@ -52,8 +52,8 @@ func (t *tableLoader) isForeign(stored []any) bool {
 	return !m.HasConstantsOf(stored) || (!m.HasValue(stored) && !t.route.DeletesEntries)
 }
 
-// leadsToRows reports whether a worker would write a key or item of this name to the unit's rows.
-func (t *tableLoader) leadsToRows(u *unit) bool {
+// mapsBackToRows reports whether a worker would write a key or item of this name to the unit's rows.
+func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	r := t.route
 	owner, parts := t.Job.Routes.Match(u.key.Key)
 	if owner != r.Family[0] {
@@ -104,5 +104,5 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 // refuse counts a unit that can't be loaded.
 func (t *tableLoader) refuse(u *unit, column, reason string) {
 	t.result.Unloadable++
-	t.note(Difference{Key: u.key.Key, Entry: cmp.Or(u.item, &rows.Item{}).Name, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason})
+	t.addDifference(Difference{Key: u.key.Key, Entry: cmp.Or(u.item, &rows.Item{}).Name, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason})
 }

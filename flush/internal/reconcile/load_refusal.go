@@ -26,14 +26,14 @@ func (t *tableLoader) findRefusal(ctx context.Context) error {
 	if t.result.Refusal != "" {
 		return nil
 	}
-	if err := t.checkCarriers(ctx); err != nil || t.result.Refusal != "" || r.Mapper.ExactKey {
+	if err := t.checkDottedFields(ctx); err != nil || t.result.Refusal != "" || r.Mapper.ExactKey {
 		return err
 	}
 	return t.checkNames(ctx)
 }
 
-// checkCarriers sets the refusal for a field such as data.sku, if a worker has met it as a path into JSON.
-func (t *tableLoader) checkCarriers(ctx context.Context) error {
+// checkDottedFields sets the refusal for a field such as data.sku, if a worker has met it as a path into JSON.
+func (t *tableLoader) checkDottedFields(ctx context.Context) error {
 	refusal := t.route.Mapper.CheckCarriers()
 	if refusal == nil {
 		return nil
@@ -57,13 +57,13 @@ func (t *tableLoader) checkCarriers(ctx context.Context) error {
 // The application would not find the loaded values, and would go on to replace them.
 func (t *tableLoader) checkNames(ctx context.Context) error {
 	j, r := t.Job, t.route
-	return unlessEnough(j.WalkKeys(ctx, r.Family[:1], func(_ int, keys []string, _ float64) error {
+	return ignoreStop(j.WalkKeys(ctx, r.Family[:1], func(_ int, keys []string, _ float64) error {
 		return t.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
 			for _, row := range v.rowsOf(r) {
 				if it := r.Mapper.Encode(row.Cells); it.Key != row.Mark.Key || it.Name != row.ItemName() {
 					t.result.Refusal = fmt.Sprintf("the application writes %q, and a load would name that entry %q",
 						ledger.ParkedName(row.Mark.Key, row.ItemName()), ledger.ParkedName(it.Key, it.Name))
-					return errEnough
+					return errStopWalk
 				}
 			}
 			return t.renewLease(ctx)

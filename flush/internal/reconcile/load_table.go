@@ -50,9 +50,9 @@ type tableLoader struct {
 	result   Loaded
 	scratch  batch.Batch // for the rows that a flush would make of one unit
 
-	// These are for findChangesOnTheirWay.
-	verifier   *verifier
-	isOnItsWay map[string]bool
+	// These are for findPendingChanges.
+	verifier *verifier
+	pending  map[string]bool
 }
 
 // A unit is what a load writes in one step: an exact key with all its rows, or otherwise one item.
@@ -67,10 +67,10 @@ type unit struct {
 }
 
 func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
-	t := &tableLoader{loader: l, route: r, result: Loaded{Table: r.Name}, isOnItsWay: make(map[string]bool), restorer: &source.Restorer{
-		Redis: l.Job.Redis, Mapper: r.Mapper, TTL: l.o.Expire, DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
+	t := &tableLoader{loader: l, route: r, result: Loaded{Table: r.Name}, pending: make(map[string]bool), restorer: &source.Restorer{
+		Redis: l.Job.Redis, Mapper: r.Mapper, TTL: l.opts.Expire, DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
 	}}
-	t.verifier = &verifier{Reconciler: l.Reconciler, route: r, o: VerifyOptions{Scanned: l.o.Scanned}, expect: asInRedis, found: &Verified{}}
+	t.verifier = &verifier{Reconciler: l.Reconciler, route: r, opts: VerifyOptions{Scanned: l.opts.Scanned}, expect: asInRedis, result: &Verified{}}
 	if err := t.findRefusal(ctx); err != nil || t.result.Refusal != "" {
 		return t.result, err
 	}
@@ -79,7 +79,7 @@ func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
 		create, replace = t.createKeys, t.replaceKeys
 	}
 	err := l.eachRowPage(ctx, r, func(page [][]any) error {
-		defer func() { l.o.Progress(Progress{Table: r.Name, Done: t.result.Rows, Share: -1}) }()
+		defer func() { l.opts.Progress(Progress{Table: r.Name, Done: t.result.Rows, Share: -1}) }()
 		if err := l.renewLease(ctx); err != nil {
 			return err
 		}
@@ -90,12 +90,12 @@ func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
 		if err := create(ctx, units); err != nil {
 			return err
 		}
-		return t.resolve(ctx, units, replace)
+		return t.resolveConflicts(ctx, units, replace)
 	})
 	return t.result, err
 }
 
-func (t *tableLoader) note(d Difference) {
+func (t *tableLoader) addDifference(d Difference) {
 	if len(t.result.Differences) < maxLoadDifferences {
 		t.result.Differences = append(t.result.Differences, d)
 	}
@@ -127,7 +127,7 @@ func (t *tableLoader) compareExisting(ctx context.Context, e *existingRows) erro
 	for i, u := range e.units {
 		if list := compareRows(&e.Rows[i], u.stored, asInRedis); list != nil {
 			u.difference = &list[0]
-			if t.preferenceFor(u.key.Key) == t.o.Prefer {
+			if t.preferenceFor(u.key.Key) == t.opts.Prefer {
 				t.result.addNumbers(list)
 			}
 		} else {
@@ -137,31 +137,31 @@ func (t *tableLoader) compareExisting(ctx context.Context, e *existingRows) erro
 	return nil
 }
 
-// findChangesOnTheirWay notes the keys that differ only because the application has just changed them. If Redis has lost
+// findPendingChanges notes the keys that differ only because the application has just changed them. If Redis has lost
 // nothing and a worker flushes, they need no decision.
-func (t *tableLoader) findChangesOnTheirWay(ctx context.Context, units []*unit) error {
-	if t.isHalted || !t.o.IsFlushing || t.o.Prefer != "" {
+func (t *tableLoader) findPendingChanges(ctx context.Context, units []*unit) error {
+	if t.halted || !t.opts.IsFlushing || t.opts.Prefer != "" {
 		return nil
 	}
 	keys := slices.Compact(slices.Sorted(slices.Values(namesOf(slices.DeleteFunc(slices.Clone(units), func(u *unit) bool {
-		_, isKnown := t.isOnItsWay[u.key.Key]
-		return u.difference == nil || isKnown
+		_, known := t.pending[u.key.Key]
+		return u.difference == nil || known
 	})))))
 	for chunk := range slices.Chunk(keys, source.MaxKeys) {
-		lasting, err := t.verifier.findLasting(ctx, chunk)
+		persistent, err := t.verifier.findPersistent(ctx, chunk)
 		if err != nil {
 			return err
 		}
 		for _, key := range chunk {
-			t.isOnItsWay[key] = lasting[key] == nil
+			t.pending[key] = persistent[key] == nil
 		}
 	}
 	return nil
 }
 
-// resolve lets the preferred side count for the units that differ.
-func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(context.Context, []*unit) error) error {
-	if err := t.findChangesOnTheirWay(ctx, units); err != nil {
+// resolveConflicts lets the preferred side count for the units that differ.
+func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit, replace func(context.Context, []*unit) error) error {
+	if err := t.findPendingChanges(ctx, units); err != nil {
 		return err
 	}
 	var replaced []*unit
@@ -169,7 +169,7 @@ func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(c
 	var valueless []ledger.Digest // a scan must not take these keys for deleted ones
 	for _, u := range units {
 		switch side := t.preferenceFor(u.key.Key); {
-		case u.difference == nil && u.item == nil && !u.value.Exists() && t.isHalted && t.route.DeletableShare() > 0:
+		case u.difference == nil && u.item == nil && !u.value.Exists() && t.halted && t.route.DeletableShare() > 0:
 			valueless = append(valueless, ledger.Digest{Key: u.key.Key, Sum: ledger.SumForget})
 		case u.difference == nil:
 		case side == PreferDatabase:
@@ -181,14 +181,14 @@ func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(c
 		case side == PreferRedis:
 			t.result.Kept++
 			marks = append(marks, u.key.Key)
-		case t.isOnItsWay[u.key.Key]:
+		case t.pending[u.key.Key]:
 			t.result.Kept++
 		default:
 			t.result.Differ++
-			t.note(*u.difference)
+			t.addDifference(*u.difference)
 		}
 	}
-	if t.o.DryRun {
+	if t.opts.DryRun {
 		return nil
 	}
 	if _, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, valueless); err != nil {
@@ -210,7 +210,7 @@ func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
 	var create, unread []*unit
 	for i, u := range units {
 		u.isDeleted = deleted[i]
-		if u.isDeleted || !u.value.Exists() || t.o.DryRun {
+		if u.isDeleted || !u.value.Exists() || t.opts.DryRun {
 			unread = append(unread, u)
 		} else {
 			create = append(create, u)
@@ -234,7 +234,7 @@ func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
 				existing.assign(u)
 			case !u.value.Exists() && !u.isDeleted:
 				t.result.Skipped++
-			case t.o.DryRun && !u.isDeleted:
+			case t.opts.DryRun && !u.isDeleted:
 				t.result.Created++
 			default:
 				u.difference = &Difference{Key: u.key.Key, Table: t.route.Name, Redis: "deleted", Database: "a row"}
@@ -280,7 +280,7 @@ func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, replace bo
 // createItems creates the items that are missing, and reads the others.
 func (t *tableLoader) createItems(ctx context.Context, units []*unit) error {
 	mode := source.RefillMissing
-	if t.o.DryRun {
+	if t.opts.DryRun {
 		mode = source.RefillNone
 	}
 	found, err := t.restorer.Refill(ctx, itemsOf(units), mode)

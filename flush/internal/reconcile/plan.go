@@ -49,8 +49,8 @@ func (t *TablePlan) isBlocked() bool { return t.Problem != nil && t.DDL == "" }
 // maxLost limits TablePlan.Lost, because the names of fields may be ids.
 const maxLost = 200
 
-// noteLost adds the unmapped fields of some taken entries.
-func (t *TablePlan) noteLost(taken []batch.Row) {
+// addLostFields adds the unmapped fields of some taken entries.
+func (t *TablePlan) addLostFields(taken []batch.Row) {
 	for _, row := range taken {
 		for _, name := range row.Route.Mapper.ListUnmapped(row.Item) {
 			if len(t.Lost) < maxLost && !slices.Contains(t.Lost, name) {
@@ -73,7 +73,7 @@ type (
 // A planner makes a Plan.
 type planner struct {
 	*Reconciler
-	o       PlanOptions
+	opts    PlanOptions
 	control ledger.Control
 	plan    *Plan
 	tables  map[string]*TablePlan
@@ -85,14 +85,14 @@ type planner struct {
 }
 
 // Plan says what a pass would do now, and writes nothing. After an error it may return what it has so far.
-func (rc *Reconciler) Plan(ctx context.Context, o PlanOptions) (*Plan, error) {
+func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error) {
 	j := rc.Job
 	control, err := j.Ledger.ReadControl(ctx)
 	if err != nil {
 		return nil, err
 	}
 	p := &planner{
-		Reconciler: rc, o: o, control: control, plan: &Plan{Tables: make([]TablePlan, len(j.Routes))},
+		Reconciler: rc, opts: opts, control: control, plan: &Plan{Tables: make([]TablePlan, len(j.Routes))},
 		marked: make(map[*route.Route][]string),
 		tables: make(map[string]*TablePlan), seen: make(map[*route.Route]int), planned: make(map[string][]any),
 	}
@@ -171,7 +171,7 @@ func (p *planner) planListed(ctx context.Context, r *route.Route) error {
 	if r.Changed == "" || isWalked(r) {
 		return nil
 	}
-	return unlessEnough(p.Job.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
+	return ignoreStop(p.Job.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
 		states, err := p.Job.Ledger.KeyStates(ctx, listed.Keys)
 		if err != nil {
 			return err
@@ -182,11 +182,11 @@ func (p *planner) planListed(ctx context.Context, r *route.Route) error {
 				page.Marks = append(page.Marks, ledger.Mark{Key: key})
 			}
 		}
-		if p.o.Keys > 0 && p.plan.Keys >= p.o.Keys {
-			return errEnough
+		if p.opts.Keys > 0 && p.plan.Keys >= p.opts.Keys {
+			return errStopWalk
 		}
-		if p.o.Keys > 0 {
-			page.Marks = page.Marks[:min(len(page.Marks), p.o.Keys-p.plan.Keys)]
+		if p.opts.Keys > 0 {
+			page.Marks = page.Marks[:min(len(page.Marks), p.opts.Keys-p.plan.Keys)]
 		}
 		if err := p.planMarkedEntries(ctx, &page); err != nil {
 			return err
@@ -200,8 +200,8 @@ func (p *planner) planListed(ctx context.Context, r *route.Route) error {
 func (p *planner) planSet(ctx context.Context, set string, held *TablePlan) error {
 	for skip := 0; ; {
 		page, err := p.Job.Ledger.ReadPage(ctx, set, skip, p.Job.Batch)
-		if p.o.Keys > 0 {
-			page.Marks = page.Marks[:min(len(page.Marks), p.o.Keys-p.plan.Keys)]
+		if p.opts.Keys > 0 {
+			page.Marks = page.Marks[:min(len(page.Marks), p.opts.Keys-p.plan.Keys)]
 		}
 		if err != nil || len(page.Marks) == 0 {
 			return err
@@ -220,7 +220,7 @@ func (p *planner) planSet(ctx context.Context, set string, held *TablePlan) erro
 		if err := p.planPage(ctx, page); err != nil {
 			return err
 		}
-		p.o.Progress(Progress{Done: p.plan.Keys, Share: min(1, float64(p.plan.Keys)/float64(max(1, p.o.Marks)))})
+		p.opts.Progress(Progress{Done: p.plan.Keys, Share: min(1, float64(p.plan.Keys)/float64(max(1, p.opts.Marks)))})
 	}
 }
 
@@ -232,7 +232,7 @@ func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 			return err
 		}
 		p.plan.Keys += len(b.Marks)
-		p.countOthers(b)
+		p.countUnwritten(b)
 		if err := p.planRows(ctx, b.Rows); err != nil {
 			return err
 		}
@@ -241,8 +241,8 @@ func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 	return nil
 }
 
-// countOthers counts the keys without a row to write.
-func (p *planner) countOthers(b *batch.Batch) {
+// countUnwritten counts the keys without a row to write.
+func (p *planner) countUnwritten(b *batch.Batch) {
 	for _, park := range b.Parks {
 		p.countParking(park)
 		if park.Kind == ledger.TakenEntry && !p.tables[park.Table].isBlocked() {
@@ -262,7 +262,7 @@ func (p *planner) countParking(park batch.Parking) {
 	} else {
 		p.tables[park.Table].Park++
 	}
-	if len(p.plan.Parked) < p.o.Changes {
+	if len(p.plan.Parked) < p.opts.Changes {
 		p.plan.Parked = append(p.plan.Parked, park)
 	}
 }
@@ -300,29 +300,29 @@ func (p *planner) planMarkedEntries(ctx context.Context, page *ledger.Page) erro
 func (p *planner) planWalked(ctx context.Context) error {
 	all := p.Job.Routes
 	walked := all.Filter(isWalked).Readers()
-	o := job.WalkOptions{Restart: p.checkpoint(), Unmatched: route.NewUnmatchedKeys(all, all)}
+	opts := job.WalkOptions{Restart: p.checkpoint(), Unmatched: route.NewUnmatchedKeys(all, all)}
 	onlyCounts := !slices.ContainsFunc(walked, func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
 	visit := func(i int, keys []string, _ float64) error {
 		err := p.planKeys(ctx, walked[i], keys)
 		if err == nil && !slices.ContainsFunc(walked, func(r *route.Route) bool { return !p.tables[r.Name].HasMore }) {
-			return errEnough
+			return errStopWalk
 		}
 		return err
 	}
 	var err error
 	if onlyCounts {
 		err = p.Job.WalkKeys(ctx, walked, visit)
-		if err == nil && p.o.Keys == 0 {
-			_ = p.Job.WalkKeysWith(ctx, nil, job.WalkOptions{Unmatched: o.Unmatched}, nil) // such a plan needs no right to scan
+		if err == nil && p.opts.Keys == 0 {
+			_ = p.Job.WalkKeysWith(ctx, nil, job.WalkOptions{Unmatched: opts.Unmatched}, nil) // such a plan needs no right to scan
 			err = ctx.Err()
 		}
 	} else {
-		err = p.Job.WalkKeysWith(ctx, walked, o, visit)
+		err = p.Job.WalkKeysWith(ctx, walked, opts, visit)
 	}
 	for _, r := range all {
-		p.tables[r.Name].Unmatched = o.Unmatched.Of(r)
+		p.tables[r.Name].Unmatched = opts.Unmatched.Of(r)
 	}
-	return unlessEnough(err)
+	return ignoreStop(err)
 }
 
 // checkpoint returns a function that takes the plan back to its present state.
@@ -342,13 +342,13 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 	if p.tables[r.Name].HasMore {
 		return nil
 	}
-	return unlessEnough(p.eachPreview(ctx, r, keys, func(v *preview) error {
+	return ignoreStop(p.eachPreview(ctx, r, keys, func(v *preview) error {
 		v.Rows, v.Parks, v.ignored = v.Rows[:p.admit(r, len(v.Rows))], v.Parks[:p.admit(r, len(v.Parks))], v.ignored[:p.admit(r, len(v.ignored))]
-		p.countOthers(&v.Batch)
+		p.countUnwritten(&v.Batch)
 		for _, it := range v.ignored {
 			t := p.tables[it.Table]
 			t.Stay++
-			if len(t.Staying) < p.o.Changes {
+			if len(t.Staying) < p.opts.Changes {
 				t.Staying = append(t.Staying, Staying{Key: it.Mark.Key, Entry: it.Field, Reason: it.Reason})
 			}
 		}
@@ -361,9 +361,9 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 				return err
 			}
 		}
-		p.o.Progress(Progress{Done: p.plan.Keys + p.plan.Entries, Share: -1})
+		p.opts.Progress(Progress{Done: p.plan.Keys + p.plan.Entries, Share: -1})
 		if p.tables[r.Name].HasMore {
-			return errEnough
+			return errStopWalk
 		}
 		return nil
 	}))
@@ -371,7 +371,7 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 
 // admit returns how many of n more entries of a family the plan may look at, and counts them.
 func (p *planner) admit(r *route.Route, n int) int {
-	if room := p.o.Keys - p.seen[r]; p.o.Keys > 0 && n > room {
+	if room := p.opts.Keys - p.seen[r]; p.opts.Keys > 0 && n > room {
 		n = room
 		for _, member := range r.Family {
 			p.tables[member.Name].HasMore = true

@@ -22,7 +22,7 @@ func (p *planner) planRows(ctx context.Context, list []batch.Row) error {
 			t.Take += len(run)
 		}
 		if r.Take {
-			t.noteLost(run)
+			t.addLostFields(run)
 		}
 		if r.HasPath {
 			run = splitElements(run)
@@ -120,7 +120,7 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 		count = &t.Same
 	}
 	*count++
-	if do != "" && len(t.Changes) < p.o.Changes {
+	if do != "" && len(t.Changes) < p.opts.Changes {
 		t.Changes = append(t.Changes, describeChange(row, do, stored))
 	}
 	if do != "" && id != "" {

@@ -143,18 +143,18 @@ func (rc *Reconciler) FindUntaken(ctx context.Context, takers route.Routes) (key
 		return rc.eachPreview(ctx, takers[i], keys, func(v *preview) error {
 			if len(v.Rows) > 0 {
 				key = v.Rows[0].Mark.Key
-				return errEnough
+				return errStopWalk
 			}
 			for _, p := range v.Parks {
 				if p.Kind == ledger.TakenEntry { // a retry would write it
 					key = p.Mark.Key
-					return errEnough
+					return errStopWalk
 				}
 			}
 			return nil
 		})
 	})
-	return key, unlessEnough(err)
+	return key, ignoreStop(err)
 }
 
 // previewStream calls f for all entries of a stream, some at a time.
@@ -254,11 +254,11 @@ func (v *preview) rowsOf(r *route.Route) []batch.Row {
 	return slices.DeleteFunc(slices.Clone(v.Rows), func(row batch.Row) bool { return row.Route != r })
 }
 
-// errEnough ends a walk that has seen as many entries as were asked for.
-var errEnough = errors.New("enough entries")
+// errStopWalk ends a walk that has seen as many entries as were asked for.
+var errStopWalk = errors.New("enough entries")
 
-func unlessEnough(err error) error {
-	if errors.Is(err, errEnough) {
+func ignoreStop(err error) error {
+	if errors.Is(err, errStopWalk) {
 		return nil
 	}
 	return err

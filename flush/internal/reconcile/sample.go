@@ -29,7 +29,7 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning
 	rowsErr := rc.eachRowPage(ctx, r, func(page [][]any) error {
 		s.Rows = append(s.Rows, page...)
 		if len(s.Rows) >= sampleEntries {
-			return errEnough
+			return errStopWalk
 		}
 		return nil
 	})
@@ -39,7 +39,7 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning
 			s.Defaults = append(s.Defaults, c.Name)
 		}
 	}
-	return s, cmp.Or(entriesErr, unlessEnough(rowsErr), err)
+	return s, cmp.Or(entriesErr, ignoreStop(rowsErr), err)
 }
 
 // findMarkedKeys returns the keys of a mapping among the oldest marks, or none after an error.
@@ -58,9 +58,9 @@ func (rc *Reconciler) compareKeys(ctx context.Context, r *route.Route, keys []st
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	seen := 0
-	return unlessEnough(rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
+	return ignoreStop(rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
 		if seen >= sampleEntries {
-			return errEnough
+			return errStopWalk
 		}
 		list := v.rowsOf(r)
 		if r.HasPath {

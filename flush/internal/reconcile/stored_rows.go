@@ -80,7 +80,7 @@ func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, list
 	places := make(map[string]int) // a database may find a row only for the first of two equal keys
 	for i := range list {
 		for _, cells := range list[i].Set {
-			if _, isKnown := places[rowID(t, cells)]; !isKnown {
+			if _, known := places[rowID(t, cells)]; !known {
 				places[rowID(t, cells)] = len(wanted)
 				wanted = append(wanted, cells)
 			}

@@ -24,13 +24,13 @@ func (p *planner) planSurplus(ctx context.Context) error {
 			keys = slices.Concat(keys, known)
 		}
 		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
-		if p.o.Keys > 0 && len(keys) > p.o.Keys {
-			keys, t.HasMore = keys[:p.o.Keys], true
+		if p.opts.Keys > 0 && len(keys) > p.opts.Keys {
+			keys, t.HasMore = keys[:p.opts.Keys], true
 		}
 		shown := 0
 		err := batch.EachSurplus(ctx, p.Job, p.Sink, r, keys, func(deletes []batch.Row) {
 			t.Delete += len(deletes)
-			for _, row := range deletes[:min(len(deletes), p.o.Changes-shown)] { // they matter more than the other changes
+			for _, row := range deletes[:min(len(deletes), p.opts.Changes-shown)] { // they matter more than the other changes
 				t.Changes = slices.Insert(t.Changes, shown, Change{Key: row.Mark.Key, Entry: row.ItemName(), Do: "delete", Row: row.DescribeKey()})
 				shown++
 			}
@@ -38,7 +38,7 @@ func (p *planner) planSurplus(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		t.Changes = t.Changes[:min(len(t.Changes), p.o.Changes)]
+		t.Changes = t.Changes[:min(len(t.Changes), p.opts.Changes)]
 	}
 	return nil
 }
@@ -97,9 +97,9 @@ func (v *verifier) selectSettledDeletes(ctx context.Context, deletes []batch.Row
 	for i := range deletes {
 		switch {
 		case isParked[names[i]]:
-			v.found.Parked++
+			v.result.Parked++
 		case states[i].Marked:
-			v.found.Pending++
+			v.result.Pending++
 		default:
 			settled = append(settled, deletes[i])
 		}

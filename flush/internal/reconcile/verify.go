@@ -37,10 +37,10 @@ type Verified struct {
 // A verifier verifies one mapping.
 type verifier struct {
 	*Reconciler
-	route *route.Route
-	o     VerifyOptions
-	found *Verified
-	gone  []string // keys of orphans
+	route  *route.Route
+	opts   VerifyOptions
+	result *Verified
+	gone   []string // keys of keyless
 
 	expect   expectation
 	findings findings // of the keys that are being compared
@@ -51,9 +51,9 @@ type verifier struct {
 }
 
 // Verify compares the keys of some mappings with their rows, while both may change.
-func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, o VerifyOptions) ([]Verified, error) {
-	if o.Repair {
-		if err := rc.checkRepair(ctx, routes, o.Deletes > 0); err != nil {
+func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, opts VerifyOptions) ([]Verified, error) {
+	if opts.Repair {
+		if err := rc.checkRepair(ctx, routes, opts.Deletes > 0); err != nil {
 			return nil, err
 		}
 	}
@@ -62,7 +62,7 @@ func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, o VerifyO
 	for i, r := range routes {
 		all[i] = Verified{Table: r.Name, KeepsRows: !r.OwnsRows && !r.DeletesEntries, NotCompared: whyNotComparable(rc.Job.Routes, r)}
 		if all[i].NotCompared == "" {
-			vs = append(vs, &verifier{Reconciler: rc, route: r, o: o, found: &all[i], expect: afterFlush})
+			vs = append(vs, &verifier{Reconciler: rc, route: r, opts: opts, result: &all[i], expect: afterFlush})
 		}
 	}
 	return all, rc.runVerifiers(ctx, vs)
@@ -87,7 +87,7 @@ func (rc *Reconciler) runVerifiers(ctx context.Context, vs []*verifier) error {
 	walked := route.Routes(lists.Map(vs, func(v *verifier) *route.Route { return v.route })).Readers()
 	restart := func() error {
 		for _, v := range vs {
-			*v.found = Verified{Table: v.found.Table, KeepsRows: v.found.KeepsRows, Repaired: v.found.Repaired}
+			*v.result = Verified{Table: v.result.Table, KeepsRows: v.result.KeepsRows, Repaired: v.result.Repaired}
 			v.sampled, v.seen = nil, 0
 		}
 		return nil
@@ -96,7 +96,7 @@ func (rc *Reconciler) runVerifiers(ctx context.Context, vs []*verifier) error {
 		for _, v := range vs {
 			switch {
 			case err != nil || v.route.Family[0] != walked[i]:
-			case v.o.Sample > 0:
+			case v.opts.Sample > 0:
 				v.sample(keys)
 			default:
 				v.progress(share / 2)
@@ -115,13 +115,13 @@ func (rc *Reconciler) runVerifiers(ctx context.Context, vs []*verifier) error {
 }
 
 func (v *verifier) progress(share float64) {
-	v.o.Progress(Progress{Table: v.route.Name, Done: v.found.Keys + v.found.Rows, Share: share})
+	v.opts.Progress(Progress{Table: v.route.Name, Done: v.result.Keys + v.result.Rows, Share: share})
 }
 
-// note keeps some of the differences.
-func (v *verifier) note(list ...Difference) {
-	room := max(0, v.o.Differences-len(v.found.Differences))
-	v.found.Differences = append(v.found.Differences, list[:min(room, len(list))]...)
+// addDifferences keeps some of the differences.
+func (v *verifier) addDifferences(list ...Difference) {
+	room := max(0, v.opts.Differences-len(v.result.Differences))
+	v.result.Differences = append(v.result.Differences, list[:min(room, len(list))]...)
 }
 
 // keyStates returns the states of keys. One that the application has listed as changed counts as marked.
@@ -144,7 +144,7 @@ func (v *verifier) keyStates(ctx context.Context, keys []string) (states []ledge
 func (v *verifier) sample(keys []string) {
 	for _, key := range keys {
 		v.seen++
-		if len(v.sampled) < v.o.Sample {
+		if len(v.sampled) < v.opts.Sample {
 			v.sampled = append(v.sampled, key)
 		} else if i := rand.IntN(v.seen); i < len(v.sampled) {
 			v.sampled[i] = key
@@ -158,12 +158,12 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 		if err := v.compare(ctx, chunk); err != nil {
 			return err
 		}
-		progress(min(1, float64(v.found.Keys)/float64(len(v.sampled))))
+		progress(min(1, float64(v.result.Keys)/float64(len(v.sampled))))
 	}
-	if v.o.Sample > 0 || v.found.KeepsRows || v.route.Mapper.Type == rows.Stream { // trimmed entries of a stream stay in the database
+	if v.opts.Sample > 0 || v.result.KeepsRows || v.route.Mapper.Type == rows.Stream { // trimmed entries of a stream stay in the database
 		return nil
 	}
-	return v.findOrphans(ctx, progress)
+	return v.findRowsWithoutKeys(ctx, progress)
 }
 
 // withoutDropped leaves out what a worker drops for lack of a parent row, and counts it.
@@ -182,7 +182,7 @@ func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept [
 		switch {
 		case len(complete) == len(row.TableRows()):
 		case len(complete) == 0:
-			v.found.Dropped++
+			v.result.Dropped++
 			continue
 		default:
 			row.Set = complete
@@ -195,8 +195,8 @@ func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept [
 // countSame counts a key or entry that has no difference.
 func (v *verifier) countSame(stored [][]any) {
 	if len(stored) == 0 && v.route.DropsNoRow {
-		v.found.Dropped++
+		v.result.Dropped++
 	} else {
-		v.found.Same++
+		v.result.Same++
 	}
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// findOrphans looks for rows whose key no longer exists.
-func (v *verifier) findOrphans(ctx context.Context, progress func(share float64)) error {
+// findRowsWithoutKeys looks for rows whose key no longer exists.
+func (v *verifier) findRowsWithoutKeys(ctx context.Context, progress func(share float64)) error {
 	err := v.eachParentPage(ctx, v.route, func(keys [][]any) error {
-		v.found.Rows += len(keys)
+		v.result.Rows += len(keys)
 		// The number of rows is not known before; most rows have a key.
-		defer progress(0.5 + 0.5*min(0.99, float64(v.found.Rows)/float64(max(1, v.found.Keys))))
+		defer progress(0.5 + 0.5*min(0.99, float64(v.result.Rows)/float64(max(1, v.result.Keys))))
 		return v.checkRows(ctx, keys)
 	})
 	if err != nil {
 		return err
 	}
 	progress(1)
-	return v.deleteOrphans(ctx)
+	return v.deleteRowsWithoutKeys(ctx)
 }
 
 // checkRows notes the rows of these primary keys that have no key on Redis.
@@ -34,14 +34,14 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 			continue
 		}
 		if slices.ContainsFunc(key, isUnreadable) {
-			v.found.Orphans++ // no key can have this row
-			v.note(Difference{Key: fmt.Sprint(key), Table: v.route.Name, Redis: "no key", Database: "a row"})
+			v.result.Orphans++ // no key can have this row
+			v.addDifferences(Difference{Key: fmt.Sprint(key), Table: v.route.Name, Redis: "no key", Database: "a row"})
 			continue
 		}
 		rows = append(rows, batch.Row{Route: v.route, Cells: key, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(key)}})
 	}
 	// Look twice: a key may be deleted after its row was read, and then its row goes too.
-	for _, keep := range []func(context.Context, []batch.Row) ([]batch.Row, error){v.withoutKey, v.withRow, v.withoutComingDeletes, v.withoutKey, v.withRow} {
+	for _, keep := range []func(context.Context, []batch.Row) ([]batch.Row, error){v.withoutKey, v.selectStored, v.withoutPendingDeletes, v.withoutKey, v.selectStored} {
 		var err error
 		rows, err = keep(ctx, rows)
 		if err != nil {
@@ -50,8 +50,8 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 	}
 	for i := range rows {
 		name := rows[i].Mark.Key
-		v.found.Orphans++
-		v.note(Difference{Key: name, Table: v.route.Name, Redis: "no key", Database: "a row"})
+		v.result.Orphans++
+		v.addDifferences(Difference{Key: name, Table: v.route.Name, Redis: "no key", Database: "a row"})
 		if r, _ := v.Job.Routes.Match(name); r == v.route.Family[0] { // otherwise its delete would delete another row
 			v.gone = append(v.gone, name)
 		}
@@ -72,8 +72,8 @@ func (v *verifier) withoutKey(ctx context.Context, rows []batch.Row) ([]batch.Ro
 	return missing, err
 }
 
-// withRow returns the rows that the database has.
-func (v *verifier) withRow(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
+// selectStored returns the rows that the database has.
+func (v *verifier) selectStored(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
 	var still []batch.Row
 	err := v.eachStored(ctx, v.route.KeysOnly, rows, func(row *batch.Row, stored [][]any) {
 		if len(stored) > 0 {
@@ -83,46 +83,46 @@ func (v *verifier) withRow(ctx context.Context, rows []batch.Row) ([]batch.Row, 
 	return still, err
 }
 
-// withoutComingDeletes leaves out the rows whose keys have gone without a mark, if a worker is about to delete them and
+// withoutPendingDeletes leaves out the rows whose keys have gone without a mark, if a worker is about to delete them and
 // the application is writing. An operator who asks for deletes does not want to wait for that.
-func (v *verifier) withoutComingDeletes(ctx context.Context, orphans []batch.Row) (others []batch.Row, err error) {
-	if len(orphans) == 0 || !v.isScanned() || v.route.DeletableShare() == 0 || v.o.Deletes > 0 {
-		return orphans, nil
+func (v *verifier) withoutPendingDeletes(ctx context.Context, keyless []batch.Row) (others []batch.Row, err error) {
+	if len(keyless) == 0 || !v.isScanned() || v.route.DeletableShare() == 0 || v.opts.Deletes > 0 {
+		return keyless, nil
 	}
-	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, lists.Map(orphans, func(row batch.Row) string { return row.Mark.Key }))
+	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, lists.Map(keyless, func(row batch.Row) string { return row.Mark.Key }))
 	for i, digest := range digests {
 		if digest == "" {
-			others = append(others, orphans[i])
+			others = append(others, keyless[i])
 		}
 	}
-	if err != nil || len(others) == len(orphans) {
+	if err != nil || len(others) == len(keyless) {
 		return others, err
 	}
-	if isLive, err := v.isLive(ctx); isLive || err != nil {
+	if isBeingWritten, err := v.isBeingWritten(ctx); isBeingWritten || err != nil {
 		return others, err
 	}
-	return orphans, nil
+	return keyless, nil
 }
 
-// deleteOrphans marks rows without a key as deleted, if the options allow it, and if there are
+// deleteRowsWithoutKeys marks rows without a key as deleted, if the options allow it, and if there are
 // not too many.
-func (v *verifier) deleteOrphans(ctx context.Context) error {
-	if v.o.Deletes == 0 || len(v.gone) == 0 {
+func (v *verifier) deleteRowsWithoutKeys(ctx context.Context) error {
+	if v.opts.Deletes == 0 || len(v.gone) == 0 {
 		return nil
 	}
-	if float64(len(v.gone)) > v.o.Deletes*float64(v.found.Rows) {
-		v.found.TooMany = true
+	if float64(len(v.gone)) > v.opts.Deletes*float64(v.result.Rows) {
+		v.result.TooMany = true
 		return nil
 	}
 	for chunk := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(v.gone))), source.MaxKeys) {
 		n, err := v.Job.Ledger.MarkDeleted(ctx, v.route.Family[0].Name, chunk)
-		v.found.Deleted += n
+		v.result.Deleted += n
 		if err != nil {
 			return err
 		}
 		changed := len(chunk) - n // these have got a mark or a new value since they were compared
-		v.found.Orphans -= changed
-		v.found.Pending += changed
+		v.result.Orphans -= changed
+		v.result.Pending += changed
 	}
 	return nil
 }

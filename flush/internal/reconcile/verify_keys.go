@@ -30,8 +30,8 @@ func (v *verifier) findDifferences(ctx context.Context, keys []string) error {
 	if v.route.IsPaged {
 		return v.comparePages(ctx, keys)
 	}
-	v.found.Keys += len(keys)
-	var before map[string]*mismatch
+	v.result.Keys += len(keys)
+	var before map[string]*keyMismatch
 	for range firstComparisons {
 		var err error
 		before, err = v.compareOnce(ctx, keys)
@@ -50,21 +50,21 @@ func (v *verifier) findDifferences(ctx context.Context, keys []string) error {
 			unmarked = append(unmarked, key)
 		}
 	}
-	v.found.Pending += len(keys) - len(unmarked)
+	v.result.Pending += len(keys) - len(unmarked)
 	if len(unmarked) == 0 {
 		return nil
 	}
 	after, err := v.compareOnce(ctx, unmarked)
-	v.reportLasting(before, after)
+	v.reportPersistent(before, after)
 	return err
 }
 
-// reportLasting reports the keys that have differed in the same way in two comparisons. The others have changed meanwhile.
-func (v *verifier) reportLasting(before, after map[string]*mismatch) {
+// reportPersistent reports the keys that have differed in the same way in two comparisons. The others have changed meanwhile.
+func (v *verifier) reportPersistent(before, after map[string]*keyMismatch) {
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		m := after[key]
 		if m.firstEntry != before[key].firstEntry || m.valuesHash != before[key].valuesHash {
-			v.found.Pending++
+			v.result.Pending++
 			continue
 		}
 		f := v.addFinding(key, m.differences...)
@@ -73,8 +73,8 @@ func (v *verifier) reportLasting(before, after map[string]*mismatch) {
 	}
 }
 
-// A mismatch is what differs between a key and its rows.
-type mismatch struct {
+// A keyMismatch is what differs between a key and its rows.
+type keyMismatch struct {
 	differences []Difference // some of them
 	firstEntry  string       // of a stream, the first one that is missing or wrong
 	valuesHash  uint64       // of another key, stands for what Redis has in all differences, in any order
@@ -83,7 +83,7 @@ type mismatch struct {
 var mismatchSeed = maphash.MakeSeed()
 
 // add adds the differences of a row, and keeps at most limit.
-func (m *mismatch) add(list []Difference, limit int) {
+func (m *keyMismatch) add(list []Difference, limit int) {
 	m.differences = append(m.differences, list[:min(len(list), limit-len(m.differences))]...)
 	if m.firstEntry != "" {
 		return
@@ -95,13 +95,13 @@ func (m *mismatch) add(list []Difference, limit int) {
 
 // compareOnce compares keys with their rows, and returns those that differ. Of a stream, it only checks that the table
 // has the entries: those that were trimmed stay there.
-func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]*mismatch, error) {
+func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]*keyMismatch, error) {
 	r, parsed := v.route, &batch.Batch{}
 	keys, err := v.selectSettled(ctx, names, parsed)
 	if err != nil {
 		return nil, err
 	}
-	isStream, differ := r.Mapper.Type == rows.Stream, make(map[string]*mismatch)
+	isStream, differ := r.Mapper.Type == rows.Stream, make(map[string]*keyMismatch)
 	compare := func(read *preview) error {
 		if !isStream {
 			parsed.Parks = append(parsed.Parks, read.Parks...)
@@ -111,8 +111,8 @@ func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]
 			if list == nil && !isStream {
 				v.countSame(stored)
 			} else if list != nil {
-				m := cmp.Or(differ[row.Mark.Key], &mismatch{firstEntry: row.Entry})
-				m.add(list, v.o.Differences)
+				m := cmp.Or(differ[row.Mark.Key], &keyMismatch{firstEntry: row.Entry})
+				m.add(list, v.opts.Differences)
 				differ[row.Mark.Key] = m
 			}
 		})
@@ -123,7 +123,7 @@ func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]
 	for i := 0; isStream && err == nil && i < len(keys); i++ {
 		err = v.previewStream(ctx, r, keys[i], compare)
 		if differ[keys[i].Key] == nil {
-			v.found.Same++
+			v.result.Same++
 		}
 	}
 	if err != nil {
@@ -140,9 +140,9 @@ func (v *verifier) selectSettled(ctx context.Context, names []string, parsed *ba
 	for i, state := range states {
 		switch {
 		case state.Marked && !isStream:
-			v.found.Pending++
+			v.result.Pending++
 		case state.Parked && !isStream:
-			v.found.Parked++
+			v.result.Parked++
 		case state.Exists: // it may have been deleted since the walk
 			parts, _ := v.route.Match(names[i])
 			if key, ok := parsed.ParseKey(v.route, ledger.Mark{Key: names[i]}, parts); ok {
@@ -159,9 +159,9 @@ func (v *verifier) reportUnreadable(ctx context.Context, unreadable []batch.Park
 	for i, state := range states {
 		switch {
 		case state.Marked:
-			v.found.Pending++
+			v.result.Pending++
 		case state.Parked:
-			v.found.Parked++
+			v.result.Parked++
 		default:
 			v.addFinding(unreadable[i].Mark.Key, describeParking(&unreadable[i])).unreadable++
 		}
