@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Difference is a flush.Difference.
+// Difference is documented at flush.Difference.
 type Difference struct{ Key, Table, Column, Redis, Database, Entry string }
 
 // An expectation returns what a stored row should have, for the row that Redis gives.
@@ -35,10 +35,18 @@ func asInRedis(_ *dialect.Table, _, row []any) ([]any, error) {
 
 // compareRows returns the differences between a row of a batch and what the table has for it.
 func compareRows(row *batch.Row, stored [][]any, expect expectation) (list []Difference) {
-	r, wanted := row.Route, row.TableRows()
+	r := row.Route
+	wanted := row.TableRows()
 	add := func(differences ...rows.Difference) {
 		for _, d := range differences {
-			list = append(list, Difference{row.Mark.Key, r.Name, d.Column, d.Redis, d.Database, row.ItemName()})
+			list = append(list, Difference{
+				Key:      row.Mark.Key,
+				Entry:    row.ItemName(),
+				Table:    r.Name,
+				Column:   d.Column,
+				Redis:    d.Redis,
+				Database: d.Database,
+			})
 		}
 	}
 	pairs, surplus := r.Mapper.PairRows(wanted, stored)
@@ -51,11 +59,14 @@ func compareRows(row *batch.Row, stored [][]any, expect expectation) (list []Dif
 			if !r.DropsNoRow {
 				add(rows.Difference{Redis: r.Mapper.DescribeRow(cells), Database: "no row"})
 			}
-		} else if want, err := expect(r.Table, pairs[i], cells); err != nil {
-			add(rows.Difference{Redis: "a row", Database: err.Error()})
-		} else {
-			add(r.Mapper.CompareRow(want, pairs[i])...)
+			continue
 		}
+		want, err := expect(r.Table, pairs[i], cells)
+		if err != nil {
+			add(rows.Difference{Redis: "a row", Database: err.Error()})
+			continue
+		}
+		add(r.Mapper.CompareRow(want, pairs[i])...)
 	}
 	for _, cells := range surplus {
 		add(rows.Difference{Redis: "no " + r.Mapper.ElementField, Database: r.Mapper.DescribeRow(cells)})
@@ -68,7 +79,8 @@ func findReplaced(r *route.Route, wanted [][]any) map[int]bool {
 	if !r.HasPath {
 		return nil
 	}
-	replaced, last := make(map[int]bool), make(map[string]int)
+	replaced := make(map[int]bool)
+	last := make(map[string]int)
 	for i, cells := range wanted {
 		id := rowID(r.Table, cells)
 		if earlier, known := last[id]; known {
@@ -81,10 +93,17 @@ func findReplaced(r *route.Route, wanted [][]any) map[int]bool {
 
 // describeParking describes a key or entry whose value can't become a row.
 func describeParking(p *batch.Parking) Difference {
-	return Difference{Key: p.Mark.Key, Entry: p.Entry, Table: p.Table, Column: p.Column, Redis: "no value for a row: " + p.Reason, Database: "not compared"}
+	return Difference{
+		Key:      p.Mark.Key,
+		Entry:    p.Entry,
+		Table:    p.Table,
+		Column:   p.Column,
+		Redis:    "no value for a row: " + p.Reason,
+		Database: "not compared",
+	}
 }
 
-// whyNotComparable returns why Redis does not say what the rows of a mapping should have, or "".
+// whyNotComparable returns why a mapping's rows can't be derived from Redis, or "".
 func whyNotComparable(all route.Routes, r *route.Route) string {
 	switch {
 	case r.Take:
@@ -104,8 +123,10 @@ func whyNotSoleWriter(all route.Routes, r *route.Route, isHarmless func(*route.R
 	if r.IsCustom() {
 		return "only its own statements know which rows they write"
 	}
-	if err := r.Mapper.CheckOwnRows(); err != nil && !isHarmless(r) {
-		return err.Error()
+	if !isHarmless(r) {
+		if err := r.Mapper.CheckOwnRows(); err != nil {
+			return err.Error()
+		}
 	}
 	for _, other := range all {
 		if column := sharedColumn(r, other); column != "" && !isHarmless(other) {
@@ -117,22 +138,37 @@ func whyNotSoleWriter(all route.Routes, r *route.Route, isHarmless func(*route.R
 
 // sharedColumn returns a column of r that another mapping can change in the same row, or "".
 func sharedColumn(r, other *route.Route) string {
-	if other == r || other.IsCustom() || other.Table.Write == dialect.Insert || !strings.EqualFold(other.Table.Name, r.Table.Name) {
+	if other == r || other.IsCustom() || other.Table.Write == dialect.Insert {
 		return ""
 	}
-	find := func(columns []dialect.Column, name string) int {
-		return slices.IndexFunc(columns, func(c dialect.Column) bool { return strings.EqualFold(c.Name, name) })
-	}
-	for i, c := range r.Table.Key {
-		mine, n := r.Mapper.Constant(i), find(other.Table.Key, c.Name)
-		if n >= 0 && mine != nil && other.Mapper.Constant(n) != nil && !value.Equal(mine, other.Mapper.Constant(n)) {
-			return ""
-		}
+	if !strings.EqualFold(other.Table.Name, r.Table.Name) || haveDisjointRows(r, other) {
+		return ""
 	}
 	for i, c := range r.Table.Columns {
-		if find(other.Table.Columns, c.Name) >= 0 && r.Mapper.Column(len(r.Table.Key)+i).Now == nil {
+		getsCurrentTime := r.Mapper.Column(len(r.Table.Key)+i).Now != nil
+		if !getsCurrentTime && columnIndex(other.Table.Columns, c.Name) >= 0 {
 			return c.Name
 		}
 	}
 	return ""
+}
+
+// haveDisjointRows reports whether two mappings set a primary key column to different constants.
+func haveDisjointRows(r, other *route.Route) bool {
+	for i, c := range r.Table.Key {
+		otherIndex := columnIndex(other.Table.Key, c.Name)
+		if otherIndex < 0 {
+			continue
+		}
+		ours := r.Mapper.Constant(i)
+		theirs := other.Mapper.Constant(otherIndex)
+		if ours != nil && theirs != nil && !value.Equal(ours, theirs) {
+			return true
+		}
+	}
+	return false
+}
+
+func columnIndex(columns []dialect.Column, name string) int {
+	return slices.IndexFunc(columns, func(c dialect.Column) bool { return strings.EqualFold(c.Name, name) })
 }

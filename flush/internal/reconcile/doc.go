@@ -1,3 +1,4 @@
-// Package reconcile compares keys with their rows, for plan, verify and load. All three make their rows with package
-// batch, as the worker does, and judge them with one comparison. Package flush describes their options and results.
+// Package reconcile compares Redis keys with their rows, for plan, verify and load. All three build rows with package
+// batch, as the worker does, and share one comparison (compareRows). Package flush documents their options and
+// results.
 package reconcile

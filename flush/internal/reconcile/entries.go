@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -16,13 +17,13 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 	defer cancel()
 	takesSomeFields := r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.IsWhole
 	if takesSomeFields {
-		return rc.readWithOtherFields(ctx, r, keys[:min(len(keys), sampleEntries)])
+		return rc.readWithOtherFields(ctx, r, lists.Head(keys, sampleEntries))
 	}
 	seen := 0
 	err = rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
 		entries = append(entries, v.rowsOf(r)...)
 		seen += len(v.Rows) + len(v.Parks) + len(v.ignored)
-		if len(entries) >= sampleEntries || seen >= 10*sampleEntries {
+		if len(entries) >= sampleEntries || seen >= maxExaminedEntries {
 			return errStopWalk
 		}
 		return nil

@@ -10,14 +10,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// If the worker finds the changes of a mapping by itself, a key has no mark between its change and the next scan or report.
-// It differs from its row meanwhile, although nothing is wrong. Its digest tells that from a wrong row. Nothing tells when it has
-// changed, so such a key counts as a difference only if the application leaves the mapping's keys alone during the comparison.
+// With scans or change capture, a changed key isn't dirty until the worker notices the change. Until then, it differs
+// from its row although nothing is wrong. The key's digest distinguishes this from an incorrect row, but doesn't show
+// how old the change is. So such a key counts as a difference only if the application doesn't write to the mapping's
+// keys during the comparison.
 
 // A finding is what is wrong with the rows of a key that has no mark.
 type finding struct {
@@ -37,7 +38,7 @@ func (v *verifier) addFinding(key string, list ...Difference) *finding {
 		v.findings[key] = &finding{}
 	}
 	f := v.findings[key]
-	f.differences = append(f.differences, list[:min(len(list), v.opts.Differences-len(f.differences))]...)
+	f.differences = append(f.differences, lists.Head(list, v.opts.Differences-len(f.differences))...)
 	return f
 }
 
@@ -72,53 +73,74 @@ func (v *verifier) repair(ctx context.Context, persistent findings) error {
 			starts = append(starts, ledger.Position{Stream: key, ID: f.firstEntry})
 		}
 	}
-	err := records.RewindStreams(ctx, starts...)
-	if err == nil && v.route.IsPaged && len(persistent) > 0 {
-		err = records.RequestRewrite(ctx)
-	}
-	if err != nil {
+	if err := records.RewindStreams(ctx, starts...); err != nil {
 		return err
+	}
+	if v.route.IsPaged && len(persistent) > 0 {
+		if err := records.RequestRewrite(ctx); err != nil {
+			return err
+		}
 	}
 	marked, err := records.MarkChanged(ctx, v.findings.keys())
 	v.result.Repaired += marked
 	return err
 }
 
-// findPersistent sets the findings of some keys, and returns those that are not due to changes on their way.
+// findPersistent sets v.findings for the keys, and returns the findings that pending changes don't explain.
 func (v *verifier) findPersistent(ctx context.Context, keys []string) (findings, error) {
 	v.findings = make(findings)
-	if err := v.findDifferences(ctx, keys); err != nil || len(v.findings) == 0 || !v.isScanned() {
-		return v.findings, err
+	if err := v.findDifferences(ctx, keys); err != nil {
+		return nil, err
+	}
+	if len(v.findings) == 0 || !v.isScanned() {
+		return v.findings, nil
 	}
 	wrong, err := v.findWrongRows(ctx, v.findings.keys())
-	if err != nil || len(wrong) == len(v.findings) {
-		return wrong, err
+	if err != nil {
+		return nil, err
 	}
-	if isBeingWritten, err := v.isBeingWritten(ctx); isBeingWritten || err != nil {
-		return wrong, err
+	if len(wrong) == len(v.findings) {
+		return wrong, nil
+	}
+	// The remaining keys have changed since they were flushed.
+	writing, err := v.isBeingWritten(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if writing {
+		return wrong, nil
 	}
 	return v.compareAgain(ctx, v.findings.keys())
 }
 
-// findWrongRows returns the findings of the keys that differ between two moments in which they have the value that was last flushed.
+// findWrongRows returns the findings for keys that hold their last flushed value both before and after a comparison.
 func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, error) {
 	before, err := v.readFlushed(ctx, keys)
-	if err != nil || len(before) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(before) == 0 {
+		return nil, nil
 	}
 	wrong, err := v.compareAgain(ctx, slices.Sorted(maps.Keys(before)))
 	if err != nil {
 		return nil, err
 	}
 	after, err := v.readFlushed(ctx, wrong.keys())
+	if err != nil {
+		return nil, err
+	}
 	maps.DeleteFunc(wrong, func(key string, _ *finding) bool { return after[key] != before[key] })
-	return wrong, err
+	return wrong, nil
 }
 
 // compareAgain compares keys once more, and counts nothing.
 func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, error) {
 	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, result: &Verified{}, findings: make(findings)}
-	return again.findings, again.findDifferences(ctx, keys)
+	if err := again.findDifferences(ctx, keys); err != nil {
+		return nil, err
+	}
+	return again.findings, nil
 }
 
 // An activity says whether the application writes the keys of a mapping.
@@ -130,55 +152,77 @@ const (
 	live
 )
 
-// A mapping is quiet if so many of its keys stay the same for so long.
+// A mapping is quiet if up to watchedKeys of its keys don't change for watchTime.
 const (
 	watchedKeys   = 100_000
 	watchTime     = 2 * time.Second
 	watchInterval = 100 * time.Millisecond
 )
 
-// isBeingWritten reports whether a change that no worker has seen may have come after the start of the comparison. With Follow
-// it has, because a worker learns of each at once. Otherwise isBeingWritten watches the keys, once.
+// isBeingWritten reports whether an unflushed change may be newer than the start of the comparison. With Follow, the
+// worker learns of changes immediately, so that is always true. Otherwise, the first call watches the keys.
 func (v *verifier) isBeingWritten(ctx context.Context) (bool, error) {
-	if v.route.Family[0].Follow || v.activity != unwatched {
-		return v.activity != quiet, nil
+	if v.route.Family[0].Follow {
+		return true, nil
 	}
-	first, err := v.checksumKeys(ctx)
-	last := first
-	for began := time.Now(); err == nil && last == first && time.Since(began) < watchTime; {
-		select {
-		case <-ctx.Done():
-			return false, context.Cause(ctx)
-		case <-time.After(watchInterval):
+	if v.activity == unwatched {
+		observed, err := v.watchKeys(ctx)
+		if err != nil {
+			return false, err
 		}
-		last, err = v.checksumKeys(ctx)
+		v.activity = observed
 	}
-	v.activity = quiet
-	if last != first {
-		v.activity = live
-	}
-	return v.activity == live, err
+	return v.activity == live, nil
 }
 
-// checksumKeys returns a number that changes with the keys of the findings, and with the first watchedKeys of the mapping.
+// watchKeys polls the mapping's keys until one changes or watchTime has passed.
+func (v *verifier) watchKeys(ctx context.Context) (activity, error) {
+	first, err := v.checksumKeys(ctx)
+	if err != nil {
+		return unwatched, err
+	}
+	began := time.Now()
+	for time.Since(began) < watchTime {
+		select {
+		case <-ctx.Done():
+			return unwatched, context.Cause(ctx)
+		case <-time.After(watchInterval):
+		}
+		current, err := v.checksumKeys(ctx)
+		if err != nil {
+			return unwatched, err
+		}
+		if current != first {
+			return live, nil
+		}
+	}
+	return quiet, nil
+}
+
+// checksumKeys returns a checksum over the keys in v.findings and the mapping's other keys, up to watchedKeys.
 func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
 	seen := 0
-	add := func(_ int, keys []string, _ float64) error {
-		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
-		present, err := v.computeDigests(ctx, keys)
-		for i := range present {
-			sum += maphash.Comparable(mismatchSeed, [2]string{keys[i], present[i]})
+	add := func(keys []string) error {
+		keys = lists.Distinct(keys)
+		digests, err := v.computeDigests(ctx, keys)
+		if err != nil {
+			return err
+		}
+		for i, digest := range digests {
+			sum += maphash.Comparable(mismatchSeed, [2]string{keys[i], digest})
 		}
 		seen += len(keys)
-		if err == nil && seen >= watchedKeys {
+		if seen >= watchedKeys {
 			return errStopWalk
 		}
-		return err
+		return nil
 	}
-	if err := add(0, v.findings.keys(), 0); err != nil {
+	if err := add(v.findings.keys()); err != nil {
 		return sum, ignoreStop(err)
 	}
-	err = v.Job.WalkKeys(ctx, v.route.Family[:1], add)
+	err = v.Job.WalkKeys(ctx, route.Routes{v.route.Family[0]}, func(_ int, keys []string, _ float64) error {
+		return add(keys)
+	})
 	return sum, ignoreStop(err)
 }
 
@@ -200,13 +244,16 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 	} else {
 		stored, err = v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, keys)
 	}
+	if err != nil {
+		return nil, err
+	}
 	flushed := make(map[string]string)
 	for i, sum := range stored {
 		if sum != "" && slices.Contains(strings.Split(present[i], "|"), sum) { // a sorted set has two digests
 			flushed[keys[i]] = sum
 		}
 	}
-	return flushed, err
+	return flushed, nil
 }
 
 // computeDigests returns the digest that a scan would give each key, or for a stream its last ID. It is "" for a missing key.
@@ -220,22 +267,25 @@ func (v *verifier) computeDigests(ctx context.Context, keys []string) (digests [
 	}
 	for len(digests) < len(keys) {
 		unread := keys[len(digests):]
-		values, err := v.Job.Readers[r.Rank].ReadForScan(ctx, unread[:min(len(unread), source.MaxKeys)])
+		values, err := v.Job.Readers[r.Rank].ReadForScan(ctx, lists.Head(unread, source.MaxKeys))
 		if err != nil {
 			return nil, err
 		}
-		digests = append(digests, lists.Map(values, func(value rows.Value) string {
-			if !value.Exists() {
-				return ""
+		for i := range values {
+			digest := ""
+			if values[i].Exists() {
+				digest = r.Mapper.Digest(&values[i])
 			}
-			return r.Mapper.Digest(&value)
-		})...)
+			digests = append(digests, digest)
+		}
 	}
 	return digests, nil
 }
 
 func (v *verifier) computePagedDigests(ctx context.Context, keys []string) ([]string, error) {
-	mapper, sums, digests := v.route.Mapper, make(map[string]rows.ItemDigest), make(map[string]string)
+	mapper := v.route.Mapper
+	sums := make(map[string]rows.ItemDigest)
+	digests := make(map[string]string)
 	err := v.Job.Redis.WalkPages(ctx, mapper.Type, keys, func(pages []source.ItemPage) error {
 		for _, p := range pages {
 			sums[p.Key] = sums[p.Key].Add(p.Items)
@@ -247,5 +297,8 @@ func (v *verifier) computePagedDigests(ctx context.Context, keys []string) ([]st
 		}
 		return nil
 	})
-	return lists.Map(keys, func(key string) string { return digests[key] }), err
+	if err != nil {
+		return nil, err
+	}
+	return lists.Map(keys, func(key string) string { return digests[key] }), nil
 }

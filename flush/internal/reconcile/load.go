@@ -43,7 +43,7 @@ type LoadResult struct {
 	LeftOut     map[string]string // the mappings that need no load, with the reasons
 	Untaken     string            // a key that keeps the job halted, see findKeyAtRiskOfReplay
 	IsAfterLoss bool              // Redis had lost the job's data
-	HasGoneBack bool              // it had older data, and not none
+	HasGoneBack bool              // Redis had been restored from an older snapshot, not emptied
 }
 
 // A loader stops the workers for one load, and ends the halt afterwards.
@@ -54,7 +54,7 @@ type loader struct {
 	lease         *ledger.LoadLease // nil in a dry run
 	flushAllStats string            // see ledger.ReadFlushAllStats
 	halted        bool              // Redis has lost the job's data
-	rolledBack    bool              // it has older data, and not none
+	rolledBack    bool              // Redis was restored from an older snapshot, not emptied
 	loaded        []string          // the tables that earlier loads have completed since then
 	canaries      ledger.Canaries   // while a job with remote keys is halted
 }
@@ -71,8 +71,10 @@ func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOp
 			return result, err
 		}
 	}
-	result.IsAfterLoss, result.HasGoneBack = l.halted, l.rolledBack
-	result.Tables, result.LeftOut = []Loaded{}, make(map[string]string)
+	result.IsAfterLoss = l.halted
+	result.HasGoneBack = l.rolledBack
+	result.Tables = []Loaded{}
+	result.LeftOut = make(map[string]string)
 	for _, r := range routes {
 		if why := r.WhyNoLoad(); why != "" {
 			result.LeftOut[r.Name] = why
@@ -85,10 +87,13 @@ func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOp
 		}
 	}
 	result.Untaken, err = l.findKeyAtRiskOfReplay(ctx)
-	if err == nil {
-		err = l.finish(ctx, &result)
+	if err != nil {
+		return result, err
 	}
-	return result, err
+	if err := l.finish(ctx, &result); err != nil {
+		return result, err
+	}
+	return result, nil
 }
 
 // A Refill is the result of EndHaltIfRefilled.
@@ -103,27 +108,39 @@ type Refill struct {
 func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (result Refill, err error) {
 	l := &loader{Reconciler: rc, opts: opts}
 	defer l.releaseWorkers(ctx)
-	if err := l.begin(ctx); err != nil || !l.halted {
+	if err := l.begin(ctx); err != nil {
 		return result, err
+	}
+	if !l.halted {
+		return result, nil
 	}
 	for _, r := range rc.Job.Routes.Filter((*route.Route).NeedsLoad) {
 		err := rc.eachParentPage(ctx, r, func(parents [][]any) error {
-			return cmp.Or(l.countMissing(ctx, r, parents, &result), l.renewLease(ctx))
+			if err := l.countMissing(ctx, r, parents, &result); err != nil {
+				return err
+			}
+			return l.renewLease(ctx)
 		})
 		if err != nil {
 			return result, err
 		}
 	}
-	if result.Missing == 0 {
-		err = l.endHalt(ctx)
-		result.HaltEnded = err == nil
+	if result.Missing > 0 {
+		return result, nil
 	}
-	return result, err
+	if err := l.endHalt(ctx); err != nil {
+		return result, err
+	}
+	result.HaltEnded = true
+	return result, nil
 }
 
 func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]any, result *Refill) error {
 	var names []string
-	for _, parent := range slices.DeleteFunc(parents, func(key []any) bool { return slices.ContainsFunc(key, isUnreadable) }) {
+	for _, parent := range parents {
+		if slices.ContainsFunc(parent, isUnreadable) {
+			continue
+		}
 		name := r.Mapper.KeyName(parent)
 		if owner, _ := l.Job.Routes.Match(name); owner == r {
 			names = append(names, name)
@@ -134,13 +151,16 @@ func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]a
 		return err
 	}
 	states, err := l.Job.Ledger.KeyStates(ctx, names)
+	if err != nil {
+		return err
+	}
 	for i, state := range states {
 		if !state.Exists && !isDeleted[i] {
 			result.Missing++
 			result.Example = cmp.Or(result.Example, names[i])
 		}
 	}
-	return err
+	return nil
 }
 
 // findKeyAtRiskOfReplay returns a key of a mapping with take that has entries although Redis has lost its data, or "".
@@ -154,10 +174,12 @@ func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (key string, err err
 		return "", err
 	}
 	server, isEmptyStart, err := l.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	// A server that has started empty has only new entries. But after a FLUSHALL, an operator may have imported old keys.
-	hasOnlyNewKeys := isEmptyStart && server.FlushAllStats == ""
-	if err != nil || hasOnlyNewKeys {
+	if err != nil {
 		return "", err
+	}
+	// A server that started empty has only new entries. After a FLUSHALL, though, an operator may have imported old keys.
+	if isEmptyStart && server.FlushAllStats == "" {
+		return "", nil
 	}
 	return l.FindUntaken(ctx, l.Job.Routes.Filter(func(r *route.Route) bool { return r.Take }).Readers())
 }
@@ -185,22 +207,23 @@ func (l *loader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.halted, l.loaded = c.IsHalted() || isLost || l.rolledBack, c.LoadedTables()
+	l.halted = c.IsHalted() || isLost || l.rolledBack
+	l.loaded = c.LoadedTables()
 	if !hasRemoteKeys || (!l.halted && !c.HasCanaries()) {
 		return nil
 	}
 	return l.findLostSlots(ctx, c)
 }
 
-// stopWorkers takes the lease of a load, which later terms respect, and then claims the job, so that the database
-// refuses a batch of an earlier term that is still on its way.
+// stopWorkers acquires the load lease, which keeps later epochs from writing. It then claims the job, so that the
+// database rejects any in-flight batch from an earlier epoch.
 func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) {
 	j := l.Job
 	c, err = l.Guard.BindDatabase(ctx, l.Database())
 	if err != nil {
 		return c, err
 	}
-	// A job can be loaded before its first term, and has no canary keys then.
+	// A job that has never had an active worker has no canary keys yet.
 	c, err = j.Ledger.EnsureCanaries(ctx, c, j.Log)
 	if err != nil {
 		return c, err
@@ -220,13 +243,17 @@ func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) 
 	return l.Guard.HaltIfGoneBack(ctx, l.Database(), c)
 }
 
-// releaseWorkers lets the workers go on, also after ctx has ended. If it fails, the lease expires.
+// releaseWorkers lets the workers resume, even if ctx is canceled. If it fails, they resume when the lease expires.
 func (l *loader) releaseWorkers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), source.RequestTimeout)
 	defer cancel()
-	if l.lease != nil && l.lease.Release(ctx) == nil {
-		_ = l.Job.Ledger.RequestPass(ctx) // it only shortens the interval
+	if l.lease == nil {
+		return
 	}
+	if err := l.lease.Release(ctx); err != nil {
+		return
+	}
+	_ = l.Job.Ledger.RequestPass(ctx) // on failure, the worker waits for its next interval
 }
 
 func (l *loader) renewLease(ctx context.Context) error {
@@ -240,20 +267,17 @@ func (l *loader) renewLease(ctx context.Context) error {
 // notices a second loss. Each slot has one canary key, whose absence shows that the slot has lost its data.
 func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error) {
 	j := l.Job
-	var canaries ledger.Canaries
-	l.flushAllStats, err = j.Ledger.ReadFlushAllStats(ctx)
-	if err == nil {
-		canaries, err = j.Ledger.ReadCanaries(ctx, c)
-	}
-	if err != nil && script.Denied(err.Error()) && !c.HasCanaries() {
-		return nil // the workers may not write canary keys either, so every slot counts as lost
-	}
+	canaries, err := l.readCanaries(ctx, c)
 	if err != nil {
+		if script.Denied(err.Error()) && !c.HasCanaries() {
+			return nil // the workers lack the permission for canary keys too, so every slot counts as lost
+		}
 		return err
 	}
 	isNewLoss := canaries.HasMissing()
 	if isNewLoss {
-		l.halted, l.loaded = true, nil
+		l.halted = true
+		l.loaded = nil
 	}
 	if l.halted {
 		l.canaries = canaries
@@ -268,8 +292,17 @@ func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error
 	return err
 }
 
-// preferenceFor returns the side that counts for a key. If only other primaries were emptied, the key is
-// newer than its rows.
+// readCanaries reads the canary keys. It first saves the FLUSHALL statistics, which endHalt needs to confirm them.
+func (l *loader) readCanaries(ctx context.Context, c ledger.Control) (ledger.Canaries, error) {
+	stats, err := l.Job.Ledger.ReadFlushAllStats(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l.flushAllStats = stats
+	return l.Job.Ledger.ReadCanaries(ctx, c)
+}
+
+// preferenceFor returns the side that wins a conflict. A key whose hash slot kept its data is newer than its rows.
 func (l *loader) preferenceFor(key string) Prefer {
 	if l.canaries.IsKept(key) {
 		return PreferRedis
@@ -289,28 +322,38 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 			result.Unloaded = append(result.Unloaded, r.Name)
 		}
 	}
-	ends := l.halted && result.Unloaded == nil && result.Untaken == ""
-	var err error
-	switch {
-	case l.opts.DryRun: // records nothing
-	case ends:
-		err = l.endHalt(ctx)
-	case l.halted:
-		err = l.lease.RecordLoaded(ctx, l.loaded)
-	default:
-		err = l.lease.Renew(ctx)
+	endsHalt := l.halted && result.Unloaded == nil && result.Untaken == ""
+	if l.opts.DryRun {
+		result.HoldEnded = endsHalt
+		return nil
 	}
-	result.HoldEnded = ends && err == nil
-	return err
+	if !l.halted {
+		return l.lease.Renew(ctx)
+	}
+	if !endsHalt {
+		return l.lease.RecordLoaded(ctx, l.loaded)
+	}
+	if err := l.endHalt(ctx); err != nil {
+		return err
+	}
+	result.HoldEnded = true
+	return nil
 }
 
 func (l *loader) endHalt(ctx context.Context) error {
-	if err := cmp.Or(l.lease.Renew(ctx), l.opts.CheckWorkers(ctx)); err != nil {
+	if err := l.lease.Renew(ctx); err != nil {
+		return err
+	}
+	if err := l.opts.CheckWorkers(ctx); err != nil {
 		return err
 	}
 	if l.canaries != nil {
-		if intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushAllStats); err != nil || !intact {
-			return cmp.Or(err, ledger.ErrLoadLost)
+		intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushAllStats)
+		if err != nil {
+			return err
+		}
+		if !intact {
+			return ledger.ErrLoadLost
 		}
 	}
 	return l.lease.EndHalt(ctx)

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -16,21 +15,13 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 	r := t.route
 	t.result.Rows += len(page)
 	for len(page) > 0 {
-		parent, n := page[0][:r.Table.Parent], 1
-		for r.Mapper.ExactKey && n < len(page) && rows.CompareKeys(parent, page[n]) == 0 {
-			n++
-		}
-		u := &unit{key: batch.Key{Mark: ledger.Mark{Key: r.Mapper.KeyName(parent)}}, stored: page[:n]}
-		page = page[n:]
-		if r.Mapper.ExactKey {
-			u.key.Parent = parent
-		} else {
-			u.item = r.Mapper.Encode(u.stored[0])
-		}
+		parent := page[0][:r.Table.Parent]
+		u := t.firstUnit(parent, page)
+		page = page[len(u.stored):]
 		switch {
 		case u.item != nil && t.isForeign(u.stored[0]):
 			t.result.Skipped++
-		case slices.ContainsFunc(parent, isUnreadable): // the database may take it for the same as a readable one
+		case slices.ContainsFunc(parent, isUnreadable): // the database may consider it equal to a readable one
 			u.key.Key = r.Mapper.Keys.Text
 			t.refuse(u, "", fmt.Sprintf("the primary key %v does not have the types of the mapping, or their format: map it as text", parent))
 		case !t.mapsBackToRows(u):
@@ -44,6 +35,21 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 		}
 	}
 	return units
+}
+
+// firstUnit returns the unit that starts at the first row of a page. parent is that row's parent key.
+func (t *tableLoader) firstUnit(parent []any, page [][]any) *unit {
+	mapper := t.route.Mapper
+	key := batch.Key{Mark: ledger.Mark{Key: mapper.KeyName(parent)}}
+	if !mapper.ExactKey {
+		return &unit{key: key, stored: page[:1], item: mapper.Encode(page[0])}
+	}
+	end := 1
+	for end < len(page) && rows.CompareKeys(parent, page[end]) == 0 {
+		end++
+	}
+	key.Parent = parent
+	return &unit{key: key, stored: page[:end]}
 }
 
 // isForeign reports whether the mapping can't have written a row, or has written no value to it.
@@ -75,8 +81,11 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 				Reason: "the type in the mapping has no value " + row[i].(dialect.Unreadable).Text + ": correct the row, or give the mapping the type of the column"}
 		}
 	}
-	flushed, noun := &t.scratch, "entry"
-	flushed.Rows, flushed.Parks, flushed.SimilarFields = flushed.Rows[:0], nil, nil
+	flushed := &t.scratch
+	noun := "entry"
+	flushed.Rows = flushed.Rows[:0]
+	flushed.Parks = nil
+	flushed.SimilarFields = nil
 	if u.item != nil {
 		flushed.AddItem(t.route, u.key, u.item, "")
 	} else {
@@ -96,7 +105,10 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	}
 	if changes := compareRows(&flushed.Rows[0], u.stored, asInRedis); changes != nil {
 		d := changes[0]
-		return &rows.BadValue{Column: d.Column, Reason: fmt.Sprintf("a flush of the loaded %s would change %s to %s", noun, d.Database, d.Redis)}
+		return &rows.BadValue{
+			Column: d.Column,
+			Reason: fmt.Sprintf("a flush of the loaded %s would change %s to %s", noun, d.Database, d.Redis),
+		}
 	}
 	return nil
 }
@@ -104,5 +116,9 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 // refuse counts a unit that can't be loaded.
 func (t *tableLoader) refuse(u *unit, column, reason string) {
 	t.result.Unloadable++
-	t.addDifference(Difference{Key: u.key.Key, Entry: cmp.Or(u.item, &rows.Item{}).Name, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason})
+	d := Difference{Key: u.key.Key, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason}
+	if u.item != nil {
+		d.Entry = u.item.Name
+	}
+	t.addDifference(d)
 }

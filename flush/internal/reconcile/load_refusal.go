@@ -19,20 +19,23 @@ func WhyUnloadable(all route.Routes, r *route.Route) string {
 	return ""
 }
 
-// findRefusal sets the refusal of a mapping whose keys do not follow from its rows.
+// findRefusal sets result.Refusal if the mapping's Redis keys can't be derived from its rows.
 func (t *tableLoader) findRefusal(ctx context.Context) error {
 	r := t.route
 	t.result.Refusal = WhyUnloadable(t.Job.Routes, r)
 	if t.result.Refusal != "" {
 		return nil
 	}
-	if err := t.checkDottedFields(ctx); err != nil || t.result.Refusal != "" || r.Mapper.ExactKey {
+	if err := t.checkDottedFields(ctx); err != nil {
 		return err
+	}
+	if t.result.Refusal != "" || r.Mapper.ExactKey {
+		return nil
 	}
 	return t.checkNames(ctx)
 }
 
-// checkDottedFields sets the refusal for a field such as data.sku, if a worker has met it as a path into JSON.
+// checkDottedFields refuses a field such as data.sku if a worker has resolved it as a JSON path.
 func (t *tableLoader) checkDottedFields(ctx context.Context) error {
 	refusal := t.route.Mapper.CheckCarriers()
 	if refusal == nil {
@@ -47,26 +50,33 @@ func (t *tableLoader) checkDottedFields(ctx context.Context) error {
 		return nil
 	}
 	checkpoint, err := t.Sink.Tables.ReadCheckpoint(ctx, t.Sink.DB, t.Job.Name)
-	if err == nil && checkpoint.Commit == 0 { // earlier releases know only such names, and their jobs must still load
+	if err != nil {
+		return err
+	}
+	if checkpoint.Commit == 0 { // earlier releases have no JSON paths, and their jobs must still load
 		t.Job.WarnOnce(t.route.Name, "the load takes a field with a point for a name of its own, and not for a path into JSON", "table", t.route.Name)
 	}
-	return err
+	return nil
 }
 
-// checkNames sets the refusal if Redis has an entry under another name than the load would give it, such as 07 for 7.
-// The application would not find the loaded values, and would go on to replace them.
+// checkNames refuses the load if Redis spells an entry's name differently than the load would, such as 07 for 7. The
+// application wouldn't find the loaded values, and its writes would then overwrite the rows.
 func (t *tableLoader) checkNames(ctx context.Context) error {
-	j, r := t.Job, t.route
-	return ignoreStop(j.WalkKeys(ctx, r.Family[:1], func(_ int, keys []string, _ float64) error {
-		return t.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
-			for _, row := range v.rowsOf(r) {
-				if it := r.Mapper.Encode(row.Cells); it.Key != row.Mark.Key || it.Name != row.ItemName() {
-					t.result.Refusal = fmt.Sprintf("the application writes %q, and a load would name that entry %q",
-						ledger.ParkedName(row.Mark.Key, row.ItemName()), ledger.ParkedName(it.Key, it.Name))
-					return errStopWalk
-				}
+	r := t.route
+	check := func(v *preview) error {
+		for _, row := range v.rowsOf(r) {
+			it := r.Mapper.Encode(row.Cells)
+			if it.Key != row.Mark.Key || it.Name != row.ItemName() {
+				t.result.Refusal = fmt.Sprintf("the application writes %q, and a load would name that entry %q",
+					ledger.ParkedName(row.Mark.Key, row.ItemName()), ledger.ParkedName(it.Key, it.Name))
+				return errStopWalk
 			}
-			return t.renewLease(ctx)
-		})
-	}))
+		}
+		return t.renewLease(ctx)
+	}
+	reader := r.Family[0]
+	err := t.Job.WalkKeys(ctx, route.Routes{reader}, func(_ int, keys []string, _ float64) error {
+		return t.eachPreview(ctx, reader, keys, check)
+	})
+	return ignoreStop(err)
 }

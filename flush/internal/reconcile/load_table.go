@@ -14,13 +14,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A load returns so many differences of a mapping, and so many examples of what it has replaced.
+// Limits on the examples in Loaded.Differences and Loaded.Discarded.
 const (
 	maxLoadDifferences = 20
 	maxDiscarded       = 5
 )
 
-// Loaded is a flush.Loaded.
+// Loaded is documented at flush.Loaded.
 type Loaded struct {
 	Table, Refusal                                                   string
 	Rows, Created, Same, Differ, Replaced, Kept, Skipped, Unloadable int
@@ -33,11 +33,19 @@ func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 &
 
 // addNumbers adds the differences between numbers to Lower and Higher.
 func (l *Loaded) addNumbers(list []Difference) {
+	const maxDelta = 1e100 // keeps NaN and infinity out of the sums, because JSON can't represent them
 	for _, d := range list {
 		inRedis, err := strconv.ParseFloat(d.Redis, 64)
-		inRow, rowErr := strconv.ParseFloat(d.Database, 64)
-		if by := inRedis - inRow; err == nil && rowErr == nil && math.Abs(by) < 1e100 { // JSON has no NaN and no infinity
-			l.Lower, l.Higher = l.Lower+max(0, -by), l.Higher+max(0, by)
+		if err != nil {
+			continue
+		}
+		inRow, err := strconv.ParseFloat(d.Database, 64)
+		if err != nil {
+			continue
+		}
+		if delta := inRedis - inRow; math.Abs(delta) < maxDelta {
+			l.Lower += max(0, -delta)
+			l.Higher += max(0, delta)
 		}
 	}
 }
@@ -55,7 +63,8 @@ type tableLoader struct {
 	pending  map[string]bool
 }
 
-// A unit is what a load writes in one step: an exact key with all its rows, or otherwise one item.
+// A unit is what a load writes in one step. If the mapping has exact keys (Mapper.ExactKey), that is a whole Redis key
+// with all its rows. Otherwise it is one item.
 type unit struct {
 	key    batch.Key
 	stored [][]any    // its rows
@@ -67,32 +76,69 @@ type unit struct {
 }
 
 func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
-	t := &tableLoader{loader: l, route: r, result: Loaded{Table: r.Name}, pending: make(map[string]bool), restorer: &source.Restorer{
-		Redis: l.Job.Redis, Mapper: r.Mapper, TTL: l.opts.Expire, DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
-	}}
-	t.verifier = &verifier{Reconciler: l.Reconciler, route: r, opts: VerifyOptions{Scanned: l.opts.Scanned}, expect: asInRedis, result: &Verified{}}
-	if err := t.findRefusal(ctx); err != nil || t.result.Refusal != "" {
+	t := &tableLoader{
+		loader: l,
+		route:  r,
+		result: Loaded{Table: r.Name},
+		restorer: &source.Restorer{
+			Redis:         l.Job.Redis,
+			Mapper:        r.Mapper,
+			TTL:           l.opts.Expire,
+			DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
+		},
+		verifier: &verifier{
+			Reconciler: l.Reconciler,
+			route:      r,
+			opts:       VerifyOptions{Scanned: l.opts.Scanned},
+			expect:     asInRedis,
+			result:     &Verified{},
+		},
+		pending: make(map[string]bool),
+	}
+	if err := t.findRefusal(ctx); err != nil {
 		return t.result, err
 	}
-	create, replace := t.createItems, t.replaceItems
-	if r.Mapper.ExactKey {
-		create, replace = t.createKeys, t.replaceKeys
+	if t.result.Refusal != "" {
+		return t.result, nil
 	}
 	err := l.eachRowPage(ctx, r, func(page [][]any) error {
-		defer func() { l.opts.Progress(Progress{Table: r.Name, Done: t.result.Rows, Share: -1}) }()
-		if err := l.renewLease(ctx); err != nil {
-			return err
-		}
-		units := t.encodePage(page)
-		if len(units) == 0 {
-			return nil
-		}
-		if err := create(ctx, units); err != nil {
-			return err
-		}
-		return t.resolveConflicts(ctx, units, replace)
+		return t.loadPage(ctx, page)
 	})
 	return t.result, err
+}
+
+// loadPage creates what Redis lacks for one page of rows, and resolves conflicts with what it already has.
+func (t *tableLoader) loadPage(ctx context.Context, page [][]any) error {
+	defer t.reportProgress()
+	if err := t.renewLease(ctx); err != nil {
+		return err
+	}
+	units := t.encodePage(page)
+	if len(units) == 0 {
+		return nil
+	}
+	if err := t.create(ctx, units); err != nil {
+		return err
+	}
+	return t.resolveConflicts(ctx, units)
+}
+
+func (t *tableLoader) reportProgress() {
+	t.opts.Progress(Progress{Table: t.route.Name, Done: t.result.Rows, Share: unknownShare})
+}
+
+func (t *tableLoader) create(ctx context.Context, units []*unit) error {
+	if t.route.Mapper.ExactKey {
+		return t.createKeys(ctx, units)
+	}
+	return t.createItems(ctx, units)
+}
+
+func (t *tableLoader) replace(ctx context.Context, units []*unit) error {
+	if t.route.Mapper.ExactKey {
+		return t.replaceKeys(ctx, units)
+	}
+	return t.replaceItems(ctx, units)
 }
 
 func (t *tableLoader) addDifference(d Difference) {
@@ -101,13 +147,14 @@ func (t *tableLoader) addDifference(d Difference) {
 	}
 }
 
-// existingRows are the rows that a worker would make of what Redis has in the place of some units.
+// existingRows holds the current Redis values of some units, converted to rows as a worker would.
 type existingRows struct {
 	batch.Batch
 	units []*unit // one for each row
 }
 
-// assign gives the last row or parking of the batch to a unit.
+// assign links a unit to the row that was just added. If the value was parked instead, that becomes the unit's
+// difference.
 func (e *existingRows) assign(u *unit) {
 	if len(e.Rows) > len(e.units) {
 		e.units = append(e.units, u)
@@ -125,29 +172,33 @@ func (t *tableLoader) compareExisting(ctx context.Context, e *existingRows) erro
 		return err
 	}
 	for i, u := range e.units {
-		if list := compareRows(&e.Rows[i], u.stored, asInRedis); list != nil {
-			u.difference = &list[0]
-			if t.preferenceFor(u.key.Key) == t.opts.Prefer {
-				t.result.addNumbers(list)
-			}
-		} else {
+		differences := compareRows(&e.Rows[i], u.stored, asInRedis)
+		if differences == nil {
 			t.result.Same++
+			continue
+		}
+		u.difference = &differences[0]
+		if t.preferenceFor(u.key.Key) == t.opts.Prefer {
+			t.result.addNumbers(differences)
 		}
 	}
 	return nil
 }
 
-// findPendingChanges notes the keys that differ only because the application has just changed them. If Redis has lost
-// nothing and a worker flushes, they need no decision.
+// findPendingChanges records the keys that differ only because the application just changed them. They aren't
+// conflicts as long as Redis has lost no data and a worker is flushing.
 func (t *tableLoader) findPendingChanges(ctx context.Context, units []*unit) error {
 	if t.halted || !t.opts.IsFlushing || t.opts.Prefer != "" {
 		return nil
 	}
-	keys := slices.Compact(slices.Sorted(slices.Values(namesOf(slices.DeleteFunc(slices.Clone(units), func(u *unit) bool {
-		_, known := t.pending[u.key.Key]
-		return u.difference == nil || known
-	})))))
-	for chunk := range slices.Chunk(keys, source.MaxKeys) {
+	var keys []string
+	for _, u := range units {
+		_, checked := t.pending[u.key.Key]
+		if u.difference != nil && !checked {
+			keys = append(keys, u.key.Key)
+		}
+	}
+	for chunk := range slices.Chunk(lists.Distinct(keys), source.MaxKeys) {
 		persistent, err := t.verifier.findPersistent(ctx, chunk)
 		if err != nil {
 			return err
@@ -159,19 +210,24 @@ func (t *tableLoader) findPendingChanges(ctx context.Context, units []*unit) err
 	return nil
 }
 
-// resolveConflicts lets the preferred side count for the units that differ.
-func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit, replace func(context.Context, []*unit) error) error {
+// resolveConflicts applies the preferred side to the units that differ.
+func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error {
 	if err := t.findPendingChanges(ctx, units); err != nil {
 		return err
 	}
 	var replaced []*unit
 	var marks []string
-	var valueless []ledger.Digest // a scan must not take these keys for deleted ones
+	var valueless []ledger.Digest // a scan must not mistake these keys for deleted ones
 	for _, u := range units {
-		switch side := t.preferenceFor(u.key.Key); {
-		case u.difference == nil && u.item == nil && !u.value.Exists() && t.halted && t.route.DeletableShare() > 0:
-			valueless = append(valueless, ledger.Digest{Key: u.key.Key, Sum: ledger.SumForget})
-		case u.difference == nil:
+		if u.difference == nil {
+			needsNoKey := u.item == nil && !u.value.Exists()
+			if needsNoKey && t.halted && t.route.DeletableShare() > 0 {
+				valueless = append(valueless, ledger.Digest{Key: u.key.Key, Sum: ledger.SumForget})
+			}
+			continue
+		}
+		side := t.preferenceFor(u.key.Key)
+		switch {
 		case side == PreferDatabase:
 			t.result.Replaced++
 			if len(t.result.Discarded) < maxDiscarded {
@@ -194,7 +250,7 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit, repla
 	if _, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, valueless); err != nil {
 		return err
 	}
-	if err := replace(ctx, replaced); err != nil {
+	if err := t.replace(ctx, replaced); err != nil {
 		return err
 	}
 	_, err := t.Job.Ledger.MarkChanged(ctx, slices.Compact(marks))
@@ -216,19 +272,25 @@ func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
 			create = append(create, u)
 		}
 	}
-	kept, err := t.restoreKeys(ctx, create, false)
+	kept, err := t.restoreKeys(ctx, create, keepExisting)
 	if err != nil {
 		return err
 	}
 	t.result.Created += len(create) - len(kept)
-	for unread = append(unread, kept...); len(unread) > 0; {
-		values, err := t.Job.Readers[t.route.Rank].ReadValues(ctx, namesOf(unread), 1<<20)
+	return t.compareExistingKeys(ctx, append(unread, kept...))
+}
+
+// compareExistingKeys reads the exact keys that the load didn't create, and compares them with their rows.
+func (t *tableLoader) compareExistingKeys(ctx context.Context, unread []*unit) error {
+	for len(unread) > 0 {
+		values, err := t.Job.Readers[t.route.Rank].ReadValues(ctx, namesOf(unread), maxPageBytes)
 		if err != nil {
 			return err
 		}
 		existing := &existingRows{}
 		for i := range values {
-			switch u := unread[i]; {
+			u := unread[i]
+			switch {
 			case values[i].Exists():
 				existing.AddValue(t.route, u.key, &values[i])
 				existing.assign(u)
@@ -248,21 +310,29 @@ func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
 	return nil
 }
 
-// replaceKeys gives exact keys the values of their rows. Their marks go first, so that a change that follows the
-// replacement keeps its mark.
+// replaceKeys overwrites exact keys with the values of their rows. It clears their marks first, so that a key that
+// changes afterward stays dirty.
 func (t *tableLoader) replaceKeys(ctx context.Context, units []*unit) error {
 	if err := t.Job.Ledger.ForgetChanges(ctx, t.route.Name, namesOf(units)); err != nil {
 		return err
 	}
-	_, err := t.restoreKeys(ctx, units, true)
+	_, err := t.restoreKeys(ctx, units, replaceExisting)
 	return err
 }
 
+// A restoreMode says what restoreKeys does with a key that already exists.
+type restoreMode int
+
+const (
+	keepExisting restoreMode = iota
+	replaceExisting
+)
+
 // restoreKeys writes exact keys to Redis, and returns those that it has left alone because they exist. It stores the
 // digests too, so that the next scan does not write all rows again.
-func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, replace bool) (kept []*unit, err error) {
+func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, mode restoreMode) (kept []*unit, err error) {
 	values := lists.Map(units, func(u *unit) source.Key { return t.restorer.NewKey(u.key.Key, &u.value) })
-	written, err := t.restorer.Restore(ctx, values, replace)
+	written, err := t.restorer.Restore(ctx, values, mode == replaceExisting)
 	if err != nil {
 		return nil, err
 	}
@@ -289,7 +359,8 @@ func (t *tableLoader) createItems(ctx context.Context, units []*unit) error {
 	}
 	existing := &existingRows{}
 	for i, u := range units {
-		switch m := t.route.Mapper; found[i].Type {
+		m := t.route.Mapper
+		switch found[i].Type {
 		case "":
 			t.result.Created++
 		case m.Type:

@@ -11,11 +11,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// ReplacesNumbers reports whether a mapping can put an increment in the place of a total.
+// ReplacesNumbers reports whether a mapping could overwrite a running total with a delta.
 func ReplacesNumbers(r *route.Route) bool { return len(replacedNumbers(r)) > 0 }
 
-// replacedNumbers returns an empty count for each column that gets a number in the place of the stored one, by the
-// column's place in a row. It leaves out those that the user has confirmed with merge: replace.
+// replacedNumbers returns an empty tally, by column index, for each numeric column that the mapping overwrites. It
+// skips columns with an explicit merge: replace.
 func replacedNumbers(r *route.Route) map[int]*value.Lowering {
 	if r.IsCustom() || r.Create || r.ReplacesSet || r.HasPath || r.Mapper.Type == rows.Stream || r.Table.Write == dialect.Insert {
 		return nil

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -12,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
@@ -23,14 +23,14 @@ type PlanOptions struct {
 	Progress      func(Progress)
 }
 
-// A Plan is a flush.Plan.
+// Plan is documented at flush.Plan.
 type Plan struct {
 	Keys, Unmapped, Entries int
 	Tables                  []TablePlan
 	Parked                  []batch.Parking
 }
 
-// A TablePlan is a flush.TablePlan.
+// TablePlan is documented at flush.TablePlan.
 type TablePlan struct {
 	Table, SQL, DDL                                   string
 	Insert, Update, Same, Delete, Missing, Park, Held int
@@ -54,7 +54,7 @@ func (t *TablePlan) addLostFields(taken []batch.Row) {
 	for _, row := range taken {
 		for _, name := range row.Route.Mapper.ListUnmapped(row.Item) {
 			if len(t.Lost) < maxLost && !slices.Contains(t.Lost, name) {
-				t.Lost = append(t.Lost, strings.Clone(name)) // it may be a part of a large value
+				t.Lost = append(t.Lost, strings.Clone(name)) // a substring would keep a large value in memory
 			}
 		}
 	}
@@ -92,9 +92,14 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 		return nil, err
 	}
 	p := &planner{
-		Reconciler: rc, opts: opts, control: control, plan: &Plan{Tables: make([]TablePlan, len(j.Routes))},
-		marked: make(map[*route.Route][]string),
-		tables: make(map[string]*TablePlan), seen: make(map[*route.Route]int), planned: make(map[string][]any),
+		Reconciler: rc,
+		opts:       opts,
+		control:    control,
+		plan:       &Plan{Tables: make([]TablePlan, len(j.Routes))},
+		tables:     make(map[string]*TablePlan),
+		seen:       make(map[*route.Route]int),
+		marked:     make(map[*route.Route][]string),
+		planned:    make(map[string][]any),
 	}
 	for i, r := range j.Routes {
 		p.plan.Tables[i] = p.describeTable(ctx, r)
@@ -140,7 +145,7 @@ func (p *planner) describeTable(ctx context.Context, r *route.Route) TablePlan {
 	return t
 }
 
-// checkTake adds why a worker would take nothing, although the table fits.
+// checkTake records any problem, other than the table itself, that would keep a worker from consuming entries.
 func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
 	t := p.tables[r.Name]
 	if !r.Take || t.isBlocked() {
@@ -152,13 +157,20 @@ func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
 			"nothing is taken until the newer data is back, or flush resume --accept-restored")
 		return nil
 	}
-	fault, err := take.FindEviction(ctx, p.Job)
-	_, unread := p.Sink.ReadPositions(ctx, "")
-	if fault == nil && (unread == nil || p.Sink.Tables.LacksRight(p.Sink.Code(unread))) { // otherwise the migration is still to come
-		fault = p.Sink.Check(ctx)
+	problem, err := take.FindEviction(ctx, p.Job)
+	if err != nil {
+		return err
 	}
-	t.Problem = cmp.Or(fault, t.Problem)
-	return err
+	// Any error other than a missing privilege means that the migration hasn't created Lockkeeper's tables yet.
+	_, readErr := p.Sink.ReadPositions(ctx, "")
+	migrated := readErr == nil || p.Sink.Tables.LacksRight(p.Sink.Code(readErr))
+	if problem == nil && migrated {
+		problem = p.Sink.Check(ctx)
+	}
+	if problem != nil {
+		t.Problem = problem
+	}
+	return nil
 }
 
 // isWalked reports whether a plan looks for the keys of a mapping itself, and needs no marks.
@@ -171,7 +183,7 @@ func (p *planner) planListed(ctx context.Context, r *route.Route) error {
 	if r.Changed == "" || isWalked(r) {
 		return nil
 	}
-	return ignoreStop(p.Job.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
+	err := p.Job.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
 		states, err := p.Job.Ledger.KeyStates(ctx, listed.Keys)
 		if err != nil {
 			return err
@@ -185,48 +197,66 @@ func (p *planner) planListed(ctx context.Context, r *route.Route) error {
 		if p.opts.Keys > 0 && p.plan.Keys >= p.opts.Keys {
 			return errStopWalk
 		}
-		if p.opts.Keys > 0 {
-			page.Marks = page.Marks[:min(len(page.Marks), p.opts.Keys-p.plan.Keys)]
-		}
+		page.Marks = p.limitMarks(page.Marks)
 		if err := p.planMarkedEntries(ctx, &page); err != nil {
 			return err
 		}
 		return p.planPage(ctx, page)
-	}))
+	})
+	return ignoreStop(err)
 }
 
-// planSet plans the marks of one sorted set. held is the table of marks that are put aside
-// because their mapping is paused, or nil.
+// planSet plans the dirty keys in one sorted set. If the set holds the keys of a paused mapping, held is that
+// mapping's plan. Otherwise it is nil.
 func (p *planner) planSet(ctx context.Context, set string, held *TablePlan) error {
-	for skip := 0; ; {
+	skip := 0
+	for {
 		page, err := p.Job.Ledger.ReadPage(ctx, set, skip, p.Job.Batch)
-		if p.opts.Keys > 0 {
-			page.Marks = page.Marks[:min(len(page.Marks), p.opts.Keys-p.plan.Keys)]
-		}
-		if err != nil || len(page.Marks) == 0 {
+		if err != nil {
 			return err
+		}
+		page.Marks = p.limitMarks(page.Marks)
+		if len(page.Marks) == 0 {
+			return nil
 		}
 		skip += len(page.Marks)
 		if err := p.planMarkedEntries(ctx, &page); err != nil {
 			return err
 		}
-		for _, m := range page.Marks { // count those that are, or would be, put aside
-			if held != nil {
-				held.Held++
-			} else if r, _ := p.Job.Routes.Match(m.Key); r != nil && page.Control.IsTablePaused(r.Name) {
-				p.tables[r.Name].Held++
-			}
+		if held != nil {
+			held.Held += len(page.Marks)
+		} else {
+			p.countPaused(page)
 		}
 		if err := p.planPage(ctx, page); err != nil {
 			return err
 		}
-		p.opts.Progress(Progress{Done: p.plan.Keys, Share: min(1, float64(p.plan.Keys)/float64(max(1, p.opts.Marks)))})
+		share := float64(p.plan.Keys) / float64(max(1, p.opts.Marks))
+		p.opts.Progress(Progress{Done: p.plan.Keys, Share: min(1, share)})
+	}
+}
+
+// limitMarks drops the marks that would exceed PlanOptions.Keys.
+func (p *planner) limitMarks(marks []ledger.Mark) []ledger.Mark {
+	if p.opts.Keys > 0 {
+		return lists.Head(marks, p.opts.Keys-p.plan.Keys)
+	}
+	return marks
+}
+
+// countPaused counts the dirty keys that a worker would set aside because their mapping is paused.
+func (p *planner) countPaused(page ledger.Page) {
+	for _, m := range page.Marks {
+		r, _ := p.Job.Routes.Match(m.Key)
+		if r != nil && page.Control.IsTablePaused(r.Name) {
+			p.tables[r.Name].Held++
+		}
 	}
 }
 
 func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 	for len(page.Marks) > 0 {
-		// Without the hash control, the batch also has the changes that a pause holds back.
+		// Omit the control hash, so that the batch includes the changes of paused mappings.
 		b := batch.New(ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked}, batch.NewPager(page.Control))
 		if err := batch.Fill(ctx, p.Job, b); err != nil {
 			return err
@@ -267,24 +297,29 @@ func (p *planner) countParking(park batch.Parking) {
 	}
 }
 
-// planMarkedEntries removes the marks from a page that do not stand for one value, and plans those of them that
-// planWalked does not find.
+// planMarkedEntries leaves only the marks that planPage handles in the page. It plans the entries of the other keys,
+// unless planWalked will find them.
 func (p *planner) planMarkedEntries(ctx context.Context, page *ledger.Page) error {
-	paged := make([][]string, len(p.Job.Routes))
-	page.Marks = slices.DeleteFunc(page.Marks, func(m ledger.Mark) bool {
+	paged := make([][]string, len(p.Job.Routes)) // keys, by the rank of their mapping
+	var remaining []ledger.Mark
+	for _, m := range page.Marks {
 		r, _ := p.Job.Routes.Match(m.Key)
 		if r != nil && r.FamilyDeletesEntries() {
 			p.marked[r] = append(p.marked[r], m.Key)
 		}
 		switch {
-		case r == nil, !isWalked(r) && !r.IsPaged, m.IsDelete() && r.OwnsRows:
-			return false
-		case !isWalked(r):
+		case r == nil, m.IsDelete() && r.OwnsRows:
+			remaining = append(remaining, m)
+		case isWalked(r): // planWalked finds its entries
+			p.plan.Keys++
+		case r.IsPaged:
+			p.plan.Keys++
 			paged[r.Rank] = append(paged[r.Rank], m.Key)
+		default:
+			remaining = append(remaining, m)
 		}
-		p.plan.Keys++
-		return true
-	})
+	}
+	page.Marks = remaining
 	for rank, keys := range paged {
 		if keys == nil {
 			continue
@@ -296,43 +331,58 @@ func (p *planner) planMarkedEntries(ctx context.Context, page *ledger.Page) erro
 	return nil
 }
 
-// planWalked plans all keys of the mappings that need no marks, and counts the keys that fit no mapping.
+// planWalked plans all keys of the mappings that need no marks, and counts the keys that match no mapping.
 func (p *planner) planWalked(ctx context.Context) error {
 	all := p.Job.Routes
-	walked := all.Filter(isWalked).Readers()
-	opts := job.WalkOptions{Restart: p.checkpoint(), Unmatched: route.NewUnmatchedKeys(all, all)}
-	onlyCounts := !slices.ContainsFunc(walked, func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
-	visit := func(i int, keys []string, _ float64) error {
-		err := p.planKeys(ctx, walked[i], keys)
-		if err == nil && !slices.ContainsFunc(walked, func(r *route.Route) bool { return !p.tables[r.Name].HasMore }) {
-			return errStopWalk
-		}
-		return err
-	}
-	var err error
-	if onlyCounts {
-		err = p.Job.WalkKeys(ctx, walked, visit)
-		if err == nil && p.opts.Keys == 0 {
-			_ = p.Job.WalkKeysWith(ctx, nil, job.WalkOptions{Unmatched: opts.Unmatched}, nil) // such a plan needs no right to scan
-			err = ctx.Err()
-		}
-	} else {
-		err = p.Job.WalkKeysWith(ctx, walked, opts, visit)
-	}
-	for _, r := range all {
-		p.tables[r.Name].Unmatched = opts.Unmatched.Of(r)
+	unmatched := route.NewUnmatchedKeys(all, all)
+	err := p.walkKeys(ctx, all.Filter(isWalked).Readers(), unmatched)
+	for _, r := range all { // also after a walk that ended early
+		p.tables[r.Name].Unmatched = unmatched.Of(r)
 	}
 	return ignoreStop(err)
 }
 
-// checkpoint returns a function that takes the plan back to its present state.
-func (p *planner) checkpoint() func() error {
-	plan, tables := *p.plan, slices.Clone(p.plan.Tables)
-	seen, planned, plannedBytes := maps.Clone(p.seen), maps.Clone(p.planned), p.plannedBytes
+// walkKeys plans the keys of the given mappings. It returns errStopWalk once all have reached PlanOptions.Keys.
+func (p *planner) walkKeys(ctx context.Context, walked route.Routes, unmatched *route.UnmatchedKeys) error {
+	reachedLimit := func(r *route.Route) bool { return p.tables[r.Name].HasMore }
+	visit := func(i int, keys []string, _ float64) error {
+		if err := p.planKeys(ctx, walked[i], keys); err != nil {
+			return err
+		}
+		if lists.Every(walked, reachedLimit) {
+			return errStopWalk
+		}
+		return nil
+	}
+	onlyFixedKeys := lists.Every(walked, func(r *route.Route) bool { return r.Mapper.Keys.IsFixed() })
+	if !onlyFixedKeys {
+		return p.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: p.snapshot(), Unmatched: unmatched}, visit)
+	}
+
+	if err := p.Job.WalkKeys(ctx, walked, visit); err != nil {
+		return err
+	}
+	if p.opts.Keys != 0 {
+		return nil
+	}
+	// This walk only counts unmatched keys. It may fail, because such a job doesn't need the SCAN permission.
+	_ = p.Job.WalkKeysWith(ctx, nil, job.WalkOptions{Unmatched: unmatched}, nil)
+	return ctx.Err()
+}
+
+// snapshot returns a function that restores the plan to its current state.
+func (p *planner) snapshot() func() error {
+	plan := *p.plan
+	tables := slices.Clone(p.plan.Tables)
+	seen := maps.Clone(p.seen)
+	planned := maps.Clone(p.planned)
+	plannedBytes := p.plannedBytes
 	return func() error {
 		*p.plan = plan
 		copy(p.plan.Tables, tables)
-		p.seen, p.planned, p.plannedBytes = maps.Clone(seen), maps.Clone(planned), plannedBytes
+		p.seen = maps.Clone(seen)
+		p.planned = maps.Clone(planned)
+		p.plannedBytes = plannedBytes
 		return nil
 	}
 }
@@ -343,7 +393,9 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 		return nil
 	}
 	return ignoreStop(p.eachPreview(ctx, r, keys, func(v *preview) error {
-		v.Rows, v.Parks, v.ignored = v.Rows[:p.admit(r, len(v.Rows))], v.Parks[:p.admit(r, len(v.Parks))], v.ignored[:p.admit(r, len(v.ignored))]
+		v.Rows = v.Rows[:p.admit(r, len(v.Rows))]
+		v.Parks = v.Parks[:p.admit(r, len(v.Parks))]
+		v.ignored = v.ignored[:p.admit(r, len(v.ignored))]
 		p.countUnwritten(&v.Batch)
 		for _, it := range v.ignored {
 			t := p.tables[it.Table]
@@ -361,7 +413,7 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 				return err
 			}
 		}
-		p.opts.Progress(Progress{Done: p.plan.Keys + p.plan.Entries, Share: -1})
+		p.opts.Progress(Progress{Done: p.plan.Keys + p.plan.Entries, Share: unknownShare})
 		if p.tables[r.Name].HasMore {
 			return errStopWalk
 		}

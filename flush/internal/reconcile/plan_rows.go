@@ -17,38 +17,49 @@ import (
 // planRows compares rows with those of the database.
 func (p *planner) planRows(ctx context.Context, list []batch.Row) error {
 	for r, run := range batch.ByRoute(list) {
-		t := p.tables[r.Name]
-		if r.Take && !t.isBlocked() {
-			t.Take += len(run)
-		}
-		if r.Take {
-			t.addLostFields(run)
-		}
-		if r.HasPath {
-			run = splitElements(run)
-		}
-		switch {
-		case t.isBlocked() && !r.IsMirror:
-		case t.Problem != nil, r.IsCustom(), len(r.Table.Key) == 0, r.IsMirror && r.Mapper.Type == rows.Stream: // there is no row to read
-			for i := range run {
-				p.planRow(&run[i], nil)
-			}
-		default:
-			unique, err := p.parkAmbiguous(ctx, r, run)
-			if err == nil {
-				err = p.eachStored(ctx, r.Table, unique, p.planRow)
-			}
-			if err != nil {
-				return err
-			}
+		if err := p.planMappingRows(ctx, r, run); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
+func (p *planner) planMappingRows(ctx context.Context, r *route.Route, list []batch.Row) error {
+	t := p.tables[r.Name]
+	if r.Take {
+		t.addLostFields(list)
+		if !t.isBlocked() {
+			t.Take += len(list)
+		}
+	}
+	if t.isBlocked() && !r.IsMirror {
+		return nil
+	}
+	if r.HasPath {
+		list = splitElements(list)
+	}
+	if t.Problem != nil || !canLookUpRows(r) {
+		for i := range list {
+			p.planRow(&list[i], nil)
+		}
+		return nil
+	}
+	unique, err := p.parkAmbiguous(ctx, r, list)
+	if err != nil {
+		return err
+	}
+	return p.eachStored(ctx, r.Table, unique, p.planRow)
+}
+
+// canLookUpRows reports whether a mapping's pending entries can have stored rows to compare with.
+func canLookUpRows(r *route.Route) bool {
+	mirrorsStream := r.IsMirror && r.Mapper.Type == rows.Stream
+	return !r.IsCustom() && len(r.Table.Key) > 0 && !mirrorsStream
+}
+
 // parkAmbiguous counts the entries that a worker would park because their keys have several rows, and returns the others.
 func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, list []batch.Row) (others []batch.Row, err error) {
-	if r.IsMirror || r.Table.Write == dialect.Insert || len(r.Table.Columns) == 0 { // these change no row that a key finds
+	if r.IsMirror || r.Table.Write == dialect.Insert || len(r.Table.Columns) == 0 { // these update no row by lookup
 		return list, nil
 	}
 	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
@@ -71,7 +82,8 @@ func splitElements(entries []batch.Row) (elements []batch.Row) {
 	for _, entry := range entries {
 		for _, cells := range entry.TableRows() {
 			element := entry
-			element.Cells, element.Set = cells, nil
+			element.Cells = cells
+			element.Set = nil
 			elements = append(elements, element)
 		}
 	}
@@ -80,103 +92,158 @@ func splitElements(entries []batch.Row) (elements []batch.Row) {
 
 // planRow counts what a pass would do with one key or entry.
 func (p *planner) planRow(row *batch.Row, stored [][]any) {
-	r, t := row.Route, p.tables[row.Route.Name]
-	id := "" // of a row that later entries can change again
-	if !r.IsMirror && !row.IsDelete && len(r.Table.Key) > 0 {
-		id = fmt.Sprintf("%d %#v", r.Rank, row.Key())
+	r := row.Route
+	t := p.tables[r.Name]
+	if r.IsCustom() {
+		t.Run++
+		p.addChange(row, "run", stored)
+		return
 	}
+
+	id := plannedRowID(row)
 	if planned := p.planned[id]; planned != nil {
 		stored = [][]any{planned}
 	}
-	after, err := slices.Clone(row.Cells), error(nil)
-	if id != "" && len(stored) > 0 {
-		after, err = r.Table.Predict(stored[0], row.Cells)
-	}
-	lacksRow := len(stored) == 0 && r.Table.Write == dialect.Update
-	var count *int
-	var do string
+	exists := len(stored) > 0
 	switch {
-	case r.IsCustom():
-		do, count, id = "run", &t.Run, ""
-	case err != nil:
-		p.countParking(plannedParking(row, &rows.BadValue{Reason: err.Error()}))
-		return
-	case lacksRow && !r.DropsNoRow:
-		t.NoRow++
+	case !exists && r.Table.Write == dialect.Update:
+		p.planMissingRow(row)
+	case row.IsDelete && exists:
+		t.Delete++
+		p.addChange(row, "delete", stored)
+	case row.IsDelete:
+		t.Same++
+	case exists:
+		p.planUpdate(row, id, stored)
+	default:
+		t.Insert++
+		p.addChange(row, "insert", nil)
+		if id != "" {
+			p.remember(id, slices.Clone(row.Cells))
+		}
+	}
+}
+
+// plannedRowID returns a row's key in planner.planned, or "" if no later entry can change the same row.
+func plannedRowID(row *batch.Row) string {
+	r := row.Route
+	if r.IsMirror || row.IsDelete || len(r.Table.Key) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d %#v", r.Rank, row.Key())
+}
+
+// planMissingRow plans an entry of an update-only mapping whose row doesn't exist.
+func (p *planner) planMissingRow(row *batch.Row) {
+	t := p.tables[row.Route.Name]
+	t.NoRow++
+	if !row.Route.DropsNoRow {
 		p.countParking(plannedParking(row, row.NoRowReason()))
 		return
-	case lacksRow:
-		t.NoRow++
-		do, count, id = "drop", &t.Drop, ""
-	case row.IsDelete && len(stored) > 0:
-		do, count = "delete", &t.Delete
-	case row.IsDelete:
-		count = &t.Same
-	case len(stored) == 0:
-		do, count = "insert", &t.Insert
-	case compareRows(row, stored, afterFlush) != nil, id != "" && !dialect.IsSameRow(stored[0], after): // or only the clock
-		do, count = "update", &t.Update
-	default:
-		count = &t.Same
 	}
-	*count++
-	if do != "" && len(t.Changes) < p.opts.Changes {
-		t.Changes = append(t.Changes, describeChange(row, do, stored))
+	t.Drop++
+	p.addChange(row, "drop", nil)
+}
+
+// planUpdate plans an entry whose row exists. id is its plannedRowID.
+func (p *planner) planUpdate(row *batch.Row, id string, stored [][]any) {
+	t := p.tables[row.Route.Name]
+	changed := compareRows(row, stored, afterFlush) != nil
+	if id != "" {
+		after, err := row.Route.Table.Predict(stored[0], row.Cells)
+		if err != nil {
+			p.countParking(plannedParking(row, &rows.BadValue{Reason: err.Error()}))
+			return
+		}
+		if !dialect.IsSameRow(stored[0], after) { // compareRows skips columns that get the current time
+			changed = true
+		}
+		if changed {
+			p.remember(id, after)
+		}
 	}
-	if do != "" && id != "" {
-		p.remember(id, after)
+	if !changed {
+		t.Same++
+		return
+	}
+	t.Update++
+	p.addChange(row, "update", stored)
+}
+
+// addChange adds an example to the table's plan, up to PlanOptions.Changes.
+func (p *planner) addChange(row *batch.Row, action string, stored [][]any) {
+	t := p.tables[row.Route.Name]
+	if len(t.Changes) < p.opts.Changes {
+		t.Changes = append(t.Changes, describeChange(row, action, stored))
 	}
 }
 
-// remember keeps a row as the plan has changed it, for later entries of the same row, while there is room.
+// remember caches a row's planned values, so that later entries for the same row build on them. The cache is limited
+// to batch.MaxBytes.
 func (p *planner) remember(id string, row []any) {
-	sizeOf := func(row []any) (size int) {
-		for _, v := range row {
-			size += 48 + len(id) + len(value.Spell(v))
-		}
-		return size
-	}
-	p.plannedBytes -= sizeOf(p.planned[id])
+	p.plannedBytes -= plannedSize(id, p.planned[id])
 	delete(p.planned, id)
-	if size := sizeOf(row); p.plannedBytes+size <= batch.MaxBytes {
-		for i, v := range row {
-			if text, is := v.(string); is {
-				row[i] = strings.Clone(text) // it may be a part of a large value
-			}
-		}
-		p.planned[id], p.plannedBytes = row, p.plannedBytes+size
+	size := plannedSize(id, row)
+	if p.plannedBytes+size > batch.MaxBytes {
+		return
 	}
+	for i, cell := range row {
+		if text, ok := cell.(string); ok {
+			row[i] = strings.Clone(text) // a substring would keep a large value in memory
+		}
+	}
+	p.planned[id] = row
+	p.plannedBytes += size
 }
 
-// describeChange describes what a row does to the stored ones, or without these its values. The name of a mirrored key
-// shows the key of its rows already.
-func describeChange(row *batch.Row, do string, stored [][]any) Change {
-	r := row.Route
-	c := Change{Key: row.Mark.Key, Entry: row.ItemName(), Do: do}
-	first, last := 0, r.Mapper.Width()
-	switch {
-	case row.IsDelete:
-		return c
-	case len(stored) > 0:
-		if !r.IsMirror {
-			c.Row = row.DescribeKey()
-		}
-		for _, d := range compareRows(row, stored, afterFlush) {
-			c.Columns = append(c.Columns, ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis})
-		}
-		return c
-	case r.Table.Parent < len(r.Table.Key): // only the elements
-		first, last = r.Table.Parent, len(r.Table.Key)
-	case r.IsMirror:
-		first = r.Table.Parent
+// plannedSize estimates the bytes that a row occupies in planner.planned.
+func plannedSize(id string, row []any) int {
+	const cellOverhead = 48
+	size := 0
+	for _, cell := range row {
+		size += cellOverhead + len(id) + len(value.Spell(cell))
 	}
-	all := row.TableRows()
-	for _, cells := range all[:min(len(all), 10)] {
-		for i := first; i < last; i++ {
-			if cells[i] != (value.Absent{}) {
-				c.Columns = append(c.Columns, ColumnChange{Column: r.Mapper.Column(i).Name, New: value.Show(cells[i])})
-			}
-		}
+	return size
+}
+
+// describeChange describes how a row changes the stored rows, or lists its values if there are none.
+func describeChange(row *batch.Row, action string, stored [][]any) Change {
+	c := Change{Key: row.Mark.Key, Entry: row.ItemName(), Do: action}
+	if row.IsDelete {
+		return c
+	}
+	if len(stored) == 0 {
+		c.Columns = describeNewValues(row)
+		return c
+	}
+	if !row.Route.IsMirror { // a mirror's Redis key already shows the primary key
+		c.Row = row.DescribeKey()
+	}
+	for _, d := range compareRows(row, stored, afterFlush) {
+		c.Columns = append(c.Columns, ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis})
 	}
 	return c
+}
+
+// describeNewValues lists the values of the first rows that a key or entry would write.
+func describeNewValues(row *batch.Row) (columns []ColumnChange) {
+	const maxRows = 10
+	r := row.Route
+	first := 0
+	last := r.Mapper.Width()
+	switch {
+	case r.Table.Parent < len(r.Table.Key): // one row per element: show only the elements
+		first = r.Table.Parent
+		last = len(r.Table.Key)
+	case r.IsMirror: // the Redis key already shows the primary key
+		first = r.Table.Parent
+	}
+	for _, cells := range lists.Head(row.TableRows(), maxRows) {
+		for i := first; i < last; i++ {
+			if cells[i] != (value.Absent{}) {
+				columns = append(columns, ColumnChange{Column: r.Mapper.Column(i).Name, New: value.Show(cells[i])})
+			}
+		}
+	}
+	return columns
 }

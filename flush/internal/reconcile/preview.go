@@ -9,15 +9,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A preview is what a worker would make of some keys, or of one page of them. Plan, Verify and Load look at it.
+// A preview holds the rows that a worker would build from some keys, or from one page of them.
 type preview struct {
 	batch.Batch
-	ignored []batch.Parking   // keys and names that do not fit, and stay in Redis
+	ignored []batch.Parking   // keys and entries that don't match, and stay in Redis
 	cursors map[string]string // at which the page of each key began
 }
 
@@ -25,30 +26,36 @@ type preview struct {
 func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []string, f func(*preview) error) error {
 	v := &preview{}
 	var keys []batch.Key
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+	for _, name := range lists.Distinct(names) {
+		if r.Take {
+			if bad := r.Mapper.CheckKey(name); bad != nil {
+				v.ignore(r, &rows.Item{Key: name}, bad)
+				continue
+			}
+		}
 		parts, _ := r.Match(name)
-		if r.Take && r.Mapper.CheckKey(name) != nil {
-			v.ignore(r, &rows.Item{Key: name}, r.Mapper.CheckKey(name))
-		} else if key, ok := v.ParseKey(r, ledger.Mark{Key: name}, parts); ok {
+		if key, ok := v.ParseKey(r, ledger.Mark{Key: name}, parts); ok {
 			keys = append(keys, key)
 		}
 	}
-	switch err := f(v); {
-	case err != nil:
+	if err := f(v); err != nil { // so far, v has only the keys whose names were rejected
 		return err
+	}
+	switch {
 	case r.Take && r.Mapper.Type == rows.Stream:
 		return rc.previewUntaken(ctx, r, batch.KeyNames(keys), f)
 	case !r.IsPaged:
 		return rc.previewValues(ctx, r, keys, f)
-	case !r.Take || !r.TakesFromRight:
+	case r.Take && r.TakesFromRight:
+		for _, key := range keys {
+			if err := rc.previewFromRight(ctx, r, key.Key, f); err != nil {
+				return err
+			}
+		}
+		return nil
+	default:
 		return rc.previewPages(ctx, r, batch.KeyNames(keys), f)
 	}
-	for _, key := range keys {
-		if err := rc.previewFromRight(ctx, r, key.Key, f); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []batch.Key, f func(*preview) error) error {
@@ -82,39 +89,53 @@ func (rc *Reconciler) previewPages(ctx context.Context, r *route.Route, keys []s
 	return rc.Job.Redis.WalkPages(ctx, r.Mapper.Type, keys, func(pages []source.ItemPage) error {
 		v := &preview{cursors: make(map[string]string)}
 		for _, page := range pages {
-			v.cursors[page.Key], cursors[page.Key] = cursors[page.Key], page.Next
+			v.cursors[page.Key] = cursors[page.Key]
+			cursors[page.Key] = page.Next
 			v.addPage(r, &page)
 		}
 		return f(v)
 	})
 }
 
-// previewFromRight reads a list backwards. A page can be shorter than asked for, so it finds their length by trying.
+// previewFromRight reads a list backward. Redis may return a shorter page than requested, so it adapts the page size.
 func (rc *Reconciler) previewFromRight(ctx context.Context, r *route.Route, key string, f func(*preview) error) error {
 	whole, err := rc.Job.Redis.ReadSize(ctx, rows.List, key)
-	for end, step := max(1, whole.Size), source.MaxKeys; end > 0 && err == nil; {
-		start := max(0, end-step)
-		var pages []source.ItemPage
-		pages, err = new(source.PageReader).Read(ctx, rc.Job.Redis, rows.List, []string{key}, map[string]string{key: strconv.Itoa(start)})
+	if err != nil {
+		return err
+	}
+	end := max(1, whole.Size)
+	pageSize := source.MaxKeys
+	for end > 0 {
+		start := max(0, end-pageSize)
+		cursors := map[string]string{key: strconv.Itoa(start)}
+		var reader source.PageReader
+		pages, err := reader.Read(ctx, rc.Job.Redis, rows.List, []string{key}, cursors)
 		if err != nil {
-			break
+			return err
 		}
-		page, v := &pages[0], &preview{}
-		if page.Next != "" && len(page.Items) < end-start {
-			step = max(1, len(page.Items))
+		page := &pages[0]
+		truncated := page.Next != "" && len(page.Items) < end-start
+		if truncated {
+			pageSize = max(1, len(page.Items))
 			continue
 		}
-		page.Items = page.Items[:min(len(page.Items), end-start)]
+		page.Items = lists.Head(page.Items, end-start)
 		slices.Reverse(page.Items)
+		v := &preview{}
 		v.addPage(r, page)
-		end, step, err = start, min(source.MaxKeys, step+1+step/16), f(v)
+		if err := f(v); err != nil {
+			return err
+		}
+		end = start
+		pageSize = min(source.MaxKeys, growPageSize(pageSize))
 	}
-	return err
+	return nil
 }
 
 // previewUntaken calls f for the entries that a worker would take from streams, some at a time.
 func (rc *Reconciler) previewUntaken(ctx context.Context, r *route.Route, keys []string, f func(*preview) error) error {
-	for after := ""; len(keys) > 0; {
+	after := ""
+	for len(keys) > 0 {
 		untaken, err := rc.Job.Ledger.ReadUntaken(ctx, keys[0], r.Group, after)
 		if err != nil {
 			return err
@@ -159,15 +180,22 @@ func (rc *Reconciler) FindUntaken(ctx context.Context, takers route.Routes) (key
 
 // previewStream calls f for all entries of a stream, some at a time.
 func (rc *Reconciler) previewStream(ctx context.Context, r *route.Route, key batch.Key, f func(*preview) error) error {
-	for after := ""; ; {
+	after := ""
+	for {
 		tail, err := rc.Job.Redis.ReadTail(ctx, key.Key, after)
-		if err != nil || tail == nil {
+		if err != nil {
 			return err
+		}
+		if tail == nil {
+			return nil
 		}
 		v := &preview{}
 		v.AddValue(r, key, &rows.Value{Type: rows.Stream, Tail: tail})
-		if err := f(v); err != nil || !tail.HasMore {
+		if err := f(v); err != nil {
 			return err
+		}
+		if !tail.HasMore {
+			return nil
 		}
 		after = tail.LastID()
 	}
@@ -186,7 +214,8 @@ func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 				continue
 			}
 		}
-		switch taker, bad := r.TakerOf(it.Name); {
+		taker, bad := r.TakerOf(it.Name)
+		switch {
 		case bad == nil:
 			v.addTaken(taker, it)
 		case route.IsSerialized(it.Name):
@@ -221,9 +250,9 @@ func (v *preview) addTaken(r *route.Route, it *rows.Item) {
 }
 
 func hasTakenField(r *route.Route, it *rows.Item) bool {
-	fields, finding := r.Mapper.TakenFields()
+	fields, keyFields := r.Mapper.TakenFields() // the first keyFields only identify the row
 	for pair := range slices.Chunk(it.Fields, 2) {
-		if slices.Contains(fields[finding:], pair[0]) {
+		if slices.Contains(fields[keyFields:], pair[0]) {
 			return true
 		}
 	}
@@ -241,7 +270,14 @@ func plannedParking(r *batch.Row, bad *rows.BadValue) batch.Parking {
 	if !r.Route.Take {
 		return r.Parking(bad)
 	}
-	p := batch.ParkingOf(&dialect.ParkedEntry{Mapping: r.Route.Name, Key: r.Item.Key, Name: r.Item.Name, Value: r.Item.Text(), Column: bad.Column, Reason: bad.Reason})
+	p := batch.ParkingOf(&dialect.ParkedEntry{
+		Mapping: r.Route.Name,
+		Key:     r.Item.Key,
+		Name:    r.Item.Name,
+		Value:   r.Item.Text(),
+		Column:  bad.Column,
+		Reason:  bad.Reason,
+	})
 	p.Entry = "" // it gets its ID when it is taken
 	return p
 }
@@ -254,7 +290,7 @@ func (v *preview) rowsOf(r *route.Route) []batch.Row {
 	return slices.DeleteFunc(slices.Clone(v.Rows), func(row batch.Row) bool { return row.Route != r })
 }
 
-// errStopWalk ends a walk that has seen as many entries as were asked for.
+// errStopWalk is returned by a callback to end a walk early. It isn't a failure.
 var errStopWalk = errors.New("enough entries")
 
 func ignoreStop(err error) error {

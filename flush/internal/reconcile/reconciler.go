@@ -18,6 +18,9 @@ func (rc *Reconciler) Database() guard.Database {
 	return guard.Database{Identity: rc.Sink.Fence.Identity, Current: rc.Sink.Current, Store: rc.Sink}
 }
 
+// unknownShare is the value of Progress.Share when the total amount of work is unknown.
+const unknownShare = -1
+
 // A Progress says how far the work on a table has come. It has the fields of the public flush.Progress.
 type Progress struct {
 	Table string

@@ -1,23 +1,23 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // The limits of a sample.
 const (
-	sampleEntries = 500
-	sampleTime    = 4 * time.Second
+	sampleEntries      = 500
+	maxExaminedEntries = 10 * sampleEntries // including entries that yield no row for the mapping
+	sampleTime         = 4 * time.Second
 )
 
-// ReadSample is that of meaning.Tables.
+// ReadSample implements meaning.Tables. Its three reads are independent: it returns whatever they found, along with
+// the first error.
 func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning.Sample, err error) {
 	keys := append(rc.findMarkedKeys(ctx, r), rc.Job.FindSomeKeys(ctx, r.Family[0], sampleEntries)...)
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
@@ -33,13 +33,21 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning
 		}
 		return nil
 	})
-	outline, err := rc.Sink.Tables.ReadOutline(ctx, rc.Sink.DB, r.Table.Name)
-	for _, c := range cmp.Or(outline, &dialect.Outline{}).Columns {
-		if c.HasDefault {
-			s.Defaults = append(s.Defaults, c.Name)
+	outline, outlineErr := rc.Sink.Tables.ReadOutline(ctx, rc.Sink.DB, r.Table.Name)
+	if outline != nil {
+		for _, c := range outline.Columns {
+			if c.HasDefault {
+				s.Defaults = append(s.Defaults, c.Name)
+			}
 		}
 	}
-	return s, cmp.Or(entriesErr, ignoreStop(rowsErr), err)
+	if entriesErr != nil {
+		return s, entriesErr
+	}
+	if err := ignoreStop(rowsErr); err != nil {
+		return s, err
+	}
+	return s, outlineErr
 }
 
 // findMarkedKeys returns the keys of a mapping among the oldest marks, or none after an error.
@@ -58,7 +66,7 @@ func (rc *Reconciler) compareKeys(ctx context.Context, r *route.Route, keys []st
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	seen := 0
-	return ignoreStop(rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
+	err := rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
 		if seen >= sampleEntries {
 			return errStopWalk
 		}
@@ -69,9 +77,11 @@ func (rc *Reconciler) compareKeys(ctx context.Context, r *route.Route, keys []st
 		seen += len(list)
 		return rc.eachStored(ctx, r.Table, list, func(row *batch.Row, stored [][]any) {
 			if len(stored) == 0 {
-				stored = [][]any{nil}
+				visit(row, nil)
+				return
 			}
 			visit(row, stored[0])
 		})
-	}))
+	})
+	return ignoreStop(err)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// eachStored calls f for each row with what a table of the mapping has for it. It holds the values of one batch at a
-// time, or of one key if that has more.
+// eachStored calls f with each row and the corresponding stored rows. It keeps about one batch in memory, or one key's
+// rows if those are larger.
 func (rc *Reconciler) eachStored(ctx context.Context, t *dialect.Table, list []batch.Row, f func(row *batch.Row, stored [][]any)) error {
 	if len(list) == 0 {
 		return nil
@@ -53,25 +53,36 @@ func (rc *Reconciler) readStored(ctx context.Context, t *dialect.Table, list []b
 	found := make([][][]any, len(list))
 	if !list[0].Route.IsMirror {
 		stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, keys, maxStoredBytes)
+		if err != nil {
+			return nil, err
+		}
 		for i := range stored {
 			if stored[i] != nil {
 				found[i] = stored[i : i+1]
 			}
 		}
-		return found, err
+		return found, nil
 	}
 	distinct := slices.SortedFunc(slices.Values(keys), rows.CompareKeys)
 	distinct = slices.CompactFunc(distinct, func(a, b []any) bool { return rows.CompareKeys(a, b) == 0 })
 	stored, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, t, distinct, maxStoredBytes)
-	for i, key := range keys { // rows are sorted by their keys
-		first, _ := slices.BinarySearchFunc(stored, key, func(row, key []any) int { return -rows.CompareKeys(key, row) })
-		last := first
-		for last < len(stored) && rows.CompareKeys(key, stored[last]) == 0 {
-			last++
-		}
-		found[i] = stored[first:last]
+	if err != nil {
+		return nil, err
 	}
-	return found, err
+	for i, key := range keys {
+		found[i] = rowsWithKey(stored, key)
+	}
+	return found, nil
+}
+
+// rowsWithKey returns the rows that start with key, from rows sorted by primary key.
+func rowsWithKey(sorted [][]any, key []any) [][]any {
+	first, _ := slices.BinarySearchFunc(sorted, key, func(row, key []any) int { return -rows.CompareKeys(key, row) })
+	end := first
+	for end < len(sorted) && rows.CompareKeys(key, sorted[end]) == 0 {
+		end++
+	}
+	return sorted[first:end]
 }
 
 // lookUpElements returns for each of list the table's row for each of its elements, or nil in its place.
@@ -91,19 +102,22 @@ func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, list
 		maxBytes = math.MaxInt
 	}
 	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, wanted, maxBytes)
+	if err != nil {
+		return nil, err
+	}
 	found := make([][][]any, len(list))
-	for i := 0; i < len(list) && err == nil; i++ {
+	for i := range list {
 		for _, cells := range list[i].Set {
 			found[i] = append(found[i], stored[places[rowID(t, cells)]])
 		}
 	}
-	return found, err
+	return found, nil
 }
 
-// rowID returns a text that only rows with the same key have.
+// rowID encodes a row's primary key as a map key.
 func rowID(t *dialect.Table, row []any) string { return rows.KeyID(row[:len(t.Key)]) }
 
-// reformat replaces stored values by those of Redis, if the column's own type only has another format for them.
+// reformat replaces stored values with their Redis counterparts where only the column type's formatting differs.
 func (rc *Reconciler) reformat(ctx context.Context, t *dialect.Table, list []batch.Row, stored [][][]any) error {
 	if t.Write == dialect.Insert || len(t.Columns) == 0 {
 		return nil
@@ -114,25 +128,27 @@ func (rc *Reconciler) reformat(ctx context.Context, t *dialect.Table, list []bat
 		pairs, _ := list[i].Route.Mapper.PairRows(wanted, stored[i])
 		for n, row := range wanted {
 			if pairs[n] != nil {
-				want, have = append(want, withoutUnsetValues(t, row)), append(have, pairs[n])
+				want = append(want, withoutUnsetValues(t, row))
+				have = append(have, pairs[n])
 			}
 		}
 	}
 	return rc.Sink.Tables.Respell(ctx, rc.Sink.DB, t, want, have)
 }
 
-// withoutUnsetValues returns a row with NULL for each value that its column does not get as it is.
+// withoutUnsetValues returns a copy of a row with NULL for the values that are absent or accumulated.
 func withoutUnsetValues(t *dialect.Table, row []any) []any {
 	row = slices.Clone(row)
 	for n, c := range t.Columns {
-		if cell := &row[len(t.Key)+n]; c.Merge.Accumulates() || *cell == (value.Absent{}) {
-			*cell = nil
+		i := len(t.Key) + n
+		if c.Merge.Accumulates() || row[i] == (value.Absent{}) {
+			row[i] = nil
 		}
 	}
 	return row
 }
 
 func isUnreadable(v any) bool {
-	_, is := v.(dialect.Unreadable)
-	return is
+	_, ok := v.(dialect.Unreadable)
+	return ok
 }

@@ -16,9 +16,20 @@ const (
 	maxPageBytes = 1 << 20
 )
 
+// Pages start small, grow slowly and shrink quickly, because aborting an oversized read costs a database connection.
+const (
+	firstPageKeys     = 16
+	pageGrowthDivisor = 16
+	pageShrinkFactor  = 4
+)
+
+// growPageSize returns the page size to try after a successful read.
+func growPageSize(size int) int { return size + 1 + size/pageGrowthDivisor }
+
 // eachParentPage calls f with the parent keys of a mapping's table, some at a time.
 func (rc *Reconciler) eachParentPage(ctx context.Context, r *route.Route, f func(parents [][]any) error) error {
-	for after := []any(nil); ; {
+	var after []any
+	for {
 		parents, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, source.MaxKeys)
 		if err != nil {
 			return fmt.Errorf("flush: table %s: %w", r.Name, err)
@@ -36,14 +47,18 @@ func (rc *Reconciler) eachParentPage(ctx context.Context, r *route.Route, f func
 // eachRowPage calls f with all rows of a mapping's table, some keys at a time. The rows are sorted by their keys.
 func (rc *Reconciler) eachRowPage(ctx context.Context, r *route.Route, f func(page [][]any) error) error {
 	var after []any
-	for limit := 16; ; {
+	limit := firstPageKeys
+	for {
 		keys, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, limit)
-		if err != nil || len(keys) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(keys) == 0 {
+			return nil
 		}
 		page, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, r.Table, keys, maxPageBytes)
 		if errors.Is(err, dialect.ErrTooLarge) {
-			limit = max(1, len(keys)/4)
+			limit = max(1, len(keys)/pageShrinkFactor)
 			continue
 		}
 		if err != nil {
@@ -52,6 +67,7 @@ func (rc *Reconciler) eachRowPage(ctx context.Context, r *route.Route, f func(pa
 		if err := f(page); err != nil {
 			return err
 		}
-		after, limit = keys[len(keys)-1], min(maxPageKeys, limit+1+limit/16) // a page that is too large costs a connection
+		after = keys[len(keys)-1]
+		limit = min(maxPageKeys, growPageSize(limit))
 	}
 }

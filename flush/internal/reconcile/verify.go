@@ -25,7 +25,7 @@ type VerifyOptions struct {
 	Scanned []string // the mappings whose changes a worker finds by itself
 }
 
-// Verified is a flush.Verified.
+// Verified is documented at flush.Verified.
 type Verified struct {
 	Table, NotCompared                                                      string
 	Keys, Rows, Same, Differ, Orphans, Pending, Parked, Unreadable, Dropped int
@@ -40,7 +40,7 @@ type verifier struct {
 	route  *route.Route
 	opts   VerifyOptions
 	result *Verified
-	gone   []string // keys of keyless
+	gone   []string // missing Redis keys whose rows a repair may delete
 
 	expect   expectation
 	findings findings // of the keys that are being compared
@@ -53,94 +53,143 @@ type verifier struct {
 // Verify compares the keys of some mappings with their rows, while both may change.
 func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, opts VerifyOptions) ([]Verified, error) {
 	if opts.Repair {
-		if err := rc.checkRepair(ctx, routes, opts.Deletes > 0); err != nil {
+		if err := rc.checkRepair(ctx, routes, opts); err != nil {
 			return nil, err
 		}
 	}
 	all := make([]Verified, len(routes))
-	var vs []*verifier
+	var verifiers []*verifier
 	for i, r := range routes {
-		all[i] = Verified{Table: r.Name, KeepsRows: !r.OwnsRows && !r.DeletesEntries, NotCompared: whyNotComparable(rc.Job.Routes, r)}
+		all[i] = Verified{
+			Table:       r.Name,
+			KeepsRows:   !r.OwnsRows && !r.DeletesEntries,
+			NotCompared: whyNotComparable(rc.Job.Routes, r),
+		}
 		if all[i].NotCompared == "" {
-			vs = append(vs, &verifier{Reconciler: rc, route: r, opts: opts, result: &all[i], expect: afterFlush})
+			verifiers = append(verifiers, &verifier{Reconciler: rc, route: r, opts: opts, result: &all[i], expect: afterFlush})
 		}
 	}
-	return all, rc.runVerifiers(ctx, vs)
+	return all, rc.runVerifiers(ctx, verifiers)
 }
 
 // checkRepair refuses a repair that could destroy good rows.
-func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, deletes bool) error {
+func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, opts VerifyOptions) error {
 	emptied, err := rc.Guard.IsEmptied(ctx, rc.Database())
-	if emptied {
+	if emptied { // conclusive even if part of the check failed
 		return guard.ErrEmptied
 	}
+	if err != nil {
+		return err
+	}
 	for _, r := range routes {
-		if err == nil && deletes && r.OwnsRows {
-			err = rc.Sink.CheckDeletes(ctx, r)
+		if opts.Deletes > 0 && r.OwnsRows {
+			if err := rc.Sink.CheckDeletes(ctx, r); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
-// runVerifiers walks through the keys once for all mappings.
-func (rc *Reconciler) runVerifiers(ctx context.Context, vs []*verifier) error {
-	walked := route.Routes(lists.Map(vs, func(v *verifier) *route.Route { return v.route })).Readers()
+// runVerifiers walks the keyspace once for all mappings, and then finishes each of them. Each of these two phases
+// accounts for half of the reported progress.
+func (rc *Reconciler) runVerifiers(ctx context.Context, verifiers []*verifier) error {
+	var routes route.Routes
+	for _, v := range verifiers {
+		routes = append(routes, v.route)
+	}
+	readers := routes.Readers()
 	restart := func() error {
-		for _, v := range vs {
-			*v.result = Verified{Table: v.result.Table, KeepsRows: v.result.KeepsRows, Repaired: v.result.Repaired}
-			v.sampled, v.seen = nil, 0
+		for _, v := range verifiers {
+			v.reset()
 		}
 		return nil
 	}
-	err := rc.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: restart}, func(i int, keys []string, share float64) (err error) {
-		for _, v := range vs {
-			switch {
-			case err != nil || v.route.Family[0] != walked[i]:
-			case v.opts.Sample > 0:
+	visit := func(i int, keys []string, share float64) error {
+		for _, v := range verifiers {
+			if v.route.Family[0] != readers[i] {
+				continue
+			}
+			if v.opts.Sample > 0 {
 				v.sample(keys)
-			default:
-				v.progress(share / 2)
-				err = v.compare(ctx, keys)
+				continue
+			}
+			v.progress(share / 2)
+			if err := v.compare(ctx, keys); err != nil {
+				return err
 			}
 		}
-		return err
-	})
-	for i, v := range vs {
-		if err != nil {
-			break
-		}
-		err = v.finish(ctx, func(share float64) { v.progress((1 + (float64(i)+share)/float64(len(vs))) / 2) })
+		return nil
 	}
-	return err
+	if err := rc.Job.WalkKeysWith(ctx, readers, job.WalkOptions{Restart: restart}, visit); err != nil {
+		return err
+	}
+
+	for i, v := range verifiers {
+		progress := func(share float64) {
+			finished := (float64(i) + share) / float64(len(verifiers))
+			v.progress((1 + finished) / 2)
+		}
+		if err := v.finish(ctx, progress); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reset discards the counts when the walk restarts. Repairs have already happened, so they stay counted.
+func (v *verifier) reset() {
+	*v.result = Verified{Table: v.result.Table, KeepsRows: v.result.KeepsRows, Repaired: v.result.Repaired}
+	v.sampled = nil
+	v.seen = 0
 }
 
 func (v *verifier) progress(share float64) {
 	v.opts.Progress(Progress{Table: v.route.Name, Done: v.result.Keys + v.result.Rows, Share: share})
 }
 
-// addDifferences keeps some of the differences.
+// addDifferences adds examples to the result, up to VerifyOptions.Differences.
 func (v *verifier) addDifferences(list ...Difference) {
 	room := max(0, v.opts.Differences-len(v.result.Differences))
-	v.result.Differences = append(v.result.Differences, list[:min(room, len(list))]...)
+	v.result.Differences = append(v.result.Differences, lists.Head(list, room)...)
 }
 
-// keyStates returns the states of keys. One that the application has listed as changed counts as marked.
-func (v *verifier) keyStates(ctx context.Context, keys []string) (states []ledger.KeyState, err error) {
-	var isListed []bool
-	if r := v.route; r.Changed != "" { // a key goes from the set to the marks, so the set comes first
-		isListed, err = v.Job.FindListed(ctx, r, keys)
-		if err != nil {
-			return nil, err
+// keyStates returns the state of each key. A key in the mapping's Changed set counts as dirty.
+func (v *verifier) keyStates(ctx context.Context, keys []string) ([]ledger.KeyState, error) {
+	if v.route.Changed == "" {
+		return v.Job.Ledger.KeyStates(ctx, keys)
+	}
+	// Keys move from the Changed set to the dirty set, so reading in that order can't miss one.
+	listed, err := v.Job.FindListed(ctx, v.route, keys)
+	if err != nil {
+		return nil, err
+	}
+	states, err := v.Job.Ledger.KeyStates(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+	for i := range min(len(states), len(listed)) {
+		if listed[i] {
+			states[i].Marked = true
 		}
 	}
-	states, err = v.Job.Ledger.KeyStates(ctx, keys)
-	for i := range min(len(states), len(isListed)) {
-		states[i].Marked = states[i].Marked || isListed[i]
-	}
-	return states, err
+	return states, nil
 }
 
-// sample puts some of the keys into the sample of the mapping.
+// findParked returns the set of the given entry names that are parked.
+func (v *verifier) findParked(ctx context.Context, names []string) (map[string]bool, error) {
+	entries, err := v.Job.Ledger.GetParked(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	parked := make(map[string]bool)
+	for _, p := range entries {
+		parked[ledger.ParkedName(p.Key, p.Entry)] = true
+	}
+	return parked, nil
+}
+
+// sample adds keys to the mapping's sample by reservoir sampling.
 func (v *verifier) sample(keys []string) {
 	for _, key := range keys {
 		v.seen++
@@ -166,7 +215,7 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 	return v.findRowsWithoutKeys(ctx, progress)
 }
 
-// withoutDropped leaves out what a worker drops for lack of a parent row, and counts it.
+// withoutDropped filters out and counts the rows that a worker drops because of a missing parent row.
 func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept []batch.Row) {
 	if !v.route.DropsOrphans || len(list) == 0 {
 		return list
@@ -181,13 +230,13 @@ func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept [
 		}
 		switch {
 		case len(complete) == len(row.TableRows()):
+			kept = append(kept, row)
 		case len(complete) == 0:
 			v.result.Dropped++
-			continue
 		default:
 			row.Set = complete
+			kept = append(kept, row)
 		}
-		kept = append(kept, row)
 	}
 	return kept
 }

@@ -5,45 +5,58 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A entryMismatch is a field, member or element that seems to differ from its row, or can't become one.
+// An entryMismatch is a field, member or element that appears to differ from its row, or can't be converted to one.
 type entryMismatch struct {
 	key, parkedName string
-	row             *batch.Row // nil if it can't become one
+	row             *batch.Row // nil if the entry can't be converted
 	differences     []Difference
 }
 
 // comparePages compares the fields, members or elements of keys with their rows.
 func (v *verifier) comparePages(ctx context.Context, keys []string) error {
-	return ignoreStop(v.eachPreview(ctx, v.route.Family[0], keys, func(page *preview) error {
-		list := page.rowsOf(v.route)
-		if v.opts.Sample > 0 {
-			list = list[:min(len(list), max(0, v.opts.Sample-v.result.Keys))]
-		}
-		v.result.Keys += len(list)
-		mismatches, err := v.findEntryMismatches(ctx, list)
-		if err != nil {
-			return err
-		}
-		for _, p := range page.Parks {
-			if p.Table == v.route.Name {
-				v.result.Keys++
-				mismatches = append(mismatches, entryMismatch{p.Mark.Key, p.Name(), nil, []Difference{describeParking(&p)}})
-			}
-		}
-		if err := v.recheckMismatches(ctx, mismatches, page.cursors); err != nil || v.opts.Sample == 0 || v.result.Keys < v.opts.Sample {
-			return err
-		}
-		return errStopWalk
-	}))
+	err := v.eachPreview(ctx, v.route.Family[0], keys, func(page *preview) error {
+		return v.comparePage(ctx, page)
+	})
+	return ignoreStop(err)
 }
 
-// findEntryMismatches counts the rows that the table has, and returns the others.
+// comparePage compares one page of entries. It returns errStopWalk once the sample is complete.
+func (v *verifier) comparePage(ctx context.Context, page *preview) error {
+	list := page.rowsOf(v.route)
+	if v.opts.Sample > 0 {
+		list = lists.Head(list, max(0, v.opts.Sample-v.result.Keys))
+	}
+	v.result.Keys += len(list)
+	mismatches, err := v.findEntryMismatches(ctx, list)
+	if err != nil {
+		return err
+	}
+	for _, p := range page.Parks {
+		if p.Table != v.route.Name {
+			continue
+		}
+		v.result.Keys++
+		mismatches = append(mismatches, entryMismatch{
+			key:         p.Mark.Key,
+			parkedName:  p.Name(),
+			differences: []Difference{describeParking(&p)},
+		})
+	}
+	if err := v.recheckMismatches(ctx, mismatches, page.cursors); err != nil {
+		return err
+	}
+	if v.opts.Sample > 0 && v.result.Keys >= v.opts.Sample {
+		return errStopWalk
+	}
+	return nil
+}
+
+// findEntryMismatches returns the entries that differ from their rows, and counts the others.
 func (v *verifier) findEntryMismatches(ctx context.Context, list []batch.Row) (mismatches []entryMismatch, err error) {
 	err = v.eachStored(ctx, v.route.Table, v.withoutDropped(ctx, list), func(row *batch.Row, stored [][]any) {
 		differences := compareRows(row, stored, v.expect)
@@ -51,12 +64,12 @@ func (v *verifier) findEntryMismatches(ctx context.Context, list []batch.Row) (m
 			v.countSame(stored)
 			return
 		}
-		mismatches = append(mismatches, entryMismatch{row.Mark.Key, row.Name(), row, differences})
+		mismatches = append(mismatches, entryMismatch{key: row.Mark.Key, parkedName: row.Name(), row: row, differences: differences})
 	})
 	return mismatches, err
 }
 
-// stillMismatched compares the rows of mismatches again, and returns those that still differ or have no row.
+// stillMismatched reads the rows again, and returns the entries that still differ or can't be converted.
 func (v *verifier) stillMismatched(ctx context.Context, mismatches []entryMismatch) ([]entryMismatch, error) {
 	var list []batch.Row
 	var unreadable []entryMismatch
@@ -68,56 +81,60 @@ func (v *verifier) stillMismatched(ctx context.Context, mismatches []entryMismat
 		}
 	}
 	differing, err := v.findEntryMismatches(ctx, list)
-	return append(differing, unreadable...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(differing, unreadable...), nil
 }
 
-// recheckMismatches counts as differences the mismatches that are neither parked nor marked, and have not changed since
-// they were read at their cursors.
+// recheckMismatches turns mismatches into findings, unless they are parked, dirty, or have changed since they were
+// read at the given cursors.
 func (v *verifier) recheckMismatches(ctx context.Context, mismatches []entryMismatch, cursors map[string]string) error {
 	if len(mismatches) == 0 {
 		return nil
 	}
-	keys := lists.Map(mismatches, func(m entryMismatch) string { return m.key })
-	names := lists.Map(mismatches, func(m entryMismatch) string { return m.parkedName })
-	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
+	keys := lists.Distinct(lists.Map(mismatches, func(m entryMismatch) string { return m.key }))
 	states, err := v.keyStates(ctx, keys)
 	if err != nil {
 		return err
 	}
-	parked, err := v.Job.Ledger.GetParked(ctx, names)
+	names := lists.Map(mismatches, func(m entryMismatch) string { return m.parkedName })
+	parked, err := v.findParked(ctx, names)
 	if err != nil {
 		return err
 	}
-	isParked := make(map[string]bool)
-	for _, p := range parked {
-		isParked[ledger.ParkedName(p.Key, p.Entry)] = true
-	}
-	mismatches, err = v.stillMismatched(ctx, mismatches) // the worker may have written them before the look at the marks
+	// The worker may have written the rows and cleared the marks since the first comparison.
+	mismatches, err = v.stillMismatched(ctx, mismatches)
 	if err != nil {
 		return err
 	}
-	hasChanged, err := v.rereadPages(ctx, keys, cursors)
+	current, err := v.rereadPages(ctx, keys, cursors)
 	if err != nil {
 		return err
 	}
 	for _, m := range mismatches {
-		switch i, _ := slices.BinarySearch(keys, m.key); {
-		case isParked[m.parkedName]:
+		keyIndex, _ := slices.BinarySearch(keys, m.key)
+		switch {
+		case parked[m.parkedName]:
 			v.result.Parked++
-		case states[i].Marked, m.row != nil && hasChanged(m.row.Item):
+		case states[keyIndex].Marked:
 			v.result.Pending++
 		case m.row == nil:
-			v.addFinding(m.key, m.differences...).unreadable++
+			f := v.addFinding(m.key, m.differences...)
+			f.unreadable++
+		case current.hasChanged(m.row.Item):
+			v.result.Pending++
 		default:
-			v.addFinding(m.key, m.differences...).differ++
+			f := v.addFinding(m.key, m.differences...)
+			f.differ++
 		}
 	}
 	return nil
 }
 
-// rereadPages reads one page of each key, and returns a function that tells whether an item has another value there.
-func (v *verifier) rereadPages(ctx context.Context, keys []string, cursors map[string]string) (hasChanged func(*rows.Item) bool, err error) {
-	contents := make(map[uint64]uint64)
+// rereadPages reads one page of each key at its cursor, and hashes the items.
+func (v *verifier) rereadPages(ctx context.Context, keys []string, cursors map[string]string) (itemHashes, error) {
+	contents := make(itemHashes)
 	var reader source.PageReader
 	for len(keys) > 0 {
 		pages, err := reader.Read(ctx, v.Job.Redis, v.route.Mapper.Type, keys, cursors)
@@ -132,9 +149,15 @@ func (v *verifier) rereadPages(ctx context.Context, keys []string, cursors map[s
 		}
 		keys = keys[len(pages):]
 	}
-	return func(it *rows.Item) bool {
-		place, content := it.Hashes()
-		now, isFound := contents[place]
-		return isFound && now != content
-	}, nil
+	return contents, nil
+}
+
+// itemHashes maps the hash of an item's location to the hash of its value.
+type itemHashes map[uint64]uint64
+
+// hasChanged reports whether the item is present with a different value.
+func (h itemHashes) hasChanged(it *rows.Item) bool {
+	place, content := it.Hashes()
+	current, found := h[place]
+	return found && current != content
 }

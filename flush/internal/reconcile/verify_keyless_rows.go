@@ -15,8 +15,10 @@ import (
 func (v *verifier) findRowsWithoutKeys(ctx context.Context, progress func(share float64)) error {
 	err := v.eachParentPage(ctx, v.route, func(keys [][]any) error {
 		v.result.Rows += len(keys)
-		// The number of rows is not known before; most rows have a key.
-		defer progress(0.5 + 0.5*min(0.99, float64(v.result.Rows)/float64(max(1, v.result.Keys))))
+		// The row count is unknown, so estimate it by the key count, and stay below 100% until the end.
+		const maxEstimate = 0.99
+		share := min(maxEstimate, float64(v.result.Rows)/float64(max(1, v.result.Keys)))
+		defer progress((1 + share) / 2)
 		return v.checkRows(ctx, keys)
 	})
 	if err != nil {
@@ -26,7 +28,7 @@ func (v *verifier) findRowsWithoutKeys(ctx context.Context, progress func(share 
 	return v.deleteRowsWithoutKeys(ctx)
 }
 
-// checkRows notes the rows of these primary keys that have no key on Redis.
+// checkRows reports the rows with these primary keys that have no Redis key.
 func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 	var rows []batch.Row
 	for _, key := range keys {
@@ -40,13 +42,9 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 		}
 		rows = append(rows, batch.Row{Route: v.route, Cells: key, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(key)}})
 	}
-	// Look twice: a key may be deleted after its row was read, and then its row goes too.
-	for _, keep := range []func(context.Context, []batch.Row) ([]batch.Row, error){v.withoutKey, v.selectStored, v.withoutPendingDeletes, v.withoutKey, v.selectStored} {
-		var err error
-		rows, err = keep(ctx, rows)
-		if err != nil {
-			return err
-		}
+	rows, err := v.confirmKeyless(ctx, rows)
+	if err != nil {
+		return err
 	}
 	for i := range rows {
 		name := rows[i].Mark.Key
@@ -59,17 +57,37 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 	return nil
 }
 
-// withoutKey returns the rows whose keys neither exist nor are marked.
-func (v *verifier) withoutKey(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
-	names := lists.Map(rows, func(row batch.Row) string { return row.Mark.Key })
-	states, err := v.keyStates(ctx, names)
+// confirmKeyless returns the rows that have no Redis key and that no worker is about to delete. It checks twice,
+// because the application may delete a key after its row was read, and the worker then deletes the row too.
+func (v *verifier) confirmKeyless(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
+	rows, err := v.selectKeyless(ctx, rows)
+	if err != nil {
+		return nil, err
+	}
+	rows, err = v.withoutPendingDeletes(ctx, rows)
+	if err != nil {
+		return nil, err
+	}
+	return v.selectKeyless(ctx, rows)
+}
+
+// selectKeyless returns the rows that are still in the table although their Redis key is missing and isn't dirty.
+func (v *verifier) selectKeyless(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
+	states, err := v.keyStates(ctx, redisKeysOf(rows))
+	if err != nil {
+		return nil, err
+	}
 	var missing []batch.Row
 	for i, state := range states {
 		if !state.Exists && !state.Marked {
 			missing = append(missing, rows[i])
 		}
 	}
-	return missing, err
+	return v.selectStored(ctx, missing)
+}
+
+func redisKeysOf(rows []batch.Row) []string {
+	return lists.Map(rows, func(row batch.Row) string { return row.Mark.Key })
 }
 
 // selectStored returns the rows that the database has.
@@ -83,23 +101,32 @@ func (v *verifier) selectStored(ctx context.Context, rows []batch.Row) ([]batch.
 	return still, err
 }
 
-// withoutPendingDeletes leaves out the rows whose keys have gone without a mark, if a worker is about to delete them and
-// the application is writing. An operator who asks for deletes does not want to wait for that.
-func (v *verifier) withoutPendingDeletes(ctx context.Context, keyless []batch.Row) (others []batch.Row, err error) {
-	if len(keyless) == 0 || !v.isScanned() || v.route.DeletableShare() == 0 || v.opts.Deletes > 0 {
+// withoutPendingDeletes filters out the rows that the next scan will delete, provided that the application is writing.
+// It keeps them if the operator asked for deletes, so that those don't wait for the scan.
+func (v *verifier) withoutPendingDeletes(ctx context.Context, keyless []batch.Row) ([]batch.Row, error) {
+	workerDeletes := v.isScanned() && v.route.DeletableShare() > 0
+	if len(keyless) == 0 || !workerDeletes || v.opts.Deletes > 0 {
 		return keyless, nil
 	}
-	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, lists.Map(keyless, func(row batch.Row) string { return row.Mark.Key }))
+	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, redisKeysOf(keyless))
+	if err != nil {
+		return nil, err
+	}
+	var untracked []batch.Row // a scan only notices the deletion of a key that has a digest
 	for i, digest := range digests {
 		if digest == "" {
-			others = append(others, keyless[i])
+			untracked = append(untracked, keyless[i])
 		}
 	}
-	if err != nil || len(others) == len(keyless) {
-		return others, err
+	if len(untracked) == len(keyless) {
+		return keyless, nil
 	}
-	if isBeingWritten, err := v.isBeingWritten(ctx); isBeingWritten || err != nil {
-		return others, err
+	writing, err := v.isBeingWritten(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if writing {
+		return untracked, nil
 	}
 	return keyless, nil
 }
@@ -114,7 +141,7 @@ func (v *verifier) deleteRowsWithoutKeys(ctx context.Context) error {
 		v.result.TooMany = true
 		return nil
 	}
-	for chunk := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(v.gone))), source.MaxKeys) {
+	for chunk := range slices.Chunk(lists.Distinct(v.gone), source.MaxKeys) {
 		n, err := v.Job.Ledger.MarkDeleted(ctx, v.route.Family[0].Name, chunk)
 		v.result.Deleted += n
 		if err != nil {

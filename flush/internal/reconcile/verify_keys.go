@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"hash/maphash"
 	"maps"
@@ -13,14 +12,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// firstComparisons is how often a key is compared before the look at its mark. A key that is written between the
-// reads of Redis and of the database seems to differ once.
+// firstComparisons is how many times a key is compared before checking whether it is dirty. A key that is written
+// between the Redis read and the database read appears to differ once.
 const firstComparisons = 2
 
-// findDifferences compares keys with their rows, and adds to the findings. It counts whole keys, unless they are read in pages.
-//
-// A difference counts if it is found before and after a moment in which its key has no mark. Only then has the worker
-// had its turn: a comparison alone can find a change that is written a moment later.
+// findDifferences compares keys with their rows, and adds to v.findings. It counts entries if the mapping is read in
+// pages, and otherwise keys.
 func (v *verifier) findDifferences(ctx context.Context, keys []string) error {
 	if v.route.DeletesEntries {
 		if err := v.compareSurplus(ctx, keys); err != nil {
@@ -30,13 +27,24 @@ func (v *verifier) findDifferences(ctx context.Context, keys []string) error {
 	if v.route.IsPaged {
 		return v.comparePages(ctx, keys)
 	}
+	return v.compareWholeKeys(ctx, keys)
+}
+
+// compareWholeKeys compares keys that aren't read in pages.
+//
+// A single comparison may see a change that the worker is about to write. So a difference counts only if it is seen
+// both before and after a moment at which its key isn't dirty.
+func (v *verifier) compareWholeKeys(ctx context.Context, keys []string) error {
 	v.result.Keys += len(keys)
 	var before map[string]*keyMismatch
 	for range firstComparisons {
 		var err error
 		before, err = v.compareOnce(ctx, keys)
-		if err != nil || len(before) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(before) == 0 {
+			return nil
 		}
 		keys = slices.Sorted(maps.Keys(before))
 	}
@@ -55,8 +63,11 @@ func (v *verifier) findDifferences(ctx context.Context, keys []string) error {
 		return nil
 	}
 	after, err := v.compareOnce(ctx, unmarked)
+	if err != nil {
+		return err
+	}
 	v.reportPersistent(before, after)
-	return err
+	return nil
 }
 
 // reportPersistent reports the keys that have differed in the same way in two comparisons. The others have changed meanwhile.
@@ -73,18 +84,18 @@ func (v *verifier) reportPersistent(before, after map[string]*keyMismatch) {
 	}
 }
 
-// A keyMismatch is what differs between a key and its rows.
+// A keyMismatch describes how a Redis key differs from its rows.
 type keyMismatch struct {
 	differences []Difference // some of them
-	firstEntry  string       // of a stream, the first one that is missing or wrong
-	valuesHash  uint64       // of another key, stands for what Redis has in all differences, in any order
+	firstEntry  string       // for a stream: the first missing or incorrect entry
+	valuesHash  uint64       // for other types: an order-independent hash of the Redis values that differ
 }
 
 var mismatchSeed = maphash.MakeSeed()
 
 // add adds the differences of a row, and keeps at most limit.
 func (m *keyMismatch) add(list []Difference, limit int) {
-	m.differences = append(m.differences, list[:min(len(list), limit-len(m.differences))]...)
+	m.differences = append(m.differences, lists.Head(list, limit-len(m.differences))...)
 	if m.firstEntry != "" {
 		return
 	}
@@ -93,49 +104,74 @@ func (m *keyMismatch) add(list []Difference, limit int) {
 	}
 }
 
-// compareOnce compares keys with their rows, and returns those that differ. Of a stream, it only checks that the table
-// has the entries: those that were trimmed stay there.
+// compareOnce compares keys with their rows, and returns the mismatches by key.
 func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]*keyMismatch, error) {
-	r, parsed := v.route, &batch.Batch{}
+	parsed := &batch.Batch{} // its Parks collect the keys that can't be converted to rows
 	keys, err := v.selectSettled(ctx, names, parsed)
 	if err != nil {
 		return nil, err
 	}
-	isStream, differ := r.Mapper.Type == rows.Stream, make(map[string]*keyMismatch)
-	compare := func(read *preview) error {
-		if !isStream {
+	mismatches := make(map[string]*keyMismatch)
+	if v.route.Mapper.Type == rows.Stream {
+		err = v.compareStreams(ctx, keys, mismatches)
+	} else {
+		err = v.previewValues(ctx, v.route, keys, func(read *preview) error {
 			parsed.Parks = append(parsed.Parks, read.Parks...)
-		}
-		return v.eachStored(ctx, r.Table, v.withoutDropped(ctx, read.Rows), func(row *batch.Row, stored [][]any) {
-			list := compareRows(row, stored, v.expect)
-			if list == nil && !isStream {
-				v.countSame(stored)
-			} else if list != nil {
-				m := cmp.Or(differ[row.Mark.Key], &keyMismatch{firstEntry: row.Entry})
-				m.add(list, v.opts.Differences)
-				differ[row.Mark.Key] = m
-			}
+			return v.collectMismatches(ctx, read.Rows, mismatches)
 		})
-	}
-	if !isStream {
-		err = v.previewValues(ctx, r, keys, compare)
-	}
-	for i := 0; isStream && err == nil && i < len(keys); i++ {
-		err = v.previewStream(ctx, r, keys[i], compare)
-		if differ[keys[i].Key] == nil {
-			v.result.Same++
-		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	return differ, v.reportUnreadable(ctx, parsed.Parks)
+	if err := v.reportUnreadable(ctx, parsed.Parks); err != nil {
+		return nil, err
+	}
+	return mismatches, nil
 }
 
-// selectSettled returns the keys that should have their rows now, and counts those that are marked or parked. A
-// stream is compared all the same, because most of its entries are older than its mark.
+// compareStreams checks that the table has every entry of the streams. Extra rows are expected, because trimming a
+// stream doesn't delete rows.
+func (v *verifier) compareStreams(ctx context.Context, keys []batch.Key, mismatches map[string]*keyMismatch) error {
+	for _, key := range keys {
+		err := v.previewStream(ctx, v.route, key, func(read *preview) error {
+			return v.collectMismatches(ctx, read.Rows, mismatches)
+		})
+		if err != nil {
+			return err
+		}
+		if mismatches[key.Key] == nil {
+			v.result.Same++
+		}
+	}
+	return nil
+}
+
+// collectMismatches adds the rows that differ from the table to mismatches, and counts the others.
+func (v *verifier) collectMismatches(ctx context.Context, list []batch.Row, mismatches map[string]*keyMismatch) error {
+	list = v.withoutDropped(ctx, list)
+	return v.eachStored(ctx, v.route.Table, list, func(row *batch.Row, stored [][]any) {
+		differences := compareRows(row, stored, v.expect)
+		if differences == nil {
+			if v.route.Mapper.Type != rows.Stream { // a stream is counted once, not per entry
+				v.countSame(stored)
+			}
+			return
+		}
+		key := row.Mark.Key
+		if mismatches[key] == nil {
+			mismatches[key] = &keyMismatch{firstEntry: row.Entry}
+		}
+		mismatches[key].add(differences, v.opts.Differences)
+	})
+}
+
+// selectSettled returns the keys whose rows should be up to date, and counts the dirty and parked ones. Streams are
+// always compared, because most of their entries predate the mark.
 func (v *verifier) selectSettled(ctx context.Context, names []string, parsed *batch.Batch) (keys []batch.Key, err error) {
 	states, err := v.keyStates(ctx, names)
+	if err != nil {
+		return nil, err
+	}
 	isStream := v.route.Mapper.Type == rows.Stream
 	for i, state := range states {
 		switch {
@@ -150,12 +186,17 @@ func (v *verifier) selectSettled(ctx context.Context, names []string, parsed *ba
 			}
 		}
 	}
-	return keys, err
+	return keys, nil
 }
 
-// reportUnreadable reports keys whose value can't become a row, unless they have got it since the look at their marks.
+// reportUnreadable reports keys that can't be converted to rows, unless they have become dirty or parked in the
+// meantime.
 func (v *verifier) reportUnreadable(ctx context.Context, unreadable []batch.Parking) error {
-	states, err := v.keyStates(ctx, lists.Map(unreadable, func(p batch.Parking) string { return p.Mark.Key }))
+	keys := lists.Map(unreadable, func(p batch.Parking) string { return p.Mark.Key })
+	states, err := v.keyStates(ctx, keys)
+	if err != nil {
+		return err
+	}
 	for i, state := range states {
 		switch {
 		case state.Marked:
@@ -163,8 +204,9 @@ func (v *verifier) reportUnreadable(ctx context.Context, unreadable []batch.Park
 		case state.Parked:
 			v.result.Parked++
 		default:
-			v.addFinding(unreadable[i].Mark.Key, describeParking(&unreadable[i])).unreadable++
+			f := v.addFinding(keys[i], describeParking(&unreadable[i]))
+			f.unreadable++
 		}
 	}
-	return err
+	return nil
 }
