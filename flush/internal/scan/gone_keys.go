@@ -1,0 +1,96 @@
+package scan
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+)
+
+// goneKeys are the keys of a mapping that have a digest, and should have none.
+type goneKeys struct {
+	known    int      // how many keys the mapping had before
+	fresh    []string // have disappeared since the last scan
+	deleting []string // an earlier scan has marked them as deleted
+	foreign  []string // belong to another mapping or to none, since the mappings were edited
+}
+
+// handleGone deals with the keys that have disappeared since the last scan, unless there are too many or Redis has
+// lost them.
+func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
+	r := s.route
+	gone, err := s.findGone(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := s.Guard.CheckIntact(ctx, gone.fresh); err != nil {
+		return err
+	}
+	s.result.Gone = len(gone.fresh)
+	deletes := r.DeletableShare() > 0 && len(gone.fresh) > 0
+	switch {
+	case deletes && float64(len(gone.fresh)) > r.DeletableShare()*float64(gone.known):
+		s.result.Refused = true
+		if !marksDeletes {
+			return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
+		}
+	case deletes && s.isIncomplete:
+		s.defersDeletes = true
+	case marksDeletes:
+		return s.recordGone(ctx, gone)
+	case deletes:
+		return fmt.Errorf("%w: keys of the table %s have disappeared, and only the next scan of an active process deletes their rows", ErrFailed, r.Name)
+	}
+	return nil
+}
+
+// recordGone marks missing keys as deleted if the mapping allows it. Otherwise it forgets them.
+func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
+	j, r := s.Job, s.route
+	sum := ledger.SumForget
+	if r.DeletableShare() > 0 {
+		sum = ledger.SumGone
+	}
+	if r.DeletableShare() > 0 && len(gone.fresh) > 0 {
+		if err := s.CheckDeletes(ctx, r); err != nil {
+			return err
+		}
+	}
+	digests := lists.Map(slices.Concat(gone.fresh, gone.deleting), func(key string) ledger.Digest { return ledger.Digest{Key: key, Sum: sum} })
+	foreign := lists.Map(gone.foreign, func(key string) ledger.Digest { return ledger.Digest{Key: key, Sum: ledger.SumForget} })
+	s.result.Deleted, err = j.Ledger.RecordScanned(ctx, r.Name, append(digests, foreign...))
+	return err
+}
+
+// findGone looks at all keys that have a digest.
+func (s *tableScan) findGone(ctx context.Context) (goneKeys, error) {
+	j, r := s.Job, s.route
+	var gone goneKeys
+	seen := make(map[string]bool) // HSCAN can return a field twice
+	err := j.Ledger.EachDigest(ctx, r.Name, func(fields, values []string) error {
+		var names, digests []string
+		for i, name := range fields {
+			if owner, _ := j.Routes.Match(name); owner != r {
+				gone.foreign = append(gone.foreign, name)
+				continue
+			}
+			names, digests = append(names, name), append(digests, values[i])
+		}
+		states, err := j.Ledger.KeyStates(ctx, names)
+		for i, state := range states {
+			switch {
+			case state.Exists:
+				gone.known++
+			case ledger.IsGone(digests[i]):
+				gone.deleting = append(gone.deleting, names[i])
+			case !seen[names[i]]:
+				gone.known++
+				gone.fresh, seen[names[i]] = append(gone.fresh, names[i]), true
+			}
+		}
+		return err
+	})
+	return gone, err
+}
