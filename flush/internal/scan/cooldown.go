@@ -11,8 +11,8 @@ import (
 // maxFirstCost caps the cost of a worker's first scan, which has no earlier scan to be compared with.
 const maxFirstCost = 3 * time.Second
 
-// A rest is the time after the last scan of a mapping.
-type rest struct {
+// A cooldown is the time after the last scan of a mapping.
+type cooldown struct {
 	began   time.Time
 	ownPart time.Duration // what is not due to the walk, which costs no more if another mapping joins it
 	worked  time.Duration // how long the scan took, without its waits for the passes
@@ -25,33 +25,33 @@ type rest struct {
 	incompleteScans int // consecutive
 }
 
-// after returns the rest that follows the next scan.
-func (r rest) after(scan *tableScan, now time.Time) rest {
-	next := rest{began: now, worked: scan.result.Took - scan.waited, lastCost: r.lastCost}
-	next.usualCost = min(next.worked, cmp.Or(r.lastCost, maxFirstCost))
+// after returns the cooldown that follows the next scan.
+func (c cooldown) after(scan *tableScan, now time.Time) cooldown {
+	next := cooldown{began: now, worked: scan.result.Took - scan.waited, lastCost: c.lastCost}
+	next.usualCost = min(next.worked, cmp.Or(c.lastCost, maxFirstCost))
 	next.ownPart = job.PollRest * min(next.worked-scan.walked, next.usualCost)
 	if scan.err == nil {
 		next.lastCost = max(next.worked, time.Millisecond) // a fast scan is rounded to 0
 	}
-	if scan.isIncomplete {
-		next.incompleteScans = r.incompleteScans + 1
+	if scan.incomplete {
+		next.incompleteScans = c.incompleteScans + 1
 	}
 	return next
 }
 
 // length returns how long a mapping sleeps after a successful scan. The time that the scan has waited for the database
 // put no load on Redis, so it counts as sleep.
-func (r rest) length(mapping *route.Route, interval, waited time.Duration) time.Duration {
-	sparesRedis := job.PollRest*r.usualCost - waited
+func (c cooldown) length(mapping *route.Route, interval, waited time.Duration) time.Duration {
+	loadLimit := job.PollRest*c.usualCost - waited
 	pause := mapping.Scan
 	if mapping.IsPolled || mapping.Follow {
-		pause = max(interval, sparesRedis)
+		pause = max(interval, loadLimit)
 	}
 	if mapping.Scan > 0 {
 		pause = min(pause, mapping.Scan)
 	}
-	if r.incompleteScans > 0 { // missed keys must not wait for a long period
-		pause = min(pause, max(job.ControlInterval, sparesRedis))
+	if c.incompleteScans > 0 { // missed keys must not wait for a long period
+		pause = min(pause, max(job.ControlInterval, loadLimit))
 	}
 	return pause
 }

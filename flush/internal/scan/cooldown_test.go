@@ -7,13 +7,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-func TestRestFollowsTheUsualCostOfAScan(t *testing.T) {
+func TestCooldownFollowsTheUsualCostOfAScan(t *testing.T) {
 	const interval = 2 * time.Second
 	fast := tableScan{}
 	large := tableScan{result: Result{Took: 20 * time.Second}}
 	stalled := tableScan{result: Result{Took: 10 * time.Minute}}
 	failed := tableScan{err: ErrFailed}
-	incomplete := tableScan{result: large.result, isIncomplete: true}
+	incomplete := tableScan{result: large.result, incomplete: true}
 	polled := &route.Route{IsPolled: true}
 	hourly := &route.Route{Scan: time.Hour}
 	for name, c := range map[string]struct {
@@ -30,7 +30,7 @@ func TestRestFollowsTheUsualCostOfAScan(t *testing.T) {
 		"a period":                       {hourly, []tableScan{incomplete, large}, time.Hour},
 		"a period and moving slots":      {hourly, []tableScan{large, incomplete}, 3 * time.Minute},
 	} {
-		var r rest
+		var r cooldown
 		for i := range c.scans {
 			r = r.after(&c.scans[i], time.Time{})
 		}

@@ -50,7 +50,7 @@ type follower struct {
 	reported      map[string]*route.Route // the keys that wait for their marks
 	reportedBytes int
 	state         FollowState
-	heardSince    time.Time // no report was missed since then; zero without a subscription
+	gaplessSince  time.Time // no report was missed since then; zero without a subscription
 	pollsFrom     time.Time // without a subscription, scans begin then
 	lastScans     map[*route.Route]followedScan
 	changed       chan struct{} // closed and replaced when a scan may have become due
@@ -59,7 +59,7 @@ type follower struct {
 // A followedScan is the last successful scan of a mapping.
 type followedScan struct {
 	began, ended time.Time
-	cost         time.Duration // see rest.usualCost
+	cost         time.Duration // see cooldown.usualCost
 	deleted      int           // rows whose keys were reported and gone since then
 	heldBackAt   time.Time     // when more keys were gone than the follower may delete
 }
@@ -71,7 +71,7 @@ func newFollower(t *Term) *follower {
 		return nil
 	}
 	f := &follower{term: t, routes: followed, reported: make(map[string]*route.Route), lastScans: make(map[*route.Route]followedScan), changed: make(chan struct{})}
-	f.noteDeaf(errors.New("the process has just become active"), reconnectGrace)
+	f.recordUnsubscribed(errors.New("the process has just become active"), reconnectGrace)
 	return f
 }
 
@@ -96,7 +96,7 @@ func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
 	feed.OnLive = func(c source.Coverage) {
 		state.Method = c.Method
 		if c.MissesExpiredFields {
-			state.Unheard = unheardFields
+			state.Unheard = expiredFieldsWarning
 		}
 		cancel()
 	}
@@ -109,19 +109,19 @@ func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
 // listen keeps the subscriptions until ctx ends.
 func (f *follower) listen(ctx context.Context) {
 	j := f.term.Job
-	feed := newFeed(j, f.noteKey)
+	feed := newFeed(j, f.collectKey)
 	logged := ""
 	for failures := 0; ; failures++ {
 		var grace time.Duration
 		feed.OnLive = func(c source.Coverage) {
 			failures, grace, logged = 0, reconnectGrace, ""
-			f.noteLive(c)
+			f.recordSubscribed(c)
 		}
 		err := feed.Run(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		f.noteDeaf(err, grace)
+		f.recordUnsubscribed(err, grace)
 		if err.Error() != logged {
 			logged = err.Error()
 			j.Log.Warn("Redis reports no changes; scans find them until it does", "error", err)
@@ -146,34 +146,34 @@ func (f *follower) publishLocked() {
 	f.term.Report.RecordFollow(f.state)
 }
 
-const unheardFields = "expired fields of hashes wait for the next scan: add x to notify-keyspace-events"
+const expiredFieldsWarning = "expired fields of hashes wait for the next scan: add x to notify-keyspace-events"
 
-// noteLive records that every primary reports changes.
-func (f *follower) noteLive(c source.Coverage) {
+// recordSubscribed records that every primary reports changes.
+func (f *follower) recordSubscribed(c source.Coverage) {
 	log, unheard := f.term.Job.Log, ""
 	log.Info("following the changes in Redis", "method", c.Method)
 	if c.MissesExpiredFields {
-		unheard = unheardFields
+		unheard = expiredFieldsWarning
 		log.Warn(unheard)
 	}
-	f.update(func() { f.state.Method, f.state.Unheard, f.heardSince = c.Method, unheard, time.Now() })
+	f.update(func() { f.state.Method, f.state.Unheard, f.gaplessSince = c.Method, unheard, time.Now() })
 }
 
-// noteDeaf records that there is no subscription. Scans begin after grace.
-func (f *follower) noteDeaf(cause error, grace time.Duration) {
+// recordUnsubscribed records that there is no subscription. Scans begin after grace.
+func (f *follower) recordUnsubscribed(cause error, grace time.Duration) {
 	f.update(func() {
 		if now := time.Now(); f.state.Method != FollowsByScan || now.Before(f.pollsFrom) {
 			f.pollsFrom = now.Add(grace)
 		}
-		f.state.Method, f.state.Unheard, f.heardSince = FollowsByScan, "", time.Time{}
-		f.noteGapLocked(cause.Error())
+		f.state.Method, f.state.Unheard, f.gaplessSince = FollowsByScan, "", time.Time{}
+		f.recordGapLocked(cause.Error())
 	})
 }
 
-// noteGapLocked records that reports were missed until now.
-func (f *follower) noteGapLocked(cause string) {
-	if !f.heardSince.IsZero() {
-		f.heardSince = time.Now()
+// recordGapLocked records that reports were missed until now.
+func (f *follower) recordGapLocked(cause string) {
+	if !f.gaplessSince.IsZero() {
+		f.gaplessSince = time.Now()
 	}
 	f.showGapLocked(cause)
 }
@@ -187,8 +187,8 @@ func (f *follower) showGapLocked(cause string) {
 
 const gapFullBuffer = "Redis has reported changes faster than the process could mark them"
 
-// noteKey collects a reported key.
-func (f *follower) noteKey(key string) {
+// collectKey collects a reported key.
+func (f *follower) collectKey(key string) {
 	r, _ := f.term.Job.Routes.Match(key)
 	if r == nil || !r.Follow {
 		return
@@ -201,9 +201,9 @@ func (f *follower) noteKey(key string) {
 		f.reported[key] = r
 		f.reportedBytes += rows.TextSize(key)
 	case f.state.Gap == gapFullBuffer:
-		f.noteGapLocked(gapFullBuffer)
+		f.recordGapLocked(gapFullBuffer)
 	default:
-		f.noteGapLocked(gapFullBuffer)
+		f.recordGapLocked(gapFullBuffer)
 		f.publishLocked()
 	}
 }
@@ -221,7 +221,7 @@ func (f *follower) markReported(ctx context.Context) {
 		}
 		for r, keys := range byRoute {
 			if err := f.markKeys(ctx, r, keys); err != nil && ctx.Err() == nil {
-				f.update(func() { f.noteGapLocked("the process could not mark reported changes: " + err.Error()) })
+				f.update(func() { f.recordGapLocked("the process could not mark reported changes: " + err.Error()) })
 			}
 		}
 	}
@@ -283,13 +283,13 @@ func (f *follower) markGone(ctx context.Context, r *route.Route, keys []string) 
 	return scan.recordGone(ctx, goneKeys{fresh: keys})
 }
 
-// noteScan records a complete, successful scan, which may close the gap.
-func (f *follower) noteScan(r *route.Route, began time.Time, cost time.Duration) {
+// recordScan records a complete, successful scan, which may close the gap.
+func (f *follower) recordScan(r *route.Route, began time.Time, cost time.Duration) {
 	f.update(func() {
 		f.lastScans[r] = followedScan{began: began, ended: time.Now(), cost: cost, heldBackAt: f.lastScans[r].heldBackAt}
-		if !f.heardSince.IsZero() && !slices.ContainsFunc(f.routes, func(r *route.Route) bool {
+		if !f.gaplessSince.IsZero() && !slices.ContainsFunc(f.routes, func(r *route.Route) bool {
 			scan := f.lastScans[r]
-			return !scan.began.After(later(f.heardSince, scan.heldBackAt))
+			return !scan.began.After(later(f.gaplessSince, scan.heldBackAt))
 		}) {
 			f.state.Gap, f.state.GapSince = "", time.Time{}
 		}
@@ -302,10 +302,10 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 	defer f.mu.Unlock()
 	last := f.lastScans[r]
 	switch {
-	case f.heardSince.IsZero():
+	case f.gaplessSince.IsZero():
 		return later(nextPoll, f.pollsFrom)
-	case !last.began.After(f.heardSince): // gaps in a row keep Redis busy for half of the time at most
-		return later(f.heardSince, last.ended.Add(last.cost))
+	case !last.began.After(f.gaplessSince): // gaps in a row keep Redis busy for half of the time at most
+		return later(f.gaplessSince, last.ended.Add(last.cost))
 	}
 	period := cmp.Or(r.Scan, max(DefaultRepairScan, job.PollRest*last.cost))
 	if last.began.After(last.heldBackAt) {

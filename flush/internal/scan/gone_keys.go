@@ -36,7 +36,7 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 		if !marksDeletes {
 			return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
 		}
-	case deletes && s.isIncomplete:
+	case deletes && s.incomplete:
 		s.defersDeletes = true
 	case marksDeletes:
 		return s.recordGone(ctx, gone)

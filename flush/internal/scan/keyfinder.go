@@ -13,15 +13,15 @@ import (
 
 // A keyFinder finds the keys of one scan, by a shared walk or by one of its own.
 type keyFinder struct {
-	term        *Term
-	routes      route.Routes
-	isRequested bool        // an operator waits for the scan
-	shared      *sharedWalk // nil if the scan walks alone; it owns the fields below until it is done
+	term      *Term
+	routes    route.Routes
+	requested bool        // an operator waits for the scan
+	shared    *sharedWalk // nil if the scan walks alone; it owns the fields below until it is done
 
-	kept       [][]string // by the index of their mapping, until the scan gets them
-	keptBytes  int
-	foundBytes int
-	isGivenUp  bool // by the shared walk
+	buffered      [][]string // by the index of their mapping, until the scan gets them
+	bufferedBytes int
+	foundBytes    int
+	detached      bool // by the shared walk
 	walkResult
 }
 
@@ -37,8 +37,8 @@ type walkResult struct {
 var errIncomplete = errors.New("the scan may have missed keys")
 
 // walk goes through the keyspace once.
-func (t *Term) walk(ctx context.Context, routes route.Routes, isRequested bool, visit job.Visit) (result walkResult) {
-	result.unmatched = t.prepareCount(ctx, routes, isRequested)
+func (t *Term) walk(ctx context.Context, routes route.Routes, requested bool, visit job.Visit) (result walkResult) {
+	result.unmatched = t.prepareCount(ctx, routes, requested)
 	began := time.Now()
 	options := job.WalkOptions{Restart: func() error { return errIncomplete }, Unmatched: result.unmatched}
 	result.err = t.Job.WalkKeysWith(ctx, routes, options, func(i int, keys []string, share float64) error {
@@ -56,38 +56,38 @@ func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
 			return err
 		}
 		f.shared = nil // a paused scan must not keep the keys of the others in memory
-		if !f.isGivenUp {
-			return cmp.Or(f.passOn(visit), f.err)
+		if !f.detached {
+			return cmp.Or(f.deliver(visit), f.err)
 		}
 	}
-	maxBytes := max(64<<10, f.term.shareOfBytes()/4) // on a cluster, a script can then take several keys of a slot
-	f.walkResult = f.term.walk(ctx, f.routes, f.isRequested, func(i int, keys []string, _ float64) error {
-		f.keepKeys(i, keys)
-		if f.keptBytes < maxBytes {
+	maxBytes := max(64<<10, f.term.bufferShare()/4) // on a cluster, a script can then take several keys of a slot
+	f.walkResult = f.term.walk(ctx, f.routes, f.requested, func(i int, keys []string, _ float64) error {
+		f.bufferKeys(i, keys)
+		if f.bufferedBytes < maxBytes {
 			return nil
 		}
-		return f.passOn(visit)
+		return f.deliver(visit)
 	})
-	return cmp.Or(f.passOn(visit), f.err)
+	return cmp.Or(f.deliver(visit), f.err)
 }
 
-func (f *keyFinder) keepKeys(index int, keys []string) {
+func (f *keyFinder) bufferKeys(index int, keys []string) {
 	bytes := rows.TextSize(keys...)
-	if f.kept == nil {
-		f.kept = make([][]string, len(f.routes))
+	if f.buffered == nil {
+		f.buffered = make([][]string, len(f.routes))
 	}
-	f.kept[index] = append(f.kept[index], keys...)
-	f.keptBytes += bytes
+	f.buffered[index] = append(f.buffered[index], keys...)
+	f.bufferedBytes += bytes
 	f.foundBytes += bytes
 }
 
-func (f *keyFinder) forgetKeys() { f.kept, f.keptBytes, f.foundBytes = nil, 0, 0 }
+func (f *keyFinder) discardKeys() { f.buffered, f.bufferedBytes, f.foundBytes = nil, 0, 0 }
 
-// passOn calls visit with the keys that are kept.
-func (f *keyFinder) passOn(visit job.Visit) error {
-	kept := f.kept
-	f.kept, f.keptBytes = nil, 0
-	for i, keys := range kept {
+// deliver calls visit with the keys that are buffered.
+func (f *keyFinder) deliver(visit job.Visit) error {
+	buffered := f.buffered
+	f.buffered, f.bufferedBytes = nil, 0
+	for i, keys := range buffered {
 		if len(keys) == 0 {
 			continue
 		}

@@ -31,7 +31,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 	if !slices.ContainsFunc(j.Routes, func(other *route.Route) bool { return other.Changed == r.Changed && pauses[other.Name].Change == "" }) {
 		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s", r.Changed, pauses[r.Name].Reason)
 	}
-	s.hasFit = c.HasFit(r.Name, r.Patterns)
+	s.hasMatch = c.HasFit(r.Name, r.Patterns)
 	err = j.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
 		if result.Ignored == 0 && listed.Unknown != nil {
 			result.WhyIgnored = fmt.Sprintf("the member %q of %q is no key or id of a mapping with this set", listed.Unknown[0], r.Changed)
@@ -40,7 +40,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 		if listed.Members == nil {
 			return nil
 		}
-		if err := s.proveFit(ctx, listed.Keys); err != nil {
+		if err := s.requireMatch(ctx, listed.Keys); err != nil {
 			return err
 		}
 		result.Keys += len(listed.Keys)
@@ -50,7 +50,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 		return err
 	}
 	left, err := j.Ledger.MarkLeftListed(ctx, r.Changed)
-	result.Changed, result.NothingFits = result.Keys+left, !s.hasFit && result.Ignored > 0
+	result.Changed, result.NothingFits = result.Keys+left, !s.hasMatch && result.Ignored > 0
 	return err
 }
 
@@ -59,10 +59,10 @@ var (
 	errKeyFound = errors.New("one key is enough")
 )
 
-// proveFit returns errNoKey until Redis has had a key of the mappings with the set. A wrong pattern must not empty the
+// requireMatch returns errNoKey until Redis has had a key of the mappings with the set. A wrong pattern must not empty the
 // set, nor make each listed id look like a deleted key.
-func (s *tableScan) proveFit(ctx context.Context, listed []string) error {
-	if s.hasFit {
+func (s *tableScan) requireMatch(ctx context.Context, listed []string) error {
+	if s.hasMatch {
 		return nil
 	}
 	j, r := s.Job, s.route
@@ -82,6 +82,6 @@ func (s *tableScan) proveFit(ctx context.Context, listed []string) error {
 			return err
 		}
 	}
-	s.hasFit = true
+	s.hasMatch = true
 	return j.Ledger.RecordFit(ctx, r.Name, r.Patterns)
 }

@@ -59,21 +59,21 @@ type Result struct {
 // A tableScan is one scan of one mapping.
 type tableScan struct {
 	*Finder
-	route  *route.Route
-	result Result
-	err    error
-	waited time.Duration // of result.Took, for the database
-	walked time.Duration // of result.Took, for the walk through all keys
-	hasFit bool          // a name in one of the keys fits Each
+	route    *route.Route
+	result   Result
+	err      error
+	waited   time.Duration // of result.Took, for the database
+	walked   time.Duration // of result.Took, for the walk through all keys
+	hasMatch bool          // a name in one of the keys fits Each
 
-	isIncomplete  bool // the walk may have missed keys
+	incomplete    bool // the walk may have missed keys
 	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
 }
 
 // acceptIncomplete records errIncomplete, which is not a failure, and returns any other error.
 func (s *tableScan) acceptIncomplete(err error) error {
 	if errors.Is(err, errIncomplete) {
-		s.isIncomplete = true
+		s.incomplete = true
 		return nil
 	}
 	return err
@@ -196,7 +196,7 @@ func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []l
 	slices.Sort(keys)
 	err = s.Job.Redis.WalkPages(ctx, mapper.Type, slices.Compact(keys), func(pages []source.ItemPage) error {
 		for _, p := range pages {
-			s.noteNames(p.Items)
+			s.checkEntryNames(p.Items)
 			sums[p.Key] = sums[p.Key].Add(p.Items)
 			switch {
 			case p.Type == "" || p.Next != "":
@@ -211,11 +211,11 @@ func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []l
 	return digests, err
 }
 
-// noteNames finds out whether any of the scanned fields or members is written or parked.
-func (s *tableScan) noteNames(items []rows.Item) {
-	for i := 0; i < len(items) && !s.hasFit; i++ {
+// checkEntryNames finds out whether any of the scanned fields or members is written or parked.
+func (s *tableScan) checkEntryNames(items []rows.Item) {
+	for i := 0; i < len(items) && !s.hasMatch; i++ {
 		name := items[i].Name
-		s.hasFit = route.IsSerialized(name) || slices.ContainsFunc(s.route.Family, func(r *route.Route) bool { return r.Mapper.MatchesName(name) })
-		s.result.NothingFits = !s.hasFit
+		s.hasMatch = route.IsSerialized(name) || slices.ContainsFunc(s.route.Family, func(r *route.Route) bool { return r.Mapper.MatchesName(name) })
+		s.result.NothingFits = !s.hasMatch
 	}
 }

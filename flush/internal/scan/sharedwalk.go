@@ -23,7 +23,7 @@ type sharedWalk struct {
 	done     chan struct{}
 }
 
-var errAllGivenUp = errors.New("each scan has too many keys for a shared walk")
+var errAllDetached = errors.New("each scan has too many keys for a shared walk")
 
 // await makes the walk, or waits for the scan that does. So there is no walk if all scans fail before they need keys.
 func (w *sharedWalk) await(ctx context.Context) error {
@@ -46,10 +46,10 @@ func (w *sharedWalk) run(ctx context.Context) {
 		routes = append(routes, f.routes...)
 		finderOf = append(finderOf, slices.Repeat([]*keyFinder{f}, len(f.routes))...)
 	}
-	isRequested := slices.ContainsFunc(w.finders, func(f *keyFinder) bool { return f.isRequested })
-	result := w.term.walk(ctx, routes, isRequested, func(i int, keys []string, _ float64) error {
-		if f := finderOf[i]; !f.isGivenUp {
-			f.keepKeys(slices.Index(f.routes, routes[i]), keys)
+	requested := slices.ContainsFunc(w.finders, func(f *keyFinder) bool { return f.requested })
+	result := w.term.walk(ctx, routes, requested, func(i int, keys []string, _ float64) error {
+		if f := finderOf[i]; !f.detached {
+			f.bufferKeys(slices.Index(f.routes, routes[i]), keys)
 		}
 		return w.limitBytes()
 	})
@@ -62,17 +62,17 @@ func (w *sharedWalk) run(ctx context.Context) {
 func (w *sharedWalk) limitBytes() error {
 	bytes := 0
 	for _, f := range w.finders {
-		bytes += f.keptBytes
+		bytes += f.bufferedBytes
 	}
 	if bytes <= maxSharedBytes {
 		return nil
 	}
-	largest := slices.MaxFunc(w.finders, func(a, b *keyFinder) int { return cmp.Compare(a.keptBytes, b.keptBytes) })
-	largest.isGivenUp = true
-	largest.forgetKeys()
+	largest := slices.MaxFunc(w.finders, func(a, b *keyFinder) int { return cmp.Compare(a.bufferedBytes, b.bufferedBytes) })
+	largest.detached = true
+	largest.discardKeys()
 	w.finders = slices.DeleteFunc(w.finders, func(f *keyFinder) bool { return f == largest })
 	if len(w.finders) == 0 {
-		return errAllGivenUp
+		return errAllDetached
 	}
 	return nil
 }

@@ -19,9 +19,9 @@ type unmatchedCount struct {
 
 // prepareCount returns what counts the keys that fit no mapping during a walk, or nil if no count is due. It also looks
 // for keys that are similar to those of a pattern that has had none.
-func (t *Term) prepareCount(ctx context.Context, walked route.Routes, isRequested bool) *route.UnmatchedKeys {
+func (t *Term) prepareCount(ctx context.Context, walked route.Routes, requested bool) *route.UnmatchedKeys {
 	outdated := walked.Filter(func(r *route.Route) bool { return time.Since(t.lastCount(r).at) >= countUnmatchedEvery })
-	if !isRequested && len(outdated) == 0 {
+	if !requested && len(outdated) == 0 {
 		return nil
 	}
 	unmatched := route.NewUnmatchedKeys(t.Job.Routes.Scanned(), walked)
@@ -42,11 +42,11 @@ func (t *Term) withoutIdle(ctx context.Context, keyless route.Routes) route.Rout
 }
 
 // addUnmatched adds the count of a walk to the result of a scan, or else the last count.
-func (t *Term) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, isRequested bool) {
+func (t *Term) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) {
 	count := t.lastCount(s.route)
-	if s.err == nil && !s.isIncomplete {
+	if s.err == nil && !s.incomplete {
 		if unmatched != nil {
-			count = unmatchedCount{Unmatched: unmatched.Of(s.route), whyNoKeys: t.explainNoKeys(ctx, s, unmatched, isRequested), at: time.Now()}
+			count = unmatchedCount{Unmatched: unmatched.Of(s.route), whyNoKeys: t.explainNoKeys(ctx, s, unmatched, requested), at: time.Now()}
 		}
 		count.hasKeys = s.result.Keys > 0
 		t.counts.Store(s.route, count)
@@ -59,14 +59,14 @@ func (t *Term) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.
 
 // explainNoKeys names a similar key if a scan has found none. A fixed key needs no walk otherwise, so it gets a short one
 // only at first, and on request.
-func (t *Term) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, isRequested bool) string {
+func (t *Term) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) string {
 	r, last := s.route, t.lastCount(s.route)
 	switch {
 	case s.result.Keys > 0:
 		return ""
 	case !r.Mapper.Keys.IsFixed():
 		return unmatched.AdviceFor(r)
-	case !isRequested && !last.at.IsZero():
+	case !requested && !last.at.IsZero():
 		return last.whyNoKeys
 	case len(t.withoutIdle(ctx, route.Routes{r})) == 0:
 		return ""
