@@ -11,10 +11,10 @@ import (
 // maxFirstCost caps the cost of a worker's first scan, which has no earlier scan to be compared with.
 const maxFirstCost = 3 * time.Second
 
-// A cooldown is the time after the last scan of a mapping.
+// A cooldown is the time that a mapping sleeps after a scan, to limit the load on Redis.
 type cooldown struct {
 	began   time.Time
-	ownPart time.Duration // what is not due to the walk, which costs no more if another mapping joins it
+	ownPart time.Duration // the part not caused by the walk, which another mapping can join at no cost
 	worked  time.Duration // how long the scan took, without its waits for the passes
 
 	// usualCost is the lesser of worked and the cost of the previous successful scan. A large keyspace makes every scan

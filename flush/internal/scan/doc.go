@@ -1,3 +1,3 @@
-// Package scan finds the changes that no application has marked. It compares keys with their digests, follows what
-// Redis reports, and passes the keys of mappings with Take to the consumer.
+// Package scan finds changes that the application hasn't marked. It compares keys with their digests, captures Redis
+// change notifications, and passes the keys of take mappings to the consumer.
 package scan

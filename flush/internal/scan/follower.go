@@ -1,10 +1,8 @@
 package scan
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,7 +25,7 @@ const (
 	// markInterval is how long reported keys are collected, so that a key that changes often is marked once.
 	markInterval = 100 * time.Millisecond
 
-	// maxReportedBytes limits the names that wait for their marks.
+	// maxReportedBytes limits the buffer of reported key names.
 	maxReportedBytes = 8 << 20
 
 	// minDeletesScan is the shortest time between two scans for deletes that were held back. More frequent scans would
@@ -38,10 +36,10 @@ const (
 	reconnectGrace = 5 * time.Second
 )
 
-// A follower marks the keys that Redis reports as changed, during one term. Reports are only hints: the follower
-// notes each gap in them, and tells the scanners when a scan has to make up for one. A gap begins with the term, when
-// source.Feed.Run returns, and when the names exceed maxReportedBytes. The scan at each DefaultRepairScan finds what no gap
-// has shown, such as the changes while notifications were off between two probes.
+// A follower implements change capture for one epoch: it marks the keys that Redis reports as changed. Notifications
+// are only hints, so it records every gap in them and schedules a scan to catch up. A gap opens when the epoch starts,
+// when source.Feed.Run returns, and when the buffer exceeds maxReportedBytes. A scan every DefaultRepairScan covers
+// undetected gaps, such as notifications being turned off between two probes.
 type follower struct {
 	term   *Term
 	routes route.Routes
@@ -70,7 +68,13 @@ func newFollower(t *Term) *follower {
 	if followed == nil {
 		return nil
 	}
-	f := &follower{term: t, routes: followed, reported: make(map[string]*route.Route), lastScans: make(map[*route.Route]followedScan), changed: make(chan struct{})}
+	f := &follower{
+		term:      t,
+		routes:    followed,
+		reported:  make(map[string]*route.Route),
+		lastScans: make(map[*route.Route]followedScan),
+		changed:   make(chan struct{}),
+	}
 	f.recordUnsubscribed(errors.New("the process has just become active"), reconnectGrace)
 	return f
 }
@@ -84,7 +88,7 @@ func newFeed(j *job.Job, onKey func(key string)) *source.Feed {
 	return &source.Feed{Redis: j.Redis, Mappers: mappers, OnKey: onKey}
 }
 
-// TryFollow is flush.TryFollow.
+// TryFollow is documented at flush.TryFollow.
 func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
 	state := FollowState{Method: FollowsByScan}
 	if followedRoutes(j) == nil {
@@ -100,13 +104,14 @@ func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
 		}
 		cancel()
 	}
-	if err := feed.Run(ctx); state.Method == FollowsByScan {
+	err := feed.Run(ctx)
+	if state.Method == FollowsByScan { // otherwise, OnLive has canceled the feed
 		return state, err
 	}
 	return state, nil
 }
 
-// listen keeps the subscriptions until ctx ends.
+// listen maintains the subscriptions until ctx is canceled.
 func (f *follower) listen(ctx context.Context) {
 	j := f.term.Job
 	feed := newFeed(j, f.collectKey)
@@ -114,7 +119,9 @@ func (f *follower) listen(ctx context.Context) {
 	for failures := 0; ; failures++ {
 		var grace time.Duration
 		feed.OnLive = func(c source.Coverage) {
-			failures, grace, logged = 0, reconnectGrace, ""
+			failures = 0
+			grace = reconnectGrace
+			logged = ""
 			f.recordSubscribed(c)
 		}
 		err := feed.Run(ctx)
@@ -150,22 +157,31 @@ const expiredFieldsWarning = "expired fields of hashes wait for the next scan: a
 
 // recordSubscribed records that every primary reports changes.
 func (f *follower) recordSubscribed(c source.Coverage) {
-	log, unheard := f.term.Job.Log, ""
+	log := f.term.Job.Log
+	unheard := ""
 	log.Info("following the changes in Redis", "method", c.Method)
 	if c.MissesExpiredFields {
 		unheard = expiredFieldsWarning
 		log.Warn(unheard)
 	}
-	f.update(func() { f.state.Method, f.state.Unheard, f.gaplessSince = c.Method, unheard, time.Now() })
+	f.update(func() {
+		f.state.Method = c.Method
+		f.state.Unheard = unheard
+		f.gaplessSince = time.Now()
+	})
 }
 
 // recordUnsubscribed records that there is no subscription. Scans begin after grace.
 func (f *follower) recordUnsubscribed(cause error, grace time.Duration) {
 	f.update(func() {
-		if now := time.Now(); f.state.Method != FollowsByScan || now.Before(f.pollsFrom) {
+		now := time.Now()
+		alreadyPolling := f.state.Method == FollowsByScan && !now.Before(f.pollsFrom)
+		if !alreadyPolling {
 			f.pollsFrom = now.Add(grace)
 		}
-		f.state.Method, f.state.Unheard, f.gaplessSince = FollowsByScan, "", time.Time{}
+		f.state.Method = FollowsByScan
+		f.state.Unheard = ""
+		f.gaplessSince = time.Time{}
 		f.recordGapLocked(cause.Error())
 	})
 }
@@ -195,36 +211,56 @@ func (f *follower) collectKey(key string) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch {
-	case f.reported[key] != nil:
-	case f.reportedBytes < maxReportedBytes:
+	if f.reported[key] != nil {
+		return
+	}
+	if f.reportedBytes < maxReportedBytes {
 		f.reported[key] = r
 		f.reportedBytes += rows.TextSize(key)
-	case f.state.Gap == gapFullBuffer:
-		f.recordGapLocked(gapFullBuffer)
-	default:
-		f.recordGapLocked(gapFullBuffer)
+		return
+	}
+	published := f.state.Gap == gapFullBuffer
+	f.recordGapLocked(gapFullBuffer)
+	if !published {
 		f.publishLocked()
 	}
 }
 
-// markReported marks the collected keys at each markInterval, until ctx ends.
+// markReported marks the collected keys as dirty every markInterval, until ctx is canceled.
 func (f *follower) markReported(ctx context.Context) {
-	for backoff.Sleep(ctx, markInterval, nil) == nil {
-		f.mu.Lock()
-		reported := f.reported
-		f.reported, f.reportedBytes = make(map[string]*route.Route), 0
-		f.mu.Unlock()
-		byRoute := make(map[*route.Route][]string)
-		for key, r := range reported {
-			byRoute[r] = append(byRoute[r], key)
+	for {
+		if err := backoff.Sleep(ctx, markInterval, nil); err != nil {
+			return
 		}
-		for r, keys := range byRoute {
-			if err := f.markKeys(ctx, r, keys); err != nil && ctx.Err() == nil {
-				f.update(func() { f.recordGapLocked("the process could not mark reported changes: " + err.Error()) })
+		for r, keys := range f.drainReported() {
+			if err := f.markKeys(ctx, r, keys); err != nil {
+				f.recordMarkFailure(ctx, err)
 			}
 		}
 	}
+}
+
+// drainReported empties the buffer, and returns its keys by mapping.
+func (f *follower) drainReported() map[*route.Route][]string {
+	f.mu.Lock()
+	reported := f.reported
+	f.reported = make(map[string]*route.Route)
+	f.reportedBytes = 0
+	f.mu.Unlock()
+
+	byRoute := make(map[*route.Route][]string)
+	for key, r := range reported {
+		byRoute[r] = append(byRoute[r], key)
+	}
+	return byRoute
+}
+
+// recordMarkFailure opens a gap, unless the worker is stopping.
+func (f *follower) recordMarkFailure(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	f.update(func() { f.recordGapLocked("the process could not mark reported changes: " + err.Error()) })
 }
 
 func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) error {
@@ -246,6 +282,7 @@ func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) 
 func gonePolicy(r *route.Route) ledger.GonePolicy {
 	switch {
 	case r.Take:
+		return ledger.IgnoreGone
 	case r.DeletesMissing:
 		return ledger.MarkGone
 	case r.ScanDeletes > 0:
@@ -256,22 +293,23 @@ func gonePolicy(r *route.Route) ledger.GonePolicy {
 	return ledger.IgnoreGone
 }
 
-// admitDeletes reports whether the rows of n more keys may be deleted, of known keys. Between two scans, the follower
-// deletes at most the share that one scan may. The next scan decides on the others.
+// admitDeletes reports whether the rows of n more keys may be deleted, out of known keys in total. Between two scans,
+// the follower deletes no larger a share than one scan may, and leaves the remainder to the next scan.
 func (f *follower) admitDeletes(r *route.Route, n, known int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	scan := f.lastScans[r]
-	isAdmitted := float64(scan.deleted+n) <= r.ScanDeletes*float64(max(known, n)+scan.deleted)
-	if isAdmitted {
+	keysAtLastScan := max(known, n) + scan.deleted
+	if float64(scan.deleted+n) <= r.ScanDeletes*float64(keysAtLastScan) {
 		scan.deleted += n
-	} else {
-		scan.heldBackAt = time.Now()
-		f.showGapLocked("more keys of the table " + r.Name + " have disappeared than may lose their rows between two scans")
-		defer f.publishLocked()
+		f.lastScans[r] = scan
+		return true
 	}
+	scan.heldBackAt = time.Now()
 	f.lastScans[r] = scan
-	return isAdmitted
+	f.showGapLocked("more keys of the table " + r.Name + " have disappeared than may lose their rows between two scans")
+	f.publishLocked()
+	return false
 }
 
 // markGone marks keys as deleted, as a scan does, unless Redis has lost them.
@@ -287,12 +325,22 @@ func (f *follower) markGone(ctx context.Context, r *route.Route, keys []string) 
 func (f *follower) recordScan(r *route.Route, began time.Time, cost time.Duration) {
 	f.update(func() {
 		f.lastScans[r] = followedScan{began: began, ended: time.Now(), cost: cost, heldBackAt: f.lastScans[r].heldBackAt}
-		if !f.gaplessSince.IsZero() && !slices.ContainsFunc(f.routes, func(r *route.Route) bool {
-			scan := f.lastScans[r]
-			return !scan.began.After(later(f.gaplessSince, scan.heldBackAt))
-		}) {
-			f.state.Gap, f.state.GapSince = "", time.Time{}
+		if f.isCaughtUpLocked() {
+			f.state.Gap = ""
+			f.state.GapSince = time.Time{}
 		}
+	})
+}
+
+// isCaughtUpLocked reports whether there is a subscription, and every mapping's last scan began after the last gap
+// and after any deletes were held back.
+func (f *follower) isCaughtUpLocked() bool {
+	if f.gaplessSince.IsZero() {
+		return false
+	}
+	return lists.Every(f.routes, func(r *route.Route) bool {
+		scan := f.lastScans[r]
+		return scan.began.After(later(f.gaplessSince, scan.heldBackAt))
 	})
 }
 
@@ -304,14 +352,20 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 	switch {
 	case f.gaplessSince.IsZero():
 		return later(nextPoll, f.pollsFrom)
-	case !last.began.After(f.gaplessSince): // gaps in a row keep Redis busy for half of the time at most
+	case !last.began.After(f.gaplessSince): // with repeated gaps, scans run at most half of the time
 		return later(f.gaplessSince, last.ended.Add(last.cost))
 	}
-	period := cmp.Or(r.Scan, max(DefaultRepairScan, job.PollRest*last.cost))
+	loadLimit := job.PollRest * last.cost
+	period := r.Scan
+	if period == 0 {
+		period = max(DefaultRepairScan, loadLimit)
+	}
 	if last.began.After(last.heldBackAt) {
 		return last.ended.Add(period)
 	}
-	return later(last.heldBackAt, last.ended.Add(min(period, max(minDeletesScan, job.PollRest*last.cost))))
+	// Deletes were held back, so scan sooner.
+	period = min(period, max(minDeletesScan, loadLimit))
+	return later(last.heldBackAt, last.ended.Add(period))
 }
 
 // whenChanged returns a channel that is closed when nextScan may have another answer.
@@ -324,4 +378,9 @@ func (f *follower) whenChanged() <-chan struct{} {
 	return f.changed
 }
 
-func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

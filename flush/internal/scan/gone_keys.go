@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // goneKeys are the keys of a mapping that have a digest, and should have none.
@@ -30,8 +29,9 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 	}
 	s.result.Gone = len(gone.fresh)
 	deletes := r.DeletableShare() > 0 && len(gone.fresh) > 0
+	overLimit := float64(len(gone.fresh)) > r.DeletableShare()*float64(gone.known)
 	switch {
-	case deletes && float64(len(gone.fresh)) > r.DeletableShare()*float64(gone.known):
+	case deletes && overLimit:
 		s.result.Refused = true
 		if !marksDeletes {
 			return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
@@ -48,7 +48,8 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 
 // recordGone marks missing keys as deleted if the mapping allows it. Otherwise it forgets them.
 func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
-	j, r := s.Job, s.route
+	j := s.Job
+	r := s.route
 	sum := ledger.SumForget
 	if r.DeletableShare() > 0 {
 		sum = ledger.SumGone
@@ -58,15 +59,21 @@ func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 			return err
 		}
 	}
-	digests := lists.Map(slices.Concat(gone.fresh, gone.deleting), func(key string) ledger.Digest { return ledger.Digest{Key: key, Sum: sum} })
-	foreign := lists.Map(gone.foreign, func(key string) ledger.Digest { return ledger.Digest{Key: key, Sum: ledger.SumForget} })
-	s.result.Deleted, err = j.Ledger.RecordScanned(ctx, r.Name, append(digests, foreign...))
+	var digests []ledger.Digest
+	for _, key := range slices.Concat(gone.fresh, gone.deleting) {
+		digests = append(digests, ledger.Digest{Key: key, Sum: sum})
+	}
+	for _, key := range gone.foreign {
+		digests = append(digests, ledger.Digest{Key: key, Sum: ledger.SumForget})
+	}
+	s.result.Deleted, err = j.Ledger.RecordScanned(ctx, r.Name, digests)
 	return err
 }
 
 // findGone looks at all keys that have a digest.
 func (s *tableScan) findGone(ctx context.Context) (goneKeys, error) {
-	j, r := s.Job, s.route
+	j := s.Job
+	r := s.route
 	var gone goneKeys
 	seen := make(map[string]bool) // HSCAN can return a field twice
 	err := j.Ledger.EachDigest(ctx, r.Name, func(fields, values []string) error {
@@ -76,9 +83,13 @@ func (s *tableScan) findGone(ctx context.Context) (goneKeys, error) {
 				gone.foreign = append(gone.foreign, name)
 				continue
 			}
-			names, digests = append(names, name), append(digests, values[i])
+			names = append(names, name)
+			digests = append(digests, values[i])
 		}
 		states, err := j.Ledger.KeyStates(ctx, names)
+		if err != nil {
+			return err
+		}
 		for i, state := range states {
 			switch {
 			case state.Exists:
@@ -87,10 +98,11 @@ func (s *tableScan) findGone(ctx context.Context) (goneKeys, error) {
 				gone.deleting = append(gone.deleting, names[i])
 			case !seen[names[i]]:
 				gone.known++
-				gone.fresh, seen[names[i]] = append(gone.fresh, names[i]), true
+				gone.fresh = append(gone.fresh, names[i])
+				seen[names[i]] = true
 			}
 		}
-		return err
+		return nil
 	})
 	return gone, err
 }

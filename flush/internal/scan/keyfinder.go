@@ -1,7 +1,6 @@
 package scan
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -21,14 +20,14 @@ type keyFinder struct {
 	buffered      [][]string // by the index of their mapping, until the scan gets them
 	bufferedBytes int
 	foundBytes    int
-	detached      bool // by the shared walk
+	detached      bool // the shared walk had no room for this scan's keys
 	walkResult
 }
 
 // A walkResult says how a walk has ended.
 type walkResult struct {
 	err       error
-	took      time.Duration        // without the time in the scan
+	took      time.Duration        // excluding the time spent in visit
 	unmatched *route.UnmatchedKeys // nil if the walk has not counted
 }
 
@@ -41,11 +40,14 @@ func (t *Term) walk(ctx context.Context, routes route.Routes, requested bool, vi
 	result.unmatched = t.prepareCount(ctx, routes, requested)
 	began := time.Now()
 	options := job.WalkOptions{Restart: func() error { return errIncomplete }, Unmatched: result.unmatched}
+	var visiting time.Duration
 	result.err = t.Job.WalkKeysWith(ctx, routes, options, func(i int, keys []string, share float64) error {
-		defer func(since time.Time) { result.took -= time.Since(since) }(time.Now())
-		return visit(i, keys, share)
+		visitBegan := time.Now()
+		err := visit(i, keys, share)
+		visiting += time.Since(visitBegan)
+		return err
 	})
-	result.took += time.Since(began)
+	result.took = time.Since(began) - visiting
 	return result
 }
 
@@ -57,10 +59,15 @@ func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
 		}
 		f.shared = nil // a paused scan must not keep the keys of the others in memory
 		if !f.detached {
-			return cmp.Or(f.deliver(visit), f.err)
+			return f.finishWalk(visit)
 		}
 	}
-	maxBytes := max(64<<10, f.term.bufferShare()/4) // on a cluster, a script can then take several keys of a slot
+	// Deliver keys in chunks, so that on a cluster one script can handle several keys of a hash slot.
+	const (
+		minChunkBytes  = 64 << 10
+		chunksPerShare = 4
+	)
+	maxBytes := max(minChunkBytes, f.term.bufferShare()/chunksPerShare)
 	f.walkResult = f.term.walk(ctx, f.routes, f.requested, func(i int, keys []string, _ float64) error {
 		f.bufferKeys(i, keys)
 		if f.bufferedBytes < maxBytes {
@@ -68,7 +75,15 @@ func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
 		}
 		return f.deliver(visit)
 	})
-	return cmp.Or(f.deliver(visit), f.err)
+	return f.finishWalk(visit)
+}
+
+// finishWalk delivers the remaining keys, and then returns the walk's error.
+func (f *keyFinder) finishWalk(visit job.Visit) error {
+	if err := f.deliver(visit); err != nil {
+		return err
+	}
+	return f.err
 }
 
 func (f *keyFinder) bufferKeys(index int, keys []string) {
@@ -81,17 +96,23 @@ func (f *keyFinder) bufferKeys(index int, keys []string) {
 	f.foundBytes += bytes
 }
 
-func (f *keyFinder) discardKeys() { f.buffered, f.bufferedBytes, f.foundBytes = nil, 0, 0 }
+func (f *keyFinder) discardKeys() {
+	f.buffered = nil
+	f.bufferedBytes = 0
+	f.foundBytes = 0
+}
 
-// deliver calls visit with the keys that are buffered.
+// deliver calls visit with the buffered keys, and empties the buffer.
 func (f *keyFinder) deliver(visit job.Visit) error {
+	const unknownShare = -1
 	buffered := f.buffered
-	f.buffered, f.bufferedBytes = nil, 0
+	f.buffered = nil
+	f.bufferedBytes = 0
 	for i, keys := range buffered {
 		if len(keys) == 0 {
 			continue
 		}
-		if err := visit(i, keys, -1); err != nil {
+		if err := visit(i, keys, unknownShare); err != nil {
 			return err
 		}
 	}

@@ -9,26 +9,30 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// scanListed is the scan of a mapping with Changed. It moves the members of that set to the marks of their keys.
+// scanListed scans a mapping with Changed. It removes the members from that set, and marks their keys as dirty.
 func (f *Finder) scanListed(ctx context.Context, r *route.Route) tableScan {
 	began := time.Now()
-	s := tableScan{Finder: f, route: r, result: Result{Table: r.Name}}
+	s := f.newTableScan(r)
 	s.err = s.markListed(ctx)
 	s.finish(began)
 	return s
 }
 
 func (s *tableScan) markListed(ctx context.Context) error {
-	j, r, result := s.Job, s.route, &s.result
+	j := s.Job
+	r := s.route
+	result := &s.result
 	c, err := s.Guard.CheckIntact(ctx, nil)
 	if err != nil {
 		return err
 	}
 	pauses := c.Pauses()
-	if !slices.ContainsFunc(j.Routes, func(other *route.Route) bool { return other.Changed == r.Changed && pauses[other.Name].Change == "" }) {
+	paused := func(other *route.Route) bool { return pauses[other.Name].Change != "" }
+	if lists.Every(s.routesSharingSet(), paused) {
 		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s", r.Changed, pauses[r.Name].Reason)
 	}
 	s.hasMatch = c.HasFit(r.Name, r.Patterns)
@@ -50,7 +54,8 @@ func (s *tableScan) markListed(ctx context.Context) error {
 		return err
 	}
 	left, err := j.Ledger.MarkLeftListed(ctx, r.Changed)
-	result.Changed, result.NothingFits = result.Keys+left, !s.hasMatch && result.Ignored > 0
+	result.Changed = result.Keys + left
+	result.NothingFits = !s.hasMatch && result.Ignored > 0
 	return err
 }
 
@@ -59,29 +64,45 @@ var (
 	errKeyFound = errors.New("one key is enough")
 )
 
-// requireMatch returns errNoKey until Redis has had a key of the mappings with the set. A wrong pattern must not empty the
-// set, nor make each listed id look like a deleted key.
+// requireMatch returns errNoKey until some Redis key has matched a mapping that uses the set. Otherwise, a wrong
+// pattern would empty the set and make every listed ID look like a deleted key.
 func (s *tableScan) requireMatch(ctx context.Context, listed []string) error {
 	if s.hasMatch {
 		return nil
 	}
-	j, r := s.Job, s.route
+	j := s.Job
+	r := s.route
 	states, err := j.Ledger.KeyStates(ctx, listed)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(states, func(state ledger.KeyState) bool { return state.Exists }) {
-		sharers := j.Routes.Filter(func(other *route.Route) bool { return other.Changed == r.Changed }).Readers()
-		err := j.WalkKeys(ctx, sharers, func(int, []string, float64) error { return errKeyFound })
-		if err == nil {
-			s.result.Ignored += len(listed)
-			s.result.WhyIgnored = fmt.Sprintf("%q lists %q, but Redis has no key that fits %q", r.Changed, listed[0], r.Mapper.Keys.Text)
-			return errNoKey
-		}
-		if !errors.Is(err, errKeyFound) {
+	exists := slices.ContainsFunc(states, func(state ledger.KeyState) bool { return state.Exists })
+	if !exists {
+		exists, err = s.anyKeyMatches(ctx)
+		if err != nil {
 			return err
 		}
 	}
+	if !exists {
+		s.result.Ignored += len(listed)
+		s.result.WhyIgnored = fmt.Sprintf("%q lists %q, but Redis has no key that fits %q", r.Changed, listed[0], r.Mapper.Keys.Text)
+		return errNoKey
+	}
 	s.hasMatch = true
 	return j.Ledger.RecordFit(ctx, r.Name, r.Patterns)
+}
+
+// anyKeyMatches searches the keyspace for a key of any mapping that shares the Changed set.
+func (s *tableScan) anyKeyMatches(ctx context.Context) (bool, error) {
+	stopAtFirstKey := func(int, []string, float64) error { return errKeyFound }
+	err := s.Job.WalkKeys(ctx, s.routesSharingSet().Readers(), stopAtFirstKey)
+	if errors.Is(err, errKeyFound) {
+		return true, nil
+	}
+	return false, err
+}
+
+// routesSharingSet returns all mappings that use this mapping's Changed set.
+func (s *tableScan) routesSharingSet() route.Routes {
+	return s.Job.Routes.Filter(func(other *route.Route) bool { return other.Changed == s.route.Changed })
 }

@@ -1,7 +1,6 @@
 package scan
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,10 +16,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// ErrFailed is flush.ErrScanFailed.
+// ErrFailed is documented at flush.ErrScanFailed.
 var ErrFailed = errors.New("flush: a scan has failed")
 
-// A RefusedError is a flush.ScanRefusedError.
+// RefusedError is documented at flush.ScanRefusedError.
 type RefusedError struct {
 	Table      string
 	Keys, Gone int // as in the result of the scan
@@ -39,7 +38,7 @@ type Finder struct {
 	CheckDeletes func(ctx context.Context, r *route.Route) error // refuses deletes if two keys can have the same row
 }
 
-// A Result is a flush.ScanResult.
+// Result is documented at flush.ScanResult.
 type Result struct {
 	Table                        string
 	At                           time.Time
@@ -62,12 +61,16 @@ type tableScan struct {
 	route    *route.Route
 	result   Result
 	err      error
-	waited   time.Duration // of result.Took, for the database
-	walked   time.Duration // of result.Took, for the walk through all keys
-	hasMatch bool          // a name in one of the keys fits Each
+	waited   time.Duration // the part of result.Took spent waiting for the database
+	walked   time.Duration // the part of result.Took spent walking the keyspace
+	hasMatch bool          // a name in one of the keys matches Each
 
 	incomplete    bool // the walk may have missed keys
 	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
+}
+
+func (f *Finder) newTableScan(r *route.Route) tableScan {
+	return tableScan{Finder: f, route: r, result: Result{Table: r.Name}}
 }
 
 // acceptIncomplete records errIncomplete, which is not a failure, and returns any other error.
@@ -79,8 +82,17 @@ func (s *tableScan) acceptIncomplete(err error) error {
 	return err
 }
 
+// sawAllKeys reports whether the scan succeeded, and its walk was complete.
+func (s *tableScan) sawAllKeys() bool {
+	if s.err != nil {
+		return false
+	}
+	return !s.incomplete
+}
+
 func (s *tableScan) finish(began time.Time) {
-	s.result.At, s.result.Took = time.Now().UTC().Truncate(time.Millisecond), time.Since(began).Round(time.Millisecond)
+	s.result.At = time.Now().UTC().Truncate(time.Millisecond)
+	s.result.Took = time.Since(began).Round(time.Millisecond)
 }
 
 // ScanOnce compares the keys of some mappings with their digests, and marks those that differ. It returns the first
@@ -88,7 +100,8 @@ func (s *tableScan) finish(began time.Time) {
 // and it is an error if their rows would have to be deleted.
 func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes bool) (first Result, err error) {
 	var scans Scans
-	if walked := wanted.Filter(func(r *route.Route) bool { return r.IsSearched }); len(walked) > 0 || len(wanted) == 0 {
+	walked := wanted.Filter(func(r *route.Route) bool { return r.IsSearched })
+	if len(walked) > 0 || len(wanted) == 0 {
 		scans = f.scanRoutes(ctx, walked, marksDeletes, func(ctx context.Context, restart func() error, visit job.Visit) error {
 			return f.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: restart}, visit)
 		})
@@ -108,41 +121,63 @@ func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes
 // restarting, it may return errIncomplete.
 type keySource func(ctx context.Context, restart func() error, visit job.Visit) error
 
-// scanRoutes scans several mappings in one walk. An error of one mapping, such as a missing
-// right, does not hold up the others.
+// scanRoutes scans several mappings in one walk. An error in one mapping, such as a missing permission, doesn't stop
+// the others.
 func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, marksDeletes bool, visitKeys keySource) Scans {
-	j, began := f.Job, time.Now()
-	scans := make([]tableScan, len(wanted))
-	c, err := f.Guard.CheckIntact(ctx, nil)
+	began := time.Now()
+	scans := make(Scans, len(wanted))
 	for i, r := range wanted {
-		scans[i] = tableScan{Finder: f, route: r, result: Result{Table: r.Name}}
-		if err == nil && !r.Take && !c.HasDigests(r.Name) {
-			err = j.Ledger.AnnounceDigests(ctx, r.Name)
-		}
+		scans[i] = f.newTableScan(r)
 	}
-	if err == nil {
-		restart := func() error {
-			for i := range scans {
-				scans[i].result.Keys = 0
-			}
-			return nil
-		}
-		err = visitKeys(ctx, restart, func(i int, keys []string, _ float64) error {
-			if s := &scans[i]; s.err == nil {
-				s.err = s.markChanged(ctx, keys)
-			}
-			return ctx.Err()
-		})
-	}
+	walkErr := f.markChangedKeys(ctx, scans, visitKeys)
 	for i := range scans {
 		s := &scans[i]
-		s.err = cmp.Or(s.err, s.acceptIncomplete(err))
-		if s.err == nil {
-			s.err = s.handleGone(ctx, marksDeletes)
-		}
+		s.err = s.afterWalk(ctx, walkErr, marksDeletes)
 		s.finish(began)
 	}
 	return scans
+}
+
+// markChangedKeys walks the keys of all scans, and marks those that changed. It returns errors that affect all scans,
+// and stores a single mapping's error in its scan.
+func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys keySource) error {
+	c, err := f.Guard.CheckIntact(ctx, nil)
+	if err != nil {
+		return err
+	}
+	for i := range scans {
+		r := scans[i].route
+		if r.Take || c.HasDigests(r.Name) {
+			continue
+		}
+		if err := f.Job.Ledger.AnnounceDigests(ctx, r.Name); err != nil {
+			return err
+		}
+	}
+	restart := func() error {
+		for i := range scans {
+			scans[i].result.Keys = 0
+		}
+		return nil
+	}
+	return visitKeys(ctx, restart, func(i int, keys []string, _ float64) error {
+		if s := &scans[i]; s.err == nil {
+			s.err = s.markChanged(ctx, keys)
+		}
+		return ctx.Err()
+	})
+}
+
+// afterWalk handles the keys that have disappeared, unless the scan or its walk has failed.
+func (s *tableScan) afterWalk(ctx context.Context, walkErr error, marksDeletes bool) error {
+	walkErr = s.acceptIncomplete(walkErr) // a failed scan records this too
+	if s.err != nil {
+		return s.err
+	}
+	if walkErr != nil {
+		return walkErr
+	}
+	return s.handleGone(ctx, marksDeletes)
 }
 
 // Scans are the scans of one walk.
@@ -155,10 +190,12 @@ func (scans Scans) Err() error {
 
 // markChanged compares keys with their digests, and marks those that differ.
 func (s *tableScan) markChanged(ctx context.Context, keys []string) error {
-	j, r := s.Job, s.route
+	j := s.Job
+	r := s.route
 	if r.Take {
 		changed, err := j.Ledger.MarkChanged(ctx, keys)
-		s.result.Keys, s.result.Changed = s.result.Keys+len(keys), s.result.Changed+changed
+		s.result.Keys += len(keys)
+		s.result.Changed += changed
 		return err
 	}
 	readDigests := s.digestValues
@@ -177,7 +214,7 @@ func (s *tableScan) markChanged(ctx context.Context, keys []string) error {
 
 func (s *tableScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	for len(keys) > 0 {
-		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, keys[:min(len(keys), source.MaxKeys)])
+		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, lists.Head(keys, source.MaxKeys))
 		if err != nil {
 			return nil, err
 		}
@@ -192,30 +229,33 @@ func (s *tableScan) digestValues(ctx context.Context, keys []string) (digests []
 }
 
 func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
-	mapper, sums := s.route.Mapper, make(map[string]rows.ItemDigest)
+	mapper := s.route.Mapper
+	sums := make(map[string]rows.ItemDigest)
 	slices.Sort(keys)
 	err = s.Job.Redis.WalkPages(ctx, mapper.Type, slices.Compact(keys), func(pages []source.ItemPage) error {
 		for _, p := range pages {
 			s.checkEntryNames(p.Items)
 			sums[p.Key] = sums[p.Key].Add(p.Items)
-			switch {
-			case p.Type == "" || p.Next != "":
-			case p.Type != mapper.Type:
-				digests = append(digests, ledger.Digest{Key: p.Key, Sum: mapper.Digest(&rows.Value{Type: p.Type})})
-			default:
-				digests = append(digests, ledger.Digest{Key: p.Key, Sum: sums[p.Key].String()})
+			if p.Type == "" || p.Next != "" { // the key is missing, or has more pages
+				continue
 			}
+			sum := sums[p.Key].String()
+			if p.Type != mapper.Type {
+				sum = mapper.Digest(&rows.Value{Type: p.Type})
+			}
+			digests = append(digests, ledger.Digest{Key: p.Key, Sum: sum})
 		}
 		return nil
 	})
 	return digests, err
 }
 
-// checkEntryNames finds out whether any of the scanned fields or members is written or parked.
+// checkEntryNames records whether the mapping would write or park any of the scanned fields or members.
 func (s *tableScan) checkEntryNames(items []rows.Item) {
 	for i := 0; i < len(items) && !s.hasMatch; i++ {
 		name := items[i].Name
-		s.hasMatch = route.IsSerialized(name) || slices.ContainsFunc(s.route.Family, func(r *route.Route) bool { return r.Mapper.MatchesName(name) })
+		matches := func(r *route.Route) bool { return r.Mapper.MatchesName(name) }
+		s.hasMatch = route.IsSerialized(name) || slices.ContainsFunc(s.route.Family, matches)
 		s.result.NothingFits = !s.hasMatch
 	}
 }

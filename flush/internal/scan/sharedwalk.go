@@ -14,8 +14,9 @@ import (
 // maxSharedBytes limits the names that a shared walk keeps for its scans.
 const maxSharedBytes = 4 << 20
 
-// A sharedWalk goes through all keys once, and keeps those of several scans until its end. If they are too many, it gives
-// up the scan that has most, and that one walks alone. So a mapping that is paused or far behind holds up no other.
+// A sharedWalk traverses the keyspace once, and buffers the keys of several scans until it is done. If the buffer
+// overflows, it detaches the scan with the most keys, which then walks alone. That way, a mapping that is paused or
+// far behind doesn't block the others.
 type sharedWalk struct {
 	term     *Term
 	finders  []*keyFinder
@@ -25,7 +26,8 @@ type sharedWalk struct {
 
 var errAllDetached = errors.New("each scan has too many keys for a shared walk")
 
-// await makes the walk, or waits for the scan that does. So there is no walk if all scans fail before they need keys.
+// await runs the walk, or waits for the scan that is running it. If all scans fail before they need keys, there is no
+// walk.
 func (w *sharedWalk) await(ctx context.Context) error {
 	if !w.hasBegun.Swap(true) {
 		pprof.Do(ctx, pprof.Labels(ProfileLabel, "shared walk"), w.run)
@@ -58,7 +60,7 @@ func (w *sharedWalk) run(ctx context.Context) {
 	}
 }
 
-// limitBytes gives up the largest scan if the walk keeps too many names.
+// limitBytes detaches the largest scan if the buffered key names exceed maxSharedBytes.
 func (w *sharedWalk) limitBytes() error {
 	bytes := 0
 	for _, f := range w.finders {

@@ -7,17 +7,16 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
-// A takeScan is the scan of a mapping with Take by the active process. It passes the keys that it finds to the consumer,
-// and ends when their items are written or parked. It needs no marks, so it also empties a Redis that is full.
+// A takeScan is the active worker's scan of a take mapping. It passes the keys that it finds to the consumer, and ends
+// when their items are written or parked. It writes no marks, so it can also drain a Redis that is out of memory.
 type takeScan struct {
 	tableScan
 	term    *Term
-	tasks   []*take.Task // that have not ended
+	tasks   []*take.Task // submitted and not yet finished
 	began   time.Time
 	shownAt time.Time
 	found   int // items that were taken, and keys that could not be
@@ -38,38 +37,69 @@ const (
 	maxKeysAhead  = 15_000 // of all scans, although each may have one task
 )
 
-// scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all staged batches.
+// scanToTake runs a take scan. If an operator requested it, it also covers retries of parked entries and all staged
+// batches.
 func (t *Term) scanToTake(ctx context.Context, r *route.Route, requested bool, finder *keyFinder) tableScan {
-	j := t.Job
-	s := &takeScan{tableScan: tableScan{Finder: t.Finder, route: r, result: Result{Table: r.Name}}, term: t, began: time.Now(), shownAt: time.Now()}
-	s.requested, s.lastRequest = requested, t.lastRequest.Load()
-	err := finder.visitKeys(ctx, func(_ int, keys []string, _ float64) error {
-		s.result.Keys += len(keys)
-		return s.submit(ctx, take.NewTask(r, keys))
-	})
-	err = cmp.Or(s.acceptIncomplete(err), s.awaitTasks(ctx, 0))
-	if err == nil && requested && !s.incomplete {
-		task := take.NewTask(r, nil)
-		task.ChecksStagingLogs = true
-		err = cmp.Or(s.submit(ctx, task), s.awaitTasks(ctx, 0))
+	s := &takeScan{
+		tableScan:   t.newTableScan(r),
+		term:        t,
+		began:       time.Now(),
+		shownAt:     time.Now(),
+		requested:   requested,
+		lastRequest: t.lastRequest.Load(),
 	}
-	// Keys without a fitting item suggest a wrong pattern, unless the pattern has matched before and all is taken.
-	hasKeysWithoutItems := s.result.Keys > 0 && s.found+s.idle == 0
-	if err == nil && hasKeysWithoutItems {
-		var c ledger.Control
-		c, err = j.Ledger.ReadControl(ctx)
-		s.result.NothingFits = err == nil && !c.HasFit(r.Name, r.Patterns)
-	}
-	if !errors.Is(err, errSuperseded) {
+	s.err = s.run(ctx, finder)
+	if !errors.Is(s.err, errSuperseded) {
 		t.Report.RecordBacklog(s.lastBacklog(ctx))
 	}
-	// The wait for the consumer does not count as a load on Redis, except for the share that went into idle items.
+	// Waiting for the consumer doesn't count as load on Redis, except for the share spent on idle items.
 	if s.idle > 0 {
 		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(s.found+s.idle))
 	}
-	s.err = err
 	s.finish(s.began)
 	return s.tableScan
+}
+
+func (s *takeScan) run(ctx context.Context, finder *keyFinder) error {
+	walkErr := finder.visitKeys(ctx, func(_ int, keys []string, _ float64) error {
+		s.result.Keys += len(keys)
+		return s.submit(ctx, take.NewTask(s.route, keys))
+	})
+	if err := s.joinTasks(ctx, s.acceptIncomplete(walkErr)); err != nil {
+		return err
+	}
+	if s.requested && !s.incomplete {
+		task := take.NewTask(s.route, nil)
+		task.ChecksStagingLogs = true
+		submitErr := s.submit(ctx, task)
+		if err := s.joinTasks(ctx, submitErr); err != nil {
+			return err
+		}
+	}
+	return s.checkPattern(ctx)
+}
+
+// joinTasks waits for all submitted tasks, even after an earlier error, which takes precedence over its own.
+func (s *takeScan) joinTasks(ctx context.Context, earlier error) error {
+	err := s.awaitTasks(ctx, 0)
+	if earlier != nil {
+		return earlier
+	}
+	return err
+}
+
+// checkPattern flags a scan that found keys but no matching items. That suggests a wrong pattern, unless the pattern
+// has matched before and everything has been consumed.
+func (s *takeScan) checkPattern(ctx context.Context) error {
+	if s.result.Keys == 0 || s.found+s.idle > 0 {
+		return nil
+	}
+	c, err := s.Job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return err
+	}
+	s.result.NothingFits = !c.HasFit(s.route.Name, s.route.Patterns)
+	return nil
 }
 
 // submit passes a task to the consumer, and waits while the scan is too far ahead. The mappings that take keys by a
@@ -92,9 +122,11 @@ func (s *takeScan) awaitTasks(ctx context.Context, n int) error {
 		task := s.tasks[0]
 		select {
 		case <-task.Done:
-			s.tasks, s.found = s.tasks[1:], s.found+task.Found
+			s.tasks = s.tasks[1:]
+			s.found += task.Found
 			s.idle += task.Idle
-			s.result.Ignored, s.result.WhyIgnored = s.result.Ignored+task.Ignored, cmp.Or(s.result.WhyIgnored, task.WhyIgnored)
+			s.result.Ignored += task.Ignored
+			s.result.WhyIgnored = cmp.Or(s.result.WhyIgnored, task.WhyIgnored)
 		case <-time.After(job.ControlInterval):
 			if !s.requested && s.term.lastRequest.Load() != s.lastRequest {
 				s.Job.Log.Info("scan begins again, because a command waits for the present entries", "table", s.route.Name)
@@ -121,17 +153,22 @@ func (s *takeScan) showBacklog(ctx context.Context) {
 		return
 	}
 	s.shownAt = time.Now()
-	report, name := s.term.Report, s.route.Name
+	report := s.term.Report
+	name := s.route.Name
 	keys := 0
 	for _, task := range s.tasks {
 		keys += task.Keys
 	}
-	backlog := Backlog{Table: name, Entries: max(keys, s.countEntries(ctx)), Oldest: max(time.Since(s.began), report.BacklogOf(name).Oldest)}
+	backlog := Backlog{
+		Table:   name,
+		Entries: max(keys, s.countEntries(ctx)),
+		Oldest:  max(time.Since(s.began), report.BacklogOf(name).Oldest),
+	}
 	report.RecordBacklog(backlog)
 }
 
-// lastBacklog returns what a take scan leaves to the next one. A key that has filled up again during a long take scan is
-// still behind: otherwise a queue that grows would look well whenever a take scan begins.
+// lastBacklog returns what a take scan leaves for the next one. A key that refilled during a long scan still counts as
+// behind. Otherwise, a growing queue would look healthy at the start of every scan.
 func (s *takeScan) lastBacklog(ctx context.Context) Backlog {
 	if time.Since(s.began) >= job.ControlInterval {
 		left := s.countEntries(ctx) - s.result.Ignored

@@ -7,7 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// countUnmatchedEvery is how often a scan also looks for keys that fit no mapping. The scans in between repeat its count.
+// countUnmatchedEvery is how often a scan also counts the keys that match no mapping. The scans in between reuse that
+// count.
 const countUnmatchedEvery = time.Minute
 
 type unmatchedCount struct {
@@ -17,8 +18,8 @@ type unmatchedCount struct {
 	hasKeys   bool // as of the last scan
 }
 
-// prepareCount returns what counts the keys that fit no mapping during a walk, or nil if no count is due. It also looks
-// for keys that are similar to those of a pattern that has had none.
+// prepareCount returns the counter of unmatched keys for a walk, or nil if no count is due. For a pattern that had no
+// keys, the counter also looks for similar ones.
 func (t *Term) prepareCount(ctx context.Context, walked route.Routes, requested bool) *route.UnmatchedKeys {
 	outdated := walked.Filter(func(r *route.Route) bool { return time.Since(t.lastCount(r).at) >= countUnmatchedEvery })
 	if !requested && len(outdated) == 0 {
@@ -38,29 +39,34 @@ func (t *Term) withoutIdle(ctx context.Context, keyless route.Routes) route.Rout
 		return keyless
 	}
 	c, err := t.Job.Ledger.ReadControl(ctx)
-	return keyless.Filter(func(r *route.Route) bool { return !r.Take || (err == nil && !c.HasFit(r.Name, r.Patterns)) })
+	if err != nil { // assume that all take mappings are idle
+		return keyless.Filter(func(r *route.Route) bool { return !r.Take })
+	}
+	return keyless.Filter(func(r *route.Route) bool { return !r.Take || !c.HasFit(r.Name, r.Patterns) })
 }
 
 // addUnmatched adds the count of a walk to the result of a scan, or else the last count.
 func (t *Term) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) {
 	count := t.lastCount(s.route)
-	if s.err == nil && !s.incomplete {
+	if s.sawAllKeys() {
 		if unmatched != nil {
 			count = unmatchedCount{Unmatched: unmatched.Of(s.route), whyNoKeys: t.explainNoKeys(ctx, s, unmatched, requested), at: time.Now()}
 		}
 		count.hasKeys = s.result.Keys > 0
 		t.counts.Store(s.route, count)
 	}
-	s.result.Unmatched, s.result.UnmatchedExample = count.Keys, count.Example
+	s.result.Unmatched = count.Keys
+	s.result.UnmatchedExample = count.Example
 	if s.result.Keys == 0 {
 		s.result.WhyNoKeys = count.whyNoKeys
 	}
 }
 
-// explainNoKeys names a similar key if a scan has found none. A fixed key needs no walk otherwise, so it gets a short one
-// only at first, and on request.
+// explainNoKeys suggests a similar key if a scan found none. A fixed key needs an extra short walk for that, which
+// runs only on the first scan and on request.
 func (t *Term) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) string {
-	r, last := s.route, t.lastCount(s.route)
+	r := s.route
+	last := t.lastCount(s.route)
 	switch {
 	case s.result.Keys > 0:
 		return ""
