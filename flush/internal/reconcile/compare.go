@@ -107,7 +107,7 @@ func describeParking(p *batch.Parking) Difference {
 func whyNotComparable(all route.Routes, r *route.Route) string {
 	switch {
 	case r.Take:
-		return "take removes from Redis what it writes, so nothing is left to compare"
+		return "a take mapping removes entries from Redis, so there is nothing to compare"
 	case r.Table.Write == dialect.Insert:
 		return ""
 	}
@@ -121,7 +121,7 @@ func whyNotComparable(all route.Routes, r *route.Route) string {
 // harmless do not count, and r may be one of them.
 func whyNotSoleWriter(all route.Routes, r *route.Route, isHarmless func(*route.Route) bool) string {
 	if r.IsCustom() {
-		return "only its own statements know which rows they write"
+		return "the mapping runs its own statements, so the rows it writes are unknown"
 	}
 	if !isHarmless(r) {
 		if err := r.Mapper.CheckOwnRows(); err != nil {

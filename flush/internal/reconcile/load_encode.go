@@ -23,7 +23,7 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 			t.result.Skipped++
 		case slices.ContainsFunc(parent, isUnreadable): // the database may consider it equal to a readable one
 			u.key.Key = r.Mapper.Keys.Text
-			t.refuse(u, "", fmt.Sprintf("the primary key %v does not have the types of the mapping, or their format: map it as text", parent))
+			t.refuse(u, "", fmt.Sprintf("primary key %v does not match the mapping's types or formats: map it as text", parent))
 		case !t.mapsBackToRows(u):
 			t.result.Skipped++
 		default:
@@ -78,7 +78,8 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 		t.route.Mapper.RespellWhole(row)
 		if i := slices.IndexFunc(row, isUnreadable); i >= 0 {
 			return &rows.BadValue{Column: t.route.Mapper.Column(i).Name,
-				Reason: "the type in the mapping has no value " + row[i].(dialect.Unreadable).Text + ": correct the row, or give the mapping the type of the column"}
+				Reason: "the value " + row[i].(dialect.Unreadable).Text + " is invalid for the mapped type: " +
+					"fix the row, or change the mapped type to match the column"}
 		}
 	}
 	flushed := &t.scratch
@@ -107,7 +108,7 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 		d := changes[0]
 		return &rows.BadValue{
 			Column: d.Column,
-			Reason: fmt.Sprintf("a flush of the loaded %s would change %s to %s", noun, d.Database, d.Redis),
+			Reason: fmt.Sprintf("flushing the loaded %s would change %s to %s", noun, d.Database, d.Redis),
 		}
 	}
 	return nil

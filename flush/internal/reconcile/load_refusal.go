@@ -67,7 +67,7 @@ func (t *tableLoader) checkNames(ctx context.Context) error {
 		for _, row := range v.rowsOf(r) {
 			it := r.Mapper.Encode(row.Cells)
 			if it.Key != row.Mark.Key || it.Name != row.ItemName() {
-				t.result.Refusal = fmt.Sprintf("the application writes %q, and a load would name that entry %q",
+				t.result.Refusal = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
 					ledger.ParkedName(row.Mark.Key, row.ItemName()), ledger.ParkedName(it.Key, it.Name))
 				return errStopWalk
 			}

@@ -153,8 +153,8 @@ func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
 	}
 	if p.control.RestoredAt() > 0 {
 		//lint:ignore ST1005 Redis is a name.
-		t.Problem = errors.New("Redis or the database has gone back in time, so these entries may be written already; " +
-			"nothing is taken until the newer data is back, or flush resume --accept-restored")
+		t.Problem = errors.New("Redis or the database was restored from an older snapshot, so these entries may already have been written; " +
+			"no entries are consumed until you restore the newer data or run flush resume --accept-restored")
 		return nil
 	}
 	problem, err := take.FindEviction(ctx, p.Job)

@@ -229,7 +229,7 @@ func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 // addTaken adds an item that a worker would take, unless it is a hash without a field to take, or a counter at 0.
 func (v *preview) addTaken(r *route.Route, it *rows.Item) {
 	if it.Kind == rows.Hash && !r.Mapper.IsWhole && !hasTakenField(r, it) {
-		v.ignore(r, it, &rows.BadValue{Reason: "it has none of the fields that the mapping takes"})
+		v.ignore(r, it, &rows.BadValue{Reason: "the hash has none of the fields that the mapping consumes"})
 		return
 	}
 	if r.Mapper.KeepsKeys {

@@ -75,7 +75,7 @@ func newFollower(t *Term) *follower {
 		lastScans: make(map[*route.Route]followedScan),
 		changed:   make(chan struct{}),
 	}
-	f.recordUnsubscribed(errors.New("the process has just become active"), reconnectGrace)
+	f.recordUnsubscribed(errors.New("the worker just became active"), reconnectGrace)
 	return f
 }
 
@@ -201,7 +201,7 @@ func (f *follower) showGapLocked(cause string) {
 	f.state.Gap = cause
 }
 
-const gapFullBuffer = "Redis has reported changes faster than the process could mark them"
+const gapFullBuffer = "Redis reported changes faster than the worker could mark the keys as dirty"
 
 // collectKey collects a reported key.
 func (f *follower) collectKey(key string) {
@@ -260,7 +260,7 @@ func (f *follower) recordMarkFailure(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	f.update(func() { f.recordGapLocked("the process could not mark reported changes: " + err.Error()) })
+	f.update(func() { f.recordGapLocked("the worker could not mark changed keys as dirty: " + err.Error()) })
 }
 
 func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) error {
@@ -307,7 +307,7 @@ func (f *follower) admitDeletes(r *route.Route, n, known int) bool {
 	}
 	scan.heldBackAt = time.Now()
 	f.lastScans[r] = scan
-	f.showGapLocked("more keys of the table " + r.Name + " have disappeared than may lose their rows between two scans")
+	f.showGapLocked("too many Redis keys of table " + r.Name + " have disappeared to delete their rows before the next scan")
 	f.publishLocked()
 	return false
 }

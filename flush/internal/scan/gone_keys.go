@@ -41,7 +41,7 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 	case marksDeletes:
 		return s.recordGone(ctx, gone)
 	case deletes:
-		return fmt.Errorf("%w: keys of the table %s have disappeared, and only the next scan of an active process deletes their rows", ErrFailed, r.Name)
+		return fmt.Errorf("%w: Redis keys of table %s have disappeared; only the active worker's next scan can delete their rows", ErrFailed, r.Name)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 	s.hasMatch = c.HasFit(r.Name, r.Patterns)
 	err = j.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
 		if result.Ignored == 0 && listed.Unknown != nil {
-			result.WhyIgnored = fmt.Sprintf("the member %q of %q is no key or id of a mapping with this set", listed.Unknown[0], r.Changed)
+			result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.Changed)
 		}
 		result.Ignored += len(listed.Unknown)
 		if listed.Members == nil {
@@ -60,7 +60,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 }
 
 var (
-	errNoKey    = errors.New("no key fits the mappings of a set")
+	errNoKey    = errors.New("no Redis key matches the mappings that use the set")
 	errKeyFound = errors.New("one key is enough")
 )
 
@@ -85,7 +85,7 @@ func (s *tableScan) requireMatch(ctx context.Context, listed []string) error {
 	}
 	if !exists {
 		s.result.Ignored += len(listed)
-		s.result.WhyIgnored = fmt.Sprintf("%q lists %q, but Redis has no key that fits %q", r.Changed, listed[0], r.Mapper.Keys.Text)
+		s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q", r.Changed, listed[0], r.Mapper.Keys.Text)
 		return errNoKey
 	}
 	s.hasMatch = true

@@ -107,7 +107,7 @@ func TestWrongSetOfChangesIsReported(t *testing.T) {
 	w.Do("DEL", "user:dirty")
 	w.Do("HSET", "app:user:1", "name", "Ann")
 	w.Do("SADD", "user:dirty", "1")
-	if result, err := e.Scan(t.Context(), "users"); err != nil || !result.NothingFits || !strings.Contains(result.WhyIgnored, "no key that fits") {
+	if result, err := e.Scan(t.Context(), "users"); err != nil || !result.NothingFits || !strings.Contains(result.WhyIgnored, "no Redis key matches") {
 		t.Errorf("%+v, %v", result, err)
 	}
 	w.WantReply("[1]", "SMEMBERS", "user:dirty")
