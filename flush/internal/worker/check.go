@@ -106,3 +106,24 @@ func (s *Session) noticeRemadeTables(ctx context.Context, c ledger.Control) erro
 	}
 	return nil
 }
+
+// maxChecks is how often a check is repeated because others change the hash control meanwhile.
+const maxChecks = 10
+
+// errCheckIsDue means that nothing was read, because Session.check has to come first.
+var errCheckIsDue = errors.New("flush: the state of the job on Redis keeps changing")
+
+// publishAnsweredRequest tells Engine.AwaitScans, which asks for a check and waits for it, the last request that is answered.
+// A job that has stopped makes no checks, so there all requests count. If the check has found that all keys have to be
+// written again, the answer waits until they are.
+func (s *Session) publishAnsweredRequest(b *pendingBatch) {
+	answered := s.checkRequest
+	if b.stop != nil {
+		answered = b.Control.ScanRequest()
+	}
+	mustRewriteFirst := b.stop == nil && b.Control.IsRewriteDue()
+	if answered > s.reportedCheck && !mustRewriteFirst {
+		s.reportedCheck = answered
+		s.reporter.RecordCheckRequest(answered)
+	}
+}
