@@ -13,117 +13,169 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// checkFirst compares the new term with all that Redis and the database remember. It reviews the mappings at least once,
-// and again if their record or their pauses have changed meanwhile.
-func (s *Session) checkFirst(ctx context.Context) error {
-	records := s.job.Ledger
-	c, err := records.ReadControl(ctx)
-	if err == nil {
-		err = s.tracker.Compare(ctx, c, true)
-	}
-	for checks := 0; err == nil; checks++ {
-		c, err = records.ReadControl(ctx)
-		switch {
-		case err != nil: // ends the loop
-		case checks > 0 && !s.reviewer.IsDue(c):
-			s.checkedAt, s.lastControl = time.Now(), c
-			return s.tracker.RecordSetup(ctx, c)
-		case checks == maxChecks:
-			err = errCheckIsDue
-		default:
-			_, err = s.reviewer.Review(ctx, c)
-		}
-	}
-	return err
-}
+// maxChecks limits how often a check is repeated because other processes keep changing the control hash.
+const maxChecks = 10
 
-// isCheckDue reports whether check has to come before the next batch. c is a new state of the hash control.
-func (s *Session) isCheckDue(c ledger.Control) bool {
-	return s.mustCheckBeforeWrite(c) || time.Since(s.checkedAt) >= job.CheckInterval || c.ScanRequest() > s.checkRequest || s.tracker.IsChallenged(c)
-}
+// errUnstableControl means that another check was still needed after maxChecks.
+var errUnstableControl = errors.New("flush: the state of the job on Redis keeps changing")
 
-// mustCheckBeforeWrite reports whether no batch may be written without a check.
-func (s *Session) mustCheckBeforeWrite(c ledger.Control) bool {
-	return s.checkedAt.IsZero() || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
-}
-
-// check compares Redis with the database, and the mappings with the meanings of their keys. No batch may be on its way.
-// The meanings are the job's record of what earlier mappings made of the keys. A routine check, which mustCheckBeforeWrite
-// does not demand, ignores a database that does not answer: the next write reports that.
-func (s *Session) check(ctx context.Context, c ledger.Control) error {
-	isNeeded, timeout := s.mustCheckBeforeWrite(c), job.CheckInterval
-	if isNeeded {
-		timeout = job.WriteTimeout
-	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	if store := s.guard.Database.Store; store != nil && !isNeeded {
-		// This fails if, for example, the file of the database was replaced. The next request then reaches another database.
-		isNeeded = store.CheckConnections() != nil
-	}
-	rollbacks := s.tracker.Rollbacks()
-	err := s.tracker.Compare(limited, c, false)
-	if s.consumer != nil && (s.tracker.Rollbacks() > rollbacks || c.Locations().FailedOverAt != 0) { // the database may lack taken entries too
-		s.consumer.SynchronizeSoon()
-	}
-	if dropped := s.guard.FindDroppedTables(limited); dropped != nil {
-		return dropped
-	}
-	if err != nil && (isNeeded || errors.Is(err, sqlfence.ErrFenced)) {
-		return err
-	}
-	if err := s.noticeRemadeTables(limited, c); err != nil {
-		return err
-	}
-	hasResumed, err := s.reviewer.Review(ctx, c)
+// initialCheck is the check that follows the claim. It reviews the mappings at least once, and again if their stored
+// record or their pauses have changed in the meantime.
+func (s *Session) initialCheck(ctx context.Context) error {
+	c, err := s.job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
-	s.checkedAt, s.checkRequest, s.passIsDue = time.Now(), max(s.checkRequest, c.ScanRequest()), s.passIsDue || hasResumed
+	const isFirst = true
+	if err := s.tracker.Compare(ctx, c, isFirst); err != nil {
+		return err
+	}
+	c, err = s.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return err
+	}
+
+	for range maxChecks {
+		if _, err := s.reviewer.Review(ctx, c); err != nil {
+			return err
+		}
+		c, err = s.job.Ledger.ReadControl(ctx)
+		if err != nil {
+			return err
+		}
+		if !s.reviewer.IsDue(c) {
+			s.checkedAt = time.Now()
+			s.lastControl = c
+			return s.tracker.RecordSetup(ctx, c)
+		}
+	}
+	return errUnstableControl
+}
+
+// isCheckRequired reports whether it is unsafe to write a batch without a check.
+func (s *Session) isCheckRequired(c ledger.Control) bool {
+	return s.checkedAt.IsZero() || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
+}
+
+// isCheckDue reports whether a required or routine check should run before the next batch.
+func (s *Session) isCheckDue(c ledger.Control) bool {
+	return s.isCheckRequired(c) ||
+		time.Since(s.checkedAt) >= job.CheckInterval ||
+		c.ScanRequest() > s.checkRequest || // a drain is waiting
+		s.tracker.IsChallenged(c) // a standby is waiting
+}
+
+// check compares Redis with the database, and reviews the mappings for unsafe config changes. No batch may be in
+// flight.
+func (s *Session) check(ctx context.Context, c ledger.Control) error {
+	if err := s.checkDatabase(ctx, c); err != nil {
+		return err
+	}
+	resumed, err := s.reviewer.Review(ctx, c)
+	if err != nil {
+		return err
+	}
+	s.checkedAt = time.Now()
+	s.checkRequest = max(s.checkRequest, c.ScanRequest())
+	if resumed {
+		s.passIsDue = true
+	}
 	return nil
 }
 
-// noticeRemadeTables looks for tables that were made anew after the job had dealt with a restore. A dump of MariaDB may restore
-// Lockkeeper's own tables long before them. The job then writes all keys once more, or reports the loss of taken entries.
-func (s *Session) noticeRemadeTables(ctx context.Context, c ledger.Control) error {
-	rewrittenAt, acceptedAt := c.RestoreTimes()
-	if s.sink.SQL == nil || c.IsRewriteDue() || (rewrittenAt.IsZero() && acceptedAt.IsZero()) {
+// checkDatabase detects restores, and dropped or recreated tables. A routine check tolerates an unresponsive database,
+// because the next write reports that.
+func (s *Session) checkDatabase(ctx context.Context, c ledger.Control) error {
+	required := s.isCheckRequired(c)
+	timeout := job.CheckInterval
+	if required {
+		timeout = job.WriteTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	mustSucceed := required || s.mayReachOtherDatabase()
+
+	rollbacksBefore := s.tracker.Rollbacks()
+	const isFirst = false
+	compareErr := s.tracker.Compare(ctx, c, isFirst)
+
+	// Even a failed comparison may have found a rollback, and dropped tables would explain its failure.
+	mayHaveLostEntries := s.tracker.Rollbacks() > rollbacksBefore || c.Locations().FailedOverAt != 0
+	if s.consumer != nil && mayHaveLostEntries {
+		s.consumer.SynchronizeSoon()
+	}
+	if dropped := s.guard.FindDroppedTables(ctx); dropped != nil {
+		return dropped
+	}
+	if compareErr != nil {
+		if mustSucceed || errors.Is(compareErr, sqlfence.ErrFenced) {
+			return compareErr
+		}
+	}
+	return s.detectRecreatedTables(ctx, c)
+}
+
+// mayReachOtherDatabase reports whether the next request may reach a different database, for example because the
+// SQLite file was replaced.
+func (s *Session) mayReachOtherDatabase() bool {
+	store := s.guard.Database.Store
+	if store == nil {
+		return false
+	}
+	return store.CheckConnections() != nil
+}
+
+// tableAgePrecision is the precision with which the database reports the age of a table.
+const tableAgePrecision = time.Second
+
+// detectRecreatedTables looks for tables that were recreated after the job had already handled a restore. This happens
+// when a MariaDB dump restores Lockkeeper's own tables long before the application's. The job then rewrites all keys
+// again, or reports that consumed entries were lost.
+func (s *Session) detectRecreatedTables(ctx context.Context, c ledger.Control) error {
+	db := s.sink.SQL
+	if db == nil || c.IsRewriteDue() {
 		return nil
 	}
+	rewrittenAt, acceptedAt := c.RestoreTimes()
+	if rewrittenAt.IsZero() && acceptedAt.IsZero() {
+		return nil
+	}
+
 	routes := s.job.Routes.Filter(func(r *route.Route) bool { return !r.IsCustom() })
-	ages, _ := s.sink.SQL.Tables.ReadAges(ctx, s.sink.SQL.DB, lists.Map(routes, func(r *route.Route) string { return r.Table.Name })) // the next check asks again
+	tables := lists.Map(routes, func(r *route.Route) string { return r.Table.Name })
+	ages, _ := db.Tables.ReadAges(ctx, db.DB, tables) // the next check retries
 	for _, r := range routes {
-		age, isKnown := ages[r.Table.Name]
-		madeAt := c.ReadAt().Add(-time.Duration(age) * time.Second) // give or take a second
-		switch {
-		case !isKnown: // the database does not tell the table's age
-		case !r.Take && !rewrittenAt.IsZero() && madeAt.Add(time.Second).After(rewrittenAt):
+		seconds, known := ages[r.Table.Name]
+		if !known {
+			continue
+		}
+		createdAt := c.ReadAt().Add(-time.Duration(seconds) * time.Second)
+
+		possiblyAfterRewrite := !rewrittenAt.IsZero() && createdAt.Add(tableAgePrecision).After(rewrittenAt)
+		if !r.Take && possiblyAfterRewrite {
 			return s.guard.RequestRewrite(ctx)
-		case r.Take && !acceptedAt.IsZero() && madeAt.Add(-time.Second).After(acceptedAt):
-			return s.job.Ledger.RecordLostEntries(ctx, flushstate.Gap{}, "the table "+r.Table.Name+" was altered or made anew after the job had accepted a loss; "+
-				"if a dump has replaced it, the taken entries that were written meanwhile are lost too")
+		}
+		certainlyAfterAccept := !acceptedAt.IsZero() && createdAt.Add(-tableAgePrecision).After(acceptedAt)
+		if r.Take && certainlyAfterAccept {
+			reason := "the table " + r.Table.Name + " was altered or made anew after the job had accepted a loss; " +
+				"if a dump has replaced it, the taken entries that were written meanwhile are lost too"
+			return s.job.Ledger.RecordLostEntries(ctx, flushstate.Gap{}, reason)
 		}
 	}
 	return nil
 }
 
-// maxChecks is how often a check is repeated because others change the hash control meanwhile.
-const maxChecks = 10
-
-// errCheckIsDue means that nothing was read, because Session.check has to come first.
-var errCheckIsDue = errors.New("flush: the state of the job on Redis keeps changing")
-
-// publishAnsweredRequest tells Engine.AwaitScans, which asks for a check and waits for it, the last request that is answered.
-// A job that has stopped makes no checks, so there all requests count. If the check has found that all keys have to be
-// written again, the answer waits until they are.
+// publishAnsweredRequest reports the latest request that a check has answered. flush.Engine.AwaitScans waits for it.
 func (s *Session) publishAnsweredRequest(b *pendingBatch) {
 	answered := s.checkRequest
-	if b.stop != nil {
-		answered = b.Control.ScanRequest()
+	switch {
+	case b.stop != nil:
+		answered = b.Control.ScanRequest() // a stopped job runs no checks, so every request counts as answered
+	case b.Control.IsRewriteDue():
+		return // the caller has to wait for the rewrite too
 	}
-	mustRewriteFirst := b.stop == nil && b.Control.IsRewriteDue()
-	if answered > s.reportedCheck && !mustRewriteFirst {
-		s.reportedCheck = answered
+	if answered > s.publishedRequest {
+		s.publishedRequest = answered
 		s.reporter.RecordCheckRequest(answered)
 	}
 }

@@ -9,14 +9,15 @@ import (
 
 const parksLoggedPerMinute = 30
 
-// A parkLog logs the first parked keys of each minute, and counts the others.
+// A parkLog rate-limits the log messages about parked keys.
 type parkLog struct {
-	since           time.Time
-	logged, omitted int
+	since   time.Time // the start of the current minute
+	logged  int
+	omitted int
 }
 
 func (l *parkLog) add(log *slog.Logger, p *batch.Parking) {
-	l.summarize(log)
+	l.rotate(log)
 	if l.logged == parksLoggedPerMinute {
 		l.omitted++
 		return
@@ -25,8 +26,8 @@ func (l *parkLog) add(log *slog.Logger, p *batch.Parking) {
 	log.Warn("key parked", "key", p.Name(), "column", p.Column, "reason", p.Reason)
 }
 
-// summarize begins a new minute if the last one is over.
-func (l *parkLog) summarize(log *slog.Logger) {
+// rotate starts a new minute if the current one is over, and logs how many keys were omitted.
+func (l *parkLog) rotate(log *slog.Logger) {
 	if time.Since(l.since) < time.Minute {
 		return
 	}

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -12,139 +11,202 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
-// A pendingBatch is a batch between its read and its acknowledgement.
+// A pendingBatch is a batch that has been read but not yet acknowledged.
 type pendingBatch struct {
 	*batch.Batch
-	taken     take.TakenBatch
-	position  string // of Redis, after the values were read; "" if the batch has only taken items
-	stop      error  // why the batch must not be written, or nil
-	hasNext   bool   // there are probably more marks
-	isFull    bool   // a smaller size would have given it fewer rows
-	isUnsized bool   // a deferred constraint may need its rows in one transaction, however long that takes
+	taken take.TakenBatch
+
+	// position is the Redis position after the values were read. It is empty if the batch has only consumed entries.
+	position string
+
+	stop       error // why the batch must not be written, or nil
+	needsCheck bool  // the batch must be discarded, and read again after a check
+	hasNext    bool  // more changes are probably pending
+	isFull     bool  // the batch size limited the number of rows
+	isUnsized  bool  // a deferred constraint may need all rows in one transaction, however long that takes
 }
 
 func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.HasWork }
 
-// readAlone reads a batch while no other one is on its way, after a check if one is due.
+// A checkPolicy reports whether a check must run before the next batch, given the current control hash.
+type checkPolicy func(ledger.Control) bool
+
+// readAlone reads a batch while no other batch is in flight. It first runs a check if one is due.
 func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
-	isDue := s.isCheckDue
+	policy := s.isCheckDue
 	for range maxChecks {
-		b, err := s.readBatch(ctx, nil, s.sizer.BatchSize(), isDue)
-		if err == nil {
+		b, err := s.readBatch(ctx, nil, s.sizer.BatchSize(), policy)
+		if err != nil {
+			return nil, err
+		}
+		if !b.needsCheck {
 			if b.stop == nil {
 				s.lastControl = b.Control
 			}
 			s.publishAnsweredRequest(b)
-		}
-		if !errors.Is(err, errCheckIsDue) {
-			return b, err
+			return b, nil
 		}
 		if err := s.check(ctx, b.Control); err != nil {
 			return nil, err
 		}
-		// A check has just run. A routine reason for another one, such as the interval or a new request, can wait for the
-		// next batch.
-		isDue = s.mustCheckBeforeWrite
+		// A check has just run, so the next routine one can wait until after this batch.
+		policy = s.isCheckRequired
 	}
-	return nil, errCheckIsDue
+	return nil, errUnstableControl
 }
 
-// readAhead reads a batch while another one is written. If a check is due, the batch is empty.
-func (s *Session) readAhead(ctx context.Context, beingWritten []string, size int) (*pendingBatch, error) {
-	b, err := s.readBatch(ctx, beingWritten, size, s.isCheckDue)
-	if errors.Is(err, errCheckIsDue) {
-		return &pendingBatch{Batch: batch.New(ledger.Page{}, s.pager)}, nil
-	}
-	return b, err
-}
-
-// readBatch reads marks, and then their values. A value that is newer than its mark is harmless, because its key
-// has a newer mark. It leaves out the keys that are being written.
-func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int, isCheckDue func(ledger.Control) bool) (*pendingBatch, error) {
-	if s.consumer != nil {
-		s.consumer.AcceptTasks()
-	}
-	page, err := s.job.Ledger.NextPage(ctx, len(beingWritten), min(size, MaxBatch)) // step 1
+// readAhead reads a batch while the keys in inFlight are being written. If a check is due, it returns an empty batch.
+func (s *Session) readAhead(ctx context.Context, inFlight []string, size int) (*pendingBatch, error) {
+	b, err := s.readBatch(ctx, inFlight, size, s.isCheckDue)
 	if err != nil {
 		return nil, err
 	}
-	s.seenRequests = cmp.Or(s.seenRequests, page.Control.OperatorRequests())
+	if b.needsCheck {
+		return &pendingBatch{Batch: batch.New(ledger.Page{}, s.pager)}, nil
+	}
+	return b, nil
+}
+
+// readBatch reads marks and then their values, skipping the keys in inFlight. A value that is newer than its mark is
+// harmless, because its key has been marked again.
+func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, needsCheck checkPolicy) (*pendingBatch, error) {
+	if s.consumer != nil {
+		s.consumer.AcceptTasks()
+	}
+	maxMarks := min(size, MaxBatch)
+	page, err := s.job.Ledger.NextPage(ctx, len(inFlight), maxMarks)
+	if err != nil {
+		return nil, err
+	}
+	if s.seenRequests == "" {
+		s.seenRequests = page.Control.OperatorRequests()
+	}
 	if s.pager.IsOutdated(page.Control) {
 		s.pager = batch.NewPager(page.Control)
 	}
+
 	b := &pendingBatch{Batch: batch.New(page, s.pager)}
 	b.Size = size
-	b.DropMarks(beingWritten)
+	b.DropMarks(inFlight)
 	b.stop = stopRequest(b.Control, s.Epoch())
 	if b.stop != nil {
 		return b, nil
 	}
+	if err := s.fillIfSafe(ctx, b, needsCheck); err != nil {
+		return nil, err
+	}
 
-	// Values count only if Redis had the job's data both before and after they were read.
-	control, err := s.guard.NoticeLoss(ctx, b.Control, nil)
+	hasMoreMarks := len(page.Marks) == maxMarks
 	switch {
-	case err != nil: // read nothing; a halt becomes b.stop below
-	case isCheckDue(control):
-		b.Control = control
-		return b, errCheckIsDue
-	case len(b.Marks) == 0:
-		err = s.guard.ProbeCanaries(ctx, control)
+	case b.taken.Items >= size:
+		b.isFull = true
+	case b.IsCut:
+		// A batch that is less than half full was cut short by large values, not by its size.
+		b.isFull = 2*len(b.Rows) >= min(size, source.MaxItems)
 	default:
-		err = s.readValues(ctx, b) // steps 2 and 3
+		b.isFull = hasMoreMarks
 	}
-	if err == nil && s.consumer != nil {
-		b.Control = control                           // with AcceptEmpty, it may have a new generation
-		err = s.consumer.Fill(ctx, b.Batch, &b.taken) // steps 2 and 3
-	}
-	if errors.Is(err, guard.ErrPaused) {
-		b.stop, err = err, nil
-		if s.consumer != nil && control.HasGoneBack() {
-			_ = s.consumer.LookForMismatches(ctx, control) // only the status needs it, and the next pass tries again
-		}
-	}
-	hasMoreMarks := len(page.Marks) == min(size, MaxBatch)
-	hasManyRows := 2*len(b.Rows) >= min(size, source.MaxItems) // otherwise large values have cut the batch
-	b.isFull = (hasMoreMarks && !b.IsCut) || (b.IsCut && hasManyRows) || b.taken.Items >= size
-	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
-	b.hasNext = hasMoreMarks || b.IsCut || b.taken.HasWork || len(beingWritten) > 0
-	return b, err
+	// A read-ahead skips the first marks by position, and other marks may have moved into those positions.
+	mayHaveMissedMarks := len(inFlight) > 0
+	b.hasNext = hasMoreMarks || mayHaveMissedMarks || b.IsCut || b.taken.HasWork
+	return b, nil
 }
 
-// readValues fills a batch, and makes sure that Redis has lost nothing that the rows have.
-func (s *Session) readValues(ctx context.Context, b *pendingBatch) (err error) {
-	if err := batch.Fill(ctx, s.job, b.Batch); err != nil {
-		return err
-	}
-	if len(b.Rows)+len(b.Contents) == 0 {
-		_, err = s.guard.CheckIntact(ctx, b.Keys())
-		return err
-	}
-	var control ledger.Control
-	slots := s.job.Redis.RemoteSlots(b.Keys())
-	b.position, control, err = s.tracker.Advance(ctx, b.Control, slots)
-	isBehind := errors.Is(err, ledger.ErrBehind)
-	if isBehind {
-		control, err = s.job.Ledger.ReadControl(ctx)
-	}
-	if err == nil {
-		control, err = s.guard.NoticeLoss(ctx, control, slots)
-	}
-	if err == nil && isBehind {
-		b.Control = control
-		return errCheckIsDue
-	}
-	return err
-}
-
-// stopRequest returns why an operator wants the term with this epoch to stop, or nil.
+// stopRequest returns the reason why an operator's action stops the session with this epoch, or nil.
 func stopRequest(c ledger.Control, epoch int64) error {
-	switch stepDown, requested := c.StepDown(); {
-	case requested && stepDown == epoch:
+	stepDownEpoch, requested := c.StepDown()
+	switch {
+	case requested && stepDownEpoch == epoch:
 		return ErrSteppedDown
 	case c.LoadEpoch() > epoch:
 		return ErrLoadClaimed
 	case c.IsPaused():
 		return guard.ErrPaused
 	}
+	return nil
+}
+
+// fillIfSafe fills b with rows. It sets b.stop if the job is halted, and b.needsCheck if a check must run first.
+func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
+	// Values are valid only if Redis had the job's data both before they were read (here) and after (verifyValues).
+	control, err := s.guard.NoticeLoss(ctx, b.Control, nil)
+	if err != nil {
+		return s.stopIfHalted(ctx, b, control, err)
+	}
+	if needsCheck(control) {
+		b.Control = control
+		b.needsCheck = true
+		return nil
+	}
+
+	if err := s.readDirtyKeys(ctx, b, control); err != nil {
+		return s.stopIfHalted(ctx, b, control, err)
+	}
+	if b.needsCheck || s.consumer == nil {
+		return nil
+	}
+
+	b.Control = control // with AcceptEmpty, it may have a new generation
+	if err := s.consumer.Fill(ctx, b.Batch, &b.taken); err != nil {
+		return s.stopIfHalted(ctx, b, control, err)
+	}
+	return nil
+}
+
+// stopIfHalted stores err in b.stop if it means that the job is halted or paused. It returns any other error.
+func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control ledger.Control, err error) error {
+	if !errors.Is(err, guard.ErrPaused) {
+		return err
+	}
+	b.stop = err
+	if s.consumer != nil && control.HasGoneBack() {
+		_ = s.consumer.LookForMismatches(ctx, control) // only the status needs this, and the next pass retries
+	}
+	return nil
+}
+
+// readDirtyKeys reads the values of b's marks and converts them to rows. Without marks, it only probes for data loss.
+func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control ledger.Control) error {
+	if len(b.Marks) == 0 {
+		return s.guard.ProbeCanaries(ctx, control)
+	}
+	if err := batch.Fill(ctx, s.job, b.Batch); err != nil {
+		return err
+	}
+	return s.verifyValues(ctx, b)
+}
+
+// verifyValues confirms that Redis lost no data while b was read, and sets b.position. If Redis turns out to be behind
+// the position that the session last saw, it sets b.needsCheck.
+func (s *Session) verifyValues(ctx context.Context, b *pendingBatch) error {
+	if len(b.Rows) == 0 && len(b.Contents) == 0 {
+		_, err := s.guard.CheckIntact(ctx, b.Keys())
+		return err
+	}
+	slots := s.job.Redis.RemoteSlots(b.Keys())
+	position, control, err := s.tracker.Advance(ctx, b.Control, slots)
+	if errors.Is(err, ledger.ErrBehind) {
+		return s.handleRedisBehind(ctx, b, slots)
+	}
+	if err != nil {
+		return err
+	}
+	b.position = position
+	_, err = s.guard.NoticeLoss(ctx, control, slots)
+	return err
+}
+
+// handleRedisBehind halts the job if Redis is behind because it was emptied. Otherwise, it asks for a check.
+func (s *Session) handleRedisBehind(ctx context.Context, b *pendingBatch, slots []uint16) error {
+	control, err := s.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return err
+	}
+	control, err = s.guard.NoticeLoss(ctx, control, slots)
+	if err != nil {
+		return err
+	}
+	b.Control = control
+	b.needsCheck = true
 	return nil
 }

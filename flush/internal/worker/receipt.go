@@ -10,126 +10,165 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
-// A receipt is what Redis must still be told about a written batch.
+// A receipt holds everything needed to acknowledge a written batch. It is a snapshot, because the session writes the
+// next batch while the receipt is being sent.
 type receipt struct {
 	ledger.Ack
-	stats Stats
-	parks bool
+	stats     Stats
+	parksKeys bool            // Ack parks at least one key or entry
+	unwritten []ledger.Parked // parked keys that vanished from Redis, to be reported as lost
 
-	unwritten []ledger.Parked // see findUnwritten
+	// Progress within large keys and streams, applied to pager once Redis has confirmed Ack.
+	pager          *batch.Pager
+	pages          []batch.KeyPage
+	tails          []batch.Tail
+	writtenItems   []*rows.Item
+	parkedItems    []*rows.Item
+	forgottenItems []*rows.Item
 
-	pager                                     *batch.Pager
-	pages                                     []batch.KeyPage
-	tails                                     []batch.Tail
-	writtenItems, parkedItems, forgottenItems []*rows.Item // of pages
-
+	// The consumer's part of the acknowledgment.
 	taken  take.TakenBatch
-	broken map[string]bool // see Session
+	broken map[string]bool // a copy of Session.broken
 }
 
-// settleMarks adds to a receipt what becomes of the marks whose keys have no row, several rows, or rows that wait.
+// settleMarks completes a receipt after its rows are settled. It handles the marks that don't correspond to exactly
+// one written row: those of missing, parked, waiting and paged keys, and of streams.
 func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 	b := pending.Batch
-	r.pager, r.forgottenItems, r.taken, r.broken = b.Pager, b.Forgotten, pending.taken, maps.Clone(s.broken)
-	r.Commit, r.unwritten = s.tracker.LastCommit(), s.findUnwritten(b)
-	for _, m := range b.Skips {
-		r.RemoveMark(m)
+	r.pager = b.Pager
+	r.forgottenItems = b.Forgotten
+	r.taken = pending.taken
+	r.broken = maps.Clone(s.broken)
+	r.Commit = s.tracker.LastCommit()
+	r.unwritten = s.findUnwritten(b)
+
+	for _, mark := range b.Skips {
+		r.RemoveMark(mark)
 	}
-	for _, taken := range s.job.Routes {
-		for _, key := range b.MarksToTake[taken] {
+	for _, mapping := range s.job.Routes {
+		for _, key := range b.MarksToTake[mapping] {
 			r.RemoveMark(key.Mark)
 		}
 	}
 	for _, key := range r.taken.Mended {
 		r.UnparkEntry(key, "")
 	}
-	s.noteParked(r, b)
-	s.noteWaiting(r, b, b.DeferredKeys())
-	isDeferred := b.DeferredKeys()
+	s.settleParked(b, r)
+	s.deferWaitingMarks(b, r)
+
+	r.Deferred = b.Deferred
 	for _, marks := range b.Deferred {
 		r.stats.Held += len(marks)
 	}
-	for table, digests := range b.Digests {
-		b.Digests[table] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return isDeferred[d.Key] })
-	}
-	r.Deferred, r.Digests = b.Deferred, b.Digests
 
-	for _, t := range b.Tails {
-		_, waits := b.Waiting[t.Mark.Key]
-		if !t.HasMore && !isDeferred[t.Mark.Key] && !waits && !t.IsAhead() {
-			r.RemoveMark(t.Mark)
-		}
-		if settled := s.lastSettledEntry(b, &t); !t.IsAhead() && (settled != t.Before || t.Last == "") {
-			r.MoveCursor(t.Mark.Key, t.Before, settled)
-		}
+	// A deferred key isn't fully written, so it keeps its mark and gets no digest.
+	deferred := b.DeferredKeys()
+	for table, digests := range b.Digests {
+		b.Digests[table] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return deferred[d.Key] })
 	}
+	r.Digests = b.Digests
+	s.settleStreams(b, r, deferred)
 	for _, page := range b.Pages {
-		if page.Next == "" && !isDeferred[page.Mark.Key] {
+		if isLastPage(&page) && !deferred[page.Mark.Key] {
 			r.RemoveMark(page.Mark)
 		}
 	}
 }
 
-// noteWaiting puts the marks aside whose keys have rows that wait. A key with several pages is first read to its end, so
-// that those rows do not hold up the others.
-func (s *Session) noteWaiting(r *receipt, b *batch.Batch, isPaused map[string]bool) {
-	s.hasBusyMarks = s.hasBusyMarks || b.HasBusyRows
-	r.WaitingSince = b.DateWaitingMarks()
-	var marks []ledger.Mark
-	waitsInPages := make(map[string]bool)
-	for _, page := range b.Pages {
-		_, waits := b.Waiting[page.Mark.Key]
-		page.Waits = page.Waits || waits
-		waitsInPages[page.Mark.Key] = page.Waits
-		if isPaused[page.Mark.Key] {
-			delete(r.WaitingSince, page.Mark.Key)
-			continue
-		}
-		r.pages = append(r.pages, page)
-		if page.Waits && page.Next == "" {
-			marks = append(marks, page.Mark)
-		}
-	}
-	for _, t := range b.Tails {
-		_, waits := b.Waiting[t.Mark.Key]
-		waitsInPages[t.Mark.Key] = waits || t.IsAhead()
-		if isPaused[t.Mark.Key] || s.breaker.paused[t.Route.Name] {
-			delete(r.WaitingSince, t.Mark.Key)
-			continue
-		}
-		r.tails = append(r.tails, t)
-		if waitsInPages[t.Mark.Key] && !t.ReadsOn() {
-			marks = append(marks, t.Mark)
-		}
-	}
-	for i := 0; i < len(b.Marks) && len(b.Waiting) > 0; i++ {
-		if _, waits := b.Waiting[b.Marks[i].Key]; waits && !waitsInPages[b.Marks[i].Key] {
-			marks = append(marks, b.Marks[i])
-		}
-	}
-	for _, m := range marks {
-		b.DeferMark(s.job.Keys.Waiting, m)
-	}
-	s.deferred += len(b.Deferred[s.job.Keys.Waiting])
-}
-
-func (s *Session) noteParked(r *receipt, b *batch.Batch) {
-	log := s.job.Log
-	for i, p := range slices.Concat(b.Parks, r.taken.Reports) {
-		if i < len(b.Parks) && s.breaker.paused[p.Table] { // in the middle of the batch
+// settleParked adds the batch's parked keys to the receipt, and logs them.
+func (s *Session) settleParked(b *batch.Batch, r *receipt) {
+	for _, p := range b.Parks {
+		if s.breaker.paused[p.Table] { // the mapping was paused during this batch
 			b.DeferMark(s.job.Keys.Held(p.Table), p.Mark)
 			continue
 		}
-		r.Park(p.Mark, p.Cause)
-		r.parks = true
-		if p.Item != nil {
-			r.parkedItems = append(r.parkedItems, p.Item)
-		}
-		s.parkLog.add(log, &p)
+		s.addParked(r, &p)
+	}
+	for _, p := range r.taken.Reports {
+		s.addParked(r, &p)
 	}
 	for _, p := range r.taken.Parks {
-		if !p.Waits { // the pause is logged
-			s.parkLog.add(log, &p)
+		if !p.Waits { // otherwise its mapping is paused, which is already logged
+			s.parkLog.add(s.job.Log, &p)
+		}
+	}
+}
+
+func (s *Session) addParked(r *receipt, p *batch.Parking) {
+	r.Park(p.Mark, p.Cause)
+	r.parksKeys = true
+	if p.Item != nil {
+		r.parkedItems = append(r.parkedItems, p.Item)
+	}
+	s.parkLog.add(s.job.Log, p)
+}
+
+// deferWaitingMarks moves the marks of keys with waiting rows to the waiting set, and records how far each paged key
+// and stream was read. Those keys are deferred only after their last part, so that a waiting row doesn't delay the
+// rest of its key.
+func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
+	if b.HasBusyRows {
+		s.hasBusyMarks = true
+	}
+	alreadyDeferred := b.DeferredKeys() // mostly because their mappings are paused
+	r.WaitingSince = b.DateWaitingMarks()
+	waitingSet := s.job.Keys.Waiting
+	readInParts := make(map[string]bool)
+
+	for _, page := range b.Pages {
+		key := page.Mark.Key
+		readInParts[key] = true
+		if alreadyDeferred[key] {
+			delete(r.WaitingSince, key)
+			continue
+		}
+		if hasWaitingRows(b, key) {
+			page.Waits = true
+		}
+		r.pages = append(r.pages, page)
+		if page.Waits && isLastPage(&page) {
+			b.DeferMark(waitingSet, page.Mark)
+		}
+	}
+
+	for _, tail := range b.Tails {
+		key := tail.Mark.Key
+		readInParts[key] = true
+		if alreadyDeferred[key] || s.breaker.paused[tail.Route.Name] {
+			delete(r.WaitingSince, key)
+			continue
+		}
+		r.tails = append(r.tails, tail)
+		waits := hasWaitingRows(b, key) || tail.IsAhead()
+		if waits && !tail.ReadsOn() {
+			b.DeferMark(waitingSet, tail.Mark)
+		}
+	}
+
+	if len(b.Waiting) > 0 {
+		for _, mark := range b.Marks {
+			if hasWaitingRows(b, mark.Key) && !readInParts[mark.Key] {
+				b.DeferMark(waitingSet, mark)
+			}
+		}
+	}
+	s.waitingMarks += len(b.Deferred[waitingSet])
+}
+
+// settleStreams advances the cursors of the batch's streams, and removes the marks of those that are fully written.
+func (s *Session) settleStreams(b *batch.Batch, r *receipt, deferred map[string]bool) {
+	for _, tail := range b.Tails {
+		if tail.IsAhead() { // an earlier entry is still waiting, and the cursor can't pass it
+			continue
+		}
+		key := tail.Mark.Key
+		if !tail.HasMore && !deferred[key] && !hasWaitingRows(b, key) {
+			r.RemoveMark(tail.Mark)
+		}
+		cursor := s.lastSettledEntry(b, &tail)
+		streamIsGone := tail.Last == ""
+		if cursor != tail.Before || streamIsGone {
+			r.MoveCursor(key, tail.Before, cursor)
 		}
 	}
 }
@@ -144,3 +183,10 @@ func (s *Session) lastSettledEntry(b *batch.Batch, t *batch.Tail) string {
 	}
 	return t.Last
 }
+
+func hasWaitingRows(b *batch.Batch, key string) bool {
+	_, waits := b.Waiting[key]
+	return waits
+}
+
+func isLastPage(page *batch.KeyPage) bool { return page.Next == "" }

@@ -8,50 +8,71 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// requeueMarks brings back the marks that were put aside and may be flushed now. The next pass takes them. A mark that
-// was put aside, or deferred, is one of these:
+const (
+	// requeueDelayPerMark spaces out the retries of waiting marks, because reading many keys again is expensive.
+	requeueDelayPerMark = 200 * time.Microsecond
+	maxRequeueDelay     = 30 * time.Second
+)
+
+// requeueMarks returns deferred marks to the dirty set, where the next pass finds them. There are three kinds:
 //
-//   - held: its mapping was paused. It is in the set Keys.Held of that mapping, and comes back once the pause has ended.
-//   - waiting: its row could not be written yet, for example because it was busy or referred to a missing row. It is in
-//     the set Keys.Waiting, and comes back when isRequeueDue says so.
-//   - stranded: it is in no set that this worker reads, as after the removal of a paused mapping. It comes back at once.
-func (s *Session) requeueMarks(ctx context.Context, p *ledger.Page) error {
-	if p.HasStranded {
+//   - Held: the mapping was paused. The mark stays in that mapping's Keys.Held set until the pause ends.
+//   - Waiting: the row couldn't be written yet, for example because it was locked or its parent row was missing. The
+//     mark stays in Keys.Waiting until isRequeueDue.
+//   - Stranded: the mark is in no set that this worker reads, as happens when a paused mapping is removed. It is
+//     requeued immediately.
+func (s *Session) requeueMarks(ctx context.Context, page *ledger.Page) error {
+	if page.HasStranded {
 		s.job.Log.Info("bringing back marks that were put aside for a table that no mapping has")
 		if err := s.job.Ledger.RequeueStranded(ctx); err != nil {
 			return err
 		}
 	}
-	resumed, err := s.breaker.beginPass(ctx, p.Control)
+
+	resumed, err := s.breaker.beginPass(ctx, page.Control)
 	if err != nil {
 		return err
 	}
-	var sets []string
-	for _, table := range p.HeldTables {
+	var heldSets []string
+	for _, table := range page.HeldTables {
 		if !s.breaker.paused[table] {
-			sets = append(sets, s.job.Keys.Held(table))
+			heldSets = append(heldSets, s.job.Keys.Held(table))
 		}
 	}
-	s.passIsDue = s.passIsDue || p.HasStranded || resumed || len(sets) > 0
-	s.hasBusyMarks = s.hasBusyMarks && p.HasWaiting // the marks of busy rows are among the waiting ones
-	if p.HasWaiting && s.isRequeueDue() {
-		if err := s.requeueWaiting(ctx); err != nil {
-			return err
-		}
+	if page.HasStranded || resumed || len(heldSets) > 0 {
+		s.passIsDue = true
 	}
-	return s.job.Ledger.RequeueMarks(ctx, sets...)
+
+	if !page.HasWaiting {
+		s.hasBusyMarks = false // the marks of locked rows are among the waiting ones
+	}
+	if err := s.requeueWaiting(ctx, page); err != nil {
+		return err
+	}
+	return s.job.Ledger.RequeueMarks(ctx, heldSets...)
 }
 
-// isRequeueDue reports whether the marks of rows that wait should come back. Reading many again takes a while,
-// so the delay grows with s.deferred, the number of marks that were put there since the last time.
-func (s *Session) isRequeueDue() bool {
-	const costOfMark, longest = 200 * time.Microsecond, 30 * time.Second
-	return time.Since(s.requeuedAt) >= min(max(batch.WaitingDelay, time.Duration(s.deferred)*costOfMark), longest)
+// requeueDuringBacklog requeues waiting marks in the middle of a pass, which may never end while its batches are full.
+// next is the batch that was read ahead, if any.
+func (s *Session) requeueDuringBacklog(ctx context.Context, next *pendingBatch) error {
+	if next == nil || !next.isFull {
+		return nil
+	}
+	return s.requeueWaiting(ctx, &next.Page)
 }
 
-func (s *Session) requeueWaiting(ctx context.Context) error {
+// requeueWaiting returns the waiting marks to the dirty set if they are due.
+func (s *Session) requeueWaiting(ctx context.Context, page *ledger.Page) error {
+	if !page.HasWaiting || !s.isRequeueDue() {
+		return nil
+	}
 	s.requeuedAt = time.Now()
-	s.deferred = 0
+	s.waitingMarks = 0
 	s.passIsDue = true
 	return s.job.Ledger.RequeueMarks(ctx, s.job.Keys.Waiting)
+}
+
+func (s *Session) isRequeueDue() bool {
+	delay := max(batch.WaitingDelay, time.Duration(s.waitingMarks)*requeueDelayPerMark)
+	return time.Since(s.requeuedAt) >= min(delay, maxRequeueDelay)
 }

@@ -6,25 +6,39 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 )
 
-// rewriteStep is how many keys rewriteAll marks before it flushes them, so that their marks need little memory on Redis.
+// rewriteStep is how many keys rewriteAll marks before it flushes them. It bounds the Redis memory used by the marks.
 const rewriteStep = 20_000
 
-// rewriteAll marks all keys of the mappings without Take, because the database has gone back in time. It flushes them in
-// steps meanwhile. ctx and work are as in pass.
+// isRewriteDue reports whether all keys must be written again, because the database was restored from a backup.
+func (s *Session) isRewriteDue() bool { return s.lastControl.IsRewriteDue() }
+
+// rewriteAll marks every key of the mappings without take as dirty, and flushes after each rewriteStep keys. The
+// caller flushes the remainder.
 func (s *Session) rewriteAll(ctx, work context.Context) error {
-	seen, flushed := s.lastControl, 0
-	_, err := s.job.MarkAllKeys(work, "", func(p job.MarkProgress) error {
-		flushed = min(flushed, p.Done) // the walk may have begun again
-		if p.Done-flushed < rewriteStep || ctx.Err() != nil {
-			return context.Cause(ctx) // nil, so that the walk goes on, unless ctx has ended
+	const allTables = ""
+	controlAtStart := s.lastControl
+	flushed := 0
+	_, err := s.job.MarkAllKeys(work, allTables, func(progress job.MarkProgress) error {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
 		}
-		// The application marks keys too, so the marks may never run out. The walk goes on after twice its own number.
-		enough := s.total.Keys + 2*(p.Done-flushed)
-		flushed = p.Done
-		return s.flushBatches(ctx, work, func() bool { return s.total.Keys >= enough })
+		flushed = min(flushed, progress.Done) // the scan may have restarted
+		pending := progress.Done - flushed
+		if pending < rewriteStep {
+			return nil
+		}
+		flushed = progress.Done
+		return s.flushRewriteStep(ctx, work, pending)
 	})
 	if err != nil {
 		return err
 	}
-	return s.job.Ledger.EndRewrite(work, seen)
+	return s.job.Ledger.EndRewrite(work, controlAtStart)
+}
+
+// flushRewriteStep flushes the keys that rewriteAll has just marked. The application marks keys too, so the dirty set
+// may never be empty. The step therefore ends after twice as many keys as were marked.
+func (s *Session) flushRewriteStep(ctx, work context.Context, marked int) error {
+	limit := s.total.Keys + 2*marked
+	return s.flushBatches(ctx, work, func() bool { return s.total.Keys >= limit })
 }
