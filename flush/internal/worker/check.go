@@ -17,7 +17,7 @@ import (
 const maxChecks = 10
 
 // errUnstableControl means that another check was still needed after maxChecks.
-var errUnstableControl = errors.New("flush: the state of the job on Redis keeps changing")
+var errUnstableControl = errors.New("flush: the job's state in Redis kept changing during the consistency check")
 
 // initialCheck is the check that follows the claim. It reviews the mappings at least once, and again if their stored
 // record or their pauses have changed in the meantime.
