@@ -114,26 +114,40 @@ func TestHotKeyStarvesNobody(t *testing.T) {
 		for i := range others {
 			w.SetMarked(fmt.Sprintf("player:%d", i+1), "points", "1")
 		}
+
+		// The hot key would keep the pass going forever, so fail the last other key's acknowledgment. A Trace hook can't
+		// pick that moment: a periodic check changes how writes and acknowledgments interleave.
+		lastKey := fmt.Sprintf("player:%d", others)
+		errLastKey := errors.New("the last key is written")
+		tap := flushtest.NewTap(w)
+		tap.Before = func(step flushtest.Step, args []string) error {
+			if step == flushtest.StepAck && strings.Contains(strings.Join(args, " "), lastKey) {
+				return errLastKey
+			}
+			return nil
+		}
+
 		steps := 0
-		ctx, stop := context.WithCancel(t.Context())
-		e := w.NewEngine(w.Conn, func(cfg *flush.Config) {
+		ctx, giveUp := context.WithCancel(t.Context())
+		defer giveUp()
+		e := w.NewEngine(tap, func(cfg *flush.Config) {
 			cfg.Batch = 1
 			cfg.Trace.Read = func(int) {
 				steps++
 				w.SetMarked("player:0", "points", fmt.Sprint(steps)) // before every write
-			}
-			cfg.Trace.Wrote = func(flush.Stats) {
-				if storetest.One[int](t, w.DB, "SELECT count(*) FROM player WHERE id > 0") == others || steps > 10*others {
-					stop()
+				if steps > 10*others {
+					giveUp()
 				}
 			}
 		})
-		_, _ = w.Begin(e).Pass(ctx)
+		if _, err := w.Begin(e).Pass(ctx); !errors.Is(err, errLastKey) {
+			t.Errorf("the pass ended before it wrote %s: %v", lastKey, err)
+		}
 		if steps > others+2 {
 			t.Errorf("%d steps for %d keys and one that changes all the time", steps, others)
 		}
 		w.WantRows("SELECT count(*) FROM player", fmt.Sprint(others+1))
-		w.WantDirtyAndParked(2, 0) // the hot key, and the key that was written when the pass was stopped
+		w.WantDirtyAndParked(2, 0) // the hot key, and the key whose acknowledgment failed
 		w.Pass()
 		w.WantDirtyAndParked(0, 0)
 		w.WantRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(steps))
