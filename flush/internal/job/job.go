@@ -22,13 +22,13 @@ const (
 	// WriteTimeout is the timeout of one transaction.
 	WriteTimeout = 30 * time.Second
 
-	// ControlInterval is how often an idle active process looks for requests of operators.
+	// ControlInterval is how often the active worker checks for operator requests while idle.
 	ControlInterval = time.Second
 
 	// CheckInterval is how often a standby checks that it could work.
 	CheckInterval = 5 * time.Second
 
-	// PollRest keeps repeated work to a tenth of the time, however large Redis or the key is.
+	// PollRest is the ratio of sleep to work when polling. It limits polling to a tenth of the time, whatever the data size.
 	PollRest = 9
 )
 
@@ -48,7 +48,7 @@ type Job struct {
 	warned sync.Map // has the subject and the message of each warning that was logged
 }
 
-// Signal wakes the goroutine that waits for a channel, unless a signal is there already.
+// Signal wakes the goroutine waiting on a channel, unless a signal is already pending.
 func Signal(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -63,12 +63,12 @@ func (j *Job) WarnOnce(subject, message string, details ...any) {
 	}
 }
 
-// A Visit gets some keys of the mapping with an index, see source.Redis.Walk.
-type Visit = func(index int, keys []string, share float64) error
+// A Visit receives a chunk of keys for the mapping at index; see source.Redis.Walk.
+type Visit = func(index int, keys []string, progress float64) error
 
 // WalkOptions are for callers that count keys.
 type WalkOptions struct {
-	// Restart is called before all keys come again, because the walk may have missed some.
+	// Restart is called before the walk starts over because it may have missed keys.
 	Restart func() error
 
 	// Unmatched, if it is not nil, is filled for its mappings. The server then has to send more keys.
@@ -81,34 +81,38 @@ func (j *Job) WalkKeys(ctx context.Context, wanted route.Routes, visit Visit) er
 }
 
 // WalkKeysWith is WalkKeys with options.
-func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, o WalkOptions, visit Visit) error {
+func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOptions, visit Visit) error {
 	walked := wanted.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
 	patterns := lists.Map(walked, func(r *route.Route) *rows.Pattern { return r.Mapper.Keys })
-	unmatched := cmp.Or(o.Unmatched, &route.UnmatchedKeys{})
+	unmatched := cmp.Or(opts.Unmatched, &route.UnmatchedKeys{})
 	patterns = append(patterns, unmatched.Patterns()...)
-	if err := j.visitFixedKeys(ctx, wanted, visit); err != nil || len(patterns) == 0 {
+	if err := j.visitFixedKeys(ctx, wanted, visit); err != nil {
 		return err
+	}
+	if len(patterns) == 0 {
+		return nil
 	}
 	indexOf := func(key string) int {
 		r, _ := j.Routes.Match(key)
-		if r == nil && o.Unmatched != nil && !j.Routes.IsSetOfChanges(key) {
-			o.Unmatched.Add(key)
+		if r == nil && opts.Unmatched != nil && !j.Routes.IsSetOfChanges(key) {
+			opts.Unmatched.Add(key)
 		}
 		return slices.Index(walked, r)
 	}
 	restart := func() error {
 		unmatched.Reset()
-		if o.Restart == nil {
+		if opts.Restart == nil {
 			return nil
 		}
-		if err := o.Restart(); err != nil {
+		if err := opts.Restart(); err != nil {
 			return err
 		}
 		return j.visitFixedKeys(ctx, wanted, visit)
 	}
-	return j.Redis.Walk(ctx, patterns, indexOf, func(i int, keys []string, share float64) error {
-		return visit(slices.Index(wanted, walked[i]), keys, share)
-	}, restart)
+	visitWalked := func(i int, keys []string, progress float64) error {
+		return visit(slices.Index(wanted, walked[i]), keys, progress)
+	}
+	return j.Redis.Walk(ctx, patterns, indexOf, visitWalked, restart)
 }
 
 func (j *Job) visitFixedKeys(ctx context.Context, wanted route.Routes, visit Visit) error {
@@ -117,21 +121,24 @@ func (j *Job) visitFixedKeys(ctx context.Context, wanted route.Routes, visit Vis
 			continue
 		}
 		page, err := j.Redis.ReadSize(ctx, r.Mapper.Type, r.Mapper.Keys.Key(nil))
-		if err == nil && page.Type != "" {
-			err = visit(i, []string{page.Key}, 0)
-		}
 		if err != nil {
+			return err
+		}
+		if page.Type == "" { // the key doesn't exist
+			continue
+		}
+		if err := visit(i, []string{page.Key}, 0); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Acknowledge tells Redis about a written batch. If a later term has begun, the error matches sqlfence.ErrFenced.
+// Acknowledge records a committed batch in Redis. If a later epoch has begun, the error matches sqlfence.ErrFenced.
 func (j *Job) Acknowledge(ctx context.Context, epoch int64, ack *ledger.Ack) (ledger.AckCounts, error) {
 	counts, err := j.Ledger.Acknowledge(ctx, epoch, ack)
 	if errors.As(err, new(*ledger.EpochError)) {
-		err = fmt.Errorf("%w: %w", sqlfence.ErrFenced, err)
+		return counts, fmt.Errorf("%w: %w", sqlfence.ErrFenced, err)
 	}
 	return counts, err
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// Listed are some members of a set in which the application lists its changes.
+// Listed is one page of a changed set, the Redis set in which the application lists the keys it has changed.
 type Listed struct {
 	Members []string // those that stand for keys
 	Keys    []string
 	Unknown []string // the other members
 }
 
-// WalkListed calls visit with all members that such a set has during the whole walk, some at a time.
+// WalkListed calls visit for each page of a changed set. It covers every member that is present throughout the walk.
 func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) error) error {
 	return j.Redis.WalkPages(ctx, rows.Set, []string{set}, func(pages []source.ItemPage) error {
 		if found := pages[0].Type; found != "" && found != rows.Set {
@@ -37,7 +37,7 @@ func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) err
 	})
 }
 
-// FindListed reports for each key of a mapping with Changed whether it is on its way from the set to its mark.
+// FindListed reports for each key whether it is listed as changed, but may not be marked as dirty yet.
 func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
 	isListed := make([]bool, len(keys))
 	for form := range r.MembersOf("") {
@@ -51,7 +51,9 @@ func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]
 			return nil, err
 		}
 		for i := range found {
-			isListed[i] = isListed[i] || found[i]
+			if found[i] {
+				isListed[i] = true
+			}
 		}
 	}
 	return isListed, nil

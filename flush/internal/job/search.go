@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // maxSearch limits a search that only serves a hint.
@@ -19,14 +20,15 @@ func (j *Job) ExplainNoKeys(ctx context.Context, r *route.Route) string {
 	var advice string
 	hasKey := false
 	inspect := func(key string) int {
-		switch owner, _ := j.Routes.Match(key); {
+		owner, _ := j.Routes.Match(key)
+		switch {
 		case owner != nil && owner.Mapper.Keys.Text == r.Mapper.Keys.Text:
 			hasKey = true
 			stop()
 		case owner == nil && advice == "":
 			advice = r.AdviseSimilar(key)
 		}
-		return -1
+		return source.SkipKey
 	}
 	_ = j.Redis.Walk(ctx, []*rows.Pattern{route.SimilarPattern(r.Mapper.Keys)}, inspect, nil, nil)
 	if hasKey {
@@ -35,21 +37,21 @@ func (j *Job) ExplainNoKeys(ctx context.Context, r *route.Route) string {
 	return advice
 }
 
-// FindSomeKeys returns up to so many keys of a mapping. It returns what it has after a second, or after an error.
-func (j *Job) FindSomeKeys(ctx context.Context, r *route.Route, most int) (keys []string) {
+// FindSomeKeys returns up to limit keys of a mapping. After a second or an error, it returns those found so far.
+func (j *Job) FindSomeKeys(ctx context.Context, r *route.Route, limit int) (keys []string) {
 	if r.Mapper.Keys.IsFixed() {
 		return []string{r.Mapper.Keys.Key(nil)}
 	}
 	ctx, stop := context.WithTimeout(ctx, maxSearch/2)
 	defer stop()
 	inspect := func(key string) int {
-		if owner, _ := j.Routes.Match(key); owner == r && len(keys) < most {
+		if owner, _ := j.Routes.Match(key); owner == r && len(keys) < limit {
 			keys = append(keys, key)
 		}
-		if len(keys) == most {
+		if len(keys) == limit {
 			stop()
 		}
-		return -1
+		return source.SkipKey
 	}
 	_ = j.Redis.Walk(ctx, []*rows.Pattern{r.Mapper.Keys}, inspect, nil, nil)
 	return keys

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// One script stops reading when it has enough bytes. The scripts of a pipeline can't tell each other how much they have
-// read, and each returns at least one value, of any size. So each gets a share of the pipeline's bytes. If it would
-// exceed twice its share, it changes nothing, and returns only the number of bytes that it needs.
+// A script stops reading at a byte limit, but always returns at least one value, of any size. Scripts in a pipeline
+// can't see each other's totals, so each is given a share of the pipeline's limit. A script that would exceed twice its
+// share changes nothing and returns only the number of bytes it needs.
 
 const (
 	// maxRoundBytes is what the scripts of one pipeline share.
@@ -16,6 +16,9 @@ const (
 
 	// firstWidth is how many scripts share a pipeline while nothing is known about the sizes of their values.
 	firstWidth = 16
+
+	// maxWidthGrowth is the largest factor by which one round can widen the pipeline.
+	maxWidthGrowth = 4
 )
 
 // A Budget limits the bytes that pipelines of one kind return, and learns how many scripts fit into one. The zero value
@@ -25,10 +28,12 @@ type Budget struct{ width int32 }
 // Width returns how many scripts the next pipeline should have at most.
 func (b *Budget) Width() int { return cmp.Or(int(atomic.LoadInt32(&b.width)), firstWidth) }
 
-// noteRound learns from a pipeline of n requests, which needed so many bytes. The next one has at most maxWidth.
-func (b *Budget) noteRound(n, bytes, maxWidth int) {
-	fitting := n * (maxRoundBytes / 2) / max(1, bytes) // so a share is twice the mean
-	atomic.StoreInt32(&b.width, int32(max(1, min(fitting, max(b.Width(), 4*n), maxWidth))))
+// adjustWidth sizes the next pipeline, up to maxWidth, from the bytes that the last n requests needed.
+func (b *Budget) adjustWidth(n, bytes, maxWidth int) {
+	target := n * (maxRoundBytes / 2) / max(1, bytes) // makes each share twice the mean reply size
+	growthLimit := max(b.Width(), maxWidthGrowth*n)
+	width := max(1, min(target, growthLimit, maxWidth))
+	atomic.StoreInt32(&b.width, int32(width))
 }
 
 // A Share is the part of a budget for one script.
@@ -39,7 +44,7 @@ type Share struct {
 	isFirst bool // its last value may have any size, so that each pipeline makes progress
 }
 
-// Argument returns the bytes for the script, followed by those that it may not exceed.
+// Argument encodes the share for a script: the soft limit, then the hard limit if there is one.
 func (s Share) Argument() string {
 	if s.isFirst {
 		return strconv.Itoa(s.Bytes)
@@ -53,9 +58,17 @@ func IsOverShare(reply any) bool {
 	return isNumber
 }
 
-// Send lets send run n scripts with equal shares, and then once more those that need larger ones, as far as a second
-// pipeline holds them. It returns the last reply of each. The replies have at most 4 × maxRoundBytes, and two values of
-// any size. Each reply of a script ends with the bytes that it has counted.
+// bytesNeeded returns the byte count that a script reports, either as its whole reply or as the last element.
+func bytesNeeded(reply any) int {
+	if list, _ := reply.([]any); len(list) > 0 {
+		reply = list[len(list)-1]
+	}
+	needed, _ := reply.(int64)
+	return int(needed)
+}
+
+// Send calls send to run n scripts with equal shares. Scripts that need more are retried once, as many as fit in a second
+// pipeline. It returns each script's last reply. The replies total at most 4 × maxRoundBytes, plus two values of any size.
 func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
 	shares := make([]Share, n)
 	for i := range shares {
@@ -65,26 +78,31 @@ func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var larger []Share
-	wanted, left := 0, maxRoundBytes
+	var retries []Share
+	total := 0
+	remaining := maxRoundBytes
 	for i, reply := range replies {
-		needed, isOver := reply.(int64)
-		if list, _ := reply.([]any); len(list) > 0 {
-			needed, _ = list[len(list)-1].(int64)
+		needed := bytesNeeded(reply)
+		total += needed
+		if !IsOverShare(reply) {
+			continue
 		}
-		wanted += int(needed)
-		if isOver && (larger == nil || int(needed) <= min(left, 2*MaxScriptBytes)) {
-			larger = append(larger, Share{Index: i, Bytes: min(MaxScriptBytes, int(needed)), isFirst: larger == nil})
-			left -= int(needed)
+		isFirst := len(retries) == 0
+		if isFirst || needed <= min(remaining, 2*MaxScriptBytes) {
+			retries = append(retries, Share{Index: i, Bytes: min(MaxScriptBytes, needed), isFirst: isFirst})
+			remaining -= needed
 		}
 	}
-	b.noteRound(n, wanted, maxLongScripts)
-	if larger == nil {
+	b.adjustWidth(n, total, maxLongScripts)
+	if len(retries) == 0 {
 		return replies, nil
 	}
-	second, err := send(larger)
-	for i := range second {
-		replies[larger[i].Index] = second[i]
+	retried, err := send(retries)
+	if err != nil {
+		return nil, err
 	}
-	return replies, err
+	for i, reply := range retried {
+		replies[retries[i].Index] = reply
+	}
+	return replies, nil
 }

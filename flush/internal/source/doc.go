@@ -1,6 +1,7 @@
-// Package source works on the application's keys in Redis: it walks through them, reads their values, and creates
-// them for a load. It is the only part of the flush that knows one server from a cluster.
+// Package source accesses the application's Redis keys: it scans them, reads their values, captures their changes and
+// recreates them for a load. It hides the differences between a single server and Redis Cluster.
 //
-// On a cluster, the job's own keys are in one hash slot, and a script can also use the application's keys of that
-// slot. All others are remote: each needs a request of its own, and can't be changed and marked in one step.
+// On a cluster, the job's own keys share one hash slot. Application keys in that slot are local, and a script can use
+// them together with the job's keys. All others are remote: each needs a separate request, and can't be changed and
+// marked as dirty atomically.
 package source

@@ -19,12 +19,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// probeInterval is how often a Feed checks that it still hears each primary.
+// probeInterval is how often a Feed checks that its subscriptions still deliver messages.
 const probeInterval = time.Second
 
-// A Feed hears from each primary which keys change. It changes no setting of a server. A stopped worker can't fill the
-// server's memory, because Redis closes a subscription with 32 MiB of unread messages, unless client-output-buffer-limit
-// pubsub was lifted.
+// A Feed subscribes to key changes on every primary, without changing server settings. A stalled worker can't exhaust the
+// server's memory: by default, client-output-buffer-limit closes a subscription with 32 MiB of unread messages.
 type Feed struct {
 	Redis   *Redis
 	Mappers []*rows.Mapper
@@ -69,29 +68,45 @@ func (f *Feed) Run(ctx context.Context) error {
 		select {
 		case one := <-live:
 			methods = append(methods, one.Method)
-			missesExpiredFields = missesExpiredFields || one.MissesExpiredFields
+			if one.MissesExpiredFields {
+				missesExpiredFields = true
+			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 	slices.Sort(methods)
 	f.OnLive(Coverage{Method: strings.Join(slices.Compact(methods), " and "), MissesExpiredFields: missesExpiredFields})
-	for backoff.Sleep(ctx, probeInterval, nil) == nil {
-		if now, err := f.Redis.readSlotRanges(ctx); err != nil {
-			cancel(err)
-		} else if !slices.Equal(now, ranges) {
-			cancel(errors.New("slots of the cluster have another primary"))
-		}
-	}
-	return context.Cause(ctx)
+	cancel(f.watchSlotRanges(ctx, ranges))
+	return context.Cause(ctx) // a listener may have failed first
 }
 
-// readSlotRanges returns the slots of a cluster in their order. It returns none if one server has all keys of the job.
-func (r *Redis) readSlotRanges(ctx context.Context) (ranges []script.SlotRange, err error) {
-	switch remote, err := r.HasRemoteKeys(ctx); {
-	case !remote:
+// watchSlotRanges polls the cluster layout until it differs from initial, a request fails or ctx is canceled.
+func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange) error {
+	for {
+		if err := backoff.Sleep(ctx, probeInterval, nil); err != nil {
+			return err
+		}
+		current, err := f.Redis.readSlotRanges(ctx)
+		if err != nil {
+			return err
+		}
+		if !slices.Equal(current, initial) {
+			return errors.New("slots of the cluster have another primary")
+		}
+	}
+}
+
+// readSlotRanges returns the cluster's slot ranges in order, or nil if all of the job's keys are on one server.
+func (r *Redis) readSlotRanges(ctx context.Context) ([]script.SlotRange, error) {
+	remote, err := r.HasRemoteKeys(ctx)
+	if err != nil {
 		return nil, err
-	case r.hasOneAddress():
+	}
+	if !remote {
+		return nil, nil
+	}
+	if r.hasOneAddress() {
 		return nil, errors.New("the keys are on several servers behind one address, and the worker can't subscribe on each")
 	}
 	conn, err := r.clusterConn()
@@ -107,22 +122,22 @@ func (r *Redis) readSlotRanges(ctx context.Context) (ranges []script.SlotRange, 
 	if isRefused {
 		return nil, fmt.Errorf("CLUSTER SLOTS fails: %w", refusal)
 	}
-	ranges = script.ParseSlotRanges(reply)
+	ranges := script.ParseSlotRanges(reply)
 	if ranges == nil {
 		return nil, UnexpectedReply(reply)
 	}
 	return ranges, nil
 }
 
-// neighbourSlots is how many slots in a row count as those of one primary, if the cluster does not name its primaries.
-const neighbourSlots = 256
+// assumedRangeSize is how many consecutive slots are assumed to share a primary when the cluster layout is unavailable.
+const assumedRangeSize = 256
 
 // ReadPrimaries names the primary of each slot.
 func (r *Redis) ReadPrimaries(ctx context.Context) []string {
-	ranges, _ := r.readSlotRanges(ctx) // a proxy does not tell
+	ranges, _ := r.readSlotRanges(ctx) // fails behind a proxy
 	primaries := make([]string, script.Slots)
 	for slot := range primaries {
-		primaries[slot] = strconv.Itoa(slot / neighbourSlots)
+		primaries[slot] = strconv.Itoa(slot / assumedRangeSize)
 	}
 	for _, s := range ranges {
 		for slot := max(0, s.First); slot <= min(s.Last, script.Slots-1); slot++ {
@@ -132,14 +147,15 @@ func (r *Redis) ReadPrimaries(ctx context.Context) []string {
 	return primaries
 }
 
-// probeKeys returns the name of a key on each primary. It draws the slots, because a probe fails in one that moves.
+// probeKeys returns one key name per primary. Slots are chosen at random, because a probe fails in a migrating slot.
 func (r *Redis) probeKeys(ranges []script.SlotRange) []string {
 	if ranges == nil {
 		return []string{r.job.OwnKey + ":lk-probe"}
 	}
 	byPrimary := make(map[string]string)
 	for _, s := range ranges {
-		byPrimary[s.Primary] = r.KeyInSlot(uint16(s.First+rand.Int64N(s.Last-s.First+1)), "lk-probe")
+		slot := s.First + rand.Int64N(s.Last-s.First+1)
+		byPrimary[s.Primary] = r.KeyInSlot(uint16(slot), "lk-probe")
 	}
 	return slices.Collect(maps.Values(byPrimary))
 }

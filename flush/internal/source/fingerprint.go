@@ -11,37 +11,47 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A walk scans one primary after the other, so it misses a key that moves to a primary that it has passed. SCAN also
-// accepts the cursor of another process, and then skips keys. A fingerprint before and after the walk shows both.
+// A walk scans the primaries in turn, so it misses a key that migrates to one it has already scanned. SCAN also accepts a
+// cursor from another server process, and then skips keys. Comparing fingerprints before and after the walk detects both.
 
-// A fingerprint says where the keys of a cluster are. It leaves out what a server does not tell.
+// A fingerprint records where a cluster's keys are, as far as the servers report it.
 type fingerprint struct {
 	ranges    []script.SlotRange
 	primaries []flushstate.Migrations
-	isMoving  bool // the only slot that is watched is half moved
+	isMoving  bool // the job's own slot is migrating; set only by readOwnFingerprint
 }
 
 // isUnchanged reports whether no key has moved between two fingerprints.
 func (f *fingerprint) isUnchanged(later *fingerprint) bool {
-	return !f.isMoving && !later.isMoving && slices.Equal(f.ranges, later.ranges) && slices.Equal(f.primaries, later.primaries)
+	if f.isMoving || later.isMoving {
+		return false
+	}
+	return slices.Equal(f.ranges, later.ranges) && slices.Equal(f.primaries, later.primaries)
 }
 
 // areInOwnSlot reports whether all keys of the patterns are in the slot of the job's own keys.
 func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
-	return r.job.OutsideKey == "" || !slices.ContainsFunc(patterns, func(p *rows.Pattern) bool {
-		return core.HashTag(p.Literals[0]) != core.HashTag(r.job.OwnKey)
-	})
+	if r.job.OutsideKey == "" {
+		return true
+	}
+	for _, p := range patterns {
+		if core.HashTag(p.Literals[0]) != core.HashTag(r.job.OwnKey) {
+			return false
+		}
+	}
+	return true
 }
 
-// readOwnFingerprint watches the job's own slot alone, so that the moves of other slots hold up no walk. A cluster
-// refuses a request with two missing keys while their slot moves.
+// readOwnFingerprint covers only the job's own slot, so that migrations of other slots don't delay a walk. It detects a
+// migration by requesting two missing keys, which a cluster rejects while their slot is migrating.
 func (r *Redis) readOwnFingerprint(ctx context.Context) *fingerprint {
 	_, err := r.runScript(ctx, slotsScript, []string{r.job.OwnKey + ":lk-probe", r.job.OwnKey + ":other:lk-probe"})
 	info, _ := r.ReadInfo(ctx, r.job.OwnKey, "server") // the scan reports a server that is down
-	return &fingerprint{primaries: []flushstate.Migrations{{RunID: flushstate.ParseMigrations(info).RunID}}, isMoving: script.IsSlotMoving(err)}
+	primary := flushstate.Migrations{RunID: flushstate.ParseMigrations(info).RunID}
+	return &fingerprint{primaries: []flushstate.Migrations{primary}, isMoving: script.IsSlotMoving(err)}
 }
 
-// readFingerprint watches all primaries. Without the right to CLUSTER SLOTS, it knows only that of the job's own slot.
+// readFingerprint covers all primaries. Without permission for CLUSTER SLOTS, it covers only the one with the job's slot.
 func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	f := &fingerprint{}
 	f.ranges, _ = r.readSlotRanges(ctx)
@@ -56,25 +66,25 @@ func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	return f
 }
 
-// keyOfSlot returns a name that does not exist, and that the rights to the canary keys cover.
+// keyOfSlot returns the name of a nonexistent key that the ACL rule for canary keys covers.
 func (r *Redis) keyOfSlot(slot uint16) string {
 	return r.KeyInSlot(slot%script.Slots, "walk:lk-witness")
 }
 
-// halfMoved has the result of findImporters for a fingerprint.
-type halfMoved struct {
+// importerCache holds the result of findImporters for one fingerprint.
+type importerCache struct {
 	at   *fingerprint
 	keys []string
 }
 
-// findImporters returns a key that leads to each node that imports its first slot. Such a node has keys, but clients
-// do not know it as a primary. Only the redirection of a missing key shows it, so the search asks for one in every
-// slot, and is repeated only after keys have moved.
+// findImporters returns a routing key for each node that is importing its first slot. Such a node holds keys, but clients
+// don't list it as a primary. Only a redirect for a missing key reveals it, so the search probes every slot. The result
+// is cached until keys migrate again.
 func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, error) {
 	if f.ranges == nil || !slices.ContainsFunc(f.primaries, func(m flushstate.Migrations) bool { return m.HasSent }) {
 		return nil, nil
 	}
-	last := r.halfMoved.Load()
+	last := r.importers.Load()
 	if last != nil && last.at.isUnchanged(f) {
 		return last.keys, nil
 	}
@@ -86,7 +96,8 @@ func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, er
 	if err != nil {
 		return nil, err
 	}
-	found, known := &halfMoved{at: f}, slices.Clone(f.primaries)
+	found := &importerCache{at: f}
+	known := slices.Clone(f.primaries)
 	for slot, reply := range replies {
 		refusal, _ := reply.(error)
 		if !script.IsSlotMoving(refusal) {
@@ -102,6 +113,6 @@ func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, er
 			found.keys = append(found.keys, keys[slot])
 		}
 	}
-	r.halfMoved.Store(found)
+	r.importers.Store(found)
 	return found.keys, nil
 }

@@ -31,7 +31,7 @@ type PageReader struct {
 	budget Budget
 }
 
-// Read reads one page of each of the first keys, and of one at least. A key without a cursor is read from its beginning.
+// Read reads one page from each key in a non-empty prefix of keys. A key without a cursor is read from the start.
 func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []string, cursors map[string]string) ([]ItemPage, error) {
 	if err := r.detectLayout(ctx); err != nil {
 		return nil, err
@@ -46,17 +46,26 @@ func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []
 		calls := make([]Call, len(shares))
 		for i, share := range shares {
 			key := keys[share.Index : share.Index+1]
-			calls[i] = Call{key, pageArgs(keyType, key, cursors, max(1, min(share.Bytes/itemCost, maxItems/len(shares)+1)), share.Argument())}
+			itemShare := max(1, min(share.Bytes/itemCost, maxItems/len(shares)+1))
+			calls[i] = Call{Keys: key, Args: pageArgs(keyType, key, cursors, itemShare, share.Argument())}
 		}
 		return r.EvalAll(ctx, itemsScript, calls)
 	})
+	if err != nil {
+		return nil, err
+	}
 	var pages []ItemPage
-	for i := 0; err == nil && i < len(keys) && !IsOverShare(replies[i]); i++ {
-		var page []ItemPage
-		page, err = parsePages(replies[i], keys[i:i+1], cursors, 0)
+	for i, reply := range replies {
+		if IsOverShare(reply) {
+			break
+		}
+		page, err := parsePages(reply, keys[i:i+1], cursors, 0)
+		if err != nil {
+			return pages, err
+		}
 		pages = append(pages, page...)
 	}
-	return pages, err
+	return pages, nil
 }
 
 // ReadSize returns a page without items.
@@ -79,7 +88,8 @@ type ItemReader struct {
 
 // WalkPages calls visit with all pages of some keys, a few at a time.
 func (r *Redis) WalkPages(ctx context.Context, keyType string, keys []string, visit func([]ItemPage) error) error {
-	for unread := (ItemReader{Type: keyType, Keys: keys}); len(unread.Keys) > 0; {
+	unread := ItemReader{Type: keyType, Keys: keys}
+	for len(unread.Keys) > 0 {
 		pages, err := unread.NextPages(ctx, r)
 		if err != nil {
 			return err
@@ -94,6 +104,7 @@ func (r *Redis) WalkPages(ctx context.Context, keyType string, keys []string, vi
 // NextPages reads the next pages. Keys must not be empty. After an error it can be called again.
 func (ir *ItemReader) NextPages(ctx context.Context, r *Redis) ([]ItemPage, error) {
 	pages, err := ir.Pages.Read(ctx, r, ir.Type, ir.Keys, ir.cursors)
+	// A failed read may still return pages, so advance past them before returning its error.
 	if ir.cursors == nil {
 		ir.cursors = make(map[string]string)
 	}
@@ -128,7 +139,18 @@ func pageArgs(keyType string, keys []string, cursors map[string]string, maxItems
 	return args
 }
 
-// parsePages parses a reply of items.lua. A page gets room for about expectedItems.
+// The layout of one page in the reply of items.lua. A missing key or a key of the wrong type has only pageType.
+const (
+	pageType = iota
+	pageSize
+	pageCursor
+	pageItems // the first of any number of item lists
+)
+
+// spareItems is extra capacity for a page, because SCAN commands may return more items than requested.
+const spareItems = 8
+
+// parsePages parses a reply of items.lua. expectedItems is a capacity hint for each page.
 func parsePages(reply any, keys []string, cursors map[string]string, expectedItems int) ([]ItemPage, error) {
 	replies, _ := reply.([]any)
 	if len(replies) < 2 || len(replies) > len(keys)+1 {
@@ -143,17 +165,18 @@ func parsePages(reply any, keys []string, cursors map[string]string, expectedIte
 		}
 		p := &pages[i]
 		p.Key = keys[i]
-		if v[0] != "none" {
-			p.Type, _ = v[0].(string)
+		if v[pageType] != "none" {
+			p.Type, _ = v[pageType].(string)
 		}
-		if len(v) < 3 {
+		if len(v) < pageItems {
 			continue
 		}
-		if p.Size = int(script.Number(v[1])); v[2] != "0" {
-			p.Next, _ = v[2].(string)
+		p.Size = int(script.Number(v[pageSize]))
+		if v[pageCursor] != "0" {
+			p.Next, _ = v[pageCursor].(string)
 		}
-		p.Items = make([]rows.Item, 0, min(p.Size, expectedItems+8))
-		for _, step := range v[3:] {
+		p.Items = make([]rows.Item, 0, min(p.Size, expectedItems+spareItems))
+		for _, step := range v[pageItems:] {
 			p.addItems(script.Texts(step), int(script.Number(cursors[p.Key])))
 		}
 	}
@@ -167,7 +190,10 @@ func (p *ItemPage) addItems(texts []string, firstPosition int) {
 	}
 	before := len(p.Items)
 	p.Items = rows.AppendItems(p.Items, kind, p.Key, texts)
-	for i := before; kind == rows.List && i < len(p.Items); i++ {
+	if kind != rows.List {
+		return
+	}
+	for i := before; i < len(p.Items); i++ {
 		p.Items[i].Name = strconv.Itoa(firstPosition + i)
 	}
 }

@@ -1,7 +1,6 @@
 package source
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -23,7 +22,7 @@ const (
 	Tracking      = "tracking"
 )
 
-// The beginnings of the channels of keyspace notifications. The number of a database and "__:" follow, and then the key
+// The channel prefixes for keyspace notifications. They are followed by the database number, "__:", and the key
 // or the event: https://redis.io/docs/latest/develop/pubsub/keyspace-notifications/
 const (
 	keyspaceChannels = "__keyspace@"
@@ -32,7 +31,7 @@ const (
 
 var probeScript = loadScript("probe")
 
-// probeCommands has for each type a command that writes it, which is also the name of its notification.
+// probeCommands maps each key type to a command that writes it. The notification has the same name as the command.
 var probeCommands = map[string]string{
 	rows.String: "set", rows.Hash: "hset", rows.Set: "sadd", rows.SortedSet: "zadd", rows.List: "rpush", rows.Stream: "xadd",
 }
@@ -43,13 +42,14 @@ var (
 	errExpiriesOn       = errors.New("keyspace notifications now include the expired fields of hashes")
 )
 
-// A listener hears one primary. A subscription falls silent without an error if notifications are switched off, if
-// the network drops it, or if its server is replaced. So the listener writes a probe key, and expects to hear of it.
+// A listener subscribes to one primary. A subscription can stop delivering without an error: notifications get disabled,
+// the network drops it, or the server is replaced. To detect that, the listener writes a probe key and waits for its event.
 type listener struct {
 	feed     *Feed
 	watcher  lockkeeper.Watcher
 	probeKey string
-	live     chan<- Coverage // is told after the first probe; nil afterwards
+	live     chan<- Coverage // receives one value, after the first successful probe
+	isLive   bool            // that value has been sent
 
 	missesExpiredFields bool // no method reports them, so probes expect that
 
@@ -59,46 +59,62 @@ type listener struct {
 	heard  chan struct{} // closed when the last probe has arrived; nil afterwards
 }
 
-// listen uses the first method that the server supports, and returns why it has ended. Notifications that leave out
-// expired fields are the last choice.
+// listen subscribes using the first method that the server supports, and returns the error that ends the subscription.
+// Notifications that omit expired hash fields are the last resort.
 func (l *listener) listen(ctx context.Context) error {
-	var reasons []string
-	var incomplete *lockkeeper.Watch
+	var notificationsErr, trackingErr error
+	var fallback *lockkeeper.Watch
 	for _, w := range l.watches() {
 		err := l.listenBy(ctx, w)
+		if l.isLive {
+			return err
+		}
+		if fallback != nil {
+			continue
+		}
 		switch {
-		case l.live == nil:
-			return err
 		case err == errExpiriesOff:
-			incomplete = cmp.Or(incomplete, &w)
-		case incomplete != nil:
-		case !isRefusal(err):
+			fallback = &w
+		case !isUnsupported(err):
 			return err
-		case w.Prefixes != nil:
-			reasons = append(reasons, "CLIENT TRACKING fails: "+err.Error())
+		case methodOf(w) == Tracking:
+			trackingErr = err
 		default:
-			reasons = append(reasons, err.Error())
+			notificationsErr = err
 		}
 	}
-	if incomplete != nil {
+	if fallback != nil {
 		l.missesExpiredFields = true
-		return l.listenBy(ctx, *incomplete)
+		return l.listenBy(ctx, *fallback)
 	}
-	return errors.New(strings.Join(reasons[len(reasons)-2:], "; "))
+	return fmt.Errorf("%v; CLIENT TRACKING fails: %v", notificationsErr, trackingErr)
 }
 
-// isRefusal reports whether the server does not offer a method to this user. Any other trouble may pass.
-func isRefusal(err error) bool {
+func methodOf(w lockkeeper.Watch) string {
+	if w.Prefixes != nil {
+		return Tracking
+	}
+	return Notifications
+}
+
+// isUnsupported reports whether err means that a method is unavailable to this user. Other errors may be transient.
+func isUnsupported(err error) bool {
+	if err == errNotificationsOff {
+		return true
+	}
 	var reply *lockkeeper.ReplyError
-	answered := errors.As(err, &reply)
-	return err == errNotificationsOff || (answered && (reply.Code == "ERR" || script.Denied(reply.Message)))
+	if !errors.As(err, &reply) {
+		return false
+	}
+	return reply.Code == "ERR" || script.Denied(reply.Message)
 }
 
-// watches returns the ways to hear of changes, the best one first: notifications by key, notifications by event,
+// watches returns the possible subscriptions in order of preference: notifications by key, notifications by event,
 // which the server can't filter, and tracking.
 func (l *listener) watches() []lockkeeper.Watch {
 	probe := script.EscapeGlob(l.probeKey)
-	byKey, prefixes := []string{probe, keyspaceChannels + "*__:" + probe}, []string{l.probeKey}
+	byKey := []string{probe, keyspaceChannels + "*__:" + probe}
+	prefixes := []string{l.probeKey}
 	for _, m := range l.feed.Mappers {
 		byKey = append(byKey, keyspaceChannels+"*__:"+globOf([]*rows.Pattern{m.Keys}))
 		prefixes = append(prefixes, m.Keys.Literals[0])
@@ -119,7 +135,7 @@ func (l *listener) watches() []lockkeeper.Watch {
 
 // listenBy subscribes, and probes the subscription until something fails.
 func (l *listener) listenBy(ctx context.Context, w lockkeeper.Watch) error {
-	// A request makes the client of a cluster learn which primary has the key now.
+	// This request makes a cluster client refresh which primary owns the key.
 	if _, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, ""); err != nil {
 		return err
 	}
@@ -128,8 +144,9 @@ func (l *listener) listenBy(ctx context.Context, w lockkeeper.Watch) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ready := make(chan struct{})
+	onReady := func() { close(ready) }
 	watch.Go(func() {
-		err := script.Catch(func() error { return l.watcher.Watch(ctx, w, func() { close(ready) }, l.receive) })
+		err := script.Catch(func() error { return l.watcher.Watch(ctx, w, onReady, l.receive) })
 		select {
 		case <-ready:
 			err = fmt.Errorf("the subscription has ended: %w", err)
@@ -137,65 +154,81 @@ func (l *listener) listenBy(ctx context.Context, w lockkeeper.Watch) error {
 		}
 		cancel(err)
 	})
-	method := Notifications
-	if w.Prefixes != nil {
-		method = Tracking
-	}
-	err := await(ctx, ready, "the server has not confirmed the subscription")
-	for err == nil {
-		if err = l.probe(ctx, method); err != nil {
-			break
-		}
-		if l.live != nil {
-			l.live <- Coverage{Method: method, MissesExpiredFields: l.missesExpiredFields}
-			l.live = nil
-		}
-		err = backoff.Sleep(ctx, probeInterval, nil)
-	}
-	if ctx.Err() != nil { // that has also ended a request
+	err := l.probeUntilFailure(ctx, ready, methodOf(w))
+	if ctx.Err() != nil { // err is only a consequence of the cancellation
 		return context.Cause(ctx)
 	}
 	return err
 }
 
-// await waits for a channel, as long as for a request.
-func await(ctx context.Context, done <-chan struct{}, otherwise string) error {
+// probeUntilFailure waits until the subscription is ready, then probes it every probeInterval.
+func (l *listener) probeUntilFailure(ctx context.Context, ready <-chan struct{}, method string) error {
+	if err := await(ctx, ready, "the server has not confirmed the subscription"); err != nil {
+		return err
+	}
+	for {
+		if err := l.probe(ctx, method); err != nil {
+			return err
+		}
+		if !l.isLive {
+			l.live <- Coverage{Method: method, MissesExpiredFields: l.missesExpiredFields}
+			l.isLive = true
+		}
+		if err := backoff.Sleep(ctx, probeInterval, nil); err != nil {
+			return err
+		}
+	}
+}
+
+// await waits up to RequestTimeout for done to be closed.
+func await(ctx context.Context, done <-chan struct{}, timeoutMessage string) error {
 	select {
 	case <-done:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-time.After(RequestTimeout):
-		return fmt.Errorf("%s within %s", otherwise, RequestTimeout)
+		return fmt.Errorf("%s within %s", timeoutMessage, RequestTimeout)
 	}
 }
 
-// probe writes the probe key, and checks that the subscription reports it. A server can have notifications for some
-// types only, so their probe writes the type of each mapping. Its token shows that all notifications have arrived.
+// probe writes the probe key and checks that the subscription reports it. Notifications can be enabled per type, so their
+// probe writes each mapped type, and then publishes a token to mark the end of its events.
 func (l *listener) probe(ctx context.Context, method string) error {
-	token, commands, heard := "", []string{"set"}, make(chan struct{})
-	if method == Notifications {
-		token, commands = rand.Text(), nil
+	var token string
+	var commands []string
+	if method == Tracking {
+		commands = []string{"set"}
+	} else {
+		token = rand.Text()
 		for _, m := range l.feed.Mappers {
 			if command := probeCommands[m.Type]; !slices.Contains(commands, command) {
 				commands = append(commands, command)
 			}
 		}
 	}
+	heard := make(chan struct{})
 	l.mu.Lock()
-	l.token, l.events, l.heard = token, nil, heard
+	l.token = token
+	l.events = nil
+	l.heard = heard
 	l.mu.Unlock()
 	reply, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, append([]string{token}, commands...)...)
 	if err != nil {
 		return err
 	}
-	if err := await(ctx, heard, "the server has not reported a test write"); err != nil || method == Tracking {
+	if err := await(ctx, heard, "the server has not reported a test write"); err != nil {
 		return err
+	}
+	if method == Tracking {
+		return nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if slices.ContainsFunc(append(commands, "del"), func(event string) bool { return !slices.Contains(l.events, event) }) {
-		return errNotificationsOff
+	for _, event := range append(commands, "del") {
+		if !slices.Contains(l.events, event) {
+			return errNotificationsOff
+		}
 	}
 	const hasExpiredAHash = 2
 	misses := script.Number(reply) == hasExpiredAHash && !slices.Contains(l.events, "expired")
@@ -208,25 +241,34 @@ func (l *listener) probe(ctx context.Context, method string) error {
 	return errExpiriesOn
 }
 
-// receive handles a message of the subscription.
-func (l *listener) receive(channel, payload string) {
-	key, event := payload, ""
-	switch _, name, _ := strings.Cut(channel, "__:"); {
-	case channel == l.probeKey:
-		key = channel
+// parseMessage returns the key that a message is about. Only keyspace notifications have an event.
+func (l *listener) parseMessage(channel, payload string) (key, event string) {
+	_, name, _ := strings.Cut(channel, "__:")
+	switch {
+	case channel == l.probeKey: // a probe's token
+		return channel, ""
 	case strings.HasPrefix(channel, keyspaceChannels):
-		key, event = name, payload
+		return name, payload
 	case strings.HasPrefix(channel, keyeventChannels):
-		event = name
+		return payload, name
+	default: // a tracking invalidation
+		return payload, ""
 	}
+}
+
+// receive handles a message from the subscription.
+func (l *listener) receive(channel, payload string) {
+	key, event := l.parseMessage(channel, payload)
 	if key != l.probeKey {
 		l.feed.OnKey(key)
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.heard == nil { // another worker's probe
+		return
+	}
 	switch {
-	case l.heard == nil: // the probe of another worker
 	case event != "":
 		l.events = append(l.events, event)
 	case l.token == "" || l.token == payload:

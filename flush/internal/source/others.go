@@ -5,60 +5,83 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 var othersScript = loadScript("others")
 
-// addOtherFields reads the other fields of the hashes that lack a mapped one. Only fields that may wrap the mapped
-// ones get their values.
-func (r *Reader) addOtherFields(ctx context.Context, keys []string, values []rows.Value) error {
-	var sparse []int // indexes of keys and values
-	for i := range values {
-		if r.Mapper.LacksField(&values[i]) {
-			sparse = append(sparse, i)
-		}
-	}
-	request := func(sparse []int) (names, args []string) {
-		args = []string{strconv.Itoa(MaxScriptBytes)}
-		for _, i := range sparse {
-			names, args = append(names, keys[i]), append(args, strconv.Itoa(r.countFields(&values[i])))
-		}
-		return names, append(args, r.Mapper.Fields...)
-	}
-	askLocal := func(sparse []int) (replies []any, err error) {
-		for len(sparse) > 0 {
-			names, args := request(sparse[:min(MaxKeys, len(sparse))])
-			some, err := r.Redis.evalUpTo(ctx, othersScript, len(names), names, args...)
-			if err != nil {
-				return nil, err
-			}
-			replies, sparse = append(replies, some...), sparse[len(some):]
-		}
-		return replies, nil
-	}
-	askRemote := func(sparse []int) ([]any, error) {
-		names, _ := request(sparse)
-		replies, err := r.Redis.EvalEach(ctx, othersScript, names, func(i int) []string {
-			_, args := request(sparse[i : i+1])
-			return args
-		})
-		for i, reply := range replies {
-			if list, _ := reply.([]any); len(list) == 1 {
-				replies[i] = list[0]
-			}
-		}
-		return replies, err
-	}
-	replies, err := askBySlot(r.Redis, sparse, func(i int) string { return keys[i] }, askLocal, askRemote)
-	for i, reply := range replies {
-		values[sparse[i]].OtherFields = script.Texts(reply)
-	}
-	return err
+// A sparseHash is a hash that lacks at least one mapped field.
+type sparseHash struct {
+	key   string
+	value *rows.Value
 }
 
-// countFields returns how many mapped fields a hash has. Several columns can take one field.
+func (h sparseHash) name() string { return h.key }
+
+// addOtherFields reads the unmapped fields of each sparse hash. Values are fetched only for fields that may wrap the
+// mapped ones.
+func (r *Reader) addOtherFields(ctx context.Context, keys []string, values []rows.Value) error {
+	var sparse []sparseHash
+	for i := range values {
+		if r.Mapper.LacksField(&values[i]) {
+			sparse = append(sparse, sparseHash{key: keys[i], value: &values[i]})
+		}
+	}
+	readLocal := func(hashes []sparseHash) ([]any, error) { return r.readLocalOtherFields(ctx, hashes) }
+	readRemote := func(hashes []sparseHash) ([]any, error) { return r.readRemoteOtherFields(ctx, hashes) }
+	replies, err := askBySlot(r.Redis, sparse, sparseHash.name, readLocal, readRemote)
+	if err != nil {
+		return err
+	}
+	for i, reply := range replies {
+		sparse[i].value.OtherFields = script.Texts(reply)
+	}
+	return nil
+}
+
+func (r *Reader) readLocalOtherFields(ctx context.Context, hashes []sparseHash) ([]any, error) {
+	var replies []any
+	for len(hashes) > 0 {
+		chunk := hashes[:min(MaxKeys, len(hashes))]
+		keys := lists.Map(chunk, sparseHash.name)
+		read, err := r.Redis.evalUpTo(ctx, othersScript, len(keys), keys, r.otherFieldsArgs(chunk)...)
+		if err != nil {
+			return nil, err
+		}
+		replies = append(replies, read...)
+		hashes = hashes[len(read):]
+	}
+	return replies, nil
+}
+
+func (r *Reader) readRemoteOtherFields(ctx context.Context, hashes []sparseHash) ([]any, error) {
+	keys := lists.Map(hashes, sparseHash.name)
+	replies, err := r.Redis.EvalEach(ctx, othersScript, keys, func(i int) []string {
+		return r.otherFieldsArgs(hashes[i : i+1])
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i, reply := range replies {
+		if list, _ := reply.([]any); len(list) == 1 {
+			replies[i] = list[0]
+		}
+	}
+	return replies, nil
+}
+
+// otherFieldsArgs returns the arguments for others.lua.
+func (r *Reader) otherFieldsArgs(hashes []sparseHash) []string {
+	args := []string{strconv.Itoa(MaxScriptBytes)}
+	for _, hash := range hashes {
+		args = append(args, strconv.Itoa(r.countFields(hash.value)))
+	}
+	return append(args, r.Mapper.Fields...)
+}
+
+// countFields returns the number of distinct mapped fields in a hash. Several columns can map the same field.
 func (r *Reader) countFields(hash *rows.Value) int {
 	found := 0
 	for i, field := range r.Mapper.Fields {

@@ -16,17 +16,21 @@ import (
 // CommandEach runs a command without further arguments on each key, and returns the replies.
 func (r *Redis) CommandEach(ctx context.Context, name string, keys []string) ([]any, error) {
 	replies, err := r.tryEach(ctx, name, keys, func(int) []string { return nil })
+	if err != nil {
+		return nil, err
+	}
 	for _, reply := range replies {
 		if refusal, ok := reply.(error); ok {
 			return nil, r.wrapError(refusal)
 		}
 	}
-	return replies, err
+	return replies, nil
 }
 
 // tryEach runs a command on each key. If the server refuses one, its reply is the error.
 func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf func(index int) []string) ([]any, error) {
-	head, commands := []string{name}, make([]lockkeeper.Command, len(keys))
+	head := []string{name}
+	commands := make([]lockkeeper.Command, len(keys))
 	for i, key := range keys {
 		commands[i] = lockkeeper.Command{Head: head, Key: key, Tail: argsOf(i)}
 	}
@@ -52,8 +56,9 @@ func (r *Redis) tryCommand(ctx context.Context, conn lockkeeper.Commander, name,
 		return err
 	})
 	if errors.As(err, new(*lockkeeper.ReplyError)) {
-		return err, nil
-	} else if err != nil {
+		return err, nil // an error reply is a result, not a failed request
+	}
+	if err != nil {
 		return nil, r.wrapError(err)
 	}
 	return reply, nil
@@ -63,7 +68,7 @@ func (r *Redis) tryCommand(ctx context.Context, conn lockkeeper.Commander, name,
 func (r *Redis) EvalEach(ctx context.Context, s *script.Script, keys []string, argsOf func(index int) []string) ([]any, error) {
 	calls := make([]Call, len(keys))
 	for i := range keys {
-		calls[i] = Call{keys[i : i+1], argsOf(i)}
+		calls[i] = Call{Keys: keys[i : i+1], Args: argsOf(i)}
 	}
 	return r.EvalAll(ctx, s, calls)
 }
@@ -88,20 +93,23 @@ func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]
 	return replies, nil
 }
 
-// evalInPipeline sends calls in a pipeline, and repeats those that a server refuses. It sends the first refused calls
-// one by one, which loads a missing script or gets the error again, and the others in another pipeline. Each round
-// sends four times as many calls one by one, so the rounds end even if every pipeline is refused.
+// evalInPipeline pipelines calls and retries those that a server rejects. The first few rejected calls are sent
+// individually, which either loads a missing script or surfaces the error. The rest go into the next pipeline. The number
+// of individual calls quadruples each round, so the loop ends even if every pipeline is rejected.
 func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s *script.Script, calls []Call) ([]any, error) {
-	replies, open := make([]any, len(calls)), make([]int, len(calls))
-	for i := range open {
-		open[i] = i
+	replies := make([]any, len(calls))
+	pending := make([]int, len(calls)) // indexes into calls
+	for i := range pending {
+		pending[i] = i
 	}
-	for singles := 1; len(open) > 0; singles *= 4 {
-		commands := make([]lockkeeper.Command, len(open))
-		for n, i := range open {
+	for singles := 1; len(pending) > 0; singles *= 4 {
+		commands := make([]lockkeeper.Command, len(pending))
+		for n, i := range pending {
 			c := &calls[i]
 			commands[n] = lockkeeper.Command{
-				Head: []string{"EVALSHA", s.SHA(&r.dialect), strconv.Itoa(len(c.Keys))}, Key: c.Keys[0], Tail: slices.Concat(c.Keys[1:], c.Args),
+				Head: []string{"EVALSHA", s.SHA(&r.dialect), strconv.Itoa(len(c.Keys))},
+				Key:  c.Keys[0],
+				Tail: slices.Concat(c.Keys[1:], c.Args),
 			}
 		}
 		answers, err := r.runPipeline(ctx, conn, commands)
@@ -109,7 +117,7 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 			return nil, err
 		}
 		var refused []int
-		for n, i := range open {
+		for n, i := range pending {
 			replies[i] = answers[n]
 			if _, isRefused := answers[n].(error); isRefused {
 				refused = append(refused, i)
@@ -123,7 +131,7 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 		for n, i := range alone {
 			replies[i] = answers[n]
 		}
-		open = refused[len(alone):]
+		pending = refused[len(alone):]
 	}
 	return replies, nil
 }
@@ -134,12 +142,17 @@ func (r *Redis) runPipeline(ctx context.Context, conn lockkeeper.Pipeliner, comm
 		ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 		err := script.Catch(func() error {
 			answers, err := conn.Pipeline(ctx, some)
-			if replies = append(replies, answers...); err == nil && len(answers) != len(some) {
+			if err != nil {
+				return err
+			}
+			if len(answers) != len(some) {
 				return UnexpectedReply(answers)
 			}
-			return err
+			replies = append(replies, answers...)
+			return nil
 		})
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return nil, r.wrapError(err)
 		}
 	}

@@ -12,20 +12,25 @@ func (r *Reader) readByPipeline(ctx context.Context, keys []string) (values []ro
 	replies := make([]any, len(keys))
 	if r.isOneValue() {
 		name, args := r.readCommand()
-		if replies, err = r.Redis.tryEach(ctx, name, keys, func(int) []string { return args }); err != nil {
+		replies, err = r.Redis.tryEach(ctx, name, keys, func(int) []string { return args })
+		if err != nil {
 			return nil, false, err
 		}
 	}
 	values = make([]rows.Value, len(keys))
 	var unread []string
 	for i, reply := range replies {
-		if values[i] = r.parseCommandReply(reply); !values[i].Exists() {
+		values[i] = r.parseCommandReply(reply)
+		if !values[i].Exists() {
 			unread = append(unread, keys[i])
 		}
 	}
 	args := r.scriptArgs(1, maxScriptElements)
 	replies, err = r.Redis.EvalEach(ctx, readScript, unread, func(int) []string { return args })
-	for i := 0; err == nil && i < len(values); i++ {
+	if err != nil {
+		return nil, false, err
+	}
+	for i := range values {
 		if values[i].Exists() {
 			continue
 		}
@@ -37,7 +42,8 @@ func (r *Reader) readByPipeline(ctx context.Context, keys []string) (values []ro
 		if isLarge {
 			return values[:i], true, nil
 		}
-		values[i], replies = value[0], replies[1:]
+		values[i] = value[0]
+		replies = replies[1:]
 	}
-	return values, false, err
+	return values, false, nil
 }

@@ -26,11 +26,11 @@ var luaFiles embed.FS
 
 func loadScript(name string) *script.Script { return script.New(script.Text(luaFiles, name)) }
 
-// Redis answers no other client while a script runs, so these limit one request.
+// Limits for a single request. Redis serves no other client while a script runs.
 const (
 	MaxKeys        = 500
-	MaxBulkKeys    = 1000      // of a pipeline, and of the scripts that all changes pass: their round trips set the flush's speed
-	maxLongScripts = 300       // in a pipeline, if they take or read pages or wait for replicas; Redis may run all without a break
+	MaxBulkKeys    = 1000      // for pipelines and hot-path scripts, whose round trips determine throughput
+	maxLongScripts = 300       // per pipeline of scripts that consume, read pages or wait for replicas; Redis may run them back to back
 	MaxItems       = 2500      // fields, members or elements, which cost less than keys
 	maxArgs        = 2000      // an even number, which keeps scores with their members
 	MaxScriptBytes = 128 << 10 // the last value may exceed it
@@ -64,7 +64,7 @@ type Redis struct {
 	replicas atomic.Pointer[replication.Replicas]
 	cantWait atomic.Pointer[error] // why the last EvalReplicated could not wait for replicas
 
-	halfMoved atomic.Pointer[halfMoved]
+	importers atomic.Pointer[importerCache]
 
 	tagsOnce   sync.Once
 	tagNumbers []int32 // by slot, see KeyInSlot
@@ -78,7 +78,7 @@ const (
 
 // NewRedis returns the Redis of a job. It sends nothing.
 func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
-	prefix := job.Prefix // of keys that are spread as those of the job are
+	prefix := job.Prefix // for sample keys, which must be distributed like the job's keys
 	if job.OutsideKey == "" {
 		prefix = job.OwnKey + ":"
 	} else if core.HashTag(prefix) != "" {
@@ -107,8 +107,8 @@ func (r *Redis) Eval(ctx context.Context, s *script.Script, keys []string, args 
 // replicatedTimeout is the timeout of a request together with the wait for replicas.
 const replicatedTimeout = 3 * RequestTimeout
 
-// EvalReplicated is EvalAll, and also waits until every replica that could take over has the writes. For that, it may run
-// touch with the first key of a call and no arguments. That script has to write each time, and must change nothing.
+// EvalReplicated is like EvalAll, but also waits until the writes reach every replica that could be promoted. To do so, it
+// may run touch with a call's first key and no arguments. touch must always perform a write that leaves the data unchanged.
 func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, calls []Call) ([]any, error) {
 	replicas := r.replicas.Load()
 	if len(calls) <= 1 || !r.canWaitForPipelines(ctx) {
@@ -116,7 +116,7 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 			ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 			defer cancel()
 			reply, err := replicas.Run(ctx, s, c.Keys, c.Args)
-			return reply, r.noteWait(err)
+			return reply, r.handleWaitError(err)
 		})
 	}
 	var replies []any
@@ -131,7 +131,7 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 	defer cancel()
 	replies, err := replicas.AwaitAll(ctx, touch, keys, replies)
-	return replies, r.noteWait(err)
+	return replies, r.handleWaitError(err)
 }
 
 func (r *Redis) canWaitForPipelines(ctx context.Context) bool {
@@ -140,34 +140,39 @@ func (r *Redis) canWaitForPipelines(ctx context.Context) bool {
 	return r.replicas.Load().CanTellServersApart(ctx, r.job.OwnKey)
 }
 
-// noteWait returns the error of a wait for replicas, unless it only says that the worker can't wait.
-func (r *Redis) noteWait(err error) error {
-	switch {
-	case err == nil:
+// handleWaitError returns the error from waiting for replicas. If waiting is merely unavailable, it warns instead.
+func (r *Redis) handleWaitError(err error) error {
+	if err == nil {
 		r.cantWait.Store(nil)
-	case !errors.Is(err, replication.ErrCantWait):
+		return nil
+	}
+	if !errors.Is(err, replication.ErrCantWait) {
 		return r.wrapError(err)
-	case r.cantWait.Swap(&err) == nil:
+	}
+	if previous := r.cantWait.Swap(&err); previous == nil {
 		r.job.Log.Warn("a failover can bring back entries that are written; then the job halts", "error", err)
 	}
 	return nil
 }
 
-// MissingWaitRight returns the right that the last EvalReplicated lacked to wait for replicas, or nil.
+// MissingWaitRight returns the permission error that kept the last EvalReplicated from waiting for replicas, or nil.
 func (r *Redis) MissingWaitRight() error {
-	if err := r.cantWait.Load(); err != nil && errors.Is(*err, replication.ErrNoWaitRight) {
-		return *err
+	if reason := r.cantWait.Load(); reason != nil && errors.Is(*reason, replication.ErrNoWaitRight) {
+		return *reason
 	}
 	return nil
 }
 
 var infoScript = loadScript("info")
 
-// ReadInfo returns sections of INFO from the server that has a key, or "" if it does not tell a script.
+// ReadInfo returns INFO sections from the server that owns key, or "" if scripts can't run INFO there.
 func (r *Redis) ReadInfo(ctx context.Context, key string, sections ...string) (string, error) {
 	reply, err := r.Eval(ctx, infoScript, []string{key}, sections...)
+	if err != nil {
+		return "", err
+	}
 	info, _ := reply.(string)
-	return info, err
+	return info, nil
 }
 
 // AskEviction asks for the eviction policy without a script. The policy is "" if that fails.
@@ -181,20 +186,26 @@ func (r *Redis) AskEviction(ctx context.Context) flushstate.Eviction {
 // EvalList runs a script that returns a list of n values.
 func (r *Redis) EvalList(ctx context.Context, s *script.Script, n int, keys []string, args ...string) ([]any, error) {
 	list, err := r.evalUpTo(ctx, s, n, keys, args...)
-	if err == nil && len(list) != n {
+	if err != nil {
+		return nil, err
+	}
+	if len(list) != n {
 		return nil, UnexpectedReply(list)
 	}
-	return list, err
+	return list, nil
 }
 
 // evalUpTo runs a script that returns a list of 1 to n values.
 func (r *Redis) evalUpTo(ctx context.Context, s *script.Script, n int, keys []string, args ...string) ([]any, error) {
 	reply, err := r.Eval(ctx, s, keys, args...)
+	if err != nil {
+		return nil, err
+	}
 	list, _ := reply.([]any)
-	if err == nil && (len(list) == 0 || len(list) > n) {
+	if len(list) == 0 || len(list) > n {
 		return nil, UnexpectedReply(reply)
 	}
-	return list, err
+	return list, nil
 }
 
 func (r *Redis) runScript(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
@@ -208,16 +219,16 @@ func (r *Redis) runScript(ctx context.Context, s *script.Script, keys []string, 
 }
 
 func (r *Redis) wrapError(err error) error {
-	return &RequestError{r.job.Name, err}
+	return &RequestError{job: r.job.Name, err: err}
 }
 
-// A RequestError says that a request of a job to Redis has failed.
+// A RequestError wraps the error from a failed Redis request.
 type RequestError struct {
 	job string
 	err error
 }
 
-// Error keeps the words ": Redis: ", by which released versions know the source of a worker's trouble.
+// Error must include ": Redis: ", which earlier releases match to attribute a worker's error to Redis.
 func (e *RequestError) Error() string { return fmt.Sprintf("flush: job %q: Redis: %v", e.job, e.err) }
 
 func (e *RequestError) Unwrap() error { return e.err }
@@ -260,45 +271,50 @@ func (r *Redis) detectLayout(ctx context.Context) error {
 
 var slotsScript = loadScript("slots")
 
-// probeSlots asks Redis for keys of two slots at once.
+// probeSlots detects a cluster by using keys from two slots in one request.
 func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 	if r.job.OutsideKey == "" && !r.hasOneAddress() {
 		return layoutCluster, nil
 	}
-	// The user may lack the right to a key that was made up, so there are two candidates.
+	// The Redis user may lack permission for a made-up key, so there are two candidates.
 	for _, key := range []string{r.job.OutsideKey, r.job.Prefix + "flush"} {
 		if key == "" {
 			continue
 		}
-		switch _, err = r.runScript(ctx, slotsScript, []string{r.job.OwnKey, key}); {
-		case err == nil:
+		_, err := r.runScript(ctx, slotsScript, []string{r.job.OwnKey, key})
+		if err == nil {
 			return layoutSingle, r.refuseShards(ctx)
-		case IsCrossSlot(err):
+		}
+		if IsCrossSlot(err) {
 			_, err := r.clusterConn()
 			return layoutCluster, err
-		case !r.hasOneAddress() || !script.Denied(err.Error()):
+		}
+		tryNextKey := r.hasOneAddress() && script.Denied(err.Error())
+		if !tryNextKey {
 			return layoutUnknown, err
 		}
 	}
 	return layoutSingle, nil // as the client says; if it is wrong, reads fail with CROSSSLOT
 }
 
-// CheckShards returns the refusal of refuseShards before the job has data keys to read: its marks may be on other
-// servers. It leaves other errors to the requests that follow.
+// CheckShards rejects a sharded setup even before the job has data keys to read, because its marks may be on other
+// servers. It ignores other errors, which later requests will report.
 func (r *Redis) CheckShards(ctx context.Context) error {
-	if err := r.detectLayout(ctx); r.survey.Known() == script.OnSeveralServers {
+	err := r.detectLayout(ctx)
+	if r.survey.Known() == script.OnSeveralServers {
 		return err
 	}
 	return nil
 }
 
 // refuseShards returns an error if a proxy or a ring spreads the keys of the job over several servers. Scripts
-// would take the keys of the other servers for deleted.
+// would treat keys on the other servers as deleted.
 func (r *Redis) refuseShards(ctx context.Context) error {
-	switch spread, err := r.survey.Find(ctx); {
-	case err != nil:
+	spread, err := r.survey.Find(ctx)
+	if err != nil {
 		return r.wrapError(err)
-	case spread == script.OnSeveralServers:
+	}
+	if spread == script.OnSeveralServers {
 		return fmt.Errorf("%w, or on shards: a proxy or a ring spreads the keys of the job %q over several servers. Connect to one server, "+
 			"or give all keys the hash tag {%s} and let the proxy go by hash tags", ErrCluster, r.job.Name, core.HashTag(r.job.OwnKey))
 	}
@@ -329,7 +345,7 @@ func (r *Redis) clusterConn() (clusterConn, error) {
 	return conn, nil
 }
 
-// IsRefusal reports whether Redis has refused a request in a way that waiting can't mend.
+// IsRefusal reports whether err is a Redis error reply that retrying won't fix.
 func IsRefusal(err error) bool {
 	var reply *lockkeeper.ReplyError
 	return errors.As(err, &reply) && !reply.Transient()

@@ -22,7 +22,7 @@ const (
 	RefillAll     RefillMode = "replace"
 )
 
-// A Refilled is what Redis had in the place of an item.
+// A Refilled is the state of an item in Redis before the refill.
 type Refilled struct {
 	Type string    // of the key; "" if nothing of the item was there
 	Item rows.Item // the item, with the values that Redis had where it had any
@@ -36,46 +36,76 @@ func (r *Restorer) Refill(ctx context.Context, items []*rows.Item, mode RefillMo
 	if err := r.Redis.detectLayout(ctx); err != nil {
 		return nil, err
 	}
-	found, bySlot := make([]Refilled, len(items)), make(map[int][]*Refilled)
+	found := make([]Refilled, len(items))
+	bySlot := make(map[int][]*Refilled)
 	for i, it := range items {
 		found[i].Item = *it
 		found[i].Item.Fields = slices.Clone(it.Fields)
 		slot := r.Redis.SlotOf(it.Key)
 		bySlot[slot] = append(bySlot[slot], &found[i])
 	}
-	_, err := AskEach(slices.Collect(maps.Values(bySlot)), func(inSlot []*Refilled) (_ struct{}, err error) {
-		for len(inSlot) > 0 && err == nil {
-			inSlot, err = r.refillFirst(ctx, inSlot, mode)
-		}
-		return struct{}{}, err
+	_, err := AskEach(slices.Collect(maps.Values(bySlot)), func(inSlot []*Refilled) (struct{}, error) {
+		return struct{}{}, r.refillSlot(ctx, inSlot, mode)
 	})
 	return found, err
 }
 
-// refillFirst handles as many of the first items as fit into one request, and returns the others.
-func (r *Restorer) refillFirst(ctx context.Context, list []*Refilled, mode RefillMode) (rest []*Refilled, err error) {
-	args := []string{r.Mapper.Type, strconv.FormatInt(r.TTL.Milliseconds(), 10), string(mode)}
-	var keys []string
-	var answers [][2]*string // where the type and the value of each reply go
-	for bytes := 0; len(list) > 0 && len(keys) < maxRefilled && bytes < MaxScriptBytes; list = list[1:] {
-		it := &list[0].Item
-		add := func(name string, value *string) {
-			keys, args, answers = append(keys, it.Key), append(args, name, *value), append(answers, [2]*string{&list[0].Type, value})
-			bytes += len(name) + len(*value)
+// refillSlot refills items that share a slot, in as many requests as needed.
+func (r *Restorer) refillSlot(ctx context.Context, items []*Refilled, mode RefillMode) error {
+	for len(items) > 0 {
+		request := refillRequest{args: []string{r.Mapper.Type, strconv.FormatInt(r.TTL.Milliseconds(), 10), string(mode)}}
+		for len(items) > 0 && !request.isFull() {
+			request.addItem(items[0])
+			items = items[1:]
 		}
-		if it.Kind != rows.Hash {
-			add(it.Name, &it.Value)
+		replies, err := r.Redis.EvalList(ctx, refillScript, len(request.keys), request.keys, request.args...)
+		if err != nil {
+			return err
 		}
-		for pair := range slices.Chunk(it.Fields, 2) {
-			add(pair[0], &pair[1])
+		for i, reply := range replies {
+			request.targets[i].store(script.Texts(reply))
 		}
 	}
-	replies, err := r.Redis.EvalList(ctx, refillScript, len(keys), keys, args...)
-	for i, reply := range replies {
-		texts := script.Texts(reply)
-		for n := range min(len(texts), 2) {
-			*answers[i][n] = texts[n]
-		}
+	return nil
+}
+
+// A refillRequest is one call of refill.lua. It has one key and one target per value.
+type refillRequest struct {
+	keys    []string
+	args    []string
+	targets []refillTarget
+	bytes   int
+}
+
+func (r *refillRequest) isFull() bool {
+	return len(r.keys) >= maxRefilled || r.bytes >= MaxScriptBytes
+}
+
+func (r *refillRequest) addItem(result *Refilled) {
+	item := &result.Item
+	if item.Kind != rows.Hash {
+		r.addValue(result, item.Name, &item.Value)
 	}
-	return list, err
+	for pair := range slices.Chunk(item.Fields, 2) {
+		r.addValue(result, pair[0], &pair[1])
+	}
+}
+
+func (r *refillRequest) addValue(result *Refilled, name string, value *string) {
+	r.keys = append(r.keys, result.Item.Key)
+	r.args = append(r.args, name, *value)
+	r.targets = append(r.targets, refillTarget{keyType: &result.Type, value: value})
+	r.bytes += len(name) + len(*value)
+}
+
+// A refillTarget points to the parts of a Refilled that receive one reply.
+type refillTarget struct{ keyType, value *string }
+
+func (t refillTarget) store(reply []string) {
+	if len(reply) > 0 {
+		*t.keyType = reply[0]
+	}
+	if len(reply) > 1 {
+		*t.value = reply[1]
+	}
 }

@@ -25,8 +25,8 @@ type Restorer struct {
 	Mapper *rows.Mapper
 	TTL    time.Duration // 0 sets none
 
-	// DeleteRecords are the job's keys versions and deleted. With them, a key that the application has just
-	// deleted is not created again, unless it is remote.
+	// DeleteRecords names the job's "versions" and "deleted" keys. They prevent a local key that the application has just
+	// deleted from being recreated.
 	DeleteRecords []string
 }
 
@@ -53,7 +53,7 @@ func (r *Restorer) NewKey(name string, v *rows.Value) Key {
 			slices.Reverse(pair)
 		}
 	}
-	return Key{name, args}
+	return Key{name: name, args: args}
 }
 
 // Restore creates the keys that do not exist, and with replace also replaces the others. It reports for each
@@ -62,11 +62,20 @@ func (r *Restorer) Restore(ctx context.Context, keys []Key, replace bool) ([]boo
 	if err := r.Redis.detectLayout(ctx); err != nil {
 		return nil, err
 	}
-	restore := func(keys []Key) ([]bool, error) { return r.restoreInSlot(ctx, keys, replace) }
-	return askBySlot(r.Redis, keys, func(key Key) string { return key.name }, restore, func(remote []Key) ([]bool, error) {
-		written, err := AskEach(remote, func(key Key) ([]bool, error) { return restore([]Key{key}) })
-		return slices.Concat(written...), err
+	restoreLocal := func(local []Key) ([]bool, error) { return r.restoreInSlot(ctx, local, replace) }
+	restoreRemote := func(remote []Key) ([]bool, error) { return r.restoreEach(ctx, remote, replace) }
+	return askBySlot(r.Redis, keys, func(key Key) string { return key.name }, restoreLocal, restoreRemote)
+}
+
+// restoreEach restores keys separately, so they may be in different slots.
+func (r *Restorer) restoreEach(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
+	written, err := AskEach(keys, func(key Key) ([]bool, error) {
+		return r.restoreInSlot(ctx, []Key{key}, replace)
 	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(written...), nil
 }
 
 func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
@@ -88,7 +97,10 @@ func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) 
 
 // isLarge reports whether a key has too many elements for one request.
 func (r *Restorer) isLarge(key Key) bool {
-	return (r.Mapper.Type != rows.Hash || r.Mapper.IsWhole) && fittingArgs(key.args) < len(key.args)
+	if r.Mapper.Type == rows.Hash && !r.Mapper.IsWhole {
+		return false
+	}
+	return fittingArgs(key.args) < len(key.args)
 }
 
 // fittingArgs returns how many of the first arguments go into one request. It never splits a pair.
@@ -109,9 +121,11 @@ func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys
 	if replace {
 		mode = "replace"
 	} else if !r.Redis.isRemote(keys[0]) {
-		mode, keys = "guard", slices.Concat(keys, r.DeleteRecords)
+		mode = "guard"
+		keys = slices.Concat(keys, r.DeleteRecords)
 	}
-	return r.Redis.Eval(ctx, s, keys, append([]string{createCommands[r.Mapper.Type], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}, args...)...)
+	head := []string{createCommands[r.Mapper.Type], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}
+	return r.Redis.Eval(ctx, s, keys, append(head, args...)...)
 }
 
 // restoreSmall restores as many of the first keys as fit into one request.
@@ -123,37 +137,48 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 	var names []string
 	bytes := 0
 	for _, key := range keys[:min(len(keys), MaxKeys)] {
-		if names != nil && (len(args)+len(key.args) > maxArgs || bytes > MaxScriptBytes || r.isLarge(key)) { // the first key always fits
+		isFull := len(args)+len(key.args) > maxArgs || bytes > MaxScriptBytes
+		if len(names) > 0 && (isFull || r.isLarge(key)) { // the first key is always included
 			break
 		}
 		names = append(names, key.name)
-		args = append(append(args, strconv.Itoa(len(key.args))), key.args...)
+		args = append(args, strconv.Itoa(len(key.args)))
+		args = append(args, key.args...)
 		for _, arg := range key.args {
 			bytes += len(arg)
 		}
 	}
 	reply, err := r.run(ctx, restoreScript, replace, names, args)
-	written, ok := script.Bools(reply, len(names))
-	if err == nil && !ok {
-		err = UnexpectedReply(reply)
+	if err != nil {
+		return nil, err
 	}
-	return written, err
+	written, ok := script.Bools(reply, len(names))
+	if !ok {
+		return nil, UnexpectedReply(reply)
+	}
+	return written, nil
 }
 
 // restoreLarge builds the first key under another name, and then renames it.
 func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	key := keys[0]
 	names := []string{key.name, r.Redis.KeyInSlot(script.Slot(key.name), "lk-load:"+rand.Text())}
-	for step, rest := "first", key.args; len(rest) > 0; step = "next" {
+	step := "first"
+	rest := key.args
+	for len(rest) > 0 {
 		n := fittingArgs(rest)
 		if n == len(rest) {
 			step = "last"
 		}
 		reply, err := r.run(ctx, stageScript, replace, names, append([]string{step}, rest[:n]...))
-		if err != nil || script.Number(reply) == 0 {
-			return []bool{false}, err
+		if err != nil {
+			return nil, err
+		}
+		if script.Number(reply) == 0 {
+			return []bool{false}, nil
 		}
 		rest = rest[n:]
+		step = "next"
 	}
 	return []bool{true}, nil
 }

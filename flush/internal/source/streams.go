@@ -21,8 +21,8 @@ type Cursors struct {
 	Read func(ctx context.Context, stream string) (string, error) // for a remote stream, whose script can't use Hash
 }
 
-// ReadTail reads as many entries of a stream after an ID as one request can; "" begins with the first entry. It
-// returns nil if the key is no stream.
+// ReadTail reads one request's worth of stream entries after an ID, or from the start if after is "". It returns nil if
+// the key is not a stream.
 func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, error) {
 	streams, err := r.readEntries(ctx, key, []string{key}, MaxEntries, MaxScriptBytes, after)
 	if err != nil {
@@ -31,24 +31,30 @@ func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, er
 	return streams[0].Tail, nil
 }
 
-// readTails reads the entries after the cursors of streams: as many as one request can, and of the last stream as
-// many as fit into maxBytes.
+// readTails reads one request's worth of entries after the streams' cursors, then continues with the last stream that it
+// reached, up to maxBytes.
 func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, maxBytes int) ([]rows.Value, error) {
-	hash, after := cursors.Hash, []string(nil)
-	if r.isRemote(keys[0]) { // a remote key comes alone
+	hash := cursors.Hash
+	var after []string
+	if r.isRemote(keys[0]) { // remote keys are passed one at a time
 		cursor, err := cursors.Read(ctx, keys[0])
 		if err != nil {
 			return nil, err
 		}
-		hash, after = keys[0], []string{cursor}
+		hash = keys[0]
+		after = []string{cursor}
 	}
 	streams, err := r.readEntries(ctx, hash, keys, MaxEntries, maxBytes, after...)
 	if err != nil {
 		return nil, err
 	}
 	last := len(streams) - 1
-	tail, left := streams[last].Tail, maxBytes-rows.Size(streams...)
-	for tail != nil && tail.HasMore && len(tail.Entries) < MaxEntries && left > 0 {
+	tail := streams[last].Tail
+	if tail == nil {
+		return streams, nil
+	}
+	left := maxBytes - rows.Size(streams...)
+	for tail.HasMore && len(tail.Entries) < MaxEntries && left > 0 {
 		next, err := r.readEntries(ctx, hash, keys[last:last+1], MaxEntries-len(tail.Entries), left, tail.LastID())
 		if err != nil {
 			return nil, err
@@ -56,7 +62,8 @@ func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, m
 		if next[0].Tail == nil { // the key is gone or has another type: the next batch finds that
 			break
 		}
-		tail.Entries, tail.HasMore = append(tail.Entries, next[0].Tail.Entries...), next[0].Tail.HasMore
+		tail.Entries = append(tail.Entries, next[0].Tail.Entries...)
+		tail.HasMore = next[0].Tail.HasMore
 		left -= rows.Size(next...)
 	}
 	return streams, nil
@@ -67,6 +74,9 @@ func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, m
 func (r *Redis) readEntries(ctx context.Context, cursors string, keys []string, count, maxBytes int, after ...string) ([]rows.Value, error) {
 	args := append([]string{strconv.Itoa(count), strconv.Itoa(min(maxBytes, MaxScriptBytes))}, after...)
 	replies, err := r.evalUpTo(ctx, entriesScript, len(keys), append([]string{cursors}, keys...), args...)
+	if err != nil {
+		return nil, err
+	}
 	streams := make([]rows.Value, len(replies))
 	for i, reply := range replies {
 		list, isStream := reply.([]any)
@@ -86,5 +96,5 @@ func (r *Redis) readEntries(ctx context.Context, cursors string, keys []string, 
 		tail.HasMore = script.Number(list[1]) != 0 && len(tail.Entries) > 0
 		streams[i] = rows.Value{Type: rows.Stream, Tail: tail}
 	}
-	return streams, err
+	return streams, nil
 }

@@ -28,14 +28,20 @@ const (
 // maxWalkBytes limits the keys that a walk has found and not yet passed to its function.
 const maxWalkBytes = 2 << 20
 
-// A walker sorts the keys that a walk finds by their patterns.
+// SkipKey is what Walk's indexOf returns for a key that should not be visited.
+const SkipKey = -1
+
+// unknownProgress is the progress that Walk reports on a cluster.
+const unknownProgress = -1
+
+// A walker buffers the keys that a walk finds, grouped by pattern.
 type walker struct {
 	indexOf func(key string) int
-	visit   func(index int, keys []string, share float64) error
+	visit   func(index int, keys []string, progress float64) error
 
-	found [][]string // by index
-	bytes int        // of the keys in found
-	share float64
+	found    [][]string // by index
+	bytes    int        // of the keys in found
+	progress float64
 }
 
 // WalkRetryDelay returns how long to sleep before an incomplete walk is repeated for a caller that is waiting.
@@ -50,16 +56,17 @@ const (
 	WarnAtWalk     = 3
 )
 
-// errDisturbed says that a walk may have missed keys.
-var errDisturbed = errors.New("keys have moved between servers during a scan")
+// errIncompleteWalk says that a walk may have missed keys.
+var errIncompleteWalk = errors.New("keys have moved between servers during a scan")
 
-// Walk goes through all keys, and calls visit with up to MaxKeys keys of one pattern at a time. indexOf returns
-// the index of the pattern that gets a key, or -1. share estimates how much is done, from 0 to 1; it is negative on
-// a cluster. Walk may pass a key twice. It misses no key that exists during the whole walk: if a slot moves or another
-// server takes over, it calls restart, which may be nil, and begins again, until a walk is undisturbed or ctx ends.
-// An error from restart ends the walk, after visit has received every key found so far.
+// Walk scans the keyspace and calls visit with up to MaxKeys keys of one pattern at a time. indexOf returns the index of a
+// key's pattern, or SkipKey. progress is an estimate from 0 to 1, or negative on a cluster.
+//
+// Every key that exists throughout the walk is visited at least once. After a slot migration or a failover, Walk calls
+// restart, which may be nil, and starts over, until one scan completes undisturbed or ctx is canceled. An error from
+// restart ends the walk, after visit has received every key found so far.
 func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func(key string) int,
-	visit func(index int, keys []string, share float64) error, restart func() error,
+	visit func(index int, keys []string, progress float64) error, restart func() error,
 ) error {
 	if err := r.detectLayout(ctx); err != nil {
 		return err
@@ -68,12 +75,15 @@ func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func
 	for attempt := 1; ; attempt++ {
 		began := time.Now()
 		err := r.walkOnce(ctx, patterns, w)
-		if err != nil && !errors.Is(err, errDisturbed) {
+		if err != nil && !errors.Is(err, errIncompleteWalk) {
 			return err
 		}
 		isComplete := err == nil
-		if err := w.visitAll(); err != nil || isComplete {
+		if err := w.visitAll(); err != nil {
 			return err
+		}
+		if isComplete {
+			return nil
 		}
 		if restart != nil {
 			if err := restart(); err != nil {
@@ -84,12 +94,12 @@ func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func
 			r.job.Log.Warn(KeysKeepMoving)
 		}
 		if err := backoff.Sleep(ctx, WalkRetryDelay(time.Since(began)), nil); err != nil {
-			return r.wrapError(fmt.Errorf("%w: %w", errDisturbed, err))
+			return r.wrapError(fmt.Errorf("%w: %w", errIncompleteWalk, err))
 		}
 	}
 }
 
-// walkOnce scans each server once. It returns errDisturbed if that may not have been enough.
+// walkOnce scans each server once. It returns errIncompleteWalk if that may not have been enough.
 func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
 	if r.layout.Load() != layoutCluster {
 		return r.scanServer(ctx, nil, patterns, w)
@@ -101,9 +111,9 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 	before := read(ctx)
 	check := func() error {
 		if !before.isUnchanged(read(ctx)) {
-			return errDisturbed
+			return errIncompleteWalk
 		}
-		return ctx.Err() // both fingerprints may be empty for that reason
+		return ctx.Err() // after cancellation, the fingerprints may match only because both are empty
 	}
 	if err := r.scanCluster(ctx, globOf(patterns), w); err != nil {
 		return err
@@ -112,8 +122,11 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 		return err
 	}
 	importers, err := r.findImporters(ctx, before)
-	if err != nil || importers == nil {
+	if err != nil {
 		return err
+	}
+	if len(importers) == 0 {
+		return nil
 	}
 	for _, key := range importers {
 		if err := r.scanServer(ctx, []string{key}, patterns, w); err != nil {
@@ -127,20 +140,20 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 func globOf(patterns []*rows.Pattern) string {
 	literals := patterns[0].Literals
 	if len(patterns) > 1 {
-		literals = []string{commonStart(patterns, beginningOf), ""}
+		literals = []string{commonPrefix(patterns, leadingLiteral), ""}
 		if literals[0] == "" {
-			literals = []string{"", commonStart(patterns, firstTextOf), ""}
+			literals = []string{"", commonPrefix(patterns, firstNonEmptyLiteral), ""}
 		}
 	}
 	return strings.Join(lists.Map(literals, script.EscapeGlob), "*")
 }
 
-func beginningOf(p *rows.Pattern) string { return p.Literals[0] }
+func leadingLiteral(p *rows.Pattern) string { return p.Literals[0] }
 
-func firstTextOf(p *rows.Pattern) string { return cmp.Or(p.Literals...) }
+func firstNonEmptyLiteral(p *rows.Pattern) string { return cmp.Or(p.Literals...) }
 
-// commonStart returns what a text of each pattern begins with.
-func commonStart(patterns []*rows.Pattern, textOf func(*rows.Pattern) string) string {
+// commonPrefix returns the longest common prefix of textOf over all patterns.
+func commonPrefix(patterns []*rows.Pattern, textOf func(*rows.Pattern) string) string {
 	start := textOf(patterns[0])
 	for _, p := range patterns[1:] {
 		for !strings.HasPrefix(textOf(p), start) {
@@ -150,24 +163,30 @@ func commonStart(patterns []*rows.Pattern, textOf func(*rows.Pattern) string) st
 	return start
 }
 
-// stepArgs returns the arguments of walk.lua after the cursor. SCAN compares only the beginning of a key: the time for
-// the rest would grow with the length of keys that the script does not see, and so can't count.
+// stepArgs returns the arguments of walk.lua after the cursor. SCAN matches only a key prefix. The cost of a full glob
+// would grow with the length of keys that the script never sees, and so can't account for.
 func stepArgs(patterns []*rows.Pattern) []string {
-	start := commonStart(patterns, beginningOf)
+	start := commonPrefix(patterns, leadingLiteral)
 	args := []string{script.EscapeGlob(start) + "*", strconv.Itoa(walkSlots), strconv.Itoa(walkStepBytes)}
 	var pairs [][]string
 	for _, p := range patterns {
-		longest := slices.MaxFunc(append([]string{""}, p.Literals[1:]...), func(a, b string) int { return cmp.Compare(len(a), len(b)) })
+		longest := ""
+		for _, literal := range p.Literals[1:] {
+			if len(literal) > len(longest) {
+				longest = literal
+			}
+		}
 		if p.Literals[0] == start && longest == "" { // all keys that match the glob are wanted
 			return args
 		}
 		pairs = append(pairs, []string{p.Literals[0], longest})
 	}
 	slices.SortFunc(pairs, slices.Compare)
-	return append(args, slices.Concat(slices.CompactFunc(pairs, slices.Equal)...)...)
+	pairs = slices.CompactFunc(pairs, slices.Equal)
+	return append(args, slices.Concat(pairs...)...)
 }
 
-// addKey notes a key, and passes on the keys of its pattern if there are enough.
+// addKey buffers a key, and visits the buffered keys once a limit is reached.
 func (w *walker) addKey(key string) error {
 	i := w.indexOf(key)
 	if i < 0 {
@@ -186,8 +205,9 @@ func (w *walker) addKey(key string) error {
 
 func (w *walker) visitPattern(i int) error {
 	keys := w.found[i]
-	w.found[i], w.bytes = nil, w.bytes-rows.TextSize(keys...)
-	return w.visit(i, keys, w.share)
+	w.found[i] = nil
+	w.bytes -= rows.TextSize(keys...)
+	return w.visit(i, keys, w.progress)
 }
 
 func (w *walker) visitAll() error {
@@ -201,31 +221,38 @@ func (w *walker) visitAll() error {
 	return nil
 }
 
-// scanServer goes through the keys of the only server, or of the node to which a key leads.
-func (r *Redis) scanServer(ctx context.Context, key []string, patterns []*rows.Pattern, w *walker) error {
+// The layout of the reply of walk.lua.
+const (
+	walkCursor = iota
+	walkTotalKeys
+	walkKeys
+	walkRunID
+	walkScannedSlots
+	walkReplyLength
+)
+
+// scanServer scans the cluster node that routingKeys lead to, or the only server if routingKeys is nil.
+func (r *Redis) scanServer(ctx context.Context, routingKeys []string, patterns []*rows.Pattern, w *walker) error {
 	var runID string
 	var slots int64
 	step := stepArgs(patterns)
-	for cursor := "0"; ; {
-		v, err := r.EvalList(ctx, walkScript, 5, key, append([]string{cursor}, step...)...)
+	cursor := "0"
+	for {
+		reply, err := r.EvalList(ctx, walkScript, walkReplyLength, routingKeys, append([]string{cursor}, step...)...)
 		if err != nil {
 			return err
 		}
-		server, _ := v[3].(string)
+		server, _ := reply[walkRunID].(string)
 		if cursor != "0" && server != runID {
-			return errDisturbed
+			return errIncompleteWalk
 		}
 		runID = server
-		cursor, _ = v[0].(string)
-		slots += script.Number(v[4])
-		switch {
-		case key != nil:
-		case cursor == "0":
-			w.share = 1
-		default:
-			w.share = min(1, float64(slots)/float64(tableSize(script.Number(v[1]))))
+		cursor, _ = reply[walkCursor].(string)
+		slots += script.Number(reply[walkScannedSlots])
+		if routingKeys == nil {
+			w.progress = estimateProgress(cursor, slots, script.Number(reply[walkTotalKeys]))
 		}
-		for _, key := range script.Texts(v[2]) {
+		for _, key := range script.Texts(reply[walkKeys]) {
 			if err := w.addKey(key); err != nil {
 				return err
 			}
@@ -236,13 +263,13 @@ func (r *Redis) scanServer(ctx context.Context, key []string, patterns []*rows.P
 	}
 }
 
-// scanCluster goes through the keys of all primaries. It can't tell how much is left.
+// scanCluster scans all primaries.
 func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
 	conn, err := r.clusterConn()
 	if err != nil {
 		return err
 	}
-	w.share = -1
+	w.progress = unknownProgress
 	for key, err := range script.Scan(ctx, conn, glob) {
 		if err != nil {
 			return r.wrapError(err)
@@ -254,7 +281,15 @@ func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
 	return nil
 }
 
-// tableSize returns how many slots the server's hash table has at least: the next power of two.
+// estimateProgress returns the fraction of the server's hash table that has been scanned.
+func estimateProgress(cursor string, scannedSlots, totalKeys int64) float64 {
+	if cursor == "0" {
+		return 1
+	}
+	return min(1, float64(scannedSlots)/float64(tableSize(totalKeys)))
+}
+
+// tableSize returns the minimum size of the server's hash table: the next power of two.
 func tableSize(keys int64) int64 {
 	return int64(1) << bits.Len64(uint64(max(0, keys-1)))
 }
