@@ -11,10 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// On a cluster, one primary can lose its data while the others keep theirs. To notice that, a job writes a small canary
-// key into each slot: first as unconfirmed, and as kept once all exist. A missing one halts the job, unless Redis has only
-// evicted it. The control hash (Control) is the Redis hash named control, which has the state of the job. A parameter
-// named seen is that hash as the caller has last read it.
+// On a cluster, one primary can lose its data while the others keep theirs. To detect that, a job writes a small canary
+// key to every slot: first as unconfirmed, then as kept once all of them exist. A missing canary key counts as data loss,
+// unless Redis merely evicted it.
 //
 // Each confirmation of all keys stores a new random token in fieldCanaries. Accepting a loss clears the token, but leaves
 // the keys.
@@ -33,18 +32,18 @@ const (
 type Canaries []string
 
 // HasMissing reports whether a slot has lost its data since its canary key was last written.
-func (w Canaries) HasMissing() bool { return slices.Contains(w, canaryMissing) }
+func (c Canaries) HasMissing() bool { return slices.Contains(c, canaryMissing) }
 
 // IsKept reports whether the slot of a key is known to have lost nothing.
-func (w Canaries) IsKept(key string) bool { return len(w) > 0 && isIntact(w[script.Slot(key)]) }
+func (c Canaries) IsKept(key string) bool { return len(c) > 0 && isIntact(c[script.Slot(key)]) }
 
 func isIntact(canary string) bool { return canary == canaryKept || canary == canaryEvicted }
 
 // SpreadStep is a stride through the 16,384 slots. It is 0.618 of them, the golden ratio, so a few steps reach each
-// primary. It is odd, so in the end the steps reach each slot.
+// primary. It is odd, so the steps eventually visit every slot.
 const SpreadStep = 10125
 
-// SpreadSlots returns the n slots that follow after one, in steps of SpreadStep.
+// SpreadSlots returns the next n slots after the given one, in steps of SpreadStep.
 func SpreadSlots(after uint16, n int) []uint16 {
 	slots := make([]uint16, n)
 	for i := range slots {
@@ -54,7 +53,7 @@ func SpreadSlots(after uint16, n int) []uint16 {
 	return slots
 }
 
-// firstCanaries is how many of the SpreadSlots reach each primary that has a range of 176 slots or more.
+// firstCanaries is the number of SpreadSlots needed to reach every primary with a range of at least 176 slots.
 const firstCanaries = 256
 
 func (l *Ledger) canaryKey(slot uint16) string { return l.redis.KeyInSlot(slot, "lk-witness") }
@@ -66,14 +65,20 @@ func (l *Ledger) readCanaries(ctx context.Context, c Control, slots []uint16) ([
 		return nil, err
 	}
 	values := script.Texts(replies)
-	return values, l.markEvicted(ctx, c, slots, values)
+	if err := l.markEvicted(ctx, c, slots, values); err != nil {
+		return nil, err
+	}
+	return values, nil
 }
 
-// replaceCanaries changes those canary keys of these slots that have the value from. It returns all as they were before.
+// replaceCanaries does a compare-and-set on the canary key of each slot, and returns the previous values.
 func (l *Ledger) replaceCanaries(ctx context.Context, slots []uint16, from, to string) ([]string, error) {
 	args := []string{to, from}
 	replies, err := l.redis.EvalEach(ctx, canaryScript, lists.Map(slots, l.canaryKey), func(int) []string { return args })
-	return script.Texts(replies), err
+	if err != nil {
+		return nil, err
+	}
+	return script.Texts(replies), nil
 }
 
 // replaceAllCanaries is replaceCanaries for each slot, in the order of SpreadSlots. Its result marks the evicted keys.
@@ -83,8 +88,10 @@ func (l *Ledger) replaceAllCanaries(ctx context.Context, c Control, from, to str
 	if err != nil {
 		return Canaries{}, err
 	}
-	err = l.markEvicted(ctx, c, slots, values)
-	return indexBySlot(slots, values), err
+	if err := l.markEvicted(ctx, c, slots, values); err != nil {
+		return Canaries{}, err
+	}
+	return indexBySlot(slots, values), nil
 }
 
 func indexBySlot(slots []uint16, values []string) Canaries {
@@ -99,10 +106,13 @@ func indexBySlot(slots []uint16, values []string) Canaries {
 func (l *Ledger) ReadCanaries(ctx context.Context, c Control) (Canaries, error) {
 	slots := SpreadSlots(0, script.Slots)
 	values, err := l.readCanaries(ctx, c, slots)
-	return indexBySlot(slots, values), err
+	if err != nil {
+		return Canaries{}, err
+	}
+	return indexBySlot(slots, values), nil
 }
 
-// CreateCanaries sets the missing canary keys to unconfirmed, and returns all as they were before.
+// CreateCanaries creates the missing canary keys as unconfirmed, and returns the previous values.
 func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error) {
 	return l.replaceAllCanaries(ctx, c, canaryMissing, canaryUnconfirmed)
 }
@@ -110,22 +120,33 @@ func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error
 // HasEmptiedPrimary reports whether one of the canary keys that were written first is missing.
 func (l *Ledger) HasEmptiedPrimary(ctx context.Context, c Control) (bool, error) {
 	found, err := l.readCanaries(ctx, c, SpreadSlots(0, firstCanaries))
-	return slices.Contains(found, canaryMissing), err
+	if err != nil {
+		return false, err
+	}
+	return slices.Contains(found, canaryMissing), nil
 }
 
-// ConfirmCanaries sets the canary keys to "kept", unless Redis has lost one since CreateCanaries began. It looks at the
-// oldest ones first, so that it confirms none that an emptied primary has got afterwards. flushAllStats is the result of
+// ConfirmCanaries sets the canary keys to "kept", unless Redis has lost one since CreateCanaries began. It checks the
+// oldest first, to avoid confirming keys that were written after their primary was emptied. flushAllStats is the result of
 // ReadFlushAllStats from before the keys were read or created.
 func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (intact bool, err error) {
 	token := rand.Text()
 	c := Control{fields: map[string]string{fieldCanaries: token, fieldFlushes: flushAllStats}} // as it is about to be
-	if emptied, err := l.HasEmptiedPrimary(ctx, c); err != nil || emptied {
+	emptied, err := l.HasEmptiedPrimary(ctx, c)
+	if err != nil {
 		return false, err
 	}
-	if found, err := l.replaceAllCanaries(ctx, c, canaryUnconfirmed, canaryKept); err != nil || found.HasMissing() {
+	if emptied {
+		return false, nil
+	}
+	found, err := l.replaceAllCanaries(ctx, c, canaryUnconfirmed, canaryKept)
+	if err != nil {
 		return false, err
 	}
-	// The keys begin afresh, so earlier evictions no longer excuse a missing one.
+	if found.HasMissing() {
+		return false, nil
+	}
+	// All keys exist now, so an earlier eviction can't explain one that goes missing later.
 	return true, l.setControl(ctx, fieldCanaries, token, fieldEvicts, "", fieldFlushes, flushAllStats)
 }
 
@@ -148,19 +169,19 @@ func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, erro
 	})
 }
 
-// MarkSlotsLost sets the canary keys of slots to unconfirmed, because their primary has gone back in time.
+// MarkSlotsLost resets the canary keys of slots to unconfirmed, after their primary was restored from an older snapshot.
 func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
 	_, err := l.replaceCanaries(ctx, slots, canaryKept, canaryUnconfirmed)
 	return err
 }
 
-// handleLostSlot halts the job. If flushstate.JudgeLoss lets the job go on, it only reports the loss.
+// handleLostSlot halts the job, or only reports the loss if flushstate.JudgeLoss allows the job to continue.
 func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, onlyTakes bool) (Control, error) {
-	e, isEmptyStart, err := l.ReadEmptyStart(ctx, seen, int(slot))
+	server, isEmptyStart, err := l.ReadEmptyStart(ctx, seen, int(slot))
 	if err != nil {
 		return seen, err
 	}
-	wasFlushedSince := e.FlushAllStats != "" && !slices.Contains(seen.harmlessFlushAllStats(), e.FlushAllStats)
+	wasFlushedSince := server.FlushAllStats != "" && !slices.Contains(seen.baselineFlushAllStats(), server.FlushAllStats)
 	missing := flushstate.MissingKeys{AreFlushed: wasFlushedSince, HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
 	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == flushstate.HaltJob {
 		return l.HaltForCanary(ctx, seen)
@@ -179,78 +200,109 @@ func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uin
 	if err != nil {
 		return seen, err
 	}
-	if i := slices.IndexFunc(found, func(canary string) bool { return !isIntact(canary) }); i >= 0 {
-		return l.handleLostSlot(ctx, seen, slots[i], onlyTakes)
+	for i, canary := range found {
+		if !isIntact(canary) {
+			return l.handleLostSlot(ctx, seen, slots[i], onlyTakes)
+		}
 	}
-	err = l.replantEvicted(ctx, seen, slots, found)
-	if err != nil || !l.claimReplant(found) {
+	if err := l.recreateEvicted(ctx, seen, slots, found); err != nil {
 		return seen, err
 	}
-	// Some of these keys were evicted, so those of other slots probably are too.
-	all := SpreadSlots(0, script.Slots)
-	found, err = l.readCanaries(ctx, seen, all)
-	if err == nil {
-		_ = l.replantEvicted(ctx, seen, all, found) // the caller's slots are intact, and a later call tries again
+	if l.claimCanarySweep(found) { // if these keys were evicted, those of other slots probably were too
+		_ = l.recreateAllEvicted(ctx, seen) // the caller's slots are intact, and a later call tries again
 	}
 	return seen, nil
 }
 
-// EnsureCanaries creates the canary keys if the job has none yet, and its mappings can have remote keys: keys in other
-// slots of a cluster than the job's own. It halts the job if a primary is emptied meanwhile. It returns the control hash
-// as it is afterwards.
-func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger) (Control, error) {
-	isNeeded := func() bool {
-		return c.Database() != "" && !c.HasCanaries() && !c.IsHalted() && !l.canariesDenied.Load()
+func (l *Ledger) recreateAllEvicted(ctx context.Context, seen Control) error {
+	slots := SpreadSlots(0, script.Slots)
+	found, err := l.readCanaries(ctx, seen, slots)
+	if err != nil {
+		return err
 	}
-	if !isNeeded() {
+	return l.recreateEvicted(ctx, seen, slots, found)
+}
+
+func (l *Ledger) needsCanaries(c Control) bool {
+	return c.Database() != "" && !c.HasCanaries() && !c.IsHalted() && !l.canariesDenied.Load()
+}
+
+// EnsureCanaries creates the canary keys if the job has none yet and its mappings can have keys outside the job's own
+// slot. It halts the job if a primary is emptied in the meantime. It returns the updated control hash.
+func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger) (Control, error) {
+	if !l.needsCanaries(c) {
 		return c, nil
 	}
 	remote, err := l.redis.HasRemoteKeys(ctx)
-	if !remote {
+	if err != nil {
 		return c, err
 	}
+	if !remote {
+		return c, nil
+	}
 	select {
-	case l.creatingCanaries <- struct{}{}: // a mutex whose wait ctx can end
+	case l.creatingCanaries <- struct{}{}: // a cancelable mutex, because scans and passes both call this
 		defer func() { <-l.creatingCanaries }()
 	case <-ctx.Done():
 		return c, context.Cause(ctx)
 	}
-	if c, err = l.ReadControl(ctx); err != nil || !isNeeded() { // the scanner and the passes both come here
-		return c, err
-	}
-	var before Canaries
-	flushAllStats, err := l.ReadFlushAllStats(ctx)
-	if err == nil {
-		before, err = l.CreateCanaries(ctx, c)
-	}
-	if err != nil && script.Denied(err.Error()) {
-		l.canariesDenied.Store(true)
-		log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness", "error", err)
-		return c, nil
-	}
-	// Kept keys without a token are left from before an accepted loss. They show which slots have survived it.
-	if err == nil && slices.Contains(before, canaryKept) {
-		err = l.ForgetDigests(ctx, before)
-	}
+	c, err = l.ReadControl(ctx)
 	if err != nil {
 		return c, err
 	}
-	switch intact, err := l.ConfirmCanaries(ctx, flushAllStats); {
-	case err != nil:
+	if !l.needsCanaries(c) {
+		return c, nil
+	}
+	return l.installCanaries(ctx, c, log)
+}
+
+// installCanaries creates and confirms the canary keys. The caller must hold creatingCanaries.
+func (l *Ledger) installCanaries(ctx context.Context, c Control, log *slog.Logger) (Control, error) {
+	flushAllStats, err := l.ReadFlushAllStats(ctx)
+	if err != nil {
+		return c, l.disableCanariesIfDenied(err, log)
+	}
+	before, err := l.CreateCanaries(ctx, c)
+	if err != nil {
+		return c, l.disableCanariesIfDenied(err, log)
+	}
+	// Kept keys without a token predate an accepted loss. They show which slots survived it.
+	if slices.Contains(before, canaryKept) {
+		if err := l.ForgetDigests(ctx, before); err != nil {
+			return c, err
+		}
+	}
+	intact, err := l.ConfirmCanaries(ctx, flushAllStats)
+	if err != nil {
 		return c, err
-	case !intact:
+	}
+	if !intact {
 		return l.HaltForCanary(ctx, c)
 	}
 	return l.ReadControl(ctx)
 }
 
-// ForgetDigests removes the digests, by which scans notice changes, of the keys in lost slots. Otherwise a scan would
-// take these keys for deleted ones. If canaries is empty, it removes all digests, so that the next scans mark their
-// keys.
+// disableCanariesIfDenied lets the job run without canary keys after a permission error. It returns any other error.
+func (l *Ledger) disableCanariesIfDenied(err error, log *slog.Logger) error {
+	if !script.Denied(err.Error()) {
+		return err
+	}
+	l.canariesDenied.Store(true)
+	log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness", "error", err)
+	return nil
+}
+
+// ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as deleted. If canaries
+// is empty, it removes all digests, and the next scan marks every key as dirty.
 func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
 	for _, table := range l.tables {
 		err := l.EachDigest(ctx, table, func(keys, _ []string) error {
-			lost := lists.Map(slices.DeleteFunc(keys, canaries.IsKept), func(key string) Digest { return Digest{Key: key, Sum: SumForget} })
+			var lost []Digest
+			for _, key := range keys {
+				if !canaries.IsKept(key) {
+					lost = append(lost, Digest{Key: key, Sum: SumForget})
+				}
+			}
 			_, err := l.RecordScanned(ctx, table, lost)
 			return err
 		})

@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// The job numbers its transactions, and records the last number in its control hash in Redis. A database with a lower
-// number has gone back in time, and the job then writes all keys again. seen is the hash as the caller has last read it.
+// The job numbers its transactions and records the latest number in the control hash. A database with a lower number has
+// lost commits, so the job rewrites all keys.
 
 // LastCommit returns the number of a transaction that the database has committed; see dialect.Checkpoint.
 func (c Control) LastCommit() int64 { return script.Number(c.fields[fieldCommit]) }
@@ -22,7 +22,7 @@ func (l *Ledger) RecordCommit(ctx context.Context, seen Control, commit int64) e
 	return err
 }
 
-// IsRewriteDue reports whether the database has gone back in time, and not all keys are marked again yet.
+// IsRewriteDue reports whether the database has lost commits and some keys have yet to be marked as dirty again.
 func (c Control) IsRewriteDue() bool { return c.fields[fieldRewriteDue] != "" }
 
 // RecordRewriteDue sets IsRewriteDue.
@@ -35,7 +35,7 @@ func (l *Ledger) RecordRewriteDue(ctx context.Context) error {
 	return err
 }
 
-// EndRewrite clears IsRewriteDue, unless the database has gone back again since seen was read.
+// EndRewrite clears IsRewriteDue, unless the database has lost commits again since seen was read.
 func (l *Ledger) EndRewrite(ctx context.Context, seen Control) error {
 	_, err := l.swapChanged(ctx, seen, map[string]string{fieldRewriteDue: ""})
 	return err

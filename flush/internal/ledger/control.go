@@ -10,63 +10,62 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// The control hash is the Redis hash with the state of a job: its database, pauses and halts, and the requests of
-// operators. This file names its fields, reads it, and changes it atomically. A term is one worker's time as the active
-// process, and its epoch is its number.
+// The control hash holds a job's state: its database, pauses, halts and operator requests. This file defines its fields,
+// and reads and updates it atomically.
 
 var controlScript = loadScript("control")
 
-// The fields of the control hash.
+// The fields of the control hash. A name that ends in a colon is a prefix.
 const (
 	fieldPause      = "pause"      // the pause of the whole job
-	fieldTablePause = "pause:"     // with the name of a table: the pause of its mapping
-	fieldNow        = "now"        // any text: a new one asks for a pass at once
+	fieldTablePause = "pause:"     // + table: the pause of its mapping
+	fieldNow        = "now"        // changes to request an immediate pass
 	fieldStepDown   = "step-down"  // the epoch that should end
 	fieldDatabase   = "database"   // the identity of the job's database
 	fieldHalt       = "emptied"    // Redis has lost the job's data; the value has the form of a pause
 	fieldAccepted   = "accepted"   // an operator has accepted a loss before any worker noticed it
-	fieldCanaries   = "witnesses"  // a random text; every slot had its canary key when it was set
+	fieldCanaries   = "witnesses"  // a random token, set once every slot has a canary key
 	fieldEvicts     = "evicts"     // a server has evicted canary keys
-	fieldFlushes    = "flushes"    // the calls of FLUSHALL and FLUSHDB that came before the canary keys
+	fieldFlushes    = "flushes"    // the FLUSHALL and FLUSHDB counts from before the canary keys were written
 	fieldLoad       = "load"       // the ID of the current load, and the end of its lease
 	fieldLoadEpoch  = "load-epoch" // the epoch that the last load has claimed
 	fieldLoaded     = "loaded"     // the tables that were loaded during this halt
 	fieldScan       = "scan"       // the number of the last request for a scan
-	fieldMappings   = "mappings"   // the Mappings of the last term
-	fieldDigests    = "digests:"   // with the name of a table: its keys have digests
+	fieldMappings   = "mappings"   // the Mappings of the latest epoch
+	fieldDigests    = "digests:"   // + table: its keys have digests
 	fieldTakes      = "takes"      // the job may have staged batches, or entries that are parked in the database
-	fieldFits       = "fits:"      // with the name of a mapping: its patterns, once they have matched items
-	fieldFound      = "found:"     // with the name of a mapping: a hash of the settings with which it has found a row to update
-	fieldProved     = "proved:"    // with the name of a mapping: a hash of the settings with which it has written its rows
+	fieldFits       = "fits:"      // + mapping: its patterns, once they have matched items
+	fieldFound      = "found:"     // + mapping: the hash of its settings when it found a row to update
+	fieldProved     = "proved:"    // + mapping: the hash of its settings when it wrote its rows
 	fieldEntries    = "entries"    // the EntryCount
-	fieldRestored   = "restored"   // when a worker found that Redis or the database has gone back in time
-	fieldGeneration = "generation" // when an operator has last accepted a loss, or that one side has gone back in time
-	fieldRequests   = "requests"   // any text: a new one says that there are requests for parked entries
-	fieldRewrite    = "rewrite"    // any text: a new one makes the worker forget which items it has written
+	fieldRestored   = "restored"   // when a worker detected that Redis or the database was restored
+	fieldGeneration = "generation" // when a loss or a restore was last accepted
+	fieldRequests   = "requests"   // changes when there are new requests for parked entries
+	fieldRewrite    = "rewrite"    // changes to make the worker forget which items it has written
 
 	fieldPosition    = "position"    // see Position
-	fieldAnchor      = "anchor:"     // with a slot: see Anchors
+	fieldAnchor      = "anchor:"     // + slot: see Anchors
 	fieldAcceptedAt  = "accepted-at" // see AcceptedAt
 	fieldCommit      = "commit"      // see LastCommit
 	fieldRewriteDue  = "rewrite-due" // see IsRewriteDue
-	fieldLoss        = "loss:"       // with a kind: the time and the text of a Loss
+	fieldLoss        = "loss:"       // + kind: the time and text of a Loss
 	fieldLocations   = "locations"   // see Locations
 	fieldChallenge   = "challenge"   // see Challenge
 	fieldAnswer      = "answer"
 	fieldGap         = "gap"              // see Gap
 	fieldLostEntries = "lost-entries"     // see RecordLostEntries
 	fieldMeanings    = "meanings"         // see Meanings
-	fieldAcceptance  = "accepted-change:" // with the name of a mapping: see AcceptedChange
+	fieldAcceptance  = "accepted-change:" // + mapping: see AcceptedChange
 	fieldStranded    = "stranded"         // see StrandedJobs
 )
 
-// watched are the fields on which the decisions of update depend.
-var watched = []string{
+// watchedFields must be unchanged for an update to succeed, because edits base their decisions on them.
+var watchedFields = []string{
 	fieldPause, fieldDatabase, fieldHalt, fieldAccepted, fieldAcceptedAt, fieldGeneration, fieldCanaries, fieldLoad, fieldLoaded, fieldScan,
 	fieldLocations, fieldChallenge,
 }
 
-// Control is the control hash at one moment.
+// Control is a snapshot of the control hash.
 type Control struct {
 	fields map[string]string
 	now    int64 // the time of the server, in microseconds
@@ -98,20 +97,35 @@ func (l *Ledger) setControl(ctx context.Context, fieldsAndValues ...string) erro
 	return err
 }
 
-// swapFields sets fields if others have the expected values, and returns the hash as it is afterwards.
+// The layout of the reply of control.lua.
+const (
+	controlSwapped = iota
+	controlTime
+	controlFields
+	controlReplyLength
+)
+
+// swapFields is a compare-and-set on the control hash. expected and changes alternate field names and values. It returns
+// the resulting hash, whether or not the changes were applied.
 func (l *Ledger) swapFields(ctx context.Context, expected, changes []string) (c Control, swapped bool, err error) {
-	v, err := l.redis.EvalList(ctx, controlScript, 3, []string{l.keys.Control}, slices.Concat([]string{strconv.Itoa(len(expected))}, expected, changes)...)
+	reply, err := l.redis.EvalList(ctx, controlScript, controlReplyLength, []string{l.keys.Control}, swapArgs(expected, changes)...)
 	if err != nil {
-		return c, false, err
+		return Control{}, false, err
 	}
-	return l.rememberControl(parseControl(v[1], v[2])), script.Number(v[0]) == 1, nil
+	c = l.rememberControl(parseControl(reply[controlTime], reply[controlFields]))
+	return c, script.Number(reply[controlSwapped]) == 1, nil
+}
+
+// swapArgs returns the arguments for control.lua.
+func swapArgs(expected, changes []string) []string {
+	return slices.Concat([]string{strconv.Itoa(len(expected))}, expected, changes)
 }
 
 func (l *Ledger) rememberControl(c Control) Control {
 	if c.Database() != "" {
 		l.lastControl.Store(&c)
 	}
-	l.noteRequests(c)
+	l.signalNewRequests(c)
 	return c
 }
 
@@ -120,7 +134,8 @@ func (l *Ledger) swapChanged(ctx context.Context, seen Control, fields map[strin
 	var expected, changes []string
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
 		if fields[field] != seen.fields[field] {
-			expected, changes = append(expected, field, seen.fields[field]), append(changes, field, fields[field])
+			expected = append(expected, field, seen.fields[field])
+			changes = append(changes, field, fields[field])
 		}
 	}
 	if changes == nil {
@@ -139,11 +154,14 @@ func (l *Ledger) update(ctx context.Context, edit func(Control)) (Control, error
 	})
 }
 
-// tryUpdate is update for an edit that can refuse.
+// tryUpdate is like update, but edit can abort it by returning an error.
 func (l *Ledger) tryUpdate(ctx context.Context, edit func(Control) error) (Control, error) {
 	c, err := l.ReadControl(ctx)
-	for swapped := false; err == nil && !swapped; {
-		next := Control{maps.Clone(c.fields), c.now}
+	if err != nil {
+		return c, err
+	}
+	for {
+		next := Control{fields: maps.Clone(c.fields), now: c.now}
 		if err := edit(next); err != nil {
 			return c, err
 		}
@@ -154,30 +172,36 @@ func (l *Ledger) tryUpdate(ctx context.Context, edit func(Control) error) (Contr
 			}
 		}
 		if changes == nil {
-			break
+			return c, nil
 		}
-		for _, field := range watched {
+		for _, field := range watchedFields {
 			expected = append(expected, field, c.fields[field])
 		}
-		c, swapped, err = l.swapFields(ctx, expected, changes)
+		latest, swapped, err := l.swapFields(ctx, expected, changes)
+		if err != nil {
+			return Control{}, err
+		}
+		if swapped {
+			return latest, nil
+		}
+		c = latest
 	}
-	return c, err
 }
 
-// raiseField gives a field a larger number. It follows the server's clock, so it grows even if Redis loses the last one.
+// raiseField increases a numeric field. It uses the server's clock, so the value grows even if Redis lost the last one.
 func (c Control) raiseField(field string) {
 	c.fields[field] = strconv.FormatInt(max(c.now, script.Number(c.fields[field])+1), 10)
 }
 
-// RequestPass asks the active process for a pass at once.
+// RequestPass asks the active worker for an immediate pass.
 func (l *Ledger) RequestPass(ctx context.Context) error {
 	return l.setControl(ctx, fieldNow, strconv.FormatInt(time.Now().UnixNano(), 10))
 }
 
-// LastPassRequest returns a text that changes with each RequestPass.
+// LastPassRequest returns a string that changes with each RequestPass.
 func (c Control) LastPassRequest() string { return c.fields[fieldNow] }
 
-// RequestStepDown asks the term with this epoch to end.
+// RequestStepDown asks the worker with this epoch to step down.
 func (l *Ledger) RequestStepDown(ctx context.Context, epoch int64) error {
 	return l.setControl(ctx, fieldStepDown, strconv.FormatInt(epoch, 10))
 }
@@ -190,13 +214,16 @@ func (c Control) StepDown() (epoch int64, requested bool) {
 // ScanRequest returns the number of the last request for a scan, or 0.
 func (c Control) ScanRequest() int64 { return script.Number(c.fields[fieldScan]) }
 
-// RequestScan asks the active process for a scan, and returns the number of the request.
+// RequestScan asks the active worker for a scan, and returns the number of the request.
 func (l *Ledger) RequestScan(ctx context.Context) (int64, error) {
 	c, err := l.update(ctx, func(c Control) { c.raiseField(fieldScan) })
-	return c.ScanRequest(), err
+	if err != nil {
+		return 0, err
+	}
+	return c.ScanRequest(), nil
 }
 
-// Mappings is what a term records of its mappings, so that the next term notices an edit.
+// Mappings summarizes the active worker's mappings, so that its successor can detect a config change.
 type Mappings struct {
 	Config string            `json:"config"` // a hash of all mappings
 	Tables map[string]string `json:"tables"` // for each table, a hash of the settings that decide its rows
@@ -205,15 +232,15 @@ type Mappings struct {
 	Polls bool     `json:"polls,omitempty"` // some mappings have take or a fixed key
 }
 
-// Mappings returns the mappings of the last term, or the zero value if it has recorded none.
+// Mappings returns the last recorded mappings, or the zero value if there are none.
 func (c Control) Mappings() Mappings { return decodeRecord[Mappings](c.fields[fieldMappings]) }
 
-// RecordMappings records the mappings of this term.
+// RecordMappings records the active worker's mappings.
 func (l *Ledger) RecordMappings(ctx context.Context, m Mappings) error {
 	return l.setControl(ctx, fieldMappings, encodeRecord(m))
 }
 
-// HasFoundRow reports whether a mapping has ever found a row to update, with the settings that have this hash.
+// HasFoundRow reports whether a mapping has ever found a row to update. hash identifies its current settings.
 func (c Control) HasFoundRow(name, hash string) bool { return c.fields[fieldFound+name] == hash }
 
 // RecordFoundRow sets HasFoundRow.
@@ -221,7 +248,7 @@ func (l *Ledger) RecordFoundRow(ctx context.Context, name, hash string) error {
 	return l.setControl(ctx, fieldFound+name, hash)
 }
 
-// IsProved reports whether a mapping has proved right by the rows that it has written, with the settings that have this hash.
+// IsProved reports whether a mapping has been validated by writing rows. hash identifies its current settings.
 func (c Control) IsProved(name, hash string) bool { return c.fields[fieldProved+name] == hash }
 
 // RecordProof sets IsProved.

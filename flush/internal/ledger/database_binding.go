@@ -11,32 +11,33 @@ import (
 )
 
 // A job writes to one database only. This file records that database's identity and location in Redis, so that a worker
-// with another database, or with a copy, can be refused. The control hash (Control) is the Redis hash named control,
-// which has the state of the job.
+// connected to another database, or to a copy, can be rejected.
 
 // Database returns the identity of the job's database, or "".
 func (c Control) Database() string {
 	return strings.TrimSuffix(c.fields[fieldDatabase], needsNewVersion)
 }
 
-// With this text after the identity, released versions find another database than theirs, and don't stand for election.
+// needsNewVersion is appended to the identity so that older releases see a different database and stay out of the election.
 const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
 
-// ExcludeOldVersions keeps the workers of released versions from the job, or admits them again. seen is a recent
-// state of the control hash.
+// ExcludeOldVersions sets whether workers from older releases are locked out of the job.
 func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes bool) error {
-	if seen.Database() == "" || strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion) == excludes { // nothing to change
+	isExcluding := strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion)
+	if seen.Database() == "" || isExcluding == excludes {
 		return nil
 	}
 	_, err := l.update(ctx, func(c Control) {
-		if c.fields[fieldDatabase] = c.Database(); excludes && c.Database() != "" {
-			c.fields[fieldDatabase] += needsNewVersion
+		identity := c.Database()
+		if excludes && identity != "" {
+			identity += needsNewVersion
 		}
+		c.fields[fieldDatabase] = identity
 	})
 	return err
 }
 
-// A Binding says to which database a worker wants to bind the job.
+// A Binding describes the database that a worker wants to bind the job to.
 type Binding struct {
 	Identity    string
 	Location    *flushstate.Location    // nil if the sink does not know it
@@ -49,7 +50,7 @@ type Binding struct {
 // fieldAdoptedAt has AdoptedAt, in microseconds.
 const fieldAdoptedAt = "adopted-at"
 
-// AdoptedAt returns when the job has last moved to a database with another identity, or the beginning of 1970.
+// AdoptedAt returns when the job last moved to a database with a different identity, or the Unix epoch if it never has.
 func (c Control) AdoptedAt() time.Time {
 	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
 }
@@ -60,8 +61,8 @@ var ErrOutdated = errors.New("flush: Redis has just lost the job's keys")
 // ErrCopy means that BindDatabase has refused a location.
 var ErrCopy = errors.New("the database is a copy")
 
-// BindDatabase records the identity and the location of the job's database, unless Redis has another one that is not
-// replaced. It begins a halt if the job's keys are lost, see IsLost.
+// BindDatabase records the identity and location of the job's database. It replaces a different database only if
+// b.IsAdopted is set. It halts the job if the job's keys are lost; see IsLost.
 func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 	return l.tryUpdate(ctx, func(c Control) error {
 		locations := l.KnownLocations(c, b.Identity)
@@ -78,15 +79,19 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 			c.raiseField(fieldAdoptedAt)
 		}
 		if c.Database() == "" || b.IsAdopted {
-			c.fields[fieldDatabase], c.fields[fieldAccepted] = b.Identity, ""
+			c.fields[fieldDatabase] = b.Identity
+			c.fields[fieldAccepted] = ""
 		}
-		switch {
-		case b.Location == nil || c.Database() != b.Identity: // no location to record; the caller refuses another identity
-		case b.IsAdopted || locations.Admits(*b.Location):
-			c.fields[fieldLocations] = encodeRecord(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
-		default:
+		if c.Database() != b.Identity {
+			return nil // the caller rejects the mismatch
+		}
+		if b.Location == nil {
+			return nil
+		}
+		if !b.IsAdopted && !locations.Admits(*b.Location) {
 			return ErrCopy
 		}
+		c.fields[fieldLocations] = encodeRecord(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
 		return nil
 	})
 }

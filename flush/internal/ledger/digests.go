@@ -17,7 +17,7 @@ var (
 // While a key has no mark, its digest describes the value that was last written or parked. A scan that
 // changes a digest marks the key, and a worker stores the digest of what it wrote before it removes a mark.
 
-// A Digest stands for the value of a key.
+// A Digest summarizes the value of a key.
 type Digest struct {
 	Key     string
 	Sum     string // a hash of the value, or one of the constants below
@@ -37,29 +37,35 @@ func IsGone(stored string) bool { return strings.TrimPrefix(stored, "?") == SumG
 // HasDigests reports whether the keys of a table were ever scanned.
 func (c Control) HasDigests(table string) bool { return c.fields[fieldDigests+table] != "" }
 
-// AnnounceDigests tells the workers to keep the digests of a table right, even if their mapping has no scan.
+// AnnounceDigests tells workers to maintain a table's digests, even if their own mapping doesn't scan.
 func (l *Ledger) AnnounceDigests(ctx context.Context, table string) error {
 	return l.setControl(ctx, fieldDigests+table, "1")
 }
 
 // RecordScanned compares what a scan has seen with the stored digests, and marks the keys that differ.
 func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest) (marked int, err error) {
-	args := make([]string, 0, 2*len(seen))
+	const argsPerKey = 2
+	args := make([]string, 0, argsPerKey*len(seen))
 	for _, d := range seen {
 		args = append(args, d.Key, d.Sum)
 	}
-	replies, err := l.evalInParts(ctx, digestScript, l.digestKeys(table), nil, args, 2*source.MaxKeys)
-	for _, reply := range replies {
+	keys := l.digestKeys(table)
+	for chunk := range slices.Chunk(args, argsPerKey*source.MaxKeys) {
+		reply, err := l.redis.Eval(ctx, digestScript, keys, chunk...)
+		if err != nil {
+			return marked, err
+		}
 		marked += parseCount(reply)
 	}
-	return marked, err
+	return marked, nil
 }
 
-// RecordWritten stores the digests of values that the database has. It does nothing if Redis has another
-// epoch. A load passes the epoch 0, which always fits.
+// RecordWritten stores the digests of committed values. It does nothing if Redis has a different epoch. A load passes
+// epoch 0, which is always accepted.
 func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, table string, written []Digest) error {
 	for chunk := range slices.Chunk(written, source.MaxBulkKeys) {
-		args := append(make([]string, 0, 1+3*len(chunk)), strconv.FormatInt(epoch, 10))
+		args := make([]string, 0, 1+3*len(chunk))
+		args = append(args, strconv.FormatInt(epoch, 10))
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Version, d.Sum)
 		}
@@ -74,7 +80,7 @@ func (l *Ledger) digestKeys(table string) []string {
 	return []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock, l.keys.Digests(table)}
 }
 
-// EachDigest calls f with all keys of a table that have a digest, some at a time, until f returns an error. It may
+// EachDigest calls f with all keys of a table that have a digest, in chunks, until f returns an error. It may
 // pass a key twice.
 func (l *Ledger) EachDigest(ctx context.Context, table string, f func(keys, stored []string) error) error {
 	return l.scanHash(ctx, l.keys.Digests(table), f)

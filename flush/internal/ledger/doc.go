@@ -1,5 +1,13 @@
-// Package ledger keeps a job's own records in Redis: the marks of changed keys, parked keys, the cursors of streams,
-// digests, the epoch, the reports of the processes, the control hash, and the canary keys that show whether Redis still
-// has the job's data. Its methods are typed, so no reply of these scripts leaves the package. It knows no SQL.
-// docs/internals/protocol.md describes the keys.
+// Package ledger stores a flush job's own state in Redis. Its methods are typed, so raw script replies never leave the
+// package, and it contains no SQL. docs/internals/protocol.md describes the Redis keys.
+//
+// The package uses these terms:
+//
+//   - A mark records that a key is dirty. It has a version, so acknowledging one change doesn't discard a later one.
+//   - A digest is a hash of a key's value, which scans use to detect changes.
+//   - An epoch numbers one worker's period as the active worker.
+//   - The control hash ([Control]) holds the job's state and operator requests. A parameter named seen is the caller's
+//     latest snapshot of it.
+//   - Canary keys and positions reveal that Redis has lost data.
+//   - A new generation begins whenever a data loss is accepted.
 package ledger

@@ -2,14 +2,14 @@ package ledger
 
 import "context"
 
-// An EntryCount is what the worker says about the entries of lockkeeper_parked that the hash parked does not show.
+// An EntryCount is the worker's count of the entries in lockkeeper_parked that aren't listed in the Keys.Parked hash.
 type EntryCount struct {
-	Epoch    int64               `json:"epoch"`              // of the worker; those of the first releases show all entries
-	Unlisted int                 `json:"unlisted,omitempty"` // parked entries, less the lines that stand for them
+	Epoch    int64               `json:"epoch"`              // the worker's epoch; workers from early releases list every entry
+	Unlisted int                 `json:"unlisted,omitempty"` // parked entries, minus the hash fields that represent them
 	Busy     map[string]BusyList `json:"busy,omitempty"`     // by mapping
 }
 
-// A BusyList describes the entries that wait for their rows. An ID is about the time when its entry was taken, in µs.
+// A BusyList describes the entries that are waiting for their rows. An ID is roughly when the entry was consumed, in µs.
 type BusyList struct {
 	Entries int   `json:"entries"`
 	FirstID int64 `json:"first"`

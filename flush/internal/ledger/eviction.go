@@ -10,40 +10,46 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A job notices that Redis has lost data when one of its own keys is missing: the control hash, which has its state, or a
-// canary key, which it plants in each slot of a cluster. A full server may also evict these keys, which is no reason to
-// halt. This file tells the two apart by the server's counts of evictions and of FLUSHALL, and replants evicted canary keys.
+// A job detects data loss when one of its own keys is missing: the control hash or a canary key. A full server may also
+// evict these keys, which is no reason to halt. This file distinguishes the two cases using the server's eviction and
+// FLUSHALL counters, and recreates evicted canary keys.
 //
 // Surviving keys prove nothing: a worker may have written them after a loss, or they may have come from another primary.
 
-// ReadEviction returns what the server of a slot says about evicting keys. isTold is false if it refuses to tell a script.
-func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e flushstate.Eviction, isTold bool, err error) {
-	return l.readEvictionAt(ctx, l.stagingLogKey(slot)) // the key only leads the script to the server
+// ReadEviction returns the eviction state of a slot's server. isKnown is false if scripts can't run INFO there.
+func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e flushstate.Eviction, isKnown bool, err error) {
+	return l.readEvictionAt(ctx, l.stagingLogKey(slot)) // the key is used only for routing
 }
 
-func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.Eviction, isTold bool, err error) {
+func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.Eviction, isKnown bool, err error) {
 	info, err := l.redis.ReadInfo(ctx, key, "memory", "stats", "commandstats")
-	return flushstate.ParseEviction(info), info != "", err
+	if err != nil {
+		return flushstate.Eviction{}, false, err
+	}
+	return flushstate.ParseEviction(info), info != "", nil
 }
 
 // isControlEvicted reports whether the control hash is missing only because it was evicted. last is its last known state.
-// Each pass reads that hash, so its eviction is believed only while the server is nearly full. A canary key is seldom read,
+// Every pass reads that hash, so eviction is plausible only while the server is nearly full. A canary key is rarely read,
 // and may have been evicted long ago.
 func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, error) {
 	e, _, err := l.ReadEviction(ctx, source.OwnSlot)
-	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.harmlessFlushAllStats()...), err
+	if err != nil {
+		return false, err
+	}
+	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.baselineFlushAllStats()...), nil
 }
 
-// harmlessFlushAllStats returns flushstate.Eviction.FlushAllStats of each primary, from the time when the canary keys
+// baselineFlushAllStats returns flushstate.Eviction.FlushAllStats of each primary, from the time when the canary keys
 // were written. While a server still shows these counts, no FLUSHALL or FLUSHDB has run there since.
-func (c Control) harmlessFlushAllStats() []string { return strings.Fields(c.fields[fieldFlushes]) }
+func (c Control) baselineFlushAllStats() []string { return strings.Fields(c.fields[fieldFlushes]) }
 
-// ReadFlushAllStats returns what the primaries have counted of FLUSHALL and FLUSHDB, for ConfirmCanaries.
+// ReadFlushAllStats returns the primaries' FLUSHALL and FLUSHDB counters, for ConfirmCanaries.
 func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	var flushes []string
 	slots := SpreadSlots(0, firstCanaries)
 	for _, group := range l.groupByPrimary(ctx, slots) {
-		e, err := l.askPrimary(ctx, slots[group[0]])
+		e, err := l.readPrimaryEviction(ctx, slots[group[0]])
 		if err != nil {
 			return "", err
 		}
@@ -54,8 +60,8 @@ func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	return strings.Join(flushes, " "), nil
 }
 
-// askPrimary is ReadEviction by way of a canary key, so that the user of Redis needs no right to another key of the slot.
-func (l *Ledger) askPrimary(ctx context.Context, slot uint16) (flushstate.Eviction, error) {
+// readPrimaryEviction is like ReadEviction, but routes by the canary key, so it needs no permission for other keys.
+func (l *Ledger) readPrimaryEviction(ctx context.Context, slot uint16) (flushstate.Eviction, error) {
 	e, _, err := l.readEvictionAt(ctx, l.canaryKey(slot))
 	return e, err
 }
@@ -71,12 +77,12 @@ func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, val
 		if len(missing) == 0 {
 			continue
 		}
-		e, err := l.askPrimary(ctx, slots[missing[0]])
+		e, err := l.readPrimaryEviction(ctx, slots[missing[0]])
 		if err != nil {
 			return err
 		}
 		evictsOrDidEvict := e.MayLoseAnyKey() || c.fields[fieldEvicts] != ""
-		if evictsOrDidEvict && e.HasOnlyEvicted(c.harmlessFlushAllStats()...) {
+		if evictsOrDidEvict && e.HasOnlyEvicted(c.baselineFlushAllStats()...) {
 			for _, i := range missing {
 				values[i] = canaryEvicted
 			}
@@ -85,30 +91,38 @@ func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, val
 	return nil
 }
 
-// replantInterval is how often a process looks at all canary keys while they are evicted.
-const replantInterval = 5 * time.Second
+// canarySweepInterval is how often a process checks all canary keys while Redis is evicting them.
+const canarySweepInterval = 5 * time.Second
 
-// claimReplant reports whether the caller should replant the evicted canary keys of all slots, and if so begins a new
-// replantInterval. They must not stay missing: a restart or a failover resets the count of evictions, and then they
+// claimCanarySweep reports whether the caller should recreate the evicted canary keys in all slots, and if so starts a new
+// canarySweepInterval. They must not stay missing: a restart or failover resets the eviction counter, which would make them
 // look lost.
-func (l *Ledger) claimReplant(values []string) bool {
-	last, now := l.replantedAt.Load(), time.Now().UnixNano()
-	isDue := slices.Contains(values, canaryEvicted) && now-last > int64(replantInterval)
-	return isDue && l.replantedAt.CompareAndSwap(last, now)
+func (l *Ledger) claimCanarySweep(values []string) bool {
+	if !slices.Contains(values, canaryEvicted) {
+		return false
+	}
+	last := l.canariesSweptAt.Load()
+	now := time.Now().UnixNano()
+	if time.Duration(now-last) <= canarySweepInterval {
+		return false
+	}
+	return l.canariesSweptAt.CompareAndSwap(last, now)
 }
 
 // groupByPrimary returns the indexes of the slots that each primary has.
 func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string][]int {
-	layout, groups := l.redis.ReadPrimaries(ctx), make(map[string][]int)
+	primaries := l.redis.ReadPrimaries(ctx)
+	groups := make(map[string][]int)
 	for i, slot := range slots {
-		groups[layout[slot]] = append(groups[layout[slot]], i)
+		primary := primaries[slot]
+		groups[primary] = append(groups[primary], i)
 	}
 	return groups
 }
 
-// replantEvicted writes the evicted canary keys of these slots again. It also sets fieldEvicts. If an operator then
-// turns eviction off, the keys that are still missing in other slots go on counting as evicted.
-func (l *Ledger) replantEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
+// recreateEvicted writes the evicted canary keys of these slots again. It also sets fieldEvicts. If an operator then
+// turns eviction off, the keys that are missing in other slots still count as evicted.
+func (l *Ledger) recreateEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
 	var evicted []uint16
 	for i, value := range values {
 		if value == canaryEvicted {

@@ -10,17 +10,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Redis lists the batches that a job has taken in staging logs, and the database records the last one that it has
-// written. A gap is a disagreement between the two, as after the restore of a backup. The job then takes nothing until
-// they fit again, or until the loss is accepted, which begins a new generation. This file stores that state in the
-// job's control hash.
+// Staging logs in Redis list the batches that a job has consumed, and the database's checkpoint names the last one written.
+// A gap is a mismatch between the two, for example after restoring a backup. The job then consumes nothing until they match
+// again or the loss is accepted, which begins a new generation. This file stores that state in the control hash.
 
 // Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.
 func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
 
 func (c Control) beginGeneration() {
 	c.raiseField(fieldGeneration)
-	c.fields[fieldRestored], c.fields[fieldGap] = "", ""
+	c.fields[fieldRestored] = ""
+	c.fields[fieldGap] = ""
 }
 
 // AcceptRestored begins a new generation. It also ends the halt after a rollback of Redis.
@@ -47,7 +47,10 @@ type gapRecord struct {
 // Gap returns what is known about the halt of RestoredAt.
 func (c Control) Gap() flushstate.Gap {
 	var record gapRecord
-	if json.Unmarshal([]byte(c.fields[fieldGap]), &record) != nil || record.RestoredAt != c.RestoredAt() {
+	if err := json.Unmarshal([]byte(c.fields[fieldGap]), &record); err != nil {
+		return flushstate.Gap{}
+	}
+	if record.RestoredAt != c.RestoredAt() {
 		return flushstate.Gap{}
 	}
 	return record.Gap
@@ -60,12 +63,16 @@ func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *flushstate.Ga
 	if gap != nil {
 		at := cmp.Or(seen.RestoredAt(), seen.now)
 		since = strconv.FormatInt(at, 10)
-		record = encodeRecord(gapRecord{*gap, at})
+		record = encodeRecord(gapRecord{Gap: *gap, RestoredAt: at})
 	}
 	if since == seen.fields[fieldRestored] && record == seen.fields[fieldGap] {
 		return nil
 	}
-	expected := []string{fieldGeneration, seen.fields[fieldGeneration], fieldDatabase, seen.fields[fieldDatabase], fieldHalt, seen.fields[fieldHalt]}
+	expected := []string{
+		fieldGeneration, seen.fields[fieldGeneration],
+		fieldDatabase, seen.fields[fieldDatabase],
+		fieldHalt, seen.fields[fieldHalt],
+	}
 	_, _, err := l.swapFields(ctx, expected, []string{fieldRestored, since, fieldGap, record})
 	return err
 }

@@ -10,35 +10,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// This file begins and ends the halt of a job whose data Redis has lost. flushstate.JudgeLoss decides whether a loss
-// halts the job. The control hash (Control) is the Redis hash named control, which has the state of the job.
+// This file halts and resumes a job after Redis loses its data. flushstate.JudgeLoss decides which losses halt the job.
 //
-// Every worker, also of an older version, writes the identity of its database into that hash before it claims the job in
+// In every release, a worker writes its database's identity to the control hash before it claims the job in
 // the database. So if the database has a claim and Redis has no identity, Redis has lost the job's data. That covers the
 // slot of the job's own keys; canary_keys.go covers the other slots of a cluster.
 //
 // To begin a generation means to accept that Redis and the database may disagree about the entries taken so far.
 
-// IsLost reports whether Redis has lost the job's own keys so that the job has to halt, and no process has dealt with
-// that yet. claimed means that the database has a claim of the job. e is what the caller knows about missing keys.
+// IsLost reports whether Redis has lost the job's own keys in a way that requires a halt, and no process has handled that
+// yet. claimed means that the job has a claim in the database. e is what the caller knows about missing keys.
 func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, e flushstate.LossEvidence) (bool, error) {
 	if !c.isMissing(claimed) {
 		return false, nil
 	}
-	verdict, last, err := l.judgeMissingControl(ctx, e)
+	verdict, last, err := l.assessMissingControl(ctx, e)
+	if err != nil {
+		return false, err
+	}
 	wasEvictedDuringHalt := verdict == flushstate.GoOn && last.IsHalted()
-	return err == nil && (verdict == flushstate.HaltJob || wasEvictedDuringHalt), err
+	return verdict == flushstate.HaltJob || wasEvictedDuringHalt, nil
 }
 
-// judgeMissingControl returns the verdict, and the control hash as this process has last read it.
-func (l *Ledger) judgeMissingControl(ctx context.Context, e flushstate.LossEvidence) (verdict flushstate.Verdict, last Control, err error) {
-	missing := *cmp.Or(e.MissingKeys, &flushstate.MissingKeys{})
-	e.MissingKeys = &missing
-	if remembered := l.lastControl.Load(); remembered != nil { // another process can't know whether the hash had a halt or a pause
+// assessMissingControl returns the verdict on a missing control hash, and this process's last snapshot of it.
+func (l *Ledger) assessMissingControl(ctx context.Context, e flushstate.LossEvidence) (verdict flushstate.Verdict, last Control, err error) {
+	var missing flushstate.MissingKeys // a copy, to leave the caller's evidence unchanged
+	if e.MissingKeys != nil {
+		missing = *e.MissingKeys
+	}
+	// Recovering from eviction requires a snapshot, because the hash may have held a halt or a pause.
+	if remembered := l.lastControl.Load(); remembered != nil {
 		last = *remembered
 		missing.AreEvicted, err = l.isControlEvicted(ctx, last)
+		if err != nil {
+			return verdict, last, err
+		}
 	}
-	return flushstate.JudgeLoss(e), last, err
+	e.MissingKeys = &missing
+	return flushstate.JudgeLoss(e), last, nil
 }
 
 // isMissing reports whether the control hash is lost, and that loss is not accepted yet.
@@ -46,16 +55,17 @@ func (c Control) isMissing(claimed bool) bool {
 	return claimed && c.Database() == "" && c.fields[fieldAccepted] == ""
 }
 
-// recoverControl gives a missing control hash its fields back if it was evicted, and otherwise begins a halt, unless the
-// loss is harmless.
+// recoverControl restores the control hash if it was evicted. Otherwise it halts the job, unless the loss is harmless.
 func (l *Ledger) recoverControl(ctx context.Context, c Control, e flushstate.LossEvidence) error {
-	switch verdict, last, err := l.judgeMissingControl(ctx, e); {
-	case err != nil:
+	verdict, last, err := l.assessMissingControl(ctx, e)
+	if err != nil {
 		return err
-	case verdict == flushstate.GoOn: // it was only evicted
+	}
+	switch verdict {
+	case flushstate.GoOn: // it was only evicted
 		c.restoreFields(last, "") // all fields
 		c.acceptPositions()
-	case verdict == flushstate.Report: // Redis was emptied, but the job only takes: keep what describes its mappings and pauses
+	case flushstate.Report: // Redis was emptied, but all mappings use take: keep the mapping records and pauses
 		c.restoreFields(last, fieldMeanings, fieldMappings, fieldTablePause, fieldFound, fieldProved, fieldFits)
 		if last.IsPaused() {
 			c.fields[fieldPause] = last.fields[fieldPause]
@@ -86,8 +96,8 @@ func (c Control) restoreFields(from Control, prefixes ...string) {
 	}
 }
 
-// acceptEmptied lets a job whose mappings all have take go on after a server was emptied, or has started empty. That is
-// safe, because an empty server has no entry that is already written.
+// acceptEmptied lets a job with only take mappings continue after a server was emptied or started empty. That is safe,
+// because an empty server can't hold entries that were already written.
 func (c Control) acceptEmptied(missing *flushstate.MissingKeys) {
 	cause := "Redis has restarted without its data"
 	if missing.AreFlushed {
@@ -106,10 +116,10 @@ type haltRecord struct {
 	By     string    `json:"by"`
 	Since  time.Time `json:"since"`
 
-	// These are set if Redis has gone back in time.
+	// These are set if Redis was restored from an older snapshot.
 	Lacks  int64         `json:"lacks,omitempty"`   // the time of the last write that the database knows of and Redis lacks
 	Lost   time.Duration `json:"lost,omitempty"`    // see flushstate.Rollback.Lost
-	LostAt int64         `json:"lost_at,omitempty"` // about when Redis has begun to take writes again
+	LostAt int64         `json:"lost_at,omitempty"` // roughly when Redis started accepting writes again
 }
 
 const haltReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
@@ -118,19 +128,30 @@ func (c Control) halt() haltRecord { return decodeRecord[haltRecord](c.fields[fi
 
 // beginHalt halts the job, and pauses it for older versions. An earlier halt or pause stays as it is.
 func (c Control) beginHalt(record haltRecord) {
-	record.Reason, record.By, record.Since = haltReason, "lockkeeper", c.ReadAt()
-	c.fields[fieldHalt] = cmp.Or(c.fields[fieldHalt], encodeRecord(record))
-	c.fields[fieldPause] = cmp.Or(c.fields[fieldPause], c.fields[fieldHalt])
+	record.Reason = haltReason
+	record.By = "lockkeeper"
+	record.Since = c.ReadAt()
+	if !c.IsHalted() {
+		c.fields[fieldHalt] = encodeRecord(record)
+	}
+	if c.fields[fieldPause] == "" {
+		c.fields[fieldPause] = c.fields[fieldHalt]
+	}
 }
 
 // HaltForRollback begins a halt because a server lacks a position. It does nothing if an operator has accepted a loss
 // since seen was read.
 func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		if c.AcceptedAt() == seen.AcceptedAt() && c.Database() != "" {
-			// Lacks is at least 1, because HasGoneBack takes 0 for a Redis without data.
-			c.beginHalt(haltRecord{Lacks: max(1, r.Expected.At), Lost: r.Lost(), LostAt: min(c.now, max(r.Expected.At, r.Server.StartedBy))})
+		if c.AcceptedAt() != seen.AcceptedAt() || c.Database() == "" {
+			return
 		}
+		resumedAt := max(r.Expected.At, r.Server.StartedBy)
+		c.beginHalt(haltRecord{
+			Lacks:  max(1, r.Expected.At), // 0 would mean that Redis was emptied
+			Lost:   r.Lost(),
+			LostAt: min(c.now, resumedAt),
+		})
 	})
 }
 
@@ -142,10 +163,11 @@ func (c Control) endHalt() {
 		c.beginGeneration() // the staged batches are lost too
 	}
 	c.acceptPositions()
-	if !c.IsPaused() { // the field has at most the copy of the halt; an operator's pause stays
+	if !c.IsPaused() { // clear the copy of the halt, but keep an operator's pause
 		c.fields[fieldPause] = ""
 	}
-	c.fields[fieldHalt], c.fields[fieldLoaded] = "", ""
+	c.fields[fieldHalt] = ""
+	c.fields[fieldLoaded] = ""
 }
 
 // IsHalted reports whether a process has noticed that Redis lost the job's data, and no operator has decided yet.
@@ -157,8 +179,8 @@ func (c Control) HasGoneBack() bool { return c.IsHalted() && c.halt().Lacks != 0
 // HaltedSince returns when the halt began.
 func (c Control) HaltedSince() time.Time { return c.halt().Since }
 
-// LostWrites returns the longest span of time whose writes Redis may lack, and about when that span has ended. Both are
-// zero if they are unknown, or if Redis has not gone back in time.
+// LostWrites returns an upper bound on the period whose writes Redis lost, and roughly when it ended. Both are zero if
+// they are unknown, or if Redis was not rolled back.
 func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 	record := c.halt()
 	if record.LostAt > 0 {
@@ -183,8 +205,9 @@ func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, er
 
 func (c Control) acceptLoss() {
 	c.endHalt()
-	c.fields[fieldLoad], c.fields[fieldCanaries] = "", "" // the worker sets all canary keys again
+	c.fields[fieldLoad] = ""
+	c.fields[fieldCanaries] = "" // makes the worker recreate all canary keys
 	if c.Database() == "" {
-		c.fields[fieldAccepted] = "1" // so that the next worker does not take the missing identity for a new loss
+		c.fields[fieldAccepted] = "1" // keeps the next worker from treating the missing identity as a new loss
 	}
 }

@@ -24,9 +24,20 @@ var (
 	pickScript   = loadScript("pick")
 )
 
+// The operations that pickScript performs on a hash.
+const (
+	pickGetFields  = "get"
+	pickSetFields  = "set"
+	pickDropFields = "drop"
+)
+
 // Keys are the names of the job's keys. flush.Keys describes them.
 type Keys struct {
-	Dirty, Versions, Clock, Changed, Deleted, Epoch, Parked, Waiting, Cursors, Control, Members, StagingLog, Requests, Listed string
+	Dirty, Versions, Clock    string
+	Changed, Deleted, Listed  string
+	Parked, Waiting, Requests string
+	Cursors, StagingLog       string
+	Epoch, Control, Members   string
 
 	Registry string // is shared by all jobs with the same prefix
 
@@ -39,13 +50,13 @@ type Ledger struct {
 	keys   Keys
 	tables []string
 
-	// deferredSets are the sorted sets of marks that are put aside: first those whose rows wait for other rows,
-	// and then for each table those from the times when its mapping was paused.
+	// deferredSets are the sorted sets of marks that can't be flushed yet: Keys.Waiting for rows that wait on other rows,
+	// followed by Keys.Held for each table, which is used while its mapping is paused.
 	deferredSets []string
 
-	lastControl      atomic.Pointer[Control] // as this process has last read it with a database in it
-	replantedAt      atomic.Int64            // in Unix nanoseconds; see claimReplant
-	canariesDenied   atomic.Bool             // the user of Redis may not write the canary keys
+	lastControl      atomic.Pointer[Control] // the latest snapshot that included a database identity
+	canariesSweptAt  atomic.Int64            // in Unix nanoseconds; see claimCanarySweep
+	canariesDenied   atomic.Bool             // the Redis user lacks permission to write canary keys
 	creatingCanaries chan struct{}           // full while a goroutine writes them
 
 	seenRequests atomic.Pointer[seenRequests]
@@ -54,54 +65,76 @@ type Ledger struct {
 
 // New returns the ledger of a job whose mappings have these tables. It sends nothing.
 func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
-	deferredSets := append([]string{keys.Waiting}, lists.Map(tables, keys.Held)...)
-	return &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: deferredSets, creatingCanaries: make(chan struct{}, 1), newRequests: make(chan struct{}, 1)}
+	return &Ledger{
+		redis:            redis,
+		keys:             keys,
+		tables:           tables,
+		deferredSets:     append([]string{keys.Waiting}, lists.Map(tables, keys.Held)...),
+		creatingCanaries: make(chan struct{}, 1),
+		newRequests:      make(chan struct{}, 1),
+	}
 }
 
-// getFields returns the text of each of some fields of a hash, or nil for a missing one.
+// getFields returns the values of hash fields, with nil for each missing field.
 func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) ([]any, error) {
-	return l.redis.EvalList(ctx, pickScript, len(fields), []string{hash}, append([]string{"get"}, fields...)...)
+	return l.redis.EvalList(ctx, pickScript, len(fields), []string{hash}, append([]string{pickGetFields}, fields...)...)
 }
 
-// evalInParts splits args into requests with at most maxArgs of them. Each request begins with head. A script that does
-// nothing if Redis has another epoch gets the epoch as the first argument of head.
-func (l *Ledger) evalInParts(ctx context.Context, s *script.Script, keys, head, args []string, maxArgs int) (replies []any, err error) {
+// evalChunk runs a script with head followed by chunk as its arguments. For a script that checks the epoch, head must
+// start with the epoch, and a mismatch is returned as an EpochError.
+func (l *Ledger) evalChunk(ctx context.Context, s *script.Script, keys, head, chunk []string) (any, error) {
+	reply, err := l.redis.Eval(ctx, s, keys, slices.Concat(head, chunk)...)
+	if err != nil {
+		return nil, err
+	}
+	if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" {
+		return nil, &EpochError{current: fmt.Sprint(v[1]), ours: head[0]}
+	}
+	return reply, nil
+}
+
+// evalInChunks splits args into chunks of at most maxArgs, and calls evalChunk for each.
+func (l *Ledger) evalInChunks(ctx context.Context, s *script.Script, keys, head, args []string, maxArgs int) (replies []any, err error) {
 	for chunk := range slices.Chunk(args, maxArgs) {
-		reply, err := l.redis.Eval(ctx, s, keys, slices.Concat(head, chunk)...)
+		reply, err := l.evalChunk(ctx, s, keys, head, chunk)
 		if err != nil {
-			return replies, err
-		}
-		if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" {
-			return replies, &EpochError{fmt.Sprint(v[1]), head[0]}
+			return nil, err
 		}
 		replies = append(replies, reply)
 	}
 	return replies, nil
 }
 
-// askEachKey is evalInParts for a script that gets so many arguments for each data key, and answers with 1 or 0 for each.
-func (l *Ledger) askEachKey(ctx context.Context, s *script.Script, keys, head, args []string, argsPerKey, maxKeys int) (answers []bool, err error) {
-	replies, err := l.evalInParts(ctx, s, keys, head, args, argsPerKey*maxKeys)
+// evalBools calls evalInChunks for a script that takes argsPerKey arguments per data key and returns 1 or 0 for each.
+func (l *Ledger) evalBools(ctx context.Context, s *script.Script, keys, head, args []string, argsPerKey, maxKeys int) (answers []bool, err error) {
+	replies, err := l.evalInChunks(ctx, s, keys, head, args, argsPerKey*maxKeys)
+	if err != nil {
+		return nil, err
+	}
 	for _, reply := range replies {
 		some, _ := script.Bools(reply, maxKeys) // the last part may be shorter
 		answers = append(answers, some...)
 	}
-	if err == nil && argsPerKey*len(answers) != len(args) {
+	if argsPerKey*len(answers) != len(args) {
 		return nil, source.UnexpectedReply(replies)
 	}
-	return answers, err
+	return answers, nil
 }
 
 // scanHash calls f with all fields of a hash, about source.MaxKeys at a time, until f returns an error. It may pass
 // a field twice.
 func (l *Ledger) scanHash(ctx context.Context, hash string, f func(fields, values []string) error) error {
-	for cursor := "0"; ; {
+	cursor := "0"
+	for {
 		fields, values, next, err := l.readHashPage(ctx, hash, cursor)
 		if err != nil {
 			return err
 		}
-		if err := f(fields, values); err != nil || next == "0" {
+		if err := f(fields, values); err != nil {
 			return err
+		}
+		if next == "0" {
+			return nil
 		}
 		cursor = next
 	}
@@ -114,14 +147,15 @@ func (l *Ledger) readHashPage(ctx context.Context, hash, cursor string) (fields,
 		return nil, nil, cursor, err
 	}
 	for list := script.Texts(v[1]); len(list) >= 2; list = list[2:] {
-		fields, values = append(fields, list[0]), append(values, list[1])
+		fields = append(fields, list[0])
+		values = append(values, list[1])
 	}
 	return fields, values, fmt.Sprint(v[0]), nil
 }
 
 func parseCount(reply any) int { return int(script.Number(reply)) }
 
-// encodeRecord returns the JSON of a record. It has only texts, numbers and valid times, which can always be encoded.
+// encodeRecord returns a record as JSON. Records contain only strings, numbers and valid times, so encoding can't fail.
 func encodeRecord(record any) string {
 	text, _ := json.Marshal(record)
 	return string(text)

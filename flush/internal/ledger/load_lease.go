@@ -11,10 +11,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// While flush load fills Redis from the rows, the workers must not write. The load holds a lease for that: its ID and an
-// expiry in a field of the job's control hash in Redis. An epoch is the number with which a writer claims the database.
+// Workers must not write while flush load is filling Redis from the database. The load therefore holds a lease, stored as
+// an ID and an expiry time in one field of the control hash.
 
-// loadTTL is how long the workers wait for a load that gives no sign of life.
+// loadTTL is how long workers wait for a load that has stopped renewing its lease.
 const loadTTL = 30 * time.Second
 
 // ErrLoadLost means that a load can't rely on what it has done so far.
@@ -39,9 +39,9 @@ type LoadLease struct {
 	id     string
 }
 
-// BeginLoad takes the lease, also from another load, which may have been killed.
+// BeginLoad acquires the lease. It preempts any other load, which may have been killed.
 func (l *Ledger) BeginLoad(ctx context.Context) (*LoadLease, error) {
-	lease := &LoadLease{l, rand.Text()}
+	lease := &LoadLease{ledger: l, id: rand.Text()}
 	_, err := l.update(ctx, lease.extend)
 	return lease, err
 }
@@ -50,7 +50,7 @@ func (s *LoadLease) extend(c Control) {
 	c.fields[fieldLoad] = s.id + " " + strconv.FormatInt(c.now+loadTTL.Microseconds(), 10)
 }
 
-// update extends the lease, and edits the fields. During a halt no worker writes, so a late renewal is good too.
+// update extends the lease and applies edit. No worker writes during a halt, so an expired lease can then still be renewed.
 func (s *LoadLease) update(ctx context.Context, edit func(Control)) (Control, error) {
 	return s.ledger.tryUpdate(ctx, func(c Control) error {
 		isOurs := strings.HasPrefix(c.fields[fieldLoad], s.id)
@@ -87,7 +87,7 @@ func (s *LoadLease) EndHalt(ctx context.Context) error {
 	return err
 }
 
-// Release gives the lease up.
+// Release releases the lease.
 func (s *LoadLease) Release(ctx context.Context) error {
 	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoad] = "" })
 	return err

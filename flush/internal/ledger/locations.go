@@ -9,20 +9,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A copy of a database has the identity of the original, so the job's control hash (Control) also records where the
-// database runs. A standby at another location sets a challenge: a number that the active worker writes into its
-// database. If the standby then finds it in its own, both have the same one. A parameter named seen is the hash as the
-// caller has last read it.
+// A copy of a database has the same identity as the original, so the control hash also records the database's location.
+// A standby that sees a different location issues a challenge: a number for the active worker to write to its database.
+// If the standby can then read that number, both are connected to the same database.
 
 // Locations returns what the job knows about the locations of its database.
 func (c Control) Locations() flushstate.Locations {
 	return decodeRecord[flushstate.Locations](c.fields[fieldLocations])
 }
 
-// KnownLocations is Locations for the database with this identity. If Redis has lost them, it returns those that this process
-// has last read, so that a copy does not take the job then.
+// KnownLocations returns the Locations of the database with this identity. If Redis has lost them, it falls back to this
+// process's last snapshot, so that a copy can't take over the job.
 func (l *Ledger) KnownLocations(c Control, identity string) flushstate.Locations {
-	if last := l.lastControl.Load(); c.Database() == "" && last != nil && last.Database() == identity {
+	if c.Database() != "" {
+		return c.Locations()
+	}
+	if last := l.lastControl.Load(); last != nil && last.Database() == identity {
 		return last.Locations()
 	}
 	return c.Locations()
@@ -30,7 +32,8 @@ func (l *Ledger) KnownLocations(c Control, identity string) flushstate.Locations
 
 // EditLocations changes Locations. It sends nothing if the edit would not change those of seen.
 func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all flushstate.Locations, now time.Time) flushstate.Locations) error {
-	if encodeRecord(edit(seen.Locations(), seen.ReadAt())) == seen.fields[fieldLocations] {
+	edited := edit(seen.Locations(), seen.ReadAt())
+	if encodeRecord(edited) == seen.fields[fieldLocations] {
 		return nil
 	}
 	_, err := l.update(ctx, func(c Control) {
@@ -41,7 +44,8 @@ func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all 
 	return err
 }
 
-// EndFailover records that the database fits the staging logs after the failover that seen has. A later loss has another cause.
+// EndFailover clears the failover recorded in seen, once the database matches the staging logs. Later losses are then not
+// attributed to it.
 func (l *Ledger) EndFailover(ctx context.Context, seen Control) error {
 	at := seen.Locations().FailedOverAt
 	if at == 0 {
@@ -64,8 +68,11 @@ func (c Control) Challenge() (asked, answered int64) {
 // RequestAnswer sets a new challenge, and returns it.
 func (l *Ledger) RequestAnswer(ctx context.Context) (int64, error) {
 	c, err := l.update(ctx, func(c Control) { c.raiseField(fieldChallenge) })
+	if err != nil {
+		return 0, err
+	}
 	asked, _ := c.Challenge()
-	return asked, err
+	return asked, nil
 }
 
 // RecordAnswer records that the database has a challenge.

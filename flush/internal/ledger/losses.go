@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// The kinds of losses that a job reports without halting. The job's Redis hash named control has the last one of each.
+// The kinds of loss that a job reports without halting. The control hash keeps the latest of each kind.
 const (
 	LossOfWrites  = "redis_writes"  // Redis has lost its last writes, as in a failover
 	LossOfKeys    = "redis_emptied" // Redis was emptied, and all mappings have take
@@ -42,26 +42,36 @@ func (l *Ledger) RecordLoss(ctx context.Context, kind, text string) error {
 	return err
 }
 
-// unknownSum stands for the sum of lost entries once the size of an incident is unknown.
+// recentLoss returns the loss of the given kind, if Losses includes one.
+func (c Control) recentLoss(kind string) (Loss, bool) {
+	for _, loss := range c.Losses() {
+		if loss.Kind == kind {
+			return loss, true
+		}
+	}
+	return Loss{}, false
+}
+
+// unknownSum replaces the total of lost entries once any incident has an unknown size.
 const unknownSum = "?"
 
-// RecordLostEntries is RecordLoss for taken entries. Its text also counts those of the losses that it replaces. A gap that
-// is recorded again, because its repair has failed, counts once.
+// RecordLostEntries records a loss of consumed entries, and appends the total from earlier incidents to text. A gap that
+// is recorded again because its repair failed is counted once.
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text string) error {
 	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) {
 		earlier, last, _ := strings.Cut(c.fields[fieldLostEntries], " ") // the sum so far, and the last incident
-		message := text
-		switch {
-		case !slices.ContainsFunc(c.Losses(), func(loss Loss) bool { return loss.Kind == LossOfEntries }):
-			earlier = "0"
-		case last == incident && gap.IsSizeKnown():
+		_, hasEarlier := c.recentLoss(LossOfEntries)
+		isRepeat := hasEarlier && last == incident
+		if isRepeat && gap.IsSizeKnown() { // gaps of unknown size can look identical without being the same
 			return
-		case last == incident: // two gaps of unknown size look alike
-		case earlier == unknownSum:
-			message += "; earlier incidents of this kind have affected an unknown number more"
-		default:
-			message += "; earlier incidents of this kind have affected up to " + earlier + " more"
+		}
+		if !hasEarlier {
+			earlier = "0"
+		}
+		message := text
+		if hasEarlier && !isRepeat {
+			message += describeEarlierLosses(earlier)
 		}
 		sum := unknownSum
 		if gap.IsSizeKnown() && earlier != unknownSum {
@@ -73,19 +83,26 @@ func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text
 	return err
 }
 
-// RecordUnwritten is RecordLoss for parked keys and entries that have left Redis. Its text begins with their number, which
-// includes that of the loss that it replaces.
+func describeEarlierLosses(sum string) string {
+	if sum == unknownSum {
+		return "; earlier incidents of this kind have affected an unknown number more"
+	}
+	return "; earlier incidents of this kind have affected up to " + sum + " more"
+}
+
+// RecordUnwritten records that parked keys or entries disappeared from Redis. The loss's text must start with the running
+// total, because the next call parses it.
 func (l *Ledger) RecordUnwritten(ctx context.Context, list []Parked) error {
 	if len(list) == 0 {
 		return nil
 	}
 	_, err := l.update(ctx, func(c Control) {
-		count, last := len(list), &list[len(list)-1]
-		for _, loss := range c.Losses() {
-			if earlier, _, _ := strings.Cut(loss.Text, " "); loss.Kind == LossOfValues {
-				count += parseCount(earlier)
-			}
+		count := len(list)
+		if loss, ok := c.recentLoss(LossOfValues); ok {
+			earlier, _, _ := strings.Cut(loss.Text, " ")
+			count += parseCount(earlier)
 		}
+		last := &list[len(list)-1]
 		what := "parked keys or entries have left Redis, so their values were never written; the last one was"
 		if count == 1 {
 			what = "parked key or entry has left Redis, so its value was never written; it was"
@@ -95,8 +112,8 @@ func (l *Ledger) RecordUnwritten(ctx context.Context, list []Parked) error {
 	return err
 }
 
-// RestoreTimes returns when the job has last begun to write all keys again, and when it has last accepted that taken entries
-// may be lost. A time is zero if it is not recent.
+// RestoreTimes returns when the job last started rewriting all keys, and when it last accepted a possible loss of consumed
+// entries. Times older than lossShownFor are returned as zero.
 func (c Control) RestoreTimes() (rewrittenAt, acceptedAt time.Time) {
 	if ageAt(c.now, c.Generation()) < lossShownFor { // a generation's number is the time at which a loss was accepted
 		acceptedAt = time.UnixMicro(c.Generation())
@@ -116,9 +133,13 @@ func (c Control) RestoreTimes() (rewrittenAt, acceptedAt time.Time) {
 func (c Control) Losses() (losses []Loss) {
 	for field, stored := range c.fields {
 		kind, isLoss := strings.CutPrefix(field, fieldLoss)
-		at, text, _ := strings.Cut(stored, " ")
-		if isLoss && ageAt(c.now, script.Number(at)) < lossShownFor {
-			losses = append(losses, Loss{kind, time.UnixMicro(script.Number(at)).UTC(), text})
+		if !isLoss {
+			continue
+		}
+		timestamp, text, _ := strings.Cut(stored, " ")
+		at := script.Number(timestamp)
+		if ageAt(c.now, at) < lossShownFor {
+			losses = append(losses, Loss{Kind: kind, At: time.UnixMicro(at).UTC(), Text: text})
 		}
 	}
 	slices.SortFunc(losses, func(a, b Loss) int { return a.At.Compare(b.At) })

@@ -30,31 +30,35 @@ const (
 	opDelete = "D"
 )
 
-// A Mark says that a key has changed.
+// A Mark records that a key is dirty.
 type Mark struct {
 	Key             string
-	Version         string // with U or D; "" for a key that was marked without a version, which counts as a new value
+	Version         string // includes opUpdate or opDelete; "" for a key marked without a version, which counts as an update
 	HasParkedDelete bool   // an earlier delete of the key is parked, see InheritParkedDeletes
 }
 
-// IsDelete reports whether the mark records a delete, with D or with DU of intake.lua.
+// IsDelete reports whether the mark records a delete. That includes the combined operation "DU" from intake.lua.
 func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.Version, opDelete) }
 
 // IsOfApplication reports whether the application itself has marked the key. The versions of a worker's marks begin with 0.
 func (m Mark) IsOfApplication() bool { return m.Version != "" && m.Version[0] != '0' }
 
-// A Marker changes keys of the application and marks them, in one step. It is safe for concurrent use.
+// A Marker atomically modifies application keys and marks them as dirty. It is safe for concurrent use.
 type Marker struct {
 	Conn    script.Runner
 	Script  *script.Script // mark.lua, which is in package flush because applications use it too
 	dialect script.Dialect
 }
 
-// maxMoveWait is how long a write without a deadline waits for the end of a slot's move.
-const maxMoveWait = time.Minute
+// The retry policy for writes to a migrating slot. The delay grows in proportion to the time already waited.
+const (
+	minMoveDelay = 5 * time.Millisecond
+	maxMoveDelay = 250 * time.Millisecond
+	maxMoveWait  = time.Minute // in total, if the context has no deadline
+)
 
-// RunCommand runs a write command, and returns its reply. keys are those of the script. It repeats a request
-// that Redis has not run because the slot moves.
+// RunCommand runs a write command and returns its reply. keys are the script's KEYS. It retries requests that Redis
+// rejects because the slot is migrating.
 func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, args []string) (any, error) {
 	op := opUpdate
 	switch strings.ToUpper(command) {
@@ -62,7 +66,8 @@ func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, 
 		op = opDelete
 	}
 	args = append([]string{op, command}, args...)
-	for began := time.Now(); ; {
+	began := time.Now()
+	for {
 		reply, err := m.Script.Run(ctx, m.Conn, &m.dialect, keys, args)
 		if !script.IsSlotMoving(err) {
 			return reply, err
@@ -71,18 +76,19 @@ func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, 
 		if _, hasDeadline := ctx.Deadline(); !hasDeadline && waited >= maxMoveWait {
 			return nil, err
 		}
-		if cause := backoff.Sleep(ctx, min(5*time.Millisecond+waited/4, 250*time.Millisecond), nil); cause != nil {
+		delay := min(minMoveDelay+waited/4, maxMoveDelay)
+		if cause := backoff.Sleep(ctx, delay, nil); cause != nil {
 			return nil, fmt.Errorf("%w: %w", cause, err)
 		}
 	}
 }
 
-// MarkChanged marks those of the keys that exist, and returns how many had no mark.
+// MarkChanged marks keys as dirty, skipping any that don't exist. It returns the number of new marks.
 func (l *Ledger) MarkChanged(ctx context.Context, keys []string) (int, error) {
 	return l.markKeys(ctx, "", keys, slices.Repeat([]string{opUpdate}, len(keys)))
 }
 
-// MarkDeleted marks those keys of a table as deleted that do not exist, and returns how many had no mark.
+// MarkDeleted marks a table's keys as deleted, skipping any that exist. It returns the number of new marks.
 func (l *Ledger) MarkDeleted(ctx context.Context, table string, keys []string) (int, error) {
 	return l.markKeys(ctx, table, keys, slices.Repeat([]string{opDelete}, len(keys)))
 }
@@ -91,12 +97,17 @@ func (l *Ledger) MarkDeleted(ctx context.Context, table string, keys []string) (
 func (l *Ledger) markKeys(ctx context.Context, table string, keys, ops []string) (marked int, err error) {
 	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
 		args := slices.Clone(ops[:len(local)])
-		for i := range len(remote) / 2 {
+		remoteCount := len(remote) / 2 // each remote key is followed by whether it exists
+		for i := range remoteCount {
 			args = append(args, remote[2*i], remote[2*i+1], ops[i])
 		}
 		reply, err := l.redis.Eval(ctx, touchScript, append(l.digestKeys(table), local...), args...)
-		marked, ops = marked+parseCount(reply), ops[len(local)+len(remote)/2:]
-		return err
+		if err != nil {
+			return err
+		}
+		marked += parseCount(reply)
+		ops = ops[len(local)+remoteCount:]
+		return nil
 	})
 	return marked, err
 }
@@ -118,14 +129,18 @@ type Reported struct {
 	Known  int      // how many keys of the table have a digest
 }
 
-// MarkReported gives a new version to those keys of a table that exist.
+// MarkReported gives a table's keys a new version if they exist, and applies policy to the rest.
 func (l *Ledger) MarkReported(ctx context.Context, table string, keys []string, policy GonePolicy) (result Reported, err error) {
 	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
-		v, err := l.redis.EvalList(ctx, reportedScript, 3, append(l.digestKeys(table), local...), append([]string{string(policy)}, remote...)...)
-		if err == nil {
-			result = Reported{result.Marked + parseCount(v[0]), append(result.Gone, script.Texts(v[2])...), parseCount(v[1])}
+		args := append([]string{string(policy)}, remote...)
+		reply, err := l.redis.EvalList(ctx, reportedScript, 3, append(l.digestKeys(table), local...), args...)
+		if err != nil {
+			return err
 		}
-		return err
+		result.Marked += parseCount(reply[0])
+		result.Known = parseCount(reply[1])
+		result.Gone = append(result.Gone, script.Texts(reply[2])...)
+		return nil
 	})
 	return result, err
 }
@@ -137,6 +152,13 @@ type KeyState struct {
 	Parked bool
 }
 
+// The flags that marked.lua returns for each key.
+const (
+	keyExists = 1 << iota
+	keyMarked
+	keyParked
+)
+
 // KeyStates returns the state of each key.
 func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, error) {
 	k := &l.keys
@@ -144,11 +166,14 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 	err := l.redis.EachRun(ctx, keys, func(local, remote []string) error {
 		keys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, local...)
 		replies, err := l.redis.EvalList(ctx, markedScript, len(local)+len(remote)/2, keys, remote...)
-		for _, reply := range replies {
-			bits := script.Number(reply)
-			states = append(states, KeyState{Exists: bits&1 != 0, Marked: bits&2 != 0, Parked: bits&4 != 0})
+		if err != nil {
+			return err
 		}
-		return err
+		for _, reply := range replies {
+			flags := script.Number(reply)
+			states = append(states, KeyState{Exists: flags&keyExists != 0, Marked: flags&keyMarked != 0, Parked: flags&keyParked != 0})
+		}
+		return nil
 	})
 	return states, err
 }
@@ -157,8 +182,11 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 func (l *Ledger) HasMarksOfApplication(ctx context.Context) (bool, error) {
 	errFound := errors.New("one mark is enough")
 	err := l.scanHash(ctx, l.keys.Versions, func(_, versions []string) error {
-		if slices.ContainsFunc(versions, func(version string) bool { return Mark{Version: version}.IsOfApplication() }) {
-			return errFound
+		for _, version := range versions {
+			mark := Mark{Version: version}
+			if mark.IsOfApplication() {
+				return errFound
+			}
 		}
 		return nil
 	})
@@ -170,26 +198,28 @@ func (l *Ledger) HasMarksOfApplication(ctx context.Context) (bool, error) {
 
 // RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
 func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
-	return l.askEachKey(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, nil, keys, 1, source.MaxBulkKeys)
+	return l.evalBools(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, nil, keys, 1, source.MaxBulkKeys)
 }
 
 // ForgetChanges removes the marks, digests and reasons for parking of keys of one table.
 func (l *Ledger) ForgetChanges(ctx context.Context, table string, keys []string) error {
 	k := &l.keys
 	records := []string{k.Versions, k.Parked, k.Digests(table), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held(table)}
-	_, err := l.evalInParts(ctx, forgetScript, records, nil, keys, source.MaxKeys)
+	_, err := l.evalInChunks(ctx, forgetScript, records, nil, keys, source.MaxKeys)
 	return err
 }
 
 // Cursors returns the cursors of the job's streams.
 func (l *Ledger) Cursors() source.Cursors {
-	return source.Cursors{Hash: l.keys.Cursors, Read: func(ctx context.Context, stream string) (string, error) {
-		ids, err := l.getFields(ctx, l.keys.Cursors, stream)
-		if err != nil {
-			return "", err
-		}
-		return script.Texts(ids)[0], nil
-	}}
+	return source.Cursors{Hash: l.keys.Cursors, Read: l.readCursor}
+}
+
+func (l *Ledger) readCursor(ctx context.Context, stream string) (string, error) {
+	ids, err := l.getFields(ctx, l.keys.Cursors, stream)
+	if err != nil {
+		return "", err
+	}
+	return script.Texts(ids)[0], nil
 }
 
 // A Position is an entry of a stream. The ID "" stands for the first entry.
@@ -200,9 +230,10 @@ func (l *Ledger) RewindStreams(ctx context.Context, from ...Position) error {
 	if len(from) == 0 {
 		return nil
 	}
+	const lowestStreamID = "0-1"
 	args := make([]string, 0, 2*len(from))
 	for _, p := range from {
-		args = append(args, p.Stream, rows.IDBefore(cmp.Or(p.ID, "0-1")))
+		args = append(args, p.Stream, rows.IDBefore(cmp.Or(p.ID, lowestStreamID)))
 	}
 	_, err := l.redis.Eval(ctx, rewindScript, []string{l.keys.Cursors}, args...)
 	return err

@@ -17,14 +17,14 @@ func (c Control) Meanings() string { return c.fields[fieldMeanings] }
 // AcceptedChange returns the Pause.Change that an operator has last accepted for a mapping, or "".
 func (c Control) AcceptedChange(name string) string { return c.fields[fieldAcceptance+name] }
 
-// StrandedJobs returns the former jobs of these keys that have left taken entries, and that no process runs.
+// StrandedJobs returns the jobs that previously handled these keys, left consumed entries behind, and have no worker.
 func (c Control) StrandedJobs() []string { return strings.Fields(c.fields[fieldStranded]) }
 
 // fieldSuccessor has the job's last epoch, and the name of the job that has taken its place.
 const fieldSuccessor = "successor"
 
-// Successor returns the job that has taken over all mappings of this one, or "". epoch is that of the job, because a new
-// term shows that it is still in use.
+// Successor returns the job that took over all of this job's mappings, or "". epoch is this job's current epoch. The record
+// is ignored if that has changed, because the job is then still in use.
 func (c Control) Successor(epoch int64) string {
 	name, isCurrent := strings.CutPrefix(c.fields[fieldSuccessor], strconv.FormatInt(epoch, 10)+" ")
 	if !isCurrent {
@@ -41,7 +41,7 @@ func (l *Ledger) RecordSuccessor(ctx context.Context, name string, epoch int64) 
 // A Review is what a worker has found by comparing its mappings with the recorded meanings.
 type Review struct {
 	Meanings     string
-	Pauses       map[string]*Pause // to set, or with nil to remove, by the names of their mappings
+	Pauses       map[string]*Pause // by mapping name; nil removes the pause
 	StrandedJobs []string
 }
 
@@ -50,7 +50,7 @@ func (c Control) After(r Review) Control {
 	fields := maps.Clone(c.fields)
 	maps.Copy(fields, c.changesOf(r))
 	maps.DeleteFunc(fields, func(_, value string) bool { return value == "" })
-	return Control{fields, c.now}
+	return Control{fields: fields, now: c.now}
 }
 
 func (c Control) changesOf(r Review) map[string]string {
@@ -80,20 +80,21 @@ func (l *Ledger) RecordReview(ctx context.Context, seen Control, r Review) (isSt
 // ReadRegistry returns what each job with the same prefix has registered about its keys, by its name.
 func (l *Ledger) ReadRegistry(ctx context.Context) (map[string]string, error) {
 	entries := make(map[string]string)
-	return entries, l.scanHash(ctx, l.keys.Registry, func(jobs, texts []string) error {
+	err := l.scanHash(ctx, l.keys.Registry, func(jobs, texts []string) error {
 		for i, job := range jobs {
 			entries[job] = texts[i]
 		}
 		return nil
 	})
+	return entries, err
 }
 
-// Register replaces the entry of a job, if it is still the former one. "" stands for none.
+// Register replaces a job's registry entry if it still equals former. An empty string means no entry.
 func (l *Ledger) Register(ctx context.Context, job, former, text string) error {
 	if text == former {
 		return nil
 	}
-	// The script compares and sets. "2" says that the next two arguments are a field and its expected value.
-	_, err := l.redis.Eval(ctx, controlScript, []string{l.keys.Registry}, "2", job, former, job, text)
+	args := swapArgs([]string{job, former}, []string{job, text})
+	_, err := l.redis.Eval(ctx, controlScript, []string{l.keys.Registry}, args...)
 	return err
 }

@@ -14,8 +14,8 @@ var (
 	newestScript = loadScript("newest")
 )
 
-// A mark has the time of its key's first change that is not flushed. If a worker has written a key that has changed again
-// meanwhile, it moves that time to its read. All releases do so, so these times tell earlier changes from later ones.
+// A mark's score is the time of the key's first pending change. If the key changes again while it is being written, the
+// worker advances the score to the time of its read. All releases do this, so scores separate earlier changes from later ones.
 
 // OldMarks are the marks that were made up to some time.
 type OldMarks struct {
@@ -23,14 +23,14 @@ type OldMarks struct {
 	Sets  []OldMarksOfSet
 }
 
-// OldMarksOfSet are those of one sorted set.
+// OldMarksOfSet are the old marks in one sorted set.
 type OldMarksOfSet struct {
-	HeldTable string           // "" unless a pause has put them aside
-	Since     map[string]int64 // the times of the oldest ones, by their keys
-	Unnamed   int              // how many more there are
+	HeldTable string           // the table whose pause deferred the marks, or ""
+	Since     map[string]int64 // the times of the oldest marks, by key
+	Unnamed   int              // the number of marks not included in Since
 }
 
-// ReadOldMarks reads the marks up to a time, or with 0 up to now, in one step.
+// ReadOldMarks atomically reads the marks made up to the given time, or up to now if until is 0.
 func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error) {
 	keys := append([]string{l.keys.Clock, l.keys.Dirty}, l.deferredSets...)
 	v, err := l.redis.EvalList(ctx, oldestScript, len(keys), keys, strconv.FormatInt(until, 10), strconv.Itoa(source.MaxBulkKeys))
@@ -38,8 +38,8 @@ func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error
 		return OldMarks{}, err
 	}
 	old := OldMarks{Until: script.Number(v[0])}
-	for i, table := range append([]string{"", ""}, l.tables...) {
-		pair, _ := v[1+i].([]any)
+	for _, set := range v[1:] {
+		pair, _ := set.([]any) // the number of marks, and the oldest ones with their scores
 		if len(pair) != 2 {
 			return OldMarks{}, source.UnexpectedReply(v)
 		}
@@ -48,20 +48,13 @@ func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error
 			score, _ := strconv.ParseFloat(mark[1], 64) // some servers write it with an exponent
 			since[mark[0]] = int64(score)
 		}
-		old.Sets = append(old.Sets, OldMarksOfSet{table, since, parseCount(pair[0]) - len(since)})
+		old.Sets = append(old.Sets, OldMarksOfSet{Since: since, Unnamed: parseCount(pair[0]) - len(since)})
+	}
+	heldSets := old.Sets[len(old.Sets)-len(l.tables):] // they follow the dirty and waiting sets
+	for i, table := range l.tables {
+		heldSets[i].HeldTable = table
 	}
 	return old, nil
-}
-
-// MarkIntake gives marks to all keys that an application has put into a set in its own transaction.
-func (l *Ledger) MarkIntake(ctx context.Context) error {
-	k := &l.keys
-	for {
-		marked, err := l.redis.Eval(ctx, intakeScript, []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, strconv.Itoa(maxIntakeKeys))
-		if err != nil || parseCount(marked) < maxIntakeKeys {
-			return err
-		}
-	}
 }
 
 // ReadStreamEnds returns the ID of the last entry of each stream, or "" if that is not known.
@@ -70,7 +63,10 @@ func (l *Ledger) ReadStreamEnds(ctx context.Context, streams []string) ([]string
 		return nil, nil
 	}
 	ids, err := l.redis.EvalEach(ctx, newestScript, streams, func(int) []string { return nil })
-	return script.Texts(ids), err
+	if err != nil {
+		return nil, err
+	}
+	return script.Texts(ids), nil
 }
 
 // ReadCursors returns the cursor of each stream, or "" if it has none.

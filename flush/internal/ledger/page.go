@@ -10,24 +10,25 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A mark says that a key has changed: the key is in the sorted set Dirty, and has a version. This file reads the marks
-// a page at a time. The intake is the two plain sets into which an application can put keys itself; these get their
-// versions here. Marks that can't be flushed now are put aside in deferred sets: one for rows that wait, and one for
-// each paused table.
+// A marked key is in the Keys.Dirty sorted set and has a version. This file reads marks one page at a time.
+//
+// The intake is the pair of plain sets, Keys.Changed and Keys.Deleted, that an application can add keys to in its own
+// transaction. Those keys get their versions here. Marks that can't be flushed yet are moved to deferred sets: one for
+// waiting rows, and one per paused table.
 
 var (
-	pageScript   = loadScript("page")
-	intakeScript = loadScript("intake")
-	unholdScript = loadScript("bring_marks_back")
+	pageScript    = loadScript("page")
+	intakeScript  = loadScript("intake")
+	requeueScript = loadScript("bring_marks_back")
 )
 
-// A Page is the result of one look at the marks.
+// A Page is a range of marks, along with the job's state when they were read.
 type Page struct {
 	Marks       []Mark
 	Control     Control
 	HasParked   bool     // some keys are parked
-	HasWaiting  bool     // some marks are put aside, because their rows wait for other rows
-	HeldTables  []string // the tables with marks that a pause has put aside
+	HasWaiting  bool     // some marks are deferred because their rows are waiting on other rows
+	HeldTables  []string // the tables with marks deferred by a pause
 	HasStranded bool     // some marks are in none of the sets that this ledger knows
 
 	Vanished []Parked // the marked keys that are parked, and have left Redis; see InheritParkedDeletes
@@ -40,7 +41,7 @@ func (p *Page) Keys() []string {
 	return lists.Map(p.Marks, func(m Mark) string { return m.Key })
 }
 
-// DropMarks leaves the marks of some keys to another page.
+// DropMarks removes keys from the page. They stay marked in Redis.
 func (p *Page) DropMarks(keys []string) {
 	dropped := make(map[string]bool, len(keys))
 	for _, key := range keys {
@@ -52,47 +53,93 @@ func (p *Page) DropMarks(keys []string) {
 // maxIntakeKeys is about how many keys get versions in one request.
 const maxIntakeKeys = 1000
 
-// NextPage is ReadPage for the dirty keys. It first gives versions to keys that an application has put into a set
-// in its own transaction.
-func (l *Ledger) NextPage(ctx context.Context, skip, count int) (Page, error) {
+// markIntakeChunk moves one chunk of keys from the intake to the dirty set, and returns its size.
+func (l *Ledger) markIntakeChunk(ctx context.Context) (int, error) {
 	k := &l.keys
-	p, err := l.ReadPage(ctx, k.Dirty, skip, count)
-	if err != nil || !p.hasIntake {
-		return p, err
+	reply, err := l.redis.Eval(ctx, intakeScript, []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, strconv.Itoa(maxIntakeKeys))
+	if err != nil {
+		return 0, err
 	}
-	for missing, hasMore := max(1, count-len(p.Marks)), true; missing > 0 && hasMore; {
-		reply, err := l.redis.Eval(ctx, intakeScript, []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, strconv.Itoa(maxIntakeKeys))
-		if err != nil {
-			return p, err
-		}
-		missing -= parseCount(reply)
-		hasMore = parseCount(reply) >= maxIntakeKeys
-	}
-	return l.ReadPage(ctx, k.Dirty, skip, count)
+	return parseCount(reply), nil
 }
 
-// ReadPage reads up to count of the oldest marks of a sorted set, without the first skip of them. It writes nothing.
-func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Page, error) {
-	k := &l.keys
-	keys := append([]string{set, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, l.deferredSets...)
-	v, err := l.redis.EvalList(ctx, pageScript, 8, keys, strconv.Itoa(skip), strconv.Itoa(count))
+// MarkIntake marks all keys in the intake.
+func (l *Ledger) MarkIntake(ctx context.Context) error {
+	for {
+		marked, err := l.markIntakeChunk(ctx)
+		if err != nil {
+			return err
+		}
+		if marked < maxIntakeKeys {
+			return nil
+		}
+	}
+}
+
+// NextPage reads a page of the dirty set, after topping it up from the intake.
+func (l *Ledger) NextPage(ctx context.Context, skip, count int) (Page, error) {
+	p, err := l.ReadPage(ctx, l.keys.Dirty, skip, count)
 	if err != nil {
 		return Page{}, err
 	}
-	deferred, _ := v[3].([]any) // the size of each deferred set, that of the waiting rows first
-	names, _ := v[5].([]any)
-	versions, _ := v[6].([]any)
+	if !p.hasIntake {
+		return p, nil
+	}
+	missing := max(1, count-len(p.Marks)) // at least one chunk, even if the page is full
+	for missing > 0 {
+		marked, err := l.markIntakeChunk(ctx)
+		if err != nil {
+			return p, err
+		}
+		if marked < maxIntakeKeys {
+			break
+		}
+		missing -= marked
+	}
+	return l.ReadPage(ctx, l.keys.Dirty, skip, count)
+}
+
+// The layout of the reply of page.lua.
+const (
+	pageTime = iota
+	pageIntake
+	pageParked
+	pageDeferred // the size of each of Ledger.deferredSets
+	pageControl
+	pageKeys
+	pageVersions
+	pageOtherMarks // the number of keys that have a version but aren't in the set that was read
+	pageReplyLength
+)
+
+// ReadPage reads up to count of the oldest marks in a sorted set, starting at offset skip. It writes nothing.
+func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Page, error) {
+	k := &l.keys
+	keys := append([]string{set, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, l.deferredSets...)
+	reply, err := l.redis.EvalList(ctx, pageScript, pageReplyLength, keys, strconv.Itoa(skip), strconv.Itoa(count))
+	if err != nil {
+		return Page{}, err
+	}
+	deferred, _ := reply[pageDeferred].([]any)
+	names, _ := reply[pageKeys].([]any)
+	versions, _ := reply[pageVersions].([]any)
 	if len(names) != len(versions) || len(deferred) != len(l.deferredSets) {
-		return Page{}, source.UnexpectedReply(v)
+		return Page{}, source.UnexpectedReply(reply)
 	}
+	waiting := parseCount(deferred[0])
+	heldByTable := deferred[1:]
 	p := Page{
-		Marks: make([]Mark, len(names)), Control: l.rememberControl(parseControl(v[0], v[4])),
-		hasIntake: parseCount(v[1]) > 0, HasParked: parseCount(v[2]) > 0, HasWaiting: parseCount(deferred[0]) > 0,
+		Marks:      make([]Mark, len(names)),
+		Control:    l.rememberControl(parseControl(reply[pageTime], reply[pageControl])),
+		HasParked:  parseCount(reply[pageParked]) > 0,
+		HasWaiting: waiting > 0,
+		hasIntake:  parseCount(reply[pageIntake]) > 0,
 	}
-	stranded := parseCount(v[7]) - parseCount(deferred[0])
+	stranded := parseCount(reply[pageOtherMarks]) - waiting
 	for i, table := range l.tables {
-		if held := parseCount(deferred[1+i]); held > 0 {
-			p.HeldTables, stranded = append(p.HeldTables, table), stranded-held
+		if held := parseCount(heldByTable[i]); held > 0 {
+			p.HeldTables = append(p.HeldTables, table)
+			stranded -= held
 		}
 	}
 	p.HasStranded = stranded > 0
@@ -103,10 +150,12 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 	return p, nil
 }
 
-// EachMarked calls visit with all marked keys, some at a time, also those that are put aside or have no version yet. A key
-// may come twice. It writes nothing.
+// EachMarked calls visit with all dirty keys in chunks, including deferred keys and the intake. It may pass a key more than
+// once. It writes nothing.
 func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) error {
-	for skip, hasVisitedIntake := 0, false; ; {
+	skip := 0
+	hasVisitedIntake := false
+	for {
 		p, err := l.ReadPage(ctx, l.keys.Dirty, skip, source.MaxKeys)
 		if err != nil {
 			return err
@@ -118,7 +167,8 @@ func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) erro
 			}
 		}
 		visit(p.Keys())
-		if skip += len(p.Marks); len(p.Marks) < source.MaxKeys {
+		skip += len(p.Marks)
+		if len(p.Marks) < source.MaxKeys {
 			break
 		}
 	}
@@ -128,7 +178,7 @@ func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) erro
 	})
 }
 
-// eachIntake calls visit with the keys that an application has put into a set in its own transaction.
+// eachIntake calls visit with the keys in the intake.
 func (l *Ledger) eachIntake(ctx context.Context, visit func(keys []string)) error {
 	return l.redis.WalkPages(ctx, rows.Set, []string{l.keys.Changed, l.keys.Deleted}, func(pages []source.ItemPage) error {
 		for _, page := range pages {
@@ -138,10 +188,10 @@ func (l *Ledger) eachIntake(ctx context.Context, visit func(keys []string)) erro
 	})
 }
 
-// RequeueMarks brings back all marks of sorted sets into which they were put aside.
+// RequeueMarks moves all marks from the given deferred sets back to the dirty set.
 func (l *Ledger) RequeueMarks(ctx context.Context, sets ...string) error {
 	for len(sets) > 0 {
-		left, err := l.redis.Eval(ctx, unholdScript, []string{l.keys.Dirty, sets[0]}, strconv.Itoa(source.MaxKeys))
+		left, err := l.redis.Eval(ctx, requeueScript, []string{l.keys.Dirty, sets[0]}, strconv.Itoa(source.MaxKeys))
 		if err != nil {
 			return err
 		}
@@ -152,17 +202,21 @@ func (l *Ledger) RequeueMarks(ctx context.Context, sets ...string) error {
 	return nil
 }
 
-// RequeueStranded brings back the marks that have a version, and are in none of the sets that this ledger
-// reads. A released version leaves such marks if a table is removed from its mappings.
+// RequeueStranded requeues keys that have a version but aren't in any set that this ledger reads. Earlier releases leave
+// such marks behind when a table is removed from the mappings.
 func (l *Ledger) RequeueStranded(ctx context.Context) error {
-	heldSets := []*rows.Pattern{{Literals: []string{l.keys.Held(""), ""}}}
-	if err := l.redis.Walk(ctx, heldSets, func(string) int { return 0 }, func(_ int, sets []string, _ float64) error {
-		return l.RequeueMarks(ctx, sets...)
-	}, nil); err != nil {
+	anyHeldSet := &rows.Pattern{Literals: []string{l.keys.Held(""), ""}}
+	acceptAll := func(string) int { return 0 }
+	requeue := func(_ int, sets []string, _ float64) error { return l.RequeueMarks(ctx, sets...) }
+	if err := l.redis.Walk(ctx, []*rows.Pattern{anyHeldSet}, acceptAll, requeue, nil); err != nil {
 		return err
 	}
-	if p, err := l.ReadPage(ctx, l.keys.Dirty, 0, 1); err != nil || !p.HasStranded {
+	p, err := l.ReadPage(ctx, l.keys.Dirty, 0, 1)
+	if err != nil {
 		return err
+	}
+	if !p.HasStranded {
+		return nil
 	}
 	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error { // their set was deleted or evicted
 		_, err := l.MarkChanged(ctx, keys)

@@ -27,13 +27,13 @@ type Cause struct {
 	Field string `json:"field,omitempty"`
 	Value string `json:"value,omitempty"`
 
-	Unlisted int `json:"unlisted,omitempty"` // how many taken entries without a copy this one stands for
+	Unlisted int `json:"unlisted,omitempty"` // for a summary: how many consumed entries without a copy it represents
 
-	IsInRedis    bool `json:"in_redis,omitempty"`      // the cause goes when the key or entry leaves Redis
+	IsInRedis    bool `json:"in_redis,omitempty"`      // removing the key or entry from Redis resolves the cause
 	HoldsDeletes bool `json:"holds_deletes,omitempty"` // the entry keeps its key from deleting rows
 }
 
-// The kinds of entries, beside those of streams.
+// The values of Cause.Kind. Stream entries have none.
 const (
 	ItemEntry  = "item"  // a field, member or element that is still in its key
 	TakenEntry = "taken" // an item that is parked in the database
@@ -43,7 +43,7 @@ const (
 // recognize such entries by it, so it is part of the format and must not change.
 const ReasonRestored = "it was on its way when Redis or the database went back in time, and may be written already: retry or drop it"
 
-// A Parked is one field of the hash parked. flush.Parked describes its parts.
+// A Parked is one field of the Keys.Parked hash. flush.Parked describes its fields.
 type Parked struct {
 	Cause
 	Key         string
@@ -81,14 +81,18 @@ func parseParked(name, stored string) Parked {
 	return p
 }
 
-// EachParked calls f with all parked keys, some at a time, until f returns an error. It may pass a key twice.
+func parseAllParked(names, values []string) []Parked {
+	list := make([]Parked, len(names))
+	for i := range names {
+		list[i] = parseParked(names[i], values[i])
+	}
+	return list
+}
+
+// EachParked calls f with all parked keys in chunks, until f returns an error. It may pass a key twice.
 func (l *Ledger) EachParked(ctx context.Context, f func([]Parked) error) error {
 	return l.scanHash(ctx, l.keys.Parked, func(names, values []string) error {
-		list := make([]Parked, len(names))
-		for i := range names {
-			list[i] = parseParked(names[i], values[i])
-		}
-		return f(list)
+		return f(parseAllParked(names, values))
 	})
 }
 
@@ -100,48 +104,56 @@ func (p *Parked) EntryName() string {
 
 var presentScript = loadScript("present")
 
-// FindRemovedParked looks at some parked keys and entries, from a cursor on, and returns those whose cause has left Redis.
-// It leaves a marked key to its batch, which knows whether the application has deleted it. The cursor is "" at the beginning.
+// FindRemovedParked checks one page of parked keys and entries, and returns those that have been removed from Redis. It
+// skips dirty keys, because their batch knows whether the application deleted them. Pass "" as the first cursor.
 func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (removed []Parked, next string, err error) {
 	names, values, next, err := l.readHashPage(ctx, l.keys.Parked, cmp.Or(cursor, "0"))
 	if err != nil {
 		return nil, next, err
 	}
-	list := make([]Parked, len(names))
-	for i := range names {
-		list[i] = parseParked(names[i], values[i])
-	}
-	list, err = l.selectRemoved(ctx, list)
-	if err != nil || len(list) == 0 {
+	list, err := l.selectRemoved(ctx, parseAllParked(names, values))
+	if err != nil {
 		return nil, next, err
 	}
+	if len(list) == 0 {
+		return nil, next, nil
+	}
 	versions, err := l.getFields(ctx, l.keys.Versions, lists.Map(list, func(p Parked) string { return p.Key })...)
+	if err != nil {
+		return nil, next, err
+	}
 	for i, version := range versions {
 		if version == nil || list[i].Entry != "" {
 			removed = append(removed, list[i])
 		}
 	}
-	return removed, next, err
+	return removed, next, nil
 }
 
-// selectRemoved returns those of some parked keys and entries whose cause has left Redis.
+// selectRemoved returns the parked keys and entries whose cause has been removed from Redis.
 func (l *Ledger) selectRemoved(ctx context.Context, list []Parked) (removed []Parked, err error) {
 	list = slices.DeleteFunc(slices.Clone(list), func(p Parked) bool { return !p.IsInRedis })
 	if len(list) == 0 {
 		return nil, nil
 	}
-	replies, err := l.redis.EvalAll(ctx, presentScript, lists.Map(list, func(p Parked) source.Call {
-		if p.Entry == "" {
-			return source.Call{Keys: []string{p.Key}}
-		}
-		return source.Call{Keys: []string{p.Key}, Args: []string{p.EntryName()}}
-	}))
-	for i := 0; i < len(replies) && err == nil; i++ {
-		if replies[i] == int64(0) {
+	replies, err := l.redis.EvalAll(ctx, presentScript, lists.Map(list, presenceCall))
+	if err != nil {
+		return nil, err
+	}
+	const absent int64 = 0
+	for i, reply := range replies {
+		if reply == absent {
 			removed = append(removed, list[i])
 		}
 	}
-	return removed, err
+	return removed, nil
+}
+
+func presenceCall(p Parked) source.Call {
+	if p.Entry == "" {
+		return source.Call{Keys: []string{p.Key}}
+	}
+	return source.Call{Keys: []string{p.Key}, Args: []string{p.EntryName()}}
 }
 
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.
@@ -161,8 +173,8 @@ func (l *Ledger) GetParked(ctx context.Context, names []string) ([]Parked, error
 	return found, nil
 }
 
-// RetryParked marks those of the names again that are still parked, as changed or deleted like before. It returns
-// how many had no mark.
+// RetryParked queues a retry for each name that is still parked, as an update or a delete like before. It returns the
+// number of new marks and retry requests, even after an error.
 func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, err error) {
 	for chunk := range slices.Chunk(names, source.MaxKeys) {
 		list, err := l.GetParked(ctx, chunk)
@@ -170,11 +182,14 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 			return marked, err
 		}
 		requested, err := l.storeRequests(ctx, actionRetry, list)
-		if marked += requested; err != nil {
+		marked += requested
+		if err != nil {
 			return marked, err
 		}
-		n, err := l.markParked(ctx, slices.DeleteFunc(list, func(p Parked) bool { return p.Kind == TakenEntry }))
-		if marked += n; err != nil {
+		inRedis := slices.DeleteFunc(list, func(p Parked) bool { return p.Kind == TakenEntry })
+		n, err := l.markParked(ctx, inRedis)
+		marked += n
+		if err != nil {
 			return marked, err
 		}
 	}
@@ -182,34 +197,39 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 }
 
 func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
-	keys, ops := make([]string, len(list)), make([]string, len(list))
+	keys := make([]string, len(list))
+	ops := make([]string, len(list))
 	var entries []Position
 	for i, p := range list {
-		keys[i], ops[i] = p.Key, strings.ToLower(opUpdate)
+		op := opUpdate
 		if (Mark{Version: p.Version}).IsDelete() {
-			ops[i] = strings.ToLower(opDelete)
+			op = opDelete
 		}
-		if p.Entry != "" && p.Kind == "" { // the worker also writes the later entries again, which changes nothing
-			entries = append(entries, Position{p.Key, p.Entry})
+		keys[i] = p.Key
+		ops[i] = strings.ToLower(op) // marks the key whether or not it exists
+		isStreamEntry := p.Entry != "" && p.Kind == ""
+		if isStreamEntry { // rewinding also rewrites the later entries, which is harmless
+			entries = append(entries, Position{Stream: p.Key, ID: p.Entry})
 		}
 	}
-	err := l.RewindStreams(ctx, entries...)
-	if err == nil && slices.ContainsFunc(list, func(p Parked) bool { return p.Entry != "" }) {
-		err = l.RequestRewrite(ctx)
-	}
-	if err != nil {
+	if err := l.RewindStreams(ctx, entries...); err != nil {
 		return 0, err
+	}
+	if slices.ContainsFunc(list, func(p Parked) bool { return p.Entry != "" }) {
+		if err := l.RequestRewrite(ctx); err != nil {
+			return 0, err
+		}
 	}
 	return l.markKeys(ctx, "", keys, ops)
 }
 
-// DropParked forgets up to source.MaxKeys parked keys, unless they were parked again since they were read. It
-// returns how many it has forgotten. It marks the key of an entry that holds back deletes, so that the worker parks it again.
+// DropParked discards up to source.MaxKeys parked keys and returns how many. It skips any that were parked again after they
+// were read. If an entry is blocking deletes, its key is marked as dirty so that the worker parks it again.
 func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 	if _, err := l.storeRequests(ctx, actionDrop, list); err != nil {
 		return 0, err
 	}
-	args := []string{"drop"}
+	args := []string{pickDropFields}
 	var holding []string
 	for _, p := range list {
 		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
@@ -217,11 +237,14 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 			holding = append(holding, p.Key)
 		}
 	}
-	if err := l.markAnyway(ctx, holding); err != nil {
+	if err := l.markUnconditionally(ctx, holding); err != nil {
 		return 0, err
 	}
 	dropped, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Parked}, args...)
-	return parseCount(dropped), err
+	if err != nil {
+		return 0, err
+	}
+	return parseCount(dropped), nil
 }
 
 // InheritParkedDeletes adds the deletes of parked keys to their marks, because the scripts that mark can't see them.
@@ -231,6 +254,9 @@ func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
 		return nil
 	}
 	found, err := l.GetParked(ctx, p.Keys())
+	if err != nil {
+		return err
+	}
 	deleted := make(map[string]bool, len(found))
 	for _, parked := range found {
 		deleted[ParkedName(parked.Key, parked.Entry)] = strings.HasSuffix(parked.Version, opDelete)
@@ -238,6 +264,6 @@ func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
 	for i := range p.Marks {
 		p.Marks[i].HasParkedDelete = deleted[p.Marks[i].Key]
 	}
-	p.Vanished, _ = l.selectRemoved(ctx, found) // only a report needs it, and the read that follows meets the same trouble
-	return err
+	p.Vanished, _ = l.selectRemoved(ctx, found) // used only for reporting, and the next read would hit the same error
+	return nil
 }

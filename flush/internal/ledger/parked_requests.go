@@ -9,21 +9,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// An entry that was taken is parked in the database. Operators see it through a copy in the hash Keys.Parked, so they
-// can't retry or drop it there, and ask the worker to. Only the oldest entries get a copy (take.MaxListed). One summary for
-// each mapping, with the ID 0, stands for the others. Its Version is the ID of the last entry that has a copy.
+// Consumed entries are parked in the database. Operators see only copies in the Keys.Parked hash, so they ask the worker
+// to retry or drop them. Only the oldest entries are copied (take.MaxListed). The rest are represented by one summary per
+// mapping, with ID 0. The summary's Version is the ID of the last copied entry.
 //
 // Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has the action, a random token
-// that tells a repeated request from the first, and the Version if there is one:
+// that distinguishes repeated requests, and the Version if there is one:
 //
 //	"orders entry 1712"  "retry TOKEN"
 //	"orders entry 0"     "drop TOKEN 1950"  drops the entries after the ID 1950
-
-// The operations of pickScript on a hash.
-const (
-	pickSetFields  = "set"
-	pickDropFields = "drop"
-)
 
 // The actions of a Request.
 const (
@@ -31,7 +25,7 @@ const (
 	actionDrop  = "drop"
 )
 
-// A Request is what an operator wants done with a taken entry that is parked.
+// A Request is an operator's request to retry or drop a consumed entry that is parked.
 type Request struct {
 	Key    string
 	ID     int64
@@ -44,22 +38,25 @@ type Request struct {
 
 // storeRequests asks for an action on the taken entries among list, and returns their number.
 func (l *Ledger) storeRequests(ctx context.Context, action string, list []Parked) (int, error) {
-	args, stored := []string{pickSetFields}, action+" "+rand.Text()
+	stored := action + " " + rand.Text()
+	args := []string{pickSetFields}
+	count := 0
 	for _, p := range list {
 		if p.Kind == TakenEntry {
 			args = append(args, ParkedName(p.Key, p.Entry), strings.TrimSpace(stored+" "+p.Version))
+			count++
 		}
 	}
-	if len(args) == 1 {
+	if count == 0 {
 		return 0, nil
 	}
 	if _, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Requests}, args...); err != nil {
 		return 0, err
 	}
-	return len(args) / 2, l.setControl(ctx, fieldRequests, stored)
+	return count, l.setControl(ctx, fieldRequests, stored)
 }
 
-// LastRequest returns a text that changes when there are new requests.
+// LastRequest returns a string that changes when there are new requests.
 func (c Control) LastRequest() string { return c.fields[fieldRequests] }
 
 // ReadRequests returns all requests. It may return one twice.
@@ -94,11 +91,11 @@ func splitParkedName(name string) (key, id string) {
 func (l *Ledger) RemoveRequests(ctx context.Context, done []Request) error {
 	var args []string
 	for _, r := range done {
-		if r.name != "" { // the worker has made the others itself
+		if r.name != "" { // the worker's own requests aren't stored
 			args = append(args, r.name, r.stored)
 		}
 	}
-	_, err := l.evalInParts(ctx, pickScript, []string{l.keys.Requests}, []string{pickDropFields}, args, 2*source.MaxKeys)
+	_, err := l.evalInChunks(ctx, pickScript, []string{l.keys.Requests}, []string{pickDropFields}, args, 2*source.MaxKeys)
 	return err
 }
 
@@ -107,5 +104,5 @@ func (l *Ledger) RequestRewrite(ctx context.Context) error {
 	return l.setControl(ctx, fieldRewrite, rand.Text())
 }
 
-// LastRewrite returns a text that changes with each RequestRewrite.
+// LastRewrite returns a string that changes with each RequestRewrite.
 func (c Control) LastRewrite() string { return c.fields[fieldRewrite] }

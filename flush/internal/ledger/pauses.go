@@ -3,8 +3,6 @@ package ledger
 import (
 	"context"
 	"encoding/json"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 )
@@ -18,8 +16,8 @@ type Pause struct {
 	Auto    bool      `json:"auto,omitempty"`
 	Retries bool      `json:"retries,omitempty"`
 
-	// Change stands for the change of a meaning that the pause waits for. Auto is not set then, because a released
-	// worker ends automatic pauses at any edit.
+	// Change identifies the change of meaning that an operator must accept. Such a pause doesn't set Auto, because earlier
+	// releases end automatic pauses on any config change.
 	Change string `json:"change,omitempty"`
 }
 
@@ -35,7 +33,7 @@ func parsePause(text string) (p Pause) {
 	return p
 }
 
-// IsOfFormerTake reports whether a worker of 7211ad763472 has set the pause, because the mapping no longer takes its keys.
+// IsOfFormerTake reports whether a release 0.3 worker set the pause because take was removed from the mapping.
 // That release stores only this text.
 func (p Pause) IsOfFormerTake() bool {
 	return p.Auto && strings.HasPrefix(p.Reason, "the last worker took these keys")
@@ -62,7 +60,12 @@ func (c Control) Pauses() map[string]Pause {
 
 // HasLastingPause reports whether the job or a mapping has a pause that a worker would not set again by itself.
 func (c Control) HasLastingPause() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(c.Pauses())), func(p Pause) bool { return !p.Auto })
+	for _, p := range c.Pauses() {
+		if !p.Auto {
+			return true
+		}
+	}
+	return false
 }
 
 // IsTablePaused reports whether the mapping of a table has a pause of its own.
@@ -71,8 +74,8 @@ func (c Control) IsTablePaused(table string) bool {
 	return paused
 }
 
-// Pause stores the pause of a table's mapping, or with "" that of the whole job. An automatic pause of a mapping does not
-// replace one that only an operator may end.
+// Pause pauses a table's mapping, or the whole job if table is "". A mapping's automatic pause never replaces one that only
+// an operator may end.
 func (l *Ledger) Pause(ctx context.Context, table string, p Pause) error {
 	if table == "" {
 		return l.setControl(ctx, fieldPause, p.encode())
@@ -81,8 +84,11 @@ func (l *Ledger) Pause(ctx context.Context, table string, p Pause) error {
 		return l.setControl(ctx, fieldTablePause+table, p.encode())
 	}
 	c, err := l.ReadControl(ctx)
-	if err != nil || (c.IsTablePaused(table) && !c.Pauses()[table].Auto) {
+	if err != nil {
 		return err
+	}
+	if c.IsTablePaused(table) && !c.Pauses()[table].Auto {
+		return nil
 	}
 	_, err = l.swapChanged(ctx, c, map[string]string{fieldTablePause + table: p.encode()})
 	return err
@@ -94,14 +100,14 @@ func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, name string) er
 	return err
 }
 
-// ResumeJob ends an operator's pause of the whole job. A hold stays.
+// ResumeJob ends an operator's pause of the whole job. It doesn't end a halt.
 func (l *Ledger) ResumeJob(ctx context.Context) error {
 	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = c.fields[fieldHalt] })
 	return err
 }
 
-// ResumeTable ends the pause of a table's mapping, and accepts the change that it waits for. It leaves it to the worker to
-// bring back the marks: otherwise the worker could put more aside afterwards.
+// ResumeTable resumes a table's mapping and accepts any change that it was paused for. Requeuing the deferred marks is left
+// to the worker, which may defer more before it sees the resume.
 func (l *Ledger) ResumeTable(ctx context.Context, table string) error {
 	_, err := l.update(ctx, func(c Control) {
 		if change := c.Pauses()[table].Change; change != "" {

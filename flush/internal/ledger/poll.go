@@ -8,15 +8,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// The passes of a worker, or its polls between two passes, read the control hash about once a second. Its scans learn of
-// the requests of operators from these reads, and so need no poll of their own.
+// A worker reads the control hash about once a second, either in a pass or by polling between passes. The scanner learns of
+// operator requests from those reads, so it doesn't need to poll.
 
 var pollScript = loadScript("poll")
 
 // requestFields have the requests that an idle worker has to answer.
 var requestFields = []string{fieldNow, fieldStepDown, fieldScan, fieldChallenge}
 
-// OperatorRequests returns a text that is never empty, and changes with each request that an idle worker has to answer.
+// OperatorRequests returns a string that is never empty, and changes with each request that an idle worker has to answer.
 func (c Control) OperatorRequests() string {
 	return strings.Join(lists.Map(requestFields, func(name string) string { return c.fields[name] }), " ")
 }
@@ -36,21 +36,26 @@ type seenRequests struct {
 	at   time.Time
 }
 
-func (l *Ledger) noteRequests(c Control) {
-	now := &seenRequests{c.OperatorRequests(), time.Now()}
-	if before := l.seenRequests.Swap(now); before != nil && before.text != now.text {
-		select {
-		case l.newRequests <- struct{}{}:
-		default: // the last signal is still there
-		}
+func (l *Ledger) signalNewRequests(c Control) {
+	current := &seenRequests{text: c.OperatorRequests(), at: time.Now()}
+	previous := l.seenRequests.Swap(current)
+	if previous == nil || previous.text == current.text {
+		return
+	}
+	select {
+	case l.newRequests <- struct{}{}:
+	default: // a signal is already pending
 	}
 }
 
-// NewRequests returns a channel with a signal after any read has found a new request. It is for one receiver.
+// NewRequests returns a channel that is signaled when any read finds a new request. It supports one receiver.
 func (l *Ledger) NewRequests() <-chan struct{} { return l.newRequests }
 
 // HasOnlyRequestsOf reports whether a read within the last maxAge has found the same requests as c has.
 func (l *Ledger) HasOnlyRequestsOf(c Control, maxAge time.Duration) bool {
 	seen := l.seenRequests.Load()
-	return c.fields != nil && seen != nil && seen.text == c.OperatorRequests() && time.Since(seen.at) < maxAge
+	if c.fields == nil || seen == nil {
+		return false
+	}
+	return seen.text == c.OperatorRequests() && time.Since(seen.at) < maxAge
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A position is a growing timestamp that the worker writes to Redis and commits with its rows. If Redis later has an
-// older position than the database, Redis has lost writes. Beside its time, a position has the epoch, which is the number
-// of the worker's term, and the beginning of the server's replication ID, which is called its stream.
+// A position is an increasing timestamp that the worker writes to Redis and commits with its rows. If Redis later has an
+// older position than the database, Redis has lost writes. A position also includes the worker's epoch and a prefix of the
+// server's replication ID, called its stream.
 //
 // The job's control hash in Redis has the position of its own server. On a cluster, each primary also has an anchor: a
 // hash in one of its slots, with that primary's position. The control hash records which position each anchor must have.
@@ -76,29 +76,43 @@ func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.Position,
 	return flushstate.ParsePosition(script.Texts(values)[0]), nil
 }
 
-// ReadServer returns what the server of a slot says about its past. c is a recent state of the control hash.
+// ReadServer returns the history that a slot's server reports in INFO. c is a recent snapshot of the control hash.
 func (l *Ledger) ReadServer(ctx context.Context, c Control, slot int) (flushstate.Server, error) {
 	info, err := l.redis.ReadInfo(ctx, l.positionKey(slot), flushstate.ServerSections...)
-	return flushstate.ParseServer(info, c.now), err
+	if err != nil {
+		return flushstate.Server{}, err
+	}
+	return flushstate.ParseServer(info, c.now), nil
 }
 
-// ReadEmptyStart returns what the server of a slot says about its past, and whether it has started without any data. On a
-// cluster, no other primary may have loaded data at about that time or later, because it could have old entries again.
+// ReadEmptyStart is like ReadServer, but also reports whether the server started without data. On a cluster, that is false
+// if another primary may have loaded data around the same time or later, because it could hold old entries again.
 func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (s flushstate.Server, isEmptyStart bool, err error) {
 	const sameIncident = 10 * time.Minute
 	s, err = l.ReadServer(ctx, c, slot)
-	if err != nil || !s.HasLoadedNothing {
+	if err != nil {
 		return s, false, err
 	}
-	if isRemote, err := l.redis.HasRemoteKeys(ctx); !isRemote {
-		return s, err == nil, err
+	if !s.HasLoadedNothing {
+		return s, false, nil
 	}
+	hasRemoteKeys, err := l.redis.HasRemoteKeys(ctx)
+	if err != nil {
+		return s, false, err
+	}
+	if !hasRemoteKeys {
+		return s, true, nil
+	}
+	incidentStart := s.StartedBy - sameIncident.Microseconds()
 	slots := SpreadSlots(0, firstCanaries)
 	for _, group := range l.groupByPrimary(ctx, slots) {
 		other, err := l.ReadServer(ctx, c, int(slots[group[0]]))
-		mayHaveOldData := !other.HasLoadedNothing && other.MayHaveRestartedSince(s.StartedBy-sameIncident.Microseconds())
-		if err != nil || mayHaveOldData {
+		if err != nil {
 			return s, false, err
+		}
+		mayHaveOldData := !other.HasLoadedNothing && other.MayHaveRestartedSince(incidentStart)
+		if mayHaveOldData {
+			return s, false, nil
 		}
 	}
 	return s, true, nil
@@ -122,29 +136,38 @@ type Advance struct {
 	Anchors map[int]flushstate.Position // to record in the same step; only for source.OwnSlot
 }
 
-// AdvancePosition returns the position that the server has afterwards, and for source.OwnSlot the control hash.
+// The layout of the reply of position.lua.
+const (
+	positionStream = iota
+	positionTime
+	positionFields
+	positionReplyLength
+)
+
+// AdvancePosition returns the server's resulting position and, for source.OwnSlot, the control hash.
 func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Position, Control, error) {
 	required := a.Expected
 	if a.IsForced {
 		required = flushstate.Position{} // no position is behind this one
 	}
-	// The script gets the position that the server must have, the new epoch, and a time that the new position must exceed.
-	var args []string
-	for _, n := range []int64{required.Epoch, required.At, a.Epoch, max(a.After, a.Expected.At)} {
-		args = append(args, strconv.FormatInt(n, 10))
+	args := []string{
+		strconv.FormatInt(required.Epoch, 10),
+		strconv.FormatInt(required.At, 10),
+		strconv.FormatInt(a.Epoch, 10),
+		strconv.FormatInt(max(a.After, a.Expected.At), 10), // the new position must be later than this
+		a.Stream,
 	}
-	args = append(args, a.Stream)
-	// It returns the stream, the time of the server, and the fields of the hash.
-	v, err := l.redis.EvalList(ctx, positionScript, 3, []string{l.positionKey(a.Slot)}, append(args, anchorFields(a.Anchors)...)...)
+	args = append(args, anchorFields(a.Anchors)...)
+	reply, err := l.redis.EvalList(ctx, positionScript, positionReplyLength, []string{l.positionKey(a.Slot)}, args...)
 	if err != nil {
 		return a.Expected, Control{}, err
 	}
-	c := l.rememberControl(parseControl(v[1], v[2]))
+	c := l.rememberControl(parseControl(reply[positionTime], reply[positionFields]))
 	found := c.Position()
 	if found.IsBehind(a.Expected) {
 		return a.Expected, c, ErrBehind
 	}
-	stream, _ := v[0].(string)
+	stream, _ := reply[positionStream].(string)
 	found.Stream = stream[:min(len(stream), flushstate.StreamLength)]
 	return a.Expected.Then(found), c, nil
 }

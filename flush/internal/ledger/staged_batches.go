@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -17,9 +16,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A mapping with take removes what it writes from Redis. A script first moves the items from the application's keys into
-// a staged batch, in the same cluster slot. The batch stays there until the database has it. The staged batches of a slot
-// form its staging log, and the database records how far it has come in that log, so each item is written once.
+// A take mapping consumes its entries. A script first moves them from the application's keys into a staged batch in the
+// same hash slot, where they stay until they are committed. A slot's staged batches form its staging log. The database
+// stores a checkpoint into that log, so each entry is written once.
 
 var (
 	takeScript       = loadScript("take")
@@ -43,7 +42,7 @@ func (id StagedID) Generation() int64 {
 // A Pick names a key to take from, and its fields or members if these are the items.
 type Pick struct {
 	Key   string
-	Names []string // different ones
+	Names []string // without duplicates
 }
 
 // A Take is a request for a new staged batch.
@@ -66,8 +65,8 @@ type Taken struct {
 	ID         StagedID
 	Items      []rows.Item // without any, there is no new staged batch
 	Bytes      int
-	Done       int           // so many of the picks are finished
-	Left       int           // the names, elements or entries that are left of the next pick at most; 0 if it was not begun
+	Done       int           // the number of completed picks
+	Left       int           // an upper bound on the items remaining in the next pick; 0 if it wasn't started
 	Idle       int           // counters at 0, and streams without a new entry
 	Lagging    *LaggingGroup // nil if there is none
 	Misfits    []Misfit
@@ -76,7 +75,7 @@ type Taken struct {
 // A LaggingGroup is a consumer group for which a stream keeps many entries.
 type LaggingGroup struct{ Stream, Group string }
 
-// A Misfit is a key that stays in Redis, because it does not fit its mapping.
+// A Misfit is a key that is left in Redis because it doesn't match what its mapping expects.
 type Misfit struct {
 	Key    string
 	Reason string // for rows.Mapper.RefuseMisfit
@@ -89,7 +88,15 @@ func (l *Ledger) stagingLogKey(slot int) string {
 	return l.redis.KeyInSlot(uint16(slot), "lk-parcels")
 }
 
-// StageBatches moves items into new staged batches, each in another slot, and returns when no failover can bring them
+// newID returns an ID for the batch that t stages.
+func (t *Take) newID() StagedID {
+	const randomLength = 10
+	generation := max(t.Generation, t.After.Generation()) // generations never decrease within a staging log
+	id := strconv.FormatInt(generation, 10) + "-" + rand.Text()[:randomLength]
+	return StagedID(flushstate.StampBatch(id, string(t.Written), t.Now))
+}
+
+// StageBatches moves items into new staged batches, one per slot, and returns once a failover can't bring them
 // back into their keys. A take whose values exceed the budget does nothing. After an error, the staged batches may exist.
 func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source.Budget) ([]Taken, error) {
 	results := make([]Taken, len(takes))
@@ -97,25 +104,29 @@ func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source
 		calls := make([]source.Call, len(shares))
 		for i, share := range shares {
 			t := takes[share.Index]
-			// The generations in a staging log never fall.
-			id := strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:10]
-			calls[i] = l.takeCall(t, StagedID(flushstate.StampBatch(id, string(t.Written), t.Now)), share)
+			calls[i] = l.takeCall(t, t.newID(), share)
 		}
 		return l.redis.EvalReplicated(ctx, takeScript, stagingLogScript, calls)
 	})
-	for i := 0; err == nil && i < len(takes); i++ {
-		err = results[i].parse(replies[i])
+	if err != nil {
+		return results, err
 	}
-	return results, err
+	for i := range takes {
+		if err := results[i].parse(replies[i]); err != nil {
+			return results, err
+		}
+	}
+	return results, nil
 }
 
 // takeCall builds the request for one take. The head of lua/take.lua describes the arguments, which depend on the kind of key.
 func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call {
-	keys, kind := []string{l.stagingLogKey(t.Slot)}, t.Mapper.Kind()
-	args := []string{string(t.After), string(id), kind, strconv.Itoa(t.MaxItems), share.Argument()}
+	kind := t.Mapper.Kind()
+	mode := kind
 	if t.Mapper.KeepsKeys {
-		args[2] += " keep" // after the kind, as in "hash keep"
+		mode += " keep"
 	}
+	args := []string{string(t.After), string(id), mode, strconv.Itoa(t.MaxItems), share.Argument()}
 	switch kind {
 	case rows.Stream:
 		args = append(args, t.Group)
@@ -123,18 +134,33 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 		args = append(args, t.Oldest)
 	case rows.Hash:
 		fields, finding := t.Mapper.TakenFields()
-		args = append(append(args, strconv.Itoa(finding)+" "+markCarriers(t.Mapper, fields)+" "+t.Mapper.SpellLookups(fields)), fields...)
+		layout := strconv.Itoa(finding) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.SpellLookups(fields)
+		args = append(args, layout)
+		args = append(args, fields...)
 	}
+	keys := []string{l.stagingLogKey(t.Slot)}
 	for _, p := range t.Picks {
-		if keys = append(keys, p.Key); len(p.Names) > 0 {
-			args = append(append(args, strconv.Itoa(len(p.Names))), p.Names...)
+		keys = append(keys, p.Key)
+		if len(p.Names) > 0 {
+			args = append(args, strconv.Itoa(len(p.Names)))
+			args = append(args, p.Names...)
 		}
 	}
 	return source.Call{Keys: keys, Args: args}
 }
 
-// takeReplyLength is how many values take.lua returns if it has looked at the keys.
-const takeReplyLength = 8
+// The layout of the reply of take.lua, if it has examined the keys.
+const (
+	takeBatch = iota
+	takeDone
+	takeLeft
+	takeMisfits
+	takeIdle
+	takeLagging
+	takeID
+	_ // the byte count for source.Budget
+	takeReplyLength
+)
 
 // parse reads a reply of take.lua.
 func (t *Taken) parse(reply any) (err error) {
@@ -146,24 +172,31 @@ func (t *Taken) parse(reply any) (err error) {
 	if len(v) != takeReplyLength {
 		return source.UnexpectedReply(reply)
 	}
-	staged, _ := v[0].(string)
-	id, _ := v[6].(string)
-	*t = Taken{ID: StagedID(id), Bytes: len(staged), Done: parseCount(v[1]), Left: parseCount(v[2]), Idle: parseCount(v[4])}
-	for pairs := script.Texts(v[3]); len(pairs) >= 2; pairs = pairs[2:] {
+	staged, _ := v[takeBatch].(string)
+	id, _ := v[takeID].(string)
+	*t = Taken{
+		ID:    StagedID(id),
+		Bytes: len(staged),
+		Done:  parseCount(v[takeDone]),
+		Left:  parseCount(v[takeLeft]),
+		Idle:  parseCount(v[takeIdle]),
+	}
+	for pairs := script.Texts(v[takeMisfits]); len(pairs) >= 2; pairs = pairs[2:] {
 		t.Misfits = append(t.Misfits, Misfit{Key: pairs[0], Reason: pairs[1]})
 	}
-	if names := script.Texts(v[5]); len(names) == 2 {
+	if names := script.Texts(v[takeLagging]); len(names) == 2 {
 		t.Lagging = &LaggingGroup{Stream: names[0], Group: names[1]}
 	}
-	if staged != "" {
-		t.Items, err = parseStaged(staged)
+	if staged == "" {
+		return nil
 	}
+	t.Items, err = parseStaged(staged)
 	return err
 }
 
-// markCarriers returns a letter for each field of a hash. It is j for a carrier, which is a field that is taken only if
+// carrierFlags returns a letter for each field of a hash. It is j for a carrier, which is a field that is taken only if
 // its JSON has a column's value, and a for a field that is always taken.
-func markCarriers(m *rows.Mapper, fields []string) (letters string) {
+func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
 	for _, field := range fields {
 		if m.IsOnlyCarrier(field) {
 			letters += "j"
@@ -181,44 +214,62 @@ type Untaken struct {
 	Misfit string // as Misfit.Reason, or ""
 }
 
-// ReadUntaken reads entries of a stream after an ID, or with "" the first ones that are not taken. It writes nothing.
+// ReadUntaken reads stream entries after an ID, or from the first unconsumed entry if after is "". It writes nothing.
 func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Untaken, error) {
 	v, err := l.redis.EvalList(ctx, untakenScript, 3, []string{key}, group, after, strconv.Itoa(source.MaxKeys), strconv.Itoa(source.MaxScriptBytes))
 	if err != nil {
 		return Untaken{}, err
 	}
-	texts := script.Texts(v[:2])
-	return Untaken{Items: rows.AppendItems(nil, rows.Stream, key, script.Texts(v[2])), Misfit: texts[0], Next: texts[1]}, nil
+	misfit, _ := v[0].(string)
+	next, _ := v[1].(string)
+	items := rows.AppendItems(nil, rows.Stream, key, script.Texts(v[2]))
+	return Untaken{Items: items, Next: next, Misfit: misfit}, nil
 }
 
-// parseStaged parses a staged batch. Its first line has the kind of its keys, and the length of each text that follows. A
-// negative number, -1-length, stands for the name of a key, to which the next texts belong. For example, "list -5 1 2\njobsabb" has
-// the key jobs with the elements a and bb.
+// parseStaged decodes a staged batch. The first line gives the kind of key, then the length of each string in the body. A
+// negative number, -1-length, denotes a key name, and the strings after it belong to that key. For example,
+// "list -5 1 2\njobsabb" is the key "jobs" with the elements "a" and "bb".
 func parseStaged(staged string) ([]rows.Item, error) {
 	head, body, _ := strings.Cut(staged, "\n")
 	kind, sizes, _ := strings.Cut(head, " ")
 	count := strings.Count(sizes, " ")
-	expected := max(count-strings.Count(sizes, " -"), 1) // the texts that are no names of keys
+	expected := max(count-strings.Count(sizes, " -"), 1) // excludes key names
 	if kind == rows.Field || kind == rows.SortedSet {
 		expected /= 2 // such an item has two texts: its name and its value
 	}
-	items, texts, key := make([]rows.Item, 0, min(expected, source.MaxItems)), make([]string, 0, count), ""
+	items := make([]rows.Item, 0, min(expected, source.MaxItems))
+	texts := make([]string, 0, count) // of the current key
+	key := ""
 	for word := range strings.SplitSeq(sizes, " ") {
 		size, err := strconv.Atoi(word)
-		switch {
-		case err != nil || max(size, -1-size) > len(body):
-			return nil, fmt.Errorf("flush: a staged batch on Redis is missing or damaged: %.40q", staged)
-		case size < 0:
-			items = rows.AppendItems(items, kind, key, slices.Clip(texts))
-			key, body, texts = body[:-1-size], body[-1-size:], texts[len(texts):]
-		default:
-			texts, body = append(texts, body[:size]), body[size:]
+		if err != nil {
+			return nil, damagedBatchError(staged)
 		}
+		isKey := size < 0
+		if isKey {
+			size = -1 - size
+		}
+		if size > len(body) {
+			return nil, damagedBatchError(staged)
+		}
+		text := body[:size]
+		body = body[size:]
+		if !isKey {
+			texts = append(texts, text)
+			continue
+		}
+		items = rows.AppendItems(items, kind, key, slices.Clip(texts))
+		key = text
+		texts = texts[len(texts):] // not [:0], because items may refer to the earlier elements
 	}
 	return rows.AppendItems(items, kind, key, texts), nil
 }
 
-// A StagingLog has the last dropped staged batch of a slot, and then those that Redis still has, from old to new.
+func damagedBatchError(staged string) error {
+	return fmt.Errorf("flush: a staged batch on Redis is missing or damaged: %.40q", staged)
+}
+
+// A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first.
 type StagingLog []StagedID
 
 // HasBatches reports whether Redis still has a staged batch of the slot.
@@ -229,13 +280,19 @@ func (c StagingLog) Newest() StagedID { return c[len(c)-1] }
 
 func parseStagingLog(reply any) StagingLog {
 	text, _ := reply.(string)
-	return lists.Map(strings.Split(cmp.Or(text, string(NoStagedBatch)), " "), func(id string) StagedID { return StagedID(id) })
+	if text == "" {
+		return StagingLog{NoStagedBatch}
+	}
+	return lists.Map(strings.Split(text, " "), func(id string) StagedID { return StagedID(id) })
 }
 
 // ReadStagingLogs returns the staging log of each slot. It writes nothing.
 func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
 	keys := lists.Map(slots, l.stagingLogKey)
-	replies, err := l.redis.EvalEach(ctx, pickScript, keys, func(int) []string { return []string{"get", "ids"} })
+	replies, err := l.redis.EvalEach(ctx, pickScript, keys, func(int) []string { return []string{pickGetFields, "ids"} })
+	if err != nil {
+		return nil, err
+	}
 	stagingLogs := make([]StagingLog, len(replies))
 	for i, reply := range replies {
 		ids, _ := reply.([]any)
@@ -244,7 +301,7 @@ func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog
 		}
 		stagingLogs[i] = parseStagingLog(ids[0])
 	}
-	return stagingLogs, err
+	return stagingLogs, nil
 }
 
 // A StagedRef names a staged batch in its slot.
@@ -253,18 +310,23 @@ type StagedRef struct {
 	ID   StagedID
 }
 
-// DropStaged drops staged batches that the database has, each in another slot, and all before them. It returns the
-// staging logs.
+// DropStaged drops committed batches, one per slot, along with all earlier ones. It returns the resulting staging logs.
 func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
 	replies, err := l.redis.EvalAll(ctx, stagingLogScript, lists.Map(written, l.dropCall))
-	return lists.Map(replies, parseStagingLog), err
+	if err != nil {
+		return nil, err
+	}
+	return lists.Map(replies, parseStagingLog), nil
 }
 
-// ConfirmStagingLogs is DropStaged, and returns when no failover can lose the other staged batches. An empty ID drops
-// nothing.
+// ConfirmStagingLogs is like DropStaged, but also waits until the remaining batches would survive a failover. An empty ID
+// drops nothing.
 func (l *Ledger) ConfirmStagingLogs(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
 	replies, err := l.redis.EvalReplicated(ctx, stagingLogScript, stagingLogScript, lists.Map(written, l.dropCall))
-	return lists.Map(replies, parseStagingLog), err
+	if err != nil {
+		return nil, err
+	}
+	return lists.Map(replies, parseStagingLog), nil
 }
 
 func (l *Ledger) dropCall(staged StagedRef) source.Call {
@@ -284,14 +346,17 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 				continue
 			}
 			now = append(now, staged)
-			calls = append(calls, source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{"get", string(staged.ID)}})
+			calls = append(calls, source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{pickGetFields, string(staged.ID)}})
 		}
 		replies, err := l.redis.EvalAll(ctx, pickScript, calls)
-		for i := 0; err == nil && i < len(now); i++ {
-			items[now[i]], err = parseStaged(strings.Join(script.Texts(replies[i]), ""))
-		}
 		if err != nil {
 			return nil, err
+		}
+		for i, staged := range now {
+			items[staged], err = parseStaged(strings.Join(script.Texts(replies[i]), ""))
+			if err != nil {
+				return nil, err
+			}
 		}
 		stagedBatches = later
 	}
@@ -303,7 +368,10 @@ func (c Control) HasTaken() bool { return c.fields[fieldTakes] != "" }
 
 // RecordTaking sets HasTaken.
 func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
-	return l.setControl(ctx, fieldTakes, map[bool]string{true: "1"}[hasTaken]) // false gives ""
+	if hasTaken {
+		return l.setControl(ctx, fieldTakes, "1")
+	}
+	return l.setControl(ctx, fieldTakes, "")
 }
 
 // HasFit reports whether these patterns of a mapping have matched items before, even if none was taken.

@@ -18,7 +18,7 @@ var (
 	memberScript = loadScript("member")
 )
 
-// A Status is the state of a job's records at one moment.
+// A Status is a snapshot of a job's records.
 type Status struct {
 	Dirty, Waiting Backlog
 	Held           []Backlog // in the order of the tables
@@ -36,41 +36,69 @@ type Backlog struct {
 	Oldest time.Duration
 }
 
-// A Report is what a process has said about itself.
+// A Report is the state that a worker has published about itself.
 type Report struct {
 	Text string
 	Age  time.Duration
 }
 
-// ReadStatus reads the status with one request.
+// The layout of the reply of status.lua.
+const (
+	statusTime = iota
+	statusDirty
+	statusOldestDirty
+	statusParked
+	statusEpoch
+	statusIntake
+	statusControl
+	statusReports
+	statusDeferred // the size and the oldest score of each of Ledger.deferredSets
+	statusVersions
+	statusReplyLength
+)
+
+// ReadStatus reads the status in one request.
 func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 	k := &l.keys
 	keys := append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, l.deferredSets...)
-	v, err := l.redis.EvalList(ctx, statusScript, 10, keys)
+	reply, err := l.redis.EvalList(ctx, statusScript, statusReplyLength, keys)
 	if err != nil {
 		return Status{}, err
 	}
-	deferred, _ := v[8].([]any)
+	deferred, _ := reply[statusDeferred].([]any)
 	if len(deferred) != 2*len(l.deferredSets) {
-		return Status{}, source.UnexpectedReply(v)
+		return Status{}, source.UnexpectedReply(reply)
 	}
-	now := script.Number(v[0])
+	now := script.Number(reply[statusTime])
 	s := Status{
-		Dirty: parseBacklog(now, v[1:3]), Parked: parseCount(v[3]), Epoch: script.Number(v[4]), Intake: parseCount(v[5]),
-		Control: parseControl(v[0], v[6]), Reports: parseReports(now, v[7]), Waiting: parseBacklog(now, deferred), Versions: parseCount(v[9]),
+		Dirty:    parseBacklog(now, reply[statusDirty], reply[statusOldestDirty]),
+		Waiting:  parseBacklog(now, deferred[0], deferred[1]),
+		Intake:   parseCount(reply[statusIntake]),
+		Versions: parseCount(reply[statusVersions]),
+		Parked:   parseCount(reply[statusParked]),
+		Epoch:    script.Number(reply[statusEpoch]),
+		Control:  parseControl(reply[statusTime], reply[statusControl]),
+		Reports:  parseReports(now, reply[statusReports]),
 	}
 	for pair := range slices.Chunk(deferred[2:], 2) {
-		s.Held = append(s.Held, parseBacklog(now, pair))
+		s.Held = append(s.Held, parseBacklog(now, pair[0], pair[1]))
 	}
 	return s, nil
 }
 
-// HasActiveWorker reports whether a process says that it is active.
+// HasActiveWorker reports whether a worker has recently reported itself as active.
 func (s *Status) HasActiveWorker() bool {
-	return slices.ContainsFunc(s.Reports, func(r Report) bool {
+	for _, report := range s.Reports {
 		var member struct{ Epoch int64 }
-		return json.Unmarshal([]byte(r.Text), &member) == nil && member.Epoch > 0 && member.Epoch >= s.Epoch && r.Age < flushstate.MemberTimeout
-	})
+		if err := json.Unmarshal([]byte(report.Text), &member); err != nil {
+			continue
+		}
+		hasCurrentEpoch := member.Epoch > 0 && member.Epoch >= s.Epoch
+		if hasCurrentEpoch && report.Age < flushstate.MemberTimeout {
+			return true
+		}
+	}
+	return false
 }
 
 // ExchangeReports stores the report of a process, or removes it if text is "". It removes the reports that are older
@@ -83,10 +111,9 @@ func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge ti
 	return parseReports(script.Number(v[0]), v[1]), nil
 }
 
-// parseBacklog parses the size of a sorted set, and the score of its oldest mark.
-func parseBacklog(now int64, pair []any) Backlog {
-	b := Backlog{Keys: parseCount(pair[0])}
-	if since := script.Number(pair[1]); since > 0 {
+func parseBacklog(now int64, size, oldestScore any) Backlog {
+	b := Backlog{Keys: parseCount(size)}
+	if since := script.Number(oldestScore); since > 0 {
 		b.Oldest = ageAt(now, since)
 	}
 	return b
@@ -96,7 +123,7 @@ func parseReports(now int64, pairs any) []Report {
 	var reports []Report
 	for list := script.Texts(pairs); len(list) >= 2; list = list[2:] {
 		since, text, _ := strings.Cut(list[1], " ")
-		reports = append(reports, Report{text, ageAt(now, script.Number(since))})
+		reports = append(reports, Report{Text: text, Age: ageAt(now, script.Number(since))})
 	}
 	return reports
 }
