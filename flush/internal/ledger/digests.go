@@ -85,3 +85,8 @@ func (l *Ledger) digestKeys(table string) []string {
 func (l *Ledger) EachDigest(ctx context.Context, table string, f func(keys, stored []string) error) error {
 	return l.scanHash(ctx, l.keys.Digests(table), f)
 }
+
+// ReadDigests returns the stored digest of each key of a table, or "" if it has none.
+func (l *Ledger) ReadDigests(ctx context.Context, table string, keys []string) ([]string, error) {
+	return l.getTexts(ctx, l.keys.Digests(table), keys)
+}

@@ -166,3 +166,15 @@ func decodeRecord[T any](text string) (record T) {
 	_ = json.Unmarshal([]byte(text), &record)
 	return record
 }
+
+// getTexts is getFields for any number of fields. A missing one is "".
+func (l *Ledger) getTexts(ctx context.Context, hash string, fields []string) (texts []string, err error) {
+	for chunk := range slices.Chunk(fields, source.MaxKeys) {
+		values, err := l.getFields(ctx, hash, chunk...)
+		if err != nil {
+			return nil, err
+		}
+		texts = append(texts, script.Texts(values)...)
+	}
+	return texts, nil
+}

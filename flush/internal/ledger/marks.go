@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -21,7 +19,6 @@ var (
 	reportedScript = loadScript("reported")
 	deletesScript  = loadScript("deletes")
 	forgetScript   = loadScript("forget")
-	rewindScript   = loadScript("rewind")
 )
 
 // The operations that a mark can record. In lower case, touch.lua marks a key whether it exists or not.
@@ -206,35 +203,5 @@ func (l *Ledger) ForgetChanges(ctx context.Context, table string, keys []string)
 	k := &l.keys
 	records := []string{k.Versions, k.Parked, k.Digests(table), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held(table)}
 	_, err := l.evalInChunks(ctx, forgetScript, records, nil, keys, source.MaxKeys)
-	return err
-}
-
-// Cursors returns the cursors of the job's streams.
-func (l *Ledger) Cursors() source.Cursors {
-	return source.Cursors{Hash: l.keys.Cursors, Read: l.readCursor}
-}
-
-func (l *Ledger) readCursor(ctx context.Context, stream string) (string, error) {
-	ids, err := l.getFields(ctx, l.keys.Cursors, stream)
-	if err != nil {
-		return "", err
-	}
-	return script.Texts(ids)[0], nil
-}
-
-// A Position is an entry of a stream. The ID "" stands for the first entry.
-type Position struct{ Stream, ID string }
-
-// RewindStreams moves cursors back, so that the worker reads streams again from these entries on.
-func (l *Ledger) RewindStreams(ctx context.Context, from ...Position) error {
-	if len(from) == 0 {
-		return nil
-	}
-	const lowestStreamID = "0-1"
-	args := make([]string, 0, 2*len(from))
-	for _, p := range from {
-		args = append(args, p.Stream, rows.IDBefore(cmp.Or(p.ID, lowestStreamID)))
-	}
-	_, err := l.redis.Eval(ctx, rewindScript, []string{l.keys.Cursors}, args...)
 	return err
 }

@@ -9,10 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-var (
-	oldestScript = loadScript("oldest")
-	newestScript = loadScript("newest")
-)
+var oldestScript = loadScript("oldest")
 
 // A mark's score is the time of the key's first pending change. If the key changes again while it is being written, the
 // worker advances the score to the time of its read. All releases do this, so scores separate earlier changes from later ones.
@@ -55,38 +52,4 @@ func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error
 		heldSets[i].HeldTable = table
 	}
 	return old, nil
-}
-
-// ReadStreamEnds returns the ID of the last entry of each stream, or "" if that is not known.
-func (l *Ledger) ReadStreamEnds(ctx context.Context, streams []string) ([]string, error) {
-	if len(streams) == 0 {
-		return nil, nil
-	}
-	ids, err := l.redis.EvalEach(ctx, newestScript, streams, func(int) []string { return nil })
-	if err != nil {
-		return nil, err
-	}
-	return script.Texts(ids), nil
-}
-
-// ReadCursors returns the cursor of each stream, or "" if it has none.
-func (l *Ledger) ReadCursors(ctx context.Context, streams []string) ([]string, error) {
-	return l.getTexts(ctx, l.keys.Cursors, streams)
-}
-
-// ReadDigests returns the stored digest of each key of a table, or "" if it has none.
-func (l *Ledger) ReadDigests(ctx context.Context, table string, keys []string) ([]string, error) {
-	return l.getTexts(ctx, l.keys.Digests(table), keys)
-}
-
-// getTexts is getFields for any number of fields. A missing one is "".
-func (l *Ledger) getTexts(ctx context.Context, hash string, fields []string) (texts []string, err error) {
-	for chunk := range slices.Chunk(fields, source.MaxKeys) {
-		values, err := l.getFields(ctx, hash, chunk...)
-		if err != nil {
-			return nil, err
-		}
-		texts = append(texts, script.Texts(values)...)
-	}
-	return texts, nil
 }

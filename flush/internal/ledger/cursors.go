@@ -1,0 +1,62 @@
+package ledger
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+var (
+	rewindScript = loadScript("rewind")
+	newestScript = loadScript("newest")
+)
+
+// Cursors returns the cursors of the job's streams.
+func (l *Ledger) Cursors() source.Cursors {
+	return source.Cursors{Hash: l.keys.Cursors, Read: l.readCursor}
+}
+
+func (l *Ledger) readCursor(ctx context.Context, stream string) (string, error) {
+	ids, err := l.getFields(ctx, l.keys.Cursors, stream)
+	if err != nil {
+		return "", err
+	}
+	return script.Texts(ids)[0], nil
+}
+
+// A Position is an entry of a stream. The ID "" stands for the first entry.
+type Position struct{ Stream, ID string }
+
+// RewindStreams moves cursors back, so that the worker reads streams again from these entries on.
+func (l *Ledger) RewindStreams(ctx context.Context, from ...Position) error {
+	if len(from) == 0 {
+		return nil
+	}
+	const lowestStreamID = "0-1"
+	args := make([]string, 0, 2*len(from))
+	for _, p := range from {
+		args = append(args, p.Stream, rows.IDBefore(cmp.Or(p.ID, lowestStreamID)))
+	}
+	_, err := l.redis.Eval(ctx, rewindScript, []string{l.keys.Cursors}, args...)
+	return err
+}
+
+// ReadStreamEnds returns the ID of the last entry of each stream, or "" if that is not known.
+func (l *Ledger) ReadStreamEnds(ctx context.Context, streams []string) ([]string, error) {
+	if len(streams) == 0 {
+		return nil, nil
+	}
+	ids, err := l.redis.EvalEach(ctx, newestScript, streams, func(int) []string { return nil })
+	if err != nil {
+		return nil, err
+	}
+	return script.Texts(ids), nil
+}
+
+// ReadCursors returns the cursor of each stream, or "" if it has none.
+func (l *Ledger) ReadCursors(ctx context.Context, streams []string) ([]string, error) {
+	return l.getTexts(ctx, l.keys.Cursors, streams)
+}

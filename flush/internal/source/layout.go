@@ -1,0 +1,125 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+const (
+	layoutUnknown int32 = iota
+	layoutSingle
+	layoutCluster // or all keys are in one slot, so that a cluster makes no difference
+)
+
+// CheckCluster refuses mappings that a cluster can't flush, before anything is written.
+func (r *Redis) CheckCluster(ctx context.Context) error {
+	if r.hasOneAddress() {
+		return nil
+	}
+	return r.detectLayout(ctx)
+}
+
+// hasOneAddress reports whether the client knows only one server. There may be slots behind it all the same, as
+// with Redis Enterprise.
+func (r *Redis) hasOneAddress() bool {
+	one, ok := r.conn.(lockkeeper.OneServer)
+	return ok && one.OneServer()
+}
+
+// detectLayout finds out whether Redis has hash slots. It has to be called before a request with data keys. It
+// returns an error if the mappings can't be used on a cluster.
+func (r *Redis) detectLayout(ctx context.Context) error {
+	if r.layout.Load() == layoutUnknown {
+		layout, err := r.probeSlots(ctx)
+		if err != nil {
+			return err
+		}
+		r.layout.Store(layout)
+	}
+	if r.layout.Load() == layoutSingle || r.hasOneAddress() {
+		return nil
+	}
+	return r.job.Refusal
+}
+
+var slotsScript = loadScript("slots")
+
+// probeSlots detects a cluster by using keys from two slots in one request.
+func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
+	if r.job.OutsideKey == "" && !r.hasOneAddress() {
+		return layoutCluster, nil
+	}
+	// The Redis user may lack permission for a made-up key, so there are two candidates.
+	for _, key := range []string{r.job.OutsideKey, r.job.Prefix + "flush"} {
+		if key == "" {
+			continue
+		}
+		_, err := r.runScript(ctx, slotsScript, []string{r.job.OwnKey, key})
+		if err == nil {
+			return layoutSingle, r.refuseShards(ctx)
+		}
+		if IsCrossSlot(err) {
+			_, err := r.clusterConn()
+			return layoutCluster, err
+		}
+		tryNextKey := r.hasOneAddress() && script.Denied(err.Error())
+		if !tryNextKey {
+			return layoutUnknown, err
+		}
+	}
+	return layoutSingle, nil // as the client says; if it is wrong, reads fail with CROSSSLOT
+}
+
+// CheckShards rejects a sharded setup even before the job has data keys to read, because its marks may be on other
+// servers. It ignores other errors, which later requests will report.
+func (r *Redis) CheckShards(ctx context.Context) error {
+	err := r.detectLayout(ctx)
+	if r.survey.Known() == script.OnSeveralServers {
+		return err
+	}
+	return nil
+}
+
+// refuseShards returns an error if a proxy or a ring spreads the keys of the job over several servers. Scripts
+// would treat keys on the other servers as deleted.
+func (r *Redis) refuseShards(ctx context.Context) error {
+	spread, err := r.survey.Find(ctx)
+	if err != nil {
+		return r.wrapError(err)
+	}
+	if spread == script.OnSeveralServers {
+		return fmt.Errorf("%w, or on shards: a proxy or a ring spreads the keys of the job %q over several servers. Connect to one server, "+
+			"or give all keys the hash tag {%s} and let the proxy go by hash tags", ErrCluster, r.job.Name, core.HashTag(r.job.OwnKey))
+	}
+	return nil
+}
+
+// IsCrossSlot reports whether a request was refused because its keys are in several slots: by
+// the server, or by rueidis and valkey-go, which panic.
+func IsCrossSlot(err error) bool {
+	if line := script.Line(err); line != "" {
+		return script.IsCrossSlot(line)
+	}
+	var panicked *script.PanicError
+	return errors.As(err, &panicked) && strings.Contains(fmt.Sprint(panicked.Value), "key slots")
+}
+
+// A clusterConn has the optional interfaces of a Conn that a job needs on a cluster.
+type clusterConn interface {
+	lockkeeper.Scanner
+	lockkeeper.Commander
+}
+
+func (r *Redis) clusterConn() (clusterConn, error) {
+	conn, ok := r.conn.(clusterConn)
+	if !ok {
+		return nil, fmt.Errorf("%w: the Conn (%T) has to be a lockkeeper.Scanner and a lockkeeper.Commander", ErrCluster, r.conn)
+	}
+	return conn, nil
+}
