@@ -21,7 +21,7 @@ type Listed struct {
 func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) error) error {
 	return j.Redis.WalkPages(ctx, rows.Set, []string{set}, func(pages []source.ItemPage) error {
 		if found := pages[0].Type; found != "" && found != rows.Set {
-			return fmt.Errorf("flush: the key %q is a %s, and changed needs a set: correct its name, or use follow: true instead", set, found)
+			return fmt.Errorf("flush: Redis key %q is a %s, and changed needs a set; check the key name, or use follow: true instead", set, found)
 		}
 		var listed Listed
 		for _, it := range pages[0].Items {

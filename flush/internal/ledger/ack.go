@@ -48,7 +48,7 @@ func (l *Ledger) InstallEpoch(ctx context.Context, epoch int64) (int64, error) {
 	if current := script.Number(text); current > 0 {
 		return current, nil
 	}
-	return 0, fmt.Errorf("flush: the key %s has %q, which is no epoch", l.keys.Epoch, text)
+	return 0, fmt.Errorf("flush: Redis key %s contains %q, which is not a valid epoch", l.keys.Epoch, text)
 }
 
 // An EpochError means that Redis rejected an acknowledgment because it has a different epoch.

@@ -22,7 +22,8 @@ const (
 	LossOfValues  = "unwritten"     // parked keys have left Redis before they were written
 )
 
-// A Loss is one reported loss. It has the fields of the public flush.Loss.
+// A Loss is one reported loss. It has the fields of the public flush.Loss. Workers also use Text as a log message, so its
+// wording must stay stable.
 type Loss struct {
 	Kind string
 	At   time.Time

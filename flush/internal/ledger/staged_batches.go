@@ -266,7 +266,7 @@ func parseStaged(staged string) ([]rows.Item, error) {
 }
 
 func damagedBatchError(staged string) error {
-	return fmt.Errorf("flush: a staged batch on Redis is missing or damaged: %.40q", staged)
+	return fmt.Errorf("flush: a staged batch in Redis is missing or corrupt: %.40q", staged)
 }
 
 // A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first.

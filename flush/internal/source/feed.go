@@ -46,7 +46,7 @@ type Coverage struct {
 func (f *Feed) Run(ctx context.Context) error {
 	watcher, ok := f.Redis.conn.(lockkeeper.Watcher)
 	if !ok {
-		return fmt.Errorf("the Conn (%T) is no lockkeeper.Watcher", f.Redis.conn)
+		return fmt.Errorf("the Conn (%T) does not implement lockkeeper.Watcher", f.Redis.conn)
 	}
 	ranges, err := f.Redis.readSlotRanges(ctx)
 	if err != nil {
@@ -92,7 +92,7 @@ func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange) 
 			return err
 		}
 		if !slices.Equal(current, initial) {
-			return errors.New("slots of the cluster have another primary")
+			return errors.New("hash slots have moved to a different primary")
 		}
 	}
 }
@@ -107,7 +107,7 @@ func (r *Redis) readSlotRanges(ctx context.Context) ([]script.SlotRange, error) 
 		return nil, nil
 	}
 	if r.hasOneAddress() {
-		return nil, errors.New("the keys are on several servers behind one address, and the worker can't subscribe on each")
+		return nil, errors.New("the keys are sharded behind a single address, so the worker can't subscribe on each shard")
 	}
 	conn, err := r.clusterConn()
 	if err != nil {
@@ -120,7 +120,7 @@ func (r *Redis) readSlotRanges(ctx context.Context) ([]script.SlotRange, error) 
 	}
 	refusal, isRefused := reply.(error)
 	if isRefused {
-		return nil, fmt.Errorf("CLUSTER SLOTS fails: %w", refusal)
+		return nil, fmt.Errorf("CLUSTER SLOTS failed: %w", refusal)
 	}
 	ranges := script.ParseSlotRanges(reply)
 	if ranges == nil {

@@ -94,8 +94,8 @@ func (r *Redis) refuseShards(ctx context.Context) error {
 		return r.wrapError(err)
 	}
 	if spread == script.OnSeveralServers {
-		return fmt.Errorf("%w, or on shards: a proxy or a ring spreads the keys of the job %q over several servers. Connect to one server, "+
-			"or give all keys the hash tag {%s} and let the proxy go by hash tags", ErrCluster, r.job.Name, core.HashTag(r.job.OwnKey))
+		return fmt.Errorf("%w or sharded Redis: a proxy or ring client spreads the keys of job %q across several servers; connect to a single server, "+
+			"or give all keys the hash tag {%s} and configure the proxy to route by hash tag", ErrCluster, r.job.Name, core.HashTag(r.job.OwnKey))
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ type clusterConn interface {
 func (r *Redis) clusterConn() (clusterConn, error) {
 	conn, ok := r.conn.(clusterConn)
 	if !ok {
-		return nil, fmt.Errorf("%w: the Conn (%T) has to be a lockkeeper.Scanner and a lockkeeper.Commander", ErrCluster, r.conn)
+		return nil, fmt.Errorf("%w: the Conn (%T) must implement lockkeeper.Scanner and lockkeeper.Commander", ErrCluster, r.conn)
 	}
 	return conn, nil
 }

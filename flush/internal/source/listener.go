@@ -37,9 +37,9 @@ var probeCommands = map[string]string{
 }
 
 var (
-	errNotificationsOff = errors.New("keyspace notifications are off, for all keys or for the types of the mappings")
-	errExpiriesOff      = errors.New("keyspace notifications leave out the expired fields of hashes")
-	errExpiriesOn       = errors.New("keyspace notifications now include the expired fields of hashes")
+	errNotificationsOff = errors.New("keyspace notifications are off, either entirely or for a mapped key type")
+	errExpiriesOff      = errors.New("keyspace notifications do not include expired hash fields")
+	errExpiriesOn       = errors.New("keyspace notifications now include expired hash fields")
 )
 
 // A listener subscribes to one primary. A subscription can stop delivering without an error: notifications get disabled,
@@ -87,7 +87,7 @@ func (l *listener) listen(ctx context.Context) error {
 		l.missesExpiredFields = true
 		return l.listenBy(ctx, *fallback)
 	}
-	return fmt.Errorf("%v; CLIENT TRACKING fails: %v", notificationsErr, trackingErr)
+	return fmt.Errorf("%v; CLIENT TRACKING failed: %v", notificationsErr, trackingErr)
 }
 
 func methodOf(w lockkeeper.Watch) string {
@@ -163,7 +163,7 @@ func (l *listener) listenBy(ctx context.Context, w lockkeeper.Watch) error {
 
 // probeUntilFailure waits until the subscription is ready, then probes it every probeInterval.
 func (l *listener) probeUntilFailure(ctx context.Context, ready <-chan struct{}, method string) error {
-	if err := await(ctx, ready, "the server has not confirmed the subscription"); err != nil {
+	if err := await(ctx, ready, "the server did not confirm the subscription"); err != nil {
 		return err
 	}
 	for {
@@ -217,7 +217,7 @@ func (l *listener) probe(ctx context.Context, method string) error {
 	if err != nil {
 		return err
 	}
-	if err := await(ctx, heard, "the server has not reported a test write"); err != nil {
+	if err := await(ctx, heard, "the server did not report a test write"); err != nil {
 		return err
 	}
 	if method == Tracking {
