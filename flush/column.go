@@ -178,7 +178,13 @@ func (c *Column) checkFixedText(t value.Type, name string, text *string) error {
 		return nil
 	}
 	_, err := t.Convert(*text, value.Rules{Round: c.Round, Replace: c.Replace})
-	return c.at(name).RefuseIf(err != nil, "%s %w", name, err)
+	if err == nil {
+		return nil
+	}
+	if *text == Now {
+		return c.at(name).Errorf("%s %q is not supported for type %s, only for timestamp and date columns: to store a Unix time, compute it in a mapping with sql", name, Now, c.Type)
+	}
+	return c.at(name).Errorf("%s %w", name, err)
 }
 
 // mergedTypes says in words what each merge accepts that does not accept all types.

@@ -43,7 +43,6 @@ type fit struct {
 // An ambiguity is a reason why a key column can take different keys as equal. The zero value is none.
 type ambiguity struct {
 	why, change string // change says how to change the column
-	isWritten   bool   // all versions write to such a column
 	converts    bool   // a comparison converts the key, so that the text 7up may find the number 7
 }
 

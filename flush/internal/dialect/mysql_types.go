@@ -176,13 +176,12 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 	switch {
 	case isAmbiguous:
 		change := alter + s.columnType(t, true) + " NOT NULL"
-		return ambiguity{why: ambiguousType(c), change: change, isWritten: comparesBytes(c.collate), converts: t.Kind != value.Text || c.collate == ""}
+		return ambiguity{why: ambiguousType(c), change: change, converts: t.Kind != value.Text || c.collate == ""}
 	case isText && !comparesBytes(c.collate):
 		return ambiguity{
-			why:       fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal", c.collate),
-			change:    alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
-			isWritten: t.Kind == value.Bytes, // the first release accepts it
-			converts:  t.Kind == value.Bytes,
+			why:      fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal", c.collate),
+			change:   alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
+			converts: t.Kind == value.Bytes,
 		}
 	}
 	return ambiguity{}

@@ -198,7 +198,7 @@ func (s postgres) findAmbiguity(info *tableInfo, t value.Type, has *columnInfo) 
 		if typ.base == "inet" { // as a text, an address has /32 at its end
 			alter += " USING abbrev(" + column + ")"
 		}
-		return ambiguity{why: ambiguousType(has), change: alter, isWritten: !isText || typ.category == "S", converts: !isText}
+		return ambiguity{why: ambiguousType(has), change: alter, converts: !isText}
 	case isText && has.collate != "":
 		return ambiguity{why: fmt.Sprintf("has the collation %q, for which texts that differ can be equal", has.collate), change: alter + has.typ + ` COLLATE "C"`}
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // ProbeClaim returns the database's error if this user may not update the claims.
@@ -20,9 +22,8 @@ func (db *DB) ProbeClaim(ctx context.Context, q Queryer) error {
 
 // Probe returns why rows can't be written to the table, and a hint: the table or a column is
 // missing; a column that is not mapped has to be set; a column accepts no value, or none of the mapping's
-// type, or can't merge; or the table has no transactions. If rows are deleted, there are two more reasons: no
-// unique index has exactly the columns of Key; or different keys would have one row, because a key column
-// ignores case, spaces or the format.
+// type, or can't merge; or the table has no transactions. A mirror also needs a unique index on exactly the
+// columns of Key. A key column that ignores case, spaces or the format is writable, so Losses reports it instead.
 func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
 	p, err := db.renewPlan(ctx, q, t)
 	if err != nil {
@@ -46,7 +47,7 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 		return fmt.Errorf("look at the table %q: %w", t.Name, err)
 	}
 	unfit := slices.DeleteFunc(checkFits(p, len(p.columns)), isAmbiguousKey) // Losses reports these
-	errs := slices.Concat(checkMissing(p), unfit, p.ambiguousIndexes, p.problems, checkUnset(p), p.checkConversions())
+	errs := slices.Concat(checkMissing(p), unfit, p.problems, checkUnset(p), p.checkConversions())
 	errs = append(errs, checkVersion(p), checkIndexes(p))
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -150,6 +151,9 @@ func checkFits(p *plan, width int) (errs []error) {
 		case has.isIdentity && !inKey && p.table.Write != Insert:
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is GENERATED ALWAYS AS IDENTITY, and can't be changed in a row: take it out of the mapping",
 				has.name, p.table.Name))
+		case p.fits[i].betterType != "" && c.HasDefault && c.Type.Kind == value.Timestamp && !parseType(p.server.facts().types, has.typ).hasDay():
+			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which can't store a timestamp: to copy a value from Redis, map it as %s; to store the current time, compute it in a mapping with sql",
+				has.name, p.table.Name, has.typ, p.fits[i].betterType))
 		case p.fits[i].betterType != "":
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, which does not take the mapping's type %s: write %s in the mapping",
 				has.name, p.table.Name, has.typ, c.Type, p.fits[i].betterType))
@@ -169,11 +173,7 @@ func explainAmbiguity(p *plan, has *columnInfo, a ambiguity) error {
 	if len(p.unmappedColumns()) == 0 {
 		hint += ", or if only the flush writes to this one: " + a.change
 	}
-	err := fmt.Errorf("the key column %q of the table %q %s: %s", has.name, p.table.Name, a.why, hint)
-	if a.isWritten {
-		return ambiguousKey{err}
-	}
-	return err
+	return ambiguousKey{fmt.Errorf("the key column %q of the table %q %s: %s", has.name, p.table.Name, a.why, hint)}
 }
 
 // checkVersion checks that a version fits into its column: even the first one needs more than 32 bits.
@@ -217,6 +217,9 @@ func hintColumn(p *plan, c *columnInfo) string {
 func checkIndexes(p *plan) error {
 	t, key := p.table, columnNames(p.table.Key)
 	if t.KeepsRows || len(p.keyIndex()) == len(key) {
+		return nil
+	}
+	if p.keyIndex() == nil && !t.IsMirror() { // the worker looks up each row, and SideEffects warns
 		return nil
 	}
 	has := "no primary key"

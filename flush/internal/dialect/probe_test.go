@@ -118,7 +118,14 @@ func TestProbe(t *testing.T) {
 			catalog := catalogs[d]()
 			c.change(catalog)
 			r.answer, r.found = catalog.answer, catalog.columns
-			err := r.db.Probe(t.Context(), r.q, table(t, "t", 2, 1, "a text", "b int64", "v text"))
+			mapped := table(t, "t", 2, 1, "a text", "b int64", "v text")
+			err := r.db.Probe(t.Context(), r.q, mapped)
+			if c.what == "PAD SPACE" || strings.HasPrefix(c.what, "ignores ") { // only deletes are unsafe
+				if err != nil {
+					t.Errorf("%s: %s: Probe rejected a writable table: %v", d, c.what, err)
+				}
+				err = r.db.ProbeKeys(t.Context(), r.q, mapped)
+			}
 			want := strings.ReplaceAll(c.want, "*", map[bool]string{true: "`", false: `"`}[d == sqlfence.MySQL || d == sqlfence.MariaDB])
 			if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 				t.Errorf("%s: %s: got %v, want %q", d, c.what, err, want)

@@ -74,7 +74,7 @@ func (s sqlite) fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool
 // findAmbiguity finds the types of floats, which round large numbers. readCollatedIndexes checks collations.
 func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, has *columnInfo) ambiguity {
 	if t.Kind == value.Int64 && hasRealAffinity(has.typ) {
-		return ambiguity{why: ambiguousType(has), change: "it must be INTEGER", isWritten: true, converts: true}
+		return ambiguity{why: ambiguousType(has), change: "it must be INTEGER", converts: true}
 	}
 	return ambiguity{}
 }

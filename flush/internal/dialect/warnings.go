@@ -74,7 +74,7 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 		return err
 	}
 	key, index := columnNames(t.Key), p.keyIndex()
-	if !t.KeepsRows {
+	if t.IsMirror() || (!t.KeepsRows && index != nil) {
 		isInOrder := func(index indexInfo) bool { return slices.EqualFunc(index.columns, key, s.isSameColumn) }
 		if len(index) == len(key) && !isInOrder(indexInfo{columns: p.primary}) && !slices.ContainsFunc(p.unique, isInOrder) {
 			effects.addf("the table %q has its unique index on (%s), and the mapping has the key (%s): without an index in the order of the key, deletes, verify and load can be slow", t.Name, list(index), list(key))
@@ -104,6 +104,9 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
+	if len(p.found) == 0 {
+		return nil, nil
+	}
 	var losses warnings
 	for i, c := range p.columns {
 		f := &p.fits[i]
@@ -124,6 +127,12 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 		if isAmbiguousKey(err) {
 			losses = append(losses, err.Error())
 		}
+	}
+	if err := p.readIndexes(ctx, q); err != nil {
+		return nil, err
+	}
+	for _, err := range p.ambiguousIndexes {
+		losses = append(losses, err.Error())
 	}
 	return losses, nil
 }

@@ -86,6 +86,53 @@ func TestMigrate(t *testing.T) {
 	}
 }
 
+func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ database, keyType, warning string }{
+		{"MariaDB", "VARCHAR(20) COLLATE utf8mb4_general_ci PRIMARY KEY", "utf8mb4_general_ci"},
+		{"MariaDB", "VARCHAR(20) COLLATE utf8mb4_nopad_bin", "no unique index"},
+		{"SQLite", "TEXT COLLATE NOCASE PRIMARY KEY", "NOCASE"},
+		{"PostgreSQL", "inet PRIMARY KEY", "inet"},
+		{"PostgreSQL", "text", "no unique index"},
+	} {
+		t.Run(tt.database, func(t *testing.T) {
+			t.Parallel()
+			place := storetest.NewPlace(t, tt.database)
+			db := place.Open(t)
+			storetest.Exec(t, db, "CREATE TABLE totals (ip "+tt.keyType+", n BIGINT)")
+			storetest.Exec(t, db, "INSERT INTO totals VALUES ('10.0.0.1', 5)")
+			server := redistest.Start(t)
+			server.Do(t, "MSET", "total:10.0.0.1", "7", "total:10.0.0.2", "3")
+			env := []string{cli.EnvDatabase + "=" + place.URL}
+			file := clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "total:{ip}", source: string, follow: true,
+  table: totals, key: {ip: text}, columns: {n: {type: int64, merge: max}}}]}`)
+
+			clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "is ready", tt.warning)
+			worker := clitest.Start(t, env, "flush", "run", "-f", file, "--redis", server.URL())
+			worker.Says(tt.warning)
+			redistest.Until(t, "both totals are written", func() bool {
+				var sum int
+				return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 10
+			})
+			worker.Stop()
+		})
+	}
+}
+
+func TestNowInIntegerColumnSuggestsSQL(t *testing.T) {
+	t.Parallel()
+	for _, database := range []string{"MariaDB", "PostgreSQL"} {
+		place := storetest.NewPlace(t, database)
+		storetest.Exec(t, place.Open(t), "CREATE TABLE posts (id INT PRIMARY KEY, n INT, seen INT)")
+		env := []string{cli.EnvDatabase + "=" + place.URL}
+		for typ, code := range map[string]int{"timestamp(s)": cli.ExitFailed, "int64": cli.ExitUsage} {
+			file := clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "post:{id}", table: posts, key: {id: int64},
+  columns: {n: int64, seen: {type: `+typ+`, default: now}}}]}`)
+			clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, code, "", "compute it in a mapping with sql")
+		}
+	}
+}
+
 func TestCheckDescribesAndWarns(t *testing.T) {
 	t.Parallel()
 	r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", filepath.Join("testdata", "doubtful.yaml"))
