@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A tableInfo has the database's answers about a table.
+// A tableInfo is what the catalog says about a table.
 type tableInfo struct {
 	server server
 	table  *Table
@@ -31,9 +31,9 @@ type tableInfo struct {
 	hasIndexes       bool
 	primary          []string    // the columns of the primary key, in its order
 	unique           []indexInfo // the other unique indexes
-	searchable       []string    // on MariaDB, the names of the indexes that a statement may be told to use
+	searchable       []string    // on MariaDB, the indexes that FORCE INDEX may name
 	ambiguousIndexes []error     // why an index can take different keys as equal
-	problems         []error     // what else is wrong
+	problems         []error     // other reasons why the table is unusable
 }
 
 type columnInfo struct {
@@ -43,14 +43,14 @@ type columnInfo struct {
 
 	enforced sqlType    // the type to which the database converts values
 	nearest  value.Type // as in OutlineColumn
-	native   any        // what only the database's own files understand
+	native   any        // database-specific details
 
 	isNotNull  bool // it refuses NULL, also if it has a default
 	hasDefault bool // the database fills it if a statement leaves it out
-	isComputed bool // from other columns, so that nothing can be written to it
-	isIdentity bool // the database numbers it, and accepts other numbers only in a special insert
+	isComputed bool // a generated column, which can't be written
+	isIdentity bool // GENERATED ALWAYS AS IDENTITY
 	isBinary   bool // its values can't be read and sent back as texts
-	isView     bool // of a view, or of a table on another server
+	isView     bool // it belongs to a view or a foreign table
 }
 
 // A reference is a foreign key of the table.
@@ -88,12 +88,12 @@ type indexInfo struct {
 // A trait is something that a table does besides storing what it is sent.
 type trait string
 
-// The traits, as the catalog queries name them. Each comes with a text.
+// The traits, as the catalog queries name them. The comments describe the detail that is selected with each.
 const (
-	idColumn       trait = "id"       // the name of a column whose default takes a number of a sequence
+	idColumn       trait = "id"       // the name of an auto-increment column
 	closedID       trait = "closed"   // the name of such a column that this user may not read or insert
 	updateTrigger  trait = "update"   // the source of a trigger that can change an update
-	idTrigger      trait = "nextval"  // the name of a trigger that takes a number before an insert
+	idTrigger      trait = "nextval"  // the name of a BEFORE INSERT trigger that calls nextval
 	rowPolicy      trait = "policy"   // no text: policies limit the rows of this user
 	otherTrigger   trait = "trigger"  // any text: another trigger or a rule can skip or change a write
 	deleteCode     trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
@@ -106,7 +106,7 @@ const (
 // defaults and triggers read the same clock for both. The zero value is UTC.
 type localZone struct {
 	name   string
-	offset time.Duration // how far the zone is ahead of UTC now, if a fit can be zoned
+	offset time.Duration // the current UTC offset; only read where columnCodec.isZoned can be set
 }
 
 func newTableInfo(s server, t *Table) *tableInfo {
@@ -118,31 +118,54 @@ func newTableInfo(s server, t *Table) *tableInfo {
 	return info
 }
 
-// readCatalog asks for what writing needs. Without a table, statements later fail with the database's own error.
+// exists reports whether the table was found in the catalog.
+func (info *tableInfo) exists() bool { return len(info.found) > 0 }
+
+// isView reports whether the table is a view or a foreign table.
+func (info *tableInfo) isView() bool { return info.exists() && info.found[0].isView }
+
+// readCatalog loads what a write needs to know. A missing table is not an error here, so that later statements
+// fail with the database's own error.
 func (info *tableInfo) readCatalog(ctx context.Context, q Queryer) error {
 	if err := info.server.readSession(ctx, q, info); err != nil {
 		return err
 	}
-	if err := info.server.readColumns(ctx, q, info); err != nil || len(info.found) == 0 {
+	if err := info.server.readColumns(ctx, q, info); err != nil {
 		return err
 	}
+	if !info.exists() {
+		return nil
+	}
 	info.isVersioned = info.findColumn(VersionColumn) != nil
-	err := info.readTraits(ctx, q)
-	if err == nil && !info.table.IsMirror() {
-		err = info.readIndexes(ctx, q)
+	if err := info.readTraits(ctx, q); err != nil {
+		return err
 	}
-	if err == nil && info.server.writesWait() {
-		info.references, err = info.readReferences(ctx, q)
+	if !info.table.IsMirror() {
+		if err := info.readIndexes(ctx, q); err != nil {
+			return err
+		}
 	}
-	if err == nil && info.followsApplication() {
-		info.localZone, err = info.server.readZone(ctx, q)
+	if info.server.writesWait() {
+		references, err := info.readReferences(ctx, q)
+		if err != nil {
+			return err
+		}
+		info.references = references
 	}
-	if slices.Contains([]string{"UTC", "Etc/UTC", "GMT", "+00:00"}, info.localZone.name) {
-		info.localZone = localZone{}
+	if info.followsApplication() {
+		zone, err := info.server.readZone(ctx, q)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(utcNames, zone.name) {
+			info.localZone = zone
+		}
 	}
 	info.readAt = time.Now()
-	return err
+	return nil
 }
+
+var utcNames = []string{"UTC", "Etc/UTC", "GMT", "+00:00"}
 
 func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
 	info.traits = make(map[trait][]string)
@@ -150,9 +173,11 @@ func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var name trait
 		var text string
-		err := rows.Scan(&name, &text)
+		if err := rows.Scan(&name, &text); err != nil {
+			return err
+		}
 		info.traits[name] = append(info.traits[name], text)
-		return err
+		return nil
 	}, text, args...)
 }
 
@@ -165,7 +190,7 @@ func (info *tableInfo) readIndexes(ctx context.Context, q Queryer) error {
 	return info.server.readIndexes(ctx, q, info)
 }
 
-// scanIndexed takes a row with the name of a unique index, one of its columns, and whether it is the primary key.
+// scanIndexed scans a row of (index name, column, is primary key).
 func (info *tableInfo) scanIndexed(rows *sql.Rows) error {
 	var index, column string
 	var primary bool
@@ -209,16 +234,20 @@ func (info *tableInfo) hasInKey(names ...string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return !info.hasColumn(info.table.Key, name) })
 }
 
-// unmappedColumns returns the columns that hold data of others: neither the mapping sets them, nor are they computed.
+// unmappedColumns returns the columns that are neither written by the mapping nor generated.
 func (info *tableInfo) unmappedColumns() []columnInfo {
 	return slices.DeleteFunc(slices.Clone(info.found), func(c columnInfo) bool {
-		return c.isComputed || info.server.isSameColumn(c.name, VersionColumn) || info.hasInKey(c.name) || info.hasColumn(info.table.Columns, c.name)
+		mapped := info.hasInKey(c.name) || info.hasColumn(info.table.Columns, c.name)
+		return mapped || c.isComputed || info.server.isSameColumn(c.name, VersionColumn)
 	})
 }
 
 // unsetColumns returns the columns that every new row has to set, but that are not mapped.
 func (info *tableInfo) unsetColumns() []columnInfo {
-	return slices.DeleteFunc(info.unmappedColumns(), func(c columnInfo) bool { return !c.isNotNull || c.hasDefault || info.table.Write == Update })
+	if info.table.Write == Update {
+		return nil
+	}
+	return slices.DeleteFunc(info.unmappedColumns(), func(c columnInfo) bool { return !c.isNotNull || c.hasDefault })
 }
 
 // keyIndex returns the columns of the longest unique index that has only columns of the key, or nil.
@@ -238,22 +267,26 @@ func (info *tableInfo) hasTriggers() bool {
 	return info.hasTrait(updateTrigger) || info.hasTrait(otherTrigger)
 }
 
-// mayReviveRows reports whether one trigger may mark a row as deleted, and another one take that back when the row is
-// written again. Both name the same unmapped column then.
+// mayReviveRows reports whether triggers appear to implement soft deletes: a delete trigger and a write trigger
+// mention the same unmapped column. Rewriting an unchanged row may then undelete it.
 func (info *tableInfo) mayReviveRows() bool {
-	deletes, writes := strings.Join(info.traits[deleteCode], ";"), strings.Join(info.traits[writeCode], ";")
-	return deletes != "" && slices.ContainsFunc(info.unmappedColumns(), func(c columnInfo) bool {
+	deletes := strings.Join(info.traits[deleteCode], ";")
+	writes := strings.Join(info.traits[writeCode], ";")
+	if deletes == "" {
+		return false
+	}
+	return slices.ContainsFunc(info.unmappedColumns(), func(c columnInfo) bool {
 		name := regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(c.name) + `(\W|$)`)
 		return name.MatchString(deletes) && name.MatchString(writes)
 	})
 }
 
-// followsApplication reports whether the flush keeps to the ways of the application in the table. A mirror with
-// VersionColumn does not, because workers of all versions have to write it alike.
+// followsApplication reports whether writes follow the application's conventions, such as its time zone. A mirror
+// with VersionColumn doesn't, because workers of all releases must write it identically.
 func (info *tableInfo) followsApplication() bool { return !info.table.IsMirror() || !info.isVersioned }
 
-// usesApplicationFormat reports whether a column gets its values in the format in which frameworks write them. The
-// keys of a mirror are also read without its columns, so these have no say in the format of a key.
+// usesApplicationFormat reports whether a column's values are written in the format that web frameworks use. A
+// mirror's keys are also read without the other columns, so their format must not depend on those.
 func (info *tableInfo) usesApplicationFormat(inKey bool) bool {
 	return info.followsApplication() && (!inKey || info.table.KeepsRows || !info.isVersioned)
 }

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// A Checkpoint is what the database knows of a job's progress. It is a row of lockkeeper_fence, so it needs no migration
-// and no further right. The comments name its columns.
+// A Checkpoint is the database's record of a job's progress. It is stored as a row of lockkeeper_fence, so it
+// needs no migration or extra privilege. Each field's comment starts with its column.
 type Checkpoint struct {
-	Commit   int64  // fence: the number of the last transaction; it grows through all terms
-	Position string // owner: the position of Redis whose values the rows have
+	Commit   int64  // fence: the number of the last transaction; it keeps increasing across epochs
+	Position string // owner: the Redis position that the rows reflect
 	Proof    int64  // epoch: the last challenge that a worker has answered
-	Server   string // claimed_at: stands for the Redis server, its calls of FLUSHDB, and what they would erase; at most 32 bytes
+	Server   string // claimed_at: identifies the Redis server, its FLUSHDB count, and what FLUSHDB would erase; at most 32 bytes
 }
 
 // A CheckpointStep has the arguments of AdvanceCheckpoint for one transaction, and its outcome.
@@ -46,38 +46,48 @@ func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error
 
 func (db *DB) createResource(ctx context.Context, q Queryer, resource string) error {
 	const into = "INTO lockkeeper_fence (resource, fence, owner, epoch, claimed_at) VALUES (?, 0, '', 0, '')"
-	_, err := q.ExecContext(ctx, db.server.rewritePlaceholders(fmt.Sprintf(db.server.facts().insertNewRows, into, "resource")), resource)
+	text := fmt.Sprintf(db.server.facts().insertNewRows, into, "resource")
+	_, err := q.ExecContext(ctx, db.server.rewritePlaceholders(text), resource)
 	return err
 }
 
 func openedFieldsResource(t *Table) string { return "flush-json-fields:" + t.Name }
 
-// RecordOpenedFields records that values of a table have come from the JSON inside a field. The mapping does not say
-// whether data.sku is a path or a name, and an emptied Redis no longer does.
+// RecordOpenedFields records that a table's values came from JSON nested in a field. The mapping doesn't show
+// whether data.sku is a path or a field name, and neither does an empty Redis.
 func (db *DB) RecordOpenedFields(ctx context.Context, q Queryer, t *Table) error {
 	return db.createResource(ctx, q, openedFieldsResource(t))
 }
 
 // HasOpenedFields reports whether RecordOpenedFields was called for a table.
 func (db *DB) HasOpenedFields(ctx context.Context, q Queryer, t *Table) (bool, error) {
-	found, err := queryColumn[string](ctx, q, db.server.rewritePlaceholders("SELECT resource FROM lockkeeper_fence WHERE resource = ?"), openedFieldsResource(t))
-	return len(found) > 0, err
+	text := db.server.rewritePlaceholders("SELECT resource FROM lockkeeper_fence WHERE resource = ?")
+	found, err := queryColumn[string](ctx, q, text, openedFieldsResource(t))
+	if err != nil {
+		return false, err
+	}
+	return len(found) > 0, nil
 }
 
 // ErrCheckpointMoved means that the checkpoint lacks a commit, or already has a later one than the caller's.
 var ErrCheckpointMoved = errors.New("the job's checkpoint in lockkeeper_fence is not the expected one: the database may have gone back in time")
 
-// AdvanceCheckpoint stores the fields of next that are not zero, if the database has the commit known.
+// AdvanceCheckpoint stores the nonzero fields of next. It returns ErrCheckpointMoved unless the stored commit
+// number is at least known and less than next.Commit.
 func (db *DB) AdvanceCheckpoint(ctx context.Context, q Queryer, job string, known int64, next Checkpoint) error {
-	columns, args := []string{"fence = ?"}, []any{next.Commit}
+	columns := []string{"fence = ?"}
+	args := []any{next.Commit}
 	if next.Position != "" {
-		columns, args = append(columns, "owner = ?"), append(args, next.Position)
+		columns = append(columns, "owner = ?")
+		args = append(args, next.Position)
 	}
 	if next.Proof != 0 {
-		columns, args = append(columns, "epoch = ?"), append(args, next.Proof)
+		columns = append(columns, "epoch = ?")
+		args = append(args, next.Proof)
 	}
 	if next.Server != "" {
-		columns, args = append(columns, "claimed_at = ?"), append(args, next.Server)
+		columns = append(columns, "claimed_at = ?")
+		args = append(args, next.Server)
 	}
 	text := "UPDATE lockkeeper_fence SET " + strings.Join(columns, ", ") + " WHERE resource = ? AND fence >= ? AND fence < ?"
 	err := changeExactly(ctx, db.server, q, 1, text, append(args, checkpointResource(job), known, next.Commit))

@@ -27,7 +27,7 @@ func (p *plan) versionArgs(version int64) []any {
 	return nil
 }
 
-// assignments returns what a statement sets: the result of set for each mapped column, and the version.
+// assignments returns a SET list that assigns set(i) to each mapped column i, and version to VersionColumn.
 func (p *plan) assignments(version string, set func(i int) string) string {
 	var terms []string
 	key := len(p.table.Key)
@@ -40,18 +40,20 @@ func (p *plan) assignments(version string, set func(i int) string) string {
 	return list(terms)
 }
 
-// conflictText returns the clause for a database that has ON CONFLICT. excluded begins the names of the proposed row.
+// conflictText returns an ON CONFLICT clause. excluded is the qualifier for the columns of the proposed row.
 func (p *plan) conflictText(existing onConflict, excluded string) string {
 	text := "ON CONFLICT (" + list(p.keyColumns(len(p.table.Key))) + ") DO "
-	set := p.assignments(excluded+p.server.quote(VersionColumn), func(i int) string { return p.server.mergeText(p, i, excluded+p.names[i]) })
+	set := p.assignments(excluded+p.server.quote(VersionColumn), func(i int) string {
+		return p.server.mergeText(p, i, excluded+p.names[i])
+	})
 	if existing == leaveRow || set == "" {
 		return text + "NOTHING"
 	}
 	return text + "UPDATE SET " + set
 }
 
-// whereKeyed leaves out rows with NULL in the key, which a unique index allows. No key of Redis has such a row, and
-// no comparison would find the rows after it.
+// whereKeyed excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis key, and
+// would break keyset pagination.
 func (p *plan) whereKeyed() string {
 	return " WHERE " + strings.Join(p.keyColumns(p.table.Parent), " IS NOT NULL AND ") + " IS NOT NULL"
 }

@@ -16,8 +16,8 @@ func IsSameRow(a, b []any) bool { return slices.EqualFunc(a, b, isSameStored) }
 // isSameStored compares two values that were read, which may be Unreadable.
 func isSameStored(a, b any) bool { return value.Equal(a, b) || reflect.DeepEqual(a, b) }
 
-// Respell replaces a value that was read by the wanted one if the database says that its column only
-// formats it in another way. The rows of want and have are pairs with the same key.
+// Respell replaces each value in have by its counterpart in want if the database says that they differ only in
+// formatting. want[n] and have[n] must have the same key.
 func (db *DB) Respell(ctx context.Context, q Queryer, t *Table, want, have [][]any) error {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
@@ -29,8 +29,10 @@ func (db *DB) Respell(ctx context.Context, q Queryer, t *Table, want, have [][]a
 		}
 		var wanted, read [][]any
 		for n := range want {
-			if a, b := want[n][i], have[n][i]; a != nil && b != nil && !value.Equal(a, b) {
-				wanted, read = append(wanted, want[n]), append(read, have[n])
+			a, b := want[n][i], have[n][i]
+			if a != nil && b != nil && !value.Equal(a, b) {
+				wanted = append(wanted, want[n])
+				read = append(read, have[n])
 			}
 		}
 		if err := db.compareColumn(ctx, q, p, i, wanted, read); err != nil {
@@ -40,34 +42,42 @@ func (db *DB) Respell(ctx context.Context, q Queryer, t *Table, want, have [][]a
 	return nil
 }
 
-// compareColumn is Respell for one column. If the database refuses a value, it does not have it, and the
-// other values are found by halving.
+// compareColumn is Respell for column i.
 func (db *DB) compareColumn(ctx context.Context, q Queryer, p *plan, i int, want, have [][]any) error {
-	n := len(want)
-	if n == 0 || ctx.Err() != nil {
-		return ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return err
 	}
-	var same []bool
+	if len(want) == 0 {
+		return nil
+	}
+	var equal []bool
 	err := db.WithSettings(ctx, q, func(q Queryer) (err error) {
-		same, err = p.server.compareValues(ctx, q, p, i, want)
+		equal, err = p.server.compareValues(ctx, q, p, i, want)
 		return err
 	})
-	if _, inTx := q.(*sql.Tx); err != nil && inTx {
-		return err // it may have ended the transaction
-	}
-	if err != nil && n == 1 {
-		return query(ctx, q, ignoreRow, "SELECT 1") // fails if the value was not the cause
-	}
 	if err != nil {
-		if err := db.compareColumn(ctx, q, p, i, want[:n/2], have[:n/2]); err != nil {
-			return err
+		if _, inTx := q.(*sql.Tx); inTx {
+			return err // it may have aborted the transaction
 		}
-		return db.compareColumn(ctx, q, p, i, want[n/2:], have[n/2:])
+		return db.compareHalves(ctx, q, p, i, want, have)
 	}
-	for n, is := range same {
-		if is {
+	for n := range equal {
+		if equal[n] {
 			have[n][i] = want[n][i]
 		}
 	}
 	return nil
+}
+
+// compareHalves bisects a failed comparison. A value that the database rejects can't be the stored one, so it is
+// left as a mismatch.
+func (db *DB) compareHalves(ctx context.Context, q Queryer, p *plan, i int, want, have [][]any) error {
+	if len(want) == 1 {
+		return query(ctx, q, ignoreRow, "SELECT 1") // fails if the value was not the cause
+	}
+	half := len(want) / 2
+	if err := db.compareColumn(ctx, q, p, i, want[:half], have[:half]); err != nil {
+		return err
+	}
+	return db.compareColumn(ctx, q, p, i, want[half:], have[half:])
 }

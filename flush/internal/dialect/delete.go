@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// deleteParents deletes all rows of the parents, except those that the writer has set for another parent.
+// deleteParents deletes all rows of the parents, except rows that were just written for another parent.
 func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
 	p := w.plan
-	// A key that its column would change has no row, and must not delete the row of another key.
+	// A key that its column would alter has no row, and could match the row of another key.
 	parents = slices.DeleteFunc(slices.Clone(parents), func(key []any) bool { return p.checkValues([][]any{key}) != nil })
 	if len(parents) > 0 && len(parents[0]) < len(p.table.Key) {
 		return w.deleteRows(ctx, parents, math.MaxInt)
@@ -19,19 +19,22 @@ func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
 	return anyVersion.deleteRows(ctx, parents, len(parents))
 }
 
-// deleteSurplus deletes the rows of the replaced parents that the writer has not set, and that are not among the
-// wanted rows. It returns the keys of all that it has looked at.
+// deleteSurplus deletes the rows of the replaced parents that are neither just written nor wanted. It returns the
+// keys of all rows that it considered, even with ErrSkipped.
 func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
 	untouched, err = readRows(ctx, w.tx, p.onlyKeys, replaced, w.version, math.MaxInt)
-	if err != nil || len(untouched) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(untouched) == 0 {
+		return nil, nil
 	}
 	surplus, err := w.findSurplus(ctx, untouched, wanted)
 	if err != nil {
 		return nil, err
 	}
-	if p.isVersioned && len(surplus) == len(untouched) { // naming the parents deletes the same rows, and is faster
+	if p.isVersioned && len(surplus) == len(untouched) { // deleting by parent is equivalent, and faster
 		return untouched, w.deleteRows(ctx, replaced, len(surplus))
 	}
 	// A row with NULL in its key belongs to no element.
@@ -39,36 +42,53 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 	return untouched, w.deleteRows(ctx, surplus, len(surplus))
 }
 
-// findSurplus returns the untouched keys that no wanted row has. The database compares the keys, because a column may
-// format one in its own way. A row with an old version may still be wanted: it is unchanged, or a trigger has skipped its update.
+// findSurplus returns the untouched keys that match no wanted row. Keys that differ in Go are compared again by the
+// database, because a column may reformat them.
 func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
 	p := w.plan
-	if len(p.withoutKeysOf(untouched, wanted)) == 0 {
+	candidates := p.withoutKeysOf(untouched, wanted)
+	if len(candidates) == 0 {
 		return nil, nil
 	}
 	if p.isVersioned {
-		if !p.hasTriggers() && !w.hasUnchangedRows && len(p.withoutKeysOf(untouched, wanted)) == len(untouched) {
+		allRewritten := !p.hasTriggers() && !w.hasUnchangedRows && len(candidates) == len(untouched)
+		if allRewritten {
 			return untouched, nil
 		}
-		found, err := w.findRows(ctx, p.withVersion, wanted)
-		if err != nil {
-			return nil, err
-		}
-		_, _, unfound := splitByStored(wanted, found)
-		surplus := p.withoutKeysOf(untouched, slices.DeleteFunc(found, func(row []any) bool { return row == nil || w.hasVersion(row) }))
-		if len(surplus) == 0 || len(unfound) == 0 || !p.hasTriggers() || !(w.hasSkippedRows || p.hasTrait(updateTrigger)) {
-			return surplus, nil
-		}
-		return w.withoutTidiedRows(ctx, surplus, unfound)
+		return w.findVersionedSurplus(ctx, untouched, wanted)
 	}
-	surplus := p.withoutKeysOf(untouched, wanted)
-	found, err := w.findRows(ctx, p.onlyKeys, p.withoutKeysOf(wanted, untouched))
-	return p.withoutKeysOf(surplus, slices.DeleteFunc(found, func(row []any) bool { return row == nil })), err
+	reformatted, err := w.findRows(ctx, p.onlyKeys, p.withoutKeysOf(wanted, untouched))
+	if err != nil {
+		return nil, err
+	}
+	reformatted = slices.DeleteFunc(reformatted, func(row []any) bool { return row == nil })
+	return p.withoutKeysOf(candidates, reformatted), nil
 }
 
-// withoutTidiedRows removes from surplus the rows that belong to unfound ones: one trigger has tidied their keys, and
-// another one has skipped or undone their update. Only a trial shows which they are. It deletes the surplus, writes the unfound
-// rows, looks which keys are back, and undoes all that.
+// findVersionedSurplus handles the case where a wanted row may still have an old version, because it was unchanged or
+// a trigger skipped its update.
+func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
+	p := w.plan
+	stored, err := w.findRows(ctx, p.withVersion, wanted)
+	if err != nil {
+		return nil, err
+	}
+	notFound := splitByStored(wanted, stored).missing
+	oldButWanted := slices.DeleteFunc(stored, func(row []any) bool { return row == nil || w.hasVersion(row) })
+	surplus := p.withoutKeysOf(untouched, oldButWanted)
+
+	triggerMaySkip := p.hasTriggers() && (w.hasSkippedRows || p.hasTrait(updateTrigger))
+	if len(surplus) == 0 || len(notFound) == 0 || !triggerMaySkip {
+		return surplus, nil
+	}
+	return w.withoutTidiedRows(ctx, surplus, notFound)
+}
+
+// withoutTidiedRows removes wanted rows that only look like surplus: one trigger normalized their keys, and
+// another skipped or undid their update.
+//
+// Only a trial can identify them. It deletes the surplus, writes the rows that weren't found, checks which keys
+// reappear, and rolls back.
 func (w *writer) withoutTidiedRows(ctx context.Context, surplus, unfound [][]any) ([][]any, error) {
 	p := w.plan
 	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
@@ -85,22 +105,31 @@ func (w *writer) withoutTidiedRows(ctx context.Context, surplus, unfound [][]any
 		return nil, err
 	}
 	back = slices.DeleteFunc(back, func(row []any) bool { return row == nil || !w.hasVersion(row) })
-	return p.withoutKeysOf(surplus, back), w.undoAttempt(ctx, nil)
+	if err := w.undoAttempt(ctx, nil); err != nil {
+		return nil, err
+	}
+	return p.withoutKeysOf(surplus, back), nil
 }
 
-// deleteRows deletes the rows whose keys begin with one of parents, except those that the writer has set.
-// There are at most maxRows of them.
+// deleteRows deletes the rows of the parents, except those just written. maxRows is an upper bound on their
+// number. If fewer are deleted, it checks whether a row-level security policy protected one.
 func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) error {
 	if maxRows == 0 {
 		return nil
 	}
 	count, err := w.plan.server.deleteRows(ctx, w.tx, w.plan, parents, w.version)
-	if err != nil || count >= int64(maxRows) {
+	if err != nil {
 		return err
 	}
+	if count >= int64(maxRows) {
+		return nil
+	}
 	left, err := w.plan.server.findUndeletable(ctx, w.tx, w.plan.onlyKeys, parents, w.version)
-	if err == nil && left != nil {
+	if err != nil {
+		return err
+	}
+	if left != nil {
 		return fmt.Errorf("%w: the row %s was not deleted", ErrSkipped, w.plan.showKey(left))
 	}
-	return err
+	return nil
 }

@@ -2,7 +2,7 @@ package dialect
 
 import "strings"
 
-// Describe returns the statements that write and delete the rows of one key, as text for people.
+// Describe returns the statements that write and delete the rows of one key, for display.
 func (db *DB) Describe(t *Table) string {
 	p, err := db.cachedPlan(t)
 	if err != nil {
@@ -17,23 +17,31 @@ func (db *DB) Describe(t *Table) string {
 	return note + strings.Join(writeTexts(p), ";\n") + ";\n"
 }
 
-// writeTexts returns the statements that write the rows of one key, and last the one that deletes them.
+// writeTexts returns the statements that write the rows of one key, followed by the DELETE if there is one.
 func writeTexts(p *plan) (texts []string) {
-	s, t := p.server, p.table
+	s := p.server
+	t := p.table
 	if !t.IsMirror() && t.Write != Insert && len(t.Columns) > 0 {
 		texts = append(texts, s.updateText(p, 1))
 	}
-	switch {
-	case t.IsMirror():
-		texts = append(texts, s.insertText(p, 1, changeRow))
-	case t.Write == Update:
-	case t.onlyInserts() && len(t.Key) > 0 && (p.mayProposeRows || p.readAt.IsZero()):
-		texts = append(texts, s.insertText(p, 1, leaveRow))
-	default:
-		texts = append(texts, s.insertText(p, 1, refuseRow))
+	if t.Write != Update {
+		texts = append(texts, s.insertText(p, 1, expectedConflictAction(p)))
 	}
 	if t.deletesRows() {
-		texts = append(texts, s.deleteText(p, t.Parent, 1, p.isVersioned && t.Parent < len(t.Key)))
+		exceptVersion := p.isVersioned && t.hasRowSets()
+		texts = append(texts, s.deleteText(p, t.Parent, 1, exceptVersion))
 	}
 	return texts
+}
+
+// expectedConflictAction returns how the table's INSERT normally treats an existing row.
+func expectedConflictAction(p *plan) onConflict {
+	if p.table.IsMirror() {
+		return changeRow
+	}
+	canSkipExisting := p.mayProposeRows || p.readAt.IsZero() // assumed until the catalog has been read
+	if p.table.onlyInserts() && len(p.table.Key) > 0 && canSkipExisting {
+		return leaveRow
+	}
+	return refuseRow
 }

@@ -1,18 +1,31 @@
-// Package dialect has the SQL of the flush engine for each kind of database. It creates,
-// checks, writes, clears and reads the tables of mappings, and classifies errors.
+// Package dialect contains the flush engine's SQL for PostgreSQL, MySQL, MariaDB and SQLite. It creates, checks,
+// writes and reads the tables of mappings, and classifies database errors.
 //
-// Each database has one home: the files whose names begin with its own. They implement the
-// interface in server.go, and servers.go lists them. No other file asks which database it has.
-// The catalog gives a tableInfo, from which a plan is made, which the writer and the readers follow.
+// # Structure
 //
-// Writes happen in the caller's transaction, which ends with the check of the fence
-// (package sqlfence). So an upsert sets its rows without looking at their versions. The
-// package repeats a write only after it has rolled it back to a savepoint.
+// Each database implements the interface in server.go, in the files that start with its name, and is listed in
+// servers.go. All other files are independent of the database.
 //
-// The package uses database/sql and imports no driver. Its arguments are strings, int64,
-// uint64, float64, bool and []byte, which every driver accepts, and its SQL casts them
-// where a driver or a database would have to guess. The settings of a session that would
-// change a value are overridden, or refused with the cause. A driver may put up to 4 MiB of
-// arguments into the text of a statement, where they can double; larger values go into prepared
-// statements.
+// A Table describes what a mapping writes, and a tableInfo (catalog.go) describes the actual table. A plan (plan.go)
+// combines them into a codec for each column and a strategy for writing. Start reading at DB.Apply in write.go.
+//
+// # Rows and parents
+//
+// A row is a []any with the key values followed by the column values. A parent is the prefix of the key that comes
+// from the Redis key: all members of one Redis set, for example, are rows of the same parent. Only the code for
+// foreign keys uses "parent" in the SQL sense.
+//
+// # Transactions
+//
+// Writes run in the caller's transaction, which ends with the fencing check of package sqlfence. Upserts therefore
+// don't compare row versions. The package retries a write only after rolling it back to a savepoint.
+//
+// # Drivers
+//
+// The package uses database/sql and imports no driver. It passes only string, int64, uint64, float64, bool and []byte
+// arguments, and casts them in SQL wherever a driver or database would have to guess the type. Session settings that
+// would alter values are overridden, or reported as errors.
+//
+// A driver may interpolate up to 4 MiB of arguments into a statement, where escaping can double them. Larger values
+// are sent with prepared statements.
 package dialect

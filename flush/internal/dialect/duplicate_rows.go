@@ -5,43 +5,56 @@ import (
 	"fmt"
 )
 
-// FindAmbiguous returns for each key why an update would refuse it because it has several rows, or nil.
-func (db *DB) FindAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]any) (reasons []error, err error) {
-	reasons = make([]error, len(keys))
-	err = db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
-		if p.keyIndex() != nil {
-			return nil
-		}
-		var distinct [][]any // a database may find a row only for the first of two equal keys
-		places := make(map[string][]int)
-		for i, key := range keys {
-			id := fmt.Sprintf("%#v", key)
-			if places[id] = append(places[id], i); len(places[id]) == 1 {
-				distinct = append(distinct, key)
-			}
-		}
-		isFound := make([]bool, len(distinct))
-		return matchRows(ctx, q, p.lookupPlan(), distinct, noLock, func(n int, row []any) error {
-			if isFound[n] {
-				for _, i := range places[fmt.Sprintf("%#v", distinct[n])] {
-					reasons[i] = refuseSeveralRows(p, row)
-				}
-			}
-			isFound[n] = true
-			return nil
-		})
+// FindAmbiguous returns one error per key: the error that an update would get if the key matches several rows, or nil.
+func (db *DB) FindAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]any) ([]error, error) {
+	reasons := make([]error, len(keys))
+	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
+		return markDuplicateRows(ctx, q, p, keys, reasons)
 	})
-	switch {
-	case err == nil || db.Classify(err, db.server.guessCode) != BadRow:
-		return reasons, err
-	case len(keys) <= 1: // no row has a key that its column refuses
+	if err == nil {
 		return reasons, nil
 	}
-	if reasons, err = db.FindAmbiguous(ctx, q, t, keys[:len(keys)/2]); err != nil {
+	if db.Classify(err, db.server.guessCode) != BadRow {
+		return reasons, err
+	}
+
+	// One of the keys is invalid for its column, and so has no row. Bisect to check the others.
+	if len(keys) <= 1 {
+		return reasons, nil
+	}
+	half := len(keys) / 2
+	first, err := db.FindAmbiguous(ctx, q, t, keys[:half])
+	if err != nil {
 		return nil, err
 	}
-	later, err := db.FindAmbiguous(ctx, q, t, keys[len(keys)/2:])
-	return append(reasons, later...), err
+	second, err := db.FindAmbiguous(ctx, q, t, keys[half:])
+	return append(first, second...), err
+}
+
+// markDuplicateRows sets reasons[i] if keys[i] matches several rows.
+func markDuplicateRows(ctx context.Context, q Queryer, p *plan, keys [][]any, reasons []error) error {
+	if p.keyIndex() != nil {
+		return nil
+	}
+	var distinct [][]any // a lookup may match only the first of two equal keys
+	indexes := make(map[string][]int)
+	for i, key := range keys {
+		id := mapKey(key)
+		if len(indexes[id]) == 0 {
+			distinct = append(distinct, key)
+		}
+		indexes[id] = append(indexes[id], i)
+	}
+	seen := make([]bool, len(distinct))
+	return matchRows(ctx, q, p.lookupPlan(), distinct, noLock, func(n int, row []any) error {
+		if seen[n] {
+			for _, i := range indexes[mapKey(distinct[n])] {
+				reasons[i] = refuseSeveralRows(p, row)
+			}
+		}
+		seen[n] = true
+		return nil
+	})
 }
 
 func refuseSeveralRows(p *plan, row []any) error {

@@ -1,7 +1,6 @@
 package dialect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +33,7 @@ func (db *DB) Classify(err error, code func(error) string) Class {
 	return Transient
 }
 
-// explainsItself reports whether this package has refused a row for a reason other than the type of a column.
+// explainsItself reports whether err is one of this package's row errors, whose message already gives the reason.
 func explainsItself(err error) bool {
 	return errors.Is(err, ErrSkipped) || errors.Is(err, errMerge) || errors.Is(err, errSeveralRows)
 }
@@ -50,9 +49,8 @@ func (db *DB) Cause(ctx context.Context, q Queryer, err error, code string) stri
 	return db.server.findCause(ctx, q, err, code)
 }
 
-// Explain returns the column that can't hold a value of these rows, which the database has refused,
-// and the reason. It returns "" if neither the types of the columns nor the error show it. A reason without
-// a column is about the whole row.
+// Explain finds out why the database rejected rows. It returns the column at fault and the reason, or "" if
+// neither the column types nor the error reveal one. A reason without a column concerns the whole row.
 func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, refusal error, code func(error) string) (column, why string) {
 	if explainsItself(refusal) {
 		return "", ""
@@ -70,8 +68,8 @@ func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, re
 	return db.Refused(ctx, q, t, rows, code)
 }
 
-// Refused returns the column whose type does not accept a value of these rows, and the reason, or "" if
-// there is none. It finds one only in a database that can try values without the table.
+// Refused returns a column whose type rejects a value in rows, and the reason, or "" if there is none. It only
+// works on databases that can convert values without writing them.
 func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string) {
 	return db.server.findRefused(ctx, db, q, t, rows, code)
 }
@@ -79,16 +77,22 @@ func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, co
 // findMisfit returns the first column whose declared type can't hold a value of the rows, and the reason.
 func findMisfit(p *plan, rows [][]any) (column, why string) {
 	for i, c := range p.columns {
-		has := p.fits[i].column
+		f := &p.fits[i]
+		if f.column == nil {
+			continue
+		}
 		for _, row := range rows {
-			if has == nil || i >= len(row) || isAbsent(row[i]) {
+			if i >= len(row) || isAbsent(row[i]) {
 				continue
 			}
-			if !c.Merge.Accumulates() && (!p.fits[i].isHex || row[i] == nil) { // only a sum has to fit, and no dashes
-				why = explainMisfit(&c, has, row[i])
+			// Deltas and UUIDs that lose their dashes aren't stored as they are, so their size proves nothing.
+			storedAsIs := !c.Merge.Accumulates() && (!f.isHex || row[i] == nil)
+			if storedAsIs {
+				if why := explainMisfit(&c, f.column, row[i]); why != "" {
+					return c.Name, why
+				}
 			}
-			why = cmp.Or(why, p.fits[i].rounding.explainRounding(row[i], has.typ))
-			if why != "" {
+			if why := f.rounding.explainRounding(row[i], f.column.typ); why != "" {
 				return c.Name, why
 			}
 		}
@@ -103,14 +107,13 @@ func explainMisfit(mapped *Column, c *columnInfo, v any) string {
 		return "it is NULL, and the column is NOT NULL: write a value, or add required: true in the mapping, so that the default replaces NULL too"
 	case v == nil && c.isNotNull:
 		return "it is NULL, and the column is NOT NULL: write a value, or set a default in the mapping, with required: true"
-	case v == nil:
-	case !c.enforced.hasRoomFor(v):
+	case v != nil && !c.enforced.hasRoomFor(v):
 		return fmt.Sprintf("%s does not fit into %s: correct it, or give the column a larger type", value.Show(v), c.typ)
 	}
 	return ""
 }
 
-// explainSum explains a number that is out of range in a single row that adds. named is the column that the error
+// explainSum explains an out-of-range error for a single row with deltas. named is the column that the error
 // names, or nil.
 func explainSum(p *plan, rows [][]any, named *columnInfo) (column, why string) {
 	if len(rows) != 1 {
@@ -119,8 +122,13 @@ func explainSum(p *plan, rows [][]any, named *columnInfo) (column, why string) {
 	var sums []string
 	for i, v := range rows[0] {
 		c := p.columns[i]
-		if has := p.fits[i].column; c.Merge.Accumulates() && !isAbsent(v) && has != nil && (named == nil || named == has) {
-			column, sums = c.Name, append(sums, fmt.Sprintf("%q plus %s does not fit into %s", c.Name, value.Show(v), has.typ))
+		has := p.fits[i].column
+		if has == nil || !c.Merge.Accumulates() || isAbsent(v) {
+			continue
+		}
+		if named == nil || named == has {
+			column = c.Name
+			sums = append(sums, fmt.Sprintf("%q plus %s does not fit into %s", c.Name, value.Show(v), has.typ))
 		}
 	}
 	if len(sums) == 0 {

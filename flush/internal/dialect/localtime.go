@@ -7,10 +7,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Rows have moments. A column with StoredIn that has no zone of its own gets the digits of that zone's clocks, and they
-// become a moment again when they are read.
+// Times in rows are instants. A column with StoredIn, whose type has no time zone, stores them as wall-clock times
+// in that zone. Reads convert them back.
 
-// A localTime is a moment that is sent with the digits of its zone.
+// A localTime is an instant that is sent as the wall-clock time in its location.
 type localTime struct{ at time.Time }
 
 // toLocal returns a time as a localTime if zone is not nil, and other values unchanged.
@@ -21,15 +21,21 @@ func toLocal(v any, zone *time.Location) any {
 	return v
 }
 
-// isSkipped reports whether the clocks of a zone never show some digits, because they go forward then. zone may be nil.
-func isSkipped(wall time.Time, zone *time.Location) bool {
-	return zone != nil && !value.Equal(value.ToWallClock(value.FromWallClock(wall, zone), zone), wall)
+// inDSTGap reports whether a wall-clock time doesn't exist in a zone because the clocks skip it. zone may be nil.
+func inDSTGap(wall time.Time, zone *time.Location) bool {
+	if zone == nil {
+		return false
+	}
+	instant := value.FromWallClock(wall, zone)
+	return !value.Equal(value.ToWallClock(instant, zone), wall)
 }
 
-// withStorableTimes returns rows with the moments that they have after they were read back. When the clocks go back, two
-// moments have the same digits, and so the same row.
+// withStorableTimes returns rows with their times as they would be read back. When daylight saving time ends, two
+// instants share a wall-clock time, and therefore a row.
 func (p *plan) withStorableTimes(rows [][]any) [][]any {
-	return replaceTimes(p.columns, rows, func(v any, zone *time.Location) any { return value.FromWallClock(value.ToWallClock(v, zone), zone) })
+	return replaceTimes(p.columns, rows, func(v any, zone *time.Location) any {
+		return value.FromWallClock(value.ToWallClock(v, zone), zone)
+	})
 }
 
 func replaceTimes(columns []Column, rows [][]any, replace func(v any, zone *time.Location) any) [][]any {

@@ -3,7 +3,6 @@ package dialect
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -11,31 +10,46 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// A database does not say which rows of a transaction refer to missing ones. To find many of them by halving would take three
-// transactions for each. So the worker looks their parents up, or tries the rows in a transaction that it rolls back.
+// A foreign key violation doesn't say which rows caused it, and bisecting would cost three transactions per row.
+// The worker therefore looks up the parent rows, or tries the rows in a transaction that it rolls back.
 
 // A foreignKey says how the parents of a table's rows are looked up.
 type foreignKey struct {
 	name   string
-	parent *Table // has the referred columns as its key; nil if they can't be looked up
-	places []int  // of their values in a row of the table; -1 for a column that is not mapped
+	parent *Table // keyed by the referenced columns; nil if they can't be looked up
+	places []int  // the index of each referencing column in a row, or notMapped
 }
 
-// isMapped reports whether entries choose the parent. Otherwise a missing one is a fault of the table, and drops no entry.
-func (k foreignKey) isMapped() bool { return !slices.Contains(k.places, -1) }
+// notMapped is the position of a column that the mapping doesn't write.
+const notMapped = -1
 
-// SomeTable stands for the table of a parent that only the database's refusal has shown to be missing.
+// valuesAt returns the values at the given positions of a row.
+func valuesAt(row []any, positions []int) []any {
+	return lists.Map(positions, func(i int) any { return row[i] })
+}
+
+// isMapped reports whether the entry determines the parent row. If not, a missing parent is a problem with the
+// table, and no reason to drop the entry.
+func (k foreignKey) isMapped() bool { return !slices.Contains(k.places, notMapped) }
+
+// SomeTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
 const SomeTable = "?"
 
-// FindOrphans returns for each of rows the name of a table that lacks its parent, or "". It only reads. isComplete is false
-// if the database may miss a parent that FindOrphans can't look up.
+// FindOrphans returns, for each row, the table in which its parent row is missing, or "". It only reads.
+// isComplete is false if some foreign key couldn't be checked.
 func (db *DB) FindOrphans(ctx context.Context, pool *sql.DB, t *Table, rows [][]any) (lacking []string, isComplete bool) {
 	lacking = make([]string, len(rows))
 	keys, err := db.foreignKeysOf(ctx, pool, t)
-	isComplete = err == nil
+	if err != nil {
+		return lacking, false
+	}
+	isComplete = true
 	for _, key := range keys {
-		if key.isMapped() {
-			isComplete = key.parent != nil && db.lookUpParents(ctx, pool, key, rows, lacking) && isComplete
+		if !key.isMapped() {
+			continue
+		}
+		if checked := db.lookUpParents(ctx, pool, key, rows, lacking); !checked {
+			isComplete = false
 		}
 	}
 	return lacking, isComplete
@@ -51,34 +65,41 @@ func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
 	return slices.ContainsFunc(p.traits[writeCode], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
 }
 
-// ExcuseStoredRows clears lacking for the rows that the table has. Their change is refused, which is no late event.
+// ExcuseStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
+// a deleted parent. If the lookup fails, it clears all of them.
 func (db *DB) ExcuseStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, lacking []string) {
+	if len(t.Key) == 0 {
+		return
+	}
 	var orphans [][]any
 	var indexes []int
-	for i := 0; i < len(rows) && len(t.Key) > 0; i++ {
+	for i := range rows {
 		if lacking[i] != "" {
-			orphans, indexes = append(orphans, rows[i]), append(indexes, i)
+			orphans = append(orphans, rows[i])
+			indexes = append(indexes, i)
 		}
 	}
 	if len(orphans) == 0 {
 		return
 	}
 	stored, err := db.LookUp(ctx, q, t, orphans, math.MaxInt)
-	hasRow := make(map[string]bool) // a lookup may find a row for only one of two equal keys
-	for n := 0; n < len(orphans) && err == nil; n++ {
-		if stored[n] != nil {
-			hasRow[fmt.Sprintf("%#v", orphans[n][:len(t.Key)])] = true
-		}
+	if err != nil {
+		clear(lacking[:len(rows)])
+		return
 	}
-	for n, i := range indexes {
-		if err != nil || hasRow[fmt.Sprintf("%#v", orphans[n][:len(t.Key)])] {
+	exists := make(map[string]bool) // a lookup may match only one of two equal keys
+	for _, row := range splitByStored(orphans, stored).existing {
+		exists[mapKey(row[:len(t.Key)])] = true
+	}
+	for _, i := range indexes {
+		if exists[mapKey(rows[i][:len(t.Key)])] {
 			lacking[i] = ""
 		}
 	}
 }
 
-// BlamesEntry reports whether a refusal comes from a foreign key whose columns are all mapped, and not from another one or
-// from a trigger.
+// BlamesEntry reports whether an error comes from a foreign key whose columns are all mapped, rather than from
+// another foreign key or a trigger.
 func (db *DB) BlamesEntry(ctx context.Context, q Queryer, t *Table, refusal error) bool {
 	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no entry is blamed
 	return db.namesMappedKey(keys, refusal)
@@ -91,7 +112,8 @@ func (db *DB) namesMappedKey(keys []foreignKey, refusal error) bool {
 	return slices.ContainsFunc(keys, func(k foreignKey) bool { return k.isMapped() && hasMark(refusal, k.name) })
 }
 
-// ParentOf returns the values that a row has for some columns of a parent table, or nil if no foreign key refers to just these.
+// ParentOf returns a row's values for the given columns of a parent table, or nil if no foreign key references
+// exactly those columns.
 func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
 	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no parent is known
 	for _, key := range keys {
@@ -103,7 +125,7 @@ func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, pare
 			i := slices.IndexFunc(key.parent.Key, func(c Column) bool {
 				return db.server.isSameColumn(c.Name, wanted.Name) && c.Type.Kind == wanted.Type.Kind
 			})
-			if i >= 0 && row[key.places[i]] != nil && !isAbsent(row[key.places[i]]) {
+			if i >= 0 && hasValue(row[key.places[i]]) {
 				values = append(values, row[key.places[i]])
 			}
 		}
@@ -114,8 +136,8 @@ func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, pare
 	return nil
 }
 
-// ListWriters names the open transactions of others that have written to a table. It returns none if a foreign key waits for
-// them anyway, or if the database does not tell.
+// ListWriters identifies other open transactions that have written to a table. It returns nil if foreign key
+// checks wait for those anyway, or if the database can't list them.
 func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string {
 	text := db.server.facts().writersQuery
 	if text == "" || table == SomeTable {
@@ -125,17 +147,24 @@ func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string
 	return writers
 }
 
-// lookUpParents fills in lacking for one foreign key, and reports whether it could. A key with NULL needs no parent.
+// lookUpParents fills in missingIn for one foreign key, and reports whether it could check it. A key that contains
+// NULL needs no parent.
 func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, lacking []string) bool {
+	if key.parent == nil {
+		return false
+	}
 	p, err := db.currentPlan(ctx, pool, key.parent)
-	if err != nil || len(p.found) == 0 || p.hasTrait(rowPolicy) { // a policy hides rows that a foreign key finds
+	if err != nil {
+		return false
+	}
+	if !p.exists() || p.hasTrait(rowPolicy) { // a policy hides rows that a foreign key finds
 		return false
 	}
 	var wanted [][]any
 	rowsOf := make(map[string][]int)
 	for i, row := range rows {
-		values := lists.Map(key.places, func(place int) any { return row[place] })
-		if slices.ContainsFunc(values, func(v any) bool { return v == nil || isAbsent(v) }) {
+		values := valuesAt(row, key.places)
+		if slices.ContainsFunc(values, func(v any) bool { return !hasValue(v) }) {
 			continue
 		}
 		id := p.encodeKey(values)
@@ -145,11 +174,14 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 		rowsOf[id] = append(rowsOf[id], i)
 	}
 	missing, err := db.findMissing(ctx, pool, key.parent, wanted)
-	if err == nil && len(missing) > 0 && db.server.facts().readsUncommitted {
-		missing, err = db.withoutUncommitted(ctx, pool, key.parent, missing)
-	}
 	if err != nil {
 		return false
+	}
+	if len(missing) > 0 && db.server.facts().readsUncommitted {
+		missing, err = db.withoutUncommitted(ctx, pool, key.parent, missing)
+		if err != nil {
+			return false
+		}
 	}
 	for _, values := range missing {
 		for _, i := range rowsOf[p.encodeKey(values)] {
@@ -159,16 +191,16 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 	return true
 }
 
-// findMissing returns those of some keys that have no row.
+// findMissing returns the keys that have no row.
 func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any) ([][]any, error) {
 	for len(keys) > 0 { // a lookup may find a row for only one of the keys that its column takes as equal
 		stored, err := db.LookUp(ctx, q, t, keys, math.MaxInt)
 		if err != nil {
 			return nil, err
 		}
-		found, _, missing := splitByStored(keys, stored)
-		keys = missing
-		if len(found) == 0 {
+		split := splitByStored(keys, stored)
+		keys = split.missing
+		if len(split.existing) == 0 {
 			break
 		}
 	}
@@ -185,7 +217,7 @@ func (db *DB) withoutUncommitted(ctx context.Context, pool *sql.DB, t *Table, ke
 	return db.findMissing(ctx, tx, t, keys)
 }
 
-// foreignKeysOf asks the database once for each plan of a table.
+// foreignKeysOf returns the table's foreign keys, and caches them in its plan.
 func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreignKey, error) {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
@@ -203,11 +235,12 @@ func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreign
 	return keys, nil
 }
 
-// foreignKeyOf allows no lookup of a key if one of its columns is not mapped, or if it refers to its own table: then an
-// earlier row of the same transaction may be the parent.
+// foreignKeyOf describes how to look up a reference. No lookup is possible if a column isn't mapped, or if the
+// table references itself, since the parent may then be an earlier row of the same transaction.
 func (p *plan) foreignKeyOf(ref reference) foreignKey {
-	name, places := strings.TrimPrefix(ref.schema+"."+ref.parent, "."), p.placesOf(ref)
-	if slices.Contains(places, -1) || p.table.HasName(name) {
+	name := strings.TrimPrefix(ref.schema+"."+ref.parent, ".")
+	places := p.placesOf(ref)
+	if slices.Contains(places, notMapped) || p.table.HasName(name) {
 		return foreignKey{name: ref.name, places: places}
 	}
 	parent := &Table{Name: name, Parent: len(places), Write: Update, KeepsRows: true}
@@ -215,10 +248,10 @@ func (p *plan) foreignKeyOf(ref reference) foreignKey {
 		own := p.columns[place]
 		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: own.Type, NotNull: true, StoredIn: own.StoredIn})
 	}
-	return foreignKey{ref.name, parent, places}
+	return foreignKey{name: ref.name, parent: parent, places: places}
 }
 
-// placesOf returns where a row has each column of a foreign key, or -1.
+// placesOf returns the index of each column of a foreign key in a row, or notMapped.
 func (p *plan) placesOf(ref reference) []int {
 	return lists.Map(ref.columns, func(name string) int {
 		return slices.IndexFunc(p.columns, func(c Column) bool { return p.server.isSameColumn(c.Name, name) })

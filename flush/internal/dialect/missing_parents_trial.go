@@ -1,18 +1,15 @@
 package dialect
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// TryRows is FindOrphans for parents that can't be looked up. It writes one of the rows that have the same parents, and undoes
-// that. After any other trouble, it returns what it has found so far.
+// TryRows is FindOrphans for parents that can't be looked up. It writes one sample row for each combination of
+// parents, and rolls back. After an unrelated error, it returns what it has found so far.
 func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (lacking []string) {
 	keys, _ := db.foreignKeysOf(ctx, pool, t) // without them, no row is an orphan
 	var places []int
@@ -21,59 +18,81 @@ func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any,
 			places = append(places, key.places...)
 		}
 	}
-	var tried [][]any
-	trialOf, indexes := make([]int, len(rows)), make(map[string]int)
+	var samples [][]any
+	sampleOfRow := make([]int, len(rows))
+	sampleOfParents := make(map[string]int)
 	for i, row := range rows {
-		id := fmt.Sprintf("%#v", lists.Map(places, func(place int) any { return row[place] }))
-		if _, isKnown := indexes[id]; !isKnown {
-			indexes[id] = len(tried)
-			tried = append(tried, row)
+		parents := mapKey(valuesAt(row, places))
+		if _, ok := sampleOfParents[parents]; !ok {
+			sampleOfParents[parents] = len(samples)
+			samples = append(samples, row)
 		}
-		trialOf[i] = indexes[id]
+		sampleOfRow[i] = sampleOfParents[parents]
 	}
-	var found []string
-	for err := error(nil); err == nil && len(found) < len(tried); {
-		var more []string
-		more, err = db.trySomeRows(ctx, pool, t, keys, tried[len(found):], code)
-		found = append(found, more...)
+	results := make([]string, len(samples))
+	for done := 0; done < len(samples); {
+		partial, err := db.trySomeRows(ctx, pool, t, keys, samples[done:], code)
+		done += copy(results[done:], partial)
+		if err != nil {
+			break
+		}
 	}
-	found = append(found, make([]string, len(tried)-len(found))...)
-	return lists.Map(trialOf, func(n int) string { return found[n] })
+	return lists.Map(sampleOfRow, func(n int) string { return results[n] })
 }
 
-// trySomeRows is TryRows for as many of the first rows as one short transaction can judge. It tries more of them at a time
-// while they succeed.
+// trySomeRows tries as many leading rows as fit into one short transaction. It doubles the chunk size after a
+// success, and halves it after a rejection. The results so far are valid even with an error.
 func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []foreignKey, rows [][]any, code func(error) string) (lacking []string, err error) {
-	const savepoint, longest = "SAVEPOINT lockkeeper_trial", 200 * time.Millisecond
+	const (
+		savepoint   = "SAVEPOINT lockkeeper_trial"
+		maxDuration = 200 * time.Millisecond
+	)
 	tx, err := pool.BeginTx(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback() }() // a connection that fails here is closed, which undoes the rows too
-	err = cmp.Or(db.LimitWaits(ctx, tx, false), db.ReserveTable(ctx, tx, t))
-	if text := db.server.facts().checkAtOnce; text != "" && err == nil {
-		_, err = tx.ExecContext(ctx, text)
+	if err := db.LimitWaits(ctx, tx, false); err != nil {
+		return nil, err
 	}
-	next := savepoint
-	for began, step := time.Now(), 1; err == nil && len(lacking) < len(rows) && time.Since(began) < longest; {
-		if _, err := tx.ExecContext(ctx, next); err != nil {
+	if err := db.ReserveTable(ctx, tx, t); err != nil {
+		return nil, err
+	}
+	if text := db.server.facts().checkAtOnce; text != "" {
+		if _, err := tx.ExecContext(ctx, text); err != nil {
+			return nil, err
+		}
+	}
+
+	start := time.Now()
+	chunkSize := 1
+	beforeChunk := savepoint
+	for len(lacking) < len(rows) && time.Since(start) < maxDuration {
+		if _, err := tx.ExecContext(ctx, beforeChunk); err != nil {
 			return lacking, err
 		}
-		some := rows[len(lacking):min(len(rows), len(lacking)+step)]
-		_, refusal := db.Apply(ctx, tx, t, Changes{Rows: some}, 0, Locking{})
-		next = "ROLLBACK TO " + savepoint
+		remaining := rows[len(lacking):]
+		chunk := remaining[:min(chunkSize, len(remaining))]
+		_, err := db.Apply(ctx, tx, t, Changes{Rows: chunk}, 0, Locking{})
+		if err == nil {
+			lacking = append(lacking, make([]string, len(chunk))...)
+			chunkSize *= 2
+			beforeChunk = savepoint
+			continue
+		}
+		class := db.Classify(err, code)
+		if class != BadReference && class != BadRow {
+			return lacking, err
+		}
+		beforeChunk = "ROLLBACK TO " + savepoint
 		switch {
-		case refusal == nil:
-			lacking, step, next = append(lacking, make([]string, len(some))...), 2*step, savepoint
-		case !slices.Contains([]Class{BadReference, BadRow}, db.Classify(refusal, code)):
-			err = refusal
-		case len(some) > 1:
-			step = len(some) / 2
-		case db.Classify(refusal, code) == BadReference && db.namesMappedKey(keys, refusal):
+		case len(chunk) > 1:
+			chunkSize = len(chunk) / 2
+		case class == BadReference && db.namesMappedKey(keys, err):
 			lacking = append(lacking, SomeTable)
 		default:
 			lacking = append(lacking, "")
 		}
 	}
-	return lacking, err
+	return lacking, nil
 }

@@ -24,8 +24,12 @@ type mysql struct {
 
 var mysqlFacts = facts{
 	syntax: usersql.Syntax{
-		HashComments: true, DashesNeedSpace: true, ExecutableComments: []string{"/*!", "/*M!"},
-		BacktickQuotes: true, BackslashEscapes: true, CommittingCalls: true,
+		HashComments:       true,
+		DashesNeedSpace:    true,
+		ExecutableComments: []string{"/*!", "/*M!"},
+		BacktickQuotes:     true,
+		BackslashEscapes:   true,
+		CommittingCalls:    true,
 	},
 
 	readsUncommitted: true,
@@ -36,13 +40,16 @@ var mysqlFacts = facts{
 	newUUID:      "UUID()",
 	tableOptions: " ENGINE=InnoDB",
 
-	jobType: "VARBINARY(200)", positionType: "VARBINARY(80)", bytesType: "MEDIUMBLOB", timeType: "DATETIME(6)",
+	jobType:       "VARBINARY(200)",
+	positionType:  "VARBINARY(80)",
+	bytesType:     "MEDIUMBLOB",
+	timeType:      "DATETIME(6)",
 	now:           "UTC_TIMESTAMP(6)",
 	insertNewRows: "INSERT IGNORE %[1]s",
 	addKey:        "ALTER TABLE %s ADD PRIMARY KEY (%s)",
 
 	countsOnlyChanges: true,
-	cannotLeaveRows:   true, // that needs the right to update them, or ignores other errors too
+	cannotLeaveRows:   true, // skipping rows needs the UPDATE privilege, or IGNORE, which hides other errors too
 
 	missingRightCodes: []string{"1142", "1143"},
 	busyCodes:         []string{"1205", "1213", "3572"},         // a timeout of a lock, a deadlock, NOWAIT
@@ -58,24 +65,44 @@ WHERE TABLE_SCHEMA = DATABASE() AND TABLE_TYPE <> 'VIEW' ORDER BY 1` + allRows,
 }
 
 var mysqlTypes = map[string]baseType{
-	"tinyint": {value.Int64, integerFamily, 8}, "smallint": {value.Int64, integerFamily, 16}, "mediumint": {value.Int64, integerFamily, 24},
-	"int": {value.Int64, integerFamily, 32}, "bigint": {value.Int64, integerFamily, 64}, "year": {kind: value.Int64}, "bit": {value.Int64, bitFamily, 0},
-	"decimal": {value.Decimal, decimalFamily, 0}, "float": {value.Float64, floatFamily, 6}, "double": {value.Float64, floatFamily, 15},
-	"char": {family: characterFamily}, "varchar": {family: characterFamily}, "uuid": {kind: value.UUID},
-	"tinytext": {value.Text, byteFamily, 1<<8 - 1}, "text": {value.Text, byteFamily, 1<<16 - 1}, "mediumtext": {value.Text, byteFamily, 1<<24 - 1},
-	"tinyblob": {value.Bytes, byteFamily, 1<<8 - 1}, "blob": {value.Bytes, byteFamily, 1<<16 - 1}, "mediumblob": {value.Bytes, byteFamily, 1<<24 - 1},
-	"longblob": {kind: value.Bytes}, "binary": {value.Bytes, byteFamily, 0}, "varbinary": {value.Bytes, byteFamily, 0},
-	"date": {value.Date, dateFamily, 0}, "time": {family: timeOfDayFamily},
-	"datetime": {value.Timestamp, datetimeFamily, 0}, "timestamp": {value.Timestamp, datetimeFamily, 0},
-	"json": {value.JSON, floatJSONFamily, 0}, // of MySQL: MariaDB's is a text
+	"tinyint":    {kind: value.Int64, family: integerFamily, capacity: 8},
+	"smallint":   {kind: value.Int64, family: integerFamily, capacity: 16},
+	"mediumint":  {kind: value.Int64, family: integerFamily, capacity: 24},
+	"int":        {kind: value.Int64, family: integerFamily, capacity: 32},
+	"bigint":     {kind: value.Int64, family: integerFamily, capacity: 64},
+	"year":       {kind: value.Int64},
+	"bit":        {kind: value.Int64, family: bitFamily},
+	"decimal":    {kind: value.Decimal, family: decimalFamily},
+	"float":      {kind: value.Float64, family: floatFamily, capacity: 6},
+	"double":     {kind: value.Float64, family: floatFamily, capacity: 15},
+	"char":       {family: characterFamily},
+	"varchar":    {family: characterFamily},
+	"uuid":       {kind: value.UUID},
+	"tinytext":   {kind: value.Text, family: byteFamily, capacity: 1<<8 - 1},
+	"text":       {kind: value.Text, family: byteFamily, capacity: 1<<16 - 1},
+	"mediumtext": {kind: value.Text, family: byteFamily, capacity: 1<<24 - 1},
+	"tinyblob":   {kind: value.Bytes, family: byteFamily, capacity: 1<<8 - 1},
+	"blob":       {kind: value.Bytes, family: byteFamily, capacity: 1<<16 - 1},
+	"mediumblob": {kind: value.Bytes, family: byteFamily, capacity: 1<<24 - 1},
+	"longblob":   {kind: value.Bytes},
+	"binary":     {kind: value.Bytes, family: byteFamily},
+	"varbinary":  {kind: value.Bytes, family: byteFamily},
+	"date":       {kind: value.Date, family: dateFamily},
+	"time":       {family: timeOfDayFamily},
+	"datetime":   {kind: value.Timestamp, family: datetimeFamily},
+	"timestamp":  {kind: value.Timestamp, family: datetimeFamily},
+	"json":       {kind: value.JSON, family: floatJSONFamily}, // of MySQL: MariaDB's is a text
 }
 
 func (mysql) facts() *facts { return &mysqlFacts }
 
 func (mysql) quote(name string) string { return "`" + name + "`" }
 
-// encodeArgument returns a value as the driver gets it. DATETIME has no time zone and is always
-// UTC here. It is sent as a text, which no setting of the driver or session changes.
+// quoteEscaped quotes a name from the catalog, which hasn't passed CheckName.
+func (s mysql) quoteEscaped(name string) string { return s.quote(strings.ReplaceAll(name, "`", "``")) }
+
+// encodeArgument converts a value for the driver. Times are sent as strings, so that no driver or session setting
+// can shift them.
 func (mysql) encodeArgument(v any) any {
 	switch v := v.(type) {
 	case time.Time:
@@ -88,41 +115,52 @@ func (mysql) encodeArgument(v any) any {
 	return v
 }
 
-// strictMode makes MySQL and MariaDB refuse values that they would change, also a 0 for an
-// AUTO_INCREMENT column. It is in the order in which the servers report it.
+// strictMode makes MySQL and MariaDB reject values instead of altering them, and store a 0 in an AUTO_INCREMENT
+// column as is. The modes are in the order in which the servers report them.
 const strictMode = "NO_AUTO_VALUE_ON_ZERO,STRICT_ALL_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION"
 
-// A mysqlSession says how the sessions of MySQL or MariaDB differ from those that package sqlfence asks for.
-// These servers have no settings for one transaction, so each statement makes up for the difference.
+// A mysqlSession records how a session differs from the settings that package sqlfence asks for. MySQL and MariaDB
+// have no per-transaction settings, so each statement overrides the differences.
 type mysqlSession struct {
 	mode        string // the sql_mode that statements need, or "" if the session has it
 	otherZone   bool
 	limitsRows  bool // sql_select_limit is set
 	narrowTexts bool // results are not in utf8mb4
 	maxPacket   int  // max_allowed_packet, or 0 if it is not known
-	prepares    bool // the driver prepares a statement with arguments, instead of putting them into its text
+	prepares    bool // the driver uses prepared statements instead of interpolating arguments
 	version     string
 }
 
 var mariaDBBeforeSkipLocked = regexp.MustCompile(`^10\.[0-5]\.`)
 
-// capacity returns limits with which a statement fits into a packet, also if the driver puts the arguments into its text.
-// There, a value can double, and an argument can take 40 bytes with its keywords. The servers accept 65,535 arguments.
-// More than a MiB would cost the worker's memory, and save little.
+// capacity returns limits that keep a statement within max_allowed_packet, even if the driver interpolates
+// arguments.
 func (s mysqlSession) capacity() capacity {
-	const smallPacket = 1 << 20
-	packet := cmp.Or(s.maxPacket, smallPacket)
-	return capacity{arguments: min(packet/128, 65000), bytes: min(packet/4, 1<<20)}
+	const (
+		assumedPacket    = 1 << 20
+		bytesPerArgument = 128     // an interpolated argument and its keywords can take 40 bytes
+		escapingMargin   = 4       // escaping can double a value
+		maxArguments     = 65000   // the servers accept 65,535
+		maxBytes         = 1 << 20 // larger statements cost memory and save little time
+	)
+	packet := cmp.Or(s.maxPacket, assumedPacket)
+	return capacity{
+		arguments: min(packet/bytesPerArgument, maxArguments),
+		bytes:     min(packet/escapingMargin, maxBytes),
+	}
 }
 
 func (s mysql) readSession(ctx context.Context, q Queryer, info *tableInfo) (err error) {
 	s.session, err = readMySQLSession(ctx, q)
+	if err != nil {
+		return err
+	}
 	info.server = s
 	info.lacksSkipLocked = mariaDBBeforeSkipLocked.MatchString(s.session.version)
-	return err
+	return nil
 }
 
-// readMySQLSession returns an error for settings that no statement can override.
+// readMySQLSession reads the session's settings. It fails if one is harmful and can't be overridden per statement.
 func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err error) {
 	err = query(ctx, q, func(rows *sql.Rows) error {
 		var mode, zone, client, connection, results sql.NullString
@@ -130,8 +168,8 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 		if err := rows.Scan(new(any), &session.version, &mode, &zone, &limit, &session.maxPacket, &client, &connection, &results); err != nil {
 			return err
 		}
-		names, _ := rows.Columns() // it fails only after the last row
-		session.prepares = slices.Contains(names, "?")
+		names, _ := rows.Columns()                     // it fails only after the last row
+		session.prepares = slices.Contains(names, "?") // the first column is named after what the server received
 		session.otherZone = zone.String != "+00:00"
 		session.limitsRows = limit != math.MaxUint64
 		session.narrowTexts = results.String != "utf8mb4"
@@ -154,7 +192,7 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 	return session, err
 }
 
-// beginStatement returns the verb of a statement, with the settings that the session lacks.
+// beginStatement returns the start of a statement: its verb, with the settings that the session lacks.
 func (s mysql) beginStatement(p *plan, verb string) string {
 	if verb == "SELECT" {
 		return s.beginWithLock(p, verb, noLock)
@@ -177,11 +215,11 @@ func (s mysql) beginWithLock(p *plan, verb string, lock rowLock, settings ...str
 		settings = append(settings, "sql_select_limit = 9223372036854775807")
 	}
 	if lock != noLock && !p.readAt.IsZero() {
-		limits := s.waitSettings(p.limits.lockWait)
-		if lock == freeLock { // MariaDB fails with error 1180 if it skips a row while it may not wait for rows
-			limits = limits[:1]
+		if lock == freeLock { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
+			settings = append(settings, s.tableWaitSetting())
+		} else {
+			settings = append(settings, s.waitSettings(p.limits.lockWait)...)
 		}
-		settings = append(settings, limits...)
 		if s.isMariaDB && p.limits.maxTime > 0 {
 			settings = append(settings, fmt.Sprint("max_statement_time = ", p.limits.maxTime.Seconds()))
 		}
@@ -189,15 +227,15 @@ func (s mysql) beginWithLock(p *plan, verb string, lock rowLock, settings ...str
 			hints = append(hints, maxExecutionTime(p.limits.lockWait))
 		}
 		if verb != "INSERT" { // a scan of a small table would wait for rows that the statement does not want
-			hints = append(hints, "INDEX("+s.quote(p.table.Name[strings.Index(p.table.Name, ".")+1:])+")")
+			hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
 		}
 	}
 	prefix, hint := s.formatSettings(settings, hints...)
 	return prefix + verb + hint + " "
 }
 
-// formatSettings returns what has to stand before a statement and after its verb, so that it runs with these settings.
-// Only MySQL gets the further hints.
+// formatSettings applies settings to one statement. MariaDB takes them as a prefix, and MySQL as an optimizer hint
+// after the verb. The extra hints are only used on MySQL.
 func (s mysql) formatSettings(settings []string, hints ...string) (prefix, hint string) {
 	switch {
 	case s.isMariaDB && len(settings) > 0:

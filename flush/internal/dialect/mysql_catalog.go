@@ -27,7 +27,9 @@ const whereTableName = " WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()
 func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
-		err := rows.Scan(&c.name, &c.typ, &c.collate, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault)
+		if err := rows.Scan(&c.name, &c.typ, &c.collate, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault); err != nil {
+			return err
+		}
 		c.enforced = parseType(mysqlTypes, c.typ)
 		c.enforced.isUnsigned = strings.Contains(c.typ, "unsigned")
 		if c.enforced.family == datetimeFamily || c.enforced.family == timeOfDayFamily {
@@ -35,7 +37,7 @@ func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) erro
 		}
 		c.nearest = c.enforced.nearestType()
 		info.found = append(info.found, c)
-		return err
+		return nil
 	}, `SELECT COLUMN_NAME, COLUMN_TYPE, coalesce(COLLATION_NAME, ''),
   IS_NULLABLE = 'NO' AND EXTRA NOT LIKE '%auto_increment%' AND coalesce(GENERATION_EXPRESSION, '') = '',
   coalesce(GENERATION_EXPRESSION, '') <> '',
@@ -49,22 +51,28 @@ func (s mysql) readIndexes(ctx context.Context, q Queryer, info *tableInfo) erro
 	err := query(ctx, q, info.scanIndexed, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
 ORDER BY INDEX_NAME, SEQ_IN_INDEX`+allRows, s.catalogArgs(info)...)
-	if err == nil && s.isMariaDB { // a long unique column gets a hash index, which the server can't search
-		info.searchable, err = queryColumn[string](ctx, q, `SELECT INDEX_NAME FROM information_schema.STATISTICS
-WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND INDEX_TYPE = 'BTREE' /*M!100600 AND IGNORED = 'NO' */`+allRows, s.catalogArgs(info)...)
-	}
 	if err != nil {
 		return err
 	}
+	if s.isMariaDB { // a long unique column gets a hash index, which the server can't search
+		info.searchable, err = queryColumn[string](ctx, q, `SELECT INDEX_NAME FROM information_schema.STATISTICS
+WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND INDEX_TYPE = 'BTREE' /*M!100600 AND IGNORED = 'NO' */`+allRows, s.catalogArgs(info)...)
+		if err != nil {
+			return err
+		}
+	}
 	engines, err := queryColumn[string](ctx, q, `SELECT coalesce(ENGINE, '') FROM information_schema.TABLES
 WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?`, s.catalogArgs(info)...)
+	if err != nil {
+		return err
+	}
 	for _, engine := range engines {
 		if !strings.EqualFold(engine, "InnoDB") {
 			info.problems = append(info.problems, fmt.Errorf("the table %q is of the engine %q, which has no transactions such as the fence needs: ALTER TABLE %s ENGINE=InnoDB",
 				info.table.Name, engine, info.name))
 		}
 	}
-	return err
+	return nil
 }
 
 func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
@@ -77,14 +85,17 @@ func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
 	var minutes sql.NullInt64
 	err := query(ctx, q, scanInto(&name, &system, &minutes),
 		"SELECT "+setting+", @@system_time_zone, TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', "+setting+")) LIMIT 1")
-	if name == "SYSTEM" && system.String == "UTC" {
+	if err != nil {
 		return localZone{}, err
 	}
-	return localZone{name, time.Duration(minutes.Int64) * time.Minute}, err
+	if name == "SYSTEM" && system.String == "UTC" {
+		return localZone{}, nil
+	}
+	return localZone{name: name, offset: time.Duration(minutes.Int64) * time.Minute}, nil
 }
 
-// traitsQuery finds the source of triggers only if the user has the right TRIGGER. Without it, MySQL does not even
-// show that there is one, so a table of taken values is assumed to have one.
+// traitsQuery can only read the source of triggers with the TRIGGER privilege. Without it, MySQL hides triggers
+// entirely, so the table of a take mapping is assumed to have one.
 func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	text := `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'closed') AS trait, CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
 WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')
@@ -118,8 +129,11 @@ WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND SEQ_IN_INDEX
 func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableName) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var engine sql.NullString
-		if err := rows.Scan(&engine); err != nil || strings.EqualFold(engine.String, "InnoDB") {
+		if err := rows.Scan(&engine); err != nil {
 			return err
+		}
+		if strings.EqualFold(engine.String, "InnoDB") {
+			return nil
 		}
 		if !engine.Valid {
 			return fmt.Errorf("the view %s %w, because it does not show whether it has transactions: name the table behind it", t.Name, errUnusable)
@@ -145,6 +159,9 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (p Location,
 	}
 	variables, err := queryMap[string, string](ctx, q, `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('hostname', 'port', 'server_id', 'server_uuid', 'gtid_executed', 'gtid_slave_pos',
   'wsrep_on', 'wsrep_cluster_name', 'group_replication_group_name')`)
+	if err != nil {
+		return p, err
+	}
 	p.Lineage = cmp.Or(variables["server_uuid"], variables["server_id"])
 	p.Server = variables["hostname"] + ":" + variables["port"] + "/" + p.Lineage
 	p.Instance = p.Server
@@ -164,9 +181,10 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (p Location,
 		cluster = variables["wsrep_cluster_name"]
 	}
 	if cluster != "" {
-		p.Lineage, p.Ancestors = cluster, append(p.Ancestors, cluster)
+		p.Lineage = cluster
+		p.Ancestors = append(p.Ancestors, cluster)
 	}
-	return p, err
+	return p, nil
 }
 
 func (s mysql) referencesQuery(info *tableInfo) (string, []any) {

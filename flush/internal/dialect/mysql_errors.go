@@ -24,7 +24,30 @@ func (mysql) guessCode(err error) string {
 	return strconv.Itoa(number)
 }
 
-// lacksCharacter also finds an argument in a condition. That is a conflict with its collation, which the servers call COERCIBLE.
+// MySQL error numbers that get a specific explanation.
+const (
+	mysqlBadNull              = "1048"
+	mysqlColumnOutOfRange     = "1264"
+	mysqlDataTruncated        = "1265"
+	mysqlReadOnlyOption       = "1290"
+	mysqlTruncatedValue       = "1292"
+	mysqlIncorrectValue       = "1366"
+	mysqlDataTooLong          = "1406"
+	mysqlResultOutOfRange     = "1690"
+	mysqlReadOnlyTransaction  = "1792"
+	mysqlReadOnlyMode         = "1836"
+	mysqlInvalidJSON          = "3140"
+	mysqlImpossibleConversion = "3988"
+)
+
+// mysqlColumnErrors are the errors whose message names a column.
+var mysqlColumnErrors = []string{
+	mysqlBadNull, mysqlColumnOutOfRange, mysqlDataTruncated, mysqlTruncatedValue,
+	mysqlIncorrectValue, mysqlDataTooLong, mysqlResultOutOfRange, mysqlInvalidJSON,
+}
+
+// lacksCharacter also recognizes such a character in a WHERE argument, which the servers report as a conflict with
+// a COERCIBLE collation.
 func (mysql) lacksCharacter(err error) bool {
 	return hasMark(err, ",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 ")
 }
@@ -71,7 +94,11 @@ func (mysql) classify(err error, number string) Class {
 }
 
 func (mysql) findCause(ctx context.Context, q Queryer, err error, code string) string {
-	if code == "1290" || code == "1792" || code == "1836" || errors.Is(err, driver.ErrBadConn) && isReadOnly(ctx, q) {
+	switch code {
+	case mysqlReadOnlyOption, mysqlReadOnlyTransaction, mysqlReadOnlyMode:
+		return readOnlyCause
+	}
+	if errors.Is(err, driver.ErrBadConn) && isReadOnly(ctx, q) {
 		return readOnlyCause
 	}
 	return ""
@@ -79,12 +106,14 @@ func (mysql) findCause(ctx context.Context, q Queryer, err error, code string) s
 
 // isReadOnly asks the server whether it is read-only. go-sql-driver/mysql closes a connection that
 // can't write, and does not say why.
-func isReadOnly(ctx context.Context, q Queryer) (is bool) {
+func isReadOnly(ctx context.Context, q Queryer) (readOnly bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	_ = query(ctx, q, scanInto(&is), // no answer is no cause
-		"SELECT @@global.read_only NOT IN ('0', 'OFF') OR @@global.innodb_read_only")
-	return is
+	const text = "SELECT @@global.read_only NOT IN ('0', 'OFF') OR @@global.innodb_read_only"
+	if err := query(ctx, q, scanInto(&readOnly), text); err != nil {
+		return false
+	}
+	return readOnly
 }
 
 func (s mysql) explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]any, refusal error, code string) (column, why string) {
@@ -93,11 +122,11 @@ func (s mysql) explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]
 	}
 	has, i := findNamedColumn(p, refusal, code)
 	switch code {
-	case "1264", "1690": // out of range
+	case mysqlColumnOutOfRange, mysqlResultOutOfRange:
 		if column, why := explainSum(p, rows, has); why != "" {
 			return column, why
 		}
-	case "3988":
+	case mysqlImpossibleConversion:
 		has, i = findUnconvertibleColumn(p, rows, refusal)
 	}
 	if has == nil {
@@ -110,7 +139,7 @@ func (s mysql) explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]
 		}
 		shown = value.Show(rows[0][i])
 	}
-	if set := characterSet(has); set != "utf8mb4" && (code == "1366" || code == "3988") {
+	if set := characterSet(has); set != "utf8mb4" && (code == mysqlIncorrectValue || code == mysqlImpossibleConversion) {
 		return p.columns[i].Name, fmt.Sprintf("%s has a character that %s lacks: give the column the character set utf8mb4", shown, set)
 	}
 	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: correct it", shown, has.typ)
@@ -118,15 +147,20 @@ func (s mysql) explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]
 
 // explainOtherKey names the unique indexes in which another row can have the same values.
 func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
+	const unknownIndex = "the row of another key has the same values in a unique index"
 	info := newTableInfo(s, p.table)
-	err := info.readIndexes(ctx, q)
+	if err := info.readIndexes(ctx, q); err != nil {
+		return unknownIndex
+	}
 	info.unique = slices.DeleteFunc(info.unique, func(index indexInfo) bool {
 		return len(index.columns) == len(p.table.Key) && p.hasInKey(index.columns...)
 	})
-	if err != nil || len(info.unique) == 0 {
-		return "the row of another key has the same values in a unique index"
+	if len(info.unique) == 0 {
+		return unknownIndex
 	}
-	names := lists.Map(info.unique, func(index indexInfo) string { return fmt.Sprintf("%q on (%s)", index.name, list(index.columns)) })
+	names := lists.Map(info.unique, func(index indexInfo) string {
+		return fmt.Sprintf("%q on (%s)", index.name, list(index.columns))
+	})
 	return "the row of another key has the same values in the unique index " + strings.Join(names, " or ") + ": correct one of them"
 }
 
@@ -137,15 +171,22 @@ func findNamedColumn(p *plan, err error, code string) (column *columnInfo, i int
 	if errors.As(err, &own) {
 		return p.findColumn(own.column), slices.IndexFunc(p.columns, func(c Column) bool { return c.Name == own.column })
 	}
-	if !slices.Contains([]string{"1048", "1264", "1265", "1292", "1366", "1406", "1690", "3140"}, code) {
+	if !slices.Contains(mysqlColumnErrors, code) {
 		return nil, 0
 	}
-	text, last := err.Error(), -1
+	text := err.Error()
+	last := -1
 	for n, c := range p.columns {
-		at := max(strings.LastIndex(text, "'"+c.Name+"'"), strings.LastIndex(text, "`"+c.Name+"`"), strings.LastIndex(text, strconv.Quote(c.Name)),
-			strings.LastIndex(text, "."+c.Name+"'")) // with its table
+		at := max(
+			strings.LastIndex(text, "'"+c.Name+"'"),
+			strings.LastIndex(text, "`"+c.Name+"`"),
+			strings.LastIndex(text, strconv.Quote(c.Name)),
+			strings.LastIndex(text, "."+c.Name+"'"), // qualified with its table
+		)
 		if has := p.fits[n].column; at > last && has != nil {
-			column, i, last = has, n, at
+			column = has
+			i = n
+			last = at
 		}
 	}
 	return column, i
@@ -159,27 +200,38 @@ func findUnconvertibleColumn(p *plan, rows [][]any, err error) (column *columnIn
 		if has == nil || characterSet(has) == "utf8mb4" || !hasMark(err, " "+characterSet(has)+"_") {
 			continue
 		}
-		first := rune(utf8.RuneSelf) // that the character set may lack
+		maxSafe := rune(utf8.RuneSelf - 1) // every character set has ASCII
 		if characterSet(has) == "utf8mb3" {
-			first = 1 << 16
+			maxSafe = maxUTF8MB3Rune
 		}
-		if slices.ContainsFunc(rows, func(row []any) bool {
-			if n >= len(row) {
-				return false
-			}
-			text, _ := row[n].(string)
-			return strings.ContainsFunc(text, func(r rune) bool { return r >= first })
-		}) {
-			if column != nil {
-				return nil, 0
-			}
-			column, i = has, n
+		if !hasRuneAbove(rows, n, maxSafe) {
+			continue
 		}
+		if column != nil {
+			return nil, 0 // there are several candidates
+		}
+		column = has
+		i = n
 	}
 	return column, i
 }
 
-// characterSet returns the character set of a column. Other types than texts have any character.
+// hasRuneAbove reports whether column i of any row contains a rune above limit.
+func hasRuneAbove(rows [][]any, i int, limit rune) bool {
+	for _, row := range rows {
+		if i >= len(row) {
+			continue
+		}
+		text, _ := row[i].(string)
+		if strings.ContainsFunc(text, func(r rune) bool { return r > limit }) {
+			return true
+		}
+	}
+	return false
+}
+
+// characterSet returns a column's character set. Non-text columns count as utf8mb4, since they restrict no
+// characters.
 func characterSet(c *columnInfo) string {
 	set, _, _ := strings.Cut(c.collate, "_")
 	if set == "utf8" {

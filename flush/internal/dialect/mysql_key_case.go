@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// A keyCase is an expression that has a result for the row of each key. Unlike a join with a list of rows, it compares the
-// keys in the types and collations of their columns. The server goes through a CASE for each row, so a long one is a
-// tree: the outer ones find the part that has the key.
+// A keyCase builds a CASE expression that maps each key to a result, such as CASE id WHEN ? THEN ? ... END. Unlike
+// a join with a VALUES list, it compares keys using the type and collation of their columns.
+//
+// The server evaluates a CASE linearly for every row, so a long one is nested as a search tree.
 type keyCase struct {
 	p           *plan
-	isAscending bool               // the keys are integers in their order, so the last one tells a part
-	result      func(n int) string // for the n-th key; a question mark is its value
+	isAscending bool               // the keys are sorted integers, so <= can select a subtree
+	result      func(n int) string // the SQL for key n, or "?" to bind that row's value
 	text        strings.Builder
 	arguments   []caseArgument
 }
@@ -23,22 +24,25 @@ type caseArgument struct {
 	isValue bool
 }
 
-// caseBranches is how many parts or keys one CASE of a tree has.
-const caseBranches = 12
+const (
+	caseBranches   = 12               // the fan-out of the tree
+	maxLeafKeys    = 2 * caseBranches // the most keys in an innermost CASE
+	keysPerSubtree = 8                // a lower bound, for estimating the arguments that select subtrees
+)
 
 func newKeyCase(p *plan, keys int, isAscending bool, result func(n int) string) *keyCase {
-	c := &keyCase{p: p, isAscending: isAscending, result: result, arguments: make([]caseArgument, 0, 2*keys+keys/8)}
+	c := &keyCase{p: p, isAscending: isAscending, result: result, arguments: make([]caseArgument, 0, 2*keys+keys/keysPerSubtree)}
 	c.writeTree(0, keys)
 	return c
 }
 
 func (c *keyCase) writeTree(start, end int) {
-	if end-start <= 2*caseBranches || len(c.p.table.Key) > 1 { // the server searches a list by halving only for one column
+	if end-start <= maxLeafKeys || len(c.p.table.Key) > 1 { // the server only binary-searches single-column IN lists
 		c.writeKeys(start, end)
 		return
 	}
 	size := caseBranches
-	for size*2*caseBranches < end-start {
+	for size*maxLeafKeys < end-start {
 		size *= caseBranches
 	}
 	c.text.WriteString("CASE")
@@ -51,6 +55,7 @@ func (c *keyCase) writeTree(start, end int) {
 	c.text.WriteString(" END")
 }
 
+// writeCondition writes the WHEN clause that selects the subtree for the keys from start to end.
 func (c *keyCase) writeCondition(start, end int) {
 	if c.isAscending {
 		c.text.WriteString(" WHEN " + c.p.names[0] + " <= ? THEN ")
@@ -63,6 +68,7 @@ func (c *keyCase) writeCondition(start, end int) {
 	}
 }
 
+// writeKeys writes an innermost CASE, with one branch per key.
 func (c *keyCase) writeKeys(start, end int) {
 	when := " WHEN ? THEN "
 	c.text.WriteString("CASE")
@@ -83,7 +89,8 @@ func (c *keyCase) writeKeys(start, end int) {
 	c.text.WriteString(" END")
 }
 
-// appendArguments appends those of the expression for the i-th column. values has rows of some width, one after the other.
+// appendArguments appends the expression's arguments for column i. values is a flattened list of rows of the given
+// width.
 func (c *keyCase) appendArguments(args, values []any, width, i int) []any {
 	for _, a := range c.arguments {
 		row := values[a.row*width:]
@@ -96,8 +103,11 @@ func (c *keyCase) appendArguments(args, values []any, width, i int) []any {
 	return args
 }
 
-// hasAscendingIntegers reports whether the server gets the keys as integers, and in their order.
+// hasAscendingIntegers reports whether the key is a single integer column, and the rows are sorted by it.
 func (p *plan) hasAscendingIntegers(rows [][]any) bool {
+	if len(p.table.Key) != 1 {
+		return false
+	}
 	var sent []any
 	previous := int64(math.MinInt64)
 	for _, row := range rows {
@@ -108,13 +118,16 @@ func (p *plan) hasAscendingIntegers(rows [][]any) bool {
 		}
 		previous = key
 	}
-	return len(p.table.Key) == 1
+	return true
 }
 
-// keyIndexName returns the name of a searchable unique index that has just the one column of the key, or "" if none is known.
+// keyIndexName returns a searchable unique index on a single-column key, or "" if none is known.
 func (p *plan) keyIndexName() string {
-	for _, index := range slices.Concat([]indexInfo{{"PRIMARY", p.primary}}, p.unique) {
-		if len(index.columns) == 1 && len(p.table.Key) == 1 && p.hasInKey(index.columns...) && slices.Contains(p.searchable, index.name) {
+	if len(p.table.Key) != 1 {
+		return ""
+	}
+	for _, index := range slices.Concat([]indexInfo{{name: "PRIMARY", columns: p.primary}}, p.unique) {
+		if len(index.columns) == 1 && p.hasInKey(index.columns...) && slices.Contains(p.searchable, index.name) {
 			return index.name
 		}
 	}

@@ -8,20 +8,28 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// waitSettings limits the waits of one statement first for tables, then for rows. With 0, MariaDB fails before it joins the line for
-// a lock, so there is no deadlock. MySQL has no such setting for rows, and none below a second for tables.
+// waitSettings returns one statement's timeouts for table and row locks. With 0, MariaDB fails without queuing for
+// the lock, so it can't deadlock. MySQL has no per-statement timeout for row locks.
 func (s mysql) waitSettings(wait time.Duration) []string {
 	if !s.isMariaDB {
-		return []string{"lock_wait_timeout = 1"}
+		return []string{s.tableWaitSetting()}
 	}
-	return []string{"lock_wait_timeout = 0", "innodb_lock_wait_timeout = " + strconv.Itoa(int(math.Ceil(wait.Seconds())))}
+	seconds := int(math.Ceil(wait.Seconds()))
+	return []string{s.tableWaitSetting(), "innodb_lock_wait_timeout = " + strconv.Itoa(seconds)}
+}
+
+// tableWaitSetting returns the shortest timeout for table locks that the server supports.
+func (s mysql) tableWaitSetting() string {
+	if s.isMariaDB {
+		return "lock_wait_timeout = 0"
+	}
+	return "lock_wait_timeout = 1"
 }
 
 func maxExecutionTime(limit time.Duration) string {
@@ -30,8 +38,9 @@ func maxExecutionTime(limit time.Duration) string {
 
 func (s mysql) writesWait() bool { return !s.isMariaDB }
 
-// reserveTable takes the table's metadata lock, which the transaction keeps. So the reads of a write can't wait for it
-// later. Other errors, such as a missing right to read, do not end the transaction, and are left to the write.
+// reserveTable takes the table's metadata lock for the rest of the transaction, so that later reads can't block on
+// it. Schema errors, such as a missing SELECT privilege, don't abort the transaction and are left for the write to
+// report.
 func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error {
 	const moment = 50 * time.Millisecond
 	prefix, hint := s.formatSettings(s.waitSettings(0), maxExecutionTime(moment))
@@ -40,6 +49,9 @@ func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) 
 		text += " FOR UPDATE"
 	}
 	err := query(ctx, tx, ignoreRow, text)
+	if err == nil {
+		return nil
+	}
 	switch code := s.guessCode(err); {
 	case slices.Contains(mysqlFacts.busyCodes, code), slices.Contains(mysqlFacts.timeoutCodes, code):
 		return fmt.Errorf("%w: %w", ErrBusy, err)
@@ -57,32 +69,24 @@ func (s mysql) writtenTables(statement *usersql.Statement) []usersql.TableName {
 	return written
 }
 
-// lockParents leaves a foreign key to the write if one of its columns is not mapped, or if the user may not read the parents.
+// lockParents share-locks the rows that foreign keys reference. It skips a foreign key that has an unmapped
+// column, or whose parent table the user can't read.
 func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error {
-	quote := func(name string) string { return s.quote(strings.ReplaceAll(name, "`", "``")) }
 	refs := slices.Clone(p.references)
 	rand.Shuffle(len(refs), func(a, b int) { refs[a], refs[b] = refs[b], refs[a] })
 	for i, ref := range refs {
 		lock := " FOR SHARE NOWAIT"
-		if i == 0 { // only this one may wait, and each is the first one in some try
+		if i == 0 { // only the first lock may wait, and the shuffle gives each foreign key a turn
 			lock = s.lockClause(p, shareLock)
 		}
 		if p.table.Write == Update && p.hasInKey(ref.columns...) { // an upsert checks it even if the row exists
 			continue
 		}
-		keys := s.parentKeys(p, ref, rows)
-		parent := quote(ref.parent)
-		if ref.schema != "" {
-			parent = quote(ref.schema) + "." + parent
+		err := s.lockReferencedRows(ctx, tx, p, ref, rows, lock)
+		if err == nil {
+			continue
 		}
-		err := forEachGroup(keys, maxParents, maxStatementBytes, func(keys [][]any) error {
-			one := "(" + strings.Join(lists.Map(ref.parentColumns, quote), " = ? AND ") + " = ?)"
-			_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(max(p.limits.lockWait, time.Second)))
-			text := "SELECT" + hint + " 1 FROM " + parent + " AS parent WHERE " + strings.Repeat(one+" OR ", len(keys)-1) + one
-			return query(ctx, tx, ignoreRow, text+lock, slices.Concat(keys...)...)
-		})
 		switch code := s.guessCode(err); {
-		case err == nil:
 		case slices.Contains(mysqlFacts.timeoutCodes, code):
 			return fmt.Errorf("%w: %w", ErrBusy, err)
 		case s.classify(err, code) == Transient:
@@ -92,21 +96,36 @@ func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 	return nil
 }
 
+// lockReferencedRows selects the parent rows of one foreign key with the given locking clause.
+func (s mysql) lockReferencedRows(ctx context.Context, tx *sql.Tx, p *plan, ref reference, rows [][]any, lock string) error {
+	parent := s.quoteEscaped(ref.parent)
+	if ref.schema != "" {
+		parent = s.quoteEscaped(ref.schema) + "." + parent
+	}
+	return forEachGroup(s.parentKeys(p, ref, rows), maxParents, maxStatementBytes, func(keys [][]any) error {
+		timeout := max(p.limits.lockWait, time.Second)
+		_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
+		condition := matchAnyKey(lists.Map(ref.parentColumns, s.quoteEscaped), len(keys))
+		text := "SELECT" + hint + " 1 FROM " + parent + " AS parent WHERE " + condition + lock
+		return query(ctx, tx, ignoreRow, text, slices.Concat(keys...)...)
+	})
+}
+
 // parentKeys returns the distinct values that rows have for a foreign key, as the driver gets them.
 func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
 	places := p.placesOf(ref)
-	if slices.Contains(places, -1) {
+	if slices.Contains(places, notMapped) {
 		return nil
 	}
 	isListed := make(map[string]bool)
 	for _, row := range rows {
 		var key []any
 		for _, i := range places {
-			if row[i] != nil && !isAbsent(row[i]) {
+			if hasValue(row[i]) {
 				key = append(key, s.encodeArgument(p.fits[i].encodeValue(row[i])))
 			}
 		}
-		if text := fmt.Sprintf("%#v", key); len(key) == len(places) && !isListed[text] {
+		if text := mapKey(key); len(key) == len(places) && !isListed[text] {
 			isListed[text] = true
 			keys = append(keys, key)
 		}

@@ -1,7 +1,6 @@
 package dialect
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -12,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// writeCapacity keeps the writes of MySQL short if the table has triggers. These can suddenly become slow, and MySQL
-// keeps the locks of a transaction that was given up until its statement has ended.
+// writeCapacity keeps MySQL's statements short if the table has triggers. Triggers can suddenly become slow, and
+// MySQL holds an abandoned transaction's locks until its statement finishes.
 func (s mysql) writeCapacity(p *plan) capacity {
 	const fewArguments = 1500
 	limit := s.session.capacity()
@@ -23,7 +22,7 @@ func (s mysql) writeCapacity(p *plan) capacity {
 	return limit
 }
 
-// insertRows sends shorter statements through a driver that prepares them. To prepare one for all rows would double
+// insertRows sends shorter statements if the driver prepares them, because preparing one for all rows would double
 // the server's time.
 func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error) {
 	const preparedArguments = 7200
@@ -39,49 +38,73 @@ func (s mysql) insertText(p *plan, rows int, existing onConflict) string {
 	if existing != changeRow {
 		return text
 	}
-	sent := func(name string) string { return "VALUES(" + name + ")" }
 	if !s.isMariaDB {
-		// MySQL has deprecated VALUES(), and MariaDB has no alias for rows.
-		sent = func(name string) string { return "lockkeeper_new." + name }
 		text += " AS lockkeeper_new"
 	}
-	terms := make([]string, len(p.table.Key))
+	return text + " ON DUPLICATE KEY UPDATE " + s.upsertAssignments(p)
+}
+
+// proposedValue refers to a column of the row being inserted. MySQL has deprecated VALUES(), and MariaDB has no row
+// aliases.
+func (s mysql) proposedValue(column string) string {
+	if s.isMariaDB {
+		return "VALUES(" + column + ")"
+	}
+	return "lockkeeper_new." + column
+}
+
+// upsertAssignments returns the list for ON DUPLICATE KEY UPDATE. That clause fires for any unique index, so it could
+// overwrite a row with a different key. One assignment is therefore built to fail unless the keys match.
+func (s mysql) upsertAssignments(p *plan) string {
+	keyWidth := len(p.table.Key)
+	terms := make([]string, keyWidth)
 	for i := range terms {
-		terms[i] = p.qualifiedColumn(i) + " = " + sent(p.names[i])
+		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.names[i])
 	}
 	sameKey := strings.Join(terms, " AND ")
-	guarded := func(v string) string {
-		return "IF(" + largestNumber + " + ((" + sameKey + ") IS NOT TRUE), " + v + ", NULL)"
-	}
-	set := p.assignments("IF("+sameKey+", "+sent(s.quote(VersionColumn))+", '"+otherKey+"')", func(i int) string {
-		merged := s.mergeText(p, i, sent(p.names[i]))
-		if !p.isVersioned && i == len(terms) {
-			return guarded(merged)
+
+	version := "IF(" + sameKey + ", " + s.proposedValue(s.quote(VersionColumn)) + ", '" + otherKey + "')"
+	set := p.assignments(version, func(i int) string {
+		merged := s.mergeText(p, i, s.proposedValue(p.names[i]))
+		if !p.isVersioned && i == keyWidth {
+			return overflowUnless(sameKey, merged)
 		}
 		return merged
 	})
-	return text + " ON DUPLICATE KEY UPDATE " + cmp.Or(set, p.names[0]+" = "+guarded(p.qualifiedColumn(0)))
+	if set == "" {
+		return p.names[0] + " = " + overflowUnless(sameKey, p.qualifiedColumn(0))
+	}
+	return set
 }
 
-// largestNumber does the work of otherKey in a table without a version: the upsert adds 1 to it, which overflows.
+// overflowUnless returns SQL that evaluates to result if condition is true, and fails otherwise.
+func overflowUnless(condition, result string) string {
+	return "IF(" + largestNumber + " + ((" + condition + ") IS NOT TRUE), " + result + ", NULL)"
+}
+
+// largestNumber is the maximum of BIGINT UNSIGNED, so adding 1 overflows.
 const largestNumber = "18446744073709551615"
 
-// otherKey is what an upsert writes to the version of a row that has another key, but the same values in a
-// second unique index. A number can't be this text, so the server refuses the statement.
+// otherKey is assigned to the version column when an upsert hits a row with a different key. It is not a number,
+// so the server rejects the statement.
 const otherKey = "the row of another key"
 
 // hitOtherKey reports whether an upsert was refused because of otherKey or largestNumber.
 func hitOtherKey(err error, code string) bool {
-	if code == "1690" {
+	if code == mysqlResultOutOfRange {
 		return hasMark(err, largestNumber+" + ")
 	}
-	return code == "1366" && hasMark(err, "'"+otherKey+"'") && hasMark(err, VersionColumn)
+	return code == mysqlIncorrectValue && hasMark(err, "'"+otherKey+"'") && hasMark(err, VersionColumn)
 }
 
-// mergeText casts values that are sent as texts, which the server would add as floats and compare as texts.
+// mergeText casts values that are sent as strings, which the server would otherwise add as floats and compare as
+// strings.
 func (s mysql) mergeText(p *plan, i int, sent string) string {
-	switch c := p.columns[i]; {
-	case !c.Merge.Computes():
+	c := p.columns[i]
+	if !c.Merge.Computes() {
+		return s.defaults.mergeText(p, i, sent)
+	}
+	switch {
 	case c.Type.Kind == value.Decimal, c.Type.Kind == value.Uint64:
 		sent = fmt.Sprintf("CAST(%s AS DECIMAL(65,%d))", sent, c.Type.Scale)
 	case p.fits[i].enforced.mergesFloatExactly(c):
@@ -94,50 +117,61 @@ func (s mysql) mergeText(p *plan, i int, sent string) string {
 	return s.defaults.mergeText(p, i, sent)
 }
 
-// adjustStrategy needs no lookup for ambiguous keys if all columns merge. Two formats of a key are then both merged, or
-// make the count too small. Without a merge, the last value has to win.
+// adjustStrategy allows fast paths despite ambiguous keys if every column merges. Two spellings of a key are then
+// either both merged, or detected by a low count. A column without a merge needs the lookup so that the last value
+// wins.
 func (mysql) adjustStrategy(p *plan) {
-	p.needsLookup = p.needsLookup && slices.ContainsFunc(p.table.Columns, func(c Column) bool { return c.Merge == "" })
+	overwrites := slices.ContainsFunc(p.table.Columns, func(c Column) bool { return c.Merge == "" })
+	if !overwrites {
+		p.needsLookup = false
+	}
 }
 
-// returnsKey saves a CASE where no two keys can be equal.
+// returnsKey is true for a single integer key, which identifies its row without a CASE.
 func (mysql) returnsKey(p *plan) bool {
 	return len(p.table.Key) == 1 && p.columns[0].Type.Kind == value.Int64 && p.fits[0].enforced.family == integerFamily
 }
 
 func (s mysql) maxMatched(p *plan, lock rowLock) (keys, bytes int) {
 	limit := s.session.capacity()
-	if s.returnsKey(p) {
-		return min(s.maxKeys(p, lock, true), limit.rows(1)), limit.bytes
+	integerKeys := s.returnsKey(p)
+	keys = s.maxKeys(p, lock, integerKeys)
+	if integerKeys {
+		return min(keys, limit.rows(1)), limit.bytes
 	}
 	const copies = 4 // of a key: three in the CASE, and one in the condition
-	return min(s.maxKeys(p, lock, false), limit.rows(copies*len(p.table.Key))), limit.bytes / copies
+	return min(keys, limit.rows(copies*len(p.table.Key))), limit.bytes / copies
 }
 
-// maxKeys returns how many keys a statement may look for. With many of them, the server may prefer to go through the
-// whole table, and would lock other rows on its way. So it gets many only if it can be told to use the index.
+// maxKeys returns how many keys one statement may match. With many keys, the server may choose a table scan and
+// lock unrelated rows, so the limit is only high if the index can be forced.
 func (s mysql) maxKeys(p *plan, lock rowLock, areIntegers bool) int {
+	const (
+		maxIndexedIntegers   = 8000 // the range optimizers give up at about twice as many
+		maxUnindexedIntegers = 500
+		maxIndexedKeys       = 1700 // with more, a keyCase takes much longer per row
+	)
 	usesIndex := lock == noLock || !s.isMariaDB || p.keyIndexName() != ""
 	switch {
 	case areIntegers && usesIndex:
-		return 8000 // the range optimizers give up at about twice as many
+		return maxIndexedIntegers
 	case areIntegers:
-		return 500
+		return maxUnindexedIntegers
 	case usesIndex && len(p.table.Key) == 1:
-		return 1700 // with more, a keyCase takes much longer for each row
+		return maxIndexedKeys
 	}
 	return maxParents
 }
 
-// beginForKeys is beginWithLock for a statement that looks for so many keys. It also returns the table, with the hint
-// for MariaDB. That server would make a subquery of a long list.
+// beginForKeys is beginWithLock for a statement that matches the given number of keys. It also returns the table
+// reference. On MariaDB, it forces the index and keeps a long IN list from becoming a subquery.
 func (s mysql) beginForKeys(p *plan, verb string, lock rowLock, keys int) (begin, table string) {
 	if !s.isMariaDB || keys <= maxParents {
 		return s.beginWithLock(p, verb, lock), p.name
 	}
 	table = p.name
 	if index := p.keyIndexName(); index != "" && lock != noLock {
-		table += " FORCE INDEX (" + s.quote(strings.ReplaceAll(index, "`", "``")) + ")"
+		table += " FORCE INDEX (" + s.quoteEscaped(index) + ")"
 	}
 	return s.beginWithLock(p, verb, lock, "in_predicate_conversion_threshold = 0"), table
 }
@@ -151,28 +185,35 @@ func placeholder(int) string { return "?" }
 // updateFrom returns an UPDATE in which the expression sent picks each value.
 func (s mysql) updateFrom(p *plan, rows int, sent *keyCase) string {
 	begin, table := s.beginForKeys(p, "UPDATE", updateLock, rows)
-	return begin + table + " SET " + p.assignments("?", func(i int) string { return s.mergeText(p, i, sent.text.String()) }) +
-		" WHERE " + p.matchParents(len(p.table.Key), rows)
+	set := p.assignments("?", func(i int) string { return s.mergeText(p, i, sent.text.String()) })
+	return begin + table + " SET " + set + " WHERE " + p.matchParents(len(p.table.Key), rows)
 }
 
+// updateRows updates many rows per statement, using a keyCase to pick each row's values.
 func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	key, width := len(p.table.Key), len(p.columns)
+	key := len(p.table.Key)
+	width := len(p.columns)
 	var cases []int // the column of each CASE
 	for i := key; i < width; i++ {
 		for range p.columns[i].Merge.CountSent() {
 			cases = append(cases, i)
 		}
 	}
-	isAscending, limit := p.hasAscendingIntegers(rows), s.writeCapacity(p)
+	isAscending := p.hasAscendingIntegers(rows)
+	limit := s.writeCapacity(p)
 	copies := 3 // of a key in a CASE, at most
 	if isAscending || key > 1 {
 		copies = 1
 	}
-	arguments := len(cases)*(copies*key+1) + key + (len(cases)+7)/8 // the last ones are for the parts of a tree
+	caseArguments := len(cases) * (copies*key + 1)
+	subtreeArguments := (len(cases) + keysPerSubtree - 1) / keysPerSubtree
+	arguments := caseArguments + subtreeArguments + key // per row, including the WHERE clause
 	maxRows := min(s.maxKeys(p, updateLock, isAscending), limit.rows(arguments))
-	return sumGroups(rows, maxRows, limit.bytes/(len(cases)*copies+1), func(rows [][]any) (sql.Result, error) {
+	maxBytes := limit.bytes / (len(cases)*copies + 1)
+	return sumGroups(rows, maxRows, maxBytes, func(rows [][]any) (sql.Result, error) {
 		sent := newKeyCase(p, len(rows), isAscending, placeholder)
-		values, args := make([]any, 0, len(rows)*width), make([]any, 0, len(rows)*arguments+1)
+		values := make([]any, 0, len(rows)*width)
+		args := make([]any, 0, len(rows)*arguments+1)
 		for _, row := range rows {
 			values = p.appendWritten(values, row)
 		}
@@ -195,11 +236,12 @@ func (s mysql) deleteText(p *plan, width, parents int, except bool) string {
 	return s.beginStatement(p, "DELETE") + p.fromParents(width, parents, except)
 }
 
-// deleteRows locks the rows ahead where the delete itself would wait for them.
+// deleteRows first locks the rows with a SELECT if the DELETE itself would block on them.
 func (s mysql) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (int64, error) {
 	if s.writesWait() {
 		err := forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
-			text := s.beginWithLock(p, "SELECT", updateLock) + "1 " + p.fromParents(len(parents[0]), len(parents), except != 0) + s.lockClause(p, updateLock)
+			from := p.fromParents(len(parents[0]), len(parents), except != 0)
+			text := s.beginWithLock(p, "SELECT", updateLock) + "1 " + from + s.lockClause(p, updateLock)
 			return query(ctx, tx, ignoreRow, text, appendVersion(p.flattenArguments(parents), except)...)
 		})
 		if err != nil {
@@ -217,7 +259,9 @@ func (s mysql) readText(p *plan, width, parents int, except bool) string {
 func (s mysql) selectedColumns(p *plan) []string {
 	names := slices.Clone(p.names)
 	for i := range names {
-		switch f, kind := s.fitOf(p, i), p.columns[i].Type.Kind; {
+		f := s.fitOf(p, i)
+		kind := p.columns[i].Type.Kind
+		switch {
 		case f.form == asNumber, f.byPlace && kind.IsNumber():
 			names[i] += " + 0"
 		case p.fits[i].enforced.hasDay(), // a driver would change it
@@ -228,8 +272,8 @@ func (s mysql) selectedColumns(p *plan) []string {
 	return names
 }
 
-// listParents compares column by column, because rows in parentheses do not use the index. The server
-// sorts an ENUM by the places in its list but compares it as a text, so CONCAT makes it a text.
+// listParents compares column by column, because row constructors don't use the index. The server sorts an ENUM by
+// ordinal but compares it as a string, so CONCAT makes both use the string.
 func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
 	key := slices.Clone(p.keyColumns(p.table.Parent))
 	for i := range key {
@@ -257,17 +301,20 @@ func (s mysql) lookUpText(p *plan, keys int, lock rowLock) string {
 	return text
 }
 
-// writeLookUp also returns the expression for the index of a key, unless the query returns the key. There is shareLock,
-// because with REPEATABLE READ only a locking read sees the newest rows.
+// writeLookUp builds a lookup query, and the keyCase that yields each key's index, which is nil if the query
+// returns the key itself. shareLock is needed because under REPEATABLE READ, only a locking read sees the latest
+// rows.
 func (s mysql) writeLookUp(p *plan, keys int, lock rowLock) (text string, index *keyCase) {
-	key, place := len(p.table.Key), p.names[0]
+	key := len(p.table.Key)
+	place := p.names[0]
 	if !s.returnsKey(p) {
 		index = newKeyCase(p, keys, false, strconv.Itoa)
 		place = index.text.String()
 	}
 	begin, table := s.beginForKeys(p, "SELECT", lock, keys)
-	return begin + list(append([]string{place}, s.selectedColumns(p)[key:]...)) +
-		" FROM " + table + " WHERE " + p.matchParents(key, keys) + s.lockClause(p, lock), index
+	columns := append([]string{place}, s.selectedColumns(p)[key:]...)
+	text = begin + list(columns) + " FROM " + table + " WHERE " + p.matchParents(key, keys) + s.lockClause(p, lock)
+	return text, index
 }
 
 func (s mysql) lockClause(p *plan, lock rowLock) string {
@@ -296,21 +343,29 @@ func (s mysql) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any,
 	return query(ctx, q, take, text, args...)
 }
 
-// listKeys keeps apart the texts with a character that the column lacks, which CONVERT makes a question mark.
-func (s mysql) listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error) {
+// listKeys also partitions by whether a value survives CONVERT, which turns unsupported characters into question
+// marks.
+func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
+	var args []any
 	selects := make([]string, len(rows))
 	for n, row := range rows {
-		selects[n], args = "SELECT "+strconv.Itoa(n)+" AS n, ? AS k", append(args, row[i])
+		selects[n] = "SELECT " + strconv.Itoa(n) + " AS n, ? AS k"
+		args = append(args, row[i])
 	}
-	set, _, _ := strings.Cut(p.fits[i].column.collate, "_")
-	converted := "CONVERT(k USING " + set + ")"
-	return strings.Join(selects, " UNION ALL "),
-		converted + " COLLATE " + s.quote(p.fits[i].column.collate) + ", HEX(CONVERT(" + converted + " USING utf8mb4)) = HEX(k)", args, nil
+	collation := p.fits[i].column.collate
+	charset, _, _ := strings.Cut(collation, "_")
+	converted := "CONVERT(k USING " + charset + ")"
+	lossless := "HEX(CONVERT(" + converted + " USING utf8mb4)) = HEX(k)"
+	return keyList{
+		query:       strings.Join(selects, " UNION ALL "),
+		args:        args,
+		partitionBy: converted + " COLLATE " + s.quote(collation) + ", " + lossless,
+	}, nil
 }
 
 func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	f := &p.fits[i]
-	one := "(SELECT " + f.same + " FROM " + p.name + " WHERE " + p.matchParents(len(p.table.Key), 1) + ")"
+	subquery := "(SELECT " + f.same + " FROM " + p.name + " WHERE " + p.matchParents(len(p.table.Key), 1) + ")"
 	same := make([]bool, 0, len(want))
 	err := forEachGroup(want, maxParents, maxStatementBytes, func(want [][]any) error {
 		var args []any
@@ -322,16 +377,19 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 			args = p.appendArguments(append(args, v), row[:len(p.table.Key)])
 		}
 		return query(ctx, q, func(rows *sql.Rows) error {
-			found, into := make([]sql.NullBool, len(want)), make([]any, len(want))
+			found := make([]sql.NullBool, len(want))
+			into := make([]any, len(want))
 			for n := range found {
 				into[n] = &found[n]
 			}
-			err := rows.Scan(into...)
-			for _, is := range found {
-				same = append(same, is.Bool)
+			if err := rows.Scan(into...); err != nil {
+				return err
 			}
-			return err
-		}, s.beginStatement(p, "SELECT")+repeated(one, len(want)), args...)
+			for _, result := range found {
+				same = append(same, result.Bool)
+			}
+			return nil
+		}, s.beginStatement(p, "SELECT")+repeated(subquery, len(want)), args...)
 	})
 	return same, err
 }
@@ -342,16 +400,19 @@ func (mysql) readPositionCapacity(ctx context.Context, q Queryer) (capacity, err
 	return session.capacity(), err
 }
 
-// updatePositions finds the place of a slot with INTERVAL, which searches by halving if the slots are in the text.
+// updatePositions finds each slot's index with INTERVAL, which uses a binary search if the slots are literals.
 func (mysql) updatePositions(moves [][]any) (text string, args []any) {
-	var slots []byte
-	args = make([]any, 2*len(moves)+1)
-	for n, m := range moves {
-		slots = strconv.AppendInt(append(slots, ','), m[moveSlot].(int64), 10)
-		args[n] = m[moveTo]
-		args[len(moves)+1+n] = m[moveFrom]
+	slots := slotList(moves)
+	bySlot := "ELT(INTERVAL(slot," + slots + "), " + repeated("?", len(moves)) + ")"
+	text = "UPDATE lockkeeper_taken SET position = " + bySlot + " WHERE job = ? AND slot IN (" + slots + ") AND position = " + bySlot
+
+	args = make([]any, 0, 2*len(moves)+1)
+	for _, m := range moves {
+		args = append(args, m[moveTo])
 	}
-	args[len(moves)] = moves[0][moveJob]
-	bySlot := "ELT(INTERVAL(slot" + string(slots) + "), " + repeated("?", len(moves)) + ")"
-	return "UPDATE lockkeeper_taken SET position = " + bySlot + " WHERE job = ? AND slot IN (" + string(slots[1:]) + ") AND position = " + bySlot, args
+	args = append(args, moves[0][moveJob])
+	for _, m := range moves {
+		args = append(args, m[moveFrom])
+	}
+	return text, args
 }

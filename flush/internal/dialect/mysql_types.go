@@ -1,37 +1,38 @@
 package dialect
 
 import (
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A mysqlFit is fit.native.
+// A mysqlFit is the MySQL-specific part of a columnCodec.
 type mysqlFit struct {
 	form    form
 	labels  []string // of an ENUM or SET
 	set     bool     // the column is a SET
-	byPlace bool     // a number is the place of a label, or the bits of a SET
+	byPlace bool     // a number means an ENUM ordinal or a SET bitmask
 }
 
-// A form is how a column needs a value, if not as it is.
+// A form is the representation in which a column's values are sent or read.
 type form int
 
 const (
-	asLabel  form = iota + 1 // a label of an ENUM or SET, which would take a number for a place in its list
-	asBytes                  // a UUID as 16 bytes
-	asNumber                 // a BIT, SET or FLOAT as a number, when it is read
-	asText                   // a number as a text: JSON needs one, and a text key would be compared with rounded numbers, without its index
+	asIs     form = iota
+	asLabel       // an ENUM or SET label, sent as a string so that it isn't mistaken for an ordinal
+	asBytes       // a UUID as 16 bytes
+	asNumber      // a BIT, SET or FLOAT as a number, when it is read
+	asText        // a number as a text: JSON needs one, and a text key would be compared with rounded numbers, without its index
 )
 
-// encodeValue is fit.encode.
+// encodeValue implements columnCodec.encode.
 func (f mysqlFit) encodeValue(v any) any {
 	if f.byPlace {
 		if place, err := (value.Type{Kind: value.Uint64}).Convert(value.Spell(v), value.Rules{}); err == nil {
@@ -49,7 +50,11 @@ func (f mysqlFit) encodeValue(v any) any {
 		return strings.Join(parts, ",")
 	case asBytes:
 		text, _ := v.(string)
-		if raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", "")); err == nil && len(raw) == 16 {
+		raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
+		if err != nil {
+			return v
+		}
+		if len(raw) == uuidBytes {
 			return raw
 		}
 	}
@@ -65,15 +70,29 @@ func (mysql) fitOf(p *plan, i int) mysqlFit {
 const maxIndexBytes = 3072
 
 func (mysql) checkTable(t *Table) error {
-	widths := map[value.Kind]int{value.Text: 4 * value.MaxKeyChars, value.Bytes: value.MaxKeyBytes, value.UUID: 36, value.Date: 3}
 	bytes := 0
 	for _, c := range t.Key {
-		bytes += cmp.Or(widths[c.Type.Kind], 8)
+		bytes += mysqlIndexBytes(c.Type.Kind)
 	}
 	if bytes > maxIndexBytes && !t.KeepsRows { // such a table may have shorter columns, or no index
 		return fmt.Errorf("a key of up to %d bytes: an index holds %d, enough for three text columns", bytes, maxIndexBytes)
 	}
 	return nil
+}
+
+// mysqlIndexBytes returns the most bytes that a key column from columnType takes in an index.
+func mysqlIndexBytes(kind value.Kind) int {
+	switch kind {
+	case value.Text:
+		return utf8.UTFMax * value.MaxKeyChars
+	case value.Bytes:
+		return value.MaxKeyBytes
+	case value.UUID:
+		return 36 // CHAR(36) in ASCII
+	case value.Date:
+		return 3
+	}
+	return 8
 }
 
 // binaryCollation returns the collation that compares bytes, and does not ignore spaces at the end.
@@ -93,14 +112,21 @@ func comparesBytes(collation string) bool {
 
 // mysqlFixedTypes are the types of the kinds that have neither a length nor digits.
 var mysqlFixedTypes = map[value.Kind]string{
-	value.Int64: "BIGINT", value.Uint64: "BIGINT UNSIGNED", value.Float64: "DOUBLE", value.Bool: "BOOLEAN",
-	value.Timestamp: "DATETIME(6)", value.Date: "DATE", value.UUID: "CHAR(36) CHARACTER SET ascii COLLATE ascii_bin",
+	value.Int64:     "BIGINT",
+	value.Uint64:    "BIGINT UNSIGNED",
+	value.Float64:   "DOUBLE",
+	value.Bool:      "BOOLEAN",
+	value.Timestamp: "DATETIME(6)",
+	value.Date:      "DATE",
+	value.UUID:      "CHAR(36) CHARACTER SET ascii COLLATE ascii_bin",
 }
 
 func (s mysql) columnType(t value.Type, inKey bool) string {
-	text, bytes := "LONGTEXT", "LONGBLOB"
+	text := "LONGTEXT"
+	bytes := "LONGBLOB"
 	if inKey {
-		text, bytes = fmt.Sprintf("VARCHAR(%d)", value.MaxKeyChars), fmt.Sprintf("VARBINARY(%d)", value.MaxKeyBytes)
+		text = fmt.Sprintf("VARCHAR(%d)", value.MaxKeyChars)
+		bytes = fmt.Sprintf("VARBINARY(%d)", value.MaxKeyBytes)
 	}
 	switch t.Kind {
 	case value.Bytes:
@@ -108,7 +134,10 @@ func (s mysql) columnType(t value.Type, inKey bool) string {
 	case value.Decimal:
 		return fmt.Sprintf("DECIMAL(%d,%d)", t.Precision, t.Scale)
 	}
-	return cmp.Or(mysqlFixedTypes[t.Kind], text+" CHARACTER SET utf8mb4 COLLATE "+s.binaryCollation())
+	if fixed, ok := mysqlFixedTypes[t.Kind]; ok {
+		return fixed
+	}
+	return text + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation()
 }
 
 // maxOffset is the largest offset that MariaDB takes for a zone.
@@ -130,13 +159,16 @@ func (s mysql) fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool)
 	if inKey && t.Kind.IsNumber() && (base == "char" || base == "varchar") {
 		own.form = asText
 	}
-	// Among labels that are numbers, a place would be taken for a label. In a text key, the place and
-	// its label would be two keys with one row.
-	own.byPlace = (base == "enum" || base == "set") && !slices.ContainsFunc(parseLabels(has.typ), isNumeral) && (!inKey || t.Kind.IsNumber())
+	if base == "enum" || base == "set" {
+		// Ordinals would be confused with numeric labels. In a text key, an ordinal and its label would share a row.
+		numericLabels := slices.ContainsFunc(parseLabels(has.typ), isNumeral)
+		textKey := inKey && !t.Kind.IsNumber()
+		own.byPlace = !numericLabels && !textKey
+	}
 	own.set = base == "set"
 	f.same = s.comparisonText(t, has)
 	f.native = own
-	if own.form != 0 || own.byPlace {
+	if own.form != asIs || own.byPlace {
 		f.encode = own.encodeValue
 	}
 	if own.form == asLabel {
@@ -148,20 +180,21 @@ func (s mysql) fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool)
 	return f
 }
 
-// checkLabel refuses digits that are no label of an ENUM or SET, unless they are meant as a place in its
-// list, as the server takes them. In a key it refuses spaces at the end, which the server ignores. The server
-// refuses other wrong texts by itself.
+// checkLabel rejects unknown ENUM or SET labels that the server would accept: digits, which it reads as an
+// ordinal, and keys with trailing spaces, which it ignores. Intended ordinals are already encoded as numbers, and
+// pass.
 func checkLabel(column string, encoded any, labels []string, inKey bool) string {
 	label, _ := encoded.(string)
 	_, err := strconv.ParseInt(strings.TrimSpace(label), 10, 64)
-	isAmbiguous := err == nil || (inKey && strings.HasSuffix(label, " "))
+	numeric := err == nil
+	isAmbiguous := numeric || (inKey && strings.HasSuffix(label, " "))
 	if isAmbiguous && !slices.Contains(labels, label) {
 		return fmt.Sprintf("the column %q does not have the label %q", column, label)
 	}
 	return ""
 }
 
-// findAmbiguity finds the types that have several formats of a value: the YEAR 26 is 2026.
+// findAmbiguity detects key types that have several spellings of one value, such as 26 and 2026 in a YEAR column.
 func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambiguity {
 	base, _, _ := splitType(strings.ToLower(c.typ))
 	isText := t.Kind == value.Text || t.Kind == value.Bytes
@@ -187,11 +220,12 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 	return ambiguity{}
 }
 
-// comparisonText returns fit.same, with a parameter for the wanted value. The server rounds that as in a write: a
-// fraction of a second up or down, by its sql_mode.
+// comparisonText returns columnCodec.equalSQL, with a parameter for the wanted value. The server rounds that value
+// as it would in a write, which for fractional seconds depends on sql_mode.
 func (s mysql) comparisonText(t value.Type, has *columnInfo) string {
 	base, size, scale := splitType(strings.ToLower(has.typ))
-	column, digits := s.quote(has.name), max(size, 0)
+	column := s.quote(has.name)
+	digits := max(size, 0)
 	switch base {
 	case "enum", "set", "year", "inet4", "inet6", "uuid":
 		return column + " = ?"

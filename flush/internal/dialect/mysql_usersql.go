@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A mysqlBinding has the user's statements with their settings. A setting of the session would stay behind in
-// the pool if the transaction were cancelled.
+// A mysqlBinding holds the user's statements with per-statement settings. Session settings would leak into the
+// connection pool if the transaction were canceled.
 type mysqlBinding struct {
 	mysql
 	user         *Statements
@@ -47,8 +47,11 @@ func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, one *usersql.Sta
 		return "", err
 	}
 	settings, err := b.chooseSettings(ctx, q, one)
+	if err != nil {
+		return "", err
+	}
 	b.settings = append(b.settings, settings)
-	return b.writeText(one, slices.Concat(settings, b.waitSettings(0))), err
+	return b.writeText(one, slices.Concat(settings, b.waitSettings(0))), nil
 }
 
 func (b *mysqlBinding) writeText(one *usersql.Statement, settings []string) string {
@@ -65,46 +68,56 @@ func (b *mysqlBinding) writeText(one *usersql.Statement, settings []string) stri
 	return prefix + text
 }
 
-// chooseSettings returns what a statement needs and the session lacks: the strict mode, and the time zone in which
-// the application's own NOW() is. It refuses a statement that the session would misread.
+// chooseSettings returns the settings that a statement needs and the session lacks: strict mode, and the time zone
+// of the application's NOW(). It rejects a statement that the session would misinterpret.
 func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, one *usersql.Statement) (settings []string, err error) {
 	session := b.session
 	var mode, serverMode, serverZone string
 	err = query(ctx, q, scanInto(&mode, &serverMode, &serverZone),
 		"SELECT @@sql_mode, @@global.sql_mode, IF(@@global.time_zone = 'SYSTEM' AND @@system_time_zone = 'UTC', '+00:00', @@global.time_zone) LIMIT 1")
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case one.Has("||") && !strings.Contains(mode, "PIPES_AS_CONCAT"):
+	}
+	if one.Has("||") && !strings.Contains(mode, "PIPES_AS_CONCAT") {
 		return nil, fmt.Errorf("|| %w, because this database would not join texts with it: write CONCAT(a, b), or OR", errUnusable)
-	case strings.Contains(serverMode, "ANSI_QUOTES") && !strings.Contains(mode, "ANSI_QUOTES") &&
-		slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return t.Text[0] == '"' }):
+	}
+	lacksANSIQuotes := strings.Contains(serverMode, "ANSI_QUOTES") && !strings.Contains(mode, "ANSI_QUOTES")
+	hasDoubleQuotes := func(t usersql.Token) bool { return t.Text[0] == '"' }
+	if lacksANSIQuotes && slices.ContainsFunc(one.Tokens, hasDoubleQuotes) {
 		return nil, fmt.Errorf("double quotes %w, because the worker's session lacks the server's ANSI_QUOTES: put names in backticks", errUnusable)
-	case session.mode != "":
+	}
+	if session.mode != "" {
 		settings = append(settings, "sql_mode = '"+session.mode+"'")
 	}
 	if !session.otherZone && serverZone == "+00:00" {
 		return settings, nil
 	}
 	needsUTC, err := b.needsUTC(ctx, q, one)
+	if err != nil {
+		return nil, err
+	}
 	if needsUTC && session.otherZone {
 		settings = append(settings, "time_zone = '+00:00'")
 	} else if !needsUTC && !session.otherZone {
 		settings = append(settings, "time_zone = '"+serverZone+"'")
 	}
-	return settings, err
+	return settings, nil
 }
 
-// needsUTC reports whether the server may read a parameter, which is a time in UTC, in the zone of the statement.
-// It does that for a TIMESTAMP column, and not for a DATETIME.
+// needsUTC reports whether the server may interpret a UTC parameter in the session's time zone. It does so for
+// TIMESTAMP columns, but not for DATETIME.
 func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, one *usersql.Statement) (bool, error) {
-	if !slices.ContainsFunc(one.Params, func(i int) bool {
+	hasUTCParam := slices.ContainsFunc(one.Params, func(i int) bool {
 		return b.user.params[i].Type.Kind == value.Timestamp && b.user.params[i].StoredIn == nil
-	}) {
+	})
+	if !hasUTCParam {
 		return false, nil
 	}
 	reader, err := b.findZonedReader(ctx, q, one)
-	return reader != "" || one.At(one.Verb).Is("SELECT"), err // a SELECT writes through a function
+	if err != nil {
+		return false, err
+	}
+	return reader != "" || one.At(one.Verb).Is("SELECT"), nil // a SELECT writes through a function
 }
 
 func (mysql) findZonedReader(ctx context.Context, q Queryer, one *usersql.Statement) (string, error) {
@@ -113,12 +126,14 @@ func (mysql) findZonedReader(ctx context.Context, q Queryer, one *usersql.Statem
 	}
 	_, named := findTables(one)
 	for _, t := range named {
-		columns, err := queryColumn[string](ctx, q, "SELECT column_name FROM information_schema.columns"+whereTableName+" AND data_type = 'timestamp'"+unlimited, t.Schema, t.Name)
+		const text = "SELECT column_name FROM information_schema.columns" + whereTableName + " AND data_type = 'timestamp'" + unlimited
+		columns, err := queryColumn[string](ctx, q, text, t.Schema, t.Name)
 		if err != nil {
 			return "", err
 		}
 		for _, column := range columns {
-			if fillsAllColumns(one) || slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return strings.EqualFold(t.Name(), column) }) {
+			mentioned := slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return strings.EqualFold(t.Name(), column) })
+			if mentioned || fillsAllColumns(one) {
 				return fmt.Sprintf("a TIMESTAMP column such as %q", column), nil
 			}
 		}
@@ -126,26 +141,40 @@ func (mysql) findZonedReader(ctx context.Context, q Queryer, one *usersql.Statem
 	return "", nil
 }
 
-// probe prepares the statement, at which the server checks the rights. EXPLAIN may call functions and lock rows.
+// probe prepares statement i, which makes the server check privileges. EXPLAIN could call functions and lock rows.
 func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 	return tryPrepare(ctx, q, tag("").appendTo(b.texts[i]))
 }
 
-// run lets statements wait only while the earlier ones have locked nothing but their own new rows, unless the entry
-// starves. InnoDB finds a deadlock at once, and may end the application's transaction for it.
+// run runs the statements for each row.
+//
+// A statement may wait for a lock only if the earlier ones have locked nothing but their own new rows, or if the
+// entry is starving. InnoDB detects deadlocks immediately, and may pick the application's transaction as the
+// victim.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
-	if len(rows) >= blockRows && (b.isMariaDB || (len(b.texts) == 1 && repeatValues(b.user.parsed[0], 1) != nil)) {
+	if len(rows) >= blockRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)
 	}
+	if !locking.MayWait {
+		return b.runSingly(ctx, tx, b.texts, rows)
+	}
 	texts := slices.Clone(b.texts)
-	for i := 0; i < len(texts) && locking.MayWait; i++ {
+	for i, one := range b.user.parsed {
 		texts[i] = b.waitingTexts[i]
-		one := b.user.parsed[i]
-		if !locking.IsStarving && (!one.At(one.Verb).Is("INSERT") || one.Has("UPDATE", "SELECT")) {
+		plainInsert := one.At(one.Verb).Is("INSERT") && !one.Has("UPDATE", "SELECT")
+		if !plainInsert && !locking.IsStarving {
 			break
 		}
 	}
 	return b.runSingly(ctx, tx, texts, rows)
+}
+
+// supportsBlocks reports whether writeBlock can combine the statements for many rows.
+func (b *mysqlBinding) supportsBlocks() bool {
+	if b.isMariaDB {
+		return true
+	}
+	return len(b.texts) == 1 && repeatValues(b.user.parsed[0], 1) != nil
 }
 
 func (b *mysqlBinding) runSingly(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any) error {
@@ -167,8 +196,10 @@ func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) 
 		}
 	}
 	limit := b.session.capacity()
-	maxRows := min(maxBlockStatements/len(b.texts), limit.rows(len(sent[0])), limit.bytes/len(strings.Join(b.texts, "; ")))
-	done, preparedRows := 0, 0
+	sqlBytesPerRow := len(strings.Join(b.texts, "; "))
+	maxRows := min(maxBlockStatements/len(b.texts), limit.rows(len(sent[0])), limit.bytes/sqlBytesPerRow)
+	done := 0
+	preparedRows := 0
 	return forEachGroup(sent, max(1, maxRows), limit.bytes, func(group [][]any) error {
 		done += len(group)
 		if len(group) == 1 {
@@ -186,17 +217,20 @@ func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) 
 	})
 }
 
-// writeBlock returns one statement that does the work of all for so many rows. MariaDB has compound statements, which
-// stop at the first error. MySQL has them only in stored programs, and gets an INSERT of many rows.
+// writeBlock returns a single statement that processes the given number of rows. On MariaDB it is a compound
+// statement, which stops at the first error. MySQL only allows those in stored programs, so it gets a multi-row
+// INSERT.
 //
-// MariaDB would go on with a block after the caller has given up, and keep its locks. So a block has the deadline of ctx.
+// MariaDB would keep running an abandoned block and holding its locks, so the block gets the deadline of ctx.
 func (b *mysqlBinding) writeBlock(ctx context.Context, rows int) string {
 	settings := b.waitSettings(0)
 	if !b.isMariaDB {
 		return b.writeText(repeatValues(b.user.parsed[0], rows), slices.Concat(b.settings[0], settings))
 	}
-	if deadline, has := ctx.Deadline(); has {
-		settings = append(settings, fmt.Sprintf("max_statement_time = %.3f", max(0, time.Until(deadline).Seconds())+0.001))
+	if deadline, ok := ctx.Deadline(); ok {
+		const minSeconds = 0.001 // 0 would disable the timeout
+		seconds := max(0, time.Until(deadline).Seconds()) + minSeconds
+		settings = append(settings, fmt.Sprintf("max_statement_time = %.3f", seconds))
 	}
 	row := ""
 	for i, one := range b.user.parsed {
@@ -206,24 +240,34 @@ func (b *mysqlBinding) writeBlock(ctx context.Context, rows int) string {
 	return prefix + "BEGIN NOT ATOMIC " + strings.Repeat(row, rows) + "END"
 }
 
-// repeatValues returns an INSERT with n times its row. It returns nil unless all parameters are in that row, and
-// nothing in the statement asks about earlier ones.
+// repeatValues turns a single-row INSERT into one with n rows. It returns nil if a parameter is outside that row,
+// or if the statement could depend on the results of earlier ones.
 func repeatValues(s *usersql.Statement, n int) *usersql.Statement {
 	open := 1 + slices.IndexFunc(s.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("VALUES") })
-	if !s.At(0).Is("INSERT") || !s.At(open).Is("(") || s.Has("SELECT", "TABLE", "SET", "VALUE", "@", "LAST_INSERT_ID", "ROW_COUNT") {
+	if !s.At(0).Is("INSERT") || !s.At(open).Is("(") {
 		return nil
 	}
-	end := open + 2 + slices.IndexFunc(s.Tokens[open+1:], func(t usersql.Token) bool { return t.Depth == 0 })
+	if s.Has("SELECT", "TABLE", "SET", "VALUE", "@", "LAST_INSERT_ID", "ROW_COUNT") {
+		return nil
+	}
+	insideParens := slices.IndexFunc(s.Tokens[open+1:], func(t usersql.Token) bool { return t.Depth == 0 })
+	closing := open + 1 + insideParens
+	end := closing + 1
 	if s.At(end).Is(",") || slices.ContainsFunc(s.Tokens[end:], func(t usersql.Token) bool { return t.Kind == usersql.Param }) {
 		return nil
 	}
 	next := append([]usersql.Token{{Kind: usersql.Sign, Text: ","}}, s.Tokens[open:end]...)
-	return &usersql.Statement{Tokens: slices.Concat(s.Tokens[:end], slices.Repeat(next, n-1), s.Tokens[end:]), Params: slices.Repeat(s.Params, n)}
+	return &usersql.Statement{
+		Tokens: slices.Concat(s.Tokens[:end], slices.Repeat(next, n-1), s.Tokens[end:]),
+		Params: slices.Repeat(s.Params, n),
+	}
 }
 
 // fillsAllColumns reports whether the statement inserts rows without naming their columns.
 func fillsAllColumns(s *usersql.Statement) bool {
-	source := slices.IndexFunc(s.Tokens, func(t usersql.Token) bool { return t.Is("SELECT") || (t.Depth == 0 && t.Is("VALUES", "VALUE", "SET")) })
+	source := slices.IndexFunc(s.Tokens, func(t usersql.Token) bool {
+		return t.Is("SELECT") || (t.Depth == 0 && t.Is("VALUES", "VALUE", "SET"))
+	})
 	return s.At(s.Verb).Is("INSERT", "REPLACE") && !s.At(source).Is("SET") && !s.At(source-1).Is(")")
 }
 
@@ -232,7 +276,8 @@ func fillsAllColumns(s *usersql.Statement) bool {
 func findTables(s *usersql.Statement) (written, named []usersql.TableName) {
 	modifiers := []string{"LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "INTO", "FROM"}
 	verb := s.At(s.Verb)
-	inTargets, subqueryDepth := false, 0
+	inTargets := false
+	subqueryDepth := 0
 	for i, t := range s.Tokens {
 		switch {
 		case i == s.Verb:
@@ -250,7 +295,8 @@ func findTables(s *usersql.Statement) (written, named []usersql.TableName) {
 		}
 		previous := s.At(i - 1)
 		isJoined := previous.Is("FROM", "JOIN", "STRAIGHT_JOIN", "USING")
-		if inTargets && subqueryDepth == 0 && (isJoined || i == s.Verb+1 || previous.Is(modifiers...) || previous.Is(",", "(")) {
+		startsTable := isJoined || i == s.Verb+1 || previous.Is(modifiers...) || previous.Is(",", "(")
+		if inTargets && subqueryDepth == 0 && startsTable {
 			written = append(written, s.QualifiedName(i))
 			inTargets = verb.Is("UPDATE", "DELETE")
 		} else if isJoined {

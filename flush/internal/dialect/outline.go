@@ -34,25 +34,29 @@ func (db *DB) ListTables(ctx context.Context, q Queryer) ([]string, error) {
 // ReadOutline reads the catalog. It returns nil if there is no such table.
 func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline, error) {
 	info := newTableInfo(db.server, &Table{Name: name})
-	err := db.server.readColumns(ctx, q, info)
-	if err == nil && len(info.found) > 0 {
-		err = info.readIndexes(ctx, q)
-	}
-	if err != nil {
+	if err := db.server.readColumns(ctx, q, info); err != nil {
 		return nil, fmt.Errorf("look at the table %q: %w", name, err)
 	}
-	if len(info.found) == 0 {
+	if !info.exists() {
 		if other := db.server.findSimilarTable(ctx, q, name); other != "" {
 			return nil, fmt.Errorf("there is no table %q, but %q: write the name as the database has it", name, other)
 		}
 		return nil, nil
 	}
-	o := &Outline{Primary: info.primary, Unique: lists.Map(info.unique, func(index indexInfo) []string { return index.columns })}
+	if err := info.readIndexes(ctx, q); err != nil {
+		return nil, fmt.Errorf("look at the table %q: %w", name, err)
+	}
+	outline := &Outline{Primary: info.primary}
+	outline.Unique = lists.Map(info.unique, func(index indexInfo) []string { return index.columns })
 	for _, c := range info.found {
-		o.Columns = append(o.Columns, OutlineColumn{
-			Name: c.name, Declared: c.typ, Type: c.nearest,
-			IsComputed: c.isComputed || c.isIdentity, IsRequired: c.isNotNull && !c.hasDefault, HasDefault: c.hasDefault,
+		outline.Columns = append(outline.Columns, OutlineColumn{
+			Name:       c.name,
+			Declared:   c.typ,
+			Type:       c.nearest,
+			IsComputed: c.isComputed || c.isIdentity,
+			IsRequired: c.isNotNull && !c.hasDefault,
+			HasDefault: c.hasDefault,
 		})
 	}
-	return o, nil
+	return outline, nil
 }

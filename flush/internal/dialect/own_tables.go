@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// maxListed limits the ids in one statement. Any database also takes so many slots.
+// maxListed limits the IDs in one statement. Every database also accepts this many slots.
 const maxListed = 100
 
 // CreateTaken returns the statements that create lockkeeper_taken and lockkeeper_parked if they do not exist.
@@ -20,8 +20,8 @@ const maxListed = 100
 func (db *DB) CreateTaken() []string {
 	f := db.server.facts()
 	create := func(table, key string, columns ...string) string {
-		return "CREATE TABLE IF NOT EXISTS " + table + " (\n  " + strings.Join(columns, " NOT NULL,\n  ") +
-			" NOT NULL,\n  PRIMARY KEY (" + key + ")\n)" + f.tableOptions + ";\n"
+		definitions := strings.Join(columns, " NOT NULL,\n  ") + " NOT NULL"
+		return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n  %s,\n  PRIMARY KEY (%s)\n)%s;\n", table, definitions, key, f.tableOptions)
 	}
 	parked := []string{"job " + f.jobType, "id BIGINT", "part INTEGER", "size BIGINT", "waits SMALLINT"}
 	for name := range strings.SplitSeq(parkedTexts, ", ") {
@@ -33,26 +33,37 @@ func (db *DB) CreateTaken() []string {
 	}
 }
 
-// ProbeTaken returns why this user can't keep positions and parked entries, and a hint. It writes
-// nothing, and does not wait for a worker's transaction.
+// A takeTable describes how take mappings use one of Lockkeeper's own tables.
+type takeTable struct {
+	name      string
+	columns   string
+	privilege string // needed in addition to SELECT and INSERT
+	change    string // a statement that needs this privilege
+	create    string
+}
+
+// ProbeTaken checks that the database user can use lockkeeper_taken and lockkeeper_parked. It writes nothing, and
+// does not wait for a worker's transaction.
 func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
-	for i, t := range []struct{ name, columns, right, change string }{
-		{"lockkeeper_taken", "job, slot, position", "UPDATE", "UPDATE lockkeeper_taken SET position = position"},
-		{"lockkeeper_parked", parkedColumns, "DELETE", "DELETE FROM lockkeeper_parked"},
-	} {
-		for _, text := range []string{"INSERT INTO " + t.name + " (" + t.columns + ") SELECT " + t.columns + " FROM " + t.name, t.change} {
+	create := db.CreateTaken()
+	tables := []takeTable{{
+		name:      "lockkeeper_taken",
+		columns:   "job, slot, position",
+		privilege: "UPDATE",
+		change:    "UPDATE lockkeeper_taken SET position = position",
+		create:    create[0],
+	}, {
+		name:      "lockkeeper_parked",
+		columns:   parkedColumns,
+		privilege: "DELETE",
+		change:    "DELETE FROM lockkeeper_parked",
+		create:    create[1],
+	}}
+	for _, t := range tables {
+		insert := fmt.Sprintf("INSERT INTO %[1]s (%[2]s) SELECT %[2]s FROM %[1]s", t.name, t.columns)
+		for _, text := range []string{insert, t.change} {
 			if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
-				if cause := db.Cause(ctx, q, err, code(err)); cause != "" {
-					return fmt.Errorf("check the table %s: %s: %w", t.name, cause, err)
-				}
-				if db.Classify(err, code) == Transient { // that says nothing about the table
-					return fmt.Errorf("check the table %s: %w", t.name, err)
-				}
-				hint := "it can be made with\n" + db.CreateTaken()[i]
-				if db.LacksRight(code(err)) {
-					hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.right, t.name)
-				}
-				return fmt.Errorf("check the table %s: %w; mappings with take need it, with the rights SELECT, INSERT and %s; %s", t.name, err, t.right, hint)
+				return fmt.Errorf("check the table %s: %w", t.name, db.addTakeTableHint(ctx, q, t, err, code))
 			}
 		}
 		if err := db.server.checkTransactional(ctx, q, usersql.TableName{Name: t.name}); err != nil {
@@ -62,9 +73,26 @@ func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string
 	return nil
 }
 
+// addTakeTableHint adds the likely fix to the error of a failed probe.
+func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t takeTable, err error, code func(error) string) error {
+	if cause := db.Cause(ctx, q, err, code(err)); cause != "" {
+		return fmt.Errorf("%s: %w", cause, err)
+	}
+	if db.Classify(err, code) == Transient { // the error says nothing about the table
+		return err
+	}
+	hint := "it can be made with\n" + t.create
+	if db.LacksRight(code(err)) {
+		hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.privilege, t.name)
+	}
+	return fmt.Errorf("%w; mappings with take need it, with the rights SELECT, INSERT and %s; %s", err, t.privilege, hint)
+}
+
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.
 func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string) (missing []string, err error) {
-	if query(ctx, q, ignoreRow, "SELECT 1 FROM "+strings.Join(tables, ", ")+" WHERE 1 = 0") == nil {
+	// One query is enough in the usual case, where all tables exist.
+	selectAll := "SELECT 1 FROM " + list(tables) + " WHERE 1 = 0"
+	if err := query(ctx, q, ignoreRow, selectAll); err == nil {
 		return nil, nil
 	}
 	for _, name := range tables {
@@ -72,7 +100,7 @@ func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string)
 		if err := db.server.readColumns(ctx, q, info); err != nil {
 			return nil, err
 		}
-		if len(info.found) == 0 {
+		if !info.exists() {
 			missing = append(missing, name)
 		}
 	}
@@ -80,19 +108,18 @@ func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string)
 }
 
 // ownKeys has the primary key of each of Lockkeeper's own tables.
-var ownKeys = map[string][]string{"lockkeeper_fence": {"resource"}, "lockkeeper_taken": {"job", "slot"}, "lockkeeper_parked": {"job", "id", "part"}}
+var ownKeys = map[string][]string{
+	"lockkeeper_fence":  {"resource"},
+	"lockkeeper_taken":  {"job", "slot"},
+	"lockkeeper_parked": {"job", "id", "part"},
+}
 
-// CheckOwnKeys returns an error for each of Lockkeeper's own tables that exists without its key. It says nothing of a table
-// whose catalog it can't read.
+// CheckOwnKeys returns an error for each of Lockkeeper's own tables that exists without its primary key.
 func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(ownKeys)) {
 		key := ownKeys[name]
-		info := newTableInfo(db.server, &Table{Name: name, Key: lists.Map(key, func(name string) Column { return Column{Name: name} })})
-		if db.server.readColumns(ctx, q, info) != nil || len(info.found) == 0 || info.found[0].isView || info.readIndexes(ctx, q) != nil {
-			continue
-		}
-		if len(info.keyIndex()) < len(key) {
+		if db.lacksUniqueKey(ctx, q, name, key) {
 			errs = append(errs, fmt.Errorf("the table %[1]s lacks its primary key: if a restore is running, wait for its end; otherwise keep only one row for each (%[2]s), "+
 				"and run %[3]s", name, list(key), fmt.Sprintf(db.server.facts().addKey, name, list(key))))
 		}
@@ -100,15 +127,35 @@ func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
 	return errors.Join(errs...)
 }
 
-// changeExactly runs a statement, and returns ErrMoved unless it has changed so many rows.
+// lacksUniqueKey reports whether a table exists without a unique index on key. It returns false if the catalog can't
+// be read.
+func (db *DB) lacksUniqueKey(ctx context.Context, q Queryer, table string, key []string) bool {
+	columns := lists.Map(key, func(name string) Column { return Column{Name: name} })
+	info := newTableInfo(db.server, &Table{Name: table, Key: columns})
+	if err := db.server.readColumns(ctx, q, info); err != nil {
+		return false
+	}
+	if !info.exists() || info.isView() {
+		return false
+	}
+	if err := info.readIndexes(ctx, q); err != nil {
+		return false
+	}
+	return len(info.keyIndex()) < len(key)
+}
+
+// changeExactly runs a statement, and returns ErrMoved unless it affected exactly the given number of rows.
 func changeExactly(ctx context.Context, s server, q Queryer, rows int, text string, args []any) error {
 	result, err := q.ExecContext(ctx, s.rewritePlaceholders(text), args...)
 	if err != nil {
 		return err
 	}
 	changed, err := result.RowsAffected()
-	if err == nil && changed != int64(rows) {
+	if err != nil {
+		return err
+	}
+	if changed != int64(rows) {
 		return ErrMoved
 	}
-	return err
+	return nil
 }

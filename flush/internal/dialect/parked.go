@@ -8,18 +8,19 @@ import (
 	"strings"
 )
 
-// An entry has one row, whose part is 0, unless a text is longer than maxPartBytes. Such a text continues in the
-// same column of further parts. size is the length of all texts of the entry together.
+// A parked entry is normally one row with part = 0. A field longer than maxPartBytes continues in the same column
+// of further parts. size is the total length of the entry's fields.
 const (
 	parkedTexts   = "mapping, kind, redis_key, name, value, column_name, reason, code"
 	parkedColumns = "job, id, part, size, waits, " + parkedTexts + ", parked_at"
 
 	maxPartBytes   = 64 << 10
 	maxParkBytes   = 256 << 10 // of one statement, which then fits a server's limit of 1 MiB
+	maxParkRows    = 50        // of one statement
 	maxListedValue = 1025
 )
 
-// A ParkedEntry has left Redis and was refused, so lockkeeper_parked has its only copy.
+// A ParkedEntry was consumed from Redis and then rejected, so lockkeeper_parked has its only copy.
 type ParkedEntry struct {
 	ID int64 // the caller chooses it; it is unique within the job
 
@@ -39,7 +40,7 @@ func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries [
 	for _, e := range entries {
 		parts = appendParts(db.server, parts, job, e)
 	}
-	return forEachGroup(parts, 50, maxParkBytes, func(parts [][]any) error {
+	return forEachGroup(parts, maxParkRows, maxParkBytes, func(parts [][]any) error {
 		row := "(" + repeated("?", len(parts[0])) + ", " + db.server.facts().now + ")"
 		text := "INSERT INTO lockkeeper_parked (" + parkedColumns + ") VALUES " + repeated(row, len(parts))
 		return describeFailure("insert into lockkeeper_parked", changeExactly(ctx, db.server, tx, len(parts), text, slices.Concat(parts...)))
@@ -48,19 +49,22 @@ func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries [
 
 // appendParts appends the rows of an entry, without the time.
 func appendParts(s server, parts [][]any, job string, e ParkedEntry) [][]any {
-	total, waits := 0, 0
+	total := 0
+	waits := 0
 	for _, text := range e.texts() {
 		total += len(*text)
 	}
 	if e.Waits {
 		waits = 1
 	}
-	for part, left := 0, total; part == 0 || left > 0; part++ {
+	left := total
+	for part := 0; part == 0 || left > 0; part++ {
 		row := []any{s.encodeBytes(job), e.ID, part, total, waits}
 		for _, text := range e.texts() {
 			n := min(len(*text), maxPartBytes)
 			row = append(row, s.encodeBytes((*text)[:n]))
-			*text, left = (*text)[n:], left-n
+			*text = (*text)[n:]
+			left -= n
 		}
 		parts = append(parts, row)
 	}
@@ -71,11 +75,10 @@ func appendParts(s server, parts [][]any, job string, e ParkedEntry) [][]any {
 func (db *DB) UnparkEntries(ctx context.Context, tx *sql.Tx, job string, ids []int64) error {
 	for group := range slices.Chunk(ids, maxListed) {
 		from, args := fromParked(db.server, job, group)
-		err := changeExactly(ctx, db.server, tx, len(group), "DELETE"+from+" AND part = 0", args)
-		if err == nil {
-			_, err = tx.ExecContext(ctx, db.server.rewritePlaceholders("DELETE"+from), args...)
+		if err := changeExactly(ctx, db.server, tx, len(group), "DELETE"+from+" AND part = 0", args); err != nil {
+			return fmt.Errorf("delete from lockkeeper_parked: %w", err)
 		}
-		if err != nil {
+		if _, err := tx.ExecContext(ctx, db.server.rewritePlaceholders("DELETE"+from), args...); err != nil {
 			return fmt.Errorf("delete from lockkeeper_parked: %w", err)
 		}
 	}
@@ -96,13 +99,16 @@ func (db *DB) EachParkedName(ctx context.Context, q Queryer, job string, limit i
 	const newest = "SELECT id, redis_key, name, waits FROM lockkeeper_parked WHERE job = ? AND part = 0 AND kind <> ? ORDER BY id DESC LIMIT ?"
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var e ParkedEntry
-		err := rows.Scan(&e.ID, &e.Key, &e.Name, &e.Waits)
+		if err := rows.Scan(&e.ID, &e.Key, &e.Name, &e.Waits); err != nil {
+			return err
+		}
 		visit(e.ID, e.Key, e.Name, e.Waits)
-		return err
+		return nil
 	}, db.server.rewritePlaceholders(newest), db.server.encodeBytes(job), db.server.encodeBytes("list"), limit)
 }
 
-// CountParked returns how many entries after an ID each mapping has that do not wait, and the last ID of these.
+// CountParked counts each mapping's parked entries after an ID, excluding those that are waiting. It also returns
+// the highest ID counted.
 func (db *DB) CountParked(ctx context.Context, q Queryer, job string, afterID int64) (counts map[string]int, lastID int64, err error) {
 	const text = "SELECT substr(mapping, 1, 250), count(*), max(id) FROM lockkeeper_parked WHERE job = ? AND id > ? AND part = 0 AND waits = 0 GROUP BY 1"
 	counts = make(map[string]int)
@@ -110,10 +116,12 @@ func (db *DB) CountParked(ctx context.Context, q Queryer, job string, afterID in
 		var mapping string
 		var count int
 		var id int64
-		err := rows.Scan(&mapping, &count, &id)
+		if err := rows.Scan(&mapping, &count, &id); err != nil {
+			return err
+		}
 		counts[mapping] += count
 		lastID = max(lastID, id)
-		return err
+		return nil
 	}, db.server.rewritePlaceholders(text+allRows), db.server.encodeBytes(job), afterID)
 	return counts, lastID, err
 }
@@ -125,16 +133,18 @@ func (db *DB) ListParked(ctx context.Context, q Queryer, job string, afterID int
 	if onlyWaiting {
 		from += " AND waits = 1"
 	}
-	entries, err := joinParts(ctx, db.server, q, columns+from+" AND id <= (SELECT max(id) FROM (SELECT id"+from+" AND part = 0 ORDER BY id LIMIT ?) AS listed)",
-		[]any{db.server.encodeBytes(job), afterID, db.server.encodeBytes(job), afterID, max(limit, 0)})
+	lastID := "(SELECT max(id) FROM (SELECT id" + from + " AND part = 0 ORDER BY id LIMIT ?) AS listed)"
+	name := db.server.encodeBytes(job)
+	args := []any{name, afterID, name, afterID, max(limit, 0)}
+	entries, err := joinParts(ctx, db.server, q, columns+from+" AND id <= "+lastID, args)
 	for i, e := range entries {
 		entries[i].Value = e.Value[:min(len(e.Value), maxListedValue)] // substr may count characters
 	}
 	return entries, err
 }
 
-// ReadParked returns the whole entries for the first done of ids, which ascend. These are as many as fit into
-// maxBytes, and at least one. It leaves out entries that do not exist.
+// ReadParked reads complete entries for as many of the ascending ids as fit into maxBytes, and for at least one.
+// done is the number of ids processed, including those that have no entry.
 func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64, maxBytes int) (entries []ParkedEntry, done int, err error) {
 	for group := range slices.Chunk(ids, maxListed) {
 		from, args := fromParked(db.server, job, group)
@@ -143,8 +153,13 @@ func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64
 			return nil, 0, fmt.Errorf("read lockkeeper_parked: %w", err)
 		}
 		n := 0
-		for ; n < len(group) && (done+n == 0 || sizes[group[n]] <= maxBytes); n++ {
-			maxBytes -= sizes[group[n]]
+		for _, id := range group {
+			first := done+n == 0
+			if !first && sizes[id] > maxBytes {
+				break
+			}
+			maxBytes -= sizes[id]
+			n++
 		}
 		if n > 0 {
 			from, args := fromParked(db.server, job, group[:n])
@@ -152,7 +167,8 @@ func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64
 			if err != nil {
 				return nil, 0, err
 			}
-			entries, done = append(entries, more...), done+n
+			entries = append(entries, more...)
+			done += n
 		}
 		if n < len(group) {
 			break
@@ -161,11 +177,13 @@ func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64
 	return entries, done, nil
 }
 
-// joinParts reads entries. selection has expressions for parkedTexts, and the clauses FROM and WHERE.
+// joinParts reads entries and reassembles their parts. selection is the select list for parkedTexts, followed by
+// the FROM and WHERE clauses.
 func joinParts(ctx context.Context, s server, q Queryer, selection string, args []any) ([]ParkedEntry, error) {
 	var entries []ParkedEntry
 	var head ParkedEntry
-	pieces, joined := make([]sql.RawBytes, len(head.texts())), make([]strings.Builder, len(head.texts()))
+	pieces := make([]sql.RawBytes, len(head.texts()))
+	joined := make([]strings.Builder, len(head.texts()))
 	into := []any{&head.ID, &head.Waits}
 	for i := range pieces {
 		into = append(into, &pieces[i])

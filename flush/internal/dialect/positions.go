@@ -6,11 +6,13 @@ import (
 	"database/sql"
 	"fmt"
 	"slices"
+	"strconv"
 )
 
 // ReadPositions returns the position of each slot of a job that has one.
 func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int]string, error) {
-	positions, err := queryMap[int, string](ctx, q, db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?"+unlimited), db.server.encodeBytes(job))
+	text := db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?" + unlimited)
+	positions, err := queryMap[int, string](ctx, q, text, db.server.encodeBytes(job))
 	return positions, describeFailure("read lockkeeper_taken", err)
 }
 
@@ -21,7 +23,7 @@ type Move struct {
 	From, To string
 }
 
-// The places of the values in a move, and their number.
+// The indexes of the values in a move.
 const (
 	moveJob = iota
 	moveSlot
@@ -30,32 +32,33 @@ const (
 	moveWidth
 )
 
-// MovePositions makes the moves, and returns ErrMoved unless every slot was at From. If another transaction is
-// moving a slot away from there, MovePositions waits for its end.
+// MovePositions applies the moves as a compare-and-set: it returns ErrMoved unless every slot was at From. It
+// waits for any other transaction that is moving one of the slots.
 func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves []Move) error {
 	s := db.server
 	limit, err := db.capacityFor(ctx, tx, moves)
 	if err != nil {
 		return fmt.Errorf("ask for the size of a statement: %w", err)
 	}
-	var first, later [][]any
+	var inserts, updates [][]any
 	name := s.encodeBytes(job)
-	for _, m := range slices.SortedFunc(slices.Values(moves), func(a, b Move) int { return cmp.Compare(a.Slot, b.Slot) }) {
-		row := []any{name, int64(m.Slot), m.To, m.From}
+	sorted := slices.SortedFunc(slices.Values(moves), func(a, b Move) int { return cmp.Compare(a.Slot, b.Slot) })
+	for _, m := range sorted {
+		row := []any{moveJob: name, moveSlot: int64(m.Slot), moveTo: m.To, moveFrom: m.From}
 		if m.From == "" {
-			first = append(first, row)
+			inserts = append(inserts, row)
 		} else {
-			later = append(later, row)
+			updates = append(updates, row)
 		}
 	}
-	err = forEachGroup(later, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
+	err = forEachGroup(updates, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
 		text, args := s.updatePositions(group)
 		return changeExactly(ctx, s, tx, len(group), text, args)
 	})
 	if err != nil {
 		return fmt.Errorf("update lockkeeper_taken: %w", err)
 	}
-	err = forEachGroup(first, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
+	err = forEachGroup(inserts, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
 		into, args := s.insertPositions(group)
 		return changeExactly(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into, "job, slot"), args)
 	})
@@ -65,7 +68,19 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 // capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a cluster.
 func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacity, error) {
 	if len(moves) <= maxListed {
-		return capacity{maxListed * moveWidth, maxStatementBytes}, nil
+		return capacity{arguments: maxListed * moveWidth, bytes: maxStatementBytes}, nil
 	}
 	return db.server.readPositionCapacity(ctx, q)
+}
+
+// slotList returns the slots of the moves, separated by commas.
+func slotList(moves [][]any) string {
+	var b []byte
+	for n, m := range moves {
+		if n > 0 {
+			b = append(b, ',')
+		}
+		b = strconv.AppendInt(b, m[moveSlot].(int64), 10)
+	}
+	return string(b)
 }

@@ -16,7 +16,11 @@ func (postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
 		var t postgresType
-		err := rows.Scan(&c.name, &c.typ, &c.collate, &c.isNotNull, &c.isComputed, &c.isIdentity, &c.isView, &t.full, &t.base, &t.category, &t.isCustom, &c.hasDefault)
+		err := rows.Scan(&c.name, &c.typ, &c.collate, &c.isNotNull, &c.isComputed, &c.isIdentity, &c.isView,
+			&t.full, &t.base, &t.category, &t.isCustom, &c.hasDefault)
+		if err != nil {
+			return err
+		}
 		c.native = t
 		c.isBinary = t.base == "bytea"
 		c.enforced = parseType(postgresTypes, t.full)
@@ -25,7 +29,7 @@ func (postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 			c.nearest = value.Type{Kind: value.Text}
 		}
 		info.found = append(info.found, c)
-		return err
+		return nil
 	}, `SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), CASE WHEN c.collisdeterministic THEN '' ELSE coalesce(c.collname::text, '') END,
   (a.attnotnull OR t.typnotnull) AND a.attgenerated = '',
   a.attgenerated <> '', a.attidentity = 'a', r.relkind IN ('v', 'm', 'f'),
@@ -66,7 +70,7 @@ func (postgres) readZone(ctx context.Context, q Queryer) (zone localZone, err er
 	return zone, err
 }
 
-// traitsQuery takes a default that calls a volatile function of the application for one that takes a number.
+// traitsQuery assumes that a default which calls a volatile user-defined function consumes a sequence value.
 func (postgres) traitsQuery(info *tableInfo) (string, []any) {
 	return `SELECT CASE WHEN has_column_privilege(a.attrelid, a.attnum, 'SELECT') AND has_column_privilege(a.attrelid, a.attnum, 'INSERT')
   THEN 'id' ELSE 'closed' END AS trait, a.attname::text
@@ -119,9 +123,11 @@ func (postgres) checkRights(ctx context.Context, q Queryer, text string) error {
 	return query(ctx, q, ignoreRow, "EXPLAIN "+text, make([]any, parameters)...)
 }
 
-// readLocation goes by the identifier that initdb has drawn, and by the timeline. A standby shares the first, and begins a
-// new timeline when it is promoted: https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
-// Some services refuse these functions, and then only the name and the address tell databases apart.
+// readLocation identifies the server by its system identifier and timeline. A replica shares the identifier, and
+// starts a new timeline when promoted:
+// https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
+//
+// Some managed services deny these functions, which leaves only the name and the address.
 func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (p Location, err error) {
 	const basics = `SELECT current_database(), has_table_privilege('pg_catalog.pg_database', 'SELECT'),
   current_setting('port'), extract(epoch FROM pg_postmaster_start_time())::text,
@@ -131,11 +137,14 @@ func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (p Locati
 	var port, started, system, walFile string
 	var tellsID, tellsTimeline bool
 	err = query(ctx, q, scanInto(&p.Name, &tellsID, &port, &started, &p.Schema, &tellsTimeline), basics)
-	if err == nil && tellsID { // a shared server may hide the list of its databases; then a new name counts as another database
-		err = query(ctx, q, scanInto(&p.ID), "SELECT oid::text FROM pg_catalog.pg_database WHERE datname = current_database()")
-	}
 	if err != nil {
 		return p, err
+	}
+	if tellsID { // a shared server may hide the list of its databases; then a new name counts as another database
+		err = query(ctx, q, scanInto(&p.ID), "SELECT oid::text FROM pg_catalog.pg_database WHERE datname = current_database()")
+		if err != nil {
+			return p, err
+		}
 	}
 	p.Instance = started + ":" + port
 	p.Server = p.Instance
@@ -144,9 +153,10 @@ func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (p Locati
 	}
 	err = query(ctx, q, scanInto(&system, &walFile), "SELECT system_identifier::text, pg_walfile_name(pg_current_wal_lsn()) FROM pg_control_system()")
 	if err != nil {
-		return p, ctx.Err()
+		return p, ctx.Err() // the timeline is optional, so only cancellation is an error
 	}
-	timeline, _ := strconv.ParseInt(walFile[:min(8, len(walFile))], 16, 64) // the name of a WAL file begins with it
+	const timelineDigits = 8 // at the start of a WAL file's name
+	timeline, _ := strconv.ParseInt(walFile[:min(timelineDigits, len(walFile))], 16, 64)
 	p.Lineage = fmt.Sprint(system, "/", timeline)
 	p.Server = p.Lineage + ":" + port
 	const longestChain = 16

@@ -65,8 +65,8 @@ func (postgres) classify(err error, state string) Class {
 	return Unclear // such as internal_error, with which hstore refuses a text, or a code that a trigger invents
 }
 
-// deniesRow tells the refusal of one row, by a policy or a trigger, from a missing right. Both have the same
-// code, and the message may be in any language. But pgx and lib/pq also name the server's routine.
+// deniesRow reports whether a policy or trigger rejected one row, as opposed to a missing privilege. Both have the
+// same SQLSTATE and the message may be localized, but pgx and lib/pq also report the server routine.
 func deniesRow(err error) bool {
 	routine := errorField(err, "Routine")
 	return routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" || hasMark(err, "violates row-level security")
@@ -103,8 +103,8 @@ func (postgres) explainRefusal(_ context.Context, _ Queryer, p *plan, rows [][]a
 	return explainSum(p, rows, nil)
 }
 
-// findRefused has the server convert the values without the table, because the code of the error is not enough: for a
-// bad value, some types return that of a broken statement or of a server error.
+// findRefused has the server cast the values without writing them. The SQLSTATE alone is not enough, because some
+// types report a bad value as a syntax error or an internal error.
 func (s postgres) findRefused(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string) {
 	p, err := db.renewPlan(ctx, q, t)
 	if err != nil {
@@ -115,36 +115,66 @@ func (s postgres) findRefused(ctx context.Context, db *DB, q Queryer, t *Table, 
 		if has == nil || c.Merge.Accumulates() { // only the sum has to fit
 			continue
 		}
-		convert := func(values [][]any) error {
-			return db.WithSettings(ctx, q, func(q Queryer) error { return s.convertValues(ctx, q, p, i, values) })
-		}
-		refuses := func(values [][]any) bool {
-			err := convert(values)
-			return err != nil && db.Classify(err, code) != Transient && convert(nil) == nil
-		}
 		var values [][]any
 		for _, row := range rows {
-			if i < len(row) && row[i] != nil && !isAbsent(row[i]) {
+			if i < len(row) && hasValue(row[i]) {
 				values = append(values, row[i:i+1])
 			}
 		}
-		if len(values) == 0 || !refuses(values) {
+		trial := castTrial{db: db, queryer: q, plan: p, column: i, code: code}
+		rejected := trial.findRejected(ctx, values)
+		if rejected == nil {
 			continue
 		}
-		for len(values) > 1 {
-			half := len(values) / 2
-			if refuses(values[:half]) {
-				values = values[:half]
-			} else {
-				values = values[half:]
-			}
+		shown := value.Show(rejected[0])
+		if s.lacksCharacter(trial.cast(ctx, [][]any{rejected})) {
+			return c.Name, shown + " has a character that the encoding of the database lacks: correct it, or use a database in UTF8"
 		}
-		if s.lacksCharacter(convert(values)) {
-			return c.Name, value.Show(values[0][0]) + " has a character that the encoding of the database lacks: correct it, or use a database in UTF8"
-		}
-		return c.Name, fmt.Sprintf("the type %s does not take %s: %s", has.typ, value.Show(values[0][0]), s.hintValues(ctx, q, has.native.(postgresType)))
+		return c.Name, fmt.Sprintf("the type %s does not take %s: %s", has.typ, shown, s.hintValues(ctx, q, has.native.(postgresType)))
 	}
 	return "", ""
+}
+
+// A castTrial tests values against the type of one column. Each value is passed as a one-column row.
+type castTrial struct {
+	db      *DB
+	queryer Queryer
+	plan    *plan
+	column  int
+	code    func(error) string
+}
+
+// findRejected bisects values to find one that the type rejects. It returns nil if there is none.
+func (t castTrial) findRejected(ctx context.Context, values [][]any) []any {
+	if len(values) == 0 || !t.rejects(ctx, values) {
+		return nil
+	}
+	for len(values) > 1 {
+		half := len(values) / 2
+		if t.rejects(ctx, values[:half]) {
+			values = values[:half]
+		} else {
+			values = values[half:]
+		}
+	}
+	return values[0]
+}
+
+func (t castTrial) rejects(ctx context.Context, values [][]any) bool {
+	err := t.cast(ctx, values)
+	if err == nil {
+		return false
+	}
+	if t.db.Classify(err, t.code) == Transient {
+		return false
+	}
+	return t.cast(ctx, nil) == nil // the values are only at fault if the query works without them
+}
+
+func (t castTrial) cast(ctx context.Context, values [][]any) error {
+	return t.db.WithSettings(ctx, t.queryer, func(q Queryer) error {
+		return postgres{}.convertValues(ctx, q, t.plan, t.column, values)
+	})
 }
 
 // convertValues has the server convert values of the i-th column to the column's type.

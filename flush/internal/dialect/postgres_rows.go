@@ -24,7 +24,7 @@ func (s postgres) insertText(p *plan, _ int, existing onConflict) string {
 		values[i] = s.fitOf(p, i).convert("unnest(" + s.parameter(p, i) + "[])")
 	}
 	if p.isVersioned {
-		values = append(values, "$"+strconv.Itoa(len(values)+1)+"::bigint")
+		values = append(values, bigintParameter(len(values)+1))
 	}
 	if len(values) == 0 {
 		return "INSERT INTO " + p.name + " DEFAULT VALUES"
@@ -42,7 +42,7 @@ func (s postgres) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]
 
 func (s postgres) updateText(p *plan, _ int) string {
 	from, match := s.sentRows(p, len(p.columns))
-	set := p.assignments("$"+strconv.Itoa(len(p.columns)+1)+"::bigint", func(i int) string {
+	set := p.assignments(bigintParameter(len(p.columns)+1), func(i int) string {
 		return s.mergeText(p, i, s.fitOf(p, i).convert("lockkeeper_new.c"+strconv.Itoa(i)))
 	})
 	return "UPDATE " + p.name + " SET " + set + "\nFROM " + from + "\nWHERE " + match
@@ -54,9 +54,11 @@ func (s postgres) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]
 
 // mergeText computes with money as with a number.
 func (s postgres) mergeText(p *plan, i int, sent string) string {
-	stored, merge := p.qualifiedColumn(i), p.columns[i].Merge
+	stored := p.qualifiedColumn(i)
+	merge := p.columns[i].Merge
 	if s.fitOf(p, i).money && merge.Computes() {
-		stored, sent = stored+"::numeric", sent+"::numeric"
+		stored += "::numeric"
+		sent += "::numeric"
 	}
 	return merge.SQL(stored, sent)
 }
@@ -87,18 +89,21 @@ WHERE polrelid = to_regclass($1::text) AND polcmd IN ('d', '*')
 HAVING row_security_active(to_regclass($1::text))
   AND NOT EXISTS (SELECT FROM pg_rewrite WHERE ev_class = to_regclass($1::text) AND ev_type = '4' AND is_instead)`
 
-// findUndeletable applies the condition of the policies, because the count of a delete does not tell a policy from a
-// trigger for soft deletes. A row that this transaction has changed has reached such a trigger.
+// findUndeletable evaluates the policies' condition, because a low row count could also come from a soft-delete
+// trigger. It ignores rows that this transaction has modified, since those did reach such a trigger.
 func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64) (row []any, err error) {
 	var policy string
 	err = query(ctx, q, scanInto(&policy), deletePolicyQuery, p.name)
-	if err != nil || policy == "" {
+	if err != nil {
 		return nil, err
+	}
+	if policy == "" {
+		return nil, nil
 	}
 	width := len(parents[0])
 	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.name +
 		" WHERE (" + list(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.unnest(p, width) + ") AND age(xmin) > 0 AND (" + policy + ") IS NOT TRUE" +
-		p.exceptVersion(except != 0, "$"+strconv.Itoa(width+1)+"::bigint") + " LIMIT 1"
+		p.exceptVersion(except != 0, bigintParameter(width+1)) + " LIMIT 1"
 	err = queryArrays(ctx, q, func(rows *sql.Rows) (err error) {
 		row, err = p.scanRow(rows, len(p.columns))
 		return err
@@ -122,7 +127,8 @@ func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]
 	})
 }
 
-// listParents uses GROUP BY: with DISTINCT, a key that is read as a text could only be sorted as a text.
+// listParents uses GROUP BY, because with DISTINCT a key that is selected as text would also have to be sorted as
+// text.
 func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
 	var values []string
 	var args []any
@@ -139,7 +145,7 @@ func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []a
 	if len(after) > 0 {
 		text += " AND (" + key + ") > (" + list(values) + ")"
 	}
-	text += " GROUP BY " + key + " ORDER BY " + key + " LIMIT $" + strconv.Itoa(len(after)+1) + "::bigint"
+	text += " GROUP BY " + key + " ORDER BY " + key + " LIMIT " + bigintParameter(len(after)+1)
 	return query(ctx, q, take, text, append(args, limit)...)
 }
 
@@ -147,7 +153,8 @@ func (postgres) maxMatched(*plan, rowLock) (keys, bytes int) {
 	return math.MaxInt, maxStatementBytes / 2
 }
 
-// lookUpText takes the lock that an update takes, which lets others insert rows that refer to this one.
+// lookUpText uses FOR NO KEY UPDATE, like an UPDATE, so that others can still insert rows that reference a locked
+// one.
 func (s postgres) lookUpText(p *plan, _ int, lock rowLock) string {
 	key := len(p.table.Key)
 	from, match := s.sentRows(p, key)
@@ -166,12 +173,17 @@ func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]a
 	return queryArrays(ctx, q, take, s.lookUpText(p, 0, lock), p.table.Key, keys)
 }
 
-// listKeys begins with the column itself, which gives the list its collation.
-func (s postgres) listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error) {
+// listKeys starts with an empty SELECT of the column, which gives the list the column's collation.
+func (s postgres) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	values := lists.Map(rows, func(row []any) []any { return row[i : i+1] })
-	args, err = encodeArrays(p.columns[i:i+1], values)
-	return "SELECT 0 AS n, " + p.names[i] + " AS k FROM " + p.name + " WHERE false UNION ALL SELECT n - 1, " + s.fitOf(p, i).convert("v") +
-		" FROM unnest($1::" + s.sentType(p, i) + "[]) WITH ORDINALITY AS u(v, n)", "k", args, err
+	args, err := encodeArrays(p.columns[i:i+1], values)
+	if err != nil {
+		return keyList{}, err
+	}
+	text := "SELECT 0 AS n, " + p.names[i] + " AS k FROM " + p.name + " WHERE false" +
+		" UNION ALL SELECT n - 1, " + s.fitOf(p, i).convert("v") +
+		" FROM unnest($1::" + s.sentType(p, i) + "[]) WITH ORDINALITY AS u(v, n)"
+	return keyList{query: text, args: args, partitionBy: "k"}, nil
 }
 
 func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
@@ -182,14 +194,19 @@ func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, 
 	if err != nil {
 		return nil, err
 	}
-	names, terms := "", make([]string, key)
+	names := ""
+	terms := make([]string, key)
 	for k := range terms {
 		name := "k" + strconv.Itoa(k)
 		names += name + ", "
 		terms[k] = "t." + p.names[k] + " = " + s.fitOf(p, k).dropZone("u."+name)
 	}
-	return queryColumn[bool](ctx, q, "SELECT coalesce("+p.fits[i].same+", false) FROM unnest("+list(s.arrayParameters(p, key))+", $"+strconv.Itoa(key+1)+"::"+s.sentType(p, i)+
-		"[]) WITH ORDINALITY AS u("+names+"want, n) LEFT JOIN "+p.name+" AS t ON "+strings.Join(terms, " AND ")+" ORDER BY u.n", args...)
+	arrays := append(s.arrayParameters(p, key), "$"+strconv.Itoa(key+1)+"::"+s.sentType(p, i)+"[]")
+	text := "SELECT coalesce(" + p.fits[i].same + ", false)" +
+		" FROM unnest(" + list(arrays) + ") WITH ORDINALITY AS u(" + names + "want, n)" +
+		" LEFT JOIN " + p.name + " AS t ON " + strings.Join(terms, " AND ") +
+		" ORDER BY u.n"
+	return queryColumn[bool](ctx, q, text, args...)
 }
 
 // whereParents returns the condition for the parents in the first arrays.
@@ -201,11 +218,11 @@ func (s postgres) whereParents(p *plan, width int, except bool) string {
 	if width == 1 {
 		terms[0] = p.qualifiedColumn(0) + " = ANY (" + s.arrayParameters(p, 1)[0] + ")"
 	}
-	return " WHERE " + strings.Join(terms, " AND ") + p.exceptVersion(except, "$"+strconv.Itoa(width+1)+"::bigint")
+	return " WHERE " + strings.Join(terms, " AND ") + p.exceptVersion(except, bigintParameter(width+1))
 }
 
-// sentRows returns the rows of the arrays of the first columns, with the columns c0, c1 and so on and their
-// number n, and the condition that joins them with the table.
+// sentRows returns a FROM item that unnests the first width arrays as lockkeeper_new(c0, c1, ..., n), where n is
+// the row number, and the condition that joins it to the table.
 func (s postgres) sentRows(p *plan, width int) (from, match string) {
 	arrays := s.arrayParameters(p, len(p.table.Key))
 	var names, terms []string
@@ -217,8 +234,11 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 			arrays = append(arrays, s.parameter(p, i)+"[]")
 		}
 	}
-	for i := 0; p.isUnique && i < len(arrays); i++ { // a planner that sees many keys would read the whole table
-		arrays[i] = "(SELECT " + arrays[i] + ")"
+	if p.isUnique {
+		// A subquery hides an array's length from the planner, which would scan the table for many keys.
+		for i := range arrays {
+			arrays[i] = "(SELECT " + arrays[i] + ")"
+		}
 	}
 	return "unnest(" + list(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + list(names) + ", n)", strings.Join(terms, " AND ")
 }
@@ -228,8 +248,8 @@ func (s postgres) unnest(p *plan, width int) string {
 	return "unnest(" + list(s.arrayParameters(p, width)) + ") AS u(" + list(p.names[:width]) + ")"
 }
 
-// arrayParameters returns the arrays of the first columns. A key that its column can't have becomes NULL, which
-// equals nothing. Otherwise the server would refuse the whole statement.
+// arrayParameters returns the array parameters for the first width columns. A key that is invalid for its column
+// becomes NULL and matches nothing, instead of failing the whole statement.
 func (s postgres) arrayParameters(p *plan, width int) []string {
 	params := make([]string, width)
 	for i := range params {
@@ -249,6 +269,9 @@ func (s postgres) parameter(p *plan, i int) string {
 	return "$" + strconv.Itoa(i+1) + "::" + s.sentType(p, i)
 }
 
+// bigintParameter returns parameter number n, counted from 1, as a bigint.
+func bigintParameter(n int) string { return "$" + strconv.Itoa(n) + "::bigint" }
+
 // selectedColumns returns the expressions that read the first columns.
 func (s postgres) selectedColumns(p *plan, width int) []string {
 	columns := make([]string, width)
@@ -265,19 +288,15 @@ func (s postgres) selectedColumns(p *plan, width int) []string {
 }
 
 func (postgres) readPositionCapacity(context.Context, Queryer) (capacity, error) {
-	return capacity{math.MaxInt, maxArrayBytes}, nil
+	return capacity{arguments: math.MaxInt, bytes: maxArrayBytes}, nil
 }
 
-// updatePositions finds the positions of a slot in objects of JSON, which the server searches by halving. In a join with
-// arrays, it would compare each row with each move while the table has no statistics.
+// updatePositions passes the positions as jsonb objects, whose keys the server binary-searches. A join with arrays
+// would be quadratic until the table has statistics.
 func (postgres) updatePositions(moves [][]any) (text string, args []any) {
-	var slots []byte
-	for _, m := range moves {
-		slots = strconv.AppendInt(append(slots, ','), m[moveSlot].(int64), 10)
-	}
 	text = `UPDATE lockkeeper_taken SET position = ?::jsonb ->> slot::text
 WHERE job = ? AND slot = ANY ((SELECT ?::integer[])::integer[]) AND position = ?::jsonb ->> slot::text`
-	return text, []any{positionsBySlot(moves, moveTo), moves[0][moveJob], "{" + string(slots[1:]) + "}", positionsBySlot(moves, moveFrom)}
+	return text, []any{positionsBySlot(moves, moveTo), moves[0][moveJob], "{" + slotList(moves) + "}", positionsBySlot(moves, moveFrom)}
 }
 
 func (postgres) insertPositions(moves [][]any) (text string, args []any) {

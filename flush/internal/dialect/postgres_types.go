@@ -3,26 +3,47 @@ package dialect
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A postgresType is columnInfo.native: the type of a column, or the one behind its domain.
+// A postgresType is a column's type, or the underlying type of its domain. It is stored in columnInfo.native.
 type postgresType struct {
 	full     string // with its length
-	base     string // without, so that a cast to it cuts nothing off, and the column itself refuses what is too long
+	base     string // without the length, so that a cast doesn't truncate and the column rejects long values
 	category string // its typcategory
 	isCustom bool   // it is an enum, or comes from an extension
 }
 
-// A postgresFit is fit.native.
+// Values of pg_type.typcategory.
+const (
+	booleanCategory   = "B"
+	compositeCategory = "C"
+	datetimeCategory  = "D"
+	enumCategory      = "E"
+	numericCategory   = "N"
+	stringCategory    = "S"
+)
+
+// isPlainText reports whether the type stores and compares strings without padding or conversion.
+func (t postgresType) isPlainText() bool { return t.base == "text" || t.base == "character varying" }
+
+// needsTextCast reports whether a driver would alter the type's values unless they are selected as text.
+func (t postgresType) needsTextCast() bool {
+	switch t.category {
+	case booleanCategory, datetimeCategory, numericCategory:
+		return true
+	}
+	return t.base == "bpchar"
+}
+
+// A postgresFit is the PostgreSQL-specific part of a columnCodec.
 type postgresFit struct {
 	text  bool   // values are sent as texts
 	read  bool   // values are read as texts, because a driver would change them
 	cast  string // the type to which values are cast
-	has   string // SQL for whether that type has the key v, if it may lack it
+	has   string // a condition that the key v is valid for that type, or "" if every key is
 	utc   bool   // the column has no time zone
 	money bool   // a number is read from a column of the type money, without the currency
 }
@@ -35,7 +56,7 @@ func (f postgresFit) convert(expression string) string {
 	return f.dropZone(expression)
 }
 
-// dropZone returns SQL for a time as a column without a zone has it, whatever the zone of the session is.
+// dropZone converts a time to UTC if the column has no time zone, regardless of the session's zone.
 func (f postgresFit) dropZone(expression string) string {
 	if f.utc {
 		expression = "(" + expression + " AT TIME ZONE 'UTC')"
@@ -50,9 +71,17 @@ func (postgres) fitOf(p *plan, i int) postgresFit {
 
 // postgresSentTypes are the types as which values are sent, unless their column needs texts.
 var postgresSentTypes = map[value.Kind]string{
-	value.Text: "text", value.Bytes: "bytea", value.Bool: "boolean", value.UUID: "uuid", value.JSON: "json",
-	value.Int64: "bigint", value.Uint64: "numeric", value.Decimal: "numeric", value.Float64: "double precision",
-	value.Timestamp: "timestamptz", value.Date: "date",
+	value.Text:      "text",
+	value.Bytes:     "bytea",
+	value.Bool:      "boolean",
+	value.UUID:      "uuid",
+	value.JSON:      "json",
+	value.Int64:     "bigint",
+	value.Uint64:    "numeric",
+	value.Decimal:   "numeric",
+	value.Float64:   "double precision",
+	value.Timestamp: "timestamptz",
+	value.Date:      "date",
 }
 
 // sentType returns the type as which a column's values are sent.
@@ -92,17 +121,20 @@ func (s postgres) fitColumn(_ *tableInfo, c Column, has *columnInfo, inKey bool)
 	}
 	own.money = typ.base == "money" && c.Type.Kind.IsNumber()
 	if has.enforced.mergesFloatExactly(c) {
-		own.text, own.cast = true, "numeric"
+		own.text = true
+		own.cast = "numeric"
 	}
 	f.native = own
 	return f
 }
 
-// comparisonText returns fit.same for the expressions of a column and of the wanted value.
+// comparisonText returns columnCodec.equalSQL for the given column and value expressions.
 func (s postgres) comparisonText(t value.Type, c postgresType, column, want string) string {
 	typ := c.base
-	if slices.ContainsFunc([]string{"numeric", "time", "interval"}, func(rounds string) bool { return strings.HasPrefix(c.base, rounds) }) {
-		typ = c.full
+	for _, roundingType := range []string{"numeric", "time", "interval"} {
+		if strings.HasPrefix(c.base, roundingType) {
+			typ = c.full
+		}
 	}
 	switch {
 	case c.base == "bpchar" && c.full != c.base: // the column cuts off spaces at the end
@@ -118,19 +150,23 @@ func (s postgres) comparisonText(t value.Type, c postgresType, column, want stri
 // chooseConversion returns how values are sent and read. If the column accepts no value, it also returns the
 // type that the mapping should have.
 func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (f postgresFit, betterType string) {
-	sentAsText := postgresFit{text: true, cast: c.base, read: c.base == "bpchar" || strings.Contains("BDN", c.category)}
-	if inKey && c.category == "E" {
+	sentAsText := postgresFit{text: true, cast: c.base, read: c.needsTextCast()}
+	if inKey && c.category == enumCategory {
 		sentAsText.has = "v = ANY (enum_range(NULL::" + c.base + ")::text[])"
 	}
 	natural := c.naturalKind()
-	switch _, size, _ := splitType(c.full); {
-	case inKey && t.Kind == value.UUID && c.category == "S" && size == 32: // with its dashes, a UUID would find no row
+	_, size, _ := splitType(c.full)
+	switch {
+	case inKey && t.Kind == value.UUID && c.category == stringCategory && size == uuidHexDigits: // with its dashes, a UUID would find no row
 		return sentAsText, "text"
-	case c.category == "S" && t.Kind != value.Bytes: // a text column accepts everything
-		if t.Kind == value.Text && (c.base == "text" || c.base == "character varying") || t.Kind != value.Text && !inKey {
+	case c.category == stringCategory && t.Kind != value.Bytes: // a text column accepts everything
+		if t.Kind == value.Text && c.isPlainText() {
 			return postgresFit{}, ""
 		}
-		return sentAsText, "" // a text equals no UUID and no number
+		if t.Kind != value.Text && !inKey {
+			return postgresFit{}, ""
+		}
+		return sentAsText, "" // text can't be compared with a UUID or a number
 	case t.Kind == value.Text && natural != value.Bytes:
 		if inKey && (natural == value.Int64 || natural == value.UUID || natural == value.Date) {
 			return sentAsText, natural.String() // 7 and 07 would be one row
@@ -161,7 +197,7 @@ func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (f po
 		if inKey && t.Kind == value.Uint64 && natural == value.Int64 { // a numeric can't use an index on integers
 			return postgresFit{cast: "bigint", has: "v <= 9223372036854775807"}, ""
 		}
-		if c.category == "N" {
+		if c.category == numericCategory {
 			return postgresFit{}, ""
 		}
 		if natural == value.JSON {
@@ -182,18 +218,20 @@ func isConvertedInZone(kind value.Kind, c postgresType) bool {
 	if kind == value.Timestamp {
 		return c.base != "timestamp with time zone"
 	}
-	return strings.Contains(c.base, "with time zone") || strings.HasPrefix(c.base, "tstz") || c.category == "C"
+	return strings.Contains(c.base, "with time zone") || strings.HasPrefix(c.base, "tstz") || c.category == compositeCategory
 }
 
-// findAmbiguity finds the types that have several formats of a value, or ignore a part of it. It lists the
-// few types that do not.
+// findAmbiguity detects key types that normalize or round values. For text keys, it assumes that all but a few
+// known types do.
 func (s postgres) findAmbiguity(info *tableInfo, t value.Type, has *columnInfo) ambiguity {
-	typ, column := has.native.(postgresType), s.quote(has.name)
+	typ := has.native.(postgresType)
+	column := s.quote(has.name)
 	alter := "ALTER TABLE " + info.name + " ALTER COLUMN " + column + " TYPE "
 	isText := t.Kind == value.Text
+	keepsText := typ.category == enumCategory || typ.isPlainText() || typ.base == "bpchar"
+	isFloat := typ.base == "real" || typ.base == "double precision"
 	switch {
-	case isText && typ.category != "E" && !slices.Contains([]string{"text", "character varying", "bpchar"}, typ.base),
-		t.Kind.IsNumber() && (typ.base == "real" || typ.base == "double precision"):
+	case isText && !keepsText, t.Kind.IsNumber() && isFloat:
 		alter += s.columnType(t, true)
 		if typ.base == "inet" { // as a text, an address has /32 at its end
 			alter += " USING abbrev(" + column + ")"

@@ -34,7 +34,10 @@ func (s postgres) bindStatements(ctx context.Context, tx preparer, user *Stateme
 		return nil, err
 	}
 	b.texts, err = user.bindEach(func(i int, _ *usersql.Statement) (string, error) { return b.findCasts(ctx, tx, i) })
-	return b, err
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
 }
 
 // What a plan says about the default of a serial column, and about a write through postgres_fdw.
@@ -43,14 +46,15 @@ var (
 	plannedRemote   = regexp.MustCompile(`Remote SQL: (INSERT|UPDATE|DELETE) `)
 )
 
-// probe checks the rights for a statement that prepares. The server checks those on tables and functions when
-// it explains a statement, but those on sequences and procedures only when it runs one.
+// probe checks the privileges for statement i. EXPLAIN checks those on tables and functions. Those on sequences
+// and procedures are only enforced at run time, so they are queried separately.
 func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
 	one := b.user.parsed[i]
 	if one.At(one.Verb).Is("CALL") {
 		name := one.QualifiedName(one.Verb + 1).Name
 		denied := fmt.Errorf("the procedure %s %w by this user: GRANT EXECUTE ON PROCEDURE %[1]s", name, errUnusable)
-		return query(ctx, tx, failWith(denied), "SELECT 1 FROM pg_proc WHERE lower(proname) = lower($1::text) HAVING NOT bool_or(has_function_privilege(oid, 'EXECUTE'))", name)
+		const text = "SELECT 1 FROM pg_proc WHERE lower(proname) = lower($1::text) HAVING NOT bool_or(has_function_privilege(oid, 'EXECUTE'))"
+		return query(ctx, tx, failWith(denied), text, name)
 	}
 	plan, err := b.readPlan(ctx, tx, i)
 	if err != nil {
@@ -76,23 +80,30 @@ func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (stri
 		return "", err
 	}
 	lines, err := queryColumn[string](ctx, tx, "EXPLAIN (VERBOSE) "+b.tag.appendTo(b.texts[i]), make([]any, len(b.casts[i]))...)
-	if err != nil && b.classify(err, b.guessCode(err)) == BadRow {
-		_, err = tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
+	if err == nil {
+		return strings.Join(lines, "\n"), nil
 	}
-	return strings.Join(lines, "\n"), err
+	if b.classify(err, b.guessCode(err)) != BadRow {
+		return "", err
+	}
+	_, err = tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
+	return "", err
 }
 
 func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ Locking) (err error) {
-	r := &postgresRun{statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}, b.casts}
+	r := &postgresRun{
+		statementRun: statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument},
+		casts:        b.casts,
+	}
 	mayLoop := len(rows) >= blockRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
 	if loop := b.loop.Load(); loop != nil && mayLoop {
-		err := r.runLoops(ctx, *loop, rows)
-		if err != nil {
+		if err := r.runLoops(ctx, *loop, rows); err != nil {
 			b.loop.Store(nil)
+			return err
 		}
-		return err
+		return nil
 	}
-	if b.tag != "" { // that of the binding may be outdated
+	if b.tag != "" { // the schema may have changed since the statements were bound
 		r.tag, err = readSchemaTag(ctx, tx, r.parsed)
 		if err != nil {
 			return err
@@ -102,21 +113,28 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 		if !mayLoop {
 			return r.runRows(ctx, rows)
 		}
-		loop, err := r.writeLoop(ctx)
-		switch {
-		case err != nil:
-			return err
-		case loop == "":
-			return r.runRows(ctx, rows)
-		}
-		if err := r.runLoops(ctx, loop, rows); err != nil {
-			return err
-		}
-		if !slices.Contains(slices.Concat(b.casts...), "") {
-			b.loop.Store(&loop)
-		}
-		return r.checkSchema(ctx)
+		return b.runNewLoop(ctx, r, rows)
 	})
+}
+
+// runNewLoop builds a PL/pgSQL loop from the prepared statements, runs it, and caches it if possible. If the
+// statements can't run in a loop, it sends them row by row.
+func (b *postgresBinding) runNewLoop(ctx context.Context, r *postgresRun, rows [][]any) error {
+	loop, err := r.writeLoop(ctx)
+	if err != nil {
+		return err
+	}
+	if loop == "" {
+		return r.runRows(ctx, rows)
+	}
+	if err := r.runLoops(ctx, loop, rows); err != nil {
+		return err
+	}
+	hasInferredType := slices.Contains(slices.Concat(b.casts...), "")
+	if !hasInferredType {
+		b.loop.Store(&loop)
+	}
+	return r.checkSchema(ctx)
 }
 
 type postgresRun struct {
@@ -140,10 +158,13 @@ func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 	return r.db.ApplySettings(ctx, r.tx)
 }
 
-// staysInUTC reports whether another time zone would shift a parameter on its way into a column without a zone,
-// while no statement reads the clock.
+// staysInUTC reports whether the statements should run in UTC: another zone would shift a parameter that is stored
+// in a column without a time zone, and no statement reads the clock.
 func (r *postgresRun) staysInUTC() bool {
-	return slices.Contains(slices.Concat(r.casts...), "::timestamptz") && !slices.ContainsFunc(r.parsed, func(one *usersql.Statement) bool {
+	if !slices.Contains(slices.Concat(r.casts...), "::timestamptz") {
+		return false
+	}
+	return !slices.ContainsFunc(r.parsed, func(one *usersql.Statement) bool {
 		return one.Has("NOW", "CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
 			"CLOCK_TIMESTAMP", "STATEMENT_TIMESTAMP", "TRANSACTION_TIMESTAMP")
 	})

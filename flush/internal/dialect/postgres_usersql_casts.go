@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// findCasts returns the text of the i-th statement, with casts with which it prepares. It begins with the last choice,
-// if there is one, because the server logs each failed attempt.
+// findCasts searches for parameter casts with which statement i can be prepared, and returns its SQL. It starts
+// from the previous choice, because the server logs every failed attempt.
 func (b *postgresBinding) findCasts(ctx context.Context, tx preparer, i int) (string, error) {
 	one := b.user.parsed[i]
 	search := castSearch{tx: tx, tag: b.tag, statement: one, seen: make(map[string]bool)}
@@ -27,15 +27,18 @@ func (b *postgresBinding) findCasts(ctx context.Context, tx preparer, i int) (st
 		return "", err
 	}
 	b.casts[i] = search.casts
-	_, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts")
-	return writeCasts(one, "$", search.casts, 0), err
+	if _, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts"); err != nil {
+		return "", err
+	}
+	return writeCasts(one, "$", search.casts, 0), nil
 }
 
-// possibleCasts returns the casts that a parameter can have, the best first. PostgreSQL needs one type for each, and
-// no choice suits every statement: a date can be added to an integer but not to a bigint, for example.
+// possibleCasts returns the candidate casts for a parameter, best first. PostgreSQL needs one type per parameter,
+// and none suits every statement: an integer can be added to a date, for example, but a bigint can't.
 //
-// Without a cast, the server takes the type from the context, as for a literal in quotes. So a text fits an enum, and
-// a time stays in UTC for a column without a zone. Numbers always have one, or 1.5 * 2 would be read as integers.
+// Without a cast, the server infers the type as it does for a quoted literal. That lets text match an enum, and
+// keeps a time in UTC for a column without a time zone. Numbers are always cast, or 1.5 in "$1 * 2" would be
+// parsed as an integer.
 func possibleCasts(param Column) []string {
 	own := "::" + postgresSentTypes[param.Type.Kind]
 	switch param.Type.Kind {
@@ -65,7 +68,8 @@ func possibleCasts(param Column) []string {
 // A castChoice has a cast for each parameter of a statement.
 type castChoice []string
 
-// writeCasts returns the text for PostgreSQL, in which a parameter is prefix and its number. It pads the casts to a width.
+// writeCasts returns a statement's SQL with each parameter written as prefix, number and cast. Casts are padded to
+// width.
 func writeCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
 	n := 0
 	return s.Rewrite(func(int, usersql.Token) string {
@@ -74,7 +78,8 @@ func writeCasts(s *usersql.Statement, prefix string, casts castChoice, width int
 	})
 }
 
-// A castSearch changes one cast at a time, and goes on from each change that leads to a new error about types.
+// A castSearch is a depth-first search for casts. It changes one cast at a time, and only continues from a change
+// that produces a new type error.
 type castSearch struct {
 	tx        preparer
 	tag       tag
@@ -86,7 +91,8 @@ type castSearch struct {
 
 var namedParameter = regexp.MustCompile(`\B\$\d+`)
 
-// tryCasts returns nil with the casts that it has found, or the error for those that it was called with.
+// tryCasts leaves working casts in c.casts. If it finds none, it returns the error for the casts that it started
+// with.
 func (c *castSearch) tryCasts(ctx context.Context) error {
 	const castWidth = 20 // keeps the position of an error the same with any casts
 	refusal := tryPrepare(ctx, c.tx, c.tag.appendTo(writeCasts(c.statement, "$", c.casts, castWidth)))
@@ -97,7 +103,8 @@ func (c *castSearch) tryCasts(ctx context.Context) error {
 		return err
 	}
 	identity := refusal.Error() + errorField(refusal, "Position")
-	if c.seen[identity] || len(c.seen) > 64+2*len(c.casts) {
+	maxErrors := 64 + 2*len(c.casts) // bounds the search
+	if c.seen[identity] || len(c.seen) > maxErrors {
 		return refusal
 	}
 	c.seen[identity] = true
@@ -106,7 +113,8 @@ func (c *castSearch) tryCasts(ctx context.Context) error {
 		if named != "" && named != fmt.Sprint("$", i+1) {
 			continue
 		}
-		for _, cast := range c.possible[i][slices.Index(c.possible[i], current)+1:] {
+		next := slices.Index(c.possible[i], current) + 1
+		for _, cast := range c.possible[i][next:] {
 			c.casts[i] = cast
 			if err := c.tryCasts(ctx); !isAboutTypes(err) {
 				return err

@@ -19,15 +19,18 @@ func (r *postgresRun) writeLoop(ctx context.Context) (string, error) {
 	var body strings.Builder
 	for i, one := range r.parsed {
 		types, canLoop, err := r.readParameterTypes(ctx, i)
-		if err != nil || !canLoop || one.Has("LOOP") {
+		if err != nil {
 			return "", err
+		}
+		if !canLoop || one.Has("LOOP") {
+			return "", nil
 		}
 		body.WriteString("DECLARE ")
 		for n, param := range one.Params {
 			fmt.Fprintf(&body, "lockkeeper_%d %s := lockkeeper_row.v%d; ", n+1, types[n], param)
 		}
 		text := writeCasts(one, "lockkeeper_", r.casts[i], 0)
-		if one.At(one.Verb).Is("SELECT") || slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("RETURNING") }) {
+		if returnsRows(one) {
 			text = "FOR lockkeeper_result IN " + text + " LOOP END LOOP"
 		}
 		body.WriteString("BEGIN " + text + "; END;\n")
@@ -44,15 +47,28 @@ func (r *postgresRun) writeLoop(ctx context.Context) (string, error) {
 	if !r.staysInUTC() {
 		zone = postgresFacts.useLocalZone + ";\n"
 	}
-	return "DO " + quote + "\n#variable_conflict use_column\nDECLARE lockkeeper_row record; lockkeeper_result record;\n" +
-		"BEGIN " + zone + "FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" + body.String() + "END LOOP;\n" +
-		"PERFORM" + strings.TrimPrefix(postgresSettings, "SELECT") + "; END " + quote, nil
+	block := "\n#variable_conflict use_column\n" +
+		"DECLARE lockkeeper_row record; lockkeeper_result record;\n" +
+		"BEGIN " + zone +
+		"FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" +
+		body.String() +
+		"END LOOP;\n" +
+		"PERFORM" + strings.TrimPrefix(postgresSettings, "SELECT") + "; END "
+	return "DO " + quote + block + quote, nil
 }
 
-// readParameterTypes asks about the i-th prepared statement. It can't be in a loop if the user may not use PL/pgSQL,
-// or if it calls a procedure with output parameters.
+func returnsRows(one *usersql.Statement) bool {
+	if one.At(one.Verb).Is("SELECT") {
+		return true
+	}
+	return slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("RETURNING") })
+}
+
+// readParameterTypes returns the parameter types of prepared statement i. canLoop is false if the user can't use
+// PL/pgSQL, or if the statement calls a procedure with output parameters.
 func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []string, canLoop bool, err error) {
-	one, procedure := r.parsed[i], ""
+	one := r.parsed[i]
+	procedure := ""
 	if one.At(one.Verb).Is("CALL") {
 		procedure = one.QualifiedName(one.Verb + 1).Name
 	}
@@ -60,8 +76,12 @@ func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []st
 WHERE statement = $1::text AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
   AND NOT EXISTS (SELECT FROM pg_proc WHERE proname IN ($2::text::name, lower($2::text)::name) AND prorettype <> 'void'::regtype)
 ORDER BY p.n`, r.sent[i], procedure)
+	if err != nil {
+		return nil, false, err
+	}
 	types = lists.Map(names, func(name sql.NullString) string { return name.String })
-	return types, len(types) == max(1, len(one.Params)), err
+	expectedRows := max(1, len(one.Params)) // without parameters, the LEFT JOIN still returns a row
+	return types, len(types) == expectedRows, nil
 }
 
 func (r *postgresRun) runLoops(ctx context.Context, loop string, rows [][]any) error {
@@ -70,7 +90,8 @@ func (r *postgresRun) runLoops(ctx context.Context, loop string, rows [][]any) e
 
 // runLoop binds an array of each value to its setting, and runs the block.
 func (r *postgresRun) runLoop(ctx context.Context, loop string, rows [][]any) error {
-	settings, args := make([]string, len(r.params)), make([]any, len(r.params))
+	settings := make([]string, len(r.params))
+	args := make([]any, len(r.params))
 	var array []byte
 	for i := range r.params {
 		isUsed := slices.ContainsFunc(r.parsed, func(one *usersql.Statement) bool { return slices.Contains(one.Params, i) })
@@ -82,11 +103,12 @@ func (r *postgresRun) runLoop(ctx context.Context, loop string, rows [][]any) er
 				array = append(array, ",NULL"...)
 			}
 		}
-		settings[i], args[i] = fmt.Sprintf("set_config('lockkeeper.v%d', $%d::text, true) IS NULL", i, i+1), "{"+string(array[1:])+"}"
+		settings[i] = fmt.Sprintf("set_config('lockkeeper.v%d', $%d::text, true) IS NULL", i, i+1)
+		args[i] = "{" + string(array[1:]) + "}"
 	}
-	_, err := r.tx.ExecContext(ctx, "SELECT "+list(settings), args...)
-	if err == nil {
-		_, err = r.tx.ExecContext(ctx, loop)
+	if _, err := r.tx.ExecContext(ctx, "SELECT "+list(settings), args...); err != nil {
+		return err
 	}
+	_, err := r.tx.ExecContext(ctx, loop)
 	return err
 }

@@ -13,23 +13,31 @@ import (
 
 const schemaTagPrefix = "lockkeeper schema "
 
-// chooseTag returns the tag for a new binding. Since 1.21, PgBouncer can keep each text prepared after it is closed, in a
-// cache that it shares with the application. There, the tag has to stay the same. A prepared statement keeps the types of
-// its parameters when a column is altered, so the tag is a hash of what these types depend on.
+// chooseTag returns the tag for a new binding.
+//
+// PgBouncer 1.21 and later can keep closed statements prepared, in a cache shared with the application, which
+// random tags would flood. A constant tag won't do either, because a prepared statement keeps its parameter types
+// when a column is altered. Behind such a pooler, the tag is therefore a hash of the relevant schema.
 func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement) (tag, error) {
 	isKept, err := keepsClosedStatements(ctx, tx)
-	if err != nil || !isKept {
+	if err != nil {
 		return "", err
+	}
+	if !isKept {
+		return "", nil
 	}
 	return readSchemaTag(ctx, tx, statements)
 }
 
-// keepsClosedStatements reports whether a pooler keeps closed statements. Its trial stays in such a session, so it first
-// looks for the statements that a worker has left there.
+// keepsClosedStatements reports whether a pooler keeps closed statements prepared. The test statement would stay
+// in such a pooler's cache, so it first looks for statements that a worker has already left there.
 func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
 	isKept, err := isPrepared(ctx, tx, "/* "+schemaTagPrefix)
-	if err != nil || isKept {
-		return isKept, err
+	if err != nil {
+		return false, err
+	}
+	if isKept {
+		return true, nil
 	}
 	trial := tag(rand.Text())
 	if err := tryPrepare(ctx, tx, trial.appendTo("SELECT 1")); err != nil {
@@ -38,7 +46,7 @@ func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
 	return isPrepared(ctx, tx, string(trial))
 }
 
-// isPrepared reports whether the session has a statement with a part in its text.
+// isPrepared reports whether the session has a prepared statement that contains part.
 func isPrepared(ctx context.Context, tx Queryer, part string) (found bool, err error) {
 	err = query(ctx, tx, scanInto(&found), "SELECT EXISTS (SELECT FROM pg_prepared_statements WHERE strpos(statement, $1::text) > 0)", part)
 	return found, err
@@ -66,22 +74,29 @@ func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statem
 		}
 	}
 	objects, err := queryColumn[string](ctx, tx, namedObjects, string(names)+"}")
+	if err != nil {
+		return "", err
+	}
+	const tagBytes = 12
 	hash := sha256.New()
 	for _, object := range objects {
 		fmt.Fprintln(hash, object)
 	}
-	return tag(fmt.Sprintf("%s%x", schemaTagPrefix, hash.Sum(nil)[:12])), err
+	return tag(fmt.Sprintf("%s%x", schemaTagPrefix, hash.Sum(nil)[:tagBytes])), nil
 }
 
-// checkSchema returns an error unless the tag is still right. The statements may have waited for a migration. The error
-// is transient, since it has no code.
+// checkSchema fails if the schema changed while the statements ran, for example because they waited for a
+// migration. The error has no code, so it is classified as transient.
 func (r *postgresRun) checkSchema(ctx context.Context) error {
 	if r.tag == "" {
 		return nil
 	}
 	now, err := readSchemaTag(ctx, r.tx, r.parsed)
-	if err == nil && now != r.tag {
+	if err != nil {
+		return err
+	}
+	if now != r.tag {
 		return errors.New("a table, function or type was changed while the statements of sql ran")
 	}
-	return err
+	return nil
 }

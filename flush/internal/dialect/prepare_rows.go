@@ -13,10 +13,10 @@ import (
 // combinedRows have one row for each key, sorted by key.
 type combinedRows struct {
 	rows   [][]any
-	places []int // for each row that has arrived, the one that it is a part of
+	places []int // for each input row, the index of its combined row
 }
 
-// sortKeys returns the indexes of the keys in their order, and those of equal ones in the order of their arrival.
+// sortKeys returns the indexes of keys in sorted order. Equal keys stay in arrival order.
 func (p *plan) sortKeys(keys [][]any) []int {
 	order := make([]int, len(keys))
 	for i := range order {
@@ -35,30 +35,46 @@ func (p *plan) compareKeys(a, b []any) int {
 	return 0
 }
 
-// combineRows combines the rows that have the same key in keys. It copies a row before it changes it.
+// combineRows merges the rows whose entries in keys are equal. It does not modify its input.
 func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
 	order := p.sortKeys(keys)
-	out := combinedRows{make([][]any, 0, len(rows)), make([]int, len(rows))}
-	isCopy := false
-	for n, i := range order {
-		switch last := len(out.rows) - 1; {
-		case n == 0 || p.compareKeys(keys[order[n-1]], keys[i]) != 0:
-			out.rows, isCopy = append(out.rows, rows[i]), false
-		case p.table.Write != Insert:
-			if !isCopy {
-				out.rows[last], isCopy = slices.Clone(out.rows[last]), true
-			}
-			for c := len(p.table.Key); c < len(rows[i]); c++ {
-				merged, err := p.columns[c].mergeValues(out.rows[last][c], rows[i][c])
-				if err != nil {
-					return out, err
-				}
-				out.rows[last][c] = merged
-			}
+	out := combinedRows{rows: make([][]any, 0, len(rows)), places: make([]int, len(rows))}
+	for len(order) > 0 {
+		n := 1
+		for n < len(order) && p.compareKeys(keys[order[n-1]], keys[order[n]]) == 0 {
+			n++
 		}
-		out.places[i] = len(out.rows) - 1
+		sameKey := order[:n]
+		order = order[n:]
+
+		row, err := p.mergeRows(rows, sameKey)
+		if err != nil {
+			return combinedRows{}, err
+		}
+		for _, i := range sameKey {
+			out.places[i] = len(out.rows)
+		}
+		out.rows = append(out.rows, row)
 	}
 	return out, nil
+}
+
+// mergeRows merges the rows at the given indexes into one. With Insert, the first row wins.
+func (p *plan) mergeRows(rows [][]any, indexes []int) (merged []any, err error) {
+	first := rows[indexes[0]]
+	if len(indexes) == 1 || p.table.Write == Insert {
+		return first, nil
+	}
+	merged = slices.Clone(first)
+	for _, n := range indexes[1:] {
+		for i := len(p.table.Key); i < len(rows[n]); i++ {
+			merged[i], err = p.columns[i].mergeValues(merged[i], rows[n][i])
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return merged, nil
 }
 
 // mergeStored returns rows with the results of their merges. A column that keeps its value becomes absent, so
@@ -68,22 +84,24 @@ func (p *plan) mergeStored(rows, stored [][]any) (merged [][]any, err error) {
 	for n, row := range rows {
 		merged[n] = slices.Clone(row)
 		for i := range p.columns {
-			if c := &p.columns[i]; c.Merge != "" && !isAbsent(row[i]) {
-				merged[n][i], err = c.mergeValues(stored[n][i], row[i])
-				if err != nil {
-					return nil, err
-				}
-				if value.Equal(merged[n][i], stored[n][i]) {
-					merged[n][i] = value.Absent{}
-				}
+			c := &p.columns[i]
+			if c.Merge == "" || isAbsent(row[i]) {
+				continue
+			}
+			merged[n][i], err = c.mergeValues(stored[n][i], row[i])
+			if err != nil {
+				return nil, err
+			}
+			if value.Equal(merged[n][i], stored[n][i]) {
+				merged[n][i] = value.Absent{}
 			}
 		}
 	}
 	return merged, nil
 }
 
-// omitFilled returns rows in which a column that keeps its stored value is absent if the locked row has one. A coalesce in
-// the statement would pass the stored value through a type that it has in common with the sent one, if there is any.
+// omitFilled implements merge: first, by making a value absent if the locked row already has one. Using coalesce
+// in SQL instead would convert the stored value to a common type, which may not even exist.
 func (p *plan) omitFilled(rows, stored [][]any) [][]any {
 	if !p.table.keepsStored() {
 		return rows
@@ -117,7 +135,8 @@ func (p *plan) hasAbsent(rows [][]any) bool {
 	return slices.ContainsFunc(rows, func(row []any) bool { return slices.ContainsFunc(row[len(p.table.Key):], isAbsent) })
 }
 
-// fillAbsent returns new rows in which only columns with a default are absent. The others get NULL, or 0 if they accumulate.
+// fillAbsent prepares rows for an INSERT. An absent value stays absent if its column has a default. Otherwise it
+// becomes 0 for a sum, and NULL for anything else.
 func (p *plan) fillAbsent(rows [][]any) [][]any {
 	if !p.hasAbsent(rows) {
 		return rows
@@ -126,11 +145,15 @@ func (p *plan) fillAbsent(rows [][]any) [][]any {
 	for n, row := range rows {
 		filled[n] = slices.Clone(row)
 		for i, v := range row {
-			switch {
-			case !isAbsent(v) || (p.fits[i].column != nil && p.fits[i].column.hasDefault): // it stays as it is
-			case p.columns[i].Merge.Accumulates():
+			if !isAbsent(v) {
+				continue
+			}
+			if column := p.fits[i].column; column != nil && column.hasDefault {
+				continue
+			}
+			if p.columns[i].Merge.Accumulates() {
 				filled[n][i] = p.columns[i].zero()
-			default:
+			} else {
 				filled[n][i] = nil
 			}
 		}
@@ -147,7 +170,7 @@ type rowGroup struct {
 // groupByColumns groups rows by the columns that they have. Rows without a key keep their order.
 func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 	if !p.hasAbsent(rows) {
-		return []rowGroup{{p, rows}}
+		return []rowGroup{{plan: p, rows: rows}}
 	}
 	places := make(map[string]int)
 	mask := make([]byte, len(p.columns))
@@ -156,11 +179,16 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 		values := make([]any, 0, len(row))
 		for i, v := range row {
 			if !isAbsent(v) {
-				mask[i], values = 1, append(values, v)
+				mask[i] = 1
+				values = append(values, v)
 			}
 		}
-		place, has := places[string(mask)]
-		if !has || (len(p.table.Key) == 0 && (place < len(groups)-1 || len(values) == 0)) { // DEFAULT VALUES makes one row
+		place, canJoin := places[string(mask)]
+		if canJoin && len(p.table.Key) == 0 {
+			// Only the last group keeps the order, and DEFAULT VALUES inserts a single row.
+			canJoin = place == len(groups)-1 && len(values) > 0
+		}
+		if !canJoin {
 			place = len(groups)
 			places[string(mask)] = place
 			groups = append(groups, rowGroup{plan: p.withoutAbsent(row)})
@@ -182,7 +210,7 @@ func (p *plan) withoutKeysOf(rows, others [][]any) [][]any {
 	return slices.DeleteFunc(slices.Clone(rows), func(row []any) bool { return keys[p.encodeKey(row)] })
 }
 
-// encodeKey returns a text that only rows with the same key have.
+// encodeKey returns a string that uniquely identifies a row's key.
 func (p *plan) encodeKey(row []any) string {
 	b := make([]byte, 0, 64)
 	for _, v := range row[:len(p.table.Key)] {
@@ -190,12 +218,17 @@ func (p *plan) encodeKey(row []any) string {
 		if u, is := v.(Unreadable); is {
 			text = fmt.Sprint(u.raw)
 		}
-		b = append(append(strconv.AppendInt(b, int64(len(text)), 10), ':'), text...)
+		b = strconv.AppendInt(b, int64(len(text)), 10)
+		b = append(b, ':')
+		b = append(b, text...)
 	}
 	return string(b)
 }
 
-// showKey returns the key of a row for people.
+// mapKey returns a string under which a list of values can be stored in a map.
+func mapKey(values []any) string { return fmt.Sprintf("%#v", values) }
+
+// showKey formats a row's key for a message.
 func (p *plan) showKey(row []any) string {
 	return "(" + list(lists.Map(row[:len(p.table.Key)], value.Show)) + ")"
 }

@@ -20,10 +20,12 @@ func (db *DB) ProbeClaim(ctx context.Context, q Queryer) error {
 	return err
 }
 
-// Probe returns why rows can't be written to the table, and a hint: the table or a column is
-// missing; a column that is not mapped has to be set; a column accepts no value, or none of the mapping's
-// type, or can't merge; or the table has no transactions. A mirror also needs a unique index on exactly the
-// columns of Key. A key column that ignores case, spaces or the format is writable, so Losses reports it instead.
+// Probe checks that the table can be written, and returns each problem with a hint. It detects missing tables and
+// columns, required columns that aren't mapped, column types that can't store or merge the mapping's values, and
+// tables without transactions.
+//
+// A mirror also needs a unique index on exactly the key columns. A key column that ignores case, spaces or the
+// format is writable, so Losses reports it instead.
 func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
 	p, err := db.renewPlan(ctx, q, t)
 	if err != nil {
@@ -34,13 +36,13 @@ func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
 
 func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 	t := p.table
-	if len(p.found) == 0 {
+	if !p.exists() {
 		if other := p.server.findSimilarTable(ctx, q, t.Name); other != "" {
 			return fmt.Errorf("%w %q, but %q: names differ in capital letters; write it like that in the mapping", ErrNoTable, t.Name, other)
 		}
 		return fmt.Errorf("%w %q that this user may see; it can be made with\n%s", ErrNoTable, t.Name, db.CreateTable(t))
 	}
-	if p.found[0].isView {
+	if p.isView() {
 		return fmt.Errorf("%q is a view, or a table of another server: name the table behind it in the mapping", t.Name)
 	}
 	if err := p.readIndexes(ctx, q); err != nil {
@@ -55,8 +57,8 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 	return probeRead(ctx, q, p)
 }
 
-// ProbeKeys returns why the table can't tell all keys apart: different keys would have one row, whose key
-// may be read in another format than on Redis.
+// ProbeKeys returns an error if different Redis keys could share a row, whose key might then be read back in a
+// different format.
 func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 	p, err := db.renewPlan(ctx, q, t)
 	if err != nil {
@@ -68,8 +70,8 @@ func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 	return errors.Join(slices.Concat(checkFits(p, len(t.Key)), p.ambiguousIndexes)...)
 }
 
-// ProbeWrite returns the database's error if it would refuse every row of this user: a right is
-// missing, or the table has rules. It asks for the plans of the statements, and writes nothing.
+// ProbeWrite returns an error if the database would reject every row, because of a missing privilege or a rule on
+// the table. It only runs EXPLAIN.
 func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
 	if _, err := db.renewPlan(ctx, q, t); err != nil {
 		return err
@@ -114,9 +116,11 @@ func probeRead(ctx context.Context, q Queryer, p *plan) error {
 // checkMissing returns an error for each column that the table lacks.
 func checkMissing(p *plan) (errs []error) {
 	for i, c := range p.columns {
+		if p.fits[i].column != nil {
+			continue
+		}
 		alike := slices.IndexFunc(p.found, func(has columnInfo) bool { return strings.EqualFold(has.name, c.Name) })
 		switch {
-		case p.fits[i].column != nil:
 		case alike >= 0:
 			errs = append(errs, fmt.Errorf("the table %q has no column %q, but %q: names differ in capital letters; write it like that in the mapping",
 				p.table.Name, c.Name, p.found[alike].name))
@@ -130,7 +134,7 @@ func checkMissing(p *plan) (errs []error) {
 	return errs
 }
 
-// An ambiguousKey is about a key column that can take different keys as equal. All versions write to it.
+// An ambiguousKey reports a key column that can treat different keys as equal, but that every release writes to.
 type ambiguousKey struct{ error }
 
 func isAmbiguousKey(err error) bool { return errors.As(err, &ambiguousKey{}) }
@@ -144,6 +148,7 @@ func checkFits(p *plan, width int) (errs []error) {
 			continue
 		}
 		inKey := i < len(p.table.Key)
+		defaultsToTime := c.HasDefault && c.Type.Kind == value.Timestamp
 		switch {
 		case has.isComputed:
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is computed by the database, and can't be written: take it out of the mapping",
@@ -151,7 +156,7 @@ func checkFits(p *plan, width int) (errs []error) {
 		case has.isIdentity && !inKey && p.table.Write != Insert:
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is GENERATED ALWAYS AS IDENTITY, and can't be changed in a row: take it out of the mapping",
 				has.name, p.table.Name))
-		case p.fits[i].betterType != "" && c.HasDefault && c.Type.Kind == value.Timestamp && !parseType(p.server.facts().types, has.typ).hasDay():
+		case p.fits[i].betterType != "" && defaultsToTime && !parseType(p.server.facts().types, has.typ).hasDay():
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which can't store a timestamp: to copy a value from Redis, map it as %s; to store the current time, compute it in a mapping with sql",
 				has.name, p.table.Name, has.typ, p.fits[i].betterType))
 		case p.fits[i].betterType != "":
@@ -178,9 +183,15 @@ func explainAmbiguity(p *plan, has *columnInfo, a ambiguity) error {
 
 // checkVersion checks that a version fits into its column: even the first one needs more than 32 bits.
 func checkVersion(p *plan) error {
-	c, wide := p.findColumn(VersionColumn), p.server.facts().versionTypes
-	if c == nil || wide == nil || slices.ContainsFunc(wide, func(typ string) bool { return strings.HasPrefix(strings.ToLower(c.typ), typ) }) {
+	c := p.findColumn(VersionColumn)
+	wideTypes := p.server.facts().versionTypes
+	if c == nil || wideTypes == nil {
 		return nil
+	}
+	for _, prefix := range wideTypes {
+		if strings.HasPrefix(strings.ToLower(c.typ), prefix) {
+			return nil
+		}
 	}
 	return fmt.Errorf("the column %q of the table %q is of the type %s, and has to be BIGINT", c.name, p.table.Name, c.typ)
 }
@@ -215,17 +226,18 @@ func hintColumn(p *plan, c *columnInfo) string {
 
 // checkIndexes checks that a table whose rows are deleted has a unique index with exactly the key's columns.
 func checkIndexes(p *plan) error {
-	t, key := p.table, columnNames(p.table.Key)
+	t := p.table
+	key := columnNames(p.table.Key)
 	if t.KeepsRows || len(p.keyIndex()) == len(key) {
 		return nil
 	}
 	if p.keyIndex() == nil && !t.IsMirror() { // the worker looks up each row, and SideEffects warns
 		return nil
 	}
-	has := "no primary key"
+	primary := "no primary key"
 	if len(p.primary) > 0 {
-		has = "the primary key (" + strings.Join(p.primary, ", ") + ")"
+		primary = "the primary key (" + strings.Join(p.primary, ", ") + ")"
 	}
 	return fmt.Errorf("the table %q has %s, and the mapping has the key (%s): the primary key or a unique index must have exactly these columns; change the key of the mapping, set write: update, or %s",
-		t.Name, has, strings.Join(key, ", "), ownTable)
+		t.Name, primary, strings.Join(key, ", "), ownTable)
 }

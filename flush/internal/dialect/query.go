@@ -17,13 +17,13 @@ type preparer interface {
 	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
 }
 
-// Either of these ends a query, and overrides a session's limit on the rows of a result.
+// These suffixes override a session's row limit, such as MySQL's sql_select_limit.
 const (
 	allRows   = " LIMIT 1000000"
 	unlimited = " LIMIT 9223372036854775807"
 )
 
-// query calls take for each row.
+// query runs a query, and calls scan for each row.
 func query(ctx context.Context, q Queryer, take func(*sql.Rows) error, text string, args ...any) error {
 	rows, err := q.QueryContext(ctx, text, args...)
 	if err != nil {
@@ -40,12 +40,12 @@ func query(ctx context.Context, q Queryer, take func(*sql.Rows) error, text stri
 
 func ignoreRow(*sql.Rows) error { return nil }
 
-// scanInto returns a take for a query that has at most one row.
+// scanInto returns a scan function for a query with at most one row.
 func scanInto(fields ...any) func(*sql.Rows) error {
 	return func(rows *sql.Rows) error { return rows.Scan(fields...) }
 }
 
-// failWith returns a take for a query that has a row only if something is wrong.
+// failWith returns a scan function that fails with err if the query has any row.
 func failWith(err error) func(*sql.Rows) error {
 	return func(*sql.Rows) error { return err }
 }
@@ -54,23 +54,28 @@ func failWith(err error) func(*sql.Rows) error {
 func queryColumn[T any](ctx context.Context, q Queryer, text string, args ...any) (values []T, err error) {
 	err = query(ctx, q, func(rows *sql.Rows) error {
 		var v T
-		err := rows.Scan(&v)
+		if err := rows.Scan(&v); err != nil {
+			return err
+		}
 		values = append(values, v)
-		return err
+		return nil
 	}, text, args...)
 	return values, err
 }
 
-// queryMap returns the values of a query that has two columns, by those of the first.
+// queryMap returns the result of a two-column query, keyed by the first column.
 func queryMap[K comparable, V any](ctx context.Context, q Queryer, text string, args ...any) (map[K]V, error) {
 	values := make(map[K]V)
-	return values, query(ctx, q, func(rows *sql.Rows) error {
+	err := query(ctx, q, func(rows *sql.Rows) error {
 		var k K
 		var v V
-		err := rows.Scan(&k, &v)
+		if err := rows.Scan(&k, &v); err != nil {
+			return err
+		}
 		values[k] = v
-		return err
+		return nil
 	}, text, args...)
+	return values, err
 }
 
 func tryPrepare(ctx context.Context, q preparer, text string) error {

@@ -12,14 +12,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Read returns the rows whose first key columns are one of parents, ordered by
-// value.Compare of their keys. Each has its key values, then its column values, as
-// value.Type.FromDB returns them, or an Unreadable. The parents are distinct, and have the
-// same length. If the rows of several parents have more than most bytes, the error matches
-// ErrTooLarge, and the connection is given up.
+// Read returns the rows of the given parents, which must be distinct and of equal length. The rows are sorted by
+// key with value.Compare. Each holds its key and column values, as returned by value.Type.FromDB or as an
+// Unreadable.
+//
+// If there are several parents and their rows exceed maxBytes, Read returns ErrTooLarge and abandons the
+// connection.
 func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, most int) ([][]any, error) {
-	if err := t.checkParents(parents); err != nil || len(parents) == 0 {
+	if err := t.checkParents(parents); err != nil {
 		return nil, err
+	}
+	if len(parents) == 0 {
+		return nil, nil
 	}
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
@@ -37,7 +41,8 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, mo
 	return out, nil
 }
 
-// readAround reads around the parents with a character that the database lacks. They have no rows.
+// readAround bisects a failed read to skip the parents that the database's character set can't represent. Those
+// have no rows.
 func (db *DB) readAround(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, refusal error) ([][]any, error) {
 	if len(parents) > 1 {
 		return ReadHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
@@ -52,10 +57,8 @@ func (db *DB) readAround(ctx context.Context, q Queryer, t *Table, parents [][]a
 	return nil, refusal // the character is in a stored value
 }
 
-// Keys returns up to limit parents: the distinct first t.Parent key values of the rows, after
-// the parent after, or from the start if it is nil. They are in the database's own order, which
-// may differ from value.Compare. To walk through the table, pass the last one as the next
-// after.
+// Keys returns a page of up to limit distinct parents. Pass nil as after for the first page, and then the last
+// parent of the previous page. The order is the database's, which may differ from value.Compare.
 func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit int) ([][]any, error) {
 	switch {
 	case len(after) != 0 && len(after) != t.Parent:
@@ -67,34 +70,44 @@ func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit 
 	err := db.withPlan(ctx, q, t, "read the keys of", func(q Queryer, p *plan) error {
 		return p.server.listParents(ctx, q, p, after, limit, func(rows *sql.Rows) error {
 			row, err := p.scanRow(rows, t.Parent)
+			if err != nil {
+				return err
+			}
 			out = append(out, row)
-			return err
+			return nil
 		})
 	})
 	return out, err
 }
 
-// LookUp returns for each of rows the table's row that Apply would change, or nil. A table that is only inserted
-// into gives only the key. LookUp takes no locks, and returns ErrTooLarge as Read does.
+// LookUp returns, for each row, the stored row that Apply would change, or nil. For an insert-only table, it reads
+// only the key. It takes no locks, and returns ErrTooLarge like Read.
 func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, maxBytes int) (stored [][]any, err error) {
 	err = db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
 		stored, err = lookUpRows(ctx, q, p, rows, noLock, maxBytes)
 		return err
 	})
-	if err == nil || db.Classify(err, db.server.guessCode) != BadRow {
+	if err == nil {
+		return stored, nil
+	}
+	if db.Classify(err, db.server.guessCode) != BadRow {
 		return stored, err
 	}
-	if len(rows) == 1 { // no row has a key that its column refuses
+	if len(rows) == 1 { // the key is invalid for its column, so it has no row
 		return [][]any{nil}, nil
 	}
 	return ReadHalves(rows, func(half [][]any) ([][]any, error) { return db.LookUp(ctx, q, t, half, maxBytes) })
 }
 
-// HasOnlyDefaults reports whether a table has rows, and a column has nothing in them but NULL and one default: that of the
-// table, or that of the mapping. It returns false if it can't tell.
+// HasOnlyDefaults reports whether a table has rows, and a sample of a column contains only NULL and one default
+// value, either the table's or the mapping's. It returns false if it can't tell.
 func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column string, ofMapping any) bool {
 	p, err := db.renewPlan(ctx, q, t)
-	if err != nil || p.findColumn(column) == nil {
+	if err != nil {
+		return false
+	}
+	has := p.findColumn(column)
+	if has == nil {
 		return false
 	}
 	name := p.server.quote(column)
@@ -106,11 +119,11 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 		some, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.name+" LIMIT 1")
 		return len(some) > 0
 	}
-	isDefault := p.findColumn(column).hasDefault || (ofMapping != nil && !isAbsent(ofMapping) && values[0] == value.Spell(ofMapping))
+	isDefault := has.hasDefault || (hasValue(ofMapping) && values[0] == value.Spell(ofMapping))
 	return isDefault && len(slices.Compact(values)) == 1
 }
 
-// readRows is Read for the columns of a plan, in any order, and without the rows of the version except.
+// readRows is Read for the columns of a plan, unsorted. A nonzero except excludes the rows with that version.
 func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, maxBytes int) (out [][]any, err error) {
 	if len(parents) == 0 {
 		return nil, nil
@@ -119,13 +132,16 @@ func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except i
 	defer stop()
 	err = p.server.readRows(ctx, q, p, parents, except, func(rows *sql.Rows) error {
 		row, err := p.scanRow(rows, len(p.columns))
+		if err != nil {
+			return err
+		}
 		out = append(out, row)
 		maxBytes -= sizeOf(row)
 		if maxBytes < 0 && len(parents) > 1 {
 			stop() // otherwise the driver would read the rest, only to discard it
 			return ErrTooLarge
 		}
-		return err
+		return nil
 	})
 	return out, err
 }
@@ -133,7 +149,7 @@ func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except i
 // lookUpRows is LookUp for a plan. It can lock the rows.
 func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, maxBytes int) ([][]any, error) {
 	stored := make([][]any, len(rows))
-	return stored, matchRows(ctx, q, p.lookupPlan(), rows, lock, func(n int, row []any) error {
+	err := matchRows(ctx, q, p.lookupPlan(), rows, lock, func(n int, row []any) error {
 		if stored[n] != nil && lock == updateLock {
 			return refuseSeveralRows(p, row)
 		}
@@ -144,50 +160,62 @@ func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowL
 		}
 		return nil
 	})
+	return stored, err
 }
 
-// matchRows calls visit with each row of the table that has the key of the n-th of rows, in the columns of p. The database
-// compares the keys. visit must not keep the slice stored.
+// matchRows looks up the keys of rows, and calls visit for each match with its index in rows and the stored values
+// of p's columns. The database compares the keys. visit must not retain stored.
 func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, visit func(n int, stored []any) error) error {
-	key := len(p.table.Key)
-	keys := lists.Map(rows, func(row []any) []any { return row[:key] })
-	var start int
-	var place int64
-	stored, into := make([]any, len(p.columns)), []any{&place}
-	for i := key; i < len(stored); i++ {
-		into = append(into, &stored[i])
+	keyWidth := len(p.table.Key)
+	keys := lists.Map(rows, func(row []any) []any { return row[:keyWidth] })
+	var match int64 // the index of the key in its group, or the key itself; see server.returnsKey
+	stored := make([]any, len(p.columns))
+	dest := []any{&match}
+	for i := keyWidth; i < len(stored); i++ {
+		dest = append(dest, &stored[i])
 	}
+
+	offset := 0
 	maxKeys, maxBytes := p.server.maxMatched(p, lock)
-	return forEachGroup(keys, maxKeys, maxBytes, func(keys [][]any) error {
-		defer func() { start += len(keys) }()
-		var places map[int64]int64
+	return forEachGroup(keys, maxKeys, maxBytes, func(group [][]any) error {
+		groupStart := offset
+		offset += len(group)
+		var indexOfKey map[int64]int
 		if p.server.returnsKey(p) {
-			places = make(map[int64]int64, len(keys))
-			for n, key := range slices.Backward(keys) {
-				if id, isInteger := key[0].(int64); isInteger {
-					places[id] = int64(n)
-				}
-			}
+			indexOfKey = indexIntegerKeys(group)
 		}
-		return p.server.lookUpRows(ctx, q, p, keys, lock, func(found *sql.Rows) error {
-			if err := found.Scan(into...); err != nil {
+		return p.server.lookUpRows(ctx, q, p, group, lock, func(result *sql.Rows) error {
+			if err := result.Scan(dest...); err != nil {
 				return err
 			}
-			if places != nil {
-				place = places[place]
+			n := int(match)
+			if indexOfKey != nil {
+				n = indexOfKey[match]
 			}
-			copy(stored, keys[place])
-			for i := key; i < len(stored); i++ {
+			copy(stored, group[n])
+			for i := keyWidth; i < len(stored); i++ {
 				stored[i] = p.decodeValue(i, stored[i])
 			}
-			return visit(start+int(place), stored)
+			return visit(groupStart+n, stored)
 		})
 	})
 }
 
+// indexIntegerKeys maps each integer key to the index of its first occurrence.
+func indexIntegerKeys(keys [][]any) map[int64]int {
+	indexes := make(map[int64]int, len(keys))
+	for n, key := range slices.Backward(keys) {
+		if id, ok := key[0].(int64); ok {
+			indexes[id] = n
+		}
+	}
+	return indexes
+}
+
 // scanRow returns the values of a row that has the first width columns.
 func (p *plan) scanRow(rows *sql.Rows, width int) ([]any, error) {
-	row, into := make([]any, width), make([]any, width)
+	row := make([]any, width)
+	into := make([]any, width)
 	for i := range row {
 		into[i] = &row[i]
 	}
@@ -202,26 +230,40 @@ func (p *plan) scanRow(rows *sql.Rows, width int) ([]any, error) {
 
 // decodeValue converts what the driver has returned for the i-th column to the mapping's type, or to an Unreadable.
 func (p *plan) decodeValue(i int, v any) any {
-	t, inKey, raw := p.columns[i].Type, i < len(p.table.Key), v
+	t := p.columns[i].Type
+	f := &p.fits[i]
+	raw := v
 	if b, ok := v.([]byte); ok && t.Kind != value.Bytes {
 		raw = string(b)
 	}
-	got, err := t.FromDB(v)
-	text, isText := raw.(string)
-	if t.Kind == value.Timestamp || t.Kind == value.Bool || (t.Kind == value.UUID && len(text) == 16) { // the key has another format than in Redis
-		isText = false
+	decoded, err := t.FromDB(v)
+	if err != nil {
+		return Unreadable{Text: value.Show(raw), raw: raw}
 	}
-	if wall, isTime := got.(time.Time); err == nil && inKey && isTime && isSkipped(wall, p.fits[i].storedIn) {
-		return Unreadable{Text: value.Show(raw), raw: p.server.encodeArgument(localTime{wall})} // its moment is that of another row
+	if i < len(p.table.Key) {
+		if wall, ok := decoded.(time.Time); ok && inDSTGap(wall, f.storedIn) { // it would convert to another row's key
+			return Unreadable{Text: value.Show(raw), raw: p.server.encodeArgument(localTime{wall})}
+		}
+		if !f.isCanonicalKey(t.Kind, raw, decoded) {
+			return Unreadable{Text: value.Show(raw), raw: raw}
+		}
 	}
-	usual := got
-	if p.fits[i].isHex {
-		usual = p.fits[i].encodeValue(got)
+	return value.FromWallClock(decoded, f.storedIn)
+}
+
+// isCanonicalKey reports whether a stored key has the format that the flush writes. A key stored as text in any
+// other format, such as 07 for 7, would not be found again by its decoded value.
+func (f *fit) isCanonicalKey(kind value.Kind, raw, decoded any) bool {
+	text, ok := raw.(string)
+	if !ok {
+		return true
 	}
-	// If the database compares a key as a text, another format is another row, which would not
-	// be found again with the usual format.
-	if err == nil && !(inKey && isText && text != value.Spell(usual)) {
-		return value.FromWallClock(got, p.fits[i].storedIn)
+	binaryUUID := kind == value.UUID && len(text) == uuidBytes
+	if kind == value.Timestamp || kind == value.Bool || binaryUUID {
+		return true // these are never stored in their Redis format
 	}
-	return Unreadable{Text: value.Show(raw), raw: raw}
+	if f.isHex {
+		decoded = f.encodeValue(decoded)
+	}
+	return text == value.Spell(decoded)
 }

@@ -10,115 +10,119 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A server has the differences between the kinds of databases. Each embeds defaults.
+// A server implements what differs between databases. Every implementation embeds defaults.
 type server interface {
 	facts() *facts
 
-	// These write names and arguments as the database needs them.
+	// Identifiers and arguments.
 	quote(name string) string
 	isSameColumn(a, b string) bool
 	rewritePlaceholders(text string) string // from question marks
 	encodeArgument(v any) any
 	encodeBytes(s string) any // for a column of facts.bytesType
 
-	// These ask the database about a table. Those that return only an error fill in info.
+	// Catalog queries. Methods that return only an error fill in info.
 	readSession(ctx context.Context, q Queryer, info *tableInfo) error // it may replace info.server
 	readColumns(ctx context.Context, q Queryer, info *tableInfo) error
-	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error // it also finds what else is wrong
+	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error // it also sets info.problems
 	readZone(ctx context.Context, q Queryer) (localZone, error)
 	readLocation(ctx context.Context, q Queryer, former string) (Location, error) // see DB.ReadLocation
 
-	traitsQuery(info *tableInfo) (text string, args []any) // for rows of a trait and its text
-	// referencesQuery has a row for each column of each foreign key, in their order: the name of the key, the column, and
-	// the schema, table and column of the parent.
+	traitsQuery(info *tableInfo) (text string, args []any) // selects (trait, detail) pairs
+	// referencesQuery selects the columns of all foreign keys in order, as (constraint, column, parent schema,
+	// parent table, parent column).
 	referencesQuery(info *tableInfo) (text string, args []any)
-	// warningQueries are for the tables that lose rows with this one, and for the first column of each index.
+	// warningQueries select the tables that deletes cascade to, and the first column of each index.
 	warningQueries(info *tableInfo) (cascades, indexed string, args []any)
 
-	// findSimilarTable returns the name of another table that differs in capital letters only, or "".
+	// findSimilarTable returns a table whose name differs only in case, or "".
 	findSimilarTable(ctx context.Context, q Queryer, name string) string
 	// checkTransactional refuses a table that may keep a write after a rollback, or lose it after a commit.
 	checkTransactional(ctx context.Context, q Queryer, name usersql.TableName) error
-	// checkRights has the database plan a statement that writes or reads rows, without running it.
+	// checkRights checks the privileges for a statement by planning it without running it.
 	checkRights(ctx context.Context, q Queryer, text string) error
 
-	// These relate the types of a mapping to those of the database.
+	// Column types.
 	checkTable(t *Table) error // against the limits of the database
 	columnType(t value.Type, inKey bool) string
 	columnConstraint(c Column) string
 	fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool) fit
 	findAmbiguity(info *tableInfo, t value.Type, has *columnInfo) ambiguity
 
-	// These change rows, and return the database's count of them. An upsert may count an updated row twice. Rows
-	// with the version except are left out, unless it is 0.
+	// Writes. Each returns the number of affected rows, in which an upsert may count an updated row twice.
+	// A nonzero except excludes the rows with that version.
 	insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error)
 	updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error)
 	deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error)
 	// findUndeletable returns a row that deleteRows has left because of a row policy, or nil.
 	findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64) ([]any, error)
-	// adjustStrategy corrects p.strategy where the database needs more care than others, or less.
+	// adjustStrategy applies database-specific rules to p.strategy.
 	adjustStrategy(p *plan)
 
 	insertText(p *plan, rows int, existing onConflict) string
 	updateText(p *plan, rows int) string
 	deleteText(p *plan, width, parents int, except bool) string
-	mergeText(p *plan, i int, sent string) string // the new value of the i-th column, for the expression of a sent one
+	mergeText(p *plan, i int, sent string) string // SQL that merges the expression sent into column i
 
-	// These read rows, and have the database compare values.
+	// Reads and comparisons.
 	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error
 	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error
-	// lookUpRows finds the rows of up to maxMatched keys. Each has the index of its key, and the columns after the key.
+	// lookUpRows looks up at most maxMatched keys. A result row has the index of its key, then the non-key columns.
 	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error
 	maxMatched(p *plan, lock rowLock) (keys, bytes int)
-	// returnsKey reports whether lookUpRows returns the key itself, which is one integer, in the place of its index.
+	// returnsKey reports whether lookUpRows returns the integer key itself instead of its index.
 	returnsKey(p *plan) bool
-	// listKeys returns a query for the i-th values k of rows and their indexes n, and the expressions that are
-	// equal if the column takes two values as equal.
-	listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error)
-	// compareValues reports for each of want whether the row with its key has its i-th value. It uses fit.same.
+	// listKeys builds a keyList from column i of rows.
+	listKeys(p *plan, i int, rows [][]any) (keyList, error)
+	// compareValues reports, for each wanted row, whether column i of the stored row has the wanted value.
 	compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error)
 
 	readText(p *plan, width, parents int, except bool) string
 	lookUpText(p *plan, keys int, lock rowLock) string
 
-	// These have the statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
-	// The moves of a statement have one job, and ascending slots.
+	// Statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
+	// The moves of one statement belong to one job, and are sorted by slot.
 	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
 	updatePositions(moves [][]any) (text string, args []any)
 	// insertPositions returns the part of an INSERT that facts.insertNewRows lacks.
 	insertPositions(moves [][]any) (text string, args []any)
 
-	// These keep the statements of a write from waiting for the locks of others.
-	// limitWaits does the work of ApplySettings, and lets later statements wait so long, or with 0 as briefly as possible.
-	// A database without settings for one transaction uses tableInfo.limits instead.
+	// limitWaits does the work of ApplySettings, and sets the transaction's lock timeout. 0 means as short as
+	// possible. Databases without per-transaction settings use tableInfo.limits instead.
 	limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error
 	reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error
-	// writesWait reports whether only a lookup can refuse to wait, so that rows always have to be locked ahead.
+	// writesWait reports whether writes always wait for locks, so that rows must first be locked with a SELECT.
 	writesWait() bool
 
-	// These are for a database whose writes wait.
+	// Only needed if writesWait is true.
 	writtenTables(s *usersql.Statement) []usersql.TableName
 	// lockParents takes the locks that the foreign keys of rows need.
 	lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error
 
-	// These understand the errors of the database and of its drivers.
-	// guessCode returns the code of an error as the usual drivers report it, or "". It only saves a useless attempt.
+	// guessCode returns an error's code as the common drivers report it, or "". It only serves to avoid futile retries.
 	guessCode(err error) string
 	classify(err error, code string) Class
 	// lacksCharacter reports whether the database has refused a text that its encoding can't hold.
 	lacksCharacter(err error) bool
 
-	// These do the database's part of Cause, Explain and Refused.
+	// The database-specific parts of Cause, Explain and Refused.
 	findCause(ctx context.Context, q Queryer, err error, code string) string
 	explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]any, refusal error, code string) (column, why string)
 	findRefused(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string)
 
-	// bindStatements fits the user's statements to the tables and settings. last is the previous result, or nil.
+	// bindStatements adapts the user's statements to the schema and session. last is the previous binding, or nil.
 	bindStatements(ctx context.Context, q preparer, user *Statements, last binding) (binding, error)
 
-	// findZonedReader names a part of a user's statement that takes the digits of a time for a moment in the zone of the
-	// statement, or returns "".
+	// findZonedReader names a column or function in a user's statement that interprets times in the session's time
+	// zone, or returns "".
 	findZonedReader(ctx context.Context, q Queryer, one *usersql.Statement) (string, error)
+}
+
+// A keyList lets the database determine which values a key column treats as equal.
+type keyList struct {
+	query       string // selects each value as k, and its index as n
+	args        []any
+	partitionBy string // expressions of k that match for equal values
 }
 
 // facts are the constants of a database.
@@ -127,8 +131,8 @@ type facts struct {
 	reservedPrefix string // of the names of the database's own tables
 
 	types        map[string]baseType // by the first word of a declared type
-	versionTypes []string            // how the types begin that can hold a version, or nil if all can
-	automaticID  string              // the type of a primary key that the database numbers
+	versionTypes []string            // prefixes of the types that can hold a version, or nil if all can
+	automaticID  string              // the type of an auto-increment primary key
 	tableOptions string              // what follows the columns in CREATE TABLE
 
 	// These are for a Sketch. They are "" if the database has or needs none.
@@ -139,18 +143,18 @@ type facts struct {
 	// These are for lockkeeper_taken and lockkeeper_parked.
 	jobType, positionType, bytesType, timeType string
 	now                                        string // the expression for the present time
-	insertNewRows                              string // the format of an INSERT that leaves rows out if their key exists, for the rest of it and the columns of the key
-	addKey                                     string // the format of the statement that gives a table a key, for its name and the columns
+	insertNewRows                              string // format of an INSERT that skips existing keys; takes the INTO clause and the key columns
+	addKey                                     string // format of a statement that adds a unique key; takes the table and the columns
 
-	// These statements last until the end of a transaction. They are "" if the database has none that do.
+	// Statements whose effect lasts until the transaction ends, or "" if the database has none.
 	applySettings string // keeps the defaults of a session from changing values
 	useLocalZone  string // switches to the database's own time zone
-	checkAtOnce   string // ends the deferring of constraints
+	checkAtOnce   string // makes deferred constraints immediate
 
-	countsOnlyChanges bool // the count of an update leaves out rows that had their values already
+	countsOnlyChanges bool // unchanged rows don't count as affected
 	cannotLeaveRows   bool // an insert with leaveRow fails if a row exists
 	hasOneWriter      bool // a statement that could write waits for every other transaction that writes
-	namesNoConstraint bool // the refusal by a foreign key does not say which one it is
+	namesNoConstraint bool // a foreign key violation doesn't name the constraint
 	readsUncommitted  bool // a transaction can see the rows that open ones have inserted
 
 	writersQuery      string // see ListWriters
@@ -158,10 +162,10 @@ type facts struct {
 	otherCommitsQuery string // see CountOtherCommits
 	tablesQuery       string // for the names of the tables that a mapping can name without a schema
 
-	missingRightCodes []string // the codes of errors about a right that the user lacks
-	busyCodes         []string // about a lock of another transaction
-	duplicateCodes    []string // about a value that another row has in a unique index
-	timeoutCodes      []string // about a statement that took too long
+	missingRightCodes []string // insufficient privilege
+	busyCodes         []string // lock timeout or deadlock
+	duplicateCodes    []string // unique violation
+	timeoutCodes      []string // statement timeout
 	unsendableMark    string   // a part of the error that the usual driver returns if it can't send an argument
 }
 
@@ -174,7 +178,7 @@ const (
 	changeRow onConflict = "change"
 )
 
-// defaults are the answers for a database that has the usual syntax, and lacks what a method asks about.
+// defaults implements server's optional methods with standard SQL syntax, or as no-ops.
 type defaults struct{}
 
 func (defaults) quote(name string) string               { return `"` + name + `"` }

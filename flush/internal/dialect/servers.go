@@ -1,12 +1,8 @@
 package dialect
 
-import (
-	"cmp"
+import "github.com/lockkeeper/lockkeeper/sqlfence"
 
-	"github.com/lockkeeper/lockkeeper/sqlfence"
-)
-
-// servers has a line for each kind of database. If none accepts a user's statement, the first one says why.
+// servers lists the supported databases. If all reject a user's statement, the first one's error is reported.
 var servers = []struct {
 	dialect sqlfence.Dialect
 	server  server
@@ -17,5 +13,10 @@ var servers = []struct {
 	{sqlfence.SQLite, sqlite{}},
 }
 
-// ReadCode is flush.ErrorCode. The drivers of MySQL have no method for the code, so guessCode only parses their texts.
-func ReadCode(err error) string { return cmp.Or(postgres{}.guessCode(err), sqlite{}.guessCode(err)) }
+// ReadCode implements flush.ErrorCode. It omits MySQL, whose drivers have no method that returns the code.
+func ReadCode(err error) string {
+	if code := (postgres{}).guessCode(err); code != "" {
+		return code
+	}
+	return sqlite{}.guessCode(err)
+}

@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// sqlite writes with statements of some rows, which are prepared once per transaction.
+// sqlite writes with short multi-row statements, which are prepared once per transaction.
 type sqlite struct{ valueLists }
 
 var sqliteFacts = facts{
@@ -24,7 +24,10 @@ var sqliteFacts = facts{
 
 	midnight: "datetime(%s)", comparableTime: "julianday(%s)",
 
-	jobType: "BLOB", positionType: "TEXT", bytesType: "BLOB", timeType: "TEXT",
+	jobType:       "BLOB",
+	positionType:  "TEXT",
+	bytesType:     "BLOB",
+	timeType:      "TEXT",
 	now:           "strftime('%Y-%m-%dT%H:%M:%fZ', 'now')",
 	insertNewRows: "INSERT %s ON CONFLICT (%s) DO NOTHING",
 	addKey:        "CREATE UNIQUE INDEX %[1]s_key ON %[1]s (%[2]s)",
@@ -39,16 +42,40 @@ var sqliteFacts = facts{
 
 // sqliteTypes has the names of other databases too, because a column can have any. SQLite enforces none of them.
 var sqliteTypes = map[string]baseType{
-	"tinyint": {kind: value.Int64}, "smallint": {kind: value.Int64}, "mediumint": {kind: value.Int64}, "int": {kind: value.Int64},
-	"integer": {kind: value.Int64}, "bigint": {kind: value.Int64}, "int2": {kind: value.Int64}, "int4": {kind: value.Int64},
-	"int8": {kind: value.Int64}, "unsigned": {kind: value.Int64}, "year": {kind: value.Int64}, "bit": {kind: value.Int64},
-	"numeric": {kind: value.Decimal}, "decimal": {kind: value.Decimal}, "money": {kind: value.Decimal},
-	"real": {kind: value.Float64}, "float": {kind: value.Float64}, "double": {kind: value.Float64},
-	"bool": {kind: value.Bool}, "boolean": {kind: value.Bool}, "uuid": {kind: value.UUID}, "json": {kind: value.JSON}, "jsonb": {kind: value.JSON},
-	"date": {value.Date, dateFamily, 0}, "timestamptz": {kind: value.Timestamp},
-	"datetime": {value.Timestamp, datetimeFamily, 0}, "timestamp": {value.Timestamp, datetimeFamily, 0},
-	"bytea": {kind: value.Bytes}, "binary": {kind: value.Bytes}, "varbinary": {kind: value.Bytes}, "blob": {kind: value.Bytes},
-	"tinyblob": {kind: value.Bytes}, "mediumblob": {kind: value.Bytes}, "longblob": {kind: value.Bytes},
+	"tinyint":     {kind: value.Int64},
+	"smallint":    {kind: value.Int64},
+	"mediumint":   {kind: value.Int64},
+	"int":         {kind: value.Int64},
+	"integer":     {kind: value.Int64},
+	"bigint":      {kind: value.Int64},
+	"int2":        {kind: value.Int64},
+	"int4":        {kind: value.Int64},
+	"int8":        {kind: value.Int64},
+	"unsigned":    {kind: value.Int64},
+	"year":        {kind: value.Int64},
+	"bit":         {kind: value.Int64},
+	"numeric":     {kind: value.Decimal},
+	"decimal":     {kind: value.Decimal},
+	"money":       {kind: value.Decimal},
+	"real":        {kind: value.Float64},
+	"float":       {kind: value.Float64},
+	"double":      {kind: value.Float64},
+	"bool":        {kind: value.Bool},
+	"boolean":     {kind: value.Bool},
+	"uuid":        {kind: value.UUID},
+	"json":        {kind: value.JSON},
+	"jsonb":       {kind: value.JSON},
+	"date":        {kind: value.Date, family: dateFamily},
+	"timestamptz": {kind: value.Timestamp},
+	"datetime":    {kind: value.Timestamp, family: datetimeFamily},
+	"timestamp":   {kind: value.Timestamp, family: datetimeFamily},
+	"bytea":       {kind: value.Bytes},
+	"binary":      {kind: value.Bytes},
+	"varbinary":   {kind: value.Bytes},
+	"blob":        {kind: value.Bytes},
+	"tinyblob":    {kind: value.Bytes},
+	"mediumblob":  {kind: value.Bytes},
+	"longblob":    {kind: value.Bytes},
 }
 
 func (sqlite) facts() *facts { return &sqliteFacts }
@@ -82,8 +109,8 @@ func (sqlite) formatDatetime(v any) any {
 	return v
 }
 
-// encodeBytes returns a text wherever a file in any encoding would return that unchanged, because bytes never equal
-// a text that a person types.
+// encodeBytes returns s as TEXT if every database encoding preserves it, and as a BLOB otherwise. TEXT is
+// preferred because a BLOB never equals a string literal in a hand-written query.
 func (sqlite) encodeBytes(s string) any {
 	if utf8.ValidString(s) && !strings.ContainsAny(s, "\x00\uFEFF\uFFFE\uFFFF") {
 		return s
@@ -94,7 +121,8 @@ func (sqlite) encodeBytes(s string) any {
 func (sqlite) guessCode(err error) string {
 	var coded interface{ Code() int }
 	if errors.As(err, &coded) {
-		return strconv.Itoa(coded.Code() & 0xff)
+		const primaryCodeMask = 0xff // the higher bits hold the extended result code
+		return strconv.Itoa(coded.Code() & primaryCodeMask)
 	}
 	return ""
 }

@@ -19,27 +19,32 @@ const (
 	conflictClause trait = "conflict" // a constraint may have ON CONFLICT
 )
 
-// readColumns reads a pragma as a table. It also returns the columns of a view, which have no place in a
-// key. A primary key without an index is the rowid, which SQLite fills.
+// readColumns reads the columns and the primary key of a table or view. A primary key without an index is the
+// rowid, which SQLite fills in.
 func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
-	primary := make(map[int]string) // by their places, from 1
+	primary := make(map[int]string) // by position in the key, from 1
 	err := query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
 		var place int
-		err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &place, &c.isView, &c.hasDefault)
+		if err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &place, &c.isView, &c.hasDefault); err != nil {
+			return err
+		}
 		c.enforced.family = unenforcedFamily
 		c.nearest = s.nearestType(c.typ)
 		info.found = append(info.found, c)
 		primary[place] = c.name
-		return err
+		return nil
 	}, `SELECT name, type, "notnull" AND hidden = 0, hidden IN (2, 3), pk,
   EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1)),
   upper(coalesce(dflt_value, 'NULL')) <> 'NULL' OR (pk = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'))
 FROM pragma_table_xinfo(?1)`, info.table.Name)
+	if err != nil {
+		return err
+	}
 	for place := 1; primary[place] != ""; place++ {
 		info.primary = append(info.primary, primary[place])
 	}
-	return err
+	return nil
 }
 
 func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
@@ -64,7 +69,9 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 		if err := rows.Scan(&index, &column, &collation, &origin); err != nil {
 			return err
 		}
-		isTextKey := slices.ContainsFunc(info.table.Key, func(c Column) bool { return c.Type.Kind == value.Text && s.isSameColumn(c.Name, column) })
+		isTextKey := slices.ContainsFunc(info.table.Key, func(c Column) bool {
+			return c.Type.Kind == value.Text && s.isSameColumn(c.Name, column)
+		})
 		if isTextKey && !strings.EqualFold(collation, "BINARY") {
 			ambiguous[index] = fmt.Errorf("the key column %q of the table %q has the collation %s in its index, for which keys that differ can be equal: %s",
 				column, info.table.Name, collation, ownTable)
@@ -82,11 +89,12 @@ WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, info.tabl
 		return err
 	}
 	if info.table.KeepsRows { // keys may share a row, and are compared as their index compares them
-		for _, index := range slices.Concat(info.unique, []indexInfo{{primary, info.primary}}) {
+		for _, index := range slices.Concat(info.unique, []indexInfo{{name: primary, columns: info.primary}}) {
+			if !info.hasInKey(index.columns...) {
+				continue
+			}
 			for i, collation := range collations[index.name] {
-				if info.hasInKey(index.columns...) {
-					info.findColumn(index.columns[i]).collate = collation
-				}
+				info.findColumn(index.columns[i]).collate = collation
 			}
 		}
 		return nil
@@ -116,20 +124,26 @@ UNION SELECT name FROM pragma_table_info(?1) WHERE pk = 1`
 	return cascades, indexed, []any{info.table.Name}
 }
 
-// readLocation goes by the path of the file. A file that is gone from its former path was moved, and not copied.
+// readLocation identifies the database by its path. If the former path is gone, the file was moved rather than
+// copied.
 func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Location, error) {
 	var path string
 	err := query(ctx, q, scanInto(&path), "SELECT file FROM pragma_database_list WHERE name = 'main'")
+	if err != nil {
+		return Location{}, err
+	}
 	host, _ := os.Hostname() // without it, equal paths count as one file
 	p := Location{Server: path, Instance: host + ":" + path, Address: path, Lineage: path}
-	_, statErr := os.Stat(former)
-	if former != "" && errors.Is(statErr, fs.ErrNotExist) {
+	if former == "" {
+		return p, nil
+	}
+	if _, err := os.Stat(former); errors.Is(err, fs.ErrNotExist) {
 		p.Ancestors = []string{former}
 	}
-	return p, err
+	return p, nil
 }
 
-// referencesQuery takes the parent's primary key for a foreign key that names no columns.
+// referencesQuery uses the parent's primary key if a foreign key names no columns.
 func (sqlite) referencesQuery(info *tableInfo) (string, []any) {
 	return `SELECT f.id, f."from", '', f."table", coalesce(f."to", (SELECT name FROM pragma_table_info(f."table") WHERE pk = f.seq + 1), '')
 FROM pragma_foreign_key_list(?1) AS f ORDER BY f.id, f.seq`, []any{info.table.Name}

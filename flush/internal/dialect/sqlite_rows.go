@@ -15,7 +15,7 @@ import (
 // more, preparing the statement takes longer than it saves.
 const maxBound = 200
 
-var sqliteCapacity = capacity{maxBound, maxStatementBytes}
+var sqliteCapacity = capacity{arguments: maxBound, bytes: maxStatementBytes}
 
 func (sqlite) maxMatched(p *plan, _ rowLock) (keys, bytes int) {
 	return sqliteCapacity.rows(len(p.table.Key)), maxStatementBytes / 2
@@ -34,7 +34,8 @@ func (s sqlite) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 }
 
 func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
-	text, names := s.beginStatement(p, "INSERT")+"INTO "+p.name, p.insertedNames()
+	text := s.beginStatement(p, "INSERT") + "INTO " + p.name
+	names := p.insertedNames()
 	if len(names) == 0 {
 		return text + " DEFAULT VALUES"
 	}
@@ -42,7 +43,11 @@ func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
 	if existing != refuseRow {
 		text += " " + p.conflictText(existing, "excluded.")
 	}
-	if exact := s.exactMerges(p, func(i int) string { return "excluded." + p.names[i] }); existing == changeRow && len(exact) > 0 {
+	if existing != changeRow {
+		return text
+	}
+	exact := s.exactMerges(p, func(i int) string { return "excluded." + p.names[i] })
+	if len(exact) > 0 {
 		text += " WHERE " + strings.Join(exact, " AND ")
 	}
 	return text
@@ -52,45 +57,53 @@ func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.updateText(p, n) })
 }
 
-// updateText has the version in the list, where it is the last column.
+// updateText passes the version as the last column of the VALUES list.
 func (s sqlite) updateText(p *plan, rows int) string {
 	set := p.assignments(s.sentColumn(len(p.columns)), func(i int) string { return s.mergeText(p, i, s.sentColumn(i)) })
-	return s.beginStatement(p, "UPDATE") + p.name + " SET " + set + " FROM (" + p.valuesText(rows) + ") AS lockkeeper_new WHERE " +
-		strings.Join(append([]string{s.matchSent(p)}, s.exactMerges(p, s.sentColumn)...), " AND ")
+	conditions := append([]string{s.matchSent(p)}, s.exactMerges(p, s.sentColumn)...)
+	return s.beginStatement(p, "UPDATE") + p.name + " SET " + set +
+		" FROM (" + p.valuesText(rows) + ") AS lockkeeper_new" +
+		" WHERE " + strings.Join(conditions, " AND ")
 }
 
-// exactMerges returns the conditions under which SQLite merges numbers exactly. It takes any text for a number, and
-// makes a float of a sum that overflows. Apply notices a row that is left out, and merges it by itself.
+// exactMerges returns the conditions under which SQLite merges numbers exactly. It would otherwise coerce any text
+// to a number, and turn an overflowing sum into a float. Apply notices the skipped rows, and merges them in Go.
 func (s sqlite) exactMerges(p *plan, sent func(i int) string) (terms []string) {
 	for i, c := range p.columns {
 		if c.Merge.Computes() {
 			terms = append(terms, "coalesce("+p.qualifiedColumn(i)+", 0) < ''") // numbers come before texts
 		}
-		switch {
-		case !c.Merge.Accumulates():
-		case c.Type.Kind == value.Int64:
+		if !c.Merge.Accumulates() {
+			continue
+		}
+		if c.Type.Kind == value.Int64 {
 			terms = append(terms, "typeof("+s.mergeText(p, i, sent(i))+") = 'integer'")
-		default:
+		} else {
 			terms = append(terms, "abs("+s.mergeText(p, i, sent(i))+") < 9e999")
 		}
 	}
 	return terms
 }
 
-// adjustStrategy leaves the merges that SQLite can't compute exactly to Apply. SQLite does not tell the collation of a
-// column, so every text of a key is ambiguous if the table names one.
+// adjustStrategy has Apply compute the merges that SQLite can't compute exactly. SQLite doesn't report a column's
+// collation, so all text keys count as ambiguous if the table's definition names one.
 func (s sqlite) adjustStrategy(p *plan) {
 	p.ambiguousKeys = nil
 	for i, c := range p.table.Key {
 		if p.fits[i].column != nil && c.Type.Kind == value.Text && p.hasTrait(namedCollation) {
 			p.ambiguousKeys = append(p.ambiguousKeys, i)
 		}
-		p.isUnique = p.isUnique && s.storedFormats(p, i, "?") == nil // the index does not know that a key has several
+		if s.storedFormats(p, i, "?") != nil {
+			p.isUnique = false // the index allows one row for each format of a key
+		}
 	}
 	p.needsLookup = len(p.ambiguousKeys) > 0
 	columns := slices.Clone(p.table.Columns)
 	for i, c := range columns {
-		p.needsLookup = p.needsLookup || (c.Merge != "" && c.Type.Kind != value.Int64 && c.Type.Kind != value.Float64)
+		nativeNumber := c.Type.Kind == value.Int64 || c.Type.Kind == value.Float64
+		if c.Merge != "" && !nativeNumber {
+			p.needsLookup = true
+		}
 		columns[i].Merge = ""
 	}
 	p.withoutMerges = newPlan(p.tableInfo, columns)
@@ -100,12 +113,13 @@ func (sqlite) deleteText(p *plan, width, parents int, except bool) string {
 	return "DELETE " + p.fromParents(width, parents, except)
 }
 
-// readText names each column with its table, because SQLite takes a quoted name for a text if no column has it.
+// readText qualifies each column, because SQLite treats an unknown quoted name as a string literal.
 func (sqlite) readText(p *plan, width, parents int, except bool) string {
 	return "SELECT " + p.name + "." + strings.Join(p.names, ", "+p.name+".") + " " + p.fromParents(width, parents, except)
 }
 
-// listParents goes on after a time in the table's format. After another one, rows would be skipped or come again.
+// listParents resumes after a timestamp in the format in which it is stored. Any other format would skip or repeat
+// rows.
 func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
 	key := list(p.keyColumns(p.table.Parent))
 	text := "SELECT DISTINCT " + key + " FROM " + p.name + p.whereKeyed()
@@ -137,11 +151,12 @@ func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any
 	return query(ctx, q, take, s.lookUpText(p, len(keys), noLock), p.flattenArguments(keys)...)
 }
 
-// listKeys begins with the column itself, which gives the list its collation.
-func (s sqlite) listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error) {
-	args = lists.Map(rows, func(row []any) any { return row[i] })
-	return "SELECT " + p.qualifiedColumn(i) + " AS k, 0 AS n FROM " + p.name + " WHERE 0 UNION ALL SELECT * FROM (" + s.numberedValues(len(rows), 1) + ")",
-		"k" + s.collateKey(p, i), args, nil
+// listKeys starts with an empty SELECT of the column, which gives the list the column's collation.
+func (s sqlite) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
+	text := "SELECT " + p.qualifiedColumn(i) + " AS k, 0 AS n FROM " + p.name + " WHERE 0" +
+		" UNION ALL SELECT * FROM (" + s.numberedValues(len(rows), 1) + ")"
+	args := lists.Map(rows, func(row []any) any { return row[i] })
+	return keyList{query: text, args: args, partitionBy: "k" + s.collateKey(p, i)}, nil
 }
 
 // numberedValues returns a list of rows that have width arguments, and then their number.
@@ -153,7 +168,8 @@ func (sqlite) numberedValues(rows, width int) string {
 	return "VALUES " + list(items)
 }
 
-// sentColumn names a column of a list of VALUES. With the plus, a comparison converts it as it does an argument.
+// sentColumn refers to column i of a VALUES list. The unary plus makes comparisons convert it like a bound
+// parameter.
 func (sqlite) sentColumn(i int) string { return "+lockkeeper_new.column" + strconv.Itoa(i+1) }
 
 // matchSent joins the table with a list of VALUES.
@@ -178,8 +194,9 @@ func (s sqlite) collateKey(p *plan, i int) string {
 	return " COLLATE " + s.quote(has.collate)
 }
 
-// storedFormats returns SQL for the texts that the i-th column may have for a sent value, or nil if there is only one.
-// A time can have a T and a zone or not, and a fraction of zero or not. A UUID may have got dashes from a mirror.
+// storedFormats returns an expression for each format in which column i may store a value, or nil if there is only
+// one. A timestamp may or may not have a T, a zone and a zero fraction. A mirror may have written a UUID with
+// dashes.
 func (sqlite) storedFormats(p *plan, i int, sent string) []string {
 	switch {
 	case p.columns[i].Type.Kind == value.Timestamp:

@@ -1,7 +1,6 @@
 package dialect
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -18,18 +17,33 @@ func (sqlite) checkTable(t *Table) error {
 }
 
 func (sqlite) columnType(t value.Type, _ bool) string {
-	types := map[value.Kind]string{value.Bytes: "BLOB", value.Int64: "INTEGER", value.Bool: "INTEGER", value.Float64: "REAL"}
-	return cmp.Or(types[t.Kind], "TEXT")
+	switch t.Kind {
+	case value.Bytes:
+		return "BLOB"
+	case value.Int64, value.Bool:
+		return "INTEGER"
+	case value.Float64:
+		return "REAL"
+	}
+	return "TEXT"
 }
 
-// columnConstraint makes a column refuse values of other types. A STRICT table does that too, but SQLite
-// before 3.37 can't read a file that has one. The check uses the order of types: numbers, texts,
-// bytes. typeof() would take a twentieth of a worker's time.
+// columnConstraint makes a column reject values of other types. A STRICT table would too, but SQLite before 3.37
+// can't open a file that has one. The check relies on the sort order of numbers, text and blobs, because typeof()
+// would take 5% of a worker's time.
 func (s sqlite) columnConstraint(c Column) string {
 	name := s.quote(c.Name)
-	check := map[string]string{
-		"TEXT": name + " < x''", "BLOB": name + " >= x''", "REAL": name + " < ''", "INTEGER": name + " = " + name + " | 0",
-	}[s.columnType(c.Type, false)]
+	var check string
+	switch s.columnType(c.Type, false) {
+	case "TEXT":
+		check = name + " < x''"
+	case "BLOB":
+		check = name + " >= x''"
+	case "REAL":
+		check = name + " < ''"
+	case "INTEGER":
+		check = name + " = " + name + " | 0"
+	}
 	return " CHECK (" + check + ")"
 }
 
@@ -46,8 +60,8 @@ func (sqlite) nearestType(declared string) value.Type {
 	return nearest
 }
 
-// fitColumn finds no better type: a column takes every value, or a STRICT table refuses it by itself. SQLite has no
-// types for times and UUIDs (https://www.sqlite.org/datatype3.html), so it compares their texts.
+// fitColumn never suggests another type, because a column accepts any value unless its table is STRICT. SQLite has
+// no types for times and UUIDs (https://www.sqlite.org/datatype3.html), so their text format matters.
 func (s sqlite) fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool) fit {
 	const hint = ": if the application writes them in another way, map the column as text"
 	f := fit{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(has.typ)}
@@ -56,14 +70,15 @@ func (s sqlite) fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool
 	}
 	typ := parseType(sqliteTypes, has.typ)
 	isDatetime := c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
-	switch {
-	case c.StoredIn != nil:
-	case isDatetime && info.usesApplicationFormat(inKey):
-		f.encode = s.formatDatetime
-	case isDatetime:
-		f.loss = "gets times as texts such as 2006-01-02T15:04:05.000000Z" + hint
-	case c.Type.Kind == value.UUID && typ.size == 32:
-		f.loss = "gets UUIDs with dashes" + hint
+	if c.StoredIn == nil {
+		switch {
+		case isDatetime && info.usesApplicationFormat(inKey):
+			f.encode = s.formatDatetime
+		case isDatetime:
+			f.loss = "gets times as texts such as 2006-01-02T15:04:05.000000Z" + hint
+		case c.Type.Kind == value.UUID && typ.size == uuidHexDigits:
+			f.loss = "gets UUIDs with dashes" + hint
+		}
 	}
 	if info.usesApplicationFormat(inKey) {
 		f.useHexIfDeclared(c.Type, has)
@@ -79,15 +94,16 @@ func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, has *columnInfo) ambigui
 	return ambiguity{}
 }
 
-// checksNumerals reports whether a column of SQLite may have an affinity to numbers although it gets texts, as one
-// of the type json or datetime has. Drivers read a text of the latter as a time, so verify could not compare it.
+// checksNumerals reports whether text may be written to a column with numeric affinity, such as one declared as
+// json or datetime, provided that each value passes checkNumeral. Plain text is limited to take mappings, because
+// drivers read a datetime column as a time, which verify could not compare.
 func checksNumerals(t *Table, c Column) bool {
 	return (t.KeepsRows && c.Type.Kind == value.JSON) || (t.IsTaken && c.Type.Kind == value.Text)
 }
 
 var numeral = regexp.MustCompile(`^[[:space:]]*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?[[:space:]]*$`)
 
-// checkNumeral refuses texts that SQLite would change by making numbers of them, such as 007.
+// checkNumeral rejects text that SQLite would alter by converting it to a number, such as 007.
 func checkNumeral(column string, v any) string {
 	text := value.Spell(v)
 	if !numeral.MatchString(text) {
@@ -99,10 +115,10 @@ func checkNumeral(column string, v any) string {
 	return ""
 }
 
-// changesAsNumber reports whether a column for numbers would change some values of the type. A
-// date or a UUID is no number, and a number of up to 15 digits stays the same.
+// changesAsNumber reports whether numeric affinity would alter some values of the type. Dates and UUIDs never look
+// like numbers, and numbers of up to 15 digits are preserved.
 func changesAsNumber(t value.Type) bool {
-	return t.Kind == value.Text || t.Kind == value.JSON || t.Kind == value.Uint64 || (t.Kind == value.Decimal && t.Precision > 15)
+	return t.Kind == value.Text || t.Kind == value.JSON || t.Kind == value.Uint64 || (t.Kind == value.Decimal && t.Precision > float64Digits)
 }
 
 // hasNumericAffinity reports whether SQLite gives a column of this declared type an affinity to numbers.

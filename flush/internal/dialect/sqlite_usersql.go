@@ -21,17 +21,22 @@ func (sqlite) bindStatements(_ context.Context, _ preparer, user *Statements, _ 
 	return b, nil
 }
 
-// bindText makes a number of a decimal where it is compared. It is sent as a text, which keeps all digits, but
-// which SQLite takes as larger than any number.
+// bindText casts decimal parameters to numbers where they are compared. They are sent as text to keep all digits,
+// but SQLite sorts text after every number.
 func (b *sqliteBinding) bindText(one *usersql.Statement) string {
 	return one.Rewrite(func(i int, t usersql.Token) string {
-		isCompared := one.At(i+1).Is("<", ">", "=", "!", "BETWEEN", "IN") || one.At(i-1).Is("<", ">") ||
-			(one.At(i-1).Is("=") && one.At(i-2).Is("<", ">")) || one.EnclosingFunction(i).Is("MAX", "MIN", "NULLIF")
-		if isCompared && b.user.params[t.Param].Type.Kind == value.Decimal {
+		if isCompared(one, i) && b.user.params[t.Param].Type.Kind == value.Decimal {
 			return " CAST(? AS NUMERIC)"
 		}
 		return "?"
 	})
+}
+
+// isCompared reports whether token i is an operand of a comparison.
+func isCompared(one *usersql.Statement, i int) bool {
+	leftOperand := one.At(i+1).Is("<", ">", "=", "!", "BETWEEN", "IN")
+	rightOperand := one.At(i-1).Is("<", ">") || (one.At(i-1).Is("=") && one.At(i-2).Is("<", ">"))
+	return leftOperand || rightOperand || one.EnclosingFunction(i).Is("MAX", "MIN", "NULLIF")
 }
 
 func (b *sqliteBinding) probe(ctx context.Context, q preparer, i int) error {

@@ -10,13 +10,13 @@ import (
 // arguments in the text of a statement can grow to twice their length. One row can have more.
 const maxStatementBytes = 4 << 20
 
-// A capacity is what the server takes in one statement of many rows.
+// A capacity limits the size of one multi-row statement.
 type capacity struct {
 	arguments int
 	bytes     int // as sizeOf counts them
 }
 
-// rows returns how many rows fit into a statement that has so many arguments for each, and at least one.
+// rows returns how many rows fit into a statement, given the arguments per row. The result is at least 1.
 func (c capacity) rows(arguments int) int { return max(1, c.arguments/max(1, arguments)) }
 
 // forEachGroup calls f with groups of the items, in order. A group has at most maxItems items and
@@ -27,29 +27,33 @@ func forEachGroup(items [][]any, maxItems, maxBytes int, f func(group [][]any) e
 	}
 	// MariaDB uses no index for a list with keys on both sides of 2^63. Keys are sorted, so one more group avoids that.
 	firstLarge := slices.IndexFunc(items, func(item []any) bool { return exceedsBigint(item[:min(1, len(item))]) })
-	start, total := 0, 0
+	start := 0
+	total := 0
 	for i, item := range items {
 		n := sizeOf(item)
-		if i > start && (i-start >= maxItems || total+n > maxBytes || i == firstLarge) {
+		full := i-start >= maxItems || total+n > maxBytes
+		if i > start && (full || i == firstLarge) {
 			if err := f(items[start:i]); err != nil {
 				return err
 			}
-			start, total = i, 0
+			start = i
+			total = 0
 		}
 		total += n
 	}
 	return f(items[start:])
 }
 
-// sumGroups is forEachGroup for statements that write. It adds up their counts of rows.
+// sumGroups is forEachGroup for writes. It returns the total number of affected rows.
 func sumGroups(items [][]any, maxItems, maxBytes int, exec func(group [][]any) (sql.Result, error)) (count int64, err error) {
 	err = forEachGroup(items, maxItems, maxBytes, func(group [][]any) error {
 		result, err := exec(group)
-		if err == nil {
-			n, _ := result.RowsAffected() // without a count, the rows are read back
-			count += n
+		if err != nil {
+			return err
 		}
-		return err
+		n, _ := result.RowsAffected() // without a count, the rows are read back
+		count += n
+		return nil
 	})
 	return count, err
 }
@@ -64,19 +68,23 @@ func ReadHalves(items [][]any, read func(half [][]any) ([][]any, error)) ([][]an
 	return append(first, second...), err
 }
 
-// sizeOf returns about how many bytes the values take in a message.
+// sizeOf estimates the size of the values on the wire, in bytes.
 func sizeOf(values []any) int {
+	const (
+		headerBytes = 4
+		scalarBytes = 8
+	)
 	n := 0
 	for _, v := range values {
 		switch v := v.(type) {
 		case string:
-			n += len(v) + 4
+			n += headerBytes + len(v)
 		case []byte:
-			n += len(v) + 4
+			n += headerBytes + len(v)
 		case Unreadable:
 			n += sizeOf([]any{v.raw})
 		default:
-			n += 12
+			n += headerBytes + scalarBytes
 		}
 	}
 	return n

@@ -9,22 +9,22 @@ import (
 	"sync/atomic"
 )
 
-// A strategy says which ways to write are safe for Apply, and remembers which have failed.
+// A strategy records which write paths are safe for a table, and which have recently failed.
 type strategy struct {
 	unfit          error // why no row may be written
 	isUnique       bool  // an index keeps a key from having several rows
 	ambiguousKeys  []int // the key columns that can take different values as equal
 	revivesRows    bool  // see mayReviveRows
-	needsLookup    bool  // no shortcut is safe
-	mayProposeRows bool  // inserting a row that exists is noticed, takes no id and runs no trigger
-	withoutMerges  *plan // sets the results of merges, if the database can't compute them exactly
+	needsLookup    bool  // no fast path is safe
+	mayProposeRows bool  // inserting an existing row conflicts, uses no sequence value and fires no trigger
+	withoutMerges  *plan // writes merge results computed in Go, if the database can't compute them exactly
 
-	// These are set only for taken values.
+	// Set only for take mappings.
 	returnsOld bool  // a trigger uses the old row as a whole
 	restored   []int // the columns that a trigger sets from their old values
 
 	wasMixed     atomic.Bool // the last batch was not all updates, or with Insert not all new rows
-	wasShort     atomic.Bool // a shortcut has written the last batch
+	wasShort     atomic.Bool // a fast path wrote the last batch
 	upsertFailed atomic.Bool
 	limited      atomic.Pointer[plan] // see withLimits
 	hotColumn    atomic.Pointer[hotColumn]
@@ -51,10 +51,12 @@ func (p *plan) chooseStrategy() {
 	}
 	p.needsLookup = len(p.ambiguousKeys) > 0
 	p.server.adjustStrategy(p)
-	p.needsLookup = p.needsLookup || !p.isUnique || p.mayKeepRows() || t.keepsStored()
+	if !p.isUnique || p.mayKeepRows() || t.keepsStored() {
+		p.needsLookup = true
+	}
 }
 
-// findAmbiguity returns why the i-th column, which is in the key, can take different values as equal.
+// findAmbiguity returns why key column i can treat different values as equal.
 func (p *plan) findAmbiguity(i int) ambiguity {
 	if p.fits[i].column == nil {
 		return ambiguity{}
@@ -62,12 +64,25 @@ func (p *plan) findAmbiguity(i int) ambiguity {
 	return p.server.findAmbiguity(p.tableInfo, p.columns[i].Type, p.fits[i].column)
 }
 
-// checkConversions returns errors about the columns in which Apply could not merge exactly, or not tell keys apart.
+// hasAmbiguousParent reports whether the database can treat different parents as equal.
+func (p *plan) hasAmbiguousParent() bool {
+	for i := range p.table.Parent {
+		if p.findAmbiguity(i).why != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// checkConversions returns an error for each column whose type would make merges inexact or keys collide.
 func (p *plan) checkConversions() (errs []error) {
 	for i, c := range p.columns {
-		has, problem := p.fits[i].column, ""
+		has := p.fits[i].column
+		if has == nil {
+			continue
+		}
+		var problem string
 		switch {
-		case has == nil:
 		case i < len(p.table.Key) && !p.table.IsMirror():
 			problem = p.findKeyProblem(i)
 		case c.Merge.Computes():
@@ -91,11 +106,13 @@ func (p *plan) findKeyProblem(i int) string {
 }
 
 func (p *plan) findMergeProblem(i int) string {
-	c, typ := p.columns[i], p.fits[i].enforced
+	c := p.columns[i]
+	typ := p.fits[i].enforced
 	switch {
 	case p.fits[i].roundsSums && c.Merge.Accumulates():
 		return fmt.Sprintf("which would round the sums of merge: %s; give it an exact type, or write float64 in the mapping", c.Merge)
 	case typ.family == unenforcedFamily:
+		return ""
 	case c.Type.Kind.IsNumber() && !typ.isNumber():
 		return fmt.Sprintf("but merge: %s needs a column of numbers: change its type, or use sql", c.Merge)
 	case !c.Type.Kind.IsNumber() && !typ.hasDay():
@@ -104,7 +121,8 @@ func (p *plan) findMergeProblem(i int) string {
 	return ""
 }
 
-// findRestoredColumns reads the sources of the triggers that run before an update. One that can't be read may do anything.
+// findRestoredColumns scans the source of BEFORE UPDATE triggers for code that restores old values. A trigger
+// whose source is hidden is assumed to restore the whole row.
 func (p *plan) findRestoredColumns(sources []string) {
 	source := strings.Join(sources, ";")
 	p.returnsOld = slices.Contains(sources, "") || wholeOldRow.MatchString(source)
@@ -118,12 +136,21 @@ func (p *plan) findRestoredColumns(sources []string) {
 // wholeOldRow matches the source of a trigger that uses the old row as a whole, as RETURN OLD does.
 var wholeOldRow = regexp.MustCompile(`(?i)\bOLD[^.\w]`)
 
-// restoresColumn reports whether the source of a trigger sets a column from its old value. The rows can't show
-// that: a value also stays as it was if a trigger only tidies it up, for example to small letters.
+// restoresColumn reports whether a trigger assigns a column from its old value. Reading the row back can't show
+// this, because a value also stays the same if a trigger merely normalizes it, for example to lowercase.
 func restoresColumn(source, column string) bool {
-	name := "[\"`]?" + regexp.QuoteMeta(column)
-	return source != "" && regexp.MustCompile(`(?i)(\b(SET|THEN|ELSE|BEGIN)\b|[;,\n])\s*(NEW\.)?`+name+"[\"`]?"+`\s*:?=[^;]*\bOLD\.`+name+`(\W|$)`).MatchString(source)
+	if source == "" {
+		return false
+	}
+	const (
+		optionalQuote  = "[\"`]?"
+		statementStart = `(\b(SET|THEN|ELSE|BEGIN)\b|[;,\n])\s*`
+	)
+	name := optionalQuote + regexp.QuoteMeta(column)
+	assignment := `(NEW\.)?` + name + optionalQuote + `\s*:?=`
+	usesOldValue := `[^;]*\bOLD\.` + name + `(\W|$)`
+	return regexp.MustCompile(`(?i)` + statementStart + assignment + usesOldValue).MatchString(source)
 }
 
-// mayKeepRows reports whether a trigger can drop a taken value from a row that the database counts as written.
+// mayKeepRows reports whether a trigger can discard a consumed value although its row counts as affected.
 func (p *plan) mayKeepRows() bool { return p.returnsOld || len(p.restored) > 0 }

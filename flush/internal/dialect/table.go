@@ -19,14 +19,14 @@ type Table struct {
 	Key     []Column // the columns that identify a row
 	Columns []Column // the other columns to set
 
-	// Parent is how many of the first Key columns come from the Redis key. Their rows are
-	// replaced together. It is len(Key) if a key has one row.
+	// Parent is the number of leading Key columns that come from the Redis key. Rows with the same parent are
+	// replaced together. It is len(Key) if each Redis key has one row.
 	Parent int
 
 	Write         Write
-	DeletesSingly bool // in spite of KeepsRows, rows are deleted by their whole keys
+	DeletesSingly bool // despite KeepsRows, individual rows are deleted by their full key
 	KeepsRows     bool // no row is deleted with its parent, and Parent is len(Key); with Insert, Key may be empty
-	IsTaken       bool // the values have left Redis, so each has to be written exactly once
+	IsTaken       bool // entries are consumed from Redis, so each must be written exactly once
 }
 
 // A Write is a flush.Write. The zero value is an upsert.
@@ -48,25 +48,38 @@ type Column struct {
 	MayBeAbsent bool // a row can have value.Absent for it
 	HasDefault  bool // the mapping gives it a value for a missing field
 
-	StoredIn        *time.Location // the zone of its times, unless its type has moments; nil means UTC
-	NamesStoredZone bool           // the mapping says which zone that is, even if it is UTC
+	StoredIn        *time.Location // the time zone for a column whose type has none; nil means UTC
+	NamesStoredZone bool           // the mapping sets stored_in, even if to UTC
 	AssumesUTC      bool           // its times in Redis may lack a zone, and the mapping names none
-	IdleZone        string         // the zone for times in Redis, if it is meant to get only the clock
+	IdleZone        string         // the mapping's zone setting, if the column is only meant to get the current time
 }
 
 // HasName reports whether a name, with or without a schema, may be that of the table.
 func (t *Table) HasName(name string) bool {
-	return strings.EqualFold(t.Name[strings.Index(t.Name, ".")+1:], name[strings.Index(name, ".")+1:])
+	return strings.EqualFold(withoutSchema(t.Name), withoutSchema(name))
 }
+
+func withoutSchema(name string) string {
+	if _, table, ok := strings.Cut(name, "."); ok {
+		return table
+	}
+	return name
+}
+
+// hasRowSets reports whether one Redis key can have several rows.
+func (t *Table) hasRowSets() bool { return t.Parent < len(t.Key) }
 
 // IsMirror reports whether each write sets or deletes whole rows, whatever they had before.
 func (t *Table) IsMirror() bool {
-	return !t.KeepsRows && t.Write == "" && !slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge != "" || c.MayBeAbsent })
+	if t.KeepsRows || t.Write != "" {
+		return false
+	}
+	return !slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge != "" || c.MayBeAbsent })
 }
 
 func (t *Table) deletesRows() bool { return !t.KeepsRows || t.DeletesSingly }
 
-// keepsStored reports whether a column keeps the value that it has.
+// keepsStored reports whether any column keeps its first value.
 func (t *Table) keepsStored() bool {
 	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge.KeepsStored() })
 }
@@ -92,44 +105,63 @@ func (t *Table) neededRights() (rights []string) {
 	return rights
 }
 
-// Predict returns what Apply would make of a stored row, or why the values can't be merged.
+// Predict returns the result of applying row to a stored row. It fails if their values can't be merged.
 func (t *Table) Predict(stored, row []any) (after []any, err error) {
 	after = slices.Clone(stored)
-	for i := len(t.Key); i < len(stored) && t.Write != Insert && err == nil; i++ {
-		switch c := &t.Columns[i-len(t.Key)]; {
-		case isAbsent(row[i]):
-		case c.Merge == "":
+	if t.Write == Insert {
+		return after, nil
+	}
+	for i := len(t.Key); i < len(stored); i++ {
+		if isAbsent(row[i]) {
+			continue
+		}
+		c := &t.Columns[i-len(t.Key)]
+		if c.Merge == "" {
 			after[i] = row[i]
-		default:
-			after[i], err = c.mergeValues(stored[i], row[i])
+			continue
+		}
+		after[i], err = c.mergeValues(stored[i], row[i])
+		if err != nil {
+			return after, err
 		}
 	}
-	return after, err
+	return after, nil
 }
 
 func (c *Column) mergeValues(old, later any) (merged any, err error) {
-	if u, is := old.(Unreadable); is && !c.Merge.KeepsStored() { // such as a decimal with the noise of the application's floats
+	if u, is := old.(Unreadable); is && !c.Merge.KeepsStored() {
+		// The application may have stored a decimal as a float. Other unreadable values can't be merged.
 		if _, isFloat := u.raw.(float64); !isFloat || c.Type.Kind != value.Decimal {
 			return nil, fmt.Errorf("%w: the column %q has %s, which is no %s", errMerge, c.Name, u.Text, c.Type)
 		}
 		old, err = c.Type.Convert(value.Spell(u.raw), value.Rules{})
+		if err != nil {
+			return nil, fmt.Errorf("%w: in the column %q, %w", errMerge, c.Name, err)
+		}
 	}
-	if err == nil {
-		merged, err = c.Merge.Combine(c.Type, old, later)
-	}
+	merged, err = c.Merge.Combine(c.Type, old, later)
 	if err != nil {
 		return nil, fmt.Errorf("%w: in the column %q, %w", errMerge, c.Name, err)
 	}
 	return merged, nil
 }
 
-// isChangedBy reports whether writing v has to change a column that has stored.
+// isChangedBy reports whether writing v should change the stored value.
 func (c *Column) isChangedBy(stored, v any) bool {
 	if _, is := stored.(Unreadable); is {
-		return !isAbsent(v) && (c.Merge == "" || (c.Merge.Accumulates() && !value.Equal(v, c.zero())))
+		if isAbsent(v) {
+			return false
+		}
+		if c.Merge.Accumulates() {
+			return !value.Equal(v, c.zero())
+		}
+		return c.Merge == ""
 	}
 	merged, err := c.mergeValues(stored, v)
-	return err != nil || !value.Equal(merged, stored)
+	if err != nil {
+		return true
+	}
+	return !value.Equal(merged, stored)
 }
 
 func (c *Column) zero() any {
@@ -142,11 +174,13 @@ func isAbsent(v any) bool {
 	return is
 }
 
-// An Unreadable is a value in the database that its column's type can't have: another
-// program has written it, or the column has another type. It equals no value that Convert
-// returns. The methods of DB accept it as a part of a key.
+// hasValue reports whether v is neither NULL nor absent.
+func hasValue(v any) bool { return v != nil && !isAbsent(v) }
+
+// An Unreadable is a stored value that is invalid for the mapping's type, because another program wrote it or the
+// column has a different type. It never equals a result of Convert. DB's methods accept it as part of a key.
 type Unreadable struct {
-	Text string // for people
+	Text string // for display
 
 	raw any // a string, a number or a time
 }

@@ -32,12 +32,20 @@ const (
 	timeOfDayFamily
 )
 
-// A baseType is what the name of a type says.
+// A baseType describes a SQL type without its size.
 type baseType struct {
-	kind     value.Kind // the nearest one of a mapping, or 0 for a text
+	kind     value.Kind // the closest mapping type, or 0 for text
 	family   typeFamily
 	capacity int
 }
+
+// Numbers of decimal digits.
+const (
+	int64Digits       = 19
+	float64Digits     = 15
+	microsecondDigits = 6
+	nanosecondDigits  = 9
+)
 
 // An sqlType is a declared type.
 type sqlType struct {
@@ -69,7 +77,7 @@ func (t sqlType) isNumber() bool { return t.isExactNumber() || t.family == float
 
 func (t sqlType) hasDay() bool { return t.family == dateFamily || t.family == datetimeFamily }
 
-// nearestType returns the type that a mapping should have for such a column.
+// nearestType returns the mapping type that best matches the SQL type.
 func (t sqlType) nearestType() value.Type {
 	if t.kind != value.Decimal {
 		return value.Type{Kind: cmp.Or(t.kind, value.Text)}
@@ -115,36 +123,40 @@ func (t sqlType) tick() time.Duration {
 	case t.family == dateFamily:
 		return 24 * time.Hour
 	case t.family == datetimeFamily && t.size >= 0:
-		return time.Duration(math.Pow10(9 - t.size))
+		return time.Duration(math.Pow10(nanosecondDigits - t.size))
 	}
 	return 0
 }
 
-// fixedPoint returns the digits of a type with a fixed number of them after the point, or the zero value.
+// fixedPoint returns the precision and scale of a fixed-point type, or the zero value for other types.
 func (t sqlType) fixedPoint() exactNumber {
 	switch {
 	case t.family == integerFamily:
-		return exactNumber{precision: 19}
+		return exactNumber{precision: int64Digits}
 	case t.family == currencyFamily:
-		return exactNumber{precision: 19, scale: 2}
+		return exactNumber{precision: int64Digits, scale: 2}
 	case t.size > 0 && (t.family == floatFamily || t.family == decimalFamily):
 		return exactNumber{precision: t.size, scale: t.scale}
 	}
 	return exactNumber{}
 }
 
-// findRounding returns how the type would round the exact numbers of a column. A float64 is not exact, and is
-// rounded anyway, unless it is added to an exact number.
+// findRounding returns the rounding that the type would silently apply to a column's exact numbers. Floats are
+// inexact anyway, so their rounding only matters when they are added to an exact number.
 func (t sqlType) findRounding(c Column) exactNumber {
 	n := t.fixedPoint()
-	switch kind := c.Type.Kind; {
-	case kind == value.Float64 && c.Merge.Accumulates() && t.isExactNumber():
-		return n
-	case kind != value.Text && kind != value.Bytes && kind != value.JSON && kind != value.Decimal:
-	case t.family == floatJSONFamily:
-		return exactNumber{inJSON: true}
-	case kind != value.Decimal || c.Type.Scale > n.scale:
-		return n
+	switch c.Type.Kind {
+	case value.Float64:
+		if c.Merge.Accumulates() && t.isExactNumber() {
+			return n
+		}
+	case value.Text, value.Bytes, value.JSON, value.Decimal:
+		if t.family == floatJSONFamily {
+			return exactNumber{inJSON: true}
+		}
+		if c.Type.Kind != value.Decimal || c.Type.Scale > n.scale {
+			return n
+		}
 	}
 	return exactNumber{}
 }
@@ -170,7 +182,8 @@ func (n exactNumber) findRounded(v any) string {
 	if n.inJSON {
 		return value.RoundedInJSON(text)
 	}
-	for part := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(`{,}" `, r) }) {
+	isArraySyntax := func(r rune) bool { return strings.ContainsRune(`{,}" `, r) }
+	for part := range strings.FieldsFuncSeq(text, isArraySyntax) {
 		if value.LosesDigits(part, n.scale) {
 			return part
 		}

@@ -7,19 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// An Outcome says what Apply has made of a row.
-type Outcome uint8
-
-// The outcomes.
-const (
-	Written   Outcome = iota
-	Unchanged         // the table's row has the values already
-	NoRow             // the table lacks the row, and the mapping only updates
-	Busy              // another transaction has locked the table's row
-)
-
-// findSkippableRows finds the rows that must not be written, because they are Unchanged or Busy. compared is Changes.Compared
-// for these rows. It returns nil if it has no reason to look.
+// findSkippableRows returns an outcome for each row, marking those to skip as Unchanged or Busy. compared is
+// Changes.Compared for these rows. It returns nil if neither check applies.
 func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
 	p := w.plan
 	compares := !w.rewritesAll && w.mayFindUnchanged(compared)
@@ -40,25 +29,34 @@ func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) 
 	}
 	combined := make([]Outcome, len(changes.rows))
 	if compares {
-		err = w.findUnchanged(ctx, changes.rows, combined)
+		if err := w.findUnchanged(ctx, changes.rows, combined); err != nil {
+			return nil, err
+		}
 	}
-	switch {
-	case err != nil || !w.locksAhead:
-	case p.table.onlyInserts() && !p.table.IsMirror(): // the user may lack the right to lock its rows
-		missing, _ := withOutcome(changes.rows, combined, Written)
-		err = p.server.lockParents(ctx, w.tx, p, missing)
-	default:
-		err = w.lockFreeRows(ctx, changes.rows, combined)
+	if w.locksAhead {
+		if err := w.lockBeforeWrite(ctx, changes.rows, combined); err != nil {
+			return nil, err
+		}
 	}
 	outcomes := make([]Outcome, len(rows))
 	for i, place := range changes.places {
 		outcomes[i] = combined[place]
 	}
-	return outcomes, err
+	return outcomes, nil
 }
 
-// mayFindUnchanged reports whether reading the table can spare a row. An increment always changes its row. An insert
-// leaves an existing row alone by itself, but may have to wait for it.
+// lockBeforeWrite takes the locks that the rows with the outcome Written need.
+func (w *writer) lockBeforeWrite(ctx context.Context, rows [][]any, outcomes []Outcome) error {
+	p := w.plan
+	if p.table.onlyInserts() && !p.table.IsMirror() { // the user may lack the privilege to lock this table's rows
+		missing, _ := withOutcome(rows, outcomes, Written)
+		return p.server.lockParents(ctx, w.tx, p, missing)
+	}
+	return w.lockFreeRows(ctx, rows, outcomes)
+}
+
+// mayFindUnchanged reports whether reading the table first could avoid a write. A nonzero delta always changes its
+// row. An insert skips existing rows by itself, but may block on their locks.
 func (w *writer) mayFindUnchanged(rows [][]any) bool {
 	p := w.plan
 	if p.table.onlyInserts() {
@@ -80,12 +78,14 @@ func (w *writer) mayFindUnchanged(rows [][]any) bool {
 	})
 }
 
-// findUnchanged sets the outcome of the rows that would leave the table as it is. It takes no lock: a change that the
-// application commits afterwards simply comes after that of the flush.
+// findUnchanged marks the rows that the table already has as Unchanged. It takes no locks: if the application
+// changes a row afterwards, its change simply counts as the later one.
 //
-// Reading whole rows costs a third of a write. Most changes of a table hit the same column, so it reads that one first.
+// Reading whole rows costs a third as much as writing them. Most changes affect the same column, so that column is
+// checked first.
 func (w *writer) findUnchanged(ctx context.Context, rows [][]any, outcomes []Outcome) error {
-	p, hot := w.plan, w.plan.hotColumn.Load()
+	p := w.plan
+	hot := w.plan.hotColumn.Load()
 	if hot == nil {
 		return w.compareWholeRows(ctx, rows, outcomes)
 	}
@@ -98,18 +98,23 @@ func (w *writer) findUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 		}
 		return nil
 	})
-	if err != nil || len(similar) == 0 {
+	if err != nil {
 		return err
 	}
+	if len(similar) == 0 {
+		return nil
+	}
 	if 2*len(similar) > len(rows) {
-		p.hotColumn.Store(nil)
+		p.hotColumn.Store(nil) // it ruled out fewer than half of the rows
 	}
 	found := make([]Outcome, len(similar))
-	err = w.compareWholeRows(ctx, similar, found)
+	if err := w.compareWholeRows(ctx, similar, found); err != nil {
+		return err
+	}
 	for i, n := range indexes {
 		outcomes[n] = found[i]
 	}
-	return err
+	return nil
 }
 
 // A hotColumn is the column in which most rows of a table have differed, with a plan that reads only this column.
@@ -118,21 +123,27 @@ type hotColumn struct {
 	plan  *plan
 }
 
-// chooseHotColumn looks at how many of the rows have differed in each column. A few rows are not worth a second query.
+// chooseHotColumn picks the column that differed most often, if it differed in at least half of the rows.
 func (p *plan) chooseHotColumn(differences []int, rows int) {
-	const fewRows = 100
-	i := slices.Index(differences, slices.Max(differences))
-	if rows < fewRows || len(p.table.Columns) < 2 || 2*differences[i] < rows || p.hotColumn.Load() != nil {
+	const minRows = 100 // smaller batches aren't worth a second query
+	if rows < minRows || len(p.table.Columns) < 2 || p.hotColumn.Load() != nil {
 		return
 	}
-	one := newPlan(p.tableInfo, p.columns[i:i+1])
-	one.isUnique = p.isUnique
-	p.hotColumn.Store(&hotColumn{i, one})
+	i := slices.Index(differences, slices.Max(differences))
+	if 2*differences[i] < rows {
+		return
+	}
+	columnPlan := newPlan(p.tableInfo, p.columns[i:i+1])
+	columnPlan.isUnique = p.isUnique
+	p.hotColumn.Store(&hotColumn{index: i, plan: columnPlan})
 }
 
+// compareWholeRows is findUnchanged without the hot column. It compares in Go, and asks the database only about
+// values that may differ just in formatting.
 func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
-	matches, differences := make([]int, len(rows)), make([]int, len(p.columns))
+	matches := make([]int, len(rows))
+	differences := make([]int, len(p.columns))
 	var doubtful []int
 	var want, have [][]any
 	err := matchRows(ctx, w.tx, p.lookupPlan(), rows, noLock, func(n int, stored []any) error {
@@ -157,24 +168,30 @@ func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []
 		return nil
 	})
 	p.chooseHotColumn(differences, len(rows))
+	if err != nil {
+		return err
+	}
 	for n, count := range matches {
 		if count > 1 { // the write decides what becomes of a key with several rows
 			outcomes[n] = Written
 			doubtful = nil
 		}
 	}
-	if err == nil && len(doubtful) > 0 {
-		err = w.db.Respell(ctx, w.tx, p.table, want, have)
+	if len(doubtful) == 0 {
+		return nil
+	}
+	if err := w.db.Respell(ctx, w.tx, p.table, want, have); err != nil {
+		return err
 	}
 	for i, n := range doubtful {
-		if slices.EqualFunc(want[i], have[i], isSameStored) {
+		if IsSameRow(want[i], have[i]) {
 			outcomes[n] = Unchanged
 		}
 	}
-	return err
+	return nil
 }
 
-// A likeness says how a write would change a stored value.
+// A comparison says whether a write would change a stored value. A row's result is the maximum over its columns.
 type likeness int
 
 const (

@@ -1,7 +1,6 @@
 package dialect
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -15,7 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// UnusedValues returns the names that no kind of database would find in the statements, if there are any.
+// UnusedValues returns the names that the statements don't use in any database's syntax. It returns nil if there
+// are no statements.
 func UnusedValues(texts, names []string) []string {
 	if len(texts) == 0 {
 		return nil
@@ -35,8 +35,8 @@ func UnusedValues(texts, names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return isUsed[name] })
 }
 
-// CheckStatements returns the mistakes of statements that no kind of database would accept. names are those of
-// the values.
+// CheckStatements returns an error if the statements are invalid in every database's syntax. names lists the
+// available parameters.
 func CheckStatements(texts, names []string) error {
 	hasBackticks := strings.Contains(strings.Join(texts, ""), "`")
 	var mistakes error
@@ -61,7 +61,8 @@ type Statements struct {
 	bound  atomic.Pointer[timedBinding]
 }
 
-// A binding has the statements as the driver gets them. That depends on the database's tables and settings.
+// A binding is the user's statements in the form that is sent to the driver, which depends on the schema and the
+// session.
 type binding interface {
 	probe(ctx context.Context, q preparer, i int) error // for the i-th statement
 	run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error
@@ -86,10 +87,15 @@ func (s *Statements) Probe(ctx context.Context, pool *sql.DB) error {
 	return s.db.WithSettings(ctx, pool, func(q Queryer) error {
 		session := q.(preparer) // the pool, or a transaction of it
 		b, err := s.bind(ctx, session)
-		for i := 0; err == nil && i < len(s.parsed); i++ {
-			err = usersql.InStatement(i, b.probe(ctx, session, i))
+		if err != nil {
+			return err
 		}
-		return err
+		for i := range s.parsed {
+			if err := b.probe(ctx, session, i); err != nil {
+				return usersql.InStatement(i, err)
+			}
+		}
+		return nil
 	})
 }
 
@@ -143,11 +149,12 @@ func (s *Statements) bind(ctx context.Context, q preparer) (binding, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.bound.Store(&timedBinding{b, now})
+	s.bound.Store(&timedBinding{binding: b, boundAt: now})
 	return b, nil
 }
 
-// bindEach returns the text of each statement. If one has none, the last binding is no longer used.
+// bindEach calls bind for each statement, and returns the resulting SQL. On failure, it discards the cached
+// binding.
 func (s *Statements) bindEach(bind func(i int, one *usersql.Statement) (string, error)) ([]string, error) {
 	var texts []string
 	for i, one := range s.parsed {
@@ -161,16 +168,22 @@ func (s *Statements) bindEach(bind func(i int, one *usersql.Statement) (string, 
 	return texts, nil
 }
 
-// A tag is the comment after the text of a prepared statement. It decides when a statement counts as the same.
-// A driver may name a statement by its text, and behind a pooler one that a cancelled transaction has left in a session
-// would be in the way of all later ones. So the zero tag is random each time.
+// A tag is a comment appended to a prepared statement, which controls whether caches treat it as the same
+// statement.
+//
+// The zero tag is random each time. Some drivers name statements by their text, so behind a pooler, one left over
+// from a canceled transaction would conflict with all later ones.
 type tag string
 
 func (t tag) appendTo(text string) string {
-	return text + " /* " + cmp.Or(string(t), rand.Text()) + " */"
+	comment := string(t)
+	if comment == "" {
+		comment = rand.Text()
+	}
+	return text + " /* " + comment + " */"
 }
 
-// blockRows is the fewest rows that a database gets in one request, if it gets several. A round trip costs several
+// blockRows is the smallest batch that is sent as one block instead of row by row. A round trip costs several
 // times as much as a simple statement.
 const blockRows = 20
 
@@ -207,10 +220,12 @@ func (r *statementRun) closePrepared() {
 func (r *statementRun) prepare(ctx context.Context, text string) error {
 	text = r.tag.appendTo(text)
 	prepared, err := r.tx.PrepareContext(ctx, text)
-	if err == nil {
-		r.prepared, r.sent = append(r.prepared, prepared), append(r.sent, text)
+	if err != nil {
+		return err
 	}
-	return err
+	r.prepared = append(r.prepared, prepared)
+	r.sent = append(r.sent, text)
+	return nil
 }
 
 // runSingly calls exec for each row and statement.
@@ -237,7 +252,7 @@ func (r *statementRun) appendArguments(args []any, one *usersql.Statement, row [
 	for _, param := range one.Params {
 		v := row[param]
 		if n, is := v.(uint64); is && n <= math.MaxInt64 {
-			v = int64(n) // a database might get a text, or refuse a difference below zero
+			v = int64(n) // a uint64 might be sent as text, or make a negative difference an error
 		}
 		args = append(args, r.encode(v))
 	}

@@ -10,17 +10,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// These limits hold for every database. Each is the smallest that one of them has.
-const maxNameBytes, maxKeyColumns = 63, 16
+// These limits apply to every database. Each is the lowest among the supported ones.
+const (
+	maxNameBytes   = 63
+	maxKeyColumns  = 16
+	maxUTF8MB3Rune = 0xffff // MySQL stores identifiers as utf8mb3
+)
 
-// CheckName refuses names that can't be quoted in the same way everywhere. Drivers that put
-// arguments into the text would take a question mark for a parameter.
+// CheckName rejects names that can't be quoted the same way in every database. That includes question marks, which
+// drivers that interpolate arguments would mistake for placeholders.
 func CheckName(what, name string) error {
 	if name == "" || len(name) > maxNameBytes || !utf8.ValidString(name) {
 		return fmt.Errorf("%s name %q: 1 to %d bytes of UTF-8", what, name, maxNameBytes)
 	}
 	for _, r := range name {
-		if r < ' ' || r == 0x7f || strings.ContainsRune("\"'`\\?$.;", r) || r > 0xffff {
+		control := r < ' ' || r == '\x7f'
+		if control || strings.ContainsRune("\"'`\\?$.;", r) || r > maxUTF8MB3Rune {
 			return fmt.Errorf("%s name %q: it can't have a %q", what, name, r)
 		}
 	}
@@ -30,26 +35,32 @@ func CheckName(what, name string) error {
 	return nil
 }
 
-// CheckTableName also accepts a schema before the name.
+// CheckTableName is CheckName for a table name, which may be qualified with a schema.
 func CheckTableName(full string) error {
 	schema, name, found := strings.Cut(full, ".")
 	if !found {
-		schema, name = "public", full
+		schema = "public"
+		name = full
 	}
-	lower := strings.ToLower(name)
-	isReserved := strings.HasPrefix(lower, "lockkeeper_")
-	for _, known := range servers {
-		prefix := known.server.facts().reservedPrefix
-		isReserved = isReserved || (prefix != "" && strings.HasPrefix(lower, prefix))
-	}
-	if isReserved {
+	if isReservedTable(name) {
 		return fmt.Errorf("table name %q is reserved", full)
 	}
 	return errors.Join(CheckName("schema", schema), CheckName("table", name))
 }
 
-// Check returns every reason why this database can't have the table, joined, or nil. It does
-// not ask the database. The other methods call Check too.
+func isReservedTable(name string) bool {
+	name = strings.ToLower(name)
+	for _, known := range servers {
+		prefix := known.server.facts().reservedPrefix
+		if prefix != "" && strings.HasPrefix(name, prefix) {
+			return true
+		}
+	}
+	return strings.HasPrefix(name, "lockkeeper_")
+}
+
+// Check validates a table definition without querying the database, and returns all problems joined. The other
+// methods call it too.
 func (db *DB) Check(t *Table) error {
 	errs := []error{CheckTableName(t.Name), db.server.checkTable(t)}
 	isLog := len(t.Key) == 0 && t.Write == Insert
@@ -76,17 +87,20 @@ func (db *DB) Check(t *Table) error {
 }
 
 func (t *Table) checkType(c Column, inKey bool) error {
-	err := c.Type.Check()
-	switch {
-	case err != nil:
+	if err := c.Type.Check(); err != nil {
 		return fmt.Errorf("column %q: %w", c.Name, err)
-	case !c.Merge.Accepts(c.Type.Kind):
-		return fmt.Errorf("column %q: merge: %s does not work with %s", c.Name, c.Merge, c.Type)
-	case t.KeepsRows && (c.Type.Kind == value.Timestamp || c.Type.Kind == value.Bool):
-	case inKey && !c.Type.Kind.InKey():
-		return fmt.Errorf("column %q: %s can't be in a key", c.Name, c.Type)
 	}
-	return nil
+	kind := c.Type.Kind
+	if !c.Merge.Accepts(kind) {
+		return fmt.Errorf("column %q: merge: %s does not work with %s", c.Name, c.Merge, c.Type)
+	}
+	if !inKey || kind.InKey() {
+		return nil
+	}
+	if t.KeepsRows && (kind == value.Timestamp || kind == value.Bool) {
+		return nil
+	}
+	return fmt.Errorf("column %q: %s can't be in a key", c.Name, c.Type)
 }
 
 // checkParents checks that parents fit the key.

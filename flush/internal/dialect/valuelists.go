@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// valueLists is embedded by the databases that take a parameter for each value, and so get statements of many rows.
+// valueLists is embedded by the databases that use multi-row VALUES lists, with one parameter per value.
 type valueLists struct{ defaults }
 
-// maxParents limits the alternatives in one condition. From 1,000 on, a server may make a subquery of them.
+// maxParents limits the alternatives in one condition. At 1,000 or more, a server may turn them into a subquery.
 const maxParents = 100
 
-// sendRows runs statements that have plan.valuesText, for as many rows as fit.
+// sendRows runs a statement that contains plan.valuesText, with as many rows at a time as the limit allows.
 func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, text func(rows int) string) (int64, error) {
 	stamp := p.versionArgs(version)
 	appendRow := func(args, row []any) []any { return append(p.appendWritten(args, row), stamp...) }
@@ -49,11 +49,15 @@ func (p *plan) appendArguments(args, row []any) []any {
 	return args
 }
 
-// appendWritten is appendArguments for a statement that runs in the plan's zone, in which a zoned column reads its values.
+// appendWritten is appendArguments for a write. It shifts times for the columns that interpret them in the plan's
+// time zone.
 func (p *plan) appendWritten(args, row []any) []any {
 	start := len(args)
 	args = p.appendArguments(args, row)
-	for i := 0; i < len(row) && p.zone.offset != 0; i++ {
+	if p.zone.offset == 0 {
+		return args
+	}
+	for i := range row {
 		if at, is := row[i].(time.Time); is && p.fits[i].isZoned {
 			args[start+i] = p.server.encodeArgument(at.Add(p.zone.offset))
 		}
@@ -70,31 +74,39 @@ func (p *plan) flattenArguments(keys [][]any) []any {
 	return args
 }
 
-// valuesText returns a list of so many rows, with a parameter for each of insertedNames.
+// valuesText returns a VALUES list for the given number of rows, with a parameter for each of insertedNames.
 func (p *plan) valuesText(rows int) string {
 	return "VALUES " + repeated("("+repeated("?", len(p.insertedNames()))+")", rows)
 }
 
-// fromParents returns the clauses that find the rows of so many parents.
+// fromParents returns the FROM and WHERE clauses for the given number of parents.
 func (p *plan) fromParents(width, parents int, except bool) string {
 	return "FROM " + p.name + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(except, "?")
 }
 
-// matchParents returns the condition for so many parents. It writes the alternatives out, because these
-// databases do not use the index for rows in parentheses, as in (a, b) IN (...).
+// matchParents returns a condition that matches the given number of parents. It avoids (a, b) IN (...), for which
+// these databases don't use the index.
 func (p *plan) matchParents(width, parents int) string {
 	if width == 1 {
 		return p.names[0] + " IN (" + repeated("?", parents) + ")"
 	}
-	one := "(" + strings.Join(p.keyColumns(width), " = ? AND ") + " = ?)"
-	return "(" + strings.Repeat(one+" OR ", parents-1) + one + ")"
+	return "(" + matchAnyKey(p.keyColumns(width), parents) + ")"
 }
 
-// execGroups runs a statement for each group of items, with their arguments and then tail. It returns the database's
-// count of rows. If there are several full groups, it prepares their statement. This is a third faster, although each
-// transaction has to prepare it again. A statement prepared on the *sql.DB could live longer, but needs a second connection
-// from the pool while the transaction holds one. execGroups also prepares the statement for a single item that is too
-// large. Otherwise a driver could put the item into the text, which could grow beyond the server's limit.
+// matchAnyKey returns "(a = ? AND b = ?) OR ..." with n alternatives.
+func matchAnyKey(columns []string, n int) string {
+	match := "(" + strings.Join(columns, " = ? AND ") + " = ?)"
+	return strings.Repeat(match+" OR ", n-1) + match
+}
+
+// execGroups runs a statement for each group of items, passing their arguments followed by tail. It returns the
+// number of affected rows.
+//
+// If there are several full groups, their statement is prepared, which is a third faster even though each
+// transaction prepares it again. Preparing it on the *sql.DB instead would need a second connection.
+//
+// The statement for a single oversized item is prepared too, because a driver that interpolates it could exceed
+// the server's size limit.
 func execGroups(ctx context.Context, tx *sql.Tx, items [][]any, maxItems, maxBytes int, text func(items int) string, appendItem func(args, item []any) []any, tail ...any) (int64, error) {
 	if len(items) == 0 {
 		return 0, nil

@@ -14,30 +14,39 @@ type warnings []string
 
 func (w *warnings) addf(format string, args ...any) { *w = append(*w, fmt.Sprintf(format, args...)) }
 
-// SideEffects returns sentences about what writing to the table does beyond its mapped columns, and why it is slow.
+// SideEffects returns warnings about effects of a write beyond the mapped columns, and about slow access paths.
 func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, error) {
 	p, err := db.renewPlan(ctx, q, t)
-	if err != nil || len(p.found) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if !p.exists() {
+		return nil, nil
 	}
 	var effects warnings
 	warnOfTraits(&effects, p)
-	if err := warnOfKey(ctx, q, &effects, p); err != nil || !t.deletesRows() {
+	if err := warnOfKey(ctx, q, &effects, p); err != nil {
 		return effects, err
+	}
+	if !t.deletesRows() {
+		return effects, nil
 	}
 	text, _, args := p.server.warningQueries(p.tableInfo)
 	children, err := queryColumn[string](ctx, q, text, args...)
+	if err != nil {
+		return effects, err
+	}
 	for _, child := range children {
 		effects.addf("when the flush deletes a row of the table %q, ON DELETE CASCADE also deletes rows of the table %q", t.Name, strings.ReplaceAll(child, `"`, ""))
 	}
-	return effects, err
+	return effects, nil
 }
 
 func warnOfTraits(effects *warnings, p *plan) {
 	t := p.table
 	var others []string
 	for _, c := range p.unmappedColumns() {
-		if !slices.Contains(p.primary, c.name) { // the id of a row is nothing that it could lack or lose
+		if !slices.Contains(p.primary, c.name) { // a surrogate key is not data that could be lost
 			others = append(others, c.name)
 		}
 		if slices.Contains(p.traits[closedID], c.name) && t.IsMirror() {
@@ -51,7 +60,8 @@ func warnOfTraits(effects *warnings, p *plan) {
 	if len(others) > 0 && t.DeletesSingly {
 		effects.addf("the table %q has columns that are not mapped (%s): when an entry leaves Redis, missing: delete deletes its row with them", t.Name, list(others))
 	}
-	if t.KeepsRows && t.Write != Update && slices.ContainsFunc(p.traits[idColumn], func(name string) bool { return p.hasInKey(name) }) {
+	autoIncrementKey := slices.ContainsFunc(p.traits[idColumn], func(name string) bool { return p.hasInKey(name) })
+	if t.KeepsRows && t.Write != Update && autoIncrementKey {
 		effects.addf("the table %q numbers its rows by itself, but the flush makes a row for each unknown id: if the application owns these rows, set write: update", t.Name)
 	}
 	if t.IsMirror() {
@@ -59,21 +69,27 @@ func warnOfTraits(effects *warnings, p *plan) {
 			effects.addf("the trigger %q of the table %q also runs before updates, and can use up numbers of a sequence: call nextval in the default of a column instead", name, t.Name)
 		}
 	}
-	switch {
-	case !p.hasTrait(rowPolicy):
-	case t.KeepsRows:
+	if !p.hasTrait(rowPolicy) {
+		return
+	}
+	if t.KeepsRows {
 		effects.addf("the table %q has row policies: an entry whose row they refuse is parked, and a row that they hide from SELECT counts as missing", t.Name)
-	default:
+	} else {
 		effects.addf("the table %q has row policies: a key whose row they refuse is parked, and a row that they hide from SELECT stays unnoticed when its key is deleted", t.Name)
 	}
 }
 
 func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error {
-	s, t := p.server, p.table
-	if err := p.readIndexes(ctx, q); err != nil || len(t.Key) == 0 {
+	s := p.server
+	t := p.table
+	if err := p.readIndexes(ctx, q); err != nil {
 		return err
 	}
-	key, index := columnNames(t.Key), p.keyIndex()
+	if len(t.Key) == 0 {
+		return nil
+	}
+	key := columnNames(t.Key)
+	index := p.keyIndex()
 	if t.IsMirror() || (!t.KeepsRows && index != nil) {
 		isInOrder := func(index indexInfo) bool { return slices.EqualFunc(index.columns, key, s.isSameColumn) }
 		if len(index) == len(key) && !isInOrder(indexInfo{columns: p.primary}) && !slices.ContainsFunc(p.unique, isInOrder) {
@@ -91,20 +107,23 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 	effects.addf("the table %q has no unique index on (%s): each batch reads its rows before it writes them, and %s", t.Name, list(key), risk)
 	_, text, args := s.warningQueries(p.tableInfo)
 	indexed, err := queryColumn[string](ctx, q, text, args...)
-	if err == nil && !slices.ContainsFunc(indexed, func(name string) bool { return p.hasInKey(name) }) {
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(indexed, func(name string) bool { return p.hasInKey(name) }) {
 		effects.addf("no index of the table %q begins with a column of the key, so each batch reads the whole table: create an index on (%s)", t.Name, list(key))
 	}
-	return err
+	return nil
 }
 
-// Losses returns sentences about the columns that keep less of a value without an error, or read it in
-// another way, and about the key columns that can take different keys as equal.
+// Losses returns warnings about columns that silently truncate or reinterpret values, and about key columns that
+// can treat different keys as equal.
 func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error) {
 	p, err := db.renewPlan(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}
-	if len(p.found) == 0 {
+	if !p.exists() {
 		return nil, nil
 	}
 	var losses warnings
@@ -113,7 +132,8 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 		if f.column == nil || f.isHex {
 			continue
 		}
-		whats := []string{describeLoss(c.Type, f, i < len(t.Key) || !t.KeepsRows), p.describeZone(i)}
+		needsFractions := i < len(t.Key) || !t.KeepsRows
+		whats := []string{describeLoss(c.Type, f, needsFractions), p.describeZone(i)}
 		if i >= len(t.Key) && c.Type.Kind == value.Text {
 			whats = append(whats, describeMisreading(f.enforced))
 		}
@@ -137,18 +157,19 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	return losses, nil
 }
 
-// describeLoss says what a column loses of the values of a type, or returns "". The fraction of a second matters only in a
-// key, where two times would share a row, and in a mirror, whose rows can fill Redis again.
+// describeLoss describes the precision that a column loses, or returns "". Fractional seconds only matter in a
+// key, where two times would share a row, and in a mirror, whose rows can be loaded back into Redis.
 func describeLoss(t value.Type, f *fit, needsFractions bool) string {
 	typ := f.enforced
 	number := typ.fixedPoint()
 	hasSeconds := typ.family == datetimeFamily || typ.family == timeOfDayFamily
+	dropsFractions := hasSeconds && typ.size >= 0 && typ.size < microsecondDigits
 	switch {
 	case f.tick > time.Microsecond:
 		return fmt.Sprintf("keeps times in steps of %s: a key with a time between them is parked", f.tick)
 	case t.Kind == value.Timestamp && typ.family == dateFamily:
 		return "keeps the day only: give it a type with the time"
-	case (t.Kind == value.Timestamp || t.Kind == value.Text) && needsFractions && hasSeconds && typ.size >= 0 && typ.size < 6:
+	case (t.Kind == value.Timestamp || t.Kind == value.Text) && needsFractions && dropsFractions:
 		return fmt.Sprintf("cuts or rounds seconds to %d digits after the point: give it 6 digits", typ.size)
 	case t.Kind == value.Float64 && number.precision > 0 && f.rounding.precision == 0:
 		return fmt.Sprintf("rounds numbers to %d digits after the point: give it more, or write its type in the mapping", number.scale)
@@ -162,7 +183,8 @@ func describeLoss(t value.Type, f *fit, needsFractions bool) string {
 	return f.loss
 }
 
-// describeMisreading warns of types that read a text as a date by rules of their own, which may ignore an offset.
+// describeMisreading warns about types that parse text as a date by their own rules, which may ignore a UTC
+// offset.
 func describeMisreading(typ sqlType) string {
 	switch typ.family {
 	case dateFamily:
@@ -175,5 +197,13 @@ func describeMisreading(typ sqlType) string {
 
 // maxDigits returns how many digits of a number the type keeps, and 0 for other types.
 func maxDigits(t value.Type) int {
-	return map[value.Kind]int{value.Decimal: t.Precision, value.Int64: 19, value.Uint64: 19, value.Text: 19, value.Float64: 15}[t.Kind]
+	switch t.Kind {
+	case value.Decimal:
+		return t.Precision
+	case value.Int64, value.Uint64, value.Text:
+		return int64Digits
+	case value.Float64:
+		return float64Digits
+	}
+	return 0
 }

@@ -2,66 +2,111 @@ package dialect
 
 import "context"
 
-// A shortcut writes rows with distinct keys without looking them up.
+// A fastPath writes rows with distinct keys without looking them up. It reports whether the database's response
+// proves that each row was written exactly once.
 type shortcut func(ctx context.Context, rows [][]any) (isDone bool, err error)
 
-// tryShortcut writes all rows or none. In the latter case, it leaves a savepoint. While shortcuts succeed, it saves the
-// round trip for that if the caller can repeat the whole transaction.
-func (w *writer) tryShortcut(ctx context.Context, rows [][]any) (isDone bool, err error) {
+// tryShortcut writes either all rows or none. If it writes none, it leaves a savepoint for the slow path.
+func (w *writer) tryShortcut(ctx context.Context, rows [][]any) (done bool, err error) {
 	write := w.chooseShortcut(rows)
-	isRisked := w.plan.wasShort.Swap(false) && w.mayRepeat && write != nil
-	if !isRisked {
-		if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil || write == nil {
+	workedLastTime := w.plan.wasShort.Swap(false)
+	if write != nil && workedLastTime && w.alone {
+		if err := w.writeWithoutSavepoint(ctx, write, rows); err != nil {
 			return false, err
 		}
-	}
-	isDone, err = write(ctx, rows)
-	switch {
-	case isDone && err == nil:
 		w.plan.wasShort.Store(true)
 		return true, nil
-	case !isRisked:
-		return false, w.undoAttempt(ctx, err)
-	case err != nil && (w.isFinal(err) || ctx.Err() != nil):
+	}
+
+	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
 		return false, err
 	}
-	w.plan.wasMixed.Store(true) // the repetition need not try again
-	return false, ErrRepeat
+	if write == nil {
+		return false, nil
+	}
+	done, err = write(ctx, rows)
+	if err != nil {
+		return false, w.undoAttempt(ctx, err)
+	}
+	if !done {
+		return false, w.undoAttempt(ctx, nil)
+	}
+	w.plan.wasShort.Store(true)
+	return true, nil
 }
 
-// chooseShortcut returns the shortcut that is safe for the table and likely to succeed, or nil.
-func (w *writer) chooseShortcut(rows [][]any) shortcut {
-	p := w.plan
-	switch {
-	case p.needsLookup:
-	case p.table.onlyInserts():
-		if p.mayProposeRows && !(p.server.facts().cannotLeaveRows && p.wasMixed.Load()) {
-			return w.tryInsert
+// writeWithoutSavepoint saves a round trip. In exchange, a failed fast path can only be undone by repeating the
+// whole transaction.
+func (w *writer) writeWithoutSavepoint(ctx context.Context, write shortcut, rows [][]any) error {
+	done, err := write(ctx, rows)
+	if err != nil {
+		if w.isFinal(err) || ctx.Err() != nil {
+			return err
 		}
-	case p.table.Write != Update && p.mayProposeRows && !p.upsertFailed.Load() && !p.hasAbsent(rows):
-		return w.tryUpsert
-	case !p.wasMixed.Load():
-		return w.tryUpdate
+		return w.requestRepeat()
+	}
+	if !done {
+		return w.requestRepeat()
 	}
 	return nil
 }
 
-// tryInsert fails if a row exists, and the database can't leave it alone.
-func (w *writer) tryInsert(ctx context.Context, rows [][]any) (bool, error) {
-	_, err := w.insertRows(ctx, rows, leaveRow)
-	return true, err
+// requestRepeat returns ErrRepeat, and keeps the repeated transaction from trying the same fast path.
+func (w *writer) requestRepeat() error {
+	w.plan.wasMixed.Store(true)
+	return ErrRepeat
 }
 
-// tryUpsert fails if the table refuses a change as a new row, such as a negative delta, even if the row exists.
+// chooseShortcut returns the fast path that is safe for the table and likely to succeed, or nil.
+func (w *writer) chooseShortcut(rows [][]any) shortcut {
+	p := w.plan
+	if p.needsLookup {
+		return nil
+	}
+	if p.table.onlyInserts() {
+		likelyToFail := p.server.facts().cannotLeaveRows && p.wasMixed.Load()
+		if !p.mayProposeRows || likelyToFail {
+			return nil
+		}
+		return w.tryInsert
+	}
+	canUpsert := p.table.Write != Update && p.mayProposeRows
+	if canUpsert && !p.upsertFailed.Load() && !p.hasAbsent(rows) {
+		return w.tryUpsert
+	}
+	if p.wasMixed.Load() {
+		return nil
+	}
+	return w.tryUpdate
+}
+
+// tryInsert inserts the missing rows. On a database with facts.cannotLeaveRows, it fails if any row exists.
+func (w *writer) tryInsert(ctx context.Context, rows [][]any) (bool, error) {
+	if _, err := w.insertRows(ctx, rows, leaveRow); err != nil {
+		return false, err
+	}
+	return true, nil
+}
+
+// tryUpsert upserts the rows. It fails if a change would be invalid as a new row, such as a negative delta, even
+// when the row exists.
 func (w *writer) tryUpsert(ctx context.Context, rows [][]any) (bool, error) {
 	count, err := w.upsertKeepingIDs(ctx, rows)
-	isDone := err == nil && (count == int64(len(rows)) || w.plan.server.facts().countsOnlyChanges)
-	w.plan.upsertFailed.Store(!isDone)
-	return isDone, err
+	if err != nil {
+		w.plan.upsertFailed.Store(true)
+		return false, err
+	}
+	done := count == int64(len(rows)) || w.plan.server.facts().countsOnlyChanges
+	w.plan.upsertFailed.Store(!done)
+	return done, nil
 }
 
-// tryUpdate relies on the unique index: no key counts twice, so none is missing if the count is right.
+// tryUpdate updates the rows. The unique index allows one row per key, so a full count proves that none is
+// missing.
 func (w *writer) tryUpdate(ctx context.Context, rows [][]any) (bool, error) {
 	count, _, err := w.updateRows(ctx, w.plan, rows)
-	return count == int64(len(rows)), err
+	if err != nil {
+		return false, err
+	}
+	return count == int64(len(rows)), nil
 }

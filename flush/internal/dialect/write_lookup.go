@@ -10,120 +10,164 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// lookUpAndWrite locks the rows that exist, inserts the others, and updates the former. It returns what
-// lookUpRows has found. If the application inserts one of the rows in between, it starts again.
-func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) (stored [][]any, err error) {
-	p := w.plan
-	var refusal error
-	for missedBefore := len(rows) + 1; ; {
-		stored, err = w.lookUpRows(ctx, rows, p.lookupLock())
+// lookUpAndWrite is the slow path: it locks the existing rows, inserts the missing ones, and then updates the existing
+// ones. It returns the stored row for each of rows, or nil. The caller must have set the savepoint.
+//
+// The application may insert a missing row concurrently, so a failed attempt is retried for as long as the number of
+// missing rows decreases.
+func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, error) {
+	var lastErr error
+	lastMissing := math.MaxInt
+	for {
+		stored, err := w.lookUpRows(ctx, rows, w.plan.lookupLock())
 		if err != nil {
 			return nil, err
 		}
-		existing, before, missing := splitByStored(rows, stored)
-		if len(missing) >= missedBefore {
-			return nil, refusal
+		split := splitByStored(rows, stored)
+		if len(split.missing) >= lastMissing {
+			return nil, lastErr
 		}
-		if p.table.Write == Update {
-			refusal = w.confirmMissing(ctx, missing)
+		lastMissing = len(split.missing)
+
+		if w.plan.table.Write == Update {
+			lastErr = w.confirmMissing(ctx, split.missing)
 		} else {
-			refusal = w.insertMissing(ctx, missing)
+			lastErr = w.insertMissing(ctx, split.missing)
+			if errors.Is(lastErr, ErrSkipped) {
+				return nil, lastErr
+			}
 		}
-		switch {
-		case refusal == nil && p.table.onlyInserts():
-			p.wasMixed.Store(len(existing) > 0)
-			return stored, nil
-		case refusal == nil:
-			count, err := w.updateLocked(ctx, existing, before)
-			p.wasMixed.Store(count < int64(len(rows)))
-			return stored, err
-		case errors.Is(refusal, ErrSkipped) && p.table.Write != Update:
-			return nil, refusal
+		if lastErr == nil {
+			return stored, w.updateExisting(ctx, split)
 		}
-		if err := w.undoAttempt(ctx, refusal); err != nil {
+		if err := w.undoAttempt(ctx, lastErr); err != nil {
 			return nil, err
 		}
-		missedBefore = len(missing)
 	}
 }
 
-func splitByStored(rows, stored [][]any) (existing, before, missing [][]any) {
+// updateExisting updates the rows that the lookup found, and records whether a fast path would have worked.
+func (w *writer) updateExisting(ctx context.Context, split rowSplit) error {
+	if w.plan.table.onlyInserts() {
+		w.plan.wasMixed.Store(len(split.existing) > 0)
+		return nil
+	}
+	count, err := w.updateLocked(ctx, split.existing, split.before)
+	total := len(split.existing) + len(split.missing)
+	w.plan.wasMixed.Store(count < int64(total))
+	return err
+}
+
+// A rowSplit divides rows by whether the table has their key.
+type rowSplit struct {
+	existing [][]any
+	before   [][]any // the stored row for each of existing
+	missing  [][]any
+}
+
+func splitByStored(rows, stored [][]any) rowSplit {
+	var split rowSplit
 	for i, row := range rows {
 		if stored[i] == nil {
-			missing = append(missing, row)
-		} else {
-			existing, before = append(existing, row), append(before, stored[i])
+			split.missing = append(split.missing, row)
+			continue
 		}
+		split.existing = append(split.existing, row)
+		split.before = append(split.before, stored[i])
 	}
-	return existing, before, missing
+	return split
 }
 
-// lookUpRows returns for each of rows the table's row with its key, or nil. The database compares the keys.
+// lookUpRows returns the stored row for the key of each row, or nil. The database compares the keys.
 func (w *writer) lookUpRows(ctx context.Context, rows [][]any, lock rowLock) ([][]any, error) {
 	return lookUpRows(ctx, w.tx, w.plan, rows, lock, math.MaxInt)
 }
 
-// confirmMissing returns an error if one of the rows exists, but a policy has kept it from being locked.
+// confirmMissing returns ErrSkipped if one of the rows exists, but a row-level security policy hid it from the
+// locking read.
 func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
 	if !w.plan.hasTrait(rowPolicy) {
 		return nil
 	}
 	stored, err := w.lookUpRows(ctx, rows, shareLock)
-	if existing, _, _ := splitByStored(rows, stored); err == nil && len(existing) > 0 {
-		return fmt.Errorf("%w: this user may read the row %s, but not update it", ErrSkipped, w.plan.showKey(existing[0]))
-	}
-	return err
-}
-
-// insertMissing inserts rows. A taken one that the database does not count may have been routed to a child table.
-func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
-	count, err := w.insertRows(ctx, rows, refuseRow)
-	if err != nil || count >= int64(len(rows)) || !w.plan.table.IsTaken {
+	if err != nil {
 		return err
 	}
-	stored, err := w.lookUpRows(ctx, rows, shareLock)
-	if _, _, missing := splitByStored(rows, stored); err == nil && len(missing) > 0 {
-		return fmt.Errorf("%w: the row %s is missing", ErrSkipped, w.plan.showKey(missing[0]))
+	if existing := splitByStored(rows, stored).existing; len(existing) > 0 {
+		return fmt.Errorf("%w: this user may read the row %s, but not update it", ErrSkipped, w.plan.showKey(existing[0]))
 	}
-	return err
+	return nil
 }
 
-// updateLocked updates rows that are locked with the values before, and returns the database's count.
+// insertMissing inserts rows. If the count is too low for consumed entries, it reads them back, because a trigger
+// may have either dropped them or routed them to a child table.
+func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
+	count, err := w.insertRows(ctx, rows, refuseRow)
+	if err != nil {
+		return err
+	}
+	if count >= int64(len(rows)) || !w.plan.table.IsTaken {
+		return nil
+	}
+	stored, err := w.lookUpRows(ctx, rows, shareLock)
+	if err != nil {
+		return err
+	}
+	if missing := splitByStored(rows, stored).missing; len(missing) > 0 {
+		return fmt.Errorf("%w: the row %s is missing", ErrSkipped, w.plan.showKey(missing[0]))
+	}
+	return nil
+}
+
+// updateLocked updates locked rows, whose stored values are in before, and returns the number of affected rows.
+// For consumed entries, it also verifies that no update was lost.
 func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count int64, err error) {
-	rows = w.plan.omitFilled(rows, before)
-	p, setting, values := w.plan, w.plan, rows
+	p := w.plan
+	rows = p.omitFilled(rows, before)
+	updatePlan := p
+	values := rows
 	if p.withoutMerges != nil {
-		setting = p.withoutMerges
+		updatePlan = p.withoutMerges
 		values, err = p.mergeStored(rows, before)
 		if err != nil {
 			return 0, err
 		}
 	}
-	count, due, err := w.updateRows(ctx, setting, values)
-	if err != nil || !p.table.IsTaken {
-		return count, err
+	count, expected, err := w.updateRows(ctx, updatePlan, values)
+	if err != nil {
+		return 0, err
 	}
-	countsOnlyChanges := p.server.facts().countsOnlyChanges
-	if countsOnlyChanges && p.isUnique {
-		due = p.countMerging(rows, before)
-	}
-	if !p.mayKeepRows() && (count == due || (count > due && p.isUnique)) {
+	if !p.table.IsTaken {
 		return count, nil
 	}
-	return count, w.confirmUpdates(ctx, rows, before, p.returnsOld || (count < due && !countsOnlyChanges))
+
+	countsOnlyChanges := p.server.facts().countsOnlyChanges
+	if countsOnlyChanges && p.isUnique {
+		expected = p.countMerging(rows, before)
+	}
+	allCounted := count == expected || (count > expected && p.isUnique)
+	if allCounted && !p.mayKeepRows() {
+		return count, nil
+	}
+	maySkipRows := p.returnsOld || (count < expected && !countsOnlyChanges)
+	return count, w.confirmUpdates(ctx, rows, before, maySkipRows)
 }
 
-// confirmUpdates reads the rows of taken values back, and returns an error if a column that had to change is as before. A trigger
-// may tidy a value that is set, so such a column counts only if the trigger restores it or may skip whole rows.
+// confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not.
+//
+// A trigger may legitimately normalize an assigned value to the old one. An assigned column is therefore only
+// checked if a trigger restores it, or if the whole row may have been skipped.
 func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySkipRows bool) error {
 	p := w.plan
 	after, err := w.lookUpRows(ctx, rows, updateLock)
 	if err != nil {
 		return err
 	}
-	want, have := make([][]any, len(rows)), make([][]any, len(rows))
+	want := make([][]any, len(rows))
+	have := make([][]any, len(rows))
 	for n, row := range rows {
-		want[n], have[n] = slices.Clone(before[n]), before[n]
+		want[n] = slices.Clone(before[n])
+		have[n] = before[n]
 		isSkipped := maySkipRows && IsSameRow(before[n], after[n])
 		for i := len(p.table.Key); i < len(row); i++ {
 			c := &p.columns[i]
@@ -134,14 +178,15 @@ func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySk
 			case isKept && (c.Merge.Computes() || isSkipped || slices.Contains(p.restored, i)):
 				want[n][i] = row[i]
 			default:
-				want[n][i], have[n][i] = nil, nil
+				want[n][i] = nil // excludes the column from the comparison
+				have[n][i] = nil
 			}
 		}
 	}
 	return w.confirmValues(ctx, want, have)
 }
 
-// confirmValues returns ErrSkipped unless the rows that the table has are the wanted ones, in any format.
+// confirmValues returns ErrSkipped unless want and have are equal apart from formatting.
 func (w *writer) confirmValues(ctx context.Context, want, have [][]any) error {
 	p := w.plan
 	if err := w.db.Respell(ctx, w.tx, p.table, want, have); err != nil {

@@ -6,24 +6,33 @@ import (
 	"slices"
 )
 
-// setWholeRows writes the rows of a mirror. If the database counts too few and no trigger can be the cause, a column
-// may have taken two keys as equal.
+// setWholeRows upserts the rows of a mirror. If too few rows are affected and no trigger explains it, it checks
+// whether the database treated two keys as equal.
 func (w *writer) setWholeRows(ctx context.Context, rows [][]any) error {
 	p := w.plan
 	count, err := w.upsertKeepingIDs(ctx, rows)
-	w.hasSkippedRows = count < int64(len(rows))
-	if err != nil || !w.hasSkippedRows || p.hasTriggers() || (p.server.facts().countsOnlyChanges && !p.isVersioned) {
+	if err != nil {
 		return err
 	}
+	w.hasSkippedRows = count < int64(len(rows))
+	if !w.hasSkippedRows || p.hasTriggers() {
+		return nil
+	}
+	if p.server.facts().countsOnlyChanges && !p.isVersioned {
+		return nil // the uncounted rows may simply be unchanged
+	}
 	stored, err := w.findRows(ctx, p.onlyKeys, rows)
-	if _, _, missing := splitByStored(rows[:len(stored)], stored); len(missing) > 0 {
+	if err != nil {
+		return err
+	}
+	if missing := splitByStored(rows, stored).missing; len(missing) > 0 {
 		return fmt.Errorf("%w: the row %s is missing; its key's column may take it as equal to another one", ErrSkipped, p.showKey(missing[0]))
 	}
-	return err
+	return nil
 }
 
-// upsertKeepingIDs sets rows, and returns the database's count of them. An upsert computes the defaults of a
-// row before it finds that the row exists. So existing rows are sent with the ids that they have.
+// upsertKeepingIDs upserts rows, and returns the number of affected rows. An upsert evaluates column defaults even
+// for an existing row, which would waste sequence values, so existing rows are sent with their stored IDs.
 func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
 	p := w.plan
 	if p.withIDs == nil {
@@ -46,5 +55,8 @@ func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, err
 		return 0, err
 	}
 	inserted, err := p.server.insertRows(ctx, w.tx, p, added, w.version, changeRow)
-	return updated + inserted, err
+	if err != nil {
+		return 0, err
+	}
+	return updated + inserted, nil
 }

@@ -11,11 +11,14 @@ import (
 
 // This file finds columns that may get their times in another zone than the application uses.
 
-// describeZone says how the i-th column may get other times than the application's, or returns "".
+// describeZone returns a warning if column i may use a different time zone than the application, or "".
 func (p *plan) describeZone(i int) string {
-	c, f := &p.columns[i], &p.fits[i]
+	c := &p.columns[i]
+	f := &p.fits[i]
+	if p.localZone.name == "" || c.Type.Kind != value.Timestamp || c.NamesStoredZone {
+		return ""
+	}
 	switch {
-	case p.localZone.name == "" || c.Type.Kind != value.Timestamp || c.NamesStoredZone:
 	case !f.keepsMoments:
 		return fmt.Sprintf("gets times in UTC, while the database's time zone is %s: if the application writes local times there, "+
 			"name their zone in the mapping, as in stored_in: Asia/Shanghai; otherwise write stored_in: UTC", p.localZone.name)
@@ -26,7 +29,8 @@ func (p *plan) describeZone(i int) string {
 	return ""
 }
 
-// CheckZones returns an error for each column that is evidently meant to get the local time of the clock, and would get UTC.
+// CheckZones returns an error for each column that is evidently meant to get the current local time, but would get
+// UTC.
 func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
@@ -34,7 +38,11 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 	}
 	var errs []error
 	for i, c := range p.columns {
-		if c.IdleZone != "" && p.fits[i].column != nil && !p.fits[i].keepsMoments && p.describeZone(i) != "" {
+		f := &p.fits[i]
+		if c.IdleZone == "" || f.column == nil || f.keepsMoments {
+			continue
+		}
+		if p.describeZone(i) != "" {
 			errs = append(errs, fmt.Errorf("the column %q of the table %q gets now in UTC, because zone only says how times in Redis are read: "+
 				"write stored_in: %s for the local time, or add stored_in: UTC", c.Name, t.Name, c.IdleZone))
 		}
@@ -42,7 +50,7 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 	return errors.Join(errs...)
 }
 
-// Losses returns a sentence for each value with StoredIn that a statement may take for another moment.
+// Losses returns a warning for each parameter with StoredIn that a statement may interpret in the wrong time zone.
 func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, err error) {
 	for n, one := range s.parsed {
 		for i, param := range s.params {
