@@ -13,12 +13,12 @@ import (
 
 // A tableInfo is what the catalog says about a table.
 type tableInfo struct {
-	server server
-	table  *Table
-	name   string // in quotes
+	server     server
+	table      *Table
+	quotedName string // quoted
 
 	readAt      time.Time    // zero while the table has not been found
-	found       []columnInfo // none if there is no such table
+	dbColumns   []columnInfo // none if there is no such table
 	isVersioned bool         // the table has VersionColumn
 	traits      map[trait][]string
 	localZone   localZone
@@ -28,11 +28,11 @@ type tableInfo struct {
 	lacksSkipLocked bool // the server is a MariaDB before 10.6, which only a Go program can pass to the flush
 
 	// These are known after readIndexes.
-	hasIndexes       bool
+	indexesRead      bool
 	primary          []string    // the columns of the primary key, in its order
 	unique           []indexInfo // the other unique indexes
 	searchable       []string    // on MariaDB, the indexes that FORCE INDEX may name
-	ambiguousIndexes []error     // why an index can take different keys as equal
+	ambiguousIndexes []error     // why an index can treat different keys as equal
 	problems         []error     // other reasons why the table is unusable
 }
 
@@ -45,11 +45,11 @@ type columnInfo struct {
 	nearest  value.Type // as in OutlineColumn
 	native   any        // database-specific details
 
-	isNotNull  bool // it refuses NULL, also if it has a default
+	isNotNull  bool // it rejects NULL, even if it has a default
 	hasDefault bool // the database fills it if a statement leaves it out
 	isComputed bool // a generated column, which can't be written
 	isIdentity bool // GENERATED ALWAYS AS IDENTITY
-	isBinary   bool // its values can't be read and sent back as texts
+	isBinary   bool // its values can't be read and sent back as text
 	isView     bool // it belongs to a view or a foreign table
 }
 
@@ -90,16 +90,16 @@ type trait string
 
 // The traits, as the catalog queries name them. The comments describe the detail that is selected with each.
 const (
-	idColumn       trait = "id"       // the name of an auto-increment column
-	closedID       trait = "closed"   // the name of such a column that this user may not read or insert
-	updateTrigger  trait = "update"   // the source of a trigger that can change an update
-	idTrigger      trait = "nextval"  // the name of a BEFORE INSERT trigger that calls nextval
-	rowPolicy      trait = "policy"   // no text: policies limit the rows of this user
-	otherTrigger   trait = "trigger"  // any text: another trigger or a rule can skip or change a write
-	deleteCode     trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
-	writeCode      trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no text
-	childTables    trait = "children" // no text: other tables inherit from this one, but not its unique indexes
-	closedSequence trait = "sequence" // the name of a column whose sequence this user may not use
+	idColumn             trait = "id"       // the name of an auto-increment column
+	inaccessibleID       trait = "closed"   // the name of such a column that this user may not read or insert
+	updateTrigger        trait = "update"   // the source of a trigger that can change an update
+	idTrigger            trait = "nextval"  // the name of a BEFORE INSERT trigger that calls nextval
+	rowPolicy            trait = "policy"   // no text: policies limit the rows of this user
+	otherTrigger         trait = "trigger"  // any text: another trigger or a rule can skip or change a write
+	deleteCode           trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
+	writeCode            trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no text
+	childTables          trait = "children" // no text: other tables inherit from this one, but not its unique indexes
+	inaccessibleSequence trait = "sequence" // the name of a column whose sequence this user may not use
 )
 
 // A localZone is the time zone in which the application's statements run. The flush writes in it too, so that
@@ -110,19 +110,19 @@ type localZone struct {
 }
 
 func newTableInfo(s server, t *Table) *tableInfo {
-	info := &tableInfo{server: s, table: t, name: s.quote(t.Name)}
+	info := &tableInfo{server: s, table: t, quotedName: s.quote(t.Name)}
 	if schema, name, hasSchema := strings.Cut(t.Name, "."); hasSchema {
-		info.name = s.quote(schema) + "." + s.quote(name)
+		info.quotedName = s.quote(schema) + "." + s.quote(name)
 	}
 	info.isVersioned = !t.KeepsRows // a guess, until the database is asked
 	return info
 }
 
 // exists reports whether the table was found in the catalog.
-func (info *tableInfo) exists() bool { return len(info.found) > 0 }
+func (info *tableInfo) exists() bool { return len(info.dbColumns) > 0 }
 
 // isView reports whether the table is a view or a foreign table.
-func (info *tableInfo) isView() bool { return info.exists() && info.found[0].isView }
+func (info *tableInfo) isView() bool { return info.exists() && info.dbColumns[0].isView }
 
 // readCatalog loads what a write needs to know. A missing table is not an error here, so that later statements
 // fail with the database's own error.
@@ -183,10 +183,10 @@ func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
 
 // readIndexes adds the table's indexes and other problems, unless they are known.
 func (info *tableInfo) readIndexes(ctx context.Context, q Queryer) error {
-	if info.hasIndexes {
+	if info.indexesRead {
 		return nil
 	}
-	info.hasIndexes = true
+	info.indexesRead = true
 	return info.server.readIndexes(ctx, q, info)
 }
 
@@ -216,9 +216,9 @@ func (info *tableInfo) addIndexed(index, column string, primary bool) {
 
 // findColumn returns the column with this name, or nil.
 func (info *tableInfo) findColumn(name string) *columnInfo {
-	for i := range info.found {
-		if info.server.isSameColumn(info.found[i].name, name) {
-			return &info.found[i]
+	for i := range info.dbColumns {
+		if info.server.isSameColumn(info.dbColumns[i].name, name) {
+			return &info.dbColumns[i]
 		}
 	}
 	return nil
@@ -236,14 +236,14 @@ func (info *tableInfo) hasInKey(names ...string) bool {
 
 // unmappedColumns returns the columns that are neither written by the mapping nor generated.
 func (info *tableInfo) unmappedColumns() []columnInfo {
-	return slices.DeleteFunc(slices.Clone(info.found), func(c columnInfo) bool {
+	return slices.DeleteFunc(slices.Clone(info.dbColumns), func(c columnInfo) bool {
 		mapped := info.hasInKey(c.name) || info.hasColumn(info.table.Columns, c.name)
 		return mapped || c.isComputed || info.server.isSameColumn(c.name, VersionColumn)
 	})
 }
 
-// unsetColumns returns the columns that every new row has to set, but that are not mapped.
-func (info *tableInfo) unsetColumns() []columnInfo {
+// unmappedRequiredColumns returns the columns that every new row has to set, but that are not mapped.
+func (info *tableInfo) unmappedRequiredColumns() []columnInfo {
 	if info.table.Write == Update {
 		return nil
 	}

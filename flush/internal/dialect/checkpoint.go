@@ -36,12 +36,12 @@ func checkpointResource(job string) string { return "flush-checkpoint:" + job }
 func (db *DB) ReadCheckpoint(ctx context.Context, q Queryer, job string) (c Checkpoint, err error) {
 	text := db.server.rewritePlaceholders("SELECT fence, owner, epoch, claimed_at FROM lockkeeper_fence WHERE resource = ?")
 	err = query(ctx, q, scanInto(&c.Commit, &c.Position, &c.Proof, &c.Server), text, checkpointResource(job))
-	return c, describeFailure("read the job's checkpoint in lockkeeper_fence", err)
+	return c, wrapError("read the job's checkpoint in lockkeeper_fence", err)
 }
 
 // CreateCheckpoint gives a job the zero checkpoint, unless it has one.
 func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error {
-	return describeFailure("insert the job's checkpoint into lockkeeper_fence", db.createResource(ctx, q, checkpointResource(job)))
+	return wrapError("insert the job's checkpoint into lockkeeper_fence", db.createResource(ctx, q, checkpointResource(job)))
 }
 
 func (db *DB) createResource(ctx context.Context, q Queryer, resource string) error {
@@ -90,9 +90,9 @@ func (db *DB) AdvanceCheckpoint(ctx context.Context, q Queryer, job string, know
 		args = append(args, next.Server)
 	}
 	text := "UPDATE lockkeeper_fence SET " + strings.Join(columns, ", ") + " WHERE resource = ? AND fence >= ? AND fence < ?"
-	err := changeExactly(ctx, db.server, q, 1, text, append(args, checkpointResource(job), known, next.Commit))
+	err := execExpectingRows(ctx, db.server, q, 1, text, append(args, checkpointResource(job), known, next.Commit))
 	if errors.Is(err, ErrMoved) {
 		return ErrCheckpointMoved
 	}
-	return describeFailure("update the job's checkpoint in lockkeeper_fence", err)
+	return wrapError("update the job's checkpoint in lockkeeper_fence", err)
 }

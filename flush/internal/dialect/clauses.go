@@ -6,17 +6,17 @@ import (
 )
 
 // keyColumns returns the names of the first key columns.
-func (p *plan) keyColumns(width int) []string { return p.names[:width] }
+func (p *plan) keyColumns(width int) []string { return p.quotedColumns[:width] }
 
-// qualifiedColumn returns the name of the i-th column, with its table.
-func (p *plan) qualifiedColumn(i int) string { return p.name + "." + p.names[i] }
+// qualifiedColumn returns the name of column i, with its table.
+func (p *plan) qualifiedColumn(i int) string { return p.quotedName + "." + p.quotedColumns[i] }
 
 // insertedNames returns the columns of a new row.
 func (p *plan) insertedNames() []string {
 	if p.isVersioned {
-		return append(slices.Clip(p.names), p.server.quote(VersionColumn))
+		return append(slices.Clip(p.quotedColumns), p.server.quote(VersionColumn))
 	}
-	return p.names
+	return p.quotedColumns
 }
 
 // versionArgs returns the argument for the version, if the table has its column.
@@ -30,9 +30,9 @@ func (p *plan) versionArgs(version int64) []any {
 // assignments returns a SET list that assigns set(i) to each mapped column i, and version to VersionColumn.
 func (p *plan) assignments(version string, set func(i int) string) string {
 	var terms []string
-	key := len(p.table.Key)
-	for i := key; i < min(len(p.columns), key+len(p.table.Columns)); i++ {
-		terms = append(terms, p.names[i]+" = "+set(i))
+	keyWidth := len(p.table.Key)
+	for i := keyWidth; i < min(len(p.columns), keyWidth+len(p.table.Columns)); i++ {
+		terms = append(terms, p.quotedColumns[i]+" = "+set(i))
 	}
 	if p.isVersioned {
 		terms = append(terms, p.server.quote(VersionColumn)+" = "+version)
@@ -40,13 +40,13 @@ func (p *plan) assignments(version string, set func(i int) string) string {
 	return list(terms)
 }
 
-// conflictText returns an ON CONFLICT clause. excluded is the qualifier for the columns of the proposed row.
-func (p *plan) conflictText(existing onConflict, excluded string) string {
+// conflictSQL returns an ON CONFLICT clause. excluded is the qualifier for the columns of the proposed row.
+func (p *plan) conflictSQL(existing onConflict, excluded string) string {
 	text := "ON CONFLICT (" + list(p.keyColumns(len(p.table.Key))) + ") DO "
 	set := p.assignments(excluded+p.server.quote(VersionColumn), func(i int) string {
-		return p.server.mergeText(p, i, excluded+p.names[i])
+		return p.server.mergeSQL(p, i, excluded+p.quotedColumns[i])
 	})
-	if existing == leaveRow || set == "" {
+	if existing == skipOnConflict || set == "" {
 		return text + "NOTHING"
 	}
 	return text + "UPDATE SET " + set
@@ -58,12 +58,12 @@ func (p *plan) whereKeyed() string {
 	return " WHERE " + strings.Join(p.keyColumns(p.table.Parent), " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
-// exceptVersion returns the condition that leaves out the rows of a version, or "" if except is false.
+// exceptVersion returns the condition that omits the rows of a version, or "" if except is false.
 func (p *plan) exceptVersion(except bool, parameter string) string {
 	if !except {
 		return ""
 	}
-	return " AND " + p.name + "." + p.server.quote(VersionColumn) + " <> " + parameter
+	return " AND " + p.quotedName + "." + p.server.quote(VersionColumn) + " <> " + parameter
 }
 
 // appendVersion appends the argument of exceptVersion, unless the version is 0.

@@ -11,7 +11,7 @@ import (
 
 // A columnCodec describes how a mapping's values are written to a column and read back. The zero value is for a
 // column that stores them unchanged.
-type fit struct {
+type columnCodec struct {
 	column   *columnInfo // nil if the column doesn't exist, or the catalog hasn't been read
 	enforced sqlType     // a copy of column.enforced
 	native   any         // database-specific details
@@ -21,66 +21,66 @@ type fit struct {
 
 	// equalSQL tests whether the column holds a wanted value. It is set if the column may round or reformat
 	// values, such as 09:30 to 09:30:00.
-	same string
+	equalSQL string
 
-	encode       func(v any) any // converts a value for the column; nil if none needs converting
-	isHex        bool            // UUIDs are stored without dashes
-	isZoned      bool            // the column interprets times in the session's time zone
-	needsUTC     bool            // writing in any other time zone would alter values
-	keepsMoments bool            // the column stores instants, not wall-clock times
-	storedIn     *time.Location  // the time zone of the column's wall-clock times, or nil
-	roundsSums   bool            // the column stores the mapping's exact numbers as floats
+	encode         func(v any) any // converts a value for the column; nil if none needs converting
+	isHex          bool            // UUIDs are stored without dashes
+	isZoned        bool            // the column interprets times in the session's time zone
+	needsUTC       bool            // writing in any other time zone would alter values
+	storesInstants bool            // the column stores instants, not wall-clock times
+	storedIn       *time.Location  // the time zone of the column's wall-clock times, or nil
+	roundsSums     bool            // the column stores the mapping's exact numbers as floats
 
 	// The database would silently alter values outside these limits.
 	maxChars    int           // trailing spaces beyond this length are truncated
 	minBytes    int           // shorter keys are padded
 	trimsSpaces bool          // keys lose their trailing spaces
-	tick        time.Duration // times in a key are rounded to a multiple of this
+	resolution  time.Duration // times in a key are rounded to a multiple of this
 	rounding    exactNumber
 	checkFormat func(column string, v any) string // returns why the column would misinterpret v, or ""
 }
 
 // An ambiguity explains why a key column can treat different keys as equal. The zero value means that it can't.
 type ambiguity struct {
-	why      string
+	reason   string
 	change   string // how to fix the column
 	converts bool   // a comparison converts the key, so that the text 7up may find the number 7
 }
 
 // ambiguousType returns ambiguity.why for a column whose type is the reason.
-func ambiguousType(has *columnInfo) string {
-	return "is of the type " + has.typ + ", for which keys that differ can be equal"
+func ambiguousType(dbColumn *columnInfo) string {
+	return "is of the type " + dbColumn.typ + ", for which keys that differ can be equal"
 }
 
-// newFit completes the database's codec for a column with the rules that all databases share.
-func newFit(info *tableInfo, c Column, inKey bool) fit {
-	has := info.findColumn(c.Name)
-	if has == nil {
-		return fit{}
+// newCodec completes the database's codec for a column with the rules that all databases share.
+func newCodec(info *tableInfo, c Column, inKey bool) columnCodec {
+	dbColumn := info.findColumn(c.Name)
+	if dbColumn == nil {
+		return columnCodec{}
 	}
-	f := info.server.fitColumn(info, c, has, inKey)
-	f.column = has
-	f.enforced = has.enforced
-	f.rounding = has.enforced.findRounding(c)
-	if has.enforced.family == floatFamily && c.Type.Kind != value.Float64 {
-		f.roundsSums = true
+	codec := info.server.buildCodec(info, c, dbColumn, inKey)
+	codec.column = dbColumn
+	codec.enforced = dbColumn.enforced
+	codec.rounding = dbColumn.enforced.findRounding(c)
+	if dbColumn.enforced.family == floatFamily && c.Type.Kind != value.Float64 {
+		codec.roundsSums = true
 	}
-	if c.StoredIn != nil && !f.keepsMoments {
-		f.storedIn = c.StoredIn
-		f.encode = func(v any) any { return toLocal(v, c.StoredIn) }
+	if c.StoredIn != nil && !codec.storesInstants {
+		codec.storedIn = c.StoredIn
+		codec.encode = func(v any) any { return toLocal(v, c.StoredIn) }
 	}
 	if inKey && c.Type.Kind == value.Timestamp {
-		f.tick = has.enforced.tick()
+		codec.resolution = dbColumn.enforced.resolution()
 	}
-	return f
+	return codec
 }
 
-// useHexIfDeclared leaves out the dashes of UUIDs in a column of 32 characters, as frameworks do.
-func (f *fit) useHexIfDeclared(t value.Type, has *columnInfo) {
-	base, size, _ := splitType(strings.ToLower(has.typ))
+// useHexIfDeclared omits the dashes of UUIDs in a column of 32 characters, as frameworks do.
+func (c *columnCodec) useHexIfDeclared(t value.Type, dbColumn *columnInfo) {
+	base, size, _ := splitType(strings.ToLower(dbColumn.typ))
 	if t.Kind == value.UUID && size == uuidHexDigits && strings.HasSuffix(base, "char") {
-		f.isHex = true
-		f.encode = func(v any) any { return strings.ReplaceAll(value.Spell(v), "-", "") }
+		c.isHex = true
+		c.encode = func(v any) any { return strings.ReplaceAll(value.Spell(v), "-", "") }
 	}
 }
 
@@ -91,67 +91,67 @@ const (
 )
 
 // encodeValue returns a value in the format that its column needs.
-func (f *fit) encodeValue(v any) any {
-	if _, isUnreadable := v.(Unreadable); f.encode == nil || isUnreadable || v == nil {
+func (c *columnCodec) encodeValue(v any) any {
+	if _, isUnreadable := v.(Unreadable); c.encode == nil || isUnreadable || v == nil {
 		return v
 	}
-	return f.encode(v)
+	return c.encode(v)
 }
 
-func (f *fit) hasLimits() bool {
-	limitsLength := f.maxChars > 0 || f.minBytes > 0 || f.trimsSpaces
-	return limitsLength || f.tick != 0 || f.rounding != exactNumber{} || f.checkFormat != nil
+func (c *columnCodec) hasLimits() bool {
+	limitsLength := c.maxChars > 0 || c.minBytes > 0 || c.trimsSpaces
+	return limitsLength || c.resolution != 0 || c.rounding != exactNumber{} || c.checkFormat != nil
 }
 
 // valueChecks each return why a column would change a value without an error, or "".
-var valueChecks = []func(f *fit, column string, v any) string{
-	(*fit).checkLength,
-	(*fit).checkMeaning,
-	(*fit).checkTime,
-	(*fit).checkDigits,
+var valueChecks = []func(codec *columnCodec, column string, v any) string{
+	(*columnCodec).checkLength,
+	(*columnCodec).checkEncoding,
+	(*columnCodec).checkTime,
+	(*columnCodec).checkDigits,
 }
 
 // checkLength detects strings that would lose trailing spaces, and keys that would be padded. Such a key would
 // collide with another one, or be read back as another one.
-func (f *fit) checkLength(column string, v any) string {
-	if f.maxChars <= 0 && f.minBytes <= 0 && !f.trimsSpaces {
+func (c *columnCodec) checkLength(column string, v any) string {
+	if c.maxChars <= 0 && c.minBytes <= 0 && !c.trimsSpaces {
 		return ""
 	}
 	text := value.Spell(v)
-	if strings.HasSuffix(text, " ") && f.dropsTrailingSpaces(text) {
+	if strings.HasSuffix(text, " ") && c.dropsTrailingSpaces(text) {
 		return fmt.Sprintf("%s ends in a space, which the column %q does not keep", value.Show(v), column)
 	}
-	if key, isBytes := v.([]byte); isBytes && len(key) < f.minBytes {
-		return fmt.Sprintf("%s is shorter than the %d bytes of the column %q, which fills it up", value.Show(key), f.minBytes, column)
+	if key, isBytes := v.([]byte); isBytes && len(key) < c.minBytes {
+		return fmt.Sprintf("%s is shorter than the %d bytes of the column %q, which fills it up", value.Show(key), c.minBytes, column)
 	}
 	return ""
 }
 
-func (f *fit) dropsTrailingSpaces(text string) bool {
-	return f.trimsSpaces || (f.maxChars > 0 && utf8.RuneCountInString(text) > f.maxChars)
+func (c *columnCodec) dropsTrailingSpaces(text string) bool {
+	return c.trimsSpaces || (c.maxChars > 0 && utf8.RuneCountInString(text) > c.maxChars)
 }
 
-func (f *fit) checkMeaning(column string, v any) string {
-	if f.checkFormat == nil {
+func (c *columnCodec) checkEncoding(column string, v any) string {
+	if c.checkFormat == nil {
 		return ""
 	}
-	return f.checkFormat(column, v)
+	return c.checkFormat(column, v)
 }
 
 // checkTime finds times that their key column would round. Their rows would not be found again.
-func (f *fit) checkTime(column string, v any) string {
-	if f.tick == 0 {
+func (c *columnCodec) checkTime(column string, v any) string {
+	if c.resolution == 0 {
 		return ""
 	}
-	at, isTime := value.ToWallClock(v, f.storedIn).(time.Time)
-	if isTime && !at.Truncate(f.tick).Equal(at) {
+	at, isTime := value.ToWallClock(v, c.storedIn).(time.Time)
+	if isTime && !at.Truncate(c.resolution).Equal(at) {
 		return fmt.Sprintf("the key column %q would round %s", column, value.Show(at))
 	}
 	return ""
 }
 
-func (f *fit) checkDigits(column string, v any) string {
-	if number := f.rounding.findRounded(v); number != "" {
+func (c *columnCodec) checkDigits(column string, v any) string {
+	if number := c.rounding.findRounded(v); number != "" {
 		return fmt.Sprintf("the column %q would round %s", column, value.Show(number))
 	}
 	return ""

@@ -24,7 +24,7 @@ func (db *DB) Respell(ctx context.Context, q Queryer, t *Table, want, have [][]a
 		return err
 	}
 	for i := len(t.Key); i < len(p.columns); i++ {
-		if p.fits[i].same == "" {
+		if p.codecs[i].equalSQL == "" {
 			continue
 		}
 		var wanted, read [][]any

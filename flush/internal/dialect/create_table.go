@@ -8,14 +8,14 @@ import (
 )
 
 // CreateTable returns the statement that creates the table if it does not exist, with a
-// semicolon and a newline at the end. It returns "" for a table that Check refuses.
+// semicolon and a newline at the end. It returns "" for a table that Check rejects.
 func (db *DB) CreateTable(t *Table) string {
 	p, err := db.cachedPlan(t)
 	if err != nil {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("CREATE TABLE IF NOT EXISTS " + p.name + " (\n")
+	b.WriteString("CREATE TABLE IF NOT EXISTS " + p.quotedName + " (\n")
 	key := list(p.keyColumns(len(t.Key)))
 	if key == "" {
 		key = db.server.quote("id")

@@ -81,15 +81,15 @@ func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][
 	if len(surplus) == 0 || len(notFound) == 0 || !triggerMaySkip {
 		return surplus, nil
 	}
-	return w.withoutTidiedRows(ctx, surplus, notFound)
+	return w.withoutNormalizedRows(ctx, surplus, notFound)
 }
 
-// withoutTidiedRows removes wanted rows that only look like surplus: one trigger normalized their keys, and
+// withoutNormalizedRows removes wanted rows that only look like surplus: one trigger normalized their keys, and
 // another skipped or undid their update.
 //
 // Only a trial can identify them. It deletes the surplus, writes the rows that weren't found, checks which keys
 // reappear, and rolls back.
-func (w *writer) withoutTidiedRows(ctx context.Context, surplus, unfound [][]any) ([][]any, error) {
+func (w *writer) withoutNormalizedRows(ctx context.Context, surplus, notFound [][]any) ([][]any, error) {
 	p := w.plan
 	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
 		return nil, err
@@ -97,18 +97,18 @@ func (w *writer) withoutTidiedRows(ctx context.Context, surplus, unfound [][]any
 	if _, err := p.server.deleteRows(ctx, w.tx, p, surplus, w.version); err != nil {
 		return nil, err
 	}
-	if _, err := w.upsertKeepingIDs(ctx, unfound); err != nil {
+	if _, err := w.upsertKeepingIDs(ctx, notFound); err != nil {
 		return nil, err
 	}
-	back, err := w.findRows(ctx, p.withVersion, surplus)
+	reappeared, err := w.findRows(ctx, p.withVersion, surplus)
 	if err != nil {
 		return nil, err
 	}
-	back = slices.DeleteFunc(back, func(row []any) bool { return row == nil || !w.hasVersion(row) })
-	if err := w.undoAttempt(ctx, nil); err != nil {
+	reappeared = slices.DeleteFunc(reappeared, func(row []any) bool { return row == nil || !w.hasVersion(row) })
+	if err := w.rollBackAttempt(ctx, nil); err != nil {
 		return nil, err
 	}
-	return p.withoutKeysOf(surplus, back), nil
+	return p.withoutKeysOf(surplus, reappeared), nil
 }
 
 // deleteRows deletes the rows of the parents, except those just written. maxRows is an upper bound on their

@@ -14,22 +14,22 @@ func (db *DB) Describe(t *Table) string {
 			note = "-- The UPDATE leaves out a column with merge: " + string(c.Merge) + " unless it is NULL.\n"
 		}
 	}
-	return note + strings.Join(writeTexts(p), ";\n") + ";\n"
+	return note + strings.Join(writeStatements(p), ";\n") + ";\n"
 }
 
-// writeTexts returns the statements that write the rows of one key, followed by the DELETE if there is one.
-func writeTexts(p *plan) (texts []string) {
+// writeStatements returns the statements that write the rows of one key, followed by the DELETE if there is one.
+func writeStatements(p *plan) (texts []string) {
 	s := p.server
 	t := p.table
 	if !t.IsMirror() && t.Write != Insert && len(t.Columns) > 0 {
-		texts = append(texts, s.updateText(p, 1))
+		texts = append(texts, s.updateSQL(p, 1))
 	}
 	if t.Write != Update {
-		texts = append(texts, s.insertText(p, 1, expectedConflictAction(p)))
+		texts = append(texts, s.insertSQL(p, 1, expectedConflictAction(p)))
 	}
 	if t.deletesRows() {
 		exceptVersion := p.isVersioned && t.hasRowSets()
-		texts = append(texts, s.deleteText(p, t.Parent, 1, exceptVersion))
+		texts = append(texts, s.deleteSQL(p, t.Parent, 1, exceptVersion))
 	}
 	return texts
 }
@@ -37,11 +37,11 @@ func writeTexts(p *plan) (texts []string) {
 // expectedConflictAction returns how the table's INSERT normally treats an existing row.
 func expectedConflictAction(p *plan) onConflict {
 	if p.table.IsMirror() {
-		return changeRow
+		return updateOnConflict
 	}
-	canSkipExisting := p.mayProposeRows || p.readAt.IsZero() // assumed until the catalog has been read
+	canSkipExisting := p.canInsertBlindly || p.readAt.IsZero() // assumed until the catalog has been read
 	if p.table.onlyInserts() && len(p.table.Key) > 0 && canSkipExisting {
-		return leaveRow
+		return skipOnConflict
 	}
-	return refuseRow
+	return failOnConflict
 }

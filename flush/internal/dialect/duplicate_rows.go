@@ -49,7 +49,7 @@ func markDuplicateRows(ctx context.Context, q Queryer, p *plan, keys [][]any, re
 	return matchRows(ctx, q, p.lookupPlan(), distinct, noLock, func(n int, row []any) error {
 		if seen[n] {
 			for _, i := range indexes[mapKey(distinct[n])] {
-				reasons[i] = refuseSeveralRows(p, row)
+				reasons[i] = severalRowsError(p, row)
 			}
 		}
 		seen[n] = true
@@ -57,6 +57,6 @@ func markDuplicateRows(ctx context.Context, q Queryer, p *plan, keys [][]any, re
 	})
 }
 
-func refuseSeveralRows(p *plan, row []any) error {
+func severalRowsError(p *plan, row []any) error {
 	return fmt.Errorf("%w %s: add the columns that tell them apart to key, or use sql with a WHERE that picks the row, such as deleted_at IS NULL", errSeveralRows, p.showKey(row))
 }

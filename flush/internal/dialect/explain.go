@@ -14,7 +14,7 @@ import (
 // Classify says what an error of a transaction means. code returns the database's code of the
 // error as text, or "" if it has none.
 func (db *DB) Classify(err error, code func(error) string) Class {
-	if errors.As(err, &unfitTable{}) {
+	if errors.As(err, &schemaError{}) {
 		return BadSchema
 	}
 	if errors.Is(err, errValue) || explainsItself(err) || db.server.lacksCharacter(err) {
@@ -27,7 +27,7 @@ func (db *DB) Classify(err error, code func(error) string) Class {
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errors.As(err, &network):
 		return Transient
-	case hasMark(err, "sql: converting argument", db.server.facts().unsendableMark): // the argument would fail again
+	case errorContains(err, "sql: converting argument", db.server.facts().unsendableMessage): // the argument would fail again
 		return BadRow
 	}
 	return Transient
@@ -38,9 +38,9 @@ func explainsItself(err error) bool {
 	return errors.Is(err, ErrSkipped) || errors.Is(err, errMerge) || errors.Is(err, errSeveralRows)
 }
 
-// LacksRight reports whether the code of an error says that the user lacks a right.
+// LacksRight reports whether the code of an error says that the user lacks a privilege.
 func (db *DB) LacksRight(code string) bool {
-	return slices.Contains(db.server.facts().missingRightCodes, code)
+	return slices.Contains(db.server.facts().privilegeCodes, code)
 }
 
 // Cause returns the cause of an error, with a hint, if the database's message does not name it;
@@ -51,34 +51,34 @@ func (db *DB) Cause(ctx context.Context, q Queryer, err error, code string) stri
 
 // Explain finds out why the database rejected rows. It returns the column at fault and the reason, or "" if
 // neither the column types nor the error reveal one. A reason without a column concerns the whole row.
-func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, refusal error, code func(error) string) (column, why string) {
-	if explainsItself(refusal) {
+func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, rejection error, code func(error) string) (column, reason string) {
+	if explainsItself(rejection) {
 		return "", ""
 	}
-	p, err := db.renewPlan(ctx, q, t)
+	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
 		return "", "" // report the database's error for the row instead
 	}
-	if column, why := findMisfit(p, rows); why != "" {
-		return column, why
+	if column, reason := findInvalidValue(p, rows); reason != "" {
+		return column, reason
 	}
-	if column, why := p.server.explainRefusal(ctx, q, p, rows, refusal, code(refusal)); why != "" {
-		return column, why
+	if column, reason := p.server.explainRejection(ctx, q, p, rows, rejection, code(rejection)); reason != "" {
+		return column, reason
 	}
 	return db.Refused(ctx, q, t, rows, code)
 }
 
 // Refused returns a column whose type rejects a value in rows, and the reason, or "" if there is none. It only
 // works on databases that can convert values without writing them.
-func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string) {
-	return db.server.findRefused(ctx, db, q, t, rows, code)
+func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, code func(error) string) (column, reason string) {
+	return db.server.findRejectedColumn(ctx, db, q, t, rows, code)
 }
 
-// findMisfit returns the first column whose declared type can't hold a value of the rows, and the reason.
-func findMisfit(p *plan, rows [][]any) (column, why string) {
+// findInvalidValue returns the first column whose declared type can't hold a value of the rows, and the reason.
+func findInvalidValue(p *plan, rows [][]any) (column, reason string) {
 	for i, c := range p.columns {
-		f := &p.fits[i]
-		if f.column == nil {
+		codec := &p.codecs[i]
+		if codec.column == nil {
 			continue
 		}
 		for _, row := range rows {
@@ -86,22 +86,22 @@ func findMisfit(p *plan, rows [][]any) (column, why string) {
 				continue
 			}
 			// Deltas and UUIDs that lose their dashes aren't stored as they are, so their size proves nothing.
-			storedAsIs := !c.Merge.Accumulates() && (!f.isHex || row[i] == nil)
+			storedAsIs := !c.Merge.Accumulates() && (!codec.isHex || row[i] == nil)
 			if storedAsIs {
-				if why := explainMisfit(&c, f.column, row[i]); why != "" {
-					return c.Name, why
+				if reason := explainInvalidValue(&c, codec.column, row[i]); reason != "" {
+					return c.Name, reason
 				}
 			}
-			if why := f.rounding.explainRounding(row[i], f.column.typ); why != "" {
-				return c.Name, why
+			if reason := codec.rounding.explainRounding(row[i], codec.column.typ); reason != "" {
+				return c.Name, reason
 			}
 		}
 	}
 	return "", ""
 }
 
-// explainMisfit returns why a column can't hold a value, or "".
-func explainMisfit(mapped *Column, c *columnInfo, v any) string {
+// explainInvalidValue returns why a column can't hold a value, or "".
+func explainInvalidValue(mapped *Column, c *columnInfo, v any) string {
 	switch {
 	case v == nil && c.isNotNull && mapped.HasDefault:
 		return "it is NULL, and the column is NOT NULL: write a value, or add required: true in the mapping, so that the default replaces NULL too"
@@ -115,20 +115,20 @@ func explainMisfit(mapped *Column, c *columnInfo, v any) string {
 
 // explainSum explains an out-of-range error for a single row with deltas. named is the column that the error
 // names, or nil.
-func explainSum(p *plan, rows [][]any, named *columnInfo) (column, why string) {
+func explainSum(p *plan, rows [][]any, named *columnInfo) (column, reason string) {
 	if len(rows) != 1 {
 		return "", ""
 	}
 	var sums []string
 	for i, v := range rows[0] {
 		c := p.columns[i]
-		has := p.fits[i].column
-		if has == nil || !c.Merge.Accumulates() || isAbsent(v) {
+		dbColumn := p.codecs[i].column
+		if dbColumn == nil || !c.Merge.Accumulates() || isAbsent(v) {
 			continue
 		}
-		if named == nil || named == has {
+		if named == nil || named == dbColumn {
 			column = c.Name
-			sums = append(sums, fmt.Sprintf("%q plus %s does not fit into %s", c.Name, value.Show(v), has.typ))
+			sums = append(sums, fmt.Sprintf("%q plus %s does not fit into %s", c.Name, value.Show(v), dbColumn.typ))
 		}
 	}
 	if len(sums) == 0 {

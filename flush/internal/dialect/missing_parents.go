@@ -15,9 +15,9 @@ import (
 
 // A foreignKey says how the parents of a table's rows are looked up.
 type foreignKey struct {
-	name   string
-	parent *Table // keyed by the referenced columns; nil if they can't be looked up
-	places []int  // the index of each referencing column in a row, or notMapped
+	name      string
+	parent    *Table // keyed by the referenced columns; nil if they can't be looked up
+	positions []int  // the index of each referencing column in a row, or notMapped
 }
 
 // notMapped is the position of a column that the mapping doesn't write.
@@ -30,29 +30,29 @@ func valuesAt(row []any, positions []int) []any {
 
 // isMapped reports whether the entry determines the parent row. If not, a missing parent is a problem with the
 // table, and no reason to drop the entry.
-func (k foreignKey) isMapped() bool { return !slices.Contains(k.places, notMapped) }
+func (k foreignKey) isMapped() bool { return !slices.Contains(k.positions, notMapped) }
 
 // SomeTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
 const SomeTable = "?"
 
 // FindOrphans returns, for each row, the table in which its parent row is missing, or "". It only reads.
-// isComplete is false if some foreign key couldn't be checked.
-func (db *DB) FindOrphans(ctx context.Context, pool *sql.DB, t *Table, rows [][]any) (lacking []string, isComplete bool) {
-	lacking = make([]string, len(rows))
+// complete is false if some foreign key couldn't be checked.
+func (db *DB) FindOrphans(ctx context.Context, pool *sql.DB, t *Table, rows [][]any) (missingIn []string, complete bool) {
+	missingIn = make([]string, len(rows))
 	keys, err := db.foreignKeysOf(ctx, pool, t)
 	if err != nil {
-		return lacking, false
+		return missingIn, false
 	}
-	isComplete = true
+	complete = true
 	for _, key := range keys {
 		if !key.isMapped() {
 			continue
 		}
-		if checked := db.lookUpParents(ctx, pool, key, rows, lacking); !checked {
-			isComplete = false
+		if checked := db.lookUpParents(ctx, pool, key, rows, missingIn); !checked {
+			complete = false
 		}
 	}
-	return lacking, isComplete
+	return missingIn, complete
 }
 
 // HasWriteTrigger reports whether the table is known to have a trigger for inserts or updates.
@@ -67,49 +67,49 @@ func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
 
 // ExcuseStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
 // a deleted parent. If the lookup fails, it clears all of them.
-func (db *DB) ExcuseStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, lacking []string) {
+func (db *DB) ExcuseStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
 	if len(t.Key) == 0 {
 		return
 	}
-	var orphans [][]any
+	var candidates [][]any
 	var indexes []int
 	for i := range rows {
-		if lacking[i] != "" {
-			orphans = append(orphans, rows[i])
+		if missingIn[i] != "" {
+			candidates = append(candidates, rows[i])
 			indexes = append(indexes, i)
 		}
 	}
-	if len(orphans) == 0 {
+	if len(candidates) == 0 {
 		return
 	}
-	stored, err := db.LookUp(ctx, q, t, orphans, math.MaxInt)
+	stored, err := db.LookUp(ctx, q, t, candidates, math.MaxInt)
 	if err != nil {
-		clear(lacking[:len(rows)])
+		clear(missingIn[:len(rows)])
 		return
 	}
 	exists := make(map[string]bool) // a lookup may match only one of two equal keys
-	for _, row := range splitByStored(orphans, stored).existing {
+	for _, row := range splitByStored(candidates, stored).existing {
 		exists[mapKey(row[:len(t.Key)])] = true
 	}
 	for _, i := range indexes {
 		if exists[mapKey(rows[i][:len(t.Key)])] {
-			lacking[i] = ""
+			missingIn[i] = ""
 		}
 	}
 }
 
 // BlamesEntry reports whether an error comes from a foreign key whose columns are all mapped, rather than from
 // another foreign key or a trigger.
-func (db *DB) BlamesEntry(ctx context.Context, q Queryer, t *Table, refusal error) bool {
+func (db *DB) BlamesEntry(ctx context.Context, q Queryer, t *Table, rejection error) bool {
 	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no entry is blamed
-	return db.namesMappedKey(keys, refusal)
+	return db.namesMappedKey(keys, rejection)
 }
 
-func (db *DB) namesMappedKey(keys []foreignKey, refusal error) bool {
+func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
 	if db.server.facts().namesNoConstraint {
 		return len(keys) > 0 && !slices.ContainsFunc(keys, func(k foreignKey) bool { return !k.isMapped() })
 	}
-	return slices.ContainsFunc(keys, func(k foreignKey) bool { return k.isMapped() && hasMark(refusal, k.name) })
+	return slices.ContainsFunc(keys, func(k foreignKey) bool { return k.isMapped() && errorContains(rejection, k.name) })
 }
 
 // ParentOf returns a row's values for the given columns of a parent table, or nil if no foreign key references
@@ -117,7 +117,7 @@ func (db *DB) namesMappedKey(keys []foreignKey, refusal error) bool {
 func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
 	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no parent is known
 	for _, key := range keys {
-		if key.parent == nil || key.parent.Name != parent || len(key.places) != len(columns) {
+		if key.parent == nil || key.parent.Name != parent || len(key.positions) != len(columns) {
 			continue
 		}
 		var values []any
@@ -125,8 +125,8 @@ func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, pare
 			i := slices.IndexFunc(key.parent.Key, func(c Column) bool {
 				return db.server.isSameColumn(c.Name, wanted.Name) && c.Type.Kind == wanted.Type.Kind
 			})
-			if i >= 0 && hasValue(row[key.places[i]]) {
-				values = append(values, row[key.places[i]])
+			if i >= 0 && hasValue(row[key.positions[i]]) {
+				values = append(values, row[key.positions[i]])
 			}
 		}
 		if len(values) == len(columns) {
@@ -143,13 +143,13 @@ func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string
 	if text == "" || table == SomeTable {
 		return nil
 	}
-	writers, _ := queryColumn[string](ctx, q, text, newTableInfo(db.server, &Table{Name: table}).name)
+	writers, _ := queryColumn[string](ctx, q, text, newTableInfo(db.server, &Table{Name: table}).quotedName)
 	return writers
 }
 
 // lookUpParents fills in missingIn for one foreign key, and reports whether it could check it. A key that contains
 // NULL needs no parent.
-func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, lacking []string) bool {
+func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, missingIn []string) bool {
 	if key.parent == nil {
 		return false
 	}
@@ -163,7 +163,7 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 	var wanted [][]any
 	rowsOf := make(map[string][]int)
 	for i, row := range rows {
-		values := valuesAt(row, key.places)
+		values := valuesAt(row, key.positions)
 		if slices.ContainsFunc(values, func(v any) bool { return !hasValue(v) }) {
 			continue
 		}
@@ -185,7 +185,7 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 	}
 	for _, values := range missing {
 		for _, i := range rowsOf[p.encodeKey(values)] {
-			lacking[i] = key.parent.Name
+			missingIn[i] = key.parent.Name
 		}
 	}
 	return true
@@ -193,7 +193,7 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 
 // findMissing returns the keys that have no row.
 func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any) ([][]any, error) {
-	for len(keys) > 0 { // a lookup may find a row for only one of the keys that its column takes as equal
+	for len(keys) > 0 { // a lookup may find a row for only one of the keys that its column treats as equal
 		stored, err := db.LookUp(ctx, q, t, keys, math.MaxInt)
 		if err != nil {
 			return nil, err
@@ -207,7 +207,7 @@ func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any
 	return keys, nil
 }
 
-// withoutUncommitted leaves out the keys of rows that an open transaction has inserted. A foreign key would wait for these.
+// withoutUncommitted omits the keys of rows that an open transaction has inserted. A foreign key would wait for these.
 func (db *DB) withoutUncommitted(ctx context.Context, pool *sql.DB, t *Table, keys [][]any) ([][]any, error) {
 	tx, err := pool.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted})
 	if err != nil {
@@ -239,20 +239,20 @@ func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreign
 // table references itself, since the parent may then be an earlier row of the same transaction.
 func (p *plan) foreignKeyOf(ref reference) foreignKey {
 	name := strings.TrimPrefix(ref.schema+"."+ref.parent, ".")
-	places := p.placesOf(ref)
-	if slices.Contains(places, notMapped) || p.table.HasName(name) {
-		return foreignKey{name: ref.name, places: places}
+	positions := p.positionsOf(ref)
+	if slices.Contains(positions, notMapped) || p.table.HasName(name) {
+		return foreignKey{name: ref.name, positions: positions}
 	}
-	parent := &Table{Name: name, Parent: len(places), Write: Update, KeepsRows: true}
-	for i, place := range places {
-		own := p.columns[place]
+	parent := &Table{Name: name, Parent: len(positions), Write: Update, KeepsRows: true}
+	for i, position := range positions {
+		own := p.columns[position]
 		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: own.Type, NotNull: true, StoredIn: own.StoredIn})
 	}
-	return foreignKey{name: ref.name, parent: parent, places: places}
+	return foreignKey{name: ref.name, parent: parent, positions: positions}
 }
 
-// placesOf returns the index of each column of a foreign key in a row, or notMapped.
-func (p *plan) placesOf(ref reference) []int {
+// positionsOf returns the index of each column of a foreign key in a row, or notMapped.
+func (p *plan) positionsOf(ref reference) []int {
 	return lists.Map(ref.columns, func(name string) int {
 		return slices.IndexFunc(p.columns, func(c Column) bool { return p.server.isSameColumn(c.Name, name) })
 	})

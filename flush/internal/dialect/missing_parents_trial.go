@@ -10,19 +10,19 @@ import (
 
 // TryRows is FindOrphans for parents that can't be looked up. It writes one sample row for each combination of
 // parents, and rolls back. After an unrelated error, it returns what it has found so far.
-func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (lacking []string) {
+func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (missingIn []string) {
 	keys, _ := db.foreignKeysOf(ctx, pool, t) // without them, no row is an orphan
-	var places []int
+	var positions []int
 	for _, key := range keys {
 		if key.isMapped() {
-			places = append(places, key.places...)
+			positions = append(positions, key.positions...)
 		}
 	}
 	var samples [][]any
 	sampleOfRow := make([]int, len(rows))
 	sampleOfParents := make(map[string]int)
 	for i, row := range rows {
-		parents := mapKey(valuesAt(row, places))
+		parents := mapKey(valuesAt(row, positions))
 		if _, ok := sampleOfParents[parents]; !ok {
 			sampleOfParents[parents] = len(samples)
 			samples = append(samples, row)
@@ -42,7 +42,7 @@ func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any,
 
 // trySomeRows tries as many leading rows as fit into one short transaction. It doubles the chunk size after a
 // success, and halves it after a rejection. The results so far are valid even with an error.
-func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []foreignKey, rows [][]any, code func(error) string) (lacking []string, err error) {
+func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []foreignKey, rows [][]any, code func(error) string) (missingIn []string, err error) {
 	const (
 		savepoint   = "SAVEPOINT lockkeeper_trial"
 		maxDuration = 200 * time.Millisecond
@@ -58,7 +58,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 	if err := db.ReserveTable(ctx, tx, t); err != nil {
 		return nil, err
 	}
-	if text := db.server.facts().checkAtOnce; text != "" {
+	if text := db.server.facts().immediateConstraints; text != "" {
 		if _, err := tx.ExecContext(ctx, text); err != nil {
 			return nil, err
 		}
@@ -67,32 +67,32 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 	start := time.Now()
 	chunkSize := 1
 	beforeChunk := savepoint
-	for len(lacking) < len(rows) && time.Since(start) < maxDuration {
+	for len(missingIn) < len(rows) && time.Since(start) < maxDuration {
 		if _, err := tx.ExecContext(ctx, beforeChunk); err != nil {
-			return lacking, err
+			return missingIn, err
 		}
-		remaining := rows[len(lacking):]
+		remaining := rows[len(missingIn):]
 		chunk := remaining[:min(chunkSize, len(remaining))]
 		_, err := db.Apply(ctx, tx, t, Changes{Rows: chunk}, 0, Locking{})
 		if err == nil {
-			lacking = append(lacking, make([]string, len(chunk))...)
+			missingIn = append(missingIn, make([]string, len(chunk))...)
 			chunkSize *= 2
 			beforeChunk = savepoint
 			continue
 		}
 		class := db.Classify(err, code)
 		if class != BadReference && class != BadRow {
-			return lacking, err
+			return missingIn, err
 		}
 		beforeChunk = "ROLLBACK TO " + savepoint
 		switch {
 		case len(chunk) > 1:
 			chunkSize = len(chunk) / 2
 		case class == BadReference && db.namesMappedKey(keys, err):
-			lacking = append(lacking, SomeTable)
+			missingIn = append(missingIn, SomeTable)
 		default:
-			lacking = append(lacking, "")
+			missingIn = append(missingIn, "")
 		}
 	}
-	return lacking, nil
+	return missingIn, nil
 }

@@ -48,14 +48,14 @@ var mysqlFacts = facts{
 	insertNewRows: "INSERT IGNORE %[1]s",
 	addKey:        "ALTER TABLE %s ADD PRIMARY KEY (%s)",
 
-	countsOnlyChanges: true,
-	cannotLeaveRows:   true, // skipping rows needs the UPDATE privilege, or IGNORE, which hides other errors too
+	countsOnlyChanges:   true,
+	cannotSkipConflicts: true, // skipping rows needs the UPDATE privilege, or IGNORE, which hides other errors too
 
-	missingRightCodes: []string{"1142", "1143"},
+	privilegeCodes:    []string{"1142", "1143"},
 	busyCodes:         []string{"1205", "1213", "3572"},         // a timeout of a lock, a deadlock, NOWAIT
 	duplicateCodes:    []string{"1062", "1586", "1366", "1690"}, // the last two are also those of hitOtherKey
 	timeoutCodes:      []string{"1969", "3024"},                 // max_statement_time, max_execution_time
-	unsendableMark:    "packet for query is too large",          // go-sql-driver/mysql, for a value above max_allowed_packet
+	unsendableMessage: "packet for query is too large",          // go-sql-driver/mysql, for a value above max_allowed_packet
 
 	agesQuery: `SELECT TABLE_NAME, TIMESTAMPDIFF(SECOND, CREATE_TIME, NOW()) FROM information_schema.TABLES
 WHERE TABLE_SCHEMA = DATABASE() AND CREATE_TIME IS NOT NULL AND TABLE_NAME IN (%s)` + allRows,
@@ -91,7 +91,7 @@ var mysqlTypes = map[string]baseType{
 	"time":       {family: timeOfDayFamily},
 	"datetime":   {kind: value.Timestamp, family: datetimeFamily},
 	"timestamp":  {kind: value.Timestamp, family: datetimeFamily},
-	"json":       {kind: value.JSON, family: floatJSONFamily}, // of MySQL: MariaDB's is a text
+	"json":       {kind: value.JSON, family: floatJSONFamily}, // of MySQL: MariaDB's is text
 }
 
 func (mysql) facts() *facts { return &mysqlFacts }
@@ -192,16 +192,16 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 	return session, err
 }
 
-// beginStatement returns the start of a statement: its verb, with the settings that the session lacks.
-func (s mysql) beginStatement(p *plan, verb string) string {
+// statementPrefix returns the start of a statement: its verb, with the settings that the session lacks.
+func (s mysql) statementPrefix(p *plan, verb string) string {
 	if verb == "SELECT" {
-		return s.beginWithLock(p, verb, noLock)
+		return s.prefixWithLock(p, verb, noLock)
 	}
-	return s.beginWithLock(p, verb, updateLock)
+	return s.prefixWithLock(p, verb, updateLock)
 }
 
-// beginWithLock is beginStatement for a statement that takes a lock on rows, or has further settings.
-func (s mysql) beginWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
+// prefixWithLock is statementPrefix for a statement that takes a lock on rows, or has further settings.
+func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
 	var hints []string
 	if s.session.mode != "" {
 		settings = append(settings, "sql_mode = '"+s.session.mode+"'")
@@ -215,7 +215,7 @@ func (s mysql) beginWithLock(p *plan, verb string, lock rowLock, settings ...str
 		settings = append(settings, "sql_select_limit = 9223372036854775807")
 	}
 	if lock != noLock && !p.readAt.IsZero() {
-		if lock == freeLock { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
+		if lock == skipLockedRows { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
 			settings = append(settings, s.tableWaitSetting())
 		} else {
 			settings = append(settings, s.waitSettings(p.limits.lockWait)...)

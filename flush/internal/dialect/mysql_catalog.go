@@ -36,7 +36,7 @@ func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) erro
 			c.enforced.size = max(c.enforced.size, 0) // without a size, there are only whole seconds
 		}
 		c.nearest = c.enforced.nearestType()
-		info.found = append(info.found, c)
+		info.dbColumns = append(info.dbColumns, c)
 		return nil
 	}, `SELECT COLUMN_NAME, COLUMN_TYPE, coalesce(COLLATION_NAME, ''),
   IS_NULLABLE = 'NO' AND EXTRA NOT LIKE '%auto_increment%' AND coalesce(GENERATION_EXPRESSION, '') = '',
@@ -46,7 +46,7 @@ func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) erro
 FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`+allRows, slices.Repeat(s.catalogArgs(info), 2)...)
 }
 
-// readIndexes also refuses tables without transactions.
+// readIndexes also rejects tables without transactions.
 func (s mysql) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	err := query(ctx, q, info.scanIndexed, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
@@ -69,7 +69,7 @@ WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?`, s.catalogArgs(
 	for _, engine := range engines {
 		if !strings.EqualFold(engine, "InnoDB") {
 			info.problems = append(info.problems, fmt.Errorf("the table %q is of the engine %q, which has no transactions such as the fence needs: ALTER TABLE %s ENGINE=InnoDB",
-				info.table.Name, engine, info.name))
+				info.table.Name, engine, info.quotedName))
 		}
 	}
 	return nil
@@ -143,7 +143,7 @@ func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableN
 	}, "SELECT engine FROM information_schema.tables"+whereTableName+" LIMIT 1", t.Schema, t.Name)
 }
 
-func (mysql) checkRights(ctx context.Context, q Queryer, text string) error {
+func (mysql) checkPrivileges(ctx context.Context, q Queryer, text string) error {
 	if strings.HasPrefix(text, "SET STATEMENT ") {
 		_, text, _ = strings.Cut(text, " FOR ")
 	}
@@ -153,27 +153,27 @@ func (mysql) checkRights(ctx context.Context, q Queryer, text string) error {
 // readLocation finds the ancestors of a server in its GTIDs: those of MySQL begin with a server's UUID, and those of MariaDB
 // have a server's ID in the middle. The nodes of a cluster share its name.
 // https://dev.mysql.com/doc/refman/8.4/en/replication-gtids-concepts.html and https://mariadb.com/kb/en/gtid/
-func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (p Location, err error) {
-	if err := query(ctx, q, scanInto(&p.Name), "SELECT coalesce(DATABASE(), '')"); err != nil {
-		return p, err
+func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (location Location, err error) {
+	if err := query(ctx, q, scanInto(&location.Name), "SELECT coalesce(DATABASE(), '')"); err != nil {
+		return location, err
 	}
 	variables, err := queryMap[string, string](ctx, q, `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('hostname', 'port', 'server_id', 'server_uuid', 'gtid_executed', 'gtid_slave_pos',
   'wsrep_on', 'wsrep_cluster_name', 'group_replication_group_name')`)
 	if err != nil {
-		return p, err
+		return location, err
 	}
-	p.Lineage = cmp.Or(variables["server_uuid"], variables["server_id"])
-	p.Server = variables["hostname"] + ":" + variables["port"] + "/" + p.Lineage
-	p.Instance = p.Server
+	location.Lineage = cmp.Or(variables["server_uuid"], variables["server_id"])
+	location.Server = variables["hostname"] + ":" + variables["port"] + "/" + location.Lineage
+	location.Instance = location.Server
 	for gtid := range strings.SplitSeq(variables["gtid_executed"], ",") {
 		uuid, _, _ := strings.Cut(strings.TrimSpace(gtid), ":")
-		if uuid != "" && uuid != p.Lineage {
-			p.Ancestors = append(p.Ancestors, uuid)
+		if uuid != "" && uuid != location.Lineage {
+			location.Ancestors = append(location.Ancestors, uuid)
 		}
 	}
 	for gtid := range strings.SplitSeq(variables["gtid_slave_pos"], ",") {
 		if parts := strings.Split(gtid, "-"); len(parts) == 3 {
-			p.Ancestors = append(p.Ancestors, parts[1])
+			location.Ancestors = append(location.Ancestors, parts[1])
 		}
 	}
 	cluster := variables["group_replication_group_name"]
@@ -181,10 +181,10 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (p Location,
 		cluster = variables["wsrep_cluster_name"]
 	}
 	if cluster != "" {
-		p.Lineage = cluster
-		p.Ancestors = append(p.Ancestors, cluster)
+		location.Lineage = cluster
+		location.Ancestors = append(location.Ancestors, cluster)
 	}
-	return p, nil
+	return location, nil
 }
 
 func (s mysql) referencesQuery(info *tableInfo) (string, []any) {

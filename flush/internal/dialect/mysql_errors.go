@@ -49,13 +49,13 @@ var mysqlColumnErrors = []string{
 // lacksCharacter also recognizes such a character in a WHERE argument, which the servers report as a conflict with
 // a COERCIBLE collation.
 func (mysql) lacksCharacter(err error) bool {
-	return hasMark(err, ",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 ")
+	return errorContains(err, ",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 ")
 }
 
 func (mysql) classify(err error, number string) Class {
 	switch number {
-	case "1105": // "unknown error", with which MariaDB refuses a value of a prepared statement
-		if hasMark(err, "max_allowed_packet") {
+	case "1105": // "unknown error", with which MariaDB rejects a value of a prepared statement
+		if errorContains(err, "max_allowed_packet") {
 			return BadRow
 		}
 		return Unclear
@@ -71,7 +71,7 @@ func (mysql) classify(err error, number string) Class {
 		"1369", "3819", "4025", // CHECK OPTION, CHECK of MySQL, CHECK of MariaDB
 		"1644": // a trigger's SIGNAL
 		return BadRow
-	case "1044", "1045", "1142", "1143", "1227", "1370", "1698", // rights
+	case "1044", "1045", "1142", "1143", "1227", "1370", "1698", // privileges
 		"1049", "1051", "1054", "1109", "1146", "1305", "1932", // no such database, column, table, function
 		"1064", "1110", "1136", "1235", "1267", "1270", "1271", "1295", // the statement
 		"1288", "1347", "1348", "1356", "1362", "1364", "1471", "1906", "3105", // a view, a generated column, a column without default
@@ -116,33 +116,33 @@ func isReadOnly(ctx context.Context, q Queryer) (readOnly bool) {
 	return readOnly
 }
 
-func (s mysql) explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]any, refusal error, code string) (column, why string) {
-	if hitOtherKey(refusal, code) {
+func (s mysql) explainRejection(ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string) (column, reason string) {
+	if hitOtherKey(rejection, code) {
 		return "", s.explainOtherKey(ctx, q, p)
 	}
-	has, i := findNamedColumn(p, refusal, code)
+	dbColumn, i := findNamedColumn(p, rejection, code)
 	switch code {
 	case mysqlColumnOutOfRange, mysqlResultOutOfRange:
-		if column, why := explainSum(p, rows, has); why != "" {
-			return column, why
+		if column, reason := explainSum(p, rows, dbColumn); reason != "" {
+			return column, reason
 		}
 	case mysqlImpossibleConversion:
-		has, i = findUnconvertibleColumn(p, rows, refusal)
+		dbColumn, i = findUnconvertibleColumn(p, rows, rejection)
 	}
-	if has == nil {
+	if dbColumn == nil {
 		return "", ""
 	}
 	shown := "a value"
 	if len(rows) == 1 && i < len(rows[0]) {
-		if isAbsent(rows[0][i]) && has.isNotNull {
+		if isAbsent(rows[0][i]) && dbColumn.isNotNull {
 			return p.columns[i].Name, "it is missing, and the column is NOT NULL: make the row and retry, or write the field with the others"
 		}
 		shown = value.Show(rows[0][i])
 	}
-	if set := characterSet(has); set != "utf8mb4" && (code == mysqlIncorrectValue || code == mysqlImpossibleConversion) {
+	if set := characterSet(dbColumn); set != "utf8mb4" && (code == mysqlIncorrectValue || code == mysqlImpossibleConversion) {
 		return p.columns[i].Name, fmt.Sprintf("%s has a character that %s lacks: give the column the character set utf8mb4", shown, set)
 	}
-	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: correct it", shown, has.typ)
+	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: correct it", shown, dbColumn.typ)
 }
 
 // explainOtherKey names the unique indexes in which another row can have the same values.
@@ -183,8 +183,8 @@ func findNamedColumn(p *plan, err error, code string) (column *columnInfo, i int
 			strings.LastIndex(text, strconv.Quote(c.Name)),
 			strings.LastIndex(text, "."+c.Name+"'"), // qualified with its table
 		)
-		if has := p.fits[n].column; at > last && has != nil {
-			column = has
+		if dbColumn := p.codecs[n].column; at > last && dbColumn != nil {
+			column = dbColumn
 			i = n
 			last = at
 		}
@@ -196,12 +196,12 @@ func findNamedColumn(p *plan, err error, code string) (column *columnInfo, i int
 // names the character set into which a text can't be converted, but not the column.
 func findUnconvertibleColumn(p *plan, rows [][]any, err error) (column *columnInfo, i int) {
 	for n := range p.columns {
-		has := p.fits[n].column
-		if has == nil || characterSet(has) == "utf8mb4" || !hasMark(err, " "+characterSet(has)+"_") {
+		dbColumn := p.codecs[n].column
+		if dbColumn == nil || characterSet(dbColumn) == "utf8mb4" || !errorContains(err, " "+characterSet(dbColumn)+"_") {
 			continue
 		}
 		maxSafe := rune(utf8.RuneSelf - 1) // every character set has ASCII
-		if characterSet(has) == "utf8mb3" {
+		if characterSet(dbColumn) == "utf8mb3" {
 			maxSafe = maxUTF8MB3Rune
 		}
 		if !hasRuneAbove(rows, n, maxSafe) {
@@ -210,7 +210,7 @@ func findUnconvertibleColumn(p *plan, rows [][]any, err error) (column *columnIn
 		if column != nil {
 			return nil, 0 // there are several candidates
 		}
-		column = has
+		column = dbColumn
 		i = n
 	}
 	return column, i

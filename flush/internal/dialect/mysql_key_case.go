@@ -11,7 +11,7 @@ import (
 //
 // The server evaluates a CASE linearly for every row, so a long one is nested as a search tree.
 type keyCase struct {
-	p           *plan
+	plan        *plan
 	isAscending bool               // the keys are sorted integers, so <= can select a subtree
 	result      func(n int) string // the SQL for key n, or "?" to bind that row's value
 	text        strings.Builder
@@ -31,13 +31,13 @@ const (
 )
 
 func newKeyCase(p *plan, keys int, isAscending bool, result func(n int) string) *keyCase {
-	c := &keyCase{p: p, isAscending: isAscending, result: result, arguments: make([]caseArgument, 0, 2*keys+keys/keysPerSubtree)}
+	c := &keyCase{plan: p, isAscending: isAscending, result: result, arguments: make([]caseArgument, 0, 2*keys+keys/keysPerSubtree)}
 	c.writeTree(0, keys)
 	return c
 }
 
 func (c *keyCase) writeTree(start, end int) {
-	if end-start <= maxLeafKeys || len(c.p.table.Key) > 1 { // the server only binary-searches single-column IN lists
+	if end-start <= maxLeafKeys || len(c.plan.table.Key) > 1 { // the server only binary-searches single-column IN lists
 		c.writeKeys(start, end)
 		return
 	}
@@ -58,10 +58,10 @@ func (c *keyCase) writeTree(start, end int) {
 // writeCondition writes the WHEN clause that selects the subtree for the keys from start to end.
 func (c *keyCase) writeCondition(start, end int) {
 	if c.isAscending {
-		c.text.WriteString(" WHEN " + c.p.names[0] + " <= ? THEN ")
+		c.text.WriteString(" WHEN " + c.plan.quotedColumns[0] + " <= ? THEN ")
 		start = end - 1
 	} else {
-		c.text.WriteString(" WHEN " + c.p.matchParents(1, end-start) + " THEN ")
+		c.text.WriteString(" WHEN " + c.plan.matchParents(1, end-start) + " THEN ")
 	}
 	for n := start; n < end; n++ {
 		c.arguments = append(c.arguments, caseArgument{row: n})
@@ -72,10 +72,10 @@ func (c *keyCase) writeCondition(start, end int) {
 func (c *keyCase) writeKeys(start, end int) {
 	when := " WHEN ? THEN "
 	c.text.WriteString("CASE")
-	if key := len(c.p.table.Key); key == 1 {
-		c.text.WriteString(" " + c.p.names[0])
+	if key := len(c.plan.table.Key); key == 1 {
+		c.text.WriteString(" " + c.plan.quotedColumns[0])
 	} else {
-		when = " WHEN " + strings.Join(c.p.keyColumns(key), " = ? AND ") + " = ? THEN "
+		when = " WHEN " + strings.Join(c.plan.keyColumns(key), " = ? AND ") + " = ? THEN "
 	}
 	for n := start; n < end; n++ {
 		result := c.result(n)
@@ -97,7 +97,7 @@ func (c *keyCase) appendArguments(args, values []any, width, i int) []any {
 		if a.isValue {
 			args = append(args, row[i])
 		} else {
-			args = append(args, row[:len(c.p.table.Key)]...)
+			args = append(args, row[:len(c.plan.table.Key)]...)
 		}
 	}
 	return args

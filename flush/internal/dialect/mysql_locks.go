@@ -42,8 +42,8 @@ func (s mysql) writesWait() bool { return !s.isMariaDB }
 // it. Schema errors, such as a missing SELECT privilege, don't abort the transaction and are left for the write to
 // report.
 func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error {
-	const moment = 50 * time.Millisecond
-	prefix, hint := s.formatSettings(s.waitSettings(0), maxExecutionTime(moment))
+	const minWait = 50 * time.Millisecond
+	prefix, hint := s.formatSettings(s.waitSettings(0), maxExecutionTime(minWait))
 	text := prefix + "SELECT" + hint + " 1 FROM " + quotedName + " LIMIT 0"
 	if s.writesWait() {
 		text += " FOR UPDATE"
@@ -111,22 +111,22 @@ func (s mysql) lockReferencedRows(ctx context.Context, tx *sql.Tx, p *plan, ref 
 	})
 }
 
-// parentKeys returns the distinct values that rows have for a foreign key, as the driver gets them.
+// parentKeys returns the distinct values that rows have for a foreign key, encoded for the driver.
 func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
-	places := p.placesOf(ref)
-	if slices.Contains(places, notMapped) {
+	positions := p.positionsOf(ref)
+	if slices.Contains(positions, notMapped) {
 		return nil
 	}
-	isListed := make(map[string]bool)
+	seen := make(map[string]bool)
 	for _, row := range rows {
 		var key []any
-		for _, i := range places {
+		for _, i := range positions {
 			if hasValue(row[i]) {
-				key = append(key, s.encodeArgument(p.fits[i].encodeValue(row[i])))
+				key = append(key, s.encodeArgument(p.codecs[i].encodeValue(row[i])))
 			}
 		}
-		if text := mapKey(key); len(key) == len(places) && !isListed[text] {
-			isListed[text] = true
+		if text := mapKey(key); len(key) == len(positions) && !seen[text] {
+			seen[text] = true
 			keys = append(keys, key)
 		}
 	}

@@ -30,12 +30,12 @@ func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 	if s.session.prepares {
 		limit.arguments = min(limit.arguments, preparedArguments)
 	}
-	return s.sendRows(ctx, tx, p, rows, version, limit, func(n int) string { return s.insertText(p, n, existing) })
+	return s.sendRows(ctx, tx, p, rows, version, limit, func(n int) string { return s.insertSQL(p, n, existing) })
 }
 
-func (s mysql) insertText(p *plan, rows int, existing onConflict) string {
-	text := s.beginStatement(p, "INSERT") + "INTO " + p.name + " (" + list(p.insertedNames()) + ") " + p.valuesText(rows)
-	if existing != changeRow {
+func (s mysql) insertSQL(p *plan, rows int, existing onConflict) string {
+	text := s.statementPrefix(p, "INSERT") + "INTO " + p.quotedName + " (" + list(p.insertedNames()) + ") " + p.valuesSQL(rows)
+	if existing != updateOnConflict {
 		return text
 	}
 	if !s.isMariaDB {
@@ -59,20 +59,20 @@ func (s mysql) upsertAssignments(p *plan) string {
 	keyWidth := len(p.table.Key)
 	terms := make([]string, keyWidth)
 	for i := range terms {
-		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.names[i])
+		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.quotedColumns[i])
 	}
 	sameKey := strings.Join(terms, " AND ")
 
 	version := "IF(" + sameKey + ", " + s.proposedValue(s.quote(VersionColumn)) + ", '" + otherKey + "')"
 	set := p.assignments(version, func(i int) string {
-		merged := s.mergeText(p, i, s.proposedValue(p.names[i]))
+		merged := s.mergeSQL(p, i, s.proposedValue(p.quotedColumns[i]))
 		if !p.isVersioned && i == keyWidth {
 			return overflowUnless(sameKey, merged)
 		}
 		return merged
 	})
 	if set == "" {
-		return p.names[0] + " = " + overflowUnless(sameKey, p.qualifiedColumn(0))
+		return p.quotedColumns[0] + " = " + overflowUnless(sameKey, p.qualifiedColumn(0))
 	}
 	return set
 }
@@ -89,32 +89,32 @@ const largestNumber = "18446744073709551615"
 // so the server rejects the statement.
 const otherKey = "the row of another key"
 
-// hitOtherKey reports whether an upsert was refused because of otherKey or largestNumber.
+// hitOtherKey reports whether an upsert was rejected because of otherKey or largestNumber.
 func hitOtherKey(err error, code string) bool {
 	if code == mysqlResultOutOfRange {
-		return hasMark(err, largestNumber+" + ")
+		return errorContains(err, largestNumber+" + ")
 	}
-	return code == mysqlIncorrectValue && hasMark(err, "'"+otherKey+"'") && hasMark(err, VersionColumn)
+	return code == mysqlIncorrectValue && errorContains(err, "'"+otherKey+"'") && errorContains(err, VersionColumn)
 }
 
-// mergeText casts values that are sent as strings, which the server would otherwise add as floats and compare as
+// mergeSQL casts values that are sent as strings, which the server would otherwise add as floats and compare as
 // strings.
-func (s mysql) mergeText(p *plan, i int, sent string) string {
+func (s mysql) mergeSQL(p *plan, i int, sent string) string {
 	c := p.columns[i]
 	if !c.Merge.Computes() {
-		return s.defaults.mergeText(p, i, sent)
+		return s.defaults.mergeSQL(p, i, sent)
 	}
 	switch {
 	case c.Type.Kind == value.Decimal, c.Type.Kind == value.Uint64:
 		sent = fmt.Sprintf("CAST(%s AS DECIMAL(65,%d))", sent, c.Type.Scale)
-	case p.fits[i].enforced.mergesFloatExactly(c):
+	case p.codecs[i].enforced.mergesFloatExactly(c):
 		sent = "CAST(" + sent + " AS DECIMAL(65,30))"
 	case c.Type.Kind == value.Timestamp:
 		sent = "CAST(" + sent + " AS DATETIME(6))"
 	case c.Type.Kind == value.Date:
 		sent = "CAST(" + sent + " AS DATE)"
 	}
-	return s.defaults.mergeText(p, i, sent)
+	return s.defaults.mergeSQL(p, i, sent)
 }
 
 // adjustStrategy allows fast paths despite ambiguous keys if every column merges. Two spellings of a key are then
@@ -129,7 +129,7 @@ func (mysql) adjustStrategy(p *plan) {
 
 // returnsKey is true for a single integer key, which identifies its row without a CASE.
 func (mysql) returnsKey(p *plan) bool {
-	return len(p.table.Key) == 1 && p.columns[0].Type.Kind == value.Int64 && p.fits[0].enforced.family == integerFamily
+	return len(p.table.Key) == 1 && p.columns[0].Type.Kind == value.Int64 && p.codecs[0].enforced.family == integerFamily
 }
 
 func (s mysql) maxMatched(p *plan, lock rowLock) (keys, bytes int) {
@@ -163,20 +163,20 @@ func (s mysql) maxKeys(p *plan, lock rowLock, areIntegers bool) int {
 	return maxParents
 }
 
-// beginForKeys is beginWithLock for a statement that matches the given number of keys. It also returns the table
+// prefixForKeys is prefixWithLock for a statement that matches the given number of keys. It also returns the table
 // reference. On MariaDB, it forces the index and keeps a long IN list from becoming a subquery.
-func (s mysql) beginForKeys(p *plan, verb string, lock rowLock, keys int) (begin, table string) {
+func (s mysql) prefixForKeys(p *plan, verb string, lock rowLock, keys int) (begin, table string) {
 	if !s.isMariaDB || keys <= maxParents {
-		return s.beginWithLock(p, verb, lock), p.name
+		return s.prefixWithLock(p, verb, lock), p.quotedName
 	}
-	table = p.name
+	table = p.quotedName
 	if index := p.keyIndexName(); index != "" && lock != noLock {
 		table += " FORCE INDEX (" + s.quoteEscaped(index) + ")"
 	}
-	return s.beginWithLock(p, verb, lock, "in_predicate_conversion_threshold = 0"), table
+	return s.prefixWithLock(p, verb, lock, "in_predicate_conversion_threshold = 0"), table
 }
 
-func (s mysql) updateText(p *plan, rows int) string {
+func (s mysql) updateSQL(p *plan, rows int) string {
 	return s.updateFrom(p, rows, newKeyCase(p, rows, false, placeholder))
 }
 
@@ -184,17 +184,17 @@ func placeholder(int) string { return "?" }
 
 // updateFrom returns an UPDATE in which the expression sent picks each value.
 func (s mysql) updateFrom(p *plan, rows int, sent *keyCase) string {
-	begin, table := s.beginForKeys(p, "UPDATE", updateLock, rows)
-	set := p.assignments("?", func(i int) string { return s.mergeText(p, i, sent.text.String()) })
+	begin, table := s.prefixForKeys(p, "UPDATE", updateLock, rows)
+	set := p.assignments("?", func(i int) string { return s.mergeSQL(p, i, sent.text.String()) })
 	return begin + table + " SET " + set + " WHERE " + p.matchParents(len(p.table.Key), rows)
 }
 
 // updateRows updates many rows per statement, using a keyCase to pick each row's values.
 func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	key := len(p.table.Key)
+	keyWidth := len(p.table.Key)
 	width := len(p.columns)
 	var cases []int // the column of each CASE
-	for i := key; i < width; i++ {
+	for i := keyWidth; i < width; i++ {
 		for range p.columns[i].Merge.CountSent() {
 			cases = append(cases, i)
 		}
@@ -202,12 +202,12 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 	isAscending := p.hasAscendingIntegers(rows)
 	limit := s.writeCapacity(p)
 	copies := 3 // of a key in a CASE, at most
-	if isAscending || key > 1 {
+	if isAscending || keyWidth > 1 {
 		copies = 1
 	}
-	caseArguments := len(cases) * (copies*key + 1)
+	caseArguments := len(cases) * (copies*keyWidth + 1)
 	subtreeArguments := (len(cases) + keysPerSubtree - 1) / keysPerSubtree
-	arguments := caseArguments + subtreeArguments + key // per row, including the WHERE clause
+	arguments := caseArguments + subtreeArguments + keyWidth // per row, including the WHERE clause
 	maxRows := min(s.maxKeys(p, updateLock, isAscending), limit.rows(arguments))
 	maxBytes := limit.bytes / (len(cases)*copies + 1)
 	return sumGroups(rows, maxRows, maxBytes, func(rows [][]any) (sql.Result, error) {
@@ -222,7 +222,7 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 		}
 		args = append(args, p.versionArgs(version)...)
 		for n := range rows {
-			args = append(args, values[n*width:][:key]...)
+			args = append(args, values[n*width:][:keyWidth]...)
 		}
 		text := s.updateFrom(p, len(rows), sent)
 		if sizeOf(rows[0]) > maxStatementBytes {
@@ -232,8 +232,8 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 	})
 }
 
-func (s mysql) deleteText(p *plan, width, parents int, except bool) string {
-	return s.beginStatement(p, "DELETE") + p.fromParents(width, parents, except)
+func (s mysql) deleteSQL(p *plan, width, parents int, except bool) string {
+	return s.statementPrefix(p, "DELETE") + p.fromParents(width, parents, except)
 }
 
 // deleteRows first locks the rows with a SELECT if the DELETE itself would block on them.
@@ -241,7 +241,7 @@ func (s mysql) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]
 	if s.writesWait() {
 		err := forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
 			from := p.fromParents(len(parents[0]), len(parents), except != 0)
-			text := s.beginWithLock(p, "SELECT", updateLock) + "1 " + from + s.lockClause(p, updateLock)
+			text := s.prefixWithLock(p, "SELECT", updateLock) + "1 " + from + s.lockClause(p, updateLock)
 			return query(ctx, tx, ignoreRow, text, appendVersion(p.flattenArguments(parents), except)...)
 		})
 		if err != nil {
@@ -251,20 +251,20 @@ func (s mysql) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]
 	return s.valueLists.deleteRows(ctx, tx, p, parents, except)
 }
 
-func (s mysql) readText(p *plan, width, parents int, except bool) string {
-	return s.beginStatement(p, "SELECT") + list(s.selectedColumns(p)) + " " + p.fromParents(width, parents, except)
+func (s mysql) readSQL(p *plan, width, parents int, except bool) string {
+	return s.statementPrefix(p, "SELECT") + list(s.selectedColumns(p)) + " " + p.fromParents(width, parents, except)
 }
 
 // selectedColumns returns the expressions that read the columns.
 func (s mysql) selectedColumns(p *plan) []string {
-	names := slices.Clone(p.names)
+	names := slices.Clone(p.quotedColumns)
 	for i := range names {
-		f := s.fitOf(p, i)
+		codec := s.codecOf(p, i)
 		kind := p.columns[i].Type.Kind
 		switch {
-		case f.form == asNumber, f.byPlace && kind.IsNumber():
+		case codec.form == asNumber, codec.byOrdinal && kind.IsNumber():
 			names[i] += " + 0"
-		case p.fits[i].enforced.hasDay(), // a driver would change it
+		case p.codecs[i].enforced.hasDay(), // a driver would change it
 			s.session.narrowTexts && (kind == value.Text || kind == value.JSON):
 			names[i] = "CAST(CONVERT(" + names[i] + " USING utf8mb4) AS BINARY)"
 		}
@@ -274,16 +274,16 @@ func (s mysql) selectedColumns(p *plan) []string {
 
 // listParents compares column by column, because row constructors don't use the index. The server sorts an ENUM by
 // ordinal but compares it as a string, so CONCAT makes both use the string.
-func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
+func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
 	key := slices.Clone(p.keyColumns(p.table.Parent))
 	for i := range key {
-		if s.fitOf(p, i).byPlace {
+		if s.codecOf(p, i).byOrdinal {
 			key[i] += " + 0"
-		} else if s.fitOf(p, i).form == asLabel {
+		} else if s.codecOf(p, i).form == asLabel {
 			key[i] = "CONCAT(" + key[i] + ")"
 		}
 	}
-	text := s.beginStatement(p, "SELECT") + "DISTINCT " + list(key) + " FROM " + p.name + p.whereKeyed()
+	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + list(key) + " FROM " + p.quotedName + p.whereKeyed()
 	var alternatives []string
 	var args []any
 	for i := range after {
@@ -293,27 +293,27 @@ func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any,
 	if len(after) > 0 {
 		text += " AND (" + strings.Join(alternatives, " OR ") + ")"
 	}
-	return query(ctx, q, take, text+" ORDER BY "+list(key)+" LIMIT ?", append(args, limit)...)
+	return query(ctx, q, scan, text+" ORDER BY "+list(key)+" LIMIT ?", append(args, limit)...)
 }
 
-func (s mysql) lookUpText(p *plan, keys int, lock rowLock) string {
-	text, _ := s.writeLookUp(p, keys, lock)
+func (s mysql) lookUpSQL(p *plan, keys int, lock rowLock) string {
+	text, _ := s.buildLookUp(p, keys, lock)
 	return text
 }
 
-// writeLookUp builds a lookup query, and the keyCase that yields each key's index, which is nil if the query
+// buildLookUp builds a lookup query, and the keyCase that yields each key's index, which is nil if the query
 // returns the key itself. shareLock is needed because under REPEATABLE READ, only a locking read sees the latest
 // rows.
-func (s mysql) writeLookUp(p *plan, keys int, lock rowLock) (text string, index *keyCase) {
-	key := len(p.table.Key)
-	place := p.names[0]
+func (s mysql) buildLookUp(p *plan, keys int, lock rowLock) (text string, index *keyCase) {
+	keyWidth := len(p.table.Key)
+	position := p.quotedColumns[0]
 	if !s.returnsKey(p) {
 		index = newKeyCase(p, keys, false, strconv.Itoa)
-		place = index.text.String()
+		position = index.text.String()
 	}
-	begin, table := s.beginForKeys(p, "SELECT", lock, keys)
-	columns := append([]string{place}, s.selectedColumns(p)[key:]...)
-	text = begin + list(columns) + " FROM " + table + " WHERE " + p.matchParents(key, keys) + s.lockClause(p, lock)
+	begin, table := s.prefixForKeys(p, "SELECT", lock, keys)
+	columns := append([]string{position}, s.selectedColumns(p)[keyWidth:]...)
+	text = begin + list(columns) + " FROM " + table + " WHERE " + p.matchParents(keyWidth, keys) + s.lockClause(p, lock)
 	return text, index
 }
 
@@ -322,7 +322,7 @@ func (s mysql) lockClause(p *plan, lock rowLock) string {
 	switch {
 	case lock == noLock:
 		return ""
-	case lock == freeLock:
+	case lock == skipLockedRows:
 		return " FOR UPDATE SKIP LOCKED"
 	case lock == shareLock && refusesToWait:
 		return " FOR SHARE NOWAIT"
@@ -334,13 +334,13 @@ func (s mysql) lockClause(p *plan, lock rowLock) string {
 	return " FOR UPDATE"
 }
 
-func (s mysql) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error {
+func (s mysql) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error) error {
 	args := p.flattenArguments(keys)
-	text, index := s.writeLookUp(p, len(keys), lock)
+	text, index := s.buildLookUp(p, len(keys), lock)
 	if index != nil {
 		args = append(index.appendArguments(nil, args, len(p.table.Key), 0), args...)
 	}
-	return query(ctx, q, take, text, args...)
+	return query(ctx, q, scan, text, args...)
 }
 
 // listKeys also partitions by whether a value survives CONVERT, which turns unsupported characters into question
@@ -352,7 +352,7 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 		selects[n] = "SELECT " + strconv.Itoa(n) + " AS n, ? AS k"
 		args = append(args, row[i])
 	}
-	collation := p.fits[i].column.collate
+	collation := p.codecs[i].column.collate
 	charset, _, _ := strings.Cut(collation, "_")
 	converted := "CONVERT(k USING " + charset + ")"
 	lossless := "HEX(CONVERT(" + converted + " USING utf8mb4)) = HEX(k)"
@@ -364,32 +364,32 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 }
 
 func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
-	f := &p.fits[i]
-	subquery := "(SELECT " + f.same + " FROM " + p.name + " WHERE " + p.matchParents(len(p.table.Key), 1) + ")"
+	codec := &p.codecs[i]
+	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + p.matchParents(len(p.table.Key), 1) + ")"
 	same := make([]bool, 0, len(want))
 	err := forEachGroup(want, maxParents, maxStatementBytes, func(want [][]any) error {
 		var args []any
 		for _, row := range want {
-			v := s.encodeArgument(f.encodeValue(row[i]))
-			if text, is := v.(string); is && p.fits[i].enforced.isNumber() && !isNumeral(text) { // the server would take it for 0
+			v := s.encodeArgument(codec.encodeValue(row[i]))
+			if text, ok := v.(string); ok && p.codecs[i].enforced.isNumber() && !isNumeral(text) { // the server would take it for 0
 				v = nil
 			}
 			args = p.appendArguments(append(args, v), row[:len(p.table.Key)])
 		}
 		return query(ctx, q, func(rows *sql.Rows) error {
 			found := make([]sql.NullBool, len(want))
-			into := make([]any, len(want))
+			dest := make([]any, len(want))
 			for n := range found {
-				into[n] = &found[n]
+				dest[n] = &found[n]
 			}
-			if err := rows.Scan(into...); err != nil {
+			if err := rows.Scan(dest...); err != nil {
 				return err
 			}
 			for _, result := range found {
 				same = append(same, result.Bool)
 			}
 			return nil
-		}, s.beginStatement(p, "SELECT")+repeated(subquery, len(want)), args...)
+		}, s.statementPrefix(p, "SELECT")+repeated(subquery, len(want)), args...)
 	})
 	return same, err
 }

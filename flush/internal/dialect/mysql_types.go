@@ -13,12 +13,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A mysqlFit is the MySQL-specific part of a columnCodec.
-type mysqlFit struct {
-	form    form
-	labels  []string // of an ENUM or SET
-	set     bool     // the column is a SET
-	byPlace bool     // a number means an ENUM ordinal or a SET bitmask
+// A mysqlCodec is the MySQL-specific part of a columnCodec.
+type mysqlCodec struct {
+	form      form
+	labels    []string // of an ENUM or SET
+	isSet     bool     // the column is a SET
+	byOrdinal bool     // a number means an ENUM ordinal or a SET bitmask
 }
 
 // A form is the representation in which a column's values are sent or read.
@@ -29,23 +29,23 @@ const (
 	asLabel       // an ENUM or SET label, sent as a string so that it isn't mistaken for an ordinal
 	asBytes       // a UUID as 16 bytes
 	asNumber      // a BIT, SET or FLOAT as a number, when it is read
-	asText        // a number as a text: JSON needs one, and a text key would be compared with rounded numbers, without its index
+	asText        // a number as text: JSON needs one, and a text key would be compared with rounded numbers, without its index
 )
 
 // encodeValue implements columnCodec.encode.
-func (f mysqlFit) encodeValue(v any) any {
-	if f.byPlace {
-		if place, err := (value.Type{Kind: value.Uint64}).Convert(value.Spell(v), value.Rules{}); err == nil {
-			return place
+func (c mysqlCodec) encodeValue(v any) any {
+	if c.byOrdinal {
+		if position, err := (value.Type{Kind: value.Uint64}).Convert(value.Spell(v), value.Rules{}); err == nil {
+			return position
 		}
 	}
-	switch f.form {
+	switch c.form {
 	case asText:
 		return value.Spell(v)
 	case asLabel:
 		parts := strings.Split(fmt.Sprint(v), ",")
-		if f.set { // a SET has its labels in its own order
-			slices.SortStableFunc(parts, func(a, b string) int { return slices.Index(f.labels, a) - slices.Index(f.labels, b) })
+		if c.isSet { // a SET has its labels in its own order
+			slices.SortStableFunc(parts, func(a, b string) int { return slices.Index(c.labels, a) - slices.Index(c.labels, b) })
 		}
 		return strings.Join(parts, ",")
 	case asBytes:
@@ -61,8 +61,8 @@ func (f mysqlFit) encodeValue(v any) any {
 	return v
 }
 
-func (mysql) fitOf(p *plan, i int) mysqlFit {
-	f, _ := p.fits[i].native.(mysqlFit)
+func (mysql) codecOf(p *plan, i int) mysqlCodec {
+	f, _ := p.codecs[i].native.(mysqlCodec)
 	return f
 }
 
@@ -95,7 +95,7 @@ func mysqlIndexBytes(kind value.Kind) int {
 	return 8
 }
 
-// binaryCollation returns the collation that compares bytes, and does not ignore spaces at the end.
+// binaryCollation returns the collation that compares bytes, and does not ignore trailing spaces.
 // With any other collation, two Redis keys could have one row.
 func (s mysql) binaryCollation() string {
 	if s.isMariaDB {
@@ -143,41 +143,43 @@ func (s mysql) columnType(t value.Type, inKey bool) string {
 // maxOffset is the largest offset that MariaDB takes for a zone.
 const maxOffset = 13 * time.Hour
 
-func (s mysql) fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool) fit {
+func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
 	t := c.Type
-	base, size, _ := splitType(strings.ToLower(has.typ))
-	own, betterType := s.chooseConversion(t, has, base)
-	f := fit{betterType: betterType, isZoned: base == "timestamp", trimsSpaces: inKey && base == "char"}
-	f.keepsMoments = f.isZoned
-	f.needsUTC = f.isZoned && (t.Kind != value.Timestamp || info.localZone.offset > maxOffset)
+	base, size, _ := splitType(strings.ToLower(dbColumn.typ))
+	native, betterType := s.chooseConversion(t, dbColumn, base)
+	codec := columnCodec{betterType: betterType, isZoned: base == "timestamp", trimsSpaces: inKey && base == "char"}
+	codec.storesInstants = codec.isZoned
+	codec.needsUTC = codec.isZoned && (t.Kind != value.Timestamp || info.localZone.offset > maxOffset)
 	if base == "varchar" {
-		f.maxChars = size
+		codec.maxChars = size
 	}
 	if inKey && base == "binary" {
-		f.minBytes = max(size, 1)
+		codec.minBytes = max(size, 1)
 	}
 	if inKey && t.Kind.IsNumber() && (base == "char" || base == "varchar") {
-		own.form = asText
+		native.form = asText
 	}
 	if base == "enum" || base == "set" {
 		// Ordinals would be confused with numeric labels. In a text key, an ordinal and its label would share a row.
-		numericLabels := slices.ContainsFunc(parseLabels(has.typ), isNumeral)
+		numericLabels := slices.ContainsFunc(parseLabels(dbColumn.typ), isNumeral)
 		textKey := inKey && !t.Kind.IsNumber()
-		own.byPlace = !numericLabels && !textKey
+		native.byOrdinal = !numericLabels && !textKey
 	}
-	own.set = base == "set"
-	f.same = s.comparisonText(t, has)
-	f.native = own
-	if own.form != asIs || own.byPlace {
-		f.encode = own.encodeValue
+	native.isSet = base == "set"
+	codec.equalSQL = s.comparisonSQL(t, dbColumn)
+	codec.native = native
+	if native.form != asIs || native.byOrdinal {
+		codec.encode = native.encodeValue
 	}
-	if own.form == asLabel {
-		f.checkFormat = func(column string, v any) string { return checkLabel(column, f.encodeValue(v), own.labels, inKey) }
+	if native.form == asLabel {
+		codec.checkFormat = func(column string, v any) string {
+			return checkLabel(column, codec.encodeValue(v), native.labels, inKey)
+		}
 	}
 	if info.usesApplicationFormat(inKey) {
-		f.useHexIfDeclared(t, has)
+		codec.useHexIfDeclared(t, dbColumn)
 	}
-	return f
+	return codec
 }
 
 // checkLabel rejects unknown ENUM or SET labels that the server would accept: digits, which it reads as an
@@ -198,7 +200,7 @@ func checkLabel(column string, encoded any, labels []string, inKey bool) string 
 func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambiguity {
 	base, _, _ := splitType(strings.ToLower(c.typ))
 	isText := t.Kind == value.Text || t.Kind == value.Bytes
-	alter := "ALTER TABLE " + info.name + " MODIFY " + s.quote(c.name) + " "
+	alter := "ALTER TABLE " + info.quotedName + " MODIFY " + s.quote(c.name) + " "
 	isAmbiguous := isText
 	switch base {
 	case "char", "binary", "varchar", "varbinary", "enum", "tinytext", "text", "mediumtext", "longtext", "tinyblob", "blob", "mediumblob", "longblob":
@@ -209,10 +211,10 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 	switch {
 	case isAmbiguous:
 		change := alter + s.columnType(t, true) + " NOT NULL"
-		return ambiguity{why: ambiguousType(c), change: change, converts: t.Kind != value.Text || c.collate == ""}
+		return ambiguity{reason: ambiguousType(c), change: change, converts: t.Kind != value.Text || c.collate == ""}
 	case isText && !comparesBytes(c.collate):
 		return ambiguity{
-			why:      fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal", c.collate),
+			reason:   fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal", c.collate),
 			change:   alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
 			converts: t.Kind == value.Bytes,
 		}
@@ -220,11 +222,11 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 	return ambiguity{}
 }
 
-// comparisonText returns columnCodec.equalSQL, with a parameter for the wanted value. The server rounds that value
+// comparisonSQL returns columnCodec.equalSQL, with a parameter for the wanted value. The server rounds that value
 // as it would in a write, which for fractional seconds depends on sql_mode.
-func (s mysql) comparisonText(t value.Type, has *columnInfo) string {
-	base, size, scale := splitType(strings.ToLower(has.typ))
-	column := s.quote(has.name)
+func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
+	base, size, scale := splitType(strings.ToLower(dbColumn.typ))
+	column := s.quote(dbColumn.name)
 	digits := max(size, 0)
 	switch base {
 	case "enum", "set", "year", "inet4", "inet6", "uuid":
@@ -237,9 +239,9 @@ func (s mysql) comparisonText(t value.Type, has *columnInfo) string {
 		return column + " = CAST(? AS DATE)"
 	case "json":
 		return column + " = CAST(? AS JSON)"
-	case "char": // it has no spaces at the end, and this collation ignores them
+	case "char": // it has no trailing spaces, and this collation ignores them
 		return "CONVERT(" + column + " USING utf8mb4) COLLATE utf8mb4_bin = ?"
-	case "binary": // the server fills it up
+	case "binary": // the server pads it
 		return "TRIM(TRAILING X'00' FROM " + column + ") = TRIM(TRAILING X'00' FROM ?)"
 	case "decimal":
 		return fmt.Sprintf("%s = CAST(? AS DECIMAL(65,%d))", column, scale)
@@ -254,7 +256,7 @@ func (s mysql) comparisonText(t value.Type, has *columnInfo) string {
 		return "ABS(" + column + " - ?) <= " + tolerance
 	}
 	switch {
-	case has.enforced.family != integerFamily:
+	case dbColumn.enforced.family != integerFamily:
 		return ""
 	case t.Kind == value.Float64: // how a half is rounded depends on the driver's protocol
 		return "ABS(" + column + " - ?) <= 0.5"
@@ -264,57 +266,57 @@ func (s mysql) comparisonText(t value.Type, has *columnInfo) string {
 
 // chooseConversion returns the form in which values are sent. If the column accepts no value, it also returns
 // the type that the mapping should have. The server itself converts most texts and numbers.
-func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (f mysqlFit, betterType string) {
+func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (codec mysqlCodec, betterType string) {
 	isTime := t.Kind == value.Timestamp || t.Kind == value.Date
 	switch base {
 	case "enum", "set":
 		switch {
 		case t.Kind == value.Text, t.Kind.IsNumber():
-			return mysqlFit{form: asLabel, labels: parseLabels(c.typ)}, ""
+			return mysqlCodec{form: asLabel, labels: parseLabels(c.typ)}, ""
 		case t.Kind == value.Bool && base == "set" && !isNumeral(parseLabels(c.typ)[0]): // true is its first label
-			return mysqlFit{form: asNumber}, ""
+			return mysqlCodec{form: asNumber}, ""
 		case t.Kind == value.Bool:
-			return mysqlFit{}, "text"
+			return mysqlCodec{}, "text"
 		}
 	case "bit":
 		switch {
 		case t.Kind.IsNumber():
-			return mysqlFit{form: asNumber}, ""
+			return mysqlCodec{form: asNumber}, ""
 		case t.Kind != value.Bool && t.Kind != value.Bytes: // the column would take the bytes of a text for its bits
-			return mysqlFit{}, "uint64"
+			return mysqlCodec{}, "uint64"
 		}
 	case "binary":
 		if t.Kind == value.UUID && strings.EqualFold(c.typ, "binary(16)") {
-			return mysqlFit{form: asBytes}, ""
+			return mysqlCodec{form: asBytes}, ""
 		}
 	case "tinyint", "smallint", "mediumint", "int", "bigint":
 		if isTime || t.Kind == value.UUID {
-			return mysqlFit{}, "int64"
+			return mysqlCodec{}, "int64"
 		}
 	case "decimal", "float", "double":
 		if isTime || t.Kind == value.UUID {
-			return mysqlFit{}, "float64"
+			return mysqlCodec{}, "float64"
 		}
-		if base == "float" && t.Kind == value.Float64 { // as a text it has 6 digits
-			return mysqlFit{form: asNumber}, ""
+		if base == "float" && t.Kind == value.Float64 { // as text it has 6 digits
+			return mysqlCodec{form: asNumber}, ""
 		}
 	case "date", "datetime", "timestamp":
 		if t.Kind == value.Bool || t.Kind == value.UUID {
-			return mysqlFit{}, "text"
+			return mysqlCodec{}, "text"
 		}
-	case "json": // of MySQL: MariaDB's is a text
+	case "json": // of MySQL: MariaDB's is text
 		switch {
 		case t.Kind.IsNumber():
-			return mysqlFit{form: asText}, ""
+			return mysqlCodec{form: asText}, ""
 		case t.Kind != value.Text && t.Kind != value.JSON:
-			return mysqlFit{}, "json"
+			return mysqlCodec{}, "json"
 		}
 	case "inet4", "inet6", "uuid":
 		if t.Kind != value.Text && t.Kind != value.Bytes && t.Kind.String() != base {
-			return mysqlFit{}, "text"
+			return mysqlCodec{}, "text"
 		}
 	}
-	return mysqlFit{}, ""
+	return mysqlCodec{}, ""
 }
 
 // parseLabels returns the labels of a type such as enum('a','b'), in which a quote is doubled.

@@ -24,19 +24,19 @@ type mysqlBinding struct {
 
 func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements, _ binding) (_ binding, err error) {
 	b := &mysqlBinding{mysql: s, user: user}
-	b.texts, err = user.bindEach(func(_ int, one *usersql.Statement) (string, error) { return b.bindText(ctx, q, one) })
+	b.texts, err = user.bindEach(func(_ int, stmt *usersql.Statement) (string, error) { return b.bindText(ctx, q, stmt) })
 	if err != nil {
 		return nil, err
 	}
-	for i, one := range user.parsed {
-		b.waitingTexts = append(b.waitingTexts, b.writeText(one, slices.Concat(b.settings[i], b.waitSettings(briefWait))))
+	for i, stmt := range user.parsed {
+		b.waitingTexts = append(b.waitingTexts, b.render(stmt, slices.Concat(b.settings[i], b.waitSettings(briefWait))))
 	}
 	return b, nil
 }
 
 // bindText returns the text of the next statement, and notes its settings.
-func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, one *usersql.Statement) (text string, err error) {
-	written, _ := findTables(one)
+func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, stmt *usersql.Statement) (text string, err error) {
+	written, _ := findTables(stmt)
 	for _, t := range written {
 		if err := b.checkTransactional(ctx, q, t); err != nil {
 			return "", err
@@ -46,21 +46,21 @@ func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, one *usersql.Sta
 	if err != nil {
 		return "", err
 	}
-	settings, err := b.chooseSettings(ctx, q, one)
+	settings, err := b.chooseSettings(ctx, q, stmt)
 	if err != nil {
 		return "", err
 	}
 	b.settings = append(b.settings, settings)
-	return b.writeText(one, slices.Concat(settings, b.waitSettings(0))), nil
+	return b.render(stmt, slices.Concat(settings, b.waitSettings(0))), nil
 }
 
-func (b *mysqlBinding) writeText(one *usersql.Statement, settings []string) string {
+func (b *mysqlBinding) render(stmt *usersql.Statement, settings []string) string {
 	prefix, hint := b.formatSettings(settings)
-	hinted := usersql.Statement{Tokens: slices.Clone(one.Tokens)}
-	hinted.Tokens[one.Verb].Text += hint
+	hinted := usersql.Statement{Tokens: slices.Clone(stmt.Tokens)}
+	hinted.Tokens[stmt.Verb].Text += hint
 	text := hinted.Rewrite(func(_ int, t usersql.Token) string {
 		switch typ := b.user.params[t.Param].Type; typ.Kind {
-		case value.Decimal, value.Timestamp, value.Date: // they are sent as texts, with which the server computes as floats
+		case value.Decimal, value.Timestamp, value.Date: // they are sent as text, with which the server computes as floats
 			return " CAST(? AS " + b.columnType(typ, false) + ")"
 		}
 		return "?"
@@ -70,7 +70,7 @@ func (b *mysqlBinding) writeText(one *usersql.Statement, settings []string) stri
 
 // chooseSettings returns the settings that a statement needs and the session lacks: strict mode, and the time zone
 // of the application's NOW(). It rejects a statement that the session would misinterpret.
-func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, one *usersql.Statement) (settings []string, err error) {
+func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *usersql.Statement) (settings []string, err error) {
 	session := b.session
 	var mode, serverMode, serverZone string
 	err = query(ctx, q, scanInto(&mode, &serverMode, &serverZone),
@@ -78,12 +78,12 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, one *users
 	if err != nil {
 		return nil, err
 	}
-	if one.Has("||") && !strings.Contains(mode, "PIPES_AS_CONCAT") {
+	if stmt.Has("||") && !strings.Contains(mode, "PIPES_AS_CONCAT") {
 		return nil, fmt.Errorf("|| %w, because this database would not join texts with it: write CONCAT(a, b), or OR", errUnusable)
 	}
 	lacksANSIQuotes := strings.Contains(serverMode, "ANSI_QUOTES") && !strings.Contains(mode, "ANSI_QUOTES")
 	hasDoubleQuotes := func(t usersql.Token) bool { return t.Text[0] == '"' }
-	if lacksANSIQuotes && slices.ContainsFunc(one.Tokens, hasDoubleQuotes) {
+	if lacksANSIQuotes && slices.ContainsFunc(stmt.Tokens, hasDoubleQuotes) {
 		return nil, fmt.Errorf("double quotes %w, because the worker's session lacks the server's ANSI_QUOTES: put names in backticks", errUnusable)
 	}
 	if session.mode != "" {
@@ -92,7 +92,7 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, one *users
 	if !session.otherZone && serverZone == "+00:00" {
 		return settings, nil
 	}
-	needsUTC, err := b.needsUTC(ctx, q, one)
+	needsUTC, err := b.needsUTC(ctx, q, stmt)
 	if err != nil {
 		return nil, err
 	}
@@ -106,25 +106,25 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, one *users
 
 // needsUTC reports whether the server may interpret a UTC parameter in the session's time zone. It does so for
 // TIMESTAMP columns, but not for DATETIME.
-func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, one *usersql.Statement) (bool, error) {
-	hasUTCParam := slices.ContainsFunc(one.Params, func(i int) bool {
+func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, stmt *usersql.Statement) (bool, error) {
+	hasUTCParam := slices.ContainsFunc(stmt.Params, func(i int) bool {
 		return b.user.params[i].Type.Kind == value.Timestamp && b.user.params[i].StoredIn == nil
 	})
 	if !hasUTCParam {
 		return false, nil
 	}
-	reader, err := b.findZonedReader(ctx, q, one)
+	reader, err := b.findZonedReader(ctx, q, stmt)
 	if err != nil {
 		return false, err
 	}
-	return reader != "" || one.At(one.Verb).Is("SELECT"), nil // a SELECT writes through a function
+	return reader != "" || stmt.At(stmt.Verb).Is("SELECT"), nil // a SELECT writes through a function
 }
 
-func (mysql) findZonedReader(ctx context.Context, q Queryer, one *usersql.Statement) (string, error) {
-	if one.Has("UNIX_TIMESTAMP") {
+func (mysql) findZonedReader(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error) {
+	if stmt.Has("UNIX_TIMESTAMP") {
 		return "UNIX_TIMESTAMP", nil
 	}
-	_, named := findTables(one)
+	_, named := findTables(stmt)
 	for _, t := range named {
 		const text = "SELECT column_name FROM information_schema.columns" + whereTableName + " AND data_type = 'timestamp'" + unlimited
 		columns, err := queryColumn[string](ctx, q, text, t.Schema, t.Name)
@@ -132,8 +132,8 @@ func (mysql) findZonedReader(ctx context.Context, q Queryer, one *usersql.Statem
 			return "", err
 		}
 		for _, column := range columns {
-			mentioned := slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return strings.EqualFold(t.Name(), column) })
-			if mentioned || fillsAllColumns(one) {
+			mentioned := slices.ContainsFunc(stmt.Tokens, func(t usersql.Token) bool { return strings.EqualFold(t.Name(), column) })
+			if mentioned || fillsAllColumns(stmt) {
 				return fmt.Sprintf("a TIMESTAMP column such as %q", column), nil
 			}
 		}
@@ -152,24 +152,24 @@ func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 // entry is starving. InnoDB detects deadlocks immediately, and may pick the application's transaction as the
 // victim.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
-	if len(rows) >= blockRows && b.supportsBlocks() {
+	if len(rows) >= minBlockRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)
 	}
 	if !locking.MayWait {
-		return b.runSingly(ctx, tx, b.texts, rows)
+		return b.runRowByRow(ctx, tx, b.texts, rows)
 	}
 	texts := slices.Clone(b.texts)
-	for i, one := range b.user.parsed {
+	for i, stmt := range b.user.parsed {
 		texts[i] = b.waitingTexts[i]
-		plainInsert := one.At(one.Verb).Is("INSERT") && !one.Has("UPDATE", "SELECT")
+		plainInsert := stmt.At(stmt.Verb).Is("INSERT") && !stmt.Has("UPDATE", "SELECT")
 		if !plainInsert && !locking.IsStarving {
 			break
 		}
 	}
-	return b.runSingly(ctx, tx, texts, rows)
+	return b.runRowByRow(ctx, tx, texts, rows)
 }
 
-// supportsBlocks reports whether writeBlock can combine the statements for many rows.
+// supportsBlocks reports whether buildBlock can combine the statements for many rows.
 func (b *mysqlBinding) supportsBlocks() bool {
 	if b.isMariaDB {
 		return true
@@ -177,9 +177,9 @@ func (b *mysqlBinding) supportsBlocks() bool {
 	return len(b.texts) == 1 && repeatValues(b.user.parsed[0], 1) != nil
 }
 
-func (b *mysqlBinding) runSingly(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any) error {
+func (b *mysqlBinding) runRowByRow(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any) error {
 	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
-	return r.withPrepared(ctx, texts, func() error { return r.runSingly(ctx, rows, r.execStatement) })
+	return r.withPrepared(ctx, texts, func() error { return r.runRowByRow(ctx, rows, r.execStatement) })
 }
 
 // maxBlockStatements limits a block. The server needs memory for each statement, and as long to prepare it as to run it.
@@ -191,8 +191,8 @@ func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) 
 	defer r.closePrepared()
 	sent := make([][]any, len(rows))
 	for n, row := range rows {
-		for _, one := range r.parsed {
-			sent[n] = r.appendArguments(sent[n], one, row)
+		for _, stmt := range r.parsed {
+			sent[n] = r.appendArguments(sent[n], stmt, row)
 		}
 	}
 	limit := b.session.capacity()
@@ -203,11 +203,11 @@ func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) 
 	return forEachGroup(sent, max(1, maxRows), limit.bytes, func(group [][]any) error {
 		done += len(group)
 		if len(group) == 1 {
-			return b.runSingly(ctx, tx, b.texts, rows[done-1:done])
+			return b.runRowByRow(ctx, tx, b.texts, rows[done-1:done])
 		}
 		if len(group) != preparedRows {
 			r.closePrepared()
-			if err := r.prepare(ctx, b.writeBlock(ctx, len(group))); err != nil {
+			if err := r.prepare(ctx, b.buildBlock(ctx, len(group))); err != nil {
 				return err
 			}
 			preparedRows = len(group)
@@ -217,15 +217,15 @@ func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) 
 	})
 }
 
-// writeBlock returns a single statement that processes the given number of rows. On MariaDB it is a compound
+// buildBlock returns a single statement that processes the given number of rows. On MariaDB it is a compound
 // statement, which stops at the first error. MySQL only allows those in stored programs, so it gets a multi-row
 // INSERT.
 //
 // MariaDB would keep running an abandoned block and holding its locks, so the block gets the deadline of ctx.
-func (b *mysqlBinding) writeBlock(ctx context.Context, rows int) string {
+func (b *mysqlBinding) buildBlock(ctx context.Context, rows int) string {
 	settings := b.waitSettings(0)
 	if !b.isMariaDB {
-		return b.writeText(repeatValues(b.user.parsed[0], rows), slices.Concat(b.settings[0], settings))
+		return b.render(repeatValues(b.user.parsed[0], rows), slices.Concat(b.settings[0], settings))
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		const minSeconds = 0.001 // 0 would disable the timeout
@@ -233,8 +233,8 @@ func (b *mysqlBinding) writeBlock(ctx context.Context, rows int) string {
 		settings = append(settings, fmt.Sprintf("max_statement_time = %.3f", seconds))
 	}
 	row := ""
-	for i, one := range b.user.parsed {
-		row += b.writeText(one, b.settings[i]) + "; "
+	for i, stmt := range b.user.parsed {
+		row += b.render(stmt, b.settings[i]) + "; "
 	}
 	prefix, _ := b.formatSettings(settings)
 	return prefix + "BEGIN NOT ATOMIC " + strings.Repeat(row, rows) + "END"

@@ -28,7 +28,7 @@ type OutlineColumn struct {
 // ListTables returns the names of the tables, without views.
 func (db *DB) ListTables(ctx context.Context, q Queryer) ([]string, error) {
 	names, err := queryColumn[string](ctx, q, db.server.facts().tablesQuery)
-	return names, describeFailure("list the tables", err)
+	return names, wrapError("list the tables", err)
 }
 
 // ReadOutline reads the catalog. It returns nil if there is no such table.
@@ -48,7 +48,7 @@ func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline
 	}
 	outline := &Outline{Primary: info.primary}
 	outline.Unique = lists.Map(info.unique, func(index indexInfo) []string { return index.columns })
-	for _, c := range info.found {
+	for _, c := range info.dbColumns {
 		outline.Columns = append(outline.Columns, OutlineColumn{
 			Name:       c.name,
 			Declared:   c.typ,

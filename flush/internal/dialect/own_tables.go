@@ -12,11 +12,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// maxListed limits the IDs in one statement. Every database also accepts this many slots.
-const maxListed = 100
+// maxIDsPerStatement limits the IDs in one statement. Every database also accepts this many slots.
+const maxIDsPerStatement = 100
 
 // CreateTaken returns the statements that create lockkeeper_taken and lockkeeper_parked if they do not exist.
-// Names and values are stored as bytes, so no encoding refuses them and no collation confuses them.
+// Names and values are stored as bytes, so no encoding rejects them and no collation confuses them.
 func (db *DB) CreateTaken() []string {
 	f := db.server.facts()
 	create := func(table, key string, columns ...string) string {
@@ -144,8 +144,8 @@ func (db *DB) lacksUniqueKey(ctx context.Context, q Queryer, table string, key [
 	return len(info.keyIndex()) < len(key)
 }
 
-// changeExactly runs a statement, and returns ErrMoved unless it affected exactly the given number of rows.
-func changeExactly(ctx context.Context, s server, q Queryer, rows int, text string, args []any) error {
+// execExpectingRows runs a statement, and returns ErrMoved unless it affected exactly the given number of rows.
+func execExpectingRows(ctx context.Context, s server, q Queryer, rows int, text string, args []any) error {
 	result, err := q.ExecContext(ctx, s.rewritePlaceholders(text), args...)
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries [
 	return forEachGroup(parts, maxParkRows, maxParkBytes, func(parts [][]any) error {
 		row := "(" + repeated("?", len(parts[0])) + ", " + db.server.facts().now + ")"
 		text := "INSERT INTO lockkeeper_parked (" + parkedColumns + ") VALUES " + repeated(row, len(parts))
-		return describeFailure("insert into lockkeeper_parked", changeExactly(ctx, db.server, tx, len(parts), text, slices.Concat(parts...)))
+		return wrapError("insert into lockkeeper_parked", execExpectingRows(ctx, db.server, tx, len(parts), text, slices.Concat(parts...)))
 	})
 }
 
@@ -73,9 +73,9 @@ func appendParts(s server, parts [][]any, job string, e ParkedEntry) [][]any {
 
 // UnparkEntries deletes entries, and returns ErrMoved unless each was there.
 func (db *DB) UnparkEntries(ctx context.Context, tx *sql.Tx, job string, ids []int64) error {
-	for group := range slices.Chunk(ids, maxListed) {
+	for group := range slices.Chunk(ids, maxIDsPerStatement) {
 		from, args := fromParked(db.server, job, group)
-		if err := changeExactly(ctx, db.server, tx, len(group), "DELETE"+from+" AND part = 0", args); err != nil {
+		if err := execExpectingRows(ctx, db.server, tx, len(group), "DELETE"+from+" AND part = 0", args); err != nil {
 			return fmt.Errorf("delete from lockkeeper_parked: %w", err)
 		}
 		if _, err := tx.ExecContext(ctx, db.server.rewritePlaceholders("DELETE"+from), args...); err != nil {
@@ -146,7 +146,7 @@ func (db *DB) ListParked(ctx context.Context, q Queryer, job string, afterID int
 // ReadParked reads complete entries for as many of the ascending ids as fit into maxBytes, and for at least one.
 // done is the number of ids processed, including those that have no entry.
 func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64, maxBytes int) (entries []ParkedEntry, done int, err error) {
-	for group := range slices.Chunk(ids, maxListed) {
+	for group := range slices.Chunk(ids, maxIDsPerStatement) {
 		from, args := fromParked(db.server, job, group)
 		sizes, err := queryMap[int64, int](ctx, q, db.server.rewritePlaceholders("SELECT id, size"+from+" AND part = 0"+unlimited), args...)
 		if err != nil {
@@ -184,12 +184,12 @@ func joinParts(ctx context.Context, s server, q Queryer, selection string, args 
 	var head ParkedEntry
 	pieces := make([]sql.RawBytes, len(head.texts()))
 	joined := make([]strings.Builder, len(head.texts()))
-	into := []any{&head.ID, &head.Waits}
+	dest := []any{&head.ID, &head.Waits}
 	for i := range pieces {
-		into = append(into, &pieces[i])
+		dest = append(dest, &pieces[i])
 	}
 	err := query(ctx, q, func(rows *sql.Rows) error {
-		if err := rows.Scan(into...); err != nil {
+		if err := rows.Scan(dest...); err != nil {
 			return err
 		}
 		if len(entries) == 0 || entries[len(entries)-1].ID != head.ID {
@@ -202,5 +202,5 @@ func joinParts(ctx context.Context, s server, q Queryer, selection string, args 
 		}
 		return nil
 	}, s.rewritePlaceholders("SELECT id, waits, "+selection+" ORDER BY id, part"+unlimited), args...)
-	return entries, describeFailure("read lockkeeper_parked", err)
+	return entries, wrapError("read lockkeeper_parked", err)
 }

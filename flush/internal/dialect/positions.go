@@ -13,7 +13,7 @@ import (
 func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int]string, error) {
 	text := db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?" + unlimited)
 	positions, err := queryMap[int, string](ctx, q, text, db.server.encodeBytes(job))
-	return positions, describeFailure("read lockkeeper_taken", err)
+	return positions, wrapError("read lockkeeper_taken", err)
 }
 
 // A Move changes the position of a slot to another one. A position is printable ASCII of at most 80 bytes.
@@ -53,22 +53,22 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 	}
 	err = forEachGroup(updates, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
 		text, args := s.updatePositions(group)
-		return changeExactly(ctx, s, tx, len(group), text, args)
+		return execExpectingRows(ctx, s, tx, len(group), text, args)
 	})
 	if err != nil {
 		return fmt.Errorf("update lockkeeper_taken: %w", err)
 	}
 	err = forEachGroup(inserts, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
 		into, args := s.insertPositions(group)
-		return changeExactly(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into, "job, slot"), args)
+		return execExpectingRows(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into, "job, slot"), args)
 	})
-	return describeFailure("insert into lockkeeper_taken", err)
+	return wrapError("insert into lockkeeper_taken", err)
 }
 
 // capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a cluster.
 func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacity, error) {
-	if len(moves) <= maxListed {
-		return capacity{arguments: maxListed * moveWidth, bytes: maxStatementBytes}, nil
+	if len(moves) <= maxIDsPerStatement {
+		return capacity{arguments: maxIDsPerStatement * moveWidth, bytes: maxStatementBytes}, nil
 	}
 	return db.server.readPositionCapacity(ctx, q)
 }

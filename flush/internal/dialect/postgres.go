@@ -41,15 +41,15 @@ var postgresFacts = facts{
 	insertNewRows: "INSERT %s ON CONFLICT (%s) DO NOTHING",
 	addKey:        "ALTER TABLE %s ADD PRIMARY KEY (%s)",
 
-	applySettings: postgresSettings,
-	useLocalZone:  "SET LOCAL TimeZone TO DEFAULT",
-	checkAtOnce:   "SET CONSTRAINTS ALL IMMEDIATE",
+	applySettings:        postgresSettings,
+	useLocalZone:         "SET LOCAL TimeZone TO DEFAULT",
+	immediateConstraints: "SET CONSTRAINTS ALL IMMEDIATE",
 
-	missingRightCodes: []string{"42501"},
+	privilegeCodes:    []string{"42501"},
 	busyCodes:         []string{"55P03", "40P01"}, // lock_not_available, deadlock_detected
 	duplicateCodes:    []string{"23505", "23P01"}, // unique_violation, exclusion_violation
 	timeoutCodes:      []string{"57014"},          // query_canceled
-	unsendableMark:    "failed to encode args[",   // pgx
+	unsendableMessage: "failed to encode args[",   // pgx
 
 	// A foreign key does not see a parent that is not committed yet, and does not wait for it.
 	writersQuery: `SELECT virtualtransaction FROM pg_locks WHERE mode = 'RowExclusiveLock'
@@ -95,10 +95,10 @@ func (postgres) facts() *facts { return &postgresFacts }
 // It only changes synchronous_commit if that is off. Other values are already durable, and specify which replicas
 // to wait for (https://www.postgresql.org/docs/current/runtime-config-wal.html).
 func (postgres) limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error {
-	const moment = 5 * time.Millisecond
+	const minWait = 5 * time.Millisecond
 	_, err := tx.ExecContext(ctx, postgresSettings+`,
   set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true),
-  set_config('lock_timeout', '`+strconv.FormatInt(max(wait, moment).Milliseconds(), 10)+`', true)`)
+  set_config('lock_timeout', '`+strconv.FormatInt(max(wait, minWait).Milliseconds(), 10)+`', true)`)
 	return err
 }
 

@@ -129,10 +129,10 @@ func execArrays(ctx context.Context, tx *sql.Tx, text string, columns []Column, 
 }
 
 // queryArrays is execArrays for a query. It sends all rows at once.
-func queryArrays(ctx context.Context, q Queryer, take func(*sql.Rows) error, text string, columns []Column, rows [][]any, tail ...any) error {
+func queryArrays(ctx context.Context, q Queryer, scan func(*sql.Rows) error, text string, columns []Column, rows [][]any, tail ...any) error {
 	args, err := encodeArrays(columns, rows)
 	if err != nil {
 		return err
 	}
-	return query(ctx, q, take, text, append(args, tail...)...)
+	return query(ctx, q, scan, text, append(args, tail...)...)
 }

@@ -28,7 +28,7 @@ func (postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 		if t.naturalKind() == value.Text { // such as an array of numbers
 			c.nearest = value.Type{Kind: value.Text}
 		}
-		info.found = append(info.found, c)
+		info.dbColumns = append(info.dbColumns, c)
 		return nil
 	}, `SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), CASE WHEN c.collisdeterministic THEN '' ELSE coalesce(c.collname::text, '') END,
   (a.attnotnull OR t.typnotnull) AND a.attgenerated = '',
@@ -41,7 +41,7 @@ FROM pg_attribute a JOIN pg_class r ON r.oid = a.attrelid JOIN pg_type t ON t.oi
     UNION ALL SELECT n.oid, n.typbasetype, n.typtypmod FROM behind JOIN pg_type n ON n.oid = behind.typbasetype)
     SELECT max(oid) FILTER (WHERE typbasetype = 0) AS base, max(typtypmod) AS mod FROM behind) d JOIN pg_type b ON b.oid = d.base
   LEFT JOIN pg_collation c ON c.oid = a.attcollation
-WHERE a.attrelid = to_regclass($1::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`, info.name)
+WHERE a.attrelid = to_regclass($1::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`, info.quotedName)
 }
 
 // readIndexes finds only those that ON CONFLICT can use.
@@ -51,17 +51,17 @@ FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
   CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY AS k(attnum, n)
   LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
 WHERE i.indrelid = to_regclass($1::text) AND i.indisunique AND i.indisvalid AND i.indimmediate AND i.indpred IS NULL
-  AND k.n <= i.indnkeyatts ORDER BY c.relname, k.n`, info.name)
+  AND k.n <= i.indnkeyatts ORDER BY c.relname, k.n`, info.quotedName)
 }
 
-// referencesQuery leaves out the constraints that PostgreSQL derives from a foreign key, one for each partition of the parent.
+// referencesQuery omits the constraints that PostgreSQL derives from a foreign key, one for each partition of the parent.
 func (postgres) referencesQuery(info *tableInfo) (string, []any) {
 	return `SELECT c.conname::text, a.attname::text, CASE WHEN pg_table_is_visible(r.oid) THEN '' ELSE n.nspname::text END, r.relname::text, b.attname::text
 FROM pg_constraint c JOIN pg_class r ON r.oid = c.confrelid JOIN pg_namespace n ON n.oid = r.relnamespace
   CROSS JOIN LATERAL unnest(c.conkey, c.confkey) WITH ORDINALITY AS k(own, theirs, n)
   JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.own JOIN pg_attribute b ON b.attrelid = r.oid AND b.attnum = k.theirs
 WHERE c.conrelid = to_regclass($1::text) AND c.contype = 'f'
-  AND NOT EXISTS (SELECT FROM pg_constraint o WHERE o.oid = c.conparentid AND o.conrelid = c.conrelid) ORDER BY c.conname, k.n`, []any{info.name}
+  AND NOT EXISTS (SELECT FROM pg_constraint o WHERE o.oid = c.conparentid AND o.conrelid = c.conrelid) ORDER BY c.conname, k.n`, []any{info.quotedName}
 }
 
 // readZone needs a transaction. For set_config, NULL stands for the default.
@@ -91,14 +91,14 @@ UNION SELECT 'children', '' FROM pg_class WHERE oid = to_regclass($1::text) AND 
 UNION SELECT 'sequence', a.attname::text FROM pg_attrdef d JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum
   JOIN pg_depend n ON n.classid = 'pg_attrdef'::regclass AND n.objid = d.oid AND n.refclassid = 'pg_class'::regclass JOIN pg_class s ON s.oid = n.refobjid
 WHERE d.adrelid = to_regclass($1::text) AND CASE WHEN s.relkind = 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE, UPDATE') END
-UNION SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text)) ORDER BY 1, 2`, []any{info.name}
+UNION SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text)) ORDER BY 1, 2`, []any{info.quotedName}
 }
 
 func (postgres) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT conrelid::regclass::text FROM pg_constraint WHERE confrelid = to_regclass($1::text) AND confdeltype = 'c' AND conparentid = 0 ORDER BY 1`
 	indexed = `SELECT a.attname::text FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
 WHERE i.indrelid = to_regclass($1::text) AND i.indisvalid AND i.indpred IS NULL`
-	return cascades, indexed, []any{info.name}
+	return cascades, indexed, []any{info.quotedName}
 }
 
 func (postgres) findSimilarTable(ctx context.Context, q Queryer, name string) (similar string) {
@@ -115,7 +115,7 @@ func (postgres) checkTransactional(ctx context.Context, q Queryer, t usersql.Tab
 	return query(ctx, q, failWith(unlogged), "SELECT 1 FROM pg_class WHERE oid = to_regclass($1::text) AND relpersistence <> 'p'", t.Name)
 }
 
-func (postgres) checkRights(ctx context.Context, q Queryer, text string) error {
+func (postgres) checkPrivileges(ctx context.Context, q Queryer, text string) error {
 	parameters := 0
 	for strings.Contains(text, "$"+strconv.Itoa(parameters+1)+"::") {
 		parameters++
@@ -128,40 +128,40 @@ func (postgres) checkRights(ctx context.Context, q Queryer, text string) error {
 // https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
 //
 // Some managed services deny these functions, which leaves only the name and the address.
-func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (p Location, err error) {
+func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (location Location, err error) {
 	const basics = `SELECT current_database(), has_table_privilege('pg_catalog.pg_database', 'SELECT'),
   current_setting('port'), extract(epoch FROM pg_postmaster_start_time())::text,
   coalesce((SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('lockkeeper_fence')), ''),
   (SELECT count(*) = 2 FROM pg_proc WHERE proname IN ('pg_control_system', 'pg_current_wal_lsn') AND has_function_privilege(oid, 'EXECUTE'))
     AND NOT pg_is_in_recovery() AND to_regproc('aurora_version') IS NULL`
 	var port, started, system, walFile string
-	var tellsID, tellsTimeline bool
-	err = query(ctx, q, scanInto(&p.Name, &tellsID, &port, &started, &p.Schema, &tellsTimeline), basics)
+	var canReadID, canReadTimeline bool
+	err = query(ctx, q, scanInto(&location.Name, &canReadID, &port, &started, &location.Schema, &canReadTimeline), basics)
 	if err != nil {
-		return p, err
+		return location, err
 	}
-	if tellsID { // a shared server may hide the list of its databases; then a new name counts as another database
-		err = query(ctx, q, scanInto(&p.ID), "SELECT oid::text FROM pg_catalog.pg_database WHERE datname = current_database()")
+	if canReadID { // a shared server may hide the list of its databases; then a new name counts as another database
+		err = query(ctx, q, scanInto(&location.ID), "SELECT oid::text FROM pg_catalog.pg_database WHERE datname = current_database()")
 		if err != nil {
-			return p, err
+			return location, err
 		}
 	}
-	p.Instance = started + ":" + port
-	p.Server = p.Instance
-	if !tellsTimeline {
-		return p, nil
+	location.Instance = started + ":" + port
+	location.Server = location.Instance
+	if !canReadTimeline {
+		return location, nil
 	}
 	err = query(ctx, q, scanInto(&system, &walFile), "SELECT system_identifier::text, pg_walfile_name(pg_current_wal_lsn()) FROM pg_control_system()")
 	if err != nil {
-		return p, ctx.Err() // the timeline is optional, so only cancellation is an error
+		return location, ctx.Err() // the timeline is optional, so only cancellation is an error
 	}
 	const timelineDigits = 8 // at the start of a WAL file's name
 	timeline, _ := strconv.ParseInt(walFile[:min(timelineDigits, len(walFile))], 16, 64)
-	p.Lineage = fmt.Sprint(system, "/", timeline)
-	p.Server = p.Lineage + ":" + port
+	location.Lineage = fmt.Sprint(system, "/", timeline)
+	location.Server = location.Lineage + ":" + port
 	const longestChain = 16
 	for earlier := max(1, timeline-longestChain); earlier < timeline; earlier++ {
-		p.Ancestors = append(p.Ancestors, fmt.Sprint(system, "/", earlier))
+		location.Ancestors = append(location.Ancestors, fmt.Sprint(system, "/", earlier))
 	}
-	return p, nil
+	return location, nil
 }

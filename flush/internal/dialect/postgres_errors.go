@@ -62,14 +62,14 @@ func (postgres) classify(err error, state string) Class {
 		"F0", "HV": // configuration file, another server
 		return Transient
 	}
-	return Unclear // such as internal_error, with which hstore refuses a text, or a code that a trigger invents
+	return Unclear // such as internal_error, with which hstore rejects a text, or a code that a trigger invents
 }
 
 // deniesRow reports whether a policy or trigger rejected one row, as opposed to a missing privilege. Both have the
 // same SQLSTATE and the message may be localized, but pgx and lib/pq also report the server routine.
 func deniesRow(err error) bool {
 	routine := errorField(err, "Routine")
-	return routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" || hasMark(err, "violates row-level security")
+	return routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" || errorContains(err, "violates row-level security")
 }
 
 // errorField returns a field of an error of pgx or lib/pq, or "".
@@ -83,7 +83,7 @@ func errorField(err error, name string) string {
 }
 
 func (postgres) findCause(_ context.Context, _ Queryer, err error, code string) string {
-	if hasMark(err, "unsupported startup parameter") {
+	if errorContains(err, "unsupported startup parameter") {
 		return "a pooler between refuses the settings of a session: add ?pooler=true to the URL, and restart the worker"
 	}
 	switch code {
@@ -96,23 +96,23 @@ func (postgres) findCause(_ context.Context, _ Queryer, err error, code string) 
 	return ""
 }
 
-func (postgres) explainRefusal(_ context.Context, _ Queryer, p *plan, rows [][]any, _ error, code string) (column, why string) {
+func (postgres) explainRejection(_ context.Context, _ Queryer, p *plan, rows [][]any, _ error, code string) (column, reason string) {
 	if code != "22003" { // numeric_value_out_of_range, which does not name the column
 		return "", ""
 	}
 	return explainSum(p, rows, nil)
 }
 
-// findRefused has the server cast the values without writing them. The SQLSTATE alone is not enough, because some
+// findRejectedColumn has the server cast the values without writing them. The SQLSTATE alone is not enough, because some
 // types report a bad value as a syntax error or an internal error.
-func (s postgres) findRefused(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string) {
-	p, err := db.renewPlan(ctx, q, t)
+func (s postgres) findRejectedColumn(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, reason string) {
+	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
 		return "", "" // report the database's error for the rows instead
 	}
 	for i, c := range p.columns {
-		has := p.fits[i].column
-		if has == nil || c.Merge.Accumulates() { // only the sum has to fit
+		dbColumn := p.codecs[i].column
+		if dbColumn == nil || c.Merge.Accumulates() { // only the sum has to fit
 			continue
 		}
 		var values [][]any
@@ -130,7 +130,7 @@ func (s postgres) findRefused(ctx context.Context, db *DB, q Queryer, t *Table, 
 		if s.lacksCharacter(trial.cast(ctx, [][]any{rejected})) {
 			return c.Name, shown + " has a character that the encoding of the database lacks: correct it, or use a database in UTF8"
 		}
-		return c.Name, fmt.Sprintf("the type %s does not take %s: %s", has.typ, shown, s.hintValues(ctx, q, has.native.(postgresType)))
+		return c.Name, fmt.Sprintf("the type %s does not take %s: %s", dbColumn.typ, shown, s.hintValues(ctx, q, dbColumn.native.(postgresType)))
 	}
 	return "", ""
 }
@@ -177,9 +177,9 @@ func (t castTrial) cast(ctx context.Context, values [][]any) error {
 	})
 }
 
-// convertValues has the server convert values of the i-th column to the column's type.
+// convertValues has the server convert values of column i to the column's type.
 func (s postgres) convertValues(ctx context.Context, q Queryer, p *plan, i int, values [][]any) error {
-	text := "SELECT count(" + s.fitOf(p, i).convert("u.v") + "::" + p.fits[i].column.typ + ") FROM unnest($1::" + s.sentType(p, i) + "[]) AS u(v)"
+	text := "SELECT count(" + s.codecOf(p, i).convert("u.v") + "::" + p.codecs[i].column.typ + ") FROM unnest($1::" + s.sentType(p, i) + "[]) AS u(v)"
 	return queryArrays(ctx, q, ignoreRow, text, p.columns[i:i+1], values)
 }
 

@@ -12,61 +12,61 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// insertText unnests the arrays in the SELECT list. In FROM, the server would store all rows
+// insertSQL unnests the arrays in the SELECT list. In FROM, the server would store all rows
 // before it inserts the first one.
-func (s postgres) insertText(p *plan, _ int, existing onConflict) string {
+func (s postgres) insertSQL(p *plan, _ int, existing onConflict) string {
 	overriding := ""
 	if p.setsIdentity {
 		overriding = " OVERRIDING SYSTEM VALUE"
 	}
 	values := make([]string, len(p.columns))
 	for i := range values {
-		values[i] = s.fitOf(p, i).convert("unnest(" + s.parameter(p, i) + "[])")
+		values[i] = s.codecOf(p, i).convert("unnest(" + s.parameter(p, i) + "[])")
 	}
 	if p.isVersioned {
 		values = append(values, bigintParameter(len(values)+1))
 	}
 	if len(values) == 0 {
-		return "INSERT INTO " + p.name + " DEFAULT VALUES"
+		return "INSERT INTO " + p.quotedName + " DEFAULT VALUES"
 	}
-	text := "INSERT INTO " + p.name + " (" + list(p.insertedNames()) + ")" + overriding + "\nSELECT " + list(values)
-	if existing == refuseRow {
+	text := "INSERT INTO " + p.quotedName + " (" + list(p.insertedNames()) + ")" + overriding + "\nSELECT " + list(values)
+	if existing == failOnConflict {
 		return text
 	}
-	return text + "\n" + p.conflictText(existing, "EXCLUDED.")
+	return text + "\n" + p.conflictSQL(existing, "EXCLUDED.")
 }
 
 func (s postgres) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	return execArrays(ctx, tx, s.insertText(p, 0, existing), p.columns, rows, p.versionArgs(version))
+	return execArrays(ctx, tx, s.insertSQL(p, 0, existing), p.columns, rows, p.versionArgs(version))
 }
 
-func (s postgres) updateText(p *plan, _ int) string {
+func (s postgres) updateSQL(p *plan, _ int) string {
 	from, match := s.sentRows(p, len(p.columns))
 	set := p.assignments(bigintParameter(len(p.columns)+1), func(i int) string {
-		return s.mergeText(p, i, s.fitOf(p, i).convert("lockkeeper_new.c"+strconv.Itoa(i)))
+		return s.mergeSQL(p, i, s.codecOf(p, i).convert("lockkeeper_new.c"+strconv.Itoa(i)))
 	})
-	return "UPDATE " + p.name + " SET " + set + "\nFROM " + from + "\nWHERE " + match
+	return "UPDATE " + p.quotedName + " SET " + set + "\nFROM " + from + "\nWHERE " + match
 }
 
 func (s postgres) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	return execArrays(ctx, tx, s.updateText(p, 0), p.columns, rows, p.versionArgs(version))
+	return execArrays(ctx, tx, s.updateSQL(p, 0), p.columns, rows, p.versionArgs(version))
 }
 
-// mergeText computes with money as with a number.
-func (s postgres) mergeText(p *plan, i int, sent string) string {
+// mergeSQL computes with money as with a number.
+func (s postgres) mergeSQL(p *plan, i int, sent string) string {
 	stored := p.qualifiedColumn(i)
 	merge := p.columns[i].Merge
-	if s.fitOf(p, i).money && merge.Computes() {
+	if s.codecOf(p, i).money && merge.Computes() {
 		stored += "::numeric"
 		sent += "::numeric"
 	}
 	return merge.SQL(stored, sent)
 }
 
-// deleteText uses = ANY for one column, so the planner never reads the whole table. It may do
+// deleteSQL uses = ANY for one column, so the planner never reads the whole table. It may do
 // that for a join with a table without statistics.
-func (s postgres) deleteText(p *plan, width, _ int, except bool) string {
-	text := "DELETE FROM " + p.name
+func (s postgres) deleteSQL(p *plan, width, _ int, except bool) string {
+	text := "DELETE FROM " + p.quotedName
 	if width > 1 {
 		text += " USING " + s.unnest(p, width)
 	}
@@ -75,7 +75,7 @@ func (s postgres) deleteText(p *plan, width, _ int, except bool) string {
 
 func (s postgres) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {
 	width := len(parents[0])
-	text := s.deleteText(p, width, 0, except != 0)
+	text := s.deleteSQL(p, width, 0, except != 0)
 	return execArrays(ctx, tx, text, p.columns[:width], parents, appendVersion(nil, except))
 }
 
@@ -93,7 +93,7 @@ HAVING row_security_active(to_regclass($1::text))
 // trigger. It ignores rows that this transaction has modified, since those did reach such a trigger.
 func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64) (row []any, err error) {
 	var policy string
-	err = query(ctx, q, scanInto(&policy), deletePolicyQuery, p.name)
+	err = query(ctx, q, scanInto(&policy), deletePolicyQuery, p.quotedName)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, paren
 		return nil, nil
 	}
 	width := len(parents[0])
-	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.name +
+	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName +
 		" WHERE (" + list(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.unnest(p, width) + ") AND age(xmin) > 0 AND (" + policy + ") IS NOT TRUE" +
 		p.exceptVersion(except != 0, bigintParameter(width+1)) + " LIMIT 1"
 	err = queryArrays(ctx, q, func(rows *sql.Rows) (err error) {
@@ -111,25 +111,25 @@ func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, paren
 	return row, err
 }
 
-func (s postgres) readText(p *plan, width, _ int, except bool) string {
-	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.name
+func (s postgres) readSQL(p *plan, width, _ int, except bool) string {
+	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName
 	if width > 1 {
 		text += ", " + s.unnest(p, width)
 	}
 	return text + s.whereParents(p, width, except)
 }
 
-func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
+func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, scan func(*sql.Rows) error) error {
 	width := len(parents[0])
-	text := s.readText(p, width, 0, except != 0)
+	text := s.readSQL(p, width, 0, except != 0)
 	return forEachGroup(parents, len(parents), maxArrayBytes, func(parents [][]any) error {
-		return queryArrays(ctx, q, take, text, p.columns[:width], parents, appendVersion(nil, except)...)
+		return queryArrays(ctx, q, scan, text, p.columns[:width], parents, appendVersion(nil, except)...)
 	})
 }
 
 // listParents uses GROUP BY, because with DISTINCT a key that is selected as text would also have to be sorted as
 // text.
-func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
+func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
 	var values []string
 	var args []any
 	for i, v := range after {
@@ -137,40 +137,40 @@ func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []a
 		if err != nil {
 			return err
 		}
-		values = append(values, s.fitOf(p, i).convert(s.parameter(p, i)))
+		values = append(values, s.codecOf(p, i).convert(s.parameter(p, i)))
 		args = append(args, string(b))
 	}
-	key := p.name + "." + strings.Join(p.keyColumns(p.table.Parent), ", "+p.name+".")
-	text := "SELECT " + list(s.selectedColumns(p, p.table.Parent)) + " FROM " + p.name + p.whereKeyed()
+	key := p.quotedName + "." + strings.Join(p.keyColumns(p.table.Parent), ", "+p.quotedName+".")
+	text := "SELECT " + list(s.selectedColumns(p, p.table.Parent)) + " FROM " + p.quotedName + p.whereKeyed()
 	if len(after) > 0 {
 		text += " AND (" + key + ") > (" + list(values) + ")"
 	}
 	text += " GROUP BY " + key + " ORDER BY " + key + " LIMIT " + bigintParameter(len(after)+1)
-	return query(ctx, q, take, text, append(args, limit)...)
+	return query(ctx, q, scan, text, append(args, limit)...)
 }
 
 func (postgres) maxMatched(*plan, rowLock) (keys, bytes int) {
 	return math.MaxInt, maxStatementBytes / 2
 }
 
-// lookUpText uses FOR NO KEY UPDATE, like an UPDATE, so that others can still insert rows that reference a locked
+// lookUpSQL uses FOR NO KEY UPDATE, like an UPDATE, so that others can still insert rows that reference a locked
 // one.
-func (s postgres) lookUpText(p *plan, _ int, lock rowLock) string {
-	key := len(p.table.Key)
-	from, match := s.sentRows(p, key)
-	text := "SELECT " + list(append([]string{"lockkeeper_new.n - 1"}, s.selectedColumns(p, len(p.columns))[key:]...)) +
-		" FROM " + from + " JOIN " + p.name + " ON " + match
+func (s postgres) lookUpSQL(p *plan, _ int, lock rowLock) string {
+	keyWidth := len(p.table.Key)
+	from, match := s.sentRows(p, keyWidth)
+	text := "SELECT " + list(append([]string{"lockkeeper_new.n - 1"}, s.selectedColumns(p, len(p.columns))[keyWidth:]...)) +
+		" FROM " + from + " JOIN " + p.quotedName + " ON " + match
 	switch lock {
 	case updateLock:
 		text += " ORDER BY lockkeeper_new.n FOR NO KEY UPDATE"
-	case freeLock:
+	case skipLockedRows:
 		text += " FOR NO KEY UPDATE SKIP LOCKED"
 	}
 	return text
 }
 
-func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error {
-	return queryArrays(ctx, q, take, s.lookUpText(p, 0, lock), p.table.Key, keys)
+func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error) error {
+	return queryArrays(ctx, q, scan, s.lookUpSQL(p, 0, lock), p.table.Key, keys)
 }
 
 // listKeys starts with an empty SELECT of the column, which gives the list the column's collation.
@@ -180,31 +180,31 @@ func (s postgres) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	if err != nil {
 		return keyList{}, err
 	}
-	text := "SELECT 0 AS n, " + p.names[i] + " AS k FROM " + p.name + " WHERE false" +
-		" UNION ALL SELECT n - 1, " + s.fitOf(p, i).convert("v") +
+	text := "SELECT 0 AS n, " + p.quotedColumns[i] + " AS k FROM " + p.quotedName + " WHERE false" +
+		" UNION ALL SELECT n - 1, " + s.codecOf(p, i).convert("v") +
 		" FROM unnest($1::" + s.sentType(p, i) + "[]) WITH ORDINALITY AS u(v, n)"
 	return keyList{query: text, args: args, partitionBy: "k"}, nil
 }
 
 func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
-	key := len(p.table.Key)
+	keyWidth := len(p.table.Key)
 	columns := append(slices.Clone(p.table.Key), p.columns[i])
-	rows := lists.Map(want, func(row []any) []any { return append(slices.Clone(row[:key]), row[i]) })
+	rows := lists.Map(want, func(row []any) []any { return append(slices.Clone(row[:keyWidth]), row[i]) })
 	args, err := encodeArrays(columns, rows)
 	if err != nil {
 		return nil, err
 	}
 	names := ""
-	terms := make([]string, key)
+	terms := make([]string, keyWidth)
 	for k := range terms {
 		name := "k" + strconv.Itoa(k)
 		names += name + ", "
-		terms[k] = "t." + p.names[k] + " = " + s.fitOf(p, k).dropZone("u."+name)
+		terms[k] = "t." + p.quotedColumns[k] + " = " + s.codecOf(p, k).dropZone("u."+name)
 	}
-	arrays := append(s.arrayParameters(p, key), "$"+strconv.Itoa(key+1)+"::"+s.sentType(p, i)+"[]")
-	text := "SELECT coalesce(" + p.fits[i].same + ", false)" +
+	arrays := append(s.arrayParameters(p, keyWidth), "$"+strconv.Itoa(keyWidth+1)+"::"+s.sentType(p, i)+"[]")
+	text := "SELECT coalesce(" + p.codecs[i].equalSQL + ", false)" +
 		" FROM unnest(" + list(arrays) + ") WITH ORDINALITY AS u(" + names + "want, n)" +
-		" LEFT JOIN " + p.name + " AS t ON " + strings.Join(terms, " AND ") +
+		" LEFT JOIN " + p.quotedName + " AS t ON " + strings.Join(terms, " AND ") +
 		" ORDER BY u.n"
 	return queryColumn[bool](ctx, q, text, args...)
 }
@@ -213,7 +213,7 @@ func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, 
 func (s postgres) whereParents(p *plan, width int, except bool) string {
 	terms := make([]string, width)
 	for i := range terms {
-		terms[i] = p.qualifiedColumn(i) + " = u." + p.names[i]
+		terms[i] = p.qualifiedColumn(i) + " = u." + p.quotedColumns[i]
 	}
 	if width == 1 {
 		terms[0] = p.qualifiedColumn(0) + " = ANY (" + s.arrayParameters(p, 1)[0] + ")"
@@ -229,7 +229,7 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 	for i := range width {
 		names = append(names, "c"+strconv.Itoa(i))
 		if i < len(p.table.Key) {
-			terms = append(terms, p.qualifiedColumn(i)+" = "+s.fitOf(p, i).dropZone("lockkeeper_new."+names[i]))
+			terms = append(terms, p.qualifiedColumn(i)+" = "+s.codecOf(p, i).dropZone("lockkeeper_new."+names[i]))
 		} else {
 			arrays = append(arrays, s.parameter(p, i)+"[]")
 		}
@@ -245,7 +245,7 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 
 // unnest makes rows of the arrays of the first columns.
 func (s postgres) unnest(p *plan, width int) string {
-	return "unnest(" + list(s.arrayParameters(p, width)) + ") AS u(" + list(p.names[:width]) + ")"
+	return "unnest(" + list(s.arrayParameters(p, width)) + ") AS u(" + list(p.quotedColumns[:width]) + ")"
 }
 
 // arrayParameters returns the array parameters for the first width columns. A key that is invalid for its column
@@ -254,11 +254,11 @@ func (s postgres) arrayParameters(p *plan, width int) []string {
 	params := make([]string, width)
 	for i := range params {
 		params[i] = s.parameter(p, i) + "[]"
-		switch f := s.fitOf(p, i); {
-		case f.has != "":
-			params[i] = "ARRAY(SELECT CASE WHEN " + f.has + " THEN v::" + f.cast + " END FROM unnest(" + params[i] + ") WITH ORDINALITY AS a(v, n) ORDER BY n)"
-		case f.cast != "":
-			params[i] += "::" + f.cast + "[]"
+		switch codec := s.codecOf(p, i); {
+		case codec.validKeySQL != "":
+			params[i] = "ARRAY(SELECT CASE WHEN " + codec.validKeySQL + " THEN v::" + codec.cast + " END FROM unnest(" + params[i] + ") WITH ORDINALITY AS a(v, n) ORDER BY n)"
+		case codec.cast != "":
+			params[i] += "::" + codec.cast + "[]"
 		}
 	}
 	return params
@@ -277,10 +277,10 @@ func (s postgres) selectedColumns(p *plan, width int) []string {
 	columns := make([]string, width)
 	for i := range columns {
 		columns[i] = p.qualifiedColumn(i)
-		if s.fitOf(p, i).money {
+		if s.codecOf(p, i).money {
 			columns[i] += "::numeric"
 		}
-		if s.fitOf(p, i).read {
+		if s.codecOf(p, i).readAsText {
 			columns[i] += "::text"
 		}
 	}

@@ -38,34 +38,34 @@ func (t postgresType) needsTextCast() bool {
 	return t.base == "bpchar"
 }
 
-// A postgresFit is the PostgreSQL-specific part of a columnCodec.
-type postgresFit struct {
-	text  bool   // values are sent as texts
-	read  bool   // values are read as texts, because a driver would change them
-	cast  string // the type to which values are cast
-	has   string // a condition that the key v is valid for that type, or "" if every key is
-	utc   bool   // the column has no time zone
-	money bool   // a number is read from a column of the type money, without the currency
+// A postgresCodec is the PostgreSQL-specific part of a columnCodec.
+type postgresCodec struct {
+	sendAsText  bool   // values are sent as text
+	readAsText  bool   // values are read as text, because a driver would change them
+	cast        string // the type to which values are cast
+	validKeySQL string // a condition that the key v is valid for that type, or "" if every key is
+	utc         bool   // the column has no time zone
+	money       bool   // a number is read from a column of the type money, without the currency
 }
 
 // convert returns SQL that converts a sent value to the column's type.
-func (f postgresFit) convert(expression string) string {
-	if f.cast != "" {
-		expression += "::" + f.cast
+func (c postgresCodec) convert(expression string) string {
+	if c.cast != "" {
+		expression += "::" + c.cast
 	}
-	return f.dropZone(expression)
+	return c.dropZone(expression)
 }
 
 // dropZone converts a time to UTC if the column has no time zone, regardless of the session's zone.
-func (f postgresFit) dropZone(expression string) string {
-	if f.utc {
+func (c postgresCodec) dropZone(expression string) string {
+	if c.utc {
 		expression = "(" + expression + " AT TIME ZONE 'UTC')"
 	}
 	return expression
 }
 
-func (postgres) fitOf(p *plan, i int) postgresFit {
-	f, _ := p.fits[i].native.(postgresFit)
+func (postgres) codecOf(p *plan, i int) postgresCodec {
+	f, _ := p.codecs[i].native.(postgresCodec)
 	return f
 }
 
@@ -86,7 +86,7 @@ var postgresSentTypes = map[value.Kind]string{
 
 // sentType returns the type as which a column's values are sent.
 func (s postgres) sentType(p *plan, i int) string {
-	if s.fitOf(p, i).text {
+	if s.codecOf(p, i).sendAsText {
 		return "text"
 	}
 	return postgresSentTypes[p.columns[i].Type.Kind]
@@ -106,30 +106,30 @@ func (s postgres) columnType(t value.Type, inKey bool) string {
 	return postgresSentTypes[t.Kind]
 }
 
-func (s postgres) fitColumn(_ *tableInfo, c Column, has *columnInfo, inKey bool) fit {
-	typ := has.native.(postgresType)
-	own, betterType := s.chooseConversion(c.Type, typ, inKey)
-	f := fit{
-		betterType:   betterType,
-		same:         s.comparisonText(c.Type, typ, "t."+s.quote(has.name), own.convert("u.want")),
-		keepsMoments: !own.utc,
-		needsUTC:     !own.utc && isConvertedInZone(c.Type.Kind, typ),
-		trimsSpaces:  inKey && typ.base == "bpchar", // char(n)
+func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
+	typ := dbColumn.native.(postgresType)
+	native, betterType := s.chooseConversion(c.Type, typ, inKey)
+	codec := columnCodec{
+		betterType:     betterType,
+		equalSQL:       s.comparisonSQL(c.Type, typ, "t."+s.quote(dbColumn.name), native.convert("u.want")),
+		storesInstants: !native.utc,
+		needsUTC:       !native.utc && isConvertedInZone(c.Type.Kind, typ),
+		trimsSpaces:    inKey && typ.base == "bpchar", // char(n)
 	}
 	if typ.base == "character varying" {
-		f.maxChars = has.enforced.size
+		codec.maxChars = dbColumn.enforced.size
 	}
-	own.money = typ.base == "money" && c.Type.Kind.IsNumber()
-	if has.enforced.mergesFloatExactly(c) {
-		own.text = true
-		own.cast = "numeric"
+	native.money = typ.base == "money" && c.Type.Kind.IsNumber()
+	if dbColumn.enforced.mergesFloatExactly(c) {
+		native.sendAsText = true
+		native.cast = "numeric"
 	}
-	f.native = own
-	return f
+	codec.native = native
+	return codec
 }
 
-// comparisonText returns columnCodec.equalSQL for the given column and value expressions.
-func (s postgres) comparisonText(t value.Type, c postgresType, column, want string) string {
+// comparisonSQL returns columnCodec.equalSQL for the given column and value expressions.
+func (s postgres) comparisonSQL(t value.Type, c postgresType, column, want string) string {
 	typ := c.base
 	for _, roundingType := range []string{"numeric", "time", "interval"} {
 		if strings.HasPrefix(c.base, roundingType) {
@@ -137,7 +137,7 @@ func (s postgres) comparisonText(t value.Type, c postgresType, column, want stri
 		}
 	}
 	switch {
-	case c.base == "bpchar" && c.full != c.base: // the column cuts off spaces at the end
+	case c.base == "bpchar" && c.full != c.base: // the column drops trailing spaces
 		return column + "::text = " + want + "::" + c.full + "::text AND rtrim(" + column + "::text) = rtrim(" + want + "::text)"
 	case c.base == "jsonb":
 		return column + " = " + want + "::jsonb"
@@ -149,10 +149,10 @@ func (s postgres) comparisonText(t value.Type, c postgresType, column, want stri
 
 // chooseConversion returns how values are sent and read. If the column accepts no value, it also returns the
 // type that the mapping should have.
-func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (f postgresFit, betterType string) {
-	sentAsText := postgresFit{text: true, cast: c.base, read: c.needsTextCast()}
+func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (codec postgresCodec, betterType string) {
+	sentAsText := postgresCodec{sendAsText: true, cast: c.base, readAsText: c.needsTextCast()}
 	if inKey && c.category == enumCategory {
-		sentAsText.has = "v = ANY (enum_range(NULL::" + c.base + ")::text[])"
+		sentAsText.validKeySQL = "v = ANY (enum_range(NULL::" + c.base + ")::text[])"
 	}
 	natural := c.naturalKind()
 	_, size, _ := splitType(c.full)
@@ -161,10 +161,10 @@ func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (f po
 		return sentAsText, "text"
 	case c.category == stringCategory && t.Kind != value.Bytes: // a text column accepts everything
 		if t.Kind == value.Text && c.isPlainText() {
-			return postgresFit{}, ""
+			return postgresCodec{}, ""
 		}
 		if t.Kind != value.Text && !inKey {
-			return postgresFit{}, ""
+			return postgresCodec{}, ""
 		}
 		return sentAsText, "" // text can't be compared with a UUID or a number
 	case t.Kind == value.Text && natural != value.Bytes:
@@ -173,32 +173,32 @@ func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (f po
 		}
 		return sentAsText, ""
 	case c.isCustom && t.Kind == value.Bytes: // a type of an extension may accept bytes
-		return postgresFit{}, ""
+		return postgresCodec{}, ""
 	case c.isCustom:
 		return sentAsText, ""
 	}
 	switch t.Kind {
 	case value.Bool:
 		if natural == value.Int64 || c.base == "numeric" {
-			return postgresFit{cast: "integer"}, ""
+			return postgresCodec{cast: "integer"}, ""
 		}
 	case value.Timestamp:
 		switch c.base {
 		case "timestamp without time zone", "date", "time without time zone":
-			return postgresFit{utc: true}, ""
+			return postgresCodec{utc: true}, ""
 		case "time with time zone":
-			return postgresFit{}, ""
+			return postgresCodec{}, ""
 		}
 	case value.Date:
 		if strings.HasPrefix(c.base, "timestamp ") {
-			return postgresFit{}, ""
+			return postgresCodec{}, ""
 		}
 	case value.Int64, value.Uint64, value.Decimal, value.Float64:
 		if inKey && t.Kind == value.Uint64 && natural == value.Int64 { // a numeric can't use an index on integers
-			return postgresFit{cast: "bigint", has: "v <= 9223372036854775807"}, ""
+			return postgresCodec{cast: "bigint", validKeySQL: "v <= 9223372036854775807"}, ""
 		}
 		if c.category == numericCategory {
-			return postgresFit{}, ""
+			return postgresCodec{}, ""
 		}
 		if natural == value.JSON {
 			return sentAsText, ""
@@ -206,11 +206,11 @@ func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (f po
 	}
 	switch natural {
 	case t.Kind:
-		return postgresFit{}, ""
+		return postgresCodec{}, ""
 	case value.Decimal:
-		return postgresFit{}, "decimal(p,s)"
+		return postgresCodec{}, "decimal(p,s)"
 	}
-	return postgresFit{}, natural.String()
+	return postgresCodec{}, natural.String()
 }
 
 // isConvertedInZone reports whether PostgreSQL may use the session's zone to convert a value for its column.
@@ -223,22 +223,22 @@ func isConvertedInZone(kind value.Kind, c postgresType) bool {
 
 // findAmbiguity detects key types that normalize or round values. For text keys, it assumes that all but a few
 // known types do.
-func (s postgres) findAmbiguity(info *tableInfo, t value.Type, has *columnInfo) ambiguity {
-	typ := has.native.(postgresType)
-	column := s.quote(has.name)
-	alter := "ALTER TABLE " + info.name + " ALTER COLUMN " + column + " TYPE "
+func (s postgres) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
+	typ := dbColumn.native.(postgresType)
+	column := s.quote(dbColumn.name)
+	alter := "ALTER TABLE " + info.quotedName + " ALTER COLUMN " + column + " TYPE "
 	isText := t.Kind == value.Text
 	keepsText := typ.category == enumCategory || typ.isPlainText() || typ.base == "bpchar"
 	isFloat := typ.base == "real" || typ.base == "double precision"
 	switch {
 	case isText && !keepsText, t.Kind.IsNumber() && isFloat:
 		alter += s.columnType(t, true)
-		if typ.base == "inet" { // as a text, an address has /32 at its end
+		if typ.base == "inet" { // as text, an address has /32 at its end
 			alter += " USING abbrev(" + column + ")"
 		}
-		return ambiguity{why: ambiguousType(has), change: alter, converts: !isText}
-	case isText && has.collate != "":
-		return ambiguity{why: fmt.Sprintf("has the collation %q, for which texts that differ can be equal", has.collate), change: alter + has.typ + ` COLLATE "C"`}
+		return ambiguity{reason: ambiguousType(dbColumn), change: alter, converts: !isText}
+	case isText && dbColumn.collate != "":
+		return ambiguity{reason: fmt.Sprintf("has the collation %q, for which texts that differ can be equal", dbColumn.collate), change: alter + dbColumn.typ + ` COLLATE "C"`}
 	}
 	return ambiguity{}
 }

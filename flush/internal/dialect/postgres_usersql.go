@@ -20,7 +20,7 @@ type postgresBinding struct {
 	texts []string
 	casts []castChoice
 
-	// loop is the last result of writeLoop, if each parameter has a cast. Its types then do not depend on the tables.
+	// loop is the last result of buildLoop, if each parameter has a cast. Its types then do not depend on the tables.
 	loop atomic.Pointer[string]
 }
 
@@ -49,9 +49,9 @@ var (
 // probe checks the privileges for statement i. EXPLAIN checks those on tables and functions. Those on sequences
 // and procedures are only enforced at run time, so they are queried separately.
 func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
-	one := b.user.parsed[i]
-	if one.At(one.Verb).Is("CALL") {
-		name := one.QualifiedName(one.Verb + 1).Name
+	stmt := b.user.parsed[i]
+	if stmt.At(stmt.Verb).Is("CALL") {
+		name := stmt.QualifiedName(stmt.Verb + 1).Name
 		denied := fmt.Errorf("the procedure %s %w by this user: GRANT EXECUTE ON PROCEDURE %[1]s", name, errUnusable)
 		const text = "SELECT 1 FROM pg_proc WHERE lower(proname) = lower($1::text) HAVING NOT bool_or(has_function_privilege(oid, 'EXECUTE'))"
 		return query(ctx, tx, failWith(denied), text, name)
@@ -74,7 +74,7 @@ func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
 	return nil
 }
 
-// readPlan returns the plan for parameters that are NULL, or "" if a domain or a function refuses that.
+// readPlan returns the plan for parameters that are NULL, or "" if a domain or a function rejects that.
 func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (string, error) {
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT lockkeeper_plan"); err != nil {
 		return "", err
@@ -95,7 +95,7 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 		statementRun: statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument},
 		casts:        b.casts,
 	}
-	mayLoop := len(rows) >= blockRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
+	mayLoop := len(rows) >= minBlockRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
 	if loop := b.loop.Load(); loop != nil && mayLoop {
 		if err := r.runLoops(ctx, *loop, rows); err != nil {
 			b.loop.Store(nil)
@@ -120,7 +120,7 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 // runNewLoop builds a PL/pgSQL loop from the prepared statements, runs it, and caches it if possible. If the
 // statements can't run in a loop, it sends them row by row.
 func (b *postgresBinding) runNewLoop(ctx context.Context, r *postgresRun, rows [][]any) error {
-	loop, err := r.writeLoop(ctx)
+	loop, err := r.buildLoop(ctx)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 			return err
 		}
 	}
-	if err := r.runSingly(ctx, rows, r.execWithNumerics); err != nil {
+	if err := r.runRowByRow(ctx, rows, r.execWithNumerics); err != nil {
 		return err
 	}
 	if err := r.checkSchema(ctx); err != nil {
@@ -164,8 +164,8 @@ func (r *postgresRun) staysInUTC() bool {
 	if !slices.Contains(slices.Concat(r.casts...), "::timestamptz") {
 		return false
 	}
-	return !slices.ContainsFunc(r.parsed, func(one *usersql.Statement) bool {
-		return one.Has("NOW", "CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
+	return !slices.ContainsFunc(r.parsed, func(stmt *usersql.Statement) bool {
+		return stmt.Has("NOW", "CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
 			"CLOCK_TIMESTAMP", "STATEMENT_TIMESTAMP", "TRANSACTION_TIMESTAMP")
 	})
 }
@@ -181,8 +181,8 @@ func (r *postgresRun) execWithNumerics(ctx context.Context, i int, row, args []a
 			casts[n] = "::numeric"
 		}
 	}
-	_, err := execPrepared(ctx, r.tx, r.tag.appendTo(writeCasts(r.parsed[i], "$", casts, 0)), args)
-	if isAboutTypes(err) {
+	_, err := execPrepared(ctx, r.tx, r.tag.appendTo(renderWithCasts(r.parsed[i], "$", casts, 0)), args)
+	if isTypeError(err) {
 		return fmt.Errorf("%w: a number is too large for a bigint: %w", errValue, err)
 	}
 	return err

@@ -13,9 +13,9 @@ import (
 // findCasts searches for parameter casts with which statement i can be prepared, and returns its SQL. It starts
 // from the previous choice, because the server logs every failed attempt.
 func (b *postgresBinding) findCasts(ctx context.Context, tx preparer, i int) (string, error) {
-	one := b.user.parsed[i]
-	search := castSearch{tx: tx, tag: b.tag, statement: one, seen: make(map[string]bool)}
-	for n, param := range one.Params {
+	stmt := b.user.parsed[i]
+	search := castSearch{tx: tx, tag: b.tag, statement: stmt, seen: make(map[string]bool)}
+	for n, param := range stmt.Params {
 		search.possible = append(search.possible, possibleCasts(b.user.params[param]))
 		search.casts = append(search.casts, search.possible[n][0])
 	}
@@ -30,7 +30,7 @@ func (b *postgresBinding) findCasts(ctx context.Context, tx preparer, i int) (st
 	if _, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts"); err != nil {
 		return "", err
 	}
-	return writeCasts(one, "$", search.casts, 0), nil
+	return renderWithCasts(stmt, "$", search.casts, 0), nil
 }
 
 // possibleCasts returns the candidate casts for a parameter, best first. PostgreSQL needs one type per parameter,
@@ -68,9 +68,9 @@ func possibleCasts(param Column) []string {
 // A castChoice has a cast for each parameter of a statement.
 type castChoice []string
 
-// writeCasts returns a statement's SQL with each parameter written as prefix, number and cast. Casts are padded to
+// renderWithCasts returns a statement's SQL with each parameter written as prefix, number and cast. Casts are padded to
 // width.
-func writeCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
+func renderWithCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
 	n := 0
 	return s.Rewrite(func(int, usersql.Token) string {
 		n++
@@ -95,20 +95,20 @@ var namedParameter = regexp.MustCompile(`\B\$\d+`)
 // with.
 func (c *castSearch) tryCasts(ctx context.Context) error {
 	const castWidth = 20 // keeps the position of an error the same with any casts
-	refusal := tryPrepare(ctx, c.tx, c.tag.appendTo(writeCasts(c.statement, "$", c.casts, castWidth)))
-	if !isAboutTypes(refusal) {
-		return refusal
+	rejection := tryPrepare(ctx, c.tx, c.tag.appendTo(renderWithCasts(c.statement, "$", c.casts, castWidth)))
+	if !isTypeError(rejection) {
+		return rejection
 	}
 	if _, err := c.tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_casts"); err != nil {
 		return err
 	}
-	identity := refusal.Error() + errorField(refusal, "Position")
+	identity := rejection.Error() + errorField(rejection, "Position")
 	maxErrors := 64 + 2*len(c.casts) // bounds the search
 	if c.seen[identity] || len(c.seen) > maxErrors {
-		return refusal
+		return rejection
 	}
 	c.seen[identity] = true
-	named := namedParameter.FindString(refusal.Error())
+	named := namedParameter.FindString(rejection.Error())
 	for i, current := range c.casts {
 		if named != "" && named != fmt.Sprint("$", i+1) {
 			continue
@@ -116,16 +116,16 @@ func (c *castSearch) tryCasts(ctx context.Context) error {
 		next := slices.Index(c.possible[i], current) + 1
 		for _, cast := range c.possible[i][next:] {
 			c.casts[i] = cast
-			if err := c.tryCasts(ctx); !isAboutTypes(err) {
+			if err := c.tryCasts(ctx); !isTypeError(err) {
 				return err
 			}
 		}
 		c.casts[i] = current
 	}
-	return refusal
+	return rejection
 }
 
-func isAboutTypes(err error) bool {
+func isTypeError(err error) bool {
 	return slices.Contains([]string{
 		"42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
 		"42883", "42725", // undefined_function, ambiguous_function: also for operators

@@ -12,25 +12,25 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// writeLoop returns a DO block that runs the statements for many rows, or "" if PL/pgSQL can't do that. Each parameter
+// buildLoop returns a DO block that runs the statements for many rows, or "" if PL/pgSQL can't do that. Each parameter
 // becomes a variable of the same type. A block takes no arguments, so it reads them from settings of the transaction.
 // It changes the time zone and restores the settings as runRows does.
-func (r *postgresRun) writeLoop(ctx context.Context) (string, error) {
+func (r *postgresRun) buildLoop(ctx context.Context) (string, error) {
 	var body strings.Builder
-	for i, one := range r.parsed {
+	for i, stmt := range r.parsed {
 		types, canLoop, err := r.readParameterTypes(ctx, i)
 		if err != nil {
 			return "", err
 		}
-		if !canLoop || one.Has("LOOP") {
+		if !canLoop || stmt.Has("LOOP") {
 			return "", nil
 		}
 		body.WriteString("DECLARE ")
-		for n, param := range one.Params {
+		for n, param := range stmt.Params {
 			fmt.Fprintf(&body, "lockkeeper_%d %s := lockkeeper_row.v%d; ", n+1, types[n], param)
 		}
-		text := writeCasts(one, "lockkeeper_", r.casts[i], 0)
-		if returnsRows(one) {
+		text := renderWithCasts(stmt, "lockkeeper_", r.casts[i], 0)
+		if returnsRows(stmt) {
 			text = "FOR lockkeeper_result IN " + text + " LOOP END LOOP"
 		}
 		body.WriteString("BEGIN " + text + "; END;\n")
@@ -57,20 +57,20 @@ func (r *postgresRun) writeLoop(ctx context.Context) (string, error) {
 	return "DO " + quote + block + quote, nil
 }
 
-func returnsRows(one *usersql.Statement) bool {
-	if one.At(one.Verb).Is("SELECT") {
+func returnsRows(stmt *usersql.Statement) bool {
+	if stmt.At(stmt.Verb).Is("SELECT") {
 		return true
 	}
-	return slices.ContainsFunc(one.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("RETURNING") })
+	return slices.ContainsFunc(stmt.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("RETURNING") })
 }
 
 // readParameterTypes returns the parameter types of prepared statement i. canLoop is false if the user can't use
 // PL/pgSQL, or if the statement calls a procedure with output parameters.
 func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []string, canLoop bool, err error) {
-	one := r.parsed[i]
+	stmt := r.parsed[i]
 	procedure := ""
-	if one.At(one.Verb).Is("CALL") {
-		procedure = one.QualifiedName(one.Verb + 1).Name
+	if stmt.At(stmt.Verb).Is("CALL") {
+		procedure = stmt.QualifiedName(stmt.Verb + 1).Name
 	}
 	names, err := queryColumn[sql.NullString](ctx, r.tx, `SELECT format_type(p.type, -1) FROM pg_prepared_statements LEFT JOIN unnest(parameter_types) WITH ORDINALITY AS p(type, n) ON true
 WHERE statement = $1::text AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
@@ -80,7 +80,7 @@ ORDER BY p.n`, r.sent[i], procedure)
 		return nil, false, err
 	}
 	types = lists.Map(names, func(name sql.NullString) string { return name.String })
-	expectedRows := max(1, len(one.Params)) // without parameters, the LEFT JOIN still returns a row
+	expectedRows := max(1, len(stmt.Params)) // without parameters, the LEFT JOIN still returns a row
 	return types, len(types) == expectedRows, nil
 }
 
@@ -94,10 +94,10 @@ func (r *postgresRun) runLoop(ctx context.Context, loop string, rows [][]any) er
 	args := make([]any, len(r.params))
 	var array []byte
 	for i := range r.params {
-		isUsed := slices.ContainsFunc(r.parsed, func(one *usersql.Statement) bool { return slices.Contains(one.Params, i) })
+		used := slices.ContainsFunc(r.parsed, func(stmt *usersql.Statement) bool { return slices.Contains(stmt.Params, i) })
 		array = array[:0]
 		for _, row := range rows {
-			if text, is := r.encode(row[i]).(string); is && isUsed {
+			if text, ok := r.encode(row[i]).(string); ok && used {
 				array = appendQuoted(append(array, ','), text)
 			} else {
 				array = append(array, ",NULL"...)

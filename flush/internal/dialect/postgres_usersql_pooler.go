@@ -19,11 +19,11 @@ const schemaTagPrefix = "lockkeeper schema "
 // random tags would flood. A constant tag won't do either, because a prepared statement keeps its parameter types
 // when a column is altered. Behind such a pooler, the tag is therefore a hash of the relevant schema.
 func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement) (tag, error) {
-	isKept, err := keepsClosedStatements(ctx, tx)
+	kept, err := keepsClosedStatements(ctx, tx)
 	if err != nil {
 		return "", err
 	}
-	if !isKept {
+	if !kept {
 		return "", nil
 	}
 	return readSchemaTag(ctx, tx, statements)
@@ -32,11 +32,11 @@ func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement
 // keepsClosedStatements reports whether a pooler keeps closed statements prepared. The test statement would stay
 // in such a pooler's cache, so it first looks for statements that a worker has already left there.
 func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
-	isKept, err := isPrepared(ctx, tx, "/* "+schemaTagPrefix)
+	kept, err := isPrepared(ctx, tx, "/* "+schemaTagPrefix)
 	if err != nil {
 		return false, err
 	}
-	if isKept {
+	if kept {
 		return true, nil
 	}
 	trial := tag(rand.Text())
@@ -64,8 +64,8 @@ ORDER BY 1`
 // readSchemaTag returns the tag for a pooler that keeps statements.
 func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statement) (tag, error) {
 	names := []byte("{NULL")
-	for _, one := range statements {
-		for _, t := range one.Tokens {
+	for _, stmt := range statements {
+		for _, t := range stmt.Tokens {
 			if t.Kind == usersql.Word {
 				names = appendQuoted(append(names, ','), strings.ToLower(t.Text))
 			} else if t.Text[0] == '"' {

@@ -12,8 +12,8 @@ import (
 
 // combinedRows have one row for each key, sorted by key.
 type combinedRows struct {
-	rows   [][]any
-	places []int // for each input row, the index of its combined row
+	rows      [][]any
+	positions []int // for each input row, the index of its combined row
 }
 
 // sortKeys returns the indexes of keys in sorted order. Equal keys stay in arrival order.
@@ -38,7 +38,7 @@ func (p *plan) compareKeys(a, b []any) int {
 // combineRows merges the rows whose entries in keys are equal. It does not modify its input.
 func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
 	order := p.sortKeys(keys)
-	out := combinedRows{rows: make([][]any, 0, len(rows)), places: make([]int, len(rows))}
+	out := combinedRows{rows: make([][]any, 0, len(rows)), positions: make([]int, len(rows))}
 	for len(order) > 0 {
 		n := 1
 		for n < len(order) && p.compareKeys(keys[order[n-1]], keys[order[n]]) == 0 {
@@ -52,7 +52,7 @@ func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
 			return combinedRows{}, err
 		}
 		for _, i := range sameKey {
-			out.places[i] = len(out.rows)
+			out.positions[i] = len(out.rows)
 		}
 		out.rows = append(out.rows, row)
 	}
@@ -148,7 +148,7 @@ func (p *plan) fillAbsent(rows [][]any) [][]any {
 			if !isAbsent(v) {
 				continue
 			}
-			if column := p.fits[i].column; column != nil && column.hasDefault {
+			if column := p.codecs[i].column; column != nil && column.hasDefault {
 				continue
 			}
 			if p.columns[i].Merge.Accumulates() {
@@ -172,7 +172,7 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 	if !p.hasAbsent(rows) {
 		return []rowGroup{{plan: p, rows: rows}}
 	}
-	places := make(map[string]int)
+	positions := make(map[string]int)
 	mask := make([]byte, len(p.columns))
 	for _, row := range rows {
 		clear(mask)
@@ -183,17 +183,17 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 				values = append(values, v)
 			}
 		}
-		place, canJoin := places[string(mask)]
+		position, canJoin := positions[string(mask)]
 		if canJoin && len(p.table.Key) == 0 {
 			// Only the last group keeps the order, and DEFAULT VALUES inserts a single row.
-			canJoin = place == len(groups)-1 && len(values) > 0
+			canJoin = position == len(groups)-1 && len(values) > 0
 		}
 		if !canJoin {
-			place = len(groups)
-			places[string(mask)] = place
+			position = len(groups)
+			positions[string(mask)] = position
 			groups = append(groups, rowGroup{plan: p.withoutAbsent(row)})
 		}
-		groups[place].rows = append(groups[place].rows, values)
+		groups[position].rows = append(groups[position].rows, values)
 	}
 	return groups
 }
@@ -215,7 +215,7 @@ func (p *plan) encodeKey(row []any) string {
 	b := make([]byte, 0, 64)
 	for _, v := range row[:len(p.table.Key)] {
 		text := value.Spell(v)
-		if u, is := v.(Unreadable); is {
+		if u, ok := v.(Unreadable); ok {
 			text = fmt.Sprint(u.raw)
 		}
 		b = strconv.AppendInt(b, int64(len(text)), 10)

@@ -27,7 +27,7 @@ func (db *DB) ProbeClaim(ctx context.Context, q Queryer) error {
 // A mirror also needs a unique index on exactly the key columns. A key column that ignores case, spaces or the
 // format is writable, so Losses reports it instead.
 func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
-	p, err := db.renewPlan(ctx, q, t)
+	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
 		return err
 	}
@@ -48,8 +48,8 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 	if err := p.readIndexes(ctx, q); err != nil {
 		return fmt.Errorf("look at the table %q: %w", t.Name, err)
 	}
-	unfit := slices.DeleteFunc(checkFits(p, len(p.columns)), isAmbiguousKey) // Losses reports these
-	errs := slices.Concat(checkMissing(p), unfit, p.problems, checkUnset(p), p.checkConversions())
+	typeErrs := slices.DeleteFunc(checkColumnTypes(p, len(p.columns)), isAmbiguousKey) // Losses reports these
+	errs := slices.Concat(checkMissing(p), typeErrs, p.problems, checkRequiredColumns(p), p.checkConversions())
 	errs = append(errs, checkVersion(p), checkIndexes(p))
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -60,41 +60,41 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 // ProbeKeys returns an error if different Redis keys could share a row, whose key might then be read back in a
 // different format.
 func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
-	p, err := db.renewPlan(ctx, q, t)
+	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
 		return err
 	}
 	if err := p.readIndexes(ctx, q); err != nil {
 		return fmt.Errorf("look at the table %q: %w", t.Name, err)
 	}
-	return errors.Join(slices.Concat(checkFits(p, len(t.Key)), p.ambiguousIndexes)...)
+	return errors.Join(slices.Concat(checkColumnTypes(p, len(t.Key)), p.ambiguousIndexes)...)
 }
 
 // ProbeWrite returns an error if the database would reject every row, because of a missing privilege or a rule on
 // the table. It only runs EXPLAIN.
 func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
-	if _, err := db.renewPlan(ctx, q, t); err != nil {
+	if _, err := db.refreshPlan(ctx, q, t); err != nil {
 		return err
 	}
 	return db.withPlan(ctx, q, t, "write to", func(q Queryer, p *plan) error {
-		texts := writeTexts(p)
-		if t.IsMirror() { // a mirror that never sees a delete needs no right for it
-			return p.server.checkRights(ctx, q, texts[0])
+		texts := writeStatements(p)
+		if t.IsMirror() { // a mirror that never sees a delete needs no privilege for it
+			return p.server.checkPrivileges(ctx, q, texts[0])
 		}
 		if len(t.Key) > 0 {
-			texts = append(texts, p.server.lookUpText(p.lookupPlan(), 1, p.lookupLock()))
+			texts = append(texts, p.server.lookUpSQL(p.lookupPlan(), 1, p.lookupLock()))
 		}
 		for _, text := range texts {
-			if err := p.server.checkRights(ctx, q, text); err != nil {
-				return fmt.Errorf("%w (the mapping needs the rights %s)", err, list(t.neededRights()))
+			if err := p.server.checkPrivileges(ctx, q, text); err != nil {
+				return fmt.Errorf("%w (the mapping needs the rights %s)", err, list(t.requiredPrivileges()))
 			}
 		}
 		for _, c := range p.unmappedColumns() {
-			if t.Write != Update && slices.Contains(p.traits[closedSequence], c.name) {
-				return unfitTable{fmt.Errorf("this user may not take numbers for the column %q: grant it USAGE on the column's sequence", c.name)}
+			if t.Write != Update && slices.Contains(p.traits[inaccessibleSequence], c.name) {
+				return schemaError{fmt.Errorf("this user may not take numbers for the column %q: grant it USAGE on the column's sequence", c.name)}
 			}
 		}
-		return p.unfit
+		return p.schemaErr
 	})
 }
 
@@ -104,31 +104,31 @@ func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
 func probeRead(ctx context.Context, q Queryer, p *plan) error {
 	names := p.insertedNames()
 	if p.table.KeepsRows {
-		names = p.lookupPlan().names
+		names = p.lookupPlan().quotedColumns
 	}
 	if len(names) == 0 {
 		return nil
 	}
-	err := query(ctx, q, ignoreRow, "SELECT count(*) FROM (SELECT "+list(names)+" FROM "+p.name+" LIMIT 0) AS probe")
-	return describeFailure(fmt.Sprintf("read the table %q", p.table.Name), err)
+	err := query(ctx, q, ignoreRow, "SELECT count(*) FROM (SELECT "+list(names)+" FROM "+p.quotedName+" LIMIT 0) AS probe")
+	return wrapError(fmt.Sprintf("read the table %q", p.table.Name), err)
 }
 
 // checkMissing returns an error for each column that the table lacks.
 func checkMissing(p *plan) (errs []error) {
 	for i, c := range p.columns {
-		if p.fits[i].column != nil {
+		if p.codecs[i].column != nil {
 			continue
 		}
-		alike := slices.IndexFunc(p.found, func(has columnInfo) bool { return strings.EqualFold(has.name, c.Name) })
+		alike := slices.IndexFunc(p.dbColumns, func(dbColumn columnInfo) bool { return strings.EqualFold(dbColumn.name, c.Name) })
 		switch {
 		case alike >= 0:
 			errs = append(errs, fmt.Errorf("the table %q has no column %q, but %q: names differ in capital letters; write it like that in the mapping",
-				p.table.Name, c.Name, p.found[alike].name))
+				p.table.Name, c.Name, p.dbColumns[alike].name))
 		case i < len(p.table.Key):
 			errs = append(errs, fmt.Errorf("the table %q has no column %q, which is in the mapping's key", p.table.Name, c.Name))
 		default:
 			c.NotNull = false // the table may have rows
-			errs = append(errs, fmt.Errorf("the table %q has no column %q: ALTER TABLE %s ADD COLUMN %s", p.table.Name, c.Name, p.name, defineColumn(p.server, c, false)))
+			errs = append(errs, fmt.Errorf("the table %q has no column %q: ALTER TABLE %s ADD COLUMN %s", p.table.Name, c.Name, p.quotedName, defineColumn(p.server, c, false)))
 		}
 	}
 	return errs
@@ -139,32 +139,32 @@ type ambiguousKey struct{ error }
 
 func isAmbiguousKey(err error) bool { return errors.As(err, &ambiguousKey{}) }
 
-// checkFits returns errors about the first width columns: those that can't be written, or not with the
-// mapping's type, and key columns that can take different keys as equal.
-func checkFits(p *plan, width int) (errs []error) {
+// checkColumnTypes returns errors about the first width columns: those that can't be written, or not with the
+// mapping's type, and key columns that can treat different keys as equal.
+func checkColumnTypes(p *plan, width int) (errs []error) {
 	for i, c := range p.columns[:width] {
-		has := p.fits[i].column
-		if has == nil {
+		dbColumn := p.codecs[i].column
+		if dbColumn == nil {
 			continue
 		}
 		inKey := i < len(p.table.Key)
 		defaultsToTime := c.HasDefault && c.Type.Kind == value.Timestamp
 		switch {
-		case has.isComputed:
+		case dbColumn.isComputed:
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is computed by the database, and can't be written: take it out of the mapping",
-				has.name, p.table.Name))
-		case has.isIdentity && !inKey && p.table.Write != Insert:
+				dbColumn.name, p.table.Name))
+		case dbColumn.isIdentity && !inKey && p.table.Write != Insert:
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is GENERATED ALWAYS AS IDENTITY, and can't be changed in a row: take it out of the mapping",
-				has.name, p.table.Name))
-		case p.fits[i].betterType != "" && defaultsToTime && !parseType(p.server.facts().types, has.typ).hasDay():
+				dbColumn.name, p.table.Name))
+		case p.codecs[i].betterType != "" && defaultsToTime && !parseType(p.server.facts().types, dbColumn.typ).hasDay():
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which can't store a timestamp: to copy a value from Redis, map it as %s; to store the current time, compute it in a mapping with sql",
-				has.name, p.table.Name, has.typ, p.fits[i].betterType))
-		case p.fits[i].betterType != "":
+				dbColumn.name, p.table.Name, dbColumn.typ, p.codecs[i].betterType))
+		case p.codecs[i].betterType != "":
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, which does not take the mapping's type %s: write %s in the mapping",
-				has.name, p.table.Name, has.typ, c.Type, p.fits[i].betterType))
+				dbColumn.name, p.table.Name, dbColumn.typ, c.Type, p.codecs[i].betterType))
 		case inKey && !p.table.KeepsRows: // otherwise keys may share a row, which none of them deletes
-			if a := p.findAmbiguity(i); a.why != "" {
-				errs = append(errs, explainAmbiguity(p, has, a))
+			if a := p.findAmbiguity(i); a.reason != "" {
+				errs = append(errs, explainAmbiguity(p, dbColumn, a))
 			}
 		}
 	}
@@ -173,12 +173,12 @@ func checkFits(p *plan, width int) (errs []error) {
 
 // explainAmbiguity offers to change the column only in a table that has no others. The application may rely on its
 // rules, for example to keep Ann and ann from being two users.
-func explainAmbiguity(p *plan, has *columnInfo, a ambiguity) error {
-	hint := ownTable
+func explainAmbiguity(p *plan, dbColumn *columnInfo, a ambiguity) error {
+	hint := dedicatedTableHint
 	if len(p.unmappedColumns()) == 0 {
 		hint += ", or if only the flush writes to this one: " + a.change
 	}
-	return ambiguousKey{fmt.Errorf("the key column %q of the table %q %s: %s", has.name, p.table.Name, a.why, hint)}
+	return ambiguousKey{fmt.Errorf("the key column %q of the table %q %s: %s", dbColumn.name, p.table.Name, a.reason, hint)}
 }
 
 // checkVersion checks that a version fits into its column: even the first one needs more than 32 bits.
@@ -196,11 +196,11 @@ func checkVersion(p *plan) error {
 	return fmt.Errorf("the column %q of the table %q is of the type %s, and has to be BIGINT", c.name, p.table.Name, c.typ)
 }
 
-// checkUnset returns an error for each column that every new row has to set, but that is not mapped.
-func checkUnset(p *plan) (errs []error) {
-	for _, c := range p.unsetColumns() {
+// checkRequiredColumns returns an error for each column that every new row has to set, but that is not mapped.
+func checkRequiredColumns(p *plan) (errs []error) {
+	for _, c := range p.unmappedRequiredColumns() {
 		errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: the flush could make no row; set write: update if the application makes the rows, %s, write the INSERT yourself with sql, or %s",
-			c.name, p.table.Name, hintColumn(p, &c), ownTable))
+			c.name, p.table.Name, hintColumn(p, &c), dedicatedTableHint))
 	}
 	return errs
 }
@@ -239,5 +239,5 @@ func checkIndexes(p *plan) error {
 		primary = "the primary key (" + strings.Join(p.primary, ", ") + ")"
 	}
 	return fmt.Errorf("the table %q has %s, and the mapping has the key (%s): the primary key or a unique index must have exactly these columns; change the key of the mapping, set write: update, or %s",
-		t.Name, primary, strings.Join(key, ", "), ownTable)
+		t.Name, primary, strings.Join(key, ", "), dedicatedTableHint)
 }

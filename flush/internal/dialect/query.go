@@ -24,14 +24,14 @@ const (
 )
 
 // query runs a query, and calls scan for each row.
-func query(ctx context.Context, q Queryer, take func(*sql.Rows) error, text string, args ...any) error {
+func query(ctx context.Context, q Queryer, scan func(*sql.Rows) error, text string, args ...any) error {
 	rows, err := q.QueryContext(ctx, text, args...)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = rows.Close() }()
 	for rows.Next() {
-		if err := take(rows); err != nil {
+		if err := scan(rows); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ import (
 //
 // If there are several parents and their rows exceed maxBytes, Read returns ErrTooLarge and abandons the
 // connection.
-func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, most int) ([][]any, error) {
+func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int) ([][]any, error) {
 	if err := t.checkParents(parents); err != nil {
 		return nil, err
 	}
@@ -27,23 +27,23 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, mo
 	}
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
-		out, err = readRows(ctx, q, p, parents, 0, most)
+		out, err = readRows(ctx, q, p, parents, 0, maxBytes)
 		return err
 	})
 	if db.server.lacksCharacter(err) {
-		out, err = db.readAround(ctx, q, t, parents, most, err)
+		out, err = db.readRepresentable(ctx, q, t, parents, maxBytes, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	key := len(t.Key)
-	slices.SortStableFunc(out, func(a, b []any) int { return slices.CompareFunc(a[:key], b[:key], value.Compare) })
+	keyWidth := len(t.Key)
+	slices.SortStableFunc(out, func(a, b []any) int { return slices.CompareFunc(a[:keyWidth], b[:keyWidth], value.Compare) })
 	return out, nil
 }
 
-// readAround bisects a failed read to skip the parents that the database's character set can't represent. Those
+// readRepresentable bisects a failed read to skip the parents that the database's character set can't represent. Those
 // have no rows.
-func (db *DB) readAround(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, refusal error) ([][]any, error) {
+func (db *DB) readRepresentable(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, rejection error) ([][]any, error) {
 	if len(parents) > 1 {
 		return ReadHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
 	}
@@ -54,7 +54,7 @@ func (db *DB) readAround(ctx context.Context, q Queryer, t *Table, parents [][]a
 	if db.server.lacksCharacter(err) {
 		return nil, nil
 	}
-	return nil, refusal // the character is in a stored value
+	return nil, rejection // the character is in a stored value
 }
 
 // Keys returns a page of up to limit distinct parents. Pass nil as after for the first page, and then the last
@@ -101,25 +101,25 @@ func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, max
 
 // HasOnlyDefaults reports whether a table has rows, and a sample of a column contains only NULL and one default
 // value, either the table's or the mapping's. It returns false if it can't tell.
-func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column string, ofMapping any) bool {
-	p, err := db.renewPlan(ctx, q, t)
+func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column string, mappingDefault any) bool {
+	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
 		return false
 	}
-	has := p.findColumn(column)
-	if has == nil {
+	dbColumn := p.findColumn(column)
+	if dbColumn == nil {
 		return false
 	}
 	name := p.server.quote(column)
-	values, err := queryColumn[string](ctx, q, "SELECT "+name+" FROM "+p.name+" WHERE "+name+" IS NOT NULL LIMIT 500")
+	values, err := queryColumn[string](ctx, q, "SELECT "+name+" FROM "+p.quotedName+" WHERE "+name+" IS NOT NULL LIMIT 500")
 	if err != nil {
 		return false
 	}
 	if len(values) == 0 {
-		some, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.name+" LIMIT 1")
+		some, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.quotedName+" LIMIT 1")
 		return len(some) > 0
 	}
-	isDefault := has.hasDefault || (hasValue(ofMapping) && values[0] == value.Spell(ofMapping))
+	isDefault := dbColumn.hasDefault || (hasValue(mappingDefault) && values[0] == value.Spell(mappingDefault))
 	return isDefault && len(slices.Compact(values)) == 1
 }
 
@@ -151,7 +151,7 @@ func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowL
 	stored := make([][]any, len(rows))
 	err := matchRows(ctx, q, p.lookupPlan(), rows, lock, func(n int, row []any) error {
 		if stored[n] != nil && lock == updateLock {
-			return refuseSeveralRows(p, row)
+			return severalRowsError(p, row)
 		}
 		stored[n] = slices.Clone(row)
 		maxBytes -= sizeOf(row)
@@ -215,11 +215,11 @@ func indexIntegerKeys(keys [][]any) map[int64]int {
 // scanRow returns the values of a row that has the first width columns.
 func (p *plan) scanRow(rows *sql.Rows, width int) ([]any, error) {
 	row := make([]any, width)
-	into := make([]any, width)
+	dest := make([]any, width)
 	for i := range row {
-		into[i] = &row[i]
+		dest[i] = &row[i]
 	}
-	if err := rows.Scan(into...); err != nil {
+	if err := rows.Scan(dest...); err != nil {
 		return nil, err
 	}
 	for i, v := range row {
@@ -228,10 +228,10 @@ func (p *plan) scanRow(rows *sql.Rows, width int) ([]any, error) {
 	return row, nil
 }
 
-// decodeValue converts what the driver has returned for the i-th column to the mapping's type, or to an Unreadable.
+// decodeValue converts what the driver has returned for column i to the mapping's type, or to an Unreadable.
 func (p *plan) decodeValue(i int, v any) any {
 	t := p.columns[i].Type
-	f := &p.fits[i]
+	codec := &p.codecs[i]
 	raw := v
 	if b, ok := v.([]byte); ok && t.Kind != value.Bytes {
 		raw = string(b)
@@ -241,19 +241,19 @@ func (p *plan) decodeValue(i int, v any) any {
 		return Unreadable{Text: value.Show(raw), raw: raw}
 	}
 	if i < len(p.table.Key) {
-		if wall, ok := decoded.(time.Time); ok && inDSTGap(wall, f.storedIn) { // it would convert to another row's key
+		if wall, ok := decoded.(time.Time); ok && inDSTGap(wall, codec.storedIn) { // it would convert to another row's key
 			return Unreadable{Text: value.Show(raw), raw: p.server.encodeArgument(localTime{wall})}
 		}
-		if !f.isCanonicalKey(t.Kind, raw, decoded) {
+		if !codec.isCanonicalKey(t.Kind, raw, decoded) {
 			return Unreadable{Text: value.Show(raw), raw: raw}
 		}
 	}
-	return value.FromWallClock(decoded, f.storedIn)
+	return value.FromWallClock(decoded, codec.storedIn)
 }
 
 // isCanonicalKey reports whether a stored key has the format that the flush writes. A key stored as text in any
 // other format, such as 07 for 7, would not be found again by its decoded value.
-func (f *fit) isCanonicalKey(kind value.Kind, raw, decoded any) bool {
+func (c *columnCodec) isCanonicalKey(kind value.Kind, raw, decoded any) bool {
 	text, ok := raw.(string)
 	if !ok {
 		return true
@@ -262,8 +262,8 @@ func (f *fit) isCanonicalKey(kind value.Kind, raw, decoded any) bool {
 	if kind == value.Timestamp || kind == value.Bool || binaryUUID {
 		return true // these are never stored in their Redis format
 	}
-	if f.isHex {
-		decoded = f.encodeValue(decoded)
+	if c.isHex {
+		decoded = c.encodeValue(decoded)
 	}
 	return text == value.Spell(decoded)
 }

@@ -37,17 +37,17 @@ type server interface {
 
 	// findSimilarTable returns a table whose name differs only in case, or "".
 	findSimilarTable(ctx context.Context, q Queryer, name string) string
-	// checkTransactional refuses a table that may keep a write after a rollback, or lose it after a commit.
+	// checkTransactional rejects a table that may keep a write after a rollback, or lose it after a commit.
 	checkTransactional(ctx context.Context, q Queryer, name usersql.TableName) error
-	// checkRights checks the privileges for a statement by planning it without running it.
-	checkRights(ctx context.Context, q Queryer, text string) error
+	// checkPrivileges checks the privileges for a statement by planning it without running it.
+	checkPrivileges(ctx context.Context, q Queryer, text string) error
 
 	// Column types.
 	checkTable(t *Table) error // against the limits of the database
 	columnType(t value.Type, inKey bool) string
 	columnConstraint(c Column) string
-	fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool) fit
-	findAmbiguity(info *tableInfo, t value.Type, has *columnInfo) ambiguity
+	buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec
+	findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity
 
 	// Writes. Each returns the number of affected rows, in which an upsert may count an updated row twice.
 	// A nonzero except excludes the rows with that version.
@@ -59,16 +59,16 @@ type server interface {
 	// adjustStrategy applies database-specific rules to p.strategy.
 	adjustStrategy(p *plan)
 
-	insertText(p *plan, rows int, existing onConflict) string
-	updateText(p *plan, rows int) string
-	deleteText(p *plan, width, parents int, except bool) string
-	mergeText(p *plan, i int, sent string) string // SQL that merges the expression sent into column i
+	insertSQL(p *plan, rows int, existing onConflict) string
+	updateSQL(p *plan, rows int) string
+	deleteSQL(p *plan, width, parents int, except bool) string
+	mergeSQL(p *plan, i int, sent string) string // SQL that merges the expression sent into column i
 
 	// Reads and comparisons.
-	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error
-	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error
+	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, scan func(*sql.Rows) error) error
+	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error
 	// lookUpRows looks up at most maxMatched keys. A result row has the index of its key, then the non-key columns.
-	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error
+	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error) error
 	maxMatched(p *plan, lock rowLock) (keys, bytes int)
 	// returnsKey reports whether lookUpRows returns the integer key itself instead of its index.
 	returnsKey(p *plan) bool
@@ -77,8 +77,8 @@ type server interface {
 	// compareValues reports, for each wanted row, whether column i of the stored row has the wanted value.
 	compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error)
 
-	readText(p *plan, width, parents int, except bool) string
-	lookUpText(p *plan, keys int, lock rowLock) string
+	readSQL(p *plan, width, parents int, except bool) string
+	lookUpSQL(p *plan, keys int, lock rowLock) string
 
 	// Statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
 	// The moves of one statement belong to one job, and are sorted by slot.
@@ -102,20 +102,20 @@ type server interface {
 	// guessCode returns an error's code as the common drivers report it, or "". It only serves to avoid futile retries.
 	guessCode(err error) string
 	classify(err error, code string) Class
-	// lacksCharacter reports whether the database has refused a text that its encoding can't hold.
+	// lacksCharacter reports whether the database has rejected a text that its encoding can't hold.
 	lacksCharacter(err error) bool
 
 	// The database-specific parts of Cause, Explain and Refused.
 	findCause(ctx context.Context, q Queryer, err error, code string) string
-	explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]any, refusal error, code string) (column, why string)
-	findRefused(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string)
+	explainRejection(ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string) (column, reason string)
+	findRejectedColumn(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, reason string)
 
 	// bindStatements adapts the user's statements to the schema and session. last is the previous binding, or nil.
 	bindStatements(ctx context.Context, q preparer, user *Statements, last binding) (binding, error)
 
 	// findZonedReader names a column or function in a user's statement that interprets times in the session's time
 	// zone, or returns "".
-	findZonedReader(ctx context.Context, q Queryer, one *usersql.Statement) (string, error)
+	findZonedReader(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error)
 }
 
 // A keyList lets the database determine which values a key column treats as equal.
@@ -147,35 +147,35 @@ type facts struct {
 	addKey                                     string // format of a statement that adds a unique key; takes the table and the columns
 
 	// Statements whose effect lasts until the transaction ends, or "" if the database has none.
-	applySettings string // keeps the defaults of a session from changing values
-	useLocalZone  string // switches to the database's own time zone
-	checkAtOnce   string // makes deferred constraints immediate
+	applySettings        string // keeps the defaults of a session from changing values
+	useLocalZone         string // switches to the database's own time zone
+	immediateConstraints string // makes deferred constraints immediate
 
-	countsOnlyChanges bool // unchanged rows don't count as affected
-	cannotLeaveRows   bool // an insert with leaveRow fails if a row exists
-	hasOneWriter      bool // a statement that could write waits for every other transaction that writes
-	namesNoConstraint bool // a foreign key violation doesn't name the constraint
-	readsUncommitted  bool // a transaction can see the rows that open ones have inserted
+	countsOnlyChanges   bool // unchanged rows don't count as affected
+	cannotSkipConflicts bool // an insert with skipOnConflict fails if a row exists
+	hasOneWriter        bool // a statement that could write waits for every other transaction that writes
+	namesNoConstraint   bool // a foreign key violation doesn't name the constraint
+	readsUncommitted    bool // a transaction can see the rows that open ones have inserted
 
 	writersQuery      string // see ListWriters
 	agesQuery         string // see ReadAges
 	otherCommitsQuery string // see CountOtherCommits
 	tablesQuery       string // for the names of the tables that a mapping can name without a schema
 
-	missingRightCodes []string // insufficient privilege
+	privilegeCodes    []string // insufficient privilege
 	busyCodes         []string // lock timeout or deadlock
 	duplicateCodes    []string // unique violation
 	timeoutCodes      []string // statement timeout
-	unsendableMark    string   // a part of the error that the usual driver returns if it can't send an argument
+	unsendableMessage string   // a part of the error that the usual driver returns if it can't send an argument
 }
 
 // An onConflict says what an insert does if the row of a key exists.
 type onConflict string
 
 const (
-	refuseRow onConflict = "refuse"
-	leaveRow  onConflict = "leave" // see facts.cannotLeaveRows
-	changeRow onConflict = "change"
+	failOnConflict   onConflict = "refuse"
+	skipOnConflict   onConflict = "leave" // see facts.cannotSkipConflicts
+	updateOnConflict onConflict = "change"
 )
 
 // defaults implements server's optional methods with standard SQL syntax, or as no-ops.
@@ -194,7 +194,7 @@ func (defaults) lacksCharacter(error) bool              { return false }
 func (defaults) readSession(context.Context, Queryer, *tableInfo) error   { return nil }
 func (defaults) readZone(context.Context, Queryer) (localZone, error)     { return localZone{}, nil }
 func (defaults) findSimilarTable(context.Context, Queryer, string) string { return "" }
-func (defaults) checkRights(context.Context, Queryer, string) error       { return nil }
+func (defaults) checkPrivileges(context.Context, Queryer, string) error   { return nil }
 
 func (defaults) limitWaits(context.Context, *sql.Tx, time.Duration) error { return nil }
 func (defaults) reserveTable(context.Context, *sql.Tx, string) error      { return nil }
@@ -205,7 +205,7 @@ func (defaults) lockParents(context.Context, *sql.Tx, *plan, [][]any) error { re
 
 func (defaults) checkTransactional(context.Context, Queryer, usersql.TableName) error { return nil }
 
-func (defaults) mergeText(p *plan, i int, sent string) string {
+func (defaults) mergeSQL(p *plan, i int, sent string) string {
 	return p.columns[i].Merge.SQL(p.qualifiedColumn(i), sent)
 }
 
@@ -217,11 +217,11 @@ func (defaults) compareValues(context.Context, Queryer, *plan, int, [][]any) ([]
 	return nil, nil
 }
 
-func (defaults) explainRefusal(context.Context, Queryer, *plan, [][]any, error, string) (column, why string) {
+func (defaults) explainRejection(context.Context, Queryer, *plan, [][]any, error, string) (column, reason string) {
 	return "", ""
 }
 
-func (defaults) findRefused(context.Context, *DB, Queryer, *Table, [][]any, func(error) string) (column, why string) {
+func (defaults) findRejectedColumn(context.Context, *DB, Queryer, *Table, [][]any, func(error) string) (column, reason string) {
 	return "", ""
 }
 

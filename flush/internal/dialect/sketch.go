@@ -36,7 +36,7 @@ func (db *DB) NewUUID() string { return db.server.facts().newUUID }
 // SpellSketch returns a statement that makes a missing row, and one that changes the row. Unlike an upsert, they need no
 // unique index, and ask for the values of a new row only if there is none.
 func (db *DB) SpellSketch(s *Sketch) (statements []string) {
-	table := newTableInfo(db.server, &Table{Name: s.Table}).name
+	table := newTableInfo(db.server, &Table{Name: s.Table}).quotedName
 	var names, values, conditions, assignments []string
 	for i, c := range slices.Concat(s.Key, s.Columns) {
 		name := db.server.quote(c.Name)

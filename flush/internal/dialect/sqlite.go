@@ -35,7 +35,7 @@ var sqliteFacts = facts{
 	hasOneWriter:      true,
 	namesNoConstraint: true,
 	otherCommitsQuery: "PRAGMA data_version",
-	unsendableMark:    "sqlite: invalid driver.Value", // modernc.org/sqlite
+	unsendableMessage: "sqlite: invalid driver.Value", // modernc.org/sqlite
 
 	tablesQuery: `SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY 1`,
 }
@@ -81,7 +81,7 @@ var sqliteTypes = map[string]baseType{
 func (sqlite) facts() *facts { return &sqliteFacts }
 
 // encodeArgument returns a value as SQLite stores it. SQLite has no integers beyond int64 and no exact
-// decimals, so these are stored as texts.
+// decimals, so these are stored as text.
 func (sqlite) encodeArgument(v any) any {
 	switch v := v.(type) {
 	case time.Time:
@@ -103,7 +103,7 @@ func (sqlite) encodeArgument(v any) any {
 
 // formatDatetime formats a time as SQLite's own function does, and with a fraction if it has one. It keeps other values.
 func (sqlite) formatDatetime(v any) any {
-	if at, is := v.(time.Time); is {
+	if at, ok := v.(time.Time); ok {
 		return strings.TrimSuffix(at.UTC().Format("2006-01-02 15:04:05.000000"), ".000000")
 	}
 	return v
@@ -129,8 +129,8 @@ func (sqlite) guessCode(err error) string {
 
 func (sqlite) classify(err error, code string) Class {
 	switch code {
-	case "19": // CONSTRAINT, also for a type that a STRICT table refuses
-		if hasMark(err, "FOREIGN KEY") {
+	case "19": // CONSTRAINT, also for a type that a STRICT table rejects
+		if errorContains(err, "FOREIGN KEY") {
 			return BadReference
 		}
 		return BadRow
@@ -139,7 +139,7 @@ func (sqlite) classify(err error, code string) Class {
 	case "3", "23", "25", "26": // PERM, AUTH, RANGE, NOTADB
 		return BadSchema
 	case "1": // ERROR, also of a function that a trigger, an index or a column calls
-		if hasMark(err, badStatement...) {
+		if errorContains(err, badStatement...) {
 			return BadSchema
 		}
 		return Unclear

@@ -25,14 +25,14 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 	primary := make(map[int]string) // by position in the key, from 1
 	err := query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
-		var place int
-		if err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &place, &c.isView, &c.hasDefault); err != nil {
+		var position int
+		if err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &position, &c.isView, &c.hasDefault); err != nil {
 			return err
 		}
 		c.enforced.family = unenforcedFamily
 		c.nearest = s.nearestType(c.typ)
-		info.found = append(info.found, c)
-		primary[place] = c.name
+		info.dbColumns = append(info.dbColumns, c)
+		primary[position] = c.name
 		return nil
 	}, `SELECT name, type, "notnull" AND hidden = 0, hidden IN (2, 3), pk,
   EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1)),
@@ -41,27 +41,27 @@ FROM pragma_table_xinfo(?1)`, info.table.Name)
 	if err != nil {
 		return err
 	}
-	for place := 1; primary[place] != ""; place++ {
-		info.primary = append(info.primary, primary[place])
+	for position := 1; primary[position] != ""; position++ {
+		info.primary = append(info.primary, primary[position])
 	}
 	return nil
 }
 
 func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	for _, c := range slices.Concat(info.table.Key, info.table.Columns) {
-		has := info.findColumn(c.Name)
-		if has == nil || !hasNumericAffinity(has.typ) || !changesAsNumber(c.Type) || checksNumerals(info.table, c) {
+		dbColumn := info.findColumn(c.Name)
+		if dbColumn == nil || !hasNumericAffinity(dbColumn.typ) || !changesAsNumber(c.Type) || checksNumerals(info.table, c) {
 			continue
 		}
 		info.problems = append(info.problems, fmt.Errorf("the column %q of the table %q is %s, which would make numbers of %s: write a type for numbers of up to 15 digits in the mapping, or map another column, which must be TEXT",
-			c.Name, info.table.Name, has.typ, c.Type))
+			c.Name, info.table.Name, dbColumn.typ, c.Type))
 	}
 	return s.readCollatedIndexes(ctx, q, info)
 }
 
 // readCollatedIndexes reads the unique indexes, each of which can have collations of its own.
 func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
-	ambiguous := make(map[string]error) // why an index can take different keys as equal
+	ambiguous := make(map[string]error) // why an index can treat different keys as equal
 	primary := ""
 	collations := make(map[string][]string) // of the columns of each index
 	err := query(ctx, q, func(rows *sql.Rows) error {
@@ -74,7 +74,7 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 		})
 		if isTextKey && !strings.EqualFold(collation, "BINARY") {
 			ambiguous[index] = fmt.Errorf("the key column %q of the table %q has the collation %s in its index, for which keys that differ can be equal: %s",
-				column, info.table.Name, collation, ownTable)
+				column, info.table.Name, collation, dedicatedTableHint)
 		}
 		collations[index] = append(collations[index], collation)
 		if origin == "pk" {
@@ -133,14 +133,14 @@ func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Locat
 		return Location{}, err
 	}
 	host, _ := os.Hostname() // without it, equal paths count as one file
-	p := Location{Server: path, Instance: host + ":" + path, Address: path, Lineage: path}
+	location := Location{Server: path, Instance: host + ":" + path, Address: path, Lineage: path}
 	if former == "" {
-		return p, nil
+		return location, nil
 	}
 	if _, err := os.Stat(former); errors.Is(err, fs.ErrNotExist) {
-		p.Ancestors = []string{former}
+		location.Ancestors = []string{former}
 	}
-	return p, nil
+	return location, nil
 }
 
 // referencesQuery uses the parent's primary key if a foreign key names no columns.

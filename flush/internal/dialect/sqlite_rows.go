@@ -11,18 +11,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// maxBound is how many arguments a statement has. With fewer, the calls cost more; with many
+// sqliteMaxArguments is how many arguments a statement has. With fewer, the calls cost more; with many
 // more, preparing the statement takes longer than it saves.
-const maxBound = 200
+const sqliteMaxArguments = 200
 
-var sqliteCapacity = capacity{arguments: maxBound, bytes: maxStatementBytes}
+var sqliteCapacity = capacity{arguments: sqliteMaxArguments, bytes: maxStatementBytes}
 
 func (sqlite) maxMatched(p *plan, _ rowLock) (keys, bytes int) {
 	return sqliteCapacity.rows(len(p.table.Key)), maxStatementBytes / 2
 }
 
-// beginStatement overrides a table's own ON CONFLICT, which can drop a row or delete another one.
-func (sqlite) beginStatement(p *plan, verb string) string {
+// statementPrefix overrides a table's own ON CONFLICT, which can drop a row or delete another one.
+func (sqlite) statementPrefix(p *plan, verb string) string {
 	if p.hasTrait(conflictClause) && p.followsApplication() {
 		return verb + " OR ABORT "
 	}
@@ -30,23 +30,23 @@ func (sqlite) beginStatement(p *plan, verb string) string {
 }
 
 func (s sqlite) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.insertText(p, n, existing) })
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.insertSQL(p, n, existing) })
 }
 
-func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
-	text := s.beginStatement(p, "INSERT") + "INTO " + p.name
+func (s sqlite) insertSQL(p *plan, rows int, existing onConflict) string {
+	text := s.statementPrefix(p, "INSERT") + "INTO " + p.quotedName
 	names := p.insertedNames()
 	if len(names) == 0 {
 		return text + " DEFAULT VALUES"
 	}
-	text += " (" + list(names) + ") " + p.valuesText(rows)
-	if existing != refuseRow {
-		text += " " + p.conflictText(existing, "excluded.")
+	text += " (" + list(names) + ") " + p.valuesSQL(rows)
+	if existing != failOnConflict {
+		text += " " + p.conflictSQL(existing, "excluded.")
 	}
-	if existing != changeRow {
+	if existing != updateOnConflict {
 		return text
 	}
-	exact := s.exactMerges(p, func(i int) string { return "excluded." + p.names[i] })
+	exact := s.exactMerges(p, func(i int) string { return "excluded." + p.quotedColumns[i] })
 	if len(exact) > 0 {
 		text += " WHERE " + strings.Join(exact, " AND ")
 	}
@@ -54,15 +54,15 @@ func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
 }
 
 func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.updateText(p, n) })
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.updateSQL(p, n) })
 }
 
-// updateText passes the version as the last column of the VALUES list.
-func (s sqlite) updateText(p *plan, rows int) string {
-	set := p.assignments(s.sentColumn(len(p.columns)), func(i int) string { return s.mergeText(p, i, s.sentColumn(i)) })
+// updateSQL passes the version as the last column of the VALUES list.
+func (s sqlite) updateSQL(p *plan, rows int) string {
+	set := p.assignments(s.sentColumn(len(p.columns)), func(i int) string { return s.mergeSQL(p, i, s.sentColumn(i)) })
 	conditions := append([]string{s.matchSent(p)}, s.exactMerges(p, s.sentColumn)...)
-	return s.beginStatement(p, "UPDATE") + p.name + " SET " + set +
-		" FROM (" + p.valuesText(rows) + ") AS lockkeeper_new" +
+	return s.statementPrefix(p, "UPDATE") + p.quotedName + " SET " + set +
+		" FROM (" + p.valuesSQL(rows) + ") AS lockkeeper_new" +
 		" WHERE " + strings.Join(conditions, " AND ")
 }
 
@@ -77,9 +77,9 @@ func (s sqlite) exactMerges(p *plan, sent func(i int) string) (terms []string) {
 			continue
 		}
 		if c.Type.Kind == value.Int64 {
-			terms = append(terms, "typeof("+s.mergeText(p, i, sent(i))+") = 'integer'")
+			terms = append(terms, "typeof("+s.mergeSQL(p, i, sent(i))+") = 'integer'")
 		} else {
-			terms = append(terms, "abs("+s.mergeText(p, i, sent(i))+") < 9e999")
+			terms = append(terms, "abs("+s.mergeSQL(p, i, sent(i))+") < 9e999")
 		}
 	}
 	return terms
@@ -90,7 +90,7 @@ func (s sqlite) exactMerges(p *plan, sent func(i int) string) (terms []string) {
 func (s sqlite) adjustStrategy(p *plan) {
 	p.ambiguousKeys = nil
 	for i, c := range p.table.Key {
-		if p.fits[i].column != nil && c.Type.Kind == value.Text && p.hasTrait(namedCollation) {
+		if p.codecs[i].column != nil && c.Type.Kind == value.Text && p.hasTrait(namedCollation) {
 			p.ambiguousKeys = append(p.ambiguousKeys, i)
 		}
 		if s.storedFormats(p, i, "?") != nil {
@@ -109,51 +109,51 @@ func (s sqlite) adjustStrategy(p *plan) {
 	p.withoutMerges = newPlan(p.tableInfo, columns)
 }
 
-func (sqlite) deleteText(p *plan, width, parents int, except bool) string {
+func (sqlite) deleteSQL(p *plan, width, parents int, except bool) string {
 	return "DELETE " + p.fromParents(width, parents, except)
 }
 
-// readText qualifies each column, because SQLite treats an unknown quoted name as a string literal.
-func (sqlite) readText(p *plan, width, parents int, except bool) string {
-	return "SELECT " + p.name + "." + strings.Join(p.names, ", "+p.name+".") + " " + p.fromParents(width, parents, except)
+// readSQL qualifies each column, because SQLite treats an unknown quoted name as a string literal.
+func (sqlite) readSQL(p *plan, width, parents int, except bool) string {
+	return "SELECT " + p.quotedName + "." + strings.Join(p.quotedColumns, ", "+p.quotedName+".") + " " + p.fromParents(width, parents, except)
 }
 
 // listParents resumes after a timestamp in the format in which it is stored. Any other format would skip or repeat
 // rows.
-func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
+func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
 	key := list(p.keyColumns(p.table.Parent))
-	text := "SELECT DISTINCT " + key + " FROM " + p.name + p.whereKeyed()
+	text := "SELECT DISTINCT " + key + " FROM " + p.quotedName + p.whereKeyed()
 	if len(after) > 0 {
 		last := make([]string, len(after))
 		for i := range last {
 			last[i] = "?" + strconv.Itoa(i+1)
 			if p.columns[i].Type.Kind == value.Timestamp {
 				all := s.storedFormats(p, i, last[i])
-				last[i] = "coalesce((SELECT max(" + p.names[i] + ") FROM " + p.name + " WHERE " + p.names[i] + " IN (" + list(all) + ")), " + all[0] + ")"
+				last[i] = "coalesce((SELECT max(" + p.quotedColumns[i] + ") FROM " + p.quotedName + " WHERE " + p.quotedColumns[i] + " IN (" + list(all) + ")), " + all[0] + ")"
 			}
 		}
 		text += " AND (" + key + ") > (" + list(last) + ")"
 	}
-	return query(ctx, q, take, text+" ORDER BY "+key+" LIMIT ?", append(p.appendArguments(nil, after), limit)...)
+	return query(ctx, q, scan, text+" ORDER BY "+key+" LIMIT ?", append(p.appendArguments(nil, after), limit)...)
 }
 
-// lookUpText needs no lock, because the writers of SQLite do not overlap.
-func (s sqlite) lookUpText(p *plan, keys int, _ rowLock) string {
-	key := len(p.table.Key)
-	text := "SELECT " + s.sentColumn(key)
-	for i := key; i < len(p.columns); i++ {
+// lookUpSQL needs no lock, because the writers of SQLite do not overlap.
+func (s sqlite) lookUpSQL(p *plan, keys int, _ rowLock) string {
+	keyWidth := len(p.table.Key)
+	text := "SELECT " + s.sentColumn(keyWidth)
+	for i := keyWidth; i < len(p.columns); i++ {
 		text += ", " + p.qualifiedColumn(i)
 	}
-	return text + " FROM (" + s.numberedValues(keys, key) + ") AS lockkeeper_new JOIN " + p.name + " ON " + s.matchSent(p)
+	return text + " FROM (" + s.numberedValues(keys, keyWidth) + ") AS lockkeeper_new JOIN " + p.quotedName + " ON " + s.matchSent(p)
 }
 
-func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, _ rowLock, take func(*sql.Rows) error) error {
-	return query(ctx, q, take, s.lookUpText(p, len(keys), noLock), p.flattenArguments(keys)...)
+func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, _ rowLock, scan func(*sql.Rows) error) error {
+	return query(ctx, q, scan, s.lookUpSQL(p, len(keys), noLock), p.flattenArguments(keys)...)
 }
 
 // listKeys starts with an empty SELECT of the column, which gives the list the column's collation.
 func (s sqlite) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
-	text := "SELECT " + p.qualifiedColumn(i) + " AS k, 0 AS n FROM " + p.name + " WHERE 0" +
+	text := "SELECT " + p.qualifiedColumn(i) + " AS k, 0 AS n FROM " + p.quotedName + " WHERE 0" +
 		" UNION ALL SELECT * FROM (" + s.numberedValues(len(rows), 1) + ")"
 	args := lists.Map(rows, func(row []any) any { return row[i] })
 	return keyList{query: text, args: args, partitionBy: "k" + s.collateKey(p, i)}, nil
@@ -187,11 +187,11 @@ func (s sqlite) matchSent(p *plan) string {
 
 // collateKey returns the clause with which a key column is compared as in its unique index, or "".
 func (s sqlite) collateKey(p *plan, i int) string {
-	has := p.fits[i].column
-	if has == nil || has.collate == "" {
+	dbColumn := p.codecs[i].column
+	if dbColumn == nil || dbColumn.collate == "" {
 		return ""
 	}
-	return " COLLATE " + s.quote(has.collate)
+	return " COLLATE " + s.quote(dbColumn.collate)
 }
 
 // storedFormats returns an expression for each format in which column i may store a value, or nil if there is only
@@ -203,7 +203,7 @@ func (sqlite) storedFormats(p *plan, i int, sent string) []string {
 		plain := "substr(replace(" + sent + ", 'T', ' ') || '.000000', 1, 26)"
 		zoned := "replace(" + plain + ", ' ', 'T') || 'Z'"
 		return []string{zoned, plain, "replace(" + zoned + ", '.000000', '')", "replace(" + plain + ", '.000000', '')"}
-	case p.fits[i].isHex && p.table.KeepsRows:
+	case p.codecs[i].isHex && p.table.KeepsRows:
 		return []string{sent, strings.ReplaceAll("printf('%.8s-%.4s-%.4s-%.4s-%s', @, substr(@, 9), substr(@, 13), substr(@, 17), substr(@, 21))", "@", sent)}
 	}
 	return nil

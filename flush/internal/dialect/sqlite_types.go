@@ -60,36 +60,36 @@ func (sqlite) nearestType(declared string) value.Type {
 	return nearest
 }
 
-// fitColumn never suggests another type, because a column accepts any value unless its table is STRICT. SQLite has
+// buildCodec never suggests another type, because a column accepts any value unless its table is STRICT. SQLite has
 // no types for times and UUIDs (https://www.sqlite.org/datatype3.html), so their text format matters.
-func (s sqlite) fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool) fit {
+func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
 	const hint = ": if the application writes them in another way, map the column as text"
-	f := fit{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(has.typ)}
-	if checksNumerals(info.table, c) && hasNumericAffinity(has.typ) {
-		f.checkFormat = checkNumeral
+	codec := columnCodec{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(dbColumn.typ)}
+	if checksNumerals(info.table, c) && hasNumericAffinity(dbColumn.typ) {
+		codec.checkFormat = checkNumeral
 	}
-	typ := parseType(sqliteTypes, has.typ)
+	typ := parseType(sqliteTypes, dbColumn.typ)
 	isDatetime := c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
 	if c.StoredIn == nil {
 		switch {
 		case isDatetime && info.usesApplicationFormat(inKey):
-			f.encode = s.formatDatetime
+			codec.encode = s.formatDatetime
 		case isDatetime:
-			f.loss = "gets times as texts such as 2006-01-02T15:04:05.000000Z" + hint
+			codec.loss = "gets times as texts such as 2006-01-02T15:04:05.000000Z" + hint
 		case c.Type.Kind == value.UUID && typ.size == uuidHexDigits:
-			f.loss = "gets UUIDs with dashes" + hint
+			codec.loss = "gets UUIDs with dashes" + hint
 		}
 	}
 	if info.usesApplicationFormat(inKey) {
-		f.useHexIfDeclared(c.Type, has)
+		codec.useHexIfDeclared(c.Type, dbColumn)
 	}
-	return f
+	return codec
 }
 
 // findAmbiguity finds the types of floats, which round large numbers. readCollatedIndexes checks collations.
-func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, has *columnInfo) ambiguity {
-	if t.Kind == value.Int64 && hasRealAffinity(has.typ) {
-		return ambiguity{why: ambiguousType(has), change: "it must be INTEGER", converts: true}
+func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
+	if t.Kind == value.Int64 && hasRealAffinity(dbColumn.typ) {
+		return ambiguity{reason: ambiguousType(dbColumn), change: "it must be INTEGER", converts: true}
 	}
 	return ambiguity{}
 }

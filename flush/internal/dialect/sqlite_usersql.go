@@ -23,9 +23,9 @@ func (sqlite) bindStatements(_ context.Context, _ preparer, user *Statements, _ 
 
 // bindText casts decimal parameters to numbers where they are compared. They are sent as text to keep all digits,
 // but SQLite sorts text after every number.
-func (b *sqliteBinding) bindText(one *usersql.Statement) string {
-	return one.Rewrite(func(i int, t usersql.Token) string {
-		if isCompared(one, i) && b.user.params[t.Param].Type.Kind == value.Decimal {
+func (b *sqliteBinding) bindText(stmt *usersql.Statement) string {
+	return stmt.Rewrite(func(i int, t usersql.Token) string {
+		if isCompared(stmt, i) && b.user.params[t.Param].Type.Kind == value.Decimal {
 			return " CAST(? AS NUMERIC)"
 		}
 		return "?"
@@ -33,10 +33,10 @@ func (b *sqliteBinding) bindText(one *usersql.Statement) string {
 }
 
 // isCompared reports whether token i is an operand of a comparison.
-func isCompared(one *usersql.Statement, i int) bool {
-	leftOperand := one.At(i+1).Is("<", ">", "=", "!", "BETWEEN", "IN")
-	rightOperand := one.At(i-1).Is("<", ">") || (one.At(i-1).Is("=") && one.At(i-2).Is("<", ">"))
-	return leftOperand || rightOperand || one.EnclosingFunction(i).Is("MAX", "MIN", "NULLIF")
+func isCompared(stmt *usersql.Statement, i int) bool {
+	leftOperand := stmt.At(i+1).Is("<", ">", "=", "!", "BETWEEN", "IN")
+	rightOperand := stmt.At(i-1).Is("<", ">") || (stmt.At(i-1).Is("=") && stmt.At(i-2).Is("<", ">"))
+	return leftOperand || rightOperand || stmt.EnclosingFunction(i).Is("MAX", "MIN", "NULLIF")
 }
 
 func (b *sqliteBinding) probe(ctx context.Context, q preparer, i int) error {
@@ -45,5 +45,5 @@ func (b *sqliteBinding) probe(ctx context.Context, q preparer, i int) error {
 
 func (b *sqliteBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ Locking) error {
 	r := &statementRun{Statements: b.user, tx: tx, encode: func(v any) any { return b.encodeArgument(b.formatDatetime(v)) }}
-	return r.withPrepared(ctx, b.texts, func() error { return r.runSingly(ctx, rows, r.execStatement) })
+	return r.withPrepared(ctx, b.texts, func() error { return r.runRowByRow(ctx, rows, r.execStatement) })
 }

@@ -11,29 +11,29 @@ import (
 
 // A strategy records which write paths are safe for a table, and which have recently failed.
 type strategy struct {
-	unfit          error // why no row may be written
-	isUnique       bool  // an index keeps a key from having several rows
-	ambiguousKeys  []int // the key columns that can take different values as equal
-	revivesRows    bool  // see mayReviveRows
-	needsLookup    bool  // no fast path is safe
-	mayProposeRows bool  // inserting an existing row conflicts, uses no sequence value and fires no trigger
-	withoutMerges  *plan // writes merge results computed in Go, if the database can't compute them exactly
+	schemaErr        error // why no row may be written
+	isUnique         bool  // an index keeps a key from having several rows
+	ambiguousKeys    []int // the key columns that can treat different values as equal
+	revivesRows      bool  // see mayReviveRows
+	needsLookup      bool  // no fast path is safe
+	canInsertBlindly bool  // inserting an existing row conflicts, uses no sequence value and fires no trigger
+	withoutMerges    *plan // writes merge results computed in Go, if the database can't compute them exactly
 
 	// Set only for take mappings.
-	returnsOld bool  // a trigger uses the old row as a whole
-	restored   []int // the columns that a trigger sets from their old values
+	triggerUsesOldRow bool  // a trigger uses the old row as a whole
+	restored          []int // the columns that a trigger sets from their old values
 
-	wasMixed     atomic.Bool // the last batch was not all updates, or with Insert not all new rows
-	wasShort     atomic.Bool // a fast path wrote the last batch
-	upsertFailed atomic.Bool
-	limited      atomic.Pointer[plan] // see withLimits
-	hotColumn    atomic.Pointer[hotColumn]
+	lastBatchMixed atomic.Bool // the last batch was not all updates, or with Insert not all new rows
+	fastPathWorked atomic.Bool // a fast path wrote the last batch
+	upsertFailed   atomic.Bool
+	limited        atomic.Pointer[plan] // see withLimits
+	hotColumn      atomic.Pointer[hotColumn]
 }
 
 func (p *plan) chooseStrategy() {
 	t := p.table
 	if err := errors.Join(append(p.checkConversions(), p.problems...)...); err != nil {
-		p.unfit = unfitTable{err}
+		p.schemaErr = schemaError{err}
 	}
 	index := p.keyIndex()
 	p.isUnique = index != nil && !p.hasTrait(childTables)
@@ -41,33 +41,33 @@ func (p *plan) chooseStrategy() {
 		p.findRestoredColumns(p.traits[updateTrigger])
 	}
 	takesIDs := slices.ContainsFunc(p.unmappedColumns(), func(c columnInfo) bool {
-		return slices.Contains(p.traits[idColumn], c.name) || slices.Contains(p.traits[closedID], c.name)
+		return slices.Contains(p.traits[idColumn], c.name) || slices.Contains(p.traits[inaccessibleID], c.name)
 	})
-	p.mayProposeRows = len(index) == len(t.Key) && !takesIDs && !p.hasTriggers() && len(p.unsetColumns()) == 0
+	p.canInsertBlindly = len(index) == len(t.Key) && !takesIDs && !p.hasTriggers() && len(p.unmappedRequiredColumns()) == 0
 	for i := range t.Key {
-		if p.findAmbiguity(i).why != "" {
+		if p.findAmbiguity(i).reason != "" {
 			p.ambiguousKeys = append(p.ambiguousKeys, i)
 		}
 	}
 	p.needsLookup = len(p.ambiguousKeys) > 0
 	p.server.adjustStrategy(p)
-	if !p.isUnique || p.mayKeepRows() || t.keepsStored() {
+	if !p.isUnique || p.triggerMayDiscardValues() || t.keepsStored() {
 		p.needsLookup = true
 	}
 }
 
 // findAmbiguity returns why key column i can treat different values as equal.
 func (p *plan) findAmbiguity(i int) ambiguity {
-	if p.fits[i].column == nil {
+	if p.codecs[i].column == nil {
 		return ambiguity{}
 	}
-	return p.server.findAmbiguity(p.tableInfo, p.columns[i].Type, p.fits[i].column)
+	return p.server.findAmbiguity(p.tableInfo, p.columns[i].Type, p.codecs[i].column)
 }
 
 // hasAmbiguousParent reports whether the database can treat different parents as equal.
 func (p *plan) hasAmbiguousParent() bool {
 	for i := range p.table.Parent {
-		if p.findAmbiguity(i).why != "" {
+		if p.findAmbiguity(i).reason != "" {
 			return true
 		}
 	}
@@ -77,8 +77,8 @@ func (p *plan) hasAmbiguousParent() bool {
 // checkConversions returns an error for each column whose type would make merges inexact or keys collide.
 func (p *plan) checkConversions() (errs []error) {
 	for i, c := range p.columns {
-		has := p.fits[i].column
-		if has == nil {
+		dbColumn := p.codecs[i].column
+		if dbColumn == nil {
 			continue
 		}
 		var problem string
@@ -89,7 +89,7 @@ func (p *plan) checkConversions() (errs []error) {
 			problem = p.findMergeProblem(i)
 		}
 		if problem != "" {
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, %s", has.name, p.table.Name, has.typ, problem))
+			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, %s", dbColumn.name, p.table.Name, dbColumn.typ, problem))
 		}
 	}
 	return errs
@@ -99,7 +99,7 @@ func (p *plan) findKeyProblem(i int) string {
 	switch {
 	case !p.findAmbiguity(i).converts:
 		return ""
-	case p.fits[i].enforced.family == integerFamily:
+	case p.codecs[i].enforced.family == integerFamily:
 		return "in which a text can find the row of another key: write int64 in the key of the mapping"
 	}
 	return fmt.Sprintf("in which a key of the type %s can find the row of another key: write the column's type in the mapping, or use sql", p.columns[i].Type)
@@ -107,9 +107,9 @@ func (p *plan) findKeyProblem(i int) string {
 
 func (p *plan) findMergeProblem(i int) string {
 	c := p.columns[i]
-	typ := p.fits[i].enforced
+	typ := p.codecs[i].enforced
 	switch {
-	case p.fits[i].roundsSums && c.Merge.Accumulates():
+	case p.codecs[i].roundsSums && c.Merge.Accumulates():
 		return fmt.Sprintf("which would round the sums of merge: %s; give it an exact type, or write float64 in the mapping", c.Merge)
 	case typ.family == unenforcedFamily:
 		return ""
@@ -125,7 +125,7 @@ func (p *plan) findMergeProblem(i int) string {
 // whose source is hidden is assumed to restore the whole row.
 func (p *plan) findRestoredColumns(sources []string) {
 	source := strings.Join(sources, ";")
-	p.returnsOld = slices.Contains(sources, "") || wholeOldRow.MatchString(source)
+	p.triggerUsesOldRow = slices.Contains(sources, "") || wholeOldRow.MatchString(source)
 	for i, c := range p.table.Columns {
 		if restoresColumn(source, c.Name) {
 			p.restored = append(p.restored, len(p.table.Key)+i)
@@ -152,5 +152,5 @@ func restoresColumn(source, column string) bool {
 	return regexp.MustCompile(`(?i)` + statementStart + assignment + usesOldValue).MatchString(source)
 }
 
-// mayKeepRows reports whether a trigger can discard a consumed value although its row counts as affected.
-func (p *plan) mayKeepRows() bool { return p.returnsOld || len(p.restored) > 0 }
+// triggerMayDiscardValues reports whether a trigger can discard a consumed value although its row counts as affected.
+func (p *plan) triggerMayDiscardValues() bool { return p.triggerUsesOldRow || len(p.restored) > 0 }

@@ -89,20 +89,20 @@ func (t *Table) onlyInserts() bool {
 	return t.Write == Insert || (t.Write != Update && len(t.Columns) == 0)
 }
 
-func (t *Table) neededRights() (rights []string) {
+func (t *Table) requiredPrivileges() (privileges []string) {
 	if len(t.Key) > 0 {
-		rights = append(rights, "SELECT")
+		privileges = append(privileges, "SELECT")
 	}
 	if t.Write != Update {
-		rights = append(rights, "INSERT")
+		privileges = append(privileges, "INSERT")
 	}
 	if !t.onlyInserts() {
-		rights = append(rights, "UPDATE")
+		privileges = append(privileges, "UPDATE")
 	}
 	if t.deletesRows() {
-		rights = append(rights, "DELETE")
+		privileges = append(privileges, "DELETE")
 	}
-	return rights
+	return privileges
 }
 
 // Predict returns the result of applying row to a stored row. It fails if their values can't be merged.
@@ -129,7 +129,7 @@ func (t *Table) Predict(stored, row []any) (after []any, err error) {
 }
 
 func (c *Column) mergeValues(old, later any) (merged any, err error) {
-	if u, is := old.(Unreadable); is && !c.Merge.KeepsStored() {
+	if u, ok := old.(Unreadable); ok && !c.Merge.KeepsStored() {
 		// The application may have stored a decimal as a float. Other unreadable values can't be merged.
 		if _, isFloat := u.raw.(float64); !isFloat || c.Type.Kind != value.Decimal {
 			return nil, fmt.Errorf("%w: the column %q has %s, which is no %s", errMerge, c.Name, u.Text, c.Type)
@@ -148,7 +148,7 @@ func (c *Column) mergeValues(old, later any) (merged any, err error) {
 
 // isChangedBy reports whether writing v should change the stored value.
 func (c *Column) isChangedBy(stored, v any) bool {
-	if _, is := stored.(Unreadable); is {
+	if _, ok := stored.(Unreadable); ok {
 		if isAbsent(v) {
 			return false
 		}
@@ -170,8 +170,8 @@ func (c *Column) zero() any {
 }
 
 func isAbsent(v any) bool {
-	_, is := v.(value.Absent)
-	return is
+	_, ok := v.(value.Absent)
+	return ok
 }
 
 // hasValue reports whether v is neither NULL nor absent.

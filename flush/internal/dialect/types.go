@@ -21,7 +21,7 @@ const (
 	unenforcedFamily            // the column takes every value, whatever the name of its type
 	integerFamily               // the capacity is in bits
 	decimalFamily
-	currencyFamily  // two digits after the point
+	currencyFamily  // two decimal places
 	floatFamily     // the capacity is in digits
 	floatJSONFamily // JSON that rounds its numbers to floats
 	characterFamily
@@ -47,7 +47,7 @@ const (
 	nanosecondDigits  = 9
 )
 
-// An sqlType is a declared type.
+// A sqlType is a declared type.
 type sqlType struct {
 	baseType
 	size, scale int // the numbers in parentheses; a missing size is -1
@@ -117,8 +117,8 @@ func (t sqlType) hasRoomFor(v any) bool {
 	return true
 }
 
-// tick returns the step to which the type rounds times, or 0.
-func (t sqlType) tick() time.Duration {
+// resolution returns the step to which the type rounds times, or 0.
+func (t sqlType) resolution() time.Duration {
 	switch {
 	case t.family == dateFamily:
 		return 24 * time.Hour
@@ -166,7 +166,7 @@ func (t sqlType) mergesFloatExactly(c Column) bool {
 	return c.Merge.Computes() && c.Type.Kind == value.Float64 && t.isExactNumber()
 }
 
-// An exactNumber is the type of a column that rounds numbers to scale digits after the point, without an
+// An exactNumber is the type of a column that rounds numbers to scale decimal places, without an
 // error. The zero value is any other type.
 type exactNumber struct {
 	precision, scale int

@@ -39,8 +39,8 @@ func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) 
 		}
 	}
 	outcomes := make([]Outcome, len(rows))
-	for i, place := range changes.places {
-		outcomes[i] = combined[place]
+	for i, position := range changes.positions {
+		outcomes[i] = combined[position]
 	}
 	return outcomes, nil
 }
@@ -49,7 +49,7 @@ func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) 
 func (w *writer) lockBeforeWrite(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
 	if p.table.onlyInserts() && !p.table.IsMirror() { // the user may lack the privilege to lock this table's rows
-		missing, _ := withOutcome(rows, outcomes, Written)
+		missing, _ := filterByOutcome(rows, outcomes, Written)
 		return p.server.lockParents(ctx, w.tx, p, missing)
 	}
 	return w.lockFreeRows(ctx, rows, outcomes)
@@ -92,7 +92,7 @@ func (w *writer) findUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 	var similar [][]any
 	var indexes []int
 	err := matchRows(ctx, w.tx, hot.plan, rows, noLock, func(n int, stored []any) error {
-		if p.compareValue(hot.index, stored[len(stored)-1], rows[n][hot.index]) != differs {
+		if p.compareValue(hot.index, stored[len(stored)-1], rows[n][hot.index]) != valueDiffers {
 			similar = append(similar, rows[n])
 			indexes = append(indexes, n)
 		}
@@ -144,24 +144,24 @@ func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []
 	p := w.plan
 	matches := make([]int, len(rows))
 	differences := make([]int, len(p.columns))
-	var doubtful []int
+	var undecided []int
 	var want, have [][]any
 	err := matchRows(ctx, w.tx, p.lookupPlan(), rows, noLock, func(n int, stored []any) error {
 		matches[n]++
-		worst := isSame
+		worst := valueEqual
 		for i := len(p.table.Key); i < len(stored); i++ {
 			result := p.compareValue(i, stored[i], rows[n][i])
 			worst = max(worst, result)
-			if result == differs {
+			if result == valueDiffers {
 				differences[i]++
 			}
 		}
 		switch worst {
-		case isSame:
+		case valueEqual:
 			outcomes[n] = Unchanged
-		case mayBeSame:
+		case valueMaybeEqual:
 			after, _ := p.table.Predict(stored, rows[n]) // compareValue has made the same merges
-			doubtful = append(doubtful, n)
+			undecided = append(undecided, n)
 			want = append(want, after)
 			have = append(have, slices.Clone(stored))
 		}
@@ -174,16 +174,16 @@ func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []
 	for n, count := range matches {
 		if count > 1 { // the write decides what becomes of a key with several rows
 			outcomes[n] = Written
-			doubtful = nil
+			undecided = nil
 		}
 	}
-	if len(doubtful) == 0 {
+	if len(undecided) == 0 {
 		return nil
 	}
 	if err := w.db.Respell(ctx, w.tx, p.table, want, have); err != nil {
 		return err
 	}
-	for i, n := range doubtful {
+	for i, n := range undecided {
 		if IsSameRow(want[i], have[i]) {
 			outcomes[n] = Unchanged
 		}
@@ -192,37 +192,37 @@ func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []
 }
 
 // A comparison says whether a write would change a stored value. A row's result is the maximum over its columns.
-type likeness int
+type comparison int
 
 const (
-	isSame    likeness = iota
-	mayBeSame          // the column may format or round the value, so the database has to tell
-	differs
+	valueEqual      comparison = iota
+	valueMaybeEqual            // the column may format or round the value, so the database has to tell
+	valueDiffers
 )
 
-func (p *plan) compareValue(i int, stored, sent any) likeness {
+func (p *plan) compareValue(i int, stored, sent any) comparison {
 	c := &p.columns[i]
 	if isAbsent(sent) || (c.Merge.KeepsStored() && stored != nil) {
-		return isSame
+		return valueEqual
 	}
 	if c.Merge != "" {
 		var err error
 		sent, err = c.mergeValues(stored, sent)
 		if err != nil {
-			return differs
+			return valueDiffers
 		}
 	}
 	switch {
 	case value.Equal(sent, stored):
-		return isSame
-	case p.fits[i].same == "" || c.Merge.Accumulates():
-		return differs
+		return valueEqual
+	case p.codecs[i].equalSQL == "" || c.Merge.Accumulates():
+		return valueDiffers
 	}
-	return mayBeSame
+	return valueMaybeEqual
 }
 
-// withOutcome returns the rows that have an outcome, and their indexes.
-func withOutcome(rows [][]any, outcomes []Outcome, wanted Outcome) (selected [][]any, indexes []int) {
+// filterByOutcome returns the rows that have an outcome, and their indexes.
+func filterByOutcome(rows [][]any, outcomes []Outcome, wanted Outcome) (selected [][]any, indexes []int) {
 	selected = make([][]any, 0, len(rows))
 	indexes = make([]int, 0, len(rows))
 	for i, outcome := range outcomes {

@@ -20,7 +20,7 @@ func UnusedValues(texts, names []string) []string {
 	if len(texts) == 0 {
 		return nil
 	}
-	isUsed := make(map[string]bool)
+	used := make(map[string]bool)
 	for _, known := range servers {
 		statements, err := usersql.Parse(&known.server.facts().syntax, texts, names)
 		if err != nil {
@@ -28,11 +28,11 @@ func UnusedValues(texts, names []string) []string {
 		}
 		for _, s := range statements {
 			for _, i := range s.Params {
-				isUsed[names[i]] = true
+				used[names[i]] = true
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return isUsed[name] })
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return used[name] })
 }
 
 // CheckStatements returns an error if the statements are invalid in every database's syntax. names lists the
@@ -82,7 +82,7 @@ func (db *DB) ParseStatements(texts []string, params []Column) (*Statements, err
 	return &Statements{db: db, params: params, parsed: parsed}, nil
 }
 
-// Probe returns why the database would refuse a statement whatever its values are. It runs none of them.
+// Probe returns why the database would reject a statement whatever its values are. It runs none of them.
 func (s *Statements) Probe(ctx context.Context, pool *sql.DB) error {
 	return s.db.WithSettings(ctx, pool, func(q Queryer) error {
 		session := q.(preparer) // the pool, or a transaction of it
@@ -102,8 +102,8 @@ func (s *Statements) Probe(ctx context.Context, pool *sql.DB) error {
 // ReserveTables is DB.ReserveTable for the tables that the statements write to, where a statement would wait for them.
 func (s *Statements) ReserveTables(ctx context.Context, tx *sql.Tx) error {
 	server := s.db.server
-	for _, one := range s.parsed {
-		for _, t := range server.writtenTables(one) {
+	for _, stmt := range s.parsed {
+		for _, t := range server.writtenTables(stmt) {
 			name := server.quote(t.Name)
 			if t.Schema != "" {
 				name = server.quote(t.Schema) + "." + name
@@ -155,10 +155,10 @@ func (s *Statements) bind(ctx context.Context, q preparer) (binding, error) {
 
 // bindEach calls bind for each statement, and returns the resulting SQL. On failure, it discards the cached
 // binding.
-func (s *Statements) bindEach(bind func(i int, one *usersql.Statement) (string, error)) ([]string, error) {
+func (s *Statements) bindEach(bind func(i int, stmt *usersql.Statement) (string, error)) ([]string, error) {
 	var texts []string
-	for i, one := range s.parsed {
-		text, err := bind(i, one)
+	for i, stmt := range s.parsed {
+		text, err := bind(i, stmt)
 		if err != nil {
 			s.bound.Store(nil)
 			return nil, usersql.InStatement(i, err)
@@ -183,9 +183,9 @@ func (t tag) appendTo(text string) string {
 	return text + " /* " + comment + " */"
 }
 
-// blockRows is the smallest batch that is sent as one block instead of row by row. A round trip costs several
+// minBlockRows is the smallest batch that is sent as one block instead of row by row. A round trip costs several
 // times as much as a simple statement.
-const blockRows = 20
+const minBlockRows = 20
 
 // A statementRun is one call of Run. It prepares the statements anew: one from a driver's cache would keep the types
 // of its parameters when a column is altered.
@@ -193,7 +193,7 @@ type statementRun struct {
 	*Statements
 	tx       *sql.Tx
 	tag      tag
-	encode   func(v any) any // returns a value as the driver gets it
+	encode   func(v any) any // returns a value encoded for the driver
 	prepared []*sql.Stmt
 	sent     []string // the texts of prepared
 }
@@ -228,12 +228,12 @@ func (r *statementRun) prepare(ctx context.Context, text string) error {
 	return nil
 }
 
-// runSingly calls exec for each row and statement.
-func (r *statementRun) runSingly(ctx context.Context, rows [][]any, exec func(ctx context.Context, i int, row, args []any) error) error {
+// runRowByRow calls exec for each row and statement.
+func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec func(ctx context.Context, i int, row, args []any) error) error {
 	var args []any
 	for _, row := range rows {
-		for i, one := range r.parsed {
-			args = r.appendArguments(args[:0], one, row)
+		for i, stmt := range r.parsed {
+			args = r.appendArguments(args[:0], stmt, row)
 			if err := exec(ctx, i, row, args); err != nil {
 				return usersql.InStatement(i, err)
 			}
@@ -248,10 +248,10 @@ func (r *statementRun) execStatement(ctx context.Context, i int, _, args []any) 
 	return err
 }
 
-func (r *statementRun) appendArguments(args []any, one *usersql.Statement, row []any) []any {
-	for _, param := range one.Params {
+func (r *statementRun) appendArguments(args []any, stmt *usersql.Statement, row []any) []any {
+	for _, param := range stmt.Params {
 		v := row[param]
-		if n, is := v.(uint64); is && n <= math.MaxInt64 {
+		if n, ok := v.(uint64); ok && n <= math.MaxInt64 {
 			v = int64(n) // a uint64 might be sent as text, or make a negative difference an error
 		}
 		args = append(args, r.encode(v))

@@ -63,11 +63,11 @@ func isReservedTable(name string) bool {
 // methods call it too.
 func (db *DB) Check(t *Table) error {
 	errs := []error{CheckTableName(t.Name), db.server.checkTable(t)}
-	isLog := len(t.Key) == 0 && t.Write == Insert
-	if (len(t.Key) == 0 && !isLog) || len(t.Key) > maxKeyColumns {
+	appendOnly := len(t.Key) == 0 && t.Write == Insert
+	if (len(t.Key) == 0 && !appendOnly) || len(t.Key) > maxKeyColumns {
 		errs = append(errs, fmt.Errorf("%d key columns: there must be 1 to %d", len(t.Key), maxKeyColumns))
 	}
-	if (t.Parent < 1 && !isLog) || t.Parent > len(t.Key) {
+	if (t.Parent < 1 && !appendOnly) || t.Parent > len(t.Key) {
 		errs = append(errs, fmt.Errorf("%d of %d key columns name the Redis key: it must be at least 1", t.Parent, len(t.Key)))
 	}
 	seen := map[string]bool{VersionColumn: true}
@@ -83,7 +83,7 @@ func (db *DB) Check(t *Table) error {
 		}
 		seen[lower] = true
 	}
-	return describeFailure(fmt.Sprintf("flush: table %q", t.Name), errors.Join(errs...))
+	return wrapError(fmt.Sprintf("flush: table %q", t.Name), errors.Join(errs...))
 }
 
 func (t *Table) checkType(c Column, inKey bool) error {

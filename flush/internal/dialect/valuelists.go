@@ -13,7 +13,7 @@ type valueLists struct{ defaults }
 // maxParents limits the alternatives in one condition. At 1,000 or more, a server may turn them into a subquery.
 const maxParents = 100
 
-// sendRows runs a statement that contains plan.valuesText, with as many rows at a time as the limit allows.
+// sendRows runs a statement that contains plan.valuesSQL, with as many rows at a time as the limit allows.
 func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, text func(rows int) string) (int64, error) {
 	stamp := p.versionArgs(version)
 	appendRow := func(args, row []any) []any { return append(p.appendWritten(args, row), stamp...) }
@@ -22,15 +22,15 @@ func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 
 func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (int64, error) {
 	width := len(parents[0])
-	text := func(n int) string { return p.server.deleteText(p, width, n, except != 0) }
+	text := func(n int) string { return p.server.deleteSQL(p, width, n, except != 0) }
 	return execGroups(ctx, tx, parents, maxParents, maxStatementBytes, text, p.appendArguments, appendVersion(nil, except)...)
 }
 
-func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
+func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, scan func(*sql.Rows) error) error {
 	width := len(parents[0])
 	return forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
-		text := p.server.readText(p, width, len(parents), except != 0)
-		return query(ctx, q, take, text, appendVersion(p.flattenArguments(parents), except)...)
+		text := p.server.readSQL(p, width, len(parents), except != 0)
+		return query(ctx, q, scan, text, appendVersion(p.flattenArguments(parents), except)...)
 	})
 }
 
@@ -41,10 +41,10 @@ func (valueLists) insertPositions(moves [][]any) (text string, args []any) {
 	return "INTO lockkeeper_taken (job, slot, position) VALUES " + repeated("(?, ?, ?)", len(moves)), args
 }
 
-// appendArguments appends the first values of a row as the driver gets them.
+// appendArguments appends the first values of a row encoded for the driver.
 func (p *plan) appendArguments(args, row []any) []any {
 	for i, v := range row {
-		args = append(args, p.server.encodeArgument(p.fits[i].encodeValue(v)))
+		args = append(args, p.server.encodeArgument(p.codecs[i].encodeValue(v)))
 	}
 	return args
 }
@@ -58,7 +58,7 @@ func (p *plan) appendWritten(args, row []any) []any {
 		return args
 	}
 	for i := range row {
-		if at, is := row[i].(time.Time); is && p.fits[i].isZoned {
+		if at, ok := row[i].(time.Time); ok && p.codecs[i].isZoned {
 			args[start+i] = p.server.encodeArgument(at.Add(p.zone.offset))
 		}
 	}
@@ -74,21 +74,21 @@ func (p *plan) flattenArguments(keys [][]any) []any {
 	return args
 }
 
-// valuesText returns a VALUES list for the given number of rows, with a parameter for each of insertedNames.
-func (p *plan) valuesText(rows int) string {
+// valuesSQL returns a VALUES list for the given number of rows, with a parameter for each of insertedNames.
+func (p *plan) valuesSQL(rows int) string {
 	return "VALUES " + repeated("("+repeated("?", len(p.insertedNames()))+")", rows)
 }
 
 // fromParents returns the FROM and WHERE clauses for the given number of parents.
 func (p *plan) fromParents(width, parents int, except bool) string {
-	return "FROM " + p.name + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(except, "?")
+	return "FROM " + p.quotedName + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(except, "?")
 }
 
 // matchParents returns a condition that matches the given number of parents. It avoids (a, b) IN (...), for which
 // these databases don't use the index.
 func (p *plan) matchParents(width, parents int) string {
 	if width == 1 {
-		return p.names[0] + " IN (" + repeated("?", parents) + ")"
+		return p.quotedColumns[0] + " IN (" + repeated("?", parents) + ")"
 	}
 	return "(" + matchAnyKey(p.keyColumns(width), parents) + ")"
 }

@@ -16,7 +16,7 @@ func (w *warnings) addf(format string, args ...any) { *w = append(*w, fmt.Sprint
 
 // SideEffects returns warnings about effects of a write beyond the mapped columns, and about slow access paths.
 func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, error) {
-	p, err := db.renewPlan(ctx, q, t)
+	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}
@@ -49,13 +49,13 @@ func warnOfTraits(effects *warnings, p *plan) {
 		if !slices.Contains(p.primary, c.name) { // a surrogate key is not data that could be lost
 			others = append(others, c.name)
 		}
-		if slices.Contains(p.traits[closedID], c.name) && t.IsMirror() {
+		if slices.Contains(p.traits[inaccessibleID], c.name) && t.IsMirror() {
 			effects.addf("each update of the table %q uses up a number of the column %q: give this user SELECT and INSERT on that column", t.Name, c.name)
 		}
 	}
 	if len(others) > 0 && !t.KeepsRows {
 		effects.addf("the table %q has columns that are not mapped (%s), but the flush makes and deletes whole rows: a new key or element inserts a row without their values, and if the flush deletes a row, they go with it; if the application owns these rows, set write: update, or %s",
-			t.Name, list(others), ownTable)
+			t.Name, list(others), dedicatedTableHint)
 	}
 	if len(others) > 0 && t.DeletesSingly {
 		effects.addf("the table %q has columns that are not mapped (%s): when an entry leaves Redis, missing: delete deletes its row with them", t.Name, list(others))
@@ -119,7 +119,7 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 // Losses returns warnings about columns that silently truncate or reinterpret values, and about key columns that
 // can treat different keys as equal.
 func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error) {
-	p, err := db.renewPlan(ctx, q, t)
+	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}
@@ -128,22 +128,22 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	}
 	var losses warnings
 	for i, c := range p.columns {
-		f := &p.fits[i]
-		if f.column == nil || f.isHex {
+		codec := &p.codecs[i]
+		if codec.column == nil || codec.isHex {
 			continue
 		}
 		needsFractions := i < len(t.Key) || !t.KeepsRows
-		whats := []string{describeLoss(c.Type, f, needsFractions), p.describeZone(i)}
+		problems := []string{describeLoss(c.Type, codec, needsFractions), p.describeZone(i)}
 		if i >= len(t.Key) && c.Type.Kind == value.Text {
-			whats = append(whats, describeMisreading(f.enforced))
+			problems = append(problems, describeMisreading(codec.enforced))
 		}
-		for _, what := range whats {
+		for _, what := range problems {
 			if what != "" {
-				losses.addf("the column %q of the table %q is %s, and %s", c.Name, t.Name, f.column.typ, what)
+				losses.addf("the column %q of the table %q is %s, and %s", c.Name, t.Name, codec.column.typ, what)
 			}
 		}
 	}
-	for _, err := range checkFits(p, len(t.Key)) {
+	for _, err := range checkColumnTypes(p, len(t.Key)) {
 		if isAmbiguousKey(err) {
 			losses = append(losses, err.Error())
 		}
@@ -159,28 +159,28 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 
 // describeLoss describes the precision that a column loses, or returns "". Fractional seconds only matter in a
 // key, where two times would share a row, and in a mirror, whose rows can be loaded back into Redis.
-func describeLoss(t value.Type, f *fit, needsFractions bool) string {
-	typ := f.enforced
+func describeLoss(t value.Type, codec *columnCodec, needsFractions bool) string {
+	typ := codec.enforced
 	number := typ.fixedPoint()
 	hasSeconds := typ.family == datetimeFamily || typ.family == timeOfDayFamily
 	dropsFractions := hasSeconds && typ.size >= 0 && typ.size < microsecondDigits
 	switch {
-	case f.tick > time.Microsecond:
-		return fmt.Sprintf("keeps times in steps of %s: a key with a time between them is parked", f.tick)
+	case codec.resolution > time.Microsecond:
+		return fmt.Sprintf("keeps times in steps of %s: a key with a time between them is parked", codec.resolution)
 	case t.Kind == value.Timestamp && typ.family == dateFamily:
 		return "keeps the day only: give it a type with the time"
 	case (t.Kind == value.Timestamp || t.Kind == value.Text) && needsFractions && dropsFractions:
 		return fmt.Sprintf("cuts or rounds seconds to %d digits after the point: give it 6 digits", typ.size)
-	case t.Kind == value.Float64 && number.precision > 0 && f.rounding.precision == 0:
+	case t.Kind == value.Float64 && number.precision > 0 && codec.rounding.precision == 0:
 		return fmt.Sprintf("rounds numbers to %d digits after the point: give it more, or write its type in the mapping", number.scale)
-	case f.rounding.inJSON:
+	case codec.rounding.inJSON:
 		return "keeps about 15 digits of a number that is no 64-bit integer: a key with more is parked"
-	case f.rounding.precision > 0:
+	case codec.rounding.precision > 0:
 		return fmt.Sprintf("has no room for more than %d digits after the point: a key with more is parked; %s", number.scale, number.hint())
 	case typ.family == floatFamily && maxDigits(t) > typ.capacity:
 		return fmt.Sprintf("keeps %d digits of a number: give it a type with more", typ.capacity)
 	}
-	return f.loss
+	return codec.loss
 }
 
 // describeMisreading warns about types that parse text as a date by their own rules, which may ignore a UTC

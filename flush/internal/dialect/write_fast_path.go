@@ -4,17 +4,17 @@ import "context"
 
 // A fastPath writes rows with distinct keys without looking them up. It reports whether the database's response
 // proves that each row was written exactly once.
-type shortcut func(ctx context.Context, rows [][]any) (isDone bool, err error)
+type fastPath func(ctx context.Context, rows [][]any) (done bool, err error)
 
-// tryShortcut writes either all rows or none. If it writes none, it leaves a savepoint for the slow path.
-func (w *writer) tryShortcut(ctx context.Context, rows [][]any) (done bool, err error) {
-	write := w.chooseShortcut(rows)
-	workedLastTime := w.plan.wasShort.Swap(false)
+// tryFastPath writes either all rows or none. If it writes none, it leaves a savepoint for the slow path.
+func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err error) {
+	write := w.chooseFastPath(rows)
+	workedLastTime := w.plan.fastPathWorked.Swap(false)
 	if write != nil && workedLastTime && w.alone {
 		if err := w.writeWithoutSavepoint(ctx, write, rows); err != nil {
 			return false, err
 		}
-		w.plan.wasShort.Store(true)
+		w.plan.fastPathWorked.Store(true)
 		return true, nil
 	}
 
@@ -26,18 +26,18 @@ func (w *writer) tryShortcut(ctx context.Context, rows [][]any) (done bool, err 
 	}
 	done, err = write(ctx, rows)
 	if err != nil {
-		return false, w.undoAttempt(ctx, err)
+		return false, w.rollBackAttempt(ctx, err)
 	}
 	if !done {
-		return false, w.undoAttempt(ctx, nil)
+		return false, w.rollBackAttempt(ctx, nil)
 	}
-	w.plan.wasShort.Store(true)
+	w.plan.fastPathWorked.Store(true)
 	return true, nil
 }
 
 // writeWithoutSavepoint saves a round trip. In exchange, a failed fast path can only be undone by repeating the
 // whole transaction.
-func (w *writer) writeWithoutSavepoint(ctx context.Context, write shortcut, rows [][]any) error {
+func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows [][]any) error {
 	done, err := write(ctx, rows)
 	if err != nil {
 		if w.isFinal(err) || ctx.Err() != nil {
@@ -53,36 +53,36 @@ func (w *writer) writeWithoutSavepoint(ctx context.Context, write shortcut, rows
 
 // requestRepeat returns ErrRepeat, and keeps the repeated transaction from trying the same fast path.
 func (w *writer) requestRepeat() error {
-	w.plan.wasMixed.Store(true)
+	w.plan.lastBatchMixed.Store(true)
 	return ErrRepeat
 }
 
-// chooseShortcut returns the fast path that is safe for the table and likely to succeed, or nil.
-func (w *writer) chooseShortcut(rows [][]any) shortcut {
+// chooseFastPath returns the fast path that is safe for the table and likely to succeed, or nil.
+func (w *writer) chooseFastPath(rows [][]any) fastPath {
 	p := w.plan
 	if p.needsLookup {
 		return nil
 	}
 	if p.table.onlyInserts() {
-		likelyToFail := p.server.facts().cannotLeaveRows && p.wasMixed.Load()
-		if !p.mayProposeRows || likelyToFail {
+		likelyToFail := p.server.facts().cannotSkipConflicts && p.lastBatchMixed.Load()
+		if !p.canInsertBlindly || likelyToFail {
 			return nil
 		}
 		return w.tryInsert
 	}
-	canUpsert := p.table.Write != Update && p.mayProposeRows
+	canUpsert := p.table.Write != Update && p.canInsertBlindly
 	if canUpsert && !p.upsertFailed.Load() && !p.hasAbsent(rows) {
 		return w.tryUpsert
 	}
-	if p.wasMixed.Load() {
+	if p.lastBatchMixed.Load() {
 		return nil
 	}
 	return w.tryUpdate
 }
 
-// tryInsert inserts the missing rows. On a database with facts.cannotLeaveRows, it fails if any row exists.
+// tryInsert inserts the missing rows. On a database with facts.cannotSkipConflicts, it fails if any row exists.
 func (w *writer) tryInsert(ctx context.Context, rows [][]any) (bool, error) {
-	if _, err := w.insertRows(ctx, rows, leaveRow); err != nil {
+	if _, err := w.insertRows(ctx, rows, skipOnConflict); err != nil {
 		return false, err
 	}
 	return true, nil

@@ -40,7 +40,7 @@ func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, err
 		if lastErr == nil {
 			return stored, w.updateExisting(ctx, split)
 		}
-		if err := w.undoAttempt(ctx, lastErr); err != nil {
+		if err := w.rollBackAttempt(ctx, lastErr); err != nil {
 			return nil, err
 		}
 	}
@@ -49,12 +49,12 @@ func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, err
 // updateExisting updates the rows that the lookup found, and records whether a fast path would have worked.
 func (w *writer) updateExisting(ctx context.Context, split rowSplit) error {
 	if w.plan.table.onlyInserts() {
-		w.plan.wasMixed.Store(len(split.existing) > 0)
+		w.plan.lastBatchMixed.Store(len(split.existing) > 0)
 		return nil
 	}
 	count, err := w.updateLocked(ctx, split.existing, split.before)
 	total := len(split.existing) + len(split.missing)
-	w.plan.wasMixed.Store(count < int64(total))
+	w.plan.lastBatchMixed.Store(count < int64(total))
 	return err
 }
 
@@ -102,7 +102,7 @@ func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
 // insertMissing inserts rows. If the count is too low for consumed entries, it reads them back, because a trigger
 // may have either dropped them or routed them to a child table.
 func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
-	count, err := w.insertRows(ctx, rows, refuseRow)
+	count, err := w.insertRows(ctx, rows, failOnConflict)
 	if err != nil {
 		return err
 	}
@@ -146,10 +146,10 @@ func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count 
 		expected = p.countMerging(rows, before)
 	}
 	allCounted := count == expected || (count > expected && p.isUnique)
-	if allCounted && !p.mayKeepRows() {
+	if allCounted && !p.triggerMayDiscardValues() {
 		return count, nil
 	}
-	maySkipRows := p.returnsOld || (count < expected && !countsOnlyChanges)
+	maySkipRows := p.triggerUsesOldRow || (count < expected && !countsOnlyChanges)
 	return count, w.confirmUpdates(ctx, rows, before, maySkipRows)
 }
 
@@ -168,14 +168,14 @@ func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySk
 	for n, row := range rows {
 		want[n] = slices.Clone(before[n])
 		have[n] = before[n]
-		isSkipped := maySkipRows && IsSameRow(before[n], after[n])
+		rowSkipped := maySkipRows && IsSameRow(before[n], after[n])
 		for i := len(p.table.Key); i < len(row); i++ {
 			c := &p.columns[i]
-			isKept := after[n] != nil && isSameStored(before[n][i], after[n][i]) && c.isChangedBy(before[n][i], row[i])
+			kept := after[n] != nil && isSameStored(before[n][i], after[n][i]) && c.isChangedBy(before[n][i], row[i])
 			switch {
-			case isKept && c.Merge.Accumulates():
+			case kept && c.Merge.Accumulates():
 				return fmt.Errorf("%w: %s was not added to the column %q of the row %s", ErrSkipped, value.Show(row[i]), c.Name, p.showKey(row))
-			case isKept && (c.Merge.Computes() || isSkipped || slices.Contains(p.restored, i)):
+			case kept && (c.Merge.Computes() || rowSkipped || slices.Contains(p.restored, i)):
 				want[n][i] = row[i]
 			default:
 				want[n][i] = nil // excludes the column from the comparison

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// setWholeRows upserts the rows of a mirror. If too few rows are affected and no trigger explains it, it checks
+// writeMirrorRows upserts the rows of a mirror. If too few rows are affected and no trigger explains it, it checks
 // whether the database treated two keys as equal.
-func (w *writer) setWholeRows(ctx context.Context, rows [][]any) error {
+func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 	p := w.plan
 	count, err := w.upsertKeepingIDs(ctx, rows)
 	if err != nil {
@@ -36,7 +36,7 @@ func (w *writer) setWholeRows(ctx context.Context, rows [][]any) error {
 func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
 	p := w.plan
 	if p.withIDs == nil {
-		return p.server.insertRows(ctx, w.tx, p, rows, w.version, changeRow)
+		return p.server.insertRows(ctx, w.tx, p, rows, w.version, updateOnConflict)
 	}
 	ids, err := w.findRows(ctx, p.onlyIDs, rows)
 	if err != nil {
@@ -50,11 +50,11 @@ func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, err
 			existing = append(existing, slices.Concat(row, ids[i][len(p.table.Key):]))
 		}
 	}
-	updated, err := p.server.insertRows(ctx, w.tx, p.withIDs, existing, w.version, changeRow)
+	updated, err := p.server.insertRows(ctx, w.tx, p.withIDs, existing, w.version, updateOnConflict)
 	if err != nil {
 		return 0, err
 	}
-	inserted, err := p.server.insertRows(ctx, w.tx, p, added, w.version, changeRow)
+	inserted, err := p.server.insertRows(ctx, w.tx, p, added, w.version, updateOnConflict)
 	if err != nil {
 		return 0, err
 	}

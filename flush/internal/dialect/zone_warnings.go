@@ -14,12 +14,12 @@ import (
 // describeZone returns a warning if column i may use a different time zone than the application, or "".
 func (p *plan) describeZone(i int) string {
 	c := &p.columns[i]
-	f := &p.fits[i]
+	codec := &p.codecs[i]
 	if p.localZone.name == "" || c.Type.Kind != value.Timestamp || c.NamesStoredZone {
 		return ""
 	}
 	switch {
-	case !f.keepsMoments:
+	case !codec.storesInstants:
 		return fmt.Sprintf("gets times in UTC, while the database's time zone is %s: if the application writes local times there, "+
 			"name their zone in the mapping, as in stored_in: Asia/Shanghai; otherwise write stored_in: UTC", p.localZone.name)
 	case c.AssumesUTC:
@@ -38,8 +38,8 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 	}
 	var errs []error
 	for i, c := range p.columns {
-		f := &p.fits[i]
-		if c.IdleZone == "" || f.column == nil || f.keepsMoments {
+		codec := &p.codecs[i]
+		if c.IdleZone == "" || codec.column == nil || codec.storesInstants {
 			continue
 		}
 		if p.describeZone(i) != "" {
@@ -52,12 +52,12 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 
 // Losses returns a warning for each parameter with StoredIn that a statement may interpret in the wrong time zone.
 func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, err error) {
-	for n, one := range s.parsed {
+	for n, stmt := range s.parsed {
 		for i, param := range s.params {
-			if param.StoredIn == nil || !slices.Contains(one.Params, i) {
+			if param.StoredIn == nil || !slices.Contains(stmt.Params, i) {
 				continue
 			}
-			reader, err := s.db.server.findZonedReader(ctx, q, one)
+			reader, err := s.db.server.findZonedReader(ctx, q, stmt)
 			if err != nil {
 				return nil, err
 			}
