@@ -145,7 +145,7 @@ func spellsTimesAsSQLite(a *app) {
 func keepsFirstValue(a *app) {
 	a.create("k INT PRIMARY KEY, n INT, made @time NOT NULL, s VARCHAR(9), j "+a.choose("TEXT", "jsonb", "JSON"),
 		"INSERT INTO t VALUES (1, 1, '2020-01-01 01:00:00', 'word', NULL)")
-	for write, advice := range map[dialect.Write]string{upsert: "{type: timestamp, default: now, merge: first}", dialect.Insert: "default: now}, write the INSERT yourself with sql"} {
+	for write, advice := range map[dialect.Write]string{upsert: "{type: timestamp, default: now, merge: first}", dialect.Insert: "default: now}, or compute it with sql"} {
 		a.mapTable(write, 1, "k int64", "n int64")
 		a.wantText(a.db.Probe(a.t.Context(), a.q, a.table), advice)
 	}

@@ -49,7 +49,7 @@ type ambiguity struct {
 
 // ambiguousType returns ambiguity.why for a column whose type is the reason.
 func ambiguousType(dbColumn *columnInfo) string {
-	return "is of the type " + dbColumn.typ + ", for which keys that differ can be equal"
+	return "has type " + dbColumn.typ + ", which can treat different keys as equal"
 }
 
 // newCodec completes the database's codec for a column with the rules that all databases share.
@@ -119,10 +119,10 @@ func (c *columnCodec) checkLength(column string, v any) string {
 	}
 	text := value.Spell(v)
 	if strings.HasSuffix(text, " ") && c.dropsTrailingSpaces(text) {
-		return fmt.Sprintf("%s ends in a space, which the column %q does not keep", value.Show(v), column)
+		return fmt.Sprintf("%s has trailing spaces, which column %q would remove", value.Show(v), column)
 	}
 	if key, isBytes := v.([]byte); isBytes && len(key) < c.minBytes {
-		return fmt.Sprintf("%s is shorter than the %d bytes of the column %q, which fills it up", value.Show(key), c.minBytes, column)
+		return fmt.Sprintf("%s is shorter than %d bytes, so column %q would pad it", value.Show(key), c.minBytes, column)
 	}
 	return ""
 }

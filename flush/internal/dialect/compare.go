@@ -36,7 +36,7 @@ func (db *DB) Respell(ctx context.Context, q Queryer, t *Table, want, have [][]a
 			}
 		}
 		if err := db.compareColumn(ctx, q, p, i, wanted, read); err != nil {
-			return fmt.Errorf("compare with the column %q of the table %q: %w", p.columns[i].Name, t.Name, err)
+			return fmt.Errorf("compare with column %q of table %q: %w", p.columns[i].Name, t.Name, err)
 		}
 	}
 	return nil

@@ -58,5 +58,5 @@ func markDuplicateRows(ctx context.Context, q Queryer, p *plan, keys [][]any, re
 }
 
 func severalRowsError(p *plan, row []any) error {
-	return fmt.Errorf("%w %s: add the columns that tell them apart to key, or use sql with a WHERE that picks the row, such as deleted_at IS NULL", errSeveralRows, p.showKey(row))
+	return fmt.Errorf("%w %s: add columns to the mapping's key to make it unique, or use sql with a WHERE clause such as deleted_at IS NULL", errSeveralRows, p.showKey(row))
 }

@@ -104,11 +104,11 @@ func findInvalidValue(p *plan, rows [][]any) (column, reason string) {
 func explainInvalidValue(mapped *Column, c *columnInfo, v any) string {
 	switch {
 	case v == nil && c.isNotNull && mapped.HasDefault:
-		return "it is NULL, and the column is NOT NULL: write a value, or add required: true in the mapping, so that the default replaces NULL too"
+		return "the value is NULL, but the column is NOT NULL: add required: true in the mapping, so that its default also replaces NULL"
 	case v == nil && c.isNotNull:
-		return "it is NULL, and the column is NOT NULL: write a value, or set a default in the mapping, with required: true"
+		return "the value is NULL, but the column is NOT NULL: provide a value, or set a default in the mapping with required: true"
 	case v != nil && !c.enforced.hasRoomFor(v):
-		return fmt.Sprintf("%s does not fit into %s: correct it, or give the column a larger type", value.Show(v), c.typ)
+		return fmt.Sprintf("%s does not fit into %s: fix the value or widen the column", value.Show(v), c.typ)
 	}
 	return ""
 }
@@ -137,5 +137,5 @@ func explainSum(p *plan, rows [][]any, named *columnInfo) (column, reason string
 	if len(sums) > 1 {
 		column = ""
 	}
-	return column, strings.Join(sums, ", or ") + ": correct the row, or give the column a larger type"
+	return column, strings.Join(sums, ", or ") + ": fix the row or widen the column"
 }

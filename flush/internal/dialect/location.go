@@ -16,7 +16,7 @@ type Location struct {
 // ReadLocation identifies the database and its server. former is the lineage of the job's previous location.
 func (db *DB) ReadLocation(ctx context.Context, q Queryer, former string) (Location, error) {
 	location, err := db.server.readLocation(ctx, q, former)
-	return location, wrapError("ask the database for its server", err)
+	return location, wrapError("identify the database server", err)
 }
 
 // ReadAges returns the age of each table in seconds. It returns nil unless the database's dumps restore one table

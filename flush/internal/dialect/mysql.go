@@ -180,11 +180,11 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 		}
 		for _, set := range []sql.NullString{client, connection, results} {
 			if set.Valid && !strings.HasPrefix(set.String, "utf8") {
-				return fmt.Errorf("the connection has the character set %s, which would change texts: open the database with charset=utf8mb4", set.String)
+				return fmt.Errorf("the connection uses character set %s, which would corrupt text: connect with charset=utf8mb4", set.String)
 			}
 		}
 		if strings.Contains(mode.String, "EMPTY_STRING_IS_NULL") {
-			return fmt.Errorf("the connection has the sql_mode EMPTY_STRING_IS_NULL, which would change texts: open the database with sql_mode='%s'", strictMode)
+			return fmt.Errorf("the connection uses sql_mode EMPTY_STRING_IS_NULL, which would store empty strings as NULL: connect with sql_mode='%s'", strictMode)
 		}
 		return nil
 	}, "SELECT ?, @@version, @@sql_mode, @@time_zone, @@sql_select_limit, @@max_allowed_packet, "+

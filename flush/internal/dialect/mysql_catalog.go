@@ -68,7 +68,7 @@ WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?`, s.catalogArgs(
 	}
 	for _, engine := range engines {
 		if !strings.EqualFold(engine, "InnoDB") {
-			info.problems = append(info.problems, fmt.Errorf("the table %q is of the engine %q, which has no transactions such as the fence needs: ALTER TABLE %s ENGINE=InnoDB",
+			info.problems = append(info.problems, fmt.Errorf("table %q uses storage engine %q, but fenced writes require InnoDB transactions: ALTER TABLE %s ENGINE=InnoDB",
 				info.table.Name, engine, info.quotedName))
 		}
 	}
@@ -136,9 +136,9 @@ func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableN
 			return nil
 		}
 		if !engine.Valid {
-			return fmt.Errorf("the view %s %w, because it does not show whether it has transactions: name the table behind it", t.Name, errUnusable)
+			return fmt.Errorf("view %s %w, because its support for transactions can't be verified: use the underlying table", t.Name, errUnusable)
 		}
-		return fmt.Errorf("the table %s %w, because the engine %s has no transactions such as the fence needs: ALTER TABLE %[1]s ENGINE=InnoDB",
+		return fmt.Errorf("table %s %w, because its storage engine is %s and fenced writes require InnoDB transactions: ALTER TABLE %[1]s ENGINE=InnoDB",
 			t.Name, errUnusable, engine.String)
 	}, "SELECT engine FROM information_schema.tables"+whereTableName+" LIMIT 1", t.Schema, t.Name)
 }

@@ -135,19 +135,19 @@ func (s mysql) explainRejection(ctx context.Context, q Queryer, p *plan, rows []
 	shown := "a value"
 	if len(rows) == 1 && i < len(rows[0]) {
 		if isAbsent(rows[0][i]) && dbColumn.isNotNull {
-			return p.columns[i].Name, "it is missing, and the column is NOT NULL: make the row and retry, or write the field with the others"
+			return p.columns[i].Name, "the value is missing, but the column is NOT NULL: insert the row and retry, or write this field together with the others"
 		}
 		shown = value.Show(rows[0][i])
 	}
 	if set := characterSet(dbColumn); set != "utf8mb4" && (code == mysqlIncorrectValue || code == mysqlImpossibleConversion) {
-		return p.columns[i].Name, fmt.Sprintf("%s has a character that %s lacks: give the column the character set utf8mb4", shown, set)
+		return p.columns[i].Name, fmt.Sprintf("%s contains a character that %s can't store: convert the column to utf8mb4", shown, set)
 	}
-	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: correct it", shown, dbColumn.typ)
+	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: fix the value", shown, dbColumn.typ)
 }
 
 // explainOtherKey names the unique indexes in which another row can have the same values.
 func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
-	const unknownIndex = "the row of another key has the same values in a unique index"
+	const unknownIndex = "a row with a different key has the same values in a unique index"
 	info := newTableInfo(s, p.table)
 	if err := info.readIndexes(ctx, q); err != nil {
 		return unknownIndex
@@ -161,7 +161,7 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	names := lists.Map(info.unique, func(index indexInfo) string {
 		return fmt.Sprintf("%q on (%s)", index.name, list(index.columns))
 	})
-	return "the row of another key has the same values in the unique index " + strings.Join(names, " or ") + ": correct one of them"
+	return "a row with a different key has the same values in the unique index " + strings.Join(names, " or ") + ": change one of the two"
 }
 
 // findNamedColumn returns the column that an error names, or nil. A message of the server may be in any

@@ -75,7 +75,7 @@ func (mysql) checkTable(t *Table) error {
 		bytes += mysqlIndexBytes(c.Type.Kind)
 	}
 	if bytes > maxIndexBytes && !t.KeepsRows { // such a table may have shorter columns, or no index
-		return fmt.Errorf("a key of up to %d bytes: an index holds %d, enough for three text columns", bytes, maxIndexBytes)
+		return fmt.Errorf("the key can take %d bytes, but an index is limited to %d: use at most three text columns", bytes, maxIndexBytes)
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func checkLabel(column string, encoded any, labels []string, inKey bool) string 
 	numeric := err == nil
 	isAmbiguous := numeric || (inKey && strings.HasSuffix(label, " "))
 	if isAmbiguous && !slices.Contains(labels, label) {
-		return fmt.Sprintf("the column %q does not have the label %q", column, label)
+		return fmt.Sprintf("column %q does not allow the value %q", column, label)
 	}
 	return ""
 }
@@ -214,7 +214,7 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 		return ambiguity{reason: ambiguousType(c), change: change, converts: t.Kind != value.Text || c.collate == ""}
 	case isText && !comparesBytes(c.collate):
 		return ambiguity{
-			reason:   fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal", c.collate),
+			reason:   fmt.Sprintf("has collation %s, which can treat keys that differ in case or trailing spaces as equal", c.collate),
 			change:   alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
 			converts: t.Kind == value.Bytes,
 		}

@@ -79,7 +79,7 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *user
 		return nil, err
 	}
 	if stmt.Has("||") && !strings.Contains(mode, "PIPES_AS_CONCAT") {
-		return nil, fmt.Errorf("|| %w, because this database would not join texts with it: write CONCAT(a, b), or OR", errUnusable)
+		return nil, fmt.Errorf("|| %w, because this database treats it as a logical OR: use CONCAT(a, b) to join strings, or write OR", errUnusable)
 	}
 	lacksANSIQuotes := strings.Contains(serverMode, "ANSI_QUOTES") && !strings.Contains(mode, "ANSI_QUOTES")
 	hasDoubleQuotes := func(t usersql.Token) bool { return t.Text[0] == '"' }

@@ -35,16 +35,16 @@ func (db *DB) ListTables(ctx context.Context, q Queryer) ([]string, error) {
 func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline, error) {
 	info := newTableInfo(db.server, &Table{Name: name})
 	if err := db.server.readColumns(ctx, q, info); err != nil {
-		return nil, fmt.Errorf("look at the table %q: %w", name, err)
+		return nil, fmt.Errorf("inspect table %q: %w", name, err)
 	}
 	if !info.exists() {
 		if other := db.server.findSimilarTable(ctx, q, name); other != "" {
-			return nil, fmt.Errorf("there is no table %q, but %q: write the name as the database has it", name, other)
+			return nil, fmt.Errorf("there is no table %q: did you mean %q? Names are case-sensitive", name, other)
 		}
 		return nil, nil
 	}
 	if err := info.readIndexes(ctx, q); err != nil {
-		return nil, fmt.Errorf("look at the table %q: %w", name, err)
+		return nil, fmt.Errorf("inspect table %q: %w", name, err)
 	}
 	outline := &Outline{Primary: info.primary}
 	outline.Unique = lists.Map(info.unique, func(index indexInfo) []string { return index.columns })

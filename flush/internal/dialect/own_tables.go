@@ -81,11 +81,11 @@ func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t takeTable, err 
 	if db.Classify(err, code) == Transient { // the error says nothing about the table
 		return err
 	}
-	hint := "it can be made with\n" + t.create
+	hint := "create it with\n" + t.create
 	if db.LacksRight(code(err)) {
 		hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.privilege, t.name)
 	}
-	return fmt.Errorf("%w; mappings with take need it, with the rights SELECT, INSERT and %s; %s", err, t.privilege, hint)
+	return fmt.Errorf("%w; take mappings require this table, with the privileges SELECT, INSERT and %s; %s", err, t.privilege, hint)
 }
 
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.
@@ -120,7 +120,7 @@ func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
 	for _, name := range slices.Sorted(maps.Keys(ownKeys)) {
 		key := ownKeys[name]
 		if db.lacksUniqueKey(ctx, q, name, key) {
-			errs = append(errs, fmt.Errorf("the table %[1]s lacks its primary key: if a restore is running, wait for its end; otherwise keep only one row for each (%[2]s), "+
+			errs = append(errs, fmt.Errorf("table %[1]s has no primary key: if a restore is running, wait for it to finish; otherwise keep only one row for each (%[2]s), "+
 				"and run %[3]s", name, list(key), fmt.Sprintf(db.server.facts().addKey, name, list(key))))
 		}
 	}

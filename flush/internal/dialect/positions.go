@@ -38,7 +38,7 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 	s := db.server
 	limit, err := db.capacityFor(ctx, tx, moves)
 	if err != nil {
-		return fmt.Errorf("ask for the size of a statement: %w", err)
+		return fmt.Errorf("read the maximum statement size: %w", err)
 	}
 	var inserts, updates [][]any
 	name := s.encodeBytes(job)

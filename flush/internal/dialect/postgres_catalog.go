@@ -111,7 +111,7 @@ func (postgres) findSimilarTable(ctx context.Context, q Queryer, name string) (s
 }
 
 func (postgres) checkTransactional(ctx context.Context, q Queryer, t usersql.TableName) error {
-	unlogged := fmt.Errorf("the table %s %w, because a crash empties it: ALTER TABLE %[1]s SET LOGGED", t.Name, errUnusable)
+	unlogged := fmt.Errorf("table %s %w, because it is unlogged and a crash would empty it: ALTER TABLE %[1]s SET LOGGED", t.Name, errUnusable)
 	return query(ctx, q, failWith(unlogged), "SELECT 1 FROM pg_class WHERE oid = to_regclass($1::text) AND relpersistence <> 'p'", t.Name)
 }
 

@@ -84,14 +84,14 @@ func errorField(err error, name string) string {
 
 func (postgres) findCause(_ context.Context, _ Queryer, err error, code string) string {
 	if errorContains(err, "unsupported startup parameter") {
-		return "a pooler between refuses the settings of a session: add ?pooler=true to the URL, and restart the worker"
+		return "a connection pooler rejected the session settings: add ?pooler=true to the URL, and restart the worker"
 	}
 	switch code {
 	case "25006": // read_only_sql_transaction
 		return readOnlyCause
 	case "26000", "42P05": // invalid_sql_statement_name, duplicate_prepared_statement
-		return "a pooler between changes the session with each transaction, and prepared statements stay behind: add ?pooler=true to the URL, " +
-			"or in your own program with pgx, ?default_query_exec_mode=exec"
+		return "prepared statements don't work through this transaction-mode pooler: add ?pooler=true to the URL " +
+			"(in a Go program that uses pgx, add ?default_query_exec_mode=exec)"
 	}
 	return ""
 }
@@ -128,9 +128,9 @@ func (s postgres) findRejectedColumn(ctx context.Context, db *DB, q Queryer, t *
 		}
 		shown := value.Show(rejected[0])
 		if s.lacksCharacter(trial.cast(ctx, [][]any{rejected})) {
-			return c.Name, shown + " has a character that the encoding of the database lacks: correct it, or use a database in UTF8"
+			return c.Name, shown + " contains a character that the database's encoding can't store: fix the value, or use a UTF8 database"
 		}
-		return c.Name, fmt.Sprintf("the type %s does not take %s: %s", dbColumn.typ, shown, s.hintValues(ctx, q, dbColumn.native.(postgresType)))
+		return c.Name, fmt.Sprintf("type %s does not accept %s: %s", dbColumn.typ, shown, s.hintValues(ctx, q, dbColumn.native.(postgresType)))
 	}
 	return "", ""
 }
@@ -194,11 +194,11 @@ func (postgres) hintValues(ctx context.Context, q Queryer, c postgresType) strin
 	}
 	switch {
 	case strings.HasSuffix(c.base, "[]") && len(labels) > 0:
-		return "write an array such as {a,b} of " + list(labels)
+		return "use an array such as {a,b} with elements from " + list(labels)
 	case strings.HasSuffix(c.base, "[]"):
-		return "write an array such as {a,b}"
+		return "use an array such as {a,b}"
 	case len(labels) > 0:
-		return "write one of " + list(labels)
+		return "use one of " + list(labels)
 	}
-	return "correct it"
+	return "fix the value"
 }

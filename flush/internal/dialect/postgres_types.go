@@ -238,7 +238,7 @@ func (s postgres) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnI
 		}
 		return ambiguity{reason: ambiguousType(dbColumn), change: alter, converts: !isText}
 	case isText && dbColumn.collate != "":
-		return ambiguity{reason: fmt.Sprintf("has the collation %q, for which texts that differ can be equal", dbColumn.collate), change: alter + dbColumn.typ + ` COLLATE "C"`}
+		return ambiguity{reason: fmt.Sprintf("has collation %q, which can treat different keys as equal", dbColumn.collate), change: alter + dbColumn.typ + ` COLLATE "C"`}
 	}
 	return ambiguity{}
 }

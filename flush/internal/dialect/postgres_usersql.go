@@ -61,7 +61,7 @@ func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
 		return err
 	}
 	if plannedRemote.MatchString(plan) {
-		return fmt.Errorf("a table of another server %w, because it commits by itself: write to a table of this database", errUnusable)
+		return fmt.Errorf("a foreign table %w, because it commits separately: write to a local table", errUnusable)
 	}
 	for _, match := range plannedSequence.FindAllStringSubmatch(plan, -1) {
 		name := strings.ReplaceAll(match[1], "''", "'")

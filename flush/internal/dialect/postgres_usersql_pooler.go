@@ -96,7 +96,7 @@ func (r *postgresRun) checkSchema(ctx context.Context) error {
 		return err
 	}
 	if now != r.tag {
-		return errors.New("a table, function or type was changed while the statements of sql ran")
+		return errors.New("a table, function or type was altered while the sql statements were running")
 	}
 	return nil
 }

@@ -38,15 +38,15 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 	t := p.table
 	if !p.exists() {
 		if other := p.server.findSimilarTable(ctx, q, t.Name); other != "" {
-			return fmt.Errorf("%w %q, but %q: names differ in capital letters; write it like that in the mapping", ErrNoTable, t.Name, other)
+			return fmt.Errorf("%w %q: did you mean %q? Names are case-sensitive", ErrNoTable, t.Name, other)
 		}
-		return fmt.Errorf("%w %q that this user may see; it can be made with\n%s", ErrNoTable, t.Name, db.CreateTable(t))
+		return fmt.Errorf("%w %q visible to this database user; create it with\n%s", ErrNoTable, t.Name, db.CreateTable(t))
 	}
 	if p.isView() {
-		return fmt.Errorf("%q is a view, or a table of another server: name the table behind it in the mapping", t.Name)
+		return fmt.Errorf("%q is a view or a foreign table: use the underlying table in the mapping", t.Name)
 	}
 	if err := p.readIndexes(ctx, q); err != nil {
-		return fmt.Errorf("look at the table %q: %w", t.Name, err)
+		return fmt.Errorf("inspect table %q: %w", t.Name, err)
 	}
 	typeErrs := slices.DeleteFunc(checkColumnTypes(p, len(p.columns)), isAmbiguousKey) // Losses reports these
 	errs := slices.Concat(checkMissing(p), typeErrs, p.problems, checkRequiredColumns(p), p.checkConversions())
@@ -65,7 +65,7 @@ func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 		return err
 	}
 	if err := p.readIndexes(ctx, q); err != nil {
-		return fmt.Errorf("look at the table %q: %w", t.Name, err)
+		return fmt.Errorf("inspect table %q: %w", t.Name, err)
 	}
 	return errors.Join(slices.Concat(checkColumnTypes(p, len(t.Key)), p.ambiguousIndexes)...)
 }
@@ -86,12 +86,12 @@ func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
 		}
 		for _, text := range texts {
 			if err := p.server.checkPrivileges(ctx, q, text); err != nil {
-				return fmt.Errorf("%w (the mapping needs the rights %s)", err, list(t.requiredPrivileges()))
+				return fmt.Errorf("%w (the mapping requires the privileges %s)", err, list(t.requiredPrivileges()))
 			}
 		}
 		for _, c := range p.unmappedColumns() {
 			if t.Write != Update && slices.Contains(p.traits[inaccessibleSequence], c.name) {
-				return schemaError{fmt.Errorf("this user may not take numbers for the column %q: grant it USAGE on the column's sequence", c.name)}
+				return schemaError{fmt.Errorf("the database user can't generate values for column %q: grant it USAGE on the column's sequence", c.name)}
 			}
 		}
 		return p.schemaErr
@@ -122,13 +122,13 @@ func checkMissing(p *plan) (errs []error) {
 		alike := slices.IndexFunc(p.dbColumns, func(dbColumn columnInfo) bool { return strings.EqualFold(dbColumn.name, c.Name) })
 		switch {
 		case alike >= 0:
-			errs = append(errs, fmt.Errorf("the table %q has no column %q, but %q: names differ in capital letters; write it like that in the mapping",
+			errs = append(errs, fmt.Errorf("table %q has no column %q: did you mean %q? Names are case-sensitive",
 				p.table.Name, c.Name, p.dbColumns[alike].name))
 		case i < len(p.table.Key):
-			errs = append(errs, fmt.Errorf("the table %q has no column %q, which is in the mapping's key", p.table.Name, c.Name))
+			errs = append(errs, fmt.Errorf("table %q has no column %q, which is in the mapping's key", p.table.Name, c.Name))
 		default:
 			c.NotNull = false // the table may have rows
-			errs = append(errs, fmt.Errorf("the table %q has no column %q: ALTER TABLE %s ADD COLUMN %s", p.table.Name, c.Name, p.quotedName, defineColumn(p.server, c, false)))
+			errs = append(errs, fmt.Errorf("table %q has no column %q: ALTER TABLE %s ADD COLUMN %s", p.table.Name, c.Name, p.quotedName, defineColumn(p.server, c, false)))
 		}
 	}
 	return errs
@@ -151,16 +151,16 @@ func checkColumnTypes(p *plan, width int) (errs []error) {
 		defaultsToTime := c.HasDefault && c.Type.Kind == value.Timestamp
 		switch {
 		case dbColumn.isComputed:
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is computed by the database, and can't be written: take it out of the mapping",
+			errs = append(errs, fmt.Errorf("column %q of table %q is a generated column and can't be written: remove it from the mapping",
 				dbColumn.name, p.table.Name))
 		case dbColumn.isIdentity && !inKey && p.table.Write != Insert:
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is GENERATED ALWAYS AS IDENTITY, and can't be changed in a row: take it out of the mapping",
+			errs = append(errs, fmt.Errorf("column %q of table %q is GENERATED ALWAYS AS IDENTITY and can't be updated: remove it from the mapping",
 				dbColumn.name, p.table.Name))
 		case p.codecs[i].betterType != "" && defaultsToTime && !parseType(p.server.facts().types, dbColumn.typ).hasDay():
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which can't store a timestamp: to copy a value from Redis, map it as %s; to store the current time, compute it in a mapping with sql",
 				dbColumn.name, p.table.Name, dbColumn.typ, p.codecs[i].betterType))
 		case p.codecs[i].betterType != "":
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, which does not take the mapping's type %s: write %s in the mapping",
+			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which does not accept the mapping's type %s: map it as %s",
 				dbColumn.name, p.table.Name, dbColumn.typ, c.Type, p.codecs[i].betterType))
 		case inKey && !p.table.KeepsRows: // otherwise keys may share a row, which none of them deletes
 			if a := p.findAmbiguity(i); a.reason != "" {
@@ -176,9 +176,9 @@ func checkColumnTypes(p *plan, width int) (errs []error) {
 func explainAmbiguity(p *plan, dbColumn *columnInfo, a ambiguity) error {
 	hint := dedicatedTableHint
 	if len(p.unmappedColumns()) == 0 {
-		hint += ", or if only the flush writes to this one: " + a.change
+		hint += ", or change the column if only the flush writes to this table: " + a.change
 	}
-	return ambiguousKey{fmt.Errorf("the key column %q of the table %q %s: %s", dbColumn.name, p.table.Name, a.reason, hint)}
+	return ambiguousKey{fmt.Errorf("key column %q of table %q %s: %s", dbColumn.name, p.table.Name, a.reason, hint)}
 }
 
 // checkVersion checks that a version fits into its column: even the first one needs more than 32 bits.
@@ -193,21 +193,21 @@ func checkVersion(p *plan) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the column %q of the table %q is of the type %s, and has to be BIGINT", c.name, p.table.Name, c.typ)
+	return fmt.Errorf("column %q of table %q has type %s, but must be BIGINT", c.name, p.table.Name, c.typ)
 }
 
 // checkRequiredColumns returns an error for each column that every new row has to set, but that is not mapped.
 func checkRequiredColumns(p *plan) (errs []error) {
 	for _, c := range p.unmappedRequiredColumns() {
-		errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: the flush could make no row; set write: update if the application makes the rows, %s, write the INSERT yourself with sql, or %s",
-			c.name, p.table.Name, hintColumn(p, &c), dedicatedTableHint))
+		errs = append(errs, fmt.Errorf("column %q of table %q is NOT NULL, has no default and is not mapped, so inserts would fail: set write: update if the application inserts the rows; otherwise %s, or compute it with sql",
+			c.name, p.table.Name, hintColumn(p, &c)))
 	}
 	return errs
 }
 
 // hintColumn says how to map a column that every new row needs.
 func hintColumn(p *plan, c *columnInfo) string {
-	const advice = "map the column if Redis has its value"
+	const advice = "map the column to a value in Redis"
 	typ := parseType(p.server.facts().types, c.typ)
 	name := typ.nearestType().String()
 	if strings.Contains(name, ",") { // in braces, a comma would end it
@@ -215,13 +215,13 @@ func hintColumn(p *plan, c *columnInfo) string {
 	}
 	switch {
 	case !typ.hasDay() && p.table.Write == Insert:
-		return advice + ", give each row the same value with {type: " + name + ", constant: VALUE}"
+		return advice + " or to a constant with {type: " + name + ", constant: VALUE}"
 	case !typ.hasDay():
-		return advice + ", give each new row the same value with {type: " + name + ", constant: VALUE, merge: first}"
+		return advice + " or to a constant with {type: " + name + ", constant: VALUE, merge: first}"
 	case p.table.Write == Insert:
-		return advice + ", map it as {type: " + typ.kind.String() + ", default: now}"
+		return advice + " or to the current time with {type: " + typ.kind.String() + ", default: now}"
 	}
-	return advice + ", map it as {type: " + typ.kind.String() + ", default: now, merge: first} (without merge, each write sets it)"
+	return advice + " or to the current time with {type: " + typ.kind.String() + ", default: now, merge: first} (omit merge to update it on every write)"
 }
 
 // checkIndexes checks that a table whose rows are deleted has a unique index with exactly the key's columns.
@@ -238,6 +238,6 @@ func checkIndexes(p *plan) error {
 	if len(p.primary) > 0 {
 		primary = "the primary key (" + strings.Join(p.primary, ", ") + ")"
 	}
-	return fmt.Errorf("the table %q has %s, and the mapping has the key (%s): the primary key or a unique index must have exactly these columns; change the key of the mapping, set write: update, or %s",
-		t.Name, primary, strings.Join(key, ", "), dedicatedTableHint)
+	return fmt.Errorf("table %q has %s, but the mapping's key (%s) must match the primary key or a unique index exactly: change the mapping's key, or set write: update if the application owns the rows",
+		t.Name, primary, strings.Join(key, ", "))
 }

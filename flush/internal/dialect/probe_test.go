@@ -69,18 +69,18 @@ func TestProbe(t *testing.T) {
 		want   string // "" for no error; * stands for the quote
 	}{
 		{"good", []sqlfence.Dialect{sqlfence.SQLite, sqlfence.Postgres, sqlfence.MariaDB}, nothing, ""},
-		{"no table", all, func(c *catalog) { c.columns, c.indexes = nil, nil }, "it can be made with\nCREATE TABLE IF NOT EXISTS *t* ("},
+		{"no table", all, func(c *catalog) { c.columns, c.indexes = nil, nil }, "create it with\nCREATE TABLE IF NOT EXISTS *t* ("},
 		{"no version", all, func(c *catalog) { c.columns = without(c.columns, "lockkeeper_version") }, ""},
-		{"small version", []sqlfence.Dialect{sqlfence.Postgres, sqlfence.MariaDB, sqlfence.MySQL}, func(c *catalog) { c.columns[3][1] = "int" }, "type int, and has to be BIGINT"},
+		{"small version", []sqlfence.Dialect{sqlfence.Postgres, sqlfence.MariaDB, sqlfence.MySQL}, func(c *catalog) { c.columns[3][1] = "int" }, "type int, but must be BIGINT"},
 		{"no key column", all, func(c *catalog) { c.columns = without(c.columns, "a") }, `no column "a", which is in the mapping's key`},
 		{"no column", all, func(c *catalog) { c.columns = without(without(c.columns, "v"), "V") }, "ALTER TABLE *t* ADD COLUMN *v* "},
-		{"required", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[4][3] = true }, `"extra" of the table "t" is NOT NULL`},
-		{"required", []sqlfence.Dialect{sqlfence.MariaDB, sqlfence.MySQL}, func(c *catalog) { c.columns[4][3] = int64(1) }, `"extra" of the table "t" is NOT NULL`},
-		{"required", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[4][2] = true }, `"extra" of the table "t" is NOT NULL`},
-		{"no primary key", []sqlfence.Dialect{sqlfence.Postgres, sqlfence.MariaDB}, func(c *catalog) { c.indexes = nil }, "no primary key, and the mapping has the key (a, b)"},
+		{"required", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[4][3] = true }, `"extra" of table "t" is NOT NULL`},
+		{"required", []sqlfence.Dialect{sqlfence.MariaDB, sqlfence.MySQL}, func(c *catalog) { c.columns[4][3] = int64(1) }, `"extra" of table "t" is NOT NULL`},
+		{"required", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[4][2] = true }, `"extra" of table "t" is NOT NULL`},
+		{"no primary key", []sqlfence.Dialect{sqlfence.Postgres, sqlfence.MariaDB}, func(c *catalog) { c.indexes = nil }, "no primary key, but the mapping's key (a, b)"},
 		{"another order", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { slices.Reverse(c.indexes) }, ""},
 		{"a longer key", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.indexes = append(c.indexes, []any{"PRIMARY", "extra", int64(1)}) }, "primary key (a, B, extra)"},
-		{"a shorter key", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[1][4] = int64(0) }, "primary key (a), and"},
+		{"a shorter key", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[1][4] = int64(0) }, "primary key (a), but"},
 		{"another key and a unique index", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) {
 			c.indexes = [][]any{{"t_pkey", "extra", true}, {"u", "a", false}, {"u", "b", false}}
 		}, ""},
@@ -99,7 +99,7 @@ func TestProbe(t *testing.T) {
 		{"bytes", []sqlfence.Dialect{sqlfence.MySQL, sqlfence.MariaDB}, func(c *catalog) { c.columns[0][2] = "" }, ""},
 		{"MyISAM", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.engine = "MyISAM" }, "ALTER TABLE `t` ENGINE=InnoDB"},
 		{"ignores case", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[0][2], c.columns = "nocase", c.columns[:4] }, `COLLATE "C"`},
-		{"a number as a text", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[0][8], c.columns[0][9] = "integer", "N" }, "write int64 in the mapping"},
+		{"a number as a text", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[0][8], c.columns[0][9] = "integer", "N" }, "map it as int64"},
 		{"ignores case", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.indexes[1][2] = "NOCASE" }, "collation NOCASE"},
 		{"a unique index that ignores case", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) {
 			c.columns[0][4], c.columns[1][4] = int64(0), int64(0)
@@ -110,7 +110,7 @@ func TestProbe(t *testing.T) {
 			c.indexes = [][]any{{"u", "a", "BINARY", "u"}, {"u", "b", "BINARY", "u"}}
 		}, ""},
 		{"another index", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.indexes[0][1] = "a" }, ""},
-		{"numbers", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[2][1] = "NUMERIC" }, "must be TEXT"},
+		{"numbers", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[2][1] = "NUMERIC" }, "use a TEXT column"},
 		{"numbers", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[2][1] = "VARCHAR(5)" }, ""},
 	} {
 		for _, d := range c.on {

@@ -62,9 +62,9 @@ func (db *DB) readRepresentable(ctx context.Context, q Queryer, t *Table, parent
 func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit int) ([][]any, error) {
 	switch {
 	case len(after) != 0 && len(after) != t.Parent:
-		return nil, fmt.Errorf("flush: table %q: keys after %d values, not %d", t.Name, len(after), t.Parent)
+		return nil, fmt.Errorf("flush: table %q: start key has %d values, expected %d", t.Name, len(after), t.Parent)
 	case limit < 1:
-		return nil, errors.New("flush: a limit below 1")
+		return nil, errors.New("flush: limit must be at least 1")
 	}
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read the keys of", func(q Queryer, p *plan) error {

@@ -154,7 +154,7 @@ var badStatement = []string{"no such", "has no column", "syntax error", "ON CONF
 
 func (sqlite) findCause(_ context.Context, _ Queryer, _ error, code string) string {
 	if code == "8" { // SQLITE_READONLY
-		return "the database file can't be written: check the rights of this user and of the file system"
+		return "the database file can't be written: check its permissions, and that the file system is writable"
 	}
 	return ""
 }

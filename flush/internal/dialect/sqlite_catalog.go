@@ -53,7 +53,7 @@ func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) err
 		if dbColumn == nil || !hasNumericAffinity(dbColumn.typ) || !changesAsNumber(c.Type) || checksNumerals(info.table, c) {
 			continue
 		}
-		info.problems = append(info.problems, fmt.Errorf("the column %q of the table %q is %s, which would make numbers of %s: write a type for numbers of up to 15 digits in the mapping, or map another column, which must be TEXT",
+		info.problems = append(info.problems, fmt.Errorf("column %q of table %q has type %s, so SQLite would convert %s values to numbers: use a TEXT column, or map it as a numeric type of at most 15 digits",
 			c.Name, info.table.Name, dbColumn.typ, c.Type))
 	}
 	return s.readCollatedIndexes(ctx, q, info)
@@ -73,7 +73,7 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 			return c.Type.Kind == value.Text && s.isSameColumn(c.Name, column)
 		})
 		if isTextKey && !strings.EqualFold(collation, "BINARY") {
-			ambiguous[index] = fmt.Errorf("the key column %q of the table %q has the collation %s in its index, for which keys that differ can be equal: %s",
+			ambiguous[index] = fmt.Errorf("key column %q of table %q is indexed with collation %s, which can treat different keys as equal: %s",
 				column, info.table.Name, collation, dedicatedTableHint)
 		}
 		collations[index] = append(collations[index], collation)

@@ -11,7 +11,7 @@ import (
 
 func (sqlite) checkTable(t *Table) error {
 	if strings.Contains(t.Name, ".") {
-		return errors.New("SQLite has no schemas: write the name of the table alone")
+		return errors.New("SQLite has no schemas: use an unqualified table name")
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (sqlite) nearestType(declared string) value.Type {
 // buildCodec never suggests another type, because a column accepts any value unless its table is STRICT. SQLite has
 // no types for times and UUIDs (https://www.sqlite.org/datatype3.html), so their text format matters.
 func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
-	const hint = ": if the application writes them in another way, map the column as text"
+	const hint = ": if the application uses a different format, map the column as text"
 	codec := columnCodec{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(dbColumn.typ)}
 	if checksNumerals(info.table, c) && hasNumericAffinity(dbColumn.typ) {
 		codec.checkFormat = checkNumeral
@@ -75,9 +75,9 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 		case isDatetime && info.usesApplicationFormat(inKey):
 			codec.encode = s.formatDatetime
 		case isDatetime:
-			codec.loss = "gets times as texts such as 2006-01-02T15:04:05.000000Z" + hint
+			codec.loss = "receives timestamps as text, such as 2006-01-02T15:04:05.000000Z" + hint
 		case c.Type.Kind == value.UUID && typ.size == uuidHexDigits:
-			codec.loss = "gets UUIDs with dashes" + hint
+			codec.loss = "receives UUIDs with dashes" + hint
 		}
 	}
 	if info.usesApplicationFormat(inKey) {
@@ -110,7 +110,7 @@ func checkNumeral(column string, v any) string {
 		return ""
 	}
 	if _, err := (value.Type{Kind: value.Int64}).Key(text); err != nil {
-		return fmt.Sprintf("the column %q would make a number of %s", column, value.Show(text))
+		return fmt.Sprintf("column %q would convert %s to a number", column, value.Show(text))
 	}
 	return ""
 }

@@ -89,7 +89,7 @@ func (p *plan) checkConversions() (errs []error) {
 			problem = p.findMergeProblem(i)
 		}
 		if problem != "" {
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, %s", dbColumn.name, p.table.Name, dbColumn.typ, problem))
+			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, %s", dbColumn.name, p.table.Name, dbColumn.typ, problem))
 		}
 	}
 	return errs
@@ -100,9 +100,9 @@ func (p *plan) findKeyProblem(i int) string {
 	case !p.findAmbiguity(i).converts:
 		return ""
 	case p.codecs[i].enforced.family == integerFamily:
-		return "in which a text can find the row of another key: write int64 in the key of the mapping"
+		return "so a text key could match the wrong row: map the key as int64"
 	}
-	return fmt.Sprintf("in which a key of the type %s can find the row of another key: write the column's type in the mapping, or use sql", p.columns[i].Type)
+	return fmt.Sprintf("so a key of type %s could match the wrong row: use the column's type in the mapping", p.columns[i].Type)
 }
 
 func (p *plan) findMergeProblem(i int) string {
@@ -110,13 +110,13 @@ func (p *plan) findMergeProblem(i int) string {
 	typ := p.codecs[i].enforced
 	switch {
 	case p.codecs[i].roundsSums && c.Merge.Accumulates():
-		return fmt.Sprintf("which would round the sums of merge: %s; give it an exact type, or write float64 in the mapping", c.Merge)
+		return fmt.Sprintf("which would round the sums of merge: %s; change it to an exact type, or map it as float64 to accept rounding", c.Merge)
 	case typ.family == unenforcedFamily:
 		return ""
 	case c.Type.Kind.IsNumber() && !typ.isNumber():
-		return fmt.Sprintf("but merge: %s needs a column of numbers: change its type, or use sql", c.Merge)
+		return fmt.Sprintf("but merge: %s requires a numeric column: change its type, or use sql", c.Merge)
 	case !c.Type.Kind.IsNumber() && !typ.hasDay():
-		return fmt.Sprintf("but merge: %s needs a column of times or dates: change its type, or use sql", c.Merge)
+		return fmt.Sprintf("but merge: %s requires a date or timestamp column: change its type, or use sql", c.Merge)
 	}
 	return ""
 }

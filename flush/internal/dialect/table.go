@@ -132,16 +132,16 @@ func (c *Column) mergeValues(old, later any) (merged any, err error) {
 	if u, ok := old.(Unreadable); ok && !c.Merge.KeepsStored() {
 		// The application may have stored a decimal as a float. Other unreadable values can't be merged.
 		if _, isFloat := u.raw.(float64); !isFloat || c.Type.Kind != value.Decimal {
-			return nil, fmt.Errorf("%w: the column %q has %s, which is no %s", errMerge, c.Name, u.Text, c.Type)
+			return nil, fmt.Errorf("%w: column %q contains %s, which is not a valid %s", errMerge, c.Name, u.Text, c.Type)
 		}
 		old, err = c.Type.Convert(value.Spell(u.raw), value.Rules{})
 		if err != nil {
-			return nil, fmt.Errorf("%w: in the column %q, %w", errMerge, c.Name, err)
+			return nil, fmt.Errorf("%w: column %q: %w", errMerge, c.Name, err)
 		}
 	}
 	merged, err = c.Merge.Combine(c.Type, old, later)
 	if err != nil {
-		return nil, fmt.Errorf("%w: in the column %q, %w", errMerge, c.Name, err)
+		return nil, fmt.Errorf("%w: column %q: %w", errMerge, c.Name, err)
 	}
 	return merged, nil
 }

@@ -198,11 +198,11 @@ func (n exactNumber) explainRounding(v any, typ string) string {
 	case number == "":
 		return ""
 	case n.inJSON:
-		return fmt.Sprintf("%s has more digits than %s keeps: write the number as a text in quotes", value.Show(number), typ)
+		return fmt.Sprintf("%s has more digits than %s can store: quote the number as a JSON string", value.Show(number), typ)
 	}
-	return fmt.Sprintf("%s has more digits after the point than %s keeps: %s", value.Show(number), typ, n.hint())
+	return fmt.Sprintf("%s has more decimal places than %s can store: %s", value.Show(number), typ, n.hint())
 }
 
 func (n exactNumber) hint() string {
-	return fmt.Sprintf(`give the column more, or write "decimal(%d,%d)" with scale: round in the mapping`, min(n.precision, value.MaxPrecision), n.scale)
+	return fmt.Sprintf(`increase the column's scale, or map it as "decimal(%d,%d)" with scale: round`, min(n.precision, value.MaxPrecision), n.scale)
 }

@@ -124,7 +124,7 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 	}
 	for _, row := range rows {
 		if len(row) != len(s.params) {
-			return fmt.Errorf("flush: sql: a row of %d values, not %d", len(row), len(s.params))
+			return fmt.Errorf("flush: sql: row has %d values, expected %d", len(row), len(s.params))
 		}
 	}
 	rows = replaceTimes(s.params, rows, toLocal)

@@ -91,7 +91,7 @@ func TestKeptStatementsFollowAMigration(t *testing.T) {
 	go func() { waiting <- run("007") }()
 	direct.place.UntilWaiting(t, direct.pool)
 	db.must(migration.Commit())
-	db.expectRefusal(<-waiting, dialect.Transient, "was changed")
+	db.expectRefusal(<-waiting, dialect.Transient, "was altered")
 	db.must(run("007"))
 	db.expect(`SELECT string_agg(s, ' ' ORDER BY s) FROM "T"`, "007 1 1.5")
 }

@@ -252,7 +252,7 @@ func TestProbeRefusesStatementsThatCannotWork(t *testing.T) {
 			{"m", "INSERT IGNORE `loose` VALUES (:n)", "ALTER TABLE loose ENGINE=InnoDB"},
 			{"m", "UPDATE t, loose l SET l.v = :n", "ENGINE=InnoDB"},
 			{"m", "DELETE l FROM t JOIN loose l", "ENGINE=InnoDB"},
-			{"m", "REPLACE INTO shown VALUES (:n)", "the table behind it"},
+			{"m", "REPLACE INTO shown VALUES (:n)", "the underlying table"},
 			{"m", "UPDATE t SET v = '1' || :n", "CONCAT"},
 		} {
 			if !db.isOneOf(c.on) {

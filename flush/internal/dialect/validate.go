@@ -21,16 +21,16 @@ const (
 // drivers that interpolate arguments would mistake for placeholders.
 func CheckName(what, name string) error {
 	if name == "" || len(name) > maxNameBytes || !utf8.ValidString(name) {
-		return fmt.Errorf("%s name %q: 1 to %d bytes of UTF-8", what, name, maxNameBytes)
+		return fmt.Errorf("%s name %q: must be 1 to %d bytes of UTF-8", what, name, maxNameBytes)
 	}
 	for _, r := range name {
 		control := r < ' ' || r == '\x7f'
 		if control || strings.ContainsRune("\"'`\\?$.;", r) || r > maxUTF8MB3Rune {
-			return fmt.Errorf("%s name %q: it can't have a %q", what, name, r)
+			return fmt.Errorf("%s name %q: must not contain %q", what, name, r)
 		}
 	}
 	if strings.HasSuffix(name, " ") {
-		return fmt.Errorf("%s name %q: it can't end with a space", what, name)
+		return fmt.Errorf("%s name %q: must not end with a space", what, name)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (db *DB) Check(t *Table) error {
 		errs = append(errs, fmt.Errorf("%d key columns: there must be 1 to %d", len(t.Key), maxKeyColumns))
 	}
 	if (t.Parent < 1 && !appendOnly) || t.Parent > len(t.Key) {
-		errs = append(errs, fmt.Errorf("%d of %d key columns name the Redis key: it must be at least 1", t.Parent, len(t.Key)))
+		errs = append(errs, fmt.Errorf("%d of %d key columns come from the Redis key: there must be at least 1", t.Parent, len(t.Key)))
 	}
 	seen := map[string]bool{VersionColumn: true}
 	for i, c := range slices.Concat(t.Key, t.Columns) {
@@ -79,7 +79,7 @@ func (db *DB) Check(t *Table) error {
 		case lower == VersionColumn:
 			errs = append(errs, fmt.Errorf("column %q is reserved: the worker fills it if the table has it, so remove it from the mapping", c.Name))
 		case seen[lower]:
-			errs = append(errs, fmt.Errorf("column %q is there twice", c.Name))
+			errs = append(errs, fmt.Errorf("column %q is mapped twice", c.Name))
 		}
 		seen[lower] = true
 	}
@@ -107,7 +107,7 @@ func (t *Table) checkType(c Column, inKey bool) error {
 func (t *Table) checkParents(parents [][]any) error {
 	for _, parent := range parents {
 		if len(parent) == 0 || len(parent) > len(t.Key) || len(parent) != len(parents[0]) {
-			return fmt.Errorf("flush: table %q: a key of %d values beside one of %d, for %d key columns",
+			return fmt.Errorf("flush: table %q: a key has %d values, but the first key has %d and the table has %d key columns",
 				t.Name, len(parent), len(parents[0]), len(t.Key))
 		}
 	}
@@ -118,7 +118,7 @@ func (t *Table) checkParents(parents [][]any) error {
 func (t *Table) checkWidths(rows [][]any) error {
 	for _, row := range rows {
 		if width := len(t.Key) + len(t.Columns); len(row) != width {
-			return fmt.Errorf("flush: table %q: a row of %d values, not %d", t.Name, len(row), width)
+			return fmt.Errorf("flush: table %q: row has %d values, expected %d", t.Name, len(row), width)
 		}
 	}
 	return nil

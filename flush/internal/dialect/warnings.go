@@ -37,7 +37,7 @@ func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, e
 		return effects, err
 	}
 	for _, child := range children {
-		effects.addf("when the flush deletes a row of the table %q, ON DELETE CASCADE also deletes rows of the table %q", t.Name, strings.ReplaceAll(child, `"`, ""))
+		effects.addf("when the flush deletes a row of table %q, ON DELETE CASCADE also deletes rows of table %q", t.Name, strings.ReplaceAll(child, `"`, ""))
 	}
 	return effects, nil
 }
@@ -50,32 +50,32 @@ func warnOfTraits(effects *warnings, p *plan) {
 			others = append(others, c.name)
 		}
 		if slices.Contains(p.traits[inaccessibleID], c.name) && t.IsMirror() {
-			effects.addf("each update of the table %q uses up a number of the column %q: give this user SELECT and INSERT on that column", t.Name, c.name)
+			effects.addf("each update of table %q wastes an auto-increment value of column %q: grant the database user SELECT and INSERT on that column", t.Name, c.name)
 		}
 	}
 	if len(others) > 0 && !t.KeepsRows {
-		effects.addf("the table %q has columns that are not mapped (%s), but the flush makes and deletes whole rows: a new key or element inserts a row without their values, and if the flush deletes a row, they go with it; if the application owns these rows, set write: update, or %s",
-			t.Name, list(others), dedicatedTableHint)
+		effects.addf("table %q has columns that are not mapped (%s), but the flush inserts and deletes whole rows, so new rows omit these columns and deleted rows lose their data: if the application owns these rows, set write: update",
+			t.Name, list(others))
 	}
 	if len(others) > 0 && t.DeletesSingly {
-		effects.addf("the table %q has columns that are not mapped (%s): when an entry leaves Redis, missing: delete deletes its row with them", t.Name, list(others))
+		effects.addf("table %q has columns that are not mapped (%s): with missing: delete, removing an entry from Redis deletes its whole row, including these columns", t.Name, list(others))
 	}
 	autoIncrementKey := slices.ContainsFunc(p.traits[idColumn], func(name string) bool { return p.hasInKey(name) })
 	if t.KeepsRows && t.Write != Update && autoIncrementKey {
-		effects.addf("the table %q numbers its rows by itself, but the flush makes a row for each unknown id: if the application owns these rows, set write: update", t.Name)
+		effects.addf("table %q has an auto-increment key, but the flush inserts a row for each unknown ID: if the application owns these rows, set write: update", t.Name)
 	}
 	if t.IsMirror() {
 		for _, name := range p.traits[idTrigger] {
-			effects.addf("the trigger %q of the table %q also runs before updates, and can use up numbers of a sequence: call nextval in the default of a column instead", name, t.Name)
+			effects.addf("trigger %q on table %q also fires for updates, and can waste sequence values: call nextval in a column default instead", name, t.Name)
 		}
 	}
 	if !p.hasTrait(rowPolicy) {
 		return
 	}
 	if t.KeepsRows {
-		effects.addf("the table %q has row policies: an entry whose row they refuse is parked, and a row that they hide from SELECT counts as missing", t.Name)
+		effects.addf("table %q has row-level security policies: an entry is parked if they reject its row, and a row hidden from SELECT counts as missing", t.Name)
 	} else {
-		effects.addf("the table %q has row policies: a key whose row they refuse is parked, and a row that they hide from SELECT stays unnoticed when its key is deleted", t.Name)
+		effects.addf("table %q has row-level security policies: a Redis key is parked if they reject its row, and a row hidden from SELECT silently remains when its Redis key is deleted", t.Name)
 	}
 }
 
@@ -93,25 +93,25 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 	if t.IsMirror() || (!t.KeepsRows && index != nil) {
 		isInOrder := func(index indexInfo) bool { return slices.EqualFunc(index.columns, key, s.isSameColumn) }
 		if len(index) == len(key) && !isInOrder(indexInfo{columns: p.primary}) && !slices.ContainsFunc(p.unique, isInOrder) {
-			effects.addf("the table %q has its unique index on (%s), and the mapping has the key (%s): without an index in the order of the key, deletes, verify and load can be slow", t.Name, list(index), list(key))
+			effects.addf("table %q has a unique index on (%s), but the mapping's key is (%s): deletes, verify and load can be slow without an index in the key's order", t.Name, list(index), list(key))
 		}
 		return nil
 	}
 	if index != nil {
 		return nil
 	}
-	risk := "an entry whose key has several rows is parked"
+	risk := "an entry that matches several rows is parked"
 	if t.Write != Update {
-		risk = "a key gets two rows if the application inserts it at the same moment"
+		risk = "a concurrent insert by the application can create a duplicate row"
 	}
-	effects.addf("the table %q has no unique index on (%s): each batch reads its rows before it writes them, and %s", t.Name, list(key), risk)
+	effects.addf("table %q has no unique index on (%s): each batch reads its rows before it writes them, and %s", t.Name, list(key), risk)
 	_, text, args := s.warningQueries(p.tableInfo)
 	indexed, err := queryColumn[string](ctx, q, text, args...)
 	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(indexed, func(name string) bool { return p.hasInKey(name) }) {
-		effects.addf("no index of the table %q begins with a column of the key, so each batch reads the whole table: create an index on (%s)", t.Name, list(key))
+		effects.addf("no index on table %q starts with a key column, so each batch scans the whole table: create an index on (%s)", t.Name, list(key))
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 		}
 		for _, what := range problems {
 			if what != "" {
-				losses.addf("the column %q of the table %q is %s, and %s", c.Name, t.Name, codec.column.typ, what)
+				losses.addf("column %q of table %q has type %s and %s", c.Name, t.Name, codec.column.typ, what)
 			}
 		}
 	}
@@ -166,19 +166,19 @@ func describeLoss(t value.Type, codec *columnCodec, needsFractions bool) string 
 	dropsFractions := hasSeconds && typ.size >= 0 && typ.size < microsecondDigits
 	switch {
 	case codec.resolution > time.Microsecond:
-		return fmt.Sprintf("keeps times in steps of %s: a key with a time between them is parked", codec.resolution)
+		return fmt.Sprintf("stores times with a resolution of %s: a key with a more precise time is parked", codec.resolution)
 	case t.Kind == value.Timestamp && typ.family == dateFamily:
-		return "keeps the day only: give it a type with the time"
+		return "drops the time of day: change it to a timestamp type"
 	case (t.Kind == value.Timestamp || t.Kind == value.Text) && needsFractions && dropsFractions:
-		return fmt.Sprintf("cuts or rounds seconds to %d digits after the point: give it 6 digits", typ.size)
+		return fmt.Sprintf("truncates or rounds seconds to %d decimal places: increase its precision to 6", typ.size)
 	case t.Kind == value.Float64 && number.precision > 0 && codec.rounding.precision == 0:
-		return fmt.Sprintf("rounds numbers to %d digits after the point: give it more, or write its type in the mapping", number.scale)
+		return fmt.Sprintf("rounds numbers to %d decimal places: increase its scale, or use its type in the mapping", number.scale)
 	case codec.rounding.inJSON:
-		return "keeps about 15 digits of a number that is no 64-bit integer: a key with more is parked"
+		return "stores about 15 digits of numbers other than 64-bit integers: a key with a more precise value is parked"
 	case codec.rounding.precision > 0:
-		return fmt.Sprintf("has no room for more than %d digits after the point: a key with more is parked; %s", number.scale, number.hint())
+		return fmt.Sprintf("stores at most %d decimal places: a key with a more precise value is parked; %s", number.scale, number.hint())
 	case typ.family == floatFamily && maxDigits(t) > typ.capacity:
-		return fmt.Sprintf("keeps %d digits of a number: give it a type with more", typ.capacity)
+		return fmt.Sprintf("stores only %d significant digits: change it to a more precise type", typ.capacity)
 	}
 	return codec.loss
 }
@@ -188,9 +188,9 @@ func describeLoss(t value.Type, codec *columnCodec, needsFractions bool) string 
 func describeMisreading(typ sqlType) string {
 	switch typ.family {
 	case dateFamily:
-		return "can read a text as another day than it means: write date in the mapping"
+		return "may parse text as the wrong date: map it as date"
 	case datetimeFamily:
-		return "can read a text as another time than it means: write timestamp in the mapping"
+		return "may parse text as the wrong time: map it as timestamp"
 	}
 	return ""
 }

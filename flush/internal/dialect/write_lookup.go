@@ -94,7 +94,7 @@ func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
 		return err
 	}
 	if existing := splitByStored(rows, stored).existing; len(existing) > 0 {
-		return fmt.Errorf("%w: this user may read the row %s, but not update it", ErrSkipped, w.plan.showKey(existing[0]))
+		return fmt.Errorf("%w: the database user can read the row %s, but not update it", ErrSkipped, w.plan.showKey(existing[0]))
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 		return err
 	}
 	if missing := splitByStored(rows, stored).missing; len(missing) > 0 {
-		return fmt.Errorf("%w: the row %s is missing; its key's column may take it as equal to another one", ErrSkipped, p.showKey(missing[0]))
+		return fmt.Errorf("%w: the row %s is missing; the database may treat its key as equal to another key", ErrSkipped, p.showKey(missing[0]))
 	}
 	return nil
 }

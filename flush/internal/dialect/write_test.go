@@ -241,7 +241,7 @@ func updatesRows(a *app) {
 	same(a.t, "side effects", fmt.Sprint(effects, err), "[] <nil>")
 	a.mapTable(upsert, 1, "id int64", "n int64 add")
 	a.wantText(a.db.Probe(a.t.Context(), a.q, a.table), "write: update")
-	a.wantText(fmt.Sprint(a.db.SideEffects(a.t.Context(), a.q, a.table)), "a row for each unknown id")
+	a.wantText(fmt.Sprint(a.db.SideEffects(a.t.Context(), a.q, a.table)), "a row for each unknown ID")
 }
 
 func upsertsRows(a *app) {
@@ -288,7 +288,7 @@ func appendsRows(a *app) {
 		a.create("n INT, j json")
 		a.use(dialect.Insert, 0, "n text", "j json")
 		a.apply("7 [1.0]")
-		a.refuse("007 []", "would make a number")
+		a.refuse("007 []", `would convert "007" to a number`)
 		a.want("*", "7 [1.0]")
 	}
 }
@@ -383,7 +383,7 @@ func joinsEqualKeys(a *app) {
 func worksWithoutIndex(a *app) {
 	a.create("n INT, k INT", "INSERT INTO t VALUES (10, 1), (20, 2), (30, 2)")
 	a.use(dialect.Update, 1, "k int64", "n int64 add")
-	a.refuse("2 1;3 1", "several rows have the key (2): add the columns that tell them apart to key, or use sql with a WHERE")
+	a.refuse("2 1;3 1", "several rows have the key (2): add columns to the mapping's key to make it unique, or use sql with a WHERE")
 	a.use(upsert, 1, "k int64", "n int64 add")
 	a.apply("1 1;3 1")
 	a.want("*", "1 3;11 1;20 2;30 2")
@@ -557,12 +557,12 @@ func refusesUnfit(a *app) {
 	a.create("k INT PRIMARY KEY, f REAL, s TEXT")
 	refuses("would round the sums", "k int64", "f int64 add")
 	if a.Kind != sqlfence.SQLite {
-		refuses("needs a column of numbers", "k int64", "s int64 max")
+		refuses("requires a numeric column", "k int64", "s int64 max")
 	}
 	if a.IsMySQL() {
-		refuses("write int64", "k text", "s text")
+		refuses(" as int64", "k text", "s text")
 		a.exec("ALTER TABLE t ENGINE=MyISAM")
-		refuses("no transactions", "k int64", "s text")
+		refuses("require InnoDB transactions", "k int64", "s text")
 	}
 }
 

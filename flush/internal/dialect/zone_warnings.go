@@ -20,11 +20,11 @@ func (p *plan) describeZone(i int) string {
 	}
 	switch {
 	case !codec.storesInstants:
-		return fmt.Sprintf("gets times in UTC, while the database's time zone is %s: if the application writes local times there, "+
-			"name their zone in the mapping, as in stored_in: Asia/Shanghai; otherwise write stored_in: UTC", p.localZone.name)
+		return fmt.Sprintf("receives times in UTC, but the database's time zone is %s: if the application stores local times there, "+
+			"set their time zone in the mapping, such as stored_in: Asia/Shanghai; otherwise set stored_in: UTC", p.localZone.name)
 	case c.AssumesUTC:
-		return fmt.Sprintf("takes a time without a zone for UTC, while the database's time zone is %s: if Redis has local times, "+
-			"name their zone in the mapping, as in zone: Asia/Shanghai; otherwise write zone: UTC", p.localZone.name)
+		return fmt.Sprintf("treats times without a zone as UTC, but the database's time zone is %s: if Redis holds local times, "+
+			"set their time zone in the mapping, such as zone: Asia/Shanghai; otherwise set zone: UTC", p.localZone.name)
 	}
 	return ""
 }
@@ -43,8 +43,8 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 			continue
 		}
 		if p.describeZone(i) != "" {
-			errs = append(errs, fmt.Errorf("the column %q of the table %q gets now in UTC, because zone only says how times in Redis are read: "+
-				"write stored_in: %s for the local time, or add stored_in: UTC", c.Name, t.Name, c.IdleZone))
+			errs = append(errs, fmt.Errorf("column %q of table %q would receive the current time in UTC, because zone only applies to times read from Redis: "+
+				"set stored_in: %s to store local time, or stored_in: UTC to keep UTC", c.Name, t.Name, c.IdleZone))
 		}
 	}
 	return errors.Join(errs...)
@@ -62,8 +62,8 @@ func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, er
 				return nil, err
 			}
 			if reader != "" {
-				losses = append(losses, fmt.Sprintf("statement %d of sql gets :%s as the digits of %s, which %s reads in the zone of the statement: "+
-					"if the value goes there, remove its stored_in, and it gets the right moment", n+1, param.Name, param.StoredIn, reader))
+				losses = append(losses, fmt.Sprintf("statement %d of sql receives :%s as a local time in %s, but %s interprets it in the session's time zone: "+
+					"if the value is used there, remove its stored_in", n+1, param.Name, param.StoredIn, reader))
 			}
 		}
 	}

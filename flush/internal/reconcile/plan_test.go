@@ -259,7 +259,7 @@ func TestPlanFindsAMissingRight(t *testing.T) {
 	wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table post"})
 	both, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{ownStatement("own", "UPDATE post SET likes = :n WHERE id = :id"), flushtest.ViewCounts()})
 	w.Must(err)
-	for _, want := range []string{"mapping own: ", "needs the rights SELECT, UPDATE"} {
+	for _, want := range []string{"mapping own: ", "requires the privileges SELECT, UPDATE"} {
 		w.WantText(both.CheckMappings(t.Context()), want)
 	}
 	w.Exec("GRANT UPDATE ON post TO planner")

@@ -43,32 +43,32 @@ func TestSinkCheck(t *testing.T) {
 func TestTableDoesNotFit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ place, tables, column, want string }{
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v inet" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is of the type inet, which does not take the mapping's type int64: write text in the mapping`},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v timestamptz" + flushtest.VersionColumn, "v int64", "write timestamp in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v bytea" + flushtest.VersionColumn, "v text", "write bytes in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "v bytes", "write text in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v boolean" + flushtest.VersionColumn, "v int64", "write bool in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT GENERATED ALWAYS AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT GENERATED ALWAYS AS IDENTITY" + flushtest.VersionColumn, "v int64", "take it out of the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w text NOT NULL" + flushtest.VersionColumn, "v text", `the column "w" of the table "old" is NOT NULL`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v inet" + flushtest.VersionColumn, "v int64", `column "v" of table "old" has type inet, which does not accept the mapping's type int64: map it as text`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v timestamptz" + flushtest.VersionColumn, "v int64", "map it as timestamp"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v bytea" + flushtest.VersionColumn, "v text", "map it as bytes"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "v bytes", "map it as text"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v boolean" + flushtest.VersionColumn, "v int64", "map it as bool"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT GENERATED ALWAYS AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `column "v" of table "old" is a generated column`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT GENERATED ALWAYS AS IDENTITY" + flushtest.VersionColumn, "v int64", "remove it from the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w text NOT NULL" + flushtest.VersionColumn, "v text", `column "w" of table "old" is NOT NULL`},
 		{"PostgreSQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
-		{"PostgreSQL", `CREATE TABLE "Old" (id BIGINT PRIMARY KEY, v text` + flushtest.VersionColumn, "v text", `there is no table "old", but "Old"`},
-		{"PostgreSQL", `CREATE TABLE old (id BIGINT PRIMARY KEY, "V" text` + flushtest.VersionColumn, "v text", `has no column "v", but "V"`},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "V text", `has no column "V", but "v"`},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "is of the type int(11), which does not take the mapping's type timestamp: write int64 in the mapping"},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "write uint64 in the mapping"},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) VIRTUAL" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"PostgreSQL", `CREATE TABLE "Old" (id BIGINT PRIMARY KEY, v text` + flushtest.VersionColumn, "v text", `there is no table "old": did you mean "Old"?`},
+		{"PostgreSQL", `CREATE TABLE old (id BIGINT PRIMARY KEY, "V" text` + flushtest.VersionColumn, "v text", `has no column "v": did you mean "V"?`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "V text", `has no column "V": did you mean "v"?`},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "has type int(11), which does not accept the mapping's type timestamp: map it as int64"},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "map it as uint64"},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) VIRTUAL" + flushtest.VersionColumn, "v int64", `column "v" of table "old" is a generated column`},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `column "v" of table "old" is a generated column`},
 		{"MariaDB", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "is of the type int, which does not take the mapping's type timestamp: write int64 in the mapping"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "write uint64 in the mapping"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v JSON" + flushtest.VersionColumn, "v bytes", "write json in the mapping"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "has type int, which does not accept the mapping's type timestamp: map it as int64"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "map it as uint64"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v JSON" + flushtest.VersionColumn, "v bytes", "map it as json"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `column "v" of table "old" is a generated column`},
 		{"MySQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w INT NOT NULL INVISIBLE" + flushtest.VersionColumn, "v text", `the column "w" of the table "old" is NOT NULL`},
-		{"MySQL", "SET sql_generate_invisible_primary_key = 1; CREATE TABLE old (id BIGINT, v text" + flushtest.VersionColumn, "v text", `has the primary key (my_row_id), and the mapping has the key (id)`},
-		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
-		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w INT NOT NULL INVISIBLE" + flushtest.VersionColumn, "v text", `column "w" of table "old" is NOT NULL`},
+		{"MySQL", "SET sql_generate_invisible_primary_key = 1; CREATE TABLE old (id BIGINT, v text" + flushtest.VersionColumn, "v text", `has the primary key (my_row_id), but the mapping's key (id)`},
+		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `column "v" of table "old" is a generated column`},
+		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `column "v" of table "old" is a generated column`},
 		{"SQLite", "CREATE TABLE base (id INTEGER PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
@@ -138,34 +138,34 @@ func TestKeysOfOneRow(t *testing.T) {
 		want     string
 	}
 	columns := map[string][]column{"PostgreSQL": {
-		{"inet", flush.Text, [2]string{"2001:DB8::1", "2001:db8::1"}, "is of the type inet, "},
-		{"inet", flush.Text, [2]string{"10.0.0.1", "10.0.0.1/32"}, "is of the type inet, "},
-		{"time", flush.Text, [2]string{"09:30", "09:30:00"}, "is of the type time without time zone, "},
-		{"citext", flush.Text, [2]string{"Ann", "ann"}, "is of the type citext, "},
-		{"numeric(9,2)", flush.Text, [2]string{"7", "7.0"}, "is of the type numeric(9,2), "},
-		{"double precision", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "is of the type double precision, "},
-		{"text COLLATE nocase", flush.Text, [2]string{"Ann", "ann"}, `has the collation "nocase", `},
-		{"integer", flush.Text, [2]string{"07", "7"}, "write int64 in the mapping"},
+		{"inet", flush.Text, [2]string{"2001:DB8::1", "2001:db8::1"}, "has type inet, "},
+		{"inet", flush.Text, [2]string{"10.0.0.1", "10.0.0.1/32"}, "has type inet, "},
+		{"time", flush.Text, [2]string{"09:30", "09:30:00"}, "has type time without time zone, "},
+		{"citext", flush.Text, [2]string{"Ann", "ann"}, "has type citext, "},
+		{"numeric(9,2)", flush.Text, [2]string{"7", "7.0"}, "has type numeric(9,2), "},
+		{"double precision", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "has type double precision, "},
+		{"text COLLATE nocase", flush.Text, [2]string{"Ann", "ann"}, `has collation "nocase", `},
+		{"integer", flush.Text, [2]string{"07", "7"}, "map it as int64"},
 	}, "MariaDB": {
-		{"INET6", flush.Text, [2]string{"2001:DB8::1", "2001:db8::1"}, "is of the type inet6, "},
-		{"TIME", flush.Text, [2]string{"09:30", "09:30:00"}, "is of the type time, "},
-		{"SET('a','b')", flush.Text, [2]string{"a,b", "b,a"}, "is of the type set('a','b'), "},
-		{"YEAR", flush.Int64, [2]string{"26", "2026"}, "is of the type year(4), "},
-		{"VARCHAR(5) COLLATE utf8mb4_general_ci", flush.Text, [2]string{"Ann", "ann"}, "has the collation utf8mb4_general_ci, "},
-		{"VARCHAR(5) COLLATE utf8mb4_general_ci", flush.Bytes, [2]string{"Ann", "ann"}, "has the collation utf8mb4_general_ci, "},
-		{"INT UNSIGNED", flush.Text, [2]string{"07", "7"}, "is of the type int(10) unsigned, "},
-		{"DATE", flush.Text, [2]string{"2026-7-1", "2026-07-01"}, "is of the type date, "},
+		{"INET6", flush.Text, [2]string{"2001:DB8::1", "2001:db8::1"}, "has type inet6, "},
+		{"TIME", flush.Text, [2]string{"09:30", "09:30:00"}, "has type time, "},
+		{"SET('a','b')", flush.Text, [2]string{"a,b", "b,a"}, "has type set('a','b'), "},
+		{"YEAR", flush.Int64, [2]string{"26", "2026"}, "has type year(4), "},
+		{"VARCHAR(5) COLLATE utf8mb4_general_ci", flush.Text, [2]string{"Ann", "ann"}, "has collation utf8mb4_general_ci, "},
+		{"VARCHAR(5) COLLATE utf8mb4_general_ci", flush.Bytes, [2]string{"Ann", "ann"}, "has collation utf8mb4_general_ci, "},
+		{"INT UNSIGNED", flush.Text, [2]string{"07", "7"}, "has type int(10) unsigned, "},
+		{"DATE", flush.Text, [2]string{"2026-7-1", "2026-07-01"}, "has type date, "},
 	}, "MySQL": {
-		{"TIME", flush.Text, [2]string{"09:30", "09:30:00"}, "is of the type time, "},
-		{"SET('a','b')", flush.Text, [2]string{"a,b", "b,a"}, "is of the type set('a','b'), "},
-		{"YEAR", flush.Int64, [2]string{"26", "2026"}, "is of the type year, "},
-		{"VARCHAR(5)", flush.Text, [2]string{"Ann", "änn"}, "has the collation utf8mb4_0900_ai_ci, "},
-		{"VARCHAR(5) COLLATE utf8mb4_bin", flush.Text, [2]string{"Ann", "Ann "}, "has the collation utf8mb4_bin, "},
-		{"INT UNSIGNED", flush.Text, [2]string{"07", "7"}, "is of the type int unsigned, "},
-		{"DATE", flush.Text, [2]string{"2026-7-1", "2026-07-01"}, "is of the type date, "},
+		{"TIME", flush.Text, [2]string{"09:30", "09:30:00"}, "has type time, "},
+		{"SET('a','b')", flush.Text, [2]string{"a,b", "b,a"}, "has type set('a','b'), "},
+		{"YEAR", flush.Int64, [2]string{"26", "2026"}, "has type year, "},
+		{"VARCHAR(5)", flush.Text, [2]string{"Ann", "änn"}, "has collation utf8mb4_0900_ai_ci, "},
+		{"VARCHAR(5) COLLATE utf8mb4_bin", flush.Text, [2]string{"Ann", "Ann "}, "has collation utf8mb4_bin, "},
+		{"INT UNSIGNED", flush.Text, [2]string{"07", "7"}, "has type int unsigned, "},
+		{"DATE", flush.Text, [2]string{"2026-7-1", "2026-07-01"}, "has type date, "},
 	}, "SQLite": {
-		{"TEXT COLLATE NOCASE", flush.Text, [2]string{"Ann", "ann"}, "has the collation NOCASE "},
-		{"REAL", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "is of the type REAL, "},
+		{"TEXT COLLATE NOCASE", flush.Text, [2]string{"Ann", "ann"}, "with collation NOCASE, "},
+		{"REAL", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "has type REAL, "},
 	}}
 	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
 		_, place, _ := strings.Cut(t.Name(), "/")
@@ -246,13 +246,13 @@ func TestLosses(t *testing.T) {
 	}
 	slices.SortFunc(m.Columns, func(a, b flush.Column) int { return cmp.Compare(a.Name, b.Name) })
 	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of the table "lossy" is `, "write date in the mapping", "keeps 6 digits", "keeps the day only", "keeps 15 digits", "write timestamp in the mapping", "no room for more than 2 digits", "rounds numbers to 0 digits", "no room for more than 3 digits"}
+		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of table "lossy" has type `, "map it as date", "stores only 6 significant digits", "drops the time of day", "stores only 15 significant digits", "map it as timestamp", "at most 2 decimal places", "rounds numbers to 0 decimal places", "at most 3 decimal places"}
 		switch w.Place.Kind {
 		case sqlfence.Postgres:
 			storetest.Exec(t, w.DB, "CREATE DOMAIN cents AS DECIMAL(10,2)")
 			at, price = "TIMESTAMP(0)", "cents"
 		case sqlfence.SQLite:
-			want = slices.Repeat([]string{"gets times as texts"}, 2)
+			want = slices.Repeat([]string{"receives timestamps as text"}, 2)
 		}
 		storetest.Exec(t, w.DB, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
 			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, tax DECIMAL(8,3), logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
@@ -272,7 +272,7 @@ func TestLossesOfSpellingOnSQLite(t *testing.T) {
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
 	w.Exec("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + flushtest.VersionColumn)
 	losses, err := w.Sink.Losses(t.Context())
-	if err != nil || len(losses) != 2 || !strings.Contains(losses[0], "with dashes") || !strings.Contains(losses[1], "gets times as texts") {
+	if err != nil || len(losses) != 2 || !strings.Contains(losses[0], "with dashes") || !strings.Contains(losses[1], "receives timestamps as text") {
 		t.Errorf("the losses are %q, %v", losses, err)
 	}
 }
@@ -283,7 +283,7 @@ func TestSharedTableWarnings(t *testing.T) {
 		w.Exec("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+flushtest.VersionColumn,
 			"CREATE TABLE post (author VARCHAR(20), FOREIGN KEY (author) REFERENCES account (id) ON DELETE CASCADE)")
 		effects, err := w.Sink.SideEffects(t.Context())
-		if err != nil || len(effects) != 2 || !strings.Contains(effects[0], "(password, email), but the flush makes and deletes whole rows") || !strings.Contains(effects[1], `"post"`) {
+		if err != nil || len(effects) != 2 || !strings.Contains(effects[0], "(password, email), but the flush inserts and deletes whole rows") || !strings.Contains(effects[1], `"post"`) {
 			t.Errorf("%q, %v", effects, err)
 		}
 		err = w.Sink.CheckTables(t.Context())

@@ -80,7 +80,7 @@ func TestOwnTableWithoutItsKey(t *testing.T) {
 			w.Exec("CREATE TABLE dump AS SELECT * FROM "+table, "DROP TABLE "+table, "ALTER TABLE dump RENAME TO "+table)
 			if table == "lockkeeper_fence" && !w.Place.IsMySQL() {
 				w.Do("HDEL", w.Keys().Control, "commit") // so the worker has to make sure that there is a checkpoint
-				if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !strings.Contains(fmt.Sprint(err), "lacks its primary key") {
+				if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !strings.Contains(fmt.Sprint(err), "has no primary key") {
 					t.Errorf("a term has begun with %v", err)
 				}
 			}

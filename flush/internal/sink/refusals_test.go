@@ -31,8 +31,8 @@ func TestNarrowColumns(t *testing.T) {
 			{"n", "Annabel", "name", `field "n": "Annabel" does not fit into `},
 			{"level", "40000", "level", `field "level": 40000 does not fit into smallint`},
 			{"price", "1000", "price", `field "price": "1000.00" does not fit into `},
-			{"n", "😀", "name", `field "n": "😀" has a character that utf8mb3 lacks: give the column the character set utf8mb4`},
-			{"city", "Łódź", "city", `field "city": "Łódź" has a character that latin1 lacks: give the column the character set utf8mb4`},
+			{"n", "😀", "name", `field "n": "😀" contains a character that utf8mb3 can't store: convert the column to utf8mb4`},
+			{"city", "Łódź", "city", `field "city": "Łódź" contains a character that latin1 can't store: convert the column to utf8mb4`},
 		}
 		if p.Kind == sqlfence.Postgres {
 			bad = bad[:3]
@@ -122,7 +122,7 @@ func TestDuplicate(t *testing.T) {
 		w.SetMarked("player:3", "name", "Cid")
 		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
 		w.WantRows(flushtest.SelectPlayers, "1 Ann -;3 Cid -")
-		if p := w.GetParked("player:2"); w.Place.IsMySQL() && !strings.Contains(p.Reason, `the row of another key has the same values in the unique index "one_name" on (name`) {
+		if p := w.GetParked("player:2"); w.Place.IsMySQL() && !strings.Contains(p.Reason, `a row with a different key has the same values in the unique index "one_name" on (name`) {
 			t.Errorf("%+v", p)
 		}
 		w.SetMarked("player:1", "name", "Amy", "points", "1") // the row itself can be changed
@@ -156,6 +156,6 @@ func TestNewRowLacksAFieldThatIsNotNull(t *testing.T) {
 	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
 		w.CreatePosts().Do("HSET", "post:4", "views", 5)
 		w.Pass()
-		w.WantText(w.ParkedEntries(), `field "title": it is missing, and the column is NOT NULL`)
+		w.WantText(w.ParkedEntries(), `field "title": the value is missing, but the column is NOT NULL`)
 	}, m)
 }

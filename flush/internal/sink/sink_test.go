@@ -51,15 +51,15 @@ func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
 
 	wantError(t, "without the table", sink.Check(t.Context()), "apply the migration")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
-	wantError(t, "a read-only server", sink.Migrate(t.Context()), "name the primary, not a replica")
+	wantError(t, "a read-only server", sink.Migrate(t.Context()), "connect to a writable primary, not a replica")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
 	if err := sink.Migrate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
 	_, err = sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(1))
-	wantError(t, "a claim on a read-only server", err, "name the primary, not a replica")
-	wantError(t, "a check of a read-only server", sink.Check(t.Context()), "flush: the database is read-only here")
+	wantError(t, "a claim on a read-only server", err, "connect to a writable primary, not a replica")
+	wantError(t, "a check of a read-only server", sink.Check(t.Context()), "flush: the database is read-only:")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
 	if err := sink.Check(t.Context()); err != nil {
 		t.Error(err)
@@ -92,7 +92,7 @@ func TestCausesOnPostgres(t *testing.T) {
 
 	storetest.Exec(t, w.DB, "SET default_transaction_read_only = on")
 	_, err := w.Sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(9))
-	wantError(t, "a claim on a read-only database", err, "name the primary, not a replica")
+	wantError(t, "a claim on a read-only database", err, "connect to a writable primary, not a replica")
 	storetest.Exec(t, w.DB, "SET default_transaction_read_only = off")
 
 	storetest.Exec(t, w.DB, "DEALLOCATE ALL") // as in another session

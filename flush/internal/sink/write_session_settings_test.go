@@ -48,7 +48,7 @@ func TestPostgresDefaults(t *testing.T) {
 			w.Do("HSET", "a:Łódź", "v", "x")
 			w.Pass()
 			w.WantRows("SELECT id, größe, date_part('epoch', at), date_part('epoch', day), date_part('epoch', span), f, raw, absent FROM old", `Köln ü\ 5 86400 -79200 0.30000000000000004 xc3bc5c -`)
-			w.WantParked("a:2", "has a character that the encoding of the database lacks")
+			w.WantParked("a:2", "contains a character that the database's encoding can't store")
 			wantSameKeys(w, 1, 1)
 			if got := storetest.One[string](t, db, "SHOW DateStyle"); got != "German, DMY" {
 				t.Errorf("the session was changed to %s", got)

@@ -294,7 +294,7 @@ func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
 func TestDoctorLeavesStatementsToMigrate(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Taking("")
-	for _, c := range [][2]string{{"post", "that this user may see"}, {"lockkeeper_parked", "INSERT and DELETE"}} {
+	for _, c := range [][2]string{{"post", "visible to this database user"}, {"lockkeeper_parked", "INSERT and DELETE"}} {
 		s.Exec("DROP TABLE " + c[0])
 		r := diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File)
 		wantFinding(t, r, "tables", doctor.Serious, c[1])

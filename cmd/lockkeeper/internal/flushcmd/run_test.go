@@ -170,7 +170,7 @@ func TestColumnThatRounds(t *testing.T) {
 	storetest.Exec(t, db, "CREATE TABLE visit (id BIGINT PRIMARY KEY, at DATETIME, lockkeeper_version BIGINT NOT NULL)")
 	file := clitest.WriteFile(t, "visits.yaml", "job: visits\nmappings: [{keys: 'visit:{id}', table: visit, key: {id: int64}, columns: {at: timestamp(s)}}]\n")
 	clitest.RunIn(t, []string{"LOCKKEEPER_DATABASE=" + target}, "flush", "migrate", "-f", file).
-		Want(t, cli.ExitOK, " is ready for the job visits\n", "rounds seconds to 0 digits after the point")
+		Want(t, cli.ExitOK, " is ready for the job visits\n", "rounds seconds to 0 decimal places")
 }
 
 // TestMigrateWhatIsRefused: a read-only server is not ready. A user that may only make the tables is
@@ -195,7 +195,7 @@ func TestMigrateWhatIsRefused(t *testing.T) { // not parallel: it makes the shar
 		{"CREATE OR REPLACE USER worker IDENTIFIED BY 'pw'", "", "", -1},
 		{"GRANT CREATE, SELECT, INSERT ON " + u.Path[1:] + ".* TO worker", " is ready for the job players\n", "has its user SELECT, INSERT and UPDATE on lockkeeper_fence?", cli.ExitOK},
 		{"GRANT UPDATE, DELETE ON " + u.Path[1:] + ".* TO worker", " is ready for the job players\n", "", cli.ExitOK},
-		{"SET GLOBAL read_only = 1", "", "the database is read-only here: name the primary, not a replica", cli.ExitFailed},
+		{"SET GLOBAL read_only = 1", "", "the database is read-only: connect to a writable primary, not a replica", cli.ExitFailed},
 	} {
 		storetest.Exec(t, admin, c.statement)
 		if c.code >= 0 {
