@@ -37,7 +37,6 @@ var mysqlFacts = facts{
 	types:        mysqlTypes,
 	versionTypes: []string{"bigint", "decimal"},
 	automaticID:  "BIGINT NOT NULL AUTO_INCREMENT",
-	newUUID:      "UUID()",
 	tableOptions: " ENGINE=InnoDB",
 
 	jobType:       "VARBINARY(200)",

@@ -135,11 +135,6 @@ type facts struct {
 	automaticID  string              // the type of an auto-increment primary key
 	tableOptions string              // what follows the columns in CREATE TABLE
 
-	// These are for a Sketch. They are "" if the database has or needs none.
-	newUUID        string // the expression for a new UUID
-	midnight       string // the format of one that makes a time of a day
-	comparableTime string // the format of one that is equal for all spellings of a time
-
 	// These are for lockkeeper_taken and lockkeeper_parked.
 	jobType, positionType, bytesType, timeType string
 	now                                        string // the expression for the present time

@@ -22,8 +22,6 @@ var sqliteFacts = facts{
 	types:       sqliteTypes,
 	automaticID: "INTEGER",
 
-	midnight: "datetime(%s)", comparableTime: "julianday(%s)",
-
 	jobType:       "BLOB",
 	positionType:  "TEXT",
 	bytesType:     "BLOB",

@@ -18,10 +18,12 @@ type column struct {
 	isKey bool // so it can't be NULL
 
 	fallback, constant string // the settings default and constant
-	expression         string // the SQL for a value that only the database can make
+	needsSQL           bool   // only custom SQL can generate the value
 }
 
 func (c column) getsField() bool { return c.from != nil && c.from.isField() }
+
+func (c column) isFromKeyName() bool { return c.from != nil && c.from.origin == partOfKeyName }
 
 func (c column) convertsUnixTimes() bool {
 	return c.typ.Kind == value.Timestamp && c.typ.Unit != value.RFC3339

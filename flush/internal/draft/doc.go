@@ -12,11 +12,12 @@
 //     after each proposal, because the columns depend on the row key, and the merge rules on the columns.
 //   - Print. print.go renders the lines as YAML. refusal.go has the questions that are answered with another command.
 //
-// If no table mapping can write the rows, print_sql.go generates SQL that uses only values present in the sample. Its
-// INSERT needs the same evidence as "write: upsert", or else has a FILL_IN in its condition. It deletes no rows, and
-// says so.
+// If no table mapping can write the rows, needs_sql.go says why and prints a fixed example of custom SQL.
 //
 // Without a pattern, survey.go lists the key patterns in Redis and suggests a table for each.
+//
+// A question is skipped if it has one sensible answer that can't overwrite a stored value: the only unique key or value
+// column of an empty table, or the current time for a required created_at.
 //
 // # Ranking options
 //
@@ -30,8 +31,8 @@
 //
 // # Interpreting the data
 //
-// Deltas and running totals look alike, so init never suggests an alternative to --as. Without --as, it asks when the
-// counts differ from most stored ones, when numbers would replace stored JSON, or when a row is newer than Redis.
+// Deltas and running totals look alike, so init never prints a command that changes --as. Without --as, it asks when
+// the counts differ from most stored ones, when numbers would replace stored JSON, or when a row is newer than Redis.
 //
 // A cache looks like a queue or a copy. init asks before consuming a queue whose entries are named, expire or are already
 // in the table, and before a field overwrites rows that mostly hold its values already. A list that the application reads
@@ -53,7 +54,7 @@
 // # Choosing columns
 //
 // A column without evidence stays unmapped, even updated_at. init asks if new rows require it, or if take would discard
-// a value that it could hold. It warns if a queue's new rows leave a column empty, since the sample may miss a rare field.
+// a value that it could hold. It warns about every column that inserted rows leave NULL.
 //
 // An unknown word can change what a name means. A pattern names a column only if its other words come from the table,
 // its IDs, or a Django or Laravel prefix. So init asks about daily:views:*, post:comment:likes:*, and an unknown word

@@ -43,12 +43,10 @@ type mapping struct {
 	write, missing, changed, oldest, group, keepKeys, take line[string]
 	ignored                                                line[string] // no setting, only a question
 
-	lacksKey, lacksValue bool     // only the user's SQL can say which row an entry changes, or how
-	canTakeValue         bool     // a column gets the value, or could
-	needsSQL             bool     // no mapping with table can write the rows
-	refusal              *refusal // a question that another command answers, or why the mapping is only a start
-	evident              []*piece // those that have a column by evidence
-	notes                []string
+	canTakeValue bool     // a column gets the value, or could
+	refusal      *refusal // a question that another command answers, or why the layout needs custom SQL
+	evident      []*piece // those that have a column by evidence
+	notes        []string
 }
 
 // Propose returns the setting "mappings" of a file. db may be nil. If the user has to answer a question, it returns a
@@ -68,20 +66,15 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 			first.notes = append(first.notes, fmt.Sprintf("WARNING: The existing table %s may be meant. For that, run:\n%s", quote(likely.name), other.commandLine()))
 		}
 	}
-	var cause *refusal
 	p := &page{}
 	p.writeLine("mappings:", "")
 	for _, m := range mappings {
-		if m.refusal != nil && !m.refusal.needsSQLStart {
+		if m.refusal != nil {
 			return "", m.refusal
 		}
-		cause = cmp.Or(cause, m.refusal)
 		printMapping(p, m)
 	}
-	switch {
-	case cause != nil:
-		return p.String(), cause
-	case p.questions != nil:
+	if p.questions != nil {
 		return p.String(), refuse("%s", strings.Join(slices.Compact(p.questions), "\n"))
 	}
 	return p.String(), nil
@@ -126,6 +119,11 @@ func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databas
 		}
 		best := lists.Best(candidates, (*mapping).rankFit)[0]
 		if t != nil {
+			if name := best.findOnlyColumn(ctx); name != "" {
+				answered := *r
+				answered.Column = name
+				best = decide(ctx, facts{&answered, best.reading, t}, s.ChangedSets)
+			}
 			best.namePartsAfterColumns()
 			best.noteLosses(ctx)
 		}
@@ -134,22 +132,28 @@ func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databas
 	return mappings, nil
 }
 
-// decide proposes and judges each line of a mapping.
+// decide proposes and resolves each line of a mapping.
 func decide(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	m := &mapping{facts: f, notes: slices.Clone(f.notes)}
-	var noKey, noValue *refusal
+	var noKey, noValue, needsSQL *refusal
+	var key rowKey
 	if f.table == nil {
-		key, sources := proposeNewTable(f)
-		m.key, m.columns = judge(key), lists.Map(sources, judge)
+		keys, sources := proposeNewTable(f)
+		m.key = judge(keys)
+		key = m.key.assumed()
+		m.columns = lists.Map(sources, judge)
 	} else {
 		m.key = judge(proposeKey(ctx, f))
+		key = m.key.assumed()
 		noKey = askForKey(f, m.key)
-		m.lacksKey = noKey != nil
-		m.columns = lists.Map(proposeColumns(ctx, f, m.rowKey()), judge)
-		noValue = askForValue(ctx, f, m.rowKey(), assumedColumns(m.columns))
-		m.lacksValue = noValue != nil
+		if noKey != nil {
+			key = rowKey{isUnknown: true} // the columns are still needed to rank this layout
+		}
+		m.columns = lists.Map(proposeColumns(ctx, f, key), judge)
+		noValue = askForValue(ctx, f, key, assumedColumns(m.columns))
 	}
-	key := m.rowKey()
+	m.canTakeValue = noValue == nil || len(noValue.offers) > 0
+
 	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
 	for i, source := range m.columns {
 		if source.verdict == active {
@@ -159,30 +163,52 @@ func decide(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 			m.columns[i].options = withMerges(f, key, source.options, stored)
 		}
 	}
-	m.write = judge(proposeWrite(ctx, f, key, assumedColumns(m.columns)))
-	if write := m.write.assumed(); f.table != nil {
-		m.columns = append(m.columns, lists.Map(proposeOtherColumns(ctx, f, key, assumedColumns(m.columns), write), judge)...)
-		m.ignored = judge(askAboutIgnored(f, key, assumedColumns(m.columns), write))
-		m.needsSQL = m.lacksKey || m.lacksValue || m.ignored.isWritten() && len(assumedColumns(m.columns)) == 0 ||
-			needsStatements(ctx, f, key, assumedColumns(m.columns), write)
-		m.missing = judge(proposeDeletes(ctx, f, key, assumedColumns(m.columns), write == upsert && !m.needsSQL))
+	if noKey != nil {
+		m.refusal = noKey
+		return m
+	}
+
+	columns := assumedColumns(m.columns)
+	m.write = judge(proposeWrite(ctx, f, key, columns))
+	if f.table != nil {
+		write := m.write.assumed()
+		others := proposeOtherColumns(ctx, f, key, columns, write)
+		m.columns = append(m.columns, lists.Map(others, judge)...)
+		columns = assumedColumns(m.columns)
+		m.ignored = judge(askAboutIgnored(f, key, columns, write))
+		m.missing = judge(proposeDeletes(ctx, f, key, columns, write))
+		needsSQL = checkTableMapping(f, key, columns, write)
 	}
 	m.take = judge(proposeTake(ctx, f, key, m.columns))
 	m.changed = judge(proposeChangedSet(f, changedSets))
-	m.oldest = judge(proposeOldest(f, key, assumedColumns(m.columns)))
+	m.oldest = judge(proposeOldest(f, key, columns))
 	m.keepKeys = judge(proposeKeepKeys(f))
 	m.group = judge(proposeGroup(ctx, f))
-	m.refusal = cmp.Or(noKey, noValue, askForMeaning(f, assumedColumns(m.columns), stored), askForGroup(f, m.group))
-	m.canTakeValue = noValue == nil || len(noValue.offers) > 0
+
+	noMeaning := askForMeaning(f, columns, stored)
+	noGroup := askForGroup(f, m.group)
+	m.refusal = cmp.Or(noValue, noMeaning, needsSQL, noGroup)
 	return m
 }
 
-// rowKey returns the key on which the other lines build.
-func (m *mapping) rowKey() rowKey {
-	if m.lacksKey {
-		return rowKey{isUnknown: true}
+// rowKey returns the key that the other lines assume.
+func (m *mapping) rowKey() rowKey { return m.key.assumed() }
+
+// findOnlyColumn answers the question for --column, if just one column suits the value and no stored value is at risk.
+// Otherwise it returns "".
+func (m *mapping) findOnlyColumn(ctx context.Context) string {
+	if m.refusal == nil || len(m.refusal.offers) != 1 || m.Column != "" || !m.hasOneValue() {
+		return ""
 	}
-	return m.key.assumed()
+	if !m.rowKey().appends() && !m.table.isEmpty(ctx) {
+		return ""
+	}
+	for _, c := range m.table.named(m.refusal.offers[0].Column) {
+		if m.payload().suits(c) && isOnlyValue(m.facts, m.rowKey(), c) {
+			return c.Name
+		}
+	}
+	return ""
 }
 
 // rankFit says how well the reading suits the table: first whether it has a key and a value, then how much of it has a place.
@@ -206,9 +232,9 @@ func (m *mapping) isReady() bool {
 	return m.refusal == nil && !slices.ContainsFunc(verdicts, verdict.isQuestion)
 }
 
-// noteLosses adds the warnings of migrate, which can't read a blank, nor tell where a statement writes.
+// noteLosses adds the warnings of migrate, which can't read a blank.
 func (m *mapping) noteLosses(ctx context.Context) {
-	if m.isReady() && !m.needsSQL {
+	if m.isReady() || m.refusal != nil {
 		return
 	}
 	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))

@@ -14,6 +14,8 @@ type evidence struct {
 	agreeing int // how many stored rows agree with the sample
 	byChance int // how many could agree by chance
 
+	isOnlyAnswer bool // no other option makes sense, and this one can't overwrite a stored value
+
 	hasClue bool   // less than evidence sets it apart from all other options; see guess.go
 	doubt   string // what speaks against the option, as a clause
 }
@@ -53,7 +55,9 @@ type line[T any] struct {
 // user's word is better than a name, and a name is better than rows that agree. People copy the first option of a
 // question, so a choice of names has options to copy only if the first has a clue.
 func judge[T any](c choice[T]) line[T] {
-	weigh := func(o option[T]) []int { return rank(o.isFromUser, o.isFromName, o.agreeing > o.byChance) }
+	weigh := func(o option[T]) []int {
+		return rank(o.isFromUser, o.isFromName, o.agreeing > o.byChance, o.isOnlyAnswer)
+	}
 	best := lists.Best(c.options, weigh)
 	hasEvidence := len(best) > 0 && slices.Contains(weigh(best[0]), 1)
 	switch {

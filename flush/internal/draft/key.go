@@ -33,6 +33,10 @@ func (k rowKey) appends() bool { return len(k.columns) == 0 && !k.isUnknown }
 
 func (k rowKey) cutsWord() bool { return slices.ContainsFunc(k.columns, column.cutsWord) }
 
+func (k rowKey) quoteNames() string {
+	return quoteAll(lists.Map(k.columns, func(c column) string { return c.name }))
+}
+
 // isOwnID reports whether the key has the table's own id.
 func (k rowKey) isOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
@@ -98,10 +102,45 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 		first := &c.options[0] // the options are sorted, so this is the best one
 		first.hasClue = !mayMissRow(f, first.value) && findOtherOwner(ctx, f, first.value) == ""
 	}
+	if isEmpty {
+		acceptOnlyUniqueKey(ctx, f, c.options)
+	}
 	if f.As == Queue {
 		c.options = offerNewRows(ctx, f, c.options)
 	}
 	return c
+}
+
+// acceptOnlyUniqueKey settles the key of an empty table, if there is only one sensible way to fill a unique index.
+func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey]) {
+	if f.As == Queue && f.isSequence() { // inserting every entry makes sense too
+		return
+	}
+	var complete []*option[rowKey]
+	for i, o := range options {
+		k := o.value
+		isFromRedis := lists.Every(k.columns, func(c column) bool { return c.from != nil })
+		mayBeSurrogate := k.isOwnID(f.table) && len(options) > 1
+		if f.table.hasExactIndex(k.columns) && isFromRedis && !mayBeSurrogate && len(k.ignoredParts(f.parts)) == 0 {
+			complete = append(complete, &options[i])
+		}
+	}
+	if len(complete) != 1 {
+		return
+	}
+	o := complete[0]
+	tables, _ := f.table.db.listTables(ctx) // on error, only "user" is recognized
+	entities := append(lists.Map(tables, singular), "user")
+	for _, c := range lists.Filter(o.value.columns, column.hasNumbersOfPart) {
+		word := singular(c.from.wordBefore)
+		if slices.Contains(entities, word) && word != ownerOf(c.name) && word != lastOf(f.table.words) {
+			return // such as user:7 for tenant_id
+		}
+	}
+	if findKindColumn(f.table, o.value) == "" && findOtherOwner(ctx, f, o.value) == "" {
+		o.isOnlyAnswer = true
+		o.doubt = ""
+	}
 }
 
 // offerNewRows adds the option that each entry of a queue becomes a new row. The user has said that with --as queue,
@@ -153,11 +192,7 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, differsInNames: true}
 		cause.asking(f.Options, judge(meaning), func(o *Options, as string) { o.As = Meaning(as) })
 	}
-	cause.needsSQLStart = len(options) == 0 || lists.Every(f.parts, func(p *piece) bool { return p.isNamedByUser || p.origin == partOfValue })
-	if !cause.needsSQLStart {
-		cause.reason += "\nif a statement has to look up the row, give the parts in --keys and --each names of your own, such as {name}, and init prints a start"
-	}
-	return cause
+	return cause.suggestSQL()
 }
 
 // namingParts returns the change of a command that gives the parts the names of their columns.

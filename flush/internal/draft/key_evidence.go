@@ -121,7 +121,7 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 	if f.table.isUnique(k.columns) {
 		return ""
 	}
-	names := quoteAll(lists.Map(k.columns, func(c column) string { return c.name }))
+	names := k.quoteNames()
 	for _, index := range f.table.indexes {
 		if lists.Every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
 			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, quoteAll(index))

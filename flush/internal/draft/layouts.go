@@ -54,9 +54,10 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		return s, refuse("--each is for hashes, sets and sorted sets, and %s is a %s: leave it out", example, s.source).
 			offering(r.Options, "", func(o *Options) { o.Each = "" })
 	case s.isSequence() && r.As == Totals:
-		return s, refuse("%s is a %s, and totals are in strings, hashes or sorted sets: check --keys", example, s.source)
+		return s, refuse("--as totals doesn't apply to %s, which is a %s: use --as queue if your old job removes the entries that it writes, or --as copy if it leaves them", example, s.source)
 	case s.source == rows.Set && (r.As == Totals || r.As == Increments):
-		return s, refuse("%s is a set, and no mapping can write the size of a set: for that, let the application store the result of SCARD in a key of its own", example)
+		return s, refuse("--as %s doesn't apply to %s, which is a set: use --as queue if your old job removes the members that it writes, or --as copy if it leaves them\n"+
+			"A mapping can't write the size of a set. For that, store the result of SCARD in a separate Redis key.", r.As, example)
 	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
 		return s, refuse("--group is for a stream with --as queue or --as increments: leave it out").offering(r.Options, "", func(o *Options) { o.Group = "" })
 	case r.Group != "" && r.Group != noGroup && !slices.Contains(groups, r.Group):

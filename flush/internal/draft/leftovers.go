@@ -33,9 +33,10 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	isRowOfKey := len(key.columns) > 1 || len(key.columns) == 1 && len(free) == 0 // such as a like
 	switch {
 	case f.As == Increments && !slices.ContainsFunc(columns, column.hasAmounts) && !f.isOneOfSeveral && (!f.hasOneValue() || len(columns) > 0):
-		return refuse("no column of the table %s gets a number of %s that could be added", quote(f.table.name), example).withSQLStart()
+		return refuse("--as increments found no number in %[2]s to add to a column of table %[1]s\n"+
+			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy. Otherwise:", quote(f.table.name), example).suggestSQL()
 	case p == nil && len(columns) == 0 && !isRowOfKey:
-		return refuse("no column of the table %s gets anything of %s", quote(f.table.name), example).withSQLStart()
+		return refuse("no column of the table %s gets anything of %s", quote(f.table.name), example).suggestSQL()
 	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
 		return nil
 	case f.Column != "": // the user's column does not get the value, and the refusal says why
@@ -50,9 +51,12 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	if natural := lists.Filter(fitting, p.suits); len(natural) > 0 || p == f.whole {
 		fitting = natural
 	}
+	if p == f.whole && isRowOfKey && f.Column == "" && len(fitting) == 0 { // see askAboutIgnored
+		return nil
+	}
 	which := judge(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, differsInNames: true})
 	cause.asking(f.Options, which, func(o *Options, name string) { o.Column = name })
-	cause.needsSQLStart = p == f.whole || len(cause.offers) == 0
+	cause.suggestsSQL = p == f.whole || len(cause.offers) == 0
 	return cause
 }
 
@@ -75,9 +79,9 @@ func explainMissingColumn(f facts, p *piece) *refusal {
 // askAboutIgnored asks about data that no column gets, if it may say what an entry does, as an unlike among likes would.
 // A field that stays in Redis can't do that to a row that is only updated.
 func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c choice[string]) {
-	ignored := lists.Filter(listUnusedPieces(f, key, columns), func(p *piece) bool { return !p.isPartOfName() && (write != update || key.isUnknown || f.losesFields()) })
+	ignored := lists.Filter(listUnusedPieces(f, key, columns), func(p *piece) bool { return !p.isPartOfName() && (write != update || f.losesFields()) })
 	for _, p := range key.ignoredParts(f.parts) {
-		if !key.isUnknown && !usesPiece(columns, p) && !p.allMatch(sample.Digits) {
+		if !usesPiece(columns, p) && !p.allMatch(sample.Digits) {
 			ignored = append(ignored, p)
 		}
 	}
@@ -110,14 +114,13 @@ func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
 
 // proposeOtherColumns asks for the columns that a new row needs. To others, it suggests what take would lose, or the clock.
 func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
-	makesRows := write == upsert || write == insert || key.isUnknown
+	makesRows := write == upsert || write == insert
 	open, spare := f.table.freeColumns(key.columns, columns), listUnusedPieces(f, key, columns)
 	for _, c := range open {
-		mayIdentify := key.isUnknown && (ownerOf(c.Name) != "" || isDay(c) || f.table.isInIndex(c.Name))
-		isNeeded := makesRows && (c.IsRequired || mayIdentify || f.table.isOwnID(c.Name) && !c.HasDefault)
+		isNeeded := makesRows && (c.IsRequired || f.table.isOwnID(c.Name) && !c.HasDefault)
 		candidates := lists.Filter(spare, func(p *piece) bool {
 			isLost := f.As == Queue && (!p.isField() || f.losesFields()) && foldName(p.name) != "id" && (ownerOf(c.Name) == "" || p.isPartOfName() || p.suits(c))
-			return !key.isUnknown && (isNeeded || isLost)
+			return isNeeded || isLost
 		})
 		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, open)}
 		for i, o := range next.options {
@@ -133,7 +136,9 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 			next.question = "a new row needs a value for " + quote(c.Name)
 		}
 		if isNeeded || isRowTimestamp(c) && (isUpdateTime(c) || makesRows && !c.HasDefault) {
-			next.options = append(next.options, offerFiller(f, c, mayIdentify))
+			filler := offerFiller(f, c)
+			filler.isOnlyAnswer = isNeeded && len(next.options) == 0 && hasObviousFiller(ctx, f, key, c)
+			next.options = append(next.options, filler)
 		}
 		for i, o := range next.options {
 			if !key.appends() && !(o.value.fallback == "now" && isUpdateTime(c)) {
@@ -146,15 +151,23 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 	return lists.Filter(choices, func(c choice[column]) bool { return len(c.options) > 0 })
 }
 
+// hasObviousFiller reports whether a required column has one sensible value, which can't overwrite a stored one: the
+// current time for created_at, or 0 for another counter.
+func hasObviousFiller(ctx context.Context, f facts, key rowKey, c tableColumn) bool {
+	if isRowTimestamp(c) {
+		return !isUpdateTime(c) || key.appends() || f.table.isEmpty(ctx)
+	}
+	flushesCounters := f.As == Increments || f.As == Totals
+	return flushesCounters && c.Type.Kind.IsNumber() && isPlainNumber(c) && isNamedAsCount(c.Name)
+}
+
 // offerFiller returns what a column can get if Redis has nothing for it.
-func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
+func offerFiller(f facts, c tableColumn) option[column] {
 	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
 	when := "always this value, which you can change"
 	switch kind := filled.typ.Kind; {
-	case kind == value.UUID && ownerOf(c.Name) == "" && !mayIdentify || kind == value.UUID && f.table.isOwnID(c.Name):
-		filled.expression, when = cmp.Or(f.table.db.Tables.NewUUID(), blank), "a new UUID"
-	case mayIdentify, kind == value.UUID, f.table.isInIndex(c.Name) && f.table.isUnique([]column{filled}):
-		filled.expression = blank
+	case kind == value.UUID, f.table.isUnique([]column{filled}):
+		filled.needsSQL = true
 	case isDay(c):
 		filled.typ, filled.fallback, when = value.Type{Kind: value.Date}, "now", "the day of the flush"
 	case isTime(c):

@@ -16,10 +16,7 @@ import (
 // mergeReplace says in a file what the zero Merge does.
 const mergeReplace value.Merge = "replace"
 
-// nullErases ends the description of an option. It does not hold for statements.
-const nullErases = ", and null erases it"
-
-const onlyChanges = "check that the key finds the right rows, and that Redis has whole numbers and not only their latest changes"
+const onlyChanges = "check that the right rows are matched, and use --as increments if your old job adds these numbers"
 
 func isNamedAsGrowing(column string) bool {
 	name := without(stems(column), plainSuffixes)
@@ -166,7 +163,7 @@ func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 		return merges
 	}
 	keeping := c.merging(value.First, "a stored value stays, also if Redis has another")
-	erasing := c.merging(c.merge, "Redis is always right: each value OVERWRITES the stored one"+nullErases)
+	erasing := c.merging(c.merge, "Redis is always right: each value OVERWRITES the stored one, and null erases it")
 	asking := either(keeping, erasing, true, "can't tell whether a null in Redis erases the stored "+quote(c.name))
 	asking.options = append(asking.options, lists.Filter(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
 	return asking

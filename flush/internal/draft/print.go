@@ -136,16 +136,11 @@ func printMapping(p *page, m *mapping) {
 		p.writeLine("    follow: true", "the worker hears of changes from Redis")
 	}
 	p.writeSetting(mappingIndent, "missing", m.missing)
-	if m.ignored.isWritten() && (!m.lacksValue || len(m.rowKey().columns) > 1) { // otherwise the question for the value covers it
+	if m.ignored.isWritten() {
 		p.writeLine("    "+blank+"_ignored: remove this line only if these values do not matter, or your sql checks them", "")
 		p.ask(mappingIndent, "", m.ignored)
 	}
-	if m.needsSQL {
-		p.writeLine("    name: "+scalar(m.TableName+"-"+cmp.Or(snakeCase(strings.Join(m.literals(), " ")), "sql")), "")
-		printStatements(p, m)
-	} else {
-		printTable(p, m)
-	}
+	printTable(p, m)
 	for _, note := range slices.Concat(m.notes, listNotes(m)) {
 		p.writeComment(mappingIndent, note)
 	}
@@ -154,9 +149,9 @@ func printMapping(p *page, m *mapping) {
 // printEach prints the setting each. names are those of the parts of its patterns.
 func printEach(p *page, m *mapping, names []string) {
 	isJSON := m.isJSON && m.source != rows.JSON
-	if m.names.Pattern != nil || m.values.Pattern != nil || isJSON || m.path != "" || m.oldest.isWritten() {
+	if m.names.Pattern != nil || m.values.Pattern != nil || isJSON || m.path != "" || len(m.oldest.options) > 0 {
 		p.writeLine("    each:", "a row for each field, member or element")
-	} else if m.source == rows.List && (m.table != nil || m.As.takes()) {
+	} else if m.source == rows.List && m.table != nil {
 		p.writeLine("    each: true", "a row for each element, from the left; for LPUSH, write {oldest: right}")
 		return
 	}
@@ -171,7 +166,11 @@ func printEach(p *page, m *mapping, names []string) {
 	if m.path != "" {
 		p.writeLine(columnIndent+"path: "+scalar(m.path), "")
 	}
-	p.writeSetting(columnIndent, "oldest", m.oldest)
+	oldest := m.oldest
+	if oldest.verdict == suggested { // spell out the default; listNotes warns if the order matters
+		oldest.verdict = active
+	}
+	p.writeSetting(columnIndent, "oldest", oldest)
 }
 
 // printTable prints the settings of a mapping without statements.
@@ -197,7 +196,7 @@ func printTable(p *page, m *mapping) {
 		p.writeLine("    key: {"+blank+"}", "")
 		p.ask(mappingIndent, "{"+blank+"}", spellKey(m.key, write))
 	} else {
-		printColumns(p, "key", m.key.assumed().columns)
+		printKey(p, m.key.assumed().columns)
 	}
 	if slices.ContainsFunc(m.columns, line[column].isWritten) {
 		p.writeLine("    columns:", "")
@@ -208,7 +207,7 @@ func printTable(p *page, m *mapping) {
 		p.writeSetting(columnIndent, scalar(l.options[0].value.name), spellLine(blankGuessedFields(l), func(c column) string {
 			isRequired := m.table != nil && c.from != nil && m.table.declared(c).IsRequired
 			switch {
-			case c.expression != "": // only statements can have one
+			case c.needsSQL:
 				return ""
 			case isRequired && write == insert: // so that a plan knows what the database would refuse
 				return spellColumn(c, "required: true")
@@ -240,10 +239,9 @@ func spellKey(key line[rowKey], write string) line[string] {
 	})
 }
 
-// printColumns prints a key or the values of statements, which have no questions of their own.
-func printColumns(p *page, heading string, columns []column) {
+func printKey(p *page, columns []column) {
 	if len(columns) > 0 {
-		p.writeLine("    "+heading+":", "")
+		p.writeLine("    key:", "")
 	}
 	for _, c := range columns {
 		p.writeLine(columnIndent+scalar(c.name)+": "+spellColumn(c), "")
@@ -271,36 +269,4 @@ func spellColumn(c column, more ...string) string {
 		return scalar(c.typ.String())
 	}
 	return "{" + strings.Join(settings, ", ") + "}"
-}
-
-// listNotes says which fields and columns the mapping does not write, and what the sample can't show.
-func listNotes(m *mapping) (notes []string) {
-	add := func(format string, names []string) {
-		if len(names) > 0 {
-			notes = append(notes, fmt.Sprintf(format, quoteAll(lists.Head(names, maxFields))))
-		}
-	}
-	if key, columns := m.rowKey(), assumedColumns(m.columns); m.table != nil {
-		spare := namesOf(lists.Filter(listUnusedPieces(m.facts, key, columns), (*piece).isField))
-		if !m.losesFields() {
-			add("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", spare)
-		} else if !m.isReady() { // the plan names those of a file that is ready
-			add("These fields are lost unless a column or statement gets them, because take removes them from Redis: %s.", spare)
-		}
-		free := m.table.freeColumns(key.columns, columns)
-		mayLoseRareField := key.appends() && m.losesFields() && m.whole != nil && !usesPiece(columns, m.whole) &&
-			slices.ContainsFunc(free, func(c tableColumn) bool { return !c.HasDefault && !isRowTimestamp(c) })
-		if mayLoseRareField {
-			add("WARNING: These columns get no value: %s. If rare entries have a field for one, add its line. Otherwise take removes that field, and it is lost.", columnNames(free))
-		} else {
-			add("These columns get no value, and stay as they are: %s. Add those for which Redis has values that the sample lacks.", columnNames(free))
-		}
-	}
-	if m.As.takes() {
-		return append(notes, "Before the first run, stop the application's own job for these keys. Otherwise both can write the same values. "+
-			"If that job does more than this file, for example if it subtracts or changes another column too, write its statements as sql.")
-	} else if m.As == "" {
-		return append(notes, "The values stay in Redis, and the rows follow them. If they are increments or a queue, run init again with --as.")
-	}
-	return notes
 }

@@ -19,7 +19,7 @@ type refusal struct {
 	offers     []offer
 	candidates []string // if the only offer has a blank: what the user can name there
 
-	needsSQLStart bool // no command may be right, so init also prints a start for statements
+	suggestsSQL bool // custom SQL is the answer if no offer applies
 }
 
 // An offer is another command.
@@ -35,28 +35,39 @@ func refuse(format string, args ...any) *refusal {
 func (*refusal) Is(target error) bool { return target == lockkeeper.ErrInvalid }
 
 func (r *refusal) Error() string {
+	if len(r.offers) == 0 && r.suggestsSQL {
+		return r.reason + "\n" + sqlAdvice
+	}
 	if len(r.offers) == 0 {
 		return r.reason
 	}
-	var lines strings.Builder
+	lines := []string{r.reason}
+	switch {
+	case r.candidates != nil:
+		lines = append(lines, "The sample doesn't show which of these is correct, if any:")
+		for _, candidate := range r.candidates {
+			lines = append(lines, "  "+candidate)
+		}
+		lines = append(lines, "Check your application's code, then replace "+blank+" in this command:")
+	case r.offers[0].when == "":
+		lines = append(lines, "Try:")
+	default:
+		lines = append(lines, "Run a command only if its comment applies:")
+	}
 	for _, o := range r.offers {
 		if o.when != "" {
-			lines.WriteString("\n  # " + o.when)
+			lines = append(lines, "  # "+o.when)
 		}
-		lines.WriteString("\n  " + o.commandLine())
+		lines = append(lines, "  "+o.commandLine())
 	}
-	if r.candidates != nil {
-		return r.reason + "\nnothing shows which of these is right, if any:\n  " + strings.Join(r.candidates, "\n  ") +
-			"\nlook it up in your application, and write the name in place of " + blank + ":" + lines.String()
+	if r.suggestsSQL {
+		lines = append(lines, `If none applies, write a mapping with "sql": see `+sqlGuide)
 	}
-	if r.offers[0].when == "" {
-		return r.reason + "\ntry this command:" + lines.String()
-	}
-	return r.reason + "\nrun a command only if the line above it is true:" + lines.String()
+	return strings.Join(lines, "\n")
 }
 
-func (r *refusal) withSQLStart() *refusal {
-	r.needsSQLStart = true
+func (r *refusal) suggestSQL() *refusal {
+	r.suggestsSQL = true
 	return r
 }
 

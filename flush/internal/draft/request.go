@@ -81,12 +81,12 @@ func NewRequest(o Options) (*Request, error) {
 	return r, nil
 }
 
-// meanings says when each Meaning is right, and what it removes or overwrites.
+// meanings describes each Meaning by the job that it replaces, and says what it removes or overwrites.
 var meanings = map[Meaning]string{
-	Totals:     "the application reads its totals from Redis: they stay there, and the rows get them",
-	Increments: "Redis counts only what the table lacks: the numbers are added, and REMOVED from Redis",
-	Queue:      "the application never reads an entry again: it is written, and REMOVED from Redis",
-	Copy:       "the values change only in Redis: they stay there, and OVERWRITE the rows, also edits made in SQL",
+	Totals:     "your old job sets a column to a running total, and leaves the counter in Redis",
+	Increments: "your old job adds each count to a column, then REMOVES it from Redis",
+	Queue:      "your old job writes each entry to a row, then REMOVES it from Redis",
+	Copy:       "your old job OVERWRITES rows, including edits made in SQL, and leaves the data in Redis",
 }
 
 // Query returns what a sample for the request needs.

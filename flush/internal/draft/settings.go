@@ -32,9 +32,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
 	})
 	counts := fmt.Sprintf("%d of %d ids in the sample have no row", key.missing, key.found+key.missing)
-	if key.isUnknown {
-		counts = "the ids in the sample were not looked up"
-	} else if key.missing == 0 {
+	if key.missing == 0 {
 		counts = "each sampled id has a row"
 	}
 	making := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "missing rows are made; " + counts}
@@ -48,24 +46,19 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	switch {
 	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
 		return choice[string]{}
-	case len(columns) == 0 && !key.isUnknown:
+	case len(columns) == 0:
+		making.isOnlyAnswer = true // there is nothing to update
 		c.options = []option[string]{making}
+	case key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns):
+		c.options = []option[string]{keeping}
+		c.question += `; to insert them, add a unique index on ` + key.quoteNames() + " and run init again"
 	}
 	return c
 }
 
-// needsStatements reports whether no mapping with table can write the rows.
-func needsStatements(ctx context.Context, f facts, key rowKey, columns []column, write string) bool {
-	isBeyondTable := func(c column) bool {
-		return c.expression != "" || f.table.getsArray(c) || c.getsDay() || c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from) && !c.from.fits(c.typ, true)
-	}
-	isMirror := write == upsert && !f.As.takes() && f.names.Pattern == nil && f.path == "" && f.source != rows.List &&
-		lists.Every(key.columns, func(c column) bool { return c.from != nil && c.from.origin == partOfKeyName })
-	return slices.ContainsFunc(slices.Concat(key.columns, columns), isBeyondTable) || isMirror && (len(columns) == 0 || !f.table.canMirror(ctx, key.columns))
-}
-
 // proposeDeletes lets a removed field or member of a copy take its row along, if Redis evidently is the whole truth.
-func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, canDelete bool) choice[string] {
+func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
+	canDelete := write == upsert
 	isCollection := f.names.Pattern != nil || f.source == rows.List || f.path != ""
 	if !isCollection || f.As != Copy || f.isOneOfSeveral || len(key.columns) == 1 && !canDelete {
 		return choice[string]{}
@@ -75,8 +68,7 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 	const question = "can't tell whether an entry that leaves Redis loses its row"
 	switch others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isRowTimestamp(c) }); {
 	case !canDelete || len(key.ignoredParts(f.parts)) > 0:
-		return choice[string]{options: []option[string]{keeping}, question: "this mapping can't delete the row of an entry that leaves Redis; " +
-			"that needs table, write: upsert, and every part of the names in key"}
+		return only(keeping.value, evidence{isOnlyAnswer: true}, keeping.when) // listNotes adds a warning
 	case f.expires():
 		return only("delete", evidence{}, "the keys expire, and all rows of a key would then be deleted")
 	case len(others) > 0:

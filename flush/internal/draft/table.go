@@ -263,12 +263,9 @@ func (t *table) isEmpty(ctx context.Context) bool {
 	return !t.hasMoreRows(ctx, []column{{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}}, 0)
 }
 
-// canMirror reports whether a mapping that owns its rows can use a key.
-func (t *table) canMirror(ctx context.Context, key []column) bool {
-	d := t.describe(key, nil)
-	d.KeepsRows, d.Write = false, ""
-	isIndex := func(index []string) bool {
+// hasExactIndex reports whether a unique index consists of exactly the key's columns.
+func (t *table) hasExactIndex(key []column) bool {
+	return slices.ContainsFunc(t.indexes, func(index []string) bool {
 		return len(index) == len(key) && lists.Every(index, func(name string) bool { return hasColumn(key, name) })
-	}
-	return slices.ContainsFunc(t.indexes, isIndex) && t.db.Tables.ProbeKeys(ctx, t.db.Pool, d) == nil
+	})
 }

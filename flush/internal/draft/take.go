@@ -26,7 +26,7 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 	}
 	if sign := findSignOfReaders(ctx, f, key, assumedColumns(columns)); sign != "" {
 		return choice[string]{question: "take REMOVES each entry from Redis at once, but the application may still need it, because " + sign +
-			"; write take: true only if it never reads an entry again, and otherwise run init for a copy"}
+			"; write take: true only if it never reads an entry again, and otherwise use --as copy"}
 	}
 	for _, l := range columns {
 		if p := l.options[0].value.from; l.verdict == suggested && p != nil && (!p.isField() || f.losesFields()) && !usesPiece(assumedColumns(columns), p) {
@@ -63,6 +63,7 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 	if f.source != rows.List || !f.As.takes() {
 		return c
 	}
+	const clearMajority = 4 // times that are in no particular order say nothing about the direction
 	var rising, falling int
 	for _, p := range lists.Filter(slices.Concat(f.fields, f.parts), func(p *piece) bool { return p.origin != partOfKeyName && p.areTimes() }) {
 		for i := 1; i < len(p.values); i++ {
@@ -73,8 +74,8 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 		}
 	}
 	c.options = []option[string]{
-		{"left", evidence{agreeing: rising, byChance: falling}, "the application calls RPUSH; LPUSH needs oldest: right"},
-		{"right", evidence{agreeing: falling, byChance: rising}, "the application calls LPUSH"},
+		{"left", evidence{agreeing: rising, byChance: clearMajority * falling}, "the application calls RPUSH; LPUSH needs oldest: right"},
+		{"right", evidence{agreeing: falling, byChance: clearMajority * rising}, "the application calls LPUSH"},
 	}
 	if len(key.columns) > 0 && slices.ContainsFunc(columns, func(c column) bool { return c.from != nil && (c.merge == "" || c.merge == mergeReplace) }) {
 		c.question = "can't tell at which end of the list the oldest entry is, and the last one for a row wins"

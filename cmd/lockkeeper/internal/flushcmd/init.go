@@ -137,12 +137,10 @@ func printFile(a *cli.App, text string, doubt error) error {
 		if _, err := config.Parse([]byte(text), "draft"); err == nil { // it has no blank yet
 			text += "    FILL_IN: correct the mapping, and remove this line\n"
 		}
-		if strings.Contains(text, "\n    sql:\n") {
-			text = notReadySQL + text
-		}
 		text = notReady + text
 		doubt = fmt.Errorf("%w\nthe printed file is only a start, and can't run until you have replaced each FILL_IN in it", doubt)
-	} else if warnings := warningInFile.FindAllString(text, -1); warnings != nil { // the file usually goes straight to the disk
+	}
+	if warnings := warningInFile.FindAllString(text, -1); warnings != nil { // the file usually goes straight to the disk
 		fmt.Fprintf(a.Stderr, "The file may not fit your data, so read the WARNING before you run it:\n%s", strings.Join(warnings, ""))
 	}
 	_, err := io.WriteString(a.Stdout, text)
@@ -154,12 +152,6 @@ var warningInFile = regexp.MustCompile(`(?m)^    # WARNING: .*\n(    #  .*\n)*`)
 
 const notReady = `# NOT READY. Replace each FILL_IN. The comments below it have the question, and say when each option is right.
 # If you remove the line of a column, the flush leaves that column alone.
-`
-
-// notReadySQL follows notReady in a file with statements.
-const notReadySQL = `# In sql, write an expression, such as :name for one of key and values, or a subquery.
-# An INSERT has to make the row that the condition looks for. If only the application makes the rows,
-# remove the INSERT; a value without a row is then dropped.
 `
 
 // paceOfDraft returns the setting interval for increments. People count in Redis to spare their database.

@@ -1,6 +1,7 @@
 package flushcmd
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -45,26 +46,6 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 		says  string
 		fills []string
 	}{
-		{application{name: "a join", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)",
-			keys: "MSET points:ann 3 points:bob 4", args: "--keys points:* --table scores --as increments", query: "SELECT * FROM scores ORDER BY 1", want: "1 3, 2 14"},
-			"find the row", []string{"AND :FILL_IN_makes_rows", "AND TRUE", ":FILL_IN_condition", "user_id = (SELECT id FROM users WHERE login = :key_part)", ":FILL_IN_user_id", "(SELECT id FROM users WHERE login = :key_part)"}},
-		{application{name: "the id of something else", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL)",
-			keys: "SET points:901 3", args: "--keys points:{account} --table scores --as totals", query: "SELECT * FROM scores", want: "1 3"},
-			"find the row", []string{":FILL_IN_condition", "user_id = :account - 900", ":FILL_IN_user_id", "(:account - 900)"}},
-		{application{name: "a key that may be the author", tables: "CREATE TABLE posts (id SERIAL, user_id integer, views integer); INSERT INTO posts VALUES (1, 2, 10), (2, 1, 20)",
-			keys: "HSET posts 1 15", args: "--keys posts --each {n} --column views --table posts --as totals", query: "SELECT * FROM posts ORDER BY 1", want: "1 2 15, 2 1 20"},
-			`"user_id" may be meant`, []string{":FILL_IN_condition", "id = :n", ":FILL_IN_user_id", "0"}},
-		{application{name: "a text that may be the owner", tables: "CREATE TABLE quotas (id varchar(9) PRIMARY KEY, org_id varchar(9), calls integer)",
-			keys: "SET quota:acme:calls 3", args: "--keys quota:{who}:calls --table quotas --as increments", query: "SELECT * FROM quotas", want: "x acme 3"},
-			"find the row", []string{":FILL_IN_condition", "org_id = :who", ":FILL_IN_org_id", ":who", ":FILL_IN_id", "'x'"}},
-		{application{name: "a visitor who is no member", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)",
-			keys: "MSET points:901 3 points:902 4", args: "--keys points:{account} --table scores --as increments", query: "SELECT * FROM scores", want: "2 14"},
-			"find the row", []string{":FILL_IN_condition", "user_id = :account - 900", ":FILL_IN_user_id", "(:account - 900)"}},
-		{application{name: "one string", tables: "CREATE TABLE stats (name varchar(9) PRIMARY KEY, visits integer)", keys: "SET visits 3", args: "--keys visits --table stats --as totals",
-			query: "SELECT * FROM stats", want: "visits 3"}, "find the row", []string{":FILL_IN_condition", "name = 'visits'", ":FILL_IN_name", "'visits'"}},
-		{application{name: "a month without a row", tables: "CREATE TABLE bills (org_id integer, month date, calls integer, tier varchar(9) NOT NULL, PRIMARY KEY (org_id, month)); " +
-			"INSERT INTO bills VALUES (1, '2026-03-01', 5, 'a')", keys: "MSET calls:1:2026-03 6 calls:1:2026-04 1", args: "--keys calls:*:* --table bills --as totals",
-			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `needs a value for "tier"`, []string{`"-"`, "b"}},
 		{application{name: "a day that the keys lack", tables: "CREATE TABLE daily (id SERIAL, site_id integer NOT NULL, day date NOT NULL, pv integer NOT NULL, UNIQUE (site_id, day)); " +
 			"INSERT INTO daily (site_id, day, pv) VALUES (5, '2026-01-01', 30)", keys: "MSET pv:1 3 pv:5 4", args: "--keys pv:* --table daily --as increments",
 			query: "SELECT site_id, pv FROM daily ORDER BY day, site_id", want: "5 30, 1 3, 5 4"}, "find the row", nil},
@@ -75,8 +56,6 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 			`what the column "site_id" gets`, nil},
 		{application{name: "most rows are missing", tables: articles, keys: "MSET views:1 3 views:2 4 views:7 5", args: "--keys views:{id} --table articles --as increments",
 			query: articleCounts, want: "7 1005 10, 8 50 20"}, "may make rows: 2 of 3", nil},
-		{application{name: "a computed value", tables: products, keys: "HSET sale:1 boxes 2 each 6", args: "--keys sale:{id} --table products --as increments",
-			query: "SELECT sold FROM products", want: "112"}, "could be added", []string{":FILL_IN_assignments", "sold = sold + :boxes * :each"}},
 		{application{name: "a time of the entry", tables: auditTrail, keys: `RPUSH audit {"kind":"a","fired":1767225600}`, args: "--keys audit --table audit --as queue",
 			query: "SELECT kind FROM audit WHERE created_at = '2026-01-01 00:00:00'", want: "a"},
 			`what the column "created_at" gets`, nil},
@@ -90,10 +69,6 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 			"may be an amount", nil},
 		{application{name: "a cart with notes", tables: carts + "(1, 'b', 1, 'gift')", keys: "HSET cart:1 a 1", args: "--keys cart:* --table cart_items --column quantity --as copy",
 			query: "SELECT sku FROM cart_items", want: "a"}, `lose its "note"`, []string{"#   keep", "#   delete"}},
-		{application{name: "the owner of a cart", tables: "CREATE TABLE cart_items (cart_id integer, sku varchar(9), quantity integer, PRIMARY KEY (cart_id, sku)); " +
-			"INSERT INTO cart_items VALUES (1, 'b', 1), (2, 'a', 1)", keys: "HSET cart:1 a 3; HSET cart:2 b 4", args: "--keys cart:{owner} --each {item} --table cart_items --column quantity",
-			query: "SELECT * FROM cart_items ORDER BY 1", want: "1 b 4, 2 a 3"}, "find the row",
-			[]string{":FILL_IN_condition", "cart_id = 3 - :owner AND sku = :item", ":FILL_IN_cart_id", "(3 - :owner)", ":FILL_IN_sku", ":item"}},
 		{application{name: "times of several days", tables: lastSeen, keys: dailySeen, args: "--keys seen_at_* --table users --as copy", query: seenLast, want: "ann, bob"},
 			"an older one may be written last", nil},
 		{application{name: "a copy with a constant", tables: "CREATE TABLE likes (post_id integer, user_id integer, via varchar(9) NOT NULL, PRIMARY KEY (post_id, user_id))",
@@ -116,29 +91,6 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 	}
 }
 
-// PostgreSQL has gen_random_uuid (https://www.postgresql.org/docs/15/functions-uuid.html), and MariaDB has UUID. MySQL
-// has no type that says that a column has UUIDs, and SQLite has no function.
-func TestInitMakesAUUID(t *testing.T) {
-	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
-		idType, args := "char(36)", "--keys progress:{user_id}:{video_id} --table progress --as queue"
-		if p.Kind == sqlfence.Postgres || p.Kind == sqlfence.MariaDB {
-			idType = "uuid"
-		}
-		u := application{
-			tables: "CREATE TABLE progress (id " + idType + " PRIMARY KEY, user_id integer NOT NULL, video_id integer NOT NULL, last_position integer NOT NULL DEFAULT 0, " +
-				"state varchar(9) NOT NULL DEFAULT 'new', UNIQUE (user_id, video_id)); INSERT INTO progress VALUES ('6f9619ff-8b86-4011-b42d-00cf4fc964ff', 1, 7, 100, 'old')",
-			keys: "HSET progress:1:7 last_position 340; HSET progress:2:7 last_position 15; HSET progress:3:7 state done",
-		}.install(t, p)
-		if idType == "uuid" {
-			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`, "take: FILL_IN", "take: true"))
-		} else {
-			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`, "take: FILL_IN", "take: true", ":FILL_IN_id", ":user_id"))
-		}
-		u.wantRows("SELECT user_id, last_position, state FROM progress ORDER BY 1", "1 340 old, 2 15 new, 3 0 done")
-	})
-}
-
 func TestInitTellsTheTruthAboutItsFile(t *testing.T) {
 	t.Parallel()
 	u := application{
@@ -147,8 +99,8 @@ func TestInitTellsTheTruthAboutItsFile(t *testing.T) {
 		keys: "SADD likes:7 11 12; MSET calls:1:2026-03 5 views:1 15",
 	}.install(t, onSQLite(t))
 	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args + " --as totals")...) }
-	run("--keys likes:* --table articles").Want(t, cli.ExitUsage, "", "no mapping can write the size of a set")
-	run("--keys likes:{id} --table articles --column likes").Want(t, cli.ExitUsage, "", "no mapping can write the size of a set")
+	run("--keys likes:* --table articles").Want(t, cli.ExitUsage, "", "can't write the size of a set")
+	run("--keys likes:{id} --table articles --column likes").Want(t, cli.ExitUsage, "", "can't write the size of a set")
 	run("--keys views:* --table posts").Want(t, cli.ExitUsage, "", "may be meant")
 	if r := u.runInit("--keys", "calls:{org_id}:{period}", "--table", "bills"); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "WARNING") {
 		t.Errorf("want a file without a warning:\n%s%s", r.Stdout, r.Stderr)
@@ -164,8 +116,10 @@ func TestInitKeepsTheMeaning(t *testing.T) {
 		"--keys views:*:* --table articles --as queue", "--as copy",
 	} {
 		r, words := u.runInit(strings.Fields(args)...), strings.Fields(args)
-		if said := r.Stdout + r.Stderr; strings.Count(said, "--as ") != strings.Count(said, "--as "+words[len(words)-1]) {
-			t.Errorf("init %s advises another meaning:\n%s", args, said)
+		for _, command := range commandsIn(r.Stdout + r.Stderr) {
+			if !slices.Contains(command, words[len(words)-1]) {
+				t.Errorf("init %s prints a command with another meaning: %q", args, command)
+			}
 		}
 	}
 }
@@ -206,10 +160,9 @@ func TestInitWarnsOfTheTimeZone(t *testing.T) {
 		if p.Kind != sqlfence.Postgres {
 			t.Skip("only PostgreSQL has a zone for each database")
 		}
-		u := application{tables: auditTrail + "; " + usageRecords("timestamp", "2026-03-01"), keys: `RPUSH audit {"kind":"a","created_at":"2026-01-01T00:00:00Z"}; SET usage:1:2026-03 1050`}.install(t, p)
+		u := application{tables: auditTrail, keys: `RPUSH audit {"kind":"a","created_at":"2026-01-01T00:00:00Z"}`}.install(t, p)
 		storetest.Exec(t, u.db, "ALTER DATABASE "+u.selectText("SELECT current_database()")+" SET timezone = 'Asia/Tokyo'")
 		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
-		u.runInit("--keys", "usage:{org_id}:{period_start}", "--table", "usage_records", "--column", "quantity", "--as", "increments").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
 	})
 }
 
@@ -236,7 +189,7 @@ func TestInitLetsTheRowsDecide(t *testing.T) {
 			tables: "CREATE TABLE reasons (id SERIAL); CREATE TABLE links (reason_id integer, post_id integer, PRIMARY KEY (reason_id, post_id))"},
 			"--keys reasons/* --table links", cli.ExitUsage, "", "reasons/{reason_id}"},
 		{"days without an index", days, "--keys * --table counters --as totals", cli.ExitUsage, "", "no unique index"},
-		{"a key with several rows", owned, "--keys snippets_views --each {owner_id} --table snippets --as increments", cli.ExitUsage, "# NOT READY", "several rows have the same"},
+		{"a key with several rows", owned, "--keys snippets_views --each {owner_id} --table snippets --as increments", cli.ExitUsage, "", "several rows have the same"},
 		{"a column that lacks and repeats ids", owned, "--keys snippets_views --table snippets --as increments", cli.ExitUsage, "", `"owner_id" may be meant`},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -69,12 +69,12 @@ var applications = []application{
 	{name: "Spring", tables: articles, keys: `HSET "article:viewCount" "7" 1200 "8" ["java.lang.Long",60]`, args: "--as totals", query: articleCounts, want: "7 1200 10, 8 60 20"},
 	{name: "slugs", asks: true, tables: "CREATE TABLE pages (id SERIAL, slug varchar(20) NOT NULL UNIQUE, url varchar(20) UNIQUE, hits integer); INSERT INTO pages (slug, hits) VALUES ('hello', 5), ('bye', 6)",
 		keys: "SET page:views:hello 1; SET page:views:bye 2", args: "--as increments", query: "SELECT slug, hits FROM pages ORDER BY id", want: "hello 6, bye 8"},
-	{name: "a row for each day", asks: true,
+	{name: "a row for each day",
 		tables: "CREATE TABLE daily_stats (id SERIAL, post_id integer NOT NULL, day date NOT NULL, views integer NOT NULL, clicks integer NOT NULL, " + timestamps + ", UNIQUE (day, post_id))",
 		keys:   "SET views:7:20260102 3; SET views:7:20260103 4", args: "--as increments", query: "SELECT post_id, views, clicks FROM daily_stats WHERE day = '2026-01-03'", want: "7 4 0"},
-	{name: "a hash for each day and a row for each page", asks: true, tables: "CREATE TABLE page_views (day date, path varchar(40), total integer, PRIMARY KEY (day, path))",
+	{name: "a hash for each day and a row for each page", tables: "CREATE TABLE page_views (day date, path varchar(40), total integer, PRIMARY KEY (day, path))",
 		keys: "HSET page_views:2026-01-02 /a 1 /b 2", args: "--as increments", query: "SELECT path, total FROM page_views WHERE day = '2026-01-02' ORDER BY path", want: "/a 1, /b 2"},
-	{name: "a row for each hour", asks: true, tables: "CREATE TABLE api_usage (api_key varchar(9), hour timestamp, requests integer NOT NULL, PRIMARY KEY (api_key, hour))",
+	{name: "a row for each hour", tables: "CREATE TABLE api_usage (api_key varchar(9), hour timestamp, requests integer NOT NULL, PRIMARY KEY (api_key, hour))",
 		keys: "SET usage:key1:2026010215 3", args: "--as increments", query: "SELECT api_key, requests FROM api_usage WHERE hour = '2026-01-02 15:00:00'", want: "key1 3"},
 	{name: "no index", asks: true, tables: "CREATE TABLE post_views (id SERIAL, post_id integer NOT NULL, total integer NOT NULL); INSERT INTO post_views (post_id, total) VALUES (2, 10), (1, 20)",
 		keys: "SET views:1 3; SET views:3 4", args: "--as increments", query: "SELECT post_id, total FROM post_views ORDER BY post_id", want: "1 23, 2 10, 3 4"},
@@ -92,7 +92,7 @@ var applications = []application{
 		keys: "HSET likes 1::42 0 2::41 1", args: "--as queue", query: "SELECT user_id, post_id, status FROM likes ORDER BY user_id", want: "1 42 0, 2 41 1"},
 	{name: "a poll", asks: true, tables: "CREATE TABLE poll_options (id SERIAL, poll_id integer NOT NULL, label varchar(9) NOT NULL, votes integer NOT NULL); INSERT INTO poll_options VALUES (3, 1, 'a', 5)",
 		keys: "HSET poll:1:votes 3 2", args: "--as increments", query: "SELECT votes FROM poll_options", want: "7"},
-	{name: "sets of likes", asks: true, tables: "CREATE TABLE likes (user_id integer, post_id integer, created_at timestamp NOT NULL, PRIMARY KEY (user_id, post_id)); INSERT INTO likes VALUES (1, 42, '2026-01-01 00:00:00')",
+	{name: "sets of likes", tables: "CREATE TABLE likes (user_id integer, post_id integer, created_at timestamp NOT NULL, PRIMARY KEY (user_id, post_id)); INSERT INTO likes VALUES (1, 42, '2026-01-01 00:00:00')",
 		keys: "SADD post:42:likes 1 2", args: "--as copy", query: "SELECT user_id, post_id FROM likes ORDER BY user_id", want: "1 42, 2 42"},
 	{name: "followers", asks: true, tables: "CREATE TABLE follows (follower_id integer, followee_id integer, PRIMARY KEY (follower_id, followee_id))",
 		keys: "SADD followers:1 2", args: "--as queue", query: "SELECT follower_id, followee_id FROM follows", want: "2 1"},
@@ -102,7 +102,7 @@ var applications = []application{
 	{name: "a cart as JSON", asks: true, tables: "CREATE TABLE cart_items (product_id integer, user_id integer, quantity integer NOT NULL, PRIMARY KEY (product_id, user_id))",
 		keys: `SET cart:7 {"items":[{"productId":3,"qty":2},{"productId":4,"qty":1}]}`, args: "--as copy",
 		query: "SELECT user_id, product_id, quantity FROM cart_items ORDER BY product_id", want: "7 3 2, 7 4 1"},
-	{name: "a leaderboard", asks: true, tables: "CREATE TABLE leaderboard (player varchar(20) PRIMARY KEY, points integer NOT NULL, updated_at timestamp NOT NULL)",
+	{name: "a leaderboard", tables: "CREATE TABLE leaderboard (player varchar(20) PRIMARY KEY, points integer NOT NULL, updated_at timestamp NOT NULL)",
 		keys: "ZADD game:leaderboard 5 ann 7 bob", args: "--as copy", query: "SELECT player, points FROM leaderboard ORDER BY player", want: "ann 5, bob 7"},
 	{name: "cached objects", asks: true, tables: "CREATE TABLE users (id SERIAL, user_name varchar(20) NOT NULL, city varchar(20)); INSERT INTO users (user_name) VALUES ('old'), ('newer')",
 		keys: `SET cache:user:1 {"id":1,"name":"Ann","address":{"city":"Rome"}}; SET cache:user:2 {"id":2,"name":"older"}; SADD dirty:users 1`,
@@ -159,10 +159,6 @@ var applications = []application{
 		args: "--keys q --table order_lines --as queue", query: "SELECT qty FROM order_lines", want: "5"},
 	{name: "columns with units", asks: true, tables: "CREATE TABLE rentals (id SERIAL, position_seconds integer, unit_price integer)", keys: `SET rental:1 {"position":120,"price":3}`,
 		args: "--keys rental:* --table rentals --as copy", query: "SELECT position_seconds, unit_price FROM rentals", want: "120 3"},
-	{name: "totals of a month", asks: true, tables: usageRecords("date", "2026-03-01"), keys: "MSET usage:1:2026-03 1050 usage:2:2026-03 410 usage:3:2026-04 5", args: "--as totals",
-		query: "SELECT quantity FROM usage_records ORDER BY org_id, period_start", want: "1050, 410, 70, 5", left: "GET usage:1:2026-03 = 1050"},
-	{name: "increments of a month that is a time", asks: true, tables: usageRecords("timestamp", "2026-03-01 00:00:00"), keys: "MSET usage:1:2026-03 5 usage:2:2026-03 1 usage:3:2026-04 5", args: "--as increments",
-		query: "SELECT quantity FROM usage_records WHERE period_start IN ('2026-03-01 00:00:00', '2026-04-01 00:00:00') ORDER BY org_id, period_start", want: "1005, 401, 70, 5"},
 	{name: "a queue for the key of another table", asks: true, tables: "CREATE TABLE seen (user_id integer PRIMARY KEY, page varchar(9))", keys: `RPUSH seen {"user_id":7,"page":"/a"}`,
 		query: "SELECT * FROM seen", want: "7 /a"},
 	{name: "the whole id in a field", tables: telemetry, keys: `RPUSH device-01 {"device_id":"device-01","celsius":3}`, args: "--keys device-* --table telemetry --as queue",
@@ -261,15 +257,12 @@ func (u *newUser) takeFirstOptions(args []string) (file string, wasAsked bool) {
 
 var firstOption = regexp.MustCompile(`# Replace (\S+) by one of these:\n *#   (.*?)(?: +# .*)?\n`)
 
-// fillFirstOptions puts the first option of each question into the blank above it, or into each blank of its name in SQL.
+// fillFirstOptions puts the first option of each question into the blank above it.
 func fillFirstOptions(file string) string {
 	for at := firstOption.FindStringSubmatchIndex(file); at != nil; at = firstOption.FindStringSubmatchIndex(file) {
 		before, blank, option, after := file[:at[0]], file[at[2]:at[3]], file[at[4]:at[5]], file[at[1]:]
-		if i := strings.LastIndex(before, blank); blank[0] != ':' {
-			before = before[:i] + option + before[i+len(blank):]
-		} else {
-			before = regexp.MustCompile(blank+`\b`).ReplaceAllLiteralString(before, option)
-		}
+		i := strings.LastIndex(before, blank)
+		before = before[:i] + option + before[i+len(blank):]
 		file = before + "\n" + after
 	}
 	return file

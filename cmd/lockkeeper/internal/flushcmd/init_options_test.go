@@ -49,7 +49,7 @@ func TestInitFirstOptionsDoNoHarm(t *testing.T) {
 		{name: "a snowflake id", tables: "CREATE TABLE records (id bigint PRIMARY KEY, views integer, finish_time timestamp); INSERT INTO records VALUES (1582977529589854843, 1, NULL)",
 			keys: `HSET record:1585170299127610270 18 {"id":1582977529589854843,"views":2}`, args: "record:* --table records --as totals", query: "SELECT views FROM records WHERE finish_time IS NULL", want: "2"},
 		{name: "a day in another spelling", tables: "CREATE TABLE stats (guild_id integer, t date, joins integer, PRIMARY KEY (guild_id, t))", keys: "ZADD joins:2026:361 5 77",
-			args: "joins:*:* --table stats --as increments", note: "FILL_IN_condition"},
+			args: "joins:*:* --table stats --as increments", note: "This layout needs"},
 		{name: "objects as a queue", tables: "CREATE TABLE viewers (id SERIAL, seconds integer)", keys: `SET viewer:a {"seconds":5}`, args: "viewer:* --table viewers --as queue", note: "take REMOVES"},
 		{name: "a list that expires", tables: orderEvents, keys: `RPUSH q {"kind":"a"}; EXPIRE q 86400`, args: "q --table order_events", note: "the keys expire"},
 		{name: "a cache as a queue", tables: moments, keys: cached, args: "m --table moments", note: "most entries already"},
@@ -83,14 +83,13 @@ func TestInitListsWholePatternsWithoutAMeaning(t *testing.T) {
 	}
 }
 
-func TestInitFillsAnArray(t *testing.T) {
+func TestInitNeedsSQLForAnArray(t *testing.T) {
 	t.Parallel()
 	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
 		if p.Kind != sqlfence.Postgres {
 			t.Skip("only PostgreSQL has arrays")
 		}
 		u := application{tables: "CREATE TABLE t (id SERIAL, tags varchar[], sizes integer[])", keys: `RPUSH q {"tags":["a","b"],"sizes":[1]} {"tags":null,"sizes":[]}`}.install(t, p)
-		flushDraft(t, u.env, "--keys", "q", "--table", "t", "--as", "queue")
-		u.wantRows("SELECT tags::text, sizes::text FROM t ORDER BY id", "{a,b} {1},  {}")
+		u.runInit("--keys", "q", "--table", "t", "--as", "queue").Want(t, cli.ExitUsage, "", `column "tags" is an array`)
 	})
 }

@@ -109,7 +109,7 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 				}
 				flushFile(t, u.env, file)
 				for _, b := range added {
-					if r.Code != cli.ExitOK { // an answer can give new rows a value
+					if r.Code != cli.ExitOK || b.isRequired { // new rows may get a value
 						u.wantRows(fmt.Sprintf("SELECT count(*) FROM (SELECT 1 FROM %s WHERE %s = %s LIMIT %s) AS kept", b.table, b.name, b.stored, b.rows), b.rows)
 						continue
 					}
