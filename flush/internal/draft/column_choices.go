@@ -52,7 +52,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 		for i, o := range options[c.Name] {
 			options[c.Name][i] = matchStoredFormat(ctx, f, key, o)
 		}
-		choices = append(choices, choice[column]{options: options[c.Name], question: "can't tell what the column " + quote(c.Name) + " gets", differsInNames: true})
+		choices = append(choices, choice[column]{options: options[c.Name], question: "which value belongs in column " + quote(c.Name) + "?", differsInNames: true})
 	}
 	if len(choices) == 0 {
 		return proposeCount(f, key)
@@ -106,7 +106,7 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	})
 	e.isFromName = len(named) > 0
 	if len(named) > 1 {
-		e.doubt = "the columns " + quoteAll(columnNames(named)) + " have the same name"
+		e.doubt = "columns " + quoteAll(columnNames(named)) + " have equivalent names"
 	}
 	return named, e
 }
@@ -125,7 +125,7 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 		}
 	}
 	if len(agreeing) > 1 {
-		e.doubt = "the columns " + quoteAll(columnNames(agreeing)) + " have the same values"
+		e.doubt = "columns " + quoteAll(columnNames(agreeing)) + " hold the same values"
 	}
 	return agreeing, e
 }
@@ -141,12 +141,12 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 	}
 	for _, p := range listUnusedPieces(f, key, nil) {
 		if p.kind().IsNumber() && !p.areTimes() && ownerOf(p.name) == "" {
-			e.doubt = "the amount may be " + p.describe()
+			e.doubt = "the amount to add may be " + p.describe()
 		}
 	}
 	for _, c := range lists.Head(lists.Filter(named, isPlainNumber), 1) {
-		count := only(column{name: c.Name, typ: value.Type{Kind: value.Int64}, constant: "1"}, e, "each entry counts once")
-		count.question = "can't tell what the column " + quote(c.Name) + " gets"
+		count := only(column{name: c.Name, typ: value.Type{Kind: value.Int64}, constant: "1"}, e, "adds 1 per entry")
+		count.question = "which value belongs in column " + quote(c.Name) + "?"
 		choices = append(choices, count)
 	}
 	return choices

@@ -63,7 +63,7 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 		if likely := guessTable(ctx, r.Keys+" "+r.Table, s.Keys, db); likely != nil {
 			other := r.Options
 			other.Table = likely.name
-			first.notes = append(first.notes, fmt.Sprintf("WARNING: The existing table %s may be meant. For that, run:\n%s", quote(likely.name), other.commandLine()))
+			first.notes = append(first.notes, fmt.Sprintf("WARNING: This file creates a new table. To use the existing table %s instead, run:\n%s", quote(likely.name), other.commandLine()))
 		}
 	}
 	p := &page{}
@@ -87,8 +87,8 @@ func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databas
 		return nil, err
 	}
 	if t != nil && r.Table == "" {
-		return nil, refuse("the database already has a table %s: name it with --table to write to it, or name a new one", quote(r.TableName)).
-			offering(r.Options, "write to the existing table", func(o *Options) { o.Table = r.TableName })
+		return nil, refuse("table %s already exists: confirm it with --table, or pass another name to create a new table", quote(r.TableName)).
+			offering(r.Options, "you want to write to the existing table", func(o *Options) { o.Table = r.TableName })
 	}
 	all, err := selectKeys(r, s, t)
 	if err != nil {
@@ -101,7 +101,7 @@ func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databas
 			tried, err := makeMappings(ctx, &other, s, db)
 			return as == Queue || err == nil && len(tried[0].key.options) > 0 && tried[0].canTakeValue
 		}
-		return nil, refuse("%s is a %s, so init has to know what its elements mean: add --as", quote(all.chosen[0].Name), all.source).
+		return nil, refuse("%s is a %s, so --as is required", quote(all.chosen[0].Name), all.source).
 			offeringMeanings(r.Options, lists.Filter([]Meaning{Queue, Increments, Copy}, canWork)...)
 	}
 	for _, share := range splitByColumns(all, r, t) {

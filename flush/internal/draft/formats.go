@@ -30,7 +30,7 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 			return unconverted
 		}
 	}
-	o.doubt = doubt + "; to convert a value or to change only a part of it, write sql in place of table"
+	o.doubt = doubt + "; converting or partly updating a value requires custom SQL"
 	o.hasClue = false
 	o.when = o.value.from.describe()
 	return o
@@ -49,12 +49,12 @@ func compareFormats(ctx context.Context, f facts, key rowKey, c column) string {
 	case len(compared) == 0:
 		return ""
 	case c.typ.Kind != value.Decimal && lists.Every(compared, func(row comparison) bool { return row.isUnreadable }): // SQLite adds noise to decimals
-		return "the rows have values such as " + quote(compared[0].stored) + ", which are no " + c.typ.String()
+		return "stored values such as " + quote(compared[0].stored) + " are not of type " + c.typ.String()
 	case !hasAny(sent, stored):
-		return "Redis has " + sent[0] + " where the rows have " + stored[0]
+		return "Redis has " + sent[0] + ", but the column has " + stored[0]
 	}
 	if lost := findLostMembers(compared); len(lost) > 0 {
-		return "the stored JSON would lose its " + quoteAll(lists.Head(lost, maxOffers))
+		return "the stored JSON would lose " + quoteAll(lists.Head(lost, maxOffers))
 	}
 	return ""
 }
@@ -96,11 +96,11 @@ func shapeOf(text string) string {
 	case strings.HasPrefix(text, "["):
 		return "JSON arrays"
 	case err != nil:
-		return "words"
+		return "text"
 	case number >= 1e9 && number < 4e9:
-		return "times in seconds"
+		return "Unix times in seconds"
 	case number >= 1e12 && number < 4e12:
-		return "times in milliseconds"
+		return "Unix times in milliseconds"
 	}
 	return "numbers"
 }

@@ -110,14 +110,14 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 		isSynonym := isNamedAsGrowing(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
 		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
 		if len(compared) > 0 {
-			stored[c] = fmt.Sprintf("; its row has %s where Redis has %s", quote(compared[0].stored), quote(compared[0].sent))
+			stored[c] = fmt.Sprintf(" (%s in the table, %s in Redis)", quote(compared[0].stored), quote(compared[0].sent))
 		}
 	}
 	cluesOf := func(c tableColumn) []int { return clues[c] }
 	for _, c := range lists.SortByRank(fitting, cluesOf) {
 		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c, false))
 		hasClue := slices.Max(clues[c]) > 0 && leads(c, fitting, cluesOf) && !isAtStake
-		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, quote(c.Name) + " gets " + p.describe() + stored[c]})
+		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, quote(c.Name) + " stores " + p.describe() + stored[c]})
 	}
 	return options
 }

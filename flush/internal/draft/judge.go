@@ -68,7 +68,7 @@ func judge[T any](c choice[T]) line[T] {
 	case c.question == "":
 		return line[T]{c, suggested}
 	case hasEvidence && best[0].doubt != "":
-		c.question += ", because " + best[0].doubt
+		c.question += " Note that " + best[0].doubt + "."
 	}
 	if c.differsInNames && len(c.options) > 0 && !c.options[0].hasClue {
 		return line[T]{c, askedForName}

@@ -65,17 +65,17 @@ func (k rowKey) describe(parts []*piece) string {
 	text := strings.Join(lists.Map(k.columns, func(c column) string {
 		switch {
 		case c.constant != "":
-			return quote(c.name) + " is " + quote(c.constant)
+			return quote(c.name) + " = " + quote(c.constant)
 		case c.from == nil:
-			return quote(c.name) + " gets the day of the flush, in UTC"
+			return quote(c.name) + " = the UTC date of the flush"
 		}
-		return quote(c.name) + " gets " + quote(c.from.values[0])
+		return quote(c.name) + " = " + quote(c.from.values[0])
 	}), " and ")
 	if k.found > 0 {
-		text += fmt.Sprintf("; that writes to the stored rows of %d of %d sampled ids", k.found, k.found+k.missing)
+		text += fmt.Sprintf(" (%d of %d sampled IDs match a row)", k.found, k.found+k.missing)
 	}
 	for _, p := range k.ignoredParts(parts) {
-		text += "; the part " + quote(p.values[0]) + " does not matter for the row"
+		text += "; " + quote(p.values[0]) + " is ignored"
 	}
 	return text
 }
@@ -88,14 +88,14 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
 	keys = lists.SortByRank(lists.Filter(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
 	c := choice[rowKey]{differsInNames: true}
-	c.question = fmt.Sprintf("can't tell which columns of the table %s find the row for %s", quote(f.table.name), quote(f.entries[0].describe()))
+	c.question = fmt.Sprintf("which columns of table %s identify the row for %s?", quote(f.table.name), quote(f.entries[0].describe()))
 	for _, k := range keys {
 		e, why := weighKey(ctx, f, k, keys), explainSeveralRows(ctx, f, k)
 		isUsersOnlyKey := e.isFromUser && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser })
 		if why == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
 		} else if isUsersOnlyKey && findKindColumn(f.table, k) == "" { // no column such as owner_type can complete it
-			return choice[rowKey]{question: "a key has to identify one row, but " + why}
+			return choice[rowKey]{question: "the key columns must identify one row, but " + why}
 		}
 	}
 	if best := lists.Best(c.options, func(o option[rowKey]) []int { return likelihood(o.value) }); len(best) == 1 {
@@ -154,7 +154,7 @@ func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []opti
 	}
 	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
 	e := evidence{hasClue: true, isFromUser: len(options) == 0 && !mayBePairOfIDs}
-	options = append(options, option[rowKey]{evidence: e, when: "each entry is a new row"})
+	options = append(options, option[rowKey]{evidence: e, when: "insert each entry as a new row"})
 	if first := options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
 		slices.Reverse(options) // the id of an entry is seldom that of a row
 	}
@@ -178,7 +178,7 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 		return nil
 	}
 	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + quoteAll(index) + ")" })
-	cause := refuse("%s; the table's unique keys are %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
+	cause := refuse("%s\nUnique keys of the table: %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
 	key.options = options
 	if key.verdict == askedForName && len(options) > 0 {
 		cause.offering(f.Options, "", namingParts(f, options[0].value.withBlanks().columns))

@@ -28,7 +28,7 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	leftOut := lists.Filter(k.ignoredParts(f.parts), func(p *piece) bool { return !p.isNamedByUser && !p.isCalendar() && f.As == Increments })
 	switch {
 	case len(leftOut) > 0 && !lists.Every(k.columns, column.getsField):
-		e.doubt = "no column gets the part " + quote(leftOut[0].values[0])
+		e.doubt = "no column matches the key segment " + quote(leftOut[0].values[0])
 	case !e.isFromUser:
 		e.doubt = doubtKey(ctx, f, k, e.isFromName, all)
 	}
@@ -60,28 +60,28 @@ func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, al
 // doubtKey says what speaks against a key that the user has not chosen, or returns "".
 func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
 	if rival := findRivalColumn(ctx, f, k, isNamedKey, all); rival != "" {
-		return "another key with " + quote(rival) + " may be meant"
+		return "column " + quote(rival) + " could also match"
 	}
 	first, isOwnID := k.columns[0], k.isOwnID(f.table)
 	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
 	switch {
 	case !f.table.isUnique(k.columns):
-		return "no unique index has just these columns"
+		return "no unique index covers the likeliest columns"
 	case findKindColumn(f.table, k) != "":
-		return "the column " + quote(findKindColumn(f.table, k)) + " may say whose id it is"
+		return "column " + quote(findKindColumn(f.table, k)) + " may determine what the ID refers to"
 	case f.As == Queue && f.isSequence() && f.table.isAutoIncrement(first.name):
-		return "the database numbers " + quote(first.name) + ", and the ids of the entries may find its rows by chance"
+		return "column " + quote(first.name) + " is auto-incremented, so the entries' IDs may match rows by coincidence"
 	case k.found < k.missing && (isOwnID && first.from.isPartOfName() || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
-		return "the table lacks most of the rows, so the ids may be those of something else"
+		return "most of the IDs have no row, so they may refer to something else"
 	}
 	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !c.isNamedByUser() && !isNamedInRedis(f, c) }) {
 		if !f.table.hasWord(c.from.wordBefore) || c.from.origin == partOfKeyName && c.from.wordBefore != "" && len(f.table.named(c.from.wordBefore+"_id")) > 0 {
-			return "the word " + quote(c.from.wordBefore) + " may say that the ids are those of something else"
+			return "the word " + quote(c.from.wordBefore) + " suggests that the IDs may refer to something else"
 		}
 	}
 	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.getsField() && !c.hasWords() }) {
 		if !isNamedInRedis(f, c) && namesOtherOwner(f.table, c) {
-			return "the field " + quote(c.from.name) + " may have other ids than " + quote(c.name)
+			return "field " + quote(c.from.name) + " may not hold the same kind of ID as " + quote(c.name)
 		}
 	}
 	return findOtherOwner(ctx, f, k)
@@ -98,7 +98,7 @@ func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
 	tables, _ := f.table.db.listTables(ctx) // without them, only the names count
 	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !c.isNamedByUser() }) {
 		if c.from.isNamedByUser && namesOtherOwner(f.table, c) {
-			return "you have named the part " + quote(c.from.name) + ", and not " + quote(c.name)
+			return "the placeholder is named " + quote(c.from.name) + ", not " + quote(c.name)
 		}
 		for _, name := range lists.Filter(tables, func(name string) bool { return name != f.table.name && lastOf(stems(name)) == ownerOf(c.name) }) {
 			parent, _ := f.table.db.readTable(ctx, name)
@@ -108,7 +108,7 @@ func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
 			for _, id := range lists.Filter(parent.freeColumns(), func(id tableColumn) bool { return ownerOf(id.Name) != "" && ownerOf(id.Name) != ownerOf(c.name) }) {
 				other := lookUpKey(ctx, facts{f.Request, f.reading, parent}, rowKey{columns: []column{c.from.into(id, true)}})
 				if other.found > other.missing {
-					return fmt.Sprintf("the table %s has most of the ids as its %s too", quote(name), quote(id.Name))
+					return fmt.Sprintf("most of the IDs also appear in table %s, column %s", quote(name), quote(id.Name))
 				}
 			}
 		}
@@ -124,11 +124,11 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 	names := k.quoteNames()
 	for _, index := range f.table.indexes {
 		if lists.Every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
-			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, quoteAll(index))
+			return fmt.Sprintf("%s may match several rows, because the unique index is on %s", names, quoteAll(index))
 		}
 	}
 	if kind := findKindColumn(f.table, k); kind != "" {
-		return fmt.Sprintf("%s can have a row for each %s", names, quote(kind))
+		return fmt.Sprintf("%s may match one row per %s", names, quote(kind))
 	}
 	if f.table.hasDuplicates(ctx, f.entries, k.columns) {
 		return "several rows have the same " + names

@@ -34,24 +34,24 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		}
 	}
 	if sampled.Stray != "" {
-		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are left out, because a part takes no colon.", quote(sampled.Stray)))
+		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are skipped, because a placeholder doesn't match a colon.", quote(sampled.Stray)))
 	}
 	s.chosen, s.isQuoted = sample.RemoveQuotes(s.chosen)
 	example, groups := quote(s.chosen[0].Name), listGroups(s.chosen)
 	_, isKnown := rows.ShapeOf(s.source)
 	switch owner := sample.FindLibrary(s.chosen); {
 	case !isKnown:
-		return s, refuse("%s is of the type %s: the flush reads only strings, hashes, sets, sorted sets, lists and streams", example, quote(s.source))
+		return s, refuse("%s has the unsupported type %s: only strings, hashes, sets, sorted sets, lists and streams can be flushed", example, quote(s.source))
 	case owner != "" && r.As.takes():
-		return s, refuse("keys such as %s belong to %s, which would lose what the flush takes", example, owner)
+		return s, refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them", example, owner)
 	case s.chosen[0].IsHyperLogLog():
-		limit := example + " is a HyperLogLog, which the flush can't count: let the application store the result of PFCOUNT in a key of its own"
+		limit := example + " is a HyperLogLog, which a flush job can't count: store the result of PFCOUNT in a separate Redis key"
 		if r.As != "" && r.As != Copy || t != nil && lists.Every(t.columns, func(c tableColumn) bool { return c.Type.Kind != value.Bytes }) {
 			return s, refuse("%s", limit)
 		}
-		s.notes = append(s.notes, limit+". This file copies its bytes.")
+		s.notes = append(s.notes, limit+". This mapping copies the raw bytes.")
 	case s.each.Pattern != nil && (s.isSequence() || s.source == rows.String):
-		return s, refuse("--each is for hashes, sets and sorted sets, and %s is a %s: leave it out", example, s.source).
+		return s, refuse("--each applies only to hashes, sets and sorted sets, but %s is a %s", example, s.source).
 			offering(r.Options, "", func(o *Options) { o.Each = "" })
 	case s.isSequence() && r.As == Totals:
 		return s, refuse("--as totals doesn't apply to %s, which is a %s: use --as queue if your old job removes the entries that it writes, or --as copy if it leaves them", example, s.source)
@@ -59,7 +59,7 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		return s, refuse("--as %s doesn't apply to %s, which is a set: use --as queue if your old job removes the members that it writes, or --as copy if it leaves them\n"+
 			"A mapping can't write the size of a set. For that, store the result of SCARD in a separate Redis key.", r.As, example)
 	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
-		return s, refuse("--group is for a stream with --as queue or --as increments: leave it out").offering(r.Options, "", func(o *Options) { o.Group = "" })
+		return s, refuse("--group applies only to a stream with --as queue or --as increments").offering(r.Options, "", func(o *Options) { o.Group = "" })
 	case r.Group != "" && r.Group != noGroup && !slices.Contains(groups, r.Group):
 		return s, refuse("%s has no consumer group %s", example, quote(r.Group)).offering(r.Options, "", func(o *Options) { o.Group = "" })
 	}
@@ -175,7 +175,7 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 			shares[i].column = taken[i]
 		}
 		if others != nil {
-			note := fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", quoteAll(lists.Head(others, maxOffers)))
+			note := fmt.Sprintf("Names containing %s are not mapped, because they match no suitable numeric column.", quoteAll(lists.Head(others, maxOffers)))
 			shares[0].notes = append(slices.Clip(s.notes), note)
 		}
 		return shares

@@ -36,7 +36,7 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 		return refuse("--as increments found no number in %[2]s to add to a column of table %[1]s\n"+
 			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy. Otherwise:", quote(f.table.name), example).suggestSQL()
 	case p == nil && len(columns) == 0 && !isRowOfKey:
-		return refuse("no column of the table %s gets anything of %s", quote(f.table.name), example).suggestSQL()
+		return refuse("no column of table %s matches the data in %s", quote(f.table.name), example).suggestSQL()
 	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
 		return nil
 	case f.Column != "": // the user's column does not get the value, and the refusal says why
@@ -67,13 +67,13 @@ func explainMissingColumn(f facts, p *piece) *refusal {
 	case serialized != nil:
 		return refuse("the value %v", serialized)
 	case len(named) > 0 && !fitsColumn(p, named[0]):
-		return refuse("the column %s is of the type %s, which can't take %s", quote(named[0].Name), quote(named[0].Declared), p.describe())
+		return refuse("column %s has type %s, which can't store %s", quote(named[0].Name), quote(named[0].Declared), p.describe())
 	case f.Column != "":
-		return refuse("the table %s has no column %s beside its key", quote(f.table.name), quote(f.Column))
+		return refuse("table %s has no writable non-key column %s", quote(f.table.name), quote(f.Column))
 	case p == f.whole:
-		return refuse("no field of %s has the name and the type of a column of the table %s", quote(f.chosen[0].Name), quote(f.table.name))
+		return refuse("no field of %s matches a column of table %s by name and type", quote(f.chosen[0].Name), quote(f.table.name))
 	}
-	return refuse("can't tell which column of the table %s gets the %s of %s", quote(f.table.name), p.name, quote(f.entries[0].describe()))
+	return refuse("which column of table %s stores the %s of %s?", quote(f.table.name), p.name, quote(f.entries[0].describe()))
 }
 
 // askAboutIgnored asks about data that no column gets, if it may say what an entry does, as an unlike among likes would.
@@ -91,8 +91,8 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 		return quote(p.name) + " with " + quoteAll(lists.Head(lists.Distinct(p.values), maxOffers))
 	})
 	if len(texts) > 0 {
-		c.question = "no column gets " + strings.Join(texts, ", nor ") + ", so the flush would treat all entries alike; " +
-			"if one of these means that a row has to go or that an entry does not count, as an unlike does, you need sql that checks it"
+		c.question = "is it safe to ignore " + strings.Join(texts, " and ") + "? Every entry would be written the same way. " +
+			"If a value means that the row should be deleted or the entry skipped, as with an unlike, use custom SQL: see " + sqlGuide
 	}
 	return c
 }
@@ -133,7 +133,7 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 		}
 		next.differsInNames = len(next.options) > 0
 		if isNeeded {
-			next.question = "a new row needs a value for " + quote(c.Name)
+			next.question = "what should inserted rows have in the required column " + quote(c.Name) + "?"
 		}
 		if isNeeded || isRowTimestamp(c) && (isUpdateTime(c) || makesRows && !c.HasDefault) {
 			filler := offerFiller(f, c)
@@ -143,7 +143,7 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 		for i, o := range next.options {
 			if !key.appends() && !(o.value.fallback == "now" && isUpdateTime(c)) {
 				next.options[i].value.merge = value.First
-				next.options[i].when += "; a stored value stays"
+				next.options[i].when += "; keeps an existing value"
 			}
 		}
 		choices = append(choices, next)
@@ -164,12 +164,12 @@ func hasObviousFiller(ctx context.Context, f facts, key rowKey, c tableColumn) b
 // offerFiller returns what a column can get if Redis has nothing for it.
 func offerFiller(f facts, c tableColumn) option[column] {
 	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
-	when := "always this value, which you can change"
+	when := "a fixed value, which you can edit"
 	switch kind := filled.typ.Kind; {
 	case kind == value.UUID, f.table.isUnique([]column{filled}):
 		filled.needsSQL = true
 	case isDay(c):
-		filled.typ, filled.fallback, when = value.Type{Kind: value.Date}, "now", "the day of the flush"
+		filled.typ, filled.fallback, when = value.Type{Kind: value.Date}, "now", "the date of the flush"
 	case isTime(c):
 		filled.typ, filled.fallback, when = value.Type{Kind: value.Timestamp}, "now", "the time of the flush"
 	case kind == value.Bool:
@@ -177,7 +177,7 @@ func offerFiller(f facts, c tableColumn) option[column] {
 	case kind == value.JSON:
 		filled.constant = "{}"
 	case ownerOf(c.Name) != "":
-		filled.constant, when = blank, "all new rows belong to one id, which you write here"
+		filled.constant, when = blank, "the same ID in every inserted row; enter it here"
 	case kind.IsNumber():
 		filled.constant = "0"
 	default:

@@ -66,26 +66,26 @@ func (s storedValues) countUnbrokenKeys() (count int) {
 
 // askForMeaning returns a refusal if the user has not said what the numbers are, and the rows do not show it.
 func askForMeaning(f facts, columns []column, s storedValues) *refusal {
-	const question = "init prints no file until you say what these numbers are; to subtract them, or to compute other columns, you need a mapping with sql"
+	const question = "Use --as to say what the numbers mean. (Subtracting them or computing other columns requires custom SQL.)"
 	if f.As != "" {
 		return nil
 	}
 	hasOnlyNumbers := f.whole != nil && lists.Every(f.fields, func(p *piece) bool { return p.kind().IsNumber() })
 	for _, c := range columns {
 		if hasOnlyNumbers && c.from == f.whole && slices.ContainsFunc(s.rows[c.name], comparison.hasStored) {
-			return refuse("the numbers in Redis would replace the stored JSON in %s\n%s", quote(c.name), question).offeringMeanings(f.Options, Increments, Copy)
+			return refuse("the numbers in Redis would overwrite the JSON in column %s\n%s", quote(c.name), question).offeringMeanings(f.Options, Increments, Copy)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
 		switch lowering := s.numbers[name]; {
 		case lowering.HasCompared() && f.hasOneValue() && !isNamedAsCount(name) && lists.Every(s.rows[name], comparison.isOfFlags):
-			return refuse("Redis and the rows have only 0 and 1 for %s\n%s", quote(name), question).offeringMeanings(f.Options, Copy, Queue, Increments)
+			return refuse("%s is always 0 or 1 in the sample, so it may be a flag or a count\n%s", quote(name), question).offeringMeanings(f.Options, Copy, Queue, Increments)
 		case len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], func(row comparison) bool { return row.ratio() < 0.5 || row.stored == "0" }):
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Increments, Totals, Copy)
 		case lowering.IsAny():
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Totals, Increments, Copy)
 		case (f.hasOneValue() || isNamedAsCount(name)) && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
-			return refuse("the rows do not show whether Redis has totals or increments for %s\n%s", quote(name), question).offeringMeanings(f.Options, Totals, Increments, Copy)
+			return refuse("does Redis hold running totals or deltas for column %s?\n%s", quote(name), question).offeringMeanings(f.Options, Totals, Increments, Copy)
 		}
 	}
 	return nil
@@ -95,10 +95,10 @@ func askForMeaning(f facts, columns []column, s storedValues) *refusal {
 // default: max hides a fall, and without it a key that starts again resets the row.
 func proposeMerge(f facts, key rowKey, source option[column], s storedValues) choice[column] {
 	c, lowering := source.value, s.numbers[source.value.name]
-	replace := c.merging(mergeReplace, "it can fall: it OVERWRITES the row, also if a lost key starts again")
-	larger := c.merging(value.Max, "it only grows; a smaller value leaves the row as it is")
-	keeping := c.merging(value.First, "the application changes it in SQL, or never: a stored value stays")
-	overwriting := c.merging("", "the application changes it only in Redis: it OVERWRITES the row, also an edit made in SQL")
+	replace := c.merging(mergeReplace, "it can decrease: OVERWRITES the stored value, even if a lost Redis key restarts from zero")
+	larger := c.merging(value.Max, "it only increases: smaller values are ignored")
+	keeping := c.merging(value.First, "it changes in SQL, or never: keeps an existing value")
+	overwriting := c.merging("", "it changes only in Redis: OVERWRITES the stored value, including edits made in SQL")
 	isLastTime := c.isMoment() && c.neverFalls() && f.As != "" && f.As != Copy
 	differing := len(s.rows[c.name]) - len(lists.Filter(s.rows[c.name], comparison.isEqual))
 	isLive := f.As != "" && c.hasAmounts() && differing > equalByChance && !f.expires()
@@ -106,18 +106,18 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 	case key.appends(): // a new row has no stored value
 	case isLastTime, c.isMoment() && !key.isUnknown && len(key.ignoredParts(f.parts)) > 0:
 		larger.isFromName = isLastTime
-		return either(larger, c.merging("", "any of the times will do: it OVERWRITES the stored one"), true,
-			"several keys can set the "+quote(c.name)+" of one row, and an older one may be written last")
+		return either(larger, c.merging("", "any of the times is acceptable: OVERWRITES the stored value"), true,
+			"should column "+quote(c.name)+" keep the latest time? Several Redis keys update the same row, and an older one may be written last.")
 	case !c.hasAmounts() && f.table != nil && c.from.isField() && (f.As == Increments || f.As == Totals):
-		other := only(c, evidence{}, "no count, so it may be an old copy of the row, which it would overwrite")
+		other := only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
 		if len(s.numbers) == 0 {
-			return either(keeping, overwriting, true, "can't tell whether the column "+quote(c.name)+" gets a value that is no count")
+			return either(keeping, overwriting, true, "should Redis overwrite column "+quote(c.name)+"? The value isn't a counter.")
 		}
 		return other
 	case !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name) && !isLive):
-		return either(keeping, overwriting, !isLive, "most rows have the "+quote(c.name)+" that Redis has, so Redis may only cache it")
+		return either(keeping, overwriting, !isLive, "should Redis overwrite column "+quote(c.name)+"? Most rows already match, so Redis may just be a cache.")
 	case c.isMoment() && f.As == "" && slices.ContainsFunc(s.rows[c.name], comparison.isBehind):
-		return either(larger, overwriting, true, "a row has a later "+quote(c.name)+" than Redis")
+		return either(larger, overwriting, true, "should column "+quote(c.name)+" keep the latest time? At least one row is newer than Redis.")
 	case !c.hasAmounts(): // any other text, id or time replaces the stored one
 	case f.As.takes():
 		return proposeMergeOfTaken(f, key, c, lowering)
@@ -128,7 +128,7 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 		if isSameName(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
 			replace.agreeing, replace.byChance = s.countUnbrokenKeys(), 1
 		}
-		return either(larger, replace, f.expires() || !s.showsFall(c), "can't tell whether the total in "+quote(c.name)+" can fall")
+		return either(larger, replace, f.expires() || !s.showsFall(c), "can the total in "+quote(c.name)+" decrease?")
 	}
 	return choice[column]{options: []option[column]{source}}
 }
@@ -136,20 +136,20 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 // proposeMergeOfTaken decides whether a number is added. The user has said so of increments, unless a value has several
 // numbers, of which some may be prices or states. The entries of a queue replace a row, unless a number may be an amount.
 func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering) choice[column] {
-	add := c.merging(value.Add, "it is a change: each number is added to the stored one")
-	replace := c.merging(mergeReplace, "it is a state: the last number OVERWRITES the stored one")
+	add := c.merging(value.Add, "a delta: added to the stored value")
+	replace := c.merging(mergeReplace, "a current value: the last one OVERWRITES the stored value")
 	isOnlyNumber := !f.isOneOfSeveral && (c.from == nil || c.from.origin == wholeValue)
 	add.isFromUser = f.As == Increments && (isOnlyNumber || isNamedAsCount(c.name))
 	replace.isFromUser = f.As == Queue
 	if !hasAny(states, stems(c.name)) || isNamedAsCount(c.name) {
-		replace.doubt = "it may be an amount"
+		replace.doubt = "they may be deltas"
 	}
 	if lowering.AreMostEqual() {
-		add.doubt = "Redis has the same number as most rows that were compared, which adding may double"
+		add.doubt = "most sampled rows already equal Redis, so adding may double them; for running totals, use --as totals"
 	}
 	mayAddUp := f.As == Increments || lowering.IsMost() || key.found == 0 && f.isSequence() && len(key.columns) > 1
-	merges := either(add, replace, mayAddUp && replace.doubt != "" && add.doubt == "", "can't tell whether the numbers for "+quote(c.name)+" add up")
-	merges.options = slices.Insert(merges.options, 2*oneIf(!hasAny(peaks, stems(c.name))), c.merging(value.Max, "the larger number stays"))
+	merges := either(add, replace, mayAddUp && replace.doubt != "" && add.doubt == "", "should the numbers be added to column "+quote(c.name)+"?")
+	merges.options = slices.Insert(merges.options, 2*oneIf(!hasAny(peaks, stems(c.name))), c.merging(value.Max, "keeps the larger value"))
 	if f.keepsKeys(f.As) {
 		merges.options = []option[column]{add}
 	}
@@ -162,9 +162,9 @@ func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 	if f.table == nil || key.appends() || c.from == nil || !c.from.hasNull || c.merge == value.Add || c.merge == value.Max || c.merge == value.First {
 		return merges
 	}
-	keeping := c.merging(value.First, "a stored value stays, also if Redis has another")
-	erasing := c.merging(c.merge, "Redis is always right: each value OVERWRITES the stored one, and null erases it")
-	asking := either(keeping, erasing, true, "can't tell whether a null in Redis erases the stored "+quote(c.name))
+	keeping := c.merging(value.First, "keeps an existing value, even if Redis has a different one")
+	erasing := c.merging(c.merge, "Redis is the source of truth: OVERWRITES the stored value, even with null")
+	asking := either(keeping, erasing, true, "should a JSON null clear column "+quote(c.name)+"?")
 	asking.options = append(asking.options, lists.Filter(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
 	return asking
 }
@@ -178,7 +178,7 @@ func withMerges(f facts, key rowKey, sources []option[column], s storedValues) (
 				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ")
 			}
 			if o.value.merge == "" && !key.appends() && !strings.Contains(o.when, "OVERWRITES") {
-				o.when += "; it OVERWRITES the stored value"
+				o.when += "; OVERWRITES the stored value"
 			}
 			return o
 		})...)

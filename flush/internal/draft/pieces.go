@@ -92,13 +92,13 @@ func (p *piece) describe() string {
 	case p.name == rows.WholeField:
 		return "the whole value as JSON"
 	case len(p.values) == 0:
-		return "the field " + quote(p.name) + ", which is null in the sample"
+		return "field " + quote(p.name) + ", which is null in the sample"
 	case p.isField():
-		return fmt.Sprintf("the field %s, such as %s", quote(p.name), quote(p.values[0]))
+		return fmt.Sprintf("field %s, such as %s", quote(p.name), quote(p.values[0]))
 	case p.origin == elementID && p.name == "id":
-		return "the ID of the entry in its stream, such as " + quote(p.values[0])
+		return "the stream entry ID, such as " + quote(p.values[0])
 	case len(words(p.prefix)) > 0:
-		return fmt.Sprintf("values such as %s, without the %s before them", quote(p.values[0]), quote(p.prefix))
+		return fmt.Sprintf("values such as %s, without the prefix %s", quote(p.values[0]), quote(p.prefix))
 	}
 	return "values such as " + quote(p.values[0])
 }
@@ -118,7 +118,7 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 	d, example := &reading{selection: s, layout: l}, quote(s.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
-		return nil, refuse("no field or member of %s fits --each %s: one is %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
+		return nil, refuse("no field or member of %s matches --each %s: their names look like %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
 			offering(r.Options, "", func(o *Options) { o.Each = "" })
 	}
 	d.addParts(d.keys, partOfKeyName, func(e entry) string { return e.key })
@@ -136,11 +136,11 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 	}
 	switch {
 	case len(d.parts) == 0 && r.As != Queue && t == nil && (d.source == rows.String || d.source == rows.JSON || r.As == Increments):
-		return nil, refuse("%s has no id that finds a row: write a * for the id in --keys", example)
+		return nil, refuse("%s has no ID to identify a row: put a * in place of the ID in --keys", example)
 	case len(d.entries) == 0, len(d.fields) == 0 && d.source != rows.Set && d.values.Pattern == nil:
-		return nil, refuse("%s has no field that a column can take: let the application write some data first", example)
+		return nil, refuse("%s has no fields that can be mapped: run init again after the application has written some data", example)
 	case r.Column != "" && !d.hasOneValue() && d.whole == nil:
-		return nil, refuse("--column is for keys with one value or score, and %s is a %s: leave it out", example, d.source).
+		return nil, refuse("--column applies only to entries with a single value or score, but %s is a %s", example, d.source).
 			offering(r.Options, "", func(o *Options) { o.Column = "" })
 	}
 	return d, nil
@@ -237,8 +237,8 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamedByUser || !p.isPart()) })
 		isNameless := name == "" || len(name) > sample.MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
 		if name == "id" && d.source == rows.Stream {
-			d.notes = append(slices.Clip(d.notes), `No column can name the entries' own field "id", because that name gives the ID in the stream. `+
-				"To keep it, let the application write it under another name.")
+			d.notes = append(slices.Clip(d.notes), `The entries' own field "id" can't be mapped, because that name refers to the stream entry ID. `+
+				"To keep it, rename the field in your application.")
 		} else if isTaken || isNameless || len(d.fields) >= maxFields && isForNewTable {
 			leftOut = append(leftOut, strings.TrimSuffix(name, unreachable))
 		} else {
@@ -246,7 +246,7 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 		}
 	}
 	if leftOut != nil {
-		note := fmt.Sprintf("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", quoteAll(lists.Head(leftOut, maxFields)))
+		note := fmt.Sprintf("Skipped fields: %s. Their names can't be mapped, or there are too many. They are lost if take removes them.", quoteAll(lists.Head(leftOut, maxFields)))
 		d.notes = append(slices.Clip(d.notes), note)
 	}
 }

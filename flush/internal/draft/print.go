@@ -64,13 +64,13 @@ func (p *page) writeComment(indent, text string) {
 // ask prints the question of a blank, with the texts that can take its place.
 func (p *page) ask(indent, place string, l line[string]) {
 	p.questions = append(p.questions, l.question)
-	p.writeComment(indent, "Question: "+l.question+".")
+	p.writeComment(indent, "Question: "+l.question)
 	switch {
 	case len(l.options) == 0:
 	case l.verdict == askedForName:
-		p.writeLine(indent+"# Nothing shows which is right, if any. Look it up in your application, and write the name yourself:", "")
+		p.writeLine(indent+"# The sample doesn't show which is correct, if any. Check your application's code and enter the name:", "")
 	default:
-		p.writeLine(indent+"# Replace "+place+" by one of these:", "")
+		p.writeLine(indent+"# Replace "+place+" with one of these:", "")
 	}
 	for _, o := range l.options {
 		p.writeLine(indent+"#   "+o.value, o.when)
@@ -86,7 +86,7 @@ func blankGuessedFields(l line[column]) line[column] {
 		if from := o.value.from; from != nil {
 			o.value.from = &piece{name: blank, origin: namedField, values: from.values}
 			if !from.isField() || o.when == "" {
-				o.when = quote(from.name) + " has " + cmp.Or(o.when, from.describe())
+				o.when = quote(from.name) + " holds " + cmp.Or(o.when, from.describe())
 			}
 		}
 		return o
@@ -116,11 +116,11 @@ func spellLine[T any](l line[T], spell func(T) string) line[string] {
 // printMapping adds a mapping to a page.
 func printMapping(p *page, m *mapping) {
 	names := namesOf(m.parts)
-	p.writeLine("  - keys: "+scalar(m.keys.spell(names)), fmt.Sprintf("such as %s; the sample has %d", quote(m.chosen[0].Name), len(m.chosen)))
+	p.writeLine("  - keys: "+scalar(m.keys.spell(names)), fmt.Sprintf("such as %s (%d sampled)", quote(m.chosen[0].Name), len(m.chosen)))
 	p.writeLine("    source: "+m.source, "")
 	printEach(p, m, names[len(m.keys.Parts):])
 	if m.isQuoted {
-		p.writeLine("    quoted: true", "a JSON serializer has written the texts")
+		p.writeLine("    quoted: true", "the strings are JSON-encoded")
 	}
 	p.writeSetting(mappingIndent, "take", m.take)
 	p.writeSetting(mappingIndent, "keep_keys", m.keepKeys)
@@ -131,13 +131,13 @@ func printMapping(p *page, m *mapping) {
 		p.ask(mappingIndent, "["+blank+"]", m.changed)
 	case m.keys.IsFixed():
 	case m.As == Increments:
-		p.writeLine("    # follow: true", "writes each change at once; better in a large Redis, where a search is slow")
+		p.writeLine("    # follow: true", "change capture: lowers lag in a large Redis, where scans are slow")
 	default:
-		p.writeLine("    follow: true", "the worker hears of changes from Redis")
+		p.writeLine("    follow: true", "change capture: Redis notifies the worker of changes")
 	}
 	p.writeSetting(mappingIndent, "missing", m.missing)
 	if m.ignored.isWritten() {
-		p.writeLine("    "+blank+"_ignored: remove this line only if these values do not matter, or your sql checks them", "")
+		p.writeLine("    "+blank+"_ignored: delete this line only if the values below are safe to ignore", "")
 		p.ask(mappingIndent, "", m.ignored)
 	}
 	printTable(p, m)
@@ -150,9 +150,9 @@ func printMapping(p *page, m *mapping) {
 func printEach(p *page, m *mapping, names []string) {
 	isJSON := m.isJSON && m.source != rows.JSON
 	if m.names.Pattern != nil || m.values.Pattern != nil || isJSON || m.path != "" || len(m.oldest.options) > 0 {
-		p.writeLine("    each:", "a row for each field, member or element")
+		p.writeLine("    each:", "one row per field, member or element")
 	} else if m.source == rows.List && m.table != nil {
-		p.writeLine("    each: true", "a row for each element, from the left; for LPUSH, write {oldest: right}")
+		p.writeLine("    each: true", "one row per element, from left to right")
 		return
 	}
 	if m.names.Pattern != nil {
@@ -177,20 +177,20 @@ func printEach(p *page, m *mapping, names []string) {
 func printTable(p *page, m *mapping) {
 	p.writeLine("    table: "+scalar(m.TableName), "")
 	if m.table == nil {
-		p.writeLine("    create: true", "init has found no such table, so flush migrate makes it")
+		p.writeLine("    create: true", "the table wasn't found, so flush migrate will create it")
 		if m.names.Pattern == nil && m.source != rows.Stream && len(m.keys.Parts) > 0 && !m.As.takes() && !m.changed.isWritten() {
-			p.writeLine("    # scan: {deletes: 5%}", "without this, a key that is deleted or expires keeps its rows")
+			p.writeLine("    # scan: {deletes: 5%}", "enable to delete the rows of deleted or expired Redis keys")
 		}
 	}
 	write := m.write.assumed()
 	p.writeSetting(mappingIndent, "write", m.write)
 	if write == update {
-		p.writeLine("    # no_row: drop", "forgets such a value instead, as for a view of a deleted post")
+		p.writeLine("    # no_row: drop", "enable to discard those values instead, such as views of a deleted post")
 	} else if m.table != nil && slices.ContainsFunc(slices.Concat(m.rowKey().columns, assumedColumns(m.columns)), func(c column) bool { return ownerOf(c.name) != "" }) {
-		p.writeLine("    # no_row: drop", "forgets an entry whose parent row is deleted, instead of parking it")
+		p.writeLine("    # no_row: drop", "enable to discard entries with a missing parent row instead of parking them")
 	}
 	if m.table != nil && slices.ContainsFunc(assumedColumns(m.columns), column.getsField) {
-		p.writeLine("    absent: keep", "a missing field leaves its column as it is")
+		p.writeLine("    absent: keep", "a missing field leaves its column unchanged")
 	}
 	if m.key.verdict.isQuestion() {
 		p.writeLine("    key: {"+blank+"}", "")
@@ -226,7 +226,7 @@ func spellKey(key line[rowKey], write string) line[string] {
 	key.options = slices.Clone(lists.Head(key.options, maxOffers))
 	for i, o := range key.options {
 		if o.value.appends() && write != insert {
-			key.options[i].when += "; also set write: insert, and remove each merge"
+			key.options[i].when += "; also set write: insert and remove the merge settings"
 		} else if !o.value.appends() && write == insert {
 			key.options[i].when += "; also set write: update"
 		}

@@ -111,17 +111,17 @@ func explainEmptySample(r *Request, s *sample.Sample) error {
 		return refuse("%s", s.Similar.Describe(r.Keys)).offering(r.Options, "", func(o *Options) { o.Keys = wrapped })
 	case s.Stray != "":
 		longer := sample.GlobOf(sample.FormOfKey(s.Stray))
-		cause := refuse("no key fits %s, because a part takes no colon: for keys such as %s, write a * for each part, or {id*} for one with colons", quote(r.Keys), quote(s.Stray))
+		cause := refuse("no Redis keys match %s, because * doesn't match a colon: for keys such as %s, use one * per segment, or {id*} for an ID that contains colons", quote(r.Keys), quote(s.Stray))
 		if longer == r.Keys || !isGlob(longer) {
 			return cause
 		}
 		return cause.offering(r.Options, "", func(o *Options) { o.Keys = longer })
 	}
-	cause := refuse("no key fits %s: check the pattern, whose only wildcard is *, and the URL of Redis; or let the application write some keys first", quote(r.Keys))
+	cause := refuse("no Redis keys match %s: check the pattern (* is the only wildcard); init needs existing keys to sample", quote(r.Keys))
 	if s.TimedOut {
-		cause = refuse("a search of %s found no key that fits %s: check the pattern, or copy some keys to a smaller Redis and use that", sample.MaxSearch, quote(r.Keys))
+		cause = refuse("the scan timed out after %s without finding a match for %s: if the pattern is correct, copy some keys to a smaller Redis and run init there", sample.MaxSearch, quote(r.Keys))
 	}
-	return cause.offering(r.Options, "you want a list of the patterns that Redis has", func(o *Options) { *o = Options{Command: o.Command} })
+	return cause.offering(r.Options, "you want to list the key patterns in this Redis", func(o *Options) { *o = Options{Command: o.Command} })
 }
 
 // quote quotes a text of the user for a message or a comment, in one short line.

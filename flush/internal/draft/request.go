@@ -56,13 +56,13 @@ type Request struct {
 // NewRequest checks the options.
 func NewRequest(o Options) (*Request, error) {
 	if !slices.Contains([]Meaning{"", Increments, Totals, Queue, Copy}, o.As) {
-		return nil, refuse("--as %s is unknown: increments, totals, queue or copy", quote(string(o.As)))
+		return nil, refuse("invalid --as %s: use increments, totals, queue or copy", quote(string(o.As)))
 	}
 	if !utf8.ValidString(o.Keys + o.Each) {
-		return nil, refuse("a pattern in a file has to be UTF-8: write a * for the other bytes")
+		return nil, refuse("patterns must be valid UTF-8: use * in place of binary data")
 	}
 	if o.Column == blank || o.Group == blank || strings.Contains(o.Keys+o.Each, "{"+blank+"}") {
-		return nil, refuse("the command still has %s: replace it by a name from the list that init has printed with it", blank)
+		return nil, refuse("%s is a placeholder: replace it with one of the names that init listed", blank)
 	}
 	r := &Request{Options: o}
 	var err error
@@ -76,7 +76,7 @@ func NewRequest(o Options) (*Request, error) {
 	}
 	r.TableName = cmp.Or(o.Table, strings.TrimLeft(snakeCase(strings.Join(r.keyPattern.Literals, "_")), "_0123456789"), "redis_keys")
 	if err := dialect.CheckTableName(r.TableName); err != nil {
-		return nil, refuse("%v: choose another with --table", err)
+		return nil, refuse("%v: choose another name with --table", err)
 	}
 	return r, nil
 }

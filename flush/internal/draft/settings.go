@@ -22,7 +22,7 @@ const (
 func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
 	switch {
 	case key.appends() && f.As.takes():
-		return only(insert, evidence{isFromUser: true}, "each entry becomes a new row")
+		return only(insert, evidence{isFromUser: true}, "inserts one row per entry")
 	case f.table == nil:
 		return choice[string]{}
 	}
@@ -31,18 +31,18 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	isWholeRow := lists.Every(free, func(c tableColumn) bool {
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
 	})
-	counts := fmt.Sprintf("%d of %d ids in the sample have no row", key.missing, key.found+key.missing)
+	counts := fmt.Sprintf("%d of %d sampled IDs have no row", key.missing, key.found+key.missing)
 	if key.missing == 0 {
-		counts = "each sampled id has a row"
+		counts = "every sampled ID has a row"
 	}
-	making := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "missing rows are made; " + counts}
-	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "no row is made or deleted; a value without a row is parked"}
+	making := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "inserts missing rows; " + counts}
+	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "only updates existing rows; values without a row are parked"}
 	if !isOwnID && isWholeRow && key.missing > 0 {
-		keeping.doubt = "the old job may have made them"
+		keeping.doubt = "your old job may insert them"
 	}
 	making.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
 	isMadeElsewhere := isOwnID && (f.As != Queue || key.found > 0 || !isWholeRow) || !isWholeRow && key.found > 0
-	c := either(keeping, making, isMadeElsewhere || key.found >= equalByChance*key.missing, "can't tell whether the flush may make rows: "+counts)
+	c := either(keeping, making, isMadeElsewhere || key.found >= equalByChance*key.missing, "should missing rows be inserted ("+counts+")?")
 	switch {
 	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
 		return choice[string]{}
@@ -51,7 +51,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		c.options = []option[string]{making}
 	case key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns):
 		c.options = []option[string]{keeping}
-		c.question += `; to insert them, add a unique index on ` + key.quoteNames() + " and run init again"
+		c.question += " To insert them, add a unique index on " + key.quoteNames() + " and run init again."
 	}
 	return c
 }
@@ -63,18 +63,18 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 	if !isCollection || f.As != Copy || f.isOneOfSeveral || len(key.columns) == 1 && !canDelete {
 		return choice[string]{}
 	}
-	keeping := option[string]{value: "keep", when: "an entry that leaves Redis keeps its row"}
-	deleting := option[string]{"delete", evidence{isFromUser: true}, "Redis has all entries: the row of one that is removed or expires is DELETED"}
-	const question = "can't tell whether an entry that leaves Redis loses its row"
+	keeping := option[string]{value: "keep", when: "rows are kept when entries are removed from Redis"}
+	deleting := option[string]{"delete", evidence{isFromUser: true}, "Redis holds every entry: a row is DELETED when its entry is removed or expires"}
+	const question = "should a row be deleted when its entry is removed from Redis?"
 	switch others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isRowTimestamp(c) }); {
 	case !canDelete || len(key.ignoredParts(f.parts)) > 0:
 		return only(keeping.value, evidence{isOnlyAnswer: true}, keeping.when) // listNotes adds a warning
 	case f.expires():
-		return only("delete", evidence{}, "the keys expire, and all rows of a key would then be deleted")
+		return only("delete", evidence{}, "the Redis keys have a TTL, so this would delete all of a key's rows when it expires")
 	case len(others) > 0:
-		deleting.doubt = "the row would lose its " + quoteAll(columnNames(others)) + ", which Redis does not have"
+		deleting.doubt = "that would lose " + quoteAll(columnNames(others)) + ", which Redis doesn't store"
 	case f.table.hasMoreRows(ctx, key.columns, key.found):
-		deleting.doubt = "the table has rows for which the sample has no entry"
+		deleting.doubt = "some rows have no entry in the sample"
 	}
 	return either(keeping, deleting, true, question)
 }
@@ -90,8 +90,8 @@ func proposeChangedSet(f facts, sets []sample.Key) (c choice[string]) {
 			return slices.Contains(set.Pairs, k.Name) || slices.Contains(set.Pairs, parts[0])
 		}
 		if (slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == sample.MaxKeys) && hasAny(append(f.keyWords(), "dirty"), stems(set.Name)) {
-			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only your old job reads this set: just its ids are written, and REMOVED from it"})
-			c.question = "can't tell whether a set lists the changed ids; if none does, write follow: true in place of this line"
+			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only your old job reads this set: just the IDs in it are flushed, then REMOVED from it"})
+			c.question = "does the application track changed IDs in a set? If not, replace this setting with follow: true."
 		}
 	}
 	return c

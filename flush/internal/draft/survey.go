@@ -118,7 +118,7 @@ func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Data
 // listFindings returns the text for people. Patterns with a table come first.
 func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasDatabase bool) string {
 	if survey.Seen == 0 {
-		return "Redis has no keys of an application. Check its URL and the number of its database, or let the application write some keys.\n"
+		return "No application keys found. Check the Redis URL, including its database number.\n"
 	}
 	slices.SortStableFunc(findings, func(a, b finding) int {
 		return cmp.Or(min(len(b.Table), 1)-min(len(a.Table), 1), b.Count-a.Count)
@@ -136,20 +136,20 @@ func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasD
 	_ = lines.Flush() // a strings.Builder takes everything
 	out.WriteString("\n")
 	if survey.TimedOut {
-		fmt.Fprintf(&out, "The search has ended after %s and %d keys. Redis has more, and may have rare patterns that are not listed.\n", sample.SurveySearch, survey.Seen)
+		fmt.Fprintf(&out, "The scan stopped after %s and %d keys, so rare patterns may be missing.\n", sample.SurveySearch, survey.Seen)
 	}
 	if listed < survey.Seen {
-		fmt.Fprintf(&out, "Not listed: %s with rarer or binary names.\n", text.Count(survey.Seen-listed, "key", "keys"))
+		fmt.Fprintf(&out, "Not listed: %s with rare patterns or binary names.\n", text.Count(survey.Seen-listed, "key", "keys"))
 	}
 	if !hasDatabase {
-		out.WriteString("With --database URL, init also looks for the table of each pattern.\n")
+		out.WriteString("Pass --database URL to get a suggested table for each pattern.\n")
 	}
-	out.WriteString("Each command prints a file, for a new table unless it names one.\n")
-	out.WriteString("If a word in a pattern is a value, such as a country, write a * for it. Otherwise the file leaves out its other values.\n")
+	out.WriteString("Each command prints a config file. Without --table, the file creates a new table.\n")
+	out.WriteString("If part of a pattern varies, such as a country code, replace it with * to include the other values.\n")
 	if given != "" {
 		return out.String()
 	}
-	out.WriteString("Add --as to say what the keys mean:\n")
+	out.WriteString("Add the --as that describes the job you are replacing, or would have written:\n")
 	for _, as := range []Meaning{Totals, Increments, Queue, Copy} {
 		fmt.Fprintf(&out, "  --as %-11s %s\n", as, meanings[as])
 	}
@@ -159,13 +159,13 @@ func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasD
 func (f *finding) nextStep() string {
 	switch _, isKnown := rows.ShapeOf(f.Sample[0].Type); {
 	case !isKnown:
-		return "none: the flush can't read this type"
+		return "none: unsupported type"
 	case sample.FindLibrary(f.Sample) != "":
 		return "none: these keys belong to " + sample.FindLibrary(f.Sample)
 	case f.Sample[0].IsHyperLogLog():
-		return "none: the flush can't count a HyperLogLog"
+		return "none: a flush job can't count a HyperLogLog"
 	case f.Table == "" && f.Sample[0].Type == rows.String && !strings.Contains(f.Form, sample.Wildcard):
-		return "none: one string has no id that finds a row"
+		return "none: the name has no ID to identify a row"
 	}
 	return f.commandLine()
 }

@@ -25,15 +25,15 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 		return choice[string]{}
 	}
 	if sign := findSignOfReaders(ctx, f, key, assumedColumns(columns)); sign != "" {
-		return choice[string]{question: "take REMOVES each entry from Redis at once, but the application may still need it, because " + sign +
-			"; write take: true only if it never reads an entry again, and otherwise use --as copy"}
+		return choice[string]{question: "does the application read these entries back? It may, because " + sign +
+			". If it does, use --as copy. If it never does, set take: true, which REMOVES entries from Redis as they are flushed."}
 	}
 	for _, l := range columns {
 		if p := l.options[0].value.from; l.verdict == suggested && p != nil && (!p.isField() || f.losesFields()) && !usesPiece(assumedColumns(columns), p) {
-			return choice[string]{question: "take removes values from Redis that no column gets: " + p.describe() + "; add the columns that you want, and then write take: true"}
+			return choice[string]{question: "is it safe to discard unmapped data (" + p.describe() + ")? Map the columns that you need, then set take: true."}
 		}
 	}
-	return only("true", evidence{isFromUser: true}, "what is written leaves Redis")
+	return only("true", evidence{isFromUser: true}, "removes flushed values from Redis")
 }
 
 // findSignOfReaders says why the entries of a queue look like something that the application reads back, or returns "".
@@ -42,9 +42,9 @@ func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []colum
 	case f.As != Queue || f.source == rows.Stream:
 		return ""
 	case !f.isSequence() && !f.hasMembers() && (f.names.Pattern == nil || f.isJSON):
-		return "each entry has a name by which it can be read and changed"
+		return "each entry can be read and updated by name"
 	case f.expires():
-		return "the keys expire, as those of a cache do"
+		return "the Redis keys have a TTL, like a cache"
 	}
 	texts := lists.Filter(columns, func(c column) bool { return c.from != nil && !c.from.isPartOfName() && c.typ.Kind == value.Text })
 	if f.table == nil || len(texts) == 0 {
@@ -53,7 +53,7 @@ func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []colum
 	ids := lists.Filter(columns, func(c column) bool { return c.from != nil && c.typ.Kind.IsNumber() && ownerOf(c.name) != "" })
 	same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
 	if same.found > max(1, same.missing) && 2*same.found > min(len(f.entries), maxCompared) {
-		return "the table has rows with the texts of most entries already"
+		return "most entries are already in the table"
 	}
 	return ""
 }
@@ -74,11 +74,11 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 		}
 	}
 	c.options = []option[string]{
-		{"left", evidence{agreeing: rising, byChance: clearMajority * falling}, "the application calls RPUSH; LPUSH needs oldest: right"},
-		{"right", evidence{agreeing: falling, byChance: clearMajority * rising}, "the application calls LPUSH"},
+		{"left", evidence{agreeing: rising, byChance: clearMajority * falling}, "for RPUSH; with LPUSH, use oldest: right"},
+		{"right", evidence{agreeing: falling, byChance: clearMajority * rising}, "for LPUSH"},
 	}
 	if len(key.columns) > 0 && slices.ContainsFunc(columns, func(c column) bool { return c.from != nil && (c.merge == "" || c.merge == mergeReplace) }) {
-		c.question = "can't tell at which end of the list the oldest entry is, and the last one for a row wins"
+		c.question = "does the application use RPUSH or LPUSH? The last entry written to a row wins."
 	}
 	return c
 }
@@ -87,7 +87,7 @@ func proposeKeepKeys(f facts) choice[string] {
 	if !f.keepsKeys(f.As) {
 		return choice[string]{}
 	}
-	return only("true", evidence{isFromName: true}, "a framework's cache may need the key, so it stays with 0")
+	return only("true", evidence{isFromName: true}, "resets counters to 0 instead of deleting them, since the framework may need the key")
 }
 
 const (
@@ -112,10 +112,10 @@ func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 	if !f.As.takes() || len(groups) == 0 || f.Group == noGroup {
 		return c
 	}
-	c.question = fmt.Sprintf("can't tell whether a consumer group of %s has written the rows so far", quote(f.chosen[0].Name))
-	c.options = []option[string]{{value: noGroup, when: "none, if no group has: write all entries, and keep them until each group has read them"}}
+	c.question = fmt.Sprintf("which consumer group of %s does your old job use to write the rows?", quote(f.chosen[0].Name))
+	c.options = []option[string]{{value: noGroup, when: "none of them: write all entries, and keep them until every group has read them"}}
 	for _, group := range groups {
-		when := quote(group) + " has written the rows so far, and stops for good: leave out what it has acknowledged, and take its place"
+		when := quote(group) + " is your old job, which you will stop permanently: take over, skipping the entries that it acknowledged"
 		c.options = append(c.options, option[string]{group, evidence{isFromUser: group == f.Group}, when})
 	}
 	hasRows := f.table != nil && !f.table.isEmpty(ctx)

@@ -22,35 +22,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-const initHelp = `Look at Redis and the database, and print a commented file for a flush. Nothing is written to either.
+const initHelp = `Generate a flush config file by sampling Redis and the database, without modifying either.
 
-Without --keys, init searches for up to 10 seconds, and lists the patterns of the keys with
-their types, counts and likely tables. Each line has the command for the next step.
+Without --keys, init scans Redis for up to 10 seconds and lists the key patterns, each with
+its type, count, likely table and the command to run next.
 
-With --keys, it compares up to 100 keys with the table. --as says what they mean:
+With --keys, it compares up to 100 Redis keys with the table and prints a config file. If the
+table doesn't exist, the file creates it. Choose --as by what your old flush job does:
 
-  increments  the table lacks what Redis counts: add the numbers, and remove them from Redis
-  totals      the application reads the numbers from Redis: write them, and keep them there
-  queue       the application never reads an entry again: write it, and remove it from Redis
-  copy        the values change only in Redis: they overwrite the rows, and a removed field or
-              member loses its row, unless the keys expire; init asks if the table has more
+  increments  adds each count to a column, then removes it from Redis
+  totals      sets a column to a running total, and leaves the counter in Redis
+  queue       writes each entry to a row, then removes it from Redis
+  copy        overwrites rows, and leaves the data in Redis
 
-Without --as, the file removes nothing from Redis or the table. If it would lower a number,
-or if the counts differ from most stored ones, init prints no file, and asks what they mean.
+With copy, removing a field or member also deletes its row, unless the Redis keys have a TTL.
+init asks first if the table has data that Redis lacks. Without --as, the file removes nothing
+from Redis or the table, and init asks for --as if the numbers could be deltas.
 
-A line of the file is active only on evidence: you have said it, a name in Redis is that of the
-column (also viewCount or views for view_count), or the rows agree with the sample. Other
-columns stay as they are. A table that does not exist gets create: true.
+A column is mapped if you name it, if its name matches one in Redis (view_count matches
+viewCount and views), if its values match the sample, or if there is only one harmless choice.
 
-Without evidence, init asks, and exits with 64. It prints commands to choose from, or a file
-that can't run until you have replaced each FILL_IN. Each option says when it is right. If
-nothing points to one field or column, init lists them with values, and you write the name.
+When init needs a decision, it exits with status 64 and prints either commands to choose from
+or a file with FILL_IN placeholders to replace. It doesn't generate custom SQL.
 
-init tries a complete file as plan does. It shows on standard error what the file would do to
-some rows, and adds the warnings of plan and migrate.
+A complete file is checked with a dry run. Warnings and a preview of some rows go to standard
+error. The database password is omitted from the file.
 
-A * matches no colon. To name the parts yourself, write all of them as in a file:
-article:{slug}:views. A password of the database is left out of the file.`
+In a pattern, * doesn't match a colon. To choose the key columns, replace every * with a
+placeholder named after its column, as in article:{slug}:views.`
 
 type initFlags struct {
 	flush.DraftOptions
@@ -61,7 +60,7 @@ func initCommand(a *cli.App) *cobra.Command {
 	var f initFlags
 	c := &cobra.Command{
 		Use:   "init [--keys PATTERN]",
-		Short: "Find the keys and the table that you have, and print a file for them",
+		Short: "Generate a config file from your Redis keys and tables",
 		Long:  initHelp,
 		Example: `  lockkeeper flush init --database sqlite:blog.db
   lockkeeper flush init --database sqlite:blog.db --keys 'views:*' --table articles --as increments
@@ -73,14 +72,14 @@ func initCommand(a *cli.App) *cobra.Command {
 			return printDraft(ctx, a, f)
 		},
 	}
-	c.Flags().StringVar(&f.Keys, "keys", "", "the name of a key, or a `PATTERN` with a * for each id; without it, list the patterns")
-	c.Flags().StringVar(&f.As, "as", "", "the `MEANING` of the keys: increments, totals, queue or copy")
-	c.Flags().StringVar(&f.Table, "table", "", "the `NAME` of the table; otherwise a new one is named after the keys")
-	c.Flags().StringVar(&f.database, "database", "", "the `URL` of the database; otherwise "+cli.EnvDatabase)
-	c.Flags().StringVar(&f.job, "job", "", "the `NAME` of the job; otherwise one is made of the table and the keys")
-	c.Flags().StringVar(&f.Column, "column", "", "the `NAME` of the column for the value or score, if the keys do not name it")
-	c.Flags().StringVar(&f.Group, "group", "", "the `NAME` of the stream's consumer group that has written the rows so far, or none")
-	c.Flags().StringVar(&f.Each, "each", "", "a `PATTERN` for fields or members that are ids, such as '{user_id}::{post_id}'")
+	c.Flags().StringVar(&f.Keys, "keys", "", "Redis key, or `PATTERN` with a * for each ID; omit to list the patterns")
+	c.Flags().StringVar(&f.As, "as", "", "`MEANING` of the data: increments, totals, queue or copy")
+	c.Flags().StringVar(&f.Table, "table", "", "table `NAME` (default: a new table named after the Redis keys)")
+	c.Flags().StringVar(&f.database, "database", "", "database `URL`; defaults to $"+cli.EnvDatabase)
+	c.Flags().StringVar(&f.job, "job", "", "job `NAME` (default: derived from the table and key pattern)")
+	c.Flags().StringVar(&f.Column, "column", "", "`NAME` of the column for the value or score (default: inferred)")
+	c.Flags().StringVar(&f.Group, "group", "", "`NAME` of the stream consumer group that your old job uses, or none")
+	c.Flags().StringVar(&f.Each, "each", "", "`PATTERN` for hash fields or members that hold IDs, such as '{user_id}::{post_id}'")
 	return c
 }
 
@@ -135,13 +134,13 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 func printFile(a *cli.App, text string, doubt error) error {
 	if doubt != nil {
 		if _, err := config.Parse([]byte(text), "draft"); err == nil { // it has no blank yet
-			text += "    FILL_IN: correct the mapping, and remove this line\n"
+			text += "    FILL_IN: fix the mapping, then delete this line\n"
 		}
 		text = notReady + text
-		doubt = fmt.Errorf("%w\nthe printed file is only a start, and can't run until you have replaced each FILL_IN in it", doubt)
+		doubt = fmt.Errorf("%w\nThe config file is incomplete. Replace each FILL_IN before you run it.", doubt)
 	}
 	if warnings := warningInFile.FindAllString(text, -1); warnings != nil { // the file usually goes straight to the disk
-		fmt.Fprintf(a.Stderr, "The file may not fit your data, so read the WARNING before you run it:\n%s", strings.Join(warnings, ""))
+		fmt.Fprintf(a.Stderr, "Review these warnings before you run the config file:\n%s", strings.Join(warnings, ""))
 	}
 	_, err := io.WriteString(a.Stdout, text)
 	return cmp.Or(doubt, err)
@@ -150,8 +149,8 @@ func printFile(a *cli.App, text string, doubt error) error {
 // warningInFile fits the comment of a warning with its further lines.
 var warningInFile = regexp.MustCompile(`(?m)^    # WARNING: .*\n(    #  .*\n)*`)
 
-const notReady = `# NOT READY. Replace each FILL_IN. The comments below it have the question, and say when each option is right.
-# If you remove the line of a column, the flush leaves that column alone.
+const notReady = `# NOT READY: replace each FILL_IN. The comments below it explain the options.
+# To leave a column unmapped, delete its line.
 `
 
 // paceOfDraft returns the setting interval for increments. People count in Redis to spare their database.
@@ -159,7 +158,7 @@ func paceOfDraft(meaning string) string {
 	if meaning != "increments" {
 		return ""
 	}
-	return "interval: 10s                        # a busy row costs one update in this time\n"
+	return "interval: 10s                        # each row is updated at most once per interval\n"
 }
 
 var (
@@ -207,7 +206,7 @@ func databaseOfDraft(a *cli.App, f initFlags) (store.Database, error) {
 	url := cmp.Or(f.database, a.Env[cli.EnvDatabase])
 	switch {
 	case url == "" && f.Table != "":
-		return store.Database{}, cli.Usagef("no database in which to look for the table %q: name it with --database URL, or set %s", f.Table, cli.EnvDatabase)
+		return store.Database{}, cli.Usagef("--table %q requires a database: pass --database URL or set %s", f.Table, cli.EnvDatabase)
 	case url == "":
 		return store.Database{}, nil
 	case url != cmp.Or(a.Env[cli.EnvDatabase], url):
@@ -221,15 +220,15 @@ func databaseOfDraft(a *cli.App, f initFlags) (store.Database, error) {
 }
 
 func headOfDraft(job string, target store.Database) string {
-	head := "# Proposed by lockkeeper flush init, from a sample of the keys. Read it, and then:\n" +
+	head := "# Generated by lockkeeper flush init from a sample of your data. Review it, save it as FILE, then run:\n" +
 		"#   lockkeeper flush plan -f FILE\n#   lockkeeper flush migrate -f FILE\n#   lockkeeper flush run -f FILE\n" +
 		"job: " + strconv.Quote(job) + "\n"
 	if target.Kind() == 0 {
-		return head + "# Name the database here or in " + cli.EnvDatabase + ". If it has the table already, run init again with --table.\n" +
+		return head + "# Set the database here or in " + cli.EnvDatabase + ". If the table already exists, run init again with --table.\n" +
 			"# database: sqlite:PATH\n"
 	}
 	if target.HasPassword() {
-		head += "# The password is not in this file: set " + cli.EnvDatabasePassword + " or " + cli.EnvDatabasePasswordFile + ".\n"
+		head += "# The password is omitted: set " + cli.EnvDatabasePassword + " or " + cli.EnvDatabasePasswordFile + ".\n"
 	}
 	return head + "database: " + strconv.Quote(target.URLWithoutPassword()) + "\n"
 }

@@ -32,39 +32,39 @@ func TestInitAdviceWorks(t *testing.T) {
 		{application{name: "lower numbers", tables: articles, keys: "SET views:7 3", args: "--keys views:* --table articles",
 			query: "SELECT view_count FROM articles WHERE id = 7", want: "1000 or 1003 or 1000"}, `1000 -> 3 for "views:7"`},
 		{application{name: "a list", tables: "CREATE TABLE log (id SERIAL, line text)", keys: "RPUSH log a", args: "--keys log --table log",
-			query: "SELECT line FROM log", want: "a"}, "what its elements mean"},
+			query: "SELECT line FROM log", want: "a"}, "--as is required"},
 		{application{name: "a list of ids", tables: "CREATE TABLE posts (id SERIAL, views integer); INSERT INTO posts VALUES (7, 100)", keys: "RPUSH views 7 7", args: "--keys views --table posts",
-			query: "SELECT views FROM posts ORDER BY id", want: "100, 7, 7 or 102"}, "what its elements mean"},
+			query: "SELECT views FROM posts ORDER BY id", want: "100, 7, 7 or 102"}, "--as is required"},
 		{application{name: "a prefix", tables: articles, keys: "SET :1:views:7 3", args: "--keys views:* --table articles --as increments",
 			query: articleCounts, want: "7 1003 10, 8 50 20"}, `":1:views:7" differs only by the prefix ":1:"`},
 		{application{name: "quotes", tables: articles, keys: `HSET "views" 7 3`, args: "--keys views --table articles --as increments",
 			query: articleCounts, want: "7 1003 10, 8 50 20"}, "differs only by its quotes"},
 		{application{name: "too few parts", tables: articles, keys: "SET article:7:views 3", args: "--keys article:* --table articles --as increments",
-			query: articleCounts, want: "7 1003 10, 8 50 20"}, "a part takes no colon"},
+			query: articleCounts, want: "7 1003 10, 8 50 20"}, "doesn't match a colon"},
 		{application{name: "which column", tables: articles, keys: "SET n:7 3", args: "--keys n:{id} --table articles --as increments",
 			query: articleCounts, want: "7 1003 10, 8 50 20 or 7 1000 13, 8 50 20"}, "which column"},
 		{application{name: "which ids", tables: pairs, keys: "HSET likes 7::42 1", args: "--keys likes --table likes",
-			query: "SELECT user_id FROM likes", want: "7 or 42"}, "find the row"},
+			query: "SELECT user_id FROM likes", want: "7 or 42"}, "identify the row"},
 		{application{name: "a day without a column", tables: articles, keys: "SET views:2026-01-02:7 3", args: "--keys views:*:* --table articles",
-			query: articleCounts, want: "7 1003 10, 8 50 20"}, "find the row"},
+			query: articleCounts, want: "7 1003 10, 8 50 20"}, "identify the row"},
 		{application{name: "a part without a column", tables: articles, keys: "SET shard:8:article:7:views 3", args: "--keys shard:*:article:*:views --table articles --as increments",
-			query: articleCounts, want: "7 1003 10, 8 50 20 or 7 1000 10, 8 53 20"}, "find the row"},
+			query: articleCounts, want: "7 1003 10, 8 50 20 or 7 1000 10, 8 53 20"}, "identify the row"},
 		{application{name: "a needless flag", tables: pairs, keys: "SADD likes:user:7 42", args: "--keys likes:user:* --table likes --column x",
-			query: "SELECT user_id FROM likes", want: "7"}, "leave it out"},
+			query: "SELECT user_id FROM likes", want: "7"}, "--column applies only"},
 		{application{name: "another type", tables: articles, keys: "SET views:7 many", args: "--keys views:* --table articles --column likes",
-			query: "SELECT title FROM articles WHERE id = 7", want: "many"}, `can't take values such as "many"`},
+			query: "SELECT title FROM articles WHERE id = 7", want: "many"}, `can't store values such as "many"`},
 		{application{name: "only the type fits", tables: "CREATE TABLE users (id SERIAL, name text, age integer); INSERT INTO users VALUES (1, 'a', 30)",
 			keys: "SET attempts:1 3", args: "--keys attempts:{id} --table users --as increments", query: "SELECT age FROM users", want: "33"}, "which column"},
 		{application{name: "which group", tables: orderEvents + "; INSERT INTO order_events (kind) VALUES ('a')", keys: "XADD e 1-1 kind a; XADD e 1-2 kind b; XGROUP CREATE e g1 1-1",
-			args: "--keys e --table order_events --as queue", query: "SELECT kind FROM order_events ORDER BY id", want: "a, a, b or a, b"}, "has written the rows so far"},
+			args: "--keys e --table order_events --as queue", query: "SELECT kind FROM order_events ORDER BY id", want: "a, a, b or a, b"}, "which consumer group"},
 		{application{name: "the id of a customer", tables: "CREATE TABLE quotas (id SERIAL, org_id integer NOT NULL, used integer); INSERT INTO quotas (org_id, used) VALUES (2, 20), (1, 10)",
-			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY org_id", want: "10, 25 or 15, 20"}, `"org_id" may be meant`},
+			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY org_id", want: "10, 25 or 15, 20"}, `"org_id" could also match`},
 		{application{name: "the same ids in a plain column", tables: "CREATE TABLE quotas (id SERIAL, tenant integer NOT NULL, used integer); INSERT INTO quotas (tenant, used) VALUES (2, 20), (1, 10)",
-			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY tenant", want: "10, 25 or 15, 20"}, `"tenant" may be meant`},
+			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY tenant", want: "10, 25 or 15, 20"}, `"tenant" could also match`},
 		{application{name: "ids of no row", tables: "CREATE TABLE t (id SERIAL, views integer); INSERT INTO t VALUES (1, 100)", keys: "SET views:9 5",
-			args: "--keys views:* --table t --as increments", query: "SELECT views FROM t ORDER BY id", want: "100"}, "find the row"},
+			args: "--keys views:* --table t --as increments", query: "SELECT views FROM t ORDER BY id", want: "100"}, "identify the row"},
 		{application{name: "rows refute the names", tables: "CREATE TABLE links (id SERIAL, code text UNIQUE, alias text UNIQUE, hits integer); INSERT INTO links VALUES (1, 'a', 'b', 5)",
-			keys: "SET code:b:hits 1", args: "--keys code:*:hits --table links --as increments", query: "SELECT hits FROM links ORDER BY id", want: "6 or 5, 1"}, `"alias" may be meant`},
+			keys: "SET code:b:hits 1", args: "--keys code:*:hits --table links --as increments", query: "SELECT hits FROM links ORDER BY id", want: "6 or 5, 1"}, `"alias" could also match`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -120,7 +120,7 @@ func TestInitSaysWhatWouldDoHarm(t *testing.T) {
 	}
 	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args)...) }
 	run("--keys mails --table comments --as queue").Want(t, cli.ExitUsage, "", "belong to Celery")
-	run("--keys notes --table comments").Want(t, cli.ExitUsage, "", "what its elements mean")
+	run("--keys notes --table comments").Want(t, cli.ExitUsage, "", "--as is required")
 	run("--keys uv:* --as totals").Want(t, cli.ExitUsage, "", "is a HyperLogLog")
 	run("--keys usage:{user_id}:{other} --table usage --as increments").Want(t, cli.ExitUsage, "", "identify one row")
 	run("--keys title:* --table articles").Want(t, cli.ExitUsage, "", "PHP")

@@ -48,37 +48,37 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 	}{
 		{application{name: "a day that the keys lack", tables: "CREATE TABLE daily (id SERIAL, site_id integer NOT NULL, day date NOT NULL, pv integer NOT NULL, UNIQUE (site_id, day)); " +
 			"INSERT INTO daily (site_id, day, pv) VALUES (5, '2026-01-01', 30)", keys: "MSET pv:1 3 pv:5 4", args: "--keys pv:* --table daily --as increments",
-			query: "SELECT site_id, pv FROM daily ORDER BY day, site_id", want: "5 30, 1 3, 5 4"}, "find the row", nil},
+			query: "SELECT site_id, pv FROM daily ORDER BY day, site_id", want: "5 30, 1 3, 5 4"}, "identify the row", nil},
 		{application{name: "the ID of an entry", tables: "CREATE TABLE hits (id varchar(20) PRIMARY KEY NOT NULL, url text)", keys: "XADD hits 1-1 url a",
-			args: "--keys hits --table hits --as queue", query: "SELECT * FROM hits", want: "1-1 a"}, `needs a value for "id"`, nil},
+			args: "--keys hits --table hits --as queue", query: "SELECT * FROM hits", want: "1-1 a"}, `required column "id"`, nil},
 		{application{name: "a column without a value", tables: "CREATE TABLE visits (id SERIAL, site_id integer NOT NULL, url varchar(9))",
 			keys: `RPUSH visits {"url":"/a","site":{"n":5}}`, args: "--keys visits --table visits --as queue", query: "SELECT site_id, url FROM visits", want: "5 /a"},
-			`what the column "site_id" gets`, nil},
+			`belongs in column "site_id"`, nil},
 		{application{name: "most rows are missing", tables: articles, keys: "MSET views:1 3 views:2 4 views:7 5", args: "--keys views:{id} --table articles --as increments",
-			query: articleCounts, want: "7 1005 10, 8 50 20"}, "may make rows: 2 of 3", nil},
+			query: articleCounts, want: "7 1005 10, 8 50 20"}, "be inserted (2 of 3", nil},
 		{application{name: "a time of the entry", tables: auditTrail, keys: `RPUSH audit {"kind":"a","fired":1767225600}`, args: "--keys audit --table audit --as queue",
 			query: "SELECT kind FROM audit WHERE created_at = '2026-01-01 00:00:00'", want: "a"},
-			`what the column "created_at" gets`, nil},
+			`belongs in column "created_at"`, nil},
 		{application{name: "lower totals", tables: articles, keys: "MSET likes:7 1 likes:8 2", args: "--keys likes:* --table articles --as totals",
 			query: articleCounts, want: "7 1000 10, 8 50 20"}, "would lower", nil},
 		{application{name: "a field that equals its column", tables: "CREATE TABLE stats (id SERIAL, sold integer, shelf integer); INSERT INTO stats VALUES (1, 100, 3)",
 			keys: "HSET stats:1 sold 5 shelf 3", args: "--keys stats:* --table stats --as increments", query: "SELECT sold, shelf FROM stats", want: "105 3"},
-			`"shelf" add up`, nil},
+			`added to column "shelf"`, nil},
 		{application{name: "amounts that may share a row", tables: orderLines + "; INSERT INTO order_lines (order_id, sku, qty) VALUES (1, 'a', 5)",
 			keys: `RPUSH q {"order_id":1,"sku":"a","qty":2,"gift":true}`, args: "--keys q --table order_lines --as queue", query: "SELECT qty FROM order_lines", want: "7"},
-			"may be an amount", nil},
+			"may be deltas", nil},
 		{application{name: "a cart with notes", tables: carts + "(1, 'b', 1, 'gift')", keys: "HSET cart:1 a 1", args: "--keys cart:* --table cart_items --column quantity --as copy",
-			query: "SELECT sku FROM cart_items", want: "a"}, `lose its "note"`, []string{"#   keep", "#   delete"}},
+			query: "SELECT sku FROM cart_items", want: "a"}, `lose "note"`, []string{"#   keep", "#   delete"}},
 		{application{name: "times of several days", tables: lastSeen, keys: dailySeen, args: "--keys seen_at_* --table users --as copy", query: seenLast, want: "ann, bob"},
 			"an older one may be written last", nil},
 		{application{name: "a copy with a constant", tables: "CREATE TABLE likes (post_id integer, user_id integer, via varchar(9) NOT NULL, PRIMARY KEY (post_id, user_id))",
 			keys: "SADD post:1:likers 12", args: "--keys post:{post_id}:likers --each {user_id} --table likes --as copy", query: "SELECT * FROM likes", want: "1 12 web"},
-			`needs a value for "via"`, []string{`"-"`, "web"}},
+			`required column "via"`, []string{`"-"`, "web"}},
 		{application{name: "a copy that keeps a stored value", tables: "CREATE TABLE cart_items (user_id integer, sku varchar(9), quantity integer, via varchar(9) NOT NULL, PRIMARY KEY (user_id, sku)); " +
 			"INSERT INTO cart_items VALUES (1, 'a', 1, 'web')", keys: "HSET cart:1 a 2", args: "--keys cart:* --table cart_items --column quantity --as copy", query: "SELECT quantity, via FROM cart_items", want: "2 web"},
-			`needs a value for "via"`, nil},
+			`required column "via"`, nil},
 		{application{name: "likers of only some posts", tables: likes + ", (2, 14)", keys: "SADD post:1:likers 12", args: "--keys post:*:likers --table likes --as copy",
-			query: "SELECT user_id FROM likes ORDER BY 1", want: "11, 12, 14"}, "has no entry", nil},
+			query: "SELECT user_id FROM likes ORDER BY 1", want: "11, 12, 14"}, "have no entry", nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -101,7 +101,7 @@ func TestInitTellsTheTruthAboutItsFile(t *testing.T) {
 	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args + " --as totals")...) }
 	run("--keys likes:* --table articles").Want(t, cli.ExitUsage, "", "can't write the size of a set")
 	run("--keys likes:{id} --table articles --column likes").Want(t, cli.ExitUsage, "", "can't write the size of a set")
-	run("--keys views:* --table posts").Want(t, cli.ExitUsage, "", "may be meant")
+	run("--keys views:* --table posts").Want(t, cli.ExitUsage, "", "could also match")
 	if r := u.runInit("--keys", "calls:{org_id}:{period}", "--table", "bills"); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "WARNING") {
 		t.Errorf("want a file without a warning:\n%s%s", r.Stdout, r.Stderr)
 	}
@@ -134,7 +134,7 @@ func TestInitAndPlanNameLostFields(t *testing.T) {
 		u := application{tables: "CREATE TABLE t (id SERIAL, kind text, user_id integer)", keys: keys}.install(t, onSQLite(t))
 		want := "are lost, because take removes them from Redis and no column gets them: " + lost
 		file := u.runInit("--keys", "q", "--table", "t", "--as", "queue")
-		file.Want(t, cli.ExitOK, want, "read the WARNING")
+		file.Want(t, cli.ExitOK, want, "Review these warnings")
 		clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file.Stdout)).Want(t, cli.ExitOK, want, "")
 	}
 }
@@ -162,7 +162,7 @@ func TestInitWarnsOfTheTimeZone(t *testing.T) {
 		}
 		u := application{tables: auditTrail, keys: `RPUSH audit {"kind":"a","created_at":"2026-01-01T00:00:00Z"}`}.install(t, p)
 		storetest.Exec(t, u.db, "ALTER DATABASE "+u.selectText("SELECT current_database()")+" SET timezone = 'Asia/Tokyo'")
-		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
+		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Want(t, cli.ExitOK, "Asia/Tokyo", "Review these warnings")
 	})
 }
 
@@ -183,14 +183,14 @@ func TestInitLetsTheRowsDecide(t *testing.T) {
 		file, says string
 	}{
 		{"one number of two falls", application{tables: articles, keys: "MSET likes:7 11 likes:8 2"}, "--keys likes:* --table articles", cli.ExitUsage, "", "in 1 of 2 rows"},
-		{"the rows show the order", pairs, "--keys liked --table post_like", cli.ExitUsage, "", `"user_id" gets "71" and "post_id" gets "1501"`},
+		{"the rows show the order", pairs, "--keys liked --table post_like", cli.ExitUsage, "", `"user_id" = "71" and "post_id" = "1501"`},
 		{"a queue whose entry has a row", pairs, "--keys liked --table post_like --as queue", cli.ExitUsage, "", "{user_id}::{post_id}"},
 		{"a plural before the id", application{keys: "SADD reasons/1 1 2",
 			tables: "CREATE TABLE reasons (id SERIAL); CREATE TABLE links (reason_id integer, post_id integer, PRIMARY KEY (reason_id, post_id))"},
 			"--keys reasons/* --table links", cli.ExitUsage, "", "reasons/{reason_id}"},
 		{"days without an index", days, "--keys * --table counters --as totals", cli.ExitUsage, "", "no unique index"},
 		{"a key with several rows", owned, "--keys snippets_views --each {owner_id} --table snippets --as increments", cli.ExitUsage, "", "several rows have the same"},
-		{"a column that lacks and repeats ids", owned, "--keys snippets_views --table snippets --as increments", cli.ExitUsage, "", `"owner_id" may be meant`},
+		{"a column that lacks and repeats ids", owned, "--keys snippets_views --table snippets --as increments", cli.ExitUsage, "", `"owner_id" could also match`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

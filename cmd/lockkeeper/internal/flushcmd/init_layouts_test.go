@@ -152,7 +152,7 @@ var applications = []application{
 	{name: "keys that are no counters", asks: true, tables: products, keys: "MSET product:1:sold 5 product:1:price 8", args: "--keys product:*:* --table products --as increments",
 		query: "SELECT sold, price FROM products", want: "105 8"},
 	{name: "kept keys that are no counters", tables: products, keys: "MSET :1:product:1:sold 5 :1:product:1:price 8", args: "--keys :1:product:*:* --table products --as increments",
-		query: "SELECT sold, price FROM products", want: "105 9", left: "GET :1:product:1:price = 8", note: `"price" get no mapping`},
+		query: "SELECT sold, price FROM products", want: "105 9", left: "GET :1:product:1:price = 8", note: `"price" are not mapped`},
 	{name: "a queue of amounts for each day", asks: true, tables: "CREATE TABLE api_calls (account_id integer, day date, calls integer, PRIMARY KEY (account_id, day)); INSERT INTO api_calls VALUES (1, '2026-01-02', 100)",
 		keys: `RPUSH q {"account_id":1,"day":"2026-01-02","calls":2}`, args: "--keys q --table api_calls --as queue", query: "SELECT calls FROM api_calls", want: "102"},
 	{name: "a queue of amounts that share a row", asks: true, tables: orderLines, keys: `RPUSH q {"order_id":1,"sku":"a","qty":2} {"order_id":1,"sku":"a","qty":3}`,
@@ -255,7 +255,7 @@ func (u *newUser) takeFirstOptions(args []string) (file string, wasAsked bool) {
 	return "", true
 }
 
-var firstOption = regexp.MustCompile(`# Replace (\S+) by one of these:\n *#   (.*?)(?: +# .*)?\n`)
+var firstOption = regexp.MustCompile(`# Replace (\S+) with one of these:\n *#   (.*?)(?: +# .*)?\n`)
 
 // fillFirstOptions puts the first option of each question into the blank above it.
 func fillFirstOptions(file string) string {

@@ -22,10 +22,10 @@ func (u *newUser) pasteFirstOptions(args []string) (file, said string) {
 		}
 		break
 	}
-	return fillFirstOptions(askingForName.ReplaceAllString(file, "# Replace FILL_IN by one of these:")), commentBreak.ReplaceAllString(said, " ")
+	return fillFirstOptions(askingForName.ReplaceAllString(file, "# Replace FILL_IN with one of these:")), commentBreak.ReplaceAllString(said, " ")
 }
 
-var askingForName = regexp.MustCompile(`# Nothing shows which is right.*`)
+var askingForName = regexp.MustCompile(`# The sample doesn't show which is correct.*`)
 
 // A user who always copies the first option gets the rows in want. Without a query, he gets no file that runs.
 func TestInitFirstOptionsDoNoHarm(t *testing.T) {
@@ -36,23 +36,23 @@ func TestInitFirstOptionsDoNoHarm(t *testing.T) {
 		{name: "the owner that the keys name", tables: "CREATE TABLE board_count (id SERIAL, board_id integer UNIQUE, views integer); INSERT INTO board_count VALUES (1, 2, 20), (2, 1, 10)",
 			keys: "HSET board:count:1 views 1", args: "board:count:* --table board_count --as increments", query: "SELECT views FROM board_count ORDER BY board_id", want: "11, 20"},
 		{name: "two columns with the ids", tables: "CREATE TABLE quotas (id SERIAL, org_id integer, used integer); INSERT INTO quotas VALUES (1, 2, 20), (2, 1, 10)",
-			keys: "SET quota:1:used 5", args: "quota:*:used --table quotas --as increments", note: `"org_id" gets "1"(?s:.*)the command still has FILL_IN`},
-		{name: "no column has a clue", tables: articles, keys: "SET n:7 3", args: "n:{id} --table articles --as increments", note: `its row has "1000" where Redis has "3"`},
+			keys: "SET quota:1:used 5", args: "quota:*:used --table quotas --as increments", note: `"org_id" = "1"(?s:.*)FILL_IN is a placeholder`},
+		{name: "no column has a clue", tables: articles, keys: "SET n:7 3", args: "n:{id} --table articles --as increments", note: `"1000" in the table, "3" in Redis`},
 		{name: "a wrapped row", tables: "CREATE TABLE trades (market text, user_id text, other_user_id text)", keys: `RPUSH q {"Insert":{"market":"m","other_user_id":"b","user_id":"a"}}`,
 			args: "q --table trades --as queue", query: "SELECT * FROM trades", want: "m a b"},
 		{name: "ids that a unique column has", tables: "CREATE TABLE votes (id text NOT NULL UNIQUE, vote text NOT NULL); INSERT INTO votes VALUES ('ann', 'a')",
 			keys: `RPUSH q {"voter_id":"ann","vote":"b"} {"voter_id":"bob","vote":"a"} {"voter_id":"bob","vote":"c"}`, args: "q --table votes --as queue",
-			query: "SELECT * FROM votes ORDER BY id", want: "ann b, bob c", note: "each entry is a new row"},
+			query: "SELECT * FROM votes ORDER BY id", want: "ann b, bob c", note: "insert each entry as a new row"},
 		{name: "two times", tables: "CREATE TABLE calls (line text, began timestamp NOT NULL, ended timestamp NOT NULL)", keys: `RPUSH q {"line":"a","t1":1767225600,"t2":1767225660}`,
-			args: "q --table calls --as queue", note: `the field "t2", such as "1767225660"`},
+			args: "q --table calls --as queue", note: `field "t2", such as "1767225660"`},
 		{name: "a name that is only alike", tables: products, keys: "HSET product:1 sold 101 old_price 3", args: "product:* --table products --as copy", note: "OVERWRITES"},
 		{name: "a snowflake id", tables: "CREATE TABLE records (id bigint PRIMARY KEY, views integer, finish_time timestamp); INSERT INTO records VALUES (1582977529589854843, 1, NULL)",
 			keys: `HSET record:1585170299127610270 18 {"id":1582977529589854843,"views":2}`, args: "record:* --table records --as totals", query: "SELECT views FROM records WHERE finish_time IS NULL", want: "2"},
 		{name: "a day in another spelling", tables: "CREATE TABLE stats (guild_id integer, t date, joins integer, PRIMARY KEY (guild_id, t))", keys: "ZADD joins:2026:361 5 77",
 			args: "joins:*:* --table stats --as increments", note: "This layout needs"},
-		{name: "objects as a queue", tables: "CREATE TABLE viewers (id SERIAL, seconds integer)", keys: `SET viewer:a {"seconds":5}`, args: "viewer:* --table viewers --as queue", note: "take REMOVES"},
-		{name: "a list that expires", tables: orderEvents, keys: `RPUSH q {"kind":"a"}; EXPIRE q 86400`, args: "q --table order_events", note: "the keys expire"},
-		{name: "a cache as a queue", tables: moments, keys: cached, args: "m --table moments", note: "most entries already"},
+		{name: "objects as a queue", tables: "CREATE TABLE viewers (id SERIAL, seconds integer)", keys: `SET viewer:a {"seconds":5}`, args: "viewer:* --table viewers --as queue", note: "REMOVES entries"},
+		{name: "a list that expires", tables: orderEvents, keys: `RPUSH q {"kind":"a"}; EXPIRE q 86400`, args: "q --table order_events", note: "have a TTL"},
+		{name: "a cache as a queue", tables: moments, keys: cached, args: "m --table moments", note: "already in the table"},
 		{name: "a cache as a copy", tables: moments, keys: cached, args: "m --table moments --as copy", query: "SELECT * FROM moments WHERE id = 3", want: "3 edited 4 8"},
 		{name: "a total that has started again", tables: articles, keys: "MSET likes:7 11 likes:8 1", args: "likes:* --table articles", query: articleCounts, want: "7 1000 11, 8 50 20"},
 	} {

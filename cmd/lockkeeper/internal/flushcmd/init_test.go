@@ -115,8 +115,8 @@ func TestInitWritesNothing(t *testing.T) {
 	run().Want(t, cli.ExitOK, "table: article_views", "")
 	run("--keys", "").Want(t, cli.ExitOK, "lockkeeper flush init --redis "+server.URL()+" --keys 'article:*:views'", "")
 	run("--as", "counters").Want(t, cli.ExitUsage, "", "increments, totals, queue or copy")
-	run("--table", "articles").Want(t, cli.ExitUsage, "", "name it with --database")
-	run("--keys", "article:*").Want(t, cli.ExitUsage, "", `for keys such as "article:7:views", write a * for each part`)
+	run("--table", "articles").Want(t, cli.ExitUsage, "", "pass --database")
+	run("--keys", "article:*").Want(t, cli.ExitUsage, "", `for keys such as "article:7:views", use one * per segment`)
 	run("--job", "a b").Want(t, cli.ExitUsage, "", "--job: ")
 	run("--database", "sqlite:"+filepath.Join(folder, "missing.db")).Want(t, cli.ExitOK, "create: true", "")
 
@@ -156,6 +156,6 @@ func TestInitOnACluster(t *testing.T) {
 			_ = rdb.HSet(t.Context(), fmt.Sprint("player:", id), "points", id).Err() // only the node with the slot accepts it
 		}
 	}
-	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...), "--keys", "player:*").Want(t, cli.ExitOK, "the sample has 100", "")
+	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...), "--keys", "player:*").Want(t, cli.ExitOK, "(100 sampled)", "")
 	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...)).Want(t, cli.ExitOK, "player:*  hash  150", "")
 }

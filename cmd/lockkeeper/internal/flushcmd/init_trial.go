@@ -34,7 +34,7 @@ func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft strin
 		lines += "    # WARNING: " + text.Line(warning) + "\n"
 	}
 	if err != nil {
-		return lines + "    # FILL_IN: " + text.Line(err.Error()) + "\n", cli.Usagef("the file does not work: %v", err)
+		return lines + "    # FILL_IN: " + text.Line(err.Error()) + "\n", cli.Usagef("the generated config failed its dry run: %v", err)
 	}
 	return lines, nil
 }
@@ -67,7 +67,7 @@ func tryMappings(ctx context.Context, a *cli.App, conn lockkeeper.Conn, file *co
 	defer cancel()
 	plan, err := engine.Plan(ctx, sink, flush.PlanOptions{Keys: trialEntries, Changes: trialEntries})
 	if err != nil {
-		warnings = append(warnings, "init could not finish its trial of this file, so read the output of flush plan before the first run: "+err.Error())
+		warnings = append(warnings, "the dry run didn't finish, so run flush plan before you start a worker: "+err.Error())
 	}
 	if plan == nil {
 		return warnings, nil
@@ -84,11 +84,11 @@ func trialLines(plan *flush.Plan) (lines []string) {
 	for i := range plan.Tables {
 		switch t := &plan.Tables[i]; {
 		case len(t.Changes) > 0:
-			lines = append(lines, "Nothing was written. This is what the file would do to "+text.Line(t.Table)+":")
+			lines = append(lines, "Preview of changes to "+text.Line(t.Table)+" (nothing was written):")
 			t.Changes = pickChanges(t.Changes)
 			lines = append(lines, changeLines(t)...)
 		case t.Same > 0:
-			lines = append(lines, fmt.Sprintf("Nothing was written. In %s, the rows of %s have their values already.", text.Line(t.Table), countEntries(t.Same)))
+			lines = append(lines, fmt.Sprintf("Preview: %s is already up to date for %s (nothing was written).", text.Line(t.Table), countEntries(t.Same)))
 		}
 	}
 	return lines
@@ -117,10 +117,10 @@ func judgePlan(plan *flush.Plan) (warnings []string, err error) {
 		}
 		if len(t.Staying) > 0 {
 			first := t.Staying[0]
-			warnings = append(warnings, fmt.Sprintf("%s would get no row, and stay in Redis, such as %s: %s", countEntries(t.Stay), quoteEntry(first.Key, first.Entry), first.Reason))
+			warnings = append(warnings, fmt.Sprintf("%s would be skipped and left in Redis, such as %s: %s", countEntries(t.Stay), quoteEntry(first.Key, first.Entry), first.Reason))
 		}
 		all := t.Insert + t.Update + t.Same + t.Run + t.Drop + t.Park
-		parking := fmt.Sprintf("the mapping %s would park %d of %d entries", t.Table, t.Park, all)
+		parking := fmt.Sprintf("mapping %s would park %d of %d entries", t.Table, t.Park, all)
 		if i := slices.IndexFunc(plan.Parked, func(p flush.Parked) bool { return p.Table == t.Table }); i >= 0 {
 			parking += fmt.Sprintf(", such as %s: %s", quoteEntry(plan.Parked[i].Name(), plan.Parked[i].Field), plan.Parked[i].Reason)
 		}
