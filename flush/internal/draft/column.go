@@ -64,7 +64,13 @@ func (c column) isMoment() bool {
 
 // hasAmounts reports whether a column gets numbers of a value that are neither ids nor times.
 func (c column) hasAmounts() bool {
-	return value.MayBeTotal(c.name, c.typ) && (c.from == nil || !c.from.isPartOfName() && c.from.origin != elementID && !c.from.areTimes())
+	if !value.MayBeTotal(c.name, c.typ) {
+		return false
+	}
+	if c.from == nil {
+		return true
+	}
+	return !c.from.isPartOfName() && c.from.origin != elementID && !c.from.areTimes()
 }
 
 // neverFalls reports whether a column is named for a count that only grows, or for the last time of something. The
@@ -94,16 +100,33 @@ func (c column) isNamedByUser() bool {
 
 // isNamedInRedis reports whether a column has the name of its field, or the word before its part: user_id for user:*.
 func isNamedInRedis(f facts, c column) bool {
-	switch p := c.from; {
-	case p == nil || c.cutsWord():
+	p := c.from
+	if p == nil || c.cutsWord() {
 		return false
-	case !p.isPart():
-		return p.isField() && isSameName(p.plainName(), c.name)
-	case p.isCalendar(): // day:2026-01-02 for day
-		return isSameName(p.wordBefore, c.name) && hasAny(periods, stems(c.name))
-	case f.table.isOwnID(c.name): // post:7 for the id of posts; but the 7 of views:7 is not the id of a view
-		return singular(p.wordBefore) == lastOf(f.table.words) && !slices.Contains(neverFalling, singular(p.wordBefore))
-	default: // user:7 for user_id, or slug:hello for a unique slug
-		return p.wordBefore != "" && ownerOf(c.name) == singular(p.wordBefore) || f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) >= otherWriting
 	}
+	if !p.isPart() {
+		return p.isField() && isSameName(p.plainName(), c.name)
+	}
+	if p.isCalendar() { // day:2026-01-02 for day
+		return isSameName(p.wordBefore, c.name) && hasAny(periods, stems(c.name))
+	}
+	entity := singular(p.wordBefore)
+	if f.table.isOwnID(c.name) { // post:7 for posts.id, but the 7 in views:7 isn't the ID of a view
+		return entity == lastOf(f.table.words) && !slices.Contains(neverFalling, entity)
+	}
+	if p.wordBefore != "" && ownerOf(c.name) == entity { // user:7 for user_id
+		return true
+	}
+	return f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) >= otherWriting // slug:hello for a unique slug
 }
+
+// isNamed reports whether the user or a name in Redis pairs the column with its piece.
+func (f facts) isNamed(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) }
+
+func (c column) isFromRedis() bool { return c.from != nil }
+
+// isPeriod reports whether a column with a name such as "month" receives dates. The column must have a piece.
+func (c column) isPeriod() bool { return c.from.isCalendar() && hasAny(periods, stems(c.name)) }
+
+// isReference reports whether a column is named like a foreign key.
+func isReference(column string) bool { return ownerOf(column) != "" }

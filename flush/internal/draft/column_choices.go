@@ -19,40 +19,55 @@ const equalByChance = 4
 // proposeColumns returns a choice for each column that a piece may belong to, in the order of the table.
 func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[column]) {
 	free := f.table.freeColumns(key.columns)
-	options, unnamed := make(map[string][]option[column]), listValues(f, key)
+	options := make(map[string][]option[column])
+	unnamed := listValues(f, key)
 
-	// A piece goes to the column that has its name.
+	// Match by name.
 	for _, p := range listValues(f, key) {
 		named, e := findNamedColumns(f, p)
-		for _, c := range lists.Filter(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(p, c) }) {
-			options[c.Name] = append(options[c.Name], offerPiece(p, c, e))
+		if len(named) == 0 {
+			continue
 		}
-		unnamed = lists.Filter(unnamed, func(other *piece) bool { return len(named) == 0 || !p.overlaps(other) })
+		for _, c := range named {
+			if slices.Contains(free, c) && fitsColumn(p, c) {
+				options[c.Name] = append(options[c.Name], offerPiece(p, c, e))
+			}
+		}
+		unnamed = slices.DeleteFunc(unnamed, p.overlaps)
 	}
 	hasNamed := len(options) > 0
 
-	// Each other piece goes to a column that has its values already.
+	// Match the other pieces with columns that already hold their values.
 	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
-	unnamed = lists.Filter(unnamed, func(p *piece) bool {
-		found, e := findAgreeingColumns(ctx, f, key, p, lists.Filter(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(p, c) }))
+	var unmatched []*piece
+	for _, p := range unnamed {
+		candidates := lists.Filter(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(p, c) })
+		found, e := findAgreeingColumns(ctx, f, key, p, candidates)
 		for _, c := range found {
 			options[c.Name] = []option[column]{offerPiece(p, c, e)}
 		}
-		return found == nil && p.origin != wholeValue
-	})
-
-	// For the rest, a guess picks the column to ask about.
-	open := lists.Filter(free, isOpen)
-	for _, p := range unnamed {
-		for _, c := range guessColumn(f, key, p, unnamed, lists.Filter(open, isOpen), hasNamed) {
-			options[c.Name] = guessPieces(ctx, f, key, c, unnamed, open)
+		if found == nil && p.origin != wholeValue {
+			unmatched = append(unmatched, p)
 		}
 	}
-	for _, c := range lists.Filter(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
-		for i, o := range options[c.Name] {
-			options[c.Name][i] = matchStoredFormat(ctx, f, key, o)
+
+	// For the rest, guess which column to ask about.
+	open := lists.Filter(free, isOpen)
+	for _, p := range unmatched {
+		for _, c := range guessColumn(f, key, p, unmatched, lists.Filter(open, isOpen), hasNamed) {
+			options[c.Name] = guessPieces(ctx, f, key, c, unmatched, open)
 		}
-		choices = append(choices, choice[column]{options: options[c.Name], question: "which value belongs in column " + quote(c.Name) + "?", differsInNames: true})
+	}
+
+	for _, c := range free {
+		if isOpen(c) {
+			continue
+		}
+		next := choice[column]{question: askWhichValue(c), differsInNames: true}
+		for _, o := range options[c.Name] {
+			next.options = append(next.options, matchStoredFormat(ctx, f, key, o))
+		}
+		choices = append(choices, next)
 	}
 	if len(choices) == 0 {
 		return proposeCount(f, key)
@@ -60,11 +75,21 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 	return choices
 }
 
+func askWhichValue(c tableColumn) string {
+	return "which value belongs in column " + quote(c.Name) + "?"
+}
+
 // listValues returns the pieces that the key leaves for other columns. The parts of increments only tell keys apart.
 func listValues(f facts, key rowKey) []*piece {
-	all := slices.Concat(lists.Filter(f.parts, func(p *piece) bool {
-		return p.origin == partOfValue || f.As != Increments && !key.isUnknown && (key.appends() || !p.isCalendar() || p.isNamedByUser)
-	}), f.fields)
+	usesNames := f.As != Increments && !key.isUnknown
+	var all []*piece
+	for _, p := range f.parts {
+		isTimeBucket := p.isCalendar() && !p.isNamedByUser && !key.appends()
+		if p.origin == partOfValue || (usesNames && !isTimeBucket) {
+			all = append(all, p)
+		}
+	}
+	all = append(all, f.fields...)
 	if f.whole != nil && f.As != Increments && f.Column != "" {
 		all = append(all, f.whole)
 	}
@@ -74,7 +99,7 @@ func listValues(f facts, key rowKey) []*piece {
 }
 
 func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
-	o := option[column]{value: p.into(c, false), evidence: e}
+	o := option[column]{value: p.into(c), evidence: e}
 	if !e.isFromUser && !e.isFromName || e.doubt != "" {
 		o.when = p.describe()
 	}
@@ -97,12 +122,14 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	case p.isPartOfName():
 		named = lists.Filter(f.table.columns, func(c tableColumn) bool {
 			hasField := slices.ContainsFunc(f.fields, func(field *piece) bool { return foldName(field.name) == foldName(c.Name) })
-			return isNamedInRedis(f, p.into(c, false)) && !f.table.isOwnID(c.Name) && !hasField
+			return isNamedInRedis(f, p.into(c)) && !f.table.isOwnID(c.Name) && !hasField
 		})
 	}
-	named = lists.Filter(named, func(c tableColumn) bool { // 5 comments are no comment, and a flag published is no published_at
-		isExact := foldName(p.plainName()) == foldName(c.Name) && p.isField() || slices.Contains(words(strings.Join(f.literals(), " ")), foldName(c.Name))
-		return p.isPartOfName() || isExact || p.suits(c)
+	// An inexact name needs suitable values too: a count "comments" doesn't belong in a text column "comment".
+	named = lists.Filter(named, func(c tableColumn) bool {
+		isFieldName := p.isField() && foldName(p.plainName()) == foldName(c.Name)
+		isPatternWord := slices.Contains(words(strings.Join(f.literals(), " ")), foldName(c.Name))
+		return p.isPartOfName() || isFieldName || isPatternWord || p.suits(c)
 	})
 	e.isFromName = len(named) > 0
 	if len(named) > 1 {
@@ -114,14 +141,15 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 // findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.
 func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
 	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.from != nil && slices.Equal(c.from.values, p.values) })
-	if key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
+	tooFew := key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance
+	if tooFew || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
 		return nil, e
 	}
 	for _, c := range lists.Filter(open, p.suits) {
-		compared := f.table.compare(ctx, f.entries, key.columns, p.into(c, false))
-		sent := lists.Map(compared, func(row comparison) string { return row.sent })
-		if len(sent) > 0 && lists.Every(compared, comparison.isEqual) {
-			agreeing, e = append(agreeing, c), evidence{agreeing: len(lists.Distinct(sent)), byChance: equalByChance}
+		compared := f.table.compare(ctx, f.entries, key.columns, p.into(c))
+		if len(compared) > 0 && lists.Every(compared, comparison.isEqual) {
+			agreeing = append(agreeing, c)
+			e = evidence{agreeing: countDistinct(compared), byChance: equalByChance}
 		}
 	}
 	if len(agreeing) > 1 {
@@ -135,18 +163,20 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 	if f.As != Increments || !f.isSequence() || len(key.columns) == 0 {
 		return nil
 	}
-	named, e := f.table.named(f.Column), evidence{isFromUser: true}
+	named := f.table.named(f.Column)
+	e := evidence{isFromUser: true}
 	if f.Column == "" {
-		named, e = f.namedColumns(), evidence{isFromName: true}
+		named = f.namedColumns()
+		e = evidence{isFromName: true}
 	}
 	for _, p := range listUnusedPieces(f, key, nil) {
-		if p.kind().IsNumber() && !p.areTimes() && ownerOf(p.name) == "" {
+		if p.kind().IsNumber() && !p.areTimes() && !isReference(p.name) {
 			e.doubt = "the amount to add may be " + p.describe()
 		}
 	}
 	for _, c := range lists.Head(lists.Filter(named, isPlainNumber), 1) {
 		count := only(column{name: c.Name, typ: value.Type{Kind: value.Int64}, constant: "1"}, e, "adds 1 per entry")
-		count.question = "which value belongs in column " + quote(c.Name) + "?"
+		count.question = askWhichValue(c)
 		choices = append(choices, count)
 	}
 	return choices

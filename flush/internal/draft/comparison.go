@@ -19,10 +19,10 @@ type comparison struct {
 }
 
 func compareCells(name string, sent, stored any) comparison {
-	if unreadable, is := stored.(dialect.Unreadable); is {
-		return comparison{name, spellCell(sent), strings.Trim(unreadable.Text, `"`), true}
+	if unreadable, ok := stored.(dialect.Unreadable); ok {
+		return comparison{name: name, sent: spellCell(sent), stored: strings.Trim(unreadable.Text, `"`), isUnreadable: true}
 	}
-	return comparison{name, spellCell(sent), spellCell(stored), false}
+	return comparison{name: name, sent: spellCell(sent), stored: spellCell(stored)}
 }
 
 func (c comparison) hasStored() bool { return c.stored != "" }
@@ -46,9 +46,18 @@ func (c comparison) ratio() float64 {
 
 // areMostNear reports whether most numbers differ from the stored ones by less than a tenth, beyond chance.
 func areMostNear(compared []comparison) bool {
-	near := lists.Filter(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < 0.1 })
-	return 2*len(near) > len(compared) && len(lists.Distinct(lists.Map(near, func(c comparison) string { return c.sent }))) > equalByChance
+	const tolerance = 0.1
+	near := lists.Filter(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < tolerance })
+	return isMajority(len(near), len(compared)) && countDistinct(near) > equalByChance
 }
+
+// countDistinct returns the number of distinct Redis values.
+func countDistinct(compared []comparison) int {
+	sent := lists.Map(compared, func(c comparison) string { return c.sent })
+	return len(lists.Distinct(sent))
+}
+
+func isMajority(count, total int) bool { return 2*count > total }
 
 // spellCell returns the text of a cell. It adds times and booleans to the types that value.Spell knows.
 func spellCell(cell any) string {

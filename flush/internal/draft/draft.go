@@ -95,41 +95,62 @@ func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databas
 		return nil, err
 	}
 	if all.isSequence() && r.As == "" && t != nil {
-		canWork := func(as Meaning) bool {
-			other := *r
-			other.As = as
-			tried, err := makeMappings(ctx, &other, s, db)
-			return as == Queue || err == nil && len(tried[0].key.options) > 0 && tried[0].canTakeValue
-		}
-		return nil, refuse("%s is a %s, so --as is required", quote(all.chosen[0].Name), all.source).
-			offeringMeanings(r.Options, lists.Filter([]Meaning{Queue, Increments, Copy}, canWork)...)
+		return nil, askForSequenceMeaning(ctx, r, s, db, all)
 	}
 	for _, share := range splitByColumns(all, r, t) {
-		var candidates []*mapping
-		var misfit error
-		for _, l := range listLayouts(share, r, t) {
-			read, err := cutIntoPieces(share, l, r, t)
-			if err == nil {
-				candidates = append(candidates, decide(ctx, facts{r, read, t}, s.ChangedSets))
-			}
-			misfit = cmp.Or(misfit, err)
+		m, err := chooseLayout(ctx, r, share, t, s.ChangedSets)
+		if err != nil {
+			return nil, err
 		}
-		if candidates == nil {
-			return nil, misfit
-		}
-		best := lists.Best(candidates, (*mapping).rankFit)[0]
-		if t != nil {
-			if name := best.findOnlyColumn(ctx); name != "" {
-				answered := *r
-				answered.Column = name
-				best = decide(ctx, facts{&answered, best.reading, t}, s.ChangedSets)
-			}
-			best.namePartsAfterColumns()
-			best.noteLosses(ctx)
-		}
-		mappings = append(mappings, best)
+		mappings = append(mappings, m)
 	}
 	return mappings, nil
+}
+
+// askForSequenceMeaning offers each --as that could work for a list or stream.
+func askForSequenceMeaning(ctx context.Context, r *Request, s *sample.Sample, db *Database, keys selection) *refusal {
+	possible := []Meaning{Queue}
+	for _, as := range []Meaning{Increments, Copy} {
+		trial := *r
+		trial.As = as
+		mappings, err := makeMappings(ctx, &trial, s, db)
+		if err != nil {
+			continue
+		}
+		if len(mappings[0].key.options) > 0 && mappings[0].canTakeValue {
+			possible = append(possible, as)
+		}
+	}
+	return refuse("%s is a %s, so --as is required", quote(keys.chosen[0].Name), keys.source).offeringMeanings(r.Options, possible...)
+}
+
+// chooseLayout builds a mapping for every possible layout, and returns the one that suits the table best.
+func chooseLayout(ctx context.Context, r *Request, s selection, t *table, changedSets []sample.Key) (*mapping, error) {
+	var candidates []*mapping
+	var failures []error
+	for _, l := range listLayouts(s, r, t) {
+		read, err := cutIntoPieces(s, l, r, t)
+		if err != nil {
+			failures = append(failures, err)
+			continue
+		}
+		candidates = append(candidates, decide(ctx, facts{r, read, t}, changedSets))
+	}
+	if len(candidates) == 0 {
+		return nil, failures[0]
+	}
+	best := lists.Best(candidates, (*mapping).rankFit)[0]
+	if t == nil {
+		return best, nil
+	}
+	if name := best.findOnlyColumn(ctx); name != "" {
+		answered := *r
+		answered.Column = name
+		best = decide(ctx, facts{&answered, best.reading, t}, changedSets)
+	}
+	best.namePartsAfterColumns()
+	best.noteLosses(ctx)
+	return best, nil
 }
 
 // decide proposes and resolves each line of a mapping.
@@ -216,12 +237,21 @@ func (m *mapping) rankFit() []int {
 	key := m.key.assumed()
 	hasKey := len(m.key.options) > 0
 	appendsNames := key.appends() && m.names.Pattern != nil
-	placed := slices.Concat(m.evident, lists.Map(key.columns, func(c column) *piece { return c.from }))
-	placed = lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool { return slices.Contains(placed, p) })
-	guessed := lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
+	placed := lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool {
+		return slices.Contains(m.evident, p) || usesPiece(key.columns, p)
+	})
+	var guessed []column
+	if m.values.Pattern != nil || m.isJSON {
+		guessed = lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
+	}
 	return []int{
-		oneIf(hasKey && m.canTakeValue), oneIf(hasKey && !appendsNames), oneIf(key.found > 0), oneIf(len(m.evident) > 0), len(placed), oneIf(!key.cutsWord()),
-		len(guessed) * oneIf(m.values.Pattern != nil || m.isJSON),
+		oneIf(hasKey && m.canTakeValue),
+		oneIf(hasKey && !appendsNames),
+		oneIf(key.found > 0),
+		oneIf(len(m.evident) > 0),
+		len(placed),
+		oneIf(!key.cutsWord()),
+		len(guessed),
 	}
 }
 
@@ -247,9 +277,13 @@ func (m *mapping) noteLosses(ctx context.Context) {
 // namePartsAfterColumns gives the parts their names in the file.
 func (m *mapping) namePartsAfterColumns() {
 	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
-	used := lists.Filter(m.fields, func(p *piece) bool { return !m.isReady() && foldName(p.name) != "id" || usesPiece(columns, p) })
+	used := lists.Filter(m.fields, func(p *piece) bool {
+		mayBeChosen := !m.isReady() && foldName(p.name) != "id"
+		return mayBeChosen || usesPiece(columns, p)
+	})
 	m.nameParts(used, func(p *piece) []string {
-		if i := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); i >= 0 && (columns[i].isKey || slices.Contains(m.evident, p)) {
+		i := slices.IndexFunc(columns, func(c column) bool { return c.from == p })
+		if i >= 0 && (columns[i].isKey || slices.Contains(m.evident, p)) {
 			return []string{columns[i].name}
 		}
 		return nil

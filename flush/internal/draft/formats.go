@@ -22,7 +22,7 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 	}
 	if o.value.convertsUnixTimes() {
 		unconverted := o
-		unconverted.value.typ = o.value.from.inferType(false)
+		unconverted.value.typ = o.value.from.inferType(accepts)
 		if declared := f.table.declared(o.value).Type; declared.Kind == value.Text {
 			unconverted.value.typ = declared
 		}
@@ -72,7 +72,7 @@ func findLostMembers(compared []comparison) []string {
 		losingRows += oneIf(len(missing) > 0)
 	}
 	lost = lists.Head(lists.Distinct(lost), maxPaths)
-	if 2*losingRows > len(compared) {
+	if isMajority(losingRows, len(compared)) {
 		return lost
 	}
 	return without(lost, lists.Distinct(sent))
@@ -97,9 +97,9 @@ func shapeOf(text string) string {
 		return "JSON arrays"
 	case err != nil:
 		return "text"
-	case number >= 1e9 && number < 4e9:
+	case isUnixTime(number, 1):
 		return "Unix times in seconds"
-	case number >= 1e12 && number < 4e12:
+	case isUnixTime(number, 1000):
 		return "Unix times in milliseconds"
 	}
 	return "numbers"

@@ -26,7 +26,8 @@ const (
 )
 
 func guessLikeness(a, b []string) int {
-	a, b = without(a, fillers), without(b, fillers)
+	a = without(a, fillers)
+	b = without(b, fillers)
 	if !hasAny(a, b) {
 		return unlike
 	}
@@ -44,29 +45,51 @@ func resemblance(f facts, p *piece, c tableColumn) int {
 	case p.origin == wholeValue, p == f.whole:
 		name = f.keyWords()
 	}
-	return max(min(alike, guessLikeness(name, stems(c.Name))), guessLikeness(without(name, f.table.words), without(stems(c.Name), f.table.words)))
+	withTable := min(alike, guessLikeness(name, stems(c.Name)))
+	withoutTable := guessLikeness(without(name, f.table.words), without(stems(c.Name), f.table.words))
+	return max(withTable, withoutTable)
 }
 
 // mayFill reports whether a piece has the kind of values that a column is for.
 func mayFill(f facts, p *piece, c tableColumn) bool {
-	isID := ownerOf(c.Name) != "" && !p.areTimes()
-	isAlike := p.suits(c) && (ownerOf(p.name) == "" || !p.kind().IsNumber()) || isID || c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike
-	isReserved := f.table.isOwnID(c.Name) || !c.IsRequired && hasAny(milestones, stems(c.Name)) // such as deleted_at
-	return foldName(p.plainName()) == foldName(c.Name) || fitsColumn(p, c) && isAlike && !isReserved
+	if foldName(p.plainName()) == foldName(c.Name) {
+		return true
+	}
+	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name)) // such as deleted_at
+	if isMilestone || f.table.isOwnID(c.Name) || !fitsColumn(p, c) {
+		return false
+	}
+	if isReference(c.Name) && !p.areTimes() {
+		return true
+	}
+	if c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike {
+		return true
+	}
+	isNumericID := isReference(p.name) && p.kind().IsNumber()
+	return p.suits(c) && !isNumericID
 }
 
 // rankPair says how likely a column gets a piece. Of the clocks of a stored row, only that of its changes can move.
 func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
-	isMoving := !key.appends() && isUpdateTime(c)
+	tracksUpdates := !key.appends() && isUpdateTime(c)
 	endsInName := p.isField() && foldName(lastOf(strings.Split(p.name, "."))) == foldName(c.Name)
-	return append([]int{resemblance(f, p, c)}, rank(endsInName, slices.Contains(f.namedColumns(), c), !isRowTimestamp(c), isMoving == isUpdateTime(c), isMoving)...)
+	return []int{
+		resemblance(f, p, c),
+		oneIf(endsInName),
+		oneIf(slices.Contains(f.namedColumns(), c)),
+		oneIf(!isRowTimestamp(c)),
+		oneIf(tracksUpdates == isUpdateTime(c)),
+		oneIf(tracksUpdates),
+	}
 }
 
 // guessColumn returns the column that is worth a question for a piece without evidence, or none.
 func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasNamed bool) []tableColumn {
-	isOnly := func(is func(*piece) bool) bool { return is(p) && len(lists.Filter(spare, is)) == 1 }
-	isOnlyAmount := !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() })
-	needsColumn := p.origin == partOfValue || isOnlyAmount || f.As == Queue && isOnly((*piece).areTimes)
+	amounts := lists.Filter(spare, func(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() })
+	times := lists.Filter(spare, (*piece).areTimes)
+	isOnlyAmount := !hasNamed && !key.appends() && slices.Equal(amounts, []*piece{p})
+	isOnlyTime := f.As == Queue && slices.Equal(times, []*piece{p})
+	needsColumn := p.origin == partOfValue || isOnlyAmount || isOnlyTime
 	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) && (needsColumn || resemblance(f, p, c) > unlike) })
 	return lists.Head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
 }
@@ -82,31 +105,47 @@ func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare 
 	}
 	p := spare[0]
 	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) })
-	isMatch := leads(p, spare, rankPiece) && leads(c, open, func(c tableColumn) []int { return rankPair(f, key, p, c) })
-	isMeant := resemblance(f, p, c) == sameWords || slices.Contains(f.namedColumns(), c) || isOnlyValue(f, key, c)
-	isPlausible := resemblance(f, p, c) > unlike || !p.isPartOfName() && (key.found == 0 && p.kind() != value.Text || p.origin == partOfValue)
-	options[0].hasClue = isMatch && (isMeant || isPlausible && !hasStoredValues(ctx, f, key, p.into(c, false)))
+	rankColumn := func(c tableColumn) []int { return rankPair(f, key, p, c) }
+	if !leads(p, spare, rankPiece) || !leads(c, open, rankColumn) {
+		return options
+	}
+	likeness := resemblance(f, p, c)
+	matchesByType := !p.isPartOfName() && key.found == 0 && p.kind() != value.Text
+	switch {
+	case likeness == sameWords, slices.Contains(f.namedColumns(), c), isOnlyValue(f, key, c):
+		options[0].hasClue = true
+	case likeness == alike, matchesByType, p.origin == partOfValue:
+		options[0].hasClue = !hasStoredValues(ctx, f, key, p.into(c))
+	}
 	return options
 }
 
 // isOnlyValue reports whether the table has nothing but this column beside its ids and times.
 func isOnlyValue(f facts, key rowKey, c tableColumn) bool {
-	return slices.Equal([]tableColumn{c}, lists.Filter(f.table.freeColumns(key.columns), func(c tableColumn) bool {
-		return !isTime(c) && !isDay(c) && ownerOf(c.Name) == "" && !f.table.isOwnID(c.Name)
-	}))
+	values := lists.Filter(f.table.freeColumns(key.columns), func(c tableColumn) bool {
+		return !isTime(c) && !isDay(c) && !isReference(c.Name) && !f.table.isOwnID(c.Name)
+	})
+	return len(values) == 1 && values[0] == c
 }
 
 // hasStoredValues reports whether a column may have values that the mapping would change.
 func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
+	if key.appends() {
+		return false
+	}
 	compared := f.table.compare(ctx, f.entries, key.columns, c)
-	return !key.appends() && (slices.ContainsFunc(compared, comparison.hasStored) || len(compared) == 0 && !f.table.isEmpty(ctx))
+	if len(compared) == 0 {
+		return !f.table.isEmpty(ctx)
+	}
+	return slices.ContainsFunc(compared, comparison.hasStored)
 }
 
 // guessColumnsOfValue lists the columns that may get a value that has no name in Redis.
 func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fitting []tableColumn) (options []option[string]) {
-	clues, stored := make(map[tableColumn][]int), make(map[tableColumn]string)
+	clues := make(map[tableColumn][]int)
+	stored := make(map[tableColumn]string)
 	for _, c := range fitting {
-		compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, p.into(c, false)), comparison.hasStored)
+		compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, p.into(c)), comparison.hasStored)
 		isSynonym := isNamedAsGrowing(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
 		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
 		if len(compared) > 0 {
@@ -115,7 +154,7 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 	}
 	cluesOf := func(c tableColumn) []int { return clues[c] }
 	for _, c := range lists.SortByRank(fitting, cluesOf) {
-		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c, false))
+		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c))
 		hasClue := slices.Max(clues[c]) > 0 && leads(c, fitting, cluesOf) && !isAtStake
 		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, quote(c.Name) + " stores " + p.describe() + stored[c]})
 	}
@@ -125,37 +164,71 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 // rankKey ranks a key by its names and its rows. Small numbers find rows in many columns, so it does not matter how
 // many they find. Nor does the name of the table speak for its own id: the 7 of cart:7 is that of a user.
 func rankKey(f facts, k rowKey, isEmpty bool) []int {
-	var named, usual int
+	var nameScore, conventional int
 	for _, c := range k.columns {
-		switch owner := ownerOf(c.name); {
-		case c.from == nil:
-			named += 2*oneIf(hasAny(f.keyWords(), stems(c.constant))) + oneIf(c.constant == "")
-		case len(k.columns) > 1 && f.hasMembers() && owner+"s" == lastOf(words(strings.Join(f.keys.Literals, " "))):
-			named += 2 * oneIf(c.from.origin == partOfEntryName) // the members of followers:7 are the followers
-		case c.isNamedByUser(), isNamedInRedis(f, c) && (!f.table.isOwnID(c.name) || c.from.isField()), c.from.isCalendar() && hasAny(periods, stems(c.name)):
-			named += 2
-		case owner != "" && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]), isNamedInRedis(f, c) && len(f.parts) > 1:
-			named++
+		nameScore += scoreKeyName(f, k, c)
+		// By convention the user comes first in a pair of IDs, except in a set, where users are the members.
+		isFirst := slices.Index(f.parts, c.from) == 0
+		if isEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && isFirst != f.hasMembers() {
+			conventional++
 		}
-		usual += oneIf(isEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && (slices.Index(f.parts, c.from) == 0) != f.hasMembers())
 	}
-	findsWords := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
-	return []int{oneIf(findsWords), oneIf(k.isNear), named, oneIf(k.found > 0), -len(k.ignoredParts(f.parts)), oneIf(k.found == 0 && f.table.isUnique(k.columns)), usual}
+	return []int{
+		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)),
+		oneIf(k.isNear),
+		nameScore,
+		oneIf(k.found > 0),
+		-len(k.ignoredParts(f.parts)),
+		oneIf(k.found == 0 && f.table.isUnique(k.columns)),
+		conventional,
+	}
+}
+
+// scoreKeyName rates how strongly the names in Redis point to one column of a key.
+func scoreKeyName(f facts, k rowKey, c column) int {
+	const none, weak, strong = 0, 1, 2
+	if c.from == nil && c.constant == "" { // the date of the flush
+		return weak
+	}
+	if c.from == nil {
+		return strong * oneIf(hasAny(f.keyWords(), stems(c.constant)))
+	}
+	lastWord := lastOf(words(strings.Join(f.keys.Literals, " ")))
+	if len(k.columns) > 1 && f.hasMembers() && ownerOf(c.name)+"s" == lastWord {
+		return strong * oneIf(c.from.origin == partOfEntryName) // the members of followers:7 are the followers
+	}
+	named := isNamedInRedis(f, c)
+	switch {
+	case c.isNamedByUser(), c.isPeriod():
+		return strong
+	case named && (!f.table.isOwnID(c.name) || c.from.isField()):
+		return strong
+	case named && len(f.parts) > 1:
+		return weak
+	case isReference(c.name) && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]):
+		return weak
+	}
+	return none
 }
 
 // mayMissRow reports whether the names in Redis say more about the row than a key uses: they have a part that it
 // ignores, or they name the owner in another column.
 func mayMissRow(f facts, k rowKey) bool {
-	others := f.table.freeColumns(k.columns)
-	hasPeriods := slices.ContainsFunc(others, func(c tableColumn) bool { return slices.Contains(periods, lastOf(stems(c.Name))) && !isRowTimestamp(c) })
-	isKnown := lists.Every(k.columns, func(c column) bool {
-		return c.from == nil || c.isNamedByUser() || isNamedInRedis(f, c) || c.from.isField()
-	})
-	ignoresPart := slices.ContainsFunc(k.ignoredParts(f.parts), func(p *piece) bool {
+	ignored := k.ignoredParts(f.parts)
+	for _, c := range f.table.freeColumns(k.columns) {
+		isPeriod := slices.Contains(periods, lastOf(stems(c.Name))) && !isRowTimestamp(c)
+		if isPeriod && len(ignored) > 0 {
+			return true
+		}
+		if k.isOwnID(f.table) && isReference(c.Name) && slices.Contains(f.keyWords(), stems(c.Name)[0]) {
+			return true
+		}
+	}
+	if lists.Every(k.columns, func(c column) bool { return c.from == nil || f.isNamed(c) || c.from.isField() }) {
+		return false
+	}
+	return slices.ContainsFunc(ignored, func(p *piece) bool {
 		isOtherID := p.origin == partOfEntryName && p.allMatch(digitsOnly) && k.missing == 0
-		return hasPeriods || !isKnown && !p.isCalendar() && !isOtherID
-	})
-	return ignoresPart || k.isOwnID(f.table) && slices.ContainsFunc(others, func(c tableColumn) bool {
-		return ownerOf(c.Name) != "" && slices.Contains(f.keyWords(), stems(c.Name)[0])
+		return !p.isCalendar() && !isOtherID
 	})
 }

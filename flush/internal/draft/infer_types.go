@@ -18,31 +18,40 @@ import (
 // calendarRules accept the usual spellings of days and hours, as most mappings do.
 var calendarRules = value.Rules{Calendar: &value.Calendar{}}
 
-// accepts reports whether a column of the type can take the value. An empty text becomes NULL. inExactKey asks for the
-// one spelling that the name of a mirrored key needs.
-func accepts(t value.Type, v string, inExactKey bool) bool {
-	var err error
+// accepts reports whether a column of the type can store the value. An empty string becomes NULL.
+func accepts(t value.Type, v string) bool {
 	switch {
-	case inExactKey:
-		_, err = t.Key(v)
 	case v == "":
+		return true
 	case t.Kind != value.Bytes && value.RefuseAsText(v) != nil:
 		return false
 	case sample.IsTruncated(v) && t.Kind == value.JSON:
 		return v[0] == '{' || v[0] == '['
-	case sample.IsTruncated(v) && t.Kind == value.Text: // the cut may be inside a character
-		_, err = t.Convert(strings.TrimRight(v, string(utf8.RuneError)), value.Rules{})
-	default:
-		_, err = convert(t, v)
+	case sample.IsTruncated(v) && t.Kind == value.Text: // the sample may end in the middle of a character
+		_, err := t.Convert(strings.TrimRight(v, string(utf8.RuneError)), value.Rules{})
+		return err == nil
 	}
+	_, err := convert(t, v)
 	return err == nil
 }
 
+// acceptsCanonical is like accepts, but requires the canonical form that a mirror needs in its key names.
+func acceptsCanonical(t value.Type, v string) bool {
+	_, err := t.Key(v)
+	return err == nil
+}
+
+// A typeCheck is accepts or acceptsCanonical.
+type typeCheck func(t value.Type, v string) bool
+
 // convert returns the value that a column gets.
 func convert(t value.Type, v string) (any, error) {
-	if t == (value.Type{Kind: value.Timestamp}) {
-		v = value.RespellHour(v)
-		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil && dayOrMonth.MatchString(v) { // see getsDay
+	if t != (value.Type{Kind: value.Timestamp}) {
+		return t.Convert(v, calendarRules)
+	}
+	v = value.RespellHour(v)
+	if dayOrMonth.MatchString(v) { // see getsDay
+		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil {
 			v = value.Spell(day) + "T00:00"
 		}
 	}
@@ -50,8 +59,8 @@ func convert(t value.Type, v string) (any, error) {
 }
 
 // allMatch reports whether the piece has values, and all of them have the spelling.
-func (p *piece) allMatch(spelling *regexp.Regexp) bool {
-	return len(p.values) > 0 && !slices.ContainsFunc(p.values, func(v string) bool { return !spelling.MatchString(v) })
+func (p *piece) allMatch(format *regexp.Regexp) bool {
+	return len(p.values) > 0 && lists.Every(p.values, format.MatchString)
 }
 
 var (
@@ -80,14 +89,19 @@ func (p *piece) suits(c tableColumn) bool {
 	case kind == value.JSON:
 		return c.Type.Kind == value.JSON || c.Type.Kind == value.Text && hasAny(stems("data payload json body content value"), stems(c.Name))
 	default:
-		return !isTime(c) && (c.Type.Kind == kind || c.Type.Kind == 0)
+		return !isTime(c) && (c.Type.Kind == kind || c.Type.Kind == anyKind)
 	}
 }
 
 // fits reports whether a type takes more than half of the first values. The trial of the file reads all of them.
-func (p *piece) fits(t value.Type, inExactKey bool) bool {
+func (p *piece) fits(t value.Type, check typeCheck) bool {
+	return len(p.values) == 0 || p.mostly(func(v string) bool { return check(t, v) })
+}
+
+// mostly reports whether more than half of the first values meet a condition.
+func (p *piece) mostly(condition func(string) bool) bool {
 	values := lists.Head(p.values, sample.MaxKeys)
-	return len(values) == 0 || 2*len(lists.Filter(values, func(v string) bool { return accepts(t, v, inExactKey) })) > len(values)
+	return isMajority(len(lists.Filter(values, condition)), len(values))
 }
 
 // evidentTypes are the types that a value shows by its spelling. A number with a leading zero is a text.
@@ -106,7 +120,7 @@ var evidentTypes = []struct {
 }
 
 // inferType returns the narrowest type that takes all values without a loss.
-func (p *piece) inferType(inKey bool) value.Type {
+func (p *piece) inferType(check typeCheck) value.Type {
 	values := slices.DeleteFunc(slices.Clone(p.values), func(v string) bool { return v == "" })
 	if len(values) == 0 {
 		return value.Type{Kind: value.Text}
@@ -116,7 +130,7 @@ func (p *piece) inferType(inKey bool) value.Type {
 		if p.isText && !slices.Contains([]value.Kind{value.UUID, value.Date, value.Timestamp, value.Text}, e.kind) {
 			continue
 		}
-		if !slices.ContainsFunc(values, func(v string) bool { return !e.spelling.MatchString(v) || !accepts(t, v, inKey) }) {
+		if lists.Every(values, func(v string) bool { return e.spelling.MatchString(v) && check(t, v) }) {
 			return t
 		}
 	}
@@ -126,19 +140,32 @@ func (p *piece) inferType(inKey bool) value.Type {
 // kind returns the kind of the inferred type, which it finds only once.
 func (p *piece) kind() value.Kind {
 	if p.inferred == 0 {
-		p.inferred = p.inferType(false).Kind
+		p.inferred = p.inferType(accepts).Kind
 	}
 	return p.inferred
 }
 
-// into returns a column that gets the piece.
-func (p *piece) into(c tableColumn, inKey bool) column {
-	return column{name: c.Name, typ: typeFor(p, c, inKey), from: p, isKey: inKey}
+// into maps the piece to a non-key column.
+func (p *piece) into(c tableColumn) column {
+	return column{name: c.Name, typ: typeFor(p, c, accepts), from: p}
+}
+
+// intoKey maps the piece to a key column.
+func (p *piece) intoKey(c tableColumn) column {
+	t := typeFor(p, c, acceptsCanonical)
+	if t == c.Type && (t.Kind == value.Decimal || t.Kind == value.Float64) {
+		t = value.Type{Kind: value.Int64}
+	}
+	return column{name: c.Name, typ: t, from: p, isKey: true}
 }
 
 // typeOfValue is inferType, but takes numbers with a name such as created_at for times.
 func (p *piece) typeOfValue(name string) value.Type {
-	t := p.inferType(p.origin == elementID)
+	check := accepts
+	if p.origin == elementID {
+		check = acceptsCanonical
+	}
+	t := p.inferType(check)
 	if unit := p.unitOfTime(); unit != value.RFC3339 && t.Kind.IsNumber() && slices.Contains(moments, lastOf(words(name))) {
 		return value.Type{Kind: value.Timestamp, Unit: unit}
 	}
@@ -148,27 +175,41 @@ func (p *piece) typeOfValue(name string) value.Type {
 // unitOfTime returns the unit in which most values are Unix times of the years 2001 to 2096. If there is none, it
 // returns RFC3339, which is the unit of a time that is written as a text.
 func (p *piece) unitOfTime() value.Unit {
-	if p.isCalendar() || lastOf(words(p.name)) == "id" { // the hour 2026010215 and a snowflake id look like times
+	if p.isCalendar() || lastOf(words(p.name)) == "id" { // the hour 2026010215 and a snowflake ID look like Unix times
 		return value.RFC3339
 	}
-	for unit, scale := value.Seconds, 1.0; unit <= value.Nanos; unit, scale = unit+1, scale*1000 {
-		isTime := func(v string) bool {
-			n, _ := strconv.ParseFloat(v, 64)
-			return n >= 1e9*scale && n < 4e9*scale && (unit < value.Nanos || !p.isPartOfName())
+	perSecond := 1.0
+	for unit := value.Seconds; unit <= value.Nanos; unit++ {
+		if unit == value.Nanos && p.isPartOfName() {
+			break
 		}
-		if values := lists.Head(p.values, sample.MaxKeys); 2*len(lists.Filter(values, isTime)) > len(values) {
+		inRange := func(v string) bool {
+			n, _ := strconv.ParseFloat(v, 64)
+			return isUnixTime(n, perSecond)
+		}
+		if p.mostly(inRange) {
 			return unit
 		}
+		perSecond *= 1000
 	}
 	return value.RFC3339
 }
 
+func isUnixTime(n, unitsPerSecond float64) bool {
+	const year2001, year2096 = 1e9, 4e9
+	return n >= year2001*unitsPerSecond && n < year2096*unitsPerSecond
+}
+
 // fitsColumn reports whether a column can take a piece.
-func fitsColumn(p *piece, c tableColumn) bool { return p.fits(typeFor(p, c, false), false) }
+func fitsColumn(p *piece, c tableColumn) bool { return p.fits(p.into(c).typ, accepts) }
 
 // fitsKey is fitsColumn for a column of the key.
 func fitsKey(f facts, p *piece, c tableColumn) bool {
-	return p.fits(typeFor(p, c, true), spellsExactly(f, p) && !p.isCalendar()) // see needsStatements
+	t := p.intoKey(c).typ
+	if spellsExactly(f, p) && !p.isCalendar() { // checkTableMapping reports dates that need converting
+		return p.fits(t, acceptsCanonical)
+	}
+	return p.fits(t, accepts)
 }
 
 // spellsExactly reports whether a mapping with table accepts only one spelling of a part, because its key stays in Redis.
@@ -177,18 +218,19 @@ func spellsExactly(f facts, p *piece) bool {
 }
 
 // typeFor returns the type with which a column gets a piece.
-func typeFor(p *piece, c tableColumn, inKey bool) value.Type {
+func typeFor(p *piece, c tableColumn, check typeCheck) value.Type {
 	switch kind := c.Type.Kind; {
 	case isDay(c) && p.allMatch(compactDay):
 		return value.Type{Kind: value.Date, IsCompact: true}
 	case kind == value.Timestamp, isTime(c) && p.areUnixTimes():
 		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTime()}
-	case kind == 0, kind == value.Int64 && p.kind() == value.Bool, kind == value.Text && p.isField() && p.kind() == value.JSON:
-		return p.inferType(inKey)
-	case kind == value.Int64 && p.kind() == value.Text && p.allMatch(digitsOnly) && !lists.Every(p.values, func(v string) bool { return accepts(c.Type, v, false) }):
-		return value.Type{Kind: value.Uint64}
-	case inKey && (kind == value.Decimal || kind == value.Float64):
-		return value.Type{Kind: value.Int64}
+	case kind == anyKind, kind == value.Int64 && p.kind() == value.Bool, kind == value.Text && p.isField() && p.kind() == value.JSON:
+		return p.inferType(check)
+	case kind == value.Int64 && p.kind() == value.Text && p.allMatch(digitsOnly):
+		overflows := slices.ContainsFunc(p.values, func(v string) bool { return !accepts(c.Type, v) })
+		if overflows {
+			return value.Type{Kind: value.Uint64}
+		}
 	}
 	return c.Type
 }

@@ -37,8 +37,11 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 	for members.More() {
 		token, _ := members.Token()
 		name, isName := token.(string)
+		if !isName {
+			return
+		}
 		var raw json.RawMessage
-		if !isName || members.Decode(&raw) != nil {
+		if err := members.Decode(&raw); err != nil {
 			return
 		}
 		if strings.Contains(name, ".") {
@@ -67,10 +70,11 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 
 // areObjects reports whether there are texts, all of them are JSON objects, and one has members.
 func areObjects(texts []string) bool {
-	return slices.ContainsFunc(texts, func(v string) bool { return strings.Contains(v, ":") }) &&
-		!slices.ContainsFunc(texts, func(v string) bool {
-			return !strings.HasPrefix(v, "{") || !(sample.IsTruncated(v) || json.Valid([]byte(v)))
-		})
+	isObject := func(v string) bool {
+		return strings.HasPrefix(v, "{") && (sample.IsTruncated(v) || json.Valid([]byte(v)))
+	}
+	hasMember := func(v string) bool { return strings.Contains(v, ":") }
+	return slices.ContainsFunc(texts, hasMember) && lists.Every(texts, isObject)
 }
 
 // listArrays returns the paths of the arrays of objects in the values.
@@ -83,7 +87,8 @@ func listArrays(payloads []string) (paths []string) {
 
 // findArrays returns the first elements of each array of objects in a value, by its path.
 func findArrays(payload string) map[string][]string {
-	arrays, members := make(map[string][]string), map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
+	arrays := make(map[string][]string)
+	members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
 	_ = json.Unmarshal([]byte(payload), &members) // an array has none
 	for name, member := range members {
 		var list []json.RawMessage

@@ -98,12 +98,18 @@ func only[T any](value T, e evidence, when string) choice[T] {
 	return choice[T]{options: []option[T]{{value, e, when}}}
 }
 
-// either returns a choice between two options.
-func either[T any](a, b option[T], isFirstLikelier bool, question string) choice[T] {
-	if !isFirstLikelier {
-		a, b = b, a
+// either returns a question with two options, the likelier one first.
+func either[T any](first, second option[T], question string) choice[T] {
+	return choice[T]{options: []option[T]{first, second}, question: question}
+}
+
+// reversedIf returns the choice with its options in reverse order if the condition holds.
+func (c choice[T]) reversedIf(condition bool) choice[T] {
+	if condition {
+		c.options = slices.Clone(c.options)
+		slices.Reverse(c.options)
 	}
-	return choice[T]{options: []option[T]{a, b}, question: question}
+	return c
 }
 
 // rank returns a 1 for each condition that holds, so that the earlier ones count more in a comparison.

@@ -62,15 +62,7 @@ func (k rowKey) withBlanks() rowKey {
 
 // describe says what the columns get, which rows that finds, and which parts it ignores.
 func (k rowKey) describe(parts []*piece) string {
-	text := strings.Join(lists.Map(k.columns, func(c column) string {
-		switch {
-		case c.constant != "":
-			return quote(c.name) + " = " + quote(c.constant)
-		case c.from == nil:
-			return quote(c.name) + " = the UTC date of the flush"
-		}
-		return quote(c.name) + " = " + quote(c.from.values[0])
-	}), " and ")
+	text := strings.Join(lists.Map(k.columns, describeKeyColumn), " and ")
 	if k.found > 0 {
 		text += fmt.Sprintf(" (%d of %d sampled IDs match a row)", k.found, k.found+k.missing)
 	}
@@ -80,17 +72,31 @@ func (k rowKey) describe(parts []*piece) string {
 	return text
 }
 
+func describeKeyColumn(c column) string {
+	switch {
+	case c.constant != "":
+		return quote(c.name) + " = " + quote(c.constant)
+	case c.from == nil:
+		return quote(c.name) + " = the UTC date of the flush"
+	}
+	return quote(c.name) + " = " + quote(c.from.values[0])
+}
+
 // proposeKey lists the ways to find the row of an entry.
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	isEmpty := f.table.isEmpty(ctx)
 	likelihood := func(k rowKey) []int { return rankKey(f, k, isEmpty) }
 	keys := lists.Head(lists.SortByRank(listKeys(f), likelihood), maxLookups)
-	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
-	keys = lists.SortByRank(lists.Filter(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
+	keys = addKinds(ctx, f, keys)
+	keys = lists.Map(keys, func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
+	keys = lists.Filter(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) })
+	keys = lists.SortByRank(keys, likelihood)
+
 	c := choice[rowKey]{differsInNames: true}
 	c.question = fmt.Sprintf("which columns of table %s identify the row for %s?", quote(f.table.name), quote(f.entries[0].describe()))
 	for _, k := range keys {
-		e, why := weighKey(ctx, f, k, keys), explainSeveralRows(ctx, f, k)
+		e := weighKey(ctx, f, k, keys)
+		why := explainSeveralRows(ctx, f, k)
 		isUsersOnlyKey := e.isFromUser && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser })
 		if why == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
@@ -119,7 +125,7 @@ func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey])
 	var complete []*option[rowKey]
 	for i, o := range options {
 		k := o.value
-		isFromRedis := lists.Every(k.columns, func(c column) bool { return c.from != nil })
+		isFromRedis := lists.Every(k.columns, column.isFromRedis)
 		mayBeSurrogate := k.isOwnID(f.table) && len(options) > 1
 		if f.table.hasExactIndex(k.columns) && isFromRedis && !mayBeSurrogate && len(k.ignoredParts(f.parts)) == 0 {
 			complete = append(complete, &options[i])

@@ -14,12 +14,12 @@ import (
 
 // weighKey returns the evidence for a key. Numeric ids can find rows by chance, so most sampled ids have to find one.
 func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
-	isUsersOrField := func(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) && c.from.isField() }
+	isExplicit := func(c column) bool { return c.isNamedByUser() || (c.getsField() && isNamedInRedis(f, c)) }
 	e := evidence{
-		isFromUser: slices.ContainsFunc(k.columns, column.isNamedByUser) && lists.Every(k.columns, isUsersOrField),
-		isFromName: lists.Every(k.columns, func(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) }),
+		isFromUser: slices.ContainsFunc(k.columns, column.isNamedByUser) && lists.Every(k.columns, isExplicit),
+		isFromName: lists.Every(k.columns, f.isNamed),
 	}
-	if lists.Every(k.columns, func(c column) bool { return c.from != nil }) {
+	if lists.Every(k.columns, column.isFromRedis) {
 		e.agreeing = k.found
 	}
 	if !slices.ContainsFunc(k.columns, column.hasWords) {
@@ -38,18 +38,21 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 // findRivalColumn returns a column of another key that may be meant instead of k, or "". A rival finds more rows than k.
 // If k has no name in Redis, or is the table's own id, it is enough that the rival may have the same ids.
 func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
-	first, isOwnID := k.columns[0], k.isOwnID(f.table)
+	first := k.columns[0]
+	isOwnID := k.isOwnID(f.table)
+	isWeak := isOwnID || !isNamedKey
 	for _, other := range all {
 		if len(other.ignoredParts(f.parts)) > len(k.ignoredParts(f.parts)) {
 			continue
 		}
 		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
 			mayHaveIDs := other.isUnchecked || 2*other.found >= max(k.found, 1)
-			isColumnOfIDs := c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name))
+			isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInIndex(c.name))
 			if !mayHaveIDs && isOwnID && isColumnOfIDs { // it finds few rows now, but they may be yet to come
-				mayHaveIDs = k.found <= equalByChance || !first.hasWords() && (!isNamedKey || explainSeveralRows(ctx, f, other) == "")
+				tooFewMatches := k.found <= equalByChance
+				mayHaveIDs = tooFewMatches || (!first.hasWords() && (!isNamedKey || explainSeveralRows(ctx, f, other) == ""))
 			}
-			if other.found > k.found || mayHaveIDs && (isOwnID || !isNamedKey) {
+			if other.found > k.found || (mayHaveIDs && isWeak) {
 				return c.name
 			}
 		}
@@ -62,8 +65,10 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 	if rival := findRivalColumn(ctx, f, k, isNamedKey, all); rival != "" {
 		return "column " + quote(rival) + " could also match"
 	}
-	first, isOwnID := k.columns[0], k.isOwnID(f.table)
+	first := k.columns[0]
+	isOwnID := k.isOwnID(f.table)
 	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
+	expectsRows := (isOwnID && first.from != nil && first.from.isPartOfName()) || (len(k.columns) > 1 && !mayBeNew)
 	switch {
 	case !f.table.isUnique(k.columns):
 		return "no unique index covers the likeliest columns"
@@ -71,16 +76,21 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 		return "column " + quote(findKindColumn(f.table, k)) + " may determine what the ID refers to"
 	case f.As == Queue && f.isSequence() && f.table.isAutoIncrement(first.name):
 		return "column " + quote(first.name) + " is auto-incremented, so the entries' IDs may match rows by coincidence"
-	case k.found < k.missing && (isOwnID && first.from.isPartOfName() || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
+	case expectsRows && k.found < k.missing && !f.table.isEmpty(ctx):
 		return "most of the IDs have no row, so they may refer to something else"
 	}
-	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !c.isNamedByUser() && !isNamedInRedis(f, c) }) {
-		if !f.table.hasWord(c.from.wordBefore) || c.from.origin == partOfKeyName && c.from.wordBefore != "" && len(f.table.named(c.from.wordBefore+"_id")) > 0 {
-			return "the word " + quote(c.from.wordBefore) + " suggests that the IDs may refer to something else"
+	for _, c := range k.columns {
+		if !c.hasNumbersOfPart() || f.isNamed(c) {
+			continue
+		}
+		word := c.from.wordBefore
+		namesOtherColumn := c.from.origin == partOfKeyName && word != "" && len(f.table.named(word+"_id")) > 0
+		if namesOtherColumn || !f.table.hasWord(word) {
+			return "the word " + quote(word) + " suggests that the IDs may refer to something else"
 		}
 	}
-	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.getsField() && !c.hasWords() }) {
-		if !isNamedInRedis(f, c) && namesOtherOwner(f.table, c) {
+	for _, c := range lists.Filter(k.columns, column.getsField) {
+		if !c.hasWords() && !isNamedInRedis(f, c) && namesOtherOwner(f.table, c) {
 			return "field " + quote(c.from.name) + " may not hold the same kind of ID as " + quote(c.name)
 		}
 	}
@@ -89,28 +99,47 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 
 // namesOtherOwner reports whether the name of a piece says more than whose ids its column has: parent_id for the id of posts.
 func namesOtherOwner(t *table, c column) bool {
-	return len(without(stems(c.from.plainName()), slices.Concat(fillers, stems(c.name), []string{cmp.Or(ownerOf(c.name), lastOf(t.words))}))) > 0
+	owner := cmp.Or(ownerOf(c.name), lastOf(t.words))
+	expected := slices.Concat(fillers, stems(c.name), []string{owner})
+	return len(without(stems(c.from.plainName()), expected)) > 0
 }
 
 // findOtherOwner says why the numbers in a part may be the ids of another owner than that of its column, or returns "".
 // No rows can refute that, because two tables that count from 1 can have the same ids for a long time.
 func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
-	tables, _ := f.table.db.listTables(ctx) // without them, only the names count
-	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !c.isNamedByUser() }) {
+	tables, _ := f.table.db.listTables(ctx) // on error, only the names are checked
+	for _, c := range k.columns {
+		if !c.hasNumbersOfPart() || c.isNamedByUser() {
+			continue
+		}
 		if c.from.isNamedByUser && namesOtherOwner(f.table, c) {
 			return "the placeholder is named " + quote(c.from.name) + ", not " + quote(c.name)
 		}
-		for _, name := range lists.Filter(tables, func(name string) bool { return name != f.table.name && lastOf(stems(name)) == ownerOf(c.name) }) {
-			parent, _ := f.table.db.readTable(ctx, name)
-			if parent == nil {
+		for _, name := range tables {
+			if name == f.table.name || lastOf(stems(name)) != ownerOf(c.name) {
 				continue
 			}
-			for _, id := range lists.Filter(parent.freeColumns(), func(id tableColumn) bool { return ownerOf(id.Name) != "" && ownerOf(id.Name) != ownerOf(c.name) }) {
-				other := lookUpKey(ctx, facts{f.Request, f.reading, parent}, rowKey{columns: []column{c.from.into(id, true)}})
-				if other.found > other.missing {
-					return fmt.Sprintf("most of the IDs also appear in table %s, column %s", quote(name), quote(id.Name))
-				}
+			if other := findIDsInParent(ctx, f, c, name); other != "" {
+				return fmt.Sprintf("most of the IDs also appear in table %s, column %s", quote(name), quote(other))
 			}
+		}
+	}
+	return ""
+}
+
+// findIDsInParent returns a foreign key column of the parent table that holds most of c's IDs, or "".
+func findIDsInParent(ctx context.Context, f facts, c column, parentName string) string {
+	parent, _ := f.table.db.readTable(ctx, parentName) // an unreadable table is no evidence
+	if parent == nil {
+		return ""
+	}
+	for _, id := range parent.freeColumns() {
+		if !isReference(id.Name) || ownerOf(id.Name) == ownerOf(c.name) {
+			continue
+		}
+		other := lookUpKey(ctx, facts{f.Request, f.reading, parent}, rowKey{columns: []column{c.from.intoKey(id)}})
+		if other.found > other.missing {
+			return id.Name
 		}
 	}
 	return ""

@@ -22,26 +22,38 @@ func listKeys(f facts) (keys []rowKey) {
 	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the ids
 		ids = append(slices.Clip(ids), f.payload())
 	}
-	seen := make(map[string]bool)
-	add := func(columns []column) {
-		k := rowKey{columns: columns}
-		id := fmt.Sprint(slices.Sorted(slices.Values(lists.Map(columns, func(c column) string { return fmt.Sprintf("%s %p", c.name, c.from) }))))
-		if len(columns) > 0 && !seen[id] && lists.Every(k.ignoredParts(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
-			seen[id], keys = true, append(keys, k)
-		}
-	}
+	var candidates [][]column
 	for _, index := range f.table.indexes {
 		columns := lists.Filter(f.table.columns, func(c tableColumn) bool { return slices.Contains(index, c.Name) })
+		if len(columns) != len(index) {
+			continue
+		}
 		for _, assigned := range assignParts(f, ids, columns) {
-			if len(columns) == len(index) {
-				add(completeIndex(f, assigned, columns))
-			}
+			candidates = append(candidates, completeIndex(f, assigned, columns))
 		}
 	}
-	for _, assigned := range assignParts(f, ids, f.table.columns) {
-		add(assigned)
+	candidates = append(candidates, assignParts(f, ids, f.table.columns)...)
+
+	seen := make(map[string]bool)
+	for _, columns := range candidates {
+		k := rowKey{columns: columns}
+		id := k.fingerprint()
+		if len(columns) == 0 || seen[id] {
+			continue
+		}
+		if lists.Every(k.ignoredParts(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
+			seen[id] = true
+			keys = append(keys, k)
+		}
 	}
 	return keys
+}
+
+// fingerprint is equal for keys that pair the same columns and pieces, in any order.
+func (k rowKey) fingerprint() string {
+	pairs := lists.Map(k.columns, func(c column) string { return fmt.Sprintf("%s %p", c.name, c.from) })
+	slices.Sort(pairs)
+	return fmt.Sprint(pairs)
 }
 
 // findKeysByValues returns the unique columns that already have values of a field whose name says nothing. The database
@@ -50,7 +62,7 @@ func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
 	unnamed := lists.Filter(f.fields, func(p *piece) bool { return p.isField() && closestTo(p.plainName(), f.table.columns) == nil })
 	for _, c := range f.table.freeColumns() {
 		for _, p := range unnamed {
-			if key := []column{p.into(c, true)}; f.table.isUnique(key) && key[0].hasWords() && fitsKey(f, p, c) {
+			if key := []column{p.intoKey(c)}; f.table.isUnique(key) && key[0].hasWords() && fitsKey(f, p, c) {
 				keys = append(keys, rowKey{columns: key})
 			}
 		}
@@ -66,7 +78,7 @@ func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 		var longer [][]column
 		for _, c := range lists.Filter(columns, func(c tableColumn) bool { return canIdentify(f, p, c) }) {
 			for _, way := range lists.Filter(ways, func(way []column) bool { return !hasColumn(way, c.Name) }) {
-				longer = append(longer, append(slices.Clip(way), p.into(c, true)))
+				longer = append(longer, append(slices.Clip(way), p.intoKey(c)))
 			}
 		}
 		ways = append(lists.Head(longer, maxAssignments), ways...)
@@ -76,15 +88,16 @@ func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 
 // canIdentify reports whether a column can have the values of a part as its ids.
 func canIdentify(f facts, p *piece, c tableColumn) bool {
-	isNamedField := func(field *piece) bool {
-		return field.isField() && len(field.values) > 0 && foldName(field.name) == foldName(c.Name) && !slices.Contains(p.values, field.values[0])
+	claimsColumn := func(field *piece) bool {
+		hasOtherValues := len(field.values) > 0 && !slices.Contains(p.values, field.values[0])
+		return field.isField() && foldName(field.name) == foldName(c.Name) && hasOtherValues
 	}
-	switch said := f.table.named(p.name); {
+	switch named := f.table.named(p.name); {
 	case !fitsKey(f, p, c) || c.IsComputed && !f.table.isInIndex(c.Name):
 		return false
-	case p.isNamedByUser && len(said) > 0:
-		return slices.Contains(said, c)
-	case slices.ContainsFunc(f.fields, isNamedField), c.Name == f.Column, p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
+	case p.isNamedByUser && len(named) > 0:
+		return slices.Contains(named, c)
+	case slices.ContainsFunc(f.fields, claimsColumn), c.Name == f.Column, p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
 		return false
 	case isDay(c) || isTime(c):
 		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isRowTimestamp(c))
@@ -92,31 +105,50 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
 	isAmount := isPlainNumber(c) && (isNamedAsCount(c.Name) || slices.Contains(f.namedColumns(), c))
-	return !isAmount && (c.Type.Kind == 0 || slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Text, value.UUID}, c.Type.Kind))
+	return !isAmount && (c.Type.Kind == anyKind || slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Text, value.UUID}, c.Type.Kind))
 }
 
 // completeIndex fills the other columns of an index from fields, or with the day of the flush. It returns nil if it can't.
 func completeIndex(f facts, key []column, index []tableColumn) []column {
-	for _, c := range lists.Filter(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
-		likeness := func(p *piece) []int {
-			isOfTable := foldName(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for the id of tasks
-			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), resemblance(f, p, c)}
+	key = slices.Clone(key)
+	for _, c := range index {
+		if hasColumn(key, c.Name) {
+			continue
 		}
-		fields := lists.Best(lists.Filter(f.fields, func(p *piece) bool {
-			isCommon := 2*len(p.values) > len(f.entries)
-			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
-			return (p.isField() || p.name == "position") && !isCopy && fitsKey(f, p, c) && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
-		}), likeness)
-		switch {
-		case len(fields) > 0:
-			key = append(slices.Clip(key), fields[len(fields)-1].into(c, true)) // the paths around an array come first
+		switch field := findKeyField(f, key, c); {
+		case field != nil:
+			key = append(key, field.intoKey(c))
 		case f.As == Increments && isDay(c):
-			key = append(slices.Clip(key), column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now"})
+			key = append(key, column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now"})
 		default:
 			return nil
 		}
 	}
 	return key
+}
+
+// findKeyField returns the unused field whose name is closest to that of a key column, or nil.
+func findKeyField(f facts, key []column, c tableColumn) *piece {
+	likeness := func(p *piece) []int {
+		namesTable := foldName(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for tasks.id
+		return []int{compareNames(p.plainName(), c.Name), oneIf(namesTable), resemblance(f, p, c)}
+	}
+	var candidates []*piece
+	for _, p := range f.fields {
+		hasName := p.isField() || p.name == "position"
+		repeatsPart := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
+		if !hasName || repeatsPart || usesPiece(key, p) {
+			continue
+		}
+		if isMajority(len(p.values), len(f.entries)) && fitsKey(f, p, c) && slices.Max(likeness(p)) > 0 {
+			candidates = append(candidates, p)
+		}
+	}
+	best := lists.Best(candidates, likeness)
+	if len(best) == 0 {
+		return nil
+	}
+	return best[len(best)-1] // prefer an element's own field: paths outside its array sort first
 }
 
 // canLeaveOut reports whether a row may be found without a part. Increments add up, times have a latest one, and a
@@ -130,14 +162,15 @@ func canLeaveOut(f facts, k rowKey, p *piece) bool {
 	case slices.ContainsFunc(k.columns, column.getsField):
 		return true
 	case f.As == Increments:
-		return p.origin == partOfKeyName || p.isNamedByUser || p.isCalendar() || f.names.countParts() > 1 && f.table.isUnique(k.columns)
+		otherPartsSuffice := f.names.countParts() > 1 && f.table.isUnique(k.columns)
+		return p.origin == partOfKeyName || p.isNamedByUser || p.isCalendar() || otherPartsSuffice
 	}
 	return p.isCalendar() && f.hasOneValue() && f.payload().areTimes()
 }
 
 // findKindColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
 func findKindColumn(t *table, k rowKey) string {
-	for _, id := range lists.Filter(k.columns, func(c column) bool { return ownerOf(c.name) != "" && !t.isOwnID(c.name) }) {
+	for _, id := range lists.Filter(k.columns, func(c column) bool { return isReference(c.name) && !t.isOwnID(c.name) }) {
 		for _, c := range t.columns {
 			if strings.HasSuffix(foldName(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
 				return c.Name
@@ -152,7 +185,8 @@ func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
 	for _, k := range lists.Filter(keys, func(k rowKey) bool { return findKindColumn(f.table, k) != "" }) {
 		kind := column{name: findKindColumn(f.table, k), typ: value.Type{Kind: value.Text}}
 		for _, row := range f.table.listStored(ctx, []column{kind}, maxOffers) {
-			if kind.constant = value.Spell(row[0]); kind.constant != "" && utf8.ValidString(kind.constant) {
+			kind.constant = value.Spell(row[0])
+			if kind.constant != "" && utf8.ValidString(kind.constant) {
 				keys = append(keys, rowKey{columns: append(slices.Clip(k.columns), kind)})
 			}
 		}
@@ -162,31 +196,44 @@ func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
 
 // lookUpKey counts the rows that a key finds. A text column keeps the digits of 20260102 if its rows have them so.
 func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
-	list, isKnown := f.table.lookUp(ctx, f.entries, k.columns)
+	list, ok := f.table.lookUp(ctx, f.entries, k.columns)
 	k.found = len(lists.Filter(list, func(row sampleRow) bool { return row.stored != nil }))
-	k.missing, k.isUnchecked = len(list)-k.found, !isKnown
+	k.missing = len(list) - k.found
+	k.isUnchecked = !ok
 	if !f.As.takes() && k.found > equalByChance {
-		k.isNear = slices.ContainsFunc(lists.Filter(f.table.freeColumns(k.columns), isPlainNumber), func(c tableColumn) bool {
-			return slices.ContainsFunc(f.fields, func(p *piece) bool {
-				return resemblance(f, p, c) > unlike && areMostNear(f.table.compare(ctx, f.entries, k.columns, p.into(c, false)))
-			})
-		})
+		k.isNear = hasSimilarTotals(ctx, f, k)
 	}
-	if i := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date }); i >= 0 {
-		verbatim := rowKey{columns: slices.Clone(k.columns)}
-		verbatim.columns[i].typ = value.Type{Kind: value.Text}
-		if verbatim = lookUpKey(ctx, f, verbatim); verbatim.found > k.found {
-			return verbatim
-		}
+
+	compact := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date })
+	if compact < 0 {
+		return k
+	}
+	verbatim := rowKey{columns: slices.Clone(k.columns)}
+	verbatim.columns[compact].typ = value.Type{Kind: value.Text}
+	verbatim = lookUpKey(ctx, f, verbatim)
+	if verbatim.found > k.found {
+		return verbatim
 	}
 	return k
 }
 
+// hasSimilarTotals reports whether the key's rows hold roughly the numbers in Redis, in a similarly named column.
+func hasSimilarTotals(ctx context.Context, f facts, k rowKey) bool {
+	for _, c := range lists.Filter(f.table.freeColumns(k.columns), isPlainNumber) {
+		for _, p := range f.fields {
+			if resemblance(f, p, c) > unlike && areMostNear(f.table.compare(ctx, f.entries, k.columns, p.into(c))) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // isWorthAnOffer reports whether more than the types of its columns speaks for a key. A queue can do without one.
 func isWorthAnOffer(f facts, k rowKey) bool {
-	isMeant := func(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) }
+	isUnnamedKeyPart := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
 	isID := func(c column) bool {
-		return c.from == nil || isMeant(c) || f.table.isInIndex(c.name) || ownerOf(c.name) != "" || c.from.isCalendar() && hasAny(periods, stems(c.name))
+		return c.from == nil || f.isNamed(c) || f.table.isInIndex(c.name) || isReference(c.name) || c.isPeriod()
 	}
 	isUnique := f.table.isUnique(k.columns)
 	switch {
@@ -195,10 +242,10 @@ func isWorthAnOffer(f facts, k rowKey) bool {
 	case lists.Every(k.columns, column.isNamedByUser):
 		return true
 	case len(k.columns) > 1 && k.isOwnID(f.table): // the id finds the row alone
-		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
+		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) })
 	case k.found > 0:
 		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
-	case f.As == Queue && len(f.entries) > len(f.chosen) && lists.Every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == partOfKeyName && !isMeant(c) }):
+	case f.As == Queue && len(f.entries) > len(f.chosen) && lists.Every(k.columns, isUnnamedKeyPart):
 		return false // the entries of a key would overwrite each other
 	case f.As == Queue && (f.table.isAutoIncrement(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
 		return false

@@ -26,18 +26,21 @@ type selection struct {
 
 // selectKeys keeps the keys of the most common type. It refuses those that can't have the meaning, or that need one.
 func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error) {
-	s, byType := selection{keys: r.keyPattern, each: r.eachPattern}, make(map[string][]sample.Key)
+	s := selection{keys: r.keyPattern, each: r.eachPattern}
+	byType := make(map[string][]sample.Key)
 	for _, k := range sampled.Keys {
 		byType[k.Type] = append(byType[k.Type], k)
 		if len(byType[k.Type]) > len(s.chosen) {
-			s.chosen, s.source = byType[k.Type], k.Type
+			s.chosen = byType[k.Type]
+			s.source = k.Type
 		}
 	}
 	if sampled.Stray != "" {
 		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are skipped, because a placeholder doesn't match a colon.", quote(sampled.Stray)))
 	}
 	s.chosen, s.isQuoted = sample.RemoveQuotes(s.chosen)
-	example, groups := quote(s.chosen[0].Name), listGroups(s.chosen)
+	example := quote(s.chosen[0].Name)
+	groups := listGroups(s.chosen)
 	_, isKnown := rows.ShapeOf(s.source)
 	switch owner := sample.FindLibrary(s.chosen); {
 	case !isKnown:
@@ -46,7 +49,9 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		return s, refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them", example, owner)
 	case s.chosen[0].IsHyperLogLog():
 		limit := example + " is a HyperLogLog, which a flush job can't count: store the result of PFCOUNT in a separate Redis key"
-		if r.As != "" && r.As != Copy || t != nil && lists.Every(t.columns, func(c tableColumn) bool { return c.Type.Kind != value.Bytes }) {
+		copies := r.As == "" || r.As == Copy
+		canStoreBytes := t == nil || slices.ContainsFunc(t.columns, func(c tableColumn) bool { return c.Type.Kind == value.Bytes })
+		if !copies || !canStoreBytes {
 			return s, refuse("%s", limit)
 		}
 		s.notes = append(s.notes, limit+". This mapping copies the raw bytes.")
@@ -101,12 +106,14 @@ func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
 			layouts = append(layouts, asJSON)
 		}
 		if t != nil && r.Column == "" && (s.source == rows.String || s.source == rows.List) {
-			layouts = append(layouts, lists.Map(listArrays(payloads), func(path string) layout { return layout{isJSON: true, path: path} })...)
+			for _, path := range listArrays(payloads) {
+				layouts = append(layouts, layout{isJSON: true, path: path})
+			}
 		}
 		layouts = append(layouts, layout{names: names})
 		canSplit := (s.source == rows.List || s.source == rows.Hash && isEach) && !areObjects(payloads) && r.Column == ""
 		if literals := sample.LiteralsBetweenParts(payloads); literals != nil && canSplit && hasNumberPart(payloads[0], literals[1]) {
-			layouts = append(layouts, layout{names: names, values: patternAround(literals, true)})
+			layouts = append(layouts, layout{names: names, values: valuePattern(literals)})
 		}
 	}
 	if t == nil {
@@ -121,32 +128,35 @@ func hasNumberPart(text, separator string) bool {
 
 // listNamePatterns returns the patterns that the fields or members may have. The zero value reads a key as a whole.
 func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
+	var wholeKey pattern
 	isLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
 	switch {
 	case s.each.Pattern != nil:
 		return []pattern{s.each}
 	case s.source != rows.Hash && !s.hasMembers():
-		return []pattern{{}}
+		return []pattern{wholeKey}
 	case s.hasMembers() && t == nil && !s.keys.IsFixed() && !isLarge && (as == "" || as == Copy):
-		return []pattern{{}}
+		return []pattern{wholeKey}
 	}
 	names := sample.ListNames(s.chosen)
-	aroundIDs, aroundDigits := sample.LiteralsAroundIDs(names, sample.IDOrWord), sample.LiteralsAroundIDs(names, sample.Digits)
+	aroundIDs := sample.LiteralsAroundIDs(names, sample.IDOrWord)
+	aroundDigits := sample.LiteralsAroundIDs(names, sample.Digits)
 	for _, literals := range [][]string{aroundIDs, {"", ""}, sample.LiteralsBetweenParts(names), aroundDigits} {
 		if literals != nil && !slices.ContainsFunc(patterns, func(p pattern) bool { return slices.Equal(p.Literals, literals) }) {
-			patterns = append(patterns, patternAround(literals, false))
+			patterns = append(patterns, namePattern(literals))
 		}
 	}
-	hasIDs := aroundIDs != nil || len(lists.Distinct(names)) > maxFields || aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-")
+	hasDashedIDs := aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-") // such as post-7
+	hasIDs := aroundIDs != nil || hasDashedIDs || len(lists.Distinct(names)) > maxFields
 	switch {
 	case s.hasMembers(), t == nil && (hasIDs || s.keys.IsFixed()):
 		return patterns
 	case hasIDs, s.keys.IsFixed():
-		return append(patterns, pattern{})
+		return append(patterns, wholeKey)
 	case t != nil && slices.ContainsFunc(names, func(name string) bool { return len(closestTo(name, t.columns)) > 0 }):
-		return []pattern{{}}
+		return []pattern{wholeKey}
 	}
-	return slices.Insert(patterns, 0, pattern{})
+	return slices.Insert(patterns, 0, wholeKey)
 }
 
 // splitByColumns returns a selection for each column that the names in Redis name, as article:7:views and
@@ -164,7 +174,8 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 			if len(named) != 1 || isState || slices.Contains(taken, named[0].Name) {
 				others = append(others, name)
 			} else {
-				shares, taken = append(shares, byName[name]), append(taken, named[0].Name)
+				shares = append(shares, byName[name])
+				taken = append(taken, named[0].Name)
 			}
 		}
 		if len(shares) == 0 || len(shares) == 1 && len(others) > 1 {
@@ -185,25 +196,45 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 
 // listSplits returns the ways to split a selection: by the values of each part, and by the forms of the fields or members.
 func listSplits(s selection) (splits []map[string]selection) {
-	for i := range len(s.keys.Parts) * oneIf(len(s.keys.Parts) > 1) {
-		byWord := make(map[string]selection)
-		for _, k := range s.chosen {
-			if parts, fits := s.keys.Match(k.Name); fits && utf8.ValidString(parts[i]) {
-				share := s
-				share.chosen, share.keys = append(byWord[parts[i]].chosen, k), s.keys.fix(i, parts[i])
-				byWord[parts[i]] = share
-			}
+	if len(s.keys.Parts) > 1 {
+		for i := range s.keys.Parts {
+			splits = append(splits, splitByPart(s, i))
 		}
-		splits = append(splits, byWord)
 	}
-	forms := without(lists.Distinct(lists.Map(sample.ListNames(s.chosen), func(name string) string { return sample.FormOfName(name, sample.IDOrWord) })), []string{""})
-	if len(forms) < 2 || s.each.Pattern != nil || s.source != rows.Hash && s.source != rows.SortedSet {
+	if s.each.Pattern != nil || (s.source != rows.Hash && s.source != rows.SortedSet) {
+		return splits
+	}
+	var forms []string
+	for _, name := range sample.ListNames(s.chosen) {
+		if form := sample.FormOfName(name, sample.IDOrWord); form != "" {
+			forms = append(forms, form)
+		}
+	}
+	forms = lists.Distinct(forms)
+	if len(forms) < 2 {
 		return splits
 	}
 	byForm := make(map[string]selection)
 	for _, form := range forms {
-		s.each = patternAround(strings.Split(form, sample.Wildcard), false)
+		s.each = namePattern(strings.Split(form, sample.Wildcard))
 		byForm[sample.GlobOf(form)] = s
 	}
 	return append(splits, byForm)
+}
+
+// splitByPart groups the Redis keys by the value of their i-th part.
+func splitByPart(s selection, i int) map[string]selection {
+	byWord := make(map[string]selection)
+	for _, k := range s.chosen {
+		parts, ok := s.keys.Match(k.Name)
+		if !ok || !utf8.ValidString(parts[i]) {
+			continue
+		}
+		word := parts[i]
+		share := s
+		share.chosen = append(byWord[word].chosen, k)
+		share.keys = s.keys.fix(i, word)
+		byWord[word] = share
+	}
+	return byWord
 }

@@ -25,33 +25,38 @@ func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 
 // askForValue returns a refusal if no column gets the value of an entry. It offers the columns that can take it.
 func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
-	free, example := f.table.freeColumns(key.columns, columns), quote(f.chosen[0].Name)
+	free := f.table.freeColumns(key.columns, columns)
+	example := quote(f.chosen[0].Name)
 	p := f.whole
 	if f.hasOneValue() {
 		p = f.payload()
 	}
-	isRowOfKey := len(key.columns) > 1 || len(key.columns) == 1 && len(free) == 0 // such as a like
+	isKeyOnlyRow := len(key.columns) > 1 || len(key.columns) == 1 && len(free) == 0 // such as a like
+	lacksDelta := f.As == Increments && !f.isOneOfSeveral && !slices.ContainsFunc(columns, column.hasAmounts)
 	switch {
-	case f.As == Increments && !slices.ContainsFunc(columns, column.hasAmounts) && !f.isOneOfSeveral && (!f.hasOneValue() || len(columns) > 0):
+	case lacksDelta && (!f.hasOneValue() || len(columns) > 0):
 		return refuse("--as increments found no number in %[2]s to add to a column of table %[1]s\n"+
 			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy. Otherwise:", quote(f.table.name), example).suggestSQL()
-	case p == nil && len(columns) == 0 && !isRowOfKey:
+	case p == nil && len(columns) == 0 && !isKeyOnlyRow:
 		return refuse("no column of table %s matches the data in %s", quote(f.table.name), example).suggestSQL()
 	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
 		return nil
-	case f.Column != "": // the user's column does not get the value, and the refusal says why
-	case p == f.whole && (len(columns) > 0 || isRowOfKey && len(listUnusedPieces(f, key, nil)) == 0):
-		return nil
-	case p != f.whole && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes(): // see askAboutIgnored
-		return nil
 	}
+	if f.Column == "" {
+		fieldsSuffice := p == f.whole && (len(columns) > 0 || (isKeyOnlyRow && len(listUnusedPieces(f, key, nil)) == 0))
+		keySuffices := p != f.whole && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes() // see askAboutIgnored
+		if fieldsSuffice || keySuffices {
+			return nil
+		}
+	}
+
 	cause := explainMissingColumn(f, p)
 	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
 	fitting := lists.Filter(free, func(c tableColumn) bool { return fitsColumn(p, c) && (!isCounted || isPlainNumber(c)) })
 	if natural := lists.Filter(fitting, p.suits); len(natural) > 0 || p == f.whole {
 		fitting = natural
 	}
-	if p == f.whole && isRowOfKey && f.Column == "" && len(fitting) == 0 { // see askAboutIgnored
+	if p == f.whole && isKeyOnlyRow && f.Column == "" && len(fitting) == 0 { // see askAboutIgnored
 		return nil
 	}
 	which := judge(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, differsInNames: true})
@@ -79,13 +84,16 @@ func explainMissingColumn(f facts, p *piece) *refusal {
 // askAboutIgnored asks about data that no column gets, if it may say what an entry does, as an unlike among likes would.
 // A field that stays in Redis can't do that to a row that is only updated.
 func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c choice[string]) {
-	ignored := lists.Filter(listUnusedPieces(f, key, columns), func(p *piece) bool { return !p.isPartOfName() && (write != update || f.losesFields()) })
+	var ignored []*piece
+	if write != update || f.losesFields() {
+		ignored = slices.DeleteFunc(listUnusedPieces(f, key, columns), (*piece).isPartOfName)
+	}
 	for _, p := range key.ignoredParts(f.parts) {
 		if !usesPiece(columns, p) && !p.allMatch(sample.Digits) {
 			ignored = append(ignored, p)
 		}
 	}
-	hasOnlyIDs := lists.Every(columns, func(c column) bool { return c.from == nil || c.isMoment() || ownerOf(c.name) != "" })
+	hasOnlyIDs := lists.Every(columns, func(c column) bool { return c.from == nil || c.isMoment() || isReference(c.name) })
 	ignored = lists.Filter(ignored, func(p *piece) bool { return f.mayBeAction(p, hasOnlyIDs) })
 	texts := lists.Map(ignored, func(p *piece) string {
 		return quote(p.name) + " with " + quoteAll(lists.Head(lists.Distinct(p.values), maxOffers))
@@ -114,14 +122,12 @@ func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
 
 // proposeOtherColumns asks for the columns that a new row needs. To others, it suggests what take would lose, or the clock.
 func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
-	makesRows := write == upsert || write == insert
-	open, spare := f.table.freeColumns(key.columns, columns), listUnusedPieces(f, key, columns)
+	inserts := write == upsert || write == insert
+	open := f.table.freeColumns(key.columns, columns)
+	spare := listUnusedPieces(f, key, columns)
 	for _, c := range open {
-		isNeeded := makesRows && (c.IsRequired || f.table.isOwnID(c.Name) && !c.HasDefault)
-		candidates := lists.Filter(spare, func(p *piece) bool {
-			isLost := f.As == Queue && (!p.isField() || f.losesFields()) && foldName(p.name) != "id" && (ownerOf(c.Name) == "" || p.isPartOfName() || p.suits(c))
-			return isNeeded || isLost
-		})
+		isNeeded := inserts && (c.IsRequired || f.table.isOwnID(c.Name) && !c.HasDefault)
+		candidates := lists.Filter(spare, func(p *piece) bool { return isNeeded || isWorthSaving(f, p, c) })
 		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, open)}
 		for i, o := range next.options {
 			if o.value.convertsUnixTimes() {
@@ -135,13 +141,15 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 		if isNeeded {
 			next.question = "what should inserted rows have in the required column " + quote(c.Name) + "?"
 		}
-		if isNeeded || isRowTimestamp(c) && (isUpdateTime(c) || makesRows && !c.HasDefault) {
+		wantsClock := isRowTimestamp(c) && (isUpdateTime(c) || (inserts && !c.HasDefault))
+		if isNeeded || wantsClock {
 			filler := offerFiller(f, c)
 			filler.isOnlyAnswer = isNeeded && len(next.options) == 0 && hasObviousFiller(ctx, f, key, c)
 			next.options = append(next.options, filler)
 		}
 		for i, o := range next.options {
-			if !key.appends() && !(o.value.fallback == "now" && isUpdateTime(c)) {
+			tracksUpdates := o.value.fallback == "now" && isUpdateTime(c)
+			if !key.appends() && !tracksUpdates {
 				next.options[i].value.merge = value.First
 				next.options[i].when += "; keeps an existing value"
 			}
@@ -150,6 +158,17 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 	}
 	return lists.Filter(choices, func(c choice[column]) bool { return len(c.options) > 0 })
 }
+
+// isWorthSaving reports whether consuming a queue would discard a piece that the column might hold.
+func isWorthSaving(f facts, p *piece, c tableColumn) bool {
+	if f.As != Queue || !f.discards(p) || foldName(p.name) == "id" {
+		return false
+	}
+	return !isReference(c.Name) || p.isPartOfName() || p.suits(c)
+}
+
+// discards reports whether a take mapping removes the piece from Redis even if it is unmapped.
+func (f facts) discards(p *piece) bool { return !p.isField() || f.losesFields() }
 
 // hasObviousFiller reports whether a required column has one sensible value, which can't overwrite a stored one: the
 // current time for created_at, or 0 for another counter.
@@ -169,15 +188,20 @@ func offerFiller(f facts, c tableColumn) option[column] {
 	case kind == value.UUID, f.table.isUnique([]column{filled}):
 		filled.needsSQL = true
 	case isDay(c):
-		filled.typ, filled.fallback, when = value.Type{Kind: value.Date}, "now", "the date of the flush"
+		filled.typ = value.Type{Kind: value.Date}
+		filled.fallback = "now"
+		when = "the date of the flush"
 	case isTime(c):
-		filled.typ, filled.fallback, when = value.Type{Kind: value.Timestamp}, "now", "the time of the flush"
+		filled.typ = value.Type{Kind: value.Timestamp}
+		filled.fallback = "now"
+		when = "the time of the flush"
 	case kind == value.Bool:
 		filled.constant = "false"
 	case kind == value.JSON:
 		filled.constant = "{}"
-	case ownerOf(c.Name) != "":
-		filled.constant, when = blank, "the same ID in every inserted row; enter it here"
+	case isReference(c.Name):
+		filled.constant = blank
+		when = "the same ID in every inserted row; enter it here"
 	case kind.IsNumber():
 		filled.constant = "0"
 	default:

@@ -16,6 +16,12 @@ import (
 // mergeReplace says in a file what the zero Merge does.
 const mergeReplace value.Merge = "replace"
 
+// Thresholds for the ratio of a number in Redis to the stored one.
+const (
+	restartRatio = 0.75 // below this, a total may have restarted from zero
+	deltaRatio   = 0.5  // below this, the number looks like a delta
+)
+
 const onlyChanges = "check that the right rows are matched, and use --as increments if your old job adds these numbers"
 
 func isNamedAsGrowing(column string) bool {
@@ -46,12 +52,12 @@ func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column)
 // mayBeCached reports whether a field has what most of its rows have, so that it may have come from them.
 func (s storedValues) mayBeCached(c column) bool {
 	equal := len(lists.Filter(s.rows[c.name], comparison.isEqual))
-	return equal > 1 && 2*equal > len(s.rows[c.name]) && c.from.isField()
+	return equal > 1 && isMajority(equal, len(s.rows[c.name])) && c.from.isField()
 }
 
 // showsFall reports whether a total is a little below its row. One that is far below may have started again.
 func (s storedValues) showsFall(c column) bool {
-	return s.numbers[c.name].IsAny() && !slices.ContainsFunc(s.rows[c.name], func(row comparison) bool { return row.ratio() < 0.75 })
+	return s.numbers[c.name].IsAny() && !slices.ContainsFunc(s.rows[c.name], func(row comparison) bool { return row.ratio() < restartRatio })
 }
 
 // countUnbrokenKeys returns how many keys have never started again, as a count that only grows shows for all that were compared.
@@ -76,11 +82,12 @@ func askForMeaning(f facts, columns []column, s storedValues) *refusal {
 			return refuse("the numbers in Redis would overwrite the JSON in column %s\n%s", quote(c.name), question).offeringMeanings(f.Options, Increments, Copy)
 		}
 	}
+	looksLikeDelta := func(row comparison) bool { return row.ratio() < deltaRatio || row.stored == "0" }
 	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
 		switch lowering := s.numbers[name]; {
 		case lowering.HasCompared() && f.hasOneValue() && !isNamedAsCount(name) && lists.Every(s.rows[name], comparison.isOfFlags):
 			return refuse("%s is always 0 or 1 in the sample, so it may be a flag or a count\n%s", quote(name), question).offeringMeanings(f.Options, Copy, Queue, Increments)
-		case len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], func(row comparison) bool { return row.ratio() < 0.5 || row.stored == "0" }):
+		case len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], looksLikeDelta):
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Increments, Totals, Copy)
 		case lowering.IsAny():
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Totals, Increments, Copy)
@@ -94,7 +101,13 @@ func askForMeaning(f facts, columns []column, s storedValues) *refusal {
 // proposeMerge lists the ways in which the value of a column and the stored one can become one. A total has no safe
 // default: max hides a fall, and without it a key that starts again resets the row.
 func proposeMerge(f facts, key rowKey, source option[column], s storedValues) choice[column] {
-	c, lowering := source.value, s.numbers[source.value.name]
+	unmerged := choice[column]{options: []option[column]{source}}
+	if key.appends() { // a new row has no stored value
+		return unmerged
+	}
+
+	c := source.value
+	lowering := s.numbers[source.value.name]
 	replace := c.merging(mergeReplace, "it can decrease: OVERWRITES the stored value, even if a lost Redis key restarts from zero")
 	larger := c.merging(value.Max, "it only increases: smaller values are ignored")
 	keeping := c.merging(value.First, "it changes in SQL, or never: keeps an existing value")
@@ -102,35 +115,43 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 	isLastTime := c.isMoment() && c.neverFalls() && f.As != "" && f.As != Copy
 	differing := len(s.rows[c.name]) - len(lists.Filter(s.rows[c.name], comparison.isEqual))
 	isLive := f.As != "" && c.hasAmounts() && differing > equalByChance && !f.expires()
+	isCounter := f.As != Copy && c.hasAmounts() && (isNamedAsCount(c.name) || isLive)
+	looksCached := !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1)
+	keysShareRow := !key.isUnknown && len(key.ignoredParts(f.parts)) > 0
+
 	switch {
-	case key.appends(): // a new row has no stored value
-	case isLastTime, c.isMoment() && !key.isUnknown && len(key.ignoredParts(f.parts)) > 0:
+	case isLastTime, c.isMoment() && keysShareRow:
 		larger.isFromName = isLastTime
-		return either(larger, c.merging("", "any of the times is acceptable: OVERWRITES the stored value"), true,
+		return either(larger, c.merging("", "any of the times is acceptable: OVERWRITES the stored value"),
 			"should column "+quote(c.name)+" keep the latest time? Several Redis keys update the same row, and an older one may be written last.")
 	case !c.hasAmounts() && f.table != nil && c.from.isField() && (f.As == Increments || f.As == Totals):
 		other := only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
 		if len(s.numbers) == 0 {
-			return either(keeping, overwriting, true, "should Redis overwrite column "+quote(c.name)+"? The value isn't a counter.")
+			return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? The value isn't a counter.")
 		}
 		return other
-	case !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name) && !isLive):
-		return either(keeping, overwriting, !isLive, "should Redis overwrite column "+quote(c.name)+"? Most rows already match, so Redis may just be a cache.")
+	case looksCached && !isCounter:
+		return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? Most rows already match, so Redis may just be a cache.").
+			reversedIf(isLive)
 	case c.isMoment() && f.As == "" && slices.ContainsFunc(s.rows[c.name], comparison.isBehind):
-		return either(larger, overwriting, true, "should column "+quote(c.name)+" keep the latest time? At least one row is newer than Redis.")
-	case !c.hasAmounts(): // any other text, id or time replaces the stored one
+		return either(larger, overwriting, "should column "+quote(c.name)+" keep the latest time? At least one row is newer than Redis.")
+	case !c.hasAmounts(): // any other string, ID or time overwrites the stored one
+		return unmerged
 	case f.As.takes():
 		return proposeMergeOfTaken(f, key, c, lowering)
 	case lowering.IsMost():
-		return either(larger, replace, f.As != Copy || isNamedAsCount(c.name), lowering.String()+"; "+onlyChanges)
+		return either(larger, replace, lowering.String()+"; "+onlyChanges).
+			reversedIf(f.As == Copy && !isNamedAsCount(c.name))
 	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
 		larger.isFromName = c.neverFalls()
 		if isSameName(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
-			replace.agreeing, replace.byChance = s.countUnbrokenKeys(), 1
+			replace.agreeing = s.countUnbrokenKeys()
+			replace.byChance = 1
 		}
-		return either(larger, replace, f.expires() || !s.showsFall(c), "can the total in "+quote(c.name)+" decrease?")
+		return either(larger, replace, "can the total in "+quote(c.name)+" decrease?").
+			reversedIf(!f.expires() && s.showsFall(c))
 	}
-	return choice[column]{options: []option[column]{source}}
+	return unmerged
 }
 
 // proposeMergeOfTaken decides whether a number is added. The user has said so of increments, unless a value has several
@@ -148,8 +169,14 @@ func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering
 		add.doubt = "most sampled rows already equal Redis, so adding may double them; for running totals, use --as totals"
 	}
 	mayAddUp := f.As == Increments || lowering.IsMost() || key.found == 0 && f.isSequence() && len(key.columns) > 1
-	merges := either(add, replace, mayAddUp && replace.doubt != "" && add.doubt == "", "should the numbers be added to column "+quote(c.name)+"?")
-	merges.options = slices.Insert(merges.options, 2*oneIf(!hasAny(peaks, stems(c.name))), c.merging(value.Max, "keeps the larger value"))
+	merges := either(add, replace, "should the numbers be added to column "+quote(c.name)+"?").
+		reversedIf(!mayAddUp || replace.doubt == "" || add.doubt != "")
+	larger := c.merging(value.Max, "keeps the larger value")
+	if hasAny(peaks, stems(c.name)) {
+		merges.options = slices.Insert(merges.options, 0, larger)
+	} else {
+		merges.options = append(merges.options, larger)
+	}
 	if f.keepsKeys(f.As) {
 		merges.options = []option[column]{add}
 	}
@@ -159,12 +186,14 @@ func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering
 // doubtNulls asks before a null in JSON erases a stored value, because it may only mean that the entry has none.
 func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 	c := judge(merges).assumed()
-	if f.table == nil || key.appends() || c.from == nil || !c.from.hasNull || c.merge == value.Add || c.merge == value.Max || c.merge == value.First {
+	hasNull := c.from != nil && c.from.hasNull
+	ignoresNull := c.merge == value.Add || c.merge == value.Max || c.merge == value.First
+	if f.table == nil || key.appends() || !hasNull || ignoresNull {
 		return merges
 	}
 	keeping := c.merging(value.First, "keeps an existing value, even if Redis has a different one")
 	erasing := c.merging(c.merge, "Redis is the source of truth: OVERWRITES the stored value, even with null")
-	asking := either(keeping, erasing, true, "should a JSON null clear column "+quote(c.name)+"?")
+	asking := either(keeping, erasing, "should a JSON null clear column "+quote(c.name)+"?")
 	asking.options = append(asking.options, lists.Filter(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
 	return asking
 }
@@ -173,15 +202,15 @@ func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 func withMerges(f facts, key rowKey, sources []option[column], s storedValues) (options []option[column]) {
 	for _, source := range sources {
 		merges := judge(doubtNulls(f, key, proposeMerge(f, key, source, s))).options
-		options = append(options, lists.Map(merges, func(o option[column]) option[column] {
+		for _, o := range merges {
 			if o.when != source.when {
 				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ")
 			}
 			if o.value.merge == "" && !key.appends() && !strings.Contains(o.when, "OVERWRITES") {
 				o.when += "; OVERWRITES the stored value"
 			}
-			return o
-		})...)
+			options = append(options, o)
+		}
 	}
 	return options
 }

@@ -60,21 +60,23 @@ const (
 // compareNames says how closely two names agree. The count of a state is something else than the state: rating_count
 // does not have the name rating.
 func compareNames(a, b string) int {
-	x, y := lists.Map(words(a), singular), lists.Map(words(b), singular)
-	if len(x) > len(y) {
-		x, y = y, x
+	short := lists.Map(words(a), singular)
+	long := lists.Map(words(b), singular)
+	if len(short) > len(long) {
+		short, long = long, short
 	}
-	isState := slices.Contains(states, lastOf(x)) && !strings.HasSuffix(a, "s") && !strings.HasSuffix(b, "s")
+	bothCounts := slices.Contains(countSuffixes, lastOf(short)) && slices.Contains(countSuffixes, lastOf(long))
+	isState := slices.Contains(states, lastOf(short)) && !strings.HasSuffix(a, "s") && !strings.HasSuffix(b, "s")
 	switch {
 	case a == b:
 		return sameName
-	case len(x) == 0:
+	case len(short) == 0:
 		return otherName
-	case strings.Join(x, "") == strings.Join(y, ""):
+	case strings.Join(short, "") == strings.Join(long, ""):
 		return otherWriting
-	case len(x) > 1 && len(without([]string{lastOf(x), lastOf(y)}, countSuffixes)) == 0 && slices.Equal(x[:len(x)-1], y[:len(y)-1]):
+	case len(short) > 1 && bothCounts && slices.Equal(short[:len(short)-1], long[:len(long)-1]):
 		return withSuffix
-	case slices.Contains(plainSuffixes, lastOf(y)) && !isState && strings.Join(x, "") == strings.Join(y[:len(y)-1], ""):
+	case slices.Contains(plainSuffixes, lastOf(long)) && !isState && strings.Join(short, "") == strings.Join(long[:len(long)-1], ""):
 		return withSuffix
 	}
 	return otherName
@@ -96,12 +98,12 @@ var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 // ids. So article:*:views names views. Any further word may change the meaning, as in daily:views:* or views:*:today.
 func namedByPattern(literals []string, t *table) []tableColumn {
 	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(columnNames(t.columns), ownerOf))
-	columns := lists.Filter(t.columns, func(c tableColumn) bool { return ownerOf(c.Name) == "" && !t.isInIndex(c.Name) })
-	said := words(frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), ""))
-	for end := len(said); end > 0; end-- {
+	columns := lists.Filter(t.columns, func(c tableColumn) bool { return !isReference(c.Name) && !t.isInIndex(c.Name) })
+	patternWords := words(frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), ""))
+	for end := len(patternWords); end > 0; end-- {
 		for start := range end {
-			others := lists.Map(slices.Concat(said[:start], said[end:]), singular)
-			if named := closestTo(strings.Join(said[start:end], "_"), columns); named != nil && len(without(others, neutral)) == 0 {
+			others := lists.Map(slices.Concat(patternWords[:start], patternWords[end:]), singular)
+			if named := closestTo(strings.Join(patternWords[start:end], "_"), columns); named != nil && len(without(others, neutral)) == 0 {
 				return named
 			}
 		}
@@ -111,7 +113,8 @@ func namedByPattern(literals []string, t *table) []tableColumn {
 
 // isNamedAsCount reports whether a name is a plural or ends like a count, and is no state: likes, but not last_likes.
 func isNamedAsCount(name string) bool {
-	all, last := stems(name), lastOf(words(name))
+	all := stems(name)
+	last := lastOf(words(name))
 	if slices.Contains([]string{"count", "cnt", "num", "total", "sum"}, last) {
 		all = all[:max(0, len(all)-2)] // rating_count
 	} else if singular(last) == last && !slices.Contains(neverFalling, last) {
@@ -134,18 +137,20 @@ func ownerOf(column string) string {
 
 // isPlainNumber reports whether a column has numbers that are neither ids nor times.
 func isPlainNumber(c tableColumn) bool {
-	return (c.Type.Kind == 0 || c.Type.Kind.IsNumber()) && ownerOf(c.Name) == "" && foldName(c.Name) != "id" && !slices.Contains(moments, lastOf(words(c.Name)))
+	isNumeric := c.Type.Kind == anyKind || c.Type.Kind.IsNumber()
+	isID := isReference(c.Name) || foldName(c.Name) == "id"
+	return isNumeric && !isID && !slices.Contains(moments, lastOf(words(c.Name)))
 }
 
 // isTime reports whether a column takes times, also if it is declared as a text.
 func isTime(c tableColumn) bool {
-	isText := c.Type.Kind == 0 || c.Type.Kind == value.Text
+	isText := c.Type.Kind == anyKind || c.Type.Kind == value.Text
 	return c.Type.Kind == value.Timestamp || isText && !isDay(c) && slices.Contains(moments, lastOf(stems(c.Name)))
 }
 
 // isDay reports whether a column takes days, also if it is declared as a text.
 func isDay(c tableColumn) bool {
-	isText := c.Type.Kind == 0 || c.Type.Kind == value.Text
+	isText := c.Type.Kind == anyKind || c.Type.Kind == value.Text
 	return c.Type.Kind == value.Date || isText && slices.Contains([]string{"day", "date", "on"}, lastOf(words(c.Name)))
 }
 
@@ -174,8 +179,11 @@ func foldName(name string) string { return strings.Join(words(name), "") }
 
 // snakeCase returns a name that every database accepts, with room for a suffix, or "".
 func snakeCase(name string) string {
-	name = strings.Join(words(strings.Map(func(r rune) rune { return min(r, 0xffff) }, name)), "_")
-	return strings.ToValidUTF8(name[:min(len(name), 55)], "")
+	const maxBytes = 55
+	const maxRune = 0xffff // not a letter, so larger characters become word separators
+	name = strings.Map(func(r rune) rune { return min(r, maxRune) }, name)
+	name = strings.Join(words(name), "_")
+	return strings.ToValidUTF8(name[:min(len(name), maxBytes)], "")
 }
 
 // singular is good enough to compare names: both sides go through it.

@@ -33,7 +33,7 @@ func checkTableMapping(f facts, key rowKey, columns []column, write string) *ref
 			return refuse("inserted rows need a generated value for %s, and the column has no default", quote(c.name)).suggestSQL()
 		case f.table.getsArray(c):
 			return refuse("column %s is an array, but Redis holds JSON", quote(c.name)).suggestSQL()
-		case c.getsDay(), isDateInKeyName && !c.from.fits(c.typ, true):
+		case c.getsDay(), isDateInKeyName && !c.from.fits(c.typ, acceptsCanonical):
 			return refuse("dates such as %s must be converted for column %s", quote(c.from.values[0]), quote(c.name)).suggestSQL()
 		}
 	}

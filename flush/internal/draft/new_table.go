@@ -13,7 +13,8 @@ import (
 // firstName gives the key id and the column first_name. The entries of a queue become rows without a key.
 func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	f.nameParts(f.fields, f.namesInNewTable)
-	taken, named := []string{dialect.VersionColumn}, evidence{isFromName: true}
+	taken := []string{dialect.VersionColumn}
+	named := evidence{isFromName: true}
 	newColumn := func(name string, t value.Type, from *piece) column {
 		taken = append(taken, text.FirstFree(taken, name))
 		return column{name: lastOf(taken), typ: t, from: from, isKey: from.isPartOfName()}
@@ -35,7 +36,8 @@ func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 		t := p.typeOfValue(name)
 		switch {
 		case p.origin == elementID && f.source == rows.Stream:
-			name, t = "entry_id", value.Type{Kind: value.Text}
+			name = "entry_id"
+			t = value.Type{Kind: value.Text}
 		case p.origin == wholeValue && f.source == rows.SortedSet && t.Kind != value.Timestamp:
 			t = value.Type{Kind: value.Float64}
 		}
@@ -48,7 +50,7 @@ func (p *piece) typeOfNewPart() value.Type {
 	if p.allMatch(compactDay) {
 		return value.Type{Kind: value.Date, IsCompact: true}
 	}
-	return p.inferType(true)
+	return p.inferType(acceptsCanonical)
 }
 
 // namesInNewTable returns names for a part, the best first: id if it is the only one, or else one from the word before it.

@@ -34,9 +34,15 @@ func numberStars(typed string) string {
 	return joinPattern(stars.Split(typed, -1), nil)
 }
 
-// patternAround returns the pattern for names or values that has these literals. No two of its parts may touch.
-func patternAround(literals []string, isValue bool) pattern {
-	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), isValue)
+// namePattern returns the pattern for fields or members that has these literals. Its parts must not be adjacent.
+func namePattern(literals []string) pattern {
+	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), false)
+	return pattern{Pattern: p}
+}
+
+// valuePattern is like namePattern, for values.
+func valuePattern(literals []string) pattern {
+	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), true)
 	return pattern{Pattern: p}
 }
 

@@ -69,7 +69,8 @@ func (p *piece) isPartOfName() bool { return p.origin == partOfKeyName || p.orig
 func (p *piece) isPart() bool { return p.isPartOfName() || p.origin == partOfValue }
 
 func (p *piece) add(entry int, value string) {
-	p.entries, p.values = append(p.entries, entry), append(p.values, value)
+	p.entries = append(p.entries, entry)
+	p.values = append(p.values, value)
 }
 
 // envelope fits the beginning of a path that says nothing about the value at its end.
@@ -115,7 +116,8 @@ type reading struct {
 
 // cutIntoPieces finds the entries of a layout, and their parts and fields.
 func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error) {
-	d, example := &reading{selection: s, layout: l}, quote(s.chosen[0].Name)
+	d := &reading{selection: s, layout: l}
+	example := quote(s.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
 		return nil, refuse("no field or member of %s matches --each %s: their names look like %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
@@ -128,7 +130,7 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 		d.source = rows.JSON
 	}
 	d.addFields(r.As, t == nil)
-	if t != nil && (d.isJSON || d.source == rows.Stream || d.source == rows.Hash && d.names.Pattern == nil) {
+	if t != nil && (d.isJSON || d.hasFields()) {
 		d.whole = &piece{name: rows.WholeField, origin: namedField}
 		for n, e := range d.entries {
 			d.whole.add(n, d.encodeEntry(e))
@@ -164,9 +166,9 @@ func (d *reading) findEntries() {
 		for pair := range slices.Chunk(k.Pairs, 2) {
 			e := entry{key: k.Name, name: pair[0], value: pair[1]}
 			switch {
-			case d.source == rows.Stream && pair[0] == "":
+			case d.source == rows.Stream && pair[0] == "": // this pair starts a stream entry, and holds its ID
 				e = entry{key: k.Name, name: pair[1]}
-			case d.source == rows.Stream, d.source == rows.Hash && d.names.Pattern == nil:
+			case d.hasFields():
 				if len(d.entries) == first {
 					d.entries = append(d.entries, entry{key: k.Name})
 				}
@@ -187,8 +189,18 @@ func (d *reading) findEntries() {
 
 // hasOneValue reports whether the value of a row has no name in Redis.
 func (d *reading) hasOneValue() bool {
-	return !d.isJSON && d.values.Pattern == nil &&
-		(d.source == rows.String || d.source == rows.SortedSet || d.source == rows.List || (d.source == rows.Hash && d.names.Pattern != nil))
+	if d.isJSON || d.values.Pattern != nil {
+		return false
+	}
+	if d.source == rows.Hash {
+		return d.names.Pattern != nil
+	}
+	return d.source == rows.String || d.source == rows.SortedSet || d.source == rows.List
+}
+
+// hasFields reports whether each entry is a list of fields: a stream entry, or a whole hash.
+func (d *reading) hasFields() bool {
+	return d.source == rows.Stream || (d.source == rows.Hash && d.names.Pattern == nil)
 }
 
 // payload returns the value or score of a reading that has one value.
@@ -217,7 +229,8 @@ func (d *reading) addField(name string, from origin, textOf func(entry) string) 
 }
 
 func (d *reading) addFields(as Meaning, isForNewTable bool) {
-	nameOf, valueOf := func(e entry) string { return e.name }, func(e entry) string { return e.value }
+	nameOf := func(e entry) string { return e.name }
+	valueOf := func(e entry) string { return e.value }
 	switch {
 	case d.source == rows.Stream:
 		d.addField("id", elementID, nameOf)
@@ -269,7 +282,8 @@ func (d *reading) encodeEntry(e entry) string {
 
 // collectFields returns the fields of the entries, and the paths into their JSON. A new table gets only the top level.
 func (d *reading) collectFields(isForNewTable bool) fieldSet {
-	fields, depth := make(fieldSet), maxDepth
+	fields := make(fieldSet)
+	depth := maxDepth
 	if isForNewTable {
 		depth = 1
 	}
@@ -290,16 +304,17 @@ func (d *reading) collectFields(isForNewTable bool) fieldSet {
 	return fields
 }
 
-// nameParts names the parts that the user has not named. wishes returns the names for a part, the best first. A part
+// nameParts names the parts that the user has not named. preferred returns the names for a part, the best first. A part
 // hides the field of its name, so it gets none of those that the file uses.
-func (d *reading) nameParts(usedFields []*piece, wishes func(part *piece) []string) {
-	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(lists.Filter(d.parts, func(p *piece) bool { return p.isNamedByUser })))
+func (d *reading) nameParts(usedFields []*piece, preferred func(part *piece) []string) {
+	userNamed := lists.Filter(d.parts, func(p *piece) bool { return p.isNamedByUser })
+	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(userNamed))
 	if d.source == rows.Stream {
 		taken = append(taken, "id")
 	}
 	for _, p := range d.parts {
 		if !p.isNamedByUser {
-			names := slices.DeleteFunc(wishes(p), func(name string) bool { return !plainName.MatchString(name) })
+			names := slices.DeleteFunc(preferred(p), func(name string) bool { return !plainName.MatchString(name) })
 			p.name = text.FirstFree(taken, append(names, "key_part")...)
 			taken = append(taken, p.name)
 		}

@@ -65,11 +65,12 @@ func (p *page) writeComment(indent, text string) {
 func (p *page) ask(indent, place string, l line[string]) {
 	p.questions = append(p.questions, l.question)
 	p.writeComment(indent, "Question: "+l.question)
-	switch {
-	case len(l.options) == 0:
-	case l.verdict == askedForName:
+	if len(l.options) == 0 {
+		return
+	}
+	if l.verdict == askedForName {
 		p.writeLine(indent+"# The sample doesn't show which is correct, if any. Check your application's code and enter the name:", "")
-	default:
+	} else {
 		p.writeLine(indent+"# Replace "+place+" with one of these:", "")
 	}
 	for _, o := range l.options {
@@ -108,9 +109,14 @@ func (p *page) writeSetting(indent, name string, l line[string]) {
 }
 
 // spellLine returns a line whose options are texts. It leaves out those for which spell returns "".
-func spellLine[T any](l line[T], spell func(T) string) line[string] {
-	options := lists.Map(l.options, func(o option[T]) option[string] { return option[string]{spell(o.value), o.evidence, o.when} })
-	return line[string]{choice[string]{lists.Filter(options, func(o option[string]) bool { return o.value != "" }), l.question, l.differsInNames}, l.verdict}
+func spellLine[T any](l line[T], format func(T) string) line[string] {
+	formatted := choice[string]{question: l.question, differsInNames: l.differsInNames}
+	for _, o := range l.options {
+		if text := format(o.value); text != "" {
+			formatted.options = append(formatted.options, option[string]{text, o.evidence, o.when})
+		}
+	}
+	return line[string]{formatted, l.verdict}
 }
 
 // printMapping adds a mapping to a page.
@@ -129,10 +135,9 @@ func printMapping(p *page, m *mapping) {
 	case m.changed.verdict == asked:
 		p.writeLine("    changed: ["+blank+"]", "") // without the brackets, it would be the name of a set
 		p.ask(mappingIndent, "["+blank+"]", m.changed)
-	case m.keys.IsFixed():
-	case m.As == Increments:
+	case !m.keys.IsFixed() && m.As == Increments:
 		p.writeLine("    # follow: true", "change capture: lowers lag in a large Redis, where scans are slow")
-	default:
+	case !m.keys.IsFixed():
 		p.writeLine("    follow: true", "change capture: Redis notifies the worker of changes")
 	}
 	p.writeSetting(mappingIndent, "missing", m.missing)
@@ -178,15 +183,18 @@ func printTable(p *page, m *mapping) {
 	p.writeLine("    table: "+scalar(m.TableName), "")
 	if m.table == nil {
 		p.writeLine("    create: true", "the table wasn't found, so flush migrate will create it")
-		if m.names.Pattern == nil && m.source != rows.Stream && len(m.keys.Parts) > 0 && !m.As.takes() && !m.changed.isWritten() {
+		isMirror := m.names.Pattern == nil && m.source != rows.Stream && len(m.keys.Parts) > 0 && !m.As.takes()
+		if isMirror && !m.changed.isWritten() {
 			p.writeLine("    # scan: {deletes: 5%}", "enable to delete the rows of deleted or expired Redis keys")
 		}
 	}
 	write := m.write.assumed()
 	p.writeSetting(mappingIndent, "write", m.write)
+	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
+	hasParent := slices.ContainsFunc(columns, func(c column) bool { return isReference(c.name) })
 	if write == update {
 		p.writeLine("    # no_row: drop", "enable to discard those values instead, such as views of a deleted post")
-	} else if m.table != nil && slices.ContainsFunc(slices.Concat(m.rowKey().columns, assumedColumns(m.columns)), func(c column) bool { return ownerOf(c.name) != "" }) {
+	} else if m.table != nil && hasParent {
 		p.writeLine("    # no_row: drop", "enable to discard entries with a missing parent row instead of parking them")
 	}
 	if m.table != nil && slices.ContainsFunc(assumedColumns(m.columns), column.getsField) {
@@ -204,21 +212,26 @@ func printTable(p *page, m *mapping) {
 		p.writeLine("    # columns:", "")
 	}
 	for _, l := range m.columns {
-		p.writeSetting(columnIndent, scalar(l.options[0].value.name), spellLine(blankGuessedFields(l), func(c column) string {
-			isRequired := m.table != nil && c.from != nil && m.table.declared(c).IsRequired
-			switch {
-			case c.needsSQL:
-				return ""
-			case isRequired && write == insert: // so that a plan knows what the database would refuse
-				return spellColumn(c, "required: true")
-			case isRequired && write == upsert && c.merge == value.Add && c.from.isField():
-				c.fallback = "0"
-			case c.from != nil && c.from.origin == wholeValue && m.source == rows.String:
-				c.from = &piece{name: c.name, values: c.from.values} // a string has only one value
-			}
-			return spellColumn(c)
-		}))
+		formatted := spellLine(blankGuessedFields(l), m.formatValueColumn)
+		p.writeSetting(columnIndent, scalar(l.options[0].value.name), formatted)
 	}
+}
+
+// formatValueColumn returns the settings of a non-key column, or "" if it needs custom SQL.
+func (m *mapping) formatValueColumn(c column) string {
+	write := m.write.assumed()
+	isRequired := m.table != nil && c.from != nil && m.table.declared(c).IsRequired
+	switch {
+	case c.needsSQL:
+		return ""
+	case isRequired && write == insert: // so that a plan knows what the database would refuse
+		return spellColumn(c, "required: true")
+	case isRequired && write == upsert && c.merge == value.Add && c.from.isField():
+		c.fallback = "0"
+	case c.from != nil && c.from.origin == wholeValue && m.source == rows.String:
+		c.from = &piece{name: c.name, values: c.from.values} // a string has only one value
+	}
+	return spellColumn(c)
 }
 
 // spellKey returns the options of a question for the key, each on one line.
@@ -254,18 +267,20 @@ func spellColumn(c column, more ...string) string {
 	if c.from != nil && c.from.name != c.name {
 		settings = append(settings, "field: "+scalar(c.from.name))
 	}
-	if c.from != nil && !c.isKey && c.typ.Kind != value.Text && c.typ.Kind != value.Bytes && slices.Contains(c.from.values, "") {
+	storesEmpty := c.typ.Kind == value.Text || c.typ.Kind == value.Bytes
+	if c.from != nil && !c.isKey && !storesEmpty && slices.Contains(c.from.values, "") {
 		settings = append(settings, `empty: "null"`)
 	}
 	if c.constant != "" && c.constant != blank && !c.typ.Kind.IsNumber() {
 		c.constant = strconv.Quote(c.constant)
 	}
-	for _, setting := range [][2]string{{"constant", c.constant}, {"default", c.fallback}, {"merge", string(c.merge)}} {
-		if setting[1] != "" {
-			settings = append(settings, setting[0]+": "+setting[1])
+	for _, setting := range []struct{ name, value string }{{"constant", c.constant}, {"default", c.fallback}, {"merge", string(c.merge)}} {
+		if setting.value != "" {
+			settings = append(settings, setting.name+": "+setting.value)
 		}
 	}
-	if settings = append(settings, more...); len(settings) == 1 {
+	settings = append(settings, more...)
+	if len(settings) == 1 {
 		return scalar(c.typ.String())
 	}
 	return "{" + strings.Join(settings, ", ") + "}"

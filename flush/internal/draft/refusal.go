@@ -126,8 +126,9 @@ func explainEmptySample(r *Request, s *sample.Sample) error {
 
 // quote quotes a text of the user for a message or a comment, in one short line.
 func quote(text string) string {
-	if len(text) > 80 {
-		return strconv.Quote(text[:80]) + "..."
+	const maxBytes = 80
+	if len(text) > maxBytes {
+		return strconv.Quote(text[:maxBytes]) + "..."
 	}
 	return strconv.Quote(text)
 }

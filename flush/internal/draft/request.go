@@ -37,9 +37,12 @@ type Options struct {
 // commandLine returns the command that has these options.
 func (o Options) commandLine() string {
 	line := cmp.Or(o.Command, "lockkeeper flush init")
-	for _, flag := range [][2]string{{"keys", o.Keys}, {"each", o.Each}, {"table", o.Table}, {"column", o.Column}, {"as", string(o.As)}, {"group", o.Group}} {
-		if flag[1] != "" {
-			line += " --" + flag[0] + " " + text.ShellWord(flag[1])
+	flags := []struct{ name, value string }{
+		{"keys", o.Keys}, {"each", o.Each}, {"table", o.Table}, {"column", o.Column}, {"as", string(o.As)}, {"group", o.Group},
+	}
+	for _, flag := range flags {
+		if flag.value != "" {
+			line += " --" + flag.name + " " + text.ShellWord(flag.value)
 		}
 	}
 	return line
@@ -64,17 +67,21 @@ func NewRequest(o Options) (*Request, error) {
 	if o.Column == blank || o.Group == blank || strings.Contains(o.Keys+o.Each, "{"+blank+"}") {
 		return nil, refuse("%s is a placeholder: replace it with one of the names that init listed", blank)
 	}
-	r := &Request{Options: o}
-	var err error
-	r.keyPattern.isNamedByUser, r.eachPattern.isNamedByUser = !isGlob(o.Keys), !isGlob(o.Each)
-	r.keyPattern.Pattern, err = rows.ParsePattern(numberStars(o.Keys))
-	if err == nil {
-		r.eachPattern.Pattern, err = rows.ParseItemPattern(numberStars(o.Each), false)
-	}
+	keys, err := rows.ParsePattern(numberStars(o.Keys))
 	if err != nil {
 		return nil, refuse("%v", err)
 	}
-	r.TableName = cmp.Or(o.Table, strings.TrimLeft(snakeCase(strings.Join(r.keyPattern.Literals, "_")), "_0123456789"), "redis_keys")
+	each, err := rows.ParseItemPattern(numberStars(o.Each), false)
+	if err != nil {
+		return nil, refuse("%v", err)
+	}
+	derivedName := strings.TrimLeft(snakeCase(strings.Join(keys.Literals, "_")), "_0123456789")
+	r := &Request{
+		Options:     o,
+		TableName:   cmp.Or(o.Table, derivedName, "redis_keys"),
+		keyPattern:  pattern{Pattern: keys, isNamedByUser: !isGlob(o.Keys)},
+		eachPattern: pattern{Pattern: each, isNamedByUser: !isGlob(o.Each)},
+	}
 	if err := dialect.CheckTableName(r.TableName); err != nil {
 		return nil, refuse("%v: choose another name with --table", err)
 	}

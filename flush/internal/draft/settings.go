@@ -26,7 +26,8 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	case f.table == nil:
 		return choice[string]{}
 	}
-	isOwnID, free := key.isOwnID(f.table), f.table.freeColumns(key.columns, columns)
+	isOwnID := key.isOwnID(f.table)
+	free := f.table.freeColumns(key.columns, columns)
 	isCombination := len(key.columns) > 1 || slices.ContainsFunc(key.columns, func(c column) bool { return c.from == nil || c.from.isCalendar() })
 	isWholeRow := lists.Every(free, func(c tableColumn) bool {
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
@@ -35,20 +36,22 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	if key.missing == 0 {
 		counts = "every sampled ID has a row"
 	}
-	making := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "inserts missing rows; " + counts}
+	inserting := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "inserts missing rows; " + counts}
 	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "only updates existing rows; values without a row are parked"}
 	if !isOwnID && isWholeRow && key.missing > 0 {
 		keeping.doubt = "your old job may insert them"
 	}
-	making.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
-	isMadeElsewhere := isOwnID && (f.As != Queue || key.found > 0 || !isWholeRow) || !isWholeRow && key.found > 0
-	c := either(keeping, making, isMadeElsewhere || key.found >= equalByChance*key.missing, "should missing rows be inserted ("+counts+")?")
+	inserting.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
+	queuesNewRows := f.As == Queue && key.found == 0 && isWholeRow
+	applicationInserts := (isOwnID && !queuesNewRows) || (!isWholeRow && key.found > 0)
+	manyMissing := key.found < equalByChance*key.missing
+	c := either(keeping, inserting, "should missing rows be inserted ("+counts+")?").reversedIf(manyMissing && !applicationInserts)
 	switch {
 	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
 		return choice[string]{}
 	case len(columns) == 0:
-		making.isOnlyAnswer = true // there is nothing to update
-		c.options = []option[string]{making}
+		inserting.isOnlyAnswer = true // there is nothing to update
+		c.options = []option[string]{inserting}
 	case key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns):
 		c.options = []option[string]{keeping}
 		c.question += " To insert them, add a unique index on " + key.quoteNames() + " and run init again."
@@ -76,7 +79,7 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 	case f.table.hasMoreRows(ctx, key.columns, key.found):
 		deleting.doubt = "some rows have no entry in the sample"
 	}
-	return either(keeping, deleting, true, question)
+	return either(keeping, deleting, question)
 }
 
 // proposeChangedSet asks about the application's own set of the changed ids, from which the worker would remove them.
@@ -89,7 +92,8 @@ func proposeChangedSet(f facts, sets []sample.Key) (c choice[string]) {
 			parts, _ := f.keys.Match(k.Name)
 			return slices.Contains(set.Pairs, k.Name) || slices.Contains(set.Pairs, parts[0])
 		}
-		if (slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == sample.MaxKeys) && hasAny(append(f.keyWords(), "dirty"), stems(set.Name)) {
+		mayListKeys := slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == sample.MaxKeys
+		if mayListKeys && hasAny(append(f.keyWords(), "dirty"), stems(set.Name)) {
 			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only your old job reads this set: just the IDs in it are flushed, then REMOVED from it"})
 			c.question = "does the application track changed IDs in a set? If not, replace this setting with follow: true."
 		}

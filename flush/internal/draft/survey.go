@@ -80,7 +80,8 @@ func chooseCommand(ctx context.Context, g sample.Group, o Options, db *Database)
 // isDjangoVersion reports whether the number between some segments is the 1 that Django puts after its prefix, as in
 // shop:1:views:7. t may be nil.
 func isDjangoVersion(keys []sample.Key, before, after []string, t *table) bool {
-	owner, rest := singular(lastOf(before)), strings.Join(after, ":")
+	owner := singular(lastOf(before))
+	rest := strings.Join(after, ":")
 	mayBeID := owner != "" && (t == nil || slices.Contains(t.words, owner) || len(t.named(owner+"_id")) > 0)
 	return !mayBeID && strings.Contains(rest, sample.Wildcard) && len(stems(rest)) > 0 &&
 		lists.Every(keys, func(k sample.Key) bool { return strings.HasPrefix(k.Name, strings.Join(before, ":")+":1:") })
@@ -90,29 +91,59 @@ func isDjangoVersion(keys []sample.Key, before, after []string, t *table) bool {
 var memberName = regexp.MustCompile(`"\w+":`)
 
 // guessTable returns the table that has the most words in common with a pattern and the fields of its keys, or nil.
-func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Database) (best *table) {
-	said := slices.Concat(stems(pattern), stems(strings.NewReplacer("likers", "likes", "voters", "votes", "ers", "").Replace(pattern))) // followers may be in follows
-	texts := lists.Head(keys[0].Pairs, 2*sample.FewWords)
-	fields := lists.Distinct(append(lists.Head(sample.ListNames(keys[:1]), sample.FewWords), memberName.FindAllString(strings.Join(texts, " "), sample.FewWords)...))
-	names, _ := db.listTables(ctx)  // without them, there is no guess
-	began, highest := time.Now(), 2 // one field in common says nothing
-	for _, name := range lists.SortByRank(names, func(name string) []int { return rank(hasAny(said, stems(name))) }) {
+func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Database) *table {
+	if sample.FindLibrary(keys) != "" {
+		return nil
+	}
+	asActions := strings.NewReplacer("likers", "likes", "voters", "votes", "ers", "").Replace(pattern) // followers may be in "follows"
+	patternWords := slices.Concat(stems(pattern), stems(asActions))
+	content := strings.Join(lists.Head(keys[0].Pairs, 2*sample.FewWords), " ")
+	fields := lists.Head(sample.ListNames(keys[:1]), sample.FewWords)
+	fields = lists.Distinct(append(fields, memberName.FindAllString(content, sample.FewWords)...))
+
+	names, _ := db.listTables(ctx) // on error, there is no guess
+	names = lists.SortByRank(names, func(name string) []int { return rank(hasAny(patternWords, stems(name))) })
+	began := time.Now()
+	var best *table
+	highest := fieldScore - 1 // one shared field in an otherwise unrelated table isn't enough
+	for _, name := range names {
 		t, _ := db.readTable(ctx, name)
-		if time.Since(began) > maxGuessTime || sample.FindLibrary(keys) != "" {
+		if time.Since(began) > maxGuessTime {
 			break
-		} else if t == nil {
+		}
+		if t == nil {
 			continue
 		}
-		unsaid := len(without(t.words, said))
-		isInPattern := func(c tableColumn) bool {
-			return ownerOf(c.Name) == "" && guessLikeness(without(said, t.words), stems(c.Name)) > unlike
-		}
-		matched := lists.Filter(fields, func(field string) bool { return foldName(field) != "id" && closestTo(field, t.columns) != nil })
-		if score := 8*(len(t.words)-unsaid) + 6*oneIf(slices.ContainsFunc(t.columns, isInPattern)) + 3*len(matched) - unsaid; score > highest {
-			best, highest = t, score
+		if score := scoreTable(t, patternWords, fields); score > highest {
+			best = t
+			highest = score
 		}
 	}
 	return best
+}
+
+// The weights of scoreTable. Each word of the table name that the pattern lacks costs one point.
+const (
+	tableWordScore = 8 // per word of the table name in the pattern
+	columnScore    = 6 // if the pattern resembles a column name
+	fieldScore     = 3 // per field that matches a column
+)
+
+func scoreTable(t *table, patternWords, fields []string) int {
+	unmatched := len(without(t.words, patternWords))
+	score := tableWordScore*(len(t.words)-unmatched) - unmatched
+	resemblesPattern := func(c tableColumn) bool {
+		return !isReference(c.Name) && guessLikeness(without(patternWords, t.words), stems(c.Name)) > unlike
+	}
+	if slices.ContainsFunc(t.columns, resemblesPattern) {
+		score += columnScore
+	}
+	for _, field := range fields {
+		if foldName(field) != "id" && closestTo(field, t.columns) != nil {
+			score += fieldScore
+		}
+	}
+	return score
 }
 
 // listFindings returns the text for people. Patterns with a table come first.
@@ -120,11 +151,11 @@ func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasD
 	if survey.Seen == 0 {
 		return "No application keys found. Check the Redis URL, including its database number.\n"
 	}
-	slices.SortStableFunc(findings, func(a, b finding) int {
-		return cmp.Or(min(len(b.Table), 1)-min(len(a.Table), 1), b.Count-a.Count)
-	})
+	findings = lists.SortByRank(findings, func(f finding) []int { return []int{oneIf(f.Table != ""), f.Count} })
 	var out strings.Builder
-	lines, atLeast, listed := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0), "", 0
+	lines := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0)
+	atLeast := ""
+	listed := 0
 	if survey.TimedOut {
 		atLeast = "+"
 	}

@@ -71,6 +71,9 @@ func (db *Database) listTables(ctx context.Context) ([]string, error) {
 // A tableColumn is a column of an existing table.
 type tableColumn = dialect.OutlineColumn
 
+// anyKind is the kind of a table column that accepts any type.
+const anyKind value.Kind = 0
+
 func columnNames(columns []tableColumn) []string {
 	return lists.Map(columns, func(c tableColumn) string { return c.Name })
 }
@@ -113,8 +116,13 @@ func (t *table) freeColumns(taken ...[]column) []tableColumn {
 
 // isOwnID reports whether a column is the primary key, and has neither a name of its own nor the id of another table.
 func (t *table) isOwnID(name string) bool {
-	isID := foldName(name) == "id" || foldName(name) == "uuid" || ownerOf(name) != "" && ownerOf(name) == lastOf(t.words)
-	return slices.Equal(t.primary, []string{name}) && (isID || ownerOf(name) == "" && t.named(name)[0].Type.Kind.IsNumber())
+	if !slices.Equal(t.primary, []string{name}) {
+		return false
+	}
+	if isReference(name) {
+		return ownerOf(name) == lastOf(t.words)
+	}
+	return foldName(name) == "id" || foldName(name) == "uuid" || t.named(name)[0].Type.Kind.IsNumber()
 }
 
 // isAutoIncrement reports whether a column is the table's own id, and the database counts it up for each new row.
@@ -180,7 +188,9 @@ func listRows(entries []entry, key []column, others ...column) (list []sampleRow
 	}
 	isSeen := make(map[string]bool)
 	for n, cells := range all {
-		if id := fmt.Sprintf("%#v", cells[:len(key)]); !isSeen[id] && lists.Every(cells[:len(key)], func(v any) bool { return v != nil }) {
+		keyCells := cells[:len(key)]
+		id := fmt.Sprintf("%#v", keyCells)
+		if !isSeen[id] && !slices.Contains(keyCells, nil) {
 			isSeen[id] = true
 			list = append(list, sampleRow{name: entries[n].describe(), cells: cells})
 		}
@@ -206,7 +216,9 @@ func (t *table) lookUp(ctx context.Context, entries []entry, key []column, other
 	defer cancel()
 	stored, err := t.db.Tables.LookUp(ctx, t.db.Pool, t.describe(key, others), cellsOf(list), maxCompareBytes)
 	if err != nil {
-		t.isSlow = t.isSlow || ctx.Err() != nil
+		if ctx.Err() != nil {
+			t.isSlow = true
+		}
 		return list, false
 	}
 	for n := range stored {
@@ -220,7 +232,7 @@ func (t *table) listStored(ctx context.Context, key []column, most int) [][]any 
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
 	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, most)
-	return lists.Filter(stored, func(row []any) bool { return lists.Every(row, func(v any) bool { return v != nil }) })
+	return lists.Filter(stored, func(row []any) bool { return !slices.Contains(row, nil) })
 }
 
 // hasDuplicates reports whether a key finds several rows for one of the entries, or for one of its first stored values.

@@ -29,7 +29,11 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 			". If it does, use --as copy. If it never does, set take: true, which REMOVES entries from Redis as they are flushed."}
 	}
 	for _, l := range columns {
-		if p := l.options[0].value.from; l.verdict == suggested && p != nil && (!p.isField() || f.losesFields()) && !usesPiece(assumedColumns(columns), p) {
+		p := l.options[0].value.from
+		if l.verdict != suggested || p == nil {
+			continue
+		}
+		if f.discards(p) && !usesPiece(assumedColumns(columns), p) {
 			return choice[string]{question: "is it safe to discard unmapped data (" + p.describe() + ")? Map the columns that you need, then set take: true."}
 		}
 	}
@@ -50,9 +54,9 @@ func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []colum
 	if f.table == nil || len(texts) == 0 {
 		return ""
 	}
-	ids := lists.Filter(columns, func(c column) bool { return c.from != nil && c.typ.Kind.IsNumber() && ownerOf(c.name) != "" })
+	ids := lists.Filter(columns, func(c column) bool { return c.from != nil && c.typ.Kind.IsNumber() && isReference(c.name) })
 	same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
-	if same.found > max(1, same.missing) && 2*same.found > min(len(f.entries), maxCompared) {
+	if same.found > max(1, same.missing) && isMajority(same.found, min(len(f.entries), maxCompared)) {
 		return "most entries are already in the table"
 	}
 	return ""
@@ -65,11 +69,15 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 	}
 	const clearMajority = 4 // times that are in no particular order say nothing about the direction
 	var rising, falling int
-	for _, p := range lists.Filter(slices.Concat(f.fields, f.parts), func(p *piece) bool { return p.origin != partOfKeyName && p.areTimes() }) {
+	for _, p := range slices.Concat(f.fields, f.parts) {
+		if p.origin == partOfKeyName || !p.areTimes() {
+			continue
+		}
 		for i := 1; i < len(p.values); i++ {
 			if f.entries[p.entries[i]].key == f.entries[p.entries[i-1]].key {
 				order := text.CompareNatural(p.values[i-1], p.values[i])
-				rising, falling = rising+oneIf(order < 0), falling+oneIf(order > 0)
+				rising += oneIf(order < 0)
+				falling += oneIf(order > 0)
 			}
 		}
 	}
@@ -77,7 +85,8 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 		{"left", evidence{agreeing: rising, byChance: clearMajority * falling}, "for RPUSH; with LPUSH, use oldest: right"},
 		{"right", evidence{agreeing: falling, byChance: clearMajority * rising}, "for LPUSH"},
 	}
-	if len(key.columns) > 0 && slices.ContainsFunc(columns, func(c column) bool { return c.from != nil && (c.merge == "" || c.merge == mergeReplace) }) {
+	overwrites := func(c column) bool { return c.from != nil && (c.merge == "" || c.merge == mergeReplace) }
+	if len(key.columns) > 0 && slices.ContainsFunc(columns, overwrites) {
 		c.question = "does the application use RPUSH or LPUSH? The last entry written to a row wins."
 	}
 	return c
@@ -120,7 +129,8 @@ func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 	}
 	hasRows := f.table != nil && !f.table.isEmpty(ctx)
 	isWriter := func(o option[string]) []int { return rank(hasRows && nameOfWriters.MatchString(o.value)) }
-	c.options, c.differsInNames = lists.SortByRank(c.options, isWriter), true
+	c.options = lists.SortByRank(c.options, isWriter)
+	c.differsInNames = true
 	c.options[0].hasClue = !hasRows || leads(c.options[0], c.options, isWriter)
 	return c
 }

@@ -29,7 +29,12 @@ type Group struct {
 }
 
 func (g Group) plus(form string, other Group) Group {
-	return Group{form, g.Count + other.Count, lists.Head(append(g.examples, other.examples...), maxExamples), append(g.Sample, other.Sample...)}
+	return Group{
+		Form:     form,
+		Count:    g.Count + other.Count,
+		examples: lists.Head(append(g.examples, other.examples...), maxExamples),
+		Sample:   append(g.Sample, other.Sample...),
+	}
 }
 
 // splitForm cuts a form after each colon. One without colons is cut after its first word.
@@ -59,31 +64,54 @@ func (c census) add(key string) {
 	}
 	var form string
 	for _, segment := range splitForm(FormOfKey(key)) {
-		switch _, isKnown := c.branches[form+segment]; {
-		case isKnown: // this branch is counted already
-		case c.branches[form] > maxRoots, c.branches[form] > maxWords && form != "":
-			segment = openSegment(segment)
-		default:
-			c.branches[form]++
-			c.branches[form+segment] = 0
-		}
-		form += segment
+		form = c.extend(form, segment)
 	}
 	c.groups[form] = c.groups[form].plus(form, Group{Count: 1, examples: []string{key}})
+}
+
+// extend appends a segment to a prefix, or a wildcard if too many different segments follow that prefix.
+func (c census) extend(prefix, segment string) string {
+	if _, ok := c.branches[prefix+segment]; ok {
+		return prefix + segment
+	}
+	limit := maxWords
+	if prefix == "" {
+		limit = maxRoots
+	}
+	if c.branches[prefix] > limit {
+		return prefix + openSegment(segment)
+	}
+	c.branches[prefix]++
+	c.branches[prefix+segment] = 0
+	return prefix + segment
 }
 
 // code fits a segment such as that of a country or a currency.
 var code = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
 
-// listGroups takes many words at one place for ids, as in user:ann:score, except those that many of the keys have.
-// It needs more of them before an id, because app:views:7 and app:likes:7 have no pattern in common.
+// listGroups returns the groups, after merging those that differ only in a word that appears to be an ID.
 func (c census) listGroups() []Group {
-	return joinWords(slices.Collect(maps.Values(c.groups)), func(g Group, alike []Group, before, after string) bool {
-		hasMany := len(alike) > 4*FewWords || len(alike) > FewWords && !strings.HasPrefix(after, Wildcard) || c.branches[before] > maxWords
-		isRare := g.Count <= maxExamples || len(alike) > 1 && g.Count <= FewWords*alike[len(alike)/2].Count
-		isCode := len(alike) > 1 && strings.Contains(before, Wildcard) && code.MatchString(g.Form[len(before):len(g.Form)-len(after)])
-		return isCode || hasMany && isRare && (before != "" || c.branches[""] > maxRoots)
-	})
+	return joinWords(slices.Collect(maps.Values(c.groups)), c.isVariable)
+}
+
+// isVariable treats a word as an ID, as in user:ann:score, if many words occur at its position and few keys share it.
+func (c census) isVariable(g Group, alike []Group, before, after string) bool {
+	word := g.Form[len(before) : len(g.Form)-len(after)]
+	if len(alike) > 1 && strings.Contains(before, Wildcard) && code.MatchString(word) {
+		return true
+	}
+	if before == "" && c.branches[""] <= maxRoots {
+		return false
+	}
+	threshold := FewWords
+	if strings.HasPrefix(after, Wildcard) { // app:views:7 and app:likes:7 are separate patterns
+		threshold = 4 * FewWords
+	}
+	if len(alike) <= threshold && c.branches[before] <= maxWords {
+		return false
+	}
+	median := alike[len(alike)/2].Count
+	return g.Count <= maxExamples || (len(alike) > 1 && g.Count <= FewWords*median)
 }
 
 // joinWords puts a wildcard in the place of each word that isID accepts, and joins the groups that then have one form.
@@ -93,7 +121,8 @@ func joinWords(groups []Group, isID func(g Group, alike []Group, before, after s
 	slices.SortFunc(groups, bySize)
 	for place := range MaxParts {
 		type widerForm struct{ before, segment, after string }
-		byForm, joined := make(map[widerForm][]Group), make(map[string]Group)
+		byForm := make(map[widerForm][]Group)
+		joined := make(map[string]Group)
 		for _, g := range groups {
 			var wider widerForm // the zero value is for forms that end earlier
 			if s := splitForm(g.Form); place < len(s) {

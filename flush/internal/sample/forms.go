@@ -34,7 +34,7 @@ func FormOfKey(key string) string {
 	var form strings.Builder
 	start := 0
 	if len(key) > 3 && key[0] == ':' && key[2] == ':' {
-		start = 3
+		start = len(":1:")
 	}
 	form.WriteString(key[:start])
 	for i := start; i < len(key); {
@@ -67,10 +67,14 @@ func endOfToken(key string, start int) int {
 		return start + uuidLength
 	}
 	end := start
-	for end < len(key) && (key[end] >= '0' && key[end] <= '9' || key[end]|0x20 >= 'a' && key[end]|0x20 <= 'z') {
+	for end < len(key) && isAlphanumeric(key[end]) {
 		end++
 	}
 	return max(end, start+1)
+}
+
+func isAlphanumeric(b byte) bool {
+	return ('0' <= b && b <= '9') || ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z')
 }
 
 // isID reports whether a token is a number, a hexadecimal id, or a long mixture of letters and digits.
@@ -82,7 +86,8 @@ func isID(token string) bool {
 	case len(token) >= shortestHex && strings.Trim(token, numerals+"abcdefABCDEF") == "":
 		return len(token) > shortestHex || strings.ContainsAny(token, numerals) // facade is a word
 	default:
-		return len(token) >= shortestMixture && strings.ContainsAny(inner, numerals) && strings.IndexAny(token, numerals) < strings.LastIndexAny(token, numerals)
+		hasSeveralDigits := strings.IndexAny(token, numerals) < strings.LastIndexAny(token, numerals)
+		return len(token) >= shortestMixture && strings.ContainsAny(inner, numerals) && hasSeveralDigits
 	}
 }
 

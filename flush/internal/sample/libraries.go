@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A library is a broker or a session store. It needs its keys, so nothing may take them.
@@ -35,8 +37,12 @@ func FindLibrary(keys []Key) string {
 }
 
 func (l library) owns(k Key) bool {
-	isMessage := func(text string) bool {
-		return strings.HasPrefix(text, "{") && !slices.ContainsFunc(l.members, func(name string) bool { return !strings.Contains(text, `"`+name+`":`) })
+	return l.keys.MatchString(k.Name) || slices.ContainsFunc(lists.Head(k.Pairs, 2), l.isMessage)
+}
+
+func (l library) isMessage(text string) bool {
+	if l.members == nil || !strings.HasPrefix(text, "{") {
+		return false
 	}
-	return l.keys.MatchString(k.Name) || l.members != nil && slices.ContainsFunc(k.Pairs[:min(len(k.Pairs), 2)], isMessage)
+	return lists.Every(l.members, func(name string) bool { return strings.Contains(text, `"`+name+`":`) })
 }

@@ -57,43 +57,61 @@ type Query struct {
 
 // Read reads some keys that fit a pattern.
 func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
-	redis, s := &reader{conn: conn}, &Sample{}
-	var err error
+	redis := &reader{conn: conn}
 	if q.Pattern.IsFixed() {
-		s.Keys, err = redis.readKeys(ctx, q.Pattern.Literals)
-		if _, canSearch := conn.(lockkeeper.Scanner); len(s.Keys) > 0 || err != nil || !canSearch {
-			return s, err
+		keys, err := redis.readKeys(ctx, q.Pattern.Literals)
+		if err != nil {
+			return nil, err
+		}
+		if _, canScan := conn.(lockkeeper.Scanner); len(keys) > 0 || !canScan {
+			return &Sample{Keys: keys}, nil
 		}
 	}
+	s := &Sample{}
 	names, err := s.findKeys(ctx, redis, q.Pattern)
-	if err == nil {
-		s.Keys, err = redis.readKeys(ctx, names)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && len(s.Keys) > 0 && q.NeedsChangedSets {
+	s.Keys, err = redis.readKeys(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	if len(s.Keys) > 0 && q.NeedsChangedSets {
 		s.ChangedSets, err = redis.findChangedSets(ctx)
+		if err != nil {
+			return nil, err
+		}
 	}
-	return s, err
+	return s, nil
 }
 
 // findKeys returns the names of keys that fit. The same search finds those that nearly fit.
 func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) ([]string, error) {
 	glob := lists.Map(route.SimilarPattern(p).Literals, script.EscapeGlob)
 	names := make(map[string]bool)
-	var err error
-	s.TimedOut, err = redis.search(ctx, strings.Join(glob, "*"), MaxSearch, func(name string) bool {
-		_, fits := p.Match(name)
-		switch {
-		case fits && (!isOwnKey(name) || isOwnKey(p.Literals[0])):
+	timedOut, err := redis.search(ctx, strings.Join(glob, "*"), MaxSearch, func(name string) bool {
+		_, matches := p.Match(name)
+		if matches && (!isOwnKey(name) || isOwnKey(p.Literals[0])) {
 			names[name] = true
-		case len(names) > 0 && s.Stray != "": // keys that nearly fit can add nothing
-		case !p.IsFixed() && strings.HasPrefix(name, p.Literals[0]) && strings.HasSuffix(name, p.Literals[len(p.Literals)-1]) && !isOwnKey(name):
-			s.Stray = name
-		case s.Similar.Key == "":
-			s.Similar, _ = route.FindSimilar(p, name, lockkeeper.DefaultPrefix)
+		} else if len(names) == 0 || s.Stray == "" {
+			s.recordNearMiss(p, name)
 		}
 		return len(names) < MaxKeys
 	})
-	return slices.Sorted(maps.Keys(names)), err
+	if err != nil {
+		return nil, err
+	}
+	s.TimedOut = timedOut
+	return slices.Sorted(maps.Keys(names)), nil
+}
+
+func (s *Sample) recordNearMiss(p *rows.Pattern, name string) {
+	endsMatch := strings.HasPrefix(name, p.Literals[0]) && strings.HasSuffix(name, p.Literals[len(p.Literals)-1])
+	if endsMatch && !p.IsFixed() && !isOwnKey(name) {
+		s.Stray = name
+	} else if s.Similar.Key == "" {
+		s.Similar, _ = route.FindSimilar(p, name, lockkeeper.DefaultPrefix)
+	}
 }
 
 // isOwnKey reports whether a key is Lockkeeper's. A flush with another prefix has its name in braces.
@@ -111,18 +129,19 @@ type reader struct {
 func (r *reader) search(ctx context.Context, glob string, limit time.Duration, visit func(name string) bool) (timedOut bool, err error) {
 	scanner, ok := r.conn.(lockkeeper.Scanner)
 	if !ok {
-		return false, fmt.Errorf("%w: the Conn (%T) has to be a lockkeeper.Scanner", lockkeeper.ErrInvalid, r.conn)
+		return false, fmt.Errorf("%w: the Conn (%T) must implement lockkeeper.Scanner", lockkeeper.ErrInvalid, r.conn)
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	deadline, _ := limited.Deadline()
 	for name, err := range script.Scan(limited, scanner, glob) {
-		switch {
-		case err != nil && ctx.Err() == nil && !time.Now().Before(deadline): // the connection can notice it just before the context
-			return true, nil
-		case err != nil:
+		if err != nil {
+			if ctx.Err() == nil && !time.Now().Before(deadline) { // the connection can time out just before the context does
+				return true, nil
+			}
 			return false, redisError{err}
-		case !visit(name):
+		}
+		if !visit(name) {
 			return false, nil
 		}
 	}
@@ -141,7 +160,14 @@ func (r *reader) readKeys(ctx context.Context, names []string) (keys []Key, err 
 			return nil, fmt.Errorf("unexpected reply from Redis: %v", reply)
 		}
 		if kind, _ := list[0].(string); kind != "none" {
-			keys = append(keys, Key{name, kind, script.Number(list[1]), script.Texts(list[2]), script.Texts(list[3]), script.Number(list[4]) == 1})
+			keys = append(keys, Key{
+				Name:    name,
+				Type:    kind,
+				Size:    script.Number(list[1]),
+				Pairs:   script.Texts(list[2]),
+				Groups:  script.Texts(list[3]),
+				Expires: script.Number(list[4]) == 1,
+			})
 		}
 	}
 	return keys, nil

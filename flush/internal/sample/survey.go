@@ -34,7 +34,9 @@ type Survey struct {
 
 // ReadSurvey groups all keys of Redis by their forms, and reads a few keys of each group.
 func ReadSurvey(ctx context.Context, conn lockkeeper.Conn) (*Survey, error) {
-	redis, forms, seen := &reader{conn: conn}, newCensus(), 0
+	redis := &reader{conn: conn}
+	forms := newCensus()
+	seen := 0
 	timedOut, err := redis.search(ctx, "*", SurveySearch, func(name string) bool {
 		if !isOwnKey(name) {
 			forms.add(name)
@@ -63,12 +65,17 @@ func readGroups(ctx context.Context, redis *reader, groups []Group) (read []Grou
 			break
 		}
 		g.Sample, err = redis.readKeys(ctx, lists.Distinct(g.examples))
-		var reply *lockkeeper.ReplyError
-		switch {
-		case err == nil && len(g.Sample) > 0:
+		if err != nil {
+			var reply *lockkeeper.ReplyError
+			if errors.As(err, &reply) { // the ACL may deny only these keys
+				continue
+			}
+			if len(read) == 0 {
+				return nil, err
+			}
+		}
+		if len(g.Sample) > 0 {
 			read = append(read, g)
-		case err != nil && !errors.As(err, &reply) && read == nil: // a reply can be a missing right for only these keys
-			return nil, err
 		}
 	}
 	return read, nil

@@ -106,44 +106,54 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	server.WarnOfPart(ctx, a)
 	f.Command = commandOfDraft(a, f, target)
 	table, mappings, err := flush.Draft(ctx, server.Conn, f.DraftOptions)
-	switch {
-	case errors.Is(err, lockkeeper.ErrUnavailable):
+	if errors.Is(err, lockkeeper.ErrUnavailable) {
 		return server.Explain(err)
-	case errors.Is(err, lockkeeper.ErrInvalid) && mappings == "":
-		return err
-	case err != nil && mappings == "":
+	}
+	if mappings == "" { // Draft returns text, an error, or both
+		if errors.Is(err, lockkeeper.ErrInvalid) {
+			return err
+		}
 		return fmt.Errorf("%s: %w", target, err)
-	case f.Keys == "":
-		_, err = io.WriteString(a.Stdout, mappings)
+	}
+	if f.Keys == "" {
+		_, err := io.WriteString(a.Stdout, mappings)
 		return err
 	}
+	questions := err
+
 	job := cmp.Or(f.job, nameJob(table, f.DraftOptions))
 	if _, err := flush.NewProducer(server.Conn, "", job); err != nil {
 		return cli.Usagef("--job: %w", err)
 	}
-	text, doubt := headOfDraft(job, target)+paceOfDraft(f.As)+mappings, err
-	if doubt == nil {
-		var comments string
-		comments, doubt = tryDraft(ctx, a, server.Conn, text, f)
-		text += comments
+	text := headOfDraft(job, target) + paceOfDraft(f.As) + mappings
+	if questions != nil {
+		return printIncompleteFile(a, text, questions)
 	}
-	return printFile(a, text, doubt)
+	warnings, err := tryDraft(ctx, a, server.Conn, text, f)
+	text += commentLines("WARNING", warnings...)
+	if err != nil {
+		text += commentLines("FILL_IN", err.Error())
+		return printIncompleteFile(a, text, cli.Usagef("the generated config failed its dry run: %v", err))
+	}
+	return printFile(a, text)
 }
 
-// printFile prints the file. With a doubt, the file is one that can't run, and the command fails.
-func printFile(a *cli.App, text string, doubt error) error {
-	if doubt != nil {
-		if _, err := config.Parse([]byte(text), "draft"); err == nil { // it has no blank yet
-			text += "    FILL_IN: fix the mapping, then delete this line\n"
-		}
-		text = notReady + text
-		doubt = fmt.Errorf("%w\nThe config file is incomplete. Replace each FILL_IN before you run it.", doubt)
+// printIncompleteFile prints a file that no command accepts until it is edited, and returns the reason.
+func printIncompleteFile(a *cli.App, text string, reason error) error {
+	if _, err := config.Parse([]byte(text), "draft"); err == nil { // it has no placeholder yet
+		text += "    FILL_IN: fix the mapping, then delete this line\n"
 	}
-	if warnings := warningInFile.FindAllString(text, -1); warnings != nil { // the file usually goes straight to the disk
+	_ = printFile(a, notReady+text) // the reason matters more than a write error
+	return fmt.Errorf("%w\nthe config file is incomplete: replace each FILL_IN before you run it", reason)
+}
+
+// printFile prints the file, and repeats its warnings on standard error because the file is usually redirected.
+func printFile(a *cli.App, text string) error {
+	if warnings := warningInFile.FindAllString(text, -1); warnings != nil {
 		fmt.Fprintf(a.Stderr, "Review these warnings before you run the config file:\n%s", strings.Join(warnings, ""))
 	}
 	_, err := io.WriteString(a.Stdout, text)
-	return cmp.Or(doubt, err)
+	return err
 }
 
 // warningInFile fits the comment of a warning with its further lines.
@@ -170,17 +180,18 @@ var (
 // files with the same job, only one would run.
 func nameJob(table string, o flush.DraftOptions) string {
 	const longest = 100
-	name, patterns := strings.NewReplacer(" ", "_", "{", "_", "}", "_").Replace(table), o.Keys+" "+o.Each
+	name := strings.NewReplacer(" ", "_", "{", "_", "}", "_").Replace(table)
+	patterns := o.Keys + " " + o.Each
 	if !strings.Contains(strings.ReplaceAll(patterns, "*}", ""), "*") { // otherwise the braces are those of a hash tag
 		patterns = partInPattern.ReplaceAllString(patterns, " ")
 	}
-	said := strings.Join(wordInPattern.FindAllString(patterns, -1), "_")
-	if o.Table == "" || said == "" || said == table {
+	suffix := strings.Join(wordInPattern.FindAllString(patterns, -1), "_")
+	if o.Table == "" || suffix == "" || suffix == table {
 		return name
 	}
-	name += "-" + said
+	name += "-" + suffix
 	if len(name) > longest {
-		name = fmt.Sprintf("%s-%08x", strings.ToValidUTF8(name[:longest-9], ""), crc32.ChecksumIEEE([]byte(name)))
+		name = fmt.Sprintf("%s-%08x", strings.ToValidUTF8(name[:longest-len("-00000000")], ""), crc32.ChecksumIEEE([]byte(name)))
 	}
 	return name
 }

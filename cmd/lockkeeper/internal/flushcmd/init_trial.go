@@ -22,24 +22,24 @@ const (
 	trialChanges = 3 // of each mapping, which init shows
 )
 
-// tryDraft does what check, migrate and plan would do with a file, and writes nothing. It returns their warnings as
-// comments for the file's end, and an error if the file is not ready. It shows some changes on standard error.
-func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft string, f initFlags) (lines string, err error) {
-	var warnings []string
-	file, err := config.Parse([]byte(draft), "draft")
-	if err == nil && f.DB != nil {
-		warnings, err = tryMappings(ctx, a, conn, file, f)
+// commentLines formats messages as labeled comments for the end of a mapping.
+func commentLines(label string, messages ...string) (lines string) {
+	for _, message := range messages {
+		lines += "    # " + label + ": " + text.Line(message) + "\n"
 	}
-	for _, warning := range warnings {
-		lines += "    # WARNING: " + text.Line(warning) + "\n"
-	}
-	if err != nil {
-		return lines + "    # FILL_IN: " + text.Line(err.Error()) + "\n", cli.Usagef("the generated config failed its dry run: %v", err)
-	}
-	return lines, nil
+	return lines
 }
 
-func tryMappings(ctx context.Context, a *cli.App, conn lockkeeper.Conn, file *config.File, f initFlags) (warnings []string, err error) {
+// tryDraft runs the checks of check, migrate and plan without writing anything, and previews some changes on standard
+// error. If the file isn't usable, it returns an error along with the warnings found so far.
+func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft string, f initFlags) (warnings []string, err error) {
+	file, err := config.Parse([]byte(draft), "draft")
+	if err != nil {
+		return nil, err
+	}
+	if f.DB == nil {
+		return nil, nil
+	}
 	sink, err := flush.NewSQL(f.DB, f.Dialect, file.Mappings)
 	if err != nil {
 		return nil, err
@@ -72,11 +72,12 @@ func tryMappings(ctx context.Context, a *cli.App, conn lockkeeper.Conn, file *co
 	if plan == nil {
 		return warnings, nil
 	}
-	found, err := judgePlan(plan)
-	if err == nil {
-		err = cli.PrintLines(a.Stderr, trialLines(plan))
+	found, err := checkTrialPlan(plan)
+	warnings = append(warnings, found...)
+	if err != nil {
+		return warnings, err
 	}
-	return append(warnings, found...), err
+	return warnings, cli.PrintLines(a.Stderr, trialLines(plan))
 }
 
 // trialLines shows what a file would do to some rows, so that a wrong column is seen at a glance.
@@ -108,8 +109,8 @@ func pickChanges(all []flush.Change) (picked []flush.Change) {
 	return picked
 }
 
-// judgePlan returns the warnings of a plan, and an error if a mapping would park most of its entries.
-func judgePlan(plan *flush.Plan) (warnings []string, err error) {
+// checkTrialPlan returns the warnings of a plan, and an error if a mapping would park most of its entries.
+func checkTrialPlan(plan *flush.Plan) (warnings []string, err error) {
 	for _, t := range plan.Tables {
 		warnings = append(warnings, t.Warnings...)
 		if t.Problem != "" && t.DDL == "" {
