@@ -8,8 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A column is a column of the table with what it gets, which is usually a piece. The pieces of the hash post:7 are the
-// part 7 of its name, and each of its fields.
+// A column pairs a table column with the source of its value, which is usually a piece.
 type column struct {
 	name  string
 	typ   value.Type
@@ -21,7 +20,7 @@ type column struct {
 	needsSQL           bool   // only custom SQL can generate the value
 }
 
-func (c column) getsField() bool { return c.from != nil && c.from.isField() }
+func (c column) isFromField() bool { return c.from != nil && c.from.isField() }
 
 func (c column) isFromKeyName() bool { return c.from != nil && c.from.origin == partOfKeyName }
 
@@ -37,32 +36,32 @@ func usesPiece(columns []column, p *piece) bool {
 	return slices.ContainsFunc(columns, func(c column) bool { return c.from == p })
 }
 
-// assumedColumns returns the columns of the lines that the file has.
+// assumedColumns returns the columns of the lines that are enabled or awaiting an answer.
 func assumedColumns(lines []line[column]) []column {
 	return lists.Map(lists.Filter(lines, line[column].isWritten), line[column].assumed)
 }
 
-// cutsWord reports whether a text column gets only the end of a word, such as the 01 of device-01.
-func (c column) cutsWord() bool {
+// truncatesID reports whether a text column would receive only the end of an ID, such as the 01 of device-01.
+func (c column) truncatesID() bool {
 	return c.from != nil && c.typ.Kind == value.Text && len(words(c.from.prefix)) > 0 && !c.from.isCalendar()
 }
 
-// hasWords reports whether a column gets ids that are neither numbers nor dates, and so hardly find a row by chance.
-func (c column) hasWords() bool {
+// hasTextIDs reports whether the IDs are neither numbers nor dates, and so are unlikely to match a row by chance.
+func (c column) hasTextIDs() bool {
 	return c.from != nil && !c.from.allMatch(digitsOnly) && !c.from.isCalendar()
 }
 
-// hasNumbersOfPart reports whether a column gets plain numbers from a part.
-func (c column) hasNumbersOfPart() bool {
-	return c.from != nil && c.from.isPart() && !c.hasWords() && !c.from.isCalendar()
+// isNumericPart reports whether the source is a part that holds plain numbers.
+func (c column) isNumericPart() bool {
+	return c.from != nil && c.from.isPart() && !c.hasTextIDs() && !c.from.isCalendar()
 }
 
-// isMoment reports whether a column gets a time, also as a number.
-func (c column) isMoment() bool {
+// holdsTimes reports whether the column receives timestamps, including numeric Unix times.
+func (c column) holdsTimes() bool {
 	return c.typ.Kind == value.Timestamp || c.typ.Kind.IsNumber() && c.from != nil && c.from.areTimes()
 }
 
-// hasAmounts reports whether a column gets numbers of a value that are neither ids nor times.
+// hasAmounts reports whether the column receives numbers other than IDs and times.
 func (c column) hasAmounts() bool {
 	if !value.MayBeTotal(c.name, c.typ) {
 		return false
@@ -73,23 +72,23 @@ func (c column) hasAmounts() bool {
 	return !c.from.isPartOfName() && c.from.origin != elementID && !c.from.areTimes()
 }
 
-// neverFalls reports whether a column is named for a count that only grows, or for the last time of something. The
-// column has to get a piece.
-func (c column) neverFalls() bool {
-	if c.isMoment() {
+// neverDecreases reports whether the column is named like a counter that only increases, or a last-seen time. The column
+// must have a piece.
+func (c column) neverDecreases() bool {
+	if c.holdsTimes() {
 		return hasAny(stems("last seen updated"), stems(c.name))
 	}
-	return isNamedAsGrowing(c.name) && !slices.ContainsFunc(c.from.values, func(v string) bool { return strings.HasPrefix(v, "-") })
+	return isMonotonicName(c.name) && !slices.ContainsFunc(c.from.values, func(v string) bool { return strings.HasPrefix(v, "-") })
 }
 
-// merging returns the option that a column has a merge.
-func (c column) merging(merge value.Merge, when string) option[column] {
+// withMerge returns an option that gives the column a merge rule.
+func (c column) withMerge(merge value.Merge, when string) option[column] {
 	c.merge = merge
 	return option[column]{value: c, when: when}
 }
 
-// getsDay reports whether a column of times gets days or months. Only a statement can do that, with the type date.
-func (c column) getsDay() bool {
+// needsDateCast reports whether a timestamp column would receive days or months, which requires custom SQL.
+func (c column) needsDateCast() bool {
 	return c.typ.Kind == value.Timestamp && c.from != nil && c.from.allMatch(dayOrMonth)
 }
 
@@ -101,7 +100,7 @@ func (c column) isNamedByUser() bool {
 // isNamedInRedis reports whether a column has the name of its field, or the word before its part: user_id for user:*.
 func isNamedInRedis(f facts, c column) bool {
 	p := c.from
-	if p == nil || c.cutsWord() {
+	if p == nil || c.truncatesID() {
 		return false
 	}
 	if !p.isPart() {
@@ -112,12 +111,12 @@ func isNamedInRedis(f facts, c column) bool {
 	}
 	entity := singular(p.wordBefore)
 	if f.table.isOwnID(c.name) { // post:7 for posts.id, but the 7 in views:7 isn't the ID of a view
-		return entity == lastOf(f.table.words) && !slices.Contains(neverFalling, entity)
+		return entity == lastOf(f.table.words) && !slices.Contains(monotonicCounters, entity)
 	}
 	if p.wordBefore != "" && ownerOf(c.name) == entity { // user:7 for user_id
 		return true
 	}
-	return f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) >= otherWriting // slug:hello for a unique slug
+	return f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) >= otherStyle // slug:hello for a unique slug
 }
 
 // isNamed reports whether the user or a name in Redis pairs the column with its piece.

@@ -10,10 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file proposes what the columns outside the key get. They get pieces: the fields of an entry, its value, or the
-// parts of its name. A name is the best evidence, then come rows that agree. A guess leads to a question.
+// This file matches pieces with non-key columns. The best evidence is a matching name, followed by matching stored
+// values. A guess leads to a question.
 
-// equalByChance is how many different values of a column can equal those of a field that has nothing to do with it.
+// equalByChance is the number of distinct values that a column may share with an unrelated field by coincidence.
 const equalByChance = 4
 
 // proposeColumns returns a choice for each column that a piece may belong to, in the order of the table.
@@ -79,7 +79,8 @@ func askWhichValue(c tableColumn) string {
 	return "which value belongs in column " + quote(c.Name) + "?"
 }
 
-// listValues returns the pieces that the key leaves for other columns. The parts of increments only tell keys apart.
+// listValues returns the pieces available to non-key columns. For deltas, the parts of names only distinguish Redis
+// keys.
 func listValues(f facts, key rowKey) []*piece {
 	usesNames := f.As != Increments && !key.isUnknown
 	var all []*piece
@@ -106,8 +107,8 @@ func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 	return o
 }
 
-// findNamedColumns returns the columns that the user or a name in Redis gives to a piece. The words value, score and
-// position are not in Redis, so they name nothing.
+// findNamedColumns returns the columns that the user or a name in Redis assigns to a piece. The built-in names value,
+// score and position don't come from Redis, so they aren't evidence.
 func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	isValue := p.origin == wholeValue || p == f.whole
 	switch {
@@ -138,7 +139,7 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	return named, e
 }
 
-// findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.
+// findAgreeingColumns returns the columns that equal the piece in every matched row.
 func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
 	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.from != nil && slices.Equal(c.from.values, p.values) })
 	tooFew := key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance
@@ -158,7 +159,7 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 	return agreeing, e
 }
 
-// proposeCount lets each entry of a list or stream count once, if it has only the id of its row.
+// proposeCount counts the entries of a list or stream that hold only a row's ID.
 func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 	if f.As != Increments || !f.isSequence() || len(key.columns) == 0 {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A comparison has the value that an entry gives a column, and the one that its row has.
+// A comparison holds an entry's value for a column, and the value stored in its row.
 type comparison struct {
 	name, sent, stored string
 	isUnreadable       bool // the stored value is not of the type that the mapping gives the column
@@ -20,9 +20,9 @@ type comparison struct {
 
 func compareCells(name string, sent, stored any) comparison {
 	if unreadable, ok := stored.(dialect.Unreadable); ok {
-		return comparison{name: name, sent: spellCell(sent), stored: strings.Trim(unreadable.Text, `"`), isUnreadable: true}
+		return comparison{name: name, sent: formatCell(sent), stored: strings.Trim(unreadable.Text, `"`), isUnreadable: true}
 	}
-	return comparison{name: name, sent: spellCell(sent), stored: spellCell(stored)}
+	return comparison{name: name, sent: formatCell(sent), stored: formatCell(stored)}
 }
 
 func (c comparison) hasStored() bool { return c.stored != "" }
@@ -32,8 +32,8 @@ func (c comparison) isEqual() bool { return c.sent == c.stored }
 // isBehind reports whether Redis has an earlier time than the row.
 func (c comparison) isBehind() bool { return text.CompareNatural(c.sent, c.stored) < 0 }
 
-// isOfFlags reports whether both values are 0 or 1.
-func (c comparison) isOfFlags() bool {
+// isBoolean reports whether both values are 0 or 1.
+func (c comparison) isBoolean() bool {
 	return (c.sent == "0" || c.sent == "1") && (c.stored == "0" || c.stored == "1")
 }
 
@@ -44,7 +44,7 @@ func (c comparison) ratio() float64 {
 	return sent / stored
 }
 
-// areMostNear reports whether most numbers differ from the stored ones by less than a tenth, beyond chance.
+// areMostNear reports whether most numbers are close to the stored ones, and too many for coincidence.
 func areMostNear(compared []comparison) bool {
 	const tolerance = 0.1
 	near := lists.Filter(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < tolerance })
@@ -59,8 +59,8 @@ func countDistinct(compared []comparison) int {
 
 func isMajority(count, total int) bool { return 2*count > total }
 
-// spellCell returns the text of a cell. It adds times and booleans to the types that value.Spell knows.
-func spellCell(cell any) string {
+// formatCell returns the text of a cell. It adds times and booleans to the types that value.Spell knows.
+func formatCell(cell any) string {
 	switch cell := cell.(type) {
 	case time.Time:
 		return cell.UTC().Format(time.DateTime)

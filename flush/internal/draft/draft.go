@@ -14,19 +14,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Facts are what each proposal starts from. No step changes them.
+// facts holds the inputs of every proposal. No step modifies them.
 type facts struct {
 	*Request
 	*reading
 	table *table // nil if it does not exist
 }
 
-// losesFields reports whether the fields that no column takes leave Redis too. Those of a hash stay.
+// losesFields reports whether take also removes unmapped fields from Redis. Unmapped hash fields stay.
 func (f facts) losesFields() bool {
 	return f.As.takes() && (f.source != rows.Hash || f.names.Pattern != nil)
 }
 
-// namedColumns returns those that the patterns name for the value.
+// namedColumns returns the columns that the patterns name for the value.
 func (f facts) namedColumns() []tableColumn {
 	if f.column != "" {
 		return f.table.named(f.column)
@@ -34,28 +34,28 @@ func (f facts) namedColumns() []tableColumn {
 	return namedByPattern(f.literals(), f.table)
 }
 
-// A mapping has the judged lines for one reading of the sample.
+// A mapping holds the resolved lines for one reading of the sample.
 type mapping struct {
 	facts
 	key     line[rowKey]
 	columns []line[column]
 
 	write, missing, changed, oldest, group, keepKeys, take line[string]
-	ignored                                                line[string] // no setting, only a question
+	ignored                                                line[string] // a question without a setting
 
-	canTakeValue bool     // a column gets the value, or could
-	refusal      *refusal // a question that another command answers, or why the layout needs custom SQL
-	evident      []*piece // those that have a column by evidence
-	notes        []string
+	canMapValue bool     // the value is mapped, or has a candidate column
+	refusal     *refusal // a question that another command answers, or why the layout needs custom SQL
+	evident     []*piece // the pieces that were mapped by evidence
+	notes       []string
 }
 
-// Propose returns the setting "mappings" of a file. db may be nil. If the user has to answer a question, it returns a
-// refusal, with the mappings if the answer belongs into them.
+// Propose returns the "mappings" section of a config file. db may be nil. If the user must answer a question, it
+// returns an error, along with the mappings if the answer goes into the file.
 func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (string, error) {
 	if len(s.Keys) == 0 {
 		return "", explainEmptySample(r, s)
 	}
-	mappings, err := makeMappings(ctx, r, s, db)
+	mappings, err := buildMappings(ctx, r, s, db)
 	if err != nil {
 		return "", err
 	}
@@ -66,7 +66,7 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 			first.notes = append(first.notes, fmt.Sprintf("WARNING: This file creates a new table. To use the existing table %s instead, run:\n%s", quote(likely.name), other.commandLine()))
 		}
 	}
-	p := &page{}
+	p := &yamlWriter{}
 	p.writeLine("mappings:", "")
 	for _, m := range mappings {
 		if m.refusal != nil {
@@ -80,15 +80,15 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 	return p.String(), nil
 }
 
-// makeMappings returns one mapping, or one for each column if the names in Redis name several.
-func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Database) (mappings []*mapping, err error) {
+// buildMappings returns one mapping, or one per column if the names in Redis refer to several columns.
+func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Database) (mappings []*mapping, err error) {
 	t, err := db.readTable(ctx, r.TableName)
 	if err != nil {
 		return nil, err
 	}
 	if t != nil && r.Table == "" {
 		return nil, refuse("table %s already exists: confirm it with --table, or pass another name to create a new table", quote(r.TableName)).
-			offering(r.Options, "you want to write to the existing table", func(o *Options) { o.Table = r.TableName })
+			suggest(r.Options, "you want to write to the existing table", func(o *Options) { o.Table = r.TableName })
 	}
 	all, err := selectKeys(r, s, t)
 	if err != nil {
@@ -113,15 +113,15 @@ func askForSequenceMeaning(ctx context.Context, r *Request, s *sample.Sample, db
 	for _, as := range []Meaning{Increments, Copy} {
 		trial := *r
 		trial.As = as
-		mappings, err := makeMappings(ctx, &trial, s, db)
+		mappings, err := buildMappings(ctx, &trial, s, db)
 		if err != nil {
 			continue
 		}
-		if len(mappings[0].key.options) > 0 && mappings[0].canTakeValue {
+		if len(mappings[0].key.options) > 0 && mappings[0].canMapValue {
 			possible = append(possible, as)
 		}
 	}
-	return refuse("%s is a %s, so --as is required", quote(keys.chosen[0].Name), keys.source).offeringMeanings(r.Options, possible...)
+	return refuse("%s is a %s, so --as is required", quote(keys.chosen[0].Name), keys.source).suggestMeanings(r.Options, possible...)
 }
 
 // chooseLayout builds a mapping for every possible layout, and returns the one that suits the table best.
@@ -129,12 +129,12 @@ func chooseLayout(ctx context.Context, r *Request, s selection, t *table, change
 	var candidates []*mapping
 	var failures []error
 	for _, l := range listLayouts(s, r, t) {
-		read, err := cutIntoPieces(s, l, r, t)
+		read, err := applyLayout(s, l, r, t)
 		if err != nil {
 			failures = append(failures, err)
 			continue
 		}
-		candidates = append(candidates, decide(ctx, facts{r, read, t}, changedSets))
+		candidates = append(candidates, buildMapping(ctx, facts{r, read, t}, changedSets))
 	}
 	if len(candidates) == 0 {
 		return nil, failures[0]
@@ -146,39 +146,39 @@ func chooseLayout(ctx context.Context, r *Request, s selection, t *table, change
 	if name := best.findOnlyColumn(ctx); name != "" {
 		answered := *r
 		answered.Column = name
-		best = decide(ctx, facts{&answered, best.reading, t}, changedSets)
+		best = buildMapping(ctx, facts{&answered, best.reading, t}, changedSets)
 	}
 	best.namePartsAfterColumns()
 	best.noteLosses(ctx)
 	return best, nil
 }
 
-// decide proposes and resolves each line of a mapping.
-func decide(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
+// buildMapping proposes and resolves each line of a mapping.
+func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	m := &mapping{facts: f, notes: slices.Clone(f.notes)}
 	var noKey, noValue, needsSQL *refusal
 	var key rowKey
 	if f.table == nil {
 		keys, sources := proposeNewTable(f)
-		m.key = judge(keys)
+		m.key = resolve(keys)
 		key = m.key.assumed()
-		m.columns = lists.Map(sources, judge)
+		m.columns = lists.Map(sources, resolve)
 	} else {
-		m.key = judge(proposeKey(ctx, f))
+		m.key = resolve(proposeKey(ctx, f))
 		key = m.key.assumed()
 		noKey = askForKey(f, m.key)
 		if noKey != nil {
 			key = rowKey{isUnknown: true} // the columns are still needed to rank this layout
 		}
-		m.columns = lists.Map(proposeColumns(ctx, f, key), judge)
+		m.columns = lists.Map(proposeColumns(ctx, f, key), resolve)
 		noValue = askForValue(ctx, f, key, assumedColumns(m.columns))
 	}
-	m.canTakeValue = noValue == nil || len(noValue.offers) > 0
+	m.canMapValue = noValue == nil || len(noValue.offers) > 0
 
 	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
 	for i, source := range m.columns {
 		if source.verdict == active {
-			m.columns[i] = judge(doubtNulls(f, key, proposeMerge(f, key, source.options[0], stored)))
+			m.columns[i] = resolve(askAboutNulls(f, key, proposeMerge(f, key, source.options[0], stored)))
 			m.evident = append(m.evident, source.assumed().from)
 		} else {
 			m.columns[i].options = withMerges(f, key, source.options, stored)
@@ -190,21 +190,21 @@ func decide(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	}
 
 	columns := assumedColumns(m.columns)
-	m.write = judge(proposeWrite(ctx, f, key, columns))
+	m.write = resolve(proposeWrite(ctx, f, key, columns))
 	if f.table != nil {
 		write := m.write.assumed()
 		others := proposeOtherColumns(ctx, f, key, columns, write)
-		m.columns = append(m.columns, lists.Map(others, judge)...)
+		m.columns = append(m.columns, lists.Map(others, resolve)...)
 		columns = assumedColumns(m.columns)
-		m.ignored = judge(askAboutIgnored(f, key, columns, write))
-		m.missing = judge(proposeDeletes(ctx, f, key, columns, write))
+		m.ignored = resolve(askAboutIgnored(f, key, columns, write))
+		m.missing = resolve(proposeDeletes(ctx, f, key, columns, write))
 		needsSQL = checkTableMapping(f, key, columns, write)
 	}
-	m.take = judge(proposeTake(ctx, f, key, m.columns))
-	m.changed = judge(proposeChangedSet(f, changedSets))
-	m.oldest = judge(proposeOldest(f, key, columns))
-	m.keepKeys = judge(proposeKeepKeys(f))
-	m.group = judge(proposeGroup(ctx, f))
+	m.take = resolve(proposeTake(ctx, f, key, m.columns))
+	m.changed = resolve(proposeChangedSet(f, changedSets))
+	m.oldest = resolve(proposeOldest(f, key, columns))
+	m.keepKeys = resolve(proposeKeepKeys(f))
+	m.group = resolve(proposeGroup(ctx, f))
 
 	noMeaning := askForMeaning(f, columns, stored)
 	noGroup := askForGroup(f, m.group)
@@ -232,7 +232,7 @@ func (m *mapping) findOnlyColumn(ctx context.Context) string {
 	return ""
 }
 
-// rankFit says how well the reading suits the table: first whether it has a key and a value, then how much of it has a place.
+// rankFit ranks how well the reading suits the table: first by having a key and a value, then by how much is mapped.
 func (m *mapping) rankFit() []int {
 	key := m.key.assumed()
 	hasKey := len(m.key.options) > 0
@@ -245,12 +245,12 @@ func (m *mapping) rankFit() []int {
 		guessed = lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
 	}
 	return []int{
-		oneIf(hasKey && m.canTakeValue),
+		oneIf(hasKey && m.canMapValue),
 		oneIf(hasKey && !appendsNames),
 		oneIf(key.found > 0),
 		oneIf(len(m.evident) > 0),
 		len(placed),
-		oneIf(!key.cutsWord()),
+		oneIf(!key.truncatesID()),
 		len(guessed),
 	}
 }
@@ -262,7 +262,7 @@ func (m *mapping) isReady() bool {
 	return m.refusal == nil && !slices.ContainsFunc(verdicts, verdict.isQuestion)
 }
 
-// noteLosses adds the warnings of migrate, which can't read a blank.
+// noteLosses adds migrate's warnings to an incomplete file, which gets no dry run.
 func (m *mapping) noteLosses(ctx context.Context) {
 	if m.isReady() || m.refusal != nil {
 		return
@@ -274,7 +274,7 @@ func (m *mapping) noteLosses(ctx context.Context) {
 	}
 }
 
-// namePartsAfterColumns gives the parts their names in the file.
+// namePartsAfterColumns names the pattern's placeholders.
 func (m *mapping) namePartsAfterColumns() {
 	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
 	used := lists.Filter(m.fields, func(p *piece) bool {

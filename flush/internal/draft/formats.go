@@ -11,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// The right column can still get its values in a format that the application can't read. This file compares the format
-// of the values that a column would get with that of the stored ones.
+// Even the correct column may receive values in a format that the application can't read. This file compares the format
+// of the values in Redis with that of the stored ones.
 
 // matchStoredFormat returns an option that keeps the format of the stored values, or else one with a doubt.
 func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column]) option[column] {
@@ -36,7 +36,7 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 	return o
 }
 
-// compareFormats says how the stored values of a column are of another kind than those that it would get, or returns "".
+// compareFormats describes how the formats in Redis and in the column differ, or returns "".
 func compareFormats(ctx context.Context, f facts, key rowKey, c column) string {
 	isSet := func(row comparison) bool { return row.hasStored() && row.stored != "0" }
 	compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, c), isSet)
@@ -78,7 +78,7 @@ func findLostMembers(compared []comparison) []string {
 	return without(lost, lists.Distinct(sent))
 }
 
-// listMembers returns the names in a JSON object, and none for another text.
+// listMembers returns the member names of a JSON object, or nil for any other string.
 func listMembers(text string) []string {
 	members := make(fieldSet)
 	if areObjects([]string{text}) {
@@ -87,7 +87,7 @@ func listMembers(text string) []string {
 	return slices.Collect(maps.Keys(members))
 }
 
-// shapeOf tells values apart that one type of column can hold.
+// shapeOf classifies a value more finely than a column type does.
 func shapeOf(text string) string {
 	number, err := strconv.ParseFloat(text, 64)
 	switch {

@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// The guesses in this file make no line active. They put the options of a question in order, and say whether a clue sets
-// the first one apart. Without a clue, the user has to name the answer.
+// Guesses never enable a line. They order a question's options, and buildMapping whether a clue favors the first one. Without
+// a clue, the user has to type the answer.
 
 // leads reports whether an item ranks higher than all others.
 func leads[T comparable](item T, all []T, rankOf func(T) []int) bool {
@@ -50,7 +50,7 @@ func resemblance(f facts, p *piece, c tableColumn) int {
 	return max(withTable, withoutTable)
 }
 
-// mayFill reports whether a piece has the kind of values that a column is for.
+// mayFill reports whether a piece is a plausible source for a column.
 func mayFill(f facts, p *piece, c tableColumn) bool {
 	if foldName(p.plainName()) == foldName(c.Name) {
 		return true
@@ -69,7 +69,8 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 	return p.suits(c) && !isNumericID
 }
 
-// rankPair says how likely a column gets a piece. Of the clocks of a stored row, only that of its changes can move.
+// rankPair ranks how likely a piece is to belong in a column. In an existing row, updated_at is likelier than
+// created_at.
 func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
 	tracksUpdates := !key.appends() && isUpdateTime(c)
 	endsInName := p.isField() && foldName(lastOf(strings.Split(p.name, "."))) == foldName(c.Name)
@@ -83,7 +84,7 @@ func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
 	}
 }
 
-// guessColumn returns the column that is worth a question for a piece without evidence, or none.
+// guessColumn returns at most one column to ask about for a piece without evidence.
 func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasNamed bool) []tableColumn {
 	amounts := lists.Filter(spare, func(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() })
 	times := lists.Filter(spare, (*piece).areTimes)
@@ -94,8 +95,8 @@ func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColu
 	return lists.Head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
 }
 
-// guessPieces lists the spare pieces that a column may get. The first has a clue if the two are each other's best match,
-// and no stored value is at stake for a name that is only alike.
+// guessPieces lists the unmapped pieces that may belong in a column. The first has a clue if piece and column are each
+// other's best match, unless a merely similar name would put stored values at risk.
 func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare []*piece, open []tableColumn) []option[column] {
 	rankPiece := func(p *piece) []int { return rankPair(f, key, p, c) }
 	spare = lists.SortByRank(lists.Filter(spare, func(p *piece) bool { return mayFill(f, p, c) }), rankPiece)
@@ -120,7 +121,7 @@ func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare 
 	return options
 }
 
-// isOnlyValue reports whether the table has nothing but this column beside its ids and times.
+// isOnlyValue reports whether this is the table's only column apart from IDs and times.
 func isOnlyValue(f facts, key rowKey, c tableColumn) bool {
 	values := lists.Filter(f.table.freeColumns(key.columns), func(c tableColumn) bool {
 		return !isTime(c) && !isDay(c) && !isReference(c.Name) && !f.table.isOwnID(c.Name)
@@ -140,13 +141,13 @@ func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
 	return slices.ContainsFunc(compared, comparison.hasStored)
 }
 
-// guessColumnsOfValue lists the columns that may get a value that has no name in Redis.
+// guessColumnsOfValue ranks the candidate columns for a value that has no name in Redis.
 func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fitting []tableColumn) (options []option[string]) {
 	clues := make(map[tableColumn][]int)
 	stored := make(map[tableColumn]string)
 	for _, c := range fitting {
 		compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, p.into(c)), comparison.hasStored)
-		isSynonym := isNamedAsGrowing(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
+		isSynonym := isMonotonicName(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
 		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
 		if len(compared) > 0 {
 			stored[c] = fmt.Sprintf(" (%s in the table, %s in Redis)", quote(compared[0].stored), quote(compared[0].sent))
@@ -161,8 +162,8 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 	return options
 }
 
-// rankKey ranks a key by its names and its rows. Small numbers find rows in many columns, so it does not matter how
-// many they find. Nor does the name of the table speak for its own id: the 7 of cart:7 is that of a user.
+// rankKey ranks a key by its names and matched rows. Small numbers match in many columns, so the number of matches is
+// ignored. The table's name doesn't favor its own ID either: the 7 in cart:7 is often a user ID.
 func rankKey(f facts, k rowKey, isEmpty bool) []int {
 	var nameScore, conventional int
 	for _, c := range k.columns {
@@ -174,7 +175,7 @@ func rankKey(f facts, k rowKey, isEmpty bool) []int {
 		}
 	}
 	return []int{
-		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)),
+		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasTextIDs)),
 		oneIf(k.isNear),
 		nameScore,
 		oneIf(k.found > 0),
@@ -211,8 +212,8 @@ func scoreKeyName(f facts, k rowKey, c column) int {
 	return none
 }
 
-// mayMissRow reports whether the names in Redis say more about the row than a key uses: they have a part that it
-// ignores, or they name the owner in another column.
+// mayMissRow reports whether the names in Redis hold information that the key doesn't use: an ignored part, or a word
+// that refers to another foreign key column.
 func mayMissRow(f facts, k rowKey) bool {
 	ignored := k.ignoredParts(f.parts)
 	for _, c := range f.table.freeColumns(k.columns) {

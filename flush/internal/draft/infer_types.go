@@ -12,8 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file finds the type of a piece, which is a field or a part of a name, from its values in the sample. It also says
-// which columns can take these values.
+// This file infers a piece's type from its sampled values, and decides which columns can store them.
 
 // calendarRules accept the usual spellings of days and hours, as most mappings do.
 var calendarRules = value.Rules{Calendar: &value.Calendar{}}
@@ -44,13 +43,13 @@ func acceptsCanonical(t value.Type, v string) bool {
 // A typeCheck is accepts or acceptsCanonical.
 type typeCheck func(t value.Type, v string) bool
 
-// convert returns the value that a column gets.
+// convert returns the value that would be written to a column.
 func convert(t value.Type, v string) (any, error) {
 	if t != (value.Type{Kind: value.Timestamp}) {
 		return t.Convert(v, calendarRules)
 	}
 	v = value.RespellHour(v)
-	if dayOrMonth.MatchString(v) { // see getsDay
+	if dayOrMonth.MatchString(v) { // see needsDateCast
 		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil {
 			v = value.Spell(day) + "T00:00"
 		}
@@ -58,7 +57,7 @@ func convert(t value.Type, v string) (any, error) {
 	return t.Convert(v, calendarRules)
 }
 
-// allMatch reports whether the piece has values, and all of them have the spelling.
+// allMatch reports whether the piece has values, all in the given format.
 func (p *piece) allMatch(format *regexp.Regexp) bool {
 	return len(p.values) > 0 && lists.Every(p.values, format.MatchString)
 }
@@ -79,11 +78,11 @@ func (p *piece) areUnixTimes() bool { return p.unitOfTime() != value.RFC3339 }
 
 func (p *piece) areTimes() bool { return p.areUnixTimes() || p.allMatch(dayAndTime) }
 
-// suits reports whether the values are of the kind that a column is for. A text column takes a number, but is not for it.
+// suits reports whether the column is intended for such values. A text column can store a number, but doesn't suit it.
 func (p *piece) suits(c tableColumn) bool {
 	switch kind := p.kind(); {
 	case p.areTimes():
-		return isTime(c) || slices.Contains(moments, lastOf(stems(c.Name)))
+		return isTime(c) || slices.Contains(timeWords, lastOf(stems(c.Name)))
 	case kind.IsNumber():
 		return isPlainNumber(c) || c.Type.Kind.IsNumber() && lastOf(words(c.Name)) == "time" // such as response_time
 	case kind == value.JSON:
@@ -93,7 +92,7 @@ func (p *piece) suits(c tableColumn) bool {
 	}
 }
 
-// fits reports whether a type takes more than half of the first values. The trial of the file reads all of them.
+// fits reports whether a type accepts most of the first values. The dry run checks the rest.
 func (p *piece) fits(t value.Type, check typeCheck) bool {
 	return len(p.values) == 0 || p.mostly(func(v string) bool { return check(t, v) })
 }
@@ -104,8 +103,8 @@ func (p *piece) mostly(condition func(string) bool) bool {
 	return isMajority(len(lists.Filter(values, condition)), len(values))
 }
 
-// evidentTypes are the types that a value shows by its spelling. A number with a leading zero is a text.
-var evidentTypes = []struct {
+// recognizableTypes lists the types that can be recognized from a value's format. A number with a leading zero is text.
+var recognizableTypes = []struct {
 	kind     value.Kind
 	spelling *regexp.Regexp
 }{
@@ -119,13 +118,13 @@ var evidentTypes = []struct {
 	{value.Text, regexp.MustCompile(``)},
 }
 
-// inferType returns the narrowest type that takes all values without a loss.
+// inferType returns the narrowest type that stores all values losslessly.
 func (p *piece) inferType(check typeCheck) value.Type {
 	values := slices.DeleteFunc(slices.Clone(p.values), func(v string) bool { return v == "" })
 	if len(values) == 0 {
 		return value.Type{Kind: value.Text}
 	}
-	for _, e := range evidentTypes {
+	for _, e := range recognizableTypes {
 		t := value.Type{Kind: e.kind}
 		if p.isText && !slices.Contains([]value.Kind{value.UUID, value.Date, value.Timestamp, value.Text}, e.kind) {
 			continue
@@ -137,7 +136,7 @@ func (p *piece) inferType(check typeCheck) value.Type {
 	return value.Type{Kind: value.Bytes}
 }
 
-// kind returns the kind of the inferred type, which it finds only once.
+// kind returns the kind of the inferred type, and caches it.
 func (p *piece) kind() value.Kind {
 	if p.inferred == 0 {
 		p.inferred = p.inferType(accepts).Kind
@@ -159,21 +158,20 @@ func (p *piece) intoKey(c tableColumn) column {
 	return column{name: c.Name, typ: t, from: p, isKey: true}
 }
 
-// typeOfValue is inferType, but takes numbers with a name such as created_at for times.
+// typeOfValue is like inferType, but treats numbers with a name such as created_at as Unix times.
 func (p *piece) typeOfValue(name string) value.Type {
 	check := accepts
 	if p.origin == elementID {
 		check = acceptsCanonical
 	}
 	t := p.inferType(check)
-	if unit := p.unitOfTime(); unit != value.RFC3339 && t.Kind.IsNumber() && slices.Contains(moments, lastOf(words(name))) {
+	if unit := p.unitOfTime(); unit != value.RFC3339 && t.Kind.IsNumber() && slices.Contains(timeWords, lastOf(words(name))) {
 		return value.Type{Kind: value.Timestamp, Unit: unit}
 	}
 	return t
 }
 
-// unitOfTime returns the unit in which most values are Unix times of the years 2001 to 2096. If there is none, it
-// returns RFC3339, which is the unit of a time that is written as a text.
+// unitOfTime returns the unit in which most values are plausible Unix times, or RFC3339 if there is none.
 func (p *piece) unitOfTime() value.Unit {
 	if p.isCalendar() || lastOf(words(p.name)) == "id" { // the hour 2026010215 and a snowflake ID look like Unix times
 		return value.RFC3339
@@ -200,24 +198,24 @@ func isUnixTime(n, unitsPerSecond float64) bool {
 	return n >= year2001*unitsPerSecond && n < year2096*unitsPerSecond
 }
 
-// fitsColumn reports whether a column can take a piece.
+// fitsColumn reports whether a column can store a piece.
 func fitsColumn(p *piece, c tableColumn) bool { return p.fits(p.into(c).typ, accepts) }
 
 // fitsKey is fitsColumn for a column of the key.
 func fitsKey(f facts, p *piece, c tableColumn) bool {
 	t := p.intoKey(c).typ
-	if spellsExactly(f, p) && !p.isCalendar() { // checkTableMapping reports dates that need converting
+	if needsCanonicalForm(f, p) && !p.isCalendar() { // checkTableMapping reports dates that need converting
 		return p.fits(t, acceptsCanonical)
 	}
 	return p.fits(t, accepts)
 }
 
-// spellsExactly reports whether a mapping with table accepts only one spelling of a part, because its key stays in Redis.
-func spellsExactly(f facts, p *piece) bool {
+// needsCanonicalForm reports whether a part must be in canonical form, because its Redis key is copied rather than consumed.
+func needsCanonicalForm(f facts, p *piece) bool {
 	return p.origin == partOfKeyName && !f.As.takes() && f.names.Pattern == nil
 }
 
-// typeFor returns the type with which a column gets a piece.
+// typeFor returns the config file type for writing a piece to a column.
 func typeFor(p *piece, c tableColumn, check typeCheck) value.Type {
 	switch kind := c.Type.Kind; {
 	case isDay(c) && p.allMatch(compactDay):

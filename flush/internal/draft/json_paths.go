@@ -13,13 +13,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
-// unreachable ends the name of a field that no path leads to, so that it is reported and left out.
+// unreachable is appended to the name of a field that no path can address, so that it is reported and skipped.
 const unreachable = "\x00"
 
-// A fieldSet has fields by their names.
+// A fieldSet indexes fields by name.
 type fieldSet map[string]*piece
 
-// named returns the field with a name, which it adds while there is room.
+// named returns the field with this name, adding it unless the set is full.
 func (s fieldSet) named(name string) *piece {
 	if s[name] == nil && len(s) == maxPaths {
 		return &piece{}
@@ -30,7 +30,7 @@ func (s fieldSet) named(name string) *piece {
 	return s[name]
 }
 
-// addPaths adds the members of an object, as far as its text goes. A path can't have a name with a dot.
+// addPaths adds the members of a possibly truncated JSON object. A path can't address a name that contains a dot.
 func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 	members := json.NewDecoder(strings.NewReader(object))
 	_, _ = members.Token() // the brace

@@ -6,25 +6,25 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// Evidence is what shows that an option is right. The zero value belongs to a guess.
+// evidence supports an option. The zero value means that the option is a guess.
 type evidence struct {
-	isFromUser bool // the user has said it
-	isFromName bool // a name in Redis says it
+	isFromUser bool // the user specified it
+	isFromName bool // a name in Redis matches
 
 	agreeing int // how many stored rows agree with the sample
 	byChance int // how many could agree by chance
 
 	isOnlyAnswer bool // no other option makes sense, and this one can't overwrite a stored value
 
-	hasClue bool   // less than evidence sets it apart from all other options; see guess.go
-	doubt   string // what speaks against the option, as a clause
+	hasClue bool   // a weaker hint favors it over all other options; see guess.go
+	doubt   string // an objection to the option, as a clause
 }
 
 // An option is one way to write a line.
 type option[T any] struct {
 	value T
 	evidence
-	when string // in which case it is right, or what it does
+	when string // when it applies, or what it does
 }
 
 // A choice has the options for one line, the most likely first.
@@ -40,21 +40,21 @@ type verdict int
 const (
 	omitted      verdict = iota
 	suggested            // as a comment
-	askedForName         // with a blank, and a list from which the user has to name the answer
-	asked                // with a blank, and options to copy
+	askedForName         // with FILL_IN, and a list from which the user has to name the answer
+	asked                // with FILL_IN, and options to copy
 	active
 )
 
-// A line is a choice that has been judged. An active one has only the option that has won.
+// A line is a resolved choice. An active line keeps only the winning option.
 type line[T any] struct {
 	choice[T]
 	verdict verdict
 }
 
-// judge makes a line active if one option has better evidence than all others, and nothing speaks against it. The
-// user's word is better than a name, and a name is better than rows that agree. People copy the first option of a
-// question, so a choice of names has options to copy only if the first has a clue.
-func judge[T any](c choice[T]) line[T] {
+// resolve enables a line if one option has stronger evidence than all others, and no doubt. The fields of evidence are in
+// order of strength. Users tend to copy the first option, so a choice between names is printed ready to copy only if
+// its first option has a clue.
+func resolve[T any](c choice[T]) line[T] {
 	weigh := func(o option[T]) []int {
 		return rank(o.isFromUser, o.isFromName, o.agreeing > o.byChance, o.isOnlyAnswer)
 	}
@@ -76,12 +76,12 @@ func judge[T any](c choice[T]) line[T] {
 	return line[T]{c, asked}
 }
 
-// isWritten reports whether the file has the line, be it with a blank.
+// isWritten reports whether the line appears uncommented, possibly with FILL_IN.
 func (l line[T]) isWritten() bool { return l.verdict > suggested }
 
 func (v verdict) isQuestion() bool { return v == asked || v == askedForName }
 
-// assumed returns the value on which later proposals build: that of an active line, or the first option of a question.
+// assumed returns the value that later proposals build on: the winner, or a question's first option.
 func (l line[T]) assumed() (value T) {
 	if l.isWritten() && len(l.options) > 0 {
 		value = l.options[0].value
@@ -112,7 +112,7 @@ func (c choice[T]) reversedIf(condition bool) choice[T] {
 	return c
 }
 
-// rank returns a 1 for each condition that holds, so that the earlier ones count more in a comparison.
+// rank converts conditions into a sort key, most significant first.
 func rank(conditions ...bool) []int { return lists.Map(conditions, oneIf) }
 
 func oneIf(condition bool) int {

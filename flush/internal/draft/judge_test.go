@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestJudge(t *testing.T) {
+func TestResolve(t *testing.T) {
 	said, named, doubted := evidence{isFromUser: true}, evidence{isFromName: true}, evidence{isFromUser: true, doubt: "x"}
 	agreed, byChance := evidence{agreeing: 5, byChance: 4}, evidence{agreeing: 4, byChance: 4}
 	for _, c := range []struct {
@@ -18,7 +18,7 @@ func TestJudge(t *testing.T) {
 		for i, e := range c.options {
 			options = append(options, option[int]{value: i, evidence: e})
 		}
-		needed, optional := judge(choice[int]{options: options, question: "which"}), judge(choice[int]{options: options})
+		needed, optional := resolve(choice[int]{options: options, question: "which"}), resolve(choice[int]{options: options})
 		isAsked := needed.verdict == asked && !optional.isWritten()
 		if c.winner < 0 && !isAsked || c.winner >= 0 && (needed.verdict != active || optional.verdict != active || needed.assumed() != c.winner) {
 			t.Errorf("%+v: %+v and %+v, want the winner %d", c.options, needed, optional, c.winner)

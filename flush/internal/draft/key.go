@@ -11,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// This file proposes the key of a mapping: the columns that find the row of an entry. key_search.go lists the candidates,
-// and key_evidence.go weighs each. A part is what a * in a pattern stands for, such as the 7 of views:7.
+// This file proposes a mapping's key: the columns that identify an entry's row. key_search.go lists the candidates, and
+// key_evidence.go weighs them.
 
 // The limits of the search for a key.
 const (
@@ -20,34 +20,34 @@ const (
 	maxLookups     = 30
 )
 
-// A rowKey is one way to find the row of an entry. Without columns, each entry becomes a new row.
+// A rowKey is one way to identify an entry's row. Without columns, every entry is inserted.
 type rowKey struct {
 	columns        []column
 	found, missing int  // how many of the sample's values have a row, and how many have none
 	isNear         bool // in some column, these rows have about the totals that Redis has
 	isUnchecked    bool // the rows could not be looked up
-	isUnknown      bool // only the user's SQL can find the row
+	isUnknown      bool // the user has yet to choose the key
 }
 
 func (k rowKey) appends() bool { return len(k.columns) == 0 && !k.isUnknown }
 
-func (k rowKey) cutsWord() bool { return slices.ContainsFunc(k.columns, column.cutsWord) }
+func (k rowKey) truncatesID() bool { return slices.ContainsFunc(k.columns, column.truncatesID) }
 
 func (k rowKey) quoteNames() string {
 	return quoteAll(lists.Map(k.columns, func(c column) string { return c.name }))
 }
 
-// isOwnID reports whether the key has the table's own id.
+// isOwnID reports whether the key has the table's own ID.
 func (k rowKey) isOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
 }
 
-// ignoredParts returns the parts of names in which entries with the same row can differ.
+// ignoredParts returns the parts of names that the key doesn't use.
 func (k rowKey) ignoredParts(parts []*piece) []*piece {
 	return lists.Filter(parts, func(p *piece) bool { return p.origin != partOfValue && !usesPiece(k.columns, p) })
 }
 
-// withBlanks returns the key without the names that init could only guess: its constants, or else its columns.
+// withBlanks replaces the guessed names with FILL_IN: the constants if there are any, and otherwise the columns.
 func (k rowKey) withBlanks() rowKey {
 	hasConstant := slices.ContainsFunc(k.columns, func(c column) bool { return c.constant != "" })
 	return rowKey{columns: lists.Map(k.columns, func(c column) column {
@@ -60,7 +60,7 @@ func (k rowKey) withBlanks() rowKey {
 	})}
 }
 
-// describe says what the columns get, which rows that finds, and which parts it ignores.
+// describe shows sample values for the columns, the number of matched rows, and the ignored parts.
 func (k rowKey) describe(parts []*piece) string {
 	text := strings.Join(lists.Map(k.columns, describeKeyColumn), " and ")
 	if k.found > 0 {
@@ -82,25 +82,25 @@ func describeKeyColumn(c column) string {
 	return quote(c.name) + " = " + quote(c.from.values[0])
 }
 
-// proposeKey lists the ways to find the row of an entry.
+// proposeKey lists the ways to identify an entry's row.
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	isEmpty := f.table.isEmpty(ctx)
 	likelihood := func(k rowKey) []int { return rankKey(f, k, isEmpty) }
 	keys := lists.Head(lists.SortByRank(listKeys(f), likelihood), maxLookups)
-	keys = addKinds(ctx, f, keys)
+	keys = addOwnerTypes(ctx, f, keys)
 	keys = lists.Map(keys, func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
-	keys = lists.Filter(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) })
+	keys = lists.Filter(keys, func(k rowKey) bool { return isPlausibleKey(f, k) })
 	keys = lists.SortByRank(keys, likelihood)
 
 	c := choice[rowKey]{differsInNames: true}
 	c.question = fmt.Sprintf("which columns of table %s identify the row for %s?", quote(f.table.name), quote(f.entries[0].describe()))
 	for _, k := range keys {
 		e := weighKey(ctx, f, k, keys)
-		why := explainSeveralRows(ctx, f, k)
+		why := explainAmbiguity(ctx, f, k)
 		isUsersOnlyKey := e.isFromUser && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser })
 		if why == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
-		} else if isUsersOnlyKey && findKindColumn(f.table, k) == "" { // no column such as owner_type can complete it
+		} else if isUsersOnlyKey && findTypeColumn(f.table, k) == "" { // no column such as owner_type can complete it
 			return choice[rowKey]{question: "the key columns must identify one row, but " + why}
 		}
 	}
@@ -137,20 +137,19 @@ func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey])
 	o := complete[0]
 	tables, _ := f.table.db.listTables(ctx) // on error, only "user" is recognized
 	entities := append(lists.Map(tables, singular), "user")
-	for _, c := range lists.Filter(o.value.columns, column.hasNumbersOfPart) {
+	for _, c := range lists.Filter(o.value.columns, column.isNumericPart) {
 		word := singular(c.from.wordBefore)
 		if slices.Contains(entities, word) && word != ownerOf(c.name) && word != lastOf(f.table.words) {
 			return // such as user:7 for tenant_id
 		}
 	}
-	if findKindColumn(f.table, o.value) == "" && findOtherOwner(ctx, f, o.value) == "" {
+	if findTypeColumn(f.table, o.value) == "" && findOtherOwner(ctx, f, o.value) == "" {
 		o.isOnlyAnswer = true
 		o.doubt = ""
 	}
 }
 
-// offerNewRows adds the option that each entry of a queue becomes a new row. The user has said that with --as queue,
-// unless a key may be meant too.
+// offerNewRows adds the option of inserting every queue entry. --as queue implies it, unless a key is plausible too.
 func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []option[rowKey] {
 	if len(options) == 0 {
 		keys := findKeysByValues(ctx, f)
@@ -162,7 +161,7 @@ func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []opti
 	e := evidence{hasClue: true, isFromUser: len(options) == 0 && !mayBePairOfIDs}
 	options = append(options, option[rowKey]{evidence: e, when: "insert each entry as a new row"})
 	if first := options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
-		slices.Reverse(options) // the id of an entry is seldom that of a row
+		slices.Reverse(options) // the ID of an entry is seldom that of a row
 	}
 	return options
 }
@@ -171,12 +170,12 @@ func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []opti
 func fitsIntoFlags(f facts, k rowKey) bool {
 	getsPart := func(c column) bool { return c.from != nil && c.from.isPartOfName() }
 	return slices.ContainsFunc(k.columns, getsPart) && lists.Every(k.columns, func(c column) bool {
-		return getsPart(c) && plainName.MatchString(c.name) || c.getsField() && isNamedInRedis(f, c)
+		return getsPart(c) && plainName.MatchString(c.name) || c.isFromField() && isNamedInRedis(f, c)
 	})
 }
 
-// askForKey offers a command for each option, in which the parts have the names of their columns. It returns nil if the
-// key is settled, or if only the file can take the answer.
+// askForKey suggests a command for each option, with placeholders named after their columns. It returns nil if the key
+// is settled, or if the answer can't be expressed in flags.
 func askForKey(f facts, key line[rowKey]) *refusal {
 	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || f.names.Pattern == nil })
 	needsFile := slices.ContainsFunc(options, func(o option[rowKey]) bool { return f.isOneOfSeveral || !fitsIntoFlags(f, o.value) })
@@ -187,21 +186,21 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	cause := refuse("%s\nUnique keys of the table: %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
 	key.options = options
 	if key.verdict == askedForName && len(options) > 0 {
-		cause.offering(f.Options, "", namingParts(f, options[0].value.withBlanks().columns))
+		cause.suggest(f.Options, "", namingParts(f, options[0].value.withBlanks().columns))
 		cause.candidates = key.describeOptions()
 	} else {
 		for _, o := range options {
-			cause.offering(f.Options, o.when, namingParts(f, o.value.columns))
+			cause.suggest(f.Options, o.when, namingParts(f, o.value.columns))
 		}
 	}
 	if len(options) == 0 && f.As == "" && slices.ContainsFunc(f.parts, (*piece).isCalendar) { // the increments of several days can share a row
 		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, differsInNames: true}
-		cause.asking(f.Options, judge(meaning), func(o *Options, as string) { o.As = Meaning(as) })
+		cause.suggestAnswers(f.Options, resolve(meaning), func(o *Options, as string) { o.As = Meaning(as) })
 	}
 	return cause.suggestSQL()
 }
 
-// namingParts returns the change of a command that gives the parts the names of their columns.
+// namingParts returns a function that names a command's placeholders after their columns.
 func namingParts(f facts, columns []column) func(*Options) {
 	var names []string
 	for i, p := range f.parts {
@@ -211,9 +210,9 @@ func namingParts(f facts, columns []column) func(*Options) {
 		}
 	}
 	return func(o *Options) {
-		o.Keys = f.keys.spell(names)
+		o.Keys = f.keys.format(names)
 		if f.names.Pattern != nil {
-			o.Each = f.names.spell(names[len(f.keys.Parts):])
+			o.Each = f.names.format(names[len(f.keys.Parts):])
 		}
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// This file says what speaks for and against the columns that may find the row of an entry. The danger is that most
-// tables count from 1, so the 7 of cart:7 finds a row by id as well as by user_id. The owner of user_id is "user".
+// This file weighs the evidence for and against a row key. Most tables count from 1, so the 7 in cart:7 matches both id
+// and user_id. An ID's "owner" is the entity that it refers to: "user" for user_id.
 
-// weighKey returns the evidence for a key. Numeric ids can find rows by chance, so most sampled ids have to find one.
+// weighKey returns the evidence for a key. Numeric IDs can match by chance, so most of them must have a row.
 func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
-	isExplicit := func(c column) bool { return c.isNamedByUser() || (c.getsField() && isNamedInRedis(f, c)) }
+	isExplicit := func(c column) bool { return c.isNamedByUser() || (c.isFromField() && isNamedInRedis(f, c)) }
 	e := evidence{
 		isFromUser: slices.ContainsFunc(k.columns, column.isNamedByUser) && lists.Every(k.columns, isExplicit),
 		isFromName: lists.Every(k.columns, f.isNamed),
@@ -22,12 +22,12 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	if lists.Every(k.columns, column.isFromRedis) {
 		e.agreeing = k.found
 	}
-	if !slices.ContainsFunc(k.columns, column.hasWords) {
+	if !slices.ContainsFunc(k.columns, column.hasTextIDs) {
 		e.byChance = max(0, k.missing-1)
 	}
 	leftOut := lists.Filter(k.ignoredParts(f.parts), func(p *piece) bool { return !p.isNamedByUser && !p.isCalendar() && f.As == Increments })
 	switch {
-	case len(leftOut) > 0 && !lists.Every(k.columns, column.getsField):
+	case len(leftOut) > 0 && !lists.Every(k.columns, column.isFromField):
 		e.doubt = "no column matches the key segment " + quote(leftOut[0].values[0])
 	case !e.isFromUser:
 		e.doubt = doubtKey(ctx, f, k, e.isFromName, all)
@@ -35,8 +35,8 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	return e
 }
 
-// findRivalColumn returns a column of another key that may be meant instead of k, or "". A rival finds more rows than k.
-// If k has no name in Redis, or is the table's own id, it is enough that the rival may have the same ids.
+// findRivalColumn returns a column of a competing key, or "". A key competes if it matches more rows than k. If k isn't
+// named in Redis, or is the table's own ID, any key that may hold the same IDs competes.
 func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
 	first := k.columns[0]
 	isOwnID := k.isOwnID(f.table)
@@ -48,9 +48,9 @@ func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, al
 		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
 			mayHaveIDs := other.isUnchecked || 2*other.found >= max(k.found, 1)
 			isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInIndex(c.name))
-			if !mayHaveIDs && isOwnID && isColumnOfIDs { // it finds few rows now, but they may be yet to come
+			if !mayHaveIDs && isOwnID && isColumnOfIDs { // it matches few rows now, but more may be inserted
 				tooFewMatches := k.found <= equalByChance
-				mayHaveIDs = tooFewMatches || (!first.hasWords() && (!isNamedKey || explainSeveralRows(ctx, f, other) == ""))
+				mayHaveIDs = tooFewMatches || (!first.hasTextIDs() && (!isNamedKey || explainAmbiguity(ctx, f, other) == ""))
 			}
 			if other.found > k.found || (mayHaveIDs && isWeak) {
 				return c.name
@@ -60,7 +60,7 @@ func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, al
 	return ""
 }
 
-// doubtKey says what speaks against a key that the user has not chosen, or returns "".
+// doubtKey returns an objection to a key that the user didn't choose, or "".
 func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
 	if rival := findRivalColumn(ctx, f, k, isNamedKey, all); rival != "" {
 		return "column " + quote(rival) + " could also match"
@@ -72,15 +72,15 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 	switch {
 	case !f.table.isUnique(k.columns):
 		return "no unique index covers the likeliest columns"
-	case findKindColumn(f.table, k) != "":
-		return "column " + quote(findKindColumn(f.table, k)) + " may determine what the ID refers to"
+	case findTypeColumn(f.table, k) != "":
+		return "column " + quote(findTypeColumn(f.table, k)) + " may determine what the ID refers to"
 	case f.As == Queue && f.isSequence() && f.table.isAutoIncrement(first.name):
 		return "column " + quote(first.name) + " is auto-incremented, so the entries' IDs may match rows by coincidence"
 	case expectsRows && k.found < k.missing && !f.table.isEmpty(ctx):
 		return "most of the IDs have no row, so they may refer to something else"
 	}
 	for _, c := range k.columns {
-		if !c.hasNumbersOfPart() || f.isNamed(c) {
+		if !c.isNumericPart() || f.isNamed(c) {
 			continue
 		}
 		word := c.from.wordBefore
@@ -89,27 +89,28 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 			return "the word " + quote(word) + " suggests that the IDs may refer to something else"
 		}
 	}
-	for _, c := range lists.Filter(k.columns, column.getsField) {
-		if !c.hasWords() && !isNamedInRedis(f, c) && namesOtherOwner(f.table, c) {
+	for _, c := range lists.Filter(k.columns, column.isFromField) {
+		if !c.hasTextIDs() && !isNamedInRedis(f, c) && namesOtherOwner(f.table, c) {
 			return "field " + quote(c.from.name) + " may not hold the same kind of ID as " + quote(c.name)
 		}
 	}
 	return findOtherOwner(ctx, f, k)
 }
 
-// namesOtherOwner reports whether the name of a piece says more than whose ids its column has: parent_id for the id of posts.
+// namesOtherOwner reports whether a piece's name has words that its column doesn't explain, as with parent_id for
+// posts.id.
 func namesOtherOwner(t *table, c column) bool {
 	owner := cmp.Or(ownerOf(c.name), lastOf(t.words))
 	expected := slices.Concat(fillers, stems(c.name), []string{owner})
 	return len(without(stems(c.from.plainName()), expected)) > 0
 }
 
-// findOtherOwner says why the numbers in a part may be the ids of another owner than that of its column, or returns "".
-// No rows can refute that, because two tables that count from 1 can have the same ids for a long time.
+// findOtherOwner explains why a numeric part may refer to a different entity than its column does, or returns "".
+// Matching rows can't rule that out, because two tables that count from 1 share many IDs.
 func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
 	tables, _ := f.table.db.listTables(ctx) // on error, only the names are checked
 	for _, c := range k.columns {
-		if !c.hasNumbersOfPart() || c.isNamedByUser() {
+		if !c.isNumericPart() || c.isNamedByUser() {
 			continue
 		}
 		if c.from.isNamedByUser && namesOtherOwner(f.table, c) {
@@ -145,8 +146,8 @@ func findIDsInParent(ctx context.Context, f facts, c column, parentName string) 
 	return ""
 }
 
-// explainSeveralRows says why a key does not identify one row, or returns "".
-func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
+// explainAmbiguity says why a key does not identify one row, or returns "".
+func explainAmbiguity(ctx context.Context, f facts, k rowKey) string {
 	if f.table.isUnique(k.columns) {
 		return ""
 	}
@@ -156,7 +157,7 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 			return fmt.Sprintf("%s may match several rows, because the unique index is on %s", names, quoteAll(index))
 		}
 	}
-	if kind := findKindColumn(f.table, k); kind != "" {
+	if kind := findTypeColumn(f.table, k); kind != "" {
 		return fmt.Sprintf("%s may match one row per %s", names, quote(kind))
 	}
 	if f.table.hasDuplicates(ctx, f.entries, k.columns) {

@@ -13,13 +13,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file lists the sets of columns that could find the row of an entry. It gives each part of the names, such as the
-// 7 of views:7, to each column whose type fits, and then looks up how many rows each set finds.
+// This file lists candidate row keys. It pairs each part of a name, such as the 7 in views:7, with each column of a
+// compatible type, and then counts the rows that each combination matches.
 
-// listKeys returns each way to give parts to columns. Fields can complete a unique index.
+// listKeys returns every assignment of parts to columns. Fields can complete a unique index.
 func listKeys(f facts) (keys []rowKey) {
 	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != partOfValue || f.names.Pattern == nil })
-	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the ids
+	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the IDs
 		ids = append(slices.Clip(ids), f.payload())
 	}
 	var candidates [][]column
@@ -41,7 +41,7 @@ func listKeys(f facts) (keys []rowKey) {
 		if len(columns) == 0 || seen[id] {
 			continue
 		}
-		if lists.Every(k.ignoredParts(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
+		if lists.Every(k.ignoredParts(f.parts), func(p *piece) bool { return canIgnorePart(f, k, p) }) {
 			seen[id] = true
 			keys = append(keys, k)
 		}
@@ -56,13 +56,13 @@ func (k rowKey) fingerprint() string {
 	return fmt.Sprint(pairs)
 }
 
-// findKeysByValues returns the unique columns that already have values of a field whose name says nothing. The database
-// would refuse a new row with such a value.
+// findKeysByValues returns the unique columns that already contain values of a field whose name matches no column.
+// Inserting such a value would violate the index.
 func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
 	unnamed := lists.Filter(f.fields, func(p *piece) bool { return p.isField() && closestTo(p.plainName(), f.table.columns) == nil })
 	for _, c := range f.table.freeColumns() {
 		for _, p := range unnamed {
-			if key := []column{p.intoKey(c)}; f.table.isUnique(key) && key[0].hasWords() && fitsKey(f, p, c) {
+			if key := []column{p.intoKey(c)}; f.table.isUnique(key) && key[0].hasTextIDs() && fitsKey(f, p, c) {
 				keys = append(keys, rowKey{columns: key})
 			}
 		}
@@ -71,7 +71,7 @@ func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
 	return lists.Filter(keys, func(k rowKey) bool { return k.found > 0 })
 }
 
-// assignParts returns each way to give some of the parts one of the columns each.
+// assignParts returns every assignment of a subset of the parts to distinct columns.
 func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 	ways := [][]column{nil}
 	for _, p := range lists.Head(parts, sample.MaxParts) {
@@ -86,7 +86,7 @@ func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 	return ways
 }
 
-// canIdentify reports whether a column can have the values of a part as its ids.
+// canIdentify reports whether a column could hold a part's values as IDs.
 func canIdentify(f facts, p *piece, c tableColumn) bool {
 	claimsColumn := func(field *piece) bool {
 		hasOtherValues := len(field.values) > 0 && !slices.Contains(p.values, field.values[0])
@@ -104,7 +104,7 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 	case f.table.isInIndex(c.Name):
 		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
-	isAmount := isPlainNumber(c) && (isNamedAsCount(c.Name) || slices.Contains(f.namedColumns(), c))
+	isAmount := isPlainNumber(c) && (isCountName(c.Name) || slices.Contains(f.namedColumns(), c))
 	return !isAmount && (c.Type.Kind == anyKind || slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Text, value.UUID}, c.Type.Kind))
 }
 
@@ -151,15 +151,15 @@ func findKeyField(f facts, key []column, c tableColumn) *piece {
 	return best[len(best)-1] // prefer an element's own field: paths outside its array sort first
 }
 
-// canLeaveOut reports whether a row may be found without a part. Increments add up, times have a latest one, and a
-// value that has the ids needs no other.
-func canLeaveOut(f facts, k rowKey, p *piece) bool {
+// canIgnorePart reports whether a key may ignore a part. That is safe for deltas, which add up, for times, where the
+// latest wins, and for values that contain their own IDs.
+func canIgnorePart(f facts, k rowKey, p *piece) bool {
 	switch {
 	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.allMatch(sample.Digits):
 		return false // the part may be the day, in a spelling that init does not know
 	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
 		return f.As == Queue && p.origin == partOfKeyName && f.table.isUnique(k.columns)
-	case slices.ContainsFunc(k.columns, column.getsField):
+	case slices.ContainsFunc(k.columns, column.isFromField):
 		return true
 	case f.As == Increments:
 		otherPartsSuffice := f.names.countParts() > 1 && f.table.isUnique(k.columns)
@@ -168,8 +168,8 @@ func canLeaveOut(f facts, k rowKey, p *piece) bool {
 	return p.isCalendar() && f.hasOneValue() && f.payload().areTimes()
 }
 
-// findKindColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
-func findKindColumn(t *table, k rowKey) string {
+// findTypeColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
+func findTypeColumn(t *table, k rowKey) string {
 	for _, id := range lists.Filter(k.columns, func(c column) bool { return isReference(c.name) && !t.isOwnID(c.name) }) {
 		for _, c := range t.columns {
 			if strings.HasSuffix(foldName(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
@@ -180,10 +180,10 @@ func findKindColumn(t *table, k rowKey) string {
 	return ""
 }
 
-// addKinds adds a key for each kind of owner that the rows have.
-func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
-	for _, k := range lists.Filter(keys, func(k rowKey) bool { return findKindColumn(f.table, k) != "" }) {
-		kind := column{name: findKindColumn(f.table, k), typ: value.Type{Kind: value.Text}}
+// addOwnerTypes extends each key of a polymorphic association with the stored values of its type column.
+func addOwnerTypes(ctx context.Context, f facts, keys []rowKey) []rowKey {
+	for _, k := range lists.Filter(keys, func(k rowKey) bool { return findTypeColumn(f.table, k) != "" }) {
+		kind := column{name: findTypeColumn(f.table, k), typ: value.Type{Kind: value.Text}}
 		for _, row := range f.table.listStored(ctx, []column{kind}, maxOffers) {
 			kind.constant = value.Spell(row[0])
 			if kind.constant != "" && utf8.ValidString(kind.constant) {
@@ -194,7 +194,8 @@ func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
 	return keys
 }
 
-// lookUpKey counts the rows that a key finds. A text column keeps the digits of 20260102 if its rows have them so.
+// lookUpKey counts the rows that a key matches. A date such as 20260102 stays unconverted if the rows store it that
+// way.
 func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 	list, ok := f.table.lookUp(ctx, f.entries, k.columns)
 	k.found = len(lists.Filter(list, func(row sampleRow) bool { return row.stored != nil }))
@@ -229,8 +230,8 @@ func hasSimilarTotals(ctx context.Context, f facts, k rowKey) bool {
 	return false
 }
 
-// isWorthAnOffer reports whether more than the types of its columns speaks for a key. A queue can do without one.
-func isWorthAnOffer(f facts, k rowKey) bool {
+// isPlausibleKey reports whether anything besides column types supports a key. Queues don't need a key.
+func isPlausibleKey(f facts, k rowKey) bool {
 	isUnnamedKeyPart := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
 	isID := func(c column) bool {
 		return c.from == nil || f.isNamed(c) || f.table.isInIndex(c.name) || isReference(c.name) || c.isPeriod()
@@ -241,7 +242,7 @@ func isWorthAnOffer(f facts, k rowKey) bool {
 		return false
 	case lists.Every(k.columns, column.isNamedByUser):
 		return true
-	case len(k.columns) > 1 && k.isOwnID(f.table): // the id finds the row alone
+	case len(k.columns) > 1 && k.isOwnID(f.table): // the ID finds the row alone
 		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) })
 	case k.found > 0:
 		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })

@@ -13,18 +13,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A selection has the keys of the sample for which one mapping is made.
+// A selection holds the sampled Redis keys for one mapping.
 type selection struct {
 	keys, each     pattern // each has no Pattern unless the user or listSplits has given one
 	chosen         []sample.Key
 	source         string
 	isQuoted       bool
 	isOneOfSeveral bool   // other mappings have other keys or names of the sample
-	column         string // the one that tells these keys or names from the others, or ""
+	column         string // the column that distinguishes this selection from the others, or ""
 	notes          []string
 }
 
-// selectKeys keeps the keys of the most common type. It refuses those that can't have the meaning, or that need one.
+// selectKeys keeps the Redis keys of the most common type, and checks that the flags apply to them.
 func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error) {
 	s := selection{keys: r.keyPattern, each: r.eachPattern}
 	byType := make(map[string][]sample.Key)
@@ -57,16 +57,16 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		s.notes = append(s.notes, limit+". This mapping copies the raw bytes.")
 	case s.each.Pattern != nil && (s.isSequence() || s.source == rows.String):
 		return s, refuse("--each applies only to hashes, sets and sorted sets, but %s is a %s", example, s.source).
-			offering(r.Options, "", func(o *Options) { o.Each = "" })
+			suggest(r.Options, "", func(o *Options) { o.Each = "" })
 	case s.isSequence() && r.As == Totals:
 		return s, refuse("--as totals doesn't apply to %s, which is a %s: use --as queue if your old job removes the entries that it writes, or --as copy if it leaves them", example, s.source)
 	case s.source == rows.Set && (r.As == Totals || r.As == Increments):
 		return s, refuse("--as %s doesn't apply to %s, which is a set: use --as queue if your old job removes the members that it writes, or --as copy if it leaves them\n"+
 			"A mapping can't write the size of a set. For that, store the result of SCARD in a separate Redis key.", r.As, example)
 	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
-		return s, refuse("--group applies only to a stream with --as queue or --as increments").offering(r.Options, "", func(o *Options) { o.Group = "" })
+		return s, refuse("--group applies only to a stream with --as queue or --as increments").suggest(r.Options, "", func(o *Options) { o.Group = "" })
 	case r.Group != "" && r.Group != noGroup && !slices.Contains(groups, r.Group):
-		return s, refuse("%s has no consumer group %s", example, quote(r.Group)).offering(r.Options, "", func(o *Options) { o.Group = "" })
+		return s, refuse("%s has no consumer group %s", example, quote(r.Group)).suggest(r.Options, "", func(o *Options) { o.Group = "" })
 	}
 	return s, nil
 }
@@ -159,8 +159,8 @@ func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 	return slices.Insert(patterns, 0, wholeKey)
 }
 
-// splitByColumns returns a selection for each column that the names in Redis name, as article:7:views and
-// article:7:likes or the fields 7:views and 7:likes do. Otherwise it returns s alone.
+// splitByColumns returns one selection per column that the names refer to, as with article:7:views and article:7:likes,
+// or the fields 7:views and 7:likes. Otherwise it returns just s.
 func splitByColumns(s selection, r *Request, t *table) []selection {
 	if t == nil || r.Column != "" {
 		return []selection{s}
@@ -170,7 +170,7 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 		var taken, others []string
 		for _, name := range slices.Sorted(maps.Keys(byName)) {
 			named := lists.Filter(namedByPattern([]string{name}, t), isPlainNumber)
-			isState := s.keepsKeys(r.As) && hasAny(states, stems(name)) && !isNamedAsCount(name) // keep_keys allows only counters
+			isState := s.keepsKeys(r.As) && hasAny(states, stems(name)) && !isCountName(name) // keep_keys allows only counters
 			if len(named) != 1 || isState || slices.Contains(taken, named[0].Name) {
 				others = append(others, name)
 			} else {

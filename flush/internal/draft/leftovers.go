@@ -12,10 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file asks about what is left when the evidence is used up: data in Redis that no column gets, and columns that
-// get nothing. A piece is a field of an entry, its value, or a part of its name.
+// This file handles what remains after matching by evidence: unmapped data in Redis, and unmapped columns.
 
-// listUnusedPieces returns the pieces of which no column takes anything.
+// listUnusedPieces returns the pieces that aren't mapped, even in part.
 func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 	return lists.Filter(listValues(f, key), func(p *piece) bool {
 		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.from != nil && c.from.overlaps(p) })
@@ -23,7 +22,7 @@ func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 	})
 }
 
-// askForValue returns a refusal if no column gets the value of an entry. It offers the columns that can take it.
+// askForValue returns a refusal that lists candidate columns if an entry's value is unmapped.
 func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
 	free := f.table.freeColumns(key.columns, columns)
 	example := quote(f.chosen[0].Name)
@@ -59,13 +58,13 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	if p == f.whole && isKeyOnlyRow && f.Column == "" && len(fitting) == 0 { // see askAboutIgnored
 		return nil
 	}
-	which := judge(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, differsInNames: true})
-	cause.asking(f.Options, which, func(o *Options, name string) { o.Column = name })
+	which := resolve(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, differsInNames: true})
+	cause.suggestAnswers(f.Options, which, func(o *Options, name string) { o.Column = name })
 	cause.suggestsSQL = p == f.whole || len(cause.offers) == 0
 	return cause
 }
 
-// explainMissingColumn says why no column gets a value.
+// explainMissingColumn explains why a value is unmapped.
 func explainMissingColumn(f facts, p *piece) *refusal {
 	named, _ := findNamedColumns(f, p)
 	switch serialized := value.RefuseSerialized(p.values[0]); {
@@ -81,8 +80,8 @@ func explainMissingColumn(f facts, p *piece) *refusal {
 	return refuse("which column of table %s stores the %s of %s?", quote(f.table.name), p.name, quote(f.entries[0].describe()))
 }
 
-// askAboutIgnored asks about data that no column gets, if it may say what an entry does, as an unlike among likes would.
-// A field that stays in Redis can't do that to a row that is only updated.
+// askAboutIgnored asks about unmapped data that may change an entry's meaning, such as an unlike among likes. It skips
+// fields that stay in Redis if the mapping only updates rows.
 func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c choice[string]) {
 	var ignored []*piece
 	if write != update || f.losesFields() {
@@ -93,7 +92,7 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 			ignored = append(ignored, p)
 		}
 	}
-	hasOnlyIDs := lists.Every(columns, func(c column) bool { return c.from == nil || c.isMoment() || isReference(c.name) })
+	hasOnlyIDs := lists.Every(columns, func(c column) bool { return c.from == nil || c.holdsTimes() || isReference(c.name) })
 	ignored = lists.Filter(ignored, func(p *piece) bool { return f.mayBeAction(p, hasOnlyIDs) })
 	texts := lists.Map(ignored, func(p *piece) string {
 		return quote(p.name) + " with " + quoteAll(lists.Head(lists.Distinct(p.values), maxOffers))
@@ -105,8 +104,8 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 	return c
 }
 
-// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, or is their only value.
-// If a row has only ids and times, as a like does, one kind is enough: the old job may just have removed the others.
+// mayBeAction reports whether a piece divides the entries into a few kinds, is named like an action, or is their only
+// value. For rows of only IDs and times, one kind is enough, since the old job may have just consumed the others.
 func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
 	kinds := len(lists.Distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
 	switch {
@@ -120,7 +119,8 @@ func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
 	return kinds > 1 && kinds <= max(equalByChance, min(sample.FewWords, len(d.entries)/2))
 }
 
-// proposeOtherColumns asks for the columns that a new row needs. To others, it suggests what take would lose, or the clock.
+// proposeOtherColumns fills or asks about the columns that inserted rows require. For optional columns, it suggests the
+// current time or data that take would discard.
 func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
 	inserts := write == upsert || write == insert
 	open := f.table.freeColumns(key.columns, columns)
@@ -177,10 +177,10 @@ func hasObviousFiller(ctx context.Context, f facts, key rowKey, c tableColumn) b
 		return !isUpdateTime(c) || key.appends() || f.table.isEmpty(ctx)
 	}
 	flushesCounters := f.As == Increments || f.As == Totals
-	return flushesCounters && c.Type.Kind.IsNumber() && isPlainNumber(c) && isNamedAsCount(c.Name)
+	return flushesCounters && c.Type.Kind.IsNumber() && isPlainNumber(c) && isCountName(c.Name)
 }
 
-// offerFiller returns what a column can get if Redis has nothing for it.
+// offerFiller proposes a value for a column that has no source in Redis.
 func offerFiller(f facts, c tableColumn) option[column] {
 	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
 	when := "a fixed value, which you can edit"

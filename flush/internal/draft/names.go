@@ -11,8 +11,8 @@ import (
 
 // The words in these two lists can be evidence.
 var (
-	plainSuffixes = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
-	neverFalling  = append(stems("clicks impressions downloads plays pulls"), views...)
+	plainSuffixes     = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
+	monotonicCounters = append(stems("clicks impressions downloads plays pulls"), views...)
 )
 
 // The words in these lists only raise a question, or put its options in order.
@@ -20,7 +20,7 @@ var (
 	countSuffixes = stems("count cnt num")
 	views         = stems("views pageviews pv visits hits")
 	fillers       = append(stems("id"), plainSuffixes...)
-	moments       = stems("at time timestamp ts date datetime seen created updated modified")
+	timeWords     = stems("at time timestamp ts date datetime seen created updated modified")
 	periods       = stems("day date hour week month year period bucket")
 	milestones    = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
 	states        = stems("avg average mean percent ratio per last latest current first min status state type version level code " +
@@ -51,14 +51,14 @@ func lastOf(list []string) string {
 
 // How closely two names agree.
 const (
-	otherName    = iota
-	withSuffix   // views and view_count
-	otherWriting // viewCount and view_count, or view and views
+	otherName  = iota
+	withSuffix // views and view_count
+	otherStyle // viewCount and view_count, or view and views
 	sameName
 )
 
-// compareNames says how closely two names agree. The count of a state is something else than the state: rating_count
-// does not have the name rating.
+// compareNames rates how closely two names match. Counting a state changes its meaning, so rating_count doesn't match
+// rating.
 func compareNames(a, b string) int {
 	short := lists.Map(words(a), singular)
 	long := lists.Map(words(b), singular)
@@ -73,7 +73,7 @@ func compareNames(a, b string) int {
 	case len(short) == 0:
 		return otherName
 	case strings.Join(short, "") == strings.Join(long, ""):
-		return otherWriting
+		return otherStyle
 	case len(short) > 1 && bothCounts && slices.Equal(short[:len(short)-1], long[:len(long)-1]):
 		return withSuffix
 	case slices.Contains(plainSuffixes, lastOf(long)) && !isState && strings.Join(short, "") == strings.Join(long[:len(long)-1], ""):
@@ -85,17 +85,17 @@ func compareNames(a, b string) int {
 // isSameName reports whether two names differ at most in spelling and a plain suffix.
 func isSameName(a, b string) bool { return compareNames(a, b) != otherName }
 
-// closestTo returns the columns that have a name, apart from spelling and a plain suffix, and of these the closest.
+// closestTo returns the columns that best match a name, ignoring naming style and simple suffixes.
 func closestTo(name string, columns []tableColumn) []tableColumn {
 	named := lists.Filter(columns, func(c tableColumn) bool { return isSameName(name, c.Name) })
 	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
 }
 
-// frameworkPrefix fits what Django and Laravel put before the application's own name of a key.
+// frameworkPrefix matches the key prefixes that Django and Laravel add.
 var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 
-// namedByPattern returns the columns that some words of a pattern name, if all others are those of the table or of its
-// ids. So article:*:views names views. Any further word may change the meaning, as in daily:views:* or views:*:today.
+// namedByPattern returns the columns named in a pattern, provided that its other words come from the table or its
+// foreign keys. So article:*:views names views. Any extra word may change the meaning, as in daily:views:*.
 func namedByPattern(literals []string, t *table) []tableColumn {
 	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(columnNames(t.columns), ownerOf))
 	columns := lists.Filter(t.columns, func(c tableColumn) bool { return !isReference(c.Name) && !t.isInIndex(c.Name) })
@@ -111,19 +111,20 @@ func namedByPattern(literals []string, t *table) []tableColumn {
 	return nil
 }
 
-// isNamedAsCount reports whether a name is a plural or ends like a count, and is no state: likes, but not last_likes.
-func isNamedAsCount(name string) bool {
+// isCountName reports whether a name is a plural or has a count suffix, and isn't a state: likes, but not
+// last_likes.
+func isCountName(name string) bool {
 	all := stems(name)
 	last := lastOf(words(name))
 	if slices.Contains([]string{"count", "cnt", "num", "total", "sum"}, last) {
 		all = all[:max(0, len(all)-2)] // rating_count
-	} else if singular(last) == last && !slices.Contains(neverFalling, last) {
+	} else if singular(last) == last && !slices.Contains(monotonicCounters, last) {
 		return false
 	}
 	return !hasAny(states, all) && !hasAny(peaks, all)
 }
 
-// ownerOf returns the stem user for the column user_id, and "" for a column that has no id of another table.
+// ownerOf returns the entity that a foreign key column refers to, such as "user" for user_id, or "" for other columns.
 func ownerOf(column string) string {
 	s := stems(column)
 	switch {
@@ -135,26 +136,26 @@ func ownerOf(column string) string {
 	return ""
 }
 
-// isPlainNumber reports whether a column has numbers that are neither ids nor times.
+// isPlainNumber reports whether a column has numbers that are neither IDs nor times.
 func isPlainNumber(c tableColumn) bool {
 	isNumeric := c.Type.Kind == anyKind || c.Type.Kind.IsNumber()
 	isID := isReference(c.Name) || foldName(c.Name) == "id"
-	return isNumeric && !isID && !slices.Contains(moments, lastOf(words(c.Name)))
+	return isNumeric && !isID && !slices.Contains(timeWords, lastOf(words(c.Name)))
 }
 
-// isTime reports whether a column takes times, also if it is declared as a text.
+// isTime reports whether a column holds timestamps, even if it is declared as text.
 func isTime(c tableColumn) bool {
 	isText := c.Type.Kind == anyKind || c.Type.Kind == value.Text
-	return c.Type.Kind == value.Timestamp || isText && !isDay(c) && slices.Contains(moments, lastOf(stems(c.Name)))
+	return c.Type.Kind == value.Timestamp || isText && !isDay(c) && slices.Contains(timeWords, lastOf(stems(c.Name)))
 }
 
-// isDay reports whether a column takes days, also if it is declared as a text.
+// isDay reports whether a column holds dates, even if it is declared as text.
 func isDay(c tableColumn) bool {
 	isText := c.Type.Kind == anyKind || c.Type.Kind == value.Text
 	return c.Type.Kind == value.Date || isText && slices.Contains([]string{"day", "date", "on"}, lastOf(words(c.Name)))
 }
 
-// isRowTimestamp reports whether a column seems to say when its row was made or changed.
+// isRowTimestamp reports whether a column looks like created_at or updated_at.
 func isRowTimestamp(c tableColumn) bool {
 	return isTime(c) && (isUpdateTime(c) || hasAny(stems("created create inserted"), stems(c.Name)))
 }
@@ -174,7 +175,7 @@ func words(name string) []string {
 	return word.FindAllString(strings.ToLower(wordBorder.ReplaceAllString(name, "$1 $2")), -1)
 }
 
-// foldName returns the same text for all spellings of a name.
+// foldName normalizes case and separators.
 func foldName(name string) string { return strings.Join(words(name), "") }
 
 // snakeCase returns a name that every database accepts, with room for a suffix, or "".

@@ -27,13 +27,13 @@ See ` + sqlGuide
 // checkTableMapping returns a refusal if only custom SQL can write the rows.
 func checkTableMapping(f facts, key rowKey, columns []column, write string) *refusal {
 	for _, c := range slices.Concat(key.columns, columns) {
-		isDateInKeyName := c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from)
+		isDateInKeyName := c.from != nil && c.from.isCalendar() && needsCanonicalForm(f, c.from)
 		switch {
 		case c.needsSQL:
 			return refuse("inserted rows need a generated value for %s, and the column has no default", quote(c.name)).suggestSQL()
-		case f.table.getsArray(c):
+		case f.table.needsArrayCast(c):
 			return refuse("column %s is an array, but Redis holds JSON", quote(c.name)).suggestSQL()
-		case c.getsDay(), isDateInKeyName && !c.from.fits(c.typ, acceptsCanonical):
+		case c.needsDateCast(), isDateInKeyName && !c.from.fits(c.typ, acceptsCanonical):
 			return refuse("dates such as %s must be converted for column %s", quote(c.from.values[0]), quote(c.name)).suggestSQL()
 		}
 	}

@@ -71,7 +71,7 @@ func (d *reading) namesInNewTable(p *piece) (names []string) {
 	return append(names, "id", "id_2", "id_3")
 }
 
-// nameOfValue returns what the end of the keys calls their value, as in article:*:views and last_seen, or "".
+// nameOfValue derives a column name from the end of the pattern, as in article:*:views or last_seen, or returns "".
 func (d *reading) nameOfValue() string {
 	if d.source == rows.SortedSet || d.source == rows.List {
 		return ""

@@ -62,7 +62,7 @@ func noteUnmappedColumns(m *mapping) []string {
 		}
 	}
 	for _, c := range columns {
-		if c.getsField() && len(c.from.values) < len(m.entries) && defaultsToNull(m.table.declared(c)) {
+		if c.isFromField() && len(c.from.values) < len(m.entries) && defaultsToNull(m.table.declared(c)) {
 			sometimesNull = append(sometimesNull, c.name)
 		}
 	}

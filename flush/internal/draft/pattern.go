@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A pattern is for the names of keys, for those of fields or members, or for values.
+// A pattern matches Redis key names, field or member names, or values.
 type pattern struct {
 	*rows.Pattern
 	isNamedByUser bool // the user has named its parts
@@ -26,7 +26,7 @@ func isGlob(typed string) bool {
 	return strings.Contains(partWithColons.ReplaceAllString(strings.ReplaceAll(typed, "}*{", "}{"), ""), "*")
 }
 
-// numberStars returns a pattern as a file has it.
+// numberStars converts a glob to config file syntax, with numbered placeholders.
 func numberStars(typed string) string {
 	if !isGlob(typed) {
 		return typed
@@ -46,15 +46,15 @@ func valuePattern(literals []string) pattern {
 	return pattern{Pattern: p}
 }
 
-// spell returns the pattern with the names of the parts, which it takes from the beginning of a list.
-func (p pattern) spell(names []string) string {
+// format formats the pattern, using the first names for its placeholders.
+func (p pattern) format(names []string) string {
 	if p.isNamedByUser && slices.Equal(p.Parts, names[:len(p.Parts)]) {
 		return p.Text
 	}
 	return joinPattern(p.Literals, names)
 }
 
-// fix returns the pattern of keys with a word in the place of its i-th part.
+// fix returns the key pattern with its i-th placeholder replaced by a word.
 func (p pattern) fix(i int, word string) pattern {
 	literals := slices.Replace(slices.Clone(p.Literals), i, i+2, p.Literals[i]+word+p.Literals[i+1])
 	p.Pattern, _ = rows.ParsePattern(joinPattern(literals, slices.Delete(slices.Clone(p.Parts), i, i+1)))

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	maxFields   = 150    // a hash with more names has ids as its fields
+	maxFields   = 150    // a hash with more names has IDs as its fields
 	maxPaths    = 2000   // further ones are ignored
 	maxDepth    = 3      // of a path into JSON
 	maxEntries  = 2000   // of the whole sample
@@ -46,8 +46,8 @@ const (
 	namedField                    // a field, or a path
 )
 
-// A piece is something that a column can get, with its values in the sample. It is a field, a whole value, or a part:
-// what a * in a pattern stands for, such as the 7 of views:7.
+// A piece is a possible source for a column, with its sampled values. It is a field, a whole value, or a part: the text
+// that a placeholder matches, such as the 7 in views:7.
 type piece struct {
 	name          string
 	origin        origin
@@ -73,7 +73,7 @@ func (p *piece) add(entry int, value string) {
 	p.values = append(p.values, value)
 }
 
-// envelope fits the beginning of a path that says nothing about the value at its end.
+// envelope matches JSON path prefixes that carry no meaning.
 var envelope = regexp.MustCompile(`^(\$\.)?((data|payload)\.)?`)
 
 // plainName returns the name of a field without its envelope.
@@ -104,24 +104,24 @@ func (p *piece) describe() string {
 	return "values such as " + quote(p.values[0])
 }
 
-// A reading is the result of one way to read the sampled keys: their entries, and the pieces of these.
+// A reading holds the entries and pieces that result from applying a layout to the sampled keys.
 type reading struct {
 	selection
 	layout
 	entries []entry
 	parts   []*piece // of the key's name, then of the names of each, and then of its values
-	fields  []*piece // what other columns can take
+	fields  []*piece // the fields and unnamed values
 	whole   *piece   // all fields as JSON, or nil
 }
 
-// cutIntoPieces finds the entries of a layout, and their parts and fields.
-func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error) {
+// applyLayout finds the entries of a layout, and their parts and fields.
+func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) {
 	d := &reading{selection: s, layout: l}
 	example := quote(s.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
 		return nil, refuse("no field or member of %s matches --each %s: their names look like %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
-			offering(r.Options, "", func(o *Options) { o.Each = "" })
+			suggest(r.Options, "", func(o *Options) { o.Each = "" })
 	}
 	d.addParts(d.keys, partOfKeyName, func(e entry) string { return e.key })
 	d.addParts(d.names, partOfEntryName, func(e entry) string { return e.name })
@@ -143,7 +143,7 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 		return nil, refuse("%s has no fields that can be mapped: run init again after the application has written some data", example)
 	case r.Column != "" && !d.hasOneValue() && d.whole == nil:
 		return nil, refuse("--column applies only to entries with a single value or score, but %s is a %s", example, d.source).
-			offering(r.Options, "", func(o *Options) { o.Column = "" })
+			suggest(r.Options, "", func(o *Options) { o.Column = "" })
 	}
 	return d, nil
 }
@@ -159,7 +159,7 @@ func (d *reading) literals() []string {
 // keyWords returns the words in the literals, in the singular.
 func (d *reading) keyWords() []string { return stems(strings.Join(d.literals(), " ")) }
 
-// findEntries cuts the keys into the entries of the layout. It leaves out names that do not fit their pattern.
+// findEntries splits the Redis keys into entries, skipping names that don't match the layout's pattern.
 func (d *reading) findEntries() {
 	for _, k := range d.chosen {
 		first := len(d.entries)
@@ -187,7 +187,7 @@ func (d *reading) findEntries() {
 	}
 }
 
-// hasOneValue reports whether the value of a row has no name in Redis.
+// hasOneValue reports whether each entry has a single, unnamed value.
 func (d *reading) hasOneValue() bool {
 	if d.isJSON || d.values.Pattern != nil {
 		return false
@@ -276,7 +276,7 @@ func (d *reading) encodeEntry(e entry) string {
 	for pair := range slices.Chunk(e.fields, 2) {
 		fields[pair[0]] = pair[1]
 	}
-	object, _ := json.Marshal(fields) // a map of texts has no error
+	object, _ := json.Marshal(fields) // can't fail for a map of strings
 	return string(object)
 }
 
@@ -304,8 +304,8 @@ func (d *reading) collectFields(isForNewTable bool) fieldSet {
 	return fields
 }
 
-// nameParts names the parts that the user has not named. preferred returns the names for a part, the best first. A part
-// hides the field of its name, so it gets none of those that the file uses.
+// nameParts names the placeholders that the user didn't name. preferred returns candidates, best first. A placeholder
+// shadows a field of the same name, so the names of used fields are avoided.
 func (d *reading) nameParts(usedFields []*piece, preferred func(part *piece) []string) {
 	userNamed := lists.Filter(d.parts, func(p *piece) bool { return p.isNamedByUser })
 	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(userNamed))

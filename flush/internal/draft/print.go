@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// blank marks a place that only the user can fill. No command accepts a file that still has one.
+// blank is the placeholder for an answer. No command accepts a file that still contains it.
 const blank = "FILL_IN"
 
 const (
@@ -23,7 +23,7 @@ const (
 	columnIndent  = "      "
 )
 
-// scalar returns valid UTF-8 as a text in YAML, which has all the escapes of Go.
+// scalar formats valid UTF-8 as a YAML string. YAML supports all of Go's escapes.
 func scalar(text string) string {
 	if plainName.MatchString(text) && !slices.Contains([]string{"null", "true", "false", "yes", "no", "on", "off", "y", "n"}, strings.ToLower(text)) {
 		return text
@@ -31,13 +31,13 @@ func scalar(text string) string {
 	return strconv.Quote(text)
 }
 
-// A page is YAML. The user's texts reach it only through scalar and show.
-type page struct {
+// A yamlWriter accumulates YAML. User data must pass through scalar or quote first.
+type yamlWriter struct {
 	strings.Builder
 	questions []string
 }
 
-func (p *page) writeLine(setting, comment string) {
+func (p *yamlWriter) writeLine(setting, comment string) {
 	if comment != "" {
 		setting = fmt.Sprintf("%-*s  # %s", commentColumn-1, setting, comment)
 	}
@@ -45,7 +45,7 @@ func (p *page) writeLine(setting, comment string) {
 }
 
 // writeComment wraps the first line of a text. The others are commands, which have to stay whole.
-func (p *page) writeComment(indent, text string) {
+func (p *yamlWriter) writeComment(indent, text string) {
 	text, commands, _ := strings.Cut(text, "\n")
 	line := indent + "#"
 	for word := range strings.SplitSeq(text, " ") {
@@ -61,8 +61,8 @@ func (p *page) writeComment(indent, text string) {
 	}
 }
 
-// ask prints the question of a blank, with the texts that can take its place.
-func (p *page) ask(indent, place string, l line[string]) {
+// ask prints a question, and the options that can replace its placeholder.
+func (p *yamlWriter) ask(indent, place string, l line[string]) {
 	p.questions = append(p.questions, l.question)
 	p.writeComment(indent, "Question: "+l.question)
 	if len(l.options) == 0 {
@@ -78,7 +78,7 @@ func (p *page) ask(indent, place string, l line[string]) {
 	}
 }
 
-// blankGuessedFields returns a line whose options have a blank for their field, if the user has to name it.
+// blankGuessedFields replaces each option's field with FILL_IN if the user has to name it.
 func blankGuessedFields(l line[column]) line[column] {
 	if !l.differsInNames || l.verdict == asked || l.options[0].hasClue {
 		return l
@@ -95,8 +95,8 @@ func blankGuessedFields(l line[column]) line[column] {
 	return l
 }
 
-// writeSetting prints a line as it was judged.
-func (p *page) writeSetting(indent, name string, l line[string]) {
+// writeSetting prints a line according to its verdict.
+func (p *yamlWriter) writeSetting(indent, name string, l line[string]) {
 	switch l.verdict {
 	case active:
 		p.writeLine(indent+name+": "+l.options[0].value, l.options[0].when)
@@ -108,8 +108,8 @@ func (p *page) writeSetting(indent, name string, l line[string]) {
 	}
 }
 
-// spellLine returns a line whose options are texts. It leaves out those for which spell returns "".
-func spellLine[T any](l line[T], format func(T) string) line[string] {
+// formatLine formats a line's options, and drops those for which format returns "".
+func formatLine[T any](l line[T], format func(T) string) line[string] {
 	formatted := choice[string]{question: l.question, differsInNames: l.differsInNames}
 	for _, o := range l.options {
 		if text := format(o.value); text != "" {
@@ -119,10 +119,10 @@ func spellLine[T any](l line[T], format func(T) string) line[string] {
 	return line[string]{formatted, l.verdict}
 }
 
-// printMapping adds a mapping to a page.
-func printMapping(p *page, m *mapping) {
+// printMapping adds a mapping to a yamlWriter.
+func printMapping(p *yamlWriter, m *mapping) {
 	names := namesOf(m.parts)
-	p.writeLine("  - keys: "+scalar(m.keys.spell(names)), fmt.Sprintf("such as %s (%d sampled)", quote(m.chosen[0].Name), len(m.chosen)))
+	p.writeLine("  - keys: "+scalar(m.keys.format(names)), fmt.Sprintf("such as %s (%d sampled)", quote(m.chosen[0].Name), len(m.chosen)))
 	p.writeLine("    source: "+m.source, "")
 	printEach(p, m, names[len(m.keys.Parts):])
 	if m.isQuoted {
@@ -130,7 +130,7 @@ func printMapping(p *page, m *mapping) {
 	}
 	p.writeSetting(mappingIndent, "take", m.take)
 	p.writeSetting(mappingIndent, "keep_keys", m.keepKeys)
-	p.writeSetting(mappingIndent, "group", spellLine(m.group, scalar))
+	p.writeSetting(mappingIndent, "group", formatLine(m.group, scalar))
 	switch {
 	case m.changed.verdict == asked:
 		p.writeLine("    changed: ["+blank+"]", "") // without the brackets, it would be the name of a set
@@ -151,8 +151,8 @@ func printMapping(p *page, m *mapping) {
 	}
 }
 
-// printEach prints the setting each. names are those of the parts of its patterns.
-func printEach(p *page, m *mapping, names []string) {
+// printEach prints the "each" setting, using names for its placeholders.
+func printEach(p *yamlWriter, m *mapping, names []string) {
 	isJSON := m.isJSON && m.source != rows.JSON
 	if m.names.Pattern != nil || m.values.Pattern != nil || isJSON || m.path != "" || len(m.oldest.options) > 0 {
 		p.writeLine("    each:", "one row per field, member or element")
@@ -161,10 +161,10 @@ func printEach(p *page, m *mapping, names []string) {
 		return
 	}
 	if m.names.Pattern != nil {
-		p.writeLine(columnIndent+"name: "+scalar(m.names.spell(names)), "")
+		p.writeLine(columnIndent+"name: "+scalar(m.names.format(names)), "")
 	}
 	if m.values.Pattern != nil {
-		p.writeLine(columnIndent+"value: "+scalar(m.values.spell(names[m.names.countParts():])), "")
+		p.writeLine(columnIndent+"value: "+scalar(m.values.format(names[m.names.countParts():])), "")
 	} else if isJSON {
 		p.writeLine(columnIndent+"value: json", "")
 	}
@@ -178,8 +178,8 @@ func printEach(p *page, m *mapping, names []string) {
 	p.writeSetting(columnIndent, "oldest", oldest)
 }
 
-// printTable prints the settings of a mapping without statements.
-func printTable(p *page, m *mapping) {
+// printTable prints the table, write mode, key and columns.
+func printTable(p *yamlWriter, m *mapping) {
 	p.writeLine("    table: "+scalar(m.TableName), "")
 	if m.table == nil {
 		p.writeLine("    create: true", "the table wasn't found, so flush migrate will create it")
@@ -197,12 +197,12 @@ func printTable(p *page, m *mapping) {
 	} else if m.table != nil && hasParent {
 		p.writeLine("    # no_row: drop", "enable to discard entries with a missing parent row instead of parking them")
 	}
-	if m.table != nil && slices.ContainsFunc(assumedColumns(m.columns), column.getsField) {
+	if m.table != nil && slices.ContainsFunc(assumedColumns(m.columns), column.isFromField) {
 		p.writeLine("    absent: keep", "a missing field leaves its column unchanged")
 	}
 	if m.key.verdict.isQuestion() {
 		p.writeLine("    key: {"+blank+"}", "")
-		p.ask(mappingIndent, "{"+blank+"}", spellKey(m.key, write))
+		p.ask(mappingIndent, "{"+blank+"}", formatKey(m.key, write))
 	} else {
 		printKey(p, m.key.assumed().columns)
 	}
@@ -212,7 +212,7 @@ func printTable(p *page, m *mapping) {
 		p.writeLine("    # columns:", "")
 	}
 	for _, l := range m.columns {
-		formatted := spellLine(blankGuessedFields(l), m.formatValueColumn)
+		formatted := formatLine(blankGuessedFields(l), m.formatValueColumn)
 		p.writeSetting(columnIndent, scalar(l.options[0].value.name), formatted)
 	}
 }
@@ -224,18 +224,18 @@ func (m *mapping) formatValueColumn(c column) string {
 	switch {
 	case c.needsSQL:
 		return ""
-	case isRequired && write == insert: // so that a plan knows what the database would refuse
-		return spellColumn(c, "required: true")
+	case isRequired && write == insert: // so that plan can predict what the database would reject
+		return formatColumn(c, "required: true")
 	case isRequired && write == upsert && c.merge == value.Add && c.from.isField():
 		c.fallback = "0"
 	case c.from != nil && c.from.origin == wholeValue && m.source == rows.String:
 		c.from = &piece{name: c.name, values: c.from.values} // a string has only one value
 	}
-	return spellColumn(c)
+	return formatColumn(c)
 }
 
-// spellKey returns the options of a question for the key, each on one line.
-func spellKey(key line[rowKey], write string) line[string] {
+// formatKey returns the options of a question for the key, each on one line.
+func formatKey(key line[rowKey], write string) line[string] {
 	key.options = slices.Clone(lists.Head(key.options, maxOffers))
 	for i, o := range key.options {
 		if o.value.appends() && write != insert {
@@ -244,25 +244,25 @@ func spellKey(key line[rowKey], write string) line[string] {
 			key.options[i].when += "; also set write: update"
 		}
 	}
-	return spellLine(key, func(k rowKey) string {
+	return formatLine(key, func(k rowKey) string {
 		if key.verdict == askedForName {
 			k = k.withBlanks()
 		}
-		return "{" + strings.Join(lists.Map(k.columns, func(c column) string { return scalar(c.name) + ": " + spellColumn(c) }), ", ") + "}"
+		return "{" + strings.Join(lists.Map(k.columns, func(c column) string { return scalar(c.name) + ": " + formatColumn(c) }), ", ") + "}"
 	})
 }
 
-func printKey(p *page, columns []column) {
+func printKey(p *yamlWriter, columns []column) {
 	if len(columns) > 0 {
 		p.writeLine("    key:", "")
 	}
 	for _, c := range columns {
-		p.writeLine(columnIndent+scalar(c.name)+": "+spellColumn(c), "")
+		p.writeLine(columnIndent+scalar(c.name)+": "+formatColumn(c), "")
 	}
 }
 
-// spellColumn returns the settings of a column.
-func spellColumn(c column, more ...string) string {
+// formatColumn returns the settings of a column.
+func formatColumn(c column, more ...string) string {
 	settings := []string{"type: " + scalar(c.typ.String())}
 	if c.from != nil && c.from.name != c.name {
 		settings = append(settings, "field: "+scalar(c.from.name))

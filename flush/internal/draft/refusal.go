@@ -13,19 +13,19 @@ import (
 // maxOffers limits the options of one question.
 const maxOffers = 6
 
-// A refusal says why no file is ready, and which commands may help.
+// A refusal is an error that explains why there is no complete file, and suggests commands to run instead.
 type refusal struct {
 	reason     string
 	offers     []offer
-	candidates []string // if the only offer has a blank: what the user can name there
+	candidates []string // if the only offer has FILL_IN: what the user can name there
 
 	suggestsSQL bool // custom SQL is the answer if no offer applies
 }
 
-// An offer is another command.
+// An offer is a suggested command.
 type offer struct {
 	Options
-	when string // in which case it is right; may be ""
+	when string // when it applies; may be ""
 }
 
 func refuse(format string, args ...any) *refusal {
@@ -71,34 +71,34 @@ func (r *refusal) suggestSQL() *refusal {
 	return r
 }
 
-// offering adds the command that a function makes of the user's.
-func (r *refusal) offering(o Options, when string, change func(*Options)) *refusal {
+// suggest suggests the user's command with a change applied.
+func (r *refusal) suggest(o Options, when string, change func(*Options)) *refusal {
 	change(&o)
 	r.offers = append(r.offers, offer{o, when})
 	return r
 }
 
-// asking adds the commands for a question whose answer is the value of a flag.
-func (r *refusal) asking(o Options, question line[string], set func(o *Options, name string)) *refusal {
+// suggestAnswers adds the commands for a question whose answer is the value of a flag.
+func (r *refusal) suggestAnswers(o Options, question line[string], set func(o *Options, name string)) *refusal {
 	if question.verdict == askedForName {
 		r.candidates = question.describeOptions()
-		return r.offering(o, "", func(o *Options) { set(o, blank) })
+		return r.suggest(o, "", func(o *Options) { set(o, blank) })
 	}
 	for _, answer := range question.options {
-		r.offering(o, answer.when, func(o *Options) { set(o, answer.value) })
+		r.suggest(o, answer.when, func(o *Options) { set(o, answer.value) })
 	}
 	return r
 }
 
-// offeringMeanings adds a command for each of the meanings.
-func (r *refusal) offeringMeanings(o Options, list ...Meaning) *refusal {
+// suggestMeanings adds a command for each of the meanings.
+func (r *refusal) suggestMeanings(o Options, list ...Meaning) *refusal {
 	for _, as := range list {
-		r.offering(o, meanings[as], func(o *Options) { o.As = as })
+		r.suggest(o, meanings[as], func(o *Options) { o.As = as })
 	}
 	return r
 }
 
-// explainEmptySample says why no key fits.
+// explainEmptySample explains why no Redis key matches.
 func explainEmptySample(r *Request, s *sample.Sample) error {
 	switch {
 	case s.Similar.Key != "" && s.Similar.IsSerialized():
@@ -108,23 +108,23 @@ func explainEmptySample(r *Request, s *sample.Sample) error {
 		if !r.keyPattern.isNamedByUser {
 			wrapped = s.Similar.Prefix + r.Keys + s.Similar.Suffix
 		}
-		return refuse("%s", s.Similar.Describe(r.Keys)).offering(r.Options, "", func(o *Options) { o.Keys = wrapped })
+		return refuse("%s", s.Similar.Describe(r.Keys)).suggest(r.Options, "", func(o *Options) { o.Keys = wrapped })
 	case s.Stray != "":
 		longer := sample.GlobOf(sample.FormOfKey(s.Stray))
 		cause := refuse("no Redis keys match %s, because * doesn't match a colon: for keys such as %s, use one * per segment, or {id*} for an ID that contains colons", quote(r.Keys), quote(s.Stray))
 		if longer == r.Keys || !isGlob(longer) {
 			return cause
 		}
-		return cause.offering(r.Options, "", func(o *Options) { o.Keys = longer })
+		return cause.suggest(r.Options, "", func(o *Options) { o.Keys = longer })
 	}
 	cause := refuse("no Redis keys match %s: check the pattern (* is the only wildcard); init needs existing keys to sample", quote(r.Keys))
 	if s.TimedOut {
 		cause = refuse("the scan timed out after %s without finding a match for %s: if the pattern is correct, copy some keys to a smaller Redis and run init there", sample.MaxSearch, quote(r.Keys))
 	}
-	return cause.offering(r.Options, "you want to list the key patterns in this Redis", func(o *Options) { *o = Options{Command: o.Command} })
+	return cause.suggest(r.Options, "you want to list the key patterns in this Redis", func(o *Options) { *o = Options{Command: o.Command} })
 }
 
-// quote quotes a text of the user for a message or a comment, in one short line.
+// quote quotes and truncates user data, so that it is safe in a one-line message or comment.
 func quote(text string) string {
 	const maxBytes = 80
 	if len(text) > maxBytes {

@@ -17,13 +17,13 @@ type Meaning string
 
 // The meanings.
 const (
-	Increments Meaning = "increments" // numbers that the table does not have yet
-	Totals     Meaning = "totals"     // whole numbers, which the application reads from Redis
+	Increments Meaning = "increments" // deltas to add to the table
+	Totals     Meaning = "totals"     // running totals, which stay in Redis
 	Queue      Meaning = "queue"      // entries that wait to become rows
 	Copy       Meaning = "copy"       // the present state, which the rows follow
 )
 
-// takes reports whether what is written leaves Redis.
+// takes reports whether flushed values are removed from Redis.
 func (as Meaning) takes() bool { return as == Increments || as == Queue }
 
 // Options are the flags of flush init.
@@ -48,7 +48,7 @@ func (o Options) commandLine() string {
 	return line
 }
 
-// A Request is what the user has said.
+// A Request holds validated options.
 type Request struct {
 	Options
 	TableName string // Options.Table, or one that is named after the keys
@@ -96,7 +96,7 @@ var meanings = map[Meaning]string{
 	Copy:       "your old job OVERWRITES rows, including edits made in SQL, and leaves the data in Redis",
 }
 
-// Query returns what a sample for the request needs.
+// Query describes the sample that the request needs.
 func (r *Request) Query() sample.Query {
 	return sample.Query{Pattern: r.keyPattern.Pattern, NeedsChangedSets: len(r.keyPattern.Parts) == 1 && !r.As.takes()}
 }

@@ -17,8 +17,8 @@ const (
 	insert = "insert"
 )
 
-// proposeWrite decides whether the flush makes rows. A missing row may be one that the application has deleted, so the
-// flush makes it only if the table is empty, or if each row is for a combination, such as a day and a page.
+// proposeWrite decides whether to insert missing rows. The application may have deleted them, so inserting is enabled
+// only if the table is empty, each row is a combination such as a day and a URL, or there is nothing to update.
 func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
 	switch {
 	case key.appends() && f.As.takes():
@@ -41,7 +41,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	if !isOwnID && isWholeRow && key.missing > 0 {
 		keeping.doubt = "your old job may insert them"
 	}
-	inserting.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
+	inserting.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user chose a table with no rows to update
 	queuesNewRows := f.As == Queue && key.found == 0 && isWholeRow
 	applicationInserts := (isOwnID && !queuesNewRows) || (!isWholeRow && key.found > 0)
 	manyMissing := key.found < equalByChance*key.missing
@@ -59,7 +59,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	return c
 }
 
-// proposeDeletes lets a removed field or member of a copy take its row along, if Redis evidently is the whole truth.
+// proposeDeletes proposes deleting the rows of removed entries, for a copy where Redis clearly holds all the data.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
 	canDelete := write == upsert
 	isCollection := f.names.Pattern != nil || f.source == rows.List || f.path != ""
@@ -82,7 +82,7 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 	return either(keeping, deleting, question)
 }
 
-// proposeChangedSet asks about the application's own set of the changed ids, from which the worker would remove them.
+// proposeChangedSet asks about the application's own dirty set, because the worker would remove IDs from it.
 func proposeChangedSet(f facts, sets []sample.Key) (c choice[string]) {
 	if f.As.takes() || len(f.keys.Parts) != 1 || f.names.Pattern != nil {
 		return c

@@ -30,8 +30,7 @@ type finding struct {
 	Options
 }
 
-// Survey groups the keys of Redis into patterns, and returns a line for each. db may be nil. The commands have the
-// table and the meaning of the options, if these name any.
+// Survey lists the key patterns in Redis, each with a suggested command that keeps o.Table and o.As. db may be nil.
 func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) (string, error) {
 	trial := o
 	trial.Keys = "*"
@@ -61,7 +60,7 @@ func chooseCommand(ctx context.Context, g sample.Group, o Options, db *Database)
 	segments := strings.Split(f.Form, ":")
 	if t != nil {
 		f.Table = t.name
-		for i := 1; i < len(segments); i++ { // the id in usage:key1 may be key1
+		for i := 1; i < len(segments); i++ { // the ID in usage:key1 may be key1
 			isWholeID := func(c tableColumn) bool {
 				return c.Type.Kind == value.Text && hasAny(stems(segments[i]), stems(c.Name))
 			}
@@ -87,7 +86,7 @@ func isDjangoVersion(keys []sample.Key, before, after []string, t *table) bool {
 		lists.Every(keys, func(k sample.Key) bool { return strings.HasPrefix(k.Name, strings.Join(before, ":")+":1:") })
 }
 
-// memberName fits the name of a member in JSON.
+// memberName matches the name of a JSON member.
 var memberName = regexp.MustCompile(`"\w+":`)
 
 // guessTable returns the table that has the most words in common with a pattern and the fields of its keys, or nil.
@@ -146,7 +145,7 @@ func scoreTable(t *table, patternWords, fields []string) int {
 	return score
 }
 
-// listFindings returns the text for people. Patterns with a table come first.
+// listFindings formats the survey. Patterns with a table come first.
 func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasDatabase bool) string {
 	if survey.Seen == 0 {
 		return "No application keys found. Check the Redis URL, including its database number.\n"
@@ -164,7 +163,7 @@ func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasD
 		listed += f.Count
 		fmt.Fprintf(lines, "%s\t%s\t%s\t%s\t%s\n", f.Keys, text.Line(f.Sample[0].Type), strconv.Itoa(f.Count)+atLeast, cmp.Or(f.Table, "-"), f.nextStep())
 	}
-	_ = lines.Flush() // a strings.Builder takes everything
+	_ = lines.Flush() // a strings.Builder never fails
 	out.WriteString("\n")
 	if survey.TimedOut {
 		fmt.Fprintf(&out, "The scan stopped after %s and %d keys, so rare patterns may be missing.\n", sample.SurveySearch, survey.Seen)

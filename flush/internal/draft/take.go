@@ -15,11 +15,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// This file proposes the settings of a mapping that removes from Redis what it has written: take, oldest, keep_keys and
-// group. A choice with a question and no option stops the file until the user has answered.
+// This file proposes the settings for consuming entries: take, oldest, keep_keys and group.
 
-// proposeTake asks before values leave Redis that the application may still need, or that a column gets only in a
-// writeComment. No answer is harmless, so these questions have no option to copy.
+// proposeTake asks before consuming values that the application may still need, or whose column is commented out.
+// Neither answer is harmless, so these questions have no option to copy.
 func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column]) choice[string] {
 	if !f.As.takes() {
 		return choice[string]{}
@@ -62,7 +61,8 @@ func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []colum
 	return ""
 }
 
-// proposeOldest finds the end of a list at which the oldest entry is. That matters if a later one replaces its values.
+// proposeOldest infers a list's direction from the times in its entries. If that fails, it asks when later entries
+// overwrite earlier ones.
 func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 	if f.source != rows.List || !f.As.takes() {
 		return c
@@ -104,7 +104,7 @@ const (
 	noGroup  = "none"       // as Options.Group
 )
 
-var nameOfWriters = regexp.MustCompile(`(?i)db|database|sql|flush|writ|persist|stor|sav`)
+var writerGroupName = regexp.MustCompile(`(?i)db|database|sql|flush|writ|persist|stor|sav`)
 
 // listGroups returns the application's consumer groups that a file can name.
 func listGroups(keys []sample.Key) (groups []string) {
@@ -114,8 +114,8 @@ func listGroups(keys []sample.Key) (groups []string) {
 	return lists.Filter(lists.Distinct(groups), func(group string) bool { return group != ownGroup && group != "" && utf8.ValidString(group) })
 }
 
-// proposeGroup lists the consumer groups whose place the flush may take. A wrong one loses entries, and without the
-// right one, the entries that it has written get a second row.
+// proposeGroup lists the consumer groups that the flush job could take over. Choosing the wrong group loses entries,
+// and omitting the right one duplicates rows.
 func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 	groups := listGroups(f.chosen)
 	if !f.As.takes() || len(groups) == 0 || f.Group == noGroup {
@@ -128,7 +128,7 @@ func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 		c.options = append(c.options, option[string]{group, evidence{isFromUser: group == f.Group}, when})
 	}
 	hasRows := f.table != nil && !f.table.isEmpty(ctx)
-	isWriter := func(o option[string]) []int { return rank(hasRows && nameOfWriters.MatchString(o.value)) }
+	isWriter := func(o option[string]) []int { return rank(hasRows && writerGroupName.MatchString(o.value)) }
 	c.options = lists.SortByRank(c.options, isWriter)
 	c.differsInNames = true
 	c.options[0].hasClue = !hasRows || leads(c.options[0], c.options, isWriter)
@@ -140,7 +140,7 @@ func askForGroup(f facts, group line[string]) *refusal {
 	if !group.verdict.isQuestion() {
 		return nil
 	}
-	return refuse("%s", group.question).asking(f.Options, group, func(o *Options, name string) { o.Group = name })
+	return refuse("%s", group.question).suggestAnswers(f.Options, group, func(o *Options, name string) { o.Group = name })
 }
 
 // keepsKeys reports whether the keys are counters in the cache of a framework, which may fail on a missing key.

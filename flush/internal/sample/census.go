@@ -13,9 +13,9 @@ import (
 // The limits of a census.
 const (
 	maxExamples = 5
-	FewWords    = 12      // more words at one place are ids
-	maxWords    = 200     // at one place while keys are added
-	maxRoots    = 2000    // the same for the first place, where a word is seldom an id
+	FewWords    = 12      // with more words than this at one position, they are IDs
+	maxWords    = 200     // at one position, while keys are added
+	maxRoots    = 2000    // the same for the first position, where a word is seldom an ID
 	maxBranches = 100_000 // of all forms; keys that need further ones are left out
 	maxKeyBytes = 1000
 )
@@ -37,7 +37,7 @@ func (g Group) plus(form string, other Group) Group {
 	}
 }
 
-// splitForm cuts a form after each colon. One without colons is cut after its first word.
+// splitForm splits a form after each colon, or after its first word if it has no colon.
 func splitForm(form string) []string {
 	if i := strings.IndexAny(form, "_-./#|"); i >= 0 && !strings.Contains(form, ":") {
 		return []string{form[:i+1], form[i+1:]}
@@ -45,8 +45,8 @@ func splitForm(form string) []string {
 	return strings.SplitAfter(form, ":")
 }
 
-// openSegment returns the segment that stands for all words at its place.
-func openSegment(segment string) string {
+// wildcardSegment replaces a segment's word with a wildcard.
+func wildcardSegment(segment string) string {
 	return Wildcard + segment[len(strings.TrimSuffix(segment, ":")):]
 }
 
@@ -79,17 +79,17 @@ func (c census) extend(prefix, segment string) string {
 		limit = maxRoots
 	}
 	if c.branches[prefix] > limit {
-		return prefix + openSegment(segment)
+		return prefix + wildcardSegment(segment)
 	}
 	c.branches[prefix]++
 	c.branches[prefix+segment] = 0
 	return prefix + segment
 }
 
-// code fits a segment such as that of a country or a currency.
+// code matches a segment such as a country or currency code.
 var code = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
 
-// listGroups returns the groups, after merging those that differ only in a word that appears to be an ID.
+// listGroups returns the groups, after withMerge those that differ only in a word that appears to be an ID.
 func (c census) listGroups() []Group {
 	return joinWords(slices.Collect(maps.Values(c.groups)), c.isVariable)
 }
@@ -114,8 +114,8 @@ func (c census) isVariable(g Group, alike []Group, before, after string) bool {
 	return g.Count <= maxExamples || (len(alike) > 1 && g.Count <= FewWords*median)
 }
 
-// joinWords puts a wildcard in the place of each word that isID accepts, and joins the groups that then have one form.
-// isID gets the groups that differ only in that word, and the texts around it. The largest groups come first.
+// joinWords replaces each word that isID accepts with a wildcard, and merges the groups that then share a form. isID
+// receives the groups that differ only in that word, and the text around it. Groups are sorted largest first.
 func joinWords(groups []Group, isID func(g Group, alike []Group, before, after string) bool) []Group {
 	bySize := func(a, b Group) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Form, b.Form)) }
 	slices.SortFunc(groups, bySize)
@@ -126,7 +126,7 @@ func joinWords(groups []Group, isID func(g Group, alike []Group, before, after s
 		for _, g := range groups {
 			var wider widerForm // the zero value is for forms that end earlier
 			if s := splitForm(g.Form); place < len(s) {
-				wider = widerForm{strings.Join(s[:place], ""), openSegment(s[place]), strings.Join(s[place+1:], "")}
+				wider = widerForm{strings.Join(s[:place], ""), wildcardSegment(s[place]), strings.Join(s[place+1:], "")}
 			}
 			byForm[wider] = append(byForm[wider], g)
 		}

@@ -1,5 +1,5 @@
-// Package sample looks at an application's keys for the command flush init. It only reads, and knows no table.
+// Package sample reads an application's Redis keys for flush init. It writes nothing, and knows nothing about tables.
 //
-// Read returns some keys of one pattern, with some of their content. ReadSurvey groups all keys of Redis into patterns.
-// Both are limited in time and memory. Package draft makes a file of their results.
+// Read returns some of the keys that match a pattern, with part of their content. ReadSurvey groups all keys into
+// patterns. Both use bounded time and memory. Package draft generates a config file from the results.
 package sample

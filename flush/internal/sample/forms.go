@@ -9,19 +9,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// The form of a name is the name with a wildcard in the place of each id. So article:7:views and article:8:views have
-// the same form. The literals of a form are the texts around its wildcards.
+// A name's form is the name with each ID replaced by a wildcard, so article:7:views and article:8:views share a form. A
+// form's literals are the text around its wildcards.
 
-// Wildcard stands for an id in a form. It is no *, because a name can have one.
+// Wildcard stands for an ID in a form. It isn't *, because names can contain that.
 const Wildcard = "\x00"
 
 // The limits of a form.
 const (
 	MaxFieldBytes = 200 // the length of a field's name
-	MaxParts      = 8   // how many ids it has
+	MaxParts      = 8   // how many IDs it has
 )
 
-// GlobOf returns a form as --keys takes it.
+// GlobOf converts a form to the syntax of --keys.
 func GlobOf(form string) string {
 	if !strings.Contains(form, Wildcard) {
 		return strings.NewReplacer("{", "{{", "}", "}}").Replace(form)
@@ -61,7 +61,7 @@ func FormOfKey(key string) string {
 
 const uuidLength = 36
 
-// endOfToken returns where the UUID, the word or the other byte at a place ends.
+// endOfToken returns the end of the UUID, word or single byte that begins at start.
 func endOfToken(key string, start int) int {
 	if rest := key[start:]; len(rest) >= uuidLength && rest[8] == '-' && rest[13] == '-' && rest[18] == '-' && rest[23] == '-' {
 		return start + uuidLength
@@ -77,7 +77,7 @@ func isAlphanumeric(b byte) bool {
 	return ('0' <= b && b <= '9') || ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z')
 }
 
-// isID reports whether a token is a number, a hexadecimal id, or a long mixture of letters and digits.
+// isID reports whether a token is a number, a hexadecimal ID, or a long mixture of letters and digits.
 func isID(token string) bool {
 	const numerals, shortestHex, shortestMixture = "0123456789", 6, 12
 	switch inner := strings.TrimRight(token, numerals); {
@@ -101,7 +101,7 @@ var (
 
 var wholeID = regexp.MustCompile(`^(?:\d+|\d{4}-\d\d-\d\d|[0-9a-f-]{36})$`)
 
-// FormOfName returns a name with a wildcard for each of the tokens that is an id, or "" if no pattern can have that form.
+// FormOfName replaces each ID token in a name with a wildcard. It returns "" if no pattern can express the result.
 func FormOfName(name string, tokens *regexp.Regexp) string {
 	if len(name) > MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, Wildcard) {
 		return ""
@@ -113,7 +113,7 @@ func FormOfName(name string, tokens *regexp.Regexp) string {
 	return form
 }
 
-// LiteralsAroundIDs returns the text around the ids that most names have in common, as in post_7 or 7::42, or nil.
+// LiteralsAroundIDs returns the text around the IDs that most names have in common, as in post_7 or 7::42, or nil.
 func LiteralsAroundIDs(names []string, tokens *regexp.Regexp) []string {
 	counts := make(map[string]int)
 	for _, name := range names {
@@ -126,7 +126,7 @@ func LiteralsAroundIDs(names []string, tokens *regexp.Regexp) []string {
 	return nil
 }
 
-// LiteralsBetweenParts returns the literals of texts that all have one separator equally often, as in ann|/home, or nil.
+// LiteralsBetweenParts returns the literals of strings with the same number of one separator, as in ann|/home, or nil.
 func LiteralsBetweenParts(texts []string) []string {
 	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", "*", ":", "_"} {
 		counts := slices.Compact(lists.Map(texts, func(text string) int { return strings.Count(text, separator) }))

@@ -48,15 +48,15 @@ func listTexts(keys []Key, side int) (texts []string) {
 func IsTruncated(v string) bool { return len(v) >= MaxBytes }
 
 var (
-	// SerializedAsJSON fits "ann", Jackson's ["java.lang.Long",5] and Fastjson's 5L.
+	// SerializedAsJSON matches "ann", Jackson's ["java.lang.Long",5] and Fastjson's 5L.
 	SerializedAsJSON = regexp.MustCompile(`(?s)^(".*"|\["[a-z][\w.]*\.[A-Z][\w$]*",.*\]|-?\d+L)$`)
 
-	// sameInJSON fits what looks the same with and without such a serializer.
+	// sameInJSON matches what looks the same with and without such a serializer.
 	sameInJSON = regexp.MustCompile(`^(|[-\d.E]+|true|false|null|(?s:[{[].*))$`)
 )
 
-// RemoveQuotes returns the keys as a mapping reads them. It needs quoted: true if a JSON serializer has written most names
-// or most values.
+// RemoveQuotes decodes the keys as a mapping would. isQuoted reports that most names or values are JSON-encoded, so
+// that the mapping needs "quoted: true".
 func RemoveQuotes(keys []Key) (plain []Key, isQuoted bool) {
 	isQuoted = areQuoted(ListNames(keys)) || areQuoted(ListValues(keys))
 	for _, k := range keys {

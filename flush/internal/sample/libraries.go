@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// A library is a broker or a session store. It needs its keys, so nothing may take them.
+// A library is a message broker or session store whose Redis keys must not be consumed.
 type library struct {
 	name    string
 	keys    *regexp.Regexp

@@ -38,8 +38,8 @@ var sampleScript = script.New(script.Text(luaFiles, "sample"))
 type Sample struct {
 	Keys        []Key
 	ChangedSets []Key            // sets whose names say that they list changes
-	Stray       string           // a key that fits only if the parts take colons, or ""
-	Similar     route.SimilarKey // if no key fits
+	Stray       string           // a key that would match if placeholders matched colons, or ""
+	Similar     route.SimilarKey // a near miss, if no key matches
 	TimedOut    bool             // the search has not seen all of Redis
 }
 
@@ -52,10 +52,10 @@ func (redisError) Is(target error) bool { return target == lockkeeper.ErrUnavail
 // A Query says what to sample.
 type Query struct {
 	Pattern          *rows.Pattern
-	NeedsChangedSets bool // also look for sets in which the application lists the ids that it has changed
+	NeedsChangedSets bool // also look for sets in which the application lists the IDs that it has changed
 }
 
-// Read reads some keys that fit a pattern.
+// Read samples the Redis keys that match a pattern.
 func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 	redis := &reader{conn: conn}
 	if q.Pattern.IsFixed() {
@@ -85,7 +85,7 @@ func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 	return s, nil
 }
 
-// findKeys returns the names of keys that fit. The same search finds those that nearly fit.
+// findKeys returns the names of matching keys, and records near misses from the same scan.
 func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) ([]string, error) {
 	glob := lists.Map(route.SimilarPattern(p).Literals, script.EscapeGlob)
 	names := make(map[string]bool)
@@ -125,7 +125,7 @@ type reader struct {
 	dialect script.Dialect
 }
 
-// search calls visit with the keys that fit a glob, until it returns false or the time is over.
+// search calls visit for each key that matches a glob, until visit returns false or the time limit is reached.
 func (r *reader) search(ctx context.Context, glob string, limit time.Duration, visit func(name string) bool) (timedOut bool, err error) {
 	scanner, ok := r.conn.(lockkeeper.Scanner)
 	if !ok {
@@ -173,14 +173,14 @@ func (r *reader) readKeys(ctx context.Context, names []string) (keys []Key, err 
 	return keys, nil
 }
 
-// nameOfChanges fits the names of the sets in which applications list their changes.
-var nameOfChanges = regexp.MustCompile(`^\D*(?i:dirty|changed|modified|updated|pending|unsaved|sync)\D*$`)
+// dirtySetName matches typical names of an application's dirty set.
+var dirtySetName = regexp.MustCompile(`^\D*(?i:dirty|changed|modified|updated|pending|unsaved|sync)\D*$`)
 
-// findChangedSets looks for such sets for a moment, so it can miss them in a large Redis.
+// findChangedSets scans briefly for dirty sets, so it can miss them in a large Redis.
 func (r *reader) findChangedSets(ctx context.Context) ([]Key, error) {
 	var names []string
 	_, err := r.search(ctx, "*[^0-9]", MaxSearch/10, func(name string) bool {
-		if nameOfChanges.MatchString(name) && !isOwnKey(name) && utf8.ValidString(name) {
+		if dirtySetName.MatchString(name) && !isOwnKey(name) && utf8.ValidString(name) {
 			names = append(names, name)
 		}
 		return len(names) < maxChangedSets
@@ -188,6 +188,6 @@ func (r *reader) findChangedSets(ctx context.Context) ([]Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, _ := r.readKeys(ctx, lists.Distinct(names)) // the user may have rights only for the keys of the pattern
+	keys, _ := r.readKeys(ctx, lists.Distinct(names)) // the user may have permissions only for the keys of the pattern
 	return slices.DeleteFunc(keys, func(k Key) bool { return k.Type != rows.Set }), nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A survey groups keys by their form: the name with a wildcard for each id, so that views:7 and views:8 are in one
+// A survey groups keys by their form: the name with a wildcard for each ID, so that views:7 and views:8 are in one
 // group.
 
 // The limits of a survey.
@@ -56,7 +56,7 @@ func ReadSurvey(ctx context.Context, conn lockkeeper.Conn) (*Survey, error) {
 	return &Survey{Groups: joinWords(groups, isIDOfRow), Seen: seen, TimedOut: timedOut}, nil
 }
 
-// readGroups reads some keys of the largest groups. It leaves out what no pattern can name.
+// readGroups samples the largest groups, skipping those that no pattern can express.
 func readGroups(ctx context.Context, redis *reader, groups []Group) (read []Group, err error) {
 	groups = slices.DeleteFunc(groups, func(g Group) bool { return !canBePattern(g.Form) })
 	began := time.Now()
@@ -88,7 +88,7 @@ func canBePattern(form string) bool {
 	return isPrintable && !isAmbiguous
 }
 
-// isIDOfRow reports whether a word in a key is the id of a row, such as hello in views:hello. There, g is the group of that
+// isIDOfRow reports whether a word in a key is the ID of a row, such as hello in views:hello. There, g is the group of that
 // one key, before is "views:", and after is "". alike has g and the groups that differ only in the word, such as views:bye.
 func isIDOfRow(g Group, alike []Group, before, after string) bool {
 	isOneRow := func(other Group) bool {
@@ -103,5 +103,5 @@ func isIDOfRow(g Group, alike []Group, before, after string) bool {
 	return isOneRow(g) && len(lists.Filter(alike, isOneRow)) > 1
 }
 
-// hasFixedFields reports whether the fields of a group's hashes are names such as title, and not ids such as post_7.
+// hasFixedFields reports whether the fields of a group's hashes are names such as title, and not IDs such as post_7.
 func hasFixedFields(g Group) bool { return LiteralsAroundIDs(ListNames(g.Sample), IDOrWord) == nil }

@@ -125,7 +125,7 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	if _, err := flush.NewProducer(server.Conn, "", job); err != nil {
 		return cli.Usagef("--job: %w", err)
 	}
-	text := headOfDraft(job, target) + paceOfDraft(f.As) + mappings
+	text := headOfDraft(job, target) + draftInterval(f.As) + mappings
 	if questions != nil {
 		return printIncompleteFile(a, text, questions)
 	}
@@ -156,15 +156,15 @@ func printFile(a *cli.App, text string) error {
 	return err
 }
 
-// warningInFile fits the comment of a warning with its further lines.
+// warningInFile matches a WARNING comment and its continuation lines.
 var warningInFile = regexp.MustCompile(`(?m)^    # WARNING: .*\n(    #  .*\n)*`)
 
 const notReady = `# NOT READY: replace each FILL_IN. The comments below it explain the options.
 # To leave a column unmapped, delete its line.
 `
 
-// paceOfDraft returns the setting interval for increments. People count in Redis to spare their database.
-func paceOfDraft(meaning string) string {
+// draftInterval sets a longer interval for deltas, since applications count in Redis to reduce database writes.
+func draftInterval(meaning string) string {
 	if meaning != "increments" {
 		return ""
 	}
@@ -176,8 +176,8 @@ var (
 	wordInPattern = regexp.MustCompile(`[\pL\d]+`)
 )
 
-// nameJob returns the name of the table, with the words of the patterns unless the table is named after them. Of two
-// files with the same job, only one would run.
+// nameJob derives a job name from the table and the patterns. Two files for one table need different names, or only one
+// of them would run.
 func nameJob(table string, o flush.DraftOptions) string {
 	const longest = 100
 	name := strings.NewReplacer(" ", "_", "{", "_", "}", "_").Replace(table)

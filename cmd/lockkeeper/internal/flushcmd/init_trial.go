@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// The limits of the plan with which init tries its file.
+// The limits of the dry run.
 const (
 	trialEntries = 2000 // as many as a sample has
 	trialTime    = 10 * time.Second
@@ -80,7 +80,7 @@ func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft strin
 	return warnings, cli.PrintLines(a.Stderr, trialLines(plan))
 }
 
-// trialLines shows what a file would do to some rows, so that a wrong column is seen at a glance.
+// trialLines previews some changes, so that a wrong column is easy to spot.
 func trialLines(plan *flush.Plan) (lines []string) {
 	for i := range plan.Tables {
 		switch t := &plan.Tables[i]; {
