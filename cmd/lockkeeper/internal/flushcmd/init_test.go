@@ -114,6 +114,7 @@ func TestInitWritesNothing(t *testing.T) {
 	}
 	run().Want(t, cli.ExitOK, "table: article_views", "")
 	run("--keys", "").Want(t, cli.ExitOK, "lockkeeper flush init --redis "+server.URL()+" --keys 'article:*:views'", "")
+	run().Want(t, cli.ExitOK, "lockkeeper flush run -f FILE --redis "+server.URL(), "")
 	run("--as", "counters").Want(t, cli.ExitUsage, "", "increments, totals, queue or copy")
 	run("--table", "articles").Want(t, cli.ExitUsage, "", "pass --database")
 	run("--keys", "article:*").Want(t, cli.ExitUsage, "", `for keys such as "article:7:views", use one * per segment`)
