@@ -14,6 +14,8 @@ import (
 
 // This file handles what remains after matching by evidence: unmapped data in Redis, and unmapped columns.
 
+const renamedFieldHint = `If only the names differ, write the mapping by hand and set each column's "field": see docs/guides/flush.md#common-mappings`
+
 // listUnusedPieces returns the pieces that aren't mapped, even in part.
 func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 	return lists.Filter(listValues(f, key), func(p *piece) bool {
@@ -35,7 +37,8 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	switch {
 	case lacksDelta && (!f.hasOneValue() || len(columns) > 0):
 		return refuse("--as increments found no number in %[2]s to add to a column of table %[1]s\n"+
-			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy. Otherwise:", quote(f.table.name), example).suggestSQL()
+			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy.\n"+
+			renamedFieldHint+"\nOtherwise:", quote(f.table.name), example).suggestSQL()
 	case p == nil && len(columns) == 0 && !isKeyOnlyRow:
 		return refuse("no column of table %s matches the data in %s", quote(f.table.name), example).suggestSQL()
 	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
@@ -60,7 +63,11 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	}
 	which := resolve(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, differsInNames: true})
 	cause.suggestAnswers(f.Options, which, func(o *Options, name string) { o.Column = name })
-	cause.suggestsSQL = p == f.whole || len(cause.offers) == 0
+	if p == f.whole {
+		cause.reason += "\n" + renamedFieldHint
+	} else if len(cause.offers) == 0 {
+		cause.suggestsSQL = true
+	}
 	return cause
 }
 

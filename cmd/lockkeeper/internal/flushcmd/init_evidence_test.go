@@ -47,6 +47,7 @@ func TestInitNeedsEvidence(t *testing.T) {
 		{"a total that Redis may only cache", essays, "HSET post:1 views 14 likes 2; HSET post:2 views 6 likes 1", "post:* --table posts --as totals", cli.ExitUsage, "likes: FILL_IN", "-> "},
 		{"rows that agree", people, cities + "e", "p:{id} --table people --as copy", cli.ExitOK, "town: {type: text, field: city}", "job: {"},
 		{"a row that differs", people, cities + "f", "p:{id} --table people --as copy", cli.ExitUsage, "no field of", "field: city"},
+		{"a renamed field", people, cities + "f", "p:{id} --table people --as copy", cli.ExitUsage, `set each column's "field"`, "This layout needs"},
 		{"names that are only alike", "CREATE TABLE posts (id SERIAL, views integer, comment text, author_id text, published_at text); INSERT INTO posts (id) VALUES (1)",
 			"HSET post:1 views 3 comments 5 author Ann published true", "post:* --table posts --as copy", cli.ExitUsage, "author_id: FILL_IN", "\n      comment"},
 		{"a field that its column can't take", ticks, `RPUSH q {"symbol":"a","trade_price":"n/a"}`, "q --table ticks --as queue", cli.ExitUsage, "discard unmapped data", "\n      trade_price"},
