@@ -33,12 +33,12 @@ func TestUsage(t *testing.T) {
 		env  []string
 		want string
 	}{
-		{args: []string{"flsh"}, want: `unknown command "flsh" of lockkeeper; did you mean flush?`},
-		{args: []string{"list"}, want: `unknown command "list" of lockkeeper; did you mean ls?`},
-		{args: []string{"wtach"}, want: `unknown command "wtach" of lockkeeper; did you mean watch?`},
-		{args: []string{"xyz"}, want: `unknown command "xyz" of lockkeeper; see lockkeeper --help`},
-		{args: []string{"flush", "rum"}, want: `unknown command "rum" of lockkeeper flush; did you mean run?`},
-		{args: []string{"flush", "chek", "-f", "x"}, want: `unknown command "chek" of lockkeeper flush; did you mean check?`},
+		{args: []string{"flsh"}, want: `unknown command "flsh" for lockkeeper; did you mean flush?`},
+		{args: []string{"list"}, want: `unknown command "list" for lockkeeper; did you mean ls?`},
+		{args: []string{"wtach"}, want: `unknown command "wtach" for lockkeeper; did you mean watch?`},
+		{args: []string{"xyz"}, want: `unknown command "xyz" for lockkeeper; see lockkeeper --help`},
+		{args: []string{"flush", "rum"}, want: `unknown command "rum" for lockkeeper flush; did you mean run?`},
+		{args: []string{"flush", "chek", "-f", "x"}, want: `unknown command "chek" for lockkeeper flush; did you mean check?`},
 		{args: []string{"flush", "-f", "x"}, want: "lockkeeper flush needs a command before -f: check, drain, load, migrate, now, "},
 		{args: []string{"flush", "parked", "-f", "x"}, want: "lockkeeper flush parked needs a command before -f: drop, ls, retry, show\n"},
 		{args: []string{"flush", "parked", "--file=x"}, want: "lockkeeper flush parked needs a command before --file: drop, ls, retry, show\n"},
@@ -47,22 +47,22 @@ func TestUsage(t *testing.T) {
 		{args: []string{"doctor", "--shedule"}, want: "unknown flag: --shedule; did you mean --schedule?"},
 		{args: []string{"doctor", "--Redis=redis://:secret@a"}, want: "unknown flag: --Redis; did you mean --redis?"},
 		{args: []string{"doctor", "-json"}, want: "did you mean --json?"},
-		{args: []string{"flush", "run"}, want: "which flush? Name its file: lockkeeper flush run -f FILE"},
+		{args: []string{"flush", "run"}, want: "no flush config file specified; use lockkeeper flush run -f FILE"},
 		{args: []string{"flush", "status", "-f"}, want: "needs an argument"},
-		{args: []string{"flush", "check", "players.yaml"}, want: `lockkeeper flush check takes no arguments, and got "players.yaml"; name the file with -f`},
-		{args: []string{"help", "flsh"}, want: `unknown command "flsh" of lockkeeper; did you mean flush?`},
-		{args: []string{"help", "flush", "rum"}, want: `unknown command "rum" of lockkeeper flush; did you mean run?`},
+		{args: []string{"flush", "check", "players.yaml"}, want: `lockkeeper flush check takes no arguments, but got "players.yaml"; specify the file with -f`},
+		{args: []string{"help", "flsh"}, want: `unknown command "flsh" for lockkeeper; did you mean flush?`},
+		{args: []string{"help", "flush", "rum"}, want: `unknown command "rum" for lockkeeper flush; did you mean run?`},
 		{args: []string{"version", "x"}, want: "lockkeeper version takes no arguments"},
 		{args: []string{"flush", "check", "-f", "/nowhere/x.yaml"}, want: "-f /nowhere/x.yaml: no such file"},
-		{args: []string{"flush", "check", "-f", players, "--log-level", "loud"}, want: `log level "loud": debug, info, warn or error`},
+		{args: []string{"flush", "check", "-f", players, "--log-level", "loud"}, want: `invalid log level "loud": use debug, info, warn or error`},
 		{args: []string{"flush", "check", "-f", players, "--log-level", "info+2"}, want: "log level"},
 		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_LOG_LEVEL=loud"}, want: "log level"},
-		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_LOG_FORMAT=xml"}, want: `log format "xml": text or json`},
+		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_LOG_FORMAT=xml"}, want: `invalid log format "xml": use text or json`},
 		{args: []string{"flush", "status", "-f", players, "--redis-password-file", "/nowhere/pw"}, want: "--redis-password-file /nowhere/pw: no such file"},
 		{args: []string{"flush", "status", "-f", players, "--redis-password-file", empty}, want: "is empty"},
 		{args: []string{"flush", "status", "-f", players, "--prefix", strings.Repeat("x", 600)}, want: "at most 512"},
 		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_DATABASE=mysql://u:secret@h"}, want: "LOCKKEEPER_DATABASE: database URL: no database name"},
-		{args: []string{"flush", "run", "redis://u:secret@h"}, want: "takes no arguments, and got a URL"},
+		{args: []string{"flush", "run", "redis://u:secret@h"}, want: "takes no arguments, but got a URL"},
 		{args: []string{"redis://u:secret@h"}, want: "unknown command a URL"},
 		{args: []string{"flush", "status", "-f", players, "--redis-password", "secret"}, want: "unknown flag: --redis-password"},
 	} {
@@ -81,37 +81,37 @@ func TestRefusedURLs(t *testing.T) {
 	t.Parallel()
 	players, _ := clitest.PlayersFile(t)
 	for url, want := range map[string]string{
-		"redis-sentinel://:secret@a:26379":                 "lacks the name of their primary, such as mymaster: redis-sentinel://",
-		"redis-sentinel://:secret@a,b/?db=1":               "lacks the name of their primary",
-		"redis-sentinel://:sec/ret-secret@a/main":          "its form is redis-sentinel://",
-		"redis-sentinel://u:1/secret@a/main":               "its form is redis-sentinel://",
-		"redis-sentinel://u:1#secret@a/main":               "its form is redis-sentinel://",
-		"redis-sentinel://u:secret@a/main/secret":          "its form is redis-sentinel://",
-		"redis-sentinel://u:secret@a,:x/main":              "its form is redis-sentinel://",
-		"redis-sentinel://u:secret@a,,b/main":              "its form is redis-sentinel://",
+		"redis-sentinel://:secret@a:26379":                 "is missing the primary's name, such as mymaster; use redis-sentinel://",
+		"redis-sentinel://:secret@a,b/?db=1":               "is missing the primary's name",
+		"redis-sentinel://:sec/ret-secret@a/main":          "invalid Redis URL; use redis-sentinel://",
+		"redis-sentinel://u:1/secret@a/main":               "invalid Redis URL; use redis-sentinel://",
+		"redis-sentinel://u:1#secret@a/main":               "invalid Redis URL; use redis-sentinel://",
+		"redis-sentinel://u:secret@a/main/secret":          "invalid Redis URL; use redis-sentinel://",
+		"redis-sentinel://u:secret@a,:x/main":              "invalid Redis URL; use redis-sentinel://",
+		"redis-sentinel://u:secret@a,,b/main":              "invalid Redis URL; use redis-sentinel://",
 		"redis-sentinel://:secret@a/main?colour=secret":    "unknown option after the ?: colour\n",
-		"redis-sentinel://a/main?read_timeout=secret":      "the option read_timeout in the URL of Redis is no duration",
-		"redis+cluster://:secret@a:secret":                 "its form is redis-cluster://",
-		"redis-cluster://:secret@":                         "its form is redis-cluster://",
-		"redis-cluster://redis://:secret@a":                "several Redis servers need one URL",
-		"redis-quorum://:secret@a":                         "has to begin with redis://",
-		"redis://:secret@a:1,redis://:secret@b:2":          "several Redis servers need one URL that says what they are: redis-cluster://host,host",
-		"redis://:secret@a:1,b:2":                          "several Redis servers",
-		"http://:secret@a":                                 "has to begin with redis://",
-		"a:6379":                                           "has to begin with redis://",
-		"secret":                                           "has to begin with redis://",
-		"":                                                 "has to begin with redis://",
-		"redis://:sec/ret-secret@a:1":                      "can't be read",
-		"redis://:sec#ret-secret@a:1":                      "can't be read",
-		"redis://:sec?ret-secret@a:1":                      "can't be read",
-		"redis://:sec%zzret-secret@a:1":                    "can't be read",
-		"redis://a:1/secret":                               "can't be read",
+		"redis-sentinel://a/main?read_timeout=secret":      "the option read_timeout in the Redis URL must be a duration",
+		"redis+cluster://:secret@a:secret":                 "invalid Redis URL; use redis-cluster://",
+		"redis-cluster://:secret@":                         "invalid Redis URL; use redis-cluster://",
+		"redis-cluster://redis://:secret@a":                "multiple Redis servers must share one URL",
+		"redis-quorum://:secret@a":                         "must begin with redis://",
+		"redis://:secret@a:1,redis://:secret@b:2":          "multiple Redis servers must share one URL: redis-cluster://host,host",
+		"redis://:secret@a:1,b:2":                          "multiple Redis servers",
+		"http://:secret@a":                                 "must begin with redis://",
+		"a:6379":                                           "must begin with redis://",
+		"secret":                                           "must begin with redis://",
+		"":                                                 "must begin with redis://",
+		"redis://:sec/ret-secret@a:1":                      "invalid Redis URL",
+		"redis://:sec#ret-secret@a:1":                      "invalid Redis URL",
+		"redis://:sec?ret-secret@a:1":                      "invalid Redis URL",
+		"redis://:sec%zzret-secret@a:1":                    "invalid Redis URL",
+		"redis://a:1/secret":                               "invalid Redis URL",
 		"redis://a:1?colour=1&size=2":                      "unknown option after the ?: colour, size\n",
 		"redis://:12?secret@a:1":                           "unknown option after the ?\n",
-		"redis://u:secret@a:secret":                        "can't be read",
-		"unix://":                                          "can't be read",
-		"redis://u:1/secret@127.0.0.1:6379/0":              "can't be read",
-		"rediss://u:secret@127.0.0.1:6379/0?db=x&secret=1": "can't be read",
+		"redis://u:secret@a:secret":                        "invalid Redis URL",
+		"unix://":                                          "invalid Redis URL",
+		"redis://u:1/secret@127.0.0.1:6379/0":              "invalid Redis URL",
+		"rediss://u:secret@127.0.0.1:6379/0?db=x&secret=1": "invalid Redis URL",
 	} {
 		r := clitest.Run(t, "flush", "status", "-f", players, "--redis", url)
 		r.Want(t, cli.ExitUsage, "", want)
@@ -127,7 +127,7 @@ func TestRefusedURLs(t *testing.T) {
 		}
 	}
 	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://a", "--redis", "redis://b")
-	r.Want(t, cli.ExitUsage, "", "several Redis servers")
+	r.Want(t, cli.ExitUsage, "", "multiple Redis servers")
 }
 
 // TestErrorsInJSON: who reads the log as JSON can read how it ended.
@@ -161,7 +161,7 @@ func TestUnreachable(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
 	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://u:secret@"+clitest.ClosedAddr()+"/3")
-	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running, and is --redis right?\n")
+	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
 	if strings.Contains(r.Stderr, "secret") || strings.Count(r.Stderr, "\n") != 1 {
 		t.Errorf("%q", r.Stderr)
 	}
@@ -173,5 +173,5 @@ func TestUnreachable(t *testing.T) {
 	server.Pause()
 	defer server.Resume()
 	r = clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL())
-	r.Want(t, cli.ExitUnavailable, "", "is it too busy, or is a firewall in between?")
+	r.Want(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
 }

@@ -65,7 +65,7 @@ func TestHelp(t *testing.T) {
 		t.Errorf("without a command: %+v", bare)
 	}
 	clitest.Run(t, "help", "flush").Want(t, cli.ExitOK, "players.yaml", "")
-	clitest.Run(t, "man", "--help").Want(t, cli.ExitOK, "into a folder\n\nUsage:", "") // a hidden command has only its short text
+	clitest.Run(t, "man", "--help").Want(t, cli.ExitOK, "to a directory\n\nUsage:", "") // a hidden command has only its short text
 }
 
 // The help of each command begins with its purpose, its usage, its commands and an example, and has nothing between them.
@@ -279,7 +279,7 @@ func TestCompletion(t *testing.T) {
 		clitest.Run(t, "completion", shell).Want(t, cli.ExitOK, "lockkeeper", "")
 	}
 	for _, args := range [][]string{{"completion"}, {"completion", "csh"}, {"completion", "bash", "zsh"}} {
-		clitest.Run(t, args...).Want(t, cli.ExitUsage, "", "lockkeeper: for which shell?")
+		clitest.Run(t, args...).Want(t, cli.ExitUsage, "", "lockkeeper: specify a shell:")
 	}
 	clitest.Run(t, "__complete", "flush", "").Want(t, cli.ExitOK, "status\t", "")
 	clitest.Run(t, "__complete", "flush", "run", "-f", "").Want(t, cli.ExitOK, "yaml\n", "")
@@ -300,5 +300,5 @@ func TestManual(t *testing.T) {
 			t.Errorf("%s: %q", c.CommandPath(), text)
 		}
 	}
-	clitest.Run(t, "man").Want(t, cli.ExitUsage, "", "into which folder?")
+	clitest.Run(t, "man").Want(t, cli.ExitUsage, "", "specify an output directory:")
 }

@@ -1,5 +1,5 @@
-// Command lockkeeper keeps one of many processes at work: it runs commands and schedules under
-// locks on Redis, and flushes changes in Redis into a SQL database.
+// Command lockkeeper runs commands under Redis-based distributed locks, runs cron jobs across
+// several hosts, and provides write-behind from Redis to a SQL database.
 //
 //	lockkeeper flush run -f players.yaml
 //
@@ -22,13 +22,13 @@ import (
 )
 
 var commands = cli.Program{Sections: []cli.Section{
-	{Title: "Work on one machine of many", Commands: []cli.Command{runcmd.Command, schedulecmd.Command, flushcmd.Command}},
-	{Title: "Locks", Commands: lockscmd.Commands()},
-	{Title: "To find out", Commands: []cli.Command{demo.Command, statuscmd.Command, servecmd.Command, doctor.Command, bench.Command}},
-	{Title: "Topics, for lockkeeper help TOPIC", Commands: []cli.Command{
-		cli.Topic("environment", "The URLs of Redis, and the environment variables", cli.EnvironmentHelp),
-		cli.Topic("flush-file", "The file of a flush, and its settings", flushcmd.FileHelp),
-		cli.Topic("schedule-file", "The file of a schedule, and its settings", schedulecmd.FileHelp),
+	{Title: "Core commands", Commands: []cli.Command{runcmd.Command, schedulecmd.Command, flushcmd.Command}},
+	{Title: "Lock commands", Commands: lockscmd.Commands()},
+	{Title: "Monitoring and evaluation", Commands: []cli.Command{demo.Command, statuscmd.Command, servecmd.Command, doctor.Command, bench.Command}},
+	{Title: "Help topics (lockkeeper help TOPIC)", Commands: []cli.Command{
+		cli.Topic("environment", "Redis URLs and environment variables", cli.EnvironmentHelp),
+		cli.Topic("flush-file", "Flush config file reference", flushcmd.FileHelp),
+		cli.Topic("schedule-file", "Schedule file reference", schedulecmd.FileHelp),
 	}},
 	{Commands: []cli.Command{demo.WorkerCommand}},
 }}

@@ -108,11 +108,11 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 
 func TestOtherEncodings(t *testing.T) {
 	for text, want := range map[string]string{
-		encode(t, charmap.Windows1252, savedSchedule):                             ":7:17: the byte 0xFC is not UTF-8; save the file as UTF-8\n",
-		"schedule: nightly\r\njobs:\x00\r\n":                                      ":2:6: a zero byte, which no text has; save the file as UTF-8\n",
-		encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "a") + "b": ":1:1: the byte 0xFF is not UTF-8",
+		encode(t, charmap.Windows1252, savedSchedule):                             ":7:17: invalid UTF-8 byte 0xFC; save the file as UTF-8\n",
+		"schedule: nightly\r\njobs:\x00\r\n":                                      ":2:6: unexpected NUL byte; save the file as UTF-8\n",
+		encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "a") + "b": ":1:1: invalid UTF-8 byte 0xFF",
 	} {
 		file := clitest.WriteFile(t, "nightly.yaml", text)
-		clitest.Run(t, "schedule", "check", "-f", file).Want(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was touched\n"+file+want)
+		clitest.Run(t, "schedule", "check", "-f", file).Want(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+file+want)
 	}
 }

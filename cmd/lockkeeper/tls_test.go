@@ -16,19 +16,19 @@ func TestCertificates(t *testing.T) {
 	ls := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"ls", "--redis", server.URL()}, more...)...)
 	}
-	ls().Want(t, cli.ExitUnavailable, "", "name the file of its authority with --redis-ca-file")
-	ls("--redis-ca-file", ca, "--redis-server-name", "example.com").Want(t, cli.ExitUnavailable, "", "with --redis-server-name the name in it")
+	ls().Want(t, cli.ExitUnavailable, "", "specify its CA certificate with --redis-ca-file")
+	ls("--redis-ca-file", ca, "--redis-server-name", "example.com").Want(t, cli.ExitUnavailable, "", "specify that name with --redis-server-name")
 	clitest.Run(t, "ls", "--redis", server.URL()+"?skip_verify=true", "--redis-ca-file", ca).Want(t, cli.ExitOK, "", "no certificate is checked")
 	ls("--redis-ca-file", ca, "--redis-server-name", "localhost").Want(t, cli.ExitOK, "", "")
 
 	server.Do(t, "CONFIG", "SET", "tls-auth-clients", "yes")
-	ls("--redis-ca-file", ca).Want(t, cli.ExitUnavailable, "", "wants a certificate of this client: name it with --redis-cert-file")
+	ls("--redis-ca-file", ca).Want(t, cli.ExitUnavailable, "", "requires a client certificate: specify it with --redis-cert-file")
 	ls("--redis-ca-file", ca, "--redis-cert-file", cert, "--redis-key-file", key).Want(t, cli.ExitOK, "", "")
 
-	ls("--redis-ca-file", key).Want(t, cli.ExitUsage, "", "has no certificate in PEM form")
+	ls("--redis-ca-file", key).Want(t, cli.ExitUsage, "", "contains no PEM certificate")
 	ls("--redis-ca-file", ca+"-not").Want(t, cli.ExitUsage, "", "no such file")
-	ls("--redis-key-file", key).Want(t, cli.ExitUsage, "", "name the certificate too, with --redis-cert-file")
+	ls("--redis-key-file", key).Want(t, cli.ExitUsage, "", "--redis-key-file requires --redis-cert-file")
 	ls("--redis-cert-file", cert).Want(t, cli.ExitUsage, "", "--redis-cert-file and --redis-key-file: ")
 	clitest.Run(t, "ls", "--redis", "redis://"+server.Addr(), "--redis-ca-file", ca).
-		Want(t, cli.ExitUsage, "", "asks for none: write it with rediss, as in rediss://[user")
+		Want(t, cli.ExitUsage, "", "requires TLS: use rediss in the Redis URL, as in rediss://[user")
 }

@@ -68,11 +68,11 @@ func TestTopologies(t *testing.T) {
 		d.env = append(d.env, "LOCKKEEPER_REDIS_SENTINEL_USER=locks")
 		d.everyCommand()
 		s.Primary().Kill()
-		d.run("ls").Want(t, cli.ExitUnavailable, "", "; the primary does not answer; a failover may be under way\n")
+		d.run("ls").Want(t, cli.ExitUnavailable, "", "; the primary is not responding; a failover may be in progress\n")
 		for _, sentinel := range s.Sentinels {
 			sentinel.Kill()
 		}
-		d.run("ls").Want(t, cli.ExitUnavailable, "", "; none of the Sentinels answers\n")
+		d.run("ls").Want(t, cli.ExitUnavailable, "", "; none of the Sentinels responded\n")
 	})
 	t.Run("Cluster", func(t *testing.T) {
 		t.Parallel()
@@ -120,7 +120,7 @@ func TestClusterWithADatabaseNumber(t *testing.T) {
 	withNumber := func(url, number string) string { return strings.Replace(url, "?", "/"+number+"?", 1) }
 	if len(redistest.Start(t).Do(t, "CONFIG", "GET", "cluster-databases").([]any)) == 0 {
 		url := withNumber(clitest.ClusterURL(redistest.StartCluster(t, 1, 0)...), "1")
-		clitest.Run(t, "run", "--redis", url, "x", "--", "true").Want(t, cli.ExitUnavailable, "", "this cluster has only the database 0")
+		clitest.Run(t, "run", "--redis", url, "x", "--", "true").Want(t, cli.ExitUnavailable, "", "this cluster supports only database 0")
 		return
 	}
 	nodes := redistest.StartCluster(t, 2, 0, redistest.Args("--cluster-databases", "2"))
@@ -165,13 +165,13 @@ func setting(t *testing.T, s *redistest.Server, name string) string {
 // refusals: what the Sentinels refuse is told as theirs, with the remedy.
 func (d *deployment) refusals(server, sentinel string) {
 	d.t.Helper()
-	clitest.RunIn(d.t, d.env[:2], "--redis", d.url, "ls").Want(d.t, cli.ExitUnavailable, "", "refuses: NOAUTH Authentication required.; see LOCKKEEPER_REDIS_SENTINEL_PASSWORD")
+	clitest.RunIn(d.t, d.env[:2], "--redis", d.url, "ls").Want(d.t, cli.ExitUnavailable, "", "rejected the request: NOAUTH Authentication required.; Sentinels have their own credentials: check LOCKKEEPER_REDIS_SENTINEL_PASSWORD")
 	file := clitest.WriteFile(d.t, "players.yaml", "job: players\ndatabase: sqlite:"+filepath.Join(d.t.TempDir(), "players.db")+`
 mappings:
   - {keys: "{{players}}:{id}", table: player, create: true, key: {id: int64}, columns: {points: int64}}
 `)
 	for url, want := range map[string]string{
-		d.url + "2":                             "knows no primary named lockkeeper2; it knows lockkeeper\n",
+		d.url + "2":                             "monitors no primary named lockkeeper2; it monitors lockkeeper\n",
 		"rediss-sentinel://" + server + "/main": server + " is a Redis server, not a Sentinel: use --redis rediss://" + server + "\n",
 		"rediss-cluster://" + sentinel:          sentinel + " is a Sentinel: use --redis rediss-sentinel://" + sentinel + "/lockkeeper\n",
 	} {

@@ -18,12 +18,12 @@ func TestWrongTopology(t *testing.T) {
 		if r.Code == cli.ExitOK {
 			continue // this node has its slot
 		}
-		r.Want(t, cli.ExitUnavailable, "", "; it is a node of a cluster: use --redis redis-cluster://"+node.Addr())
+		r.Want(t, cli.ExitUnavailable, "", "; it is a Redis Cluster node: use --redis redis-cluster://"+node.Addr())
 		clitest.Run(t, "run", name, "--redis", clitest.ClusterURL(node), "--", "true").Want(t, cli.ExitOK, "", "")
 		clitest.Run(t, "run", name, "--redis", "redis-cluster://"+alone.Addr(), "--", "true").
-			Want(t, cli.ExitUnavailable, "", "; it is no cluster: use --redis redis://"+alone.Addr())
+			Want(t, cli.ExitUnavailable, "", "; it is not a cluster: use --redis redis://"+alone.Addr())
 		alone.Kill()
-		clitest.Run(t, "ls", "--redis", "redis-cluster://"+alone.Addr()).Want(t, cli.ExitUnavailable, "", "; none of the nodes in the URL answers\n")
+		clitest.Run(t, "ls", "--redis", "redis-cluster://"+alone.Addr()).Want(t, cli.ExitUnavailable, "", "; none of the nodes in the URL responded\n")
 		return
 	}
 	t.Error("one node of two has the slots of all names")

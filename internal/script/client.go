@@ -12,7 +12,7 @@ import (
 )
 
 // ErrClientClosed is in the error of a request whose Redis client the application has closed. Asking again can't help.
-var ErrClientClosed = errors.New("close the Redis client only after the client of Lockkeeper")
+var ErrClientClosed = errors.New("close the Lockkeeper client before the Redis client")
 
 // ContextError makes the error of a Redis client match that of ctx when, and only when, ctx is over.
 // A client can notice the deadline a moment before ctx does. It can also fail with the error of
@@ -92,7 +92,7 @@ func ScanKeys(adapter string, yield func(string, error) bool, ask func(cursor, c
 		}
 		next, keys, ok := page(reply)
 		if !ok {
-			yield("", errors.New(adapter+": SCAN: not a page of keys"))
+			yield("", errors.New(adapter+": SCAN: unexpected reply format"))
 			return false
 		}
 		for _, key := range keys {
@@ -143,7 +143,7 @@ func OrLeave(ctx context.Context, f func() error) error {
 const InvalidationChannel = "__redis__:invalidate"
 
 // ErrInvalidatedAll ends a watch by CLIENT TRACKING after FLUSHALL or FLUSHDB.
-var ErrInvalidatedAll = errors.New("a database of the server was emptied")
+var ErrInvalidatedAll = errors.New("a Redis database was emptied by FLUSHDB or FLUSHALL")
 
 // TrackingArgs returns the arguments of CLIENT that turn tracking on for all keys with these prefixes. A connection
 // that speaks RESP2 passes its own ID, because it gets the reports only as redirected messages. Others pass 0.

@@ -122,7 +122,7 @@ func (s *Survey) deleteNames(ctx context.Context) {
 func (s *Survey) confirmShards(ctx context.Context, keys [2]string, names [2]any) (Spread, error) {
 	for _, n := range mathrand.Perm(confirmations) {
 		if name, err := s.identify(ctx, keys[n%2]); name != names[n%2] {
-			return SpreadUnknown, cmp.Or(err, errors.New("another server has taken over between two requests"))
+			return SpreadUnknown, cmp.Or(err, errors.New("the server changed between two requests"))
 		}
 	}
 	return OnSeveralServers, nil

@@ -24,31 +24,31 @@ func (d Database) explain(err error) error {
 }
 
 func (d Database) reason(err error) string {
-	const login = "the server refuses the user or the password: check both, and from where the user may connect"
+	const login = "authentication failed: check the username, the password and the hosts that the user may connect from"
 	switch ErrorCode(err) {
 	case "3159":
-		return "the server demands TLS: add ?tls=true"
+		return "the server requires TLS: add ?tls=true"
 	case "1045": // also from a MariaDB that demands TLS
 		if d.server.mysql.tlsMode == tlsUnset || d.server.mysql.tlsMode == tlsDisabled {
-			return login + "; if the server demands TLS, add ?tls=true"
+			return login + "; if the server requires TLS, add ?tls=true"
 		}
-		return login + "; if the server demands a certificate of the client, add ssl-cert=FILE&ssl-key=FILE"
+		return login + "; if the server requires a client certificate, add ssl-cert=FILE&ssl-key=FILE"
 	case "28000":
 		if strings.Contains(err.Error(), "client certificate") {
-			return "the server demands a certificate of the client: add sslcert=FILE&sslkey=FILE"
+			return "the server requires a client certificate: add sslcert=FILE&sslkey=FILE"
 		}
 		if mode := d.server.options.get("sslmode"); mode == "disable" {
-			return login + "; if the server demands TLS, write sslmode=require"
+			return login + "; if the server requires TLS, use sslmode=require"
 		}
 		return login
 	case "28P01", "1698":
 		return login
 	case "3D000", "1049":
-		return "the server has no such database: create it"
+		return "no such database: check its name, or create it"
 	case "1044", "42501":
-		return "the user has no right to the database: grant it"
+		return "permission denied: grant the user access to the database"
 	case "53300", "1040", "1203", "1226":
-		return "the server has too many connections: raise its limit, or close others"
+		return "the server has too many connections: raise its connection limit"
 	case "57P03":
 		return "the server is starting or stopping: try again in a moment"
 	case "":
@@ -58,9 +58,9 @@ func (d Database) reason(err error) string {
 		return reason
 	}
 	if refusesSetting(err) {
-		return "the server refuses a setting of the session: remove it from the URL, from PGOPTIONS or from the service file, and behind a pooler set it with ALTER ROLE"
+		return "the server rejected a session setting: remove it from the URL, PGOPTIONS or service file (behind a pooler, set it with ALTER ROLE)"
 	}
-	return "the server refuses the connection"
+	return "the server rejected the connection"
 }
 
 // poolerOutage returns why PgBouncer temporarily can't serve a client, or "" for any other error. Only the message tells,
@@ -108,43 +108,41 @@ func (d Database) reasonOfNetwork(err error) string {
 	case errors.Is(err, context.Canceled):
 		return "interrupted"
 	case errors.As(err, &unknown):
-		return "the name of the host can't be resolved: check it"
+		return "the hostname can't be resolved: check its spelling"
 	case errors.As(err, new(x509.HostnameError)):
-		return "the server's certificate is not trusted, because it is for another name: connect by that name, or check only its authority with " + d.tlsWords().verifyCA
+		return "the server's certificate is not trusted, because it was issued for another hostname: connect to that hostname, or verify only the CA with " + d.tlsWords().verifyCA
 	case errors.As(err, new(x509.CertificateInvalidError)):
-		return "the server's certificate is not trusted: check its dates, and the clock of this machine"
+		return "the server's certificate is not trusted: check its validity period and this host's clock"
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(x509.UnknownAuthorityError)):
-		words := d.tlsWords()
-		return "the server's certificate is not trusted: name the file of its authority with " + words.caFile + "; or write " + words.unverified +
-			" and no such file, which checks nothing, so that anybody on the network could pose as the server"
+		return "the server's certificate is not trusted: specify its CA certificate with " + d.tlsWords().caFile + " (see docs/reference/databases.md#connect)"
 	case strings.Contains(text, "certificate required"):
-		return "the server demands a certificate of the client: add " + d.tlsWords().clientFiles
+		return "the server requires a client certificate: add " + d.tlsWords().clientFiles
 	case strings.Contains(text, "channel binding"), strings.Contains(text, "channel_binding"):
-		return "the URL demands channel binding, which needs TLS and a login by SCRAM: set these up, or leave channel_binding out"
+		return "channel binding requires TLS and SCRAM authentication: enable both, or remove channel_binding from the URL"
 	case errors.Is(err, syscall.ENOENT):
-		return "there is no such socket: check its path, and whether the server runs"
+		return "no such socket: check that the server is running and uses this path"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nothing listens there: check host and port, and whether the server runs"
+		return "can't connect: check that the server is running on this host and port"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT), isTimeout(err):
-		return "no answer in time: check host and port, and whether a firewall is in between"
+		return "the connection timed out: check the host, port and firewall rules"
 	case strings.Contains(text, "read only connection"): // from pgx, which may have tried TLS before
-		return "the database is read-only here: name the primary, not a replica, or end its read-only mode (default_transaction_read_only)"
+		return "the database is read-only: connect to the primary, with default_transaction_read_only off"
 	case errors.As(err, &noTLS), errors.Is(err, mysql.ErrNoTLS), strings.Contains(text, "refused TLS"):
-		return "the server does not speak TLS, which the URL asks for: set it up there, or ask for none"
+		return "the server does not support TLS, but the URL requires it: enable TLS on the server, or disable it in the URL"
 	case errors.As(err, &ofSystem):
 		return "the server can't be reached"
 	}
-	return "the connection has failed: check that host and port are those of a " + d.kind.String() + " server"
+	return "the connection failed: check that the host and port belong to a " + d.kind.String() + " server"
 }
 
 // tlsWords has the options for TLS of one kind of database, as a remedy names them.
-type tlsWords struct{ caFile, verifyCA, unverified, clientFiles string }
+type tlsWords struct{ caFile, verifyCA, clientFiles string }
 
 func (d Database) tlsWords() tlsWords {
 	if d.kind == sqlfence.Postgres {
-		return tlsWords{"sslrootcert=FILE", "sslmode=verify-ca", "sslmode=require", "sslcert=FILE&sslkey=FILE"}
+		return tlsWords{"sslrootcert=FILE", "sslmode=verify-ca", "sslcert=FILE&sslkey=FILE"}
 	}
-	return tlsWords{"ssl-ca=FILE", "ssl-mode=VERIFY_CA", "ssl-mode=REQUIRED", "ssl-cert=FILE&ssl-key=FILE"}
+	return tlsWords{"ssl-ca=FILE", "ssl-mode=VERIFY_CA", "ssl-cert=FILE&ssl-key=FILE"}
 }
 
 func isTimeout(err error) bool {

@@ -128,7 +128,7 @@ func (d Database) whichMySQL(ctx context.Context) (kind sqlfence.Dialect, err er
 	}
 	kind, ok := mysqlVersion(version)
 	if !ok {
-		return 0, fmt.Errorf("database %s: the server is %s: this needs MySQL 8.0.19 or MariaDB 10.6, or newer", d, version)
+		return 0, fmt.Errorf("database %s: unsupported server version %s: upgrade to at least MySQL 8.0.19 or MariaDB 10.6", d, version)
 	}
 	return kind, nil
 }

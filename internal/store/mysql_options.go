@@ -69,7 +69,7 @@ func (o *mysqlOptions) readAddress(hosts string) (string, error) {
 	u, err := url.Parse("//" + hosts)
 	switch {
 	case strings.Contains(hosts, ","):
-		return "", errors.New("several hosts")
+		return "", errors.New("multiple hosts are not supported")
 	case err != nil:
 		return "", errUnreadable
 	case u.Hostname() == "":
@@ -97,7 +97,7 @@ func (o *mysqlOptions) add(given option) (err error) {
 		o.allowsCleartext, err = given.isTrue()
 	case "allowpublickeyretrieval":
 		if isAllowed, _ := given.isTrue(); !isAllowed {
-			return given.refuse("can't be switched off in the driver: write tls=true in its place, so that no key is asked for")
+			return given.refuse("can't be disabled in this driver: use tls=true instead, which avoids public key retrieval")
 		}
 	case "socket", "unixsocket", "socketpath":
 		o.socket = strings.Trim(given.value, "()")
@@ -111,7 +111,7 @@ func (o *mysqlOptions) add(given option) (err error) {
 		o.writeTimeout, err = parseTimeout(given)
 	case "loc", "timezone", "servertimezone", "connectiontimezone":
 		if !slices.Contains([]string{"UTC", "Z", "+00:00"}, strings.ToUpper(strings.Trim(given.value, "'"))) {
-			return given.refuse("would undo UTC, in which the flush reads and writes times: leave the option out, and give a column in another zone stored_in")
+			return given.refuse("must be UTC, which flush jobs use for all times: remove it, and set stored_in on columns in another time zone")
 		}
 	default:
 		return checkOtherMySQLOption(given)
@@ -126,7 +126,7 @@ func checkOtherMySQLOption(given option) error {
 	case given.isForApplication(), given.name == "collation" && given.value == "utf8mb4_bin":
 		return nil
 	case ofMySQL, ofMariaDB, slices.Contains([]string{"collation", "clientfoundrows", "initcommand", "sessionvariables"}, given.key()):
-		return given.refuse("would undo a setting with which the flush writes exact values and holds no row for long: leave the option out")
+		return given.refuse("would override a setting that keeps values exact and row locks short: remove it")
 	}
 	return given.refuseUnknown()
 }
@@ -143,7 +143,7 @@ func parseTimeout(given option) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(value)
 	if err != nil || d < 0 {
-		return 0, given.refuse("is a time such as 10s")
+		return 0, given.refuse("must be a duration such as 10s")
 	}
 	return d, nil
 }

@@ -47,9 +47,9 @@ func (o *mysqlOptions) addTLSMode(given option) error {
 	switch {
 	case isNamed:
 	case given.key() == "tls" && err != nil:
-		return given.refuse("is one of false, preferred, skip-verify, true")
+		return given.refuse("must be one of false, preferred, skip-verify, true")
 	case !isSwitch:
-		return given.refuse("is one of DISABLED, PREFERRED, REQUIRED, VERIFY_CA, VERIFY_IDENTITY")
+		return given.refuse("must be one of DISABLED, PREFERRED, REQUIRED, VERIFY_CA, VERIFY_IDENTITY")
 	case err != nil:
 		return err
 	case isOn:
@@ -65,9 +65,9 @@ func (o *mysqlOptions) addTLSMode(given option) error {
 func (o *mysqlOptions) completeTLS() error {
 	switch {
 	case (o.certFile == "") != (o.keyFile == ""):
-		return &optionError{"ssl-cert", "names the client's certificate, and comes with ssl-key; the file of an authority belongs in ssl-ca"}
+		return &optionError{"ssl-cert", "sets the client certificate and must be used together with ssl-key; for a CA certificate, use ssl-ca"}
 	case o.tlsMode == tlsDisabled && o.caFile+o.certFile != "":
-		return &optionError{"ssl-mode", "switches TLS off, but the URL names a certificate: leave one of the two out"}
+		return &optionError{"ssl-mode", "disables TLS, but the URL also specifies a certificate: remove one of them"}
 	case o.caFile != "":
 		o.tlsMode = max(o.tlsMode, tlsVerifyCA)
 	case o.certFile != "":
@@ -88,17 +88,17 @@ func (o *mysqlOptions) tlsConfig() (*tls.Config, error) {
 	if o.caFile != "" {
 		text, err := os.ReadFile(o.caFile)
 		if err != nil {
-			return nil, fmt.Errorf("the file of ssl-ca can't be read: %w", err)
+			return nil, fmt.Errorf("can't read the ssl-ca file: %w", err)
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("ssl-ca: %s has no certificate in PEM form (-----BEGIN CERTIFICATE-----)", o.caFile)
+			return nil, fmt.Errorf("ssl-ca: %s contains no PEM certificate (-----BEGIN CERTIFICATE-----)", o.caFile)
 		}
 	}
 	if o.certFile != "" {
 		pair, err := o.loadClientCertificate()
 		if err != nil {
-			return nil, fmt.Errorf("the files of ssl-cert and ssl-key can't be read: %w", err)
+			return nil, fmt.Errorf("can't load the ssl-cert and ssl-key files: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 		reloadClientCertificate(config, o.loadClientCertificate)

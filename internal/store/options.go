@@ -24,14 +24,14 @@ func (o option) isTrue() (bool, error) {
 	case "false", "0", "off", "no":
 		return false, nil
 	}
-	return false, o.refuse("is one of true, false")
+	return false, o.refuse("must be one of true, false")
 }
 
 // checkUTF8 refuses a character set other than UTF-8. On MySQL, the connections always have its complete form.
 func (o option) checkUTF8() error {
 	for name := range strings.SplitSeq(strings.ToLower(o.value), ",") {
 		if !slices.Contains([]string{"utf8", "utf-8", "utf8mb3", "utf8mb4", "unicode", "auto"}, name) {
-			return o.refuse("has to name UTF-8, because the flush sends all texts in that: leave the option out")
+			return o.refuse("must be UTF-8, which flush jobs use for all text: remove it")
 		}
 	}
 	return nil
@@ -58,7 +58,7 @@ func (e *optionError) Error() string { return fmt.Sprintf("the option %q %s", e.
 func (o option) refuse(why string) error { return &optionError{o.name, why} }
 
 func (o option) refuseUnknown() error {
-	return o.refuse("is misspelt, or Lockkeeper does not support it: docs/reference/databases.md#connect has the options")
+	return o.refuse("is unknown or unsupported: see docs/reference/databases.md#connect")
 }
 
 // options are those of a URL, in their order.
@@ -91,7 +91,7 @@ func (list options) checkRepeats() error {
 	values := make(map[string]string)
 	for _, o := range list {
 		if first, isRepeated := values[o.key()]; isRepeated && first != o.value {
-			return o.refuse("is there twice, with different values")
+			return o.refuse("is set twice with different values")
 		}
 		values[o.key()] = o.value
 	}

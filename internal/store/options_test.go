@@ -54,38 +54,38 @@ func TestParsePasted(t *testing.T) {
 func TestRefusedOptions(t *testing.T) {
 	const postgres, mysql = "postgres://u:secret@h/db?", "mysql://u:secret@h/db?"
 	for text, want := range map[string]string{
-		postgres + "sslmod=require":                                `"sslmod" is misspelt`,
-		postgres + "sslcrl=revoked.pem":                            `"sslcrl" is misspelt, or Lockkeeper does not support it`,
+		postgres + "sslmod=require":                                `"sslmod" is unknown`,
+		postgres + "sslcrl=revoked.pem":                            `"sslcrl" is unknown or unsupported`,
 		postgres + "requirepeer=postgres":                          `"requirepeer"`,
-		postgres + "schema=a&options=-c%20search_path%3Db":         "names other schemas",
+		postgres + "schema=a&options=-c%20search_path%3Db":         "conflicts with the schemas",
 		postgres + "gssencmode=require":                            "GSSAPI",
-		postgres + "channel_binding=secret":                        `"channel_binding" has a value`,
-		postgres + "sslmode=require&sslmode=disable":               "there twice",
-		postgres + "target_session_attrs=standby":                  "the flush writes",
-		postgres + "statement_timeout=0":                           "would undo a limit",
-		postgres + "options=-c%20lock_timeout%3D1h":                `"lock_timeout" would undo a limit`,
-		postgres + "options=--client-encoding%3DLATIN1":            "has to name UTF-8",
+		postgres + "channel_binding=secret":                        `"channel_binding" has an invalid value`,
+		postgres + "sslmode=require&sslmode=disable":               "set twice",
+		postgres + "target_session_attrs=standby":                  "must allow the primary",
+		postgres + "statement_timeout=0":                           "would override a limit",
+		postgres + "options=-c%20lock_timeout%3D1h":                `"lock_timeout" would override a limit`,
+		postgres + "options=--client-encoding%3DLATIN1":            "must be UTF-8",
 		postgres + "options=-c+default_transaction_read_only%3Don": "from writing",
-		postgres + "default_query_exec_mode=simple_protocol":       "into the text of statements",
-		"postgres://u:1/a?secret=x@h/db":                           "may be a piece of the password",
-		"postgres://h/db?user=u&password=a&secret":                 "may be a piece of the password",
-		"host=h;port=1;password=secret":                            "stands inside another part",
-		"host=h dbname= password=secret":                           "stands inside another part",
-		"dbname=postgres://u:secret@h/db host=h":                   "stands inside another part",
-		"mysql://u@h/db&password=secret":                           "stands inside another part",
+		postgres + "default_query_exec_mode=simple_protocol":       "into SQL statements",
+		"postgres://u:1/a?secret=x@h/db":                           "may be part of the password",
+		"postgres://h/db?user=u&password=a&secret":                 "may be part of the password",
+		"host=h;port=1;password=secret":                            "misplaced password or URL",
+		"host=h dbname= password=secret":                           "misplaced password or URL",
+		"dbname=postgres://u:secret@h/db host=h":                   "misplaced password or URL",
+		"mysql://u@h/db&password=secret":                           "misplaced password or URL",
 		"host=h password=sec ret dbname=db":                        "single quotes",
 		"host=h password='secret":                                  "single quotes",
-		"host=h password=secret db=x":                              `"db" is misspelt`,
-		"service=nowhere password=secret":                          "refuses the service",
-		mysql + "ssl-mod=REQUIRED":                                 `"ssl-mod" is misspelt`,
-		mysql + "ssl-mode=secret":                                  "is one of DISABLED",
-		mysql + "ssl-mode=DISABLED&ssl-ca=ca.pem":                  "switches TLS off",
-		mysql + "ssl-cert=client.pem":                              "comes with ssl-key",
+		"host=h password=secret db=x":                              `"db" is unknown`,
+		"service=nowhere password=secret":                          "invalid service definition",
+		mysql + "ssl-mod=REQUIRED":                                 `"ssl-mod" is unknown`,
+		mysql + "ssl-mode=secret":                                  "must be one of DISABLED",
+		mysql + "ssl-mode=DISABLED&ssl-ca=ca.pem":                  "disables TLS",
+		mysql + "ssl-cert=client.pem":                              "together with ssl-key",
 		mysql + "ssl-crl=revoked.pem":                              `"ssl-crl"`,
-		mysql + "charset=latin1":                                   "has to name UTF-8",
-		mysql + "sql_mode=ANSI":                                    "would undo a setting",
-		mysql + "loc=Local":                                        "would undo UTC",
-		mysql + "timeout=soon":                                     "a time such as 10s",
+		mysql + "charset=latin1":                                   "must be UTF-8",
+		mysql + "sql_mode=ANSI":                                    "would override a setting",
+		mysql + "loc=Local":                                        "must be UTC",
+		mysql + "timeout=soon":                                     "a duration such as 10s",
 	} {
 		_, err := store.Parse(text)
 		if !errors.Is(err, store.ErrURL) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
@@ -139,22 +139,22 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 	for _, tt := range []struct{ text, query, want string }{
 		{base + "?schema=Shop", "SELECT current_schema()", "Shop"},
 		{base + "?options=-c%20work_mem%3D5120kB%20-c%20lock_timeout%3D2s", "SELECT current_setting('work_mem') || current_setting('lock_timeout')", "5MB2s"},
-		{base + "?options=-c%20work_men%3D5MB", "", "the server refuses a setting"},
-		{base + "?schema=shop", "", `there is no schema "shop"`},
-		{base + "?sslcert=" + server.CertFile(), "", "belongs in sslrootcert"},
+		{base + "?options=-c%20work_men%3D5MB", "", "the server rejected a session setting"},
+		{base + "?schema=shop", "", `schema "shop" does not exist`},
+		{base + "?sslcert=" + server.CertFile(), "", "for a CA certificate, use sslrootcert"},
 		{base + "?options=-c%20application_name%3Dmine%20-c%20role%3Dguarded", "SELECT current_setting('application_name') || current_user", "mineguarded"},
 		{base + "?search_path=%22Shop%22,public", "SELECT current_schema()", "Shop"},
 		{base + "?application_name=mine", "SHOW application_name", "mine"},
 		{base + "?sslmode=verify-full&ssl_min_protocol_version=TLSv1.3&sslrootcert=" + server.CertFile(), tls, "TLSv1.3"},
-		{base + "?sslrootcert=" + otherAuthority, tls, "name the file of its authority with sslrootcert=FILE; or write sslmode=require"},
+		{base + "?sslrootcert=" + otherAuthority, tls, "specify its CA certificate with sslrootcert=FILE (see docs/"},
 		{"jdbc:" + base + "?ssl=true", tls, "the server's certificate is not trusted"},
 		{base + "?sslmode=disable&ssl=true", tls, "TLSv1.3"},
 		{base + "?sslmode=verify-full&sslrootcert=/no/ca.pem", tls, "/no/ca.pem: no such file"},
 		{guarded + "?sslmode=require&channel_binding=require", tls, "TLSv1.3"},
-		{base + "?sslmode=require&channel_binding=require", tls, "needs TLS and a login by SCRAM"},
+		{base + "?sslmode=require&channel_binding=require", tls, "requires TLS and SCRAM authentication"},
 		{fmt.Sprintf("host=127.0.0.1 port=%d dbname=%s user=guarded password='p w'", server.Port(), name), "SELECT current_user", "guarded"},
 		{fmt.Sprintf("postgres://lockkeeper@%s:%d/%s", url.PathEscape(server.SocketFolder()), server.Port(), name), tls, "none"},
-		{"postgres://lockkeeper@/db?host=" + t.TempDir(), "", "there is no such socket"},
+		{"postgres://lockkeeper@/db?host=" + t.TempDir(), "", "no such socket"},
 		{fmt.Sprintf("postgres://lockkeeper@%s,%s/%s", silent.Addr(), server.Addr(), name), "SELECT current_database()", name},
 	} {
 		wantAnswer(t, tt.text, tt.query, tt.want)
@@ -169,7 +169,7 @@ func TestMySQLOptionsTakeEffect(t *testing.T) {
 	}
 	otherAuthority := sqltest.Start(t, sqltest.Postgres, sqltest.TLS()).CertFile()
 	const tls = "SELECT IF(variable_value = '', 'plain', 'TLS') FROM information_schema.session_status WHERE variable_name = 'SSL_CIPHER'"
-	const untrusted = "name the file of its authority with ssl-ca=FILE; or write ssl-mode=REQUIRED"
+	const untrusted = "specify its CA certificate with ssl-ca=FILE (see docs/"
 	for options, want := range map[string]string{
 		"ssl-mode=DISABLED": "plain", "ssl-mode=PREFERRED": "TLS", "ssl-mode=REQUIRED": "TLS", "useSSL=true": "TLS",
 		"ssl-mode=VERIFY_CA": untrusted, "sslaccept=strict": untrusted, "ssl-mode=REQUIRED&ssl-ca=" + otherAuthority: untrusted,
@@ -179,7 +179,7 @@ func TestMySQLOptionsTakeEffect(t *testing.T) {
 		wantAnswer(t, base+"?"+options, tls, want)
 	}
 	wantAnswer(t, base+"?charset=utf8", "SELECT @@character_set_client", "utf8mb4")
-	wantAnswer(t, base+"?socket=/no/socket", "", "there is no such socket")
+	wantAnswer(t, base+"?socket=/no/socket", "", "no such socket")
 }
 
 // TestPoolerIsNoticed: a URL works behind a pooler that refuses the settings of a session, and behind one that ignores
@@ -192,10 +192,10 @@ func TestPoolerIsNoticed(t *testing.T) {
 		for _, options := range []string{"", "&pgbouncer=true", "&schema=public"} {
 			wantAnswer(t, pooled+options, "SELECT current_schema()", "public")
 		}
-		wantAnswer(t, pooled+"&schema=shop", "", "does not pass on the setting search_path")
-		want := "the server refuses a setting"
+		wantAnswer(t, pooled+"&schema=shop", "", "dropped the URL setting search_path")
+		want := "the server rejected a session setting"
 		if settings != nil {
-			want = "does not pass on the setting app.tenant"
+			want = "dropped the URL setting app.tenant"
 		}
 		wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", want)
 	}
@@ -207,7 +207,7 @@ func TestSettingsThatAPoolerDrops(t *testing.T) {
 	pooler := sqltest.StartPooler(t, server, sqltest.IgnoresSettings, "server_reset_query_always = 0", "default_pool_size = 1")
 	pooled := strings.Replace(server.NewDatabase(t), server.Addr(), pooler, 1)
 	wantAnswer(t, pooled, "SELECT set_config('app.tenant', '42', false)", "42")
-	wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", "does not pass on the setting app.tenant")
+	wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", "dropped the URL setting app.tenant")
 
 	t.Setenv("PGOPTIONS", "-c app.tenant=42 -c work_mem=4MB")
 	d, err := store.Parse(pooled)

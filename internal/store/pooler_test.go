@@ -30,7 +30,7 @@ func TestRefusedSettings(t *testing.T) {
 			}
 		})
 		_, _, err = store.Open(t.Context(), "postgres://u@"+l.Addr().String()+"/d?sslmode=disable")
-		if err == nil || !strings.Contains(err.Error(), "behind a pooler set it with ALTER ROLE") || store.ErrorCode(err) != code || store.IsDown(err) {
+		if err == nil || !strings.Contains(err.Error(), "behind a pooler, set it with ALTER ROLE") || store.ErrorCode(err) != code || store.IsDown(err) {
 			t.Errorf("%s: %v", code, err)
 		}
 		_ = l.Close()

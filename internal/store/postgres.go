@@ -57,13 +57,13 @@ func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
 	o := &d.server.postgres
 	cfg, err := o.parse()
 	if err != nil && o.forDriver.get("sslcert") != "" && o.forDriver.get("sslkey") == "" {
-		return nil, fmt.Errorf("database %s: %s; sslcert names the client's certificate, and the file of an authority belongs in sslrootcert", d, causeOf(err))
+		return nil, fmt.Errorf("database %s: %s; sslcert sets the client certificate; for a CA certificate, use sslrootcert", d, causeOf(err))
 	}
 	if err != nil && strings.Contains(err.Error(), "failed to parse private key") {
 		return nil, fmt.Errorf("database %s: %s; the driver can't read an ENCRYPTED PRIVATE KEY: decrypt it with openssl pkey", d, causeOf(err))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("database %s: the driver refuses the URL: %s", d, causeOf(err))
+		return nil, fmt.Errorf("database %s: the driver rejected the URL: %s", d, causeOf(err))
 	}
 	for _, config := range tlsConfigs(cfg) {
 		reloadClientCertificate(config, o.loadClientCertificate)
@@ -205,8 +205,7 @@ type sessionError string
 func (e sessionError) Error() string { return string(e) }
 
 func droppedSetting(name string) error {
-	return sessionError("a pooler does not pass on the setting " + name + " of the URL: connect without the pooler, " +
-		"or give the flush a role of its own, and set it for that with ALTER ROLE")
+	return sessionError("a connection pooler dropped the URL setting " + name + ": set it with ALTER ROLE on a dedicated role for the flush job")
 }
 
 // compareSetting asks whether sessions begin with a value. NULL stands for the one from the login, the role or the
@@ -251,7 +250,7 @@ func (o *postgresOptions) checkSession(ctx context.Context, conn *pgx.Conn) erro
 	case !slices.Contains([]string{plain(path), plain(schema)}, plain(o.searchPath)):
 		return droppedSetting("search_path")
 	case schema == "":
-		return sessionError("there is no schema " + o.searchPath + " that the user may use: correct the URL, or create the schema and grant USAGE")
+		return sessionError("schema " + o.searchPath + " does not exist or is not accessible: correct the URL, or create the schema and grant USAGE")
 	}
 	return nil
 }

@@ -101,14 +101,14 @@ func joinHostPort(host string, port uint16) string {
 func (o *postgresOptions) findMistake() error {
 	service := slices.DeleteFunc(slices.Clone(o.forDriver), func(given option) bool { return !strings.HasPrefix(given.name, "service") })
 	if _, err := pgx.ParseConfig("postgres://" + service.with(noFiles...).query()); err != nil {
-		return errors.New("the driver refuses the service, or a variable such as PGSSLMODE (" + causeOf(err) + ")")
+		return errors.New("invalid service definition or environment variable such as PGSSLMODE (" + causeOf(err) + ")")
 	}
 	for _, given := range o.forDriver.without("host", "port", "service") {
 		if _, err := pgx.ParseConfig("postgres://" + options{given}.with(noFiles...).query()); err != nil {
-			return given.refuse("has a value that libpq does not define")
+			return given.refuse("has an invalid value")
 		}
 	}
-	return errors.New("the hosts or their ports can't be read (" + escapeHint + ")")
+	return errors.New("invalid host or port (" + escapeHint + ")")
 }
 
 // causeOf returns an error of pgx.ParseConfig without the URL.
@@ -140,11 +140,11 @@ func (o *postgresOptions) add(given option) error {
 		"fallbackapplicationname", "loadbalancehosts", "sslcompression": // hints for which pgx and this package have their own choices
 	case "targetsessionattrs":
 		if !slices.Contains([]string{"any", "read-write", "primary", "prefer-standby"}, given.value) {
-			return given.refuse("has to allow the primary, because the flush writes: write read-write, or leave the option out")
+			return given.refuse("must allow the primary, because flush jobs write to it: set it to read-write")
 		}
 	case "defaultqueryexecmode":
 		if given.value == "simple_protocol" {
-			return given.refuse("would put values into the text of statements: write exec, or leave the option out")
+			return given.refuse("would interpolate values into SQL statements: set it to exec")
 		}
 		o.pass(given.name, given.value)
 	case "ssl", "requiressl", "sslmode", "sslaccept", "gssencmode", "sslminprotocolversion":
@@ -161,7 +161,7 @@ func (o *postgresOptions) add(given option) error {
 
 func (o *postgresOptions) setSearchPath(given option, path string) error {
 	if o.searchPath != "" && strings.Trim(o.searchPath, `"`) != strings.Trim(path, `"`) {
-		return given.refuse("names other schemas than an earlier option: leave one of the two out")
+		return given.refuse("conflicts with the schemas in an earlier option: remove one of them")
 	}
 	o.searchPath = path
 	return nil
@@ -181,18 +181,18 @@ func (o *postgresOptions) addSecurity(given option) error {
 	case key == "gssencmode" && (mode == "disable" || mode == "prefer"):
 		return nil
 	case key == "gssencmode":
-		return given.refuse("demands encryption by GSSAPI, which the driver lacks: write sslmode=verify-full in its place")
+		return given.refuse("requires GSSAPI encryption, which the driver does not support: use sslmode=verify-full instead")
 	case key == "sslminprotocolversion" && slices.Contains([]string{"TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"}, mode):
 		o.needsTLS13 = mode == "TLSv1.3" // Go accepts nothing before 1.2
 		return nil
 	case key == "sslminprotocolversion":
-		return given.refuse("is one of TLSv1.2, TLSv1.3")
+		return given.refuse("must be one of TLSv1.2, TLSv1.3")
 	case key == "sslaccept" && mode == "strict":
 		mode = "verify-full"
 	case key == "sslaccept" && mode == "accept_invalid_certs":
 		return nil
 	case key == "sslaccept":
-		return given.refuse("is one of strict, accept_invalid_certs")
+		return given.refuse("must be one of strict, accept_invalid_certs")
 	case mode == "no-verify": // of node-postgres
 		mode = "require"
 	case key != "sslmode" && !slices.Contains(sslModes, mode): // asyncpg has the modes in ssl
@@ -202,7 +202,7 @@ func (o *postgresOptions) addSecurity(given option) error {
 		}
 		mode = "require"
 	case !slices.Contains(sslModes, mode):
-		return given.refuse("is one of " + strings.Join(sslModes, ", "))
+		return given.refuse("must be one of " + strings.Join(sslModes, ", "))
 	}
 	if slices.Index(sslModes, mode) > slices.Index(sslModes, o.forDriver.get("sslmode")) {
 		o.pass("sslmode", mode)
@@ -247,18 +247,18 @@ func (o *postgresOptions) addSetting(given option) (isTaken bool, err error) {
 		return true, given.checkUTF8()
 	case name == "default_transaction_read_only":
 		if isOn, err := given.isTrue(); err != nil || isOn {
-			return true, given.refuse("would keep the flush from writing: leave the option out")
+			return true, given.refuse("would prevent the flush job from writing: remove it")
 		}
 		return false, nil
 	case name == "session_replication_role", name == "replication":
-		return true, given.refuse("would switch off the rules and triggers of the tables, or their statements: leave the option out")
+		return true, given.refuse("would disable triggers and rules, or restrict SQL statements: remove it")
 	case !isLimit:
 		return false, nil
 	}
 	longest := parseMilliseconds(ours)
 	if limit := parseMilliseconds(given.value); !strings.HasSuffix(name, "timeout") || limit <= 0 || limit > longest {
-		return true, given.refuse("would undo a limit that keeps a stopped worker from holding its rows (Lockkeeper sets it to " + ours +
-			"): leave the option out")
+		return true, given.refuse("would override a limit that keeps a stalled worker from holding row locks (Lockkeeper sets it to " + ours +
+			"): remove it")
 	}
 	o.limits[name] = given.value
 	return true, nil

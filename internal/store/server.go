@@ -56,10 +56,10 @@ func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlPart
 		err = parts.moveLoginOutOfOptions()
 	}
 	if err == nil && parts.hasStrayPassword() {
-		err = errors.New("a password or a URL stands inside another part (options are separated by & after a ?, or else by spaces, and each needs a value)")
+		err = errors.New("misplaced password or URL (give each option a value, and separate options with & in a URL or spaces in a NAME=VALUE list)")
 	}
 	if err != nil {
-		return Database{}, fmt.Errorf("%w: %w: write %s", ErrURL, err, form(kind))
+		return Database{}, fmt.Errorf("%w: %w; use %s", ErrURL, err, form(kind))
 	}
 	read := readMySQL
 	if kind == sqlfence.Postgres {
@@ -69,11 +69,11 @@ func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlPart
 	var refused *optionError
 	switch {
 	case errors.As(err, &refused) && given.mayBeInPassword(refused.name):
-		return Database{}, fmt.Errorf("%w: an option is wrong, and its name may be a piece of the password: check the spelling of each; %s", ErrURL, escapeHint)
+		return Database{}, fmt.Errorf("%w: invalid option (not shown, because it may be part of the password): check the options, and %s", ErrURL, escapeHint)
 	case refused != nil:
 		return Database{}, fmt.Errorf("%w: %w", ErrURL, err)
 	case err != nil:
-		return Database{}, fmt.Errorf("%w: %w: write %s", ErrURL, err, form(kind))
+		return Database{}, fmt.Errorf("%w: %w; use %s", ErrURL, err, form(kind))
 	}
 	return Database{kind: kind, limits: usual, server: s, password: parts.password}, nil
 }
@@ -126,9 +126,9 @@ func kindOfScheme(text string) sqlfence.Dialect {
 	return sqlfence.Postgres
 }
 
-const escapeHint = "in a name or a password anything but letters, digits and -._~ is written as %XX"
+const escapeHint = "percent-encode special characters in names and passwords as %XX"
 
-var errUnreadable = errors.New("it can't be read (" + escapeHint + ")")
+var errUnreadable = errors.New("invalid syntax (" + escapeHint + ")")
 
 // splitURL cuts a URL into its pieces. Package net/url can't, because it knows neither several hosts nor a socket.
 // The password ends at the last @ before the path, so it may contain an @, for which libpq would end it early.
@@ -145,9 +145,9 @@ func splitURL(text string) (p urlParts, err error) {
 	case !hasSlashes, strings.Contains(p.name, "@") && (at < 0 || strings.Contains(p.name, "/")): // a password may have a /
 		return p, errUnreadable
 	case strings.Contains(p.name, "/"):
-		return p, errors.New("more than one name after the host")
+		return p, errors.New("more than one path segment after the host")
 	case strings.Contains(text+query, "#"):
-		return p, errors.New("a # has to be written as %23")
+		return p, errors.New("a # must be encoded as %23")
 	}
 	for pair := range strings.SplitSeq(query, "&") {
 		if name, value, _ := strings.Cut(pair, "="); pair != "" {
@@ -164,7 +164,7 @@ func splitURL(text string) (p urlParts, err error) {
 		}
 	}
 	if strings.ContainsRune(p.user+p.name, 0) {
-		return p, errors.New("a name with a zero byte")
+		return p, errors.New("a name contains a NUL byte")
 	}
 	return p, nil
 }
@@ -183,7 +183,7 @@ func splitKeywords(text string) (urlParts, error) {
 	for text != "" {
 		pair := keywordPair.FindStringSubmatch(text)
 		if pair == nil {
-			return p, errors.New("it is no list of NAME=VALUE (a value with a space stands in single quotes)")
+			return p, errors.New("invalid NAME=VALUE list (put values that contain spaces in single quotes)")
 		}
 		p.options = append(p.options, option{pair[1], escapedByte.ReplaceAllString(pair[2]+pair[3], "$1")})
 		text = text[len(pair[0]):]
@@ -203,7 +203,7 @@ func (p *urlParts) moveLoginOutOfOptions() error {
 			p.name = o.value
 		}
 		if strings.ContainsRune(o.name+o.value, 0) {
-			return errors.New("an option with a zero byte")
+			return errors.New("an option contains a NUL byte")
 		}
 	}
 	p.options = p.options.without("user", "password", "dbname", "database")

@@ -42,30 +42,30 @@ func TestParseServers(t *testing.T) {
 		}
 	}
 	bad := map[string]string{
-		"postgres:":                                  "can't be read",
-		"postgres://u:secret@host/?sslmode=x":        `"sslmode" is one of`,
-		"postgres://u:secret@host/secret/secret":     "more than one name",
+		"postgres:":                                  "invalid syntax",
+		"postgres://u:secret@host/?sslmode=x":        `"sslmode" must be one of`,
+		"postgres://u:secret@host/secret/secret":     "more than one path segment",
 		"postgres://u:secret@host:0/db":              "port",
 		"postgres://u:secret@host:65536/db":          "port",
 		"postgres://u:secret@host:99999999999999/db": "port",
-		"postgres://u:secret@host:secret/db":         "can't be read",
-		"postgres://u:12/secret@host/db":             "can't be read",
-		"postgres://u:secret/1@host/db":              "can't be read",
-		"postgres://u:sec%ret@host/db":               "can't be read",
+		"postgres://u:secret@host:secret/db":         "invalid host or port",
+		"postgres://u:12/secret@host/db":             "invalid syntax",
+		"postgres://u:secret/1@host/db":              "invalid syntax",
+		"postgres://u:sec%ret@host/db":               "invalid syntax",
 		"postgres://u:secret@host/db#frag":           "%23",
-		"postgres://u:secret@host/d%00b":             "zero byte",
-		"postgres://u:secret@host/db?sslmode=secret": `"sslmode" is one of disable, allow, prefer`,
-		"postgres://u:secret@host/db?sslmode=":       `"sslmode" is one of`,
-		"postgres://u:secret@host/db?pooler=secret":  `"pooler" is one of true, false`,
-		"postgres://u:secret@host/db?sslmod=require": `"sslmod" is misspelt`,
-		"postgres://u:secret@host/db?tls=true":       `"tls" is misspelt`,
-		"postgres://u:secret@host/db?a;b":            `"a;b" is misspelt`,
-		"mysql://u:secret@host":                      "no database name: write mysql://USER",
-		"mariadb://u:secret@host":                    "no database name: write mariadb://USER",
-		"mysql://u:secret@host/db?tls=secret":        `"tls" is one of false, preferred, skip-verify, true`,
+		"postgres://u:secret@host/d%00b":             "NUL byte",
+		"postgres://u:secret@host/db?sslmode=secret": `"sslmode" must be one of disable, allow, prefer`,
+		"postgres://u:secret@host/db?sslmode=":       `"sslmode" must be one of`,
+		"postgres://u:secret@host/db?pooler=secret":  `"pooler" must be one of true, false`,
+		"postgres://u:secret@host/db?sslmod=require": `"sslmod" is unknown`,
+		"postgres://u:secret@host/db?tls=true":       `"tls" is unknown`,
+		"postgres://u:secret@host/db?a;b":            `"a;b" is unknown`,
+		"mysql://u:secret@host":                      "no database name; use mysql://USER",
+		"mariadb://u:secret@host":                    "no database name; use mariadb://USER",
+		"mysql://u:secret@host/db?tls=secret":        `"tls" must be one of false, preferred, skip-verify, true`,
 		"mysql://:secret@host/db":                    "no user",
 		"mysql://u:secret@/db":                       "no host",
-		"mysql://u:secret@a,b/db":                    "several hosts",
+		"mysql://u:secret@a,b/db":                    "multiple hosts are not supported",
 	}
 	for text, want := range bad {
 		d, err := store.Parse(text)
@@ -194,11 +194,11 @@ func TestOpenServerFails(t *testing.T) {
 		change         func(u *url.URL)
 		postgres, mysq string // codes
 	}{
-		{"refused", "nothing listens there", host(client.LocalAddr().String()), "", ""},
-		{"silent", "no answer in time", host(l.Addr().String()), "", ""},
+		{"refused", "check that the server is running on this host and port", host(client.LocalAddr().String()), "", ""},
+		{"silent", "the connection timed out", host(l.Addr().String()), "", ""},
 		{"unknown host", "can't be resolved", host("a..b"), "", ""},
-		{"password", "refuses the user or the password", user("guarded"), "28P01", "1045"},
-		{"user", "refuses the user or the password", user("nobody"), "28000", "1045"},
+		{"password", "authentication failed: check the username", user("guarded"), "28P01", "1045"},
+		{"user", "authentication failed: check the username", user("nobody"), "28000", "1045"},
 		{"database", "no such database", func(u *url.URL) { u.Path = "/nowhere" }, "3D000", "1049"},
 	}
 	storetest.On(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
@@ -210,7 +210,7 @@ func TestOpenServerFails(t *testing.T) {
 		check := func(t *testing.T, text, want, code string) {
 			t.Helper()
 			patience := time.Hour
-			if strings.HasPrefix(want, "no answer") {
+			if strings.HasPrefix(want, "the connection timed out") {
 				patience = 500 * time.Millisecond
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -241,7 +241,7 @@ func TestOpenServerFails(t *testing.T) {
 		}
 		t.Run("no TLS", func(t *testing.T) {
 			asks := map[string]string{"PostgreSQL": "sslmode=require", "MariaDB": "tls=true", "MySQL": "tls=true"}[kind]
-			want := "does not speak TLS"
+			want := "does not support TLS, but the URL requires it"
 			if kind == "MySQL" { // it makes a certificate of its own
 				want = "certificate is not trusted"
 			}
@@ -251,7 +251,7 @@ func TestOpenServerFails(t *testing.T) {
 			t.Run("read-only", func(t *testing.T) {
 				storetest.Exec(t, p.Open(t), "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET default_transaction_read_only = on', current_database()); END $$")
 				for _, option := range []string{"", "sslmode=disable"} {
-					check(t, with(t, p.URL, query(option)), "the database is read-only here", "")
+					check(t, with(t, p.URL, query(option)), "the database is read-only: connect to the primary", "")
 				}
 			})
 		}

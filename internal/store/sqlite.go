@@ -37,19 +37,19 @@ const sqliteOptions = "_txlock=immediate&_error_rc=1&_pragma=busy_timeout(5000)&
 func sqliteFile(path string) (Database, error) {
 	if absolute, ok := strings.CutPrefix(path, "//"); ok {
 		if !strings.HasPrefix(absolute, "/") {
-			return Database{}, fmt.Errorf("%w: sqlite:// is followed by an absolute path: sqlite:///var/lib/app.db, or sqlite:app.db", ErrURL)
+			return Database{}, fmt.Errorf("%w: sqlite:// requires an absolute path, as in sqlite:///var/lib/app.db; for a relative path, use sqlite:app.db", ErrURL)
 		}
 		path = absolute
 	}
 	switch {
 	case path == "":
-		return Database{}, fmt.Errorf("%w: no file: write sqlite:PATH", ErrURL)
+		return Database{}, fmt.Errorf("%w: no file path; use sqlite:PATH", ErrURL)
 	case strings.HasPrefix(path, ":memory:"):
-		return Database{}, fmt.Errorf("%w: a database in memory is lost with the process; write sqlite:PATH", ErrURL)
+		return Database{}, fmt.Errorf("%w: an in-memory database is lost when the process exits; use sqlite:PATH", ErrURL)
 	case strings.ContainsAny(path, "?\x00"):
-		return Database{}, fmt.Errorf("%w: options after ? are not supported: every option that matters is set", ErrURL)
+		return Database{}, fmt.Errorf("%w: options after ? are not supported for SQLite; remove them", ErrURL)
 	case strings.HasSuffix(path, "/"):
-		return Database{}, fmt.Errorf("%w: %s is a folder, not a file", ErrURL, path)
+		return Database{}, fmt.Errorf("%w: %s is a directory, not a file", ErrURL, path)
 	}
 	return Database{kind: sqlfence.SQLite, path: path}, nil
 }
@@ -107,18 +107,18 @@ func (d Database) checkFolder() error {
 	info, err := os.Stat(folder)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return fmt.Errorf("database %s: the folder %s does not exist: create it", d, folder)
+		return fmt.Errorf("database %s: the directory %s does not exist: create it", d, folder)
 	case err != nil:
 		return fmt.Errorf("database %s: %w", d, err)
 	case !info.IsDir():
-		return fmt.Errorf("database %s: %s is not a folder", d, folder)
+		return fmt.Errorf("database %s: %s is not a directory", d, folder)
 	}
 	if info, err := os.Stat(d.path); err == nil && info.IsDir() {
-		return fmt.Errorf("database %s: this is a folder, not a file", d)
+		return fmt.Errorf("database %s: this is a directory, not a file", d)
 	}
 	probe, err := os.CreateTemp(folder, ".lockkeeper-probe-*")
 	if err != nil {
-		return fmt.Errorf("database %s: the folder can't be written, and SQLite keeps files of its own beside the database: %w", d, err)
+		return fmt.Errorf("database %s: the directory must be writable, because SQLite keeps its write-ahead log there: %w", d, err)
 	}
 	return errors.Join(probe.Close(), os.Remove(probe.Name()))
 }
@@ -133,7 +133,7 @@ func (d Database) connect(ctx context.Context, db *sql.DB) error {
 		case err == nil && mode == "wal":
 			return nil
 		case err == nil:
-			return fmt.Errorf("database %s: SQLite can't use its write-ahead log here (it says %q): is this a network file system?", d, mode)
+			return fmt.Errorf("database %s: SQLite can't enable write-ahead logging (the journal mode is %q): is this a network file system?", d, mode)
 		case !isBusy(err):
 			return fmt.Errorf("database %s: %w", d, err)
 		}
@@ -152,7 +152,7 @@ func isBusy(err error) bool {
 }
 
 // ErrReplaced is returned by a guard if the database's file was replaced.
-var ErrReplaced = errors.New("the file was replaced while it was open; what was written to the old one is lost with it")
+var ErrReplaced = errors.New("the file was replaced while it was open; writes to the old file are lost")
 
 // ErrMissing is returned by a guard while the database's file is not there.
 var ErrMissing = errors.New("the file was moved or deleted while it was open: put it back")

@@ -68,10 +68,10 @@ func Parse(url string) (Database, error) {
 		return parseServer(kind, pasted, splitURL)
 	}
 	if url == "" {
-		return Database{}, fmt.Errorf("%w: empty; write %s", ErrURL, forms)
+		return Database{}, fmt.Errorf("%w: empty; use %s", ErrURL, forms)
 	}
 	// Don't repeat the text: it may contain a password.
-	return Database{}, fmt.Errorf("%w: unknown kind of database; write %s", ErrURL, forms)
+	return Database{}, fmt.Errorf("%w: unknown database type; use %s", ErrURL, forms)
 }
 
 // Open opens the database that a URL names, and checks that it is usable. The caller closes it.

@@ -32,18 +32,18 @@ func TestParse(t *testing.T) {
 	}
 	bad := map[string]string{
 		"":                                  "empty",
-		"players":                           "unknown kind",
-		"players.txt":                       "unknown kind",
-		"oracle://u:secret@host/db":         "unknown kind",
+		"players":                           "unknown database type",
+		"players.txt":                       "unknown database type",
+		"oracle://u:secret@host/db":         "unknown database type",
 		"sqlite:":                           "no file",
 		"sqlite://players.db":               "absolute path",
-		"sqlite::memory:":                   "lost with the process",
+		"sqlite::memory:":                   "lost when the process exits",
 		"sqlite:players.db?synchronous=off": "options after ?",
-		"sqlite:folder/":                    "is a folder",
-		"://u:secret@host":                  "unknown kind",
-		"\x00://u:secret@host":              "unknown kind",
-		"u:secret@tcp(host:3306)/db":        "unknown kind",
-		"Host=h;Password=secret":            "unknown kind",
+		"sqlite:folder/":                    "is a directory",
+		"://u:secret@host":                  "unknown database type",
+		"\x00://u:secret@host":              "unknown database type",
+		"u:secret@tcp(host:3306)/db":        "unknown database type",
+		"Host=h;Password=secret":            "unknown database type",
 	}
 	for url, want := range bad {
 		_, err := store.Parse(url)
@@ -140,9 +140,9 @@ func TestOpenFails(t *testing.T) {
 	tests := []struct{ path, want string }{
 		{filepath.Join(folder, "none", "x.db"), "does not exist: create it"},
 		{filepath.Join(text, "x.db"), "not a"},
-		{folder, "this is a folder, not a file"},
+		{folder, "this is a directory, not a file"},
 		{text, "file is not a database"},
-		{"/proc/x.db", "the folder can't be written"},
+		{"/proc/x.db", "the directory must be writable"},
 	}
 	for _, tt := range tests {
 		db, _, err := store.Open(t.Context(), "sqlite:"+tt.path)

@@ -144,15 +144,15 @@ func TestBenchJSON(t *testing.T) {
 
 func TestBenchUsage(t *testing.T) {
 	for want, args := range map[string][]string{
-		"takes no arguments, and got a URL":                    {"redis://u:secret@h"},
+		"takes no arguments, but got a URL":                    {"redis://u:secret@h"},
 		"--quick and --duration: give one of them":             {"--quick", "--duration", "30s"},
 		"--duration 1s: 2s to 10m":                             {"--duration", "1s"},
 		"--duration 1h0m0s: 2s to 10m":                         {"--duration", "1h"},
-		`--duration "soon": a time has a unit`:                 {"--duration", "soon"},
+		`--duration "soon": expected a duration such as`:       {"--duration", "soon"},
 		"--goroutines 0: 1 to 256":                             {"--goroutines", "0"},
 		"--leases -1: 1 to 20000":                              {"--leases", "-1"},
 		"; bench: invalid options: --leases 30000: 1 to 20000": {"--goroutines", "300", "--leases", "30000"},
-		"has to begin with redis://":                           {"--redis", "secret"},
+		"must begin with redis://":                             {"--redis", "secret"},
 		"unknown flag: --max-load":                             {"--max-load", "3"},
 	} {
 		r := clitest.Run(t, append([]string{"bench"}, args...)...)
@@ -176,7 +176,7 @@ func TestBenchUnreachable(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{nil, {"--json"}} {
 		r := clitest.Run(t, append([]string{"bench", "--redis", "redis://u:secret@" + clitest.ClosedAddr() + "/3"}, args...)...)
-		r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running, and is --redis right?\n")
+		r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
 		if r.Stdout != "" || strings.Contains(r.Stderr, "secret") || strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%q, %q", r.Stdout, r.Stderr)
 		}
@@ -184,7 +184,7 @@ func TestBenchUnreachable(t *testing.T) {
 	server := redistest.Start(t)
 	server.Pause()
 	defer server.Resume()
-	clitest.Run(t, "bench", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "is it too busy, or is a firewall in between?")
+	clitest.Run(t, "bench", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
 }
 
 // The smallest script works on a replica too, but locks don't.
@@ -248,7 +248,7 @@ func TestBenchLosesRedis(t *testing.T) {
 		return nil
 	}}.run(t, "--quick")
 	r.Want(t, cli.ExitUnavailable, "free lock, 4 goroutines", "no answer from Redis at "+server.Addr())
-	r.Want(t, cli.ExitUnavailable, "NOT COMPLETE", "is it running, and is --redis right?")
+	r.Want(t, cli.ExitUnavailable, "NOT COMPLETE", "check that Redis is running and that --redis is correct")
 	r.Want(t, cli.ExitUnavailable, "keys could not be deleted: lockkeeper:bench:", "")
 }
 

@@ -70,7 +70,7 @@ func TestBenchNamesMissingRights(t *testing.T) {
 		case "+eval", "+evalsha":
 			r.Want(t, cli.ExitUnavailable, "", "'"+right[1:]+"'")
 		default:
-			r.Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" refuses: ")
+			r.Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: ")
 			r.Want(t, cli.ExitUnavailable, "", "docs/operations/redis.md#rights")
 			_, lacks, _ := strings.Cut(r.Stderr, "; this user lacks ")
 			if right == "+del" {

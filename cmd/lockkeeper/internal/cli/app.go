@@ -65,46 +65,48 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer, environ []string) *App {
 }
 
 // EnvironmentHelp explains the URL of Redis and the variables.
-const EnvironmentHelp = `A URL says where Redis is, with rediss in place of redis for TLS:
+const EnvironmentHelp = `Redis URL formats (replace redis with rediss for TLS):
   ` + formOneServer + `
   ` + formSentinel + `
   ` + formCluster + `
 
-Environment variables, which a flag overrides:
-  ` + envRedis + `                         the URL of Redis
-  ` + envPassword + `                its password, if neither the URL nor a file has it
-  ` + envPasswordFile + `           the file that has its password
+For a password without a username, keep the colon: redis://:password@host.
+
+Environment variables (flags take precedence):
+  ` + envRedis + `                         Redis URL
+  ` + envPassword + `                Redis password, unless set in the URL or a file
+  ` + envPasswordFile + `           file containing the Redis password
   LOCKKEEPER_REDIS_CA_FILE                 --redis-ca-file
   LOCKKEEPER_REDIS_CERT_FILE               --redis-cert-file
   LOCKKEEPER_REDIS_KEY_FILE                --redis-key-file
   LOCKKEEPER_REDIS_SERVER_NAME             --redis-server-name
   LOCKKEEPER_REDIS_SENTINEL_USER           --redis-sentinel-user
-  ` + envSentinelPassword + `       the password of the Sentinels, if no file has it
+  ` + envSentinelPassword + `       Sentinel password, unless set in a file
   LOCKKEEPER_REDIS_SENTINEL_PASSWORD_FILE  --redis-sentinel-password-file
-  ` + envPrefix + `                        what the keys of Lockkeeper begin with; it can be empty
+  ` + envPrefix + `                        prefix for Lockkeeper's Redis keys; may be empty
   LOCKKEEPER_REPLICAS                      --replicas
   LOCKKEEPER_FAILOVER_PAUSE                --failover-pause
   LOCKKEEPER_FENCE_TTL                     --fence-ttl
   ` + envLogLevel + `                     debug, info, warn or error
   ` + envLogFormat + `                    text or json
-  ` + EnvDatabase + `                      the database of a flush, instead of the file's
-  ` + EnvDatabasePassword + `             its password, instead of the URL's
-  ` + EnvDatabasePasswordFile + `        the file that has its password, instead of both
-  LOCKKEEPER_RUN_TTL                       --ttl of run; and so on, for each flag of each command`
+  ` + EnvDatabase + `                      database URL; overrides the flush config file
+  ` + EnvDatabasePassword + `             database password; overrides the URL
+  ` + EnvDatabasePasswordFile + `        file containing the database password; overrides both
+  LOCKKEEPER_RUN_TTL                       run --ttl; all other command flags follow this pattern`
 
 // rootCommand makes the tree of commands.
 func (p Program) rootCommand(a *App) *cobra.Command {
 	root := Group(&cobra.Command{
 		Use:   "lockkeeper",
-		Short: "Locks on Redis, for work that one machine does at a time",
-		Long: `Lockkeeper lets one of many machines do the work while the others stand by. Its lock on
-Redis frees itself when the holder dies, goes to the process that has waited longest, and
-carries a fence that keeps a superseded holder from writing.` + "\n\n" + exitHelp(),
-		Example: `  lockkeeper demo                              # watch it work, with faults; needs nothing
-  lockkeeper run nightly-report -- ./report    # a command, on one machine at a time
-  lockkeeper schedule run -f nightly.yaml      # cron for several machines
-  lockkeeper flush run -f players.yaml         # changes in Redis become rows of a database
-  lockkeeper doctor                            # is this Redis fit for it?`,
+		Short: "Distributed locks, cron and write-behind for Redis",
+		Long: `Lockkeeper provides Redis-based distributed locks with automatic renewal, a wait queue and
+fencing tokens. Use it to run a command on one host at a time, run cron jobs across several
+hosts, or flush data from Redis to a SQL database (write-behind).` + "\n\n" + exitHelp(),
+		Example: `  lockkeeper demo                              # watch a failover; no servers required
+  lockkeeper run nightly-report -- ./report    # run a command on one host at a time
+  lockkeeper schedule run -f nightly.yaml      # run cron jobs across several hosts
+  lockkeeper flush run -f players.yaml         # write Redis changes to a SQL database
+  lockkeeper doctor                            # check your Redis configuration`,
 		SilenceErrors:     true, // finish prints them
 		SilenceUsage:      true,
 		PersistentPreRunE: a.setUp,
@@ -143,10 +145,10 @@ carries a fence that keeps a superseded holder from writing.` + "\n\n" + exitHel
 func (a *App) addGlobalFlags(flags *pflag.FlagSet) {
 	flags.SortFlags = false
 	a.redis.add(flags)
-	flags.StringVar(&a.Prefix, "prefix", lockkeeper.DefaultPrefix, "`text` that Lockkeeper's keys begin with")
+	flags.StringVar(&a.Prefix, "prefix", lockkeeper.DefaultPrefix, "`prefix` for Lockkeeper's Redis keys")
 	a.Locks.add(flags)
-	flags.StringVar(&a.logLevel, "log-level", "info", "least `level` to log: debug, info, warn, error")
-	flags.StringVar(&a.LogFormat, "log-format", "text", "`format` of the log on standard error: text, json")
+	flags.StringVar(&a.logLevel, "log-level", "info", "minimum log `level`: debug, info, warn, error")
+	flags.StringVar(&a.LogFormat, "log-format", "text", "log `format` on standard error: text, json")
 }
 
 // Runs is the annotation of a command that has subcommands and can also be run itself.
@@ -163,7 +165,7 @@ func Group(c *cobra.Command) *cobra.Command {
 		if similar := c.SuggestionsFor(args[0]); len(similar) > 0 {
 			hint = fmt.Sprintf("; did you mean %s?", strings.Join(similar, " or "))
 		}
-		return Usagef("unknown command %s of %s%s", QuoteArg(args[0]), c.CommandPath(), hint)
+		return Usagef("unknown command %s for %s%s", QuoteArg(args[0]), c.CommandPath(), hint)
 	}
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	return c
@@ -176,9 +178,9 @@ func NoArgs(c *cobra.Command, args []string) error {
 	}
 	hint := ""
 	if f := c.Flags().Lookup(FileFlag); f != nil && !f.Changed {
-		hint = "; name the file with -f"
+		hint = "; specify the file with -f"
 	}
-	return Usagef("%s takes no arguments, and got %s%s", c.CommandPath(), QuoteArg(args[0]), hint)
+	return Usagef("%s takes no arguments, but got %s%s", c.CommandPath(), QuoteArg(args[0]), hint)
 }
 
 // QuoteArg quotes an argument. It hides a URL in the wrong place, which may have a password.
@@ -197,7 +199,7 @@ func (a *App) setUp(c *cobra.Command, _ []string) error {
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(a.logLevel)); err != nil || strings.ContainsAny(a.logLevel, "+-") {
-		return Usagef("log level %q: debug, info, warn or error", a.logLevel)
+		return Usagef("invalid log level %q: use debug, info, warn or error", a.logLevel)
 	}
 	options := &slog.HandlerOptions{Level: level}
 	switch a.LogFormat {
@@ -210,7 +212,7 @@ func (a *App) setUp(c *cobra.Command, _ []string) error {
 	case "json":
 		a.Log = slog.New(slog.NewJSONHandler(a.Logs, options))
 	default:
-		return Usagef("log format %q: text or json", a.LogFormat)
+		return Usagef("invalid log format %q: use text or json", a.LogFormat)
 	}
 	return nil
 }

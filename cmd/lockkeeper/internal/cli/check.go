@@ -8,11 +8,11 @@ import (
 
 // AddCheckFlag gives a command the flag --check, for monitors. It excludes the flags in others.
 func AddCheckFlag(c *cobra.Command, check *bool, others ...string) {
-	c.Flags().BoolVar(check, "check", false, "print one line that says whether all is well, and exit with 1 if not")
+	c.Flags().BoolVar(check, "check", false, "print a one-line health summary, and exit with 1 if unhealthy")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		for _, other := range others {
 			if *check && c.Flags().Changed(other) {
-				return Usagef("--check or --%s, not both", other)
+				return Usagef("use --check or --%s, not both", other)
 			}
 		}
 		return nil

@@ -55,7 +55,7 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	case c.Conn.TimeoutAdvice(ttl) == "":
 		return ""
 	case c.readTimeout < 0 || c.readTimeout > serverTimeout:
-		return fmt.Sprintf("lower read_timeout in the URL of Redis to %s", serverTimeout)
+		return fmt.Sprintf("lower read_timeout in the Redis URL to %s", serverTimeout)
 	}
 	return "give the locks a longer TTL"
 }

@@ -26,13 +26,13 @@ const (
 // exitHelp explains the codes above.
 func exitHelp() string {
 	return fmt.Sprintf(`Exit codes:
-  %-3d done; also when a signal ended a command that runs until then
-  %-3d failed; the message says why
-  %-3d the command line, the environment or a file is wrong; nothing was touched
-  %-3d Redis or the database can't be reached, or refuses the request
-  %-3d timed out: the time of --timeout or --wait has passed
+  %-3d success, including a long-running command stopped by a signal
+  %-3d failure; see the error message
+  %-3d invalid arguments, environment or file; nothing was changed
+  %-3d Redis or the database is unreachable or rejected the request
+  %-3d --timeout or --wait expired
   %-3d run: the lock was lost while the command was running
-  %-3d run: the command can't be started; all other codes are its own
+  %-3d run: the command could not be started; otherwise its exit code is passed through
   %-3d run: the command was not found`,
 		ExitOK, ExitFailed, ExitUsage, ExitUnavailable, ExitTimeout, ExitLost, child.CodeCannotRun, child.CodeNotFound)
 }
@@ -116,7 +116,7 @@ func (a *App) finish(err error) int {
 	case inJSON:
 		a.Log.Error(strings.TrimPrefix(err.Error(), "lockkeeper: "), "exit_code", ExitCode(err))
 	case errors.As(err, &file): // each line begins with its place, which editors can jump to
-		fmt.Fprintf(a.Logs, "lockkeeper: %s; nothing was touched\n%s\n", text.Count(len(file.List)+file.More, "error", "errors"), plainText(file.Error()))
+		fmt.Fprintf(a.Logs, "lockkeeper: %s; nothing was changed\n%s\n", text.Count(len(file.List)+file.More, "error", "errors"), plainText(file.Error()))
 	default:
 		fmt.Fprintf(a.Logs, "lockkeeper: %s\n", plainText(strings.TrimPrefix(err.Error(), "lockkeeper: ")))
 	}

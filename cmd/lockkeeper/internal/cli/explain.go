@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -31,7 +32,7 @@ func (s *Server) Explain(err error) error {
 		return Unavailable(wrong)
 	}
 	if reply != nil {
-		return Unavailable(fmt.Errorf("the Redis server at %s refuses: %w%s", s.Address, reply, s.remedy(reply)))
+		return Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w%s", s.Address, reply, s.remedy(reply)))
 	}
 	advice := cmp.Or(s.findMistake(err), s.question(err, answered))
 	return Unavailable(fmt.Errorf("no answer from Redis at %s: %w; %s", s.Address, NetworkError(err), advice))
@@ -49,9 +50,20 @@ func (s *Server) NoAnswer(after time.Duration) error {
 	return Unavailable(fmt.Errorf("no answer from Redis at %s within %s; %s", s.Address, after, s.question(context.DeadlineExceeded, answered)))
 }
 
-const untrustedAdvice = "the server's certificate is not trusted: name the file of its authority with --" + caFlag +
-	", and with --" + certNameFlag + " the name in it if that is not the host's; or add ?skip_verify=true to the URL, " +
-	"which checks nothing, so that anybody on the network could pose as the server"
+// certificateAdvice returns the fix for a server certificate that failed verification, or "" for any other error.
+func certificateAdvice(err error) string {
+	const seeAlso = " (for self-signed certificates, see docs/operations/redis.md#tls)"
+	var invalid x509.CertificateInvalidError
+	switch {
+	case errors.As(err, new(x509.HostnameError)):
+		return "the server's certificate was issued for another hostname: specify that name with --" + certNameFlag + seeAlso
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return "check the validity period of the server's certificate and this host's clock"
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return "the server's certificate is not trusted: specify its CA certificate with --" + caFlag + seeAlso
+	}
+	return ""
+}
 
 // findMistake returns the setting that keeps a request without an answer from the server, with the way out, or "". The
 // errors of the client seldom tell, so it tries other ways to connect, until a server has answered once. These send no
@@ -61,20 +73,20 @@ func (s *Server) findMistake(err error) string {
 	isHungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
-		return untrustedAdvice
+		return certificateAdvice(err)
 	case config != nil && s.wantsCertificate(err):
-		return "the server wants a certificate of this client: name it with --" + certFlag
+		return "the server requires a client certificate: specify it with --" + certFlag
 	case s.connections == nil || s.connections.hasAnswered.Load():
 	case config != nil && s.answersPlain("PING"): // a server without TLS never answers a client that starts TLS
-		return "the server does not speak TLS; write the URL with redis instead of rediss"
-	case config != nil && s.topology != OneServer && errors.As(s.shakeHands(config), new(*tls.CertificateVerificationError)):
-		return untrustedAdvice
+		return "the server does not support TLS: use redis instead of rediss in the URL"
+	case config != nil && s.topology != OneServer:
+		return certificateAdvice(s.shakeHands(config))
 	case config == nil && isHungUp && s.answersPlain("PING"):
 		if !s.answersPlain("HELLO") { // go-redis begins each connection with it
-			return "it answers PING but hangs up on HELLO, as a proxy such as twemproxy does: give --redis the address of a Redis server"
+			return "this looks like a proxy such as twemproxy, because it accepts PING but disconnects on HELLO: point --redis at a Redis server"
 		}
 	case config == nil && s.connections.hasDialed.Load() && s.speaksTLS():
-		return "the server wants TLS; write the URL with rediss instead of redis"
+		return "the server requires TLS: use rediss instead of redis in the URL"
 	}
 	return ""
 }
@@ -137,17 +149,17 @@ func (s *Server) question(err error, answered bool) string {
 	late := strings.Contains(err.Error(), context.DeadlineExceeded.Error()) || errors.As(err, &timeout) && timeout.Timeout()
 	switch {
 	case answered:
-		return "the primary does not answer; a failover may be under way"
+		return "the primary is not responding; a failover may be in progress"
 	case errors.Is(err, io.EOF) && s.server.TLSConfig == nil:
-		return "has it just ended, or does it want TLS (rediss://)?"
+		return "the server closed the connection; it may have shut down, or require TLS (rediss://)"
 	case s.topology == Sentinel:
-		return "none of the Sentinels answers"
+		return "none of the Sentinels responded"
 	case s.topology == Cluster:
-		return "none of the nodes in the URL answers"
+		return "none of the nodes in the URL responded"
 	case late:
-		return "is it too busy, or is a firewall in between?"
+		return "the server may be overloaded or blocked by a firewall"
 	}
-	return "is it running, and is --redis right?"
+	return "check that Redis is running and that --redis is correct"
 }
 
 // remedy returns the flags or variables that fix an error of the server.
@@ -156,19 +168,19 @@ func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
 	case script.NeedsLogin(reply.Message):
 		return "; set " + envPassword + ", or use --redis-password-file"
 	case reply.Code == "WRONGPASS":
-		return "; see " + envPassword + " and --redis-password-file"
+		return "; check the username and password (--redis-password-file overrides the URL, which overrides " + envPassword + ")"
 	case s.topology == OneServer && script.IsMoved(reply.Message):
-		return "; it is a node of a cluster: use --redis " + s.otherURL(Cluster, s.server.Addr)
+		return "; it is a Redis Cluster node: use --redis " + s.otherURL(Cluster, s.server.Addr)
 	case script.LacksCommand(reply.Message) && strings.Contains(strings.ToLower(reply.Message), "wait"):
-		return "; it can't wait for replicas: leave --" + ReplicasFlag + " out"
+		return "; it can't wait for replicas: remove --" + ReplicasFlag
 	case s.topology == OneServer && script.LacksCommand(reply.Message) && !strings.Contains(reply.Message, "script"):
-		return "; if it is a Sentinel: use --redis " + s.otherURL(Sentinel, s.server.Addr+"/NAME")
+		return "; if it is a Sentinel, use --redis " + s.otherURL(Sentinel, s.server.Addr+"/NAME")
 	case s.topology == Cluster && strings.Contains(reply.Message, "SELECT is not allowed"):
-		return "; this cluster has only the database 0: leave the number out of the URL"
+		return "; this cluster supports only database 0: remove the database number from the URL"
 	case s.topology == Cluster && strings.Contains(reply.Message, "DB index is out of range"):
-		return "; check the number in the URL, and the setting cluster-databases of the servers"
+		return "; the database number in the URL must be lower than the servers' cluster-databases setting"
 	case s.topology == Cluster && strings.Contains(reply.Message, "cluster support disabled"):
-		return "; it is no cluster: use --redis " + s.otherURL(OneServer, s.server.Addr)
+		return "; it is not a cluster: use --redis " + s.otherURL(OneServer, s.server.Addr)
 	}
 	return ""
 }

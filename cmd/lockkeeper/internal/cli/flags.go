@@ -12,7 +12,7 @@ const FileFlag = "file"
 // AddFileFlag gives a command the flag -f. what is flush or schedule.
 func AddFileFlag(c *cobra.Command, what string) {
 	c.Flags().SortFlags = false
-	c.Flags().StringP(FileFlag, "f", "", "the `file` that describes the "+what+"; - is standard input")
+	c.Flags().StringP(FileFlag, "f", "", what+" config `file`, or - for standard input")
 	_ = c.MarkFlagFilename(FileFlag, "yaml", "yml") // it only fails for an unknown flag
 }
 
@@ -28,7 +28,7 @@ func (a *App) ReadFile(c *cobra.Command, what string) (name string, text []byte,
 	case err != nil:
 		return "", nil, err
 	case name == "":
-		return "", nil, Usagef("which %s? Name its file: %s -f FILE", what, c.CommandPath())
+		return "", nil, Usagef("no %s config file specified; use %s -f FILE", what, c.CommandPath())
 	}
 	text, err = a.ReadNamed("-f", name)
 	return name, text, err

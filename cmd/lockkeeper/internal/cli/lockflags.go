@@ -27,20 +27,20 @@ type LockFlags struct {
 }
 
 func (f *LockFlags) add(flags *pflag.FlagSet) {
-	flags.IntVar(&f.Replicas, ReplicasFlag, 0, "a lock or a tick counts only when this `number` of replicas have it")
-	flags.DurationVar(&f.FailoverPause, FailoverPauseFlag, 0, "after a failover or a restart of Redis, grant no lock for so long; at least the longest TTL")
-	flags.DurationVar(&f.FenceTTL, FenceTTLFlag, lockkeeper.DefaultFenceTTL, "how long Redis remembers the last fence of an unused lock")
+	flags.IntVar(&f.Replicas, ReplicasFlag, 0, "`number` of replicas that must acknowledge a lock or tick")
+	flags.DurationVar(&f.FailoverPause, FailoverPauseFlag, 0, "grant no locks for this long after a Redis failover or restart; use at least the longest TTL")
+	flags.DurationVar(&f.FenceTTL, FenceTTLFlag, lockkeeper.DefaultFenceTTL, "how long Redis keeps an unused lock's last fencing token")
 }
 
 // check refuses the values that are wrong with every TTL.
 func (f *LockFlags) check() error {
 	switch {
 	case f.Replicas < 0:
-		return Usagef("--%s %d: it can't be negative", ReplicasFlag, f.Replicas)
+		return Usagef("--%s %d: can't be negative", ReplicasFlag, f.Replicas)
 	case f.FailoverPause < 0:
-		return Usagef("--%s %s: it can't be negative", FailoverPauseFlag, f.FailoverPause)
+		return Usagef("--%s %s: can't be negative", FailoverPauseFlag, f.FailoverPause)
 	case f.FenceTTL != 0 && f.FenceTTL < time.Minute:
-		return Usagef("--%s %s: it must be at least 1m", FenceTTLFlag, f.FenceTTL)
+		return Usagef("--%s %s: must be at least 1m", FenceTTLFlag, f.FenceTTL)
 	}
 	return nil
 }

@@ -14,11 +14,11 @@ import (
 func (a *App) manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "man DIR",
-		Short:  "Write the manual pages of all commands into a folder",
+		Short:  "Write man pages for all commands to a directory",
 		Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return Usagef("into which folder? lockkeeper man DIR")
+				return Usagef("specify an output directory: lockkeeper man DIR")
 			}
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return err

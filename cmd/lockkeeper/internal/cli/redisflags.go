@@ -39,15 +39,15 @@ const (
 var rareFlags = []string{caFlag, certFlag, keyFlag, certNameFlag, "redis-sentinel-user", sentinelPasswordFlag}
 
 func (f *redisFlags) add(flags *pflag.FlagSet) {
-	flags.Var(&f.urls, "redis", "where Redis is: redis://host:port, rediss:// for TLS, unix:///socket, "+
+	flags.Var(&f.urls, "redis", "Redis URL: redis://host:port, rediss:// for TLS, unix:///socket, "+
 		"redis-sentinel://host,host/NAME, redis-cluster://host,host")
-	flags.StringVar(&f.passwordFile, passwordFlag, "", "`file` that has the password of Redis")
-	flags.StringVar(&f.caFile, caFlag, "", "`file` with the CA certificates for Redis, instead of this machine's")
-	flags.StringVar(&f.certFile, certFlag, "", "`file` with the certificate of this client, where Redis wants one")
-	flags.StringVar(&f.keyFile, keyFlag, "", "`file` with the key of that certificate, if it is a separate one")
-	flags.StringVar(&f.certName, certNameFlag, "", "`name` in the certificate of Redis, if it is not the host's")
-	flags.StringVar(&f.sentinelUser, "redis-sentinel-user", "", "`name` of the user at the Sentinels")
-	flags.StringVar(&f.sentinelPasswordFile, sentinelPasswordFlag, "", "`file` that has the password of the Sentinels")
+	flags.StringVar(&f.passwordFile, passwordFlag, "", "`file` containing the Redis password")
+	flags.StringVar(&f.caFile, caFlag, "", "CA certificate `file` for Redis; replaces the system CAs")
+	flags.StringVar(&f.certFile, certFlag, "", "client certificate `file` for mutual TLS")
+	flags.StringVar(&f.keyFile, keyFlag, "", "private key `file`, if separate from the certificate")
+	flags.StringVar(&f.certName, certNameFlag, "", "`name` in the server certificate, if not the hostname")
+	flags.StringVar(&f.sentinelUser, "redis-sentinel-user", "", "Sentinel `username`")
+	flags.StringVar(&f.sentinelPasswordFile, sentinelPasswordFlag, "", "`file` containing the Sentinel password")
 }
 
 type flagValue struct{ name, value string }
@@ -92,7 +92,7 @@ func (f *redisFlags) setTLS(t *target) error {
 	if config == nil {
 		for _, flag := range []struct{ name, value string }{{caFlag, f.caFile}, {certFlag, f.certFile}, {keyFlag, f.keyFile}, {certNameFlag, f.certName}} {
 			if flag.value != "" {
-				return Usagef("--%s is about TLS, and the URL of Redis asks for none: write it with rediss, as in %s",
+				return Usagef("--%s requires TLS: use rediss in the Redis URL, as in %s",
 					flag.name, strings.Replace(forms[t.topology], "redis", "rediss", 1))
 			}
 		}
@@ -107,12 +107,12 @@ func (f *redisFlags) setTLS(t *target) error {
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(text) {
-			return Usagef("--%s: %s has no certificate in PEM form (-----BEGIN CERTIFICATE-----)", caFlag, f.caFile)
+			return Usagef("--%s: %s contains no PEM certificate (-----BEGIN CERTIFICATE-----)", caFlag, f.caFile)
 		}
 	}
 	if f.certFile == "" {
 		if f.keyFile != "" {
-			return Usagef("--%s: name the certificate too, with --%s", keyFlag, certFlag)
+			return Usagef("--%s requires --%s", keyFlag, certFlag)
 		}
 		return nil
 	}

@@ -117,7 +117,7 @@ func parseRedis(urls []string) (*target, error) {
 	topology, base := readScheme(scheme)
 	switch {
 	case topology == "":
-		return nil, Usagef("the URL of Redis has to begin with redis://, rediss:// (TLS), unix://, redis-sentinel:// or redis-cluster://, as in %s", defaultRedis)
+		return nil, Usagef("the Redis URL must begin with redis://, rediss:// (TLS), unix://, redis-sentinel:// or redis-cluster://, as in %s", defaultRedis)
 	case strings.Contains(rest, "://"), topology == OneServer && strings.Contains(rest[strings.LastIndexByte(rest, '@')+1:], ","):
 		return nil, errSeveral
 	case topology == OneServer:
@@ -130,8 +130,8 @@ func parseRedis(urls []string) (*target, error) {
 	return parseHosts(topology, base, rest)
 }
 
-var errSeveral = Usagef("several Redis servers need one URL that says what they are: redis-cluster://host,host for a cluster, " +
-	"redis-sentinel://host,host/NAME for Sentinels")
+var errSeveral = Usagef("multiple Redis servers must share one URL: redis-cluster://host,host for Redis Cluster, or " +
+	"redis-sentinel://host,host/NAME for Sentinel")
 
 // parseHosts reads the URL of several hosts, after its scheme.
 func parseHosts(topology Topology, base, rest string) (*target, error) {
@@ -158,7 +158,7 @@ func parseHosts(topology Topology, base, rest string) (*target, error) {
 	}
 	if topology == Sentinel {
 		if t.primary = takePrimary(u); t.primary == "" {
-			return nil, Usagef("the URL of the Sentinels lacks the name of their primary, such as mymaster: %s", forms[topology])
+			return nil, Usagef("the Sentinel URL is missing the primary's name, such as mymaster; use %s", forms[topology])
 		}
 	}
 	t.server, err = parseOptions(topology, u.String())
@@ -209,18 +209,18 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 		return options, nil
 	}
 	if value := badValue.FindStringSubmatch(err.Error()); value != nil {
-		return nil, Usagef("the option %s in the URL of Redis is no %s", value[1], value[2])
+		return nil, Usagef("the option %s in the Redis URL must be a %s", value[1], value[2])
 	}
 	_, names, unknown := strings.Cut(err.Error(), "unexpected option: ")
 	_, query, _ := strings.Cut(rawURL, "?")
 	switch {
 	case unknown && (strings.Contains(query, "@") || strings.Contains(query, "%40")): // the ? may be in a password
-		return nil, Usagef("the URL of Redis has an unknown option after the ?")
+		return nil, Usagef("the Redis URL has an unknown option after the ?")
 	case unknown && strings.HasPrefix(names, "ssl"):
-		return nil, Usagef("the URL of Redis has an unknown option after the ?: %s; leave it out: rediss:// asks for TLS, --%s names an authority, "+
-			"and ?skip_verify=true checks no certificate", text.Line(names), caFlag)
+		return nil, Usagef("the Redis URL has an unknown option after the ?: %s; remove it, and use rediss:// for TLS, --%s for a private CA, "+
+			"or ?skip_verify=true to disable certificate verification", text.Line(names), caFlag)
 	case unknown:
-		return nil, Usagef("the URL of Redis has an unknown option after the ?: %s", text.Line(names))
+		return nil, Usagef("the Redis URL has an unknown option after the ?: %s", text.Line(names))
 	}
 	return nil, unreadable(topology)
 }
@@ -230,8 +230,8 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 var badValue = regexp.MustCompile(`^redis: invalid ([a-z]+_[a-z_]+) (number|duration|boolean)`)
 
 func unreadable(topology Topology) error {
-	return Usagef("the URL of Redis can't be read; its form is %s. "+
-		"In a password write %%2F for /, %%23 for #, %%3F for ? and %%40 for @, or set "+envPassword+" instead", forms[topology])
+	return Usagef("invalid Redis URL; use %s. "+
+		"Percent-encode the password (%%2F for /, %%23 for #, %%3F for ?, %%40 for @), or set "+envPassword+" instead", forms[topology])
 }
 
 // FormatURL returns the URL of a server that is reached with these settings for TLS.

@@ -141,8 +141,8 @@ func TestTimeoutAdvice(t *testing.T) {
 		{"redis-sentinel://a/main", 10 * time.Second, ""},
 		{"redis-sentinel://a/main", 5 * time.Second, ""},
 		{"redis-sentinel://a/main", 2 * time.Second, "give the locks a longer TTL"},
-		{"redis-sentinel://a/main?read_timeout=20s", 10 * time.Second, "lower read_timeout in the URL of Redis to 1s"},
-		{"redis-sentinel://a/main?read_timeout=0", 10 * time.Second, "lower read_timeout in the URL of Redis to 1s"},
+		{"redis-sentinel://a/main?read_timeout=20s", 10 * time.Second, "lower read_timeout in the Redis URL to 1s"},
+		{"redis-sentinel://a/main?read_timeout=0", 10 * time.Second, "lower read_timeout in the Redis URL to 1s"},
 		{"redis://a?read_timeout=20s", 10 * time.Second, ""},
 	} {
 		a := NewApp(nil, nil, nil, nil)

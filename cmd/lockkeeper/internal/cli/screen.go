@@ -138,7 +138,7 @@ func (a *App) IsInteractive() bool {
 func (a *App) Confirm(ctx context.Context, question, flag string) error {
 	file, ok := a.Stdin.(*os.File)
 	if !ok || !term.IsTerminal(int(file.Fd())) {
-		return Usagef("%s There is no terminal to ask on: add %s", question, flag)
+		return Usagef("%s Can't prompt without a terminal; to confirm, add %s", question, flag)
 	}
 	fmt.Fprintf(a.Stderr, "%s [y/N] ", question)
 	answer, err := readLine(ctx, file)

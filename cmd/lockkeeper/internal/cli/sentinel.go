@@ -108,9 +108,9 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 	var reply redis.Error
 	switch {
 	case errors.Is(err, redis.Nil):
-		what := fmt.Sprintf("the Sentinel at %s knows no primary named %s", address, text.QuoteName(s.primary))
+		what := fmt.Sprintf("the Sentinel at %s monitors no primary named %s", address, text.QuoteName(s.primary))
 		if len(known) > 0 {
-			what += "; it knows " + strings.Join(known, ", ")
+			what += "; it monitors " + strings.Join(known, ", ")
 		}
 		return errors.New(what), true
 	case errors.As(err, &reply) && script.LacksCommand(reply.Error()):
@@ -123,7 +123,7 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 		})
 		return fmt.Errorf("%s is a Redis server, not a Sentinel: use --redis %s", address, s.otherURL(kind, address)), true
 	case errors.As(err, &reply):
-		return fmt.Errorf("the Sentinel at %s refuses: %w; see %s, --redis-sentinel-password-file and --redis-sentinel-user", address, reply, envSentinelPassword), true
+		return fmt.Errorf("the Sentinel at %s rejected the request: %w; Sentinels have their own credentials: check %s and --redis-sentinel-user", address, reply, envSentinelPassword), true
 	}
 	return nil, err == nil
 }

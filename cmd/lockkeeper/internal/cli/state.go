@@ -9,9 +9,9 @@ const maxReason = 10_000
 func CheckReason(reason string) error {
 	switch {
 	case strings.TrimSpace(reason) == "":
-		return Usagef("a pause needs a reason, which others see in the status: --reason TEXT")
+		return Usagef("a pause needs a reason, which is shown in the status: add --reason TEXT")
 	case len(reason) > maxReason:
-		return Usagef("--reason: %d bytes, and the limit is %d", len(reason), maxReason)
+		return Usagef("--reason is too long: %d bytes, and the limit is %d", len(reason), maxReason)
 	}
 	return nil
 }

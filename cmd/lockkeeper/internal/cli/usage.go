@@ -38,9 +38,9 @@ Flags:
 {{.LocalFlags.FlagUsagesWrapped 100 | trim}}{{end}}{{if .HasAvailableInheritedFlags}}
 
 Global flags:
-{{.InheritedFlags.FlagUsagesWrapped 100}}      --redis-...                  certificates and Sentinels: see lockkeeper --help{{end}}{{if .HasAvailableSubCommands}}
+{{.InheritedFlags.FlagUsagesWrapped 100}}      --redis-...                  TLS and Sentinel flags: see lockkeeper --help{{end}}{{if .HasAvailableSubCommands}}
 
-{{.CommandPath}} COMMAND --help tells more about a command.{{end}}{{end}}
+Run "{{.CommandPath}} COMMAND --help" for more information about a command.{{end}}{{end}}
 `
 
 // printHelp prints the help of a command or a topic.
@@ -82,8 +82,8 @@ func explainHelp(root *cobra.Command) {
 	root.InitDefaultHelpCmd()              // only adds it if there are other commands
 	c, _, _ := root.Find([]string{"help"}) // it was just added
 	c.Use = "help [COMMAND | TOPIC]"
-	c.Short = "Show the help of a command, or a topic"
-	c.Long = "Show the help of a command, as its flag --help does, or a topic that lockkeeper --help lists."
+	c.Short = "Show help for a command or topic"
+	c.Long = "Show help for any command or topic listed by lockkeeper --help."
 	c.Example = "  lockkeeper help flush run\n  lockkeeper help flush-file"
 	c.Run = nil
 	c.RunE = func(_ *cobra.Command, args []string) error {
@@ -147,7 +147,7 @@ func variableName(words string) string {
 func withUnits(err error) error {
 	var wrong *pflag.InvalidValueError
 	if errors.As(err, &wrong) && wrong.GetFlag().Value.Type() == "duration" {
-		return fmt.Errorf("--%s %q: a time has a unit, as in 5s, 10m or 1h", wrong.GetFlag().Name, wrong.GetValue())
+		return fmt.Errorf("--%s %q: expected a duration such as 5s, 10m or 1h", wrong.GetFlag().Name, wrong.GetValue())
 	}
 	return err
 }
@@ -180,10 +180,9 @@ func (a *App) completionCommand() *cobra.Command {
 	}
 	return &cobra.Command{
 		Use:   "completion bash|zsh|fish|powershell",
-		Short: "Print the script that completes commands and flags in a shell",
-		Long: `Print a script with which a shell completes the commands and flags of lockkeeper when you
-press Tab. Put it where the shell looks for such scripts; bash needs the package
-bash-completion for it.`,
+		Short: "Generate a shell completion script",
+		Long: `Generate a tab completion script for lockkeeper's commands and flags. Save it in your
+shell's completion directory. For bash, the bash-completion package is required.`,
 		Example: `  source <(lockkeeper completion bash)                                  # this shell only
   lockkeeper completion bash > /etc/bash_completion.d/lockkeeper
   lockkeeper completion zsh  > "${fpath[1]}/_lockkeeper"
@@ -192,7 +191,7 @@ bash-completion for it.`,
 		ValidArgs: slices.Sorted(maps.Keys(shells)),
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 || shells[args[0]] == nil {
-				return Usagef("for which shell? lockkeeper completion bash, zsh, fish or powershell")
+				return Usagef("specify a shell: lockkeeper completion bash, zsh, fish or powershell")
 			}
 			return nil
 		},

@@ -38,9 +38,8 @@ func (a *App) versionCommand() *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "version",
-		Short: "Print the version, and how it was built",
-		Long: `Print the version, the commit and its date, the version of Go that has built it, and the
-platform that it is for.`,
+		Short: "Print version and build information",
+		Long:  "Print the Lockkeeper version, commit, commit date, Go version and platform.",
 		Example: `  lockkeeper version
   lockkeeper version --json | jq -r .commit`,
 		Args: NoArgs,

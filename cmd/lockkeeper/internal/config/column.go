@@ -26,7 +26,7 @@ func (r *reader) columns(e entry, p *placed, known ...string) []flush.Column {
 		case isObject:
 			r.longColumn(c, &column, details, known)
 		default:
-			r.fail(c.value, "column %q: %s, where a type belongs, such as text", c.name, f)
+			r.fail(c.value, "column %q: expected a type such as text, got %s", c.name, f)
 		}
 		if column.Type == "" { // told already
 			column.Type = flush.Text
@@ -89,7 +89,7 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 		}
 	}
 	if o["zone"].key != nil && o["timezone"].key != nil {
-		r.fail(o["timezone"].key, "timezone is another name for zone; delete one of them")
+		r.fail(o["timezone"].key, "timezone is an alias for zone; remove one of them")
 		column.Zone = ""
 	}
 	if _, ok := o["type"]; !ok {
@@ -107,7 +107,7 @@ func (r *reader) hasHalfDecimal(n *node, what string) bool {
 	}
 	for _, part := range n.Content {
 		if openDecimal.MatchString(part.Value) {
-			r.fail(part, "%s: in braces a comma ends a value; put the type in quotes: \"%s,...)\"", what, part.Value)
+			r.fail(part, "%s: a type that contains a comma must be quoted inside braces: \"%s,...)\"", what, part.Value)
 			return true
 		}
 	}

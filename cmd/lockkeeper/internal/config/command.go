@@ -31,7 +31,7 @@ func (r *reader) when(c *Command, n *node, o map[string]entry) {
 		return
 	}
 	if c.Location == nil {
-		r.fail(e.value, "cron: in which time zone? Add a line to the file, such as \"timezone: Europe/Berlin\" or \"timezone: UTC\"")
+		r.fail(e.value, "cron: no time zone is set; add a line such as \"timezone: Europe/Berlin\" or \"timezone: UTC\"")
 		return
 	}
 	c.When = schedule.Cron(text, c.Location)
@@ -46,7 +46,7 @@ func (r *reader) location(e entry) *time.Location {
 	}
 	loc, err := time.LoadLocation(text)
 	if err != nil || loc == time.Local {
-		r.fail(e.value, "timezone: %q is unknown; write a name such as Europe/Berlin, America/New_York or UTC", text)
+		r.fail(e.value, "timezone: unknown time zone %q; use a name such as Europe/Berlin, America/New_York or UTC", text)
 		return time.UTC
 	}
 	return loc
@@ -61,13 +61,13 @@ func (r *reader) what(c *Command, n *node, o map[string]entry) {
 	if !isRun {
 		text, ok := r.literal(e)
 		if ok && strings.TrimSpace(text) == "" {
-			r.fail(e.value, "shell: it is empty")
+			r.fail(e.value, "shell: must not be empty")
 		}
 		c.Args = []string{"sh", "-c", text}
 		return
 	}
 	if formOf(e.value) == isText {
-		r.fail(e.value, "run: text, where a list belongs, such as [/usr/bin/report, --all]; for a line as a shell takes it write shell: %q", e.value.Value)
+		r.fail(e.value, "run: expected a list such as [/usr/bin/report, --all], got a string; for a shell command, use shell: %q", e.value.Value)
 		return
 	}
 	c.Args = r.command(e)
@@ -77,7 +77,7 @@ func (r *reader) what(c *Command, n *node, o map[string]entry) {
 func (r *reader) command(e entry) []string {
 	args := r.literals(e, "[/usr/bin/report, --all]", false)
 	if len(args) > 0 && args[0] == "" {
-		r.fail(e.value, "%s: the program has no name", e.name)
+		r.fail(e.value, "%s: the program name is empty", e.name)
 	}
 	return args
 }
@@ -90,7 +90,7 @@ func (r *reader) pingURL(e entry) *url.URL {
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
-		r.fail(e.value, "ping: a URL that begins with http:// or https:// belongs here, such as https://hc-ping.com/UUID")
+		r.fail(e.value, "ping: expected an http:// or https:// URL, such as https://hc-ping.com/UUID")
 		return nil
 	}
 	return u
@@ -102,7 +102,7 @@ func (r *reader) either(n *node, o map[string]entry, first, second string) (e en
 	b, hasSecond := o[second]
 	switch {
 	case hasFirst && hasSecond:
-		r.fail(b.key, "%s or %s, not both", first, second)
+		r.fail(b.key, "set either %s or %s, not both", first, second)
 		return a, true, true
 	case hasFirst:
 		return a, true, true
@@ -110,7 +110,7 @@ func (r *reader) either(n *node, o map[string]entry, first, second string) (e en
 		return b, false, true
 	}
 	if formOf(n) == isObject {
-		r.fail(n, "a job without %q or %q", first, second)
+		r.fail(n, "the job needs either %q or %q", first, second)
 	}
 	return e, false, false
 }
@@ -130,7 +130,7 @@ func (r *reader) limits(c *Command, o map[string]entry) {
 	pause, hasPause := o["retry_pause"]
 	switch {
 	case hasPause && !hasRetries:
-		r.fail(pause.key, "retry_pause without retries; write how often a command that failed is repeated, such as retries: 3")
+		r.fail(pause.key, "retry_pause requires retries; add a line such as \"retries: 3\"")
 	case c.Retries > 0 && !hasPause:
 		c.RetryPause = DefaultRetryPause
 	}
@@ -139,7 +139,7 @@ func (r *reader) limits(c *Command, o map[string]entry) {
 		c.MaxHold = c.Timeout + c.Grace + afterKill
 	case c.MaxHold == 0: // the command has no limit
 	case c.MaxHold < c.Timeout+c.Grace+beforeMax:
-		r.fail(o["max_hold"].value, "max_hold: at least %s: timeout and grace have to be over a second before", c.Timeout+c.Grace+beforeMax)
+		r.fail(o["max_hold"].value, "max_hold: must be at least %s (timeout + grace + 1s)", c.Timeout+c.Grace+beforeMax)
 	case c.Timeout == 0:
 		c.Timeout = c.MaxHold - c.Grace - beforeMax
 	}
@@ -151,9 +151,9 @@ func (r *reader) env(e entry) (env []string) {
 		value, ok := r.literal(v)
 		switch {
 		case v.name == "" || strings.ContainsAny(v.name, "=\x00"):
-			r.fail(v.key, "env: %q can't be the name of a variable", v.name)
+			r.fail(v.key, "env: invalid variable name %q", v.name)
 		case strings.Contains(value, "\x00"):
-			r.fail(v.value, "env: %s: a variable can't have a zero byte", v.name)
+			r.fail(v.value, "env: %s: the value contains a NUL byte", v.name)
 		case ok:
 			env = append(env, v.name+"="+value)
 		}

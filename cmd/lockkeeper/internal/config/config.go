@@ -67,7 +67,7 @@ type Check func(job string, m *flush.Mapping) error
 func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 	r := &reader{file: filename}
 	if IsSchedule(text) {
-		r.fail(nil, "the file of a schedule, and not of a flush; see lockkeeper schedule --help")
+		r.fail(nil, "this is a schedule file, not a flush config file; see lockkeeper schedule --help")
 		return nil, r.err()
 	}
 	f := &File{Name: filename, Interval: flush.DefaultInterval, TTL: lockkeeper.DefaultTTL, MaxParked: flush.DefaultMaxParked}
@@ -103,7 +103,7 @@ func (r *reader) explainBlanks() {
 	r.errors = nil
 	for i, line := range r.lines {
 		if before := blankOfInit.FindStringSubmatch(line); before != nil {
-			r.failAt(i+1, utf8.RuneCountInString(before[1])+1, "FILL_IN marks a question of flush init that has no answer yet: replace it as the comments near it say")
+			r.failAt(i+1, utf8.RuneCountInString(before[1])+1, "FILL_IN is a placeholder from flush init; replace it as described in the nearby comments")
 		}
 	}
 }

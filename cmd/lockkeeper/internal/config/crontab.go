@@ -46,13 +46,13 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 	}
 	r.nameJobs()
 	if err := trySchedule(s.Name); err != nil {
-		r.fail(nil, "%s; say what the schedule is called: --name NAME", strings.TrimPrefix(err.Error(), "schedule: "))
+		r.fail(nil, "%s; set the schedule name with --name NAME", strings.TrimPrefix(err.Error(), "schedule: "))
 	}
 	switch n := len(s.Jobs); {
 	case n == 0 && r.errors == nil && !r.hasSkipped:
-		r.fail(nil, "no line of the crontab has a command")
+		r.fail(nil, "the crontab contains no commands")
 	case n > maxEntries:
-		r.fail(nil, "%d commands, and the limit is %d; make several files", n, maxEntries)
+		r.fail(nil, "%d commands exceed the limit of %d; split the file", n, maxEntries)
 	}
 	if err := r.err(); err != nil {
 		return nil, err
@@ -136,12 +136,12 @@ func (r *crontabReader) read(line string) {
 		quote := value[:1]
 		inside, rest, closed := strings.Cut(value[1:], quote)
 		if !closed || rest != "" {
-			r.failHere(value, "%s: a value that begins with %s has to end with it, and have no other; only comments of their own lines are possible", name, quote)
+			r.failHere(value, "%s: a quoted value must end at its second %s; comments need a line of their own", name, quote)
 			return
 		}
 		value = inside
 		if n := len(value); strings.TrimRight(value, " \t") != value || (n > 1 && value[0] == value[n-1] && strings.ContainsAny(value[:1], `"'`)) {
-			r.note("%s keeps all that is between its quotes, as in cronie; Debian's cron removes white space at the end, and a second pair of quotes", name)
+			r.note("%s keeps everything between its quotes, as in cronie; Debian's cron strips trailing whitespace and nested quotes", name)
 		}
 	}
 	r.set(name, value)
@@ -158,7 +158,7 @@ func (r *crontabReader) set(name, value string) {
 		r.shell = value
 	case "MAILTO":
 		if value != "" {
-			r.note("no mail is sent to %s; lockkeeper schedule history has the output of commands that failed", value)
+			r.note("no mail is sent to %s; lockkeeper schedule history shows the output of failed commands", value)
 		}
 	case "CRON_TZ":
 		r.setZone(value)
@@ -178,11 +178,11 @@ func (r *crontabReader) set(name, value string) {
 func (r *crontabReader) setZone(name string) {
 	location, err := time.LoadLocation(strings.TrimPrefix(name, ":"))
 	if err != nil || location == time.Local {
-		r.failHere(name, "CRON_TZ: %q is unknown; write a name such as Europe/Berlin, America/New_York or UTC", name)
+		r.failHere(name, "CRON_TZ: unknown time zone %q; use a name such as Europe/Berlin, America/New_York or UTC", name)
 		location = time.UTC
 	}
 	r.Location = location
 	if name == "" && r.machineZone != nil && r.machineZone.String() != "UTC" {
-		r.note("an empty CRON_TZ means UTC here, but cron uses this machine's %s; write the name of the zone", r.machineZone)
+		r.note("an empty CRON_TZ means UTC here, but cron uses this host's time zone (%s); set the zone explicitly", r.machineZone)
 	}
 }

@@ -28,17 +28,17 @@ func (r *crontabReader) command(line string) {
 		r.failField(4, "day of the week %q: is a space missing before the command?", times[4])
 		return
 	case line == "":
-		form := "five fields of time and a command, such as 30 2 * * * /usr/bin/report"
+		form := "five time fields and a command, such as 30 2 * * * /usr/bin/report"
 		if r.HasUsers {
-			form = "five fields of time, a user and a command, such as 30 2 * * * root /usr/bin/report"
+			form = "five time fields, a user and a command, such as 30 2 * * * root /usr/bin/report"
 		}
-		r.failLine("neither NAME=value nor %s", form)
+		r.failLine("expected NAME=value, or %s", form)
 		return
 	case times[0] == "@reboot":
-		r.skip("@reboot is about one machine, and a schedule about all of them; leave it to cron or systemd")
+		r.skip("@reboot applies to a single host; run it with cron or systemd")
 		return
 	case r.Location == nil:
-		r.failLine("in which time zone? Write it above this line, such as CRON_TZ=Europe/Berlin")
+		r.failLine("no time zone is set; add a line such as CRON_TZ=Europe/Berlin above this one")
 		return
 	}
 	when := r.readTimes(times, nextWord, r.Name+" "+trimEnd(id))
@@ -75,14 +75,14 @@ var fieldRest = regexp.MustCompile(`^(?:,|(?:[,/](?i:\d+|sun|mon|tue|wed|thu|fri
 // may also be a user or a program, which exists says.
 func (r *crontabReader) checkFieldCount(word string, exists func() bool) bool {
 	if fieldRest.MatchString(word) {
-		r.note("%q looks like the rest of the time, but cron ends the time before it; remove the white space before it", word)
+		r.note("%q looks like part of the last time field, but cron reads it separately; remove the whitespace before it", word)
 	}
 	isName := strings.IndexFunc(word, unicode.IsLower) == 0 && len(word) == 3
 	if !extraField.MatchString(word) || (isName && r.Machine != nil && exists()) {
 		return true
 	}
-	r.failLine("%q looks like one field of time too many; a crontab has five (minute, hour, day of the month, month, day of the week), "+
-		"and no field for seconds or years. If it is a program, write its path, such as ./NAME", word)
+	r.failLine("too many time fields at %q: a crontab has five (minute, hour, day of the month, month, day of the week), "+
+		"with no seconds or year. If this is a program, use its path, such as ./NAME", word)
 	return false
 }
 
@@ -93,10 +93,10 @@ func (r *crontabReader) checkUser(name string) bool {
 	case !r.checkFieldCount(name, exists):
 		return false
 	case strings.ContainsAny(name, `/=:"'(){}[`):
-		r.failHere(name, "a user belongs between the time and the command, such as 30 2 * * * root /usr/bin/report")
+		r.failHere(name, "expected a username between the time fields and the command, as in 30 2 * * * root /usr/bin/report")
 		return false
 	case r.Machine != nil && !exists():
-		r.note("this machine has no user %q, so it leaves the line to other machines; is the user missing before the command?", name)
+		r.note("user %q doesn't exist on this host, so only other hosts can run this entry; is the username missing before the command?", name)
 	}
 	return true
 }
@@ -111,20 +111,20 @@ func (r *crontabReader) readCommand(line string) (command, input string) {
 	isProgram := func() bool { return r.Machine.HasProgram(first, r.env) }
 	switch {
 	case first[0] == '-':
-		r.failLine("the command begins with %q; the only option is cronie's -n, once, before a command", first)
+		r.failLine("the command begins with %q; the only supported option is a single -n before the command, as in cronie", first)
 	case !r.checkFieldCount(first, isProgram), r.HasUsers:
 	case first == "root", r.Machine != nil && r.Machine.HasUser(first) && !isProgram():
-		r.note("is %s a user here, and not a program? Then add --crontab-users", first)
+		r.note("%s looks like a username; if this crontab has a user field, add --crontab-users", first)
 	}
 	command, input, hasPair := cutInput(line)
 	if strings.TrimSpace(command) == "" {
-		r.failHere("%", "%s", `the command ends before it begins, because everything after % is its input; write \% for a percent sign`)
+		r.failHere("%", "%s", `the command is empty, because everything after % is standard input; use \% for a literal percent sign`)
 	}
 	if open := findUnclosed(command); open != "" && isCutAtPercent(line) {
-		r.note(`the command ends at the first %%, as under cron, which leaves %s open, so the shell will refuse it; write \%% for a percent sign`, open)
+		r.note(`the command ends at the first %%, as in cron, which leaves %s open and causes a shell syntax error; use \%% for a literal percent sign`, open)
 	}
 	if hasPair {
-		r.note(`the shell gets one backslash for each \\, as from Debian's cron; cronie passes on both, for which you write \\\\ here`)
+		r.note(`each \\ reaches the shell as one backslash, as in Debian's cron; to pass both, as cronie does, use \\\\`)
 	}
 	return command, input
 }

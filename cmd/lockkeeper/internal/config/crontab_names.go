@@ -89,7 +89,7 @@ func (r *crontabReader) describeLines() {
 		line := jobs[i].Line
 		line.UntrimmedName, line.NumberedName = line.NumberedName, count.next(line.BaseName)
 		r.number = l.number
-		r.note("this line ends with white space, so older versions call its job %s; remove the white space only when no machine runs an older version", line.UntrimmedName)
+		r.note("this line has trailing whitespace, so older versions name its job %s; keep the whitespace until every host is upgraded", line.UntrimmedName)
 	}
 }
 

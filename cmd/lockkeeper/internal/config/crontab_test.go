@@ -141,7 +141,7 @@ func TestCrontabTrailingSpace(t *testing.T) {
 	for _, j := range s.Jobs {
 		names = append(names, j.Name+" "+j.FormerName)
 	}
-	if want := []string{"echo-96f6ed74-2 echo-f87714fe", "echo-96f6ed74 ", "echo-96f6ed74-3 echo-f87714fe-2"}; !slices.Equal(names, want) || len(s.Notes) != 2 || !strings.HasPrefix(s.Notes[1], "ann:3: this line ends with white space") {
+	if want := []string{"echo-96f6ed74-2 echo-f87714fe", "echo-96f6ed74 ", "echo-96f6ed74-3 echo-f87714fe-2"}; !slices.Equal(names, want) || len(s.Notes) != 2 || !strings.HasPrefix(s.Notes[1], "ann:3: this line has trailing whitespace") {
 		t.Errorf("got %q with the notes %q, want %q", names, s.Notes, want)
 	}
 	if jobs := crontabOf(t, "@daily echo \\ \n@daily cat%a ", Crontab{}).Jobs; jobs[0].Args[2] != `echo \ ` || jobs[1].Stdin != "a \n" {
@@ -163,27 +163,27 @@ func TestCrontabTakesWhatCronTakes(t *testing.T) {
 		{"0 0 */40 * 1 x", "0 0 */31 * 1: x", `1: day of the month "*/40": a step`},
 		{"0-60/7 0 * * * x", "0-56/7 0 * * *: x", ""},
 		{"5~5 4 * * wed~wed x", "5 4 * * 3: x", ""},
-		{"0 22-2,5 * * * x", "0 5 * * *: x", `1: hour "22-2": cron takes a range that ends before it begins as empty`},
+		{"0 22-2,5 * * * x", "0 5 * * *: x", `1: hour "22-2": cron treats a descending range as empty`},
 		{"0 0 9-1,* * 1 x", "0 0 1-31/1 * 1: x", `1: day of the month "9-1": `},
 		{"0 0 1 * 5-1 x", "0 0 1 * *: x", `1: day of the week "5-1": `},
 		{"0 0 * * 1#2 x", "0 0 * * 1: x", `1: day of the week "1#2": "#2" is ignored`},
 		{"0 0 * * FRI-SUN x", "0 0 * * FRI-SUN: x", `1: day of the week "FRI-SUN": this range ends on Sunday here`},
 		{"*/5 1-2 * * * x", "*/5 1-2 * * *: x", "1: when the clocks change, "},
 		{"*/5 3-23,0,1 * * * x", "*/5 3-23,0,1 * * *: x", ""},
-		{"0 0 31 2 * x", "", `1: this line is skipped: no date and time fits "0 0 31 2 *"`},
+		{"0 0 31 2 * x", "", `1: this line is skipped: no date and time matches "0 0 31 2 *"`},
 		{"0 22-2 * * * x", "", "1: this line is skipped: no date"},
-		{"@reboot x", "", "1: this line is skipped: @reboot is about one machine"},
+		{"@reboot x", "", "1: this line is skipped: @reboot applies to a single host"},
 		{"@daily -n \tx -n", "@daily: x -n", ""},
-		{`@daily x \\; \y`, `@daily: x \; \y`, `1: the shell gets one backslash for each \\`},
+		{`@daily x \\; \y`, `@daily: x \; \y`, `1: each \\ reaches the shell as one backslash`},
 		{"# caf\xE9\n@daily caf\xE9", "@daily: caf\xE9", ""},
 		{"USER=ann\n@daily x", "@daily: x", "1: USER is set as in Debian's cron"},
-		{"A=\"'b'\"\n@daily x", "@daily: x", "1: A keeps all that is between its quotes"},
+		{"A=\"'b'\"\n@daily x", "@daily: x", "1: A keeps everything between its quotes"},
 		{"RANDOM_DELAY=x\n@daily x", "@daily: x", "1: RANDOM_DELAY is ignored"},
 		{"CRON_TZ=\nCRON_TZ=:Europe/Berlin\n@daily x", "@daily: x", "1: an empty CRON_TZ means UTC here"},
-		{"0 0 * * 1 ,5 x", "0 0 * * 1: ,5 x", `1: ",5" looks like the rest of the time`},
-		{"0 0 * * 1 , 5 x", "0 0 * * 1: , 5 x", `1: "," looks like the rest of the time`},
-		{"0 0 * * * /2 x", "0 0 * * *: /2 x", `1: "/2" looks like the rest of the time`},
-		{"@daily tar czf www-$(date +%Y%m%d).tgz", "@daily: tar czf www-$(date +", `1: the command ends at the first %, as under cron, which leaves $( open`},
+		{"0 0 * * 1 ,5 x", "0 0 * * 1: ,5 x", `1: ",5" looks like part of the last time field`},
+		{"0 0 * * 1 , 5 x", "0 0 * * 1: , 5 x", `1: "," looks like part of the last time field`},
+		{"0 0 * * * /2 x", "0 0 * * *: /2 x", `1: "/2" looks like part of the last time field`},
+		{"@daily tar czf www-$(date +%Y%m%d).tgz", "@daily: tar czf www-$(date +", `1: the command ends at the first %, as in cron, which leaves $( open`},
 		{"@daily x `date +%F`", "@daily: x `date +", "leaves ` open"},
 		{`@daily x "$(date '+%')"`, `@daily: x "$(date '+`, "leaves ' open"},
 		{`@daily x ${A%.gz}`, `@daily: x ${A`, "leaves ${ open"},
@@ -192,7 +192,7 @@ func TestCrontabTakesWhatCronTakes(t *testing.T) {
 		{"@daily 2>&1 x", "@daily: 2>&1 x", ""},
 		{"@daily mon status", "@daily: mon status", ""},
 		{"@daily mail ann", "@daily: mail ann", ""},
-		{"@daily www-data php", "@daily: www-data php", "1: is www-data a user here"},
+		{"@daily www-data php", "@daily: www-data php", "1: www-data looks like a username"},
 	} {
 		s, job := crontabOf(t, tt.text, Crontab{Location: berlin, Machine: fakeMachine{}}), ""
 		for _, j := range s.Jobs {
@@ -245,7 +245,7 @@ func TestCrontabFieldCount(t *testing.T) {
 	for _, extra := range strings.Fields("* */5 ? 0 2027 1-5 1,3 MON MON-FRI mon-fri fri 6L 1#2 L") {
 		for _, start := range []string{"0 0 12 * * ", "@daily "} {
 			for _, hasUsers := range []bool{false, true} {
-				if _, err := parse(start+extra+" root x", hasUsers); err == nil || !strings.Contains(err.Error(), "one field of time too many") {
+				if _, err := parse(start+extra+" root x", hasUsers); err == nil || !strings.Contains(err.Error(), "too many time fields") {
 					t.Errorf("%s%s, with users %t: %v", start, extra, hasUsers, err)
 				}
 			}
@@ -255,7 +255,7 @@ func TestCrontabFieldCount(t *testing.T) {
 	for _, times := range []string{"*/30 * * * * *", "0 45 3 * * *", "0 0 0 * * *", "0 */20 0-5 * * * *", "0 30 9 ? * MON-FRI", "0 0 18 L * ? 2027", "0 15 10 15 * tue"} {
 		for _, hasUsers := range []bool{false, true} {
 			_, err := parse(times+" root x", hasUsers)
-			if err == nil || !strings.Contains(err.Error(), "no field for seconds") || strings.Contains(err.Error(), "\n") {
+			if err == nil || !strings.Contains(err.Error(), "no seconds or year") || strings.Contains(err.Error(), "\n") {
 				t.Errorf("%s, with users %t: %v", times, hasUsers, err)
 			}
 		}
@@ -263,34 +263,34 @@ func TestCrontabFieldCount(t *testing.T) {
 	if _, err := parse("0 24 * * * mon status", false); err == nil || !strings.Contains(err.Error(), "24 is out of range") {
 		t.Errorf("before a program that is named like a day: %v", err)
 	}
-	if _, err := parse("@daily /usr/bin/report --all", true); err == nil || !strings.Contains(err.Error(), "ann:1:8: a user belongs") {
+	if _, err := parse("@daily /usr/bin/report --all", true); err == nil || !strings.Contains(err.Error(), "ann:1:8: expected a username") {
 		t.Error(err)
 	}
-	if s, err := parse("@daily sun x\n@daily php artisan", true); err != nil || len(s.Notes) != 1 || !strings.HasPrefix(s.Notes[0], `ann:2: this machine has no user "php"`) {
+	if s, err := parse("@daily sun x\n@daily php artisan", true); err != nil || len(s.Notes) != 1 || !strings.HasPrefix(s.Notes[0], `ann:2: user "php" doesn't exist on this host`) {
 		t.Errorf("%+v, %v", s, err)
 	}
 }
 
 func TestBadCrontab(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
-		{"", "1:1: no line of the crontab has a command"},
-		{"# only this\nA=1\n", "1:1: no line of the crontab has a command"},
-		{"* * * * *", "1:1: neither NAME=value nor five fields of time and a command, such as 30 2 * * * /usr/bin/report"},
-		{"\n  schedule: nightly", "2:3: neither NAME=value nor five fields of time and a command, such as 30 2 * * * /usr/bin/report"},
+		{"", "1:1: the crontab contains no commands"},
+		{"# only this\nA=1\n", "1:1: the crontab contains no commands"},
+		{"* * * * *", "1:1: expected NAME=value, or five time fields and a command, such as 30 2 * * * /usr/bin/report"},
+		{"\n  schedule: nightly", "2:3: expected NAME=value, or five time fields and a command, such as 30 2 * * * /usr/bin/report"},
 		{" 60 * * * * date", `1:2: cron "60 * * * *": minute "60": 60 is out of range; allowed are 0-59, lists, ranges and steps`},
-		{"@daily %date", `1:8: the command ends before it begins, because everything after % is its input; write \% for a percent sign`},
+		{"@daily %date", `1:8: the command is empty, because everything after % is standard input; use \% for a literal percent sign`},
 		{"@often date", `1:1: cron "@often": not known: @hourly, @daily, @weekly, @monthly and @yearly are`},
-		{`A="b" # c`, `1:3: A: a value that begins with " has to end with it, and have no other; only comments of their own lines are possible`},
-		{"CRON_TZ=Mars/North\n@daily date", `1:9: CRON_TZ: "Mars/North" is unknown; write a name such as Europe/Berlin, America/New_York or UTC`},
-		{"0~60 * * * * date", `1:1: cron "0~60 * * * *": minute "0~60": a random range lies within 0~59, begins with its lower end, and has no step`},
+		{`A="b" # c`, `1:3: A: a quoted value must end at its second "; comments need a line of their own`},
+		{"CRON_TZ=Mars/North\n@daily date", `1:9: CRON_TZ: unknown time zone "Mars/North"; use a name such as Europe/Berlin, America/New_York or UTC`},
+		{"0~60 * * * * date", `1:1: cron "0~60 * * * *": minute "0~60": a random range must be ascending, within 0~59, and without a step`},
 		{"*/60 24 * * * date", `1:6: cron "*/60 24 * * *": hour "24": 24 is out of range; allowed are 0-23, lists, ranges and steps`},
 		{"-1 1  1\t13 * date", `1:9: cron "1 1 1 13 *": month "13": 13 is out of range; allowed are 1-12, JAN-DEC, lists, ranges and steps`},
 		{"0 0 * * 1/usr/bin/x", `1:9: day of the week "1/usr/bin/x": is a space missing before the command?`},
 		{"0 0 * * */usr/bin/x --all", `1:9: day of the week "*/usr/bin/x": is a space missing before the command?`},
 		{"1/x * * * * date", `1:1: cron "1/x * * * *": minute "1/x": the step "x" is not a number from 1 to 60; allowed are 0-59, lists, ranges and steps`},
-		{"@daily -q date", `1:1: the command begins with "-q"; the only option is cronie's -n, once, before a command`},
-		{"@daily -n", `1:1: the command begins with "-n"; the only option is cronie's -n, once, before a command`},
-		{"@daily a\x00", "1:9: a zero byte, which no text has; save the file as UTF-8"},
+		{"@daily -q date", `1:1: the command begins with "-q"; the only supported option is a single -n before the command, as in cronie`},
+		{"@daily -n", `1:1: the command begins with "-n"; the only supported option is a single -n before the command, as in cronie`},
+		{"@daily a\x00", "1:9: unexpected NUL byte; save the file as UTF-8"},
 	} {
 		_, err := ParseCrontab([]byte(tt.text), "ann", Crontab{Name: "ann", Location: time.UTC})
 		if err == nil || err.Error() != "ann:"+tt.want {
@@ -298,7 +298,7 @@ func TestBadCrontab(t *testing.T) {
 		}
 	}
 	if _, err := ParseCrontab([]byte("@daily date"), "ann", Crontab{Name: "a b"}); err == nil ||
-		!strings.Contains(err.Error(), "say what the schedule is called: --name NAME") || !strings.Contains(err.Error(), "such as CRON_TZ=Europe/Berlin") {
+		!strings.Contains(err.Error(), "set the schedule name with --name NAME") || !strings.Contains(err.Error(), "such as CRON_TZ=Europe/Berlin") {
 		t.Error(err)
 	}
 }

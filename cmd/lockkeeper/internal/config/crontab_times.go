@@ -58,7 +58,7 @@ func (r *crontabReader) readTimes(written []string, nextWord, seed string) sched
 			}
 			_, reason, _ := strings.Cut(f.check(written[i]).Error(), f.name+" ")
 			if strings.Contains(written[i], "~") {
-				reason = fmt.Sprintf("%q: a random range lies within %d~%d, begins with its lower end, and has no step", written[i], f.min, f.max)
+				reason = fmt.Sprintf("%q: a random range must be ascending, within %d~%d, and without a step", written[i], f.min, f.max)
 			}
 			r.failField(i, "cron %q: %s %s", strings.Join(written, " "), f.name, reason)
 			return nil
@@ -68,7 +68,7 @@ func (r *crontabReader) readTimes(written []string, nextWord, seed string) sched
 		times[2], times[4] = cmp.Or(times[2], "*"), cmp.Or(times[4], "*")
 	}
 	if checkCron(times) != nil { // a field is empty, or no month has such a day
-		r.skip("no date and time fits %q, so cron never runs this line", strings.Join(written, " "))
+		r.skip("no date and time matches %q, so cron never runs this line", strings.Join(written, " "))
 		return nil
 	}
 	return r.newTicks(times)
@@ -88,7 +88,7 @@ func (r *crontabReader) newTicks(times []string) schedule.When {
 func checkCron(times []string) error {
 	for i := 2; i < len(times); i += 2 { // the fields of days
 		if strings.ContainsAny(times[i], "Ll#") {
-			return fmt.Errorf("%s %q: cron knows neither L nor #; a schedule file takes L for the last day of a month, and TUE#2", timeFields[i].name, times[i])
+			return fmt.Errorf("%s %q: crontabs don't support L or #; use a schedule file for L (last day of the month) or TUE#2", timeFields[i].name, times[i])
 		}
 	}
 	err := runnable(schedule.Job{When: schedule.Cron(strings.Join(times, " "), time.UTC)}).Check()
@@ -129,7 +129,7 @@ func (r *crontabReader) rewriteField(f timeField, list, seed string) (standard s
 			item, ok = r.rewriteItem(f, part, rest == list)
 			rest, hasMore = strings.CutPrefix(rest[len(part[0]):], ",")
 			if ok = ok && (hasMore || !strings.Contains(rest, "~")); ok && !hasMore && rest != "" {
-				r.note("%s %q: %q is ignored, as in Debian's cron; cronie refuses it", f.name, list, rest)
+				r.note("%s %q: %q is ignored, as in Debian's cron; cronie rejects it", f.name, list, rest)
 			}
 		} else {
 			ok = false
@@ -179,7 +179,7 @@ func (r *crontabReader) rewriteItem(f timeField, part []string, isFirst bool) (s
 	case (!isStar && !isRange) || from < 0 || to < 0 || step < 1:
 		return "", false
 	case from > to:
-		r.note("%s %q: cron takes a range that ends before it begins as empty; to wrap around, write two ranges", f.name, item)
+		r.note("%s %q: cron treats a descending range as empty; to wrap around, use two ranges", f.name, item)
 		return "", true
 	}
 	to -= (to - from) % step
@@ -212,7 +212,7 @@ func (r *crontabReader) noteSundayRange(weekdays string) {
 	f := timeFields[4]
 	for item := range strings.SplitSeq(weekdays, ",") {
 		if part := plainItem.FindStringSubmatch(item); part != nil && f.parseValue(part[1]) > 0 && f.parseValue(part[2]) == 0 {
-			r.note("%s %q: this range ends on Sunday here, but Debian's cron takes it as empty; write 7 for Sunday", f.name, item)
+			r.note("%s %q: this range ends on Sunday here, but Debian's cron treats it as empty; use 7 for Sunday", f.name, item)
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (r *crontabReader) noteClockChange(times []string) {
 		_, after := at.Zone()
 		from, to := time.Unix(at.Unix()+int64(min(before, after)), 0), time.Unix(at.Unix()+int64(max(before, after)), 0)
 		if hours.Next(from.Add(-time.Second)).Before(to) {
-			r.note("when the clocks change, this line runs once for a skipped hour, and not again in a repeated one; cron leaves out the skipped hour, and runs in both repeated ones")
+			r.note("when the clocks change, this line runs once for a skipped hour, and doesn't run again in a repeated hour; cron omits the skipped hour and runs the repeated hour twice")
 			return
 		}
 	}

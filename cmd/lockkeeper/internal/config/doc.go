@@ -24,7 +24,7 @@
 //	      name: text              # a field of the hash: its column and type
 //	      score: {type: int64, field: points, required: true}
 //	      price:
-//	        type: decimal(12,2)   # in braces it has to be in quotes, for its comma
+//	        type: decimal(12,2)   # in braces it must be quoted, for its comma
 //	        default: 0.00         # of a field that is not there; otherwise it is NULL
 //	        nulls: ["-", "n/a"]   # texts that mean NULL
 //	        empty: null           # an empty text: value, null or park

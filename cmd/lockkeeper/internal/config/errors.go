@@ -29,7 +29,7 @@ func (e *Errors) Error() string {
 		lines[i] = fmt.Sprintf("%s:%d:%d: %s", e.File, one.Line, one.Column, one.Message)
 	}
 	if e.More > 0 {
-		lines = append(lines, fmt.Sprintf("%s: and %d more errors; %d are shown at once", e.File, e.More, maxErrors))
+		lines = append(lines, fmt.Sprintf("%s: and %d more errors; only the first %d are shown", e.File, e.More, maxErrors))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -36,9 +36,9 @@ func (r *reader) mapping(n *node) (m flush.Mapping) {
 	if formOf(n) != isObject {
 		return m
 	}
-	r.need(n, o, "a mapping without %q", "keys")
+	r.need(n, o, "the mapping is missing %q", "keys")
 	if _, hasSQL := o["sql"]; !hasSQL {
-		r.need(n, o, "a mapping without %q", "table")
+		r.need(n, o, "the mapping is missing %q", "table")
 	} else if m.SQL == nil { // the check would take it for a mapping into a table
 		return m
 	}
@@ -121,7 +121,7 @@ func (r *reader) readEach(e entry) *flush.Each {
 			}
 		}
 	default:
-		r.fail(e.value, `each: %s, where true belongs, or settings such as {name: "{id}"} or {value: json}`, f)
+		r.fail(e.value, `each: expected true or settings such as {name: "{id}"} or {value: json}, got %s`, f)
 	}
 	return each
 }
@@ -137,12 +137,12 @@ func statementNodes(e entry) []*node {
 func (r *reader) readStatements(e entry) []string {
 	nodes := statementNodes(e)
 	if len(nodes) == 0 {
-		r.fail(e.value, "sql: it is empty")
+		r.fail(e.value, "sql: must not be empty")
 	}
 	var statements []string
 	for _, n := range nodes {
 		if f := formOf(n); f != isText && f != isLines {
-			r.fail(n, "sql: %s, where a statement belongs; if it is one, put it in quotes", f)
+			r.fail(n, "sql: expected a SQL statement, got %s; put the statement in quotes", f)
 			return nil
 		}
 		statements = append(statements, n.Value)
@@ -165,7 +165,7 @@ func (r *reader) scan(e entry, m *flush.Mapping) {
 		return
 	}
 	if _, ok := o["every"]; !ok && !m.Follow {
-		r.fail(e.value, "scan without \"every\": how often, such as 1m")
+		r.fail(e.value, "scan needs an interval, such as \"every: 1m\"")
 		m.ScanDeletes = 0 // its check would say the same
 	}
 }

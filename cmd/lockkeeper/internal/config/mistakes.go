@@ -18,22 +18,22 @@ type mistake struct {
 
 // Lines that YAML reads without an error, so that something else is missing or unknown there.
 var misread = []mistake{
-	{regexp.MustCompile(`^"[-\s]*\w+:.*""|^\s*\w+:[,;\t]+$|^\w+;.*;$`), "a line of a spreadsheet's CSV file; write the file in a text editor, without the quotes and commas around its lines"},
-	{regexp.MustCompile(`^\s*([–—−])\s`), "$1 is a dash of a word processor; write - instead"},
-	{regexp.MustCompile(`^[-\s]*[` + noBreakSpaces + `]|^[-\s]*[\w"']+:[` + noBreakSpaces + `]`), "a no-break space, as web pages have it; replace it with a usual space"},
+	{regexp.MustCompile(`^"[-\s]*\w+:.*""|^\s*\w+:[,;\t]+$|^\w+;.*;$`), "this line looks like a CSV export; remove the extra quotes and commas in a text editor"},
+	{regexp.MustCompile(`^\s*([–—−])\s`), "$1 is a typographic dash; use - instead"},
+	{regexp.MustCompile(`^[-\s]*[` + noBreakSpaces + `]|^[-\s]*[\w"']+:[` + noBreakSpaces + `]`), "unexpected non-breaking space; replace it with a regular space"},
 	{regexp.MustCompile(`^[-\s{]*["']?([a-z_]+)["']?:[^\s/:]`), "$1: a space is missing after the colon"},
-	{regexp.MustCompile(`^[-\s{]*[` + curlyQuotes + `]`), "a curly quote; write \" instead"},
+	{regexp.MustCompile(`^[-\s{]*[` + curlyQuotes + `]`), "unexpected curly quote; use \" instead"},
 }
 
 // Lines that YAML can't read.
 var unreadable = []mistake{
-	{regexp.MustCompile("^```"), "a line of Markdown; delete it"},
-	{regexp.MustCompile(`^ *\t`), "a tab in the indentation; use spaces"},
-	{regexp.MustCompile(`^[-\s]*cron:\s+([*@][^#]*?)\s*(?:#.*)?$`), `cron: what begins with * or @ has to be in quotes: "$1"`},
-	{regexp.MustCompile(`^[-\s]*(\w+):\s+[*&!@` + "`" + `]`), "$1: a value that begins with * & ! @ or ` has to be in quotes"},
-	{regexp.MustCompile(`^[-\s]*(\w+):\s+(?:(\{)[^}]*\}|(\[)[^\[\]]*\])\s*[^\s#]`), "$1: a value that begins with $2$3 has to be in quotes"},
-	{regexp.MustCompile(`^[-\s]*(\w+):\s+("[^"]*"|'[^']*')\s*[^\s#]`), "$1: text after the closing quote; put the whole value in quotes, or write it below \"$1: |\""},
-	{regexp.MustCompile(`^[-\s]*(\w+):\s+[^\s"'#\[{|>].*:(\s|$)`), "$1: a value with a colon and a space has to be in quotes"},
+	{regexp.MustCompile("^```"), "unexpected Markdown code fence; remove this line"},
+	{regexp.MustCompile(`^ *\t`), "YAML can't be indented with tabs; use spaces"},
+	{regexp.MustCompile(`^[-\s]*cron:\s+([*@][^#]*?)\s*(?:#.*)?$`), `cron: an expression that begins with * or @ must be quoted: "$1"`},
+	{regexp.MustCompile(`^[-\s]*(\w+):\s+[*&!@` + "`" + `]`), "$1: a value that begins with * & ! @ or ` must be quoted"},
+	{regexp.MustCompile(`^[-\s]*(\w+):\s+(?:(\{)[^}]*\}|(\[)[^\[\]]*\])\s*[^\s#]`), "$1: a value that begins with $2$3 must be quoted"},
+	{regexp.MustCompile(`^[-\s]*(\w+):\s+("[^"]*"|'[^']*')\s*[^\s#]`), "$1: unexpected text after the closing quote; quote the whole value, or put it in a block under \"$1: |\""},
+	{regexp.MustCompile(`^[-\s]*(\w+):\s+[^\s"'#\[{|>].*:(\s|$)`), "$1: a value with a colon and a space must be quoted"},
 }
 
 // syntaxErrors replace the messages of the parser by clearer ones.
@@ -41,17 +41,17 @@ var syntaxErrors = []struct {
 	says, message string
 	atContext     bool // it is about the place where the parser began to look for something
 }{
-	{"unknown escape character", `in double quotes \ begins a special character; write \\, or use single quotes`, false},
-	{"hex", `in double quotes \ begins a special character; write \\, or use single quotes`, false},
-	{"unexpected end of stream", "a quote that is not closed", true},
-	{"expected ',' or ']'", "a [ that is not closed", true},
-	{"expected ',' or '}'", "a { that is not closed", true},
-	{"could not find expected ':'", "neither \"key: value\" nor a part of the value above", true},
+	{"unknown escape character", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
+	{"hex", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
+	{"unexpected end of stream", "missing closing quote", true},
+	{"expected ',' or ']'", "missing closing ]", true},
+	{"expected ',' or '}'", "missing closing }", true},
+	{"could not find expected ':'", "expected \"key: value\" or an indented continuation of the previous value", true},
 	{"mapping values are not allowed", misplaced, false},
 	{"did not find expected", misplaced, false},
 }
 
-const misplaced = "this does not belong here; is the line indented like those that it belongs to?"
+const misplaced = "unexpected content; check the indentation of this line"
 
 // Characters that YAML takes for letters.
 const (
@@ -88,7 +88,7 @@ func (r *reader) misfit(at *node, format string, args ...any) {
 func (r *reader) syntax(err error, strict *transcript) {
 	var e *yaml.LoadError
 	if !errors.As(err, &e) {
-		r.failAt(1, 1, "this is not YAML")
+		r.failAt(1, 1, "invalid YAML")
 		return
 	}
 	place, context := e.Mark, e.ContextMark
@@ -143,8 +143,8 @@ func (r *reader) checkSpelling(n *node) {
 		return
 	}
 	if first, _ := utf8.DecodeRuneInString(n.Value); strings.ContainsRune(curlyQuotes, first) {
-		r.fail(n, "%c is a letter for YAML; write \" instead. If the value begins with it, put all of it in \"...\"", first)
+		r.fail(n, "YAML doesn't treat %c as a quote; use \" instead, or quote the whole value to keep the character", first)
 	} else if strings.Trim(n.Value, noBreakSpaces) != n.Value {
-		r.fail(n, "a no-break space at the beginning or end of a value; delete it, or put the value in quotes")
+		r.fail(n, "the value begins or ends with a non-breaking space; remove it, or quote the value to keep it")
 	}
 }

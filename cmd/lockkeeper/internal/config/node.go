@@ -9,16 +9,16 @@ type node = yaml.Node
 type form string
 
 const (
-	isNothing     form = "nothing"
-	isText        form = "text"
-	isLines       form = "text over several lines"
+	isNothing     form = "no value"
+	isText        form = "a string"
+	isLines       form = "a multiline string"
 	isNumber      form = "a number"
-	isBoolean     form = "true or false"
-	isObject      form = "\"key: value\" lines"
+	isBoolean     form = "a boolean"
+	isObject      form = "\"key: value\" pairs"
 	isList        form = "a list"
-	isReference   form = "an anchor or alias, which are not supported"
-	hasTag        form = "a tag, which are not supported"
-	isOtherScalar form = "a value of an unknown kind"
+	isReference   form = "a YAML anchor or alias (not supported)"
+	hasTag        form = "a YAML tag (not supported)"
+	isOtherScalar form = "a value of an unknown type"
 )
 
 // formOf says how a node is written.

@@ -66,7 +66,7 @@ type Command struct {
 func ParseSchedule(text []byte, filename string) (*Schedule, error) {
 	r := &reader{file: filename}
 	if isFlush(text) {
-		r.fail(nil, "the file of a flush, and not of a schedule; see lockkeeper flush --help")
+		r.fail(nil, "this is a flush config file, not a schedule file; see lockkeeper flush --help")
 		return nil, r.err()
 	}
 	s := &Schedule{File: filename, TTL: lockkeeper.DefaultTTL, RunTTL: DefaultRunTTL, History: DefaultHistory}
@@ -133,7 +133,7 @@ func (r *reader) jobs(s *Schedule, e entry, defaults *Command) {
 	for _, n := range r.list(e, "name") {
 		c, name := r.job(n, defaults)
 		if line, taken := lines[c.Name]; taken && c.Name != "" {
-			r.fail(name, "the name %s is already that of the job in line %d", c.Name, line)
+			r.fail(name, "duplicate job name %s, first used on line %d", c.Name, line)
 			continue
 		}
 		lines[c.Name], _ = position(n)
@@ -191,6 +191,6 @@ func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
 	r.what(&c, n, o)
 	r.limits(&c, o)
 	c.Detail = c.detail()
-	r.need(n, o, "a job without %q", "name")
+	r.need(n, o, "the job is missing %q", "name")
 	return c, o["name"].value
 }

@@ -12,8 +12,8 @@ import (
 
 // booleans are other words for true and false, which YAML has taken for text since version 1.2.
 var booleans = map[string]string{
-	"yes": "; write true", "on": "; write true", "y": "; write true",
-	"no": "; write false", "off": "; write false", "n": "; write false",
+	"yes": "; use true", "on": "; use true", "y": "; use true",
+	"no": "; use false", "off": "; use false", "n": "; use false",
 }
 
 // boolean returns true or false.
@@ -26,7 +26,7 @@ func (r *reader) boolean(e entry) bool {
 	if f == isText {
 		hint = booleans[strings.ToLower(e.value.Value)]
 	}
-	r.fail(e.value, "%s: %s, where true or false belongs%s", e.name, f, hint)
+	r.fail(e.value, "%s: expected true or false, got %s%s", e.name, f, hint)
 	return false
 }
 
@@ -38,7 +38,7 @@ func (r *reader) integer(e entry, least, most int) int {
 			return n
 		}
 	}
-	r.fail(e.value, "%s: a whole number from %d to %d belongs here", e.name, least, most)
+	r.fail(e.value, "%s: must be an integer from %d to %d", e.name, least, most)
 	return 0
 }
 
@@ -46,22 +46,22 @@ func (r *reader) integer(e entry, least, most int) int {
 func (r *reader) duration(e entry, least time.Duration) time.Duration {
 	switch n := e.value; formOf(n) {
 	case isNumber:
-		r.fail(n, "%s: a number without a unit; write %ss or %sms", e.name, n.Value, n.Value)
+		r.fail(n, "%s: a duration needs a unit, such as %ss or %sms", e.name, n.Value, n.Value)
 		return 0
 	case isText:
 		d, err := time.ParseDuration(n.Value)
 		switch {
 		case err != nil:
-			r.fail(n, "%s: %q is no time; write %s", e.name, n.Value, timeLike(n.Value))
+			r.fail(n, "%s: invalid duration %q; use a value such as %s", e.name, n.Value, timeLike(n.Value))
 		case d < least:
-			r.fail(n, "%s: at least %s", e.name, least)
+			r.fail(n, "%s: must be at least %s", e.name, least)
 		case d%time.Millisecond != 0:
-			r.fail(n, "%s: whole milliseconds belong here", e.name)
+			r.fail(n, "%s: must be a whole number of milliseconds", e.name)
 		default:
 			return d
 		}
 	default:
-		r.fail(n, "%s: %s, where a time belongs, such as 10s", e.name, formOf(n))
+		r.fail(n, "%s: expected a duration such as 10s, got %s", e.name, formOf(n))
 	}
 	return 0
 }
@@ -81,7 +81,7 @@ func timeLike(text string) string {
 // share returns a percentage of at least that, as a share from 0 to 1.
 func (r *reader) share(e entry, least float64) float64 {
 	if f := formOf(e.value); f != isText && f != isNumber {
-		r.fail(e.value, "%s: %s, where a percentage belongs, such as 5%%", e.name, f)
+		r.fail(e.value, "%s: expected a percentage such as 5%%, got %s", e.name, f)
 		return 0
 	}
 	share, err := Share(e.value.Value)
@@ -89,7 +89,7 @@ func (r *reader) share(e entry, least float64) float64 {
 	case err != nil:
 		r.fail(e.value, "%s: %s", e.name, err)
 	case share < least:
-		r.fail(e.value, "%s: at least %v%%", e.name, 100*least)
+		r.fail(e.value, "%s: must be at least %v%%", e.name, 100*least)
 	}
 	return share
 }
@@ -99,11 +99,11 @@ func (r *reader) share(e entry, least float64) float64 {
 func Share(text string) (float64, error) {
 	digits, ok := strings.CutSuffix(text, "%")
 	if !ok {
-		return 0, fmt.Errorf("%q is no percentage; write it with its sign, such as 5%%", text)
+		return 0, fmt.Errorf("%q is not a percentage; include the percent sign, as in 5%%", text)
 	}
 	n, err := strconv.ParseFloat(digits, 64)
 	if err != nil || math.IsNaN(n) || n < 0 || n > 100 {
-		return 0, fmt.Errorf("%q is no percentage from 0%% to 100%%", text)
+		return 0, fmt.Errorf("%q is not a percentage from 0%% to 100%%", text)
 	}
 	return n / 100, nil
 }
@@ -123,16 +123,16 @@ func literalOf(n *node) (string, error) {
 	case isText, isLines, isNumber, isBoolean:
 		return n.Value, nil
 	case isNothing:
-		return "", errors.New("null, where a text belongs; put it in quotes if it is one, and leave it out if it is not")
+		return "", errors.New("expected a string, got null; quote the value or remove it")
 	default:
-		return "", fmt.Errorf("%s, where a text belongs", f)
+		return "", fmt.Errorf("expected a string, got %s", f)
 	}
 }
 
 // literals returns a list of them, such as the example, each once or as often as it is there.
 func (r *reader) literals(e entry, example string, once bool) []string {
 	if formOf(e.value) != isList {
-		r.fail(e.value, "%s: %s, where a list belongs, such as %s", e.name, formOf(e.value), example)
+		r.fail(e.value, "%s: expected a list such as %s, got %s", e.name, example, formOf(e.value))
 		return nil
 	}
 	var texts []string
@@ -142,13 +142,13 @@ func (r *reader) literals(e entry, example string, once bool) []string {
 		case err != nil:
 			r.fail(n, "%s: %s", e.name, err)
 		case once && slices.Contains(texts, text):
-			r.fail(n, "%s: %q is there twice", e.name, text)
+			r.fail(n, "%s: duplicate value %q", e.name, text)
 		default:
 			texts = append(texts, text)
 		}
 	}
 	if len(e.value.Content) == 0 {
-		r.fail(e.value, "%s: it is empty", e.name)
+		r.fail(e.value, "%s: must not be empty", e.name)
 	}
 	return texts
 }
@@ -168,6 +168,6 @@ func (r *reader) choice(e entry, a, b string) string {
 	if !ok || text == a || text == b {
 		return text
 	}
-	r.fail(e.value, "%s: %q is unknown: %s or %s", e.name, text, a, b)
+	r.fail(e.value, "%s: unknown value %q; use %s or %s", e.name, text, a, b)
 	return ""
 }

@@ -33,7 +33,7 @@ type reader struct {
 // parse returns the one document of a file, or nil.
 func (r *reader) parse(text []byte) *node {
 	if ofCrontab.Match(text) && !ofSchedule.Match(text) && !ofFlush.Match(text) {
-		r.fail(nil, "a crontab, and not YAML; lockkeeper schedule and lockkeeper doctor take it with --crontab in place of -f")
+		r.fail(nil, "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab instead of -f")
 		return nil
 	}
 	r.lines = strings.Split(string(text), "\n")
@@ -56,7 +56,7 @@ func (r *reader) parse(text []byte) *node {
 		switch root := document.Content[0]; {
 		case formOf(root) == isNothing:
 		case body != nil:
-			r.fail(root, "a second document: a file has one; delete the line ---, or make two files")
+			r.fail(root, "only one YAML document is allowed per file; remove the --- separator or split the file")
 			return nil
 		default:
 			body = root
@@ -76,7 +76,7 @@ func (r *reader) parse(text []byte) *node {
 
 func checkLevels(levels int, _ *yaml.DepthContext) error {
 	if levels > maxLevels {
-		return fmt.Errorf("more than %d levels inside each other, which is the limit", maxLevels)
+		return fmt.Errorf("nested more than %d levels deep", maxLevels)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ type entry struct {
 // the node in errors.
 func (r *reader) entries(n *node, what string) []entry {
 	if formOf(n) != isObject {
-		r.misfit(n, "%s: %s, where \"key: value\" lines belong", what, formOf(n))
+		r.misfit(n, "%s: expected \"key: value\" pairs, got %s", what, formOf(n))
 		return nil
 	}
 	var list []entry
@@ -104,7 +104,7 @@ func (r *reader) entries(n *node, what string) []entry {
 			continue
 		}
 		if line, twice := first[name]; twice {
-			r.fail(key, "%q is there twice, first in line %d; delete one of them", name, line)
+			r.fail(key, "duplicate key %q, first set on line %d; remove one of them", name, line)
 			continue
 		}
 		first[name], _ = position(key)
@@ -117,7 +117,7 @@ func (r *reader) entries(n *node, what string) []entry {
 func (r *reader) key(n *node) (string, bool) {
 	switch f := formOf(n); {
 	case n.Tag == "!!merge" || f == isReference:
-		r.fail(n, "<<, anchors and aliases are not supported: write it out")
+		r.fail(n, "merge keys (<<), anchors and aliases are not supported; repeat the settings instead")
 	case n.Kind != yaml.ScalarNode || f == isLines || f == hasTag:
 		r.fail(n, "%s can't be a key", f)
 	default:
@@ -142,14 +142,14 @@ func (r *reader) object(n *node, what string, known ...string) map[string]entry 
 // list returns the nodes of a list of mappings, of which first is a key to begin with.
 func (r *reader) list(e entry, first string) []*node {
 	if formOf(e.value) != isList {
-		r.misfit(e.value, "%s: %s, where a list belongs: lines that begin with \"- %s:\"", e.name, formOf(e.value), first)
+		r.misfit(e.value, "%s: expected a list, got %s; begin each item with \"- %s:\"", e.name, formOf(e.value), first)
 		return nil
 	}
 	switch n := len(e.value.Content); {
 	case n == 0:
-		r.fail(e.value, "%s: it is empty", e.name)
+		r.fail(e.value, "%s: must not be empty", e.name)
 	case n > maxEntries:
-		r.fail(e.value, "%s: %d, and the limit is %d; make several files", e.name, n, maxEntries)
+		r.fail(e.value, "%s: %d entries exceed the limit of %d; split the file", e.name, n, maxEntries)
 		return nil
 	}
 	return e.value.Content
@@ -171,7 +171,7 @@ func suggestion(name string, known []string) string {
 	if best := setting.Similar(name, known); best != "" {
 		return fmt.Sprintf("; did you mean %q?", best)
 	}
-	return "; known here: " + strings.Join(known, ", ")
+	return "; valid keys: " + strings.Join(known, ", ")
 }
 
 // usualNumber fits the numbers that are refused where text belongs. Others, such as 08 and 12e4, are names.
@@ -184,18 +184,18 @@ func (r *reader) text(e entry) (string, bool) {
 		if e.value.Value != "" {
 			return e.value.Value, true
 		}
-		r.fail(e.value, "%s: it is empty", e.name)
+		r.fail(e.value, "%s: must not be empty", e.name)
 	case isNumber, isBoolean:
 		if f == isNumber && !usualNumber.MatchString(e.value.Value) {
 			return e.value.Value, true
 		}
-		r.fail(e.value, "%s: %s, where text belongs; put it in quotes: %q", e.name, f, e.value.Value)
+		r.fail(e.value, "%s: expected a string, got %s; put it in quotes: %q", e.name, f, e.value.Value)
 	default:
 		hint := ""
 		if f == isObject && e.value.Style&yaml.FlowStyle != 0 { // such as {id}
-			hint = "; if it is one, put it in quotes"
+			hint = "; put the value in quotes"
 		}
-		r.fail(e.value, "%s: %s, where text belongs%s", e.name, f, hint)
+		r.fail(e.value, "%s: expected a string, got %s%s", e.name, f, hint)
 	}
 	return "", false
 }

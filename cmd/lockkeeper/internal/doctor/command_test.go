@@ -217,11 +217,11 @@ func TestDoctorOfASchedule(t *testing.T) {
 	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "--crontab", crontab), "rights", doctor.OK, "has all rights")
 	server.Do(t, "ACL", "SETUSER", "locks", "-hgetall")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url, "--crontab", crontab), "rights", doctor.Serious, "lacks +hgetall")
-	clitest.Run(t, "doctor", "-f", crontab).Want(t, cli.ExitUsage, "", "a crontab, and not YAML; lockkeeper schedule and lockkeeper doctor take it with --crontab")
-	clitest.Run(t, "doctor", "--crontab", clitest.WriteFile(t, "system", "CRON_TZ=UTC\n30 2 * * *\n")).Want(t, cli.ExitUsage, "", ":2:1: neither NAME=value nor ")
+	clitest.Run(t, "doctor", "-f", crontab).Want(t, cli.ExitUsage, "", "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab")
+	clitest.Run(t, "doctor", "--crontab", clitest.WriteFile(t, "system", "CRON_TZ=UTC\n30 2 * * *\n")).Want(t, cli.ExitUsage, "", ":2:1: expected NAME=value, or ")
 
 	bad := clitest.WriteFile(t, "bad.yaml", "schedule: nightly\njobs: [{name: report, run: [report]}]\n")
-	clitest.Run(t, "doctor", "-f", bad).Want(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was touched\n"+bad+":2:")
+	clitest.Run(t, "doctor", "-f", bad).Want(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+bad+":2:")
 }
 
 func TestDoctorUnreachable(t *testing.T) {
@@ -237,7 +237,7 @@ func TestDoctorUnreachable(t *testing.T) {
 	}
 	server.Pause()
 	defer server.Resume()
-	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "is it too busy, or is a firewall in between?")
+	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
 }
 
 // TestDoctorOfTLS: the error names the mistake if only the client or only the server uses TLS.
@@ -247,7 +247,7 @@ func TestDoctorOfTLS(t *testing.T) {
 	_, _ = x509.SystemCertPool() // loads the certificates now: on a busy machine, that can take as long as a request may
 	clitest.Run(t, "doctor", "--redis", "redis://"+secure.Addr()).Want(t, cli.ExitUnavailable, "", "rediss")
 	clitest.Run(t, "doctor", "--redis", secure.URL()).Want(t, cli.ExitUnavailable, "", "with --redis-ca-file, and with")
-	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Want(t, cli.ExitUnavailable, "", "the server does not speak TLS; write the URL with redis instead of rediss")
+	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Want(t, cli.ExitUnavailable, "", "the server does not support TLS: use redis instead of rediss in the URL")
 }
 
 // TestWaitingCommandNamesTheWayOut: the log of a command that waits has the doctor's advice.
@@ -255,11 +255,11 @@ func TestWaitingCommandNamesTheWayOut(t *testing.T) {
 	t.Parallel()
 	secure, plain := redistest.Start(t, redistest.TLS()), redistest.Start(t)
 	for url, advice := range map[string]string{
-		"redis://" + secure.Addr():                     "write the URL with rediss instead",
-		"redis-cluster://" + secure.Addr():             "write the URL with rediss instead",
-		"rediss://" + plain.Addr():                     "write the URL with redis instead",
-		secure.URL():                                   "or add ?skip_verify=true to the URL, which checks nothing",
-		"rediss-sentinel://" + secure.Addr() + "/main": "its authority with --redis-ca-file",
+		"redis://" + secure.Addr():                     "use rediss instead",
+		"redis-cluster://" + secure.Addr():             "use rediss instead",
+		"rediss://" + plain.Addr():                     "use redis instead",
+		secure.URL():                                   "with --redis-ca-file (for self-signed certificates, see docs/operations/redis.md#tls)",
+		"rediss-sentinel://" + secure.Addr() + "/main": "its CA certificate with --redis-ca-file",
 	} {
 		clitest.Start(t, nil, "run", "report", "--redis", url, "--", "true").Says(advice)
 	}

@@ -21,7 +21,7 @@ func TestVerbUsage(t *testing.T) {
 		args []string
 		want string
 	}{
-		{"pause", nil, "a pause needs a reason, which others see in the status: --reason TEXT"},
+		{"pause", nil, "a pause needs a reason, which is shown in the status: add --reason TEXT"},
 		{"pause", []string{"--reason", "  "}, "a pause needs a reason"},
 		{"pause", []string{"--reason", "x", "--table", "players"}, `has the table "players"; there is player, tag`},
 		{"resume", []string{"--table", "Player"}, `has the table "Player"; there is player, tag`},
@@ -29,12 +29,12 @@ func TestVerbUsage(t *testing.T) {
 		{"verify", []string{"--table", "x"}, `has the table "x"`},
 		{"parked ls", []string{"--table", "x"}, `has the table "x"`},
 		{"drain", []string{"--timeout", "-1s"}, "it can't be negative"},
-		{"drain", []string{"--timeout", "1"}, "a time has a unit"},
+		{"drain", []string{"--timeout", "1"}, "expected a duration such as"},
 		{"step-down", []string{"--timeout", "0s"}, "it must be more than 0; --wait=false does not wait"},
 		{"verify", []string{"--full", "--sample", "3"}, "--full or --sample, not both"},
 		{"verify", []string{"--sample", "0"}, "a sample of 0: it is at least 1"},
 		{"verify", []string{"--deletes", "5%"}, "--deletes needs --repair"},
-		{"verify", []string{"--deletes", "5", "--repair"}, `--deletes: "5" is no percentage; write it with its sign, such as 5%`},
+		{"verify", []string{"--deletes", "5", "--repair"}, `--deletes: "5" is not a percentage; include the percent sign, as in 5%`},
 		{"verify", []string{"--deletes", "5%", "--repair", "--sample", "3"}, "--deletes needs --full"},
 		{"verify", []string{"--differences", "0"}, "it is at least 1"},
 		{"plan", []string{"--keys", "-1"}, "it can't be negative"},
@@ -44,7 +44,7 @@ func TestVerbUsage(t *testing.T) {
 		{"parked retry", nil, "which keys? Either name them, or say --all, or --table TABLE"},
 		{"parked retry", []string{"--all", "player:1"}, "which keys? Either name them"},
 		{"parked drop", []string{"--all", "--table", "player"}, "which keys? Either name them"},
-		{"parked lst", nil, `unknown command "lst" of lockkeeper flush parked; did you mean ls?`},
+		{"parked lst", nil, `unknown command "lst" for lockkeeper flush parked; did you mean ls?`},
 		{"now", []string{"x"}, "lockkeeper flush now takes no arguments"},
 	} {
 		r := s.Flush(tt.verb, tt.args...)
@@ -233,6 +233,6 @@ func TestFileFromStandardInput(t *testing.T) {
 		return clitest.Finish(t, cmd)
 	}
 	withInput("parked", "ls").Want(t, cli.ExitOK, "player:x", "")
-	withInput("parked", "drop", "--all").Want(t, cli.ExitUsage, "", "Drop 1 parked key of players? Their rows stay as they are. There is no terminal to ask on: add --yes")
+	withInput("parked", "drop", "--all").Want(t, cli.ExitUsage, "", "Drop 1 parked key of players? Their rows stay as they are. Can't prompt without a terminal; to confirm, add --yes")
 	withInput("parked", "drop", "--all", "--yes").Want(t, cli.ExitOK, "1 key is dropped\n", "")
 }

@@ -310,7 +310,7 @@ func TestPasswords(t *testing.T) {
 		{"the URL wins over the environment", env(secret + "-wrong"), []string{"--redis", inURL(":" + secret)}, cli.ExitOK, ""},
 		{"of a user", env(secret + "-worker"), []string{"--redis", inURL("worker")}, cli.ExitOK, ""},
 		{"wrong in the URL", nil, []string{"--redis", inURL(":" + secret + "-wrong")}, cli.ExitUnavailable, "WRONGPASS"},
-		{"wrong in the environment", env(secret + "-wrong"), nil, cli.ExitUnavailable, "see LOCKKEEPER_REDIS_PASSWORD and --redis-password-file"},
+		{"wrong in the environment", env(secret + "-wrong"), nil, cli.ExitUnavailable, "--redis-password-file overrides the URL, which overrides LOCKKEEPER_REDIS_PASSWORD"},
 		{"wrong in a file", nil, []string{"--redis-password-file", wrong}, cli.ExitUnavailable, "WRONGPASS"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -380,7 +380,7 @@ func TestNoRights(t *testing.T) {
 	url := "redis://poor:pw@" + server.Addr()
 	for _, args := range [][]string{{"status"}, {"run", "--migrate"}} {
 		args = append([]string{"flush"}, append(args, "-f", players, "--redis", url)...)
-		clitest.Run(t, args...).Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" refuses: NOPERM")
+		clitest.Run(t, args...).Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: NOPERM")
 	}
 }
 

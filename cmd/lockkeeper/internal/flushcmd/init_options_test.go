@@ -68,7 +68,7 @@ func TestInitFirstOptionsDoNoHarm(t *testing.T) {
 				flushFile(t, u.env, file)
 				u.wantRows(app.query, app.want)
 			} else if file != "" {
-				clitest.RunIn(t, u.env, "flush", "check", "-f", clitest.WriteFile(t, "f.yaml", file)).Want(t, cli.ExitUsage, "", "FILL_IN marks a question")
+				clitest.RunIn(t, u.env, "flush", "check", "-f", clitest.WriteFile(t, "f.yaml", file)).Want(t, cli.ExitUsage, "", "FILL_IN is a placeholder")
 			}
 		})
 	}

@@ -255,7 +255,7 @@ func TestServers(t *testing.T) {
 			p.Signal(syscall.SIGTERM)
 			if kind != sqltest.Postgres {
 				wrong := clitest.Finish(t, clitest.Command(t, append(env, "LOCKKEEPER_DATABASE_PASSWORD=s3cr3t"), s.Args("verify")...))
-				wrong.Want(t, cli.ExitUnavailable, "", "the server refuses the user or the password")
+				wrong.Want(t, cli.ExitUnavailable, "", "authentication failed")
 				if strings.Contains(wrong.Stderr, "s3cr3t") {
 					t.Errorf("the password is told: %s", wrong.Stderr)
 				}
@@ -270,7 +270,7 @@ func TestRunWaitsForItsDatabase(t *testing.T) {
 	s := clitest.NewStage(t, "")
 	file := clitest.ReadFile(t, s.File)
 	s.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+s.Database, server.URL("none"), 1))
-	s.Flush("run").Want(t, cli.ExitUnavailable, "", "the server has no such database")
+	s.Flush("run").Want(t, cli.ExitUnavailable, "", "no such database")
 
 	s.File = clitest.WriteFile(t, "right.yaml", strings.Replace(file, "sqlite:"+s.Database, server.NewDatabase(t), 1))
 	server.Kill()

@@ -379,7 +379,7 @@ func TestLocksWithoutRedis(t *testing.T) {
 	verbs := [][]string{{"ls"}, {"ls", "a"}, {"show", "a"}, {"break", "a", "--fence", "5"}}
 	for _, args := range verbs {
 		clitest.Run(t, args...).
-			Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running, and is --redis right?\n")
+			Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
 	}
 	s := newLockStage(t)
 	url := strings.Replace(s.server.URL(), "redis://", "redis://few:pw@", 1)

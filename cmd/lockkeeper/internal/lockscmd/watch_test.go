@@ -235,7 +235,7 @@ func TestWatchBeforeRedis(t *testing.T) {
 	s := newLockStage(t)
 	s.server.Kill()
 	cmd, lines := s.watches("report")
-	lines.Next("connection refused; is it running, and is --redis right?")
+	lines.Next("connection refused; check that Redis is running and that --redis is correct")
 	s.server.Restart()
 	lines.Next(" Redis answers again, after ")
 	s.server.Pause()
@@ -254,8 +254,8 @@ func TestWatchSilence(t *testing.T) {
 		want       string
 		least      time.Duration
 	}{
-		{"stopped", s.server.Pause, s.server.Resume, " within 1s; is it too busy, or is a firewall in between?", patience},
-		{"killed", s.server.Kill, func() { s.server.Restart() }, "connection refused; is it running, and is --redis right?", 1},
+		{"stopped", s.server.Pause, s.server.Resume, " within 1s; the server may be overloaded or blocked by a firewall", patience},
+		{"killed", s.server.Kill, func() { s.server.Restart() }, "connection refused; check that Redis is running and that --redis is correct", 1},
 	} {
 		tt.begin()
 		cmd, lines := s.watches("--json", "--interval", "1h")

@@ -128,7 +128,7 @@ func testCommandsAgainstCron(t *testing.T) {
 		}
 		here := []string{job.Args[2], job.Stdin, env["A"], env["USER"], env["LOGNAME"], env["HOME"]}
 		there := strings.Split(clitest.ReadFile(t, filepath.Join(dir, strconv.Itoa(i))), "\x00")
-		if strings.Contains(strings.Join(s.Notes, ""), "keeps all that is between its quotes") {
+		if strings.Contains(strings.Join(s.Notes, ""), "keeps everything between its quotes") {
 			here, there = here[:2], there[:2]
 		}
 		if !strings.HasSuffix(here[0], " ") { // the shell ignores white space at the end, unless a backslash is before it

@@ -64,7 +64,7 @@ func TestCrontabUsage(t *testing.T) {
 	check := func(args ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"schedule", "check"}, args...)...)
 	}
-	check("--crontab", file).Want(t, cli.ExitUsage, "", `name "a b": 1 to 100 bytes without white space and the characters {}/; say what the schedule is called: --name NAME`)
+	check("--crontab", file).Want(t, cli.ExitUsage, "", `name "a b": 1 to 100 bytes without white space and the characters {}/; set the schedule name with --name NAME`)
 	check("--crontab", file, "--name", "a").Want(t, cli.ExitOK, "schedule a: ", "")
 	check("--crontab", file, "-f", file).Want(t, cli.ExitUsage, "", "-f or --crontab, not both")
 	check("-f", file, "--name", "a").Want(t, cli.ExitUsage, "", "--name needs --crontab")

@@ -46,7 +46,7 @@ func testMixedCrontab(t *testing.T, first, second clitest.Version) {
 		if i%4 == 0 || !hashesSpace {
 			check.Want(t, cli.ExitOK, "\n"+name+": ", "")
 		} else {
-			check.Want(t, cli.ExitOK, "older versions call its job "+name+";", "")
+			check.Want(t, cli.ExitOK, "older versions name its job "+name+";", "")
 		}
 	}
 

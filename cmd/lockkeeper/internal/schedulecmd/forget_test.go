@@ -83,7 +83,7 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	}
 
 	p.Signal(syscall.SIGTERM)
-	forget("nightly").Want(t, cli.ExitUsage, "", "Forget nightly? The history and the pauses of 3 jobs are deleted. There is no terminal to ask on: add --yes")
+	forget("nightly").Want(t, cli.ExitUsage, "", "Forget nightly? The history and the pauses of 3 jobs are deleted. Can't prompt without a terminal; to confirm, add --yes")
 	if r := forget("nightly", "--yes"); r.Code != cli.ExitOK || r.Stdout != "nightly/a is deleted, with its history\nnightly/b/c is deleted, with its history\nnightly/d is deleted, with its history\n" {
 		t.Errorf("a schedule that no process runs: %+v", r)
 	}

@@ -127,7 +127,7 @@ func TestScheduleUsage(t *testing.T) {
 		{"history", "which job? Name one: lockkeeper schedule history -f FILE JOB"},
 		{"trigger quiet loud", `takes one job, and got "loud" besides`},
 		{"trigger loud", f.file + ` has no job "loud"; there is quiet`},
-		{"pause quiet", "a pause needs a reason, which others see in the status: --reason TEXT"},
+		{"pause quiet", "a pause needs a reason, which is shown in the status: add --reason TEXT"},
 		{"pause loud --reason x", `has no job "loud"`},
 		{"logs", "to follow a run, write lockkeeper schedule logs SCHEDULE/JOB --follow"},
 		{"stop quiet --timeout -1s", "it can't be negative"},
@@ -136,7 +136,7 @@ func TestScheduleUsage(t *testing.T) {
 		{"trigger quiet --timeout 1s", "--timeout needs --wait"},
 		{"trigger quiet --wait --timeout -1s", "it can't be negative"},
 		{"ls quiet", "lockkeeper schedule ls takes no arguments"},
-		{"lst", `unknown command "lst" of lockkeeper schedule; did you mean ls?`},
+		{"lst", `unknown command "lst" for lockkeeper schedule; did you mean ls?`},
 	} {
 		r := f.schedule(tt.args)
 		r.Want(t, cli.ExitUsage, "", tt.want)
@@ -144,11 +144,11 @@ func TestScheduleUsage(t *testing.T) {
 			t.Errorf("%s: not one line on standard error: %q, %q", tt.args, r.Stdout, r.Stderr)
 		}
 	}
-	clitest.Run(t, "schedule", "run").Want(t, cli.ExitUsage, "", "which schedule? Name its file: lockkeeper schedule run -f FILE")
+	clitest.Run(t, "schedule", "run").Want(t, cli.ExitUsage, "", "no schedule config file specified; use lockkeeper schedule run -f FILE")
 	bad := clitest.WriteFile(t, "bad.yaml", "schedule: s\njobs:\n  - {name: a, evry: 1s, run: [x]}\n")
 	for _, verb := range []string{"run", "check", "ls", "history a", "trigger a", "pause a --reason x", "resume a"} {
 		r := clitest.Run(t, append(append([]string{"schedule"}, strings.Fields(verb)...), "-f", bad)...)
-		r.Want(t, cli.ExitUsage, "", "lockkeeper: 2 errors; nothing was touched\n"+bad+":3:5: a job without \"cron\" or \"every\"\n"+bad+":3:15: unknown key \"evry\"; did you mean \"every\"?\n")
+		r.Want(t, cli.ExitUsage, "", "lockkeeper: 2 errors; nothing was changed\n"+bad+":3:5: a job without \"cron\" or \"every\"\n"+bad+":3:15: unknown key \"evry\"; did you mean \"every\"?\n")
 	}
 	if keys := f.server.Do(t, "DBSIZE"); keys != int64(0) {
 		t.Errorf("they have left %v keys", keys)
@@ -176,7 +176,7 @@ func TestScheduleWithoutRedis(t *testing.T) {
 
 	f.server.Do(t, "ACL", "SETUSER", "poor", "on", ">pw", "~*", "&*", "+@all", "-hgetall")
 	poor := clitest.Run(t, "schedule", "run", "-f", f.file, "--redis", "redis://poor:pw@"+f.server.Addr())
-	poor.Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+f.server.Addr()+" refuses: ")
+	poor.Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+f.server.Addr()+" rejected the request: ")
 }
 
 // When Redis is lost, a running command ends before another process can get its lock. Everything

@@ -38,9 +38,9 @@ func CheckEncoding(text []byte) *Error {
 		c, size := utf8.DecodeRune(text[i:])
 		switch {
 		case c == 0:
-			return errorAt(text, i, "a zero byte, which no text has")
+			return errorAt(text, i, "unexpected NUL byte")
 		case c == utf8.RuneError && size == 1:
-			return errorAt(text, i, fmt.Sprintf("the byte 0x%X is not UTF-8", text[i]))
+			return errorAt(text, i, fmt.Sprintf("invalid UTF-8 byte 0x%X", text[i]))
 		}
 		i += size
 	}
@@ -109,12 +109,12 @@ func cause(err error) error {
 func readAll(r io.Reader, maxBytes int64) ([]byte, error) {
 	if f, ok := r.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > maxBytes {
-			return nil, fmt.Errorf("%d bytes, and the limit is %d", info.Size(), maxBytes)
+			return nil, fmt.Errorf("file too large: %d bytes, and the limit is %d", info.Size(), maxBytes)
 		}
 	}
 	data, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
 	if err == nil && int64(len(data)) > maxBytes {
-		return nil, fmt.Errorf("more than %d bytes, which is the limit", maxBytes)
+		return nil, fmt.Errorf("file too large: the limit is %d bytes", maxBytes)
 	}
 	return data, err
 }

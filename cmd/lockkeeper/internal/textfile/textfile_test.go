@@ -42,7 +42,7 @@ func TestSize(t *testing.T) {
 	if _, err := Read(strings.NewReader("12345"), 5); err != nil {
 		t.Error(err)
 	}
-	if _, err := Read(strings.NewReader("123456"), 5); err == nil || err.Error() != "more than 5 bytes, which is the limit" {
+	if _, err := Read(strings.NewReader("123456"), 5); err == nil || err.Error() != "file too large: the limit is 5 bytes" {
 		t.Error(err)
 	}
 	input := new(endless)
@@ -56,7 +56,7 @@ func TestSize(t *testing.T) {
 	if err := os.Truncate(file, 1<<40); err != nil { // too large for the memory
 		t.Fatal(err)
 	}
-	if _, err := ReadFile(file, MaxBytes); err == nil || err.Error() != "1099511627776 bytes, and the limit is 1048576" {
+	if _, err := ReadFile(file, MaxBytes); err == nil || err.Error() != "file too large: 1099511627776 bytes, and the limit is 1048576" {
 		t.Error(err)
 	}
 }

@@ -53,7 +53,7 @@ func TestRead(t *testing.T) {
 		"a/b " + token + " look":                                   ":1:1: a name may have only letters",
 		"ann " + hash + " act\nann " + token + " look":             ":2:1: ann is there twice",
 		"# nobody": " has no user; add one: lockkeeper serve user NAME >> ",
-		"ann \xff": ":1:5: the byte 0xFF is not UTF-8",
+		"ann \xff": ":1:5: invalid UTF-8 byte 0xFF",
 	} {
 		write(t, path, text)
 		_, err := read(path)
