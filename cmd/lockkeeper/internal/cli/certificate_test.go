@@ -2,6 +2,7 @@ package cli
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"strings"
 	"syscall"
@@ -28,5 +29,25 @@ func TestResetBecauseOfAMissingCertificate(t *testing.T) {
 		if strings.Contains(hint, certFlag) != (wantsOne == "yes") {
 			t.Errorf("with tls-auth-clients %s: %s", wantsOne, hint)
 		}
+	}
+}
+
+// With nil RootCAs, the first handshake would load the system CAs within its timeout.
+func TestSystemCAsAreLoadedBeforeTheFirstRequest(t *testing.T) {
+	t.Parallel()
+	system, err := x509.SystemCertPool()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !system.Equal(connectTo(t, "rediss://127.0.0.1").server.TLSConfig.RootCAs) {
+		t.Error("Connect did not load the system CAs")
+	}
+}
+
+func TestExpiredCertificateAdvice(t *testing.T) {
+	t.Parallel()
+	err := &tls.CertificateVerificationError{Err: x509.CertificateInvalidError{Reason: x509.Expired}}
+	if advice := certificateAdvice(err); !strings.Contains(advice, "validity period") {
+		t.Errorf("got %q, want advice about the validity period", advice)
 	}
 }

@@ -109,6 +109,10 @@ func (f *redisFlags) setTLS(t *target) error {
 		if !config.RootCAs.AppendCertsFromPEM(text) {
 			return Usagef("--%s: %s contains no PEM certificate (-----BEGIN CERTIFICATE-----)", caFlag, f.caFile)
 		}
+	} else if !config.InsecureSkipVerify {
+		// Left to crypto/tls, loading the system CAs counts against the first request's timeout, and can exceed
+		// it on a busy host. If loading fails, RootCAs stays nil and the handshake reports the error.
+		config.RootCAs, _ = x509.SystemCertPool()
 	}
 	if f.certFile == "" {
 		if f.keyFile != "" {

@@ -344,7 +344,7 @@ func TestTLS(t *testing.T) {
 	found := server.Do(t, "CONFIG", "GET", "tls-ca-cert-file").([]any)
 	trusting := []string{"SSL_CERT_FILE=" + found[1].(string), "LOCKKEEPER_REDIS=" + server.URL()}
 	clitest.Finish(t, clitest.Command(t, trusting, "flush", "status", "-f", players)).Want(t, cli.ExitOK, "active  none", "")
-	clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "certificate")
+	clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "certificate is not trusted")
 	clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://"+server.Addr()).Want(t, cli.ExitUnavailable, "", "no answer from Redis at "+server.Addr())
 }
 
