@@ -94,6 +94,7 @@ func TestRefusedURLs(t *testing.T) {
 		"redis+cluster://:secret@a:secret":                 "invalid Redis URL; use redis-cluster://",
 		"redis-cluster://:secret@":                         "invalid Redis URL; use redis-cluster://",
 		"redis-cluster://redis://:secret@a":                "multiple Redis servers must share one URL",
+		"redis://a?password=secret":                        "as in redis://:PASSWORD@HOST",
 		"redis-quorum://:secret@a":                         "must begin with redis://",
 		"redis://:secret@a:1,redis://:secret@b:2":          "multiple Redis servers must share one URL: redis-cluster://host,host",
 		"redis://:secret@a:1,b:2":                          "multiple Redis servers",

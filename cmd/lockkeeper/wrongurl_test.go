@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
@@ -27,4 +28,36 @@ func TestWrongTopology(t *testing.T) {
 		return
 	}
 	t.Error("one node of two has the slots of all names")
+}
+
+// redis-cli -u accepts redis://PASSWORD@host, so users paste such URLs.
+func TestPasswordInPlaceOfUsername(t *testing.T) {
+	t.Parallel()
+	const password = "Invented7"
+	server := redistest.Start(t)
+	address := "@" + server.Addr()
+	clitest.Run(t, "ls", "--redis", "redis://unused"+address).Want(t, cli.ExitOK, "", "")
+
+	server.Do(t, "CONFIG", "SET", "requirepass", password)
+	for _, env := range [][]string{nil, {"LOCKKEEPER_REDIS_PASSWORD=" + password}} {
+		for _, userinfo := range []string{password, password + ":"} {
+			for _, command := range []string{"ls", "doctor", "status"} {
+				r := clitest.RunIn(t, env, command, "--redis", "redis://"+userinfo+address)
+				r.Want(t, cli.ExitUnavailable, "", "use redis://:PASSWORD@")
+				if strings.Contains(r.Stdout+r.Stderr, password) {
+					t.Errorf("%s printed the password: %+v", command, r)
+				}
+			}
+		}
+	}
+	clitest.Run(t, "ls", "--redis", "redis://:"+password+address).Want(t, cli.ExitOK, "", "")
+}
+
+func TestRelativeSQLitePathAfterThreeSlashes(t *testing.T) {
+	t.Parallel()
+	players, _ := clitest.PlayersFile(t)
+	env := []string{"LOCKKEEPER_DATABASE=sqlite:///./missing/app.db"}
+	const advice = "for a relative path, use sqlite:./missing/app.db"
+	clitest.RunIn(t, env, "flush", "check", "-f", players).Want(t, cli.ExitOK, "player", advice)
+	clitest.RunIn(t, env, "flush", "migrate", "-f", players).Want(t, cli.ExitUnavailable, "", "can't create the file: sqlite:///./missing/app.db means")
 }

@@ -35,6 +35,7 @@ const sqliteOptions = "_txlock=immediate&_error_rc=1&_pragma=busy_timeout(5000)&
 	"&_pragma=synchronous(FULL)&_pragma=foreign_keys(1)&_pragma=temp_store(MEMORY)"
 
 func sqliteFile(path string) (Database, error) {
+	tripleSlash := strings.HasPrefix(path, "///") && !strings.HasPrefix(path, "////")
 	if absolute, ok := strings.CutPrefix(path, "//"); ok {
 		if !strings.HasPrefix(absolute, "/") {
 			return Database{}, fmt.Errorf("%w: sqlite:// requires an absolute path, as in sqlite:///var/lib/app.db; for a relative path, use sqlite:app.db", ErrURL)
@@ -51,7 +52,36 @@ func sqliteFile(path string) (Database, error) {
 	case strings.HasSuffix(path, "/"):
 		return Database{}, fmt.Errorf("%w: %s is a directory, not a file", ErrURL, path)
 	}
-	return Database{kind: sqlfence.SQLite, path: path}, nil
+	return Database{kind: sqlfence.SQLite, path: path, tripleSlash: tripleSlash}, nil
+}
+
+// PathAdvice returns the corrected URL, with an explanation, if the SQLite file is missing and its path was probably
+// meant differently. Otherwise it returns "". Parse accepts such URLs, because they are valid as written.
+func (d Database) PathAdvice() string {
+	if exists(d.path) {
+		return ""
+	}
+	if strings.HasPrefix(strings.TrimPrefix(d.path, "/"), "~/") {
+		return "~ is not expanded in a database URL; use an absolute path, as in sqlite:/home/USER/app.db"
+	}
+	if !d.tripleSlash {
+		return ""
+	}
+	relative := strings.TrimPrefix(d.path, "/")
+	absolute := filepath.Clean(d.path)
+	if resolved, _ := filepath.Abs(relative); resolved == absolute { // the working directory is the root
+		return ""
+	}
+	looksRelative := strings.HasPrefix(relative, ".") || exists(filepath.Dir(relative))
+	if !looksRelative {
+		return ""
+	}
+	return fmt.Sprintf("sqlite://%s means the absolute path %s; for a relative path, use sqlite:%s", d.path, absolute, relative)
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
 }
 
 func (d Database) prepareSQLite() (*sql.DB, error) {
@@ -92,6 +122,9 @@ func (d Database) openSQLite(ctx context.Context) (*sql.DB, error) {
 		return nil, err
 	}
 	if err := d.checkFolder(); err != nil {
+		if advice := d.PathAdvice(); advice != "" {
+			err = fmt.Errorf("database %s: can't create the file: %s", d, advice)
+		}
 		return nil, errors.Join(err, db.Close())
 	}
 	if err := d.connect(ctx, db); err != nil {

@@ -44,6 +44,8 @@ type Database struct {
 	server *server // of the others; it never changes
 	limits limits
 
+	tripleSlash bool // the URL is sqlite:///PATH, which SQLAlchemy reads as a relative path
+
 	password       string
 	passwordSource PasswordSource // replaces the password; nil is none
 }

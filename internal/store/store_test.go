@@ -200,3 +200,34 @@ func TestOpenTogether(t *testing.T) {
 		wg.Wait()
 	}
 }
+
+// SQLAlchemy users write three slashes before a relative path, and four before an absolute one.
+func TestPathAdvice(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	if err := errors.Join(os.Mkdir("instance", 0o700), os.WriteFile("existing.db", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for url, want := range map[string]string{
+		"sqlite:///./missing.db":             "use sqlite:./missing.db",
+		"sqlite:///../data/missing.db":       "use sqlite:../data/missing.db",
+		"sqlite:///missing.db":               "use sqlite:missing.db",
+		"sqlite:///instance/missing.db":      "use sqlite:instance/missing.db",
+		"sqlite:~/missing.db":                "~ is not expanded",
+		"sqlite:missing.db":                  "",
+		"sqlite:/missing.db":                 "",
+		"sqlite:////missing.db":              "",
+		"sqlite://" + dir + "/missing.db":    "",
+		"sqlite:///." + dir + "/existing.db": "",
+		"postgres://u@host/db":               "",
+	} {
+		d, err := store.Parse(url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := d.PathAdvice()
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: got advice %q, want %q", url, got, want)
+		}
+	}
+}

@@ -69,6 +69,7 @@ func (a *App) target() (*target, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.userOnly = t.server.Username != "" && t.server.Password == ""
 	password := cmp.Or(t.server.Password, textfile.Password(a.Env[envPassword]))
 	t.login, err = newLogin(t.server.Username, password, passwordFlag, a.redis.passwordFile)
 	if err != nil {

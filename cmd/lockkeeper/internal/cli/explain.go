@@ -164,7 +164,13 @@ func (s *Server) question(err error, answered bool) string {
 
 // remedy returns the flags or variables that fix an error of the server.
 func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
+	// redis-cli reads redis://WORD@host as a password, so the username must not be shown.
+	missingColon := "; the text before @ in the URL is read as a username: if it is the password, use " + s.otherURL(s.topology, ":PASSWORD@...")
 	switch {
+	case s.userOnly && script.NeedsLogin(reply.Message):
+		return missingColon + ", otherwise set " + envPassword
+	case s.userOnly && reply.Code == "WRONGPASS":
+		return missingColon + ", otherwise check " + envPassword + " or --" + passwordFlag
 	case script.NeedsLogin(reply.Message):
 		return "; set " + envPassword + ", or use --redis-password-file"
 	case reply.Code == "WRONGPASS":

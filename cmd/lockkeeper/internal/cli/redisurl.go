@@ -63,6 +63,7 @@ type target struct {
 	primary  string         // the Sentinels' name for the primary
 	server   *redis.Options // options for each server
 	login    login          // at each server; App.target sets it
+	userOnly bool           // the URL has a username but no password; App.target sets it
 }
 
 // String returns the address for people, without a password. For one server that is host:port, and
@@ -219,6 +220,8 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 	case unknown && strings.HasPrefix(names, "ssl"):
 		return nil, Usagef("the Redis URL has an unknown option after the ?: %s; remove it, and use rediss:// for TLS, --%s for a private CA, "+
 			"or ?skip_verify=true to disable certificate verification", text.Line(names), caFlag)
+	case names == "password", names == "auth":
+		return nil, Usagef("the Redis URL has an unknown option after the ?: %s; put the password before the host, as in redis://:PASSWORD@HOST", names)
 	case unknown:
 		return nil, Usagef("the Redis URL has an unknown option after the ?: %s", text.Line(names))
 	}

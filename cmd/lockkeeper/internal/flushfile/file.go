@@ -70,6 +70,9 @@ func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	if ignored := j.Target.IgnoredVariables(); ignored != nil {
 		a.Log.Warn("the PostgreSQL driver does not read these variables, so they protect nothing; use sslmode=verify-full", "variables", ignored)
 	}
+	if advice := j.Target.PathAdvice(); advice != "" {
+		a.Log.Warn("the SQLite file does not exist", "advice", advice)
+	}
 	if j.Target.VerifiesLessThanJDBC() {
 		a.Log.Warn("unlike in MariaDB Connector/J, useSsl=true does not verify the database's certificate; add sslMode=verify-full to the URL")
 	}
