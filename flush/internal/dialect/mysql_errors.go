@@ -202,7 +202,7 @@ func findUnconvertibleColumn(p *plan, rows [][]any, err error) (column *columnIn
 		}
 		maxSafe := rune(utf8.RuneSelf - 1) // every character set has ASCII
 		if characterSet(dbColumn) == "utf8mb3" {
-			maxSafe = maxUTF8MB3Rune
+			maxSafe = maxBMPRune
 		}
 		if !hasRuneAbove(rows, n, maxSafe) {
 			continue

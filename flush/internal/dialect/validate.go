@@ -12,9 +12,9 @@ import (
 
 // These limits apply to every database. Each is the lowest among the supported ones.
 const (
-	maxNameBytes   = 63
-	maxKeyColumns  = 16
-	maxUTF8MB3Rune = 0xffff // MySQL stores identifiers as utf8mb3
+	maxNameBytes  = 63
+	maxKeyColumns = 16
+	maxBMPRune    = 0xffff // the end of the Basic Multilingual Plane, and of three-byte UTF-8
 )
 
 // CheckName rejects names that can't be quoted the same way in every database. That includes question marks, which
@@ -25,7 +25,7 @@ func CheckName(what, name string) error {
 	}
 	for _, r := range name {
 		control := r < ' ' || r == '\x7f'
-		if control || strings.ContainsRune("\"'`\\?$.;", r) || r > maxUTF8MB3Rune {
+		if control || strings.ContainsRune("\"'`\\?$.;", r) || r > maxBMPRune {
 			return fmt.Errorf("%s name %q: must not contain %q", what, name, r)
 		}
 	}
