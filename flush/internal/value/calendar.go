@@ -9,20 +9,26 @@ import (
 	"time"
 )
 
-// A Calendar reads local times, and the further ways in which applications write days and times. It is safe for
-// concurrent use.
+// A Calendar parses local times and additional date and time formats. It is safe for concurrent use.
 type Calendar struct {
-	Zone  *time.Location // of a time that names neither a zone nor an offset; nil means UTC
-	named sync.Map       // the zones that values have named
+	Zone  *time.Location // for times without a zone or offset; nil means UTC
+	named sync.Map       // cache of the zones that appeared in values
 }
 
-// LoadZone returns the zone with a name of the IANA database. The machine's own zone may differ between workers.
+// LoadZone loads an IANA time zone. It rejects the host's local zone, which may differ between workers.
 func LoadZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
-	if err != nil || zone == time.Local || name == "localtime" {
-		return nil, fmt.Errorf("zone %s is unknown: write a name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
+	if err != nil {
+		return nil, errUnknownZone(name)
+	}
+	if zone == time.Local || name == "localtime" {
+		return nil, errUnknownZone(name)
 	}
 	return zone, nil
+}
+
+func errUnknownZone(name string) error {
+	return fmt.Errorf("zone %s is unknown: write a name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
 }
 
 // zoneName leaves out abbreviations: CST is a zone in China, and another one in America.
@@ -52,22 +58,23 @@ func (c *Calendar) readOffset(text string, wall int64) (int64, bool) {
 	return offsetIn(named, wall), true
 }
 
-// offsetIn returns the offset of a local time. A time that the clocks skip or repeat has the offset from before
-// their change; time.Date promises neither of the two.
+// offsetIn returns the UTC offset of a local time. A time that is skipped or repeated by a DST transition gets the offset
+// from before the transition, which time.Date does not guarantee.
 func offsetIn(zone *time.Location, wall int64) int64 {
 	offsetAt := func(moment int64) int64 {
 		_, offset := time.Unix(moment, 0).In(zone).Zone()
 		return int64(offset)
 	}
 	const day = 24 * 60 * 60
-	before, after := offsetAt(wall-day), offsetAt(wall+day)
+	before := offsetAt(wall - day)
+	after := offsetAt(wall + day)
 	if before != after && offsetAt(wall-before) != before && offsetAt(wall-after) == after {
 		return after
 	}
 	return before
 }
 
-// respell returns 20261225, 2026/12/25 and Jackson's [2026,12,25,18,30] in the usual spelling, and other texts unchanged.
+// respell converts 20261225, 2026/12/25 and Jackson's [2026,12,25,18,30] to ISO format. Other input is unchanged.
 func (c *Calendar) respell(s string) string {
 	switch {
 	case c == nil || len(s) < 8:
@@ -77,9 +84,14 @@ func (c *Calendar) respell(s string) string {
 	case s[0] != '[':
 		return addDashes(s)
 	}
-	var n []uint32
-	switch err := json.Unmarshal([]byte(s), &n); {
-	case err != nil || strings.Contains(s, "null"):
+	var n []uint32 // year, month, day, hour, minute, second, nanosecond
+	if err := json.Unmarshal([]byte(s), &n); err != nil {
+		return s
+	}
+	if strings.Contains(s, "null") { // decoded as 0
+		return s
+	}
+	switch {
 	case len(n) == 3:
 		return fmt.Sprintf("%04d-%02d-%02d", n[0], n[1], n[2])
 	case len(n) == 5, len(n) == 6, len(n) == 7 && n[6] < 1e9:
@@ -119,8 +131,8 @@ func (t Type) FromClock(now time.Time, c *Calendar) any {
 	return now.Format(time.DateOnly)
 }
 
-// ToWallClock returns a time with the digits that the clocks of a zone show, as if they were in UTC. It returns other
-// values unchanged, and all values if zone is nil.
+// ToWallClock returns the wall-clock time of v in zone, labeled as UTC. It returns v unchanged if v is not a time or
+// zone is nil.
 func ToWallClock(v any, zone *time.Location) any {
 	at, isTime := v.(time.Time)
 	if !isTime || zone == nil {
@@ -130,7 +142,7 @@ func ToWallClock(v any, zone *time.Location) any {
 	return at.Add(time.Duration(offset) * time.Second).UTC()
 }
 
-// FromWallClock is the reverse of ToWallClock. Of two moments with the same digits, it returns the earlier one.
+// FromWallClock is the inverse of ToWallClock. An ambiguous wall-clock time resolves to the earlier instant.
 func FromWallClock(v any, zone *time.Location) any {
 	wall, isTime := v.(time.Time)
 	if !isTime || zone == nil {

@@ -1,7 +1,6 @@
 package value
 
 import (
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"strings"
@@ -18,7 +17,7 @@ type Rules struct {
 
 	Calendar *Calendar // Timestamp and Date; may be nil
 
-	IsKey, IsMerged bool // an error offers no setting or type that such a column can't have
+	IsKey, IsMerged bool // restrict the hints in errors to settings and types that such a column supports
 }
 
 // Convert returns the value that the column stores, or why s is not valid. An error starts
@@ -46,10 +45,21 @@ type Rules struct {
 //     no escape for NUL and no half of a surrogate pair, because PostgreSQL refuses them.
 func (t Type) Convert(s string, r Rules) (any, error) {
 	v, err := t.convert(s, r)
-	if err != nil && t.Check() == nil {
-		return nil, cmp.Or(RefuseSerialized(s), fmt.Errorf("%w: %s", err, t.hintValue(s, r)))
+	if err != nil {
+		return nil, t.explainValue(s, r, err)
 	}
-	return v, err
+	return v, nil
+}
+
+// explainValue adds the most likely fix to a conversion error.
+func (t Type) explainValue(s string, r Rules, cause error) error {
+	if t.Check() != nil {
+		return cause
+	}
+	if err := RefuseSerialized(s); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: %s", cause, t.hintValue(s, r))
 }
 
 func (t Type) convert(s string, r Rules) (any, error) {
@@ -87,7 +97,8 @@ func (t Type) convert(s string, r Rules) (any, error) {
 }
 
 func toText(s string, replace bool) (any, error) {
-	valid, nul := utf8.ValidString(s), strings.IndexByte(s, 0) >= 0
+	valid := utf8.ValidString(s)
+	nul := strings.IndexByte(s, 0) >= 0
 	switch {
 	case valid && !nul:
 		return s, nil

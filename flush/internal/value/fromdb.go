@@ -120,7 +120,7 @@ func (t Type) fromFloat(f float64) (any, error) {
 	}
 	switch t.Kind {
 	case Float64:
-		return f + 0, nil
+		return f + 0, nil // turns -0 into 0
 	case Int64, Uint64, Bool:
 		if math.Abs(f) < 1<<53 {
 			return t.fromText(strconv.FormatFloat(f, 'f', -1, 64))
@@ -128,7 +128,11 @@ func (t Type) fromFloat(f float64) (any, error) {
 	case Decimal:
 		short := strconv.FormatFloat(f, 'e', -1, 64)
 		var buf [40]byte
-		if n, err := parseNumber(short, buf[:0]); err == nil && len(n.digits) <= 15 {
+		n, err := parseNumber(short, buf[:0])
+		if err != nil {
+			return nil, errForeign(t, f)
+		}
+		if len(n.digits) <= exactFloatDigits {
 			return t.toDecimal(short, roundNothing)
 		}
 	}

@@ -16,8 +16,7 @@ const (
 	hintCompact = "use the type " + compactDate
 )
 
-// hintValue says how to store a value that the type refuses. It names settings as the file of a job
-// does.
+// hintValue suggests how to store a value that the type rejects. It uses the setting names of the config file.
 func (t Type) hintValue(s string, r Rules) string {
 	switch t.Kind {
 	case Text:
@@ -52,7 +51,7 @@ func (t Type) hintValue(s string, r Rules) string {
 	return r.offerType(hintAny)
 }
 
-// orSet offers a setting beside the advice, unless the column is a key, which has none.
+// orSet appends a setting as an alternative to the advice. Key columns don't support these settings.
 func (r Rules) orSet(advice, setting string) string {
 	if r.IsKey {
 		return advice
@@ -72,7 +71,10 @@ func (r Rules) offerType(advice string) string {
 func hintJSON(s string, r Rules) string {
 	var e *json.SyntaxError
 	var v json.RawMessage
-	if err := json.Unmarshal([]byte(s), &v); !errors.As(err, &e) || e.Offset < 1 || e.Offset > int64(len(s)) {
+	if err := json.Unmarshal([]byte(s), &v); !errors.As(err, &e) {
+		return r.offerType(hintAny)
+	}
+	if e.Offset < 1 || e.Offset > int64(len(s)) {
 		return r.offerType(hintAny)
 	}
 	rest := s[e.Offset-1:]
@@ -88,23 +90,31 @@ func hintJSON(s string, r Rules) string {
 
 func (t Type) hintNumber(s string, r Rules) string {
 	n, err := parseNumber(s, nil)
-	_, notBool := toBool(s)
+	if err != nil {
+		return hintNotNumber(s, r)
+	}
+	exceedsScale := !r.Round && len(n.digits)-n.point > t.Scale
 	switch {
-	case err != nil && strings.Contains(s, ","):
-		return "write a point before the fraction, and nothing between thousands"
-	case err != nil && notBool == nil:
-		return r.offerType("use the type bool")
-	case err != nil || t.Kind == Float64:
+	case t.Kind == Float64:
 		return r.offerType(hintAny)
 	case t.Kind != Decimal:
 		return "use a type that holds it, such as decimal(p,s)"
-	case r.Round: // only the digits before the point can be too many
-	case len(n.digits)-n.point > t.Scale && r.IsKey:
+	case exceedsScale && r.IsKey:
 		return "use a decimal(p,s) with a larger s"
-	case len(n.digits)-n.point > t.Scale:
+	case exceedsScale:
 		return "set scale: round, or use a decimal(p,s) with a larger s"
 	}
 	return "use a decimal(p,s) with a larger p"
+}
+
+func hintNotNumber(s string, r Rules) string {
+	if strings.Contains(s, ",") {
+		return "write a point before the fraction, and nothing between thousands"
+	}
+	if _, err := toBool(s); err == nil {
+		return r.offerType("use the type bool")
+	}
+	return r.offerType(hintAny)
 }
 
 func (t Type) hintTimestamp(s string, r Rules) string {
@@ -112,9 +122,12 @@ func (t Type) hintTimestamp(s string, r Rules) string {
 		if likely := n.likelyUnit(); likely != RFC3339 && likely != t.Unit {
 			return fmt.Sprintf("it looks like the type timestamp(%s)", likely)
 		}
-	} else if _, err := toMoment(s, nil); err == nil {
+		return r.offerType(hintAny)
+	}
+	if _, err := toMoment(s, nil); err == nil {
 		return "use the type timestamp"
-	} else if _, err := t.toTimestamp(s, new(Calendar)); err == nil {
+	}
+	if _, err := t.toTimestamp(s, new(Calendar)); err == nil {
 		return "give the column a zone, such as zone: UTC, which also reads this format"
 	}
 	return r.offerType(hintAny)

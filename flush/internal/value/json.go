@@ -34,7 +34,8 @@ func toJSON(s string, syntaxOnly bool) (any, error) {
 
 // tooDeep counts the brackets outside of strings. The text need not be valid JSON.
 func tooDeep(s string) bool {
-	depth, inside := 0, false
+	depth := 0
+	inside := false
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
 		case inside && c == '\\':
@@ -42,6 +43,7 @@ func tooDeep(s string) bool {
 		case c == '"':
 			inside = !inside
 		case inside:
+			continue
 		case c == '[' || c == '{':
 			depth++
 			if depth > maxNesting {
@@ -158,19 +160,26 @@ func RoundedInJSON(s string) string {
 	return ""
 }
 
-// isFloat reports whether a number of JSON is a 64-bit integer, or the value of a float to as many digits as
-// it has. It returns true for other texts.
+// isFloat reports whether a JSON number keeps all its digits as a 64-bit integer or float. It also returns true for
+// input that can't be parsed as a float.
 func isFloat(number string) bool {
-	if len(number) <= 15 && !strings.ContainsAny(number, "eE") {
-		return true // a float keeps 15 digits
+	if len(number) <= exactFloatDigits && !strings.ContainsAny(number, "eE") {
+		return true
 	}
-	_, signed := strconv.ParseInt(number, 10, 64)
-	_, unsigned := strconv.ParseUint(number, 10, 64)
+	if _, err := strconv.ParseInt(number, 10, 64); err == nil {
+		return true
+	}
+	if _, err := strconv.ParseUint(number, 10, 64); err == nil {
+		return true
+	}
 	f, err := strconv.ParseFloat(number, 64)
-	if signed == nil || unsigned == nil || err != nil {
+	if err != nil {
 		return true
 	}
 	want, err := parseNumber(number, nil)
+	if err != nil {
+		return false
+	}
 	got, _ := parseNumber(strconv.FormatFloat(f, 'e', len(want.digits)-1, 64), nil) // without digits, it is 0
-	return err == nil && string(got.digits) == string(want.digits)
+	return string(got.digits) == string(want.digits)
 }

@@ -23,9 +23,8 @@ func (k Kind) InKey() bool {
 	return k == Text || k == Bytes || k == Int64 || k == Uint64 || k == Date || k == UUID
 }
 
-// Key converts a part of a primary key. It accepts only the spelling that Convert's value
-// has, and no Rules: with two spellings, two Redis keys would become one row. An error says
-// how to write the value.
+// Key converts one part of a primary key. It accepts only the canonical format and applies no Rules, because otherwise
+// two Redis keys could map to one row.
 func (t Type) Key(s string) (any, error) {
 	switch {
 	case t.Kind == Text && utf8.RuneCountInString(s) > MaxKeyChars:
@@ -33,22 +32,36 @@ func (t Type) Key(s string) (any, error) {
 	case t.Kind == Bytes && len(s) > MaxKeyBytes:
 		return nil, fmt.Errorf("%s is longer than a key can be, %d bytes: shorten it", quote(s), MaxKeyBytes)
 	case !t.Kind.InKey():
-		return nil, cmp.Or(t.Check(), fmt.Errorf("%s is a %s, which can't be in a key", quote(s), t))
+		if err := t.Check(); err != nil {
+			return nil, err
+		}
+		return nil, fmt.Errorf("%s is a %s, which can't be in a key", quote(s), t)
 	}
 	v, err := t.convert(s, Rules{})
-	switch {
-	case err != nil && RefuseSerialized(s) != nil:
-		return nil, RefuseSerialized(s)
-	case err != nil && t.Kind == Date && addDashes(s) != s:
-		return nil, fmt.Errorf("%w: %s", err, hintCompact)
-	case err != nil && t.Kind == Text:
-		return nil, fmt.Errorf("%w: use the type bytes", err)
-	case err != nil:
-		return nil, fmt.Errorf("%w: %s", err, hintAny)
-	case (t.IsCompact || !isSpelled(v, s)) && t.Text(v) != s:
-		return nil, fmt.Errorf(`%s has to be written "%s"`, quote(s), t.Text(v))
+	if err != nil {
+		return nil, t.explainKey(s, err)
+	}
+	if !t.IsCompact && isSpelled(v, s) { // avoids the allocation in Text
+		return v, nil
+	}
+	if canonical := t.Text(v); canonical != s {
+		return nil, fmt.Errorf(`%s has to be written "%s"`, quote(s), canonical)
 	}
 	return v, nil
+}
+
+// explainKey adds the most likely fix to the conversion error of a key part.
+func (t Type) explainKey(s string, cause error) error {
+	if err := RefuseSerialized(s); err != nil {
+		return err
+	}
+	switch {
+	case t.Kind == Date && addDashes(s) != s:
+		return fmt.Errorf("%w: %s", cause, hintCompact)
+	case t.Kind == Text:
+		return fmt.Errorf("%w: use the type bytes", cause)
+	}
+	return fmt.Errorf("%w: %s", cause, hintAny)
 }
 
 // isSpelled reports whether Spell would return s for the value. It allocates nothing.

@@ -9,8 +9,8 @@ import (
 // maxLoweringExamples is how many rows a Lowering names.
 const maxLoweringExamples = 3
 
-// A Lowering counts the stored numbers of a column that new values would lower. If these are most of them, Redis
-// probably has increments, which must not replace the totals.
+// A Lowering counts how many of a column's stored numbers would decrease. If most would, Redis probably holds deltas,
+// which must not overwrite the running totals.
 type Lowering struct {
 	Column string
 
@@ -18,26 +18,32 @@ type Lowering struct {
 	examples                         []string
 }
 
-// MayBeTotal reports whether a column can hold a total. The id of another row is none.
+// MayBeTotal reports whether a column could hold a running total. Columns named like foreign keys are excluded.
 func MayBeTotal(column string, t Type) bool {
 	return t.Kind.IsNumber() && !strings.HasSuffix(strings.ToLower(column), "_id") && !strings.HasSuffix(column, "Id")
 }
 
 // Compare counts one row. A stored zero shows nothing, because no counter can lower it.
 func (l *Lowering) Compare(key string, stored, sent any) {
-	before, errBefore := strconv.ParseFloat(Spell(stored), 64)
-	after, errAfter := strconv.ParseFloat(Spell(sent), 64)
-	if errBefore != nil || errAfter != nil || before <= 0 {
+	before, err := strconv.ParseFloat(Spell(stored), 64)
+	if err != nil {
+		return
+	}
+	after, err := strconv.ParseFloat(Spell(sent), 64)
+	if err != nil {
+		return
+	}
+	if before <= 0 {
 		return
 	}
 	l.compared++
 	if after > before {
 		l.raised++
 	}
-	if after == before && before > 1 { // a first increment often meets a 1
+	if after == before && before > 1 { // a delta of 1 often equals a total of 1 by chance
 		l.equal++
 	}
-	const rounding = 1e-6 // of a column of small floats
+	const rounding = 1e-6 // relative error of a single-precision column
 	if after >= before*(1-rounding) {
 		return
 	}

@@ -61,8 +61,8 @@ func (m Merge) Accepts(k Kind) bool { return mergeRules[m].accepts != nil && mer
 // Computes reports whether the database adds or compares values.
 func (m Merge) Computes() bool { return mergeRules[m].sql != "" }
 
-// Accumulates reports whether a value is a step from the stored one. Then a column starts at zero, only the result
-// has to fit into it, and a write must not be repeated.
+// Accumulates reports whether values are deltas. If so, the column starts at zero, only the result has to be within its
+// range, and writes are not idempotent.
 func (m Merge) Accumulates() bool { return mergeRules[m].accumulates }
 
 // KeepsStored reports whether a column is written only while it is NULL.
@@ -108,7 +108,8 @@ func (t Type) addNumbers(a, b any) (sum any, fits bool) {
 	switch x := a.(type) {
 	case int64:
 		y, ok := b.(int64)
-		return x + y, ok && (x+y < x) == (y < 0)
+		overflows := (x+y < x) != (y < 0)
+		return x + y, ok && !overflows
 	case uint64:
 		y, ok := b.(uint64)
 		return x + y, ok && x+y >= x

@@ -44,7 +44,7 @@ func (t Type) sinceEpoch(s, what string, perSecond int64) (any, error) {
 	if likely := n.likelyUnit(); likely != RFC3339 && likely < t.Unit {
 		return nil, fmt.Errorf("%s would be about 1970 as a number of %s", quote(s), what)
 	}
-	micros, cut, fits := n.shifted(6 - 3*int(t.Unit-Seconds))
+	micros, cut, fits := n.shifted(Micros.fractionDigits() - t.Unit.fractionDigits())
 	if !fits || micros > math.MaxInt64 {
 		return nil, errYears(s)
 	}
@@ -58,20 +58,24 @@ func (t Type) sinceEpoch(s, what string, perSecond int64) (any, error) {
 	return since(s, at, 1e6)
 }
 
-// likelyUnit returns the unit in which a number since 1970 is a time after February 1973 and before
+// fractionDigits returns the unit's resolution in decimal places of a second, such as 3 for Millis.
+func (u Unit) fractionDigits() int { return 3 * int(u-Seconds) }
+
+// likelyUnit returns the unit in which a Unix timestamp is a time after February 1973 and before
 // the year 5139, or RFC3339 if there is none.
 func (n *number) likelyUnit() Unit {
-	if n.point < 9 || n.point > 20 {
+	const minDigits, maxDigits = 9, 20 // 1973 in seconds, and 5138 in nanoseconds
+	if n.point < minDigits || n.point > maxDigits {
 		return RFC3339
 	}
-	return Seconds + Unit(n.point-9)/3
+	return Seconds + Unit(n.point-minDigits)/3
 }
 
-// MeantUnit returns the unit in which a time about 1970 would be one of the last 50 years, or RFC3339
-// if there is none. The application probably counts in that unit.
+// MeantUnit guesses the application's real unit for a timestamp that was parsed as a time near 1970. It returns the unit
+// that places it within the last 50 years, or RFC3339 if there is none.
 func (t Type) MeantUnit(at, now time.Time) Unit {
 	for unit := Seconds; unit < t.Unit; unit++ {
-		seconds := float64(at.UnixMicro()) / 1e6 * math.Pow10(3*int(t.Unit-unit))
+		seconds := float64(at.UnixMicro()) / 1e6 * math.Pow10(t.Unit.fractionDigits()-unit.fractionDigits())
 		if seconds >= float64(now.AddDate(-50, 0, 0).Unix()) && seconds <= float64(now.Unix()) {
 			return unit
 		}
@@ -80,17 +84,19 @@ func (t Type) MeantUnit(at, now time.Time) Unit {
 }
 
 func since(s string, n, perSecond int64) (any, error) {
-	seconds, part := n/perSecond, n%perSecond
+	seconds := n / perSecond
+	part := n % perSecond
 	if part < 0 {
-		seconds, part = seconds-1, part+perSecond
+		seconds--
+		part += perSecond
 	}
 	return moment(s, seconds, part*(1e9/perSecond))
 }
 
 func errYears(s string) error { return fmt.Errorf("%s is not within the years 1 to 9999", quote(s)) }
 
-// moment cuts a time to microseconds. The nanoseconds count forward, also before 1970, so
-// the cut goes toward the past.
+// moment checks the range of a time and truncates it to microseconds. nanos is never negative, so times before 1970 are
+// also rounded down. s is the original input, for the error message.
 func moment(s string, seconds, nanos int64) (any, error) {
 	if seconds < firstSecond || seconds > lastSecond {
 		return nil, errYears(s)
@@ -167,12 +173,13 @@ func zone(s string) (int64, bool) {
 	case "":
 		return 0, false
 	}
-	minutes := "00"
+	var minutes string
 	switch {
-	case len(s) == 3:
-	case len(s) == 5:
+	case len(s) == len("+01"):
+		minutes = "00"
+	case len(s) == len("+0100"):
 		minutes = s[3:]
-	case len(s) == 6 && s[3] == ':':
+	case len(s) == len("+01:00") && s[3] == ':':
 		minutes = s[4:]
 	default:
 		return 0, false

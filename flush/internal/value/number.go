@@ -14,6 +14,9 @@ const (
 	maxExponent = 1000
 )
 
+// exactFloatDigits is the number of significant decimal digits that a float64 always preserves.
+const exactFloatDigits = 15
+
 // A number is the value of a decimal number: 0.digits times ten to the power of point. The
 // digits have no zero at either end, and are empty for 0.
 type number struct {
@@ -37,17 +40,12 @@ func parseNumber(s string, buf []byte) (number, error) {
 	if tail, has := strings.CutPrefix(rest, "."); has {
 		after, rest = leadingDigits(tail)
 	}
-	ok := before != "" || after != ""
-	exponent := 0
-	if rest != "" {
-		var err error
-		exponent, err = parseExponent(rest)
-		ok = ok && err == nil
-	}
-	switch {
-	case !ok:
+	exponent, validExponent := parseExponent(rest)
+	hasDigits := before != "" || after != ""
+	if !hasDigits || !validExponent {
 		return number{}, fmt.Errorf("%s is not a decimal number", quote(s))
-	case exponent < -maxExponent || exponent > maxExponent:
+	}
+	if exponent < -maxExponent || exponent > maxExponent {
 		return number{}, fmt.Errorf("%s has an exponent beyond %d", quote(s), maxExponent)
 	}
 	n := number{negative: negative, point: len(before) + exponent, digits: append(append(buf, before...), after...)}
@@ -100,21 +98,23 @@ func leadingDigits(s string) (digits, rest string) {
 	return s[:i], s[i:]
 }
 
-// parseExponent reads e or E, an optional sign and digits. If the exponent is far too large, it
-// returns one beyond the limit, and no error.
-func parseExponent(s string) (int, error) {
-	if s[0] != 'e' && s[0] != 'E' || len(s) < 2 {
-		return 0, strconv.ErrSyntax
+// parseExponent parses an optional exponent: e or E, an optional sign and digits. The caller checks its range.
+func parseExponent(s string) (int, bool) {
+	if s == "" {
+		return 0, true
+	}
+	if len(s) < 2 || (s[0] != 'e' && s[0] != 'E') {
+		return 0, false
 	}
 	unsigned := s[1:]
 	if s[1] == '-' || s[1] == '+' {
 		unsigned = s[2:]
 	}
 	if digits, rest := leadingDigits(unsigned); digits == "" || rest != "" {
-		return 0, strconv.ErrSyntax
+		return 0, false
 	}
 	exponent, _ := strconv.Atoi(s[1:]) // out of range, it returns the nearest int
-	return exponent, nil
+	return exponent, true
 }
 
 // LosesDigits reports whether a text is a decimal number with more than scale digits after its point. Zeros
@@ -122,14 +122,18 @@ func parseExponent(s string) (int, error) {
 func LosesDigits(s string, scale int) bool {
 	var buf [80]byte
 	n, err := parseNumber(s, buf[:0])
-	return err == nil && len(n.digits) > 0 && len(n.digits)-n.point > scale && !n.endsInNoise(scale)
+	if err != nil {
+		return false
+	}
+	return len(n.digits) > 0 && len(n.digits)-n.point > scale && !n.endsInNoise(scale)
 }
 
 // endsInNoise reports whether the digits beyond scale are the error of a computation with floats, as in
 // 19.990000000000002 or 99.9999999999986. Such a number is as long as a printed float, and has only zeros or
 // only nines from the scale until about where the precision of a float ends.
 func (n *number) endsInNoise(scale int) bool {
-	const exact, printed = 15, 17 // digits of a float64; INCRBYFLOAT prints 17 after the point
+	const exact = exactFloatDigits
+	const printed = 17 // digits of a printed float64; INCRBYFLOAT prints this many after the point
 	kept := n.point + scale
 	if len(n.digits) < exact || min(len(n.digits), len(n.digits)-n.point) > printed || kept > exact {
 		return false
@@ -281,10 +285,10 @@ func toFloat64(s string) (any, error) {
 		return nil, err
 	}
 	f, err := strconv.ParseFloat(s, 64)
-	switch {
-	case err != nil || math.IsInf(f, 0):
+	if err != nil { // the syntax is valid, so this is an overflow
 		return nil, fmt.Errorf("%s is too large for a float64", quote(s))
-	case f == 0 && len(n.digits) > 0:
+	}
+	if f == 0 && len(n.digits) > 0 {
 		return nil, fmt.Errorf("%s is too small for a float64", quote(s))
 	}
 	return f + 0, nil // -0 + 0 is 0

@@ -31,8 +31,8 @@ func RefuseSerialized(s string) error {
 	return fmt.Errorf("%s is %s: let the application write text or JSON, or keep it whole with the type bytes", quote(s), format)
 }
 
-// RefuseAsText returns an error for the serialized values that a text would take for the value itself. Applications keep
-// PHP's arrays and objects in texts on purpose.
+// RefuseAsText rejects serialized values that a text column would mistake for plain text. PHP arrays and objects are
+// allowed, because applications store them in text columns on purpose.
 func RefuseAsText(s string) error {
 	if isMarshal(s) || (isSerializedByPHP(s) && strings.IndexByte("aOCE", s[0]) < 0) {
 		return fmt.Errorf("%w, or in a text with serialized: keep", RefuseSerialized(s))
@@ -47,7 +47,11 @@ func isJava(s string) bool { return strings.HasPrefix(s, "\xac\xed\x00\x05") }
 var textPickle = regexp.MustCompile(`^(\([dl]p\d+\n|[}\]]q[\x00\x01]|c[\w.]+\n\w+\n[pq]|[SV].*\np\d+\n\.$|[ILF]-?[\d.]+L?\n\.$)`)
 
 func isPickle(s string) bool {
-	return len(s) >= 4 && s[len(s)-1] == '.' && ((s[0] == 0x80 && s[1] >= 2 && s[1] <= 5) || textPickle.MatchString(s))
+	if len(s) < 4 || s[len(s)-1] != '.' {
+		return false
+	}
+	hasProtocolHeader := s[0] == 0x80 && s[1] >= 2 && s[1] <= 5
+	return hasProtocolHeader || textPickle.MatchString(s)
 }
 
 // isMarshal looks for the version 4.8 and the letter of a type. The cache of Rails 7.0 puts a NUL before them, and that
@@ -111,17 +115,24 @@ func skipPHPBody(s string, isOpaque bool, depth int) (rest string, ok bool) {
 		return skipPHPBytes(rest, head[1], "}")
 	}
 	members, err := strconv.ParseInt(head[1], 10, 32)
-	ok = err == nil
-	for i := int64(0); ok && i < 2*members; i++ {
-		rest, ok = skipPHPValue(rest, depth+1)
+	if err != nil {
+		return "", false
 	}
-	rest, isClosed := strings.CutPrefix(rest, "}")
-	return rest, ok && isClosed
+	for range 2 * members { // a key and a value each
+		rest, ok = skipPHPValue(rest, depth+1)
+		if !ok {
+			return "", false
+		}
+	}
+	return strings.CutPrefix(rest, "}")
 }
 
 func skipPHPBytes(s, count, end string) (rest string, ok bool) {
 	n, err := strconv.Atoi(count)
-	if err != nil || n > len(s) {
+	if err != nil {
+		return "", false
+	}
+	if n > len(s) {
 		return "", false
 	}
 	return strings.CutPrefix(s[n:], end)

@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// Text returns a text from which Convert makes this value again. It returns "" for NULL, and for a value
-// that Convert never returns.
+// Text is the inverse of Convert. It returns "" for NULL, and for a value that Convert never returns.
 func (t Type) Text(v any) string {
 	switch v := v.(type) {
 	case string:
@@ -30,7 +29,7 @@ func (t Type) Text(v any) string {
 			return v.UTC().Format(time.RFC3339Nano)
 		}
 		units := big.NewRat(v.UnixMicro(), 1e6)
-		units.Mul(units, big.NewRat(int64(math.Pow10(3*int(t.Unit-Seconds))), 1))
+		units.Mul(units, big.NewRat(int64(math.Pow10(t.Unit.fractionDigits())), 1))
 		return strings.TrimSuffix(strings.TrimRight(units.FloatString(6), "0"), ".")
 	}
 	return Spell(v)

@@ -113,7 +113,8 @@ func (t Type) Check() error {
 	plain := Type{Kind: t.Kind, IsCompact: t.IsCompact && t.Kind == Date}
 	switch {
 	case t.Kind == Decimal && t.decimalFits():
-		plain.Precision, plain.Scale = t.Precision, t.Scale
+		plain.Precision = t.Precision
+		plain.Scale = t.Scale
 	case t.Kind == Timestamp && t.Unit >= RFC3339 && t.Unit <= Nanos:
 		plain.Unit = t.Unit
 	case t.Kind == Decimal, t.Kind < Text, t.Kind > JSON:
