@@ -12,20 +12,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A carrier is a field that may have a column's value inside its JSON, as data has for data.sku. It counts only if no
-// field has the column's whole name.
+// A carrier is a hash or stream field whose JSON may contain a column's value. For example, the field "data" is a
+// carrier for a column that reads "data.sku". It is only used if there is no field literally named "data.sku".
 type carrier struct {
-	field int    // among Mapper.Fields
-	path  string // the rest of the column's name
+	field int    // index into Mapper.Fields
+	path  string // path within the field's JSON, such as "sku"
 	steps pathTree
 }
 
-// addCarriers gives each column with a point in its field the fields that may carry it, the longest name first.
+// firstMember returns the first segment of the carrier's path.
+func (c *carrier) firstMember() string {
+	name, _, _ := strings.Cut(c.path, ".")
+	return name
+}
+
+// addCarriers registers the possible carriers of each column, longest name first: "a.b" and then "a" for "a.b.c".
 func (m *Mapper) addCarriers() {
 	for _, column := range m.inside {
 		c := &m.columns[column]
-		for end := strings.LastIndexByte(c.Field, '.'); end > 0 && end < len(c.Field)-1; end = strings.LastIndexByte(c.Field[:end], '.') {
-			names, path := []string{c.Field[:end]}, c.Field[end+1:]
+		if strings.HasSuffix(c.Field, ".") {
+			continue
+		}
+		for dot := strings.LastIndexByte(c.Field, '.'); dot > 0; dot = strings.LastIndexByte(c.Field[:dot], '.') {
+			names := []string{c.Field[:dot]}
+			path := c.Field[dot+1:]
 			if m.quoting == Quoted {
 				names = append(names, quoteName(names[0]))
 			}
@@ -33,7 +43,11 @@ func (m *Mapper) addCarriers() {
 				if !slices.Contains(m.Fields, name) {
 					m.Fields = append(m.Fields, name)
 				}
-				c.carriers = append(c.carriers, carrier{slices.Index(m.Fields, name), path, newPathTree([]string{path})})
+				c.carriers = append(c.carriers, carrier{
+					field: slices.Index(m.Fields, name),
+					path:  path,
+					steps: newPathTree([]string{path}),
+				})
 			}
 		}
 	}
@@ -42,27 +56,31 @@ func (m *Mapper) addCarriers() {
 // IsOnlyCarrier reports whether a field is read only because its JSON may have the value of a column.
 func (m *Mapper) IsOnlyCarrier(field string) bool { return slices.Index(m.Fields, field) >= m.named }
 
-// beginsContainer reports whether a text begins like an object or an array, also inside a string. carriers.lua asks the same.
+// beginsContainer reports whether text starts like a JSON object or array, possibly encoded in a JSON string. It must
+// match the check in carriers.lua.
 func beginsContainer(text string) bool {
 	return isContainer(strings.TrimPrefix(skipSpace(text), `"`))
 }
 
-// findCarrier returns the field with JSON in which a column is looked up, and its text, or nil. Broken JSON counts only if it
-// has the path's first name: a text such as "[Draft] Hello" is a field of its own.
+// findCarrier returns the carrier from which to read a column, and the carrier's value. It returns nil if there is none.
+// Invalid JSON only qualifies if it mentions the path's first segment, so "[Draft] Hello" remains an ordinary value.
 func (m *Mapper) findCarrier(it *Item, c *placedColumn) (*carrier, string) {
 	for i := range c.carriers {
-		text, _ := m.fieldOf(it, c.carriers[i].field)
-		first, _, _ := strings.Cut(c.carriers[i].path, ".")
-		if beginsContainer(text) && (m.Path != "" || strings.Contains(text, `"`+first+`"`) || isJSON(removeJavaTypes(text))) {
-			return &c.carriers[i], text
+		from := &c.carriers[i]
+		text, _ := m.fieldOf(it, from.field)
+		if !beginsContainer(text) {
+			continue
+		}
+		if m.Path != "" || strings.Contains(text, `"`+from.firstMember()+`"`) || isJSON(removeJavaTypes(text)) {
+			return from, text
 		}
 	}
 	return nil, ""
 }
 
-// hasNamedField reports whether an item has a field with the very name of the i-th column inside it.
+// hasNamedField reports whether the item has the field Fields[i], under its plain or quoted name.
 func (m *Mapper) hasNamedField(it *Item, i int) bool {
-	for ; i < m.named; i += len(m.inside) { // its spellings
+	for ; i < m.named; i += len(m.inside) {
 		if _, exists := m.fieldOf(it, i); exists {
 			return true
 		}
@@ -70,16 +88,19 @@ func (m *Mapper) hasNamedField(it *Item, i int) bool {
 	return false
 }
 
-// hasFieldOrCarrier is hasNamedField, but a field with JSON counts too.
+// hasFieldOrCarrier reports whether the item has the field Fields[i] or a carrier for it.
 func (m *Mapper) hasFieldOrCarrier(it *Item, i int) bool {
 	found, _ := m.findCarrier(it, &m.columns[m.inside[i]])
 	return found != nil || m.hasNamedField(it, i)
 }
 
-// LacksField reports whether a hash has nothing for one of the columns.
+// LacksField reports whether the hash has neither a field nor a carrier for some column.
 func (m *Mapper) LacksField(hash *Value) bool {
+	if hash.Missing == nil {
+		return false
+	}
 	it := Item{read: hash}
-	for i := 0; hash.Missing != nil && i < len(m.inside); i++ {
+	for i := range m.inside {
 		if !m.hasFieldOrCarrier(&it, i) {
 			return true
 		}
@@ -97,17 +118,18 @@ func (m *Mapper) usesCarrier(it *Item) bool {
 	return false
 }
 
-// isArrayColumn reports whether a column stands for the array at Path. Its carrier is taken even if it lacks the path, so
-// that the value is parked.
+// isArrayColumn reports whether the column holds the array at Path. Its carrier is consumed even if the path is
+// missing, so that the value gets parked.
 func (m *Mapper) isArrayColumn(column int) bool { return m.Path != "" && column == m.Width() }
 
-// SpellLookups tells parseLookups of carriers.lua where the columns with carriers may be among the taken fields.
+// SpellLookups encodes, for parseLookups in carriers.lua, the positions in fields where each column that has carriers
+// may find its value. Positions are 1-based, and 0 means that the field is not consumed.
 func (m *Mapper) SpellLookups(fields []string) (text string) {
 	place := func(field int) int { return 1 + slices.Index(fields, m.Fields[field]) }
 	for i, column := range m.inside {
 		c := &m.columns[column]
 		var named, carriers []string
-		for n := i; n < m.named; n += len(m.inside) { // its spellings
+		for n := i; n < m.named; n += len(m.inside) { // the plain name, then the quoted one
 			named = append(named, strconv.Itoa(place(n)))
 		}
 		for _, from := range c.carriers {
@@ -126,7 +148,7 @@ func (m *Mapper) SpellLookups(fields []string) (text string) {
 	return text
 }
 
-// takesCarrier foresees for a plan whether carriers.lua finds a column's value in a field, or reports the field.
+// takesCarrier predicts, for a plan, whether carriers.lua would consume or report the field.
 func (m *Mapper) takesCarrier(it *Item, field int) bool {
 	text, _ := m.fieldOf(it, field)
 	for i, column := range m.inside {
@@ -135,16 +157,20 @@ func (m *Mapper) takesCarrier(it *Item, field int) bool {
 		if n < 0 || m.hasNamedField(it, i) {
 			continue
 		}
-		first, _, _ := strings.Cut(c.carriers[n].path, ".")
+		member := c.carriers[n].firstMember()
 		found, _ := m.findCarrier(it, c)
 		switch {
 		case found == nil:
-			if value.NameSerializer(text) != "" && (m.isArrayColumn(column) || hasName(text, first)) {
+			serialized := value.NameSerializer(text) != ""
+			if serialized && (m.isArrayColumn(column) || hasName(text, member)) {
 				return true
 			}
 		case found.field == field:
 			raw, _ := found.find(text, m.quoting)
-			if raw != "" || m.isArrayColumn(column) || (!isJSON(text) && strings.Contains(text, quoteName(first))) {
+			if raw != "" || m.isArrayColumn(column) {
+				return true
+			}
+			if !isJSON(text) && strings.Contains(text, quoteName(member)) {
 				return true
 			}
 		}
@@ -152,13 +178,13 @@ func (m *Mapper) takesCarrier(it *Item, field int) bool {
 	return false
 }
 
-// hasName reports whether a serialized object has a name, other than at the end of a word or sentence.
+// hasName reports whether a serialized object contains name. A match that continues a word or sentence is ignored.
 func hasName(text, name string) bool {
 	found, _ := regexp.MatchString(`[^\w ]`+regexp.QuoteMeta(name), text) // the expression is valid
 	return found
 }
 
-// refuseCarrier says why nothing is taken from a hash in which a serializer hides the value of a column.
+// refuseCarrier explains why a hash can't be consumed when a column's value is inside a serialized field.
 func refuseCarrier(field, text string) *BadValue {
 	return &BadValue{Reason: fmt.Sprintf("the field %s is %s, in which no column can follow a path: let the application write JSON there, and retry",
 		value.Show(field), cmp.Or(value.NameSerializer(text), "no JSON"))}
@@ -193,13 +219,18 @@ func (m *Mapper) convertCarried(c *placedColumn, from *carrier, text string) (an
 // HasOpenedField reports whether the mapper has ever looked for a column inside the JSON of a field.
 func (m *Mapper) HasOpenedField() bool { return m.hasOpenedField.Load() }
 
-// checkCarriers complains of a field that a column may be meant to look into, but that has no JSON. It may also be a
-// field of its own, as status is beside status.reason. So the complaint is only a warning in a verbatim mapping, or if other
-// columns have values, unless a serializer evidently hides the column's value.
+// checkCarriers reports a missing field whose carrier exists but does not contain JSON.
+//
+// The carrier may be unrelated: a hash can have both "status" and an optional "status.reason". The result is therefore
+// only a warning if the mapping is verbatim or other columns have values, unless the value is clearly serialized inside
+// the carrier.
 func (m *Mapper) checkCarriers(it *Item) *BadValue {
+	if m.named == len(m.Fields) {
+		return nil
+	}
 	var bad *BadValue
-	anyFound, isHidden := false, false
-	for i := 0; i < len(m.inside) && m.named < len(m.Fields); i++ {
+	var anyFound, isHidden bool
+	for i := range m.inside {
 		if m.hasFieldOrCarrier(it, i) {
 			anyFound = true
 			continue
@@ -210,10 +241,13 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 			if text == "" || from.field < m.named || isJSON(text) {
 				continue
 			}
-			serialized := value.RefuseSerialized(text)
-			first, _, _ := strings.Cut(from.path, ".")
-			isHidden = isHidden || (serialized != nil && (m.Path != "" || hasName(text, first)))
-			bad = c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", value.Show(m.Fields[from.field]), cmp.Or(serialized, checkJSON(text))))
+			cause := value.RefuseSerialized(text)
+			if cause == nil {
+				cause = checkJSON(text)
+			} else if m.Path != "" || hasName(text, from.firstMember()) {
+				isHidden = true
+			}
+			bad = c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", value.Show(m.Fields[from.field]), cause))
 		}
 	}
 	if bad != nil {
@@ -222,7 +256,7 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 	return bad
 }
 
-// CheckCarriers returns why no hash follows from a row if the columns have come from inside fields, or nil.
+// CheckCarriers returns an error if a hash whose columns were read from carriers can't be rebuilt from its row.
 func (m *Mapper) CheckCarriers() error {
 	for _, i := range m.inside {
 		c := &m.columns[i]

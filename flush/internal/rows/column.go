@@ -13,7 +13,7 @@ import (
 // A Column is a flush.Column with its type parsed.
 type Column struct {
 	Name    string
-	Field   string // the field of the value, or the part of the key, that the column takes
+	Field   string // the field or key part that the column reads
 	Type    value.Type
 	Rules   value.Rules
 	Quoting Quoting // how a serializer has wrapped the values; the same for all columns of a mapping
@@ -21,20 +21,20 @@ type Column struct {
 	IsParent   bool // it is one of flush.Mapping.Key
 	Required   bool
 	Default    *string
-	Nulls      []string // texts that mean NULL
-	ParksEmpty bool     // an empty text is an error, so its key is parked: set aside and reported
-	Overwrites bool     // the user means to replace a number that looks like a total
+	Nulls      []string // values that mean NULL
+	ParksEmpty bool     // an empty string is an error, which parks the key
+	Overwrites bool     // the user intends to replace a number that looks like a running total
 
-	KeepsSerialized bool           // a text takes the values of PHP and Ruby
-	StoredIn        *time.Location // the zone of the times in the table, or nil
+	KeepsSerialized bool           // a text column accepts values serialized by PHP or Ruby
+	StoredIn        *time.Location // time zone of the stored timestamps, or nil
 
-	KeepsAbsent bool // a missing field gives value.Absent, which leaves the stored value alone
-	IsMerged    bool // a missing field and NULL give value.Absent
+	KeepsAbsent bool // a missing field becomes value.Absent, which leaves the stored value unchanged
+	IsMerged    bool // both a missing field and NULL become value.Absent
 
-	Now         func() time.Time // takes the place of Default, unless it is nil; such a column is never compared
+	Now         func() time.Time // if set, supplies the default; such a column is never compared
 	IsGenerated bool             // the worker fills the column, so a load does not write it into Redis
 
-	omitsClock bool // it gets value.Absent in the place of Now
+	omitsClock bool // use value.Absent instead of calling Now
 
 	// A mapping that makes a row of each element of a JSON array has two mappers, each with a copy of the column: the outer
 	// one reads the whole value, and the inner one an element. isFilledByOther marks the copy that is not used.
@@ -50,14 +50,14 @@ type BadValue struct {
 	Column string // "" if no single column is the cause
 	Reason string
 
-	// IsWarning says that the row was made all the same, because the value only looks wrong.
+	// IsWarning means that the value is only suspicious, and the row was still built.
 	IsWarning bool
 
-	column *Column // the column that has refused an entry's name or a part of a key; otherwise nil
-	text   string  // what it has refused
+	column *Column // the column that rejected an entry name or key part, if any
+	text   string  // the rejected name or part
 }
 
-// IsRejected reports whether no row was made of the value. b may be nil.
+// IsRejected reports whether the value produced no row. b may be nil.
 func (b *BadValue) IsRejected() bool { return b != nil && !b.IsWarning }
 
 // Refuse returns a BadValue for the column's field.
@@ -65,36 +65,49 @@ func (c *Column) Refuse(cause error) *BadValue {
 	return &BadValue{Column: c.Name, Reason: fmt.Sprintf("field %q: %s", c.Field, cause)}
 }
 
-// unwrap returns a whole name or value without what a serializer has put around it.
+// unwrap removes a serializer's wrapping from a complete name or value.
 func (c *Column) unwrap(text string) string {
-	switch kind := c.Type.Kind; {
-	case c.Quoting == Verbatim, kind == value.Bytes, kind == value.Text && c.Quoting != Quoted, slices.Contains(c.Nulls, text):
+	kind := c.Type.Kind
+	if c.Quoting == Verbatim || kind == value.Bytes {
 		return text
-	case kind != value.JSON:
+	}
+	if kind == value.Text && c.Quoting != Quoted {
+		return text
+	}
+	if slices.Contains(c.Nulls, text) {
+		return text
+	}
+	if kind != value.JSON {
 		return c.Quoting.unwrap(text)
 	}
 	standard, err := c.Quoting.readJSON(text)
-	if err == nil && c.Quoting == Quoted {
+	if err != nil {
+		return text // the conversion reports the invalid JSON
+	}
+	if c.Quoting == Quoted {
 		return storableForm(standard, c.Quoting.openString(standard))
 	}
 	return standard
 }
 
-// suggestQuoted adds the setting to the error for a text that the column would take with it.
-func (c *Column) suggestQuoted(text string, err error) error {
-	if err == nil || c.Quoting == Quoted {
-		return err
+// suggestQuoted adds a hint to cause if the column would accept text with "quoted: true".
+func (c *Column) suggestQuoted(text string, cause error) error {
+	if c.Quoting == Quoted {
+		return cause
 	}
 	quoted := *c
 	quoted.Quoting = Quoted
 	plain := quoted.unwrap(text)
-	if _, still := quoted.convertText(plain, true); plain == c.unwrap(text) || still != nil {
-		return err
+	if plain == c.unwrap(text) {
+		return cause
 	}
-	return fmt.Errorf("%w%s", err, mendQuoted)
+	if _, err := quoted.convertText(plain); err != nil {
+		return cause
+	}
+	return fmt.Errorf("%w%s", cause, mendQuoted)
 }
 
-// checkSerialized keeps the bytes of a serializer out of a text. It is for a whole name or value.
+// checkSerialized rejects a serialized name or value that a text column would otherwise store as is.
 func (c *Column) checkSerialized(text string) error {
 	if c.Type.Kind != value.Text || c.KeepsSerialized || slices.Contains(c.Nulls, text) {
 		return nil
@@ -102,31 +115,39 @@ func (c *Column) checkSerialized(text string) error {
 	return value.RefuseAsText(text)
 }
 
-// convertField returns the column's value for a field as Redis has it, or why the field is not valid.
-func (c *Column) convertField(text string, exists bool) (any, error) {
+// convertField converts a field's value as stored in Redis, including any serializer's wrapping.
+func (c *Column) convertField(text string) (any, error) {
 	if c.Quoting == Quoted && text == "null" && c.Type.Kind != value.Bytes {
 		return c.convertNull("it is null")
 	}
 	if err := c.checkSerialized(text); err != nil {
 		return nil, err
 	}
-	v, err := c.convertText(c.unwrap(text), exists)
-	return v, c.suggestQuoted(text, err)
+	v, err := c.convertText(c.unwrap(text))
+	if err != nil {
+		return nil, c.suggestQuoted(text, err)
+	}
+	return v, nil
 }
 
-// convertText is convertField for a text that no serializer has wrapped.
-func (c *Column) convertText(text string, exists bool) (any, error) {
+// convertMissing returns the column's value when its field does not exist.
+func (c *Column) convertMissing() (any, error) {
 	switch {
-	case !exists && c.omitsClock:
+	case c.omitsClock:
 		return value.Absent{}, nil
-	case !exists && c.Now != nil:
+	case c.Now != nil:
 		return c.Type.FromClock(c.Now(), c.Rules.Calendar), nil
-	case !exists && c.Default != nil:
+	case c.Default != nil:
 		return c.Type.Convert(*c.Default, c.Rules)
-	case !exists && c.KeepsAbsent && !c.Required:
+	case c.KeepsAbsent && !c.Required:
 		return value.Absent{}, nil
-	case !exists:
-		return c.convertNull("it is missing")
+	}
+	return c.convertNull("it is missing")
+}
+
+// convertText converts a value that is already unwrapped.
+func (c *Column) convertText(text string) (any, error) {
+	switch {
 	case slices.Contains(c.Nulls, text):
 		return c.convertNull("it is NULL")
 	case text == "" && c.ParksEmpty:
@@ -135,31 +156,44 @@ func (c *Column) convertText(text string, exists bool) (any, error) {
 	return c.Type.Convert(text, c.Rules)
 }
 
-// convertJSON is convertField for a value in a valid JSON text. "" means that the value is missing.
+// convertJSON converts a value from a valid JSON document. An empty raw means that the value is missing.
 func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
-	text, kind := strings.TrimSpace(raw), c.Type.Kind
+	if raw == "" {
+		return c.convertMissing()
+	}
+	text := strings.TrimSpace(raw)
+	kind := c.Type.Kind
 	if q != Verbatim && kind != value.JSON {
 		text = removeClass(text)
 	}
 	switch {
 	case text == "null":
 		return c.convertNull("it is null")
-	case raw == "", kind == value.JSON: // the text is converted as it is
+	case kind == value.JSON:
+		return c.convertText(text)
 	case text[0] == '"':
-		text = value.UnquoteJSON(text)
-	case text[0] == '[' && c.Rules.Calendar != nil && (kind == value.Timestamp || kind == value.Date): // a time may be written as an array
+		return c.convertText(value.UnquoteJSON(text))
+	case text[0] == '[' && c.acceptsTimeArray():
+		return c.convertText(text)
 	case isContainer(text):
 		return nil, errors.New("it is an object or array: only a json column takes these; for an array column of PostgreSQL, use sql with a json value, as in ARRAY(SELECT json_array_elements_text(:tags::json))")
 	}
-	return c.convertText(text, raw != "")
+	return c.convertText(text)
 }
+
+// acceptsTimeArray reports whether the column accepts a time in Jackson's array format, such as [2026,12,25].
+func (c *Column) acceptsTimeArray() bool {
+	return c.Rules.Calendar != nil && (c.Type.Kind == value.Timestamp || c.Type.Kind == value.Date)
+}
+
+func (c *Column) isInteger() bool { return c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64 }
 
 func (c *Column) convertNull(why string) (any, error) {
 	switch {
 	case c.Rules.IsKey:
 		return nil, errors.New(why + ", and the row's key needs it: write a value, or correct the field in the mapping")
 	case c.Required && c.Default != nil:
-		return c.convertText("", false)
+		return c.convertMissing()
 	case c.Required:
 		return nil, errors.New(why + ", and required: write a value, or remove required")
 	case c.IsMerged:

@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// CompareKeys orders a primary key and another one, or a row that begins with another one.
+// CompareKeys orders two primary keys. b may also be a full row, which starts with its primary key.
 func CompareKeys(a, b []any) int {
 	for i := range a {
 		if c := value.Compare(a[i], b[i]); c != 0 {
@@ -24,20 +24,19 @@ func CompareKeys(a, b []any) int {
 // A Difference is a flush.Difference without its key and table.
 type Difference struct{ Column, Redis, Database string }
 
-// CompareRow returns the differences between the row that a table should have, and the one that it has. It leaves
-// out the columns that get the clock.
+// CompareRow returns the differences between the expected row and the stored row. It skips columns that default to the
+// current time.
 func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
 	for i := range stored {
 		c := m.placed(i)
-		isSame := value.Equal(value.ToWallClock(want[i], c.StoredIn), value.ToWallClock(stored[i], c.StoredIn))
-		if c.Now != nil || isSame || reflect.DeepEqual(want[i], stored[i]) || (c.origin == fromScore && isSameScore(want[i], stored[i])) {
+		if c.Now != nil || c.equal(want[i], stored[i]) {
 			continue
 		}
 		d := Difference{Column: c.Name, Redis: value.Show(want[i]), Database: value.Show(stored[i])}
 		if m.element >= 0 || m.Path != "" {
 			d.Column += " of " + m.DescribeRow(want)
 		}
-		if stored[i] == (value.Absent{}) { // of a row that a plan has made
+		if stored[i] == (value.Absent{}) { // the row was inserted by a plan
 			d.Database = "DEFAULT"
 		}
 		list = append(list, d)
@@ -45,18 +44,35 @@ func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
 	return list
 }
 
-// isSameScore reports whether two values are texts of the same score. An earlier version wrote the text of Redis,
-// which was 0.10000000000000001 before version 7.2.
-func isSameScore(want, stored any) bool {
-	a, _ := want.(string)
-	b, _ := stored.(string)
-	score, err := strconv.ParseFloat(a, 64)
-	other, failed := strconv.ParseFloat(b, 64)
-	return err == nil && failed == nil && score == other
+// equal reports whether two values of the column are equivalent.
+func (c *placedColumn) equal(want, stored any) bool {
+	if value.Equal(value.ToWallClock(want, c.StoredIn), value.ToWallClock(stored, c.StoredIn)) {
+		return true
+	}
+	if reflect.DeepEqual(want, stored) {
+		return true
+	}
+	return c.origin == fromScore && isSameScore(want, stored)
 }
 
-// PairRows returns for each wanted row of a key the stored one with the same element, or nil, and the stored rows
-// that are left over.
+// isSameScore reports whether two strings represent the same score. Rows from older releases have the score as Redis
+// formatted it, and Redis before 7.2 formats 0.1 as 0.10000000000000001.
+func isSameScore(want, stored any) bool {
+	wantText, _ := want.(string)
+	wantScore, err := strconv.ParseFloat(wantText, 64)
+	if err != nil {
+		return false
+	}
+	storedText, _ := stored.(string)
+	storedScore, err := strconv.ParseFloat(storedText, 64)
+	if err != nil {
+		return false
+	}
+	return wantScore == storedScore
+}
+
+// PairRows matches the expected rows of a Redis key with its stored rows. pairs[i] is the stored row for want[i], or
+// nil. surplus holds the stored rows without a match.
 func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
 	if m.Path != "" && stored != nil { // each row was looked up by its own key
 		return stored, nil
@@ -77,7 +93,7 @@ func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
 	return pairs, lists.Map(slices.Sorted(maps.Keys(byElement)), func(id string) []any { return byElement[id] })
 }
 
-// elementID returns a text that tells the rows of a key apart.
+// elementID identifies a row among the rows of one Redis key.
 func (m *Mapper) elementID(row []any) string {
 	if m.element < 0 {
 		return ""
@@ -96,7 +112,7 @@ func (m *Mapper) DescribeRow(row []any) string {
 	return m.ElementField + " " + value.Show(row[m.element])
 }
 
-// DescribeKey returns the key of a row for people.
+// DescribeKey formats a row's primary key for messages.
 func (m *Mapper) DescribeKey(row []any) string {
 	key := make([]string, m.keyWidth)
 	for i := range key {
@@ -105,7 +121,7 @@ func (m *Mapper) DescribeKey(row []any) string {
 	return strings.Join(key, " and ")
 }
 
-// KeyID returns a text that only the same key has.
+// KeyID encodes a primary key as a unique string.
 func KeyID(key []any) string {
 	id := make([]byte, 0, 64)
 	for _, v := range key {
@@ -113,7 +129,7 @@ func KeyID(key []any) string {
 		if text == "" { // a time, or a bool
 			text = value.Show(v)
 		}
-		id = append(append(strconv.AppendInt(id, int64(len(text)), 10), ':'), text...)
+		id = appendLengthPrefixed(id, text)
 	}
 	return string(id)
 }

@@ -3,18 +3,20 @@ package rows
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file has the rules of Layout.KeepsKeys. take.lua follows the same ones.
+// This file implements Layout.KeepsKeys. Its rules must match those in take.lua.
 
-// HasPlainValues reports whether the items have values that Redis can count with.
+// HasPlainValues reports whether the items' values can be Redis counters.
 func (m *Mapper) HasPlainValues() bool {
-	return !m.IsJSON && !m.IsWhole && m.Path == "" && m.Value == nil && slices.Contains([]string{String, Hash, SortedSet}, m.Type)
+	if m.IsJSON || m.IsWhole || m.Path != "" || m.Value != nil {
+		return false
+	}
+	return m.Type == String || m.Type == Hash || m.Type == SortedSet
 }
 
 // IsCounter reports whether the i-th column takes a value that KeepsKeys leaves at 0.
@@ -30,23 +32,30 @@ func (m *Mapper) IsCounter(i int) bool {
 	return false
 }
 
-// counterFields is TakenFields for KeepsKeys: the fields that stay as they are come before the counters.
+// counterFields implements TakenFields for KeepsKeys. fields[:others] are left unchanged, and the rest are counters.
 func (m *Mapper) counterFields() (fields []string, others int) {
-	for _, areCounters := range []bool{false, true} {
-		others = len(fields)
-		for n, field := range m.Fields {
-			isCounter := n < m.named && m.IsCounter(m.inside[n%len(m.inside)])
-			if isCounter == areCounters && !slices.Contains(fields, field) {
-				fields = append(fields, field)
-			}
+	isCounter := func(n int) bool { return n < m.named && m.IsCounter(m.inside[n%len(m.inside)]) }
+	for n, field := range m.Fields {
+		if !isCounter(n) && !slices.Contains(fields, field) {
+			fields = append(fields, field)
+		}
+	}
+	others = len(fields)
+	for n, field := range m.Fields {
+		if isCounter(n) && !slices.Contains(fields, field) {
+			fields = append(fields, field)
 		}
 	}
 	return fields, others
 }
 
-var counterText = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
+const maxCounterBytes = 64
 
-// HasCounted reports whether a counter of an item is not 0, or why KeepsKeys can't subtract from it.
+func isCounterValue(text string) bool {
+	return len(text) <= maxCounterBytes && plainNumber.MatchString(text)
+}
+
+// HasCounted reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
 func (m *Mapper) HasCounted(it *Item) (hasCounted bool, bad *BadValue) {
 	counters := []string{it.Name, it.Value}
 	if it.Kind == Hash {
@@ -59,11 +68,15 @@ func (m *Mapper) HasCounted(it *Item) (hasCounted bool, bad *BadValue) {
 		}
 	}
 	for pair := range slices.Chunk(counters, 2) {
-		if it.Kind != SortedSet && (len(pair[1]) > 64 || !counterText.MatchString(pair[1])) {
-			return false, refuseCounter(pair[0], pair[1])
+		name := pair[0]
+		text := pair[1]
+		if it.Kind != SortedSet && !isCounterValue(text) {
+			return false, refuseCounter(name, text)
 		}
-		number, _ := strconv.ParseFloat(pair[1], 64) // it is a number
-		hasCounted = hasCounted || number != 0
+		number, _ := strconv.ParseFloat(text, 64) // a score, or validated above
+		if number != 0 {
+			hasCounted = true
+		}
 	}
 	return hasCounted, nil
 }

@@ -46,8 +46,12 @@ func (m *Mapper) describeOrigin(c *placedColumn) string {
 	switch {
 	case m.takesAllFields(c):
 		return "all fields as JSON"
-	case c.origin <= fromValuePart:
-		return fmt.Sprintf("%s part {%s}", []string{"key", "name", "value"}[c.origin], c.Field)
+	case c.origin == fromKeyPart:
+		return "key part {" + c.Field + "}"
+	case c.origin == fromNamePart:
+		return "name part {" + c.Field + "}"
+	case c.origin == fromValuePart:
+		return "value part {" + c.Field + "}"
 	case c.origin == fromDefault, c.Field == NoField:
 		return m.describeField(NoField)
 	case c.origin == fromScore:
@@ -74,40 +78,46 @@ func (m *Mapper) ReadFields() (fields []string) {
 func (m *Mapper) NameTypes() (types []string) {
 	for _, c := range m.columns {
 		if c.origin == fromNamePart || (c.origin == fromName && m.Name == nil && m.IsEach) {
-			types = append(types, make([]string, max(0, c.index+1-len(types)))...)
+			for len(types) <= c.index {
+				types = append(types, "")
+			}
 			types[c.index] = c.Type.String()
 		}
 	}
 	return types
 }
 
-// A Fallback is what a column gets in the place of its stored value if its field is missing.
+// A Fallback is the value that overwrites a column when its field is missing.
 type Fallback struct {
 	Place int // of the column in a row
 	Field string
 	Value any // NULL or the default; for a taken item also value.Absent
 }
 
-// Fallbacks leaves out the columns that get the clock, and unless the items are taken, those that keep their values.
+// Fallbacks returns the columns' fallbacks. It omits columns that default to the current time. In a mapping without
+// take, it also omits columns that keep their stored value.
 func (m *Mapper) Fallbacks() (all []Fallback) {
 	for i := m.keyWidth; i < m.Width(); i++ {
 		c := m.placed(i)
-		v, err := c.convertText("", false)
+		v, err := c.convertMissing()
+		if err != nil {
+			continue // a missing field parks the item
+		}
 		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
 		readsField := c.origin == fromInside && c.Now == nil && !c.IsGenerated
-		if err == nil && losesValue && readsField && !m.takesAllFields(c) {
-			all = append(all, Fallback{i, c.Field, v})
+		if losesValue && readsField && !m.takesAllFields(c) {
+			all = append(all, Fallback{Place: i, Field: c.Field, Value: v})
 		}
 	}
 	return all
 }
 
-// LeavesUnmapped reports whether a take leaves the value of a column in Redis if the column names another field.
+// LeavesUnmapped reports whether a take mapping leaves the data in Redis if this column names the wrong field.
 func (m *Mapper) LeavesUnmapped(place int) bool {
 	return m.IsTaken && m.Kind() == Hash && m.Path == "" && m.placed(place).carriers == nil
 }
 
-// DescribeTaken says what leaves Redis, or returns "".
+// DescribeTaken describes what a take mapping removes from Redis. It returns "" for other mappings.
 func (m *Mapper) DescribeTaken() string {
 	switch kind := m.Kind(); {
 	case !m.IsTaken:
@@ -136,7 +146,7 @@ func (m *Mapper) DescribeTaken() string {
 	return fmt.Sprintf("each %s whose name fits the types of the columns", cmp.Or(m.ElementField, Field))
 }
 
-// Warnings returns what is probably not meant. replaced are the columns in which the value that is written last stays.
+// Warnings returns likely mistakes in the mapping. replaced lists the columns in which the last write wins.
 func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 	if m.ExactKey {
 		return nil
@@ -153,26 +163,32 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 			}
 		}
 	}
-	if free := m.unusedParts(key); free != "" && len(replaced) > 0 {
-		warn("entries that differ in %s may set %s of one row, and have no order: add the part to key, or merge", free, strings.Join(replaced, ", "))
-	} else if err := m.CheckOwnRows(); err != nil && len(replaced) > 0 && m.Type != List && m.Type != Stream {
-		warn("%s, and they have no order: if two can have one row, merge", err)
+	if len(replaced) > 0 {
+		ordered := m.Type == List || m.Type == Stream
+		if free := m.unusedParts(key); free != "" {
+			warn("entries that differ in %s may set %s of one row, and have no order: add the part to key, or merge", free, strings.Join(replaced, ", "))
+		} else if err := m.CheckOwnRows(); err != nil && !ordered {
+			warn("%s, and they have no order: if two can have one row, merge", err)
+		}
 	}
-	if m.IsTaken && !slices.ContainsFunc(m.columns, func(c placedColumn) bool { return m.isOfValue(c.origin) }) {
+	if m.IsTaken && !m.readsValue() {
 		warn("take removes values that no column takes: add a column with field: value, unless only the names count")
 	}
 	if isSQL {
 		return append(warnings, m.warnOfParameters()...)
 	}
+	if !m.IsTaken {
+		return warnings
+	}
 	for _, c := range m.columns[m.keyWidth:m.Width()] {
-		mayCount := c.origin == fromScore || (c.origin == fromPayload && m.Type != Set) || (c.origin == fromInside && m.Kind() == Hash)
-		replacesNumber := c.Type.Kind.IsNumber() && slices.Contains(replaced, c.Name)
-		if m.IsTaken && mayCount && !c.Overwrites && replacesNumber {
+		isHashField := c.origin == fromInside && m.Kind() == Hash
+		mayBeCounter := isHashField || c.origin == fromScore || (c.origin == fromPayload && m.Type != Set)
+		isReplaced := slices.Contains(replaced, c.Name)
+		if mayBeCounter && c.Type.Kind.IsNumber() && isReplaced && !c.Overwrites {
 			warn("each taken number replaces the column %s, and a counter starts again at 0 once it is taken: set merge: add for increments, or merge: replace if that is meant", c.Name)
 		}
-		hasEffect := c.Required || (c.Default != nil && (slices.Contains(replaced, c.Name) || (c.IsMerged && *c.Default != "0")))
-		isTakenField := m.IsTaken && m.Kind() == Hash && c.origin == fromInside
-		if isTakenField && hasEffect && !c.IsGenerated {
+		defaultChangesRow := c.Default != nil && (isReplaced || (c.IsMerged && *c.Default != "0"))
+		if isHashField && !c.IsGenerated && (c.Required || defaultChangesRow) {
 			warn("the field %s is missing once it is taken, so default or required applies to the next change of another field: remove it, unless the application always writes both", c.Field)
 		}
 	}
@@ -204,9 +220,10 @@ func (m *Mapper) unusedParts(columns []placedColumn) string {
 	var unused []string
 	for i, p := range m.patterns()[:fromValuePart] {
 		for _, part := range p.Parts {
-			if !slices.ContainsFunc(columns, func(c placedColumn) bool {
+			readsPart := func(c placedColumn) bool {
 				return c.Field == part || (origin(i) == fromNamePart && c.origin == fromName)
-			}) {
+			}
+			if !slices.ContainsFunc(columns, readsPart) {
 				unused = append(unused, "{"+part+"}")
 			}
 		}

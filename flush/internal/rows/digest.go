@@ -8,8 +8,11 @@ import (
 	"strconv"
 )
 
-// Digest returns the digest of the value of a key that exists. Redis stores it, so a new way to compute it would
-// flush every key again.
+// digestBytes is the length to which the SHA-1 hash is truncated.
+const digestBytes = 10
+
+// Digest returns the digest of an existing key's value. Digests are stored in Redis, so changing the algorithm would
+// cause every key to be flushed again.
 func (m *Mapper) Digest(v *Value) string {
 	switch {
 	case v.Type != m.Type: // the key is parked when it is read
@@ -18,19 +21,21 @@ func (m *Mapper) Digest(v *Value) string {
 		return fmt.Sprint("too many: ", v.Count)
 	case m.IsWhole && m.Source == Hash:
 		return hashTexts(&Value{Texts: sortFields(v.Texts)}, nil)
-	case m.named < len(m.Fields) && m.Source == Hash && !m.usesCarrier(&Item{read: v}): // as before fields could carry others
+	case m.named < len(m.Fields) && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
+		// Omit unused carriers, to match the digests stored by releases that don't read carriers.
 		return hashTexts(&Value{Texts: v.Texts[:m.named], Missing: v.Missing}, nil)
 	case m.Source == Set: // a set has no order
 		sorted := Value{Texts: slices.Clone(v.Texts)}
 		slices.Sort(sorted.Texts)
 		return hashTexts(&sorted, nil)
 	case m.Source == SortedSet:
-		return hashTexts(v, shortScore) + "|" + hashTexts(v, longScore) // the script takes the one that fits the server's version
+		// The score format depends on the Redis version, so the script picks one of the two.
+		return hashTexts(v, shortScore) + "|" + hashTexts(v, longScore)
 	}
 	return hashTexts(v, nil)
 }
 
-// hashTexts returns a hash of a value's texts. Unless spellScore is nil, it converts every second one.
+// hashTexts hashes v.Texts. If spellScore is set, they are member-score pairs, and it formats each score.
 func hashTexts(v *Value, spellScore func(text string) string) string {
 	all := make([]byte, 0, 256)
 	for i, text := range v.Texts {
@@ -41,8 +46,15 @@ func hashTexts(v *Value, spellScore func(text string) string) string {
 		if spellScore != nil && i%2 == 1 {
 			text = spellScore(text)
 		}
-		all = append(append(strconv.AppendInt(all, int64(len(text)), 10), ':'), text...)
+		all = appendLengthPrefixed(all, text)
 	}
 	sum := sha1.Sum(all)
-	return hex.EncodeToString(sum[:10])
+	return hex.EncodeToString(sum[:digestBytes])
+}
+
+// appendLengthPrefixed appends "<length>:<text>" to buf.
+func appendLengthPrefixed(buf []byte, text string) []byte {
+	buf = strconv.AppendInt(buf, int64(len(text)), 10)
+	buf = append(buf, ':')
+	return append(buf, text...)
 }

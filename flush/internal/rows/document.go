@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,9 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A pathTree has the paths of all columns, so that each object or array on their way is read once.
+// A pathTree is a trie of the columns' JSON paths, so that each object or array is parsed only once.
 type pathTree struct {
-	steps []pathStep // the first one is the whole text, and each comes after its parent
+	steps []pathStep // steps[0] is the document root; parents precede their children
 	ends  []int      // the last step of each path
 }
 
@@ -31,7 +30,8 @@ func newPathTree(paths []string) pathTree {
 			parent := t.ends[i]
 			t.ends[i] = t.findChild(parent, name)
 			if t.ends[i] < 0 {
-				t.ends[i], t.steps = len(t.steps), append(t.steps, pathStep{name: name})
+				t.ends[i] = len(t.steps)
+				t.steps = append(t.steps, pathStep{name: name})
 				t.steps[parent].children = append(t.steps[parent].children, t.ends[i])
 			}
 		}
@@ -48,7 +48,8 @@ func (t *pathTree) findChild(parent int, name string) int {
 	return -1
 }
 
-// follow sets the value of each step that exists in valid JSON. The last of two members with one name counts.
+// follow walks a valid JSON document, and stores the raw value of step i in reached[i]. If an object has duplicate
+// names, the last one wins.
 func (t *pathTree) follow(document string, q Quoting, reached []string) {
 	reached[0] = document
 	for i := range t.steps {
@@ -71,7 +72,7 @@ func (t *pathTree) readChildren(parent int, raw string, reached []string) {
 	}
 }
 
-// lastReached returns the last value on the way of a path that follow has not found, and the rest of the path.
+// lastReached returns the deepest value that follow found along a missing path, and the remainder of the path.
 func (t *pathTree) lastReached(path string, reached []string) (raw, rest string) {
 	for step := 0; ; {
 		name, next, _ := strings.Cut(path, ".")
@@ -79,7 +80,8 @@ func (t *pathTree) lastReached(path string, reached []string) (raw, rest string)
 		if reached[child] == "" {
 			return reached[step], path
 		}
-		step, path = child, next
+		step = child
+		path = next
 	}
 }
 
@@ -106,11 +108,14 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 		return &BadValue{Reason: err.Error()}
 	}
 	text := q.openString(payload)
-	var few [32]string
-	reached := slices.Grow(few[:0], len(m.paths.steps))[:len(m.paths.steps)]
+	var stackBuf [32]string // avoids an allocation for most mappings
+	reached := slices.Grow(stackBuf[:0], len(m.paths.steps))[:len(m.paths.steps)]
 	m.paths.follow(text, q, reached)
+
+	// valueOf returns the raw JSON for Fields[i], or "" if it is missing.
 	valueOf := func(i int) string {
-		c, raw := &m.columns[m.inside[i]], reached[m.paths.ends[i]]
+		c := &m.columns[m.inside[i]]
+		raw := reached[m.paths.ends[i]]
 		meansWholeValue := raw == "" && !m.ExactKey && c.Field == "value"
 		if c.Type.Kind == value.JSON && (meansWholeValue || c.Field == WholeField) {
 			return storableForm(payload, text)
@@ -123,14 +128,21 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 		}
 		return raw
 	}
-	namesake := m.findNamesake(func(i int) bool { return valueOf(i) != "" }, func(c *placedColumn, noneFound bool) error {
+	exists := func(i int) bool { return valueOf(i) != "" }
+	checkMissing := func(c *placedColumn, noneFound bool) error {
 		isScalarElement := it.element != nil && !isContainer(text) && text != "null"
 		if isScalarElement && !c.isExplicit && c.Default == nil {
 			return errors.New("the element has no members: write field: value for the element itself, or field: name for its name in a map")
 		}
 		raw, rest := m.paths.lastReached(c.Field, reached)
-		return cmp.Or(checkMissingPath(q.openObject(q.openString(raw)), c.Field, rest, m.Fields, noneFound), it.checkOuter(c))
-	})
+		parent := q.openObject(q.openString(raw))
+		if err := checkMissingPath(parent, c.Field, rest, m.Fields, noneFound); err != nil {
+			return err
+		}
+		return it.checkOuter(c)
+	}
+
+	namesake := m.findNamesake(exists, checkMissing)
 	if namesake.IsRejected() {
 		return namesake
 	}
@@ -141,7 +153,9 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 		if err != nil {
 			return m.columns[column].Refuse(err)
 		}
-		hasValue = hasValue || raw != ""
+		if raw != "" {
+			hasValue = true
+		}
 	}
 	if !m.ExactKey && !hasValue && m.Path == "" {
 		return &BadValue{Reason: fmt.Sprintf("%s has none of the paths %s: correct the fields in the mapping", value.Show(text), strings.Join(m.Fields, ", "))}

@@ -15,7 +15,7 @@ import (
 // inner one reads each element as if it were a field of a hash with JSON in it.
 
 const (
-	OuterPrefix = "$."    // begins a field of the value around the elements
+	OuterPrefix = "$."    // marks a path into the enclosing value instead of the element
 	elementName = "$name" // the name of a member of a map, or the position in an array
 )
 
@@ -28,7 +28,8 @@ type element struct {
 func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	inner := Layout{Keys: &Pattern{Literals: []string{""}}, IsEach: true, Name: l.ElementName, IsJSON: true, IsTaken: l.IsTaken}
 	inner.Shape, _ = ShapeOf(Hash)
-	ofOuter, ofInner := slices.Concat(key, columns), slices.Concat(key, columns)
+	ofOuter := slices.Concat(key, columns)
+	ofInner := slices.Clone(ofOuter)
 	for i, c := range ofOuter {
 		field := cmp.Or(c.Field, c.Name)
 		_, _, isOuter := l.findOrigin(field)
@@ -57,8 +58,8 @@ func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	return m, errors.Join(outerErr, innerErr)
 }
 
-// Rows returns the rows of an item for a mapper with a Path, in the order of the elements. They are not nil unless the
-// result parks. One bad element parks the whole item, so that no retry writes the others twice.
+// Rows returns one row per element at Path, in order. The slice is nil only if the item is rejected. One invalid element
+// rejects the whole item, so that a retry can't write the other elements twice.
 func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 	shared := make([]any, len(m.columns))
 	if bad := m.Row(it, nil, shared); bad.IsRejected() {
@@ -74,7 +75,8 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 			return nil, &BadValue{Reason: fmt.Sprintf("%s has more than %d elements: raise the limit of the mapping", m.Path, m.Limit)}
 		}
 		row := slices.Clone(shared[:m.Width()])
-		bad := m.elements.Row(&Item{Kind: Field, Name: r.name, Value: r.value, element: &element{*it, r.isObject}}, nil, row)
+		inner := Item{Kind: Field, Name: r.name, Value: r.value, element: &element{outer: *it, isInMap: r.isObject}}
+		bad := m.elements.Row(&inner, nil, row)
 		if bad.IsRejected() {
 			bad.Reason = fmt.Sprintf("element %s of %s: %s", value.Show(r.name), m.Path, bad.Reason)
 			return nil, bad
@@ -105,20 +107,29 @@ func (m *Mapper) openArray(cell any) (string, *BadValue) {
 	return text, nil
 }
 
-// standIn returns the element's own name as JSON for a column that asks for it, or "". The element has no member for
-// the column. A name may just be missing in an object, unless the row's key needs it.
+// standIn returns the element's map key or array index as JSON if the column refers to it, and otherwise "". It is
+// called when the element has no member for the column.
 func (it *Item) standIn(c *placedColumn) string {
-	switch {
-	case it.element == nil || c.isExplicit: // nothing stands in
-	case c.Field == elementName,
-		c.Field == "position" && !it.element.isInMap,
-		c.Field == "name" && it.element.isInMap && (c.Rules.IsKey || !isContainer(it.Value)):
-		return quoteName(it.Name)
+	if it.element == nil || c.isExplicit {
+		return ""
 	}
-	return ""
+	var meansName bool
+	switch c.Field {
+	case elementName:
+		meansName = true
+	case "position":
+		meansName = !it.element.isInMap
+	case "name":
+		// In an object, "name" may be an optional member, unless the primary key requires it.
+		meansName = it.element.isInMap && (c.Rules.IsKey || !isContainer(it.Value))
+	}
+	if !meansName {
+		return ""
+	}
+	return quoteName(it.Name)
 }
 
-// checkOuter returns an error if an element lacks the member of a column, which the value around it has.
+// checkOuter returns an error if a column's field is missing from the element but present in the enclosing value.
 func (it *Item) checkOuter(c *placedColumn) error {
 	if it.element == nil || c.isExplicit {
 		return nil
@@ -128,7 +139,9 @@ func (it *Item) checkOuter(c *placedColumn) error {
 	_, isOutside := lookupField(outer.Fields, name)
 	if text := outer.payload(); isJSON(text) {
 		for r := readMembers(text); r.isObject && r.next(); {
-			isOutside = isOutside || r.name == name
+			if r.name == name {
+				isOutside = true
+			}
 		}
 	}
 	if !isOutside {

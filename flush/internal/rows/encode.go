@@ -18,7 +18,7 @@ func (m *Mapper) findColumn(from origin, index int) int {
 	return slices.IndexFunc(m.columns, func(c placedColumn) bool { return c.origin == from && c.index == index })
 }
 
-// CheckOwnRows returns why several items can have the same row, or nil.
+// CheckOwnRows returns an error if several items can map to the same row.
 func (m *Mapper) CheckOwnRows() error {
 	isInKey := func(from origin, index int) bool {
 		i := m.findColumn(from, index)
@@ -32,10 +32,16 @@ func (m *Mapper) CheckOwnRows() error {
 		}
 		return nil
 	}
-	isMember := m.Type == Set || m.Type == SortedSet
-	switch err := checkParts(fromKeyPart); {
-	case err != nil, !m.IsEach && m.Type != Stream, isInKey(fromName, 0), isMember && isInKey(fromPayload, 0):
+	if err := checkParts(fromKeyPart); err != nil {
 		return err
+	}
+	if !m.IsEach && m.Type != Stream {
+		return nil // the Redis key identifies the item
+	}
+	isMember := m.Type == Set || m.Type == SortedSet
+	switch {
+	case isInKey(fromName, 0), isMember && isInKey(fromPayload, 0):
+		return nil
 	case m.Name != nil:
 		return checkParts(fromNamePart)
 	case isMember && m.Value != nil:
@@ -49,7 +55,7 @@ func (m *Mapper) Constant(i int) any {
 	if m.ExactKey || m.columns[i].origin != fromDefault || m.columns[i].Now != nil {
 		return nil
 	}
-	v, _ := m.columns[i].convertField("", false) // the mapping's check has converted it before
+	v, _ := m.columns[i].convertMissing() // validated with the mapping
 	return v
 }
 
@@ -60,16 +66,23 @@ func (m *Mapper) wholeJSON() int {
 	})
 }
 
-// CheckEncoding returns why no item follows from a row, or nil. The items must have rows of their own.
+// wholeValueColumn returns the index of the column that holds the item's entire value, or -1.
+func (m *Mapper) wholeValueColumn() int {
+	return max(m.findColumn(fromPayload, 0), m.wholeJSON())
+}
+
+// CheckEncoding returns an error if items can't be rebuilt from their rows. The mapper must pass CheckOwnRows.
 func (m *Mapper) CheckEncoding() error {
 	if m.Path != "" {
 		return fmt.Errorf("the table has only the elements of %s, and not the JSON that they came from", m.Path)
 	}
 	for _, c := range m.columns[:m.keyWidth] {
-		switch isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName; {
+		isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName
+		isInMember := m.Type == SortedSet && c.origin != fromScore
+		switch {
 		case !c.Type.Kind.InKey():
 			return fmt.Errorf("the key column %q is a %s, which the application can write in several formats", c.Name, c.Type)
-		case !isInName && c.origin != fromDefault && (m.Type != SortedSet || c.origin == fromScore):
+		case !isInName && !isInMember && c.origin != fromDefault:
 			return fmt.Errorf("one entry can have left several rows, since the key column %q comes from its value", c.Name)
 		}
 	}
@@ -84,7 +97,7 @@ func (m *Mapper) CheckEncoding() error {
 		return fmt.Errorf("the rows of removed elements stay, so the table does not say what the %s has", m.Type)
 	case m.Type == SortedSet && m.findColumn(fromScore, 0) < 0:
 		return errors.New("no column takes the score")
-	case m.Type == SortedSet || m.Type == Set || m.Kind() == Hash || m.findColumn(fromPayload, 0) >= 0 || m.wholeJSON() >= 0:
+	case m.Type == SortedSet, m.Type == Set, m.Kind() == Hash, m.wholeValueColumn() >= 0:
 		return nil
 	case m.IsJSON:
 		return errors.New(`the table has only parts of the JSON: no json column takes the field "."`)
@@ -102,7 +115,7 @@ func (m *Mapper) CheckEncoding() error {
 // KeyName returns the name of the key for a row, or for its parent key.
 func (m *Mapper) KeyName(row []any) string { return m.composeText(row, -1, fromKeyPart) }
 
-// composeText returns the text of the column whole, or with -1 that of a pattern with the columns of its parts.
+// composeText formats the column at index whole. If whole is -1, it fills in the origin's pattern from the row instead.
 func (m *Mapper) composeText(row []any, whole int, from origin) string {
 	p := m.patterns()[from]
 	if whole >= 0 || p.Literals == nil {
@@ -122,7 +135,7 @@ func (m *Mapper) formatCell(row []any, i int) string {
 	return m.columns[i].format(row[i])
 }
 
-// HasValue reports whether a row has something for Redis after its key. With nil, it asks whether any row can have.
+// HasValue reports whether a row has non-key data to load into Redis. If row is nil, it reports whether any row can.
 func (m *Mapper) HasValue(row []any) bool {
 	for i := m.keyWidth; i < m.Width(); i++ {
 		if !m.Column(i).IsGenerated && (row == nil || row[i] != nil) {
@@ -132,19 +145,21 @@ func (m *Mapper) HasValue(row []any) bool {
 	return false
 }
 
-// Encode is the reverse of Row, for a mapper that has passed CheckEncoding. Only Row can tell whether the item
-// gives the same row again.
+// Encode is the inverse of Row, for a mapper that passes CheckEncoding. The round trip is not guaranteed: call Row on
+// the result to verify it.
 func (m *Mapper) Encode(row []any) *Item {
 	it := &Item{
-		Kind: m.Kind(), Key: m.KeyName(row),
+		Kind:  m.Kind(),
+		Key:   m.KeyName(row),
 		Name:  m.composeText(row, m.findColumn(fromName, 0), fromNamePart),
-		Value: m.composeText(row, max(m.findColumn(fromPayload, 0), m.wholeJSON()), fromValuePart),
+		Value: m.composeText(row, m.wholeValueColumn(), fromValuePart),
 	}
 	switch it.Kind {
 	case SortedSet:
-		it.Name, it.Value = cmp.Or(it.Name, it.Value), ""
+		it.Name = cmp.Or(it.Name, it.Value)
+		it.Value = ""
 		if score, isExact := parseScore(m.formatCell(row, m.findColumn(fromScore, 0))); isExact {
-			it.Value = strconv.FormatFloat(score, 'g', 17, 64)
+			it.Value = formatLongScore(score)
 		}
 	case Hash:
 		it.Value = ""
@@ -153,15 +168,20 @@ func (m *Mapper) Encode(row []any) *Item {
 	return it
 }
 
-// encodeHash gives an item the fields of a row. It leaves out those that the JSON of another field has.
+// encodeHash sets the item's fields from a row. It omits fields that are contained in another field's JSON.
 func (m *Mapper) encodeHash(row []any, it *Item) {
 	if m.IsWhole {
 		it.Fields = decodeFields(row[m.wholeJSON()])
 		return
 	}
-	for _, i := range slices.SortedStableFunc(slices.Values(m.inside), func(a, b int) int { return len(m.columns[a].carriers) - len(m.columns[b].carriers) }) {
+	outermostFirst := func(a, b int) int { return len(m.columns[a].carriers) - len(m.columns[b].carriers) }
+	for _, i := range slices.SortedStableFunc(slices.Values(m.inside), outermostFirst) {
 		c := &m.columns[i]
-		if !m.hasFieldOrCarrier(it, c.index) && !c.IsGenerated && (row[i] != nil || (c.Default != nil && len(c.Nulls) > 0)) {
+		if c.IsGenerated || m.hasFieldOrCarrier(it, c.index) {
+			continue
+		}
+		needsExplicitNull := c.Default != nil && len(c.Nulls) > 0 // a missing field would become the default
+		if row[i] != nil || needsExplicitNull {
 			it.Fields = append(it.Fields, c.Field, c.format(row[i]))
 		}
 	}
@@ -182,7 +202,8 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 	}
 	v := Value{Type: m.Type}
 	if m.IsWhole {
-		v.Texts, v.Count = items[0].Fields, len(items[0].Fields)/2
+		v.Texts = items[0].Fields
+		v.Count = len(v.Texts) / 2
 		if v.Count == 0 {
 			return v, errors.New("the column with the whole hash has no JSON object of strings, so it does not say what the fields are")
 		}
@@ -192,11 +213,13 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 	case Hash:
 		for _, field := range m.Fields {
 			text, exists := lookupField(items[0].Fields, field)
-			v.Texts, v.Missing = append(v.Texts, text), append(v.Missing, !exists)
+			v.Texts = append(v.Texts, text)
+			v.Missing = append(v.Missing, !exists)
 		}
 		return v, nil
 	case String:
-		if whole := max(m.findColumn(fromPayload, 0), m.wholeJSON()); stored[0][whole] == nil && len(m.columns[whole].Nulls) == 0 {
+		whole := m.wholeValueColumn()
+		if stored[0][whole] == nil && len(m.columns[whole].Nulls) == 0 {
 			return v, errors.New("the column with the whole value is NULL, but other columns are not")
 		}
 		v.Texts = []string{items[0].Value}
@@ -223,7 +246,7 @@ func compareScores(a, b *Item) int {
 	return cmp.Or(cmp.Compare(first, second), cmp.Compare(a.Name, b.Name))
 }
 
-// format returns a text that gives this value of the column.
+// format returns a string that the column converts back to v.
 func (c *Column) format(v any) string {
 	if v == nil && len(c.Nulls) > 0 {
 		return c.Nulls[0]
@@ -237,10 +260,13 @@ func (c *Column) format(v any) string {
 // parseScore returns a number as a float, and whether the text of that float is the same number.
 func parseScore(text string) (score float64, isExact bool) {
 	score, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsNaN(score) {
+	if err != nil {
 		return 0, false
 	}
-	if math.IsInf(score, 0) || text == strconv.FormatFloat(score, 'g', 17, 64) { // as Redis before 7.2 writes it
+	if math.IsNaN(score) {
+		return 0, false
+	}
+	if math.IsInf(score, 0) || text == formatLongScore(score) {
 		return score, true
 	}
 	number, isNumber := new(big.Rat).SetString(text)

@@ -11,9 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A missing field becomes NULL. That destroys a value if the application has only written the field in
-// another way, so such a key is parked, or gets a warning; see Mapper.findNamesake. If a key has none of the mapped
-// fields, weaker hints count too.
+// A missing field becomes NULL, which loses data if the application merely spelled or nested the field differently.
+// The checks in this file detect such near misses, so that the key is parked or gets a warning (see
+// Mapper.findNamesake). If a key has none of the mapped fields, weaker evidence is enough.
 
 // envelopes are the usual names of a field that wraps the other fields of the same object. The script others
 // of package source returns their values.
@@ -48,9 +48,11 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) error {
 	parent := strings.TrimSuffix(path, rest)
 	name, _, _ := strings.Cut(rest, ".")
-	r, inEnvelope := readMembers(raw), [len(envelopes)]bool{}
+	var inEnvelope [len(envelopes)]bool
+	r := readMembers(raw)
 	for r.isObject && r.next() {
-		if r.name != rest && slices.ContainsFunc(mapped, func(path string) bool { return leadsThrough(path, parent, r.name) }) {
+		usesMember := func(path string) bool { return leadsThrough(path, parent, r.name) }
+		if r.name != rest && slices.ContainsFunc(mapped, usesMember) {
 			continue
 		}
 		if r.name == rest || isRespelled(name, r.name, noneFound) {
@@ -60,13 +62,14 @@ func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) e
 			inEnvelope[i] = hasMember(r.value, name)
 		}
 	}
-	if slices.Contains(inEnvelope[:], true) || ((noneFound || !r.isObject) && hasMember(raw, name)) {
+	searchNested := noneFound || !r.isObject
+	if slices.Contains(inEnvelope[:], true) || (searchNested && hasMember(raw, name)) {
 		return fmt.Errorf("it is missing, but the JSON has it wrapped in %s: correct the path in the mapping, or change how the application writes it", value.Show(raw))
 	}
 	return nil
 }
 
-// leadsThrough reports whether a path leads to or through a member. parent is empty, or ends with a point.
+// leadsThrough reports whether a path leads to or through a member. parent is empty or ends with a dot.
 func leadsThrough(path, parent, member string) bool {
 	rest, hasParent := strings.CutPrefix(path, parent)
 	rest, hasMember := strings.CutPrefix(rest, member)
@@ -80,15 +83,25 @@ func isRespelled(field, name string, weak bool) bool {
 	if field == "" {
 		return false
 	}
-	isWrapped := !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r == '"' || r == '\'' || !unicode.IsPrint(r) })
-	if last := len(name) - 1; isWrapped && name[last] >= utf8.RuneSelf && hasWord(fold(name[:last]+string(name[last]&0x7f)), field) {
-		return true // Kryo ends a text by setting the highest bit of its last byte
+	isWrapped := !utf8.ValidString(name) || strings.ContainsFunc(name, isQuoteOrUnprintable)
+	if last := len(name) - 1; isWrapped && name[last] >= utf8.RuneSelf {
+		// Kryo terminates a string by setting the high bit of its last byte.
+		decoded := name[:last] + string(name[last]&0x7f)
+		if hasWord(fold(decoded), field) {
+			return true
+		}
 	}
-	if isSame := fold(name) == field || fold(strings.ReplaceAll(name, ".", "_")) == field; isSame || (!isWrapped && !weak) {
-		return isSame
+	if fold(name) == field || fold(strings.ReplaceAll(name, ".", "_")) == field {
+		return true
 	}
-	return hasWord(fold(name), field) || hasWord(fold(strings.ReplaceAll(name, "\x00", "")), field) // the second one is for UTF-16
+	if !isWrapped && !weak {
+		return false
+	}
+	fromUTF16 := strings.ReplaceAll(name, "\x00", "")
+	return hasWord(fold(name), field) || hasWord(fold(fromUTF16), field)
 }
+
+func isQuoteOrUnprintable(r rune) bool { return r == '"' || r == '\'' || !unicode.IsPrint(r) }
 
 // fold returns a name in lower case and without the separators before its inner letters, so that user_name,
 // userName and User-Name are the same. _name and 1_2 keep theirs.
@@ -135,7 +148,8 @@ var memberName = regexp.MustCompile(`"([^"\\]+)\\*"\s*:`)
 
 // hasMember reports whether text has JSON with a member of this name, at any depth.
 func hasMember(text, name string) bool {
-	for name = fold(name); ; {
+	name = fold(name)
+	for {
 		at := memberName.FindStringSubmatchIndex(text)
 		if at == nil {
 			return false

@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// fieldOf returns the i-th of Fields of a hash or of a stream's entry.
+// fieldOf returns the value of Fields[i] in a hash or stream entry.
 func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
 	if it.read != nil {
 		return it.read.Texts[i], it.read.Has(i)
@@ -16,37 +16,36 @@ func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
 	return lookupField(it.Fields, m.Fields[i])
 }
 
-// convertField converts the field of a hash or of a stream's entry that a column takes.
+// convertField finds and converts a column's field in a hash or stream entry.
 func (m *Mapper) convertField(it *Item, c *placedColumn) (any, error) {
 	text, exists := m.fieldOf(it, c.index)
-	if twin := len(m.inside) + c.index; twin < m.named {
-		quoted, hasTwin := m.fieldOf(it, twin)
-		if hasTwin && exists {
+	if quotedIndex := len(m.inside) + c.index; quotedIndex < m.named {
+		quoted, hasQuoted := m.fieldOf(it, quotedIndex)
+		if hasQuoted && exists {
 			return nil, errors.New("it is there both with and without quotes: remove one of the two")
 		}
-		if hasTwin {
-			text, exists = quoted, true
+		if hasQuoted {
+			text = quoted
+			exists = true
 		}
 	}
-	if c.Field == NoField {
-		text, exists = "", false
+	if exists && c.Field != NoField {
+		return c.convertField(text)
 	}
-	if !exists && m.takesAllFields(c) {
+	if m.takesAllFields(c) {
 		object, err := c.encodeFields(it.Fields)
 		if err != nil {
 			return nil, err
 		}
-		return c.convertText(object, true)
+		return c.convertText(object)
 	}
-	if !exists {
-		if from, text := m.findCarrier(it, c); from != nil {
-			return m.convertCarried(c, from, text)
-		}
+	if from, document := m.findCarrier(it, c); from != nil {
+		return m.convertCarried(c, from, document)
 	}
-	return c.convertField(text, exists)
+	return c.convertMissing()
 }
 
-// checkInside looks at the fields of a hash or of a stream's entry that no column takes.
+// checkInside checks whether the unmapped fields of a hash or stream entry indicate a mistake in the mapping.
 func (m *Mapper) checkInside(it *Item) *BadValue {
 	switch {
 	case m.IsJSON || !m.hasInside():
@@ -68,34 +67,43 @@ func (m *Mapper) checkInside(it *Item) *BadValue {
 	if len(others) == 0 {
 		return nil
 	}
-	namesake := m.findNamesake(func(i int) bool { return m.hasFieldOrCarrier(it, i) }, func(c *placedColumn, noneFound bool) error {
-		return checkMissingField(c.Field, others, noneFound)
-	})
-	if namesake == nil && m.IsTaken && it.Kind == Stream {
+	exists := func(i int) bool { return m.hasFieldOrCarrier(it, i) }
+	checkMissing := func(c *placedColumn, noneFound bool) error { return checkMissingField(c.Field, others, noneFound) }
+	if bad := m.findNamesake(exists, checkMissing); bad != nil {
+		return bad
+	}
+	if !m.IsTaken {
+		return nil
+	}
+	if it.Kind == Stream {
 		return m.checkEntryHasField(it, others)
 	}
-	if namesake == nil && m.IsTaken {
-		return &BadValue{Reason: fmt.Sprintf("it was taken with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))}
-	}
-	return namesake
+	return &BadValue{Reason: fmt.Sprintf("it was taken with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))}
 }
 
-// checkEntryHasField refuses a taken entry of a stream that has only other fields: its row would keep nothing of it.
+// checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
 func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
-	if len(others) < len(it.Fields) || !slices.ContainsFunc(m.inside, func(i int) bool { return !m.columns[i].IsGenerated }) {
+	if len(others) < len(it.Fields) || m.allGenerated(m.inside) {
 		return nil
 	}
 	return &BadValue{Reason: fmt.Sprintf("it has none of the mapped fields, but the field %s: name its fields in the mapping, and retry", value.Show(others[0]))}
 }
 
-// findNamesake calls check for each column that has no value, and returns the first complaint.
-// noneFound says that no column has one, apart from a column for the whole JSON. For a verbatim mapping that has
-// found any of its fields, the complaint is only a warning: the missing field may be optional.
+// findNamesake calls check for each column whose field is missing, and returns the first error. noneFound tells check
+// that all fields are missing, not counting WholeField. If a verbatim mapping found any field, the result is only a
+// warning, because the missing field may be optional.
 func (m *Mapper) findNamesake(exists func(i int) bool, check func(c *placedColumn, noneFound bool) error) *BadValue {
-	noneFound, anyFound := true, false
+	noneFound := true
+	anyFound := false
 	for i, field := range m.Fields[:len(m.inside)] {
-		noneFound = noneFound && (field == WholeField || !exists(i))
-		anyFound = anyFound || exists(i)
+		if !exists(i) {
+			continue
+		}
+		anyFound = true
+		if field != WholeField {
+			noneFound = false
+			break
+		}
 	}
 	for i, column := range m.inside {
 		if exists(i) {

@@ -12,17 +12,17 @@ import (
 // Field is the kind of an Item that is one field of a hash. The other kinds have the names of the types on Redis.
 const Field = "field"
 
-// An Item is the piece of a key that gives one row: the whole value of a string or hash, one field of a hash, or
-// one element of another type. It says all that is needed to make the row, so it can outlive its key.
+// An Item is the data that produces one row: a whole string or hash, one hash field, or one element of another type.
+// It is self-contained, so it can be converted after its Redis key is gone.
 type Item struct {
 	Kind   string
 	Key    string
-	Name   string   // of a field, or a member, a position in a list, the ID of a stream's entry
-	Value  string   // of a string, a field or an element of a list, or a score
-	Fields []string // of a hash or a stream's entry: name, value, name, value
+	Name   string   // field name, member, list index or stream entry ID
+	Value  string   // value of a string, field or list element, or a score
+	Fields []string // alternating names and values of a hash or stream entry
 
-	read    *Value   // takes the place of Fields for a hash that was read by the mapper's own fields
-	element *element // nil unless the item is a piece of another one
+	read    *Value   // replaces Fields for a hash from which only Mapper.Fields were read
+	element *element // set if the item is an element within another item's JSON
 }
 
 // payload returns the text that a pattern for values or a path applies to.
@@ -43,7 +43,7 @@ func AppendItems(items []Item, kind, key string, texts []string) []Item {
 	return items
 }
 
-// fill gives the item the first of texts, and returns the others.
+// fill populates the item from the start of texts, and returns the remainder.
 func (it *Item) fill(texts []string) (rest []string) {
 	switch {
 	case it.Kind == Hash:
@@ -54,7 +54,8 @@ func (it *Item) fill(texts []string) (rest []string) {
 	case it.Kind == Stream:
 		it.fillEntry(texts[0])
 	case (it.Kind == Field || it.Kind == SortedSet) && len(texts) > 1:
-		it.Name, it.Value = texts[0], texts[1]
+		it.Name = texts[0]
+		it.Value = texts[1]
 		return texts[2:]
 	default:
 		it.Value = texts[0]
@@ -62,20 +63,34 @@ func (it *Item) fill(texts []string) (rest []string) {
 	return texts[1:]
 }
 
-// fillEntry gives the item the ID and the fields of a stream's entry in a staged batch, where each follows its length and a
-// colon. A worker that can't take streams parks that text as it is. Any other text becomes the Value.
+// fillEntry decodes a stream entry from a staged batch: its ID and then its fields, each as "<length>:<text>". A worker
+// that can't consume streams parks entries in this encoding. Malformed input is kept in Value.
 func (it *Item) fillEntry(text string) {
 	var texts []string
 	for rest := text; rest != "" || texts == nil; {
-		digits, after, _ := strings.Cut(rest, ":")
-		size, err := strconv.Atoi(digits)
-		if err != nil || size < 0 || size > len(after) {
+		next, after, ok := cutLengthPrefixed(rest)
+		if !ok {
 			it.Value = text
 			return
 		}
-		texts, rest = append(texts, after[:size]), after[size:]
+		texts = append(texts, next)
+		rest = after
 	}
-	it.Name, it.Fields = texts[0], texts[1:]
+	it.Name = texts[0]
+	it.Fields = texts[1:]
+}
+
+// cutLengthPrefixed decodes the "<length>:<text>" at the start of s.
+func cutLengthPrefixed(s string) (text, rest string, ok bool) {
+	digits, after, _ := strings.Cut(s, ":")
+	size, err := strconv.Atoi(digits)
+	if err != nil {
+		return "", "", false
+	}
+	if size < 0 || size > len(after) {
+		return "", "", false
+	}
+	return after[:size], after[size:], true
 }
 
 // Text returns Value, or Fields in quotes.
@@ -96,27 +111,35 @@ func (it *Item) SetText(text string) {
 	for rest := text; rest != ""; {
 		quoted, err := strconv.QuotedPrefix(rest)
 		if err != nil { // an operator has edited the text; the item is parked again as it is
-			it.Value, it.Fields = text, nil
+			it.Value = text
+			it.Fields = nil
 			return
 		}
 		field, _ := strconv.Unquote(quoted)
-		it.Fields, rest = append(it.Fields, field), strings.TrimLeft(rest[len(quoted):], " ")
+		it.Fields = append(it.Fields, field)
+		rest = strings.TrimLeft(rest[len(quoted):], " ")
 	}
 }
 
-// Hashes returns a hash of the item's key and name, and one that also covers its value. All processes get the same.
+const (
+	fnvOffsetBasis = 14695981039346656037
+	fnvPrime       = 1099511628211
+	goldenRatio    = 0x9e3779b97f4a7c15 // the multiplier of Fibonacci hashing
+)
+
+// Hashes returns a hash of the item's key and name, and one that also covers its value. Both are stable across processes.
 func (it *Item) Hashes() (place, content uint64) {
-	place = hashText(hashText(14695981039346656037, it.Key), it.Name)
+	place = hashText(hashText(fnvOffsetBasis, it.Key), it.Name)
 	return place, hashText(place, it.Value)
 }
 
 // hashText continues an FNV-1a hash, and mixes its bits, so that sums of hashes differ too.
 func hashText(sum uint64, text string) uint64 {
 	for i := range len(text) {
-		sum = (sum ^ uint64(text[i])) * 1099511628211
+		sum = (sum ^ uint64(text[i])) * fnvPrime
 	}
 	for range 2 {
-		sum = (sum ^ sum>>32) * 0x9e3779b97f4a7c15
+		sum = (sum ^ sum>>32) * goldenRatio
 	}
 	return sum ^ sum>>32
 }
@@ -135,8 +158,8 @@ func (d ItemDigest) Add(items []Item) ItemDigest {
 
 func (d ItemDigest) String() string { return strconv.FormatUint(uint64(d), 16) }
 
-// An ItemCache remembers the values that were last written or parked for up to two million items, in 8 bytes each. An
-// item that it has forgotten only counts as changed once more.
+// An ItemCache remembers the last written or parked value of up to two million items, in 8 bytes each. Eviction is
+// harmless: the item is treated as changed, and written again.
 type ItemCache struct {
 	buckets [][]uint64 // each element has the high bits of an item's place, the low bits of its content, and parkedBit
 	salts   [1024]uint64
@@ -145,7 +168,7 @@ type ItemCache struct {
 // A Memory is what an ItemCache knows about the present value of an item.
 type Memory int
 
-// The memories.
+// The results of ItemCache.Recall.
 const (
 	IsNew Memory = iota
 	WasWritten
@@ -159,18 +182,20 @@ const (
 	parkedBit      = 1
 )
 
-// Recall says what has become of an item. If it is new, the cache forgets its old value, because the write may succeed
-// without an answer.
+// Recall reports whether the item's current value was written or parked. If the value has changed, the old one is
+// evicted, because the upcoming write may commit without being acknowledged.
 func (c *ItemCache) Recall(it *Item) Memory {
-	switch bucket, i, stamp := c.find(it); {
-	case i < 0:
-	case (*bucket)[i] == stamp:
-		return WasWritten
-	case (*bucket)[i] == stamp|parkedBit:
-		return WasParked
-	default:
-		*bucket = slices.Delete(*bucket, i, i+1)
+	bucket, i, stamp := c.find(it)
+	if i < 0 {
+		return IsNew
 	}
+	switch (*bucket)[i] {
+	case stamp:
+		return WasWritten
+	case stamp | parkedBit:
+		return WasParked
+	}
+	*bucket = slices.Delete(*bucket, i, i+1)
 	return IsNew
 }
 
@@ -186,18 +211,19 @@ func (c *ItemCache) Remember(it *Item, isParked bool) {
 	case len(*bucket) < maxBucketItems:
 		*bucket = append(*bucket, stamp)
 	default:
-		(*bucket)[stamp>>1%maxBucketItems] = stamp
+		evicted := (stamp >> 1) % maxBucketItems
+		(*bucket)[evicted] = stamp
 	}
 }
 
-// Forget makes an item new.
+// Forget evicts an item.
 func (c *ItemCache) Forget(it *Item) {
 	if bucket, i, _ := c.find(it); i >= 0 {
 		*bucket = slices.Delete(*bucket, i, i+1)
 	}
 }
 
-// ForgetKey makes the items of a key new, and with them those of a few other keys.
+// ForgetKey invalidates all items of a key by changing its salt. Keys that share the salt are invalidated too.
 func (c *ItemCache) ForgetKey(key string) { *c.saltOf(key) += 2 * parkedBit }
 
 func (c *ItemCache) saltOf(key string) *uint64 {
@@ -210,6 +236,8 @@ func (c *ItemCache) find(it *Item) (bucket *[]uint64, index int, stamp uint64) {
 	}
 	place, content := it.Hashes()
 	bucket = &c.buckets[place%cacheBuckets]
-	stamp = place&^contentMask | (content+*c.saltOf(it.Key))&contentMask&^parkedBit
-	return bucket, slices.IndexFunc(*bucket, func(other uint64) bool { return (other^stamp)&^contentMask == 0 }), stamp
+	placeBits := place &^ contentMask
+	contentBits := (content + *c.saltOf(it.Key)) & contentMask &^ parkedBit
+	index = slices.IndexFunc(*bucket, func(other uint64) bool { return other&^contentMask == placeBits })
+	return bucket, index, placeBits | contentBits
 }

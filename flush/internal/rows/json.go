@@ -32,13 +32,16 @@ func (r *memberReader) next() bool {
 		return false
 	case r.isObject:
 		end := endOfString(rest)
-		r.name, rest = value.UnquoteJSON(rest[:end]), skipSpace(skipSpace(rest[end:])[1:])
+		r.name = value.UnquoteJSON(rest[:end])
+		rest = skipSpace(rest[end:])
+		rest = skipSpace(rest[len(":"):])
 	default:
 		r.name = strconv.Itoa(r.count)
 		r.count++
 	}
 	end := endOfValue(rest)
-	r.value, r.rest = rest[:end], skipSpace(rest[end:])
+	r.value = rest[:end]
+	r.rest = skipSpace(rest[end:])
 	return true
 }
 
@@ -74,7 +77,8 @@ func endOfValue(s string) int {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth--; depth < 0 {
+			depth--
+			if depth < 0 {
 				return i
 			}
 		case ',', ' ', '\t', '\r', '\n':

@@ -30,13 +30,13 @@ const (
 )
 
 var shapes = []Shape{
-	{Hash, Hash, "", nil},
-	{String, String, "", []string{"value"}},
-	{JSON, String, "", nil},
-	{Set, Set, "member", []string{"member"}},
-	{List, List, "position", []string{"position", "value"}},
-	{SortedSet, SortedSet, "member", []string{"member", "score"}},
-	{Stream, Stream, "id", nil},
+	{Source: Hash, Type: Hash},
+	{Source: String, Type: String, KnownFields: []string{"value"}},
+	{Source: JSON, Type: String},
+	{Source: Set, Type: Set, ElementField: "member", KnownFields: []string{"member"}},
+	{Source: List, Type: List, ElementField: "position", KnownFields: []string{"position", "value"}},
+	{Source: SortedSet, Type: SortedSet, ElementField: "member", KnownFields: []string{"member", "score"}},
+	{Source: Stream, Type: Stream, ElementField: "id"},
 }
 
 // ShapeOf returns the shape of a source, or false if no source has this name.
@@ -57,7 +57,7 @@ func (s *Shape) RefuseType(found string) *BadValue {
 	return &BadValue{Reason: fmt.Sprintf("the key is a %s, not a %s", found, s.Type)}
 }
 
-// A Layout says where the items of a mapping have their data.
+// A Layout describes how a mapping's data is arranged in Redis.
 type Layout struct {
 	Shape
 	Keys    *Pattern
@@ -74,10 +74,10 @@ type Layout struct {
 	KeepsKeys bool
 
 	OwnsEntries bool // the rows of entries that are gone are deleted
-	OwnerWidth  int  // then so many of the first columns say which key a row belongs to
+	OwnerWidth  int  // with OwnsEntries, the number of leading columns that identify a row's Redis key
 
-	// ExactKey says that the name of a key and the key of its rows follow from each other. The first columns then
-	// take the parts of the name, each in only one format. No other column takes a part.
+	// ExactKey means that Redis keys and parent keys correspond one to one. The leading columns then read the key parts,
+	// which must be in canonical format, and no other column reads a part.
 	ExactKey bool
 	Limit    int // the largest number of elements of a collection that is read whole
 }
@@ -111,7 +111,7 @@ type placedColumn struct {
 	origin origin
 	index  int // among the parts of a pattern, or the fields inside the value
 
-	isGuessed bool // it has no field, and its name is that of no part
+	isGuessed bool // the column sets no field, and its name matches no part
 	carriers  []carrier
 }
 
@@ -129,9 +129,12 @@ func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, e
 	placed := make([]placedColumn, len(columns))
 	for i := range placed {
 		c := &placed[i]
-		c.Column, c.isGuessed = columns[i], i == guess
+		c.Column = columns[i]
+		c.isGuessed = i == guess
 		c.Rules.IsKey = i < keyWidth
-		c.Required = c.Required || c.Rules.IsKey
+		if c.Rules.IsKey {
+			c.Required = true
+		}
 		switch {
 		case c.isFilledByOther:
 			c.origin = fromElsewhere
@@ -144,7 +147,9 @@ func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, e
 		default:
 			errs = append(errs, l.placeAnywhere(c))
 		}
-		c.IsGenerated = c.origin == fromDefault || (c.IsGenerated && c.origin == fromInside)
+		if c.origin != fromInside {
+			c.IsGenerated = c.origin == fromDefault
+		}
 	}
 	return placed, errors.Join(errs...)
 }
@@ -158,9 +163,13 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 	c.Field = cmp.Or(c.Field, c.Name)
 	var isKnown bool
 	c.origin, c.index, isKnown = l.findOrigin(c.Field)
-	c.isGuessed = c.isGuessed || (!isNamed && !isKnown && !c.IsGenerated)
+	if isKnown {
+		return nil
+	}
+	if !isNamed && !c.IsGenerated {
+		c.isGuessed = true
+	}
 	switch {
-	case isKnown: // findOrigin has placed it
 	case l.hasInside():
 		c.origin = fromInside
 	case !isNamed && c.Default != nil:
@@ -175,15 +184,14 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 
 // placeInValue lets a column take a piece of the value, even if a part has the same name. Each column of a string
 // takes the whole string. valueColumns is the number of columns after the key.
-func (l *Layout) placeInValue(c *placedColumn, valueColumns int) (err error) {
+func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
+	ambiguousDefault := false
 	switch {
 	case c.IsGenerated && l.KnownFields != nil && !slices.Contains(l.KnownFields, c.Name):
 		c.Field = NoField
 	case l.Source == String && c.Field == "":
 		c.Field = "value"
-		if c.Default != nil && !c.IsGenerated && valueColumns > 1 && c.Quoting != Verbatim {
-			err = refuseDefault(c.Name, *c.Default)
-		}
+		ambiguousDefault = c.Default != nil && !c.IsGenerated && valueColumns > 1 && c.Quoting != Verbatim
 	}
 	c.Field = cmp.Or(c.Field, c.Name)
 	if l.KnownFields != nil && c.Field != NoField && !slices.Contains(l.KnownFields, c.Field) {
@@ -194,24 +202,33 @@ func (l *Layout) placeInValue(c *placedColumn, valueColumns int) (err error) {
 	if !isKnown {
 		c.origin = fromInside
 	}
-	return err
+	if ambiguousDefault {
+		return refuseDefault(c.Name, *c.Default)
+	}
+	return nil
 }
 
-// guessValueColumn returns the column that takes the value or score without saying so, or -1. That is the only
-// column after the key that has no other source. It refuses columns that can be read in two ways.
+// guessValueColumn returns the column that implicitly reads the value or score, or -1. It must be the only non-key
+// column without another source. An ambiguous column is an error.
 func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
+	if l.hasInside() || l.Value != nil {
+		return -1, nil
+	}
 	var bare, withDefault []int
 	unused := slices.Concat(l.Keys.Parts, l.patterns()[fromNamePart].Parts)
 	for i, c := range columns {
 		field := cmp.Or(c.Field, c.Name)
 		unused = slices.DeleteFunc(unused, func(part string) bool { return part == field })
-		switch from, _, isKnown := l.findOrigin(field); {
-		case l.hasInside(), l.Value != nil, isKnown && l.isOfValue(from):
+		from, _, isKnown := l.findOrigin(field)
+		if isKnown && l.isOfValue(from) {
 			return -1, nil
-		case isKnown, i < keyWidth, c.Field != "", c.IsGenerated:
-		case c.Default == nil:
+		}
+		if isKnown || i < keyWidth || c.Field != "" || c.IsGenerated {
+			continue
+		}
+		if c.Default == nil {
 			bare = append(bare, i)
-		default:
+		} else {
 			withDefault = append(withDefault, i)
 		}
 	}
@@ -239,7 +256,13 @@ func refuseDefault(column, text string) error {
 
 // isOfValue reports whether an origin is the item's value or score, or a piece of it. A set has only its members.
 func (l *Layout) isOfValue(from origin) bool {
-	return from != fromKeyPart && from != fromDefault && (l.Type == Set || (from != fromName && from != fromNamePart))
+	switch from {
+	case fromKeyPart, fromDefault:
+		return false
+	case fromName, fromNamePart:
+		return l.Type == Set
+	}
+	return true
 }
 
 func (l *Layout) hasInside() bool { return l.IsJSON || l.Kind() == Hash || l.Kind() == Stream }
@@ -280,7 +303,8 @@ func (l *Layout) findInValue(field string) (from origin, index int, isKnown bool
 		return fromScore, 0, true
 	case field == l.ElementField && (kind != List || !l.IsTaken):
 		return fromName, 0, true
-	case l.hasInside(): // then "name" and "value" are ordinary fields inside the value
+	case l.hasInside(): // "name" and "value" are ordinary fields here
+		return 0, 0, false
 	case field == "name" && kind != List && kind != String:
 		return fromName, 0, true
 	case field == "value" && kind == SortedSet && l.Value == nil:

@@ -14,46 +14,53 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// A Mapper makes one row of each item, or with Path several. Any piece of an item can go into any column. It is safe for
-// concurrent use.
+// A Mapper converts each item to one row, or to several if Path is set. It is safe for concurrent use.
 type Mapper struct {
 	Layout
 
-	// Fields are the fields of a hash or stream, or the paths into JSON, that the columns take. With Quoted, the
-	// fields follow again in quotes. The last ones may be fields that have those of columns inside their JSON.
+	// Fields lists the hash fields, stream fields or JSON paths to read, in three consecutive sections:
+	//
+	//  1. The field of each column in fieldColumns.
+	//  2. With Quoted, the same field names in quotes. This section ends at carriersStart.
+	//  3. The fields that are only read as carriers.
 	Fields []string
 
 	// IsWhole says that a column takes all fields of a hash or of a stream's entry, whatever their names.
 	IsWhole bool
 
-	// WithoutClock makes the same rows, but with value.Absent where a column outside of the key gets the clock. It is nil
-	// if there is no such column, or if the items are taken.
+	// WithoutClock builds the same rows, but with value.Absent instead of the current time in non-key columns. It is nil
+	// if there is no such column, and for take mappings.
 	WithoutClock *Mapper
 
-	columns   []placedColumn // first those of the row's key
-	keyWidth  int
-	inside    []int // the column of each of Fields
-	keyFields int   // so many of the first Fields are in the row's key
-	element   int   // with ExactKey, the column that tells the rows of a key apart; otherwise -1
+	columns   []placedColumn // the primary key columns come first
+	keyWidth  int            // number of primary key columns
+	inside    []int          // for each field in the first section of Fields, the index of its column
+	keyFields int            // number of leading Fields that belong to the primary key
+	element   int            // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise -1
 	quoting   Quoting
-	paths     pathTree // of Fields
-	named     int      // so many of the first Fields have the very name that a column asks for
-	elements  *Mapper  // fills the columns that take the elements at Path
-	keysOnly  *Mapper  // with OwnsEntries, makes only the keys of the rows
+	paths     pathTree // Fields, parsed as JSON paths
+	named     int      // index of the third section of Fields
+	elements  *Mapper  // fills the columns that read the elements at Path
+	keysOnly  *Mapper  // with OwnsEntries, builds only the primary keys
 
 	hasOpenedField *atomic.Bool
 }
 
-// NewMapper finds the origin of each column. A column with an empty Field is looked up by its name.
+// NewMapper resolves the origin of each column. A column with an empty Field is looked up by its name. On error, it
+// also returns the incomplete mapper.
 func NewMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	build := newMapper
 	if l.Path != "" {
 		build = newPathMapper
 	}
 	m, err := build(l, key, columns)
-	if l.OwnsEntries && err == nil {
-		m.keysOnly, err = build(l, key, nil)
+	if err != nil {
+		return m, err
 	}
+	if !l.OwnsEntries {
+		return m, nil
+	}
+	m.keysOnly, err = build(l, key, nil)
 	return m, err
 }
 
@@ -74,8 +81,11 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 			continue
 		}
 		c.index = len(m.inside)
-		m.IsWhole = m.IsWhole || m.takesAllFields(c)
-		m.inside, m.Fields = append(m.inside, i), append(m.Fields, c.Field)
+		if m.takesAllFields(c) {
+			m.IsWhole = true
+		}
+		m.inside = append(m.inside, i)
+		m.Fields = append(m.Fields, c.Field)
 		if i < m.keyWidth {
 			m.keyFields++
 		}
@@ -93,22 +103,36 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 		err = errors.Join(err, setting.Lacking("columns").Errorf("no column takes a field of the hash: add one, or make a row of every field with each"))
 	}
 	if !l.IsTaken && slices.ContainsFunc(columns, func(c Column) bool { return c.Now != nil }) {
-		other := *m
-		other.columns = slices.Clone(m.columns)
-		for i := m.keyWidth; i < len(other.columns); i++ {
-			other.columns[i].omitsClock = other.columns[i].Now != nil
-		}
-		m.WithoutClock = &other
+		m.WithoutClock = m.cloneWithoutClock()
 	}
 	return m, err
 }
 
-// HasOnlyClock reports whether there are columns outside of the key, and all of them can get the clock.
+func (m *Mapper) cloneWithoutClock() *Mapper {
+	clone := *m
+	clone.columns = slices.Clone(m.columns)
+	for i := m.keyWidth; i < len(clone.columns); i++ {
+		clone.columns[i].omitsClock = clone.columns[i].Now != nil
+	}
+	return &clone
+}
+
+// allGenerated reports whether the worker generates the values of all the given columns.
+func (m *Mapper) allGenerated(columns []int) bool {
+	return lists.Every(columns, func(i int) bool { return m.columns[i].IsGenerated })
+}
+
+// readsValue reports whether any column reads the item's value or score.
+func (m *Mapper) readsValue() bool {
+	return slices.ContainsFunc(m.columns, func(c placedColumn) bool { return m.isOfValue(c.origin) })
+}
+
+// HasOnlyClock reports whether there are non-key columns, and all of them default to the current time.
 func (m *Mapper) HasOnlyClock() bool {
 	return m.WithoutClock != nil && !slices.ContainsFunc(m.columns[m.keyWidth:], func(c placedColumn) bool { return c.Now == nil })
 }
 
-// SetText gives a taken item the text for the i-th column, if that column takes a whole value, score or field.
+// SetText overwrites the data that column i reads from a consumed item, if that is a whole value, score or field.
 func (m *Mapper) SetText(it *Item, i int, text string) {
 	switch c := &m.columns[i]; {
 	case c.origin == fromScore, c.origin == fromPayload && it.Kind != SortedSet:
@@ -131,7 +155,7 @@ func (m *Mapper) CopyText(it, from *Item, i int) {
 	}
 }
 
-// findField returns where the name of a column's field stands in the Fields of an item, or -1.
+// findField returns the index of the column's field name in it.Fields, or -1.
 func (m *Mapper) findField(it *Item, c *placedColumn) int {
 	for n := 0; n+1 < len(it.Fields); n += 2 {
 		if it.Fields[n] == c.Field || (m.quoting == Quoted && it.Fields[n] == quoteName(c.Field)) {
@@ -160,8 +184,8 @@ func (m *Mapper) placed(i int) *placedColumn {
 	return &m.columns[i]
 }
 
-// ParentKey converts the parts of an exact key. It refuses a part that has another usual format: player:7 and
-// player:07 would be one row, and deleting one key would delete the row of the other. Other keys have no parent key.
+// ParentKey converts the parts of an exact key, and returns nil without ExactKey. Parts must be in canonical format.
+// Otherwise player:7 and player:07 would share a row, and deleting one key would delete the other's row.
 func (m *Mapper) ParentKey(parts []string) ([]any, *BadValue) {
 	if !m.ExactKey {
 		return nil, nil
@@ -199,7 +223,8 @@ func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue
 	if v.Count > m.Limit {
 		return nil, &BadValue{Reason: fmt.Sprintf("it has %d elements, and the limit is %d", v.Count, m.Limit)}
 	}
-	rows, width := make([][]any, 0, v.Count), m.Width()
+	width := m.Width()
+	rows := make([][]any, 0, v.Count)
 	cells := make([]any, v.Count*width)
 	for texts := v.Texts; len(texts) > 0; cells = cells[width:] {
 		it := Item{Kind: v.Type, Key: key}
@@ -222,7 +247,7 @@ func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue
 }
 
 // Row fills a row with the values of the key columns, and then those of the others. parent is the result of ParentKey.
-// The row is valid unless the result parks.
+// The row is valid unless the result is a rejection.
 func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	if it.Kind != m.Kind() {
 		return &BadValue{Reason: fmt.Sprintf("it was taken as a %s, and the mapping now takes a %s", it.Kind, m.Kind())}
@@ -231,40 +256,51 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	if bad := m.convertNames(it, payload, parent, row); bad != nil {
 		return bad
 	}
-	namesake := m.checkInside(it)
-	if !namesake.IsRejected() {
-		namesake = cmp.Or(m.checkCarriers(it), namesake)
+	warning := m.checkInside(it)
+	if warning.IsRejected() {
+		return warning
 	}
-	if namesake.IsRejected() {
-		return namesake
+	if bad := m.checkCarriers(it); bad != nil {
+		if bad.IsRejected() {
+			return bad
+		}
+		warning = bad
 	}
-	bad := m.convertValue(it, payload, row)
-	if bad != nil && m.element >= 0 {
-		bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
+	if bad := m.convertValue(it, payload, row); bad != nil {
+		if m.element >= 0 {
+			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
+		}
+		return bad
 	}
-	return cmp.Or(bad, namesake)
+	return warning
 }
 
 // convertNames converts the columns that take a name, or a part of a pattern.
 func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadValue {
 	if !m.ExactKey {
-		return cmp.Or(m.convertParts(fromKeyPart, m.Keys, it.Key, row), m.convertName(it.Name, row), m.convertParts(fromValuePart, m.Value, payload, row))
+		// Convert all three even if one fails, so that the row of a rejected item is as complete as possible.
+		badKey := m.convertParts(fromKeyPart, m.Keys, it.Key, row)
+		badName := m.convertName(it.Name, row)
+		badValue := m.convertParts(fromValuePart, m.Value, payload, row)
+		return cmp.Or(badKey, badName, badValue)
 	}
 	copy(row, parent)
 	if m.element < 0 {
 		return nil
 	}
 	c := &m.columns[m.element]
-	var err error
-	row[m.element], err = c.Type.Key(c.unwrap(it.Name))
-	err = cmp.Or(c.checkSerialized(it.Name), err)
+	if err := c.checkSerialized(it.Name); err != nil {
+		return c.Refuse(c.suggestQuoted(it.Name, err))
+	}
+	id, err := c.Type.Key(c.unwrap(it.Name))
 	if err != nil {
 		return c.Refuse(c.suggestQuoted(it.Name, err))
 	}
+	row[m.element] = id
 	return nil
 }
 
-// convertValue converts the other columns.
+// convertValue fills the columns that convertNames does not.
 func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *BadValue) {
 	if m.IsJSON {
 		warning = m.convertDocument(it, row)
@@ -278,11 +314,11 @@ func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *Bad
 		case c.origin == fromInside && !m.IsJSON:
 			row[i], err = m.convertField(it, c)
 		case c.origin == fromPayload:
-			row[i], err = c.convertField(payload, true)
+			row[i], err = c.convertField(payload)
 		case c.origin == fromScore:
-			row[i], err = c.convertText(shortScore(it.Value), true)
+			row[i], err = c.convertText(shortScore(it.Value))
 		case c.origin == fromDefault:
-			row[i], err = c.convertText("", false)
+			row[i], err = c.convertMissing()
 		}
 		if err != nil {
 			return m.columns[i].Refuse(err)
@@ -300,20 +336,20 @@ func splitText(from origin, p *Pattern, text string) (parts []string, fits bool)
 	return splitBy((*Pattern).MatchStretched, from, p, text)
 }
 
-// splitBy returns the parts of a text. A pattern that fits inside the quotes of a name or value does not tear them apart.
+// splitBy returns the parts of text. For a quoted name or value, it first tries to match inside the quotes.
 func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Pattern, text string) (parts []string, fits bool) {
-	switch {
-	case p == nil:
+	if p == nil {
 		return nil, true
-	case from == fromKeyPart || p.isWhole(): // the text is matched as it is
-	case value.NameSerializer(text) != "":
+	}
+	if from == fromKeyPart || p.isWhole() {
+		return match(p, text)
+	}
+	if value.NameSerializer(text) != "" {
 		return nil, false
-	default:
-		if plain := Evident.unwrap(text); plain != text {
-			parts, fits = match(p, plain)
-			if fits {
-				return parts, true
-			}
+	}
+	if plain := Evident.unwrap(text); plain != text {
+		if parts, ok := match(p, plain); ok {
+			return parts, true
 		}
 	}
 	return match(p, text)
@@ -321,7 +357,10 @@ func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Patt
 
 // convertName converts the columns that take an item's name or its parts. With nil for row, it only checks them.
 func (m *Mapper) convertName(name string, row []any) *BadValue {
-	return cmp.Or(m.convertParts(fromNamePart, m.Name, name, row), m.convertTexts(fromName, []string{name}, true, row))
+	const mayBeWrapped = true
+	badPart := m.convertParts(fromNamePart, m.Name, name, row)
+	badName := m.convertTexts(fromName, []string{name}, mayBeWrapped, row)
+	return cmp.Or(badPart, badName)
 }
 
 func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *BadValue {
@@ -330,9 +369,13 @@ func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *
 	}
 	parts, fits := splitText(from, p, text)
 	if !fits {
-		return &BadValue{Reason: cmp.Or(value.RefuseSerialized(text), fmt.Errorf("%s does not fit the pattern %q", value.Show(text), p.Text)).Error()}
+		if err := value.RefuseSerialized(text); err != nil {
+			return &BadValue{Reason: err.Error()}
+		}
+		return &BadValue{Reason: fmt.Sprintf("%s does not fit the pattern %q", value.Show(text), p.Text)}
 	}
-	return m.convertTexts(from, parts, from != fromKeyPart && p.isWhole(), row)
+	mayBeWrapped := from != fromKeyPart && p.isWhole()
+	return m.convertTexts(from, parts, mayBeWrapped, row)
 }
 
 func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, row []any) *BadValue {
@@ -348,17 +391,11 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 		if from != fromValuePart && c.Type == (value.Type{Kind: value.Timestamp}) {
 			text = value.RespellHour(text)
 		}
-		v, err := c.convertText(text, true)
-		if mayBeWrapped {
-			err = cmp.Or(c.checkSerialized(text), err)
-		}
-		isInteger := c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64
-		if err == nil && isInteger && from != fromValuePart && strings.ContainsAny(text, ".eE") {
-			err = fmt.Errorf("%s is not written in digits alone", value.Show(text)) // 12e3 may be the hexadecimal id of something else
-		}
+		v, err := c.convertPart(text, mayBeWrapped)
 		if err != nil {
 			bad := c.Refuse(err)
-			bad.column, bad.text = &c.Column, text
+			bad.column = &c.Column
+			bad.text = text
 			return bad
 		}
 		if row != nil {
@@ -368,7 +405,25 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 	return nil
 }
 
-// ItemOf returns the item that a take would make of a string or hash.
+// convertPart converts an entry name, or one part of a pattern.
+func (c *placedColumn) convertPart(text string, mayBeWrapped bool) (any, error) {
+	if mayBeWrapped {
+		if err := c.checkSerialized(text); err != nil {
+			return nil, err
+		}
+	}
+	v, err := c.convertText(text)
+	if err != nil {
+		return nil, err
+	}
+	// In a name, 12e3 may be a hexadecimal ID rather than 12000.
+	if c.isInteger() && c.origin != fromValuePart && strings.ContainsAny(text, ".eE") {
+		return nil, fmt.Errorf("%s is not written in digits alone", value.Show(text))
+	}
+	return v, nil
+}
+
+// ItemOf returns the item that consuming a string or hash would produce.
 func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	if v.Type == String {
 		return &Item{Kind: String, Key: key, Value: v.Texts[0]}
@@ -385,8 +440,8 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	return it
 }
 
-// TakenFields returns the mapped fields of a hash, each once, and how many of the first ones only find the row. With
-// IsWhole, it returns none.
+// TakenFields returns the distinct mapped fields of a hash. fields[:finding] only identify the row. With IsWhole, it
+// returns none.
 func (m *Mapper) TakenFields() (fields []string, finding int) {
 	if m.KeepsKeys {
 		return m.counterFields()
@@ -397,7 +452,7 @@ func (m *Mapper) TakenFields() (fields []string, finding int) {
 	var all []string
 	ofKey := 0
 	for i, column := range m.inside {
-		for n := i; n < m.named; n += len(m.inside) { // its spellings
+		for n := i; n < m.named; n += len(m.inside) { // the plain name, then the quoted one
 			all = append(all, m.Fields[n])
 		}
 		for _, from := range m.columns[column].carriers {
@@ -415,35 +470,35 @@ func (m *Mapper) TakenFields() (fields []string, finding int) {
 			finding = len(fields)
 		}
 	}
-	if finding == len(fields) || !slices.ContainsFunc(m.inside[m.keyFields:], func(i int) bool { return !m.columns[i].IsGenerated }) { // the hash has only the row's key
+	hasOnlyKey := finding == len(fields) || m.allGenerated(m.inside[m.keyFields:])
+	if hasOnlyKey {
 		return fields, 0
 	}
 	return fields, finding
 }
 
-// RefuseMisfit says why nothing is taken from a key. found is what take.lua says about it.
+// RefuseMisfit explains why a key can't be consumed. found is the report from take.lua: either the key's actual type,
+// or a category followed by a space and details.
 func (m *Mapper) RefuseMisfit(found string) *BadValue {
 	what, name, hasName := strings.Cut(found, " ")
 	switch {
 	case !hasName:
 		return m.RefuseType(found)
 	case what == "number":
-		return refuseCounter(cutField(name))
+		field, text, _ := cutLengthPrefixed(name)
+		return refuseCounter(field, text)
 	case what == "carrier":
-		return refuseCarrier(cutField(name))
+		field, text, _ := cutLengthPrefixed(name)
+		return refuseCarrier(field, text)
 	case what == "group":
 		return &BadValue{Reason: fmt.Sprintf("the stream has consumer groups, but none with the name %s: "+
 			"correct group in the mapping, or if this stream never had that group, create it at the ID 0; then retry", value.Show(name))}
 	}
-	cause := cmp.Or(value.RefuseSerialized(name), fmt.Errorf("%s has one inside: if it is JSON, set quoted: true in the mapping", value.Show(name)))
+	cause := value.RefuseSerialized(name)
+	if cause == nil {
+		cause = fmt.Errorf("%s has one inside: if it is JSON, set quoted: true in the mapping", value.Show(name))
+	}
 	return &BadValue{Reason: fmt.Sprintf("it has no mapped field, and the name %s", cause)}
-}
-
-// cutField splits what take.lua says about a field: the length of its name, a colon, the name and the value.
-func cutField(report string) (name, text string) {
-	digits, rest, _ := strings.Cut(report, ":")
-	size, _ := strconv.Atoi(digits) // the script has written it
-	return rest[:size], rest[size:]
 }
 
 // MatchesName reports whether the name of an item fits the pattern for names, whatever the types of its parts.
@@ -458,10 +513,10 @@ func (m *Mapper) MatchesNameDirectly(name string) bool {
 	return fits
 }
 
-// CheckKey returns why the parts of a key's name do not have the types of their columns, or nil.
+// CheckKey validates the parts of a Redis key against the types of their columns.
 func (m *Mapper) CheckKey(key string) *BadValue {
 	return m.convertParts(fromKeyPart, m.Keys, key, nil)
 }
 
-// CheckName returns why the name of an item does not fit its pattern, or the types of its columns, or nil.
+// CheckName validates an item's name against its pattern and the types of its columns.
 func (m *Mapper) CheckName(name string) *BadValue { return m.convertName(name, nil) }

@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// With Layout.OwnsEntries, the first key columns say which Redis key a row belongs to: they take the parts of its name,
-// or are constant. The other key columns tell the rows of that key apart.
+// With Layout.OwnsEntries, the leading primary key columns identify the Redis key that owns a row. Each is a key part
+// or a constant. The remaining primary key columns distinguish the rows of that Redis key.
 
 // OwnerKey returns the values that all rows of a key begin with. Like ParentKey, it refuses a part in an unusual format.
 func (m *Mapper) OwnerKey(parts []string) ([]any, *BadValue) {
@@ -30,8 +30,8 @@ func (m *Mapper) OwnerKey(parts []string) ([]any, *BadValue) {
 	return owner, nil
 }
 
-// RowKeys returns the keys of an item's rows, also if its other columns are bad. It returns false if the item may
-// have had rows whose keys it no longer shows.
+// RowKeys returns the primary keys of an item's rows, even if its other columns are invalid. areKnown is false if the
+// item may have stored rows whose primary keys can't be derived from it.
 func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	keysOnly := m.keysOnly
 	if m.Path != "" {
@@ -39,7 +39,7 @@ func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 		return keys, bad == nil
 	}
 	key := make([]any, m.keyWidth)
-	if slices.ContainsFunc(keysOnly.columns, func(c placedColumn) bool { return m.isOfValue(c.origin) }) {
+	if keysOnly.readsValue() {
 		if bad := keysOnly.Row(it, nil, key); bad.IsRejected() {
 			isOfMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.findColumn(fromScore, 0) < 0)
 			return nil, isOfMember && !mayHideRow(it.Name, bad)
@@ -49,18 +49,23 @@ func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	for i := range key {
 		key[i] = m.Constant(i)
 	}
-	if bad := cmp.Or(keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, key), keysOnly.convertName(it.Name, key)); bad != nil {
+	if bad := keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, key); bad != nil {
+		return nil, !mayHideRow(it.Name, bad)
+	}
+	if bad := keysOnly.convertName(it.Name, key); bad != nil {
 		return nil, !mayHideRow(it.Name, bad)
 	}
 	return [][]any{key}, true
 }
 
-// mayHideRow reports whether a name that gives no key may be a new format of one that has a row, as user-7 is of 7. Only a
-// placeholder such as __empty__ can have no row, and a text that can't stand for a whole number.
+// mayHideRow reports whether a rejected name could be a new format for an existing row's ID, such as user-7 for 7. That
+// is only ruled out for a placeholder such as __empty__, and for a value that can't represent an integer ID.
 func mayHideRow(name string, bad *BadValue) bool {
-	if c := bad.column; c != nil && (c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64) {
-		_, err := c.Type.Convert(bad.text, c.Rules)
-		if (err != nil && plainNumber.MatchString(bad.text)) || textWithoutDigits.MatchString(bad.text) {
+	if c := bad.column; c != nil && c.isInteger() {
+		if textWithoutDigits.MatchString(bad.text) {
+			return false
+		}
+		if _, err := c.Type.Convert(bad.text, c.Rules); err != nil && plainNumber.MatchString(bad.text) {
 			return false
 		}
 	}

@@ -15,14 +15,14 @@ type Pattern struct {
 	Text     string   // as it was written
 	Literals []string // one more than Parts
 	Parts    []string // their names
-	colons   []bool   // whether the part takes colons
-	stars    []bool   // whether it was written with a *
+	colons   []bool   // for each part, whether it may contain colons
+	stars    []bool   // for each part, whether it was written as {name*}
 }
 
 // ParsePattern parses a pattern as flush.Mapping.Keys describes it.
 func ParsePattern(text string) (*Pattern, error) { return parsePattern("key", text) }
 
-// parsePattern begins its errors with the word for the setting.
+// parsePattern parses a pattern. word names the setting in error messages.
 func parsePattern(word, text string) (*Pattern, error) {
 	p := &Pattern{Text: text}
 	rest := text
@@ -67,8 +67,10 @@ func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range p.colons {
-		p.colons[i] = p.colons[i] || isValue || !strings.Contains(text, ":")
+	if isValue || !strings.Contains(text, ":") {
+		for i := range p.colons {
+			p.colons[i] = true
+		}
 	}
 	return p, nil
 }
@@ -76,7 +78,7 @@ func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
 // IsFixed reports whether the pattern is the name of one key.
 func (p *Pattern) IsFixed() bool { return len(p.Parts) == 0 }
 
-// AdviseOnStar says what to write if the name of one key has a *, which was probably meant as a wildcard. Otherwise it
+// AdviseOnStar returns a hint if a fixed key contains a *, which was probably meant as a wildcard. Otherwise it
 // returns "".
 func (p *Pattern) AdviseOnStar() string {
 	if !p.IsFixed() || !strings.Contains(p.Text, "*") {
@@ -140,7 +142,7 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 		default:
 			end -= len(literal)
 		}
-		if end <= 0 || !p.colons[i] && strings.Contains(rest[:end], ":") {
+		if end <= 0 || (!p.colons[i] && strings.Contains(rest[:end], ":")) {
 			return nil, false
 		}
 		parts[i] = rest[:end]
@@ -149,8 +151,8 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 	return parts, rest == ""
 }
 
-// MatchStretched lets a part with a * go on to later occurrences of its literal, until the rest fits. It only ever
-// stretches the last such part that it has passed, and no search goes back, so the time is linear in the key's length.
+// MatchStretched extends a {name*} part to later occurrences of the following literal until the rest matches. It only
+// backtracks to the most recent such part, and every search moves forward, so it runs in time linear in the key's length.
 func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	last := len(p.Parts) - 1
 	if last < 1 || !slices.Contains(p.stars[:last], true) {
@@ -161,9 +163,12 @@ func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	if !hasPrefix || !hasSuffix {
 		return nil, false
 	}
-	parts, starts := make([]string, last+1), make([]int, last+2)
-	ends, colons := slices.Repeat([]int{-1}, last+1), slices.Repeat([]int{-1}, last+1) // the next ones, for each part
-	for i, star := 0, -1; i <= last; {
+	parts := make([]string, last+1)
+	starts := make([]int, last+2)
+	ends := slices.Repeat([]int{-1}, last+1)   // for each part, the next occurrence of its closing literal
+	colons := slices.Repeat([]int{-1}, last+1) // for each part, the next colon
+	star := -1                                 // the part to backtrack to
+	for i := 0; i <= last; {
 		start := starts[i]
 		switch {
 		case i == last:
@@ -182,7 +187,8 @@ func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 		case ends[i] > len(text), !fits && star < 0:
 			return nil, false
 		case fits:
-			parts[i], starts[i+1] = text[start:ends[i]], ends[i]+len(p.Literals[i+1])
+			parts[i] = text[start:ends[i]]
+			starts[i+1] = ends[i] + len(p.Literals[i+1])
 			i++
 		default:
 			i = star

@@ -15,9 +15,9 @@ type Quoting int
 
 // The quotings.
 const (
-	Verbatim Quoting = iota // never
-	Evident                 // where they can mean nothing else
-	Quoted                  // also in texts, and in the names of mapped fields
+	Verbatim Quoting = iota // never unwrap
+	Evident                 // unwrap only where it is unambiguous
+	Quoted                  // also unwrap text columns and the names of mapped fields
 )
 
 const mendQuoted = "; quoted: true in the mapping reads it as it is"
@@ -25,12 +25,13 @@ const mendQuoted = "; quoted: true in the mapping reads it as it is"
 // javaNumber leaves out Fastjson's 12B and 12D, which may be hexadecimal.
 var javaNumber = regexp.MustCompile(`^-?(\d+L|\d+\.\d+(E-?\d+)?[DF])$`)
 
-// Unwrap returns a text without the wrapping of a serializer, if that can mean nothing else.
+// Unwrap removes a serializer's wrapping from text, if it is unambiguous.
 func Unwrap(text string) string { return Evident.unwrap(text) }
 
 // ReadQuoted returns a text as a column of a mapping with quoted: true reads it, or else unchanged. NULL becomes "".
 func ReadQuoted(kind value.Kind, text string) string {
-	v, err := (&Column{Type: value.Type{Kind: kind}, Quoting: Quoted}).convertField(text, true)
+	c := Column{Type: value.Type{Kind: kind}, Quoting: Quoted}
+	v, err := c.convertField(text)
 	if err != nil {
 		return text
 	}
@@ -51,7 +52,11 @@ func (q Quoting) unwrap(text string) string {
 			return value.UnquoteJSON(text)
 		}
 	case 'L', 'D', 'F', 'S', 'B':
-		if javaNumber.MatchString(text) || (q == Quoted && last <= 20 && strings.Trim(text[:last], "-0123456789") == "") {
+		const maxIntegerLen = len("-9223372036854775808")
+		if javaNumber.MatchString(text) {
+			return text[:last]
+		}
+		if q == Quoted && last <= maxIntegerLen && strings.Trim(text[:last], "-0123456789") == "" {
 			return text[:last]
 		}
 	}
@@ -97,13 +102,14 @@ func removeJavaTypes(text string) string {
 		case 'L', 'D', 'F', 'S', 'B', 'T':
 			if rest := text[i:]; strings.HasPrefix(rest, "Set[") || strings.HasPrefix(rest, "TreeSet[") {
 				skip = strings.IndexByte(rest, '[')
-			} else if i > 0 && text[i-1] >= '0' && text[i-1] <= '9' && rest[0] != 'T' && endOfValue(rest[:min(2, len(rest))]) == 1 {
+			} else if rest[0] != 'T' && isNumberSuffix(text, i) {
 				skip = 1
 			}
 		}
 		if skip > 0 {
 			standard.WriteString(text[copied:i])
-			copied, i = i+skip, i+skip-1
+			copied = i + skip
+			i += skip - 1
 		}
 	}
 	if copied == 0 {
@@ -112,7 +118,13 @@ func removeJavaTypes(text string) string {
 	return standard.String() + text[copied:]
 }
 
-// openString returns the object or array that a string of valid JSON holds, and any other value unchanged.
+// isNumberSuffix reports whether text[i] follows a digit and is the last byte of its value.
+func isNumberSuffix(text string, i int) bool {
+	followsDigit := i > 0 && text[i-1] >= '0' && text[i-1] <= '9'
+	return followsDigit && endOfValue(text[i:min(i+2, len(text))]) == 1
+}
+
+// openString decodes a JSON string that contains an object or array. It returns any other valid JSON unchanged.
 func (q Quoting) openString(raw string) string {
 	if q == Verbatim || raw[0] != '"' {
 		return raw
@@ -142,7 +154,13 @@ func removeClass(raw string) string {
 	}
 	point := strings.LastIndexByte(r.value, '.')
 	isClass := point > 1 && r.value[point+1] >= 'A' && r.value[point+1] <= 'Z' && !strings.ContainsAny(r.value, " /:@-")
-	if !isClass || !r.next() || r.next() {
+	if !isClass {
+		return raw
+	}
+	if !r.next() { // no value
+		return raw
+	}
+	if r.next() { // more than one value
 		return raw
 	}
 	return r.value

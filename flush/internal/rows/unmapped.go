@@ -58,6 +58,7 @@ func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
 			}
 		}
 	case slices.Contains(m.Fields[:m.named], path):
+		return nil
 	case slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, path+".") }):
 		for r := m.readContainer(text); r.next(); {
 			names = append(names, m.listUnmappedAt(path+"."+r.name, r.value)...)

@@ -11,9 +11,12 @@ import (
 type Value struct {
 	Type string // as the command TYPE names it; if the mapping has another type, the other fields are empty
 
-	// Texts are the mapped fields of a hash (with Mapper.IsWhole all its names and values), the text of a string,
-	// the elements of a set or list, or the members
-	// of a sorted set, each followed by its score. For the scan of a stream, they are its last ID and its length.
+	// Texts depends on the type:
+	//   - hash: the values of Mapper.Fields, or all names and values with Mapper.IsWhole
+	//   - string: its value
+	//   - set or list: its elements
+	//   - sorted set: alternating members and scores
+	//   - stream, during a scan: its last ID and its length
 	Texts   []string
 	Missing []bool // for each mapped field of a hash; nil means that none is missing
 	Count   int    // the number of elements, also of a key that has too many to read them
@@ -28,7 +31,10 @@ func (v *Value) Exists() bool { return v.Type != "" }
 // Has reports whether the i-th of Texts exists.
 func (v *Value) Has(i int) bool { return v.Missing == nil || !v.Missing[i] }
 
-// Size returns about how many bytes values take; the scripts count in the same way.
+// textOverhead is the estimated memory cost of a string, in addition to its bytes.
+const textOverhead = 16
+
+// Size estimates the memory used by values, in bytes. The Lua scripts use the same formula.
 func Size(values ...Value) int {
 	size := 0
 	for i := range values {
@@ -51,7 +57,7 @@ func Size(values ...Value) int {
 func TextSize(texts ...string) int {
 	size := 0
 	for _, text := range texts {
-		size += 16 + len(text)
+		size += textOverhead + len(text)
 	}
 	return size
 }
@@ -89,9 +95,9 @@ func lookupField(pairs []string, name string) (text string, exists bool) {
 
 // CompareIDs compares two IDs of entries, such as 1526919030474-55.
 func CompareIDs(a, b string) int {
-	am, an := parseID(a)
-	bm, bn := parseID(b)
-	return cmp.Or(cmp.Compare(am, bm), cmp.Compare(an, bn))
+	aMillis, aSeq := parseID(a)
+	bMillis, bSeq := parseID(b)
+	return cmp.Or(cmp.Compare(aMillis, bMillis), cmp.Compare(aSeq, bSeq))
 }
 
 func parseID(id string) (ms, n uint64) {
@@ -108,7 +114,8 @@ func IDBefore(id string) string {
 	case n > 0:
 		n--
 	case ms > 0:
-		ms, n = ms-1, 1<<64-1
+		ms--
+		n = math.MaxUint64
 	}
 	return strconv.FormatUint(ms, 10) + "-" + strconv.FormatUint(n, 10)
 }
@@ -120,8 +127,11 @@ func shortScore(text string) string {
 	if err != nil {
 		return text
 	}
-	if math.IsInf(score, 0) { // "+Inf" in Go
-		return map[bool]string{true: "inf", false: "-inf"}[score > 0]
+	if math.IsInf(score, 1) {
+		return "inf"
+	}
+	if math.IsInf(score, -1) {
+		return "-inf"
 	}
 	format := byte('f')
 	if strings.Contains(text, "e") {
@@ -136,8 +146,14 @@ func shortScore(text string) string {
 // longScore writes a score as Redis before version 7.2 does.
 func longScore(text string) string {
 	score, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsInf(score, 0) {
+	if err != nil {
+		return text
+	}
+	if math.IsInf(score, 0) {
 		return shortScore(text)
 	}
-	return strconv.FormatFloat(score, 'g', 17, 64)
+	return formatLongScore(score)
 }
+
+// formatLongScore formats a score with 17 significant digits, as Redis before 7.2 does.
+func formatLongScore(score float64) string { return strconv.FormatFloat(score, 'g', 17, 64) }

@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,9 +26,12 @@ func sortFields(fields []string) []string {
 func (c *Column) encodeFields(fields []string) (string, error) {
 	var members []string
 	for pair := range slices.Chunk(sortFields(fields), 2) {
-		name, text := pair[0], pair[1]
-		if err := cmp.Or(c.checkMember(name), c.checkMember(text)); err != nil {
-			return "", fmt.Errorf("in the field %s, %w", value.Show(name), err)
+		name := pair[0]
+		text := pair[1]
+		for _, s := range pair {
+			if err := c.checkMember(s); err != nil {
+				return "", fmt.Errorf("in the field %s, %w", value.Show(name), err)
+			}
 		}
 		encoded := quoteName(text)
 		if q := c.Quoting; q == Quoted {
@@ -43,13 +45,18 @@ func (c *Column) encodeFields(fields []string) (string, error) {
 	return "{" + strings.Join(members, ",") + "}", nil
 }
 
-// checkMember returns why a JSON string can't have a text.
+// checkMember returns an error if text can't be stored in a JSON string.
 func (c *Column) checkMember(text string) error {
-	if err := value.RefuseAsText(text); err != nil && !c.KeepsSerialized {
-		return err
+	if !c.KeepsSerialized {
+		if err := value.RefuseAsText(text); err != nil {
+			return err
+		}
 	}
 	if _, err := (value.Type{Kind: value.Text}).Convert(text, value.Rules{}); err != nil {
-		return cmp.Or(value.RefuseSerialized(text), fmt.Errorf("%s is no text: let the application write UTF-8 without NUL, or map single fields with the type bytes", value.Show(text)))
+		if err := value.RefuseSerialized(text); err != nil {
+			return err
+		}
+		return fmt.Errorf("%s is no text: let the application write UTF-8 without NUL, or map single fields with the type bytes", value.Show(text))
 	}
 	return nil
 }
@@ -69,14 +76,17 @@ func decodeFields(stored any) (fields []string) {
 	return fields
 }
 
-// RespellWhole gives the JSON of a whole hash in a stored row the spelling of a flush. A column may have its own.
+// RespellWhole re-encodes a stored whole-hash column as a flush would write it, because the database may reformat JSON.
 func (m *Mapper) RespellWhole(stored []any) {
 	for i := range stored {
 		if !m.takesAllFields(&m.columns[i]) {
 			continue
 		}
 		fields := decodeFields(stored[i])
-		if text, err := m.columns[i].encodeFields(fields); err == nil && fields != nil {
+		if fields == nil {
+			continue
+		}
+		if text, err := m.columns[i].encodeFields(fields); err == nil {
 			stored[i] = text
 		}
 	}
