@@ -1,2 +1,2 @@
-// Package lists has what package slices lacks.
+// Package lists provides generic slice functions that the standard slices package lacks.
 package lists

@@ -20,7 +20,8 @@ func Best[T any](items []T, rankOf func(T) []int) (best []T) {
 	for _, item := range items {
 		switch rank := rankOf(item); slices.Compare(rank, highest) {
 		case 1:
-			best, highest = []T{item}, rank
+			best = []T{item}
+			highest = rank
 		case 0:
 			best = append(best, item)
 		}

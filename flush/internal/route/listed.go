@@ -6,9 +6,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// KeysOfMember returns the keys that a member of a set of changes stands for. It is either a whole key of a mapping
-// with that set, or an id: the text from the first part of a pattern to its last. An id stands for one key of each
-// of these mappings. The member may have the quotes of a serializer, and may lack the prefix of a client.
+// KeysOfMember resolves a member of the application's changed set to Redis keys. The member is either a complete key or
+// an ID, which spans the pattern's first part to its last. An ID resolves to one key for each mapping that uses the set.
+// The member may be quoted by a serializer, and may lack the Redis client's key prefix.
 func (all Routes) KeysOfMember(set, member string) (keys []string) {
 	member = rows.Unwrap(member)
 	if r, _ := all.Match(member); r != nil && r.Changed == set {
@@ -19,7 +19,8 @@ func (all Routes) KeysOfMember(set, member string) (keys []string) {
 			continue
 		}
 		prefix, suffix := r.keyEnds()
-		ofID, prefixed := prefix+member+suffix, all.addClientPrefix(r, member)
+		ofID := prefix + member + suffix
+		prefixed := all.addClientPrefix(r, member)
 		if prefixed != "" {
 			keys = append(keys, prefixed)
 		}
@@ -30,8 +31,8 @@ func (all Routes) KeysOfMember(set, member string) (keys []string) {
 	return keys
 }
 
-// addClientPrefix returns the key of a mapping that a member names without its first words, or "". A client that
-// prefixes all keys leaves the members of sets as they are.
+// addClientPrefix returns the key of r that consists of a prefix plus member, or "". Clients that prefix every key don't
+// prefix set members.
 func (all Routes) addClientPrefix(r *Route, member string) string {
 	prefix, _ := r.keyEnds()
 	for end := 1; end < len(prefix); end++ {

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Route is a mapping with its pattern, columns and table parsed. Only HasFoundRow changes afterwards.
+// A Route is a compiled mapping. It is immutable, except for HasFoundRow.
 type Route struct {
 	Name      string // see flush.Names
 	Rank      int    // place in the order of the mappings
@@ -28,13 +28,13 @@ type Route struct {
 	Table    *dialect.Table
 	KeysOnly *dialect.Table // the same table without the columns after the key
 
-	// Family has the routes that share the keys, this one among them. The first one finds and reads the keys.
+	// Family lists the routes that share the same Redis keys, including this one. See Reader.
 	Family Routes
 
 	// The kind of the mapping follows from these facts, and from Mapper.ExactKey.
 	OwnsRows       bool // the rows of a key are deleted with it
-	WouldOwnRows   bool // it would if no other mapping made rows in its table
-	IsMirror       bool // it owns its rows, and a write keeps none of their values
+	WouldOwnRows   bool // it would own its rows if no other mapping inserted into its table
+	IsMirror       bool // it owns its rows, and a write replaces all their values
 	ReplacesSet    bool // a key is read whole, and the rows of its removed elements are deleted
 	DeletesEntries bool // the key is not exact, and yet the rows of its removed entries are deleted
 	Verbatim       bool // values are read as the first releases read them
@@ -43,8 +43,8 @@ type Route struct {
 	IsPolled       bool // the worker looks for changes although the mapping has no Scan
 	IsSearched     bool // a scan goes through its keys, and not only through the set Changed
 	IgnoresOrder   bool // a value may be written after newer ones
-	DropsNoRow     bool // it only updates, and drops a value that finds no row
-	DropsOrphans   bool // it makes rows, and drops a value whose foreign key finds no parent row
+	DropsNoRow     bool // it only updates, and drops values whose row does not exist
+	DropsOrphans   bool // it inserts rows, and drops values whose parent row is missing
 
 	// These are settings of flush.Mapping.
 	Take, Follow, Create         bool
@@ -59,8 +59,11 @@ type Route struct {
 	HasFoundRow atomic.Bool // a worker has written a row of the mapping, as far as this process knows
 }
 
-// Unmapped is the route of taken items that no mapping fits any more.
+// Unmapped is the route of consumed items that match none of the current mappings.
 var Unmapped = &Route{Rank: -1, Table: &dialect.Table{}}
+
+// Reader returns the route that finds and reads the Redis keys on behalf of r's whole family.
+func (r *Route) Reader() *Route { return r.Family[0] }
 
 // InsertsRows reports whether the worker's own statements insert rows for the mapping.
 func (r *Route) InsertsRows() bool { return !r.IsCustom() && r.Table.Write != dialect.Update }
@@ -78,10 +81,13 @@ func (r *Route) NamesOneRow() bool { return !r.IsCustom() && !r.HasPath && len(r
 
 // HasDigests reports whether Redis keeps a digest of each key.
 func (r *Route) HasDigests(c ledger.Control) bool {
-	return r.Mapper.Type != rows.Stream && (r.Scan > 0 || (r.IsPolled && r.Changed == "") || c.HasDigests(r.Name))
+	if r.Mapper.Type == rows.Stream {
+		return false
+	}
+	return r.Scan > 0 || (r.IsPolled && r.Changed == "") || c.HasDigests(r.Name)
 }
 
-// ScanDelay returns how long a change that nothing marks waits for the next scan, or 0 if the worker hears of it or polls.
+// ScanDelay returns how long an unmarked change can wait for the next scan, or 0 if the worker is notified or polls.
 func (r *Route) ScanDelay() time.Duration {
 	if r.Follow || r.Changed != "" {
 		return 0
@@ -113,11 +119,13 @@ func (r *Route) matchBy(match func(*rows.Pattern, string) ([]string, bool), key 
 func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
 	var stretched *Route
 	for _, other := range r.Family {
-		switch {
-		case other.Mapper.CheckName(name) != nil:
-		case len(r.Family) == 1 || other.Mapper.MatchesNameDirectly(name):
+		if other.Mapper.CheckName(name) != nil {
+			continue
+		}
+		if len(r.Family) == 1 || other.Mapper.MatchesNameDirectly(name) {
 			return other, nil
-		case stretched == nil:
+		}
+		if stretched == nil {
 			stretched = other
 		}
 	}
@@ -129,24 +137,31 @@ func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
 
 // WriterOf is TakerOf for items that stay in Redis. It returns the route that writes or parks the item, or nil.
 func (r *Route) WriterOf(name string) *Route {
-	n := slices.IndexFunc(r.Family, func(r *Route) bool { return r.Mapper.MatchesNameDirectly(name) })
-	if n < 0 {
-		n = slices.IndexFunc(r.Family, func(r *Route) bool { return r.Mapper.MatchesName(name) })
+	for _, other := range r.Family {
+		if other.Mapper.MatchesNameDirectly(name) {
+			return other
+		}
 	}
-	if n < 0 && !IsSerialized(name) {
-		return nil
+	for _, other := range r.Family {
+		if other.Mapper.MatchesName(name) {
+			return other
+		}
 	}
-	return r.Family[max(0, n)]
+	if IsSerialized(name) {
+		return r.Reader()
+	}
+	return nil
 }
 
-// IsSerialized reports whether a name that fits no pattern has to be reported: it may hide one that would fit.
+// IsSerialized reports whether name is binary or serialized. Such a name must be reported even if it matches no pattern,
+// because its decoded form might.
 func IsSerialized(name string) bool {
 	return !utf8.ValidString(name) || value.NameSerializer(name) != ""
 }
 
-// DeletableShare returns the share of the keys whose rows one scan may delete. With Follow, DeletesMissing applies to
-// each key that disappears, so a scan makes up for those that Redis has not reported. A key also disappears with its
-// last entry.
+// DeletableShare returns the fraction of keys whose rows one scan may delete. There is no limit with Follow and
+// DeletesMissing, where a scan catches up on missed notifications. Nor is there a default limit when entries are deleted,
+// because Redis removes a key along with its last entry.
 func (r *Route) DeletableShare() float64 {
 	if (r.Follow && r.DeletesMissing) || (r.ScanDeletes == 0 && r.FamilyDeletesEntries()) {
 		return 1
@@ -159,7 +174,7 @@ func (r *Route) DeletesRowsOf(m ledger.Mark) bool {
 	return (r.OwnsRows && (m.IsDelete() || r.DeletesMissing)) || r.FamilyDeletesEntries()
 }
 
-// WhyNoLoad returns why a mapping harms no row after Redis was emptied, or "" if it needs a load.
+// WhyNoLoad explains why the mapping is safe without a load after Redis was emptied. It returns "" if it needs one.
 func (r *Route) WhyNoLoad() string {
 	switch {
 	case r.Take:

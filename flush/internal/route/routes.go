@@ -17,12 +17,13 @@ func (all Routes) Match(key string) (*Route, []string) {
 	for _, match := range []func(*rows.Pattern, string) ([]string, bool){(*rows.Pattern).MatchDirectly, (*rows.Pattern).MatchStretched} {
 		for _, r := range all {
 			parts, fits := r.matchBy(match, key)
-			if fits && all.IsSetOfChanges(key) {
+			if !fits {
+				continue
+			}
+			if all.IsSetOfChanges(key) {
 				return nil, nil
 			}
-			if fits {
-				return r, parts
-			}
+			return r, parts
 		}
 	}
 	return nil, nil
@@ -35,7 +36,7 @@ func (all Routes) IsSetOfChanges(key string) bool {
 
 // Filter returns the wanted routes.
 func (all Routes) Filter(isWanted func(*Route) bool) Routes {
-	return slices.DeleteFunc(slices.Clone(all), func(r *Route) bool { return !isWanted(r) })
+	return lists.Filter(all, isWanted)
 }
 
 // Named returns the routes with this name or table, or with "" all routes.
@@ -50,11 +51,11 @@ func (all Routes) Named(table string) (Routes, error) {
 // NoTableError returns the error for a name that no mapping has.
 func NoTableError(table string) error { return fmt.Errorf("flush: no mapping has the table %q", table) }
 
-// Readers returns the routes that find and read the keys of these.
+// Readers returns the distinct readers of the routes.
 func (all Routes) Readers() (readers Routes) {
 	for _, r := range all {
-		if !slices.Contains(readers, r.Family[0]) {
-			readers = append(readers, r.Family[0])
+		if !slices.Contains(readers, r.Reader()) {
+			readers = append(readers, r.Reader())
 		}
 	}
 	return readers
@@ -72,7 +73,7 @@ func (all Routes) Takes() bool {
 
 // OnlyTake reports whether all routes have Take.
 func (all Routes) OnlyTake() bool {
-	return !slices.ContainsFunc(all, func(r *Route) bool { return !r.Take })
+	return lists.Every(all, func(r *Route) bool { return r.Take })
 }
 
 // Polls reports whether only the active process sees the changes of one of the routes.
@@ -82,7 +83,7 @@ func (all Routes) Polls() bool {
 
 // ArePlainMirrors reports whether every release can work with these mappings.
 func (all Routes) ArePlainMirrors() bool {
-	return !slices.ContainsFunc(all, func(r *Route) bool { return !r.OwnsRows || !r.Verbatim })
+	return lists.Every(all, func(r *Route) bool { return r.OwnsRows && r.Verbatim })
 }
 
 // Names returns the name of each route.

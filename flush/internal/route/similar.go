@@ -11,14 +11,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A SimilarKey fits a pattern but for what a framework has put around it.
+// A SimilarKey would match a pattern without the prefix or quotes that a framework added.
 type SimilarKey struct {
 	Key            string
 	Prefix, Suffix string
 }
 
 var (
-	// endOfPrefix keeps reviews:7 from being views:7 with a prefix. Laravel may put nothing after the word cache.
+	// endOfPrefix requires a separator, so that reviews:7 is not mistaken for a prefixed views:7. Laravel may omit the
+	// separator after "cache".
 	endOfPrefix = regexp.MustCompile(`(?i)(cache|[^\pL\d])$`)
 
 	// frameworkPrefix fits Django's version, the names that Laravel and Rails derive from the application, and Spring's
@@ -42,7 +43,10 @@ func FindSimilar(p *rows.Pattern, key, ownPrefix string) (SimilarKey, bool) {
 	}
 	for start := 1; start < len(key); start++ {
 		found := SimilarKey{Key: key, Prefix: key[:start]}
-		if !strings.HasPrefix(key[start:], p.Literals[0]) || !(endOfPrefix.MatchString(found.Prefix) || found.IsSerialized()) {
+		if !strings.HasPrefix(key[start:], p.Literals[0]) {
+			continue
+		}
+		if !endOfPrefix.MatchString(found.Prefix) && !found.IsSerialized() {
 			continue
 		}
 		if strings.Count(found.Prefix, `"`) == 1 {

@@ -12,23 +12,23 @@ import (
 // maxExampleBytes limits the name of a key in a report.
 const maxExampleBytes = 200
 
-// Unmatched counts the keys that begin like the pattern of a mapping, and fit no mapping.
+// Unmatched counts the keys that have a mapping's key prefix but match no mapping.
 type Unmatched struct {
 	Keys    int
 	Example string
 }
 
-// UnmatchedKeys counts for some mappings during a walk. The zero value counts nothing.
+// UnmatchedKeys collects the unmatched keys of several mappings during a scan. The zero value counts nothing.
 type UnmatchedKeys struct {
-	candidates Routes // the longest beginning first
+	candidates Routes // sorted by key prefix, longest first
 	counted    Routes
 	found      map[*Route]Unmatched
 	keyless    Routes // see LookForSimilar
 	advice     map[*Route]string
 }
 
-// NewUnmatchedKeys counts for some of the candidates. A key counts only for the candidate with the longest beginning
-// that it has, so that separate walks do not count it twice.
+// NewUnmatchedKeys returns a collector for counted, a subset of candidates. Each key is attributed to the candidate with
+// the longest matching prefix, so that separate scans don't count it twice.
 func NewUnmatchedKeys(candidates, counted Routes) *UnmatchedKeys {
 	candidates = candidates.Filter(func(r *Route) bool { return !r.Mapper.Keys.IsFixed() && r.beginning() != "" })
 	slices.SortStableFunc(candidates, func(a, b *Route) int { return len(b.beginning()) - len(a.beginning()) })

@@ -10,22 +10,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// A Statement is one text of a mapping's sql.
+// A Statement is one statement from a mapping's sql setting.
 type Statement struct {
 	Tokens []Token
-	Verb   int   // which token says what it does; only WITH puts others before it
-	Params []int // the value for each of its parameters, in the order of the text
+	Verb   int   // index of the main keyword, such as INSERT; 0 unless the statement starts with WITH
+	Params []int // for each parameter, in order, the index of its value
 }
 
 // A TableName is the name of a table without quotes. An empty schema is that of the session.
 type TableName struct{ Schema, Name string }
 
-// Parse reads statements in which :name stands for one of names. It returns the mistakes of all of them.
+// Parse parses statements whose :name parameters refer to names. It joins the errors of all statements.
 func Parse(syntax *Syntax, texts, names []string) ([]*Statement, error) {
-	statements, errs := make([]*Statement, len(texts)), make([]error, len(texts))
+	statements := make([]*Statement, len(texts))
+	errs := make([]error, len(texts))
 	for i, text := range texts {
 		s, err := parseStatement(syntax, text, names)
-		statements[i], errs[i] = s, InStatement(i, err)
+		statements[i] = s
+		errs[i] = InStatement(i, err)
 	}
 	return statements, errors.Join(errs...)
 }
@@ -85,24 +87,52 @@ func (s *Statement) findVerb(syntax *Syntax) error {
 	return fmt.Errorf("it begins with %s, but has to stay within the transaction that the worker begins and commits: write an INSERT, UPDATE, DELETE, MERGE, REPLACE or SELECT", s.At(0).Text)
 }
 
+// reservedTables are the worker's own tables.
+var reservedTables = []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}
+
+// driverPlaceholder returns the driver-style placeholder (?, $1, @name or %s) that starts at token i, or "".
+func (s *Statement) driverPlaceholder(syntax *Syntax, i int, names []string) string {
+	previous := s.At(i - 1)
+	t := s.At(i)
+	next := s.At(i + 1)
+	switch {
+	case t.Kind == Word && t.Text[0] == '$':
+		return t.Text
+	case t.Is("?"):
+		isOperator := syntax.QuestionOperators && (previous.endsOperand() || previous.Is("@"))
+		if !isOperator {
+			return t.Text
+		}
+	case t.Is("@"):
+		prefixesName := next.before == "" && !previous.Is("<", "@")
+		if prefixesName && (syntax.AtPlaceholders || slices.Contains(names, next.Text)) {
+			return t.Text + next.Text
+		}
+	case t.Is("%"):
+		if next.Is("S", "D", "(") && !previous.endsOperand() {
+			return t.Text + next.Text
+		}
+	}
+	return ""
+}
+
 func (s *Statement) checkToken(syntax *Syntax, i int, names []string) error {
-	previous, t, next := s.At(i-1), s.At(i), s.At(i+1)
-	isOperator := syntax.QuestionOperators && (previous.endsOperand() || previous.Is("@"))
+	if placeholder := s.driverPlaceholder(syntax, i, names); placeholder != "" {
+		return fmt.Errorf("the placeholder %s gets no value: %s", placeholder, offerNames(names))
+	}
+	previous := s.At(i - 1)
+	t := s.At(i)
+	next := s.At(i + 1)
 	switch {
 	case t.Is(";"):
 		return errors.New("it has several statements: make each an item of the list")
 	case t.Kind == Param && !slices.Contains(names, t.Text[1:]):
 		return fmt.Errorf("there is no value for %s: %s", t.Text, offerNames(names))
-	case t.Is("?") && !isOperator, t.Kind == Word && t.Text[0] == '$':
-		return fmt.Errorf("the placeholder %s gets no value: %s", t.Text, offerNames(names))
-	case t.Is("@") && next.before == "" && !previous.Is("<", "@") && (syntax.AtPlaceholders || slices.Contains(names, next.Text)),
-		t.Is("%") && next.Is("S", "D", "(") && !previous.endsOperand():
-		return fmt.Errorf("the placeholder %s%s gets no value: %s", t.Text, next.Text, offerNames(names))
 	case t.Is("INTO") && i > s.Verb && s.At(s.Verb).Is("SELECT") && !next.Is("@"):
 		return errors.New("SELECT with INTO makes a table or a file: write INSERT INTO ... SELECT")
 	case t.Is("ROLLBACK") && previous.Is("OR") && i == s.Verb+2:
 		return errors.New("OR ROLLBACK would end the worker's transaction: leave it out")
-	case t.Text[0] != '\'' && slices.Contains([]string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}, strings.ToLower(t.Name())):
+	case t.Text[0] != '\'' && slices.Contains(reservedTables, strings.ToLower(t.Name())):
 		return fmt.Errorf("the table %s is reserved for the worker: use a table of your own", t.Name())
 	}
 	return nil

@@ -18,15 +18,15 @@ type Syntax struct {
 	NestedComments     bool     // a block comment can contain another one
 	ExecutableComments []string // the openings of comments that the server runs
 
-	BacktickQuotes   bool // a name can stand in backticks
-	BracketQuotes    bool // a name can stand in square brackets
-	DollarQuotes     bool // a string can stand between two $tag$
+	BacktickQuotes   bool // `name` is a quoted identifier
+	BracketQuotes    bool // [name] is a quoted identifier
+	DollarQuotes     bool // $tag$text$tag$ is a string
 	BackslashEscapes bool // a backslash escapes in every string
 	EscapeStrings    bool // a backslash escapes in a string with an E before it
 
-	ArraySlices       bool // a colon parts the bounds in tags[1:n]
+	ArraySlices       bool // a colon separates the bounds in tags[1:n]
 	QuestionOperators bool // ? and @? are operators
-	AtPlaceholders    bool // @name is a placeholder, and no variable
+	AtPlaceholders    bool // @name is a placeholder, not a variable
 
 	SafeCalls       bool // there is CALL, and the server refuses a procedure's COMMIT inside a transaction
 	CommittingCalls bool // there is CALL, and a procedure can commit
@@ -61,7 +61,8 @@ func (t Token) Name() string {
 	if t.Kind != Quoted {
 		return t.Text
 	}
-	return strings.ReplaceAll(t.Text[1:len(t.Text)-1], t.Text[:1]+t.Text[:1], t.Text[:1])
+	quote := t.Text[:1]
+	return strings.ReplaceAll(t.Text[1:len(t.Text)-1], quote+quote, quote)
 }
 
 // endsOperand reports whether an operator can follow the token.
@@ -75,7 +76,9 @@ func (t Token) endsOperand() bool {
 // splitTokens cuts a statement into tokens.
 func (syntax *Syntax) splitTokens(text string) ([]Token, error) {
 	var tokens []Token
-	for at, blankFrom, depth := 0, 0, 0; at < len(text); {
+	depth := 0
+	blankFrom := 0 // start of the whitespace and comments before the next token
+	for at := 0; at < len(text); {
 		rest := text[at:]
 		if slices.ContainsFunc(syntax.ExecutableComments, func(opening string) bool { return strings.HasPrefix(rest, opening) }) {
 			return nil, errors.New("it has a comment that the server would run: write its content without /*! and */")
@@ -85,7 +88,8 @@ func (syntax *Syntax) splitTokens(text string) ([]Token, error) {
 			return nil, fmt.Errorf("the quote or comment at %s has no end: close it", value.Show(rest))
 		}
 		if kind == Param && syntax.ArraySlices && isSliceColon(tokens) {
-			kind, n = Sign, 1
+			kind = Sign
+			n = len(":")
 		}
 		at += n
 		if kind == blank {
@@ -103,7 +107,7 @@ func (syntax *Syntax) splitTokens(text string) ([]Token, error) {
 	return tokens, nil
 }
 
-// isSliceColon reports whether a colon after these tokens parts the bounds of a slice, as in tags[1:n].
+// isSliceColon reports whether a colon after these tokens separates the bounds of a slice, as in tags[1:n].
 func isSliceColon(before []Token) bool {
 	open := 0
 	for _, t := range before {
@@ -121,7 +125,7 @@ func (syntax *Syntax) measureToken(s string) (TokenKind, int) {
 	switch c := s[0]; {
 	case c <= ' ':
 		return blank, 1
-	case c == '#' && syntax.HashComments, strings.HasPrefix(s, "--") && (!syntax.DashesNeedSpace || len(s) == 2 || s[2] <= ' '):
+	case syntax.startsLineComment(s):
 		return blank, measureRun(s, func(r rune) bool { return r != '\n' && (r != '\r' || !syntax.ReturnEndsComment) })
 	case strings.HasPrefix(s, "/*"):
 		return blank, measureComment(s, syntax.NestedComments)
@@ -146,6 +150,17 @@ func (syntax *Syntax) measureToken(s string) (TokenKind, int) {
 		return Word, n
 	}
 	return Sign, 1
+}
+
+func (syntax *Syntax) startsLineComment(s string) bool {
+	if s[0] == '#' {
+		return syntax.HashComments
+	}
+	rest, hasDashes := strings.CutPrefix(s, "--")
+	if !hasDashes {
+		return false
+	}
+	return !syntax.DashesNeedSpace || rest == "" || rest[0] <= ' '
 }
 
 func isNameRune(r rune) bool {
@@ -179,15 +194,18 @@ func measureQuoted(s string, open int, backslashEscapes bool) int {
 }
 
 func measureComment(s string, nests bool) int {
-	for i, depth := 2, 1; i+1 < len(s); i++ {
+	depth := 1
+	for i := len("/*"); i+1 < len(s); i++ {
 		switch {
 		case s[i:i+2] == "*/":
-			depth, i = depth-1, i+1
+			depth--
+			i++
 			if depth == 0 {
 				return i + 1
 			}
 		case s[i:i+2] == "/*" && nests:
-			depth, i = depth+1, i+1
+			depth++
+			i++
 		}
 	}
 	return -1
