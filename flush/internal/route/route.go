@@ -98,13 +98,13 @@ func (r *Route) ScanDelay() time.Duration {
 // StaysWhenTaken reports whether a key is still there when all its items are taken.
 func (r *Route) StaysWhenTaken() bool { return r.Mapper.KeepsKeys || r.Mapper.Type == rows.Stream }
 
-// Match returns the parts of a key that fits the mapping's pattern. Lockkeeper's own keys fit only a pattern that
+// Match returns the parts of a key that matches the mapping's pattern. Lockkeeper's own keys match only a pattern that
 // begins with their prefix.
-func (r *Route) Match(key string) (parts []string, fits bool) {
+func (r *Route) Match(key string) (parts []string, matches bool) {
 	return r.matchBy((*rows.Pattern).Match, key)
 }
 
-func (r *Route) matchBy(match func(*rows.Pattern, string) ([]string, bool), key string) (parts []string, fits bool) {
+func (r *Route) matchBy(match func(*rows.Pattern, string) ([]string, bool), key string) (parts []string, matches bool) {
 	if strings.HasPrefix(strings.TrimPrefix(key, "{"), r.OwnPrefix) {
 		own := key[:strings.Index(key, r.OwnPrefix)+len(r.OwnPrefix)]
 		if !strings.HasPrefix(r.Mapper.Keys.Literals[0], own) {

@@ -11,13 +11,13 @@ import (
 // Routes are in the order of their mappings.
 type Routes []*Route
 
-// Match returns the first route that fits a key directly, or else the first that fits it with a stretched part. It
+// Match returns the first route that matches a key directly, or else the first that matches it with a stretched part. It
 // returns the key's parts too, or nil.
 func (all Routes) Match(key string) (*Route, []string) {
 	for _, match := range []func(*rows.Pattern, string) ([]string, bool){(*rows.Pattern).MatchDirectly, (*rows.Pattern).MatchStretched} {
 		for _, r := range all {
-			parts, fits := r.matchBy(match, key)
-			if !fits {
+			parts, matches := r.matchBy(match, key)
+			if !matches {
 				continue
 			}
 			if all.IsSetOfChanges(key) {

@@ -22,7 +22,7 @@ var (
 	// separator after "cache".
 	endOfPrefix = regexp.MustCompile(`(?i)(cache|[^\pL\d])$`)
 
-	// frameworkPrefix fits Django's version, the names that Laravel and Rails derive from the application, and Spring's
+	// frameworkPrefix matches Django's version, the names that Laravel and Rails derive from the application, and Spring's
 	// name of a cache.
 	frameworkPrefix = regexp.MustCompile(`(?i)^[^:]*:\d+:|laravel|[_-]database[_-]|(^|[_:-])cache[_:-]|(development|production|staging):|^[^:]+::`)
 )
@@ -30,15 +30,15 @@ var (
 // IsBehindFramework reports whether keys begin with the prefix of a framework's cache.
 func IsBehindFramework(p *rows.Pattern) bool { return frameworkPrefix.MatchString(p.Literals[0]) }
 
-// SimilarPattern returns a pattern, only for a search, that fits at least the keys that are similar to those of p.
+// SimilarPattern returns a pattern, only for a search, that matches at least the keys that are similar to those of p.
 func SimilarPattern(p *rows.Pattern) *rows.Pattern {
 	return &rows.Pattern{Literals: slices.Concat([]string{""}, p.Literals, []string{""})}
 }
 
 // FindSimilar reports whether a key differs from those of a pattern only by a prefix or by quotes.
 func FindSimilar(p *rows.Pattern, key, ownPrefix string) (SimilarKey, bool) {
-	_, fits := p.Match(key)
-	if fits || len(key) > maxExampleBytes || isOwnKey(strings.TrimPrefix(key, "{"), ownPrefix) {
+	_, matches := p.Match(key)
+	if matches || len(key) > maxExampleBytes || isOwnKey(strings.TrimPrefix(key, "{"), ownPrefix) {
 		return SimilarKey{}, false
 	}
 	for start := 1; start < len(key); start++ {
@@ -53,7 +53,7 @@ func FindSimilar(p *rows.Pattern, key, ownPrefix string) (SimilarKey, bool) {
 			found.Suffix = `"`
 		}
 		inner, hasSuffix := strings.CutSuffix(key[start:], found.Suffix)
-		if _, fits := p.Match(inner); fits && hasSuffix {
+		if _, matches := p.Match(inner); matches && hasSuffix {
 			return found, true
 		}
 	}

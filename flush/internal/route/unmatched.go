@@ -30,8 +30,8 @@ type UnmatchedKeys struct {
 // NewUnmatchedKeys returns a collector for counted, a subset of candidates. Each key is attributed to the candidate with
 // the longest matching prefix, so that separate scans don't count it twice.
 func NewUnmatchedKeys(candidates, counted Routes) *UnmatchedKeys {
-	candidates = candidates.Filter(func(r *Route) bool { return !r.Mapper.Keys.IsFixed() && r.beginning() != "" })
-	slices.SortStableFunc(candidates, func(a, b *Route) int { return len(b.beginning()) - len(a.beginning()) })
+	candidates = candidates.Filter(func(r *Route) bool { return !r.Mapper.Keys.IsFixed() && r.keyPrefix() != "" })
+	slices.SortStableFunc(candidates, func(a, b *Route) int { return len(b.keyPrefix()) - len(a.keyPrefix()) })
 	counted = candidates.Filter(func(r *Route) bool { return slices.Contains(counted, r) })
 	return &UnmatchedKeys{candidates: candidates, counted: counted, found: make(map[*Route]Unmatched), advice: make(map[*Route]string)}
 }
@@ -42,23 +42,23 @@ func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.keyless = append(u.keyless,
 // AdviceFor returns what AdviseSimilar says about the first such key, or "".
 func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
 
-func (r *Route) beginning() string { return r.Mapper.Keys.Literals[0] }
+func (r *Route) keyPrefix() string { return r.Mapper.Keys.Literals[0] }
 
 // Patterns returns patterns for all keys that may count.
 func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
-	counted := lists.Map(u.counted, func(r *Route) *rows.Pattern { return &rows.Pattern{Literals: []string{r.beginning(), ""}} })
+	counted := lists.Map(u.counted, func(r *Route) *rows.Pattern { return &rows.Pattern{Literals: []string{r.keyPrefix(), ""}} })
 	similar := lists.Map(u.keyless, func(r *Route) *rows.Pattern { return SimilarPattern(r.Mapper.Keys) })
 	return slices.Concat(counted, similar)
 }
 
-// Add notes a key that fits no mapping.
+// Add notes a key that matches no mapping.
 func (u *UnmatchedKeys) Add(key string) {
 	for _, r := range u.keyless {
 		if strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) && u.advice[r] == "" {
 			u.advice[r] = r.AdviseSimilar(key)
 		}
 	}
-	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.beginning()) })
+	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.keyPrefix()) })
 	if i < 0 || isOwnKey(key, u.candidates[i].OwnPrefix) {
 		return
 	}

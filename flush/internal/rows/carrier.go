@@ -28,7 +28,7 @@ func (c *carrier) firstMember() string {
 
 // addCarriers registers the possible carriers of each column, longest name first: "a.b" and then "a" for "a.b.c".
 func (m *Mapper) addCarriers() {
-	for _, column := range m.inside {
+	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
 		if strings.HasSuffix(c.Field, ".") {
 			continue
@@ -54,7 +54,9 @@ func (m *Mapper) addCarriers() {
 }
 
 // IsOnlyCarrier reports whether a field is read only because its JSON may have the value of a column.
-func (m *Mapper) IsOnlyCarrier(field string) bool { return slices.Index(m.Fields, field) >= m.named }
+func (m *Mapper) IsOnlyCarrier(field string) bool {
+	return slices.Index(m.Fields, field) >= m.carriersStart
+}
 
 // beginsContainer reports whether text starts like a JSON object or array, possibly encoded in a JSON string. It must
 // match the check in carriers.lua.
@@ -80,7 +82,7 @@ func (m *Mapper) findCarrier(it *Item, c *placedColumn) (*carrier, string) {
 
 // hasNamedField reports whether the item has the field Fields[i], under its plain or quoted name.
 func (m *Mapper) hasNamedField(it *Item, i int) bool {
-	for ; i < m.named; i += len(m.inside) {
+	for ; i < m.carriersStart; i += len(m.fieldColumns) {
 		if _, exists := m.fieldOf(it, i); exists {
 			return true
 		}
@@ -90,7 +92,7 @@ func (m *Mapper) hasNamedField(it *Item, i int) bool {
 
 // hasFieldOrCarrier reports whether the item has the field Fields[i] or a carrier for it.
 func (m *Mapper) hasFieldOrCarrier(it *Item, i int) bool {
-	found, _ := m.findCarrier(it, &m.columns[m.inside[i]])
+	found, _ := m.findCarrier(it, &m.columns[m.fieldColumns[i]])
 	return found != nil || m.hasNamedField(it, i)
 }
 
@@ -100,7 +102,7 @@ func (m *Mapper) LacksField(hash *Value) bool {
 		return false
 	}
 	it := Item{read: hash}
-	for i := range m.inside {
+	for i := range m.fieldColumns {
 		if !m.hasFieldOrCarrier(&it, i) {
 			return true
 		}
@@ -110,7 +112,7 @@ func (m *Mapper) LacksField(hash *Value) bool {
 
 // usesCarrier reports whether a column gets its value from the JSON in a field.
 func (m *Mapper) usesCarrier(it *Item) bool {
-	for i := range m.inside {
+	for i := range m.fieldColumns {
 		if m.hasFieldOrCarrier(it, i) && !m.hasNamedField(it, i) {
 			return true
 		}
@@ -126,10 +128,10 @@ func (m *Mapper) isArrayColumn(column int) bool { return m.Path != "" && column 
 // may find its value. Positions are 1-based, and 0 means that the field is not consumed.
 func (m *Mapper) SpellLookups(fields []string) (text string) {
 	place := func(field int) int { return 1 + slices.Index(fields, m.Fields[field]) }
-	for i, column := range m.inside {
+	for i, column := range m.fieldColumns {
 		c := &m.columns[column]
 		var named, carriers []string
-		for n := i; n < m.named; n += len(m.inside) { // the plain name, then the quoted one
+		for n := i; n < m.carriersStart; n += len(m.fieldColumns) { // the plain name, then the quoted one
 			named = append(named, strconv.Itoa(place(n)))
 		}
 		for _, from := range c.carriers {
@@ -151,7 +153,7 @@ func (m *Mapper) SpellLookups(fields []string) (text string) {
 // takesCarrier predicts, for a plan, whether carriers.lua would consume or report the field.
 func (m *Mapper) takesCarrier(it *Item, field int) bool {
 	text, _ := m.fieldOf(it, field)
-	for i, column := range m.inside {
+	for i, column := range m.fieldColumns {
 		c := &m.columns[column]
 		n := slices.IndexFunc(c.carriers, func(from carrier) bool { return from.field == field })
 		if n < 0 || m.hasNamedField(it, i) {
@@ -225,20 +227,20 @@ func (m *Mapper) HasOpenedField() bool { return m.hasOpenedField.Load() }
 // only a warning if the mapping is verbatim or other columns have values, unless the value is clearly serialized inside
 // the carrier.
 func (m *Mapper) checkCarriers(it *Item) *BadValue {
-	if m.named == len(m.Fields) {
+	if m.carriersStart == len(m.Fields) {
 		return nil
 	}
 	var bad *BadValue
 	var anyFound, isHidden bool
-	for i := range m.inside {
+	for i := range m.fieldColumns {
 		if m.hasFieldOrCarrier(it, i) {
 			anyFound = true
 			continue
 		}
-		c := &m.columns[m.inside[i]]
+		c := &m.columns[m.fieldColumns[i]]
 		for _, from := range c.carriers {
 			text, _ := m.fieldOf(it, from.field)
-			if text == "" || from.field < m.named || isJSON(text) {
+			if text == "" || from.field < m.carriersStart || isJSON(text) {
 				continue
 			}
 			cause := value.RefuseSerialized(text)
@@ -258,9 +260,9 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 
 // CheckCarriers returns an error if a hash whose columns were read from carriers can't be rebuilt from its row.
 func (m *Mapper) CheckCarriers() error {
-	for _, i := range m.inside {
+	for _, i := range m.fieldColumns {
 		c := &m.columns[i]
-		if c.carriers != nil && !slices.ContainsFunc(c.carriers, func(from carrier) bool { return from.field < m.named }) {
+		if c.carriers != nil && !slices.ContainsFunc(c.carriers, func(from carrier) bool { return from.field < m.carriersStart }) {
 			outermost, _, _ := strings.Cut(c.Field, ".")
 			return errors.New("the table has only the part " + c.Field + " of the JSON: no column takes the whole field " + outermost)
 		}

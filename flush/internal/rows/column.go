@@ -104,7 +104,7 @@ func (c *Column) suggestQuoted(text string, cause error) error {
 	if _, err := quoted.convertText(plain); err != nil {
 		return cause
 	}
-	return fmt.Errorf("%w%s", cause, mendQuoted)
+	return fmt.Errorf("%w%s", cause, hintQuoted)
 }
 
 // checkSerialized rejects a serialized name or value that a text column would otherwise store as is.

@@ -33,7 +33,7 @@ func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
 			continue
 		}
 		d := Difference{Column: c.Name, Redis: value.Show(want[i]), Database: value.Show(stored[i])}
-		if m.element >= 0 || m.Path != "" {
+		if m.elementColumn >= 0 || m.Path != "" {
 			d.Column += " of " + m.DescribeRow(want)
 		}
 		if stored[i] == (value.Absent{}) { // the row was inserted by a plan
@@ -77,7 +77,7 @@ func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
 	if m.Path != "" && stored != nil { // each row was looked up by its own key
 		return stored, nil
 	}
-	if m.element < 0 && len(stored) > 0 {
+	if m.elementColumn < 0 && len(stored) > 0 {
 		return stored[:1], nil
 	}
 	byElement := make(map[string][]any, len(stored))
@@ -95,10 +95,10 @@ func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
 
 // elementID identifies a row among the rows of one Redis key.
 func (m *Mapper) elementID(row []any) string {
-	if m.element < 0 {
+	if m.elementColumn < 0 {
 		return ""
 	}
-	return value.Show(row[m.element]) + value.Spell(row[m.element])
+	return value.Show(row[m.elementColumn]) + value.Spell(row[m.elementColumn])
 }
 
 // DescribeRow describes a row by its element, if its key has several.
@@ -106,10 +106,10 @@ func (m *Mapper) DescribeRow(row []any) string {
 	if m.Path != "" && m.keyWidth > 0 {
 		return "the row " + m.DescribeKey(row)
 	}
-	if m.element < 0 {
+	if m.elementColumn < 0 {
 		return "a row"
 	}
-	return m.ElementField + " " + value.Show(row[m.element])
+	return m.ElementField + " " + value.Show(row[m.elementColumn])
 }
 
 // DescribeKey formats a row's primary key for messages.

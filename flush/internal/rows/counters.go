@@ -19,14 +19,14 @@ func (m *Mapper) HasPlainValues() bool {
 	return m.Type == String || m.Type == Hash || m.Type == SortedSet
 }
 
-// IsCounter reports whether the i-th column takes a value that KeepsKeys leaves at 0.
+// IsCounter reports whether the i-th column reads a value that KeepsKeys leaves at 0.
 func (m *Mapper) IsCounter(i int) bool {
 	switch c := &m.columns[i]; c.origin {
 	case fromPayload:
 		return m.Type != SortedSet
 	case fromScore:
 		return true
-	case fromInside:
+	case fromField:
 		return i >= m.keyWidth && !c.IsGenerated
 	}
 	return false
@@ -34,7 +34,7 @@ func (m *Mapper) IsCounter(i int) bool {
 
 // counterFields implements TakenFields for KeepsKeys. fields[:others] are left unchanged, and the rest are counters.
 func (m *Mapper) counterFields() (fields []string, others int) {
-	isCounter := func(n int) bool { return n < m.named && m.IsCounter(m.inside[n%len(m.inside)]) }
+	isCounter := func(n int) bool { return n < m.carriersStart && m.IsCounter(m.fieldColumns[n%len(m.fieldColumns)]) }
 	for n, field := range m.Fields {
 		if !isCounter(n) && !slices.Contains(fields, field) {
 			fields = append(fields, field)

@@ -33,9 +33,9 @@ func (m *Mapper) DescribeOrigins() map[string]string {
 		switch {
 		case c.isFilledByOther:
 			origins[c.Name] = m.elements.describeOrigin(m.placed(i)) + " of each element of " + m.Path
-		case c.origin == fromInside && slices.Contains(m.Keys.Parts, c.Field):
+		case c.origin == fromField && slices.Contains(m.Keys.Parts, c.Field):
 			origins[c.Name] += ", not the key part {" + c.Field + "}"
-		case c.origin == fromKeyPart && i >= m.keyWidth && m.hasInside():
+		case c.origin == fromKeyPart && i >= m.keyWidth && m.hasFields():
 			origins[c.Name] += ", not a field of the value"
 		}
 	}
@@ -56,7 +56,7 @@ func (m *Mapper) describeOrigin(c *placedColumn) string {
 		return m.describeField(NoField)
 	case c.origin == fromScore:
 		return m.describeField("score")
-	case c.origin == fromInside && m.IsJSON:
+	case c.origin == fromField && m.IsJSON:
 		return "JSON " + c.Field
 	case m.Kind() == Field:
 		return c.Field + " of the field"
@@ -67,7 +67,7 @@ func (m *Mapper) describeOrigin(c *placedColumn) string {
 // ReadFields returns the fields and paths that the columns look for.
 func (m *Mapper) ReadFields() (fields []string) {
 	for i := range m.Width() {
-		if c := m.placed(i); c.origin == fromInside && !c.IsGenerated {
+		if c := m.placed(i); c.origin == fromField && !c.IsGenerated {
 			fields = append(fields, c.Field)
 		}
 	}
@@ -104,7 +104,7 @@ func (m *Mapper) Fallbacks() (all []Fallback) {
 			continue // a missing field parks the item
 		}
 		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
-		readsField := c.origin == fromInside && c.Now == nil && !c.IsGenerated
+		readsField := c.origin == fromField && c.Now == nil && !c.IsGenerated
 		if losesValue && readsField && !m.takesAllFields(c) {
 			all = append(all, Fallback{Place: i, Field: c.Field, Value: v})
 		}
@@ -134,10 +134,10 @@ func (m *Mapper) DescribeTaken() string {
 	case kind == List:
 		return "each element"
 	case kind == Hash:
-		fields, finding := m.TakenFields()
-		text := "the fields " + strings.Join(fields[finding:], ", ")
-		if finding > 0 {
-			text += "; also " + strings.Join(fields[:finding], ", ") + " if the hash has no others"
+		fields, keyCount := m.TakenFields()
+		text := "the fields " + strings.Join(fields[keyCount:], ", ")
+		if keyCount > 0 {
+			text += "; also " + strings.Join(fields[:keyCount], ", ") + " if the hash has no others"
 		}
 		return text
 	case m.Name != nil:
@@ -158,7 +158,7 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 	key := m.columns[:m.keyWidth]
 	if unused := m.unusedParts(m.columns); unused != "" {
 		for _, c := range key {
-			if c.origin == fromInside {
+			if c.origin == fromField {
 				warn("the key column %s is looked up in the value, while no column takes %s: if that is a typo, set its field to the part", c.Name, unused)
 			}
 		}
@@ -175,13 +175,13 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 		warn("take removes values that no column takes: add a column with field: value, unless only the names count")
 	}
 	if isSQL {
-		return append(warnings, m.warnOfParameters()...)
+		return append(warnings, m.parameterWarnings()...)
 	}
 	if !m.IsTaken {
 		return warnings
 	}
 	for _, c := range m.columns[m.keyWidth:m.Width()] {
-		isHashField := c.origin == fromInside && m.Kind() == Hash
+		isHashField := c.origin == fromField && m.Kind() == Hash
 		mayBeCounter := isHashField || c.origin == fromScore || (c.origin == fromPayload && m.Type != Set)
 		isReplaced := slices.Contains(replaced, c.Name)
 		if mayBeCounter && c.Type.Kind.IsNumber() && isReplaced && !c.Overwrites {
@@ -195,27 +195,27 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 	return warnings
 }
 
-// warnOfParameters returns the warnings about values that may reach a statement as NULL, or from the wrong place.
-func (m *Mapper) warnOfParameters() (warnings []string) {
+// parameterWarnings returns the warnings about values that may reach a statement as NULL, or from the wrong place.
+func (m *Mapper) parameterWarnings() (warnings []string) {
 	var guessed, optional []string
 	for _, c := range m.columns[m.keyWidth:] {
 		if c.isGuessed {
 			guessed = append(guessed, ":"+c.Name)
 		}
-		if c.origin == fromInside && c.Type.Kind.IsNumber() && c.Default == nil && !c.Required {
+		if c.origin == fromField && c.Type.Kind.IsNumber() && c.Default == nil && !c.Required {
 			optional = append(optional, ":"+c.Name)
 		}
 	}
 	if unused := m.unusedParts(m.columns); unused != "" && guessed != nil {
 		warnings = append(warnings, fmt.Sprintf("the worker looks for %s in the value, while nothing takes %s: set field to say which is meant", strings.Join(guessed, ", "), unused))
 	}
-	if m.IsTaken && m.Kind() == Hash && optional != nil && len(m.inside)-m.keyFields > 1 {
+	if m.IsTaken && m.Kind() == Hash && optional != nil && len(m.fieldColumns)-m.keyFields > 1 {
 		warnings = append(warnings, fmt.Sprintf("a taken hash has only the fields that were written since the last time, so %s can be NULL, which makes a sum NULL: set default: 0, or required: true", strings.Join(optional, ", ")))
 	}
 	return warnings
 }
 
-// unusedParts lists the parts of keys and names that none of the columns takes.
+// unusedParts lists the parts of keys and names that none of the columns reads.
 func (m *Mapper) unusedParts(columns []placedColumn) string {
 	var unused []string
 	for i, p := range m.patterns()[:fromValuePart] {

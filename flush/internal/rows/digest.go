@@ -21,9 +21,9 @@ func (m *Mapper) Digest(v *Value) string {
 		return fmt.Sprint("too many: ", v.Count)
 	case m.IsWhole && m.Source == Hash:
 		return hashTexts(&Value{Texts: sortFields(v.Texts)}, nil)
-	case m.named < len(m.Fields) && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
+	case m.carriersStart < len(m.Fields) && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
 		// Omit unused carriers, to match the digests stored by releases that don't read carriers.
-		return hashTexts(&Value{Texts: v.Texts[:m.named], Missing: v.Missing}, nil)
+		return hashTexts(&Value{Texts: v.Texts[:m.carriersStart], Missing: v.Missing}, nil)
 	case m.Source == Set: // a set has no order
 		sorted := Value{Texts: slices.Clone(v.Texts)}
 		slices.Sort(sorted.Texts)
@@ -35,16 +35,16 @@ func (m *Mapper) Digest(v *Value) string {
 	return hashTexts(v, nil)
 }
 
-// hashTexts hashes v.Texts. If spellScore is set, they are member-score pairs, and it formats each score.
-func hashTexts(v *Value, spellScore func(text string) string) string {
+// hashTexts hashes v.Texts. If formatScore is set, they are member-score pairs, and it formats each score.
+func hashTexts(v *Value, formatScore func(text string) string) string {
 	all := make([]byte, 0, 256)
 	for i, text := range v.Texts {
 		if !v.Has(i) {
 			all = append(all, '-')
 			continue
 		}
-		if spellScore != nil && i%2 == 1 {
-			text = spellScore(text)
+		if formatScore != nil && i%2 == 1 {
+			text = formatScore(text)
 		}
 		all = appendLengthPrefixed(all, text)
 	}

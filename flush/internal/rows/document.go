@@ -93,11 +93,11 @@ func (q Quoting) openObject(raw string) string {
 	return raw
 }
 
-// convertDocument converts the columns that take a path into a JSON text. Numbers keep their digits.
+// convertDocument converts the columns that read a path into a JSON document. Numbers keep their digits.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	bad := m.convertPaths(it, m.quoting, row)
 	if bad.IsRejected() && m.quoting == Verbatim && m.convertPaths(it, Quoted, row) == nil {
-		bad.Reason += mendQuoted
+		bad.Reason += hintQuoted
 	}
 	return bad
 }
@@ -114,7 +114,7 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 
 	// valueOf returns the raw JSON for Fields[i], or "" if it is missing.
 	valueOf := func(i int) string {
-		c := &m.columns[m.inside[i]]
+		c := &m.columns[m.fieldColumns[i]]
 		raw := reached[m.paths.ends[i]]
 		meansWholeValue := raw == "" && !m.ExactKey && c.Field == "value"
 		if c.Type.Kind == value.JSON && (meansWholeValue || c.Field == WholeField) {
@@ -124,7 +124,7 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 			return text
 		}
 		if raw == "" {
-			return it.standIn(c)
+			return it.nameAsValue(c)
 		}
 		return raw
 	}
@@ -142,12 +142,12 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 		return it.checkOuter(c)
 	}
 
-	namesake := m.findNamesake(exists, checkMissing)
-	if namesake.IsRejected() {
-		return namesake
+	nearMiss := m.findNearMiss(exists, checkMissing)
+	if nearMiss.IsRejected() {
+		return nearMiss
 	}
-	hasValue := len(m.inside) == 0
-	for i, column := range m.inside {
+	hasValue := len(m.fieldColumns) == 0
+	for i, column := range m.fieldColumns {
 		raw := valueOf(i)
 		row[column], err = m.columns[column].convertJSON(raw, q)
 		if err != nil {
@@ -160,5 +160,5 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	if !m.ExactKey && !hasValue && m.Path == "" {
 		return &BadValue{Reason: fmt.Sprintf("%s has none of the paths %s: correct the fields in the mapping", value.Show(text), strings.Join(m.Fields, ", "))}
 	}
-	return namesake
+	return nearMiss
 }

@@ -107,9 +107,9 @@ func (m *Mapper) openArray(cell any) (string, *BadValue) {
 	return text, nil
 }
 
-// standIn returns the element's map key or array index as JSON if the column refers to it, and otherwise "". It is
+// nameAsValue returns the element's map key or array index as JSON if the column refers to it, and otherwise "". It is
 // called when the element has no member for the column.
-func (it *Item) standIn(c *placedColumn) string {
+func (it *Item) nameAsValue(c *placedColumn) string {
 	if it.element == nil || c.isExplicit {
 		return ""
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// findColumn returns the index of the first column that takes a piece of the item, or -1.
+// findColumn returns the index of the first column that reads a piece of the item, or -1.
 func (m *Mapper) findColumn(from origin, index int) int {
 	return slices.IndexFunc(m.columns, func(c placedColumn) bool { return c.origin == from && c.index == index })
 }
@@ -62,7 +62,7 @@ func (m *Mapper) Constant(i int) any {
 // wholeJSON returns the index of the column with the whole JSON, or -1.
 func (m *Mapper) wholeJSON() int {
 	return slices.IndexFunc(m.columns, func(c placedColumn) bool {
-		return c.origin == fromInside && c.Field == WholeField && (c.Type.Kind == value.JSON || m.takesAllFields(&c))
+		return c.origin == fromField && c.Field == WholeField && (c.Type.Kind == value.JSON || m.takesAllFields(&c))
 	})
 }
 
@@ -175,7 +175,7 @@ func (m *Mapper) encodeHash(row []any, it *Item) {
 		return
 	}
 	outermostFirst := func(a, b int) int { return len(m.columns[a].carriers) - len(m.columns[b].carriers) }
-	for _, i := range slices.SortedStableFunc(slices.Values(m.inside), outermostFirst) {
+	for _, i := range slices.SortedStableFunc(slices.Values(m.fieldColumns), outermostFirst) {
 		c := &m.columns[i]
 		if c.IsGenerated || m.hasFieldOrCarrier(it, c.index) {
 			continue
@@ -190,14 +190,14 @@ func (m *Mapper) encodeHash(row []any, it *Item) {
 // EncodeValue returns the whole value of an exact key for its rows, which are sorted by their keys. A row that has
 // only NULL needs no key, and gets the zero Value.
 func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
-	if m.element < 0 && !m.HasValue(stored[0]) {
+	if m.elementColumn < 0 && !m.HasValue(stored[0]) {
 		return Value{}, nil
 	}
 	items := make([]*Item, len(stored))
 	for i, row := range stored {
 		items[i] = m.Encode(row)
 		if score := m.findColumn(fromScore, 0); score >= 0 && items[i].Value == "" {
-			return Value{}, fmt.Errorf("the member %s has %s, which no score of Redis can hold", value.Show(row[m.element]), value.Show(row[score]))
+			return Value{}, fmt.Errorf("the member %s has %s, which no score of Redis can hold", value.Show(row[m.elementColumn]), value.Show(row[score]))
 		}
 	}
 	v := Value{Type: m.Type}

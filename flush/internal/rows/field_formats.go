@@ -13,7 +13,7 @@ import (
 
 // A missing field becomes NULL, which loses data if the application merely spelled or nested the field differently.
 // The checks in this file detect such near misses, so that the key is parked or gets a warning (see
-// Mapper.findNamesake). If a key has none of the mapped fields, weaker evidence is enough.
+// Mapper.findNearMiss). If a key has none of the mapped fields, weaker evidence is enough.
 
 // envelopes are the usual names of a field that wraps the other fields of the same object. The script others
 // of package source returns their values.
@@ -25,7 +25,7 @@ var envelopes = [...]string{"attributes", "data", "fields", "payload"}
 func checkMissingField(field string, others []string, noneFound bool) error {
 	for pair := range slices.Chunk(others, 2) {
 		name := pair[0]
-		isSame := isRespelled(field, name, noneFound)
+		isSame := isVariantOf(field, name, noneFound)
 		if err := value.RefuseSerialized(name); err != nil && (isSame || noneFound) {
 			return fmt.Errorf("it is missing, and the name of the field %w", err)
 		}
@@ -55,7 +55,7 @@ func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) e
 		if r.name != rest && slices.ContainsFunc(mapped, usesMember) {
 			continue
 		}
-		if r.name == rest || isRespelled(name, r.name, noneFound) {
+		if r.name == rest || isVariantOf(name, r.name, noneFound) {
 			return fmt.Errorf("it is missing, but the JSON has a member %s: correct the path in the mapping, or change how the application writes it", value.Show(r.name))
 		}
 		if i := slices.Index(envelopes[:], r.name); i >= 0 {
@@ -76,10 +76,10 @@ func leadsThrough(path, parent, member string) bool {
 	return hasParent && hasMember && (rest == "" || rest[0] == '.')
 }
 
-// isRespelled reports whether name is the field in another case, with other separators, or inside the quotes or
+// isVariantOf reports whether name is the field in another case, with other separators, or inside the quotes or
 // bytes of a serializer. With weak, any prefix or suffix that is set apart counts, as in "user.name" or "_name".
-func isRespelled(field, name string, weak bool) bool {
-	field = fold(field)
+func isVariantOf(field, name string, weak bool) bool {
+	field = normalizeName(field)
 	if field == "" {
 		return false
 	}
@@ -87,25 +87,25 @@ func isRespelled(field, name string, weak bool) bool {
 	if last := len(name) - 1; isWrapped && name[last] >= utf8.RuneSelf {
 		// Kryo terminates a string by setting the high bit of its last byte.
 		decoded := name[:last] + string(name[last]&0x7f)
-		if hasWord(fold(decoded), field) {
+		if hasWord(normalizeName(decoded), field) {
 			return true
 		}
 	}
-	if fold(name) == field || fold(strings.ReplaceAll(name, ".", "_")) == field {
+	if normalizeName(name) == field || normalizeName(strings.ReplaceAll(name, ".", "_")) == field {
 		return true
 	}
 	if !isWrapped && !weak {
 		return false
 	}
 	fromUTF16 := strings.ReplaceAll(name, "\x00", "")
-	return hasWord(fold(name), field) || hasWord(fold(fromUTF16), field)
+	return hasWord(normalizeName(name), field) || hasWord(normalizeName(fromUTF16), field)
 }
 
 func isQuoteOrUnprintable(r rune) bool { return r == '"' || r == '\'' || !unicode.IsPrint(r) }
 
-// fold returns a name in lower case and without the separators before its inner letters, so that user_name,
+// normalizeName returns a name in lower case and without the separators before its inner letters, so that user_name,
 // userName and User-Name are the same. _name and 1_2 keep theirs.
-func fold(name string) string {
+func normalizeName(name string) string {
 	name = strings.ToLower(strings.TrimSpace(name))
 	if !strings.ContainsAny(name, "_- ") {
 		return name
@@ -148,13 +148,13 @@ var memberName = regexp.MustCompile(`"([^"\\]+)\\*"\s*:`)
 
 // hasMember reports whether text has JSON with a member of this name, at any depth.
 func hasMember(text, name string) bool {
-	name = fold(name)
+	name = normalizeName(name)
 	for {
 		at := memberName.FindStringSubmatchIndex(text)
 		if at == nil {
 			return false
 		}
-		if fold(text[at[2]:at[3]]) == name {
+		if normalizeName(text[at[2]:at[3]]) == name {
 			return true
 		}
 		text = text[at[1]:]

@@ -19,7 +19,7 @@ func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
 // convertField finds and converts a column's field in a hash or stream entry.
 func (m *Mapper) convertField(it *Item, c *placedColumn) (any, error) {
 	text, exists := m.fieldOf(it, c.index)
-	if quotedIndex := len(m.inside) + c.index; quotedIndex < m.named {
+	if quotedIndex := len(m.fieldColumns) + c.index; quotedIndex < m.carriersStart {
 		quoted, hasQuoted := m.fieldOf(it, quotedIndex)
 		if hasQuoted && exists {
 			return nil, errors.New("it is there both with and without quotes: remove one of the two")
@@ -45,10 +45,10 @@ func (m *Mapper) convertField(it *Item, c *placedColumn) (any, error) {
 	return c.convertMissing()
 }
 
-// checkInside checks whether the unmapped fields of a hash or stream entry indicate a mistake in the mapping.
-func (m *Mapper) checkInside(it *Item) *BadValue {
+// checkUnmappedFields checks whether the unmapped fields of a hash or stream entry indicate a mistake in the mapping.
+func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 	switch {
-	case m.IsJSON || !m.hasInside():
+	case m.IsJSON || !m.hasFields():
 		return nil
 	case it.Value != "" || len(it.Fields)%2 != 0:
 		return &BadValue{Reason: "the value is not a list of fields and values in double quotes"}
@@ -69,7 +69,7 @@ func (m *Mapper) checkInside(it *Item) *BadValue {
 	}
 	exists := func(i int) bool { return m.hasFieldOrCarrier(it, i) }
 	checkMissing := func(c *placedColumn, noneFound bool) error { return checkMissingField(c.Field, others, noneFound) }
-	if bad := m.findNamesake(exists, checkMissing); bad != nil {
+	if bad := m.findNearMiss(exists, checkMissing); bad != nil {
 		return bad
 	}
 	if !m.IsTaken {
@@ -83,19 +83,19 @@ func (m *Mapper) checkInside(it *Item) *BadValue {
 
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
 func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
-	if len(others) < len(it.Fields) || m.allGenerated(m.inside) {
+	if len(others) < len(it.Fields) || m.allGenerated(m.fieldColumns) {
 		return nil
 	}
 	return &BadValue{Reason: fmt.Sprintf("it has none of the mapped fields, but the field %s: name its fields in the mapping, and retry", value.Show(others[0]))}
 }
 
-// findNamesake calls check for each column whose field is missing, and returns the first error. noneFound tells check
+// findNearMiss calls check for each column whose field is missing, and returns the first error. noneFound tells check
 // that all fields are missing, not counting WholeField. If a verbatim mapping found any field, the result is only a
 // warning, because the missing field may be optional.
-func (m *Mapper) findNamesake(exists func(i int) bool, check func(c *placedColumn, noneFound bool) error) *BadValue {
+func (m *Mapper) findNearMiss(exists func(i int) bool, check func(c *placedColumn, noneFound bool) error) *BadValue {
 	noneFound := true
 	anyFound := false
-	for i, field := range m.Fields[:len(m.inside)] {
+	for i, field := range m.Fields[:len(m.fieldColumns)] {
 		if !exists(i) {
 			continue
 		}
@@ -105,7 +105,7 @@ func (m *Mapper) findNamesake(exists func(i int) bool, check func(c *placedColum
 			break
 		}
 	}
-	for i, column := range m.inside {
+	for i, column := range m.fieldColumns {
 		if exists(i) {
 			continue
 		}

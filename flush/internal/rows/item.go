@@ -98,7 +98,7 @@ func (it *Item) Text() string {
 	return cmp.Or(strings.Join(lists.Map(it.Fields, strconv.Quote), " "), it.Value)
 }
 
-// SetText is the reverse of Text, for an item that has its Kind.
+// SetText is the inverse of Text, for an item that has its Kind.
 func (it *Item) SetText(text string) {
 	if it.Kind == Stream && it.Name == "" {
 		it.fillEntry(text)

@@ -90,7 +90,7 @@ func (l *Layout) Kind() string {
 	return l.Type
 }
 
-// An origin is the piece of an item that a column takes.
+// An origin is the piece of an item that a column reads.
 type origin int
 
 const (
@@ -100,9 +100,9 @@ const (
 	fromName
 	fromPayload
 	fromScore
-	fromInside    // a field of a hash or a stream's entry, or a path into JSON
-	fromDefault   // the column has the same value in each row
-	fromElsewhere // another mapper fills the column
+	fromField       // a field of a hash or a stream's entry, or a path into JSON
+	fromDefault     // the column has the same value in each row
+	fromOtherMapper // another mapper fills the column
 )
 
 // A placedColumn is a column with its origin.
@@ -115,7 +115,7 @@ type placedColumn struct {
 	carriers  []carrier
 }
 
-// placeColumns decides which piece of an item each column takes. This is the only place that resolves their names.
+// placeColumns decides which piece of an item each column reads. This is the only place that resolves their names.
 func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, error) {
 	guess := -1
 	if !l.ExactKey {
@@ -137,24 +137,24 @@ func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, e
 		}
 		switch {
 		case c.isFilledByOther:
-			c.origin = fromElsewhere
+			c.origin = fromOtherMapper
 		case c.isExplicit && c.Name != "" && l.Type == Stream && c.Field == l.ElementField: // $.id, and not the path of each
 			c.origin = fromName
 		case c.isExplicit:
-			c.origin = fromInside
+			c.origin = fromField
 		case l.ExactKey && !c.IsParent:
 			errs = append(errs, l.placeInValue(c, len(columns)-keyWidth))
 		default:
 			errs = append(errs, l.placeAnywhere(c))
 		}
-		if c.origin != fromInside {
+		if c.origin != fromField {
 			c.IsGenerated = c.origin == fromDefault
 		}
 	}
 	return placed, errors.Join(errs...)
 }
 
-// placeAnywhere lets a column take a part of a pattern, or else a piece of the value.
+// placeAnywhere lets a column read a part of a pattern, or else a piece of the value.
 func (l *Layout) placeAnywhere(c *placedColumn) error {
 	isNamed := c.Field != ""
 	if c.isGuessed {
@@ -170,8 +170,8 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 		c.isGuessed = true
 	}
 	switch {
-	case l.hasInside():
-		c.origin = fromInside
+	case l.hasFields():
+		c.origin = fromField
 	case !isNamed && c.Default != nil:
 		c.origin = fromDefault
 	case l.Keys != nil && l.Keys.AdviseOnStar() != "":
@@ -182,7 +182,7 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 	return nil
 }
 
-// placeInValue lets a column take a piece of the value, even if a part has the same name. Each column of a string
+// placeInValue lets a column read a piece of the value, even if a part has the same name. Each column of a string
 // takes the whole string. valueColumns is the number of columns after the key.
 func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
 	ambiguousDefault := false
@@ -200,7 +200,7 @@ func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
 	var isKnown bool
 	c.origin, c.index, isKnown = l.findInValue(c.Field)
 	if !isKnown {
-		c.origin = fromInside
+		c.origin = fromField
 	}
 	if ambiguousDefault {
 		return refuseDefault(c.Name, *c.Default)
@@ -211,7 +211,7 @@ func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
 // guessValueColumn returns the column that implicitly reads the value or score, or -1. It must be the only non-key
 // column without another source. An ambiguous column is an error.
 func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
-	if l.hasInside() || l.Value != nil {
+	if l.hasFields() || l.Value != nil {
 		return -1, nil
 	}
 	var bare, withDefault []int
@@ -241,7 +241,7 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 	}
 	name := columns[bare[0]].Name
 	for _, part := range unused {
-		isAlike := hasWord(name, part) || hasWord(part, name) || fold(name) == fold(part) // post_id and {id}
+		isAlike := hasWord(name, part) || hasWord(part, name) || normalizeName(name) == normalizeName(part) // post_id and {id}
 		if len(withDefault) > 0 || (keyWidth == 0 && isAlike) {
 			return -1, setting.OfColumn(name).Errorf("it can mean a part or the value: set field to %s or value", strings.Join(unused, " or "))
 		}
@@ -265,7 +265,7 @@ func (l *Layout) isOfValue(from origin) bool {
 	return true
 }
 
-func (l *Layout) hasInside() bool { return l.IsJSON || l.Kind() == Hash || l.Kind() == Stream }
+func (l *Layout) hasFields() bool { return l.IsJSON || l.Kind() == Hash || l.Kind() == Stream }
 
 // patterns returns the patterns in the order of their origins.
 func (l *Layout) patterns() []*Pattern {
@@ -297,13 +297,13 @@ func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool)
 
 func (l *Layout) findInValue(field string) (from origin, index int, isKnown bool) {
 	switch kind := l.Kind(); {
-	case field == NoField && !(l.ExactKey && l.hasInside()): // the stored digests of such keys count it as a missing field
+	case field == NoField && !(l.ExactKey && l.hasFields()): // the stored digests of such keys count it as a missing field
 		return fromDefault, 0, true
 	case kind == SortedSet && field == "score":
 		return fromScore, 0, true
 	case field == l.ElementField && (kind != List || !l.IsTaken):
 		return fromName, 0, true
-	case l.hasInside(): // "name" and "value" are ordinary fields here
+	case l.hasFields(): // "name" and "value" are ordinary fields here
 		return 0, 0, false
 	case field == "name" && kind != List && kind != String:
 		return fromName, 0, true

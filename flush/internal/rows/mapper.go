@@ -25,23 +25,23 @@ type Mapper struct {
 	//  3. The fields that are only read as carriers.
 	Fields []string
 
-	// IsWhole says that a column takes all fields of a hash or of a stream's entry, whatever their names.
+	// IsWhole says that a column reads all fields of a hash or of a stream entry, whatever their names.
 	IsWhole bool
 
 	// WithoutClock builds the same rows, but with value.Absent instead of the current time in non-key columns. It is nil
 	// if there is no such column, and for take mappings.
 	WithoutClock *Mapper
 
-	columns   []placedColumn // the primary key columns come first
-	keyWidth  int            // number of primary key columns
-	inside    []int          // for each field in the first section of Fields, the index of its column
-	keyFields int            // number of leading Fields that belong to the primary key
-	element   int            // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise -1
-	quoting   Quoting
-	paths     pathTree // Fields, parsed as JSON paths
-	named     int      // index of the third section of Fields
-	elements  *Mapper  // fills the columns that read the elements at Path
-	keysOnly  *Mapper  // with OwnsEntries, builds only the primary keys
+	columns       []placedColumn // the primary key columns come first
+	keyWidth      int            // number of primary key columns
+	fieldColumns  []int          // for each field in the first section of Fields, the index of its column
+	keyFields     int            // number of leading Fields that belong to the primary key
+	elementColumn int            // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise -1
+	quoting       Quoting
+	paths         pathTree // Fields, parsed as JSON paths
+	carriersStart int      // index of the third section of Fields
+	elements      *Mapper  // fills the columns that read the elements at Path
+	keysOnly      *Mapper  // with OwnsEntries, builds only the primary keys
 
 	hasOpenedField *atomic.Bool
 }
@@ -65,7 +65,7 @@ func NewMapper(l Layout, key, columns []Column) (*Mapper, error) {
 }
 
 func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
-	m := &Mapper{Layout: l, keyWidth: len(key), element: -1, hasOpenedField: new(atomic.Bool)}
+	m := &Mapper{Layout: l, keyWidth: len(key), elementColumn: -1, hasOpenedField: new(atomic.Bool)}
 	var err error
 	m.columns, err = l.placeColumns(slices.Concat(key, columns), len(key))
 	if m.columns == nil && err != nil {
@@ -75,16 +75,16 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 		c := &m.columns[i]
 		m.quoting = c.Quoting
 		if c.origin == fromName && l.ExactKey {
-			m.element = i
+			m.elementColumn = i
 		}
-		if c.origin != fromInside {
+		if c.origin != fromField {
 			continue
 		}
-		c.index = len(m.inside)
+		c.index = len(m.fieldColumns)
 		if m.takesAllFields(c) {
 			m.IsWhole = true
 		}
-		m.inside = append(m.inside, i)
+		m.fieldColumns = append(m.fieldColumns, i)
 		m.Fields = append(m.Fields, c.Field)
 		if i < m.keyWidth {
 			m.keyFields++
@@ -95,7 +95,7 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	} else if m.quoting == Quoted { // Redisson quotes the names, and Spring often only the values
 		m.Fields = append(m.Fields, lists.Map(m.Fields, quoteName)...)
 	}
-	m.named = len(m.Fields)
+	m.carriersStart = len(m.Fields)
 	if !l.IsJSON {
 		m.addCarriers()
 	}
@@ -137,7 +137,7 @@ func (m *Mapper) SetText(it *Item, i int, text string) {
 	switch c := &m.columns[i]; {
 	case c.origin == fromScore, c.origin == fromPayload && it.Kind != SortedSet:
 		it.Value = text
-	case c.origin == fromInside && it.Kind == Hash:
+	case c.origin == fromField && it.Kind == Hash:
 		if n := m.findField(it, c); n >= 0 {
 			it.Fields[n+1] = text
 		} else {
@@ -237,10 +237,10 @@ func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue
 		}
 		rows = append(rows, cells[:width:width])
 	}
-	slices.SortFunc(rows, func(a, b []any) int { return value.Compare(a[m.element], b[m.element]) })
+	slices.SortFunc(rows, func(a, b []any) int { return value.Compare(a[m.elementColumn], b[m.elementColumn]) })
 	for i := 1; i < len(rows); i++ {
-		if id := rows[i][m.element]; value.Compare(rows[i-1][m.element], id) == 0 {
-			return nil, &BadValue{Column: m.columns[m.element].Name, Reason: fmt.Sprintf("%s is there twice", value.Show(id))}
+		if id := rows[i][m.elementColumn]; value.Compare(rows[i-1][m.elementColumn], id) == 0 {
+			return nil, &BadValue{Column: m.columns[m.elementColumn].Name, Reason: fmt.Sprintf("%s is there twice", value.Show(id))}
 		}
 	}
 	return rows, nil
@@ -256,7 +256,7 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	if bad := m.convertNames(it, payload, parent, row); bad != nil {
 		return bad
 	}
-	warning := m.checkInside(it)
+	warning := m.checkUnmappedFields(it)
 	if warning.IsRejected() {
 		return warning
 	}
@@ -267,7 +267,7 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 		warning = bad
 	}
 	if bad := m.convertValue(it, payload, row); bad != nil {
-		if m.element >= 0 {
+		if m.elementColumn >= 0 {
 			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
 		}
 		return bad
@@ -275,7 +275,7 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	return warning
 }
 
-// convertNames converts the columns that take a name, or a part of a pattern.
+// convertNames converts the columns that read a name, or a part of a pattern.
 func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadValue {
 	if !m.ExactKey {
 		// Convert all three even if one fails, so that the row of a rejected item is as complete as possible.
@@ -285,10 +285,10 @@ func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadV
 		return cmp.Or(badKey, badName, badValue)
 	}
 	copy(row, parent)
-	if m.element < 0 {
+	if m.elementColumn < 0 {
 		return nil
 	}
-	c := &m.columns[m.element]
+	c := &m.columns[m.elementColumn]
 	if err := c.checkSerialized(it.Name); err != nil {
 		return c.Refuse(c.suggestQuoted(it.Name, err))
 	}
@@ -296,7 +296,7 @@ func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadV
 	if err != nil {
 		return c.Refuse(c.suggestQuoted(it.Name, err))
 	}
-	row[m.element] = id
+	row[m.elementColumn] = id
 	return nil
 }
 
@@ -311,7 +311,7 @@ func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *Bad
 	for i := range m.columns {
 		var err error
 		switch c := &m.columns[i]; {
-		case c.origin == fromInside && !m.IsJSON:
+		case c.origin == fromField && !m.IsJSON:
 			row[i], err = m.convertField(it, c)
 		case c.origin == fromPayload:
 			row[i], err = c.convertField(payload)
@@ -328,16 +328,16 @@ func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *Bad
 }
 
 // splitText returns the parts of a text, by a direct match if there is one.
-func splitText(from origin, p *Pattern, text string) (parts []string, fits bool) {
-	parts, fits = splitBy((*Pattern).MatchDirectly, from, p, text)
-	if fits {
+func splitText(from origin, p *Pattern, text string) (parts []string, matches bool) {
+	parts, matches = splitBy((*Pattern).MatchDirectly, from, p, text)
+	if matches {
 		return parts, true
 	}
 	return splitBy((*Pattern).MatchStretched, from, p, text)
 }
 
 // splitBy returns the parts of text. For a quoted name or value, it first tries to match inside the quotes.
-func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Pattern, text string) (parts []string, fits bool) {
+func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Pattern, text string) (parts []string, matches bool) {
 	if p == nil {
 		return nil, true
 	}
@@ -355,7 +355,7 @@ func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Patt
 	return match(p, text)
 }
 
-// convertName converts the columns that take an item's name or its parts. With nil for row, it only checks them.
+// convertName converts the columns that read an item's name or its parts. With nil for row, it only checks them.
 func (m *Mapper) convertName(name string, row []any) *BadValue {
 	const mayBeWrapped = true
 	badPart := m.convertParts(fromNamePart, m.Name, name, row)
@@ -367,8 +367,8 @@ func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *
 	if p == nil {
 		return nil
 	}
-	parts, fits := splitText(from, p, text)
-	if !fits {
+	parts, matches := splitText(from, p, text)
+	if !matches {
 		if err := value.RefuseSerialized(text); err != nil {
 			return &BadValue{Reason: err.Error()}
 		}
@@ -433,16 +433,16 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	}
 	it := &Item{Kind: Hash, Key: key}
 	for i, field := range m.Fields {
-		if v.Has(i) && (i < m.named || m.takesCarrier(&Item{read: v}, i)) {
+		if v.Has(i) && (i < m.carriersStart || m.takesCarrier(&Item{read: v}, i)) {
 			it.Fields = append(it.Fields, field, v.Texts[i])
 		}
 	}
 	return it
 }
 
-// TakenFields returns the distinct mapped fields of a hash. fields[:finding] only identify the row. With IsWhole, it
+// TakenFields returns the distinct mapped fields of a hash. fields[:keyCount] only identify the row. With IsWhole, it
 // returns none.
-func (m *Mapper) TakenFields() (fields []string, finding int) {
+func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	if m.KeepsKeys {
 		return m.counterFields()
 	}
@@ -451,8 +451,8 @@ func (m *Mapper) TakenFields() (fields []string, finding int) {
 	}
 	var all []string
 	ofKey := 0
-	for i, column := range m.inside {
-		for n := i; n < m.named; n += len(m.inside) { // the plain name, then the quoted one
+	for i, column := range m.fieldColumns {
+		for n := i; n < m.carriersStart; n += len(m.fieldColumns) { // the plain name, then the quoted one
 			all = append(all, m.Fields[n])
 		}
 		for _, from := range m.columns[column].carriers {
@@ -467,14 +467,14 @@ func (m *Mapper) TakenFields() (fields []string, finding int) {
 			fields = append(fields, field)
 		}
 		if n < ofKey {
-			finding = len(fields)
+			keyCount = len(fields)
 		}
 	}
-	hasOnlyKey := finding == len(fields) || m.allGenerated(m.inside[m.keyFields:])
+	hasOnlyKey := keyCount == len(fields) || m.allGenerated(m.fieldColumns[m.keyFields:])
 	if hasOnlyKey {
 		return fields, 0
 	}
-	return fields, finding
+	return fields, keyCount
 }
 
 // RefuseMisfit explains why a key can't be consumed. found is the report from take.lua: either the key's actual type,
@@ -501,16 +501,16 @@ func (m *Mapper) RefuseMisfit(found string) *BadValue {
 	return &BadValue{Reason: fmt.Sprintf("it has no mapped field, and the name %s", cause)}
 }
 
-// MatchesName reports whether the name of an item fits the pattern for names, whatever the types of its parts.
+// MatchesName reports whether the name of an item matches the pattern for names, whatever the types of its parts.
 func (m *Mapper) MatchesName(name string) bool {
-	_, fits := splitText(fromNamePart, m.Name, name)
-	return fits
+	_, matches := splitText(fromNamePart, m.Name, name)
+	return matches
 }
 
 // MatchesNameDirectly is MatchesName for Pattern.MatchDirectly.
 func (m *Mapper) MatchesNameDirectly(name string) bool {
-	_, fits := splitBy((*Pattern).MatchDirectly, fromNamePart, m.Name, name)
-	return fits
+	_, matches := splitBy((*Pattern).MatchDirectly, fromNamePart, m.Name, name)
+	return matches
 }
 
 // CheckKey validates the parts of a Redis key against the types of their columns.

@@ -12,7 +12,7 @@ import (
 // With Layout.OwnsEntries, the leading primary key columns identify the Redis key that owns a row. Each is a key part
 // or a constant. The remaining primary key columns distinguish the rows of that Redis key.
 
-// OwnerKey returns the values that all rows of a key begin with. Like ParentKey, it refuses a part in an unusual format.
+// OwnerKey returns the values that all rows of a key begin with. Like ParentKey, it rejects a part in an unusual format.
 func (m *Mapper) OwnerKey(parts []string) ([]any, *BadValue) {
 	owner := make([]any, m.OwnerWidth)
 	for i := range owner {

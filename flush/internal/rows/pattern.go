@@ -114,10 +114,10 @@ func cutPart(text string) (literal, rest string, found bool) {
 	}
 }
 
-// Match returns the parts of a key, or false if the pattern does not fit.
+// Match returns the parts of a key, or false if the pattern does not match.
 func (p *Pattern) Match(key string) ([]string, bool) {
-	parts, fits := p.MatchDirectly(key)
-	if fits {
+	parts, matches := p.MatchDirectly(key)
+	if matches {
 		return parts, true
 	}
 	return p.MatchStretched(key)
@@ -182,11 +182,11 @@ func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 		if colons[i] < start {
 			colons[i] = indexFrom(text, ":", start)
 		}
-		fits := ends[i] > start && (p.colons[i] || colons[i] >= ends[i])
+		matches := ends[i] > start && (p.colons[i] || colons[i] >= ends[i])
 		switch {
-		case ends[i] > len(text), !fits && star < 0:
+		case ends[i] > len(text), !matches && star < 0:
 			return nil, false
-		case fits:
+		case matches:
 			parts[i] = text[start:ends[i]]
 			starts[i+1] = ends[i] + len(p.Literals[i+1])
 			i++
@@ -210,8 +210,8 @@ func indexFrom(text, literal string, from int) int {
 // cases of flush.Mapping.Covers.
 func (p *Pattern) Covers(other *Pattern) bool {
 	if other.IsFixed() {
-		_, fits := p.MatchDirectly(other.Literals[0])
-		return fits
+		_, matches := p.MatchDirectly(other.Literals[0])
+		return matches
 	}
 	if !slices.Equal(p.Literals, other.Literals) {
 		return false

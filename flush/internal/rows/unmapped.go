@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// ListUnmapped returns the fields, paths and parts of an item's value that no column takes.
+// ListUnmapped returns the fields, paths and parts of an item's value that no column reads.
 func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 	for _, part := range m.patterns()[fromValuePart].Parts {
 		if !slices.ContainsFunc(m.columns, func(c placedColumn) bool { return c.Field == part || c.origin == fromPayload }) {
@@ -29,7 +29,7 @@ func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 	return names
 }
 
-// listUnmappedOfDocument is ListUnmapped for a JSON text.
+// listUnmappedOfDocument is ListUnmapped for a JSON document.
 func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 	switch {
 	case m.Path == WholeField:
@@ -45,10 +45,10 @@ func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 
 // takesDocument reports whether a column gets a whole JSON text.
 func takesDocument(c placedColumn) bool {
-	return c.origin == fromInside && (c.Field == WholeField || c.Field == "value" && c.Type.Kind == value.JSON)
+	return c.origin == fromField && (c.Field == WholeField || c.Field == "value" && c.Type.Kind == value.JSON)
 }
 
-// listUnmappedAt returns a path if no column takes anything of it, and otherwise the paths inside it that none takes.
+// listUnmappedAt returns a path if no column reads anything of it, and otherwise the paths inside it that none reads.
 func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
 	switch {
 	case m.Path != "" && path == m.Path:
@@ -57,7 +57,7 @@ func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
 				names = append(names, strings.TrimPrefix(path+"."+name, ".."))
 			}
 		}
-	case slices.Contains(m.Fields[:m.named], path):
+	case slices.Contains(m.Fields[:m.carriersStart], path):
 		return nil
 	case slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, path+".") }):
 		for r := m.readContainer(text); r.next(); {

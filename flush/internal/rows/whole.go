@@ -8,12 +8,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// WholeField is the field of a column that takes a whole JSON text, hash or entry of a stream.
+// WholeField is the field of a column that reads a whole JSON text, hash or entry of a stream.
 const WholeField = "."
 
-// takesAllFields reports whether a column gets all fields of a hash or of a stream's entry as a JSON object.
+// takesAllFields reports whether a column gets all fields of a hash or of a stream entry as a JSON object.
 func (m *Mapper) takesAllFields(c *placedColumn) bool {
-	return c.origin == fromInside && !m.IsJSON && c.Field == WholeField && (c.Type.Kind == value.JSON || c.Type.Kind == value.Text)
+	return c.origin == fromField && !m.IsJSON && c.Field == WholeField && (c.Type.Kind == value.JSON || c.Type.Kind == value.Text)
 }
 
 // sortFields returns a list of names and values in the order of the names, which is the same on every server.
@@ -61,7 +61,7 @@ func (c *Column) checkMember(text string) error {
 	return nil
 }
 
-// decodeFields is the reverse of encodeFields. It returns nil for all but an object of strings.
+// decodeFields is the inverse of encodeFields. It returns nil for all but an object of strings.
 func decodeFields(stored any) (fields []string) {
 	text, _ := stored.(string)
 	if !isStorableJSON(text) {

@@ -40,7 +40,7 @@ func (c *Calendar) readOffset(text string, wall int64) (int64, bool) {
 	if text == "" && c != nil && c.Zone != nil {
 		return offsetIn(c.Zone, wall), true
 	}
-	if offset, ok := zone(text); ok || c == nil {
+	if offset, ok := parseOffset(text); ok || c == nil {
 		return offset, ok
 	}
 	if known, ok := c.named.Load(text); ok {
@@ -74,8 +74,8 @@ func offsetIn(zone *time.Location, wall int64) int64 {
 	return before
 }
 
-// respell converts 20261225, 2026/12/25 and Jackson's [2026,12,25,18,30] to ISO format. Other input is unchanged.
-func (c *Calendar) respell(s string) string {
+// normalize converts 20261225, 2026/12/25 and Jackson's [2026,12,25,18,30] to ISO format. Other input is unchanged.
+func (c *Calendar) normalize(s string) string {
 	switch {
 	case c == nil || len(s) < 8:
 		return s
@@ -107,7 +107,7 @@ func addDashes(s string) string {
 		return s
 	}
 	day := s[:4] + "-" + s[4:6] + "-" + s[6:]
-	if _, _, _, ok := calendar(day); !ok {
+	if _, _, _, ok := parseDay(day); !ok {
 		return s
 	}
 	return day

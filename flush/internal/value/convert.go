@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// Rules say what to do with values that are nearly valid. The zero Rules refuse them.
+// Rules say what to do with values that are nearly valid. The zero Rules reject them.
 type Rules struct {
 	Round   bool // Decimal: digits beyond the scale are rounded, half away from zero
 	Replace bool // Text: each NUL and each run of bytes that are not UTF-8 becomes U+FFFD
@@ -32,7 +32,7 @@ type Rules struct {
 //     exponent. At most 1000 bytes, with an exponent between -1000 and 1000. The noise of
 //     a float, as in 19.990000000000002, is rounded away.
 //   - Float64: the float64 nearest to a number in the same notation. Numbers that are too
-//     large, or so small that they would become 0, are refused. There is no -0.
+//     large, or so small that they would become 0, are rejected. There is no -0.
 //   - Bool: a bool.
 //   - Timestamp: a time.Time in UTC, in the years 1 to 9999. Digits after the microseconds
 //     are cut off, toward the past. RFC 3339 may have a space for the T, a comma before the
@@ -42,7 +42,7 @@ type Rules struct {
 //   - UUID: a string of 36 bytes with small letters, from 32 hexadecimal digits of either
 //     case with all four dashes or none.
 //   - JSON: the string, unchanged. It is valid UTF-8 and nested at most 500 deep, and has
-//     no escape for NUL and no half of a surrogate pair, because PostgreSQL refuses them.
+//     no escape for NUL and no half of a surrogate pair, because PostgreSQL rejects them.
 func (t Type) Convert(s string, r Rules) (any, error) {
 	v, err := t.convert(s, r)
 	if err != nil {
@@ -85,9 +85,9 @@ func (t Type) convert(s string, r Rules) (any, error) {
 		return t.toTimestamp(s, r.Calendar)
 	case Date:
 		if t.IsCompact {
-			return toDate(r.Calendar.respell(addDashes(s)), "20060102")
+			return toDate(r.Calendar.normalize(addDashes(s)), "20060102")
 		}
-		return toDate(r.Calendar.respell(s), "2006-01-02")
+		return toDate(r.Calendar.normalize(s), "2006-01-02")
 	case UUID:
 		return toUUID(s)
 	case JSON:

@@ -1,7 +1,7 @@
 // Package value checks and converts the values of columns. A value comes from Redis as a
 // string of bytes. This package, and not the database, converts it to the column's type, so
 // that SQLite, PostgreSQL, MariaDB and MySQL store the same row, or none of them does. A value
-// that a database would round, cut or change is refused with a reason.
+// that a database would round, cut or change is rejected with a reason.
 //
 //	t, err := value.Parse("decimal(12,2)")
 //	v, err := t.Convert("12.5", value.Rules{})   // "12.50"

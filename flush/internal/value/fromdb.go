@@ -49,10 +49,10 @@ func (t Type) FromDB(v any) (any, error) {
 	case time.Time:
 		return t.fromTime(v)
 	}
-	return nil, errForeign(t, v)
+	return nil, errStoredValue(t, v)
 }
 
-func errForeign(t Type, v any) error {
+func errStoredValue(t Type, v any) error {
 	return fmt.Errorf("%s is not a %s: the database holds it as %T", Show(v), t, v)
 }
 
@@ -64,7 +64,7 @@ func (t Type) fromText(s string) (any, error) {
 		if len(s) == len(time.DateOnly) {
 			s += "T00:00"
 		}
-		return toMoment(s, nil)
+		return parseRFC3339(s, nil)
 	case Decimal:
 		return t.toDecimal(s, roundNothing)
 	}
@@ -96,7 +96,7 @@ func (t Type) fromInt(n int64) (any, error) {
 	case Uint64, Decimal, Bool, Text:
 		return t.fromText(strconv.FormatInt(n, 10))
 	}
-	return nil, errForeign(t, n)
+	return nil, errStoredValue(t, n)
 }
 
 func (t Type) fromUint(n uint64) (any, error) {
@@ -109,14 +109,14 @@ func (t Type) fromUint(n uint64) (any, error) {
 	case Decimal, Text:
 		return t.fromText(strconv.FormatUint(n, 10))
 	}
-	return nil, errForeign(t, n)
+	return nil, errStoredValue(t, n)
 }
 
 // fromFloat accepts a number only if the float has certainly lost none of its digits. That is so
 // for a decimal of up to 15 digits.
 func (t Type) fromFloat(f float64) (any, error) {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
-		return nil, errForeign(t, f)
+		return nil, errStoredValue(t, f)
 	}
 	switch t.Kind {
 	case Float64:
@@ -130,25 +130,25 @@ func (t Type) fromFloat(f float64) (any, error) {
 		var buf [40]byte
 		n, err := parseNumber(short, buf[:0])
 		if err != nil {
-			return nil, errForeign(t, f)
+			return nil, errStoredValue(t, f)
 		}
 		if len(n.digits) <= exactFloatDigits {
 			return t.toDecimal(short, roundNothing)
 		}
 	}
-	return nil, errForeign(t, f)
+	return nil, errStoredValue(t, f)
 }
 
 // fromTime reads the date in the time's own zone, because the driver has put it there.
 func (t Type) fromTime(at time.Time) (any, error) {
 	switch t.Kind {
 	case Timestamp:
-		return moment(at.Format(time.RFC3339Nano), at.Unix(), int64(at.Nanosecond()))
+		return newTimestamp(at.Format(time.RFC3339Nano), at.Unix(), int64(at.Nanosecond()))
 	case Date:
 		midnight := at.Hour() == 0 && at.Minute() == 0 && at.Second() == 0 && at.Nanosecond() == 0
 		if year := at.Year(); midnight && year >= 1 && year <= 9999 {
 			return at.Format(time.DateOnly), nil
 		}
 	}
-	return nil, errForeign(t, at)
+	return nil, errStoredValue(t, at)
 }

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// nothings are texts that programs write for a missing value.
-var nothings = []string{"null", "none", "nil", "undefined", "nan", "nat", "inf", "infinity"}
+// nullWords are texts that programs write for a missing value.
+var nullWords = []string{"null", "none", "nil", "undefined", "nan", "nat", "inf", "infinity"}
 
 const (
 	hintAny     = "correct it, or use the type text"
@@ -28,7 +28,7 @@ func (t Type) hintValue(s string, r Rules) string {
 	switch {
 	case s == "":
 		return r.orSet("write a value", "empty: null")
-	case slices.Contains(nothings, word), strings.HasPrefix(s, "0000-00-00"):
+	case slices.Contains(nullWords, word), strings.HasPrefix(s, "0000-00-00"):
 		return r.orSet("write a value", "nulls: ["+quote(s)+"]")
 	case s != strings.TrimSpace(s):
 		return "remove the space or line end around it"
@@ -40,7 +40,7 @@ func (t Type) hintValue(s string, r Rules) string {
 		if addDashes(s) != s {
 			return hintCompact
 		}
-		if _, err := toMoment(s, nil); err == nil {
+		if _, err := parseRFC3339(s, nil); err == nil {
 			return "write the day alone, or use the type timestamp"
 		}
 	case Int64, Uint64, Decimal, Float64:
@@ -124,7 +124,7 @@ func (t Type) hintTimestamp(s string, r Rules) string {
 		}
 		return r.offerType(hintAny)
 	}
-	if _, err := toMoment(s, nil); err == nil {
+	if _, err := parseRFC3339(s, nil); err == nil {
 		return "use the type timestamp"
 	}
 	if _, err := t.toTimestamp(s, new(Calendar)); err == nil {

@@ -19,7 +19,7 @@ func toJSON(s string, syntaxOnly bool) (any, error) {
 	if !utf8.ValidString(s) {
 		return nil, fmt.Errorf("%s is not UTF-8", quote(s))
 	}
-	// Check the nesting first: json.Valid also refuses deep nesting, but does not say why.
+	// Check the nesting first: json.Valid also rejects deep nesting, but does not say why.
 	if tooDeep(s) {
 		return nil, fmt.Errorf("%s is JSON nested more than %d deep", quote(s), maxNesting)
 	}
@@ -56,7 +56,7 @@ func tooDeep(s string) bool {
 	return false
 }
 
-// badEscape returns the kind of the first escape that PostgreSQL refuses, or "". It needs valid
+// badEscape returns the kind of the first escape that PostgreSQL rejects, or "". It needs valid
 // JSON, which has backslashes in strings only, and four hexadecimal digits after each \u.
 func badEscape(s string) string {
 	const half = "half of a surrogate pair"
@@ -132,11 +132,11 @@ func appendEscapedRune(text []byte, s string) (longer []byte, rest string) {
 	if r := utf16.DecodeRune(rune(unit), rune(low)); r != utf8.RuneError {
 		return utf8.AppendRune(text, r), rest[escapeLen:]
 	}
-	// This is the three-byte pattern of UTF-8, which package utf8 refuses to apply to a surrogate.
+	// This is the three-byte pattern of UTF-8, which package utf8 rejects to apply to a surrogate.
 	return append(text, 0xE0|byte(unit>>12), 0x80|byte(unit>>6)&0x3F, 0x80|byte(unit)&0x3F), rest
 }
 
-// RoundedInJSON returns the first number in a JSON text that is not kept by a parser that stores numbers as
+// RoundedInJSON returns the first number in a JSON document that is not kept by a parser that stores numbers as
 // 64-bit integers and floats, or "".
 func RoundedInJSON(s string) string {
 	inside := false
@@ -148,7 +148,7 @@ func RoundedInJSON(s string) string {
 			inside = !inside
 		case !inside && (c == '-' || '0' <= c && c <= '9'):
 			number := s[i : len(s)-len(strings.TrimLeft(s[i:], "+-.0123456789eE"))]
-			if !isFloat(number) {
+			if !keepsDigits(number) {
 				if !json.Valid([]byte(s)) { // the server refuses it
 					return ""
 				}
@@ -160,9 +160,9 @@ func RoundedInJSON(s string) string {
 	return ""
 }
 
-// isFloat reports whether a JSON number keeps all its digits as a 64-bit integer or float. It also returns true for
+// keepsDigits reports whether a JSON number keeps all its digits as a 64-bit integer or float. It also returns true for
 // input that can't be parsed as a float.
-func isFloat(number string) bool {
+func keepsDigits(number string) bool {
 	if len(number) <= exactFloatDigits && !strings.ContainsAny(number, "eE") {
 		return true
 	}

@@ -11,7 +11,7 @@ import (
 
 // The longest parts of a key. An InnoDB index holds 3072 bytes, and counts four for each
 // character of a text; with 255 a table can have three such columns in its key. Only MySQL
-// and MariaDB need the length in the column's type, and only they would refuse a longer value.
+// and MariaDB need the length in the column's type, and only they would reject a longer value.
 const (
 	MaxKeyChars = 255 // of a Text, in code points
 	MaxKeyBytes = 255 // of a Bytes
@@ -41,7 +41,7 @@ func (t Type) Key(s string) (any, error) {
 	if err != nil {
 		return nil, t.explainKey(s, err)
 	}
-	if !t.IsCompact && isSpelled(v, s) { // avoids the allocation in Text
+	if !t.IsCompact && isCanonical(v, s) { // avoids the allocation in Text
 		return v, nil
 	}
 	if canonical := t.Text(v); canonical != s {
@@ -64,8 +64,8 @@ func (t Type) explainKey(s string, cause error) error {
 	return fmt.Errorf("%w: %s", cause, hintAny)
 }
 
-// isSpelled reports whether Spell would return s for the value. It allocates nothing.
-func isSpelled(v any, s string) bool {
+// isCanonical reports whether Spell would return s for the value. It allocates nothing.
+func isCanonical(v any, s string) bool {
 	var buf [20]byte
 	switch v := v.(type) {
 	case int64:

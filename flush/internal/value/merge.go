@@ -77,7 +77,7 @@ func (m Merge) SQL(stored, sent string) string {
 func (m Merge) CountSent() int { return strings.Count(m.SQL("", "?"), "?") }
 
 // Combine returns what a column has after two values, each of which may be Absent. An old nil counts as
-// nothing. Combine refuses a sum that the type can't hold.
+// nothing. Combine rejects a sum that the type can't hold.
 func (m Merge) Combine(t Type, old, later any) (any, error) {
 	switch {
 	case later == Absent{}:

@@ -17,24 +17,24 @@ const (
 func (t Type) toTimestamp(s string, c *Calendar) (any, error) {
 	switch t.Unit {
 	case RFC3339:
-		return toMoment(c.respell(s), c)
+		return parseRFC3339(c.normalize(s), c)
 	case Seconds:
-		return t.sinceEpoch(s, "seconds", 1)
+		return t.parseUnix(s, "seconds", 1)
 	case Millis:
-		return t.sinceEpoch(s, "milliseconds", 1e3)
+		return t.parseUnix(s, "milliseconds", 1e3)
 	case Micros:
-		return t.sinceEpoch(s, "microseconds", 1e6)
+		return t.parseUnix(s, "microseconds", 1e6)
 	case Nanos:
-		return t.sinceEpoch(s, "nanoseconds", 1e9)
+		return t.parseUnix(s, "nanoseconds", 1e9)
 	}
 	return nil, errInvalid(t)
 }
 
-// sinceEpoch reads a number of units since 1970. It accepts every whole number. It refuses a
+// parseUnix reads a number of units since 1970. It accepts every whole number. It rejects a
 // fraction that probably counts in a larger unit: seconds as milliseconds would be a time in 1970.
-func (t Type) sinceEpoch(s, what string, perSecond int64) (any, error) {
+func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		return since(s, n, perSecond)
+		return fromUnix(s, n, perSecond)
 	}
 	var buf [40]byte
 	n, err := parseNumber(s, buf[:0])
@@ -55,7 +55,7 @@ func (t Type) sinceEpoch(s, what string, perSecond int64) (any, error) {
 			at--
 		}
 	}
-	return since(s, at, 1e6)
+	return fromUnix(s, at, 1e6)
 }
 
 // fractionDigits returns the unit's resolution in decimal places of a second, such as 3 for Millis.
@@ -83,34 +83,34 @@ func (t Type) MeantUnit(at, now time.Time) Unit {
 	return RFC3339
 }
 
-func since(s string, n, perSecond int64) (any, error) {
+func fromUnix(s string, n, perSecond int64) (any, error) {
 	seconds := n / perSecond
 	part := n % perSecond
 	if part < 0 {
 		seconds--
 		part += perSecond
 	}
-	return moment(s, seconds, part*(1e9/perSecond))
+	return newTimestamp(s, seconds, part*(1e9/perSecond))
 }
 
 func errYears(s string) error { return fmt.Errorf("%s is not within the years 1 to 9999", quote(s)) }
 
-// moment checks the range of a time and truncates it to microseconds. nanos is never negative, so times before 1970 are
+// newTimestamp checks the range of a time and truncates it to microseconds. nanos is never negative, so times before 1970 are
 // also rounded down. s is the original input, for the error message.
-func moment(s string, seconds, nanos int64) (any, error) {
+func newTimestamp(s string, seconds, nanos int64) (any, error) {
 	if seconds < firstSecond || seconds > lastSecond {
 		return nil, errYears(s)
 	}
 	return time.Unix(seconds, nanos/1000*1000).UTC(), nil
 }
 
-// toMoment reads RFC 3339, and similar texts that programs write. Without a zone, the time is in that of the
+// parseRFC3339 reads RFC 3339, and similar texts that programs write. Without a zone, the time is in that of the
 // calendar. It does not use the time package, whose RFC 3339 also accepts "1:02:03".
-func toMoment(s string, c *Calendar) (any, error) {
+func parseRFC3339(s string, c *Calendar) (any, error) {
 	if len(s) < 16 || (s[10] != 'T' && s[10] != 't' && s[10] != ' ') || s[13] != ':' {
 		return nil, errTimestamp(s)
 	}
-	year, month, day, ok := calendar(s[:10])
+	year, month, day, ok := parseDay(s[:10])
 	hour, okHour := twoDigits(s[11:13], 23)
 	minute, okMinute := twoDigits(s[14:16], 59)
 	second, nanos, rest, okSecond := readSecond(s[16:])
@@ -122,7 +122,7 @@ func toMoment(s string, c *Calendar) (any, error) {
 	case second == 60:
 		return nil, fmt.Errorf("%s has a second 60", quote(s))
 	}
-	return moment(s, at-offset, nanos)
+	return newTimestamp(s, at-offset, nanos)
 }
 
 func errTimestamp(s string) error {
@@ -138,12 +138,12 @@ func readSecond(s string) (second int, nanos int64, rest string, ok bool) {
 		return 0, 0, s, false
 	}
 	second, okSecond := twoDigits(s[1:3], 60)
-	nanos, rest, okFraction := fraction(s[3:])
+	nanos, rest, okFraction := readFraction(s[3:])
 	return second, nanos, rest, okSecond && okFraction
 }
 
-// fraction reads an optional fraction, down to the nanosecond.
-func fraction(s string) (nanos int64, rest string, ok bool) {
+// readFraction reads an optional fraction, down to the nanosecond.
+func readFraction(s string) (nanos int64, rest string, ok bool) {
 	if s == "" || s[0] != '.' && s[0] != ',' {
 		return 0, s, true
 	}
@@ -157,9 +157,9 @@ func fraction(s string) (nanos int64, rest string, ok bool) {
 	return nanos, rest, digits != ""
 }
 
-// zone reads the offset from UTC in seconds: +01:00, +0100, +01, Z or UTC, also after a space. The
+// parseOffset reads the offset from UTC in seconds: +01:00, +0100, +01, Z or UTC, also after a space. The
 // name of a region in brackets may follow, as in Java and JavaScript's Temporal.
-func zone(s string) (int64, bool) {
+func parseOffset(s string) (int64, bool) {
 	if s == "" {
 		return 0, true
 	}
@@ -203,16 +203,16 @@ func toDate(s, example string) (any, error) {
 	if len(s) == len("2006-01") {
 		day = s + "-01"
 	}
-	year, _, _, ok := calendar(day)
+	year, _, _, ok := parseDay(day)
 	if !ok || year == 0 {
 		return nil, fmt.Errorf("%s is not a date such as %s", quote(s), example)
 	}
 	return day, nil
 }
 
-// calendar reads a day that exists. The year can be 0, because the time zone can move the time
+// parseDay reads a day that exists. The year can be 0, because the time zone can move the time
 // to the year 1.
-func calendar(s string) (year, month, day int, ok bool) {
+func parseDay(s string) (year, month, day int, ok bool) {
 	if len(s) != 10 || s[4] != '-' || s[7] != '-' {
 		return 0, 0, 0, false
 	}

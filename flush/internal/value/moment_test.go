@@ -129,7 +129,7 @@ func TestTimestampRandom(t *testing.T) {
 		}
 		text := at.Format(time.RFC3339Nano)
 		want := at.Truncate(time.Microsecond)
-		got, err := toMoment(text, nil)
+		got, err := parseRFC3339(text, nil)
 		if err != nil || !Equal(got, want) {
 			t.Fatalf("%q: %v, %v; want %v", text, got, err, want.UTC())
 		}

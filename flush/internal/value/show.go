@@ -24,8 +24,8 @@ func Equal(a, b any) bool {
 }
 
 const (
-	showMost  = 60 // bytes of a value in the text of Show
-	quoteMost = 40 // bytes of a value in an error
+	maxShownBytes  = 60 // bytes of a value in the text of Show
+	maxQuotedBytes = 40 // bytes of a value in an error
 )
 
 // Show returns a value as text for people, on one line without control characters. It quotes
@@ -35,7 +35,7 @@ func Show(v any) string {
 	case nil:
 		return "NULL"
 	case string:
-		return quoteCut(v, showMost)
+		return quoteCut(v, maxShownBytes)
 	case []byte:
 		return quoteBytes(v)
 	case time.Time:
@@ -45,11 +45,11 @@ func Show(v any) string {
 	case int64, uint64, bool:
 		return fmt.Sprint(v)
 	}
-	return quoteCut(fmt.Sprint(v), showMost)
+	return quoteCut(fmt.Sprint(v), maxShownBytes)
 }
 
 // quote returns a value as an error shows it.
-func quote(s string) string { return quoteCut(s, quoteMost) }
+func quote(s string) string { return quoteCut(s, maxQuotedBytes) }
 
 // quoteCut quotes a text and cuts it after most bytes, if possible between two characters.
 func quoteCut(s string, most int) string {
@@ -65,7 +65,7 @@ func quoteCut(s string, most int) string {
 
 // quoteBytes escapes everything but printable ASCII, because bytes are no text.
 func quoteBytes(b []byte) string {
-	shown := b[:min(len(b), showMost)]
+	shown := b[:min(len(b), maxShownBytes)]
 	out := []byte{'"'}
 	for _, c := range shown {
 		switch {

@@ -132,7 +132,7 @@ func Names() string {
 }
 
 // String returns the name that Parse reads. For an invalid type, it returns a text that Parse
-// refuses.
+// rejects.
 func (t Type) String() string {
 	switch {
 	case t.IsCompact:
