@@ -1,0 +1,270 @@
+package rows
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// ParentKey converts the parts of an exact key, and returns nil without ExactKey. Parts must be in canonical format.
+// Otherwise player:7 and player:07 would share a row, and deleting one key would delete the other's row.
+func (m *Mapper) ParentKey(parts []string) ([]any, *BadValue) {
+	if !m.ExactKey {
+		return nil, nil
+	}
+	parent := make([]any, 0, m.keyWidth)
+	for i := 0; i < m.keyWidth && m.columns[i].IsParent; i++ {
+		c := &m.columns[i]
+		v, err := c.Type.Key(parts[c.index])
+		if err != nil {
+			return nil, &BadValue{Column: c.Name, Reason: fmt.Sprintf("part {%s}: %s", c.Field, err)}
+		}
+		parent = append(parent, v)
+	}
+	return parent, nil
+}
+
+// ValueItem returns the item for the value of a string or hash that stays in Redis.
+func (m *Mapper) ValueItem(key string, v *Value) (Item, *BadValue) {
+	it := Item{Kind: v.Type, Key: key}
+	switch {
+	case v.Count > m.Limit:
+		return it, &BadValue{Reason: fmt.Sprintf("it has %d fields: raise the limit of the mapping, which is %d", v.Count, m.Limit)}
+	case m.IsWhole:
+		it.Fields = v.Texts
+	case v.Type == Hash:
+		it.read = v
+	default:
+		it.Value = v.Texts[0]
+	}
+	return it, nil
+}
+
+// SetRows returns the rows of a whole set, list or sorted set, sorted by their keys.
+func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue) {
+	if v.Count > m.Limit {
+		return nil, &BadValue{Reason: fmt.Sprintf("it has %d elements, and the limit is %d", v.Count, m.Limit)}
+	}
+	width := m.Width()
+	rows := make([][]any, 0, v.Count)
+	cells := make([]any, v.Count*width)
+	for texts := v.Texts; len(texts) > 0; cells = cells[width:] {
+		it := Item{Kind: v.Type, Key: key}
+		texts = it.fill(texts)
+		if it.Kind == List {
+			it.Name = strconv.Itoa(len(rows))
+		}
+		if bad := m.Row(&it, parent, cells[:width]); bad != nil {
+			return nil, bad
+		}
+		rows = append(rows, cells[:width:width])
+	}
+	slices.SortFunc(rows, func(a, b []any) int { return value.Compare(a[m.elementColumn], b[m.elementColumn]) })
+	for i := 1; i < len(rows); i++ {
+		if id := rows[i][m.elementColumn]; value.Compare(rows[i-1][m.elementColumn], id) == 0 {
+			return nil, &BadValue{Column: m.columns[m.elementColumn].Name, Reason: fmt.Sprintf("%s is there twice", value.Show(id))}
+		}
+	}
+	return rows, nil
+}
+
+// Row fills a row with the values of the key columns, and then those of the others. parent is the result of ParentKey.
+// The row is valid unless the result is a rejection.
+func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
+	if it.Kind != m.Kind() {
+		return &BadValue{Reason: fmt.Sprintf("it was taken as a %s, and the mapping now takes a %s", it.Kind, m.Kind())}
+	}
+	payload := it.payload()
+	if bad := m.convertNames(it, payload, parent, row); bad != nil {
+		return bad
+	}
+	warning := m.checkUnmappedFields(it)
+	if warning.IsRejected() {
+		return warning
+	}
+	if bad := m.checkCarriers(it); bad != nil {
+		if bad.IsRejected() {
+			return bad
+		}
+		warning = bad
+	}
+	if bad := m.convertValue(it, payload, row); bad != nil {
+		if m.elementColumn >= 0 {
+			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
+		}
+		return bad
+	}
+	return warning
+}
+
+// convertNames converts the columns that read a name, or a part of a pattern.
+func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadValue {
+	if !m.ExactKey {
+		// Convert all three even if one fails, so that the row of a rejected item is as complete as possible.
+		badKey := m.convertParts(fromKeyPart, m.Keys, it.Key, row)
+		badName := m.convertName(it.Name, row)
+		badValue := m.convertParts(fromValuePart, m.Value, payload, row)
+		return cmp.Or(badKey, badName, badValue)
+	}
+	copy(row, parent)
+	if m.elementColumn < 0 {
+		return nil
+	}
+	c := &m.columns[m.elementColumn]
+	if err := c.checkSerialized(it.Name); err != nil {
+		return c.Refuse(c.suggestQuoted(it.Name, err))
+	}
+	id, err := c.Type.Key(c.unwrap(it.Name))
+	if err != nil {
+		return c.Refuse(c.suggestQuoted(it.Name, err))
+	}
+	row[m.elementColumn] = id
+	return nil
+}
+
+// convertValue fills the columns that convertNames does not.
+func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *BadValue) {
+	if m.IsJSON {
+		warning = m.convertDocument(it, row)
+		if warning.IsRejected() {
+			return warning
+		}
+	}
+	for i := range m.columns {
+		var err error
+		switch c := &m.columns[i]; {
+		case c.origin == fromField && !m.IsJSON:
+			row[i], err = m.convertField(it, c)
+		case c.origin == fromPayload:
+			row[i], err = c.convertField(payload)
+		case c.origin == fromScore:
+			row[i], err = c.convertText(shortScore(it.Value))
+		case c.origin == fromDefault:
+			row[i], err = c.convertMissing()
+		}
+		if err != nil {
+			return m.columns[i].Refuse(err)
+		}
+	}
+	return warning
+}
+
+// splitText returns the parts of a text, by a direct match if there is one.
+func splitText(from origin, p *Pattern, text string) (parts []string, matches bool) {
+	parts, matches = splitBy((*Pattern).MatchDirectly, from, p, text)
+	if matches {
+		return parts, true
+	}
+	return splitBy((*Pattern).MatchStretched, from, p, text)
+}
+
+// splitBy returns the parts of text. For a quoted name or value, it first tries to match inside the quotes.
+func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Pattern, text string) (parts []string, matches bool) {
+	if p == nil {
+		return nil, true
+	}
+	if from == fromKeyPart || p.isWhole() {
+		return match(p, text)
+	}
+	if value.NameSerializer(text) != "" {
+		return nil, false
+	}
+	if plain := Evident.unwrap(text); plain != text {
+		if parts, ok := match(p, plain); ok {
+			return parts, true
+		}
+	}
+	return match(p, text)
+}
+
+// convertName converts the columns that read an item's name or its parts. With nil for row, it only checks them.
+func (m *Mapper) convertName(name string, row []any) *BadValue {
+	const mayBeWrapped = true
+	badPart := m.convertParts(fromNamePart, m.Name, name, row)
+	badName := m.convertTexts(fromName, []string{name}, mayBeWrapped, row)
+	return cmp.Or(badPart, badName)
+}
+
+func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *BadValue {
+	if p == nil {
+		return nil
+	}
+	parts, matches := splitText(from, p, text)
+	if !matches {
+		if err := value.RefuseSerialized(text); err != nil {
+			return &BadValue{Reason: err.Error()}
+		}
+		return &BadValue{Reason: fmt.Sprintf("%s does not fit the pattern %q", value.Show(text), p.Text)}
+	}
+	mayBeWrapped := from != fromKeyPart && p.isWhole()
+	return m.convertTexts(from, parts, mayBeWrapped, row)
+}
+
+func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, row []any) *BadValue {
+	for i := range m.columns {
+		c := &m.columns[i]
+		if c.origin != from {
+			continue
+		}
+		text := texts[c.index]
+		if mayBeWrapped {
+			text = c.unwrap(text)
+		}
+		if from != fromValuePart && c.Type == (value.Type{Kind: value.Timestamp}) {
+			text = value.RespellHour(text)
+		}
+		v, err := c.convertPart(text, mayBeWrapped)
+		if err != nil {
+			bad := c.Refuse(err)
+			bad.column = &c.Column
+			bad.text = text
+			return bad
+		}
+		if row != nil {
+			row[i] = v
+		}
+	}
+	return nil
+}
+
+// convertPart converts an entry name, or one part of a pattern.
+func (c *placedColumn) convertPart(text string, mayBeWrapped bool) (any, error) {
+	if mayBeWrapped {
+		if err := c.checkSerialized(text); err != nil {
+			return nil, err
+		}
+	}
+	v, err := c.convertText(text)
+	if err != nil {
+		return nil, err
+	}
+	// In a name, 12e3 may be a hexadecimal ID rather than 12000.
+	if c.isInteger() && c.origin != fromValuePart && strings.ContainsAny(text, ".eE") {
+		return nil, fmt.Errorf("%s is not written in digits alone", value.Show(text))
+	}
+	return v, nil
+}
+
+// MatchesName reports whether the name of an item matches the pattern for names, whatever the types of its parts.
+func (m *Mapper) MatchesName(name string) bool {
+	_, matches := splitText(fromNamePart, m.Name, name)
+	return matches
+}
+
+// MatchesNameDirectly is MatchesName for Pattern.MatchDirectly.
+func (m *Mapper) MatchesNameDirectly(name string) bool {
+	_, matches := splitBy((*Pattern).MatchDirectly, fromNamePart, m.Name, name)
+	return matches
+}
+
+// CheckKey validates the parts of a Redis key against the types of their columns.
+func (m *Mapper) CheckKey(key string) *BadValue {
+	return m.convertParts(fromKeyPart, m.Keys, key, nil)
+}
+
+// CheckName validates an item's name against its pattern and the types of its columns.
+func (m *Mapper) CheckName(name string) *BadValue { return m.convertName(name, nil) }

@@ -1,0 +1,120 @@
+package rows
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// ItemOf returns the item that consuming a string or hash would produce.
+func (m *Mapper) ItemOf(key string, v *Value) *Item {
+	if v.Type == String {
+		return &Item{Kind: String, Key: key, Value: v.Texts[0]}
+	}
+	if m.IsWhole {
+		return &Item{Kind: Hash, Key: key, Fields: v.Texts}
+	}
+	it := &Item{Kind: Hash, Key: key}
+	for i, field := range m.Fields {
+		if v.Has(i) && (i < m.carriersStart || m.takesCarrier(&Item{read: v}, i)) {
+			it.Fields = append(it.Fields, field, v.Texts[i])
+		}
+	}
+	return it
+}
+
+// TakenFields returns the distinct mapped fields of a hash. fields[:keyCount] only identify the row. With IsWhole, it
+// returns none.
+func (m *Mapper) TakenFields() (fields []string, keyCount int) {
+	if m.KeepsKeys {
+		return m.counterFields()
+	}
+	if m.IsWhole {
+		return nil, 0
+	}
+	var all []string
+	ofKey := 0
+	for i, column := range m.fieldColumns {
+		for n := i; n < m.carriersStart; n += len(m.fieldColumns) { // the plain name, then the quoted one
+			all = append(all, m.Fields[n])
+		}
+		for _, from := range m.columns[column].carriers {
+			all = append(all, m.Fields[from.field])
+		}
+		if i < m.keyFields {
+			ofKey = len(all)
+		}
+	}
+	for n, field := range all {
+		if !slices.Contains(all[n+1:], field) {
+			fields = append(fields, field)
+		}
+		if n < ofKey {
+			keyCount = len(fields)
+		}
+	}
+	hasOnlyKey := keyCount == len(fields) || m.allGenerated(m.fieldColumns[m.keyFields:])
+	if hasOnlyKey {
+		return fields, 0
+	}
+	return fields, keyCount
+}
+
+// RefuseMisfit explains why a key can't be consumed. found is the report from take.lua: either the key's actual type,
+// or a category followed by a space and details.
+func (m *Mapper) RefuseMisfit(found string) *BadValue {
+	what, name, hasName := strings.Cut(found, " ")
+	switch {
+	case !hasName:
+		return m.RefuseType(found)
+	case what == "number":
+		field, text, _ := cutLengthPrefixed(name)
+		return refuseCounter(field, text)
+	case what == "carrier":
+		field, text, _ := cutLengthPrefixed(name)
+		return refuseCarrier(field, text)
+	case what == "group":
+		return &BadValue{Reason: fmt.Sprintf("the stream has consumer groups, but none with the name %s: "+
+			"correct group in the mapping, or if this stream never had that group, create it at the ID 0; then retry", value.Show(name))}
+	}
+	cause := value.RefuseSerialized(name)
+	if cause == nil {
+		cause = fmt.Errorf("%s has one inside: if it is JSON, set quoted: true in the mapping", value.Show(name))
+	}
+	return &BadValue{Reason: fmt.Sprintf("it has no mapped field, and the name %s", cause)}
+}
+
+// SetText overwrites the data that column i reads from a consumed item, if that is a whole value, score or field.
+func (m *Mapper) SetText(it *Item, i int, text string) {
+	switch c := &m.columns[i]; {
+	case c.origin == fromScore, c.origin == fromPayload && it.Kind != SortedSet:
+		it.Value = text
+	case c.origin == fromField && it.Kind == Hash:
+		if n := m.findField(it, c); n >= 0 {
+			it.Fields[n+1] = text
+		} else {
+			it.Fields = append(it.Fields, c.Field, text)
+		}
+	}
+}
+
+// CopyText is SetText with the text that another item has for the column.
+func (m *Mapper) CopyText(it, from *Item, i int) {
+	if from.Kind != Hash {
+		m.SetText(it, i, from.Value)
+	} else if n := m.findField(from, &m.columns[i]); n >= 0 {
+		m.SetText(it, i, from.Fields[n+1])
+	}
+}
+
+// findField returns the index of the column's field name in it.Fields, or -1.
+func (m *Mapper) findField(it *Item, c *placedColumn) int {
+	for n := 0; n+1 < len(it.Fields); n += 2 {
+		if it.Fields[n] == c.Field || (m.quoting == Quoted && it.Fields[n] == quoteName(c.Field)) {
+			return n
+		}
+	}
+	return -1
+}
