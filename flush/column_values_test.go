@@ -104,7 +104,7 @@ func TestRowsOfItems(t *testing.T) {
 		texts, want string
 	}{
 		{each(Hashes, "{id}", "", id, n), `["java.lang.Long",7] "5"`, "7 5"},
-		{each(Hashes, "{id}", "", id, n), `"1e3" 5`, "!digits alone"},
+		{each(Hashes, "{id}", "", id, n), `"1e3" 5`, "!not a plain integer"},
 		{each(Hashes, "{id}", "", id, n), `12F 5`, "!not a 64"},
 		{each(Hashes, "{id}", "", id, n), javaText + " 5", "!Java serialization"},
 		{each(Hashes, `"{id}"`, "", id, n), `"7" 5`, "7 5"},

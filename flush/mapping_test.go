@@ -152,11 +152,11 @@ func TestBracesInKeys(t *testing.T) {
 	w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 2})
 	w.WantTables(map[string]string{"id || text FROM title": "1a title", "id || text FROM joke": "3a joke"})
 	for keys, want := range map[string]string{
-		"a:{id}}":   "a } without its {",
-		"a}:{id}":   "a } without its {",
-		"a:{{id}":   "a } without its {",
+		"a:{id}}":   "unmatched }",
+		"a}:{id}":   "unmatched }",
+		"a:{{id}":   "unmatched }",
 		"a:{{id}}":  `no part or field "id"`,
-		"{{a}}{id":  "a { without its }",
+		"{{a}}{id":  "unmatched {",
 		"a:{b{{}id": "letters, digits and underscores",
 	} {
 		m := titles()

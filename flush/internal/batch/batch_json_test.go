@@ -29,7 +29,7 @@ func TestJSONInsideField(t *testing.T) {
 		w.PassOf(s)
 		w.WantRows(flushtest.SelectProducts, "1 c - hat;2 very name - -;4 - - cap;5 - - -")
 		w.WantNoDifference()
-		w.WantText(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "no column takes the whole field data")
+		w.WantText(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "no column stores the whole field data")
 	}, flushtest.Products())
 }
 
@@ -138,7 +138,7 @@ func TestRowForEachElement(t *testing.T) {
 		w.WantParked("order:4", "it has no items")
 		w.WantParked("order:5", `element \"1\" of items`)
 		w.WantParked("order:6", "field: $.n")
-		w.WantParked("order:7", "no array or map")
+		w.WantParked("order:7", "not an array or map")
 		w.WantNoDifference()
 		w.Exec("UPDATE line SET n = 9 WHERE sku = 'b'")
 		if v := w.Verify(flush.VerifyOptions{})["line"]; v.Differ != 1 {

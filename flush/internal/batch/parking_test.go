@@ -24,7 +24,7 @@ func TestParked(t *testing.T) {
 		w.WantRows(flushtest.SelectPlayers, "3 Cid -")
 		w.WantDirtyAndParked(0, 5)
 		w.WantParked("player:1", `"column":"score","reason":"field \"points\": \"ten\" is not a 64-bit integer: correct it, or use the type text"`)
-		w.WantParked("player:2", `"column":"name","reason":"field \"name\": it is missing, and required`)
+		w.WantParked("player:2", `"column":"name","reason":"field \"name\": it is missing, but the column is required`)
 		w.WantParked("player:x", `"column":"id"`)
 		w.WantParked("team:1", "no mapping fits")
 		w.WantParked("player:4", "the key is a list, not a hash")

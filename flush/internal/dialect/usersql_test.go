@@ -32,10 +32,10 @@ func TestCheckStatements(t *testing.T) {
 		"SELECT 1; COMMIT":                 "several statements",
 		"/* SELECT */ commit":              "begins with commit",
 		"TRUNCATE t":                       "begins with TRUNCATE",
-		"SELECT 1 INTO u":                  "makes a table",
+		"SELECT 1 INTO u":                  "creates a table",
 		"UPDATE OR ROLLBACK t SET a = 1":   "would end",
 		"DELETE FROM \"lockkeeper_taken\"": "reserved",
-		"SELECT 'a":                        "no end",
+		"SELECT 'a":                        "unterminated",
 		" ; ":                              "empty",
 	} {
 		err := dialect.CheckStatements([]string{"SELECT 1", text}, []string{"a"})

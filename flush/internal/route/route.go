@@ -178,13 +178,13 @@ func (r *Route) DeletesRowsOf(m ledger.Mark) bool {
 func (r *Route) WhyNoLoad() string {
 	switch {
 	case r.Take:
-		return "its entries are taken, and loaded ones would be written twice"
+		return "its entries are consumed, so loaded entries would be written twice"
 	case r.Mapper.Type == rows.Stream:
-		return "new entries of streams replace no row"
+		return "new stream entries never overwrite a row"
 	case r.IsCustom(), r.DeletesEntries:
 		return ""
 	case r.Table.Write == dialect.Insert, !r.Mapper.ExactKey && !r.Mapper.HasValue(nil):
-		return "its new entries change no row"
+		return "its new entries never change an existing row"
 	}
 	return ""
 }

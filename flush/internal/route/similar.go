@@ -73,11 +73,11 @@ func (s SimilarKey) Describe(pattern string) string {
 	difference := "the prefix " + strconv.Quote(s.Prefix)
 	switch {
 	case s.IsSerialized():
-		difference = "the bytes of a serializer, which no pattern can name: let the application write its keys as text, in Spring with StringRedisSerializer"
+		difference = "a serializer's binary prefix, which a pattern can't express: have the application write its keys as text (in Spring, use StringRedisSerializer)"
 	case s.Prefix == `"`:
 		difference = "its quotes"
 	}
-	return fmt.Sprintf("no key fits %q, but %q differs only by %s", pattern, s.Key, difference)
+	return fmt.Sprintf("no key matches %q, but %q differs only by %s", pattern, s.Key, difference)
 }
 
 // AdviseSimilar describes a key that is similar to those of the mapping, and says what to change in the file. It returns ""

@@ -188,8 +188,8 @@ func hasName(text, name string) bool {
 
 // refuseCarrier explains why a hash can't be consumed when a column's value is inside a serialized field.
 func refuseCarrier(field, text string) *BadValue {
-	return &BadValue{Reason: fmt.Sprintf("the field %s is %s, in which no column can follow a path: let the application write JSON there, and retry",
-		value.Show(field), cmp.Or(value.NameSerializer(text), "no JSON"))}
+	return &BadValue{Reason: fmt.Sprintf("the field %s is %s, so a JSON path can't be read from it: store the field as JSON, then retry",
+		value.Show(field), cmp.Or(value.NameSerializer(text), "not JSON"))}
 }
 
 // find returns the value at the carrier's path, or "" if the JSON lacks it.
@@ -264,7 +264,7 @@ func (m *Mapper) CheckCarriers() error {
 		c := &m.columns[i]
 		if c.carriers != nil && !slices.ContainsFunc(c.carriers, func(from carrier) bool { return from.field < m.carriersStart }) {
 			outermost, _, _ := strings.Cut(c.Field, ".")
-			return errors.New("the table has only the part " + c.Field + " of the JSON: no column takes the whole field " + outermost)
+			return errors.New("the table has only the part " + c.Field + " of the JSON: no column stores the whole field " + outermost)
 		}
 	}
 	return nil

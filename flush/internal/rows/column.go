@@ -176,7 +176,7 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 	case text[0] == '[' && c.acceptsTimeArray():
 		return c.convertText(text)
 	case isContainer(text):
-		return nil, errors.New("it is an object or array: only a json column takes these; for an array column of PostgreSQL, use sql with a json value, as in ARRAY(SELECT json_array_elements_text(:tags::json))")
+		return nil, errors.New("it is an object or array: use the type json; for a PostgreSQL array column, use sql with a json value, as in ARRAY(SELECT json_array_elements_text(:tags::json))")
 	}
 	return c.convertText(text)
 }
@@ -191,11 +191,11 @@ func (c *Column) isInteger() bool { return c.Type.Kind == value.Int64 || c.Type.
 func (c *Column) convertNull(why string) (any, error) {
 	switch {
 	case c.Rules.IsKey:
-		return nil, errors.New(why + ", and the row's key needs it: write a value, or correct the field in the mapping")
+		return nil, errors.New(why + ", but it is part of the row's key: write a value, or correct the field in the mapping")
 	case c.Required && c.Default != nil:
 		return c.convertMissing()
 	case c.Required:
-		return nil, errors.New(why + ", and required: write a value, or remove required")
+		return nil, errors.New(why + ", but the column is required: write a value, or remove required")
 	case c.IsMerged:
 		return value.Absent{}, nil
 	}

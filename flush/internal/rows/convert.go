@@ -66,7 +66,7 @@ func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue
 	slices.SortFunc(rows, func(a, b []any) int { return value.Compare(a[m.elementColumn], b[m.elementColumn]) })
 	for i := 1; i < len(rows); i++ {
 		if id := rows[i][m.elementColumn]; value.Compare(rows[i-1][m.elementColumn], id) == 0 {
-			return nil, &BadValue{Column: m.columns[m.elementColumn].Name, Reason: fmt.Sprintf("%s is there twice", value.Show(id))}
+			return nil, &BadValue{Column: m.columns[m.elementColumn].Name, Reason: fmt.Sprintf("%s appears twice", value.Show(id))}
 		}
 	}
 	return rows, nil
@@ -76,7 +76,7 @@ func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue
 // The row is valid unless the result is a rejection.
 func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	if it.Kind != m.Kind() {
-		return &BadValue{Reason: fmt.Sprintf("it was taken as a %s, and the mapping now takes a %s", it.Kind, m.Kind())}
+		return &BadValue{Reason: fmt.Sprintf("it was consumed as a %s, but the mapping now expects a %s", it.Kind, m.Kind())}
 	}
 	payload := it.payload()
 	if bad := m.convertNames(it, payload, parent, row); bad != nil {
@@ -198,7 +198,7 @@ func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *
 		if err := value.RefuseSerialized(text); err != nil {
 			return &BadValue{Reason: err.Error()}
 		}
-		return &BadValue{Reason: fmt.Sprintf("%s does not fit the pattern %q", value.Show(text), p.Text)}
+		return &BadValue{Reason: fmt.Sprintf("%s does not match the pattern %q", value.Show(text), p.Text)}
 	}
 	mayBeWrapped := from != fromKeyPart && p.isWhole()
 	return m.convertTexts(from, parts, mayBeWrapped, row)
@@ -244,7 +244,7 @@ func (c *placedColumn) convertPart(text string, mayBeWrapped bool) (any, error) 
 	}
 	// In a name, 12e3 may be a hexadecimal ID rather than 12000.
 	if c.isInteger() && c.origin != fromValuePart && strings.ContainsAny(text, ".eE") {
-		return nil, fmt.Errorf("%s is not written in digits alone", value.Show(text))
+		return nil, fmt.Errorf("%s is not a plain integer", value.Show(text))
 	}
 	return v, nil
 }

@@ -87,6 +87,6 @@ func refuseCounter(field, text string) *BadValue {
 		what = "the field " + value.Show(field)
 	}
 	found := cmp.Or(value.NameSerializer(text), value.Show(text))
-	return &BadValue{Reason: fmt.Sprintf("%s is %s, and not a plain number from which keep_keys could subtract: "+
-		"let the application store integers, correct the value, and retry", what, found)}
+	return &BadValue{Reason: fmt.Sprintf("%s is %s, but keep_keys can only subtract from a plain number: "+
+		"store counters as integers, fix this value, then retry", what, found)}
 }

@@ -141,7 +141,7 @@ func (m *Mapper) DescribeTaken() string {
 		}
 		return text
 	case m.Name != nil:
-		return fmt.Sprintf("each %s that fits %q and the types of its columns", cmp.Or(m.ElementField, Field), m.Name.Text)
+		return fmt.Sprintf("each %s that matches %q and the column types", cmp.Or(m.ElementField, Field), m.Name.Text)
 	}
-	return fmt.Sprintf("each %s whose name fits the types of the columns", cmp.Or(m.ElementField, Field))
+	return fmt.Sprintf("each %s whose name is valid for the column types", cmp.Or(m.ElementField, Field))
 }

@@ -132,7 +132,7 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	checkMissing := func(c *placedColumn, noneFound bool) error {
 		isScalarElement := it.element != nil && !isContainer(text) && text != "null"
 		if isScalarElement && !c.isExplicit && c.Default == nil {
-			return errors.New("the element has no members: write field: value for the element itself, or field: name for its name in a map")
+			return errors.New("the element has no members: use field: value for the element itself, or field: name for its map key")
 		}
 		raw, rest := m.paths.lastReached(c.Field, reached)
 		parent := q.openObject(q.openString(raw))

@@ -93,16 +93,16 @@ func (m *Mapper) openArray(cell any) (string, *BadValue) {
 	case cell == nil:
 		return "[]", nil
 	case !isFound && m.Kind() == Hash:
-		return "", &BadValue{Reason: fmt.Sprintf("it has no %s: correct the path of each, or add value: json if each field has such JSON", m.Path)}
+		return "", &BadValue{Reason: fmt.Sprintf("it has no %s: correct the path of each, or add value: json if every field holds a JSON document", m.Path)}
 	case !isFound:
-		return "", &BadValue{Reason: fmt.Sprintf("it has no %s: correct the path of each, or let the application write an empty array", m.Path)}
+		return "", &BadValue{Reason: fmt.Sprintf("it has no %s: correct the path of each, or have the application write an empty array", m.Path)}
 	}
 	text = m.quoting.openString(strings.TrimSpace(text))
 	if inner := removeClass(text); isContainer(inner) {
 		return inner, nil
 	}
 	if !isContainer(text) && text != "null" {
-		return "", &BadValue{Reason: fmt.Sprintf("%s is %s, and no array or map: correct the path of each", m.Path, value.Show(text))}
+		return "", &BadValue{Reason: fmt.Sprintf("%s is %s, not an array or map: correct the path of each", m.Path, value.Show(text))}
 	}
 	return text, nil
 }
@@ -147,5 +147,5 @@ func (it *Item) checkOuter(c *placedColumn) error {
 	if !isOutside {
 		return nil
 	}
-	return fmt.Errorf("it is missing, but the value around the elements has it: write field: %s%s for that one, or field: .%s for the element's", OuterPrefix, c.Field, c.Field)
+	return fmt.Errorf("it is missing from the element, but the enclosing value has it: use field: %s%s to read it from there, or field: .%s to read it from the element", OuterPrefix, c.Field, c.Field)
 }

@@ -27,7 +27,7 @@ func (m *Mapper) CheckOwnRows() error {
 	checkParts := func(from origin) error {
 		for i, part := range m.patterns()[from].Parts {
 			if !isInKey(from, i) {
-				return fmt.Errorf("several entries can set one row, since the row's key lacks the part {%s}", part)
+				return fmt.Errorf("several entries can map to the same row, because the row's key lacks the part {%s}", part)
 			}
 		}
 		return nil
@@ -47,7 +47,7 @@ func (m *Mapper) CheckOwnRows() error {
 	case isMember && m.Value != nil:
 		return checkParts(fromValuePart)
 	}
-	return errors.New("several entries of a key can set one row, since the row's key lacks their name")
+	return errors.New("several entries of a Redis key can map to the same row, because the row's key lacks their name")
 }
 
 // Constant returns the value that the i-th column has in all rows, or nil.
@@ -74,7 +74,7 @@ func (m *Mapper) wholeValueColumn() int {
 // CheckEncoding returns an error if items can't be rebuilt from their rows. The mapper must pass CheckOwnRows.
 func (m *Mapper) CheckEncoding() error {
 	if m.Path != "" {
-		return fmt.Errorf("the table has only the elements of %s, and not the JSON that they came from", m.Path)
+		return fmt.Errorf("the table has only the elements of %s, not the enclosing JSON document", m.Path)
 	}
 	for _, c := range m.columns[:m.keyWidth] {
 		isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName
@@ -83,30 +83,30 @@ func (m *Mapper) CheckEncoding() error {
 		case !c.Type.Kind.InKey():
 			return fmt.Errorf("the key column %q is a %s, which the application can write in several formats", c.Name, c.Type)
 		case !isInName && !isInMember && c.origin != fromDefault:
-			return fmt.Errorf("one entry can have left several rows, since the key column %q comes from its value", c.Name)
+			return fmt.Errorf("one entry may have produced several rows, because the key column %q comes from its value", c.Name)
 		}
 	}
 	switch {
 	case m.quoting == Quoted:
-		return errors.New("with quoted: true, the table does not say which quotes and class names the application expects")
+		return errors.New("with quoted: true, the table does not record which quotes and class names the application expects")
 	case m.IsWhole && !m.ExactKey:
-		return errors.New("a load makes whole hashes only for a key that has exactly the parts of their names")
+		return errors.New("whole hashes can only be loaded if the key columns are exactly the parts of the key pattern")
 	case m.Type == List && m.OwnsEntries:
-		return errors.New("a load makes lists only for a mapping without each whose key has exactly the parts of their names")
+		return errors.New("lists can only be loaded if the mapping does not use each, and its key columns are exactly the parts of the key pattern")
 	case (m.Type == List || m.Type == Set) && !m.ExactKey && !m.OwnsEntries:
-		return fmt.Errorf("the rows of removed elements stay, so the table does not say what the %s has", m.Type)
+		return fmt.Errorf("the rows of removed elements stay in the table, so the current contents of the %s are unknown", m.Type)
 	case m.Type == SortedSet && m.findColumn(fromScore, 0) < 0:
-		return errors.New("no column takes the score")
+		return errors.New("no column stores the score")
 	case m.Type == SortedSet, m.Type == Set, m.Kind() == Hash, m.wholeValueColumn() >= 0:
 		return nil
 	case m.IsJSON:
-		return errors.New(`the table has only parts of the JSON: no json column takes the field "."`)
+		return errors.New(`the table has only parts of the JSON: no json column stores the field "."`)
 	case m.Value == nil:
-		return errors.New("no column takes the value")
+		return errors.New("no column stores the value")
 	}
 	for i, part := range m.Value.Parts {
 		if m.findColumn(fromValuePart, i) < 0 {
-			return fmt.Errorf("no column takes the part {%s} of the value", part)
+			return fmt.Errorf("no column stores the part {%s} of the value", part)
 		}
 	}
 	return nil
@@ -197,7 +197,7 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 	for i, row := range stored {
 		items[i] = m.Encode(row)
 		if score := m.findColumn(fromScore, 0); score >= 0 && items[i].Value == "" {
-			return Value{}, fmt.Errorf("the member %s has %s, which no score of Redis can hold", value.Show(row[m.elementColumn]), value.Show(row[score]))
+			return Value{}, fmt.Errorf("the member %s has %s, which can't be represented as a Redis score", value.Show(row[m.elementColumn]), value.Show(row[score]))
 		}
 	}
 	v := Value{Type: m.Type}
@@ -205,7 +205,7 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 		v.Texts = items[0].Fields
 		v.Count = len(v.Texts) / 2
 		if v.Count == 0 {
-			return v, errors.New("the column with the whole hash has no JSON object of strings, so it does not say what the fields are")
+			return v, errors.New("the column that stores the whole hash is not a JSON object of strings, so the fields can't be restored")
 		}
 		return v, nil
 	}

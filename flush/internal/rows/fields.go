@@ -22,7 +22,7 @@ func (m *Mapper) convertField(it *Item, c *placedColumn) (any, error) {
 	if quotedIndex := len(m.fieldColumns) + c.index; quotedIndex < m.carriersStart {
 		quoted, hasQuoted := m.fieldOf(it, quotedIndex)
 		if hasQuoted && exists {
-			return nil, errors.New("it is there both with and without quotes: remove one of the two")
+			return nil, errors.New("it exists both with and without quotes: delete one of the two fields")
 		}
 		if hasQuoted {
 			text = quoted
@@ -78,7 +78,7 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 	if it.Kind == Stream {
 		return m.checkEntryHasField(it, others)
 	}
-	return &BadValue{Reason: fmt.Sprintf("it was taken with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))}
+	return &BadValue{Reason: fmt.Sprintf("it was consumed with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))}
 }
 
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
@@ -86,7 +86,7 @@ func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
 	if len(others) < len(it.Fields) || m.allGenerated(m.fieldColumns) {
 		return nil
 	}
-	return &BadValue{Reason: fmt.Sprintf("it has none of the mapped fields, but the field %s: name its fields in the mapping, and retry", value.Show(others[0]))}
+	return &BadValue{Reason: fmt.Sprintf("it has none of the mapped fields, only others such as %s: add them to the mapping, then retry", value.Show(others[0]))}
 }
 
 // findNearMiss calls check for each column whose field is missing, and returns the first error. noneFound tells check

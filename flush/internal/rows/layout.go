@@ -243,7 +243,7 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 	for _, part := range unused {
 		isAlike := hasWord(name, part) || hasWord(part, name) || normalizeName(name) == normalizeName(part) // post_id and {id}
 		if len(withDefault) > 0 || (keyWidth == 0 && isAlike) {
-			return -1, setting.OfColumn(name).Errorf("it can mean a part or the value: set field to %s or value", strings.Join(unused, " or "))
+			return -1, setting.OfColumn(name).Errorf("it could refer to a pattern part or to the value: set field to %s or value", strings.Join(unused, " or "))
 		}
 	}
 	return bare[0], nil
@@ -251,7 +251,7 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 
 // refuseDefault returns the error for a column that may take the value, or may always get its default.
 func refuseDefault(column, text string) error {
-	return setting.OfColumn(column, "default").Errorf("default can mean two things here: write constant: %q for the same in each row, or field: value for what Redis has", text)
+	return setting.OfColumn(column, "default").Errorf("default is ambiguous here: use constant: %q for a fixed value, or field: value to read the value from Redis", text)
 }
 
 // isOfValue reports whether an origin is the item's value or score, or a piece of it. A set has only its members.
@@ -277,7 +277,7 @@ func (l *Layout) checkParts() error {
 	for _, p := range append(l.patterns(), cmp.Or(l.ElementName, &Pattern{})) {
 		for _, part := range p.Parts {
 			if slices.Contains(seen, part) {
-				return setting.Named("each").Errorf("two patterns have a part {%s}: give one of them another name", part)
+				return setting.Named("each").Errorf("two patterns have a part {%s}: rename one of them", part)
 			}
 			seen = append(seen, part)
 		}

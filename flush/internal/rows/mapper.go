@@ -95,7 +95,7 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 		m.addCarriers()
 	}
 	if l.Kind() == Hash && len(m.Fields) == 0 && !l.ExactKey {
-		err = errors.Join(err, setting.Lacking("columns").Errorf("no column takes a field of the hash: add one, or make a row of every field with each"))
+		err = errors.Join(err, setting.Lacking("columns").Errorf("no column reads a field of the hash: add one, or use each to write one row per field"))
 	}
 	if !l.IsTaken && slices.ContainsFunc(columns, func(c Column) bool { return c.Now != nil }) {
 		m.WithoutClock = m.cloneWithoutClock()

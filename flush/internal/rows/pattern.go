@@ -29,7 +29,7 @@ func parsePattern(word, text string) (*Pattern, error) {
 	for {
 		literal, after, found := cutPart(rest)
 		if strings.HasPrefix(after, "}") {
-			return nil, fmt.Errorf("%s pattern %q: a } without its {; }} stands for a brace in the key", word, text)
+			return nil, fmt.Errorf("%s pattern %q: unmatched }; use }} for a literal brace", word, text)
 		}
 		p.Literals = append(p.Literals, literal)
 		if !found {
@@ -39,13 +39,13 @@ func parsePattern(word, text string) (*Pattern, error) {
 		name, colons := strings.CutSuffix(name, "*")
 		switch {
 		case !closed:
-			return nil, fmt.Errorf("%s pattern %q: a { without its }", word, text)
+			return nil, fmt.Errorf("%s pattern %q: unmatched {", word, text)
 		case !plainName.MatchString(name):
-			return nil, fmt.Errorf("%s pattern %q: part {%s}: a name has only letters, digits and underscores", word, text, name)
+			return nil, fmt.Errorf("%s pattern %q: part {%s}: a name may contain only letters, digits and underscores", word, text, name)
 		case slices.Contains(p.Parts, name):
-			return nil, fmt.Errorf("%s pattern %q: part {%s} is there twice", word, text, name)
+			return nil, fmt.Errorf("%s pattern %q: part {%s} appears twice", word, text, name)
 		case len(p.Parts) > 0 && literal == "":
-			return nil, fmt.Errorf("%s pattern %q: nothing between two parts", word, text)
+			return nil, fmt.Errorf("%s pattern %q: two parts need a separator between them", word, text)
 		}
 		p.Parts = append(p.Parts, name)
 		p.colons = append(p.colons, colons)
@@ -88,7 +88,7 @@ func (p *Pattern) AdviseOnStar() string {
 	for n := 2; strings.Contains(meant, "*"); n++ {
 		meant = strings.Replace(meant, "*", fmt.Sprintf("{id%d}", n), 1)
 	}
-	return fmt.Sprintf("a * in keys is no wildcard, so %q is the name of one key: write keys: %q, with the name of a column in the braces", p.Text, meant)
+	return fmt.Sprintf("* is not a wildcard in keys, so %q matches only that literal key: write keys: %q, with a column name in the braces", p.Text, meant)
 }
 
 // isWhole reports whether the pattern is one part, and nothing else.

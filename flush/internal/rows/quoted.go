@@ -20,7 +20,7 @@ const (
 	Quoted                  // also unwrap text columns and the names of mapped fields
 )
 
-const hintQuoted = "; quoted: true in the mapping reads it as it is"
+const hintQuoted = "; set quoted: true in the mapping to accept this format"
 
 // javaNumber leaves out Fastjson's 12B and 12D, which may be hexadecimal.
 var javaNumber = regexp.MustCompile(`^-?(\d+L|\d+\.\d+(E-?\d+)?[DF])$`)

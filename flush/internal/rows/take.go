@@ -76,12 +76,12 @@ func (m *Mapper) RefuseMisfit(found string) *BadValue {
 		field, text, _ := cutLengthPrefixed(name)
 		return refuseCarrier(field, text)
 	case what == "group":
-		return &BadValue{Reason: fmt.Sprintf("the stream has consumer groups, but none with the name %s: "+
+		return &BadValue{Reason: fmt.Sprintf("the stream has consumer groups, but none named %s: "+
 			"correct group in the mapping, or if this stream never had that group, create it at the ID 0; then retry", value.Show(name))}
 	}
 	cause := value.RefuseSerialized(name)
 	if cause == nil {
-		cause = fmt.Errorf("%s has one inside: if it is JSON, set quoted: true in the mapping", value.Show(name))
+		cause = fmt.Errorf("%s contains a mapped field's name: if it is JSON, set quoted: true in the mapping", value.Show(name))
 	}
 	return &BadValue{Reason: fmt.Sprintf("it has no mapped field, and the name %s", cause)}
 }

@@ -19,20 +19,20 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 	if unused := m.unusedParts(m.columns); unused != "" {
 		for _, c := range key {
 			if c.origin == fromField {
-				warn("the key column %s is looked up in the value, while no column takes %s: if that is a typo, set its field to the part", c.Name, unused)
+				warn("the key column %s is looked up in the value, and %s is unused: if you meant that part, set it as the column's field", c.Name, unused)
 			}
 		}
 	}
 	if len(replaced) > 0 {
 		ordered := m.Type == List || m.Type == Stream
 		if free := m.unusedParts(key); free != "" {
-			warn("entries that differ in %s may set %s of one row, and have no order: add the part to key, or merge", free, strings.Join(replaced, ", "))
+			warn("entries that differ in %s may overwrite %s of the same row in any order: add the part to key, or set merge", free, strings.Join(replaced, ", "))
 		} else if err := m.CheckOwnRows(); err != nil && !ordered {
-			warn("%s, and they have no order: if two can have one row, merge", err)
+			warn("%s, and they are written in any order: set merge if entries can share a row", err)
 		}
 	}
 	if m.IsTaken && !m.readsValue() {
-		warn("take removes values that no column takes: add a column with field: value, unless only the names count")
+		warn("take removes values that no column stores: add a column with field: value, unless you only need the names")
 	}
 	if isSQL {
 		return append(warnings, m.parameterWarnings()...)
@@ -45,11 +45,11 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 		mayBeCounter := isHashField || c.origin == fromScore || (c.origin == fromPayload && m.Type != Set)
 		isReplaced := slices.Contains(replaced, c.Name)
 		if mayBeCounter && c.Type.Kind.IsNumber() && isReplaced && !c.Overwrites {
-			warn("each taken number replaces the column %s, and a counter starts again at 0 once it is taken: set merge: add for increments, or merge: replace if that is meant", c.Name)
+			warn("each consumed value overwrites the column %s, but a consumed counter restarts at 0: set merge: add for deltas, or merge: replace to overwrite on purpose", c.Name)
 		}
 		defaultChangesRow := c.Default != nil && (isReplaced || (c.IsMerged && *c.Default != "0"))
 		if isHashField && !c.IsGenerated && (c.Required || defaultChangesRow) {
-			warn("the field %s is missing once it is taken, so default or required applies to the next change of another field: remove it, unless the application always writes both", c.Field)
+			warn("the field %s is missing after it is consumed, so its default or required setting applies when another field changes: remove that setting, unless the application always writes the fields together", c.Field)
 		}
 	}
 	return warnings
@@ -67,10 +67,10 @@ func (m *Mapper) parameterWarnings() (warnings []string) {
 		}
 	}
 	if unused := m.unusedParts(m.columns); unused != "" && guessed != nil {
-		warnings = append(warnings, fmt.Sprintf("the worker looks for %s in the value, while nothing takes %s: set field to say which is meant", strings.Join(guessed, ", "), unused))
+		warnings = append(warnings, fmt.Sprintf("the worker looks for %s in the value, and %s is unused: set field to choose between them", strings.Join(guessed, ", "), unused))
 	}
 	if m.IsTaken && m.Kind() == Hash && optional != nil && len(m.fieldColumns)-m.keyFields > 1 {
-		warnings = append(warnings, fmt.Sprintf("a taken hash has only the fields that were written since the last time, so %s can be NULL, which makes a sum NULL: set default: 0, or required: true", strings.Join(optional, ", ")))
+		warnings = append(warnings, fmt.Sprintf("a hash contains only the fields written since it was last consumed, so %s can be NULL, which makes a sum NULL: set default: 0, or required: true", strings.Join(optional, ", ")))
 	}
 	return warnings
 }

@@ -56,7 +56,7 @@ func (c *Column) checkMember(text string) error {
 		if err := value.RefuseSerialized(text); err != nil {
 			return err
 		}
-		return fmt.Errorf("%s is no text: let the application write UTF-8 without NUL, or map single fields with the type bytes", value.Show(text))
+		return fmt.Errorf("%s is not valid text: store UTF-8 without NUL bytes, or map individual fields with the type bytes", value.Show(text))
 	}
 	return nil
 }

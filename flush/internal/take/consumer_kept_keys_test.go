@@ -42,7 +42,7 @@ func TestKeepKeysLeavesCountersAtZero(t *testing.T) {
 			t.Errorf("the TTL is %s", ttl)
 		}
 		w.WantReply("\x80\x04K\x05.", "GET", "views:mon:2")
-		w.WantParked("views:mon:2", "a Python pickle, and not a plain number")
+		w.WantParked("views:mon:2", "a Python pickle, but keep_keys can only subtract from a plain number")
 		w.WantReply("map[post_1:0 post_2:0 post_3:0 total:9]", "HGETALL", "views")
 		w.WantReply("0", "ZSCORE", "scores", "post_2")
 		w.WantReply("map[id:3 likes:0 title:c views:0]", "HGETALL", "stats:mon")
@@ -162,7 +162,7 @@ func TestStreamParksWhatItCannotWrite(t *testing.T) {
 	w.Do("XADD", "log", "*", "text", `3:a "b"`)
 	w.Do("XGROUP", "CREATE", "log", "former", 0)
 	w.Pass()
-	w.WantParked("log", "none with the name")
+	w.WantParked("log", "none named")
 	w.WantReply("1", "XLEN", "log")
 
 	m := logStream("former")

@@ -118,18 +118,18 @@ func (s *Statement) driverPlaceholder(syntax *Syntax, i int, names []string) str
 
 func (s *Statement) checkToken(syntax *Syntax, i int, names []string) error {
 	if placeholder := s.driverPlaceholder(syntax, i, names); placeholder != "" {
-		return fmt.Errorf("the placeholder %s gets no value: %s", placeholder, offerNames(names))
+		return fmt.Errorf("the placeholder %s is not supported: %s", placeholder, offerNames(names))
 	}
 	previous := s.At(i - 1)
 	t := s.At(i)
 	next := s.At(i + 1)
 	switch {
 	case t.Is(";"):
-		return errors.New("it has several statements: make each an item of the list")
+		return errors.New("it has several statements: put each in its own list item")
 	case t.Kind == Param && !slices.Contains(names, t.Text[1:]):
 		return fmt.Errorf("there is no value for %s: %s", t.Text, offerNames(names))
 	case t.Is("INTO") && i > s.Verb && s.At(s.Verb).Is("SELECT") && !next.Is("@"):
-		return errors.New("SELECT with INTO makes a table or a file: write INSERT INTO ... SELECT")
+		return errors.New("SELECT with INTO creates a table or a file: use INSERT INTO ... SELECT")
 	case t.Is("ROLLBACK") && previous.Is("OR") && i == s.Verb+2:
 		return errors.New("OR ROLLBACK would end the worker's transaction: leave it out")
 	case t.Text[0] != '\'' && slices.Contains(reservedTables, strings.ToLower(t.Name())):

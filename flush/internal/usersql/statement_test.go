@@ -35,7 +35,7 @@ func TestStatementStaysInTheWorkersTransaction(t *testing.T) {
 		"DELETE FROM t; COMMIT":                "several statements",
 		"CALL count_view(:id)":                 "a procedure could commit",
 		"insert or rollback into t values (1)": "OR ROLLBACK",
-		"SELECT * INTO copy FROM t":            "makes a table or a file",
+		"SELECT * INTO copy FROM t":            "creates a table or a file",
 		`DELETE FROM "Lockkeeper_Fence"`:       "is reserved",
 	} {
 		if _, err := parse(usersql.Syntax{CommittingCalls: true}, text); !strings.Contains(fmt.Sprint(err), want) {
@@ -52,7 +52,7 @@ func TestParseNamesEachWrongStatement(t *testing.T) {
 	_, err := parse(usersql.Syntax{}, "SELECT :views", "SELECT :n", "SELECT ?", "SELECT 'open")
 	for _, want := range []string{
 		"statement 1 of sql: there is no value for :views: write one of :id, :n",
-		"statement 3 of sql: the placeholder ? gets no value",
+		"statement 3 of sql: the placeholder ? is not supported",
 		"statement 4 of sql: the quote or comment at",
 	} {
 		if !strings.Contains(fmt.Sprint(err), want) {

@@ -85,7 +85,7 @@ func (syntax *Syntax) splitTokens(text string) ([]Token, error) {
 		}
 		kind, n := syntax.measureToken(rest)
 		if n < 0 {
-			return nil, fmt.Errorf("the quote or comment at %s has no end: close it", value.Show(rest))
+			return nil, fmt.Errorf("the quote or comment at %s is unterminated: close it", value.Show(rest))
 		}
 		if kind == Param && syntax.ArraySlices && isSliceColon(tokens) {
 			kind = Sign

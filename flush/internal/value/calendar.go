@@ -28,7 +28,7 @@ func LoadZone(name string) (*time.Location, error) {
 }
 
 func errUnknownZone(name string) error {
-	return fmt.Errorf("zone %s is unknown: write a name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
+	return fmt.Errorf("zone %s is unknown: use an IANA name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
 }
 
 // zoneName leaves out abbreviations: CST is a zone in China, and another one in America.

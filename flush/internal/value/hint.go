@@ -31,7 +31,7 @@ func (t Type) hintValue(s string, r Rules) string {
 	case slices.Contains(nullWords, word), strings.HasPrefix(s, "0000-00-00"):
 		return r.orSet("write a value", "nulls: ["+quote(s)+"]")
 	case s != strings.TrimSpace(s):
-		return "remove the space or line end around it"
+		return "remove the surrounding whitespace"
 	}
 	switch t.Kind {
 	case Timestamp:
@@ -41,7 +41,7 @@ func (t Type) hintValue(s string, r Rules) string {
 			return hintCompact
 		}
 		if _, err := parseRFC3339(s, nil); err == nil {
-			return "write the day alone, or use the type timestamp"
+			return "write the date without a time, or use the type timestamp"
 		}
 	case Int64, Uint64, Decimal, Float64:
 		return t.hintNumber(s, r)
@@ -109,7 +109,7 @@ func (t Type) hintNumber(s string, r Rules) string {
 
 func hintNotNumber(s string, r Rules) string {
 	if strings.Contains(s, ",") {
-		return "write a point before the fraction, and nothing between thousands"
+		return "use a decimal point and no thousands separators"
 	}
 	if _, err := toBool(s); err == nil {
 		return r.offerType("use the type bool")

@@ -28,9 +28,9 @@ func (k Kind) InKey() bool {
 func (t Type) Key(s string) (any, error) {
 	switch {
 	case t.Kind == Text && utf8.RuneCountInString(s) > MaxKeyChars:
-		return nil, fmt.Errorf("%s is longer than a key can be, %d characters: shorten it", quote(s), MaxKeyChars)
+		return nil, fmt.Errorf("%s exceeds the key length limit of %d characters: shorten it", quote(s), MaxKeyChars)
 	case t.Kind == Bytes && len(s) > MaxKeyBytes:
-		return nil, fmt.Errorf("%s is longer than a key can be, %d bytes: shorten it", quote(s), MaxKeyBytes)
+		return nil, fmt.Errorf("%s exceeds the key length limit of %d bytes: shorten it", quote(s), MaxKeyBytes)
 	case !t.Kind.InKey():
 		if err := t.Check(); err != nil {
 			return nil, err

@@ -29,7 +29,7 @@ type number struct {
 // It appends the digits to buf.
 func parseNumber(s string, buf []byte) (number, error) {
 	if len(s) > maxNumber {
-		return number{}, fmt.Errorf("%s is longer than a number can be, %d bytes", quote(s), maxNumber)
+		return number{}, fmt.Errorf("%s exceeds the number length limit of %d bytes", quote(s), maxNumber)
 	}
 	rest, negative := strings.CutPrefix(s, "-")
 	if !negative {

@@ -28,14 +28,14 @@ func RefuseSerialized(s string) error {
 	if format == "" {
 		return nil
 	}
-	return fmt.Errorf("%s is %s: let the application write text or JSON, or keep it whole with the type bytes", quote(s), format)
+	return fmt.Errorf("%s is %s: have the application write text or JSON, or store it undecoded with the type bytes", quote(s), format)
 }
 
 // RefuseAsText rejects serialized values that a text column would mistake for plain text. PHP arrays and objects are
 // allowed, because applications store them in text columns on purpose.
 func RefuseAsText(s string) error {
 	if isMarshal(s) || (isSerializedByPHP(s) && strings.IndexByte("aOCE", s[0]) < 0) {
-		return fmt.Errorf("%w, or in a text with serialized: keep", RefuseSerialized(s))
+		return fmt.Errorf("%w, or in a text column with serialized: keep", RefuseSerialized(s))
 	}
 	return nil
 }

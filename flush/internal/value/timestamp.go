@@ -120,7 +120,7 @@ func parseRFC3339(s string, c *Calendar) (any, error) {
 	case !ok || !okHour || !okMinute || !okSecond || !okZone:
 		return nil, errTimestamp(s)
 	case second == 60:
-		return nil, fmt.Errorf("%s has a second 60", quote(s))
+		return nil, fmt.Errorf("%s has a leap second", quote(s))
 	}
 	return newTimestamp(s, at-offset, nanos)
 }

@@ -138,8 +138,8 @@ func TestCheckDescribesAndWarns(t *testing.T) {
 	r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", filepath.Join("testdata", "doubtful.yaml"))
 	clitest.Golden(t, "doubtful.txt", r.Stdout)
 	warnings := []string{
-		"differ in {day} may set seen of one row", "also sets seen,", "key column user_id is looked up in the value, while no column takes {id}",
-		"the field visits is missing once it is taken", "take removes values that no column takes", "lacks their name, and they have no order",
+		"differ in {day} may overwrite seen of the same row", "also sets seen,", "key column user_id is looked up in the value, and {id} is unused",
+		"the field visits is missing after it is consumed", "take removes values that no column stores", "lacks their name, and they are written in any order",
 	}
 	for _, warning := range warnings {
 		r.Want(t, cli.ExitOK, "", warning)
@@ -193,8 +193,8 @@ func TestMappingsThatWouldLoseCounts(t *testing.T) {
 		says     string
 	}{
 		{"source: string, take: true, " + table + "{n: int64}", cli.ExitOK, "set merge: add"},
-		{"source: list, take: true, " + table + "{n: {type: int64, default: 1, merge: add}}", cli.ExitUsage, `write constant: "1"`},
-		{"source: string, write: update, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitUsage, `write constant: "a"`},
+		{"source: list, take: true, " + table + "{n: {type: int64, default: 1, merge: add}}", cli.ExitUsage, `use constant: "1"`},
+		{"source: string, write: update, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitUsage, `use constant: "a"`},
 		{"source: string, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitOK, ""},
 		{table + "{n: {type: int64, constant: now}}", cli.ExitUsage, `constant "now" is not`},
 		{table + "{n: {type: int64, constant: 1, field: n}}", cli.ExitUsage, "takes the place of field"},
@@ -202,7 +202,7 @@ func TestMappingsThatWouldLoseCounts(t *testing.T) {
 		{"take: true, " + table + "{n: {type: int64, merge: add}, at: {type: timestamp, default: now}}", cli.ExitOK, ""},
 		{"source: string, " + sql + "{post_id: int64, n: {type: int64, default: 1}}", cli.ExitUsage, "set field to id or value"},
 		{"source: string, " + sql + "{post_id: int64, n: {type: int64, constant: 1}}", cli.ExitUsage, "set field to id or value"},
-		{sql + "{post_id: int64, n: int64}", cli.ExitOK, "looks for :post_id, :n in the value, while nothing takes {id}"},
+		{sql + "{post_id: int64, n: int64}", cli.ExitOK, "looks for :post_id, :n in the value, and {id} is unused"},
 		{sql + "{post_id: {type: int64, required: true}, n: int64}", cli.ExitOK, "so :n can be NULL"},
 		{sql + "{id: int64, post_id: int64, n: int64}", cli.ExitOK, "no statement uses :id"},
 		{sql + "{post_id: {type: int64, field: id}, n: int64}", cli.ExitOK, ""},
