@@ -100,3 +100,46 @@ func sampleSlots(ctx context.Context, j *job.Job, after uint16) ([]int, error) {
 	spread := lists.Map(ledger.SpreadSlots(after, 16), func(slot uint16) int { return int(slot) })
 	return append(slots, spread...), nil
 }
+
+// A slowCheck is a check of a mapping that was given up, so that the other mappings go on while its table is locked.
+type slowCheck struct {
+	patience  time.Duration
+	notBefore time.Time
+}
+
+const firstPatience = 2 * time.Second
+
+// isReady reports whether items of a mapping may be taken and written. If a check fails, the batch pauses the mapping.
+func (c *Consumer) isReady(ctx context.Context, b *batchBuilder, r *route.Route) (bool, error) {
+	for _, r := range r.Family {
+		if c.checked[r.Name] || c.isPaused(r) {
+			continue
+		}
+		slow := c.slowChecks[r.Name]
+		if b.isSlow[r.Name] || time.Now().Before(slow.notBefore) {
+			b.isSlow[r.Name] = true
+			return false, nil
+		}
+		patience := min(max(firstPatience, 2*slow.patience), job.WriteTimeout)
+		fault, err := findFault(ctx, c.job, c.db, r, patience)
+		if errors.Is(err, errCheckIsSlow) {
+			delay := 4 * slow.patience // 0 after the first slow check, so the next batch tries again at once
+			c.slowChecks[r.Name] = slowCheck{patience, time.Now().Add(delay)}
+			b.isSlow[r.Name] = true
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		delete(c.slowChecks, r.Name)
+		c.checked[r.Name] = fault == nil
+		if fault != nil {
+			c.pauseMapping(b, r, fault)
+		}
+	}
+	return !c.isPaused(r), nil
+}
+
+func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
+	c.paused[r.Name], b.Faults[r.Name], b.HasWork = true, fault, true
+}
