@@ -8,53 +8,58 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// MaxBytes limits the values of any batch, and so its memory.
+// MaxBytes limits the total size of a batch's values, which bounds its memory.
 const MaxBytes = 8 << 20
 
-// A Batch is a page of marks, and what becomes of each. Its methods do no I/O. The zero Batch only takes rows and parkings.
+// A Batch is a page of dirty keys and the rows built from them. The zero Batch can only collect Rows and Parks.
 type Batch struct {
 	ledger.Page
-	Size  int  // how many marks, and how many taken items, it may have
-	IsCut bool // some values, or the rest of a stream, are left to the next batch
+	Size  int  // the limit for dirty keys and, separately, for consumed entries
+	IsCut bool // some values, or the rest of a stream, are left for the next batch
 
 	Rows          []Row
 	Parks         []Parking
-	SimilarFields []Parking                  // of rows that lack a field, while their keys have something with a similar name
-	Skips         []ledger.Mark              // of missing keys whose rows are kept
-	Tails         []Tail                     // of streams
-	Deferred      map[string][]ledger.Mark   // marks to put aside, by the sorted set for them
-	Digests       map[string][]ledger.Digest // of the values that were read, by table
+	SimilarFields []Parking                  // warnings about missing fields that may exist under a similar name
+	Skips         []ledger.Mark              // missing Redis keys whose rows are kept
+	Tails         []Tail                     // the parts of streams that were read
+	Deferred      map[string][]ledger.Mark   // marks to set aside, by destination sorted set
+	Digests       map[string][]ledger.Digest // digests of the values that were read, by mapping
 
-	Contents []Contents // of the keys whose surplus rows have to be deleted
+	Contents []Contents // Redis keys whose surplus rows must be deleted
 
 	Pager       *Pager
 	Pages       []KeyPage
 	MarksToTake map[*route.Route][]Key
 
-	Committed   []Row             // those of Rows that a transaction has given an outcome
-	Forgotten   []*rows.Item      // that the worker has written before, and that wait or lose their rows now
-	Waiting     map[string]string // keys with rows that wait; for a stream, with the first entry that waits
-	HasBusyRows bool              // another transaction has locked some of these rows
+	Committed   []Row             // the rows whose transactions have committed
+	Forgotten   []*rows.Item      // items to evict from the pager's cache, because their rows are deferred or deleted
+	Waiting     map[string]string // Redis keys with deferred rows; for a stream, the value is the first deferred ID
+	HasBusyRows bool              // some of the deferred rows are locked by another transaction
 
 	mayDrop    map[*route.Route]bool // see LimitDrops
-	tailsByKey map[string]*Tail      // see tailOf
-	hasHolds   bool                  // some entry of a stream waits
+	tailsByKey map[string]*Tail      // index of Tails, built on first use
+	hasHolds   bool                  // a stream entry is deferred
 
-	waitingEntries map[string][]string // by their keys
+	waitingEntries map[string][]string // names of the deferred entries, by Redis key
 }
 
-// New returns an empty batch for a page of marks.
-func New(page ledger.Page, p *Pager) *Batch {
+// New returns an empty batch for a page of dirty keys.
+func New(page ledger.Page, pager *Pager) *Batch {
 	return &Batch{
-		Page: page, Pager: p, Deferred: make(map[string][]ledger.Mark), Digests: make(map[string][]ledger.Digest),
-		Waiting: make(map[string]string), MarksToTake: make(map[*route.Route][]Key), waitingEntries: make(map[string][]string),
+		Page:           page,
+		Pager:          pager,
+		Deferred:       make(map[string][]ledger.Mark),
+		Digests:        make(map[string][]ledger.Digest),
+		Waiting:        make(map[string]string),
+		MarksToTake:    make(map[*route.Route][]Key),
+		waitingEntries: make(map[string][]string),
 	}
 }
 
-// A Key is a marked key, with the parent key that its name gives if it is exact.
+// A Key is a dirty Redis key.
 type Key struct {
 	ledger.Mark
-	Parent []any
+	Parent []any // the primary key columns parsed from its name, if the mapper has ExactKey
 }
 
 // KeyNames returns the name of each key.
@@ -66,36 +71,34 @@ func KeyNames(keys []Key) []string {
 	return names
 }
 
-// A Tail is the part of a stream that a batch has read. Each entry is a Row of its own, and all have the same mark.
-type Tail struct {
-	Mark    ledger.Mark
-	Route   *route.Route
-	Before  string // ID of the last entry that was in the database before; "" if there was none
-	Last    string // ID of the last entry that was read; "" if the stream is gone
-	HasMore bool   // there are probably more entries
-
-	times    WaitTimes
-	progress *streamProgress // nil unless an entry of an earlier batch has had to wait
-	tried    []string        // the IDs of the entries that have become rows, if there is a progress
-	waiting  []rows.Entry    // those that wait
-	holds    map[string]hold // of the round so far
-}
-
-// ParseKey converts the parts of a key's name, or parks the key.
+// ParseKey converts the placeholder values in a Redis key's name. If one is invalid, it parks the key and returns false.
 func (b *Batch) ParseKey(r *route.Route, m ledger.Mark, parts []string) (key Key, ok bool) {
 	parent, bad := r.Mapper.ParentKey(parts)
-	for _, member := range r.Family {
-		if member.DeletesEntries && bad == nil {
-			_, bad = member.Mapper.OwnerKey(parts)
-		}
+	key = Key{Mark: m, Parent: parent}
+	if bad == nil {
+		bad = checkOwnerKeys(r, parts)
 	}
 	if bad != nil {
 		b.Parks = append(b.Parks, NewParking(r.Name, m, "", bad))
+		return key, false
 	}
-	return Key{m, parent}, bad == nil
+	return key, true
 }
 
-// addValues makes rows of the values of the first keys. It leaves the other keys to the next batch.
+// checkOwnerKeys validates the placeholder values for each mapping that uses them to find rows to delete.
+func checkOwnerKeys(r *route.Route, parts []string) *rows.BadValue {
+	for _, member := range r.Family {
+		if !member.DeletesEntries {
+			continue
+		}
+		if _, bad := member.Mapper.OwnerKey(parts); bad != nil {
+			return bad
+		}
+	}
+	return nil
+}
+
+// addValues builds rows for the first len(values) keys, and leaves the rest for the next batch.
 func (b *Batch) addValues(r *route.Route, keys []Key, values []rows.Value) {
 	hasDigests := r.HasDigests(b.Control)
 	b.Rows = slices.Grow(b.Rows, len(values))
@@ -108,57 +111,71 @@ func (b *Batch) addValues(r *route.Route, keys []Key, values []rows.Value) {
 	b.Postpone(keys[len(values):])
 }
 
-// AddValue decides what becomes of one key.
+// AddValue builds the rows for one Redis key, or parks or skips the key.
 func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
-	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent}
-	var bad *rows.BadValue
 	switch {
 	case v.Tail != nil:
 		b.addTail(r, key, v.Tail)
-		return
 	case v.Type == r.Mapper.Type && r.ReplacesSet:
-		row.Set, bad = r.Mapper.SetRows(key.Key, v, key.Parent)
-		if ignoresClock(&row) {
-			row.WithoutClock, _ = r.Mapper.WithoutClock.SetRows(key.Key, v, key.Parent) // it refuses the same values
-		}
+		b.addSet(r, key, v)
 	case v.Type == r.Mapper.Type:
-		var it rows.Item
-		it, bad = r.Mapper.ValueItem(key.Key, v)
-		if bad == nil {
-			row.Cells = newCells(r)
-			bad = b.convertItem(&row, &it, key.Parent)
-		}
-		if r.DeletesEntries && bad == nil {
-			b.addContents(r, key.Mark, notePage(nil, r, []rows.Item{it}))
-		}
-	case v.Exists(): // it has no entries, and so holds back no delete
+		b.addWholeValue(r, key, v)
+	case v.Exists(): // a key of the wrong type has no entries, so it blocks no deletes
 		b.Parks = append(b.Parks, NewParking(r.Name, key.Mark, "", r.Mapper.RefuseType(v.Type)))
-		return
-	case r.Mapper.Type == rows.Stream: // its rows stay, and only its cursor is removed
-		b.addTail(r, key, &rows.Tail{})
-		return
-	case r.FamilyDeletesEntries():
-		b.addContents(r, key.Mark, nil)
-		b.Pages = append(b.Pages, KeyPage{Mark: key.Mark})
-		return
-	case r.DeletesRowsOf(key.Mark):
-		row.IsDelete = true
-	case r.ParksMissing && !key.IsDelete():
-		b.parkMark(r.Name, key.Mark, "the key is gone, and its deletion was not recorded")
-		return
 	default:
-		b.Skips = append(b.Skips, key.Mark)
-		return
+		b.addMissingKey(r, key)
+	}
+}
+
+// addSet adds a Row that replaces all table rows of a Redis key.
+func (b *Batch) addSet(r *route.Route, key Key, v *rows.Value) {
+	set, bad := r.Mapper.SetRows(key.Key, v, key.Parent)
+	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent, Set: set}
+	if ignoresClock(&row) {
+		row.WithoutClock, _ = r.Mapper.WithoutClock.SetRows(key.Key, v, key.Parent) // both mappers reject the same values
 	}
 	b.addOrPark(&row, bad)
 }
 
-// parkMark parks a key for a reason that holds whether it exists or not.
+// addWholeValue adds the Row for a Redis key whose value is a single item.
+func (b *Batch) addWholeValue(r *route.Route, key Key, v *rows.Value) {
+	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent}
+	item, bad := r.Mapper.ValueItem(key.Key, v)
+	if bad != nil {
+		b.addOrPark(&row, bad)
+		return
+	}
+	row.Cells = newCells(r)
+	bad = convertItem(&row, &item, key.Parent)
+	if bad == nil && r.DeletesEntries {
+		b.addContents(r, key.Mark, appendPage(nil, r, []rows.Item{item}))
+	}
+	b.addOrPark(&row, bad)
+}
+
+// addMissingKey handles a dirty key that doesn't exist in Redis.
+func (b *Batch) addMissingKey(r *route.Route, key Key) {
+	switch {
+	case r.Mapper.Type == rows.Stream: // keep the rows, and remove only the cursor
+		b.addTail(r, key, &rows.Tail{})
+	case r.FamilyDeletesEntries():
+		b.addContents(r, key.Mark, nil)
+		b.Pages = append(b.Pages, KeyPage{Mark: key.Mark})
+	case r.DeletesRowsOf(key.Mark):
+		b.Rows = append(b.Rows, Row{Route: r, Mark: key.Mark, Cells: key.Parent, IsDelete: true})
+	case r.ParksMissing && !key.IsDelete():
+		b.parkMark(r.Name, key.Mark, "the key is gone, and its deletion was not recorded")
+	default:
+		b.Skips = append(b.Skips, key.Mark)
+	}
+}
+
+// parkMark parks a Redis key for a reason that applies whether or not the key exists.
 func (b *Batch) parkMark(table string, m ledger.Mark, reason string) {
 	b.Parks = append(b.Parks, Parking{Mark: m, Cause: ledger.Cause{Table: table, Reason: reason, Version: m.Version}})
 }
 
-// AddItem decides what becomes of an item that stays in Redis. entry is its name among the parked ones of its key.
+// AddItem builds the row for an item that stays in Redis, or parks the item under the name entry.
 func (b *Batch) AddItem(r *route.Route, key Key, it *rows.Item, entry string) {
 	row := b.EmptyRow(r, key.Mark, it)
 	row.Entry = entry
@@ -166,38 +183,51 @@ func (b *Batch) AddItem(r *route.Route, key Key, it *rows.Item, entry string) {
 }
 
 func (b *Batch) addItemRow(row *Row, parent []any) {
-	b.addOrPark(row, b.convertItem(row, row.Item, parent))
+	b.addOrPark(row, convertItem(row, row.Item, parent))
 }
 
-// convertItem gives a row the values of an item that stays in Redis. The mapper without the clock refuses the same values.
-func (b *Batch) convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValue {
-	switch m := row.Route.Mapper; {
-	case !ignoresClock(row): // the row needs no second form without the clock
-	case row.Route.HasPath:
-		row.WithoutClock, _ = m.WithoutClock.Rows(it)
-	default:
-		row.WithoutClock = [][]any{newCells(row.Route)}
-		_ = m.WithoutClock.Row(it, parent, row.WithoutClock[0])
+// convertItem fills in a row from an item that stays in Redis.
+func convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValue {
+	if ignoresClock(row) {
+		row.WithoutClock = convertWithoutClock(row.Route, it, parent)
 	}
 	return row.Convert(it, parent)
 }
 
-// ignoresClock reports whether the clock changes a column of the row only together with another one. The application's
-// mark is a reason by itself, but not for single entries of its key. A mapping without other columns is there to record
-// when its keys or entries change.
-func ignoresClock(row *Row) bool {
-	m := row.Route.Mapper
-	isTouched := row.Item == nil && row.Mark.IsOfApplication()
-	return m.WithoutClock != nil && !row.Route.IsCustom() && !isTouched && (row.IsRepeated || !m.HasOnlyClock())
+// convertWithoutClock returns Row.WithoutClock for an item. It ignores bad values, because Row.Convert reports them.
+func convertWithoutClock(r *route.Route, it *rows.Item, parent []any) [][]any {
+	if r.HasPath {
+		set, _ := r.Mapper.WithoutClock.Rows(it)
+		return set
+	}
+	cells := newCells(r)
+	_ = r.Mapper.WithoutClock.Row(it, parent, cells)
+	return [][]any{cells}
 }
 
-// EmptyRow returns the row of an item without its values.
+// ignoresClock reports whether the columns that store the current time are updated only when another column changes.
+func ignoresClock(row *Row) bool {
+	mapper := row.Route.Mapper
+	if mapper.WithoutClock == nil || row.Route.IsCustom() {
+		return false
+	}
+	if row.Item == nil && row.Mark.IsOfApplication() {
+		return false // the application's mark counts as a change of the whole key, but not of each entry
+	}
+	if mapper.HasOnlyClock() {
+		return row.IsRepeated // such a mapping exists to record when its keys or entries change
+	}
+	return true
+}
+
+// EmptyRow returns a row for an item, with cells that Row.Convert has yet to fill in.
 func (b *Batch) EmptyRow(r *route.Route, m ledger.Mark, it *rows.Item) Row {
 	return Row{Route: r, Mark: m, Cells: newCells(r), Item: it}
 }
 
 func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
 
+// addOrPark parks a row if bad rejects it. Otherwise it adds the row, and keeps a non-nil bad as a warning.
 func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 	if bad.IsRejected() {
 		b.Parks = append(b.Parks, row.Parking(bad))
@@ -209,7 +239,7 @@ func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 	}
 }
 
-// Postpone leaves keys to the next batch.
+// Postpone leaves unread keys for the next batch.
 func (b *Batch) Postpone(unread []Key) {
 	if len(unread) > 0 {
 		b.IsCut = true
@@ -227,10 +257,10 @@ func (b *Batch) addDigest(r *route.Route, m ledger.Mark, v *rows.Value) {
 	b.Digests[r.Name] = append(b.Digests[r.Name], d)
 }
 
-// DeferMark puts a mark aside into a sorted set.
+// DeferMark sets a mark aside in the given sorted set.
 func (b *Batch) DeferMark(set string, m ledger.Mark) { b.Deferred[set] = append(b.Deferred[set], m) }
 
-// DeferredKeys returns the keys whose marks are put aside.
+// DeferredKeys returns the Redis keys whose marks are set aside.
 func (b *Batch) DeferredKeys() map[string]bool {
 	keys := make(map[string]bool)
 	for _, marks := range b.Deferred {
@@ -241,15 +271,21 @@ func (b *Batch) DeferredKeys() map[string]bool {
 	return keys
 }
 
-// NoteCommitted adds the rows of a transaction to Committed, and defers those that have to be written later or again.
+// NoteCommitted adds the rows of a transaction to Committed, and defers those that must be written later or again.
 func (b *Batch) NoteCommitted(list []Row) {
 	for i := range list {
-		if row := &list[i]; row.Taken == nil && (row.Result == Waiting || b.holdOn(row) == repeatLater) {
-			b.DeferRow(row, row.Result == Waiting)
+		row := &list[i]
+		if row.Taken != nil {
+			continue
+		}
+		if row.Result == Waiting {
+			b.DeferRow(row, true)
+		} else if b.holdOn(row) == writeAgain {
+			b.DeferRow(row, false)
 		}
 	}
 	if b.Committed == nil {
-		b.Committed = slices.Clip(list) // usually these are all
+		b.Committed = slices.Clip(list) // most batches have one transaction, so avoid the copy
 	} else {
 		b.Committed = append(b.Committed, list...)
 	}

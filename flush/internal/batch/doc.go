@@ -1,3 +1,3 @@
-// Package batch reads the values for a page of marks, and decides what becomes of each: a key gets rows, or is parked,
-// put aside, or removed without a write. The worker, plan, verify and load all make their rows here.
+// Package batch builds table rows from Redis values. [Fill] reads the values for a page of dirty keys, and each key
+// then yields rows or is parked, deferred or skipped. The worker, plan, verify and load all build their rows here.
 package batch

@@ -4,23 +4,30 @@ import (
 	"context"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// markedBytesOf returns how many bytes of values a batch of marks reads. A worker needs some ten times as much: two
-// batches are under way, the driver copies one of them, and the collector runs when the heap has doubled.
-func markedBytesOf(batch int) int { return min(max(batch, source.MaxBulkKeys)*1536, MaxBytes) }
+// readBudget returns how many bytes of values a batch of the given size may read. A worker needs about ten times as much
+// memory: two batches are in flight, the driver copies one, and the garbage collector lets the heap double.
+func readBudget(size int) int {
+	const bytesPerKey = 1536
+	return min(max(size, source.MaxBulkKeys)*bytesPerKey, MaxBytes)
+}
 
-// Fill reads the values for the marks of a batch, until they have enough bytes, and makes rows of them.
+// Fill reads the values of a batch's dirty keys, up to a byte limit, and builds their rows.
 func Fill(ctx context.Context, j *job.Job, b *Batch) error {
 	if err := j.Ledger.InheritParkedDeletes(ctx, &b.Page); err != nil {
 		return err
 	}
-	bytesLeft := markedBytesOf(j.Batch)
+	bytesLeft := readBudget(j.Batch)
 	for rank, keys := range routeMarks(j, b) {
-		switch r := j.Routes[rank]; {
-		case len(keys) == 0:
+		if len(keys) == 0 {
+			continue
+		}
+		r := j.Routes[rank]
+		switch {
 		case r.Take:
 			b.MarksToTake[r] = keys
 		case r.IsPaged:
@@ -28,27 +35,37 @@ func Fill(ctx context.Context, j *job.Job, b *Batch) error {
 				return err
 			}
 		default:
-			keys, err := b.Pager.readAhead(ctx, j.Redis, b, r, keys)
+			bytesRead, err := readValues(ctx, j, b, r, keys, bytesLeft)
 			if err != nil {
 				return err
 			}
-			values, err := j.Readers[rank].ReadForRows(ctx, KeyNames(keys), bytesLeft)
-			if err != nil {
-				return err
-			}
-			bytesLeft -= rows.Size(values...)
-			first := len(b.Rows)
-			b.addValues(r, keys, values)
-			if r.Mapper.ExactKey {
-				sortRows(b.Rows[first:])
-			}
+			bytesLeft -= bytesRead
 		}
 	}
 	return nil
 }
 
-// routeMarks returns the keys to read, by the rank of their routes. Deleted keys are among them, because they may
-// exist again. It parks the keys that can have no row, and puts those of paused mappings aside.
+// readValues adds the rows of a mapping that reads whole values or streams.
+func readValues(ctx context.Context, j *job.Job, b *Batch, r *route.Route, keys []Key, maxBytes int) (bytesRead int, err error) {
+	unread, err := b.Pager.readAhead(ctx, j.Redis, b, r, keys)
+	if err != nil {
+		return 0, err
+	}
+	values, err := j.Readers[r.Rank].ReadForRows(ctx, KeyNames(unread), maxBytes)
+	if err != nil {
+		return 0, err
+	}
+	bytesRead = rows.Size(values...)
+	first := len(b.Rows)
+	b.addValues(r, unread, values)
+	if r.Mapper.ExactKey {
+		sortRows(b.Rows[first:])
+	}
+	return bytesRead, nil
+}
+
+// routeMarks returns the keys to read, indexed by Route.Rank. It includes deleted keys, which may have been recreated.
+// It parks keys that can't have a row, and sets aside the keys of paused mappings.
 func routeMarks(j *job.Job, b *Batch) [][]Key {
 	routed := make([][]Key, len(j.Routes))
 	pauses := b.Control.Pauses()
@@ -56,14 +73,20 @@ func routeMarks(j *job.Job, b *Batch) [][]Key {
 		r, parts := j.Routes.Match(m.Key)
 		if r == nil {
 			b.parkMark("", m, "no mapping fits this key")
-		} else if _, paused := pauses[r.Name]; paused {
-			b.DeferMark(j.Keys.Held(r.Name), m)
-		} else if key, ok := b.ParseKey(r, m, parts); ok {
-			if routed[r.Rank] == nil {
-				routed[r.Rank] = make([]Key, 0, len(b.Marks))
-			}
-			routed[r.Rank] = append(routed[r.Rank], key)
+			continue
 		}
+		if _, paused := pauses[r.Name]; paused {
+			b.DeferMark(j.Keys.Held(r.Name), m)
+			continue
+		}
+		key, ok := b.ParseKey(r, m, parts)
+		if !ok {
+			continue
+		}
+		if routed[r.Rank] == nil {
+			routed[r.Rank] = make([]Key, 0, len(b.Marks))
+		}
+		routed[r.Rank] = append(routed[r.Rank], key)
 	}
 	return routed
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// An Outcome is what becomes of an entry. Each has exactly one.
+// An Outcome is what happened to an entry. Every entry has exactly one.
 type Outcome uint8
 
 // The outcomes.
 const (
 	Written   Outcome = iota
-	Unchanged         // the table's row has the values already
-	Waiting           // the worker writes it later by itself
+	Unchanged         // the table row already has these values
+	Waiting           // the worker retries it automatically
 	Parked            // it can't be written
-	Dropped           // it lacks its row or its parent and no_row: drop applies, or an operator has dropped it
+	Dropped           // by an operator, or by no_row: drop because its row or parent row is missing
 )
 
-// Outcome returns what the last transaction has made of the row.
+// Outcome returns the row's outcome after the last transaction.
 func (r *Row) Outcome() Outcome {
 	switch {
 	case r.IsForTable():
@@ -35,15 +35,22 @@ func (r *Row) Outcome() Outcome {
 	return Parked
 }
 
-// IsForTable reports whether a row goes to the table of its mapping. A taken item or an orphan can get its outcome before that.
+// IsForTable reports whether the row is sent to its mapping's table, rather than parked or dropped beforehand.
 func (r *Row) IsForTable() bool {
-	return !r.IsOrphan && (r.Taken == nil || (r.Taken.Cause == nil && (r.Taken.Retry == nil || !r.Taken.Retry.IsDrop)))
+	if r.IsOrphan {
+		return false
+	}
+	if r.Taken == nil {
+		return true
+	}
+	dropRequested := r.Taken.Retry != nil && r.Taken.Retry.IsDrop
+	return r.Taken.Cause == nil && !dropRequested
 }
 
-// LacksRow reports whether the last transaction has parked or dropped the row, because it found none to update.
+// LacksRow reports whether the last transaction parked or dropped the entry because it found no row to update.
 func (r *Row) LacksRow() bool { return r.IsForTable() && (r.Result == Parked || r.Result == Dropped) }
 
-// ClearResult forgets what a transaction has made of the row.
+// ClearResult discards the result of the last transaction.
 func (r *Row) ClearResult() {
 	r.Result = Written
 	if r.Taken != nil {
@@ -51,14 +58,16 @@ func (r *Row) ClearResult() {
 	}
 }
 
-// LimitDrops keeps the mappings that have never found a row from dropping more than a few values, because their key is
-// probably wrong. allowance returns how many a mapping may still drop.
+// LimitDrops sets Row.IfMissing. A mapping that has never found a row probably has the wrong primary key, so it parks
+// entries instead of dropping them if the batch has more than its allowance.
 func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
 	counts := make(map[*route.Route]int)
 	b.mayDrop = make(map[*route.Route]bool)
 	for r, run := range ByRoute(b.Rows) {
 		counts[r] += len(run)
-		b.mayDrop[r] = r.DropsNoRow && (r.HasFoundRow.Load() || b.Control.HasFoundRow(r.Name, r.Hash) || counts[r] <= allowance(r))
+		if r.DropsNoRow {
+			b.mayDrop[r] = b.HasFoundRow(r) || counts[r] <= allowance(r)
+		}
 	}
 	for r, run := range ByRoute(b.Rows) {
 		ifMissing := b.ifMissing(r)
@@ -68,6 +77,12 @@ func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
 	}
 }
 
+// HasFoundRow reports whether this or an earlier worker has written a row for the mapping.
+func (b *Batch) HasFoundRow(r *route.Route) bool {
+	return r.HasFoundRow.Load() || b.Control.HasFoundRow(r.Name, r.Hash)
+}
+
+// ifMissing returns the outcome of a mapping's updates that find no row.
 func (b *Batch) ifMissing(r *route.Route) Outcome {
 	if b.mayDrop[r] {
 		return Dropped
@@ -75,7 +90,7 @@ func (b *Batch) ifMissing(r *route.Route) Outcome {
 	return Parked
 }
 
-// NoRowReason returns the reason to park a row that an update has not found.
+// NoRowReason returns the reason for parking an update that found no row.
 func (r *Row) NoRowReason() *rows.BadValue {
 	if r.Route.DropsNoRow {
 		return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s, and the mapping has never found one, so it drops nothing: correct its key and retry",
@@ -85,26 +100,29 @@ func (r *Row) NoRowReason() *rows.BadValue {
 		r.Route.Table.Name, r.DescribeKey())}
 }
 
-// Parking returns the parking of a row whose value is still in its key.
+// Parking returns the record that parks a row whose value is still in its Redis key.
 func (r *Row) Parking(bad *rows.BadValue) Parking {
 	p := NewParking(r.Route.Name, r.Mark, r.Entry, bad)
 	p.IsInRedis = !r.IsDelete
-	if r.Entry == "" && !r.IsDelete && (r.Route.ReplacesSet || r.Route.DeletesEntries) {
-		p.noteHeldDeletes()
+	writesWholeKey := r.Entry == "" && !r.IsDelete
+	if writesWholeKey && (r.Route.ReplacesSet || r.Route.DeletesEntries) {
+		p.noteBlockedDeletes()
 	}
 	if (r.Route.IsPaged || r.IsDelete) && r.Item != nil {
-		p.Kind, p.Item = ledger.ItemEntry, r.Item
-		p.Field, p.Value = shownText(r.Item.Name), shownText(r.Item.Value)
+		p.Kind = ledger.ItemEntry
+		p.Item = r.Item
+		p.Field = preview(r.Item.Name)
+		p.Value = preview(r.Item.Value)
 	}
 	return p
 }
 
-// Refuse makes the transaction park a taken item.
+// Refuse makes the transaction park a consumed entry.
 func (r *Row) Refuse(bad *rows.BadValue) {
 	r.Taken.Cause = &ledger.Cause{Table: r.Route.Name, Column: bad.Column, Reason: bad.Reason}
 }
 
-// Doubt makes the transaction park a taken item that the database may have already.
+// Doubt makes the transaction park a consumed entry as in doubt: it may already have been written.
 func (r *Row) Doubt(isProbablyWritten bool) {
 	r.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
 	if isProbablyWritten {
@@ -112,38 +130,46 @@ func (r *Row) Doubt(isProbablyWritten bool) {
 	}
 }
 
-// AwaitMapping parks a taken item until its mapping goes on, so that it does not hold up the staged batches after it.
+// AwaitMapping parks a consumed entry until its mapping resumes, so that it doesn't block later staged batches.
 func (r *Row) AwaitMapping() {
 	if r.IsForTable() {
 		r.Refuse(&rows.BadValue{Reason: ReasonWaits})
 	}
 }
 
-// AwaitRow parks a taken item until its row is free.
+// AwaitRow parks a consumed entry until its row is unlocked.
 func (r *Row) AwaitRow() { r.Taken.Cause = &busyCause }
 
-// AwaitParent parks a taken item until its next attempt to find the row that it refers to.
+// AwaitParent parks a consumed entry until the next attempt to find its parent row.
 func (r *Row) AwaitParent() { r.Taken.Cause = &parentCause }
 
-// DropOrphans drops the table rows that lack their parents. lacking is not "" for these.
-func (r *Row) DropOrphans(lacking []string) {
-	if !r.Route.ReplacesSet && !slices.Contains(lacking, "") { // the rows of a set's removed elements still have to go
+// AwaitsParent reports whether the row was parked by AwaitParent.
+func (r *Row) AwaitsParent() bool { return r.Taken != nil && r.Taken.Cause == &parentCause }
+
+// DropOrphans drops the table rows whose parent rows are missing. For each of TableRows, parentTables names the
+// table of the missing parent, or has "" if none is missing.
+func (r *Row) DropOrphans(parentTables []string) {
+	allMissing := !slices.Contains(parentTables, "")
+	if allMissing && !r.Route.ReplacesSet { // an empty set is still written, to delete the rows of removed elements
 		r.IsOrphan = true
 		return
 	}
-	keepOthers := func(all [][]any) [][]any {
-		others := [][]any{}
-		for i, cells := range all {
-			if i >= len(lacking) || lacking[i] == "" {
-				others = append(others, cells)
-			}
-		}
-		return others
-	}
-	r.Set, r.WithoutClock, r.HadOrphans = keepOthers(r.Set), keepOthers(r.WithoutClock), true
+	r.Set = rowsWithParents(r.Set, parentTables)
+	r.WithoutClock = rowsWithParents(r.WithoutClock, parentTables)
+	r.HadOrphans = true
 }
 
-// parkingCause returns why lockkeeper_parked gets a taken item, or nil if it does not.
+func rowsWithParents(all [][]any, parentTables []string) [][]any {
+	kept := [][]any{} // not nil, which would mean that the Row has no Set
+	for i, cells := range all {
+		if i >= len(parentTables) || parentTables[i] == "" {
+			kept = append(kept, cells)
+		}
+	}
+	return kept
+}
+
+// parkingCause returns why a consumed entry is stored in lockkeeper_parked, or nil if it isn't.
 func (r *Row) parkingCause() *ledger.Cause {
 	switch {
 	case !r.IsForTable():
@@ -156,17 +182,23 @@ func (r *Row) parkingCause() *ledger.Cause {
 	return nil
 }
 
-// MayAddUp reports whether a transaction parks the row, and may add it to an entry that is parked for the same reason.
-// A code shows that the database has refused it, or that its row is busy. A sum would take the attempts of its first entry.
+// MayAddUp reports whether the transaction parks the row and may merge it into an entry parked for the same reason.
 func (r *Row) MayAddUp() bool {
 	if r.Taken == nil {
 		return false
 	}
 	cause := r.parkingCause()
-	return cause != nil && cause != &parentCause && cause.Code != CodeProbablyWritten && (r.IsForTable() || cause.Code != "") && AddsUp(r.Route)
+	if cause == nil || cause.Code == CodeProbablyWritten {
+		return false
+	}
+	if r.AwaitsParent() {
+		return false // it would inherit the attempt count of the older entry
+	}
+	rejectedOrLocked := cause.Code != ""
+	return (r.IsForTable() || rejectedOrLocked) && AddsUp(r.Route)
 }
 
-// ParkedEntry returns the entry that a transaction parks for a taken item, or false if it parks none.
+// ParkedEntry returns the lockkeeper_parked record for a consumed entry, or false if the entry isn't parked.
 func (r *Row) ParkedEntry() (dialect.ParkedEntry, bool) {
 	if r.Taken.Sum != nil {
 		return *r.Taken.Sum, true
@@ -176,22 +208,34 @@ func (r *Row) ParkedEntry() (dialect.ParkedEntry, bool) {
 		return dialect.ParkedEntry{}, false
 	}
 	return dialect.ParkedEntry{
-		ID: r.Taken.ID, Mapping: r.Route.Name, Kind: r.Item.Kind, Key: r.Item.Key, Name: r.Item.Name, Value: r.Item.Text(),
-		Column: cause.Column, Reason: cause.Reason, Code: cause.Code, Waits: r.Outcome() == Waiting,
+		ID:      r.Taken.ID,
+		Mapping: r.Route.Name,
+		Kind:    r.Item.Kind,
+		Key:     r.Item.Key,
+		Name:    r.Item.Name,
+		Value:   r.Item.Text(),
+		Column:  cause.Column,
+		Reason:  cause.Reason,
+		Code:    cause.Code,
+		Waits:   r.Outcome() == Waiting,
 	}, true
 }
 
-// ParkedEntries returns the entries that a transaction parks, after it has written the other rows.
+// ParkedEntries returns the records that a transaction adds to lockkeeper_parked after writing the other rows.
 func ParkedEntries(list []Row) (entries []dialect.ParkedEntry) {
-	isListed := make(map[*dialect.ParkedEntry]bool)
+	seenSums := make(map[*dialect.ParkedEntry]bool)
 	for i := range list {
-		if list[i].Taken == nil || isListed[list[i].Taken.Sum] {
+		row := &list[i]
+		if row.Taken == nil {
 			continue
 		}
-		if sum := list[i].Taken.Sum; sum != nil {
-			isListed[sum] = true
+		if sum := row.Taken.Sum; sum != nil {
+			if seenSums[sum] {
+				continue
+			}
+			seenSums[sum] = true
 		}
-		if entry, isParked := list[i].ParkedEntry(); isParked {
+		if entry, ok := row.ParkedEntry(); ok {
 			entries = append(entries, entry)
 		}
 	}

@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"cmp"
 	"context"
 	"net/url"
 
@@ -11,16 +10,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// EntryName returns the name of an item among the parked ones of its key.
-func EntryName(it *rows.Item) string { return cmp.Or(url.PathEscape(it.Name), "%") }
+// EntryName returns the name under which an item of a Redis key is parked.
+func EntryName(it *rows.Item) string {
+	if it.Name == "" {
+		return "%" // "" means the whole key, and no name escapes to a lone percent sign
+	}
+	return url.PathEscape(it.Name)
+}
 
-// A Pager reads marked keys whose items become rows, one page of each key for a batch. A key keeps its mark until its
-// last page is written. The pager leaves out the parked items that have not changed. It does the same for written items
-// if the user's own code writes them; otherwise their rows decide, whenever the key has changed.
+// A Pager reads dirty keys whose items each become a row, one page per key and batch. A key stays dirty until its last
+// page is written.
+//
+// The pager skips parked items that haven't changed. It also skips unchanged items that user code has written. Other
+// written items are compared with their table rows whenever the key changes.
 type Pager struct {
-	rewrite string // ledger.Control.LastRewrite when the pager was made
+	rewrite string // ledger.Control.LastRewrite when the pager was created
 	cache   rows.ItemCache
-	last    map[string]KeyPage // of the keys that have more pages, or rows that wait
+	last    map[string]KeyPage // the last acknowledged page of each key that has more pages or deferred rows
 	streams map[string]*streamProgress
 	readers map[*route.Route]*source.PageReader
 }
@@ -28,34 +34,41 @@ type Pager struct {
 // A KeyPage is the part of a key that a batch has read.
 type KeyPage struct {
 	Mark  ledger.Mark // as it was before the first page
-	Next  string      // "" after the last page
-	Waits bool        // a row of this page or of an earlier one waits
+	Next  string      // the cursor of the next page, or "" after the last one
+	Waits bool        // a row of this or an earlier page is deferred
 
-	isRetry bool // the key is read only for rows that wait
+	isRetry bool // the key is unchanged, and is read only to retry deferred rows
 	digest  rows.ItemDigest
 	seen    *seenPage
 	times   WaitTimes
 }
 
-// NewPager returns a pager that has passed nothing on.
+// NewPager returns a pager with an empty cache.
 func NewPager(c ledger.Control) *Pager {
 	return &Pager{
-		rewrite: c.LastRewrite(), last: make(map[string]KeyPage),
-		streams: make(map[string]*streamProgress), readers: make(map[*route.Route]*source.PageReader),
+		rewrite: c.LastRewrite(),
+		last:    make(map[string]KeyPage),
+		streams: make(map[string]*streamProgress),
+		readers: make(map[*route.Route]*source.PageReader),
 	}
 }
 
 // IsOutdated reports whether an operator has asked for all items to be written again.
 func (p *Pager) IsOutdated(c ledger.Control) bool { return p.rewrite != c.LastRewrite() }
 
-// readPages adds the next page of the first keys to a batch, and leaves the other keys to the next one.
+func (p *Pager) hasMorePages(key string) bool { return p.last[key].Next != "" }
+
+// readPages adds the next page of as many keys as fit into the batch, and postpones the rest.
 func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []Key) error {
 	cursors := make(map[string]string)
 	for _, key := range keys {
 		cursors[key.Key] = p.last[key.Key].Next
 	}
-	reader := cmp.Or(p.readers[r], &source.PageReader{})
-	p.readers[r] = reader
+	reader := p.readers[r]
+	if reader == nil {
+		reader = &source.PageReader{}
+		p.readers[r] = reader
+	}
 	reader.MaxItems = b.Size
 	pages, err := reader.Read(ctx, redis, r.Mapper.Type, KeyNames(keys), cursors)
 	if err != nil {
@@ -66,6 +79,7 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 			p.addPage(b, r, keys[i].Mark, &pages[i])
 			continue
 		}
+		// The key is missing or has the wrong type.
 		delete(p.last, keys[i].Key)
 		p.cache.ForgetKey(keys[i].Key)
 		b.addValues(r, keys[i:i+1], []rows.Value{{Type: pages[i].Type}})
@@ -74,40 +88,50 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 	return nil
 }
 
-func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, page *source.ItemPage) {
-	now := p.last[m.Key]
-	if now.Next == "" { // this is the first page
-		now = KeyPage{Mark: m, isRetry: now.Waits && now.Mark.Version == m.Version, times: now.times}
+func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, read *source.ItemPage) {
+	page := p.last[m.Key]
+	if page.Next == "" { // start again from the first page
+		unchanged := page.Mark.Version == m.Version
+		page = KeyPage{Mark: m, isRetry: page.Waits && unchanged, times: page.times}
 	}
-	now.Next = page.Next
-	now.digest = now.digest.Add(page.Items)
-	now.seen = notePage(now.seen, r, page.Items)
-	for i := range page.Items {
-		it := &page.Items[i]
-		writer := r.WriterOf(it.Name)
-		if writer == nil {
-			continue
-		}
-		memory, holdsDeletes := p.cache.Recall(it), now.seen.holdsDeletes(it)
-		letsRowDecide := memory == rows.WasWritten && !now.isRetry && !writer.IsCustom()
-		if memory == rows.IsNew || holdsDeletes || letsRowDecide {
-			row := b.EmptyRow(writer, m, it)
-			row.Entry = EntryName(it)
-			row.IsRepeated = memory == rows.WasWritten
-			b.addItemRow(&row, nil)
-		}
-		if last := len(b.Parks) - 1; holdsDeletes && last >= 0 && b.Parks[last].Item == it {
-			b.Parks[last].noteHeldDeletes()
+	page.Next = read.Next
+	page.digest = page.digest.Add(read.Items)
+	page.seen = appendPage(page.seen, r, read.Items)
+	for i := range read.Items {
+		it := &read.Items[i]
+		if writer := r.WriterOf(it.Name); writer != nil {
+			p.addItem(b, writer, m, &page, it)
 		}
 	}
-	b.Pages = append(b.Pages, now)
+	b.Pages = append(b.Pages, page)
 	if page.Next != "" {
 		b.IsCut = true
 		return
 	}
-	b.addContents(r, m, now.seen)
+	b.addContents(r, m, page.seen)
 	if r.HasDigests(b.Control) {
-		b.Digests[r.Name] = append(b.Digests[r.Name], ledger.Digest{Key: m.Key, Version: now.Mark.Version, Sum: now.digest.String()})
+		digest := ledger.Digest{Key: m.Key, Version: page.Mark.Version, Sum: page.digest.String()}
+		b.Digests[r.Name] = append(b.Digests[r.Name], digest)
+	}
+}
+
+// addItem builds the row for an item of a page, unless the item can be skipped.
+func (p *Pager) addItem(b *Batch, writer *route.Route, m ledger.Mark, page *KeyPage, it *rows.Item) {
+	cached := p.cache.Recall(it)
+	blocksDeletes := page.seen.blocksDeletes(it)
+	compareWithRow := cached == rows.WasWritten && !page.isRetry && !writer.IsCustom()
+	if cached != rows.IsNew && !blocksDeletes && !compareWithRow {
+		return
+	}
+	row := b.EmptyRow(writer, m, it)
+	row.Entry = EntryName(it)
+	row.IsRepeated = cached == rows.WasWritten
+	b.addItemRow(&row, nil)
+
+	if blocksDeletes && len(b.Parks) > 0 {
+		if last := &b.Parks[len(b.Parks)-1]; last.Item == it {
+			last.noteBlockedDeletes()
+		}
 	}
 }
 
@@ -118,7 +142,7 @@ func (p *Pager) ForgetItems(items []*rows.Item) {
 	}
 }
 
-// Advance notes the pages and items that are acknowledged.
+// Advance records the pages and items of an acknowledged batch.
 func (p *Pager) Advance(pages []KeyPage, written, parked []*rows.Item) {
 	for _, it := range written {
 		p.cache.Remember(it, false)

@@ -12,31 +12,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Row says what to write for one key, or for one of its fields, members, elements or entries.
+// A Row is the change to write for one Redis key, or for one of its fields, members, elements or stream entries.
 type Row struct {
 	Route *route.Route
 	Mark  ledger.Mark // as it was read
-	Entry string      // the name among the parked ones of its key; "" if the row stands for the whole key
+	Entry string      // the name under which the item would be parked; "" for a whole Redis key
 
-	Cells    []any   // the row of the table; only the parent key if the row has a Set, or is a delete
-	Set      [][]any // the rows that replace all rows of the key; with Route.HasPath those of the item, and Cells is the first
-	IsDelete bool    // all rows of the key are deleted
+	// Cells holds the column values. For a delete or with Route.ReplacesSet, it holds only the primary key or its prefix.
+	Cells []any
+	// Set holds the table rows that replace all rows of the Redis key. With Route.HasPath, it holds the rows of one
+	// item, and Cells is the first of them.
+	Set      [][]any
+	IsDelete bool // delete the table rows that match Cells
 
-	// WithoutClock has TableRows with value.Absent where the clock alone is no reason for an update. It may be nil.
+	// WithoutClock is TableRows with value.Absent for each current time that shouldn't cause an update. It may be nil.
 	WithoutClock [][]any
 
 	Item       *rows.Item // nil if the row comes from a whole key that stays in Redis
-	Taken      *Taken     // nil if the value is still in its key
-	IsRepeated bool       // the term has written the same item before
+	Taken      *Taken     // nil unless the entry was consumed
+	IsRepeated bool       // the same item was already written in this epoch
 
-	IsOrphan   bool // it is dropped, because it refers to a missing row
-	HadOrphans bool // some rows of Set are dropped for that reason
+	IsOrphan   bool // the row is dropped because its parent row is missing
+	HadOrphans bool // some rows of Set were dropped for that reason
 
-	IfMissing Outcome // what becomes of the row if an update finds none: Waiting, Parked or Dropped
-	Result    Outcome // of the last transaction, if the row was for the table; see Outcome
+	IfMissing Outcome // the outcome if an update finds no row: Waiting, Parked or Dropped
+	Result    Outcome // set by the last transaction if IsForTable; see Row.Outcome
 }
 
-// Convert gives a row with empty Cells the values of an item. parent is the parent key of an exact key.
+// Convert fills in the row's values from an item. parent is Key.Parent, or nil.
 func (r *Row) Convert(it *rows.Item, parent []any) (bad *rows.BadValue) {
 	if !r.Route.HasPath {
 		return r.Route.Mapper.Row(it, parent, r.Cells)
@@ -53,10 +56,10 @@ func (r *Row) IsInSequence() bool {
 	return r.Item != nil && (r.Item.Kind == rows.List || r.Item.Kind == rows.Stream)
 }
 
-// Name returns the name of the row among parked keys.
+// Name returns the name under which the row would be parked.
 func (r *Row) Name() string { return ledger.ParkedName(r.Mark.Key, r.Entry) }
 
-// ItemName returns the field, member, position or ID that the row was made of, or "" for an exact key.
+// ItemName returns the field, member, index or stream ID that the row was built from, or "" with Mapper.ExactKey.
 func (r *Row) ItemName() string {
 	if r.Item == nil || (r.Route != route.Unmapped && r.Route.Mapper.ExactKey) {
 		return ""
@@ -64,10 +67,10 @@ func (r *Row) ItemName() string {
 	return r.Item.Name
 }
 
-// Key returns the key of the row in its table, or the parent key of a set or a delete.
+// Key returns the row's primary key, or the primary key prefix of a set or a delete.
 func (r *Row) Key() []any { return r.Cells[:min(len(r.Cells), len(r.Route.Table.Key))] }
 
-// TableRows returns the rows that the table gets.
+// TableRows returns the rows to write to the table.
 func (r *Row) TableRows() [][]any {
 	if r.Set != nil || r.IsDelete {
 		return r.Set
@@ -75,19 +78,20 @@ func (r *Row) TableRows() [][]any {
 	return [][]any{r.Cells}
 }
 
-// AppendCompared appends the rows of the table without the values that come from the clock.
+// AppendCompared appends the table rows in the form used to detect changes, which omits the current time.
 func (r *Row) AppendCompared(compared [][]any) [][]any {
 	all := r.Set
 	if !r.Route.ReplacesSet && r.Set == nil {
 		all = [][]any{r.Cells}
 	}
+	if len(r.WithoutClock) != len(all) { // there is nothing to omit, or a flush.Term has edited the set
+		return append(compared, all...)
+	}
 	for n, cells := range all {
-		if len(r.WithoutClock) == len(all) { // a Term may have edited a set
-			cells = slices.Clone(cells)
-			for i, v := range r.WithoutClock[n] {
-				if _, isAbsent := v.(value.Absent); isAbsent && i < len(cells) {
-					cells[i] = v
-				}
+		cells = slices.Clone(cells)
+		for i, v := range r.WithoutClock[n] {
+			if _, absent := v.(value.Absent); absent && i < len(cells) {
+				cells[i] = v
 			}
 		}
 		compared = append(compared, cells)
@@ -95,25 +99,27 @@ func (r *Row) AppendCompared(compared [][]any) [][]any {
 	return compared
 }
 
-// DescribeKey returns the key of the row for people.
+// DescribeKey formats the row's primary key for a message.
 func (r *Row) DescribeKey() string { return r.Route.Mapper.DescribeKey(r.Cells) }
 
-// sortRows sorts the rows of exact keys by their parent keys, so that all transactions take locks in the same order.
-// Only entries of a stream have the same one. They keep the order of their stream.
+// sortRows sorts rows by Key.Parent, so that all transactions acquire their locks in the same order. Only the entries
+// of one stream can tie, and they stay in stream order.
 func sortRows(list []Row) {
 	slices.SortFunc(list, func(a, b Row) int {
-		if order := rows.CompareKeys(a.Cells[:a.Route.Table.Parent], b.Cells); order != 0 || a.Entry == "" {
+		order := rows.CompareKeys(a.Cells[:a.Route.Table.Parent], b.Cells)
+		if order != 0 || a.Entry == "" {
 			return order
 		}
 		return rows.CompareIDs(a.Entry, b.Entry)
 	})
 }
 
-// ByRoute yields each run of rows that have the same mapping.
+// ByRoute yields each run of consecutive rows that share a mapping.
 func ByRoute(list []Row) iter.Seq2[*route.Route, []Row] {
 	return func(yield func(*route.Route, []Row) bool) {
 		for len(list) > 0 {
-			r, n := list[0].Route, 1
+			r := list[0].Route
+			n := 1
 			for n < len(list) && list[n].Route == r {
 				n++
 			}
@@ -125,18 +131,24 @@ func ByRoute(list []Row) iter.Seq2[*route.Route, []Row] {
 	}
 }
 
-// TakenSources returns where the taken items among rows come from: how the positions move, by slot, and which
-// entries are no longer parked.
+// TakenSources returns the bookkeeping that must commit together with the consumed entries in list: the checkpoints to
+// advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
 func TakenSources(list []Row) (moves []dialect.Move, unparked []int64) {
-	first, last := make(map[int]*Taken), make(map[int]*Taken)
+	first := make(map[int]*Taken)
+	last := make(map[int]*Taken)
 	for i := range list {
-		switch t := list[i].Taken; {
-		case t == nil:
-		case t.Retry != nil:
-			unparked = append(unparked, t.ID)
-		default:
-			first[t.Slot], last[t.Slot] = cmp.Or(first[t.Slot], t), t
+		taken := list[i].Taken
+		if taken == nil {
+			continue
 		}
+		if taken.Retry != nil {
+			unparked = append(unparked, taken.ID)
+			continue
+		}
+		if first[taken.Slot] == nil {
+			first[taken.Slot] = taken
+		}
+		last[taken.Slot] = taken
 	}
 	for slot := range first {
 		moves = append(moves, dialect.Move{Slot: slot, From: first[slot].From.String(), To: last[slot].To.String()})

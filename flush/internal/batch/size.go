@@ -7,74 +7,94 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A Sizer decides how many marks or entries a batch reads, and how many of its rows a transaction writes. It learns
-// from the time that they take, and has no clock of its own.
+// A Sizer chooses how many keys or entries a batch reads, and how many rows a transaction writes. It is a feedback
+// controller: it multiplies each size by a factor that moves the measured duration toward a target.
+//
+// Each mapping has its own row limit. A transaction's fill is the sum of rows/limit over its mappings, so 1 means full.
 type Sizer struct {
-	usual, largest int  // sizes of a batch
-	isGiven        bool // the user has chosen usual, so only timeouts make transactions smaller
+	defaultBatch int
+	maxBatch     int
+	fixed        bool // the user configured the batch size, so only timeouts shrink transactions
 
-	batch    int
-	limits   map[*route.Route]float64 // how many rows fill a transaction, if they all belong to this mapping
-	overhead overhead
-	timeout  time.Duration // after which the last transaction timed out; only with isGiven
+	batchSize   int
+	limits      map[*route.Route]float64 // table rows per transaction
+	overhead    overhead
+	lastTimeout time.Duration // how long the last timed-out transaction ran
 }
 
 const (
-	// maxLockTime is the time from which a transaction counts as too long. The sizer aims at half of it.
+	// maxLockTime is the longest acceptable transaction. The sizer aims for half of it.
 	maxLockTime = 200 * time.Millisecond
 
-	// FirstRows is the size of a mapping's first transaction, because a trigger or a statement can take any time.
+	// FirstRows is the size of a mapping's first transaction. It is small because triggers can be arbitrarily slow.
 	FirstRows = 8
 
-	// A transaction with at least manyRows may exceed its limit by the factor maxFill. The few rows beyond the limit
-	// would otherwise cost the round trips of another transaction.
+	// A transaction with at least manyRows may be filled up to maxFill. The few rows beyond the limit would otherwise
+	// cost the round trips of another transaction.
 	manyRows = 1000
 	maxFill  = 1.2
 
-	// maxBatchTime is how long the rows of one batch may keep those of other mappings waiting.
+	// maxBatchTime limits how long one batch delays the rows of other mappings.
 	maxBatchTime = time.Second
 )
 
-// NewSizer returns a sizer for batches of the usual size. They grow up to the largest one, unless the size is given.
-func NewSizer(usual, largest int, isGiven bool) *Sizer {
-	return &Sizer{usual: usual, largest: largest, isGiven: isGiven, batch: usual, limits: make(map[*route.Route]float64)}
-}
-
-// BatchSize returns how many marks, and how many entries, the next batch reads.
-func (z *Sizer) BatchSize() int { return z.batch }
-
-// NoteBatch learns from a batch that was read with some size. isFull says that this size has limited it.
-func (z *Sizer) NoteBatch(size int, isFull bool, took time.Duration) {
-	switch limit := maxBatchTime + 4*z.overhead.took; {
-	case z.isGiven: // the user has chosen the size
-	case took > limit:
-		z.batch = max(FirstRows, min(z.batch, int(float64(size)*ratio(limit/2, took))))
-	case took > limit/4: // the size is about right
-	case isFull && took < limit/10:
-		z.batch = min(4*z.batch, z.largest)
-	case isFull || z.batch < z.usual:
-		z.batch = min(2*z.batch, z.largest)
-	default:
-		z.batch = max(z.batch/2, z.usual)
+// NewSizer returns a sizer whose batches start at defaultBatch and, unless fixed is set, can grow to maxBatch.
+func NewSizer(defaultBatch, maxBatch int, fixed bool) *Sizer {
+	return &Sizer{
+		defaultBatch: defaultBatch,
+		maxBatch:     maxBatch,
+		fixed:        fixed,
+		batchSize:    defaultBatch,
+		limits:       make(map[*route.Route]float64),
 	}
 }
 
-// NoteFailedPass goes back to the usual batch, because large requests may have been the cause.
-func (z *Sizer) NoteFailedPass() { z.batch = min(z.batch, z.usual) }
+// BatchSize returns the next batch's limit for dirty keys and, separately, for consumed entries.
+func (s *Sizer) BatchSize() int { return s.batchSize }
 
-// Fit returns how many of the first rows fit into one transaction, and at least one.
-func (z *Sizer) Fit(rows []Row) int {
+// NoteBatch adjusts the batch size after a batch was written. size was its limit, and full means that it reached it.
+func (s *Sizer) NoteBatch(size int, full bool, took time.Duration) {
+	if s.fixed {
+		return
+	}
+	const transactionsPerBatch = 4 // how often a batch may pay the overhead
+	limit := maxBatchTime + transactionsPerBatch*s.overhead.estimate
+	if took > limit {
+		target := int(float64(size) * ratio(limit/2, took))
+		s.batchSize = max(FirstRows, min(s.batchSize, target))
+		return
+	}
+	if took > limit/4 {
+		return // close enough to the target
+	}
+	veryFast := took < limit/10
+	switch {
+	case full && veryFast:
+		s.batchSize = min(4*s.batchSize, s.maxBatch)
+	case full || s.batchSize < s.defaultBatch:
+		s.batchSize = min(2*s.batchSize, s.maxBatch)
+	default:
+		s.batchSize = max(s.batchSize/2, s.defaultBatch)
+	}
+}
+
+// NoteFailedPass undoes any growth of the batch size, because large requests may have caused the failure.
+func (s *Sizer) NoteFailedPass() { s.batchSize = min(s.batchSize, s.defaultBatch) }
+
+// Fit returns how many leading rows fit into one transaction. The first row always fits.
+func (s *Sizer) Fit(rows []Row) int {
 	if len(rows) >= manyRows {
-		if _, fill := z.weigh(rows); fill <= maxFill {
+		if _, fill := s.weigh(rows); fill <= maxFill {
 			return len(rows)
 		}
 	}
-	fill, n := 0.0, 0
+	fill := 0.0
+	n := 0
 	for r, run := range ByRoute(rows) {
-		share := 1 / z.limitOf(r)
+		share := 1 / s.limitOf(r)
 		for i := range run {
 			fill += share * float64(weightOf(&run[i]))
-			if n > 0 && fill > 1+share/2 {
+			if n > 0 && fill > 1+share/2 { // round the limit to the nearest row
 				return n
 			}
 			n++
@@ -83,67 +103,75 @@ func (z *Sizer) Fit(rows []Row) int {
 	return n
 }
 
-// Deadline returns when the statements for some rows should be given up and sent in smaller parts, or 0 for never.
-func (z *Sizer) Deadline(rows []Row) time.Duration {
-	if z.isGiven || len(rows) <= FirstRows {
+// Deadline returns how long a transaction may run before it is aborted and split, or 0 for no limit.
+func (s *Sizer) Deadline(rows []Row) time.Duration {
+	if s.fixed || len(rows) <= FirstRows {
 		return 0
 	}
-	return 5 * (maxLockTime + z.overhead.took)
+	const tolerance = 5
+	return tolerance * (maxLockTime + s.overhead.estimate)
 }
 
-// NoteTransaction learns from a committed transaction.
-func (z *Sizer) NoteTransaction(rows []Row, took time.Duration) {
-	weights, fill := z.weigh(rows)
-	z.overhead.note(len(rows), took)
-	ceiling := maxLockTime + z.overhead.took
-	if z.isGiven {
-		ceiling = z.timeout / 2
-	}
-	growth := ratio(ceiling/2, took)
-	switch {
-	case z.isGiven: // the user has chosen the size
-	case took > ceiling:
-		z.scaleLimits(weights, fill*growth)
+// NoteTransaction adjusts the row limits after a commit.
+func (s *Sizer) NoteTransaction(rows []Row, took time.Duration) {
+	const (
+		nearlyFull  = 0.9  // from this fill on, the limit is what bounded the transaction
+		fastGrowth  = 2    // minimum growth after a fast, full transaction
+		probeGrowth = 1.15 // minimum growth after any other full one: if round trips dominate, more rows cost little
+		minScale    = 0.25 // a partly filled transaction is weak evidence, so it can only shrink the limits this far
+		jitter      = 20 * time.Millisecond
+	)
+	weights, fill := s.weigh(rows)
+	s.overhead.observe(len(rows), took)
+	if s.fixed {
+		target := s.lastTimeout / 4
+		s.raiseLimits(weights, ratio(target, took))
 		return
-	case fill > 0.9 && took-z.overhead.took < maxLockTime/4:
-		growth = max(growth, 2)
-	case fill > 0.9: // round trips may take most of the time, so that more rows cost little
-		growth = max(growth, 1.15)
-	default: // a few slow rows show that a full transaction would take too long
-		const noise = 20 * time.Millisecond
-		z.scaleLimits(weights, min(1, max(fill, 0.25, fill*ratio(ceiling, took-noise))))
 	}
-	for r, weight := range weights {
-		z.limits[r] = max(z.limitOf(r), math.Ceil(weight*growth))
-	}
-}
 
-// NoteTimeout learns from a transaction that was given up after some time. The next one has at most half of its rows.
-func (z *Sizer) NoteTimeout(rows []Row, took time.Duration) {
-	z.timeout = took
-	share := 0.5
-	if !z.isGiven {
-		share = min(share, ratio((maxLockTime+z.overhead.took)/2, took))
-	}
-	weights, _ := z.weigh(rows)
-	for r, weight := range weights {
-		z.limits[r] = max(1, min(z.limitOf(r), weight*share))
-	}
-}
-
-func (z *Sizer) limitOf(r *route.Route) float64 {
-	limit, isKnown := z.limits[r]
+	ceiling := maxLockTime + s.overhead.estimate
+	toTarget := ratio(ceiling/2, took)
+	fast := took-s.overhead.estimate < maxLockTime/4
 	switch {
-	case isKnown:
+	case took > ceiling:
+		s.scaleLimits(weights, fill*toTarget)
+	case fill > nearlyFull && fast:
+		s.raiseLimits(weights, max(toTarget, fastGrowth))
+	case fill > nearlyFull:
+		s.raiseLimits(weights, max(toTarget, probeGrowth))
+	default: // a few slow rows can show that a full transaction would take too long
+		fillAtCeiling := fill * ratio(ceiling, took-jitter)
+		scale := max(fillAtCeiling, fill, minScale)
+		s.scaleLimits(weights, min(1, scale))
+		s.raiseLimits(weights, toTarget)
+	}
+}
+
+// NoteTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.
+func (s *Sizer) NoteTimeout(rows []Row, took time.Duration) {
+	s.lastTimeout = took
+	share := 0.5
+	if !s.fixed {
+		share = min(share, ratio((maxLockTime+s.overhead.estimate)/2, took))
+	}
+	weights, _ := s.weigh(rows)
+	for r, weight := range weights {
+		s.limits[r] = max(1, min(s.limitOf(r), weight*share))
+	}
+}
+
+func (s *Sizer) limitOf(r *route.Route) float64 {
+	if limit, ok := s.limits[r]; ok {
 		return limit
-	case z.isGiven:
+	}
+	if s.fixed {
 		return math.Inf(1)
 	}
 	return FirstRows
 }
 
-// weigh returns how many rows of tables each mapping has among rows, and which share of a transaction they fill.
-func (z *Sizer) weigh(rows []Row) (weights map[*route.Route]float64, fill float64) {
+// weigh returns the number of table rows per mapping, and the fill of a transaction that writes them.
+func (s *Sizer) weigh(rows []Row) (weights map[*route.Route]float64, fill float64) {
 	weights = make(map[*route.Route]float64)
 	for r, run := range ByRoute(rows) {
 		weight := 0
@@ -151,46 +179,60 @@ func (z *Sizer) weigh(rows []Row) (weights map[*route.Route]float64, fill float6
 			weight += weightOf(&run[i])
 		}
 		weights[r] += float64(weight)
-		fill += float64(weight) / z.limitOf(r)
+		fill += float64(weight) / s.limitOf(r)
 	}
 	return weights, fill
 }
 
-func (z *Sizer) scaleLimits(weights map[*route.Route]float64, factor float64) {
+func (s *Sizer) scaleLimits(weights map[*route.Route]float64, factor float64) {
 	for r := range weights {
-		z.limits[r] = max(1, z.limitOf(r)*factor)
+		s.limits[r] = max(1, s.limitOf(r)*factor)
 	}
 }
 
-// An overhead is the time that no smaller transaction would save, such as that of a distant database or of a trigger for
-// whole statements. It can vary widely, so one slow transaction does not set it, and one fast one does not end it.
+// raiseLimits lets each mapping write at least growth times as many rows as it just did.
+func (s *Sizer) raiseLimits(weights map[*route.Route]float64, growth float64) {
+	for r, weight := range weights {
+		s.limits[r] = max(s.limitOf(r), math.Ceil(weight*growth))
+	}
+}
+
+// overhead estimates the fixed cost of a transaction, such as network latency or a statement-level trigger. Its samples
+// are slow single-row transactions. Timing varies widely, so it takes two samples to raise the estimate, and several
+// fast transactions to reset it.
 type overhead struct {
-	took      time.Duration
-	candidate time.Duration // of the last slow transaction with one row
-	age       int           // transactions since that one
-	fast      int           // of them, the last ones that were much faster
+	estimate   time.Duration
+	lastSample time.Duration
+	sampleAge  int // transactions since lastSample
+	fastStreak int // consecutive transactions that were much faster than the estimate
 }
 
-func (o *overhead) note(rows int, took time.Duration) {
-	const recent, outdated = 10, 200
-	o.age++
-	o.fast++
-	if took > o.took/4 {
-		o.fast = 0
+func (o *overhead) observe(rows int, took time.Duration) {
+	const ( // in transactions
+		maxSampleGap  = 10
+		maxSampleAge  = 200
+		maxFastStreak = 5
+	)
+	o.sampleAge++
+	if took <= o.estimate/4 {
+		o.fastStreak++
+	} else {
+		o.fastStreak = 0
 	}
-	switch {
-	case rows == 1 && took > maxLockTime:
-		if o.age <= recent {
-			o.took = max(o.took, min(took, o.candidate))
+	if rows == 1 && took > maxLockTime {
+		if o.sampleAge <= maxSampleGap {
+			o.estimate = max(o.estimate, min(took, o.lastSample))
 		}
-		o.candidate = took
-		o.age = 0
-	case o.age > outdated || o.fast > recent/2:
-		o.took = 0
+		o.lastSample = took
+		o.sampleAge = 0
+		return
+	}
+	if o.sampleAge > maxSampleAge || o.fastStreak > maxFastStreak {
+		o.estimate = 0
 	}
 }
 
 func weightOf(row *Row) int { return max(1, len(row.Set)) }
 
-// ratio takes times below a millisecond for one.
+// ratio returns a/b, treating b as at least one millisecond.
 func ratio(a, b time.Duration) float64 { return float64(a) / float64(max(b, time.Millisecond)) }

@@ -6,55 +6,77 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// The cursor of a stream stays before its first entry that waits. The term still reads on, in rounds from the cursor to
-// the end of the stream, and remembers which entries it has written. A stream for the user's own code stops at the entry.
+// A stream's stored cursor can't move past a deferred entry. So that the entry doesn't block the stream, the worker
+// reads ahead in rounds, each from the cursor to the end, and tracks in memory which entries it has written. A stream
+// that user code writes stops at the deferred entry instead.
 
-// A streamProgress says what a term has done with the entries after the cursor of a stream.
-type streamProgress struct {
-	last    string              // the entries up to this one are written or parked, unless they are in waiting
-	waiting map[string][]string // the fields by ID, because the stream may lose them meanwhile; nil beyond MaxBytes
-	bytes   int                 // of these fields
-	next    string              // the round goes on after this ID; "" between two rounds
-	holds   map[string]hold     // of this round, by Row.target
-	times   WaitTimes
+// A Tail is the part of a stream that a batch has read. Each entry becomes a Row, and they all share one mark.
+type Tail struct {
+	Mark    ledger.Mark
+	Route   *route.Route
+	Before  string // the ID after which the read started; "" at the start of the stream
+	Last    string // the last ID that was read; "" if the stream is gone
+	HasMore bool   // there are probably more entries
+
+	times    WaitTimes
+	progress *streamProgress // nil unless an earlier batch deferred an entry
+	tried    []string        // IDs of the entries in this batch; only tracked if progress is set
+	waiting  []rows.Entry    // the entries that this batch deferred
+	holds    map[string]hold // the round's holds so far, by Row.target
 }
 
-// A hold is what an entry that waits means for the later entries for its row.
+// A streamProgress tracks the entries after a stream's cursor during one epoch.
+type streamProgress struct {
+	doneUpTo string // entries up to this ID are written or parked, except those in waiting
+
+	// waiting keeps the fields of deferred entries by ID, in case the stream is trimmed. Beyond MaxBytes, they are nil.
+	waiting      map[string][]string
+	waitingBytes int
+
+	resumeAfter string          // the ID after which the current round continues; "" between rounds
+	holds       map[string]hold // the current round's holds, by Row.target
+	times       WaitTimes
+}
+
+// A hold is the effect of a deferred entry on later entries for the same table row.
 type hold int
 
 const (
-	repeatLater hold = iota + 1 // it may never be written: they are written now, and again after it
-	waitLater                   // they wait behind it
+	noHold     hold = iota
+	writeAgain      // the deferred entry may never succeed, so later ones are written now and again after it
+	waitBehind      // later entries are deferred too
 )
 
-// maxWaitingEntries is how many entries of a stream may wait before a round ends early.
+// maxWaitingEntries is the number of deferred entries at which a round ends early.
 const maxWaitingEntries = 50_000
 
-// isDone reports whether the term has written or parked an entry. s may be nil.
+// isDone reports whether an entry was written or parked in this epoch. s may be nil.
 func (s *streamProgress) isDone(id string) bool {
-	if s == nil || s.last == "" {
+	if s == nil || s.doneUpTo == "" {
 		return false
 	}
 	_, waits := s.waiting[id]
-	return !waits && rows.CompareIDs(id, s.last) <= 0
+	return !waits && rows.CompareIDs(id, s.doneUpTo) <= 0
 }
 
-// withRemoved returns the entries of a tail, and among them those that wait and have left the stream.
-func (s *streamProgress) withRemoved(read *rows.Tail, isFirst bool) []rows.Entry {
+// withRemoved returns the entries that were read, plus the deferred entries in that range that have left the stream.
+func (s *streamProgress) withRemoved(read *rows.Tail) []rows.Entry {
 	byID := func(a, b rows.Entry) int { return rows.CompareIDs(a.ID, b.ID) }
 	all := slices.Clone(read.Entries)
 	for id, fields := range s.waiting {
-		entry := rows.Entry{ID: id, Fields: fields}
-		isInRange := (isFirst || rows.CompareIDs(id, read.After) > 0) && (!read.HasMore || rows.CompareIDs(id, read.LastID()) < 0)
-		if !isInRange || fields == nil {
+		inEarlierRead := s.resumeAfter != "" && rows.CompareIDs(id, read.After) <= 0
+		inLaterRead := read.HasMore && rows.CompareIDs(id, read.LastID()) >= 0
+		if inEarlierRead || inLaterRead || fields == nil {
 			continue
 		}
-		if _, isRead := slices.BinarySearchFunc(read.Entries, entry, byID); !isRead {
+		entry := rows.Entry{ID: id, Fields: fields}
+		if _, found := slices.BinarySearchFunc(read.Entries, entry, byID); !found {
 			all = append(all, entry)
 		}
 	}
@@ -62,9 +84,16 @@ func (s *streamProgress) withRemoved(read *rows.Tail, isFirst bool) []rows.Entry
 	return all
 }
 
-// addTail makes rows of the entries of a stream. A bad entry does not hold up the next ones.
+// addTail builds rows from stream entries. A bad entry doesn't block later ones.
 func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
-	tail := Tail{Mark: key.Mark, Route: r, Before: entries.After, Last: entries.LastID(), HasMore: entries.HasMore, holds: make(map[string]hold)}
+	tail := Tail{
+		Mark:    key.Mark,
+		Route:   r,
+		Before:  entries.After,
+		Last:    entries.LastID(),
+		HasMore: entries.HasMore,
+		holds:   make(map[string]hold),
+	}
 	if b.Pager != nil {
 		tail.progress = b.Pager.streams[key.Key]
 	}
@@ -75,7 +104,7 @@ func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 	}
 	if tail.progress != nil {
 		tail.times = tail.progress.times
-		all = tail.progress.withRemoved(entries, !tail.IsAhead())
+		all = tail.progress.withRemoved(entries)
 	}
 	for _, e := range all {
 		if tail.progress.isDone(e.ID) {
@@ -87,20 +116,38 @@ func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 		b.AddItem(r, key, &rows.Item{Kind: rows.Stream, Key: key.Key, Name: e.ID, Fields: e.Fields}, e.ID)
 	}
 	b.Tails = append(b.Tails, tail)
-	b.IsCut = b.IsCut || entries.HasMore
+	if entries.HasMore {
+		b.IsCut = true
+	}
 }
 
-// IsAhead reports whether the tail was read after an entry that waits, so that Before is not the stream's cursor.
-func (t *Tail) IsAhead() bool { return t.progress != nil && t.progress.next != "" }
+// IsAhead reports whether the read started beyond a deferred entry, in which case Before isn't the stored cursor.
+func (t *Tail) IsAhead() bool { return t.progress != nil && t.progress.resumeAfter != "" }
 
-// ReadsOn reports whether the next batch goes on after the tail, although some entry up to it waits.
+// ReadsOn reports whether the next batch continues after this tail even though an entry is deferred.
 func (t *Tail) ReadsOn() bool {
+	if !t.hasDeferredEntries() || !t.HasMore || t.Route.IsCustom() {
+		return false
+	}
+	if !t.Route.NamesOneRow() && len(t.holds) > 0 {
+		return false // all entries have the same target, so the hold applies to all of them
+	}
 	waiting := len(t.waiting)
 	if t.progress != nil {
 		waiting += len(t.progress.waiting) - len(t.tried)
 	}
-	isBlocked := !t.Route.NamesOneRow() && len(t.holds) > 0 // all its entries have one target
-	return (t.IsAhead() || len(t.waiting) > 0) && t.HasMore && !t.Route.IsCustom() && !isBlocked && waiting < maxWaitingEntries
+	return waiting < maxWaitingEntries
+}
+
+// hasDeferredEntries reports whether the round has deferred an entry, in this batch or an earlier one.
+func (t *Tail) hasDeferredEntries() bool { return t.IsAhead() || len(t.waiting) > 0 }
+
+// isCaughtUp reports whether the stored cursor has caught up with all entries that were written ahead of it.
+func (t *Tail) isCaughtUp() bool {
+	if t.hasDeferredEntries() {
+		return false
+	}
+	return t.progress == nil || !t.HasMore || rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
 }
 
 // tailOf returns the tail that a row comes from, or nil.
@@ -127,21 +174,21 @@ func (b *Batch) holdEntry(row *Row, isBusy bool) {
 	b.hasHolds = true
 	switch target := row.target(); {
 	case isBusy:
-		tail.holds[target] = waitLater
+		tail.holds[target] = waitBehind
 	case !row.Route.IsCustom() && !row.Route.IgnoresOrder && len(row.Route.Table.Key) > 0:
-		tail.holds[target] = cmp.Or(tail.holds[target], repeatLater)
+		tail.holds[target] = cmp.Or(tail.holds[target], writeAgain)
 	}
 }
 
-// holdOn returns what an earlier entry of its stream means for a row, or 0.
+// holdOn returns the hold that an earlier entry of the same stream has placed on a row.
 func (b *Batch) holdOn(row *Row) hold {
 	if !b.hasHolds {
-		return 0
+		return noHold
 	}
 	if tail := b.tailOf(row); tail != nil && len(tail.holds) > 0 {
 		return tail.holds[row.target()]
 	}
-	return 0
+	return noHold
 }
 
 // readAhead adds the next entries of the streams that are in the middle of a round, and returns the other keys.
@@ -151,7 +198,7 @@ func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r 
 	}
 	for _, key := range keys {
 		progress := p.streams[key.Key]
-		if progress == nil || progress.next == "" {
+		if progress == nil || progress.resumeAfter == "" {
 			others = append(others, key)
 			continue
 		}
@@ -159,50 +206,60 @@ func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r 
 			b.Postpone([]Key{key})
 			continue
 		}
-		entries, err := redis.ReadTail(ctx, key.Key, progress.next)
-		switch {
-		case err != nil:
+		entries, err := redis.ReadTail(ctx, key.Key, progress.resumeAfter)
+		if err != nil {
 			return nil, err
-		case entries == nil:
-			progress.next = ""
-			others = append(others, key)
-		default:
-			b.addTail(r, key, entries)
 		}
+		if entries == nil { // the key is gone or has another type, which ends the round
+			progress.resumeAfter = ""
+			others = append(others, key)
+			continue
+		}
+		b.addTail(r, key, entries)
 	}
 	return others, nil
 }
 
-// AdvanceStreams notes the tails that are acknowledged.
+// AdvanceStreams records the tails of an acknowledged batch.
 func (p *Pager) AdvanceStreams(tails []Tail) {
-	for _, t := range tails {
-		s, readsOn := t.progress, t.ReadsOn()
-		isSettled := !t.IsAhead() && len(t.waiting) == 0
-		if isSettled && (s == nil || !t.HasMore || rows.CompareIDs(t.Last, s.last) >= 0) {
-			delete(p.streams, t.Mark.Key)
+	for i := range tails {
+		tail := &tails[i]
+		if tail.isCaughtUp() {
+			delete(p.streams, tail.Mark.Key)
 			continue
 		}
-		if s == nil {
-			s = &streamProgress{waiting: make(map[string][]string)}
-			p.streams[t.Mark.Key] = s
+		progress := tail.progress
+		if progress == nil {
+			progress = &streamProgress{waiting: make(map[string][]string)}
+			p.streams[tail.Mark.Key] = progress
 		}
-		for _, id := range t.tried {
-			s.bytes -= rows.TextSize(s.waiting[id]...)
-			delete(s.waiting, id)
+		progress.advance(tail)
+	}
+}
+
+func (s *streamProgress) advance(tail *Tail) {
+	if tail.ReadsOn() { // depends on s, so it must come before the other updates
+		s.resumeAfter = tail.Last
+		s.holds = tail.holds
+	} else {
+		s.resumeAfter = ""
+		s.holds = nil
+	}
+	s.times = tail.times
+
+	for _, id := range tail.tried {
+		s.waitingBytes -= rows.TextSize(s.waiting[id]...)
+		delete(s.waiting, id)
+	}
+	for _, entry := range tail.waiting {
+		if s.waitingBytes > MaxBytes {
+			entry.Fields = nil
 		}
-		for _, e := range t.waiting {
-			if s.bytes > MaxBytes {
-				e.Fields = nil
-			}
-			s.waiting[e.ID] = e.Fields
-			s.bytes += rows.TextSize(e.Fields...)
-		}
-		if rows.CompareIDs(t.Last, s.last) > 0 && !t.Route.IsCustom() { // the user's code gets all entries after the cursor again
-			s.last = t.Last
-		}
-		s.next, s.holds, s.times = "", nil, t.times
-		if readsOn {
-			s.next, s.holds = t.Last, t.holds
-		}
+		s.waiting[entry.ID] = entry.Fields
+		s.waitingBytes += rows.TextSize(entry.Fields...)
+	}
+	// User code receives all entries after the cursor again.
+	if !tail.Route.IsCustom() && rows.CompareIDs(tail.Last, s.doneUpTo) > 0 {
+		s.doneUpTo = tail.Last
 	}
 }

@@ -9,46 +9,77 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// AddsUp reports whether two taken items of a mapping, with the same key and name, may have a sum.
+// AddsUp reports whether two consumed entries of a mapping may be merged if they have the same Redis key and name.
 func AddsUp(r *route.Route) bool {
-	return r.Take && !r.IsCustom() && !r.HasPath && r.Mapper.Type != rows.List && r.Mapper.Type != rows.Set && r.Mapper.Type != rows.Stream &&
-		slices.ContainsFunc(r.Table.Columns, func(c dialect.Column) bool { return c.Merge.Accumulates() })
+	if !r.Take || r.IsCustom() || r.HasPath {
+		return false
+	}
+	switch r.Mapper.Type {
+	case rows.List, rows.Set, rows.Stream:
+		return false
+	}
+	return slices.ContainsFunc(r.Table.Columns, func(c dialect.Column) bool { return c.Merge.Accumulates() })
 }
 
-// SumItems returns one item that has the same effect on its row as two taken ones in turn, or false if it finds none.
-func SumItems(r *route.Route, older, later *rows.Item) (*rows.Item, bool) {
-	m, key := r.Mapper, len(r.Table.Key)
-	first, second, got := make([]any, m.Width()), make([]any, m.Width()), make([]any, m.Width())
-	if m.Row(older, nil, first) != nil || m.Row(later, nil, second) != nil || !slices.EqualFunc(first[:key], second[:key], value.Equal) {
+// SumItems returns an item that has the same effect as writing older and then newer, or false if it can't build one.
+func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
+	mapper := r.Mapper
+	olderCells, ok := cellsOf(mapper, older)
+	if !ok {
 		return nil, false
 	}
-	want, err := r.Table.Predict(first, second)
+	newerCells, ok := cellsOf(mapper, newer)
+	if !ok {
+		return nil, false
+	}
+	keyWidth := len(r.Table.Key)
+	if !slices.EqualFunc(olderCells[:keyWidth], newerCells[:keyWidth], value.Equal) {
+		return nil, false
+	}
+	merged, err := r.Table.Predict(olderCells, newerCells)
 	if err != nil {
 		return nil, false
 	}
-	sum := *later
-	sum.Fields = slices.Clone(later.Fields)
-	for i := key; i < len(want); i++ {
-		switch {
-		case IsSameCell(want[i], second[i]):
-		case IsSameCell(want[i], first[i]):
-			m.CopyText(&sum, older, i)
-		default:
-			m.SetText(&sum, i, value.Spell(want[i]))
+
+	sum := *newer
+	sum.Fields = slices.Clone(newer.Fields)
+	for i := keyWidth; i < len(merged); i++ {
+		if IsSameCell(merged[i], newerCells[i]) {
+			continue
+		}
+		if IsSameCell(merged[i], olderCells[i]) {
+			mapper.CopyText(&sum, older, i)
+		} else {
+			mapper.SetText(&sum, i, value.Spell(merged[i]))
 		}
 	}
-	if m.Row(&sum, nil, got) != nil {
+	if !convertsTo(mapper, &sum, merged) {
 		return nil, false
-	}
-	for i := range want {
-		if m.Column(i).Now == nil && !IsSameCell(want[i], got[i]) {
-			return nil, false
-		}
 	}
 	return &sum, true
 }
 
-// IsSameCell is value.Equal, also for value.Absent.
+// convertsTo reports whether an item yields the wanted cells, ignoring columns that store the current time.
+func convertsTo(mapper *rows.Mapper, it *rows.Item, want []any) bool {
+	got, ok := cellsOf(mapper, it)
+	if !ok {
+		return false
+	}
+	for i := range want {
+		if mapper.Column(i).Now == nil && !IsSameCell(want[i], got[i]) {
+			return false
+		}
+	}
+	return true
+}
+
+func cellsOf(mapper *rows.Mapper, it *rows.Item) (cells []any, ok bool) {
+	cells = make([]any, mapper.Width())
+	bad := mapper.Row(it, nil, cells)
+	return cells, bad == nil
+}
+
+// IsSameCell is like value.Equal, but also treats two value.Absent as equal.
 func IsSameCell(a, b any) bool {
 	return value.Equal(a, b) || (a == value.Absent{} && b == value.Absent{})
 }

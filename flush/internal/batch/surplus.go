@@ -11,87 +11,106 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A mapping with Route.DeletesEntries notes the key of each row while it reads a Redis key. After the last page, the
-// table's other rows of that Redis key are its surplus. An entry that comes meanwhile has marked the key again, or has
-// changed its digest, so its row is written afterwards.
+// A mapping with Route.DeletesEntries collects the primary key of each row while it reads a Redis key. After the last
+// page, any other table rows of that Redis key are surplus, and are deleted. An entry that is added during the read
+// marks the key as dirty again or changes its digest, so a later batch writes its row.
 
-// Contents are the rows that one mapping has for a whole Redis key.
+// Contents lists the rows that one mapping builds from a whole Redis key.
 type Contents struct {
 	Route    *route.Route
 	Mark     ledger.Mark
-	Owner    []any   // what the keys of its rows begin with
-	Keys     [][]any // of the rows
-	HasPages bool    // they were read with several requests
+	Owner    []any   // the primary key prefix that the rows share
+	Keys     [][]any // their primary keys
+	HasPages bool    // reading the Redis key took several requests
 }
 
-// A seenPage has the keys of the rows for one page, by mapping. It never changes, because a later page may be read again.
+// A seenPage holds the primary keys from one page of a Redis key. Pages form an immutable list, because the next page
+// may have to be read again.
 type seenPage struct {
-	before    *seenPage
-	keys      map[*route.Route][][]any
-	isUnknown map[*route.Route]bool // a bad entry hides which rows it has
-	hiding    map[string]bool       // the names of these entries
+	previous   *seenPage
+	keys       map[*route.Route][][]any
+	incomplete map[*route.Route]bool // mappings with an entry whose primary keys can't be determined
+	unreadable map[string]bool       // the names of those entries
 }
 
-// notePage returns the pages of a key with one more. The result is nil if no mapping of the family needs them.
-func notePage(before *seenPage, r *route.Route, items []rows.Item) *seenPage {
+// appendPage adds a page to the list. It returns nil if no mapping of the Redis key deletes surplus rows.
+func appendPage(previous *seenPage, r *route.Route, items []rows.Item) *seenPage {
 	if !r.FamilyDeletesEntries() {
 		return nil
 	}
-	page := &seenPage{before: before, keys: make(map[*route.Route][][]any), isUnknown: make(map[*route.Route]bool), hiding: make(map[string]bool)}
+	page := &seenPage{
+		previous:   previous,
+		keys:       make(map[*route.Route][][]any),
+		incomplete: make(map[*route.Route]bool),
+		unreadable: make(map[string]bool),
+	}
 	for i := range items {
 		name := items[i].Name
 		writer := r.WriterOf(name)
-		if writer != nil && route.IsSerialized(name) && writer.Mapper.CheckName(name) != nil {
-			page.hiding[name] = true
-			for _, member := range r.Family { // the name also hides which mapping it belongs to
-				page.isUnknown[member] = true
+		if writer == nil {
+			continue
+		}
+		if route.IsSerialized(name) && writer.Mapper.CheckName(name) != nil {
+			page.unreadable[name] = true
+			for _, member := range r.Family { // the entry could belong to any of them
+				page.incomplete[member] = true
 			}
 		}
-		if writer != nil && writer.DeletesEntries {
-			keys, areKnown := writer.Mapper.RowKeys(&items[i])
+		if writer.DeletesEntries {
+			keys, ok := writer.Mapper.RowKeys(&items[i])
 			page.keys[writer] = append(page.keys[writer], keys...)
-			if !areKnown {
-				page.isUnknown[writer] = true
-				page.hiding[name] = true
+			if !ok {
+				page.incomplete[writer] = true
+				page.unreadable[name] = true
 			}
 		}
 	}
 	return page
 }
 
-// holdsDeletes reports whether an entry of the page keeps its key from deleting rows. page may be nil.
-func (page *seenPage) holdsDeletes(it *rows.Item) bool { return page != nil && page.hiding[it.Name] }
+// blocksDeletes reports whether an entry makes it unsafe to delete the surplus rows of its Redis key. page may be nil.
+func (page *seenPage) blocksDeletes(it *rows.Item) bool {
+	return page != nil && page.unreadable[it.Name]
+}
 
-// addContents notes the contents of a key that was read to its end. last is nil if the key does not exist.
+// collectKeys returns a mapping's primary keys from all pages up to last, or false if some are unknown.
+func collectKeys(last *seenPage, r *route.Route) (keys [][]any, ok bool) {
+	for page := last; page != nil; page = page.previous {
+		if page.incomplete[r] {
+			return nil, false
+		}
+		keys = append(keys, page.keys[r]...)
+	}
+	return keys, true
+}
+
+// addContents records the contents of a fully read Redis key. last is nil if the key doesn't exist.
 func (b *Batch) addContents(r *route.Route, m ledger.Mark, last *seenPage) {
+	hasPages := last != nil && last.previous != nil
 	for _, member := range r.Family {
 		if !member.DeletesEntries {
 			continue
 		}
+		keys, ok := collectKeys(last, member)
+		if !ok {
+			continue
+		}
 		parts, _ := r.Match(m.Key)
-		c := Contents{Route: member, Mark: m, HasPages: last != nil && last.before != nil}
-		c.Owner, _ = member.Mapper.OwnerKey(parts) // ParseKey has checked it
-		isUnknown := false
-		for page := last; page != nil; page = page.before {
-			c.Keys = append(c.Keys, page.keys[member]...)
-			isUnknown = isUnknown || page.isUnknown[member]
-		}
-		if !isUnknown {
-			b.Contents = append(b.Contents, c)
-		}
+		owner, _ := member.Mapper.OwnerKey(parts) // validated by ParseKey
+		b.Contents = append(b.Contents, Contents{Route: member, Mark: m, Owner: owner, Keys: keys, HasPages: hasPages})
 	}
 }
 
-// A RowFinder looks at the tables of mappings with Route.DeletesEntries.
+// A RowFinder queries the tables of mappings with Route.DeletesEntries.
 type RowFinder interface {
-	// FindSurplus returns for each of some contents of one mapping the keys of the rows that they do not have.
+	// FindSurplus returns the primary keys of the surplus rows for each of contents, which share one mapping.
 	FindSurplus(ctx context.Context, contents []Contents) ([][][]any, error)
 
-	// CountRows counts the rows that the keys of a mapping can own, but may stop at enough.
+	// CountRows counts the rows that a mapping's Redis keys can own. It may stop counting at enough.
 	CountRows(ctx context.Context, r *route.Route, enough int) (int, error)
 }
 
-// EachSurplus reads keys of a mapping, whether they exist or not, and calls f with the rows that a flush would delete.
+// EachSurplus reads the given Redis keys, which need not exist, and calls f with the rows that a flush would delete.
 func EachSurplus(ctx context.Context, j *job.Job, db RowFinder, r *route.Route, keys []string, f func(deletes []Row)) error {
 	pager := NewPager(ledger.Control{})
 	for chunk := range slices.Chunk(keys, source.MaxKeys) {
@@ -110,7 +129,8 @@ func EachSurplus(ctx context.Context, j *job.Job, db RowFinder, r *route.Route, 
 			}
 			f(deletes)
 			pager.Advance(b.Pages, nil, nil)
-			unread.DropMarks(slices.DeleteFunc(b.Keys(), func(key string) bool { return pager.last[key].Next != "" }))
+			finished := slices.DeleteFunc(b.Keys(), pager.hasMorePages)
+			unread.DropMarks(finished)
 		}
 	}
 	return nil
@@ -121,12 +141,15 @@ func (b *Batch) ContentsOf(r *route.Route) []Contents {
 	return slices.DeleteFunc(slices.Clone(b.Contents), func(c Contents) bool { return c.Route != r })
 }
 
-// findDeletes returns a row for each row of the surplus.
+// findDeletes returns a delete for each surplus row.
 func findDeletes(ctx context.Context, db RowFinder, contents []Contents) (deletes []Row, err error) {
 	if len(contents) == 0 {
 		return nil, nil
 	}
 	surplus, err := db.FindSurplus(ctx, contents)
+	if err != nil {
+		return nil, err
+	}
 	for i, keys := range surplus {
 		c := &contents[i]
 		for _, key := range keys {
@@ -134,24 +157,29 @@ func findDeletes(ctx context.Context, db RowFinder, contents []Contents) (delete
 			deletes = append(deletes, Row{Route: c.Route, Mark: c.Mark, Entry: EntryName(it), Cells: key, IsDelete: true, Item: it})
 		}
 	}
-	return deletes, err
+	return deletes, nil
 }
 
-// AddDeletes adds the surplus of a mapping to a batch, before its other rows.
+// AddDeletes inserts deletes for a mapping's surplus rows into a batch, ahead of the mapping's other rows.
 func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *route.Route) error {
 	contents := b.ContentsOf(r)
 	deletes, err := findDeletes(ctx, db, contents)
-	for i := 0; i < len(contents) && err == nil; i++ {
-		if contents[i].HasPages {
-			deletes, err = b.confirmDeletes(ctx, j, db, &contents[i], deletes)
-		}
-	}
 	if err != nil {
 		return err
+	}
+	for i := range contents {
+		if !contents[i].HasPages {
+			continue
+		}
+		deletes, err = b.confirmDeletes(ctx, j, db, &contents[i], deletes)
+		if err != nil {
+			return err
+		}
 	}
 	for i := range deletes {
 		b.Forgotten = append(b.Forgotten, deletes[i].Item)
 	}
+	// Rows are ordered by mapping, and consumed entries come last.
 	at := slices.IndexFunc(b.Rows, func(row Row) bool { return row.Taken != nil || row.Route.Rank >= r.Rank })
 	if at < 0 {
 		at = len(b.Rows)
@@ -160,31 +188,42 @@ func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *rout
 	return nil
 }
 
-// confirmDeletes reads a key of several pages once more, and keeps only the deletes that both reads ask for. Pages can miss
-// an entry if it moves within its list, or if another server takes over between them.
+// confirmDeletes rereads a multi-page Redis key, and keeps only the deletes that both reads agree on. A paged read can
+// miss an entry that moves within its list, or if Redis fails over between pages.
 func (b *Batch) confirmDeletes(ctx context.Context, j *job.Job, db RowFinder, c *Contents, deletes []Row) ([]Row, error) {
-	isOfKey := func(row Row) bool { return row.Mark.Key == c.Mark.Key }
-	if !slices.ContainsFunc(deletes, isOfKey) {
+	belongsToKey := func(row Row) bool { return row.Mark.Key == c.Mark.Key }
+	if !slices.ContainsFunc(deletes, belongsToKey) {
 		return deletes, nil
 	}
-	isConfirmed := make(map[string]bool)
-	err := EachSurplus(ctx, j, db, c.Route, []string{c.Mark.Key}, func(again []Row) {
-		for i := range again {
-			isConfirmed[rows.KeyID(again[i].Cells)] = true
+	confirmed := make(map[string]bool)
+	err := EachSurplus(ctx, j, db, c.Route, []string{c.Mark.Key}, func(surplus []Row) {
+		for i := range surplus {
+			confirmed[rows.KeyID(surplus[i].Cells)] = true
 		}
 	})
-	before := len(deletes)
-	deletes = slices.DeleteFunc(deletes, func(row Row) bool { return isOfKey(row) && !isConfirmed[rows.KeyID(row.Cells)] })
-	digests := b.Digests[c.Route.Family[0].Name]
-	for i := range digests {
-		if digests[i].Key == c.Mark.Key && len(deletes) < before {
-			digests[i].Sum += "-" // the rows do not have what was read, so the next scan has to mark the key
-		}
+	kept := slices.DeleteFunc(deletes, func(row Row) bool {
+		return belongsToKey(row) && !confirmed[rows.KeyID(row.Cells)]
+	})
+	if len(kept) < len(deletes) { // even after an error, because a schema error doesn't abort the batch
+		b.invalidateDigest(c)
 	}
-	return deletes, err
+	if err != nil {
+		return nil, err
+	}
+	return kept, nil
 }
 
-// KnownKeys returns the keys of a mapping that exist, and those whose disappearance the worker would notice.
+// invalidateDigest makes the next scan mark a Redis key as dirty, because its rows don't match the value that was read.
+func (b *Batch) invalidateDigest(c *Contents) {
+	digests := b.Digests[c.Route.Family[0].Name]
+	for i := range digests {
+		if digests[i].Key == c.Mark.Key {
+			digests[i].Sum += "-"
+		}
+	}
+}
+
+// KnownKeys returns a mapping's existing Redis keys, and those whose disappearance the worker would detect.
 func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
 	reader := r.Family[0]
 	if reader.Mapper.Keys.IsFixed() {
@@ -195,62 +234,85 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 		keys = append(keys, found...)
 		return nil
 	})
-	if err == nil {
-		err = j.Ledger.EachDigest(ctx, reader.Name, func(scanned, _ []string) error {
-			keys = append(keys, scanned...)
-			return nil
-		})
+	if err != nil {
+		return nil, err
+	}
+	err = j.Ledger.EachDigest(ctx, reader.Name, func(scanned, _ []string) error {
+		keys = append(keys, scanned...)
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	slices.Sort(keys)
-	return slices.Compact(keys), err
+	return slices.Compact(keys), nil
 }
 
-// findDueKeys returns the keys of a mapping that are listed or marked, whether they exist or not. It looks in the order in
-// which a key moves, and so may return one twice.
-func findDueKeys(ctx context.Context, j *job.Job, r *route.Route) (due []string, err error) {
+// findPendingKeys returns a mapping's Redis keys that are dirty or in its Changed set, whether or not they exist. It
+// visits the sets in the order that a key moves through them, so it misses none but may return duplicates.
+func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
 	reader := r.Family[0]
+	if reader.Mapper.Keys.IsFixed() {
+		return nil, nil // KnownKeys always returns a fixed key
+	}
+	var pending []string
 	add := func(keys []string) {
 		for _, key := range keys {
 			if owner, _ := j.Routes.Match(key); owner == reader {
-				due = append(due, key)
+				pending = append(pending, key)
 			}
 		}
 	}
-	if reader.Mapper.Keys.IsFixed() {
-		return nil, nil // it is among the known keys
-	}
 	if reader.Changed != "" {
-		err = j.WalkListed(ctx, reader.Changed, func(listed job.Listed) error {
+		err := j.WalkListed(ctx, reader.Changed, func(listed job.Listed) error {
 			add(listed.Keys)
 			return nil
 		})
-		if err == nil {
-			err = j.Ledger.EachLeftListed(ctx, reader.Changed, add)
+		if err != nil {
+			return nil, err
+		}
+		if err := j.Ledger.EachLeftListed(ctx, reader.Changed, add); err != nil {
+			return nil, err
 		}
 	}
-	if err == nil {
-		err = j.Ledger.EachMarked(ctx, add)
+	if err := j.Ledger.EachMarked(ctx, add); err != nil {
+		return nil, err
 	}
-	return due, err
+	return pending, nil
 }
 
-// CountDeletes returns how many rows a flush of all keys would delete. It counts the mapping's rows only up to twice that.
+// CountDeletes returns how many rows a flush of all Redis keys would delete, and how many the mapping has stored. It
+// stops counting stored rows at twice the number of deletes.
 func CountDeletes(ctx context.Context, j *job.Job, db RowFinder, r *route.Route) (deleted, stored int, err error) {
 	stored, err = db.CountRows(ctx, r, 1)
-	if err != nil || stored == 0 {
+	if err != nil {
 		return 0, 0, err
 	}
-	due, err := findDueKeys(ctx, j, r)
+	if stored == 0 {
+		return 0, 0, nil
+	}
+	pending, err := findPendingKeys(ctx, j, r)
 	if err != nil {
 		return 0, 0, err
 	}
 	keys, err := KnownKeys(ctx, j, r)
-	if err == nil {
-		keys = slices.Compact(slices.Sorted(slices.Values(append(keys, due...))))
-		err = EachSurplus(ctx, j, db, r, keys, func(deletes []Row) { deleted += len(deletes) })
+	if err != nil {
+		return 0, 0, err
 	}
-	if err == nil && deleted > 0 {
-		stored, err = db.CountRows(ctx, r, 2*deleted)
+	keys = append(keys, pending...)
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+
+	err = EachSurplus(ctx, j, db, r, keys, func(deletes []Row) { deleted += len(deletes) })
+	if err != nil {
+		return 0, 0, err
 	}
-	return deleted, stored, err
+	if deleted == 0 {
+		return 0, stored, nil
+	}
+	stored, err = db.CountRows(ctx, r, 2*deleted)
+	if err != nil {
+		return 0, 0, err
+	}
+	return deleted, stored, nil
 }

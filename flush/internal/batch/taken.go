@@ -12,75 +12,85 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// An item of a mapping with Take is always in exactly one place: in its key, in a staged batch on Redis, or in the
-// database, as a row or as a parked entry. The transaction that writes or parks items also moves the database's
-// position in their staging log, from the position that it expects. So it can't succeed twice.
+// An entry of a take mapping is always in exactly one place: its Redis key, a staged batch in Redis, or the database,
+// as a row or a parked entry. The transaction that writes or parks entries also advances their checkpoint with a
+// compare-and-swap, so it can't commit twice.
 
-// A Position says which items of a slot the database has: those of all staged batches up to one, without its last few.
-type Position struct {
-	StagedID ledger.StagedID // "" before the first one
-	Left     int
+// A StagingOffset is a point in the staging log of a hash slot. A checkpoint stores the offset up to which the
+// database has the entries.
+type StagingOffset struct {
+	StagedID ledger.StagedID // "" before the first staged batch
+	Left     int             // how many entries of that batch come after the offset
 }
 
-// ParsePosition is the reverse of Position.String.
-func ParsePosition(text string) Position {
+// ParseStagingOffset is the inverse of StagingOffset.String.
+func ParseStagingOffset(text string) StagingOffset {
 	id, left, _ := strings.Cut(text, " ")
 	n, _ := strconv.Atoi(left) // a complete staged batch has no number
-	return Position{ledger.StagedID(id), n}
+	return StagingOffset{StagedID: ledger.StagedID(id), Left: n}
 }
 
-func (p Position) String() string {
-	if p.Left == 0 {
-		return string(p.StagedID)
+func (o StagingOffset) String() string {
+	if o.Left == 0 {
+		return string(o.StagedID)
 	}
-	return string(p.StagedID) + " " + strconv.Itoa(p.Left)
+	return string(o.StagedID) + " " + strconv.Itoa(o.Left)
 }
 
-// Unwritten returns the staged batches of a staging log that have items after the position. It returns false if the
-// staging log does not have the position: then Redis or the database has gone back in time.
-func (p Position) Unwritten(stagingLog ledger.StagingLog) (stagedBatches []ledger.StagedID, isInLog bool) {
-	// The log begins with the ID of the last dropped batch, whose items Redis no longer has.
-	switch i := slices.Index(stagingLog, cmp.Or(p.StagedID, ledger.NoStagedBatch)); {
-	case i >= 0 && p.Left == 0:
-		return stagingLog[i+1:], true
-	case i > 0:
-		return stagingLog[i:], true
+// BatchID returns StagedID as it appears in a staging log.
+func (o StagingOffset) BatchID() ledger.StagedID { return cmp.Or(o.StagedID, ledger.NoStagedBatch) }
+
+// Unwritten returns the staged batches that have entries after the offset. If the log doesn't contain the offset, Redis
+// or the database was restored from an older snapshot, and Unwritten returns all staged batches and false.
+func (o StagingOffset) Unwritten(log ledger.StagingLog) (staged []ledger.StagedID, inLog bool) {
+	// log[0] is the last dropped batch, whose entries are gone from Redis.
+	i := slices.Index(log, o.BatchID())
+	if i >= 0 && o.Left == 0 {
+		return log[i+1:], true
 	}
-	return stagingLog[1:], false
+	if i > 0 {
+		return log[i:], true
+	}
+	return log[1:], false
 }
 
-// A Taken says where the item of a Row comes from, and what becomes of it.
+// Taken is the part of a Row that only consumed entries have.
 type Taken struct {
-	// ID names the item among parked entries. The consumer counts up from the time of Redis in microseconds, so later items
-	// have larger IDs, and an ID tells roughly when its item was taken.
+	// ID identifies the entry in lockkeeper_parked. IDs count up from Redis time in microseconds, so they give both the
+	// order of entries and roughly when each was consumed.
 	ID int64
 
 	Slot     int
-	From, To Position // of the database, before and after the item
+	From, To StagingOffset // the checkpoint before and after this entry
 
-	Retry *Retry // not nil for an item that comes from the parked entries instead
+	Retry *Retry // set if the entry comes from lockkeeper_parked rather than a staged batch
 
-	Cause     *ledger.Cause // why the item is parked instead of written, or nil
-	MayRepeat bool          // it refers to a row that may still come
+	Cause     *ledger.Cause // why the entry is parked instead of written, or nil
+	MayRepeat bool          // the cause may be temporary, and the entry may be written out of order
 
-	// Sum is the parked entry that has the item, if parked items of its mapping can add up (AddsUp). The increments 2 and 3
-	// of one counter then share one entry with the value 5.
+	// Sum is the parked record that includes this entry, if the mapping's entries can be merged (AddsUp). For example,
+	// the increments 2 and 3 of one counter share a record with the value 5.
 	Sum *dialect.ParkedEntry
 }
 
-// ReasonWaits is the reason of an entry that is parked only until its mapping goes on.
+// ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
 const ReasonWaits = "its mapping is paused; the worker writes it when the mapping goes on"
 
-// CodeBusy is the code of an entry that is parked only until its row is free. Operators see such entries as a backlog.
+// CodeBusy identifies an entry that waits for a locked row or a missing parent row. Operators see it as backlog.
 const CodeBusy = "busy"
 
-// CodeProbablyWritten is the code of an entry in doubt that has come back with an older Redis.
+// CodeProbablyWritten identifies an in-doubt entry that reappeared when Redis was restored from an older snapshot.
 const CodeProbablyWritten = "probably_written"
 
-var busyCause = ledger.Cause{Code: CodeBusy, Reason: "another transaction has locked its row or table; the worker writes it when that is free"}
+var busyCause = ledger.Cause{
+	Code:   CodeBusy,
+	Reason: "another transaction has locked its row or table; the worker writes it when that is free",
+}
 
-// parentCause has the same code, because the entry is no reason to call an operator either.
-var parentCause = ledger.Cause{Code: CodeBusy, Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise parks or drops it"}
+var parentCause = ledger.Cause{
+	Code:   CodeBusy,
+	Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise parks or drops it",
+}
 
 // ItemOf returns the item of a parked entry.
 func ItemOf(e *dialect.ParkedEntry) *rows.Item {

@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// target identifies the row that an entry changes. If the mapping does not say which that is, entries keep the order
-// that Redis gives them: within their list or stream, or within their field or member.
+// target identifies the table row that an entry changes. Entries with the same target must be written in order. If the
+// mapping doesn't determine a single row, the target is the entry's list or stream, or its field or member.
 func (r *Row) target() string {
 	parts := []string{r.Route.Name}
 	if !r.Route.NamesOneRow() {
@@ -24,14 +24,19 @@ func (r *Row) target() string {
 	return strings.Join(parts, "\x00")
 }
 
-// FoldKey removes what the usual collations ignore: case, accents of Latin letters, and spaces at the end. If a column
-// tells such keys apart, one of them only waits without need.
+// FoldKey removes the differences that common collations ignore: case, Latin accents and trailing spaces. If a column
+// does distinguish two such keys, the only cost is that one waits for the other.
 func FoldKey(text string) string {
-	return strings.ReplaceAll(strings.Map(foldLetter, strings.TrimRight(text, " ")), "ss", "s")
+	text = strings.TrimRight(text, " ")
+	text = strings.Map(foldLetter, text)
+	return strings.ReplaceAll(text, "ss", "s") // ß equals "s" in some collations and "ss" in others
 }
 
-// These have the plain letter for each code point from U+00C0 on, and from U+1E00 on, or a dot if there is none.
+// The tables give the unaccented letter for each code point from their start, or a dot if there is none.
 const (
+	latinStart           = 0xC0
+	additionalLatinStart = 0x1E00
+
 	latinLetters = "aaaaaa.ceeeeiiiidnooooo.ouuuuy.saaaaaa.ceeeeiiiidnooooo.ouuuuy.yaaaaaaccccccccddddeeeeeeeeeegggggggghhhhiiiiiiiiii..jjkk.lllllll" +
 		"lllnnnnnn...oooooo..rrrrrrssssssssttttttuuuuuuuuuuuuwwyyyzzzzzzs................................oo.............uu..............." +
 		".............aaiioouuuuuuuuuu.aaaa....ggkkoooo..j...gg..nnaa..ooaaaaeeeeiiiioooorrrruuuusstt..hh......aaeeooooooooyy"
@@ -43,11 +48,11 @@ func foldLetter(r rune) rune {
 	plain := byte('.')
 	switch {
 	case unicode.Is(unicode.Mn, r):
-		return -1
-	case r >= 0xC0 && int(r-0xC0) < len(latinLetters):
-		plain = latinLetters[r-0xC0]
-	case r >= 0x1E00 && int(r-0x1E00) < len(additionalLatinLetters):
-		plain = additionalLatinLetters[r-0x1E00]
+		return -1 // drop combining accents
+	case r >= latinStart && int(r-latinStart) < len(latinLetters):
+		plain = latinLetters[r-latinStart]
+	case r >= additionalLatinStart && int(r-additionalLatinStart) < len(additionalLatinLetters):
+		plain = additionalLatinLetters[r-additionalLatinStart]
 	}
 	if plain == '.' {
 		return unicode.ToLower(r)

@@ -97,7 +97,7 @@ func (l *WaitList) Admit(b *Batch, rows []Row, now time.Time, postpone func(*Row
 	for i := range rows {
 		row := &rows[i]
 		row.IfMissing = b.ifMissing(row.Route)
-		if row.IsForTable() && (b.holdOn(row) == waitLater || l.mustWait(row, now, passed)) && !postpone(row) {
+		if row.IsForTable() && (b.holdOn(row) == waitBehind || l.mustWait(row, now, passed)) && !postpone(row) {
 			continue
 		}
 		if row.Taken != nil && (row.IsForTable() || row.Outcome() != Waiting) {

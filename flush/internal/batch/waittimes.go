@@ -1,62 +1,73 @@
 package batch
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 )
 
-// WaitTimes tell since when the entries of one key wait. The key keeps its mark while any of them does, which is for good if new
-// ones keep coming. So the mark has to move on to the time of the oldest, or the job would seem to fall behind.
+// WaitTimes tracks how long the deferred entries of one Redis key have been pending. The key stays dirty while any entry
+// is deferred, which can be forever if new ones keep arriving. Its mark must therefore advance to the time of the
+// oldest one, or the job's lag would appear to grow.
 //
-// The worker reads such a key in rounds. An entry that did not wait in the last round has changed after that one began. All
-// times are those of Redis in microseconds, and 0 is unknown.
+// The worker reads such a key in rounds. An entry that wasn't deferred in the previous round must have changed after
+// that round started. Times are Redis time in microseconds, and 0 means unknown.
 type WaitTimes struct {
-	began, lastBegan int64            // this round and the last one
-	since, lastSince map[string]int64 // by the entries that wait in them
+	current  readRound
+	previous readRound
 }
 
-// NotePart adds the entries that wait in a part of the key.
+type readRound struct {
+	startedAt    int64
+	pendingSince map[string]int64 // by deferred entry
+}
+
+// NotePart records the deferred entries in one page or tail of the key.
 func (w *WaitTimes) NotePart(readAt int64, entries []string) {
-	w.began = cmp.Or(w.began, readAt)
-	if w.since == nil && len(entries) > 0 {
-		w.since = make(map[string]int64)
+	if w.current.startedAt == 0 {
+		w.current.startedAt = readAt
+	}
+	if w.current.pendingSince == nil && len(entries) > 0 {
+		w.current.pendingSince = make(map[string]int64)
 	}
 	for _, entry := range entries {
-		since, hasWaited := w.lastSince[entry]
-		if !hasWaited {
-			since = w.lastBegan
+		since, ok := w.previous.pendingSince[entry]
+		if !ok {
+			since = w.previous.startedAt
 		}
-		w.since[entry] = since
+		w.current.pendingSince[entry] = since
 	}
 }
 
-// EndRound returns a time before which all changes of the key are flushed, or 0. isWhole says that the round has seen all entries.
-func (w *WaitTimes) EndRound(isWhole bool) int64 {
-	_, hasUnnamed := w.since[""] // it stands for deletes that are not known yet
-	if !isWhole || hasUnnamed || len(w.since) == 0 {
-		*w = WaitTimes{}
+// EndRound returns a time before which all of the key's changes are flushed, or 0 if that is unknown.
+func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
+	ended := w.current
+	*w = WaitTimes{}
+	_, hasUnknownDeletes := ended.pendingSince[""] // the lookup of surplus rows was deferred
+	if !sawAllEntries || hasUnknownDeletes || len(ended.pendingSince) == 0 {
 		return 0
 	}
-	*w = WaitTimes{lastBegan: w.began, lastSince: w.since}
-	return slices.Min(slices.Collect(maps.Values(w.lastSince)))
+	w.previous = ended
+	return slices.Min(slices.Collect(maps.Values(ended.pendingSince)))
 }
 
-// DateWaitingMarks returns the new times of the marks whose keys a written batch has read to their ends. It must be called only once.
+// DateWaitingMarks returns new mark times for the keys whose round ends with this batch. Call it once, after the write.
 func (b *Batch) DateWaitingMarks() map[string]int64 {
-	times, readAt := make(map[string]int64), b.Control.ReadAt().UnixMicro()
+	times := make(map[string]int64)
+	readAt := b.Control.ReadAt().UnixMicro()
 	for i := range b.Pages {
 		page := &b.Pages[i]
 		page.times.NotePart(readAt, b.waitingEntries[page.Mark.Key])
 		if page.Next == "" { // the last page of its key
-			times[page.Mark.Key] = page.times.EndRound(true)
+			const sawAllEntries = true
+			times[page.Mark.Key] = page.times.EndRound(sawAllEntries)
 		}
 	}
 	for i := range b.Tails { // the new entries of streams
 		tail := &b.Tails[i]
 		tail.times.NotePart(readAt, b.waitingEntries[tail.Mark.Key])
-		if len(tail.times.since) > 0 && !tail.ReadsOn() {
-			times[tail.Mark.Key] = tail.times.EndRound(!tail.HasMore && !tail.Route.IsCustom())
+		if len(tail.times.current.pendingSince) > 0 && !tail.ReadsOn() {
+			sawAllEntries := !tail.HasMore && !tail.Route.IsCustom()
+			times[tail.Mark.Key] = tail.times.EndRound(sawAllEntries)
 		}
 	}
 	return times

@@ -48,7 +48,7 @@ func HasEntries(ctx context.Context, j *job.Job, c ledger.Control) (bool, error)
 
 // readAllStagingLogs returns all slots that can have staged batches, and their staging logs. Those with a position count
 // even if no mapping has keys there now.
-func readAllStagingLogs(ctx context.Context, j *job.Job, positions map[int]batch.Position) (slots []int, found []ledger.StagingLog, err error) {
+func readAllStagingLogs(ctx context.Context, j *job.Job, positions map[int]batch.StagingOffset) (slots []int, found []ledger.StagingLog, err error) {
 	isRemote, err := j.Redis.HasRemoteKeys(ctx)
 	if err != nil {
 		return nil, nil, err

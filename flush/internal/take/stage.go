@@ -62,7 +62,7 @@ func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledge
 	b.Rows = slices.Grow(b.Rows, len(items))
 	for i := range items {
 		c.lastID++
-		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: from, To: batch.Position{StagedID: id, Left: len(items) - 1 - i}}
+		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: from, To: batch.StagingOffset{StagedID: id, Left: len(items) - 1 - i}}
 		from = taken[i].To
 		c.addTaken(b, r, &items[i], &taken[i])
 	}

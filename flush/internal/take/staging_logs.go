@@ -21,11 +21,11 @@ import (
 
 // stagingLogs is what a consumer knows about the staged batches. Its maps have slots as their keys.
 type stagingLogs struct {
-	isInSync   bool                    // otherwise Redis or the database may differ from the next two fields
-	positions  map[int]batch.Position  // of the database, once the batches in flight are written
-	newest     map[int]ledger.StagedID // on Redis
-	open       map[int]bool            // the slots that may have staged batches
-	hasSeenAll bool                    // the term has looked at every slot once
+	isInSync   bool                        // otherwise Redis or the database may differ from the next two fields
+	positions  map[int]batch.StagingOffset // of the database, once the batches in flight are written
+	newest     map[int]ledger.StagedID     // on Redis
+	open       map[int]bool                // the slots that may have staged batches
+	hasSeenAll bool                        // the term has looked at every slot once
 
 	probedAt   time.Time
 	probedSlot uint16
@@ -124,9 +124,9 @@ func (c *Consumer) reloadPositions(ctx context.Context) error {
 		return err
 	}
 	before := c.positions
-	c.positions, c.open[source.OwnSlot] = make(map[int]batch.Position, len(stored)), true
+	c.positions, c.open[source.OwnSlot] = make(map[int]batch.StagingOffset, len(stored)), true
 	for slot, text := range stored {
-		c.positions[slot] = batch.ParsePosition(text)
+		c.positions[slot] = batch.ParseStagingOffset(text)
 	}
 	for slot, expected := range before {
 		if c.positions[slot] != expected {
