@@ -2,42 +2,53 @@ package take
 
 import (
 	"context"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// An Inspector looks at entries before a new or edited mapping writes them. If it does not admit them, a check comes before
-// the next batch, and may pause the mapping.
+// An Inspector examines entries before a new or edited mapping writes them. If it doesn't admit them, the worker
+// reviews the mapping before the next batch, and may pause it.
 type Inspector interface {
 	// HasQuestion reports whether the inspector wants to see the entries of a mapping.
 	HasQuestion(r *route.Route) bool
 
-	// AdmitsKeys looks at the first entries of some keys.
+	// AdmitsKeys examines the first entries of some Redis keys.
 	AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool
 
-	// AdmitsTaken looks at entries that have left their keys.
+	// AdmitsTaken examines entries that are already consumed.
 	AdmitsTaken(r *route.Route, taken []batch.Row) bool
 }
 
-// admitTask reports whether the items of a task may be taken now.
+// admitTask reports whether the inspector allows a task's entries to be consumed.
 func (c *Consumer) admitTask(ctx context.Context, task *Task) bool {
-	task.isAdmitted = task.isAdmitted || !slices.ContainsFunc(task.Route.Family, func(r *route.Route) bool {
-		return c.inspector.HasQuestion(r) && !c.inspector.AdmitsKeys(ctx, r, task.keys)
-	})
-	return task.isAdmitted
+	if task.isAdmitted {
+		return true
+	}
+	for _, r := range task.Route.Family {
+		if c.inspector.HasQuestion(r) && !c.inspector.AdmitsKeys(ctx, r, task.keys) {
+			return false
+		}
+	}
+	task.isAdmitted = true
+	return true
 }
 
-// admitTaken covers the items that admitTask has not seen: earlier ones, later ones, and those beyond its sample. If they have
-// to wait, they are parked until their mapping goes on.
+// admitTaken inspects consumed entries, because admitTask only samples the Redis keys at one point in time. Entries
+// that aren't admitted are parked until their mapping resumes.
 func (c *Consumer) admitTaken(list []batch.Row) {
 	for _, r := range c.job.Routes.Filter(c.inspector.HasQuestion) {
-		due := slices.DeleteFunc(slices.Clone(list), func(row batch.Row) bool { return row.Route != r || !row.IsForTable() })
-		if len(due) > 0 && !c.inspector.AdmitsTaken(r, due) {
-			for i := range due {
-				due[i].AwaitMapping()
+		var pending []batch.Row
+		for _, row := range list {
+			if row.Route == r && row.IsForTable() {
+				pending = append(pending, row)
 			}
+		}
+		if len(pending) == 0 || c.inspector.AdmitsTaken(r, pending) {
+			continue
+		}
+		for i := range pending {
+			pending[i].AwaitMapping() // also affects list, because the copies share Row.Taken
 		}
 	}
 }

@@ -6,22 +6,26 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// If Redis refuses a take, the error names the commands that the mapping needs. This file lists them.
-
 // takeCommands read and remove each kind of item.
 var takeCommands = map[string][]string{
-	rows.String: {"GET", "DEL"}, rows.Hash: {"HMGET", "HLEN", "HDEL"}, rows.Field: {"HSCAN", "HMGET", "HDEL"},
-	rows.Set: {"SSCAN", "SISMEMBER", "SREM"}, rows.SortedSet: {"ZSCAN", "ZSCORE", "ZREM"}, rows.List: {"LLEN", "LRANGE", "LTRIM"},
-	rows.Stream: {"XINFO", "XRANGE", "XLEN", "XPENDING", "XGROUP", "XACK", "XTRIM of Redis 6.2 or later"},
+	rows.String:    {"GET", "DEL"},
+	rows.Hash:      {"HMGET", "HLEN", "HDEL"},
+	rows.Field:     {"HSCAN", "HMGET", "HDEL"},
+	rows.Set:       {"SSCAN", "SISMEMBER", "SREM"},
+	rows.SortedSet: {"ZSCAN", "ZSCORE", "ZREM"},
+	rows.List:      {"LLEN", "LRANGE", "LTRIM"},
+	rows.Stream:    {"XINFO", "XRANGE", "XLEN", "XPENDING", "XGROUP", "XACK", "XTRIM of Redis 6.2 or later"},
 }
 
 // subtractCommands read each kind of counter, and leave it at 0.
 var subtractCommands = map[string][]string{
-	rows.String: {"GET", "SET"}, rows.Hash: {"HMGET", "HINCRBYFLOAT"}, rows.Field: {"HSCAN", "HMGET", "HINCRBYFLOAT"},
+	rows.String:    {"GET", "SET"},
+	rows.Hash:      {"HMGET", "HINCRBYFLOAT"},
+	rows.Field:     {"HSCAN", "HMGET", "HINCRBYFLOAT"},
 	rows.SortedSet: {"ZSCAN", "ZSCORE", "ZADD"},
 }
 
-// listCommands names the commands with which the items of a mapping are taken.
+// listCommands lists the Redis commands that a take mapping needs, for the error message when Redis rejects one.
 func listCommands(m *rows.Mapper) string {
 	if m.IsWhole && m.Type == rows.Hash {
 		return "HGETALL, DEL"

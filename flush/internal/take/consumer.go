@@ -10,109 +10,119 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// To take items means to move them from their keys into a staged batch in Redis, which is dropped once the database has
-// them. Each slot lists its staged batches in a staging log, and has a position in the database, which says how far
-// they are written. A term is one worker's time as the active process. A route is a mapping, and its family is the
-// mappings that share its keys. A new generation begins whenever a loss is accepted.
-//
-// A Task asks for the items of some keys of one mapping. Submit puts it into the inbox, and AcceptTasks among the tasks. Fill
-// then gives the tasks steps in turn. A step chooses what to take from the keys (the picks), takes that, and reports the keys
-// that can't be taken (the misfits). Ack ends the task once the batch with its last items is written.
-//
-// The consumer takes only while it is in sync, which means that it knows the positions and the staging logs. Whatever puts
-// that in doubt calls markOutOfSync, and a later Fill reads both again (staging_logs.go).
-
-// A Consumer does the read and the acknowledgement of one term for mappings with Take. One goroutine at a time may use
-// it, and any may call Submit.
+// A Consumer reads and acknowledges the entries of take mappings during one epoch. Only Submit is safe for concurrent use.
 type Consumer struct {
-	job       *job.Job
-	db        Database
-	epoch     int64
-	handle    MismatchHandler
-	inspector Inspector
+	job        *job.Job
+	db         Database
+	epoch      int64
+	onMismatch MismatchHandler
+	inspector  Inspector
 
 	mu    sync.Mutex
 	inbox []*Task
 
 	tasks   []*Task
-	paused  map[string]bool // the mappings that were seen paused in this pass
-	checked map[string]bool // those that have passed their checks since their last pause
+	paused  map[string]bool // mappings that were seen paused during this pass
+	checked map[string]bool // mappings that have passed their checks since they were last paused
 
-	// reported has the keys that are parked because they can't be taken. Each is unparked once it can be. The value says
-	// whether this worker has parked it: a key of another worker is reported once more.
-	reported map[string]bool
+	// reported has the Redis keys that are parked because they can't be consumed. Each is unparked once it can be.
+	reported map[string]reporter
 
-	slowChecks map[string]slowCheck
+	slowChecks map[string]slowCheck // by mapping
 	budgets    map[*route.Route]*source.Budget
-	inFlight   int   // batches with taken items that are not acknowledged
-	lastID     int64 // of an item
+	inFlight   int   // unacknowledged batches that have consumed entries
+	lastID     int64 // the highest entry ID so far
 
 	conversions sync.WaitGroup
 
 	stagingLogs
 	retries     retryList
 	listing     listing
-	lastRequest string    // ledger.Control.LastRequest when the requests were read
+	lastRequest string    // ledger.Control.LastRequest when the operators' requests were last read
 	nextSync    time.Time // see SyncInterval
 }
 
-// A TakenBatch is what a batch has from the consumer, beside rows.
-type TakenBatch struct {
-	HasWork   bool // the consumer has made progress, or has more to do
-	HasSynced bool // all entries that wait come again, before any newer one
-	Items     int
-	Requests  []ledger.Request
-	Retries   []*batch.Retry   // of the items that the batch has parked
-	Parks     []batch.Parking  // of the same items, unless they only wait for their rows
-	Faults    map[string]error // why mappings have to be paused, by their names
-	Reports   []batch.Parking  // of keys that can't be taken
-	Mended    []string         // the keys of earlier Reports that can be taken now
+// A reporter is the worker that parked a Redis key. Each worker reports a key once.
+type reporter int
 
-	retried   int // entries that the database has refused before
+const (
+	earlierWorker reporter = iota
+	thisWorker
+)
+
+// A TakenBatch is the consumer's part of a batch, apart from the rows.
+type TakenBatch struct {
+	HasWork   bool             // the consumer made progress or has more to do
+	HasSynced bool             // all waiting entries will be retried before any newer entry
+	Items     int              // how many of the batch's last rows are consumed entries
+	Requests  []ledger.Request // the retries and drops that the batch carries out
+	Retries   []*batch.Retry
+	Parks     []batch.Parking  // the entries that the batch parked, except those that count as backlog
+	Faults    map[string]error // mappings to pause, with the reasons
+	Reports   []batch.Parking  // Redis keys that can't be consumed
+	Mended    []string         // previously reported keys that can now be consumed
+
+	retried   int
 	retriedAt time.Time
 
 	bytes         int
-	stagedBatches map[int]ledger.StagedID // the newest one of each slot
+	stagedBatches map[int]ledger.StagedID // the newest one in each hash slot
 	finished      []*Task
 }
 
-// A batchBuilder is a batch while the consumer adds to it.
+// A batchBuilder is a batch that the consumer is filling.
 type batchBuilder struct {
 	*batch.Batch
 	*TakenBatch
-	isSweeping bool            // an operator's request for all entries is not done
-	isSlow     map[string]bool // these mappings stay unready for the whole batch, so that no entry passes an older one
+	sweeping bool // a sweep is in progress
+
+	// unready has the mappings whose check timed out. They sit out the whole batch, so no entry overtakes an older one.
+	unready map[string]bool
 }
 
-// SyncInterval is how often a consumer compares Redis with the database without a cause. No request fails if a
-// failover loses the copy of a parked entry, or if the database of an idle job is restored.
+func (b *batchBuilder) isFull() bool {
+	const maxStagedBytes = batch.MaxBytes / 4
+	return b.Items >= b.Size || b.bytes >= maxStagedBytes
+}
+
+func (b *batchBuilder) lastRows(n int) []batch.Row { return b.Rows[len(b.Rows)-n:] }
+
+// SyncInterval is how often a consumer routinely compares Redis with the database. Nothing else would reveal that a
+// failover lost the copy of a parked entry, or that an idle job's database was restored.
 const SyncInterval = 30 * time.Second
 
-// NewConsumer returns the consumer of the term with this epoch.
-func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler, inspector Inspector) *Consumer {
+// NewConsumer returns the consumer for an epoch.
+func NewConsumer(j *job.Job, db Database, epoch int64, onMismatch MismatchHandler, inspector Inspector) *Consumer {
 	return &Consumer{
-		job: j, db: db, epoch: epoch, handle: handle, inspector: inspector, stagingLogs: stagingLogs{open: make(map[int]bool)},
-		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool),
-		retries:    retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
-		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
+		job:         j,
+		db:          db,
+		epoch:       epoch,
+		onMismatch:  onMismatch,
+		inspector:   inspector,
+		paused:      make(map[string]bool),
+		checked:     make(map[string]bool),
+		reported:    make(map[string]reporter),
+		slowChecks:  make(map[string]slowCheck),
+		budgets:     make(map[*route.Route]*source.Budget),
+		stagingLogs: stagingLogs{open: make(map[int]bool)},
+		retries:     retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
 	}
 }
 
-// IsHalted reports whether Redis or the database has gone back in time, so that nothing is taken.
+// IsHalted reports whether the consumer has stopped because Redis or the database was restored from an older snapshot.
 func (c *Consumer) IsHalted() bool { return !c.haltedAt.IsZero() }
 
-// ForgetReport lets a key that can't be taken be parked again.
+// ForgetReport allows a Redis key that can't be consumed to be parked again.
 func (c *Consumer) ForgetReport(key string) { delete(c.reported, key) }
 
 // SynchronizeSoon makes the next Fill compare Redis with the database.
 func (c *Consumer) SynchronizeSoon() { c.nextSync = time.Time{} }
 
-// EndPass forgets the batches that a failed pass has left. Their staged batches are found again.
+// EndPass abandons any unacknowledged batches. The next Fill recovers their entries from the staging logs.
 func (c *Consumer) EndPass(hasFailed bool) {
 	clear(c.paused)
 	if hasFailed || c.inFlight > 0 {
@@ -125,87 +135,127 @@ func (c *Consumer) EndPass(hasFailed bool) {
 	c.retries.forgetBatches()
 }
 
-// Fill adds taken items to a batch: those of staged batches that were left behind, or else parked ones that are tried
-// again, or else new ones.
-func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch) (err error) {
-	b := &batchBuilder{Batch: to, TakenBatch: taken, isSlow: make(map[string]bool)}
+// Fill adds consumed entries to a batch. It uses the first of these sources that has any: leftover staged batches,
+// parked entries that are due for a retry, and new entries.
+func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch) error {
+	b := &batchBuilder{Batch: to, TakenBatch: taken, unready: make(map[string]bool)}
+	b.stagedBatches = make(map[int]ledger.StagedID)
+	b.Faults = make(map[string]error)
 	for name := range b.Control.Pauses() {
-		c.paused[name], c.checked[name] = true, false
+		c.notePaused(name)
 	}
 	c.lastID = max(c.lastID, b.Control.ReadAt().UnixMicro())
-	b.stagedBatches, b.Faults = make(map[int]ledger.StagedID), make(map[string]error)
 	c.submitMarked(b)
 	c.probeStagingLogs(ctx)
-	isUpToDate := c.isInSync && c.lastRequest == b.Control.LastRequest() && time.Now().Before(c.nextSync)
-	switch {
-	case isUpToDate: // no need to compare Redis with the database
-	case c.inFlight > 0: // the database's answers would be outdated at once
-		b.HasWork = true
-		return nil
-	default:
-		err = c.synchronize(ctx, b)
-	}
-	if err == nil && c.isInSync && b.Items == 0 {
-		err = c.addRetries(ctx, b)
-		if err == nil && len(b.Requests) == 0 && !b.isSweeping {
-			err = c.runTasks(ctx, b)
-		}
-	}
-	if b.Items > 0 {
-		c.admitTaken(b.Rows[len(b.Rows)-b.Items:])
-		c.inFlight++
-		b.HasWork = true
-	}
-	if err != nil {
+
+	defer c.markInFlight(b) // entries may have been added before an error
+	if err := c.addEntries(ctx, b); err != nil {
 		c.markOutOfSync()
+		return err
 	}
-	return err
+	return nil
 }
 
+func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
+	if c.needsSync(b.Control) {
+		if c.inFlight > 0 { // wait, because that batch is about to move the checkpoints
+			b.HasWork = true
+			return nil
+		}
+		if err := c.synchronize(ctx, b); err != nil {
+			return err
+		}
+	}
+	if !c.isInSync || b.Items > 0 {
+		return nil
+	}
+	if err := c.addRetries(ctx, b); err != nil {
+		return err
+	}
+	if len(b.Requests) > 0 || b.sweeping {
+		return nil
+	}
+	return c.runTasks(ctx, b)
+}
+
+func (c *Consumer) needsSync(control ledger.Control) bool {
+	hasNewRequests := c.lastRequest != control.LastRequest()
+	return !c.isInSync || hasNewRequests || !time.Now().Before(c.nextSync)
+}
+
+// markInFlight shows a batch's consumed entries to the inspector, and counts the batch until Ack.
+func (c *Consumer) markInFlight(b *batchBuilder) {
+	if b.Items == 0 {
+		return
+	}
+	c.admitTaken(b.lastRows(b.Items))
+	c.inFlight++
+	b.HasWork = true
+}
+
+// notePaused records that a mapping is paused, and must be checked again when it resumes.
+func (c *Consumer) notePaused(mapping string) {
+	c.paused[mapping] = true
+	c.checked[mapping] = false
+}
+
+// isPaused reports whether r, or another mapping of the same Redis keys, is paused.
 func (c *Consumer) isPaused(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(r *route.Route) bool { return c.paused[r.Name] })
 }
 
+// isHeldUp reports whether new entries should stay in Redis for now, because they would only have to wait.
 func (c *Consumer) isHeldUp(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(r *route.Route) bool {
 		return c.retries.heldUp[r.Name] || time.Now().Before(c.slowChecks[r.Name].notBefore)
 	})
 }
 
-// Ack drops the staged batches of a written batch, and ends its requests and tasks. broken has the mappings whose tables have
-// refused all rows. Operators learn of the entries that wait before their staged batches go.
-func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]bool) error {
-	if err := c.listBatch(ctx, r); err != nil {
+// Ack drops the staged batches of a written batch, and completes its requests and tasks. broken has the mappings whose
+// tables reject every row.
+func (c *Consumer) Ack(ctx context.Context, taken *TakenBatch, broken map[string]bool) error {
+	// Publish the parked and waiting entries before dropping their staged batches, so operators never lose sight of them.
+	if err := c.listBatch(ctx, taken); err != nil {
 		return err
 	}
-	c.retries.settle(r, time.Now())
+	c.retries.settle(taken, time.Now())
 	if err := c.recordCount(ctx); err != nil {
 		return err
 	}
-	slots := slices.SortedFunc(maps.Keys(r.stagedBatches), compareSpread)
-	written := lists.Map(slots, func(slot int) ledger.StagedRef { return ledger.StagedRef{Slot: slot, ID: r.stagedBatches[slot]} })
-	stagingLogs, err := c.job.Ledger.DropStaged(ctx, written)
+	if err := c.dropStaged(ctx, taken.stagedBatches); err != nil {
+		return err
+	}
+	if err := c.job.Ledger.RemoveRequests(ctx, taken.Requests); err != nil {
+		return err
+	}
+	for name := range broken {
+		c.notePaused(name)
+	}
+	for _, task := range taken.finished {
+		c.tasks = slices.DeleteFunc(c.tasks, func(other *Task) bool { return other == task })
+		close(task.Done)
+	}
+	if taken.Items > 0 {
+		c.inFlight--
+	}
+	return nil
+}
+
+// dropStaged drops each hash slot's staged batches up to the written one, and closes the slots that have none left.
+func (c *Consumer) dropStaged(ctx context.Context, written map[int]ledger.StagedID) error {
+	slots := slices.SortedFunc(maps.Keys(written), compareSpread)
+	refs := make([]ledger.StagedRef, len(slots))
+	for i, slot := range slots {
+		refs[i] = ledger.StagedRef{Slot: slot, ID: written[slot]}
+	}
+	logs, err := c.job.Ledger.DropStaged(ctx, refs)
 	if err != nil {
 		return err
 	}
 	for i, slot := range slots {
-		isDrained := c.isInSync && len(stagingLogs[i]) == 1 && stagingLogs[i][0] == c.newest[slot] // the newest batch is dropped
-		if isDrained {
+		if c.isInSync && !logs[i].HasBatches() && logs[i].Newest() == c.newest[slot] {
 			delete(c.open, slot)
 		}
-	}
-	if err := c.job.Ledger.RemoveRequests(ctx, r.Requests); err != nil {
-		return err
-	}
-	for name := range broken {
-		c.paused[name], c.checked[name] = true, false
-	}
-	for _, task := range r.finished {
-		c.tasks = slices.DeleteFunc(c.tasks, func(other *Task) bool { return other == task })
-		close(task.Done)
-	}
-	if r.Items > 0 {
-		c.inFlight--
 	}
 	return nil
 }

@@ -18,26 +18,28 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Operators see the entries of lockkeeper_parked through copies on Redis. Only the oldest ones get a copy. One more line
-// for each mapping, its summary, stands for the others, and takes the requests for them.
+// Operators see the entries in lockkeeper_parked through copies in Redis. Only the oldest entries are listed that way.
+// One summary record per mapping represents the rest, and a request to retry or drop it applies to all of them.
 
 // MaxListed is how many parked entries get a copy.
 const MaxListed = 10_000
 
-// summaryID takes the place of an entry's ID in a summary.
-const summaryID = 0
+const (
+	summaryID = 0             // the entry ID of a summary
+	allListed = math.MaxInt64 // listing.lastListed while every entry has a copy
+)
 
-// A listing is what the consumer knows about the copies.
+// A listing tracks the copies in Redis.
 type listing struct {
-	copies     int
-	lastListed int64          // later entries have no copy
-	unlisted   map[string]int // by mapping
-	recorded   string         // the text of the last ledger.EntryCount
-	rest       time.Time      // the consumer does not count the entries again before
+	copies      int
+	lastListed  int64          // entries with higher IDs have no copy
+	unlisted    map[string]int // the number of those entries, by mapping
+	recorded    string         // the last ledger.EntryCount stored in Redis
+	nextRecount time.Time      // the earliest time to count the entries again
 }
 
-// summaryKey returns the key in the name of a mapping's summary. If the mapping has a fixed key, a request for all
-// entries of that key includes the summary.
+// summaryKey returns the Redis key under which a mapping's summary is parked. If the mapping has a fixed key, a request
+// for all entries of that key therefore includes the summary.
 func (c *Consumer) summaryKey(mapping string) string {
 	for _, r := range c.job.Routes {
 		if r.Name == mapping {
@@ -47,9 +49,10 @@ func (c *Consumer) summaryKey(mapping string) string {
 	return "lockkeeper_parked"
 }
 
-// addSummaries parks the summaries, and returns for how many entries each stands, by its key.
+// addSummaries adds the summaries to ack, and returns how many entries each represents, by summaryKey.
 func (c *Consumer) addSummaries(ack *ledger.Ack) map[string]int {
-	counts, tables := make(map[string]int), make(map[string]string)
+	counts := make(map[string]int)
+	tables := make(map[string]string)
 	for _, mapping := range slices.Sorted(maps.Keys(c.listing.unlisted)) {
 		key := c.summaryKey(mapping)
 		counts[key] += c.listing.unlisted[mapping]
@@ -58,20 +61,26 @@ func (c *Consumer) addSummaries(ack *ledger.Ack) map[string]int {
 	for _, key := range slices.Sorted(maps.Keys(counts)) {
 		reason := fmt.Sprintf("this line stands for %d newer entries, whose reasons are in the table lockkeeper_parked", counts[key])
 		ack.Park(ledger.Mark{Key: key}, ledger.Cause{
-			Table: tables[key], Reason: reason, Entry: strconv.Itoa(summaryID), Kind: ledger.TakenEntry,
-			Unlisted: counts[key], Version: strconv.FormatInt(c.listing.lastListed, 10),
+			Table:    tables[key],
+			Reason:   reason,
+			Entry:    strconv.Itoa(summaryID),
+			Kind:     ledger.TakenEntry,
+			Unlisted: counts[key],
+			Version:  strconv.FormatInt(c.listing.lastListed, 10),
 		})
 	}
 	return counts
 }
 
-// listBatch updates the copies after a written batch.
-func (c *Consumer) listBatch(ctx context.Context, t *TakenBatch) error {
-	l, ack := &c.listing, ledger.NewAck(&ledger.Page{})
-	isParkedAgain, hasUnlisted := make(map[int64]bool), false
-	for _, p := range t.Parks {
+// listBatch updates the copies after a batch is written.
+func (c *Consumer) listBatch(ctx context.Context, taken *TakenBatch) error {
+	l := &c.listing
+	ack := ledger.NewAck(&ledger.Page{})
+	parked := make(map[int64]bool)
+	summariesChanged := false
+	for _, p := range taken.Parks {
 		id := script.Number(p.Entry)
-		isParkedAgain[id] = true
+		parked[id] = true
 		if p.IsNew && !p.Waits && l.copies >= MaxListed {
 			l.lastListed = min(l.lastListed, id-1)
 		}
@@ -83,48 +92,50 @@ func (c *Consumer) listBatch(ctx context.Context, t *TakenBatch) error {
 			}
 		case p.IsNew:
 			l.unlisted[p.Table]++
-			hasUnlisted = true
+			summariesChanged = true
 		}
 	}
-	for _, request := range t.Requests {
-		again := c.retries.byID[request.ID]
-		if isParkedAgain[request.ID] || again == nil || again.IsBusy {
+
+	for _, request := range taken.Requests {
+		retried := c.retries.byID[request.ID]
+		hasCopy := retried != nil && !retried.IsBusy
+		if !hasCopy || parked[request.ID] {
 			continue
 		}
 		ack.UnparkEntry(request.Key, strconv.FormatInt(request.ID, 10))
 		l.copies--
-		if len(l.unlisted) > 0 && l.rest.Before(c.nextSync) { // other entries move up
-			c.nextSync = l.rest
+		if len(l.unlisted) > 0 && l.nextRecount.Before(c.nextSync) { // there is room to list another entry
+			c.nextSync = l.nextRecount
 		}
 	}
-	if hasUnlisted {
+	if summariesChanged {
 		c.addSummaries(&ack)
 	}
 	_, err := c.job.Acknowledge(ctx, c.epoch, &ack)
 	return err
 }
 
-// recordCount tells the operators about the entries without a copy, if that has changed.
+// recordCount publishes the number of entries without a copy, if it has changed.
 func (c *Consumer) recordCount(ctx context.Context) error {
 	count := ledger.EntryCount{Epoch: c.epoch, Busy: c.retries.countBusy()}
 	for _, entries := range c.addSummaries(&ledger.Ack{}) {
-		count.Unlisted += entries - 1
+		count.Unlisted += entries - 1 // the summary itself is counted as one parked entry
 	}
 	if count.Text() == c.listing.recorded {
 		return nil
 	}
-	err := c.job.Ledger.RecordEntryCount(ctx, count)
-	if err == nil {
-		c.listing.recorded = count.Text()
+	if err := c.job.Ledger.RecordEntryCount(ctx, count); err != nil {
+		return err
 	}
-	return err
+	c.listing.recorded = count.Text()
+	return nil
 }
 
-// syncParked finds the parked entries to try again, and corrects their copies on Redis. It reports whether there are any.
+// syncParked reloads the retry queue and corrects the copies in Redis. It reports whether any entries are parked.
 func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked bool, err error) {
 	began := time.Now()
-	c.listing = listing{lastListed: math.MaxInt64, unlisted: make(map[string]int), recorded: b.Control.EntryCount().Text()}
-	listed, err := c.showParked(ctx, b)
+	c.listing = listing{lastListed: allListed, unlisted: make(map[string]int), recorded: b.Control.EntryCount().Text()}
+	listed, err := c.loadParked(ctx, b)
 	if err != nil {
 		return false, err
 	}
@@ -135,17 +146,25 @@ func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked b
 	for _, request := range requests {
 		c.retries.addRequest(request, c.lastID)
 	}
-	isComplete, err := c.removeCopies(ctx, b, listed)
+	complete, err := c.removeStaleCopies(ctx, b, listed)
 	if err != nil {
 		return false, err
 	}
 	c.lastRequest = b.Control.LastRequest()
-	c.listing.rest = time.Now().Add(job.PollRest * time.Since(began))
-	c.nextSync = time.Now().Add(max(SyncInterval, job.PollRest*time.Since(began)))
-	if !isComplete {
-		c.nextSync = time.Now().Add(time.Since(began))
+
+	now := time.Now()
+	took := now.Sub(began)
+	cooldown := job.PollRest * took
+	c.listing.nextRecount = now.Add(cooldown)
+	if complete {
+		c.nextSync = now.Add(max(SyncInterval, cooldown))
+	} else {
+		c.nextSync = now.Add(took)
 	}
-	return len(listed)+len(c.retries.byID) > 0, c.recordCount(ctx)
+	if err := c.recordCount(ctx); err != nil {
+		return false, err
+	}
+	return len(listed) > 0 || len(c.retries.byID) > 0, nil
 }
 
 // retryOf returns the retry of an entry that waits. An edit may have given its mapping another name.
@@ -160,36 +179,44 @@ func (c *Consumer) retryOf(e *dialect.ParkedEntry) *batch.Retry {
 	return again
 }
 
-// showParked gives Redis the copies that it lacks, and returns the IDs of the entries that have one, in their order. It
-// makes all entries due that wait.
-func (c *Consumer) showParked(ctx context.Context, b *batchBuilder) (listed []int64, err error) {
-	l := &c.listing
-	for after := int64(0); ; {
-		isFull := l.lastListed < math.MaxInt64
-		entries, err := c.listParked(ctx, after, isFull)
-		if err != nil || len(entries) == 0 {
-			return listed, err
+// loadParked reads lockkeeper_parked, queues all waiting entries for an immediate retry, and adds the missing copies to
+// Redis. It returns the sorted IDs of the entries that have a copy.
+func (c *Consumer) loadParked(ctx context.Context, b *batchBuilder) (listed []int64, err error) {
+	var afterID int64
+	onlyWaiting := false // set once the listing is full
+	for {
+		entries, err := c.listParked(ctx, afterID, onlyWaiting)
+		if err != nil {
+			return nil, err
+		}
+		if len(entries) == 0 {
+			return listed, nil
 		}
 		var parks []batch.Parking
 		for _, entry := range entries {
-			after = entry.ID
+			afterID = entry.ID
 			c.lastID = max(c.lastID, entry.ID)
 			if entry.Waits {
 				c.retries.byID[entry.ID] = c.retryOf(&entry)
 			}
-			if entry.Code != batch.CodeBusy && (entry.Waits || len(listed) < MaxListed) {
+			if entry.Code == batch.CodeBusy {
+				continue // counted as backlog instead
+			}
+			if entry.Waits || len(listed) < MaxListed {
 				parks = append(parks, batch.ParkingOf(&entry))
 				listed = append(listed, entry.ID)
 			}
 		}
-		l.copies = len(listed)
+		c.listing.copies = len(listed)
 		if err := c.addCopies(ctx, b, parks); err != nil {
 			return nil, err
 		}
-		if !isFull && l.copies >= MaxListed {
-			if err := c.countUnlisted(ctx, listed[MaxListed-1]); err != nil {
+		if !onlyWaiting && len(listed) >= MaxListed {
+			c.listing.lastListed = listed[MaxListed-1]
+			if err := c.countUnlisted(ctx); err != nil {
 				return nil, err
 			}
+			onlyWaiting = true
 		}
 	}
 }
@@ -200,27 +227,29 @@ func (c *Consumer) listParked(ctx context.Context, afterID int64, onlyWaiting bo
 	return c.db.ListParked(ctx, c.job.Name, afterID, onlyWaiting)
 }
 
-func (c *Consumer) countUnlisted(ctx context.Context, lastListed int64) error {
+func (c *Consumer) countUnlisted(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	counts, lastID, err := c.db.CountParked(ctx, c.job.Name, lastListed)
+	counts, lastID, err := c.db.CountParked(ctx, c.job.Name, c.listing.lastListed)
+	if err != nil {
+		return err
+	}
 	maps.Copy(c.listing.unlisted, counts)
-	c.listing.lastListed = lastListed
 	c.lastID = max(c.lastID, lastID)
-	return err
+	return nil
 }
 
-// addCopies leaves the copies that Redis has as they are, with their times and attempts.
+// addCopies adds the copies that Redis lacks. Existing ones keep their timestamps and attempt counts.
 func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch.Parking) error {
 	names := lists.Map(parks, func(p batch.Parking) string { return p.Name() })
-	shown, err := c.job.Ledger.GetParked(ctx, names)
+	existing, err := c.job.Ledger.GetParked(ctx, names) // in the order of names
 	if err != nil {
 		return err
 	}
 	ack := ledger.NewAck(&ledger.Page{Control: b.Control})
 	for _, p := range parks {
-		if len(shown) > 0 && shown[0].Entry == p.Entry {
-			shown = shown[1:]
+		if len(existing) > 0 && existing[0].Entry == p.Entry {
+			existing = existing[1:]
 		} else {
 			ack.Park(p.Mark, p.Cause)
 		}
@@ -229,50 +258,70 @@ func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch
 	return err
 }
 
-// isLost reports whether no worker can have written the entry of a copy that the database lacks. It would have needed a
-// request, unless it was waiting or refused for a missing reference.
+// isLost reports whether an entry that is missing from lockkeeper_parked can't have been written by a worker. Without
+// an operator's request, a worker only retries entries that were waiting or that the database rejected.
 func (c *Consumer) isLost(p *ledger.Parked) bool {
 	isRequested := c.retries.byID[script.Number(p.Entry)] != nil || len(c.retries.sweeps) > 0
 	return !isRequested && p.Code == "" && p.Reason != batch.ReasonWaits
 }
 
-// removeCopies removes the copies of other entries than the listed ones, and writes the summaries. A worker of the first
-// releases leaves a copy of every entry, so one call removes only a part of them.
-func (c *Consumer) removeCopies(ctx context.Context, b *batchBuilder, listed []int64) (isComplete bool, err error) {
+// maxRemovals limits the work of one removeStaleCopies, because early releases made a copy of every entry.
+const maxRemovals = 2 * MaxListed
+
+var errRemovalLimit = errors.New("reached the limit of copies to remove")
+
+// removeStaleCopies removes the copies of unlisted entries, and writes the summaries. It reports whether it finished.
+func (c *Consumer) removeStaleCopies(ctx context.Context, b *batchBuilder, listed []int64) (complete bool, err error) {
 	summaries := ledger.NewAck(&ledger.Page{Control: b.Control})
-	counts, removed := c.addSummaries(&summaries), 0
-	errEnough, lost := errors.New("the next call removes further copies"), 0
-	err = c.job.Ledger.EachParked(ctx, func(copies []ledger.Parked) error {
+	summarized := c.addSummaries(&summaries)
+	var removed, lost int
+	scanErr := c.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		ack := ledger.NewAck(&ledger.Page{Control: b.Control})
-		for _, p := range copies {
-			if r, _ := c.job.Routes.Match(p.Key); p.Entry == "" && r != nil && r.Take && len(c.reported) < maxReportedKeys {
-				wasReported := c.reported[p.Key]
-				c.reported[p.Key] = wasReported
+		for _, p := range page {
+			if p.Entry == "" {
+				c.inheritReport(p.Key)
 			}
-			id := script.Number(p.Entry)
-			if _, isListed := slices.BinarySearch(listed, id); p.Kind == ledger.TakenEntry && !isListed && (id != summaryID || counts[p.Key] == 0) {
-				ack.UnparkEntry(p.Key, p.Entry)
-				removed++
-				if len(listed) == 0 && c.isLost(&p) {
-					lost += max(1, p.Unlisted)
-				}
+			if !isStaleCopy(&p, listed, summarized) {
+				continue
+			}
+			ack.UnparkEntry(p.Key, p.Entry)
+			removed++
+			if len(listed) == 0 && c.isLost(&p) {
+				lost += max(1, p.Unlisted)
 			}
 		}
-		_, err := c.job.Acknowledge(ctx, c.epoch, &ack)
-		if err == nil && removed > 2*MaxListed {
-			return errEnough
+		if _, err := c.job.Acknowledge(ctx, c.epoch, &ack); err != nil {
+			return err
 		}
-		return err
+		if removed > maxRemovals {
+			return errRemovalLimit
+		}
+		return nil
 	})
-	if lost > 0 {
+	if lost > 0 { // even if the scan failed, because the removed copies were the only evidence
 		text := fmt.Sprintf("lockkeeper_parked no longer had %d parked entries, and they have no other copy; was the table dropped?", lost)
 		if err := c.job.Ledger.RecordLoss(ctx, ledger.LossOfParked, text); err != nil {
 			return false, err
 		}
 	}
-	isComplete = err == nil
-	if isComplete || errors.Is(err, errEnough) {
-		_, err = c.job.Acknowledge(ctx, c.epoch, &summaries)
+	if scanErr != nil && !errors.Is(scanErr, errRemovalLimit) {
+		return false, scanErr
 	}
-	return isComplete, err
+	if _, err := c.job.Acknowledge(ctx, c.epoch, &summaries); err != nil {
+		return false, err
+	}
+	return removed <= maxRemovals, nil
+}
+
+// isStaleCopy reports whether p is the copy of an unlisted entry, or a summary that represents no entries.
+func isStaleCopy(p *ledger.Parked, listed []int64, summarized map[string]int) bool {
+	if p.Kind != ledger.TakenEntry {
+		return false
+	}
+	id := script.Number(p.Entry)
+	if id == summaryID {
+		return summarized[p.Key] == 0
+	}
+	_, found := slices.BinarySearch(listed, id)
+	return !found
 }

@@ -1,7 +1,6 @@
 package take
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -14,96 +13,108 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// Each slot has a staging log in Redis: the ID of the last batch that was dropped, and then those that are still
-// staged. The slot's position in the database names the last batch that is written. A mismatch is a log that lacks this
-// batch, so one of the two servers has gone back in time. Accepting such a loss begins a new generation, and each ID
-// has its generation.
+// A staging log holds the ID of the last dropped batch, followed by the batches that are still staged. The slot's
+// checkpoint names the last written batch. If the log doesn't contain it, they mismatch: Redis or the database was
+// restored from an older snapshot. Accepting such a loss starts a new generation, which is part of every batch ID.
 
-// A MismatchHandler decides what happens when staging logs do not fit the database.
+// A MismatchHandler decides whether mismatches between staging logs and checkpoints halt the job.
 type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error)
 
-// findMismatches returns the mismatches that no later generation has accepted, and the moves after which the database
-// would fit the staging logs again.
-func (c *Consumer) findMismatches(slots []int, found []ledger.StagingLog, generation int64) (list []flushstate.Mismatch, repairs []dialect.Move) {
-	for i, stagingLog := range found {
-		at := c.positions[slots[i]]
-		_, isInLog := at.Unwritten(stagingLog)
-		isAccepted := generation > max(at.StagedID.Generation(), stagingLog[0].Generation())
-		if !isInLog && !isAccepted {
-			list = append(list, flushstate.Mismatch{Written: string(cmp.Or(at.StagedID, ledger.NoStagedBatch)), Left: at.Left, Dropped: string(stagingLog[0])})
-			repairs = append(repairs, dialect.Move{Slot: slots[i], From: at.String(), To: string(stagingLog[0])})
+// findMismatches returns the mismatches that haven't been accepted, and the checkpoint moves that would resolve them.
+func (c *Consumer) findMismatches(slots []int, logs []ledger.StagingLog, generation int64) (mismatches []flushstate.Mismatch, repairs []dialect.Move) {
+	for i, log := range logs {
+		checkpoint := c.checkpoints[slots[i]]
+		lastDropped := log[0]
+		_, inLog := checkpoint.Unwritten(log)
+		accepted := generation > max(checkpoint.StagedID.Generation(), lastDropped.Generation())
+		if inLog || accepted {
+			continue
 		}
+		mismatches = append(mismatches, flushstate.Mismatch{
+			Written: string(checkpoint.BatchID()),
+			Left:    checkpoint.Left,
+			Dropped: string(lastDropped),
+		})
+		repairs = append(repairs, dialect.Move{Slot: slots[i], From: checkpoint.String(), To: string(lastDropped)})
 	}
-	return list, repairs
+	return mismatches, repairs
 }
 
-// LookForMismatches is for a job that has halted because Redis has gone back in time. It lets the status say whether
-// taken entries are back too, so that an operator decides only once.
+// LookForMismatches examines a job that is halted because Redis was restored. The status can then say whether consumed
+// entries have reappeared too, so that the operator only has to decide once.
 func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
-	if c.inFlight > 0 || c.lookedFor.Equal(control.HaltedSince()) { // once for each halt, between batches
+	if c.inFlight > 0 || c.examinedHalt.Equal(control.HaltedSince()) { // once per halt, and only between batches
 		return nil
 	}
 	c.markOutOfSync()
-	_, _, err := c.reloadOpenStagingLogs(ctx)
-	if err == nil {
-		err = c.handleMismatches(ctx, control)
+	if _, _, err := c.reloadOpenStagingLogs(ctx); err != nil {
+		return err
 	}
-	if err == nil {
-		c.lookedFor = control.HaltedSince()
+	if err := c.handleMismatches(ctx, control); err != nil {
+		return err
 	}
-	return err
+	c.examinedHalt = control.HaltedSince()
+	return nil
 }
 
-// handleUnlessEmptied calls handleMismatches, unless a slot lacks its staged batches because its primary was emptied.
-// That is a loss of its own.
+// handleUnlessEmptied calls handleMismatches, unless the slot's primary was emptied, which is a different kind of loss.
 func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slot int) error {
 	if slot != source.OwnSlot && b.Control.HasCanaries() {
 		after, err := c.job.Ledger.HaltIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
-		if err != nil || after.IsHalted() || after.Generation() != b.Control.Generation() {
-			b.HasWork = true // the next batch finds the new state
+		if err != nil {
 			return err
 		}
+		if after.IsHalted() || after.Generation() != b.Control.Generation() {
+			b.HasWork = true // the next batch picks up the new state
+			return nil
+		}
 	}
-	err := c.handleMismatches(ctx, b.Control)
-	b.HasWork = b.HasWork || !c.IsHalted() // the next batch finds the new positions
-	return err
+	if err := c.handleMismatches(ctx, b.Control); err != nil {
+		return err
+	}
+	if !c.IsHalted() {
+		b.HasWork = true // the next batch picks up the new checkpoints
+	}
+	return nil
 }
 
-// handleMismatches looks at all slots, so that one incident gets one verdict. If the job goes on, it repairs the
-// positions. It does not begin a new generation instead, because until a batch is written, that would hide a second loss.
+// handleMismatches examines all hash slots, so that one incident gets one verdict. If the job continues, it repairs the
+// checkpoints. Starting a new generation instead would hide a second loss until the next batch is written.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
 	isSameHalt := c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.haltedGeneration
 	if isSameHalt {
 		c.haltedAt = time.Now()
 		return nil
 	}
-	slots, found, err := readAllStagingLogs(ctx, c.job, c.positions)
+	slots, logs, err := readAllStagingLogs(ctx, c.job, c.checkpoints)
 	if err != nil {
 		return err
 	}
-	mismatches, repairs := c.findMismatches(slots, found, control.Generation())
+	mismatches, repairs := c.findMismatches(slots, logs, control.Generation())
 	if mismatches == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	// A worker that has been replaced also sees mismatches, because its successor moves the logs on. That is no loss.
-	switch claim, err := c.db.Current(ctx, c.job.Name); {
-	case err != nil:
+	// A worker that has been replaced also sees mismatches, because its successor advances the logs. That isn't data loss.
+	claim, err := c.db.Current(ctx, c.job.Name)
+	if err != nil {
 		return err
-	case claim.Epoch != c.epoch:
+	}
+	if claim.Epoch != c.epoch {
 		return fmt.Errorf("%w: it has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
 	}
-	isHalted, err := c.handle(ctx, control, mismatches)
-	switch {
-	case err != nil:
+	halted, err := c.onMismatch(ctx, control, mismatches)
+	if err != nil {
 		return err
-	case isHalted:
-		c.haltedAt, c.haltedGeneration = time.Now(), control.Generation()
+	}
+	if halted {
+		c.haltedAt = time.Now()
+		c.haltedGeneration = control.Generation()
 		return nil
 	}
 	c.haltedAt = time.Time{}
-	if control.HasGoneBack() { // an operator may still bring back the newer Redis, which fits the positions as they are
+	if control.HasGoneBack() { // an operator may still bring back the newer Redis, which matches the current checkpoints
 		return nil
 	}
 	for _, move := range repairs {

@@ -12,53 +12,59 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Taken entries wait in Redis, in a staged batch, until the database has them. Each slot lists its staged batches in a
-// staging log, and its position in the database says how far they are written. This file finds out whether any are
-// left.
-
-// HasStaged reports whether Redis has items that are taken, and may not be written yet.
+// HasStaged reports whether Redis has staged batches, whose entries may not be written yet.
 func HasStaged(ctx context.Context, j *job.Job) (bool, error) {
-	_, stagingLogs, err := readAllStagingLogs(ctx, j, nil)
-	return slices.ContainsFunc(stagingLogs, ledger.StagingLog.HasBatches), err
+	_, logs, err := readAllStagingLogs(ctx, j, nil)
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(logs, ledger.StagingLog.HasBatches), nil
 }
 
-// HasEntries reports whether a job has taken entries that are not in their rows: in staged batches, or in lockkeeper_parked.
-func HasEntries(ctx context.Context, j *job.Job, c ledger.Control) (bool, error) {
-	if !c.HasTaken() {
+// HasEntries reports whether a job has consumed entries that are still staged or in lockkeeper_parked.
+func HasEntries(ctx context.Context, j *job.Job, control ledger.Control) (bool, error) {
+	if !control.HasTaken() {
 		return false, nil
 	}
-	count := c.EntryCount() // of the entries that EachParked does not show
-	hasParked := count.Unlisted != 0 || len(count.Busy) > 0
-	errFound := errors.New("one entry is enough")
-	err := j.Ledger.EachParked(ctx, func(list []ledger.Parked) error {
-		hasParked = hasParked || slices.ContainsFunc(list, func(p ledger.Parked) bool { return p.Kind == ledger.TakenEntry })
-		if hasParked {
-			return errFound
+	count := control.EntryCount()
+	hasUnlisted := count.Unlisted != 0 || len(count.Busy) > 0
+	if hasUnlisted {
+		return true, nil
+	}
+	errFound := errors.New("found a parked entry")
+	err := j.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
+		for _, parked := range page {
+			if parked.Kind == ledger.TakenEntry {
+				return errFound
+			}
 		}
 		return nil
 	})
-	switch {
-	case hasParked:
+	if errors.Is(err, errFound) {
 		return true, nil
-	case err != nil:
+	}
+	if err != nil {
 		return false, err
 	}
 	return HasStaged(ctx, j)
 }
 
-// readAllStagingLogs returns all slots that can have staged batches, and their staging logs. Those with a position count
-// even if no mapping has keys there now.
-func readAllStagingLogs(ctx context.Context, j *job.Job, positions map[int]batch.StagingOffset) (slots []int, found []ledger.StagingLog, err error) {
-	isRemote, err := j.Redis.HasRemoteKeys(ctx)
+// readAllStagingLogs returns every hash slot that can have staged batches, and its staging log. That includes any slot
+// with a checkpoint, even if no current mapping has keys there.
+func readAllStagingLogs(ctx context.Context, j *job.Job, checkpoints map[int]batch.StagingOffset) (slots []int, logs []ledger.StagingLog, err error) {
+	hasRemoteKeys, err := j.Redis.HasRemoteKeys(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	slots = []int{source.OwnSlot}
 	for slot := range script.Slots {
-		if _, wasUsed := positions[slot]; isRemote || wasUsed {
+		if _, wasUsed := checkpoints[slot]; hasRemoteKeys || wasUsed {
 			slots = append(slots, slot)
 		}
 	}
-	found, err = j.Ledger.ReadStagingLogs(ctx, slots)
-	return slots, found, err
+	logs, err = j.Ledger.ReadStagingLogs(ctx, slots)
+	if err != nil {
+		return nil, nil, err
+	}
+	return slots, logs, nil
 }

@@ -164,7 +164,7 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 			continue
 		}
 		if r, _ := c.job.Routes.Match(again.Key); r != nil && r.Take && !again.IsDrop {
-			isReady, err = c.isReady(ctx, b, r)
+			isReady, err = c.checkReady(ctx, b, r)
 			if err != nil {
 				return nil, err
 			}
@@ -204,7 +204,7 @@ func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 			return err
 		}
 		b.HasWork = true
-		b.isSweeping = true
+		b.sweeping = true
 		if len(entries) == 0 || s.after >= s.until {
 			s.isDone = true
 			b.Requests = append(b.Requests, s.Request)
@@ -223,4 +223,18 @@ func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 // A retry also leaves out the entries that may be written already, as the request to retry all parked keys does.
 func (c *Consumer) isSwept(s *sweep, e *dialect.ParkedEntry) bool {
 	return e.ID <= s.until && !e.Waits && c.summaryKey(e.Mapping) == s.Key && (s.IsDrop || e.Reason != ledger.ReasonRestored)
+}
+
+// waitingMappings returns the mappings with entries that wait for a pause to end, and for a row.
+func (l *retryList) waitingMappings() (forPause, forRow map[string]bool) {
+	forPause = make(map[string]bool)
+	forRow = make(map[string]bool)
+	for _, again := range l.byID {
+		if again.IsBusy {
+			forRow[again.WaitsFor] = true
+		} else if again.WaitsFor != "" {
+			forPause[again.WaitsFor] = true
+		}
+	}
+	return forPause, forRow
 }

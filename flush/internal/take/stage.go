@@ -1,7 +1,6 @@
 package take
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -12,65 +11,80 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// takePicks takes one staged batch, or on a cluster one in each of several slots.
-func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) error {
-	j := c.job
-	budget := cmp.Or(c.budgets[task.Route], &source.Budget{})
-	c.budgets[task.Route] = budget
-	takes := task.nextTakes(j.Redis.SlotOf, min(source.MaxItems, b.Size-b.Items), budget.Width())
+// stagePicks moves a task's next entries into a staged batch, and adds their rows to b. On Redis Cluster, it creates
+// one staged batch in each of several hash slots.
+func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) error {
+	r := task.Route
+	budget := c.budgets[r]
+	if budget == nil {
+		budget = &source.Budget{}
+		c.budgets[r] = budget
+	}
+	maxItems := min(source.MaxItems, b.Size-b.Items)
+	takes := task.nextTakes(c.job.Redis.SlotOf, maxItems, budget.Width())
 	if len(takes) == 0 {
 		return nil
 	}
-	for _, take := range takes {
-		take.After, take.Generation, take.Now = c.newestOf(take.Slot), b.Control.Generation(), b.Control.ReadAt()
-		take.Written, c.open[take.Slot] = cmp.Or(c.positions[take.Slot].StagedID, ledger.NoStagedBatch), true
+	for _, request := range takes {
+		request.After = c.newestOf(request.Slot)
+		request.Written = c.checkpoints[request.Slot].BatchID()
+		request.Generation = b.Control.Generation()
+		request.Now = b.Control.ReadAt()
+		c.open[request.Slot] = true
 	}
-	results, err := j.Ledger.StageBatches(ctx, takes, budget)
+	results, err := c.job.Ledger.StageBatches(ctx, takes, budget)
 	if err != nil {
 		return err
 	}
+
 	first := len(b.Rows)
 	for i := range results {
-		taken := &results[i]
-		if taken.IsOutdated {
+		result := &results[i]
+		if result.IsOutdated {
 			c.markOutOfSync()
 		}
-		b.bytes += taken.Bytes
-		c.addStaged(b, task.Route, takes[i].Slot, taken.ID, taken.Items)
-		if taken.Lagging != nil {
-			j.WarnOnce(task.Route.Name, "a stream keeps many written entries for another consumer group; if that group is no longer used, remove it with XGROUP DESTROY",
-				"key", taken.Lagging.Stream, "group", taken.Lagging.Group)
+		b.bytes += result.Bytes
+		c.addStaged(b, r, takes[i].Slot, result.ID, result.Items)
+		if result.Lagging != nil {
+			c.job.WarnOnce(r.Name, "a stream keeps many written entries for another consumer group; if that group is no longer used, remove it with XGROUP DESTROY",
+				"key", result.Lagging.Stream, "group", result.Lagging.Group)
 		}
 	}
 	added := b.Rows[first:]
-	if slices.ContainsFunc(task.Route.Family, func(r *route.Route) bool { return r.HasPath }) {
+	hasPath := slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.HasPath })
+	if hasPath {
 		convertTaken(added)
 	} else {
-		c.conversions.Go(func() { convertTaken(added) }) // beside the next take, which is worth a fifth of a queue's rate
+		// Overlapping the conversion with the next request is worth a fifth of a queue's throughput.
+		c.conversions.Go(func() { convertTaken(added) })
 	}
 	task.advance(takes, results)
 	countDown(c.tasks, results)
 	return nil
 }
 
-// addStaged adds empty rows for the last items of a staged batch, and returns them. r is nil if their mapping is not known.
+// addStaged adds and returns empty rows for items, which are the last entries of a staged batch. r may be nil.
 func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledger.StagedID, items []rows.Item) []batch.Row {
 	if len(items) == 0 {
 		return nil
 	}
-	taken, from := make([]batch.Taken, len(items)), c.positions[slot]
+	taken := make([]batch.Taken, len(items))
+	offset := c.checkpoints[slot]
 	b.Rows = slices.Grow(b.Rows, len(items))
 	for i := range items {
 		c.lastID++
-		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: from, To: batch.StagingOffset{StagedID: id, Left: len(items) - 1 - i}}
-		from = taken[i].To
+		next := batch.StagingOffset{StagedID: id, Left: len(items) - 1 - i}
+		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: offset, To: next}
+		offset = next
 		c.addTaken(b, r, &items[i], &taken[i])
 	}
-	c.positions[slot], c.newest[slot], b.stagedBatches[slot] = from, id, id
-	return b.Rows[len(b.Rows)-len(items):]
+	c.checkpoints[slot] = offset
+	c.newest[slot] = id
+	b.stagedBatches[slot] = id
+	return b.lastRows(len(items))
 }
 
-// addTaken adds an empty row for a taken item.
+// addTaken adds an empty row for a consumed entry. If r is nil, it looks up the mapping by the entry's Redis key.
 func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, taken *batch.Taken) {
 	if r == nil {
 		r, _ = c.job.Routes.Match(it.Key)
@@ -87,11 +101,12 @@ func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, take
 	b.Items++
 }
 
-// convertTaken gives the rows of taken items their values, or a reason to park them. Without Route.HasPath, it changes
-// only what the rows point to, so they can be copied meanwhile.
+// convertTaken fills in the rows of consumed entries, or gives them a reason to be parked. Without Route.HasPath, it
+// only writes through the rows' pointers, so another goroutine may copy the rows meanwhile.
 func convertTaken(list []batch.Row) {
 	for i := range list {
-		row, bad := &list[i], errUnmapped
+		row := &list[i]
+		bad := errUnmapped
 		if row.Route != route.Unmapped {
 			bad = row.Convert(row.Item, nil)
 		}

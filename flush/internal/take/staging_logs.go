@@ -15,98 +15,118 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// This file keeps the consumer in sync. Each slot has a staging log on Redis, which lists its staged batches, and a position
-// in the database, which says how far they are written. What a log has after the position was left behind, by a failed pass
-// or a former worker, and is written first. If a log lacks the position, one side has gone back in time (mismatches.go).
+// Staged batches after a slot's checkpoint are leftovers from a failed pass or an earlier worker, and are written before
+// anything else. mismatches.go handles a staging log that doesn't contain its checkpoint.
 
-// stagingLogs is what a consumer knows about the staged batches. Its maps have slots as their keys.
+// stagingLogs is the consumer's view of the staged batches. Its maps are keyed by hash slot.
 type stagingLogs struct {
-	isInSync   bool                        // otherwise Redis or the database may differ from the next two fields
-	positions  map[int]batch.StagingOffset // of the database, once the batches in flight are written
-	newest     map[int]ledger.StagedID     // on Redis
-	open       map[int]bool                // the slots that may have staged batches
-	hasSeenAll bool                        // the term has looked at every slot once
+	isInSync    bool                        // checkpoints and newest are known to be accurate
+	checkpoints map[int]batch.StagingOffset // as they will be once the in-flight batches are written
+	newest      map[int]ledger.StagedID     // the last ID in each staging log
+	open        map[int]bool                // the slots that may have staged batches
+	hasSeenAll  bool                        // every slot has been read once in this epoch
 
 	probedAt   time.Time
 	probedSlot uint16
 
-	haltedAt         time.Time // when a staging log was last found to lack its position; zero if none does
+	haltedAt         time.Time // when a mismatch that halts the job was last seen; zero if there is none
 	haltedGeneration int64
-	lookedFor        time.Time // the beginning of the last halt for which LookForMismatches has looked
+	examinedHalt     time.Time // the start of the last halt that LookForMismatches examined
 }
 
-// markOutOfSync stops the takes until synchronize has read the positions and the staging logs again.
+// markOutOfSync stops consuming until synchronize has reloaded the checkpoints and staging logs.
 func (c *stagingLogs) markOutOfSync() { c.isInSync = false }
 
 func (c *stagingLogs) newestOf(slot int) ledger.StagedID {
 	return cmp.Or(c.newest[slot], ledger.NoStagedBatch)
 }
 
-// probeStagingLogs looks at a few staging logs from time to time. A former worker may have taken a staged batch late, or
-// Redis may have been restored. A server that does not answer is left to the takes that need it.
+// probeStagingLogs periodically samples the staging logs, in case an earlier worker's request arrived late or Redis was
+// restored. It ignores errors: an unresponsive server only matters to the requests that need it.
 func (c *Consumer) probeStagingLogs(ctx context.Context) {
 	if !c.isInSync || time.Since(c.probedAt) < job.ControlInterval {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
-	slots, _ := sampleSlots(ctx, c.job, c.probedSlot)
-	found, _ := c.job.Ledger.ReadStagingLogs(ctx, slots)
-	c.compareStagingLogs(slots, found)
-	c.probedAt, c.probedSlot = time.Now(), uint16(max(0, slots[len(slots)-1]))
+	slots, err := sampleSlots(ctx, c.job, c.probedSlot)
+	if err != nil {
+		slots = []int{source.OwnSlot}
+	}
+	logs, _ := c.job.Ledger.ReadStagingLogs(ctx, slots)
+	c.compareStagingLogs(slots, logs)
+	c.probedAt = time.Now()
+	c.probedSlot = uint16(max(0, slots[len(slots)-1])) // source.OwnSlot is negative
 }
 
 func (c *Consumer) compareAllStagingLogs(ctx context.Context) error {
-	slots, found, err := readAllStagingLogs(ctx, c.job, c.positions)
-	c.compareStagingLogs(slots, found)
-	return err
+	slots, logs, err := readAllStagingLogs(ctx, c.job, c.checkpoints)
+	if err != nil {
+		return err
+	}
+	c.compareStagingLogs(slots, logs)
+	return nil
 }
 
-// compareStagingLogs opens the slots whose newest staged batch is not the expected one.
-func (c *Consumer) compareStagingLogs(slots []int, found []ledger.StagingLog) {
-	for i, stagingLog := range found {
-		if slot := slots[i]; stagingLog.Newest() != c.newestOf(slot) || (stagingLog.HasBatches() && !c.open[slot]) {
+// compareStagingLogs opens the slots whose staging logs differ from the consumer's view.
+func (c *Consumer) compareStagingLogs(slots []int, logs []ledger.StagingLog) {
+	for i, log := range logs {
+		slot := slots[i]
+		hasUnexpectedBatches := log.HasBatches() && !c.open[slot]
+		if hasUnexpectedBatches || log.Newest() != c.newestOf(slot) {
 			c.open[slot] = true
 			c.markOutOfSync()
 		}
 	}
 }
 
-// synchronize learns from the database and Redis what is left to do, and adds the staged batches that are not written to a
-// batch. No other batch with taken items may be in flight. If the two do not fit together, the consumer halts.
+// synchronize reloads the consumer's state from the database and Redis, and adds leftover staged batches to b. If the
+// two mismatch, the consumer stays out of sync and may halt. No other batch with consumed entries may be in flight.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
-	j, generation := c.job, b.Control.Generation()
-	if time.Since(c.haltedAt) < job.CheckInterval && generation == c.haltedGeneration { // a halt was found just now, and nobody has accepted it
+	generation := b.Control.Generation()
+	stillHalted := time.Since(c.haltedAt) < job.CheckInterval && generation == c.haltedGeneration
+	if stillHalted {
 		return nil
 	}
 	c.markOutOfSync()
-	slots, found, err := c.reloadOpenStagingLogs(ctx)
+	slots, logs, err := c.reloadOpenStagingLogs(ctx)
 	if err != nil {
 		return err
 	}
-	if mismatches, repairs := c.findMismatches(slots, found, generation); mismatches != nil {
+	if mismatches, repairs := c.findMismatches(slots, logs, generation); mismatches != nil {
 		return c.handleUnlessEmptied(ctx, b, repairs[0].Slot)
 	}
-	if err := errors.Join(j.Ledger.RecordGap(ctx, b.Control, nil), j.Ledger.EndFailover(ctx, b.Control)); err != nil {
+
+	// Redis and the database agree, so clear the records of earlier incidents.
+	gapErr := c.job.Ledger.RecordGap(ctx, b.Control, nil)
+	failoverErr := c.job.Ledger.EndFailover(ctx, b.Control)
+	if err := errors.Join(gapErr, failoverErr); err != nil {
 		return err
 	}
-	hasParked, err := c.syncParked(ctx, b)
-	b.HasSynced = true
-	if err == nil {
-		err = c.addUnwrittenStaged(ctx, b, slots, found)
-	}
-	if hasTaken := hasParked || b.Items > 0 || j.Routes.Takes(); err == nil && hasTaken != b.Control.HasTaken() {
-		err = j.Ledger.RecordTaking(ctx, hasTaken)
-	}
-	c.isInSync = err == nil
 	c.haltedAt = time.Time{}
+
+	b.HasSynced = true
+	hasParked, err := c.syncParked(ctx, b)
+	if err != nil {
+		return err
+	}
+	if err := c.addLeftovers(ctx, b, slots, logs); err != nil {
+		return err
+	}
+	hasTaken := hasParked || b.Items > 0 || c.job.Routes.Takes()
+	if hasTaken != b.Control.HasTaken() {
+		if err := c.job.Ledger.RecordTaking(ctx, hasTaken); err != nil {
+			return err
+		}
+	}
+	c.isInSync = true
 	c.probedAt = time.Now()
-	return err
+	return nil
 }
 
-// reloadOpenStagingLogs reads the positions, and then the staging logs that may have staged batches.
-func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) (slots []int, found []ledger.StagingLog, err error) {
-	if err := c.reloadPositions(ctx); err != nil {
+// reloadOpenStagingLogs reads the checkpoints, and then the staging logs that may have staged batches.
+func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) (slots []int, logs []ledger.StagingLog, err error) {
+	if err := c.reloadCheckpoints(ctx); err != nil {
 		return nil, nil, err
 	}
 	if err := c.scanAllSlotsOnce(ctx); err != nil {
@@ -115,36 +135,37 @@ func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) (slots []int, foun
 	return c.confirmOpenLogs(ctx)
 }
 
-// reloadPositions replaces the positions with those of the database, and opens the slots where they differ.
-func (c *Consumer) reloadPositions(ctx context.Context) error {
-	read, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+// reloadCheckpoints replaces the checkpoints with those of the database, and opens the slots where they differ.
+func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	stored, err := c.db.ReadPositions(read, c.job.Name)
+	stored, err := c.db.ReadPositions(ctx, c.job.Name)
 	if err != nil {
 		return err
 	}
-	before := c.positions
-	c.positions, c.open[source.OwnSlot] = make(map[int]batch.StagingOffset, len(stored)), true
+	before := c.checkpoints
+	c.open[source.OwnSlot] = true
+	c.checkpoints = make(map[int]batch.StagingOffset, len(stored))
 	for slot, text := range stored {
-		c.positions[slot] = batch.ParseStagingOffset(text)
+		c.checkpoints[slot] = batch.ParseStagingOffset(text)
 	}
 	for slot, expected := range before {
-		if c.positions[slot] != expected {
+		if c.checkpoints[slot] != expected {
 			c.open[slot] = true
 		}
 	}
 	return nil
 }
 
-// scanAllSlotsOnce opens the slots in which earlier terms may have left staged batches.
+// scanAllSlotsOnce opens the slots in which earlier workers may have left staged batches.
 func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
 	if c.hasSeenAll {
 		return nil
 	}
-	c.newest = make(map[int]ledger.StagedID, len(c.positions))
-	for slot, at := range c.positions {
-		c.newest[slot] = at.StagedID
-		if at.Left > 0 { // that staged batch is written only in part
+	c.newest = make(map[int]ledger.StagedID, len(c.checkpoints))
+	for slot, checkpoint := range c.checkpoints {
+		c.newest[slot] = checkpoint.StagedID
+		if checkpoint.Left > 0 { // that staged batch is only partly written
 			c.open[slot] = true
 		}
 	}
@@ -155,70 +176,69 @@ func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
 	return nil
 }
 
-// confirmOpenLogs drops the staged batches of the open slots that are wholly written. It returns their staging logs once no
-// failover can lose the other batches.
-func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, found []ledger.StagingLog, err error) {
+// confirmOpenLogs drops the fully written batches of the open slots. It returns their staging logs once the remaining
+// batches are replicated, so that a failover can't lose them.
+func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, logs []ledger.StagingLog, err error) {
 	slots = slices.SortedFunc(maps.Keys(c.open), compareSpread)
 	written := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
 		written[i].Slot = slot
-		if at := c.positions[slot]; at.Left == 0 {
-			written[i].ID = at.StagedID
+		if checkpoint := c.checkpoints[slot]; checkpoint.Left == 0 {
+			written[i].ID = checkpoint.StagedID
 		}
 	}
-	found, err = c.job.Ledger.ConfirmStagingLogs(ctx, written)
-	return slots, found, err
+	logs, err = c.job.Ledger.ConfirmStagingLogs(ctx, written)
+	if err != nil {
+		return nil, nil, err
+	}
+	return slots, logs, nil
 }
 
-// addUnwrittenStaged adds the items of the slots' staging logs that the database does not have.
-func (c *Consumer) addUnwrittenStaged(ctx context.Context, b *batchBuilder, slots []int, found []ledger.StagingLog) error {
-	var left []ledger.StagedRef
+// addLeftovers adds the staged entries that come after the slots' checkpoints.
+func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, slots []int, logs []ledger.StagingLog) error {
+	var leftovers []ledger.StagedRef
 	presences := make(map[ledger.StagedRef]flushstate.Presence)
 	for i, slot := range slots {
-		ids, isInLog := c.positions[slot].Unwritten(found[i])
-		c.newest[slot] = found[i].Newest()
+		checkpoint := c.checkpoints[slot]
+		ids, inLog := checkpoint.Unwritten(logs[i])
+		c.newest[slot] = logs[i].Newest()
 		if len(ids) == 0 {
 			delete(c.open, slot)
 		}
 		for _, id := range ids {
-			staged, written := ledger.StagedRef{Slot: slot, ID: id}, cmp.Or(c.positions[slot].StagedID, ledger.NoStagedBatch)
-			left = append(left, staged)
-			// An operator has accepted a loss since this batch was staged, and the position does not say whether it is written.
-			if !isInLog && id.Generation() < b.Control.Generation() {
-				presences[staged] = flushstate.JudgePresence(string(id), string(written), b.Control.AdoptedAt())
+			staged := ledger.StagedRef{Slot: slot, ID: id}
+			leftovers = append(leftovers, staged)
+			// If a loss was accepted after the batch was staged, the checkpoint doesn't show whether it was written.
+			if !inLog && id.Generation() < b.Control.Generation() {
+				presences[staged] = flushstate.JudgePresence(string(id), string(checkpoint.BatchID()), b.Control.AdoptedAt())
 			}
 		}
 	}
-	itemsOf, err := c.job.Ledger.ReadStaged(ctx, left)
+	itemsOf, err := c.job.Ledger.ReadStaged(ctx, leftovers)
 	if err != nil {
 		return err
 	}
-	// Older entries of a mapping have to be written first. They wait for the end of its pause, or for their rows.
-	waitsForPause, waitsForRow := make(map[string]bool), make(map[string]bool)
-	for _, again := range c.retries.byID {
-		switch {
-		case again.WaitsFor == "": // it holds up no mapping
-		case again.IsBusy:
-			waitsForRow[again.WaitsFor] = true
-		default:
-			waitsForPause[again.WaitsFor] = true
-		}
-	}
-	for _, staged := range left {
+
+	// A leftover must not overtake older entries of its mapping that are still waiting.
+	waitsForPause, waitsForRow := c.retries.waitingMappings()
+	for _, staged := range leftovers {
 		items := itemsOf[staged]
-		if at := c.positions[staged.Slot]; staged.ID == at.StagedID {
-			items = items[max(0, len(items)-at.Left):]
+		if checkpoint := c.checkpoints[staged.Slot]; staged.ID == checkpoint.StagedID {
+			written := max(0, len(items)-checkpoint.Left)
+			items = items[written:]
 		}
 		added := c.addStaged(b, nil, staged.Slot, staged.ID, items)
 		convertTaken(added)
 		for i := range added {
 			row := &added[i]
-			switch isReady, err := c.isReady(ctx, b, row.Route); {
-			case err != nil:
+			ready, err := c.checkReady(ctx, b, row.Route)
+			if err != nil {
 				return err
+			}
+			switch {
 			case presences[staged] != flushstate.Unwritten:
 				row.Doubt(presences[staged] == flushstate.ProbablyWritten)
-			case !isReady || waitsForPause[row.Route.Name]:
+			case !ready || waitsForPause[row.Route.Name]:
 				row.AwaitMapping()
 			case waitsForRow[row.Route.Name] && row.IsForTable():
 				row.AwaitRow()

@@ -8,8 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A Store is the database of a job with take. For each slot of Redis it keeps a position, which says how far the taken
-// entries are written. It also keeps the parked entries, which could not be written. sink.SQL describes the methods.
+// A Store keeps a job's checkpoints, one per hash slot, and its parked entries. sink.SQL documents the methods.
 type Store interface {
 	CheckWrites(ctx context.Context, r *route.Route) error
 	IsBusy(err error) bool

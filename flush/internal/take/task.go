@@ -3,7 +3,6 @@ package take
 import (
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -14,41 +13,40 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// An item is what one take removes for a row: a whole key, or one field, member or element of it. A task first turns
-// its keys into picks: a key, with the names of its fields or members if these are the items. nextTakes makes requests
-// from the first picks, and advance removes what these have taken.
+// A task first turns its Redis keys into picks. A pick is a key and, if each field or member is an entry, their names.
+// nextTakes builds requests from the first picks, and advance removes what those requests consumed.
 
-// A Task asks the consumer for all items that some keys of a mapping have now. Its methods do no I/O.
+// A Task asks the consumer for all entries that some Redis keys of a mapping currently hold. Its methods do no I/O.
 type Task struct {
 	Route             *route.Route
 	Keys              int
-	ChecksStagingLogs bool          // the task also asks for the staged batches that former workers have left in any slot
-	IsAwaited         bool          // a command waits for it
-	Done              chan struct{} // closed when the items are written or parked
+	ChecksStagingLogs bool          // also look for leftover staged batches in every hash slot
+	IsAwaited         bool          // a command is waiting for the task
+	Done              chan struct{} // closed once the entries are written or parked
 
 	keys       []string          // sorted
-	unread     source.ItemReader // the keys whose names are not picked yet
+	unread     source.ItemReader // the keys whose fields or members haven't been listed yet
 	picks      []ledger.Pick
-	due        map[string]int  // for a list or stream that was begun, how many of its items the task still has to take
-	misfits    []batch.Parking // keys that can't be taken
-	isInBatch  bool            // a batch in flight has its last items
+	remaining  map[string]int  // entries left to consume from each partly consumed list or stream
+	badKeys    []batch.Parking // keys that can't be consumed
+	isInBatch  bool            // an in-flight batch has the task's last entries
 	isGrouped  bool            // see groupBySlot
 	isAdmitted bool            // see Consumer.admitTask
 
 	isWithdrawn atomic.Bool
 
-	Found      int    // items that were taken, and keys that were reported
-	Idle       int    // counters at 0, and streams without a new entry
-	Ignored    int    // keys and names that do not fit, and stay in Redis
-	WhyIgnored string // about the first of them
+	Found      int    // consumed entries plus bad keys
+	Idle       int    // counters at 0, and streams without new entries
+	Ignored    int    // keys and names that don't match the mapping, and stay in Redis
+	WhyIgnored string // the reason for the first of those
 }
 
 // NewTask returns the task for some keys of a mapping.
 func NewTask(r *route.Route, keys []string) *Task {
-	task := &Task{Route: r, Keys: len(keys), Done: make(chan struct{}), due: make(map[string]int)}
+	task := &Task{Route: r, Keys: len(keys), Done: make(chan struct{}), remaining: make(map[string]int)}
 	task.unread.Type = r.Mapper.Type
 	slices.Sort(keys)
-	task.keys = slices.Compact(keys) // a walk can find a key twice, which must not be taken twice
+	task.keys = slices.Compact(keys) // SCAN can return a key twice
 	for _, key := range task.keys {
 		switch bad := r.Mapper.CheckKey(key); {
 		case bad != nil:
@@ -62,7 +60,7 @@ func NewTask(r *route.Route, keys []string) *Task {
 	return task
 }
 
-// Withdraw lets the consumer forget the task. The items that it has not taken stay in Redis. Any goroutine may call it.
+// Withdraw cancels the task, leaving its unconsumed entries in Redis. It is safe for concurrent use.
 func (task *Task) Withdraw() { task.isWithdrawn.Store(true) }
 
 func (task *Task) isDone() bool {
@@ -76,22 +74,26 @@ func (task *Task) ignore(key string, bad *rows.BadValue) {
 	}
 }
 
-// report notes a key that can't be taken, which the consumer then parks. An ignored one is only counted.
+// report records a key that can't be consumed, for the consumer to park.
 func (task *Task) report(key string, bad *rows.BadValue) {
 	task.Found++
-	if len(task.misfits) < maxReportedKeys {
-		task.misfits = append(task.misfits, batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, "", bad))
+	if len(task.badKeys) < maxReportedKeys {
+		task.badKeys = append(task.badKeys, batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, "", bad))
 	}
 }
 
-// hasTaken reports whether a task that is done has found nothing wrong with a key.
+// hasTaken reports whether a finished task is known to have consumed a key without problems.
 func (task *Task) hasTaken(key string) bool {
-	_, isOwn := slices.BinarySearch(task.keys, key)
-	knowsAllMisfits := len(task.misfits) < maxReportedKeys
-	return isOwn && knowsAllMisfits && !slices.ContainsFunc(task.misfits, func(p batch.Parking) bool { return p.Mark.Key == key })
+	if _, found := slices.BinarySearch(task.keys, key); !found {
+		return false
+	}
+	if len(task.badKeys) >= maxReportedKeys {
+		return false // the list may be truncated
+	}
+	return !slices.ContainsFunc(task.badKeys, func(p batch.Parking) bool { return p.Mark.Key == key })
 }
 
-// pickNames picks the fields or members that fit a mapping.
+// pickNames picks the fields or members that match the mapping.
 func (task *Task) pickNames(pages []source.ItemPage) {
 	r := task.Route
 	for _, page := range pages {
@@ -106,7 +108,7 @@ func (task *Task) pickNames(pages []source.ItemPage) {
 				task.Idle++
 			case bad == nil:
 				names = append(names, name)
-			case route.IsSerialized(name): // a serializer may hide a name that would fit
+			case route.IsSerialized(name): // a serializer may hide a name that would match
 				task.report(page.Key, bad)
 			default:
 				task.ignore(page.Key, bad)
@@ -119,7 +121,7 @@ func (task *Task) pickNames(pages []source.ItemPage) {
 	}
 }
 
-// spreadOf gives slots an order in which any few of them reach all primaries, so that these work at the same time.
+// spreadOf returns a sort key that interleaves the hash slots of different primaries, so that they work in parallel.
 func spreadOf(slot int) int {
 	if slot == source.OwnSlot {
 		return slot
@@ -129,17 +131,18 @@ func spreadOf(slot int) int {
 
 func compareSpread(a, b int) int { return spreadOf(a) - spreadOf(b) }
 
-// groupBySlot puts the keys of each slot together, once. On a cluster, most of the work is for each slot, not for each key.
+// groupBySlot sorts the task's keys by hash slot, once. On Redis Cluster, most of the cost is per slot, not per key.
 func (task *Task) groupBySlot(slotOf func(key string) int) {
-	if !task.isGrouped {
-		task.isGrouped = true
-		bySlot := func(a, b string) int { return compareSpread(slotOf(a), slotOf(b)) }
-		slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
-		slices.SortFunc(task.unread.Keys, bySlot)
+	if task.isGrouped {
+		return
 	}
+	task.isGrouped = true
+	bySlot := func(a, b string) int { return compareSpread(slotOf(a), slotOf(b)) }
+	slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
+	slices.SortFunc(task.unread.Keys, bySlot)
 }
 
-// nextTakes returns the requests for the first picks: one for each of at most maxSlots slots, and for maxItems items in all.
+// nextTakes builds one request per hash slot from the first picks, up to maxSlots requests and maxItems entries in total.
 func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int) (takes []*ledger.Take) {
 	r := task.Route
 	oldest := "left"
@@ -155,66 +158,79 @@ func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int)
 		}
 		if take == nil {
 			take = &ledger.Take{Slot: slot, Mapper: r.Mapper, Oldest: oldest, Group: r.Group}
-			bySlot[slot], takes = take, append(takes, take)
+			bySlot[slot] = take
+			takes = append(takes, take)
 		}
-		items := min(max(1, len(pick.Names), task.due[pick.Key]), maxItems)
+		expected := max(1, len(pick.Names), task.remaining[pick.Key])
+		items := min(expected, maxItems)
 		take.Picks = append(take.Picks, pick)
 		take.MaxItems += items
 		maxItems -= items
 	}
-	for _, take := range takes { // the length of a list or stream is not known at first
+	for _, take := range takes { // share out the rest, because the length of a list or stream is unknown at first
 		take.MaxItems += maxItems / len(takes)
 	}
 	return takes
 }
 
-// advance removes what the takes have finished from the picks. A task leaves the items that a list or stream has got
-// meanwhile, so that it ends however fast they come.
+// advance removes the consumed entries from the picks.
 func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
-	var rest []ledger.Pick
+	var unfinished []ledger.Pick
 	sent := 0
-	for i, taken := range results {
-		sent += len(takes[i].Picks)
-		task.Found += len(taken.Items)
-		task.Idle += taken.Idle
-		for _, misfit := range taken.Misfits {
-			task.report(misfit.Key, task.Route.Mapper.RefuseMisfit(misfit.Reason))
+	for i, result := range results {
+		picks := takes[i].Picks
+		sent += len(picks)
+		task.Found += len(result.Items)
+		task.Idle += result.Idle
+		for _, bad := range result.Misfits {
+			task.report(bad.Key, task.Route.Mapper.RefuseMisfit(bad.Reason))
 		}
-		for _, pick := range takes[i].Picks[:taken.Done] {
-			delete(task.due, pick.Key)
+		for _, pick := range picks[:result.Done] {
+			delete(task.remaining, pick.Key)
 		}
-		picks := takes[i].Picks[taken.Done:]
-		switch {
-		case taken.Left == 0: // no pick was left half done
-		case picks[0].Names != nil: // keep the names that were not taken
-			picks[0].Names = picks[0].Names[len(picks[0].Names)-taken.Left:]
-		case task.due[picks[0].Key] == 0: // a list or stream was begun; countDown will subtract the items of this take
-			task.due[picks[0].Key] = taken.Left + countItems(results[i : i+1])[picks[0].Key]
+		if result.Left != 0 {
+			task.keepRemainder(&picks[result.Done], result)
 		}
-		rest = append(rest, picks...)
+		unfinished = append(unfinished, picks[result.Done:]...)
 	}
-	// The takes had the first picks. The unfinished ones take their place, directly before those that were not sent.
-	task.picks = task.picks[sent-len(rest):]
-	copy(task.picks, rest)
+	// Replace the picks that were sent with the unfinished ones, without moving the rest.
+	task.picks = task.picks[sent-len(unfinished):]
+	copy(task.picks, unfinished)
 }
 
-// countDown subtracts taken items from what the tasks have due of their lists and streams, whichever task has taken them.
-// Otherwise a task would take as many later items as the others have taken earlier ones.
+// keepRemainder records what is left of a partly consumed pick. The length of a list or stream is recorded only once,
+// so that the task finishes no matter how fast new entries arrive.
+func (task *Task) keepRemainder(pick *ledger.Pick, result ledger.Taken) {
+	if pick.Names != nil {
+		pick.Names = pick.Names[len(pick.Names)-result.Left:]
+		return
+	}
+	if task.remaining[pick.Key] == 0 {
+		consumed := countItems(result)[pick.Key] // countDown subtracts these again
+		task.remaining[pick.Key] = consumed + result.Left
+	}
+}
+
+// countDown subtracts consumed entries from the remaining counts of all tasks. Tasks that share a list or stream would
+// otherwise each consume its full length.
 func countDown(tasks []*Task, results []ledger.Taken) {
-	counts := sync.OnceValue(func() map[string]int { return countItems(results) })
+	var counts map[string]int // computed on first use
 	for _, task := range tasks {
-		for key := range task.due {
-			task.due[key] -= counts()[key]
-			if task.due[key] <= 0 {
-				delete(task.due, key)
+		for key := range task.remaining {
+			if counts == nil {
+				counts = countItems(results...)
+			}
+			task.remaining[key] -= counts[key]
+			if task.remaining[key] <= 0 {
+				delete(task.remaining, key)
 				task.picks = slices.DeleteFunc(task.picks, func(pick ledger.Pick) bool { return pick.Key == key })
 			}
 		}
 	}
 }
 
-// countItems returns how many items were taken from each key.
-func countItems(results []ledger.Taken) map[string]int {
+// countItems returns how many entries were consumed from each key.
+func countItems(results ...ledger.Taken) map[string]int {
 	counts := make(map[string]int)
 	for _, taken := range results {
 		for i := range taken.Items {

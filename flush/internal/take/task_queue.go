@@ -7,42 +7,44 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// Submit adds a task.
+// Submit adds a task to the inbox. It is safe for concurrent use.
 func (c *Consumer) Submit(task *Task) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.inbox = append(c.inbox, task)
 }
 
-// AcceptTasks is called before the hash control is read, so that a task comes after all earlier requests of operators.
+// AcceptTasks moves submitted tasks to the queue. Call it before reading the control hash, so that a task runs after
+// all operator requests that preceded it.
 func (c *Consumer) AcceptTasks() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tasks, c.inbox = append(c.tasks, c.inbox...), nil
+	c.tasks = append(c.tasks, c.inbox...)
+	c.inbox = nil
 	c.tasks = slices.DeleteFunc(c.tasks, func(task *Task) bool { return task.isWithdrawn.Load() })
 }
 
-// maxTasks limits the tasks for marked keys. Further keys keep their marks.
+// maxTasks limits the tasks that a mapping's dirty keys can create. Further keys stay dirty.
 const maxTasks = 16
 
-// submitMarked makes tasks of marked keys. The batch removes their marks, because a new term begins with a scan.
+// submitMarked turns dirty keys into tasks. The batch can safely clear their marks, because every epoch starts with a scan.
 func (c *Consumer) submitMarked(b *batchBuilder) {
 	for _, r := range c.job.Routes {
 		keys := b.MarksToTake[r]
 		if len(keys) == 0 {
 			continue
 		}
-		tasks := len(slices.DeleteFunc(slices.Clone(c.tasks), func(task *Task) bool { return task.Route != r }))
 		switch {
-		case tasks < maxTasks:
+		case c.countTasks(r) < maxTasks:
 			c.Submit(NewTask(r, batch.KeyNames(keys)))
 		case c.isInSync && !c.isPaused(r) && !c.isHeldUp(r):
 			b.Postpone(keys)
 			delete(b.MarksToTake, r)
-		default: // the marks wait apart, so that they do not hold up those of other mappings
+		default: // the tasks are stalled, so set the marks aside where they don't block other mappings
 			for _, key := range keys {
 				b.DeferMark(c.job.Keys.Waiting, key.Mark)
 			}
@@ -55,23 +57,38 @@ func (c *Consumer) submitMarked(b *batchBuilder) {
 	}
 }
 
-// maxTakeSteps is how many rounds of requests fill one batch.
+func (c *Consumer) countTasks(r *route.Route) int {
+	count := 0
+	for _, task := range c.tasks {
+		if task.Route == r {
+			count++
+		}
+	}
+	return count
+}
+
+// maxTakeSteps limits the rounds of requests that fill one batch.
 const maxTakeSteps = 32
 
-// runTasks takes items until the batch is full.
+// runTasks consumes entries until the batch is full.
 func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 	defer c.conversions.Wait()
-	for steps := 0; steps < maxTakeSteps && c.isInSync && b.Items < b.Size && b.bytes < batch.MaxBytes/4; steps++ {
+	for range maxTakeSteps {
+		if !c.isInSync || b.isFull() {
+			break
+		}
 		task := c.nextTask()
 		if task == nil {
 			break
 		}
 		b.HasWork = true
-		switch err := c.stepTask(ctx, b, task); {
-		case source.IsRefusal(err): // other mappings go on
+		err := c.stepTask(ctx, b, task)
+		if source.IsRefusal(err) { // pause only this mapping
 			c.markOutOfSync()
 			c.pauseMapping(b, task.Route, fmt.Errorf("%w; take needs the commands %s", err, listCommands(task.Route.Mapper)))
-		case err != nil:
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 		if task.isDone() && c.isInSync && !c.isPaused(task.Route) {
@@ -81,22 +98,32 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 	return nil
 }
 
-// nextTask returns the task whose turn it is, or nil. One that a command waits for gets the turns of its mapping's other tasks.
+// nextTask returns the next runnable task in round-robin order, or nil. A task that a command is waiting for also gets
+// the turns of its mapping's other tasks.
 func (c *Consumer) nextTask() *Task {
-	i := slices.IndexFunc(c.tasks, func(task *Task) bool { return !task.isInBatch && !c.isPaused(task.Route) && !c.isHeldUp(task.Route) })
+	i := slices.IndexFunc(c.tasks, c.isRunnable)
 	if i < 0 {
 		return nil
 	}
 	task := c.tasks[i]
-	c.tasks = append(slices.Delete(c.tasks, i, i+1), task)
-	awaited := slices.IndexFunc(c.tasks, func(other *Task) bool { return other.IsAwaited && !other.isInBatch && other.Route == task.Route })
-	if awaited < 0 || task.IsAwaited {
+	c.tasks = slices.Delete(c.tasks, i, i+1)
+	c.tasks = append(c.tasks, task)
+	if task.IsAwaited {
 		return task
 	}
-	return c.tasks[awaited]
+	for _, other := range c.tasks {
+		if other.IsAwaited && !other.isInBatch && other.Route == task.Route {
+			return other
+		}
+	}
+	return task
 }
 
-// finishTask lets the batch end a task, and unpark the keys that could be taken this time.
+func (c *Consumer) isRunnable(task *Task) bool {
+	return !task.isInBatch && !c.isPaused(task.Route) && !c.isHeldUp(task.Route)
+}
+
+// finishTask makes the batch's acknowledgment complete a task, and unpark the reported keys that it consumed.
 func (c *Consumer) finishTask(b *batchBuilder, task *Task) {
 	task.isInBatch = true
 	b.finished = append(b.finished, task)
@@ -108,19 +135,28 @@ func (c *Consumer) finishTask(b *batchBuilder, task *Task) {
 	}
 }
 
+// stepTask advances a task by one round of requests.
 func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) error {
-	if isReady, err := c.isReady(ctx, b, task.Route); !isReady {
+	r := task.Route
+	ready, err := c.checkReady(ctx, b, r)
+	if err != nil {
 		return err
 	}
+	if !ready {
+		return nil
+	}
 	if task.ChecksStagingLogs {
-		err := c.compareAllStagingLogs(ctx)
-		task.ChecksStagingLogs = err != nil // after an error, the next step tries again
-		c.markOutOfSync()                   // the next batch also looks at the database
-		return err
+		c.markOutOfSync() // so that the next batch checks the database too
+		if err := c.compareAllStagingLogs(ctx); err != nil {
+			return err
+		}
+		task.ChecksStagingLogs = false
+		return nil
 	}
 	if !c.admitTask(ctx, task) {
 		return nil
 	}
+
 	task.groupBySlot(c.job.Redis.SlotOf)
 	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {
 		task.unread.Pages.MaxItems = b.Size
@@ -130,18 +166,37 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 		}
 		task.pickNames(pages)
 	}
-	err := c.takePicks(ctx, b, task)
-	for _, p := range task.misfits {
-		if !c.reported[p.Mark.Key] && len(c.reported) < maxReportedKeys {
-			c.reported[p.Mark.Key], b.Reports = true, append(b.Reports, p)
-		}
+	defer c.reportBadKeys(b, task)
+	if err := c.stagePicks(ctx, b, task); err != nil {
+		return err
 	}
-	// Record that the mapping's patterns have matched something, so that empty keys are not taken for a wrong pattern later.
-	if r := task.Route; err == nil && task.Found+task.Idle > 0 && !b.Control.HasFit(r.Name, r.Patterns) {
-		_ = c.job.Ledger.RecordFit(ctx, r.Name, r.Patterns) // after an error, the next step tries again
+
+	// Record that the patterns have matched, so that finding no keys later isn't mistaken for a wrong pattern.
+	if task.Found+task.Idle > 0 && !b.Control.HasFit(r.Name, r.Patterns) {
+		_ = c.job.Ledger.RecordFit(ctx, r.Name, r.Patterns) // on failure, the next step tries again
 	}
-	return err
+	return nil
 }
 
-// maxReportedKeys is how many keys that can't be taken a term parks.
+// maxReportedKeys limits how many Redis keys are parked because they can't be consumed.
 const maxReportedKeys = 1000
+
+// reportBadKeys makes the batch park the Redis keys that a task can't consume.
+func (c *Consumer) reportBadKeys(b *batchBuilder, task *Task) {
+	for _, p := range task.badKeys {
+		if c.reported[p.Mark.Key] != thisWorker && len(c.reported) < maxReportedKeys {
+			c.reported[p.Mark.Key] = thisWorker
+			b.Reports = append(b.Reports, p)
+		}
+	}
+}
+
+// inheritReport tracks a Redis key that an earlier worker parked, so that it is unparked once it can be consumed.
+func (c *Consumer) inheritReport(key string) {
+	if _, known := c.reported[key]; known || len(c.reported) >= maxReportedKeys {
+		return
+	}
+	if r, _ := c.job.Routes.Match(key); r != nil && r.Take {
+		c.reported[key] = earlierWorker
+	}
+}

@@ -13,7 +13,7 @@ func TestTasksOfOneQueueShareTheirProgress(t *testing.T) {
 	const length, step = 100, 10
 	var tasks []*Task
 	for range 4 {
-		tasks = append(tasks, &Task{picks: []ledger.Pick{{Key: "queue"}}, due: make(map[string]int)})
+		tasks = append(tasks, &Task{picks: []ledger.Pick{{Key: "queue"}}, remaining: make(map[string]int)})
 	}
 	taken := 0
 	for turn := 0; !tasks[0].isDone() && taken <= length; turn++ {
