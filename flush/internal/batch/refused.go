@@ -52,7 +52,7 @@ func (p *RetryPace) NoteBatch(tried int, hasFailed bool, took time.Duration, now
 	}
 	p.quota = 4 * tried
 	if hasFailed {
-		p.quota = int(float64(tried) * min(2, ratio(longestTry, took)))
+		p.quota = int(float64(tried) * min(2, float64(longestTry)/float64(max(took, time.Millisecond))))
 	}
 	if hasFailed && tried >= fewRefused && took > longestTry/4 {
 		p.restsUntil = now.Add(3 * took)

@@ -1,4 +1,4 @@
-package batch_test
+package worker_test
 
 import (
 	"fmt"

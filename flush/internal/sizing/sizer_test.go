@@ -1,4 +1,4 @@
-package batch_test
+package sizing_test
 
 import (
 	"math/rand/v2"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sizing"
 )
 
 // TestSizerFindsTheSize writes a backlog into a database whose transactions take a fixed time, and a time for each row.
@@ -23,7 +24,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 		"very far away":       {190 * time.Millisecond, 10 * time.Microsecond, 500, 400 * time.Millisecond},
 		"slow for each batch": {time.Second, 10 * time.Microsecond, 5000, 1250 * time.Millisecond},
 	} {
-		z, r, backlog := batch.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
+		z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
 		for i := range backlog {
 			backlog[i].Route = r
 		}
@@ -43,7 +44,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 }
 
 func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
-	z, r, backlog := batch.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
+	z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
 	for i := range backlog {
 		backlog[i].Route = r
 	}
@@ -59,7 +60,7 @@ func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
 }
 
 func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
-	z, fast, slow := batch.NewSizer(500, 5000, false), &route.Route{}, &route.Route{}
+	z, fast, slow := sizing.NewSizer(500, 5000, false), &route.Route{}, &route.Route{}
 	mixed := []batch.Row{{Route: slow}}
 	for range 100 {
 		mixed = append(mixed, batch.Row{Route: fast})
@@ -70,13 +71,13 @@ func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
 	for i := range mixed {
 		mixed[i].Route = slow
 	}
-	if n := z.Fit(mixed); n > batch.FirstRows {
+	if n := z.Fit(mixed); n > sizing.FirstRows {
 		t.Errorf("a transaction gets %d rows of 70 ms", n)
 	}
 }
 
 func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
-	z, r, rows := batch.NewSizer(100, 5000, true), &route.Route{}, make([]batch.Row, 100)
+	z, r, rows := sizing.NewSizer(100, 5000, true), &route.Route{}, make([]batch.Row, 100)
 	for i := range rows {
 		rows[i].Route = r
 	}
@@ -98,7 +99,7 @@ func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
 }
 
 func TestSmallRestJoinsALargeTransaction(t *testing.T) {
-	z := batch.NewSizer(500, 5000, false)
+	z := sizing.NewSizer(500, 5000, false)
 	rows := slices.Repeat([]batch.Row{{Route: &route.Route{}}}, 5000)
 	z.NoteTransaction(rows[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
 	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {

@@ -1,9 +1,10 @@
-package batch
+package sizing
 
 import (
 	"math"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -82,7 +83,7 @@ func (s *Sizer) NoteBatch(size int, full bool, took time.Duration) {
 func (s *Sizer) NoteFailedPass() { s.batchSize = min(s.batchSize, s.defaultBatch) }
 
 // Fit returns how many leading rows fit into one transaction. The first row always fits.
-func (s *Sizer) Fit(rows []Row) int {
+func (s *Sizer) Fit(rows []batch.Row) int {
 	if len(rows) >= manyRows {
 		if _, fill := s.weigh(rows); fill <= maxFill {
 			return len(rows)
@@ -90,7 +91,7 @@ func (s *Sizer) Fit(rows []Row) int {
 	}
 	fill := 0.0
 	n := 0
-	for r, run := range ByRoute(rows) {
+	for r, run := range batch.ByRoute(rows) {
 		share := 1 / s.limitOf(r)
 		for i := range run {
 			fill += share * float64(weightOf(&run[i]))
@@ -104,7 +105,7 @@ func (s *Sizer) Fit(rows []Row) int {
 }
 
 // Deadline returns how long a transaction may run before it is aborted and split, or 0 for no limit.
-func (s *Sizer) Deadline(rows []Row) time.Duration {
+func (s *Sizer) Deadline(rows []batch.Row) time.Duration {
 	if s.fixed || len(rows) <= FirstRows {
 		return 0
 	}
@@ -113,7 +114,7 @@ func (s *Sizer) Deadline(rows []Row) time.Duration {
 }
 
 // NoteTransaction adjusts the row limits after a commit.
-func (s *Sizer) NoteTransaction(rows []Row, took time.Duration) {
+func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 	const (
 		nearlyFull  = 0.9  // from this fill on, the limit is what bounded the transaction
 		fastGrowth  = 2    // minimum growth after a fast, full transaction
@@ -148,7 +149,7 @@ func (s *Sizer) NoteTransaction(rows []Row, took time.Duration) {
 }
 
 // NoteTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.
-func (s *Sizer) NoteTimeout(rows []Row, took time.Duration) {
+func (s *Sizer) NoteTimeout(rows []batch.Row, took time.Duration) {
 	s.lastTimeout = took
 	share := 0.5
 	if !s.fixed {
@@ -171,9 +172,9 @@ func (s *Sizer) limitOf(r *route.Route) float64 {
 }
 
 // weigh returns the number of table rows per mapping, and the fill of a transaction that writes them.
-func (s *Sizer) weigh(rows []Row) (weights map[*route.Route]float64, fill float64) {
+func (s *Sizer) weigh(rows []batch.Row) (weights map[*route.Route]float64, fill float64) {
 	weights = make(map[*route.Route]float64)
-	for r, run := range ByRoute(rows) {
+	for r, run := range batch.ByRoute(rows) {
 		weight := 0
 		for i := range run {
 			weight += weightOf(&run[i])
@@ -232,7 +233,7 @@ func (o *overhead) observe(rows int, took time.Duration) {
 	}
 }
 
-func weightOf(row *Row) int { return max(1, len(row.Set)) }
+func weightOf(row *batch.Row) int { return max(1, len(row.Set)) }
 
 // ratio returns a/b, treating b as at least one millisecond.
 func ratio(a, b time.Duration) float64 { return float64(a) / float64(max(b, time.Millisecond)) }
