@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -103,7 +104,7 @@ func (w *world) settleTakes() {
 			}
 			w.resumeAll()
 			if calm < 3 {
-				w.sleep(batch.WaitingDelay + time.Duration(rounds)*tick)
+				w.sleep(retry.MinDelay + time.Duration(rounds)*tick)
 			}
 		}
 	}

@@ -7,9 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
@@ -316,7 +315,7 @@ func (w *world) checkParkedEntry(s *slot, t *truth, id string) {
 		}
 		w.ticks++
 		e.parkedAt = w.ticks
-		if !e.bad && !e.refused && !s.lateNow && (e.parent == "" || s.refusals[simEntryName(t.key, id)] < batch.MaxAttempts) {
+		if !e.bad && !e.refused && !s.lateNow && (e.parent == "" || s.refusals[simEntryName(t.key, id)] < retry.MaxAttempts) {
 			w.fail("%s has parked entry %s of %s without a reason", s.name, id, t.key)
 		}
 	}
@@ -330,7 +329,7 @@ func (w *world) checkParked(s *slot, t *truth, version, why string) {
 	// A key that is in the set of deleted keys by now is parked for a moment. A deleted key that an operator
 	// has retried is parked again.
 	missing := of.absent && (!of.recorded || of.idle || t.bySets || w.touched[t.key+" "+version]) && t.mapping.Missing == Park
-	if !of.bad && !of.refused && !missing && s.refusals[t.key] < batch.MaxAttempts {
+	if !of.bad && !of.refused && !missing && s.refusals[t.key] < retry.MaxAttempts {
 		w.fail("%s has parked %s without a reason: %s", s.name, t.key, why)
 	}
 }

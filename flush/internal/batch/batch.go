@@ -279,9 +279,9 @@ func (b *Batch) NoteCommitted(list []Row) {
 			continue
 		}
 		if row.Result == Waiting {
-			b.DeferRow(row, true)
+			b.DeferLockedRow(row)
 		} else if b.holdOn(row) == writeAgain {
-			b.DeferRow(row, false)
+			b.DeferRow(row)
 		}
 	}
 	if b.Committed == nil {
@@ -291,16 +291,33 @@ func (b *Batch) NoteCommitted(list []Row) {
 	}
 }
 
-// DeferRow notes that a row has to be tried again later, so that its key keeps its mark. isBusy says that it waits for a lock.
-func (b *Batch) DeferRow(row *Row, isBusy bool) {
-	b.holdEntry(row, isBusy)
-	b.waitingEntries[row.Mark.Key] = append(b.waitingEntries[row.Mark.Key], row.Entry)
+// DeferRow leaves a row for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
+func (b *Batch) DeferRow(row *Row) {
+	r := row.Route
+	orderMatters := !r.IsCustom() && !r.IgnoresOrder && len(r.Table.Key) > 0
+	if orderMatters {
+		b.holdEntry(row, writeAgain)
+	} else {
+		b.holdEntry(row, noHold)
+	}
+	b.keepDirty(row)
+}
+
+// DeferLockedRow is like DeferRow, but later stream entries for the same table row wait behind this one.
+func (b *Batch) DeferLockedRow(row *Row) {
+	b.HasBusyRows = true
+	b.holdEntry(row, waitBehind)
+	b.keepDirty(row)
+}
+
+func (b *Batch) keepDirty(row *Row) {
+	key := row.Mark.Key
+	b.waitingEntries[key] = append(b.waitingEntries[key], row.Entry)
 	if row.IsRepeated {
 		b.Forgotten = append(b.Forgotten, row.Item)
 	}
-	b.HasBusyRows = b.HasBusyRows || isBusy
-	first, waits := b.Waiting[row.Mark.Key]
-	if !waits || (row.Entry != "" && rows.CompareIDs(row.Entry, first) < 0) {
-		b.Waiting[row.Mark.Key] = row.Entry
+	first, ok := b.Waiting[key]
+	if !ok || (row.Entry != "" && rows.CompareIDs(row.Entry, first) < 0) {
+		b.Waiting[key] = row.Entry
 	}
 }

@@ -27,7 +27,7 @@ func (r *Row) Outcome() Outcome {
 	switch {
 	case r.IsForTable():
 		return r.Result
-	case r.IsOrphan, r.Taken.Cause == nil:
+	case r.LacksParent, r.Taken.Cause == nil:
 		return Dropped
 	case r.Taken.Cause.Code == CodeBusy, r.Taken.Cause.Reason == ReasonWaits:
 		return Waiting
@@ -37,7 +37,7 @@ func (r *Row) Outcome() Outcome {
 
 // IsForTable reports whether the row is sent to its mapping's table, rather than parked or dropped beforehand.
 func (r *Row) IsForTable() bool {
-	if r.IsOrphan {
+	if r.LacksParent {
 		return false
 	}
 	if r.Taken == nil {
@@ -70,7 +70,7 @@ func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
 		}
 	}
 	for r, run := range ByRoute(b.Rows) {
-		ifMissing := b.ifMissing(r)
+		ifMissing := b.MissingRowOutcome(r)
 		for i := range run {
 			run[i].IfMissing = ifMissing
 		}
@@ -82,8 +82,8 @@ func (b *Batch) HasFoundRow(r *route.Route) bool {
 	return r.HasFoundRow.Load() || b.Control.HasFoundRow(r.Name, r.Hash)
 }
 
-// ifMissing returns the outcome of a mapping's updates that find no row.
-func (b *Batch) ifMissing(r *route.Route) Outcome {
+// MissingRowOutcome returns the outcome of a mapping's updates that find no row.
+func (b *Batch) MissingRowOutcome(r *route.Route) Outcome {
 	if b.mayDrop[r] {
 		return Dropped
 	}
@@ -146,17 +146,17 @@ func (r *Row) AwaitParent() { r.Taken.Cause = &parentCause }
 // AwaitsParent reports whether the row was parked by AwaitParent.
 func (r *Row) AwaitsParent() bool { return r.Taken != nil && r.Taken.Cause == &parentCause }
 
-// DropOrphans drops the table rows whose parent rows are missing. For each of TableRows, parentTables names the
+// DropMissingParents drops the table rows whose parent rows are missing. For each of TableRows, parentTables names the
 // table of the missing parent, or has "" if none is missing.
-func (r *Row) DropOrphans(parentTables []string) {
+func (r *Row) DropMissingParents(parentTables []string) {
 	allMissing := !slices.Contains(parentTables, "")
 	if allMissing && !r.Route.ReplacesSet { // an empty set is still written, to delete the rows of removed elements
-		r.IsOrphan = true
+		r.LacksParent = true
 		return
 	}
 	r.Set = rowsWithParents(r.Set, parentTables)
 	r.WithoutClock = rowsWithParents(r.WithoutClock, parentTables)
-	r.HadOrphans = true
+	r.SomeLackParents = true
 }
 
 func rowsWithParents(all [][]any, parentTables []string) [][]any {

@@ -32,8 +32,8 @@ type Row struct {
 	Taken      *Taken     // nil unless the entry was consumed
 	IsRepeated bool       // the same item was already written in this epoch
 
-	IsOrphan   bool // the row is dropped because its parent row is missing
-	HadOrphans bool // some rows of Set were dropped for that reason
+	LacksParent     bool // the row is dropped because its parent row is missing
+	SomeLackParents bool // some rows of Set were dropped for that reason
 
 	IfMissing Outcome // the outcome if an update finds no row: Waiting, Parked or Dropped
 	Result    Outcome // set by the last transaction if IsForTable; see Row.Outcome

@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -28,7 +27,7 @@ type Tail struct {
 	progress *streamProgress // nil unless an earlier batch deferred an entry
 	tried    []string        // IDs of the entries in this batch; only tracked if progress is set
 	waiting  []rows.Entry    // the entries that this batch deferred
-	holds    map[string]hold // the round's holds so far, by Row.target
+	holds    map[string]hold // the round's holds so far, by Row.Target
 }
 
 // A streamProgress tracks the entries after a stream's cursor during one epoch.
@@ -40,11 +39,11 @@ type streamProgress struct {
 	waitingBytes int
 
 	resumeAfter string          // the ID after which the current round continues; "" between rounds
-	holds       map[string]hold // the current round's holds, by Row.target
+	holds       map[string]hold // the current round's holds, by Row.Target
 	times       WaitTimes
 }
 
-// A hold is the effect of a deferred entry on later entries for the same table row.
+// A hold is the effect of a deferred entry on later entries for the same table row. Larger values are stricter.
 type hold int
 
 const (
@@ -164,21 +163,25 @@ func (b *Batch) tailOf(row *Row) *Tail {
 	return b.tailsByKey[row.Mark.Key]
 }
 
-// holdEntry notes that the entry of a row waits, if it comes from a stream.
-func (b *Batch) holdEntry(row *Row, isBusy bool) {
+// holdEntry records a deferred row in its stream's tail. It ignores rows from other sources.
+func (b *Batch) holdEntry(row *Row, effect hold) {
 	tail := b.tailOf(row)
 	if tail == nil {
 		return
 	}
 	tail.waiting = append(tail.waiting, rows.Entry{ID: row.Entry, Fields: row.Item.Fields})
 	b.hasHolds = true
-	switch target := row.target(); {
-	case isBusy:
-		tail.holds[target] = waitBehind
-	case !row.Route.IsCustom() && !row.Route.IgnoresOrder && len(row.Route.Table.Key) > 0:
-		tail.holds[target] = cmp.Or(tail.holds[target], writeAgain)
+	if effect != noHold {
+		target := row.Target()
+		tail.holds[target] = max(tail.holds[target], effect)
 	}
 }
+
+// HasDeferredStreamEntries reports whether a stream in the batch has a deferred entry in its current round.
+func (b *Batch) HasDeferredStreamEntries() bool { return b.hasHolds }
+
+// IsBehindLockedEntry reports whether an earlier entry of the row's stream is waiting for the same locked row.
+func (b *Batch) IsBehindLockedEntry(row *Row) bool { return b.holdOn(row) == waitBehind }
 
 // holdOn returns the hold that an earlier entry of the same stream has placed on a row.
 func (b *Batch) holdOn(row *Row) hold {
@@ -186,7 +189,7 @@ func (b *Batch) holdOn(row *Row) hold {
 		return noHold
 	}
 	if tail := b.tailOf(row); tail != nil && len(tail.holds) > 0 {
-		return tail.holds[row.target()]
+		return tail.holds[row.Target()]
 	}
 	return noHold
 }

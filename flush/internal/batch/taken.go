@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -99,56 +98,8 @@ func ItemOf(e *dialect.ParkedEntry) *rows.Item {
 	return it
 }
 
-// A Retry is a parked entry that the worker has to try again, or to drop. An operator has asked for that, or the entry
-// waits for one of these:
-//
-//	                                   WaitsFor  IsBusy  Attempts
-//	the end of its mapping's pause     set       false   0
-//	a locked row                       set       true    0
-//	a missing row, as a backlog        set       true    1 or more
-//	a missing row, as a parked entry   ""        false   1 or more
+// A Retry describes the record in lockkeeper_parked that an entry was read from.
 type Retry struct {
-	ledger.Request
-	WaitsFor  string // the mapping whose pause or busy row has parked it, or ""
-	IsBusy    bool   // it has CodeBusy
-	HoldsUp   bool   // newer entries of its mapping would only have to wait behind it
-	Attempts  int    // that have failed in a row, because it refers to a missing row
-	NotBefore time.Time
-}
-
-// AwaitsParent reports whether the entry waits for a missing row, and is parked or dropped after its last attempt.
-func (r *Retry) AwaitsParent() bool { return r.IsBusy && r.Attempts > 0 }
-
-// IsLastAttempt reports whether an entry that lacks its parent again has waited long enough. Many such entries get fewer
-// attempts, because these take only a share of the time. now is the time of Redis.
-func (r *Retry) IsLastAttempt(now time.Time) bool {
-	const fewestAttempts = 3
-	isOld := now.Sub(r.takenAt()) >= MaxAttempts*WaitingDelay
-	return r.Attempts+1 >= MaxAttempts || (isOld && r.Attempts >= fewestAttempts)
-}
-
-// takenAt returns roughly when the entry was taken, see Taken.ID.
-func (r *Retry) takenAt() time.Time { return time.UnixMicro(r.ID) }
-
-// RetryOf returns the retry of an entry that waits.
-func RetryOf(e *dialect.ParkedEntry) *Retry {
-	return &Retry{Request: ledger.Request{Key: e.Key, ID: e.ID}, WaitsFor: e.Mapping, IsBusy: e.Code == CodeBusy}
-}
-
-// NextRetry returns how the worker tries a parked item again by itself, or nil if it does not.
-func (t *Taken) NextRetry(e *dialect.ParkedEntry) *Retry {
-	attempts := cmp.Or(t.Retry, &Retry{}).Attempts + 1
-	switch {
-	case t.Cause == &parentCause:
-		// It begins to wait for a missing row. Later attempts do not park it again, so they do not come here:
-		// Session.postponeOrphan in package flush counts them.
-		again := RetryOf(e)
-		again.Attempts = 1
-		return again
-	case e.Waits: // for a pause or a locked row, without a limit
-		return RetryOf(e)
-	case t.MayRepeat && attempts < MaxAttempts: // each failed attempt parks it again, and after the last one it stays parked
-		return &Retry{Request: ledger.Request{Key: e.Key, ID: e.ID}, Attempts: attempts}
-	}
-	return nil
+	IsDrop     bool // an operator asked to drop the entry instead of writing it
+	WasWaiting bool // the record has dialect.ParkedEntry.Waits set
 }

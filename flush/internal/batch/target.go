@@ -7,9 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// target identifies the table row that an entry changes. Entries with the same target must be written in order. If the
+// Target identifies the table row that an entry changes. Entries with the same target must be written in order. If the
 // mapping doesn't determine a single row, the target is the entry's list or stream, or its field or member.
-func (r *Row) target() string {
+func (r *Row) Target() string {
 	parts := []string{r.Route.Name}
 	if !r.Route.NamesOneRow() {
 		parts = append(parts, r.Mark.Key)

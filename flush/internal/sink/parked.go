@@ -50,7 +50,7 @@ func (w *Writer) updateSumIndex(list []batch.Row) {
 	for i := 0; i < len(list) && w.sums != nil; i++ {
 		t := list[i].Taken
 		if t != nil && t.Retry != nil {
-			if place := placeOf(list[i].Item.Key, list[i].Item.Name, t.Retry.WaitsFor != ""); w.sums[place] == t.ID {
+			if place := placeOf(list[i].Item.Key, list[i].Item.Name, t.Retry.WasWaiting); w.sums[place] == t.ID {
 				delete(w.sums, place)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
@@ -40,7 +41,8 @@ type Consumer struct {
 	conversions sync.WaitGroup
 
 	stagingLogs
-	retries     retryList
+	retries     *retry.Queue
+	sweeps      []*sweep
 	listing     listing
 	lastRequest string    // ledger.Control.LastRequest when the operators' requests were last read
 	nextSync    time.Time // see SyncInterval
@@ -60,14 +62,11 @@ type TakenBatch struct {
 	HasSynced bool             // all waiting entries will be retried before any newer entry
 	Items     int              // how many of the batch's last rows are consumed entries
 	Requests  []ledger.Request // the retries and drops that the batch carries out
-	Retries   []*batch.Retry
+	Retries   retry.Plan
 	Parks     []batch.Parking  // the entries that the batch parked, except those that count as backlog
 	Faults    map[string]error // mappings to pause, with the reasons
 	Reports   []batch.Parking  // Redis keys that can't be consumed
-	Mended    []string         // previously reported keys that can now be consumed
-
-	retried   int
-	retriedAt time.Time
+	Resolved  []string         // previously reported keys that can now be consumed
 
 	bytes         int
 	stagedBatches map[int]ledger.StagedID // the newest one in each hash slot
@@ -109,7 +108,7 @@ func NewConsumer(j *job.Job, db Database, epoch int64, onMismatch MismatchHandle
 		slowChecks:  make(map[string]slowCheck),
 		budgets:     make(map[*route.Route]*source.Budget),
 		stagingLogs: stagingLogs{open: make(map[int]bool)},
-		retries:     retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
+		retries:     retry.NewQueue(),
 	}
 }
 
@@ -132,7 +131,10 @@ func (c *Consumer) EndPass(hasFailed bool) {
 	for _, task := range c.tasks {
 		task.isInBatch = false
 	}
-	c.retries.forgetBatches()
+	for _, s := range c.sweeps {
+		s.done = false
+	}
+	c.retries.AbandonBatches()
 }
 
 // Fill adds consumed entries to a batch. It uses the first of these sources that has any: leftover staged batches,
@@ -207,7 +209,7 @@ func (c *Consumer) isPaused(r *route.Route) bool {
 // isHeldUp reports whether new entries should stay in Redis for now, because they would only have to wait.
 func (c *Consumer) isHeldUp(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(r *route.Route) bool {
-		return c.retries.heldUp[r.Name] || time.Now().Before(c.slowChecks[r.Name].notBefore)
+		return c.retries.Blocks(r.Name) || time.Now().Before(c.slowChecks[r.Name].notBefore)
 	})
 }
 
@@ -218,7 +220,7 @@ func (c *Consumer) Ack(ctx context.Context, taken *TakenBatch, broken map[string
 	if err := c.listBatch(ctx, taken); err != nil {
 		return err
 	}
-	c.retries.settle(taken, time.Now())
+	c.settleRetries(taken)
 	if err := c.recordCount(ctx); err != nil {
 		return err
 	}

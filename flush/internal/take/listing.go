@@ -97,8 +97,7 @@ func (c *Consumer) listBatch(ctx context.Context, taken *TakenBatch) error {
 	}
 
 	for _, request := range taken.Requests {
-		retried := c.retries.byID[request.ID]
-		hasCopy := retried != nil && !retried.IsBusy
+		hasCopy := c.retries.Get(request.ID).Reason.IsParked()
 		if !hasCopy || parked[request.ID] {
 			continue
 		}
@@ -117,7 +116,7 @@ func (c *Consumer) listBatch(ctx context.Context, taken *TakenBatch) error {
 
 // recordCount publishes the number of entries without a copy, if it has changed.
 func (c *Consumer) recordCount(ctx context.Context) error {
-	count := ledger.EntryCount{Epoch: c.epoch, Busy: c.retries.countBusy()}
+	count := ledger.EntryCount{Epoch: c.epoch, Busy: c.retries.Backlog()}
 	for _, entries := range c.addSummaries(&ledger.Ack{}) {
 		count.Unlisted += entries - 1 // the summary itself is counted as one parked entry
 	}
@@ -144,7 +143,7 @@ func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked b
 		return false, err
 	}
 	for _, request := range requests {
-		c.retries.addRequest(request, c.lastID)
+		c.queueRequest(request)
 	}
 	complete, err := c.removeStaleCopies(ctx, b, listed)
 	if err != nil {
@@ -164,19 +163,7 @@ func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked b
 	if err := c.recordCount(ctx); err != nil {
 		return false, err
 	}
-	return len(listed) > 0 || len(c.retries.byID) > 0, nil
-}
-
-// retryOf returns the retry of an entry that waits. An edit may have given its mapping another name.
-func (c *Consumer) retryOf(e *dialect.ParkedEntry) *batch.Retry {
-	again := batch.RetryOf(e)
-	if known := c.retries.byID[e.ID]; known != nil && known.AwaitsParent() {
-		again.Attempts = known.Attempts
-	}
-	if r, _ := c.job.Routes.Match(e.Key); r != nil && len(r.Family) == 1 {
-		again.WaitsFor = r.Name
-	}
-	return again
+	return len(listed) > 0 || c.retries.Len() > 0, nil
 }
 
 // loadParked reads lockkeeper_parked, queues all waiting entries for an immediate retry, and adds the missing copies to
@@ -197,7 +184,7 @@ func (c *Consumer) loadParked(ctx context.Context, b *batchBuilder) (listed []in
 			afterID = entry.ID
 			c.lastID = max(c.lastID, entry.ID)
 			if entry.Waits {
-				c.retries.byID[entry.ID] = c.retryOf(&entry)
+				c.queueWaiting(&entry)
 			}
 			if entry.Code == batch.CodeBusy {
 				continue // counted as backlog instead
@@ -261,7 +248,7 @@ func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch
 // isLost reports whether an entry that is missing from lockkeeper_parked can't have been written by a worker. Without
 // an operator's request, a worker only retries entries that were waiting or that the database rejected.
 func (c *Consumer) isLost(p *ledger.Parked) bool {
-	isRequested := c.retries.byID[script.Number(p.Entry)] != nil || len(c.retries.sweeps) > 0
+	isRequested := c.isQueued(script.Number(p.Entry)) || len(c.sweeps) > 0
 	return !isRequested && p.Code == "" && p.Reason != batch.ReasonWaits
 }
 

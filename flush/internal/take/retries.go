@@ -1,7 +1,6 @@
 package take
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -10,171 +9,108 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
-// A taken entry that can't be written is parked in the database. This file brings such entries into a batch again: those
-// that wait for a pause or a row, and those that an operator has asked for. Operators see only the oldest entries listed
-// one by one, and one summary for the others of each mapping (listing.go).
-
-// A retryList has the parked entries that the consumer has to try again, or to drop.
-type retryList struct {
-	byID    map[int64]*batch.Retry
-	inBatch map[int64]bool  // a batch in flight has them
-	heldUp  map[string]bool // the mappings whose newer entries stay in Redis meanwhile
-	sweeps  []*sweep
-	pace    batch.RetryPace
-}
-
-// A sweep is an operator's request for the parked entries that a summary stands for. A retry includes the listed ones,
-// because others may have moved up since the operator has looked.
+// A sweep is an operator's request to retry or drop all parked entries that a summary represents (listing.go). A retry
+// also covers the listed entries, because more may have been listed since the operator looked.
 type sweep struct {
 	ledger.Request
-	after, until int64 // the IDs that are left
-	isDone       bool
+	afterID int64 // the last entry that was examined
+	lastID  int64 // the newest entry when the request was read
+	done    bool
 }
 
-// maxBusyEntries is how many entries of a mapping may wait for their rows before the others stay in Redis.
-const maxBusyEntries = 50_000
+// HasLockedRows reports whether entries wait for rows or tables that another transaction has locked.
+func (c *Consumer) HasLockedRows() bool {
+	return len(c.slowChecks) > 0 || c.retries.Has(retry.LockedRow)
+}
 
-// addRequest notes what an operator has asked for. lastID is that of the newest entry.
-func (l *retryList) addRequest(request ledger.Request, lastID int64) {
+// HasMissingParents reports whether entries wait for their parent rows.
+func (c *Consumer) HasMissingParents() bool { return c.retries.Has(retry.MissingParent) }
+
+// queueRequest queues an operator's request for a parked entry or a summary.
+func (c *Consumer) queueRequest(request ledger.Request) {
 	if request.ID != summaryID {
-		again := *cmp.Or(l.byID[request.ID], &batch.Retry{})
-		l.byID[request.ID] = &batch.Retry{Request: request, WaitsFor: again.WaitsFor, IsBusy: again.IsBusy}
-	} else if !slices.ContainsFunc(l.sweeps, func(s *sweep) bool { return s.Request == request }) {
-		l.sweeps = append(l.sweeps, &sweep{Request: request, after: request.ListedUpTo, until: lastID})
+		c.retries.AddRequest(request)
+		return
+	}
+	if !slices.ContainsFunc(c.sweeps, func(s *sweep) bool { return s.Request == request }) {
+		c.sweeps = append(c.sweeps, &sweep{Request: request, afterID: request.ListedUpTo, lastID: c.lastID})
 	}
 }
 
-// dueIDs returns the entries whose time has come, the oldest first. It also finds the mappings that are held up.
-func (l *retryList) dueIDs(now time.Time) (ids []int64) {
-	clear(l.heldUp)
-	busy := make(map[string]int)
-	for id, again := range l.byID {
-		if again.IsBusy {
-			busy[again.WaitsFor]++
-			l.heldUp[again.WaitsFor] = l.heldUp[again.WaitsFor] || again.HoldsUp || busy[again.WaitsFor] >= maxBusyEntries
-		}
-		if !l.inBatch[id] && !now.Before(again.NotBefore) {
-			ids = append(ids, id)
-		}
+// queueWaiting queues a record that is stored as waiting.
+func (c *Consumer) queueWaiting(record *dialect.ParkedEntry) {
+	mapping := record.Mapping
+	if r, _ := c.job.Routes.Match(record.Key); r != nil && len(r.Family) == 1 {
+		mapping = r.Name // it may have been renamed
 	}
-	slices.Sort(ids)
-	return ids
+	c.retries.AddWaiting(record, mapping)
 }
 
-// settle removes the entries that a written batch has tried, and adds those that it has parked for later.
-func (l *retryList) settle(t *TakenBatch, now time.Time) {
-	for _, request := range t.Requests {
-		delete(l.byID, request.ID)
-		delete(l.inBatch, request.ID)
-		l.sweeps = slices.DeleteFunc(l.sweeps, func(s *sweep) bool { return s.Request == request })
-	}
-	// The pace limits how many refused entries a batch tries. It learns whether this batch has had refusals too.
-	l.pace.NoteBatch(t.retried, len(t.Parks) > 0 || slices.ContainsFunc(t.Retries, (*batch.Retry).AwaitsParent), now.Sub(t.retriedAt), now)
-	count := len(l.byID) + len(t.Retries)
-	for _, again := range t.Retries {
-		if again.AwaitsParent() {
-			again.NotBefore = now.Add(batch.WaitingDelay)
-		} else if again.Attempts > 0 {
-			again.NotBefore = now.Add(batch.AttemptDelay(again.Attempts, count))
-		}
-		if l.byID[again.ID] == nil { // otherwise the batch has only added to the entry
-			l.byID[again.ID] = again
-		}
-	}
-}
-
-// forgetBatches makes the entries of batches that have failed due again.
-func (l *retryList) forgetBatches() {
-	clear(l.inBatch)
-	for _, s := range l.sweeps {
-		s.isDone = false
-	}
-}
-
-func (l *retryList) has(matches func(*batch.Retry) bool) bool {
-	for _, again := range l.byID {
-		if matches(again) {
-			return true
-		}
-	}
-	return false
-}
-
-// countBusy returns the entries that wait for their rows, by mapping.
-func (l *retryList) countBusy() map[string]ledger.BusyList {
-	lists := make(map[string]ledger.BusyList)
-	for id, again := range l.byID {
-		if again.IsBusy {
-			list := lists[again.WaitsFor]
-			lists[again.WaitsFor] = ledger.BusyList{Entries: list.Entries + 1, FirstID: min(id, cmp.Or(list.FirstID, id)), LastID: max(id, list.LastID)}
-		}
-	}
-	return lists
-}
-
-// HasBusyEntries reports whether entries wait for rows or tables that another transaction has locked.
-func (c *Consumer) HasBusyEntries() bool {
-	return len(c.slowChecks) > 0 || c.retries.has(func(again *batch.Retry) bool { return again.IsBusy && !again.AwaitsParent() })
-}
-
-// HasOrphans reports whether entries wait for missing rows, until they are parked or dropped.
-func (c *Consumer) HasOrphans() bool { return c.retries.has((*batch.Retry).AwaitsParent) }
-
-// addRetries adds the parked entries that are due, the oldest first.
+// addRetries reads the entries that are due from lockkeeper_parked, and adds them to a batch, oldest first.
 func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 	ids, err := c.chooseRetries(ctx, b)
-	if err == nil && len(ids) == 0 && len(c.retries.sweeps) > 0 {
-		err = c.advanceSweeps(ctx, b)
-		if err == nil {
-			ids, err = c.chooseRetries(ctx, b)
-		}
-	}
-	if err != nil || len(ids) == 0 {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-	defer cancel()
-	entries, done, err := c.db.ReadParked(ctx, c.job.Name, ids)
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		c.addTaken(b, nil, batch.ItemOf(&e), &batch.Taken{ID: e.ID, Retry: c.retries.byID[e.ID]})
+	if len(ids) == 0 && len(c.sweeps) > 0 {
+		if err := c.advanceSweeps(ctx, b); err != nil {
+			return err
+		}
+		ids, err = c.chooseRetries(ctx, b)
+		if err != nil {
+			return err
+		}
 	}
-	convertTaken(b.Rows[len(b.Rows)-len(entries):])
-	for _, id := range ids[:done] { // the others stay due for the next batch
-		b.Requests = append(b.Requests, c.retries.byID[id].Request)
+	if len(ids) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	records, done, err := c.db.ReadParked(ctx, c.job.Name, ids)
+	if err != nil {
+		return err
+	}
+	for _, record := range records {
+		entry := c.retries.Get(record.ID)
+		origin := &batch.Retry{IsDrop: entry.IsDrop, WasWaiting: entry.Reason.IsWaiting()}
+		c.addTaken(b, nil, batch.ItemOf(&record), &batch.Taken{ID: record.ID, Retry: origin})
+	}
+	convertTaken(b.lastRows(len(records)))
+	requests := c.retries.Start(&b.Retries, ids[:done]) // the rest exceeded the byte limit, and stay due
+	b.Requests = append(b.Requests, requests...)
+	if done > 0 {
 		b.HasWork = true
-		c.retries.inBatch[id] = true
 	}
 	return nil
 }
 
-// chooseRetries returns the due entries of mappings that are ready, as many as the batch takes.
+// chooseRetries returns as many due entries as fit into the batch, skipping mappings that aren't ready.
 func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []int64, err error) {
-	b.retriedAt = time.Now()
-	quota := c.retries.pace.Quota(b.retriedAt)
-	for _, id := range c.retries.dueIDs(b.retriedAt) {
-		again, isReady := c.retries.byID[id], true
-		isPaced := c.isPaced(again)
-		if isPaced && b.retried >= quota {
+	now := time.Now()
+	b.Retries = c.retries.NewPlan(now)
+	for _, id := range c.retries.Due(now) {
+		entry := c.retries.Get(id)
+		throttled := entry.IsThrottled(c.job.Routes)
+		if throttled && !b.Retries.HasQuota() {
 			continue
 		}
-		if r, _ := c.job.Routes.Match(again.Key); r != nil && r.Take && !again.IsDrop {
-			isReady, err = c.checkReady(ctx, b, r)
+		r, _ := c.job.Routes.Match(entry.Key)
+		if needsTable := r != nil && r.Take && !entry.IsDrop; needsTable {
+			ready, err := c.checkReady(ctx, b, r)
 			if err != nil {
 				return nil, err
 			}
-		}
-		if !isReady {
-			continue
+			if !ready {
+				continue
+			}
 		}
 		ids = append(ids, id)
-		if isPaced {
-			b.retried++
+		if throttled {
+			b.Retries.UseQuota()
 		}
 		if len(ids) == b.Size {
 			break
@@ -183,58 +119,51 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 	return ids, nil
 }
 
-// isPaced reports whether a retry counts against the quota for rejected entries. The attempts before an entry without a
-// parent row is parked don't: they are few, and a drain waits for them.
-func (c *Consumer) isPaced(again *batch.Retry) bool {
-	if !again.AwaitsParent() {
-		return again.Attempts > 0
-	}
-	r, _ := c.job.Routes.Match(again.Key)
-	return r == nil || slices.ContainsFunc(r.Family, func(m *route.Route) bool { return m.DropsOrphans })
+// settleRetries updates the retry queue and the sweeps after a batch is written.
+func (c *Consumer) settleRetries(taken *TakenBatch) {
+	c.retries.Settle(&taken.Retries, len(taken.Parks), time.Now())
+	c.sweeps = slices.DeleteFunc(c.sweeps, func(s *sweep) bool { return slices.Contains(taken.Requests, s.Request) })
 }
 
-// advanceSweeps makes retries of the next entries that the sweeps have left. A sweep ends in a batch after its last entries.
+// advanceSweeps queues the next page of entries for each sweep. A sweep ends in a later batch than its last entries.
 func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
-	for _, s := range c.retries.sweeps {
-		if r, _ := c.job.Routes.Match(s.Key); s.isDone || (r != nil && !s.IsDrop && c.isPaused(r)) {
+	for _, s := range c.sweeps {
+		r, _ := c.job.Routes.Match(s.Key)
+		waitsForResume := r != nil && !s.IsDrop && c.isPaused(r)
+		if s.done || waitsForResume {
 			continue
 		}
-		entries, err := c.listParked(ctx, s.after, false)
+		const onlyWaiting = false
+		records, err := c.listParked(ctx, s.afterID, onlyWaiting)
 		if err != nil {
 			return err
 		}
 		b.HasWork = true
 		b.sweeping = true
-		if len(entries) == 0 || s.after >= s.until {
-			s.isDone = true
+		if len(records) == 0 || s.afterID >= s.lastID {
+			s.done = true
 			b.Requests = append(b.Requests, s.Request)
 		}
-		for _, e := range entries {
-			s.after = e.ID
-			if c.isSwept(s, &e) && c.retries.byID[e.ID] == nil {
-				c.retries.byID[e.ID] = &batch.Retry{Request: ledger.Request{Key: e.Key, ID: e.ID, IsDrop: s.IsDrop}}
+		for _, record := range records {
+			s.afterID = record.ID
+			if c.sweepCovers(s, &record) && !c.isQueued(record.ID) {
+				c.retries.AddRequest(ledger.Request{Key: record.Key, ID: record.ID, IsDrop: s.IsDrop})
 			}
 		}
 	}
 	return nil
 }
 
-// isSwept reports whether a sweep covers an entry. It covers none that waits, because the worker tries those by itself.
-// A retry also leaves out the entries that may be written already, as the request to retry all parked keys does.
-func (c *Consumer) isSwept(s *sweep, e *dialect.ParkedEntry) bool {
-	return e.ID <= s.until && !e.Waits && c.summaryKey(e.Mapping) == s.Key && (s.IsDrop || e.Reason != ledger.ReasonRestored)
-}
+func (c *Consumer) isQueued(id int64) bool { return c.retries.Get(id).Reason != retry.None }
 
-// waitingMappings returns the mappings with entries that wait for a pause to end, and for a row.
-func (l *retryList) waitingMappings() (forPause, forRow map[string]bool) {
-	forPause = make(map[string]bool)
-	forRow = make(map[string]bool)
-	for _, again := range l.byID {
-		if again.IsBusy {
-			forRow[again.WaitsFor] = true
-		} else if again.WaitsFor != "" {
-			forPause[again.WaitsFor] = true
-		}
+func (c *Consumer) sweepCovers(s *sweep, record *dialect.ParkedEntry) bool {
+	if record.Waits {
+		return false // the worker retries it automatically
 	}
-	return forPause, forRow
+	if record.ID > s.lastID || c.summaryKey(record.Mapping) != s.Key {
+		return false
+	}
+	// Like a request to retry all parked keys, a sweep doesn't retry entries that may already be written.
+	inDoubt := record.Reason == ledger.ReasonRestored
+	return s.IsDrop || !inDoubt
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
@@ -220,7 +221,8 @@ func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, slots []in
 	}
 
 	// A leftover must not overtake older entries of its mapping that are still waiting.
-	waitsForPause, waitsForRow := c.retries.waitingMappings()
+	waitsForPause := c.retries.MappingsWith(retry.PausedMapping)
+	waitsForRow := c.retries.MappingsWith(retry.LockedRow, retry.MissingParent)
 	for _, staged := range leftovers {
 		items := itemsOf[staged]
 		if checkpoint := c.checkpoints[staged.Slot]; staged.ID == checkpoint.StagedID {

@@ -129,7 +129,7 @@ func (c *Consumer) finishTask(b *batchBuilder, task *Task) {
 	b.finished = append(b.finished, task)
 	for _, key := range slices.Sorted(maps.Keys(c.reported)) {
 		if task.hasTaken(key) {
-			b.Mended = append(b.Mended, key)
+			b.Resolved = append(b.Resolved, key)
 			delete(c.reported, key)
 		}
 	}

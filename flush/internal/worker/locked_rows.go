@@ -2,66 +2,77 @@ package worker
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
-// A transaction of the flush fails at once if the application has locked something that it needs. The session then
-// repeats it with more caution, or in parts, until only the busy rows are left. These wait in its batch.WaitList.
-// A row starves if it stays busy for long. A mapping rests while its whole table seems locked.
+// A transaction aborts as soon as it hits one of the application's locks. The session repeats it under a stricter
+// retry.LockPolicy, or in smaller parts, until only the locked rows are left. Those wait in the retry.WaitList.
 
-// writeBusyRows writes groups of entries whose rows were busy before. A row that stays busy gets a transaction of its own.
-func (s *Session) writeBusyRows(ctx context.Context, b *pendingBatch, groups [][]batch.Row) error {
+// starvingRowsBudget is how long a batch keeps starting transactions that wait for a single row.
+const starvingRowsBudget = time.Second
+
+// writeLockedRows retries previously locked rows. Each group holds the entries for one table row.
+func (s *Session) writeLockedRows(ctx context.Context, b *pendingBatch, groups [][]batch.Row) error {
 	var starving [][]batch.Row
-	var others []batch.Row
-	areLinked := s.waiting.HasLinkedRows(time.Now())
+	var rest []batch.Row
+	mustCommitTogether := s.waiting.HasLinkedRows(time.Now())
 	for _, group := range groups {
-		if !areLinked && s.waiting.IsStarving(&group[0], time.Now()) {
+		if !mustCommitTogether && s.waiting.IsStarving(&group[0], time.Now()) {
 			starving = append(starving, group)
 		} else {
-			others = append(others, group...)
+			rest = append(rest, group...)
 		}
 	}
-	for began := time.Now(); len(starving) > 0 && time.Since(began) < time.Second; starving = starving[1:] {
-		if !s.waiting.IsStarving(&starving[0][0], time.Now()) { // the last wait was in vain
-			break
+
+	deadline := time.Now().Add(starvingRowsBudget)
+	for len(starving) > 0 && time.Now().Before(deadline) {
+		group := starving[0]
+		if !s.waiting.IsStarving(&group[0], time.Now()) {
+			break // the previous wait failed, so lock waits are suspended
 		}
-		if err := s.writeRows(ctx, b, starving[0]); err != nil {
+		if err := s.writeRows(ctx, b, group); err != nil {
 			return err
 		}
+		starving = starving[1:]
 	}
-	return s.writeRows(ctx, b, slices.Concat(others, slices.Concat(starving...)))
+
+	for _, group := range starving {
+		rest = append(rest, group...)
+	}
+	return s.writeRows(ctx, b, rest)
 }
 
-// giveWay handles a transaction that has failed at a lock.
-func (s *Session) giveWay(ctx context.Context, b *pendingBatch, rows []batch.Row, failed attempt) error {
-	at := s.sink.AsTableError(failed.err)
-	hasFailedSlowly := failed.took >= batch.SlowFailure && failed.limits.FirstWait == 0
-	switch {
-	case s.waiting.NoteConflict(rows, failed.limits.LockPolicy, failed.took, time.Now()): // true: repeat it with more caution
+// handleLockConflict handles a transaction that failed on a lock.
+func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, rows []batch.Row, failed attempt) error {
+	conflict := retry.Conflict{Policy: failed.limits.LockPolicy, Took: failed.took}
+	if tryAgain := s.waiting.NoteConflict(rows, conflict, time.Now()); tryAgain {
 		return s.writeRows(ctx, b, rows)
-	case len(rows) == 1 && !rows[0].IsForTable():
-		return failed.err
-	case len(rows) == 1:
-		s.waiting.NoteBlocked(&rows[0], failed.limits.LockPolicy, failed.took, time.Now())
-		return s.writeLater(ctx, b, &rows[0])
-	case hasFailedSlowly && at != nil:
-		// Halving would keep the other rows locked that long, again and again.
-		return s.writeSingly(ctx, b, rows, at.Table)
+	}
+	if len(rows) == 1 {
+		row := &rows[0]
+		if !row.IsForTable() {
+			return failed.err
+		}
+		s.waiting.NoteLocked(row, conflict, time.Now())
+		return s.writeLater(ctx, b, row)
+	}
+	if failure := s.sink.AsTableError(failed.err); failure != nil && conflict.IsSlow() {
+		// Each step of a bisection would keep the other rows locked for just as long.
+		return s.writeSingly(ctx, b, rows, failure.Table)
 	}
 	return s.writeHalves(ctx, b, rows)
 }
 
-// writeSingly gives each row of one mapping a transaction of its own, unless the mapping rests.
+// writeSingly writes each row of one mapping in its own transaction, until the whole table appears to be locked.
 func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, rows []batch.Row, table string) error {
 	for r, run := range batch.ByRoute(rows) {
 		for len(run) > 0 {
 			n := len(run)
-			if r.Name == table && !s.waiting.IsResting(r, time.Now()) {
+			if r.Name == table && !s.waiting.IsTableLocked(r, time.Now()) {
 				n = 1
 			}
 			if err := s.writeRows(ctx, b, run[:n]); err != nil {
@@ -73,63 +84,32 @@ func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, rows []batch
 	return nil
 }
 
-// dependsOnBusyRow reports whether the database may have refused a row only because it has passed a change that waits. An
-// entry without a key is rather parked and retried, because all later ones would have to wait behind it.
-func (s *Session) dependsOnBusyRow(row *batch.Row, class dialect.Class, err error) bool {
-	switch tables := s.sink.SQL; {
-	case class == dialect.BadReference && (row.Route.IsCustom() || len(row.Route.Table.Key) > 0):
+// dependsOnLockedRow reports whether the database may have rejected a row only because it overtook a waiting change.
+func (s *Session) dependsOnLockedRow(row *batch.Row, class dialect.Class, txErr error) bool {
+	if class == dialect.BadReference {
 		return s.waiting.AwaitsReference(row, time.Now())
-	case class == dialect.BadRow && tables != nil && tables.Tables.IsDuplicate(err, tables.Code):
+	}
+	db := s.sink.SQL
+	isDuplicate := class == dialect.BadRow && db != nil && db.Tables.IsDuplicate(txErr, db.Code)
+	if isDuplicate {
 		return s.waiting.AwaitsUniqueValue(row, time.Now())
 	}
 	return false
 }
 
+// writeLater postpones a row, and stores it in lockkeeper_parked if necessary.
 func (s *Session) writeLater(ctx context.Context, b *pendingBatch, row *batch.Row) error {
-	if !s.postponeRow(b, row) {
+	if needsTx := s.postponeRow(b, row); !needsTx {
 		return nil
 	}
 	return s.writeRows(ctx, b, []batch.Row{*row})
 }
 
-// postponeRow leaves a row to a later batch. It reports whether a transaction has to park it for that.
-func (s *Session) postponeRow(b *pendingBatch, row *batch.Row) (isParked bool) {
-	switch t := row.Taken; {
-	case t == nil: // a mirrored key stays in Redis, so only its mark has to wait
-		b.DeferRow(row, s.waiting.IsBusy(row, time.Now()))
-	case t.Retry != nil && t.Retry.IsBusy: // the database has it as such already
-		t.Sum = nil
-		s.waiting.NoteWaiting(row)
-		again := *t.Retry
-		s.planRetry(b, row, &again)
-	default:
-		row.AwaitRow()
-		return true
-	}
-	return false
+func (s *Session) postponeRow(b *pendingBatch, row *batch.Row) (needsTx bool) {
+	return s.waiting.Postpone(b.Batch, &b.taken.Retries, row, time.Now())
 }
 
-// planRetry has the consumer bring back a taken entry that waits for its row.
-func (s *Session) planRetry(b *pendingBatch, row *batch.Row, again *batch.Retry) {
-	now, r := time.Now(), row.Route
-	if !again.AwaitsParent() {
-		again.NotBefore = s.waiting.NextTry(row, now)
-		isOrderedQueue := !r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed()
-		again.HoldsUp = s.waiting.IsResting(r, now) || isOrderedQueue
-	}
-	b.taken.Retries = append(b.taken.Retries, again)
-}
-
-// hasBusyRows reports whether changes wait for rows that another transaction has locked.
-func (s *Session) hasBusyRows() bool {
-	return s.hasBusyMarks || (s.consumer != nil && s.consumer.HasBusyEntries())
-}
-
-// limitsFor returns the limits of a transaction.
-func (s *Session) limitsFor(b *pendingBatch, rows []batch.Row) sink.Limits {
-	limits := sink.Limits{LockPolicy: s.waiting.LockPolicyFor(rows, time.Now())}
-	if !b.isUnsized {
-		limits.Deadline = s.sizer.Deadline(rows)
-	}
-	return limits
+// hasLockedRows reports whether changes wait for rows that another transaction has locked.
+func (s *Session) hasLockedRows() bool {
+	return s.hasBusyMarks || (s.consumer != nil && s.consumer.HasLockedRows())
 }

@@ -3,160 +3,113 @@ package worker
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// An orphan is an entry whose new row refers to a missing parent row. It waits for that row as a backlog, for up to
-// batch.MaxAttempts attempts. Then it is parked, or dropped if its mapping has NoRowDrop. See also waitsBeforeParking.
+// A row whose foreign key refers to a missing parent row waits as backlog for as long as package retry allows. It is
+// then parked, or dropped if its mapping has no_row: drop.
+//
+// A result named needsTx means that the row must go into another transaction, which writes, parks or drops it.
 
-// reasonParkedParent begins the reason of an orphan that is parked through no fault of its mapping.
+// reasonParkedParent is the prefix of a parking reason that the breaker doesn't count against the row's mapping.
 const reasonParkedParent = "it refers to a missing row, and a parked key or entry of "
 
-// settleOrphans deals with the orphans among rows that a foreign key has refused. It returns the rows that a transaction
-// still has to write, park or drop.
-func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []batch.Row, refusal error) (others []batch.Row, hasOrphans bool, err error) {
+// handleMissingParents looks for rows with missing parents after a foreign key violation, and postpones, parks or drops
+// them. If it found any, it returns the rows that still need a transaction.
+func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, list []batch.Row, txErr error) (remaining []batch.Row, found bool, err error) {
 	if s.sink.SQL == nil {
 		return nil, false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	lacking := s.sink.SQL.FindRefusedOrphans(ctx, list, refusal)
-	searches := make(map[[2]string]*parentSearch) // by the names of the mapping and of the parent's table
-	for i := range lacking {
+	searches := make(parentSearches)
+	for i, parentTables := range s.sink.SQL.FindRefusedOrphans(ctx, list, txErr) {
 		row := list[i]
-		table := cmp.Or(lacking[i]...)
+		table := cmp.Or(parentTables...) // the first table with a missing parent
 		if table == "" {
-			others = append(others, row)
+			remaining = append(remaining, row)
 			continue
 		}
-		hasOrphans = true
-		var stays bool
+		found = true
+		var needsTx bool
 		if row.Route.DropsOrphans {
-			pair := [2]string{row.Route.Name, table}
-			if searches[pair] == nil {
-				searches[pair] = s.newParentSearch(ctx, b, row.Route, table)
-			}
-			stays, err = s.postponeOrDrop(ctx, b, &row, lacking[i], searches[pair])
+			search := searches.get(ctx, s, b, row.Route, table)
+			needsTx, err = s.postponeOrDrop(ctx, b, &row, parentTables, search)
 		} else {
-			stays, err = s.postponeOrPark(ctx, b, &row, table, refusal)
+			needsTx, err = s.postponeOrPark(ctx, b, &row, table, txErr)
 		}
 		if err != nil {
-			return nil, true, err
+			return nil, false, err
 		}
-		if stays {
-			others = append(others, row)
+		if needsTx {
+			remaining = append(remaining, row)
 		}
 	}
-	for _, search := range searches {
-		err = errors.Join(err, search.markParents(ctx))
+	if err := searches.markParents(ctx, s.job.Ledger); err != nil {
+		return nil, false, err
 	}
-	return others, hasOrphans, err
+	return remaining, found, nil
 }
 
-// postponeOrPark lets an orphan wait, or parks it. It reports whether a transaction has to do that. Parking can be undone,
-// so it needs no parentSearch.
-func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batch.Row, parent string, refusal error) (stays bool, err error) {
-	if s.dependsOnBusyRow(row, dialect.BadReference, refusal) {
+// postponeOrPark postpones a row with a missing parent, or parks it. Parking is reversible, so it needs no parentSearch.
+func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batch.Row, parentTable string, txErr error) (needsTx bool, err error) {
+	if s.waiting.AwaitsReference(row, time.Now()) {
 		return s.postponeRow(b, row), nil
 	}
-	if row.Taken != nil && waitsBeforeParking(row) { // refuseRow counts the attempts of a dirty key
-		return s.postponeOrphan(b, row, false), nil
+	if row.Taken != nil && b.taken.Retries.WaitsBeforeParking(row) { // parkOrRetry handles a dirty key's attempts
+		return s.postponeForParent(b, row, retry.ParentUnknown), nil
 	}
-	why := "its foreign key refers to a missing row"
-	if parent != dialect.SomeTable {
-		why += " of the table " + parent
+	reason := "its foreign key refers to a missing row"
+	if parentTable != dialect.SomeTable {
+		reason += " of the table " + parentTable
 	}
-	return s.refuseRow(ctx, b, row, rowRefusal{class: dialect.BadReference, code: s.sink.Code(refusal), why: why})
+	return s.parkOrRetry(ctx, b, row, rejection{class: dialect.BadReference, code: s.sink.Code(txErr), reason: reason})
 }
 
-// maxAncestors is how many levels of parent rows may arrive in the same batch as an entry. Each attempt writes one level.
-const maxAncestors = 3
-
-// waitsBeforeParking reports whether a consumed orphan gets another attempt as a backlog. It gets few, because a drain
-// waits for them.
-func waitsBeforeParking(row *batch.Row) bool {
-	retry := row.Taken.Retry
-	switch {
-	case retry == nil: // its parent may be in the same batch, where no lookup finds it
-		return true
-	case retry.WaitsFor == "": // it is already parked, and stays visible to operators
-		return false
-	case row.Route.IgnoresOrder, // its attempts continue while it is parked
-		!row.Route.NamesOneRow(): // all later entries wait behind it
-		return !retry.AwaitsParent()
+// postponeOrDrop postpones a row with a missing parent, or drops it. If the parent may not really be gone, it parks the row.
+func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batch.Row, parentTables []string, search *parentSearch) (needsTx bool, err error) {
+	search.addChild(ctx, row, parentTables)
+	if search.jobIsBehind {
+		return s.postponeForParent(b, row, retry.ParentExpected), nil
 	}
-	return retry.Attempts < maxAncestors
-}
-
-// postponeOrDrop lets an orphan wait, or drops it, or parks it if a drop is in doubt. It reports whether a transaction has
-// to do that.
-func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batch.Row, lacking []string, search *parentSearch) (stays bool, err error) {
-	search.addOrphan(ctx, row, lacking)
-	if s.countAttempt(b, row, search.isBehind) {
-		return s.postponeOrphan(b, row, search.isBehind), nil
+	redisNow := b.Control.ReadAt()
+	if s.waiting.WaitsBeforeDropping(&b.taken.Retries, row, time.Now(), redisNow) {
+		return s.postponeForParent(b, row, retry.ParentUnknown), nil
 	}
-	makers, err := search.describeMakers()
-	scannedBy := b.Control.ReadAt().Add(-batch.MaxAttempts*batch.WaitingDelay - min(makers.ScanDelay, maxScanWait))
-	awaitsScan := makers.ScanDelay > 0 && row.Taken != nil && row.Taken.ID > scannedBy.UnixMicro()
-	r := row.Route
-	switch {
-	case err != nil:
+
+	writers, err := search.describeWriters(ctx, b.Control)
+	if err != nil {
 		return false, err
-	case makers.AreBehind, awaitsScan:
-		return s.postponeOrphan(b, row, true), nil
-	case makers.ParkedBy != "":
-		return s.parkOrphan(ctx, b, row, reasonParkedParent+makers.ParkedBy+" may make it, so nothing is dropped: deal with those, and retry")
-	case !r.HasFoundRow.Load() && !b.Control.HasFoundRow(r.Name, r.Hash) && s.dropped[r] >= ParkAllowance:
-		return s.parkOrphan(ctx, b, row, fmt.Sprintf("it refers to a missing row, and the mapping has never written a row into the table %s, so it drops nothing: correct the fields of its foreign keys and retry", r.Table.Name))
+	}
+	if writers.AreBehind || retry.AwaitsScan(row, writers.ScanDelay, redisNow) {
+		return s.postponeForParent(b, row, retry.ParentExpected), nil
+	}
+	if writers.ParkedBy != "" {
+		reason := reasonParkedParent + writers.ParkedBy + " may make it, so nothing is dropped: deal with those, and retry"
+		return s.parkInsteadOfDropping(ctx, b, row, reason)
+	}
+	r := row.Route
+	if !b.HasFoundRow(r) && s.dropped[r] >= ParkAllowance {
+		reason := fmt.Sprintf("it refers to a missing row, and the mapping has never written a row into the table %s, so it drops nothing: correct the fields of its foreign keys and retry", r.Table.Name)
+		return s.parkInsteadOfDropping(ctx, b, row, reason)
 	}
 	s.dropped[r]++
-	row.DropOrphans(lacking)
+	row.DropMissingParents(parentTables)
 	return true, nil
 }
 
-// countAttempt reports whether an orphan gets another attempt. None counts while the job itself may still write the parent.
-func (s *Session) countAttempt(b *pendingBatch, row *batch.Row, mayCome bool) (triesAgain bool) {
-	switch t := row.Taken; {
-	case mayCome:
-		return true
-	case t == nil:
-		return s.waiting.NoteRefused(row, time.Now())
-	default:
-		return t.Retry == nil || !t.Retry.IsBusy || !t.Retry.IsLastAttempt(b.Control.ReadAt())
-	}
+func (s *Session) postponeForParent(b *pendingBatch, row *batch.Row, parent retry.ParentState) (needsTx bool) {
+	return s.waiting.PostponeForParent(b.Batch, &b.taken.Retries, row, parent)
 }
 
-// postponeOrphan leaves an orphan to a later batch. It reports whether a transaction has to park it for that.
-func (s *Session) postponeOrphan(b *pendingBatch, row *batch.Row, mayCome bool) (isParked bool) {
-	t := row.Taken
-	if t == nil {
-		b.DeferRow(row, false)
-		return false
-	}
-	t.Sum = nil
-	s.waiting.NoteOrphan(row)
-	if t.Retry == nil || !t.Retry.IsBusy {
-		row.AwaitParent()
-		return true
-	}
-	again := *t.Retry // the database has it as an entry that waits already
-	again.HoldsUp = false
-	if !mayCome || again.Attempts == 0 {
-		again.Attempts++
-	}
-	s.planRetry(b, row, &again)
-	return false
-}
-
-// parkOrphan parks an orphan whose drop is in doubt. It reports whether a transaction has to do that.
-func (s *Session) parkOrphan(ctx context.Context, b *pendingBatch, row *batch.Row, reason string) (stays bool, err error) {
+func (s *Session) parkInsteadOfDropping(ctx context.Context, b *pendingBatch, row *batch.Row, reason string) (needsTx bool, err error) {
 	bad := &rows.BadValue{Reason: reason}
 	if row.Taken != nil {
 		row.Refuse(bad)
@@ -167,5 +120,7 @@ func (s *Session) parkOrphan(ctx context.Context, b *pendingBatch, row *batch.Ro
 	return false, s.breaker.countParked(ctx, &p)
 }
 
-// hasOrphans reports whether taken entries wait for their next attempts.
-func (s *Session) hasOrphans() bool { return s.consumer != nil && s.consumer.HasOrphans() }
+// hasMissingParents reports whether consumed entries wait for their parent rows.
+func (s *Session) hasMissingParents() bool {
+	return s.consumer != nil && s.consumer.HasMissingParents()
+}

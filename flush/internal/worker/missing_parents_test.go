@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -79,7 +79,7 @@ func TestSecondAttemptParksAllOrphans(t *testing.T) {
 	}
 	session := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Batch = 500 }))
 	w.PassOf(session)
-	time.Sleep(batch.WaitingDelay)
+	time.Sleep(retry.MinDelay)
 	w.PassOf(session)
 	if s := w.ReadStatus(); s.Parked != orphans || s.Busy != 0 {
 		t.Errorf("%d entries are parked and %d wait, want all %d parked", s.Parked, s.Busy, orphans)

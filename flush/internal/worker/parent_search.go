@@ -5,107 +5,170 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A parentSearch finds out whether the missing parents in one table are gone, or only late. A drop can't be undone.
+// A parentSearch determines whether the missing parents in one table are gone or just late, because a drop is irreversible.
 type parentSearch struct {
-	session *Session
-	table   string       // may be dialect.SomeTable
-	makers  route.Routes // the other mappings of the job that may make rows there
+	session   *Session
+	table     string       // may be dialect.SomeTable
+	inserters route.Routes // the job's other mappings that may insert into the table
 
-	isBehind       bool                           // one of the makers has changes that it has not written yet
-	describeMakers func() (meaning.Makers, error) // also those of other jobs, and long transactions; it asks only once, for the orphans that have had their attempts
-	unmarked       map[string]bool                // the keys that the parents would have, if only a scan finds those
+	jobIsBehind        bool // one of them has pending changes
+	hasLongTransaction bool
+	writers            *meaning.Makers // the cached result of describeWriters
+	parentKeys         map[string]bool // the Redis keys that the parents would have in mappings that rely on scans
 }
 
-// maxScanWait limits how long an orphan waits for a scan. A mapping with rarer scans probably has marks too.
-const maxScanWait = 5 * time.Minute
+// parentSearches holds the searches for one failed transaction.
+type parentSearches map[reference]*parentSearch
 
-func (s *Session) newParentSearch(ctx context.Context, b *pendingBatch, child *route.Route, table string) *parentSearch {
-	p := &parentSearch{session: s, table: table, unmarked: make(map[string]bool)}
-	p.makers = s.job.Routes.Filter(func(r *route.Route) bool {
-		return r != child && r.Table.Write != dialect.Update && (table == dialect.SomeTable || r.IsCustom() || r.Table.HasName(table))
-	})
-	p.isBehind = slices.ContainsFunc(p.makers, func(r *route.Route) bool {
-		hasBacklog := len(b.Marks) >= min(b.Size, MaxBatch) && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r })
-		return hasBacklog || s.breaker.paused[r.Name] || s.waiting.MayMakeRows(r, time.Now()) || s.reporter.BacklogOf(r.Name).Entries > 0
-	})
-	hasLongWriter := p.watchWriters(ctx)
-	p.describeMakers = sync.OnceValues(func() (meaning.Makers, error) {
-		all := s.reviewer.DescribeMakers(ctx, b.Control, table)
-		all.AreBehind = all.AreBehind || hasLongWriter
-		for _, r := range p.makers.Filter(func(r *route.Route) bool { return !r.Mapper.ExactKey }) { // see markParents for the others
-			all.ScanDelay = max(all.ScanDelay, r.ScanDelay())
-		}
-		name, err := p.findParked(ctx)
-		if name != "" {
-			all.ParkedBy = "the mapping " + name
-		}
-		return all, err
-	})
-	return p
+type reference struct {
+	child       *route.Route
+	parentTable string
 }
 
-// watchWriters reports whether a transaction that writes to the table has been open during most of an orphan's attempts.
-func (p *parentSearch) watchWriters(ctx context.Context) (hasLongWriter bool) {
-	const long = batch.MaxAttempts * batch.WaitingDelay / 2
-	s, seen := p.session, make(map[string]time.Time)
-	for _, writer := range s.sink.SQL.Tables.ListWriters(ctx, s.sink.SQL.DB, p.table) {
-		since, isKnown := s.parentWriters[p.table][writer]
-		if !isKnown {
+// get returns the search for a mapping's parents in a table, and starts it if necessary.
+func (searches parentSearches) get(ctx context.Context, s *Session, b *pendingBatch, child *route.Route, table string) *parentSearch {
+	ref := reference{child: child, parentTable: table}
+	if search := searches[ref]; search != nil {
+		return search
+	}
+	search := &parentSearch{session: s, table: table, parentKeys: make(map[string]bool)}
+	for _, r := range s.job.Routes {
+		if r == child || !mayInsertInto(r, table) {
+			continue
+		}
+		search.inserters = append(search.inserters, r)
+		if s.hasPendingChanges(b, r) {
+			search.jobIsBehind = true
+		}
+	}
+	search.hasLongTransaction = s.trackOpenTransactions(ctx, table)
+	searches[ref] = search
+	return search
+}
+
+// markParents marks the parents' Redis keys as dirty if they exist, so that their rows don't wait for the next scan.
+func (searches parentSearches) markParents(ctx context.Context, l *ledger.Ledger) error {
+	var errs []error
+	for _, search := range searches {
+		keys := slices.Sorted(maps.Keys(search.parentKeys))
+		if _, err := l.MarkChanged(ctx, keys); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func mayInsertInto(r *route.Route, table string) bool {
+	if r.Table.Write == dialect.Update {
+		return false
+	}
+	return table == dialect.SomeTable || r.IsCustom() || r.Table.HasName(table)
+}
+
+// hasPendingChanges reports whether a mapping probably has unwritten changes beyond the current batch.
+func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
+	hasMoreMarks := len(b.Marks) >= min(b.Size, MaxBatch)
+	if hasMoreMarks && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r }) {
+		return true
+	}
+	if s.breaker.paused[r.Name] || s.waiting.MayInsertLater(r, time.Now()) {
+		return true
+	}
+	return s.reporter.BacklogOf(r.Name).Entries > 0
+}
+
+// trackOpenTransactions records the transactions that are writing to a table. It reports whether one has been open for
+// most of the time that a row waits for its parent.
+func (s *Session) trackOpenTransactions(ctx context.Context, table string) (hasLong bool) {
+	const longTransaction = retry.ParentWait / 2
+	firstSeen := make(map[string]time.Time)
+	for _, writer := range s.sink.SQL.Tables.ListWriters(ctx, s.sink.SQL.DB, table) {
+		since, known := s.parentWriters[table][writer]
+		if !known {
 			since = time.Now()
 		}
-		seen[writer] = since
-		hasLongWriter = hasLongWriter || time.Since(since) >= long
+		firstSeen[writer] = since
+		if time.Since(since) >= longTransaction {
+			hasLong = true
+		}
 	}
-	s.parentWriters[p.table] = seen
-	return hasLongWriter
+	s.parentWriters[table] = firstSeen
+	return hasLong
 }
 
-// findParked returns the name of a maker that has parked something, or "".
-func (p *parentSearch) findParked(ctx context.Context) (name string, err error) {
-	if len(p.makers) == 0 {
+// describeWriters summarizes everything that may still insert the parents: this job, other jobs and open transactions.
+// That takes requests, so it is only called for rows that have used up their attempts.
+func (p *parentSearch) describeWriters(ctx context.Context, control ledger.Control) (*meaning.Makers, error) {
+	if p.writers != nil {
+		return p.writers, nil
+	}
+	writers := p.session.reviewer.DescribeMakers(ctx, control, p.table)
+	if p.hasLongTransaction {
+		writers.AreBehind = true
+	}
+	for _, r := range p.inserters {
+		if !r.Mapper.ExactKey { // otherwise markParents makes the scan unnecessary
+			writers.ScanDelay = max(writers.ScanDelay, r.ScanDelay())
+		}
+	}
+	mapping, err := p.findParkedInserter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if mapping != "" {
+		writers.ParkedBy = "the mapping " + mapping
+	}
+	p.writers = &writers
+	return p.writers, nil
+}
+
+// findParkedInserter returns the name of one of the inserters that has a parked key or entry, or "".
+func (p *parentSearch) findParkedInserter(ctx context.Context) (mapping string, err error) {
+	if len(p.inserters) == 0 {
 		return "", nil
 	}
-	errFound := errors.New("one is enough")
-	err = p.session.job.Ledger.EachParked(ctx, func(list []ledger.Parked) error {
-		if i := slices.IndexFunc(list, func(parked ledger.Parked) bool { return slices.Contains(p.makers.Names(), parked.Table) }); i >= 0 {
-			name = list[i].Table
-			return errFound
+	names := p.inserters.Names()
+	errFound := errors.New("found a parked key or entry")
+	err = p.session.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
+		for _, parked := range page {
+			if slices.Contains(names, parked.Table) {
+				mapping = parked.Table
+				return errFound
+			}
 		}
 		return nil
 	})
-	if name != "" {
-		return name, nil
+	if err != nil && !errors.Is(err, errFound) {
+		return "", err
 	}
-	return "", err
+	return mapping, nil
 }
 
-// addOrphan notes the keys that the parents of an entry would have in the mappings that wait for a scan.
-func (p *parentSearch) addOrphan(ctx context.Context, row *batch.Row, lacking []string) {
-	tables := p.session.sink.SQL
-	for _, r := range p.makers.Filter(func(r *route.Route) bool { return r.ScanDelay() > 0 && r.Mapper.ExactKey }) {
+// addChild derives the Redis keys of a row's missing parents, for markParents.
+func (p *parentSearch) addChild(ctx context.Context, row *batch.Row, parentTables []string) {
+	db := p.session.sink.SQL
+	for _, r := range p.inserters {
+		if r.ScanDelay() <= 0 || !r.Mapper.ExactKey {
+			continue
+		}
+		keyColumns := r.Table.Key[:r.Table.Parent]
 		for i, cells := range row.TableRows() {
-			if lacking[i] != p.table {
+			if parentTables[i] != p.table {
 				continue
 			}
-			if parent := tables.Tables.ParentOf(ctx, tables.DB, row.Route.Table, cells, p.table, r.Table.Key[:r.Table.Parent]); parent != nil {
-				p.unmarked[r.Mapper.KeyName(parent)] = true
+			if parent := db.Tables.ParentOf(ctx, db.DB, row.Route.Table, cells, p.table, keyColumns); parent != nil {
+				p.parentKeys[r.Mapper.KeyName(parent)] = true
 			}
 		}
 	}
-}
-
-// markParents marks those of these keys that exist, so that their rows come before the next scan.
-func (p *parentSearch) markParents(ctx context.Context) error {
-	_, err := p.session.job.Ledger.MarkChanged(ctx, slices.Sorted(maps.Keys(p.unmarked)))
-	return err
 }

@@ -50,7 +50,7 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 			r.RemoveMark(key.Mark)
 		}
 	}
-	for _, key := range r.taken.Mended {
+	for _, key := range r.taken.Resolved {
 		r.UnparkEntry(key, "")
 	}
 	s.settleParked(b, r)

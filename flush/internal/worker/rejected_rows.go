@@ -9,129 +9,147 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 )
 
-// handleFailure handles an error that the rows or their table may have caused.
-func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []batch.Row, err error) error {
-	class := s.classifyError(ctx, rows, err)
+// handleFailure handles a transaction error that the rows or their table may have caused. It finds a bad row by bisection.
+func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []batch.Row, txErr error) error {
+	class := s.classifyError(ctx, rows, txErr)
 	if class == dialect.BadReference {
-		switch others, hasOrphans, err := s.settleOrphans(ctx, b, rows, err); {
-		case err != nil:
+		remaining, found, err := s.handleMissingParents(ctx, b, rows, txErr)
+		if err != nil {
 			return err
-		case hasOrphans:
-			return s.writeRows(ctx, b, others)
+		}
+		if found {
+			return s.writeRows(ctx, b, remaining)
 		}
 	}
 	switch class {
 	case dialect.BadRow, dialect.BadReference, dialect.Unclear:
 		if len(rows) == 1 {
-			return s.handleRefusal(ctx, b, &rows[0], class, err)
+			return s.handleRejectedRow(ctx, b, &rows[0], class, txErr)
 		}
 		return s.writeHalves(ctx, b, rows)
 	case dialect.BadSchema:
-		at := s.sink.AsTableError(err)
-		if at == nil {
-			return err
+		failure := s.sink.AsTableError(txErr)
+		if failure == nil {
+			return txErr
 		}
-		s.broken[at.Table] = true
-		if err := s.breaker.pauseMapping(ctx, at.Table, at.Err.Error(), true); err != nil {
+		s.broken[failure.Table] = true
+		if err := s.breaker.pauseMapping(ctx, failure.Table, failure.Err.Error(), resumeAutomatically); err != nil {
 			return err
 		}
 		return s.writeRows(ctx, b, rows)
+	default:
+		return txErr
 	}
-	return err
 }
 
-// classifyError says what an error means for the rows of a batch. If a column's type does not accept a
-// value, the row is bad, whatever the code of the error.
-func (s *Session) classifyError(ctx context.Context, rows []batch.Row, err error) dialect.Class {
-	class := s.sink.Class(err)
-	tables := s.sink.SQL
-	at := s.sink.AsTableError(err)
-	if tables != nil && (class == dialect.BadSchema || class == dialect.Unclear) && at != nil {
-		ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-		defer cancel()
-		if tables.HasBadValue(ctx, rows, at.Table) {
-			return dialect.BadRow
-		}
+// classifyError classifies a transaction error. A value that is invalid for its column makes it BadRow, whatever its code.
+func (s *Session) classifyError(ctx context.Context, rows []batch.Row, txErr error) dialect.Class {
+	class := s.sink.Class(txErr)
+	if class != dialect.BadSchema && class != dialect.Unclear {
+		return class
+	}
+	failure := s.sink.AsTableError(txErr)
+	if failure == nil || s.sink.SQL == nil {
+		return class
+	}
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	if s.sink.SQL.HasBadValue(ctx, rows, failure.Table) {
+		return dialect.BadRow
 	}
 	return class
 }
 
-// handleRefusal handles a row that the database has refused.
-func (s *Session) handleRefusal(ctx context.Context, b *pendingBatch, row *batch.Row, class dialect.Class, err error) error {
-	if !row.IsForTable() || (class == dialect.Unclear && s.runTransaction(ctx, nil, sink.Limits{}, "").err != nil) {
-		return err // the database refuses even a transaction without the row
+// handleRejectedRow handles a row that the database rejected in a transaction of its own.
+func (s *Session) handleRejectedRow(ctx context.Context, b *pendingBatch, row *batch.Row, class dialect.Class, txErr error) error {
+	if !row.IsForTable() {
+		return txErr // the row never reached its table, so it isn't the cause
 	}
-	if s.dependsOnBusyRow(row, class, err) {
+	if class == dialect.Unclear {
+		if empty := s.runTransaction(ctx, nil, sink.Limits{}, ""); empty.err != nil {
+			return txErr // the database rejects even an empty transaction
+		}
+	}
+	if s.dependsOnLockedRow(row, class, txErr) {
 		return s.writeLater(ctx, b, row)
 	}
-	column, why := s.explainRefusal(ctx, row, class, err)
-	stays, err := s.refuseRow(ctx, b, row, rowRefusal{class: class, code: s.sink.Code(err), column: column, why: why})
+	rejected := s.explainRejection(ctx, row, class, txErr)
+	needsTx, err := s.parkOrRetry(ctx, b, row, rejected)
 	if err != nil {
 		return err
 	}
-	if !stays {
+	if !needsTx {
 		return nil
 	}
 	return s.writeRows(ctx, b, []batch.Row{*row})
 }
 
-// A rowRefusal says why the database rejects one row.
-type rowRefusal struct {
-	class             dialect.Class
-	code, column, why string
+// A rejection says why the database rejected a row.
+type rejection struct {
+	class  dialect.Class
+	code   string
+	column string // "" if unknown
+	reason string
 }
 
-// refuseRow parks a rejected row, or defers it if it has attempts left. It reports whether a transaction has to do that.
-func (s *Session) refuseRow(ctx context.Context, b *pendingBatch, row *batch.Row, refused rowRefusal) (stays bool, err error) {
-	why := refused.why
-	if refused.class == dialect.BadReference && !row.IsDelete && row.Route.InsertsRows() && !row.Route.DropsOrphans {
-		why += "; if the row that it refers to is gone for good, set no_row: drop"
+// parkOrRetry parks a rejected row, or defers it if it has attempts left. It reports whether that takes a transaction.
+func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.Row, rejected rejection) (needsTx bool, err error) {
+	reason := rejected.reason
+	lacksParent := rejected.class == dialect.BadReference && !row.IsDelete
+	if lacksParent && row.Route.InsertsRows() && !row.Route.DropsOrphans {
+		reason += "; if the row that it refers to is gone for good, set no_row: drop"
 	}
-	p := row.Parking(&rows.BadValue{Column: refused.column, Reason: "the database refuses it: " + why})
-	p.Code = refused.code
-	maySucceedLater := refused.class != dialect.BadRow
+	p := row.Parking(&rows.BadValue{Column: rejected.column, Reason: "the database refuses it: " + reason})
+	p.Code = rejected.code
+	maySucceedLater := rejected.class != dialect.BadRow
 	if row.Taken != nil {
 		row.Taken.Cause = &p.Cause
-		row.Taken.MayRepeat = maySucceedLater && row.Route.IgnoresOrder
+		if maySucceedLater {
+			retry.AllowWhileParked(row)
+		}
 		return true, nil
 	}
-	if maySucceedLater && s.waiting.NoteRefused(row, time.Now()) {
-		b.DeferRow(row, false)
+	if maySucceedLater && s.waiting.NoteRejected(row, time.Now()) {
+		b.DeferRow(row)
 		return false, nil
 	}
 	b.Parks = append(b.Parks, p)
 	return false, s.breaker.countParked(ctx, &p)
 }
 
-// explainRefusal returns the column whose value the database has refused, if it is known, and the reason.
-func (s *Session) explainRefusal(ctx context.Context, row *batch.Row, class dialect.Class, err error) (column, why string) {
-	if tables := s.sink.SQL; tables != nil && class == dialect.BadRow {
-		ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-		defer cancel()
-		v := tables.FindBadValue(ctx, row, err)
-		switch {
-		case v == nil:
-		case s.sink.Code(err) == "": // found without a request to the database
-			return v.Column, v.Reason
-		default:
-			return v.Column, fmt.Sprintf("%s (%s)", v.Reason, s.errorText(err))
-		}
+// explainRejection describes a rejection, and identifies the offending column if it can.
+func (s *Session) explainRejection(ctx context.Context, row *batch.Row, class dialect.Class, txErr error) rejection {
+	rejected := rejection{class: class, code: s.sink.Code(txErr), reason: s.errorText(txErr)}
+	if class != dialect.BadRow || s.sink.SQL == nil {
+		return rejected
 	}
-	return "", s.errorText(err)
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	bad := s.sink.SQL.FindBadValue(ctx, row, txErr)
+	if bad == nil {
+		return rejected
+	}
+	rejected.column = bad.Column
+	if rejected.code == "" { // the error didn't come from the database, so its text adds nothing
+		rejected.reason = bad.Reason
+	} else {
+		rejected.reason = fmt.Sprintf("%s (%s)", bad.Reason, rejected.reason)
+	}
+	return rejected
 }
 
-// maxReasonBytes is how many bytes of a database's error are kept, because it may repeat a whole value.
+// maxReasonBytes limits the stored text of a database error, which may quote an entire value.
 const maxReasonBytes = 500
 
 // errorText returns the text of the database's own error.
 func (s *Session) errorText(err error) string {
-	at := s.sink.AsTableError(err)
-	if at != nil {
-		err = at.Err
+	if failure := s.sink.AsTableError(err); failure != nil {
+		err = failure.Err
 	}
 	text := err.Error()
 	if len(text) > maxReasonBytes {

@@ -4,14 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-)
-
-const (
-	// requeueDelayPerMark spaces out the retries of waiting marks, because reading many keys again is expensive.
-	requeueDelayPerMark = 200 * time.Microsecond
-	maxRequeueDelay     = 30 * time.Second
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
 // requeueMarks returns deferred marks to the dirty set, where the next pass finds them. There are three kinds:
@@ -73,6 +67,5 @@ func (s *Session) requeueWaiting(ctx context.Context, page *ledger.Page) error {
 }
 
 func (s *Session) isRequeueDue() bool {
-	delay := max(batch.WaitingDelay, time.Duration(s.waitingMarks)*requeueDelayPerMark)
-	return time.Since(s.requeuedAt) >= min(delay, maxRequeueDelay)
+	return time.Since(s.requeuedAt) >= retry.RequeueDelay(s.waitingMarks)
 }

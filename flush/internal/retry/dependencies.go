@@ -1,0 +1,133 @@
+package retry
+
+import (
+	"iter"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// Changes to other rows overtake a waiting change, and can fail for that reason alone: a parent row or the row to update
+// doesn't exist yet, or a unique value is still in use. Such a change is dependent, and waits for the earlier ones.
+
+// AwaitsReference reports whether a waiting change may resolve a row's foreign key violation, by inserting or deleting
+// another row. If so, it adds the row to the list.
+func (l *WaitList) AwaitsReference(row *batch.Row, now time.Time) bool {
+	if !row.Route.IsCustom() && len(row.Route.Table.Key) == 0 {
+		return false // without a primary key, all later entries would wait behind it, so parking is better
+	}
+	cause := oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool { return !w.dependent })
+	return l.waitFor(cause, row, now)
+}
+
+// AwaitsUniqueValue is like AwaitsReference, for a waiting change that may free a value in a unique index.
+func (l *WaitList) AwaitsUniqueValue(row *batch.Row, now time.Time) bool {
+	cause := oldest(maps.Values(l.rows), now, func(w *waitingRow) bool {
+		return !w.dependent && mayWriteTo(w.route, row.Route.Table.Name)
+	})
+	return l.waitFor(cause, row, now)
+}
+
+// waitFor makes a rejected row wait if cause, which may be nil, can explain the rejection.
+func (l *WaitList) waitFor(cause *waitingRow, row *batch.Row, now time.Time) bool {
+	const maxSoloRejections = 2
+	own := l.find(row)
+	wasLocked := own != nil && !own.dependent
+	if wasLocked && own.soloRejections < maxSoloRejections && l.HasLinkedRows(now) {
+		own.soloRejections++ // its lock was released while it was tried alone, and it may need its dependent rows
+		return true
+	}
+	if !l.precedes(cause, row) {
+		l.removeIfUnused(own) // the rejection is genuine, and the row isn't locked
+		return false
+	}
+	waiting := l.countConflict(row, delayPerDependentRow, now)
+	waiting.dependent = true
+	l.failed[waiting] = true
+	return true
+}
+
+// NoteRejectedCommit records that a deferred constraint rejected a transaction, possibly because it skipped locked rows.
+func (l *WaitList) NoteRejectedCommit(rows []batch.Row, now time.Time) {
+	l.hasDeferredConstraint = true
+	for i := range rows {
+		row := &rows[i]
+		wasLocked := row.Result == batch.Waiting && row.IfMissing != batch.Waiting
+		if wasLocked {
+			l.countConflict(row, 0, now)
+		}
+	}
+}
+
+// HasLinkedRows reports whether a deferred constraint may require some waiting rows to commit together.
+func (l *WaitList) HasLinkedRows(now time.Time) bool {
+	if !l.hasDeferredConstraint {
+		return false
+	}
+	return oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool { return w.dependent }) != nil
+}
+
+// MayInsertLater reports whether a mapping has a change that waits for a lock and may insert a row.
+func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
+	if l.IsTableLocked(r, now) {
+		return true
+	}
+	return oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool { return w.route == r }) != nil
+}
+
+// An insertCache has, for each mapping, the oldest waiting change that may insert into its table, or nil.
+type insertCache map[*route.Route]*waitingRow
+
+// followsWaitingInsert reports whether row is an update whose table row may yet be inserted by an earlier change.
+func (l *WaitList) followsWaitingInsert(row *batch.Row, cache insertCache, now time.Time) bool {
+	table := row.Route.Table
+	if table.Write != dialect.Update || len(l.failed) == 0 || !row.IsForTable() {
+		return false
+	}
+	insert, cached := cache[row.Route]
+	if !cached {
+		insert = oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool {
+			return w.route.Table.Write != dialect.Update && mayWriteTo(w.route, table.Name)
+		})
+		cache[row.Route] = insert
+	}
+	return l.precedes(insert, row)
+}
+
+func mayWriteTo(r *route.Route, table string) bool {
+	return r.IsCustom() || strings.EqualFold(r.Table.Name, table)
+}
+
+// oldest returns the matching row with the earliest conflict, or nil.
+func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow) bool) *waitingRow {
+	var found *waitingRow
+	for w := range rows {
+		abandoned := len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay // its dirty key never came back
+		if w.since.IsZero() || abandoned || !matches(w) {
+			continue
+		}
+		if found == nil || w.since.Before(found.since) {
+			found = w
+		}
+	}
+	return found
+}
+
+// precedes reports whether cause, which may be nil, is another row that started waiting no later than row.
+func (l *WaitList) precedes(cause *waitingRow, row *batch.Row) bool {
+	if cause == nil {
+		return false
+	}
+	own := l.find(row)
+	if own == cause {
+		return false
+	}
+	if own == nil || own.since.IsZero() {
+		return true
+	}
+	return !cause.since.After(own.since)
+}

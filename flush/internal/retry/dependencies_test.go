@@ -1,0 +1,24 @@
+package retry_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+)
+
+func TestRejectedRowWaitsOnlyForEarlierChanges(t *testing.T) {
+	f := newFixture()
+	parent := f.dirtyRow(1)
+	child := f.dirtyRow(2)
+	check(t, "nothing is locked", f.list.AwaitsReference(child, f.now), false)
+
+	f.list.NoteLocked(parent, retry.Conflict{}, f.now)
+	check(t, "an earlier change is locked", f.list.AwaitsReference(child, f.now), true)
+
+	f.now = f.now.Add(time.Second)
+	f.list.NoteCommitted([]batch.Row{*parent}, f.now)
+	f.list.NoteLocked(f.dirtyRow(3), retry.Conflict{}, f.now)
+	check(t, "only a later change is locked", f.list.AwaitsReference(child, f.now), false)
+}

@@ -1,0 +1,25 @@
+// Package retry decides why a row waits, when it is tried again, and when its attempts are used up. It uses no clock,
+// goroutines or I/O: callers pass in the time and carry out the decisions.
+//
+// A consumed entry waits in lockkeeper_parked, for one of these reasons:
+//
+//	Reason         Next attempt                       Attempts           Operators see it as
+//	LockedRow      later the more rows are locked     unlimited          backlog
+//	MissingParent  after MinDelay                     up to MaxAttempts  backlog
+//	Rejected       after MinDelay, or with backoff    MaxAttempts        parked
+//	PausedMapping  when the mapping resumes           unlimited          parked
+//	Requested      immediately                        one                parked
+//
+// An attempt doesn't count while a missing parent is known to be on its way ([ParentExpected]).
+//
+// A dirty key waits in Redis, and is read again after [RequeueDelay]. Its rows follow the rule for LockedRow if they are
+// locked, and the rule for Rejected otherwise, but count as backlog until their last attempt.
+//
+// The worker reads one batch while it writes another, so each side has its own state, and neither needs a mutex:
+//
+//   - The reader's [Queue] holds the consumed entries to read back from lockkeeper_parked.
+//   - The writer's [WaitList] holds the locked and rejected rows, and keeps each row's entries in order.
+//   - A [Plan] travels with each batch from the queue to the wait list and back.
+//
+// All of this state is in memory, so attempt counts start over with each epoch.
+package retry

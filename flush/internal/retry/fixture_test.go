@@ -1,0 +1,91 @@
+package retry_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+var start = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// A fixture plays the part of the worker for one mapping, whose table has a single-column primary key.
+type fixture struct {
+	now   time.Time
+	route *route.Route
+	queue *retry.Queue
+	list  *retry.WaitList
+	batch *batch.Batch
+	plan  retry.Plan
+}
+
+func newFixture() *fixture {
+	table := &dialect.Table{Name: "orders", Key: []dialect.Column{{Name: "id"}}}
+	return &fixture{
+		now:   start,
+		route: &route.Route{Name: "orders", Table: table},
+		queue: retry.NewQueue(),
+		list:  retry.NewWaitList(),
+		batch: batch.New(ledger.Page{}, nil),
+	}
+}
+
+func (f *fixture) dirtyRow(primaryKey int64) *batch.Row {
+	return &batch.Row{Route: f.route, Mark: ledger.Mark{Key: fmt.Sprint("order:", primaryKey)}, Cells: []any{primaryKey}}
+}
+
+// entryID returns the ID of the nth consumed entry.
+func entryID(n int64) int64 { return start.UnixMicro() + n }
+
+// consumedRow returns the nth consumed entry. All of them change the same table row.
+func (f *fixture) consumedRow(n int64) *batch.Row {
+	row := f.dirtyRow(1)
+	row.Item = &rows.Item{Kind: rows.String, Key: row.Mark.Key}
+	row.Taken = &batch.Taken{ID: entryID(n)}
+	return row
+}
+
+// park commits a transaction that stores row in lockkeeper_parked.
+func (f *fixture) park(row *batch.Row) retry.Reason {
+	f.list.NoteCommitted([]batch.Row{*row}, f.now)
+	record, _ := row.ParkedEntry()
+	return f.list.ScheduleParked(&f.plan, row, &record, f.now)
+}
+
+// nextBatch acknowledges the current batch, starts another one after a delay, and returns the IDs that it retries.
+func (f *fixture) nextBatch(delay time.Duration) []int64 {
+	f.queue.Settle(&f.plan, 0, f.now)
+	f.now = f.now.Add(delay)
+	f.plan = f.queue.NewPlan(f.now)
+	due := f.queue.Due(f.now)
+	f.queue.Start(&f.plan, due)
+	return due
+}
+
+// admit returns how many of the rows the next transaction writes to their table.
+func (f *fixture) admit(list ...batch.Row) (written int) {
+	for _, row := range f.list.Admit(f.batch, &f.plan, list, f.now) {
+		if row.IsForTable() {
+			written++
+		}
+	}
+	return written
+}
+
+func reject(row *batch.Row) {
+	row.Refuse(&rows.BadValue{Reason: "rejected"})
+	retry.AllowWhileParked(row)
+}
+
+func check[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}

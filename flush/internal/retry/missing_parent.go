@@ -1,0 +1,99 @@
+package retry
+
+import (
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+)
+
+// A ParentState is what the worker knows about a missing parent row.
+type ParentState int
+
+// The states of a missing parent row.
+const (
+	ParentUnknown  ParentState = iota // it may be gone for good
+	ParentExpected                    // a writer of its table is behind, so a failed attempt doesn't count
+)
+
+const (
+	// maxAncestors is how many levels of parent rows may arrive in the same batch as an entry. Each attempt writes one.
+	maxAncestors = 3
+
+	// minAttemptsBeforeDrop applies after ParentWait. The throttle could otherwise stretch MaxAttempts over a long time.
+	minAttemptsBeforeDrop = 3
+
+	// maxScanWait limits the wait for a scan. A mapping that scans less often probably has its keys marked as well.
+	maxScanWait = 5 * time.Minute
+)
+
+// WaitsBeforeParking reports whether a consumed entry with a missing parent gets another attempt as backlog. It gets
+// only a few, because a drain waits for them.
+func (p *Plan) WaitsBeforeParking(row *batch.Row) bool {
+	entry := p.entryOf(row)
+	switch entry.Reason {
+	case None: // the parent may be in the same batch, where no lookup finds it
+		return true
+	case Rejected, Requested: // it is already parked, and stays visible to operators
+		return false
+	}
+	retriedWhileParked := row.Route.IgnoresOrder
+	blocksLaterEntries := !row.Route.NamesOneRow()
+	if retriedWhileParked || blocksLaterEntries {
+		return entry.Reason != MissingParent // wait only once
+	}
+	return entry.attempts < maxAncestors
+}
+
+// WaitsBeforeDropping reports whether a row with a missing parent gets another attempt under no_row: drop. For a dirty
+// key, it also counts the attempt.
+func (l *WaitList) WaitsBeforeDropping(plan *Plan, row *batch.Row, now, redisNow time.Time) bool {
+	if row.Taken == nil {
+		return l.NoteRejected(row, now)
+	}
+	entry := plan.entryOf(row)
+	if entry.Reason != MissingParent {
+		return true
+	}
+	if redisNow.Sub(entry.consumedAt()) >= ParentWait {
+		return entry.attempts < minAttemptsBeforeDrop
+	}
+	return !entry.attempts.isLast()
+}
+
+// AwaitsScan reports whether an entry was consumed so recently that the next scan may still find its parent's Redis key.
+func AwaitsScan(row *batch.Row, scanInterval time.Duration, redisNow time.Time) bool {
+	if row.Taken == nil || scanInterval <= 0 {
+		return false
+	}
+	wait := ParentWait + min(scanInterval, maxScanWait)
+	return row.Taken.ID > redisNow.Add(-wait).UnixMicro()
+}
+
+// PostponeForParent leaves a row with a missing parent for a later batch. It reports whether a transaction must first
+// store the row in lockkeeper_parked.
+func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, row *batch.Row, parent ParentState) (needsTx bool) {
+	if row.Taken == nil {
+		b.DeferRow(row)
+		return false
+	}
+	row.Taken.Sum = nil // left over from the failed transaction
+	if row.Route.IgnoresOrder {
+		l.forgetRow(row)
+	} else {
+		l.enqueue(row)
+	}
+
+	entry := plan.entryOf(row)
+	if !entry.Reason.IsBacklog() {
+		row.AwaitParent()
+		return true
+	}
+	firstAttempt := entry.Reason != MissingParent
+	if firstAttempt || parent == ParentUnknown {
+		entry.attempts.fail()
+	}
+	entry.Reason = MissingParent
+	entry.blocksMapping = false
+	plan.next = append(plan.next, entry)
+	return false
+}

@@ -1,0 +1,76 @@
+package retry
+
+import (
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+)
+
+// A Plan holds the retries of one batch's consumed entries. The zero Plan is for a batch that only has new entries.
+type Plan struct {
+	current map[int64]Entry // the retries that the batch carries out, by ID
+	next    []Entry         // the retries that it has scheduled
+
+	startedAt time.Time
+	quota     int // how many throttled retries the batch may carry out
+	quotaUsed int
+}
+
+// HasQuota reports whether the batch has room for another throttled retry.
+func (p *Plan) HasQuota() bool { return p.quotaUsed < p.quota }
+
+// UseQuota counts a throttled retry.
+func (p *Plan) UseQuota() { p.quotaUsed++ }
+
+// ReasonOf returns why the batch is retrying a consumed entry, or None on its first attempt.
+func (p *Plan) ReasonOf(row *batch.Row) Reason { return p.entryOf(row).Reason }
+
+func (p *Plan) entryOf(row *batch.Row) Entry { return p.current[row.Taken.ID] }
+
+// nextRetry returns the retry for an entry that was just stored as record. Its Reason is None if there is no retry.
+func (p *Plan) nextRetry(row *batch.Row, record *dialect.ParkedEntry) Entry {
+	if row.AwaitsParent() { // only on the first attempt; PostponeForParent schedules later ones without a new record
+		entry := waitingEntry(record)
+		entry.Reason = MissingParent
+		entry.attempts.fail()
+		return entry
+	}
+	if record.Waits {
+		return waitingEntry(record)
+	}
+	if !row.Taken.MayRepeat {
+		return Entry{}
+	}
+	entry := Entry{
+		Request:  ledger.Request{Key: record.Key, ID: record.ID},
+		Reason:   Rejected,
+		attempts: p.entryOf(row).attempts,
+	}
+	if tryAgain := entry.attempts.fail(); !tryAgain {
+		return Entry{}
+	}
+	return entry
+}
+
+// ScheduleParked schedules the retry of an entry that a transaction has stored in lockkeeper_parked as record. It returns
+// the reason for the retry, or None if the entry stays parked.
+func (l *WaitList) ScheduleParked(plan *Plan, row *batch.Row, record *dialect.ParkedEntry, now time.Time) Reason {
+	entry := plan.nextRetry(row, record)
+	if entry.Reason != None {
+		l.schedule(plan, row, entry, now)
+	}
+	return entry.Reason
+}
+
+// schedule adds a retry to a plan. It only sets the time for a locked row, and leaves the others to Queue.Settle.
+func (l *WaitList) schedule(plan *Plan, row *batch.Row, entry Entry, now time.Time) {
+	if entry.Reason == LockedRow {
+		r := row.Route
+		isOrderedQueue := !r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed()
+		entry.blocksMapping = isOrderedQueue || l.IsTableLocked(r, now)
+		entry.notBefore = l.nextTry(row, now)
+	}
+	plan.next = append(plan.next, entry)
+}

@@ -1,0 +1,172 @@
+package retry
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+)
+
+// maxBacklog is how many of a mapping's entries may wait in the database before newer ones are left in Redis.
+const maxBacklog = 50_000
+
+// A Queue holds the records in lockkeeper_parked that are scheduled to be retried or dropped.
+type Queue struct {
+	entries  map[int64]Entry // by ID
+	inFlight map[int64]bool  // entries in an unacknowledged batch
+	blocked  map[string]bool // see Blocks
+	throttle throttle
+}
+
+// NewQueue returns an empty queue.
+func NewQueue() *Queue {
+	return &Queue{
+		entries:  make(map[int64]Entry),
+		inFlight: make(map[int64]bool),
+		blocked:  make(map[string]bool),
+	}
+}
+
+// Len returns the number of entries, including those in flight.
+func (q *Queue) Len() int { return len(q.entries) }
+
+// Get returns the entry with the given ID. Its Reason is None if there is no such entry.
+func (q *Queue) Get(id int64) Entry { return q.entries[id] }
+
+// Has reports whether any entry waits for the given reason.
+func (q *Queue) Has(reason Reason) bool {
+	for _, entry := range q.entries {
+		if entry.Reason == reason {
+			return true
+		}
+	}
+	return false
+}
+
+// AddRequest makes an entry due at an operator's request, and resets its attempts. An entry that is stored as waiting
+// keeps that status, so that newer entries can't overtake it.
+func (q *Queue) AddRequest(request ledger.Request) {
+	known := q.entries[request.ID]
+	entry := Entry{Request: request, mapping: known.mapping}
+	switch known.Reason {
+	case LockedRow, MissingParent:
+		entry.Reason = LockedRow // as in waitingEntry
+	case PausedMapping:
+		entry.Reason = PausedMapping
+	default:
+		entry.Reason = Requested
+	}
+	q.entries[request.ID] = entry
+}
+
+// AddWaiting makes a record due that is stored as waiting. mapping is the current name of its mapping. Attempts to
+// find a missing parent aren't reset.
+func (q *Queue) AddWaiting(record *dialect.ParkedEntry, mapping string) {
+	entry := waitingEntry(record)
+	entry.mapping = mapping
+	if known := q.entries[record.ID]; known.Reason == MissingParent {
+		entry.attempts = known.attempts
+		if entry.Reason.IsBacklog() {
+			entry.Reason = MissingParent
+		}
+	}
+	q.entries[record.ID] = entry
+}
+
+// Due returns the IDs of the entries to retry now, oldest first. It also updates the result of Blocks.
+func (q *Queue) Due(now time.Time) (ids []int64) {
+	clear(q.blocked)
+	backlog := make(map[string]int)
+	for id, entry := range q.entries {
+		if entry.Reason.IsBacklog() {
+			backlog[entry.mapping]++
+			if entry.blocksMapping || backlog[entry.mapping] >= maxBacklog {
+				q.blocked[entry.mapping] = true
+			}
+		}
+		if !q.inFlight[id] && !now.Before(entry.notBefore) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Blocks reports whether a mapping's new entries should stay in Redis, as of the last call to Due.
+func (q *Queue) Blocks(mapping string) bool { return q.blocked[mapping] }
+
+// NewPlan returns an empty plan with the current quota.
+func (q *Queue) NewPlan(now time.Time) Plan {
+	return Plan{startedAt: now, quota: q.throttle.quota(now)}
+}
+
+// Start adds entries to a batch's plan, and returns their requests. They are in flight until Settle or AbandonBatches.
+func (q *Queue) Start(plan *Plan, ids []int64) []ledger.Request {
+	plan.current = make(map[int64]Entry, len(ids))
+	requests := make([]ledger.Request, len(ids))
+	for i, id := range ids {
+		entry := q.entries[id]
+		q.inFlight[id] = true
+		plan.current[id] = entry
+		requests[i] = entry.Request
+	}
+	return requests
+}
+
+// Settle replaces the retries that a written batch carried out with those that it scheduled. parked is the number of
+// entries that the batch parked.
+func (q *Queue) Settle(plan *Plan, parked int, now time.Time) {
+	for id := range plan.current {
+		delete(q.entries, id)
+		delete(q.inFlight, id)
+	}
+	failed := parked > 0
+	waiting := len(q.entries) + len(plan.next)
+	for _, entry := range plan.next {
+		switch entry.Reason {
+		case MissingParent:
+			failed = true
+			entry.notBefore = now.Add(MinDelay)
+		case Rejected:
+			entry.notBefore = now.Add(entry.attempts.backoff(waiting))
+		}
+		// If the batch merged an increment into a queued record, that record keeps its schedule.
+		if _, queued := q.entries[entry.ID]; !queued {
+			q.entries[entry.ID] = entry
+		}
+	}
+	q.throttle.observe(plan.quotaUsed, failed, now.Sub(plan.startedAt), now)
+}
+
+// AbandonBatches makes all in-flight entries due again.
+func (q *Queue) AbandonBatches() { clear(q.inFlight) }
+
+// Backlog summarizes the entries that operators see as backlog, by mapping.
+func (q *Queue) Backlog() map[string]ledger.BusyList {
+	backlog := make(map[string]ledger.BusyList)
+	for id, entry := range q.entries {
+		if !entry.Reason.IsBacklog() {
+			continue
+		}
+		list := backlog[entry.mapping]
+		if list.Entries == 0 || id < list.FirstID {
+			list.FirstID = id
+		}
+		list.LastID = max(list.LastID, id)
+		list.Entries++
+		backlog[entry.mapping] = list
+	}
+	return backlog
+}
+
+// MappingsWith returns the mappings that have an entry waiting for one of the given reasons.
+func (q *Queue) MappingsWith(reasons ...Reason) map[string]bool {
+	mappings := make(map[string]bool)
+	for _, entry := range q.entries {
+		if slices.Contains(reasons, entry.Reason) {
+			mappings[entry.mapping] = true
+		}
+	}
+	return mappings
+}

@@ -1,0 +1,57 @@
+package retry_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+)
+
+func TestQueueSchedulesEachReason(t *testing.T) {
+	for name, tt := range map[string]struct {
+		fail         func(*batch.Row)
+		reason       retry.Reason
+		delay        time.Duration
+		backlog      int
+		afterRequest retry.Reason
+	}{
+		"locked row":     {(*batch.Row).AwaitRow, retry.LockedRow, time.Second / 2, 1, retry.LockedRow},
+		"missing parent": {(*batch.Row).AwaitParent, retry.MissingParent, time.Second, 1, retry.LockedRow},
+		"rejected":       {reject, retry.Rejected, time.Second, 0, retry.Requested},
+		"paused mapping": {(*batch.Row).AwaitMapping, retry.PausedMapping, 0, 0, retry.PausedMapping},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture()
+			f.route.IgnoresOrder = true
+			row := f.consumedRow(1)
+			tt.fail(row)
+			check(t, "reason", f.park(row), tt.reason)
+			if tt.delay > 0 {
+				check(t, "due before the delay", len(f.nextBatch(tt.delay-time.Millisecond)), 0)
+			}
+			check(t, "due after the delay", len(f.nextBatch(time.Millisecond)), 1)
+			check(t, "backlog", f.queue.Backlog()["orders"].Entries, tt.backlog)
+			check(t, "due while in flight", len(f.queue.Due(f.now)), 0)
+
+			f.queue.AbandonBatches()
+			check(t, "due after a failed batch", len(f.queue.Due(f.now)), 1)
+
+			f.queue.AddRequest(ledger.Request{ID: entryID(1)})
+			check(t, "reason after an operator's request", f.queue.Get(entryID(1)).Reason, tt.afterRequest)
+		})
+	}
+}
+
+func TestReloadKeepsMissingParentReason(t *testing.T) {
+	f := newFixture()
+	row := f.consumedRow(1)
+	row.AwaitParent()
+	f.park(row)
+	f.nextBatch(0)
+
+	record, _ := row.ParkedEntry()
+	f.queue.AddWaiting(&record, "renamed")
+	check(t, "waits under the new name", f.queue.MappingsWith(retry.MissingParent)["renamed"], true)
+}
