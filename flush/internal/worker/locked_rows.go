@@ -47,7 +47,7 @@ func (s *Session) writeLockedRows(ctx context.Context, b *pendingBatch, groups [
 }
 
 // handleLockConflict handles a transaction that failed on a lock.
-func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, rows []batch.Row, failed attempt) error {
+func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, rows []batch.Row, failed txResult) error {
 	conflict := retry.Conflict{Policy: failed.limits.LockPolicy, Took: failed.took}
 	if tryAgain := s.waiting.NoteConflict(rows, conflict, time.Now()); tryAgain {
 		return s.writeRows(ctx, b, rows)
