@@ -18,7 +18,7 @@ func TestParkedCollectionComesBackAfterADrop(t *testing.T) {
 	_, err := w.NewEngine(w.Conn, nil).DropParked(t.Context(), w.AllParked()...)
 	w.Must(err)
 	w.PassUntilIdle(s)
-	w.WantParked("fans:1", "keeps the key from deleting rows")
+	w.WantParked("fans:1", "prevents the key from deleting rows")
 }
 
 func TestDroppedKeyOfAnotherTypeStaysDropped(t *testing.T) {

@@ -50,7 +50,7 @@ func TestNoMapping(t *testing.T) {
 		}
 		w.SetMarked("player:1", "name", "Ann")
 		w.WantStats(w.Pass(), flush.Stats{Keys: 51, Upserts: 1, Parked: 50})
-		w.WantParked("other:7", "no mapping fits")
+		w.WantParked("other:7", "no mapping matches")
 		w.WantDirtyAndParked(0, 50)
 	})
 }

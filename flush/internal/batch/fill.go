@@ -72,7 +72,7 @@ func routeMarks(j *job.Job, b *Batch) [][]Key {
 	for _, m := range b.Marks {
 		r, parts := j.Routes.Match(m.Key)
 		if r == nil {
-			b.parkMark("", m, "no mapping fits this key")
+			b.parkMark("", m, "no mapping matches this key")
 			continue
 		}
 		if _, paused := pauses[r.Name]; paused {

@@ -87,5 +87,5 @@ func preview(text string) string {
 // noteBlockedDeletes records that the bad value also prevents the deletion of its Redis key's surplus rows.
 func (p *Parking) noteBlockedDeletes() {
 	p.HoldsDeletes = true
-	p.Reason += "; this keeps the key from deleting rows, so it is parked again after a drop: correct it, or remove it from Redis"
+	p.Reason += "; this prevents the key from deleting rows, so it will be parked again if you drop it: fix or remove the value in Redis"
 }

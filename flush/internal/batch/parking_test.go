@@ -26,7 +26,7 @@ func TestParked(t *testing.T) {
 		w.WantParked("player:1", `"column":"score","reason":"field \"points\": \"ten\" is not a 64-bit integer: correct it, or use the type text"`)
 		w.WantParked("player:2", `"column":"name","reason":"field \"name\": it is missing, but the column is required`)
 		w.WantParked("player:x", `"column":"id"`)
-		w.WantParked("team:1", "no mapping fits")
+		w.WantParked("team:1", "no mapping matches")
 		w.WantParked("player:4", "the key is a list, not a hash")
 
 		// A new value repairs a key, and so does a delete. A key that is still bad stays parked.

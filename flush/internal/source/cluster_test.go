@@ -66,7 +66,7 @@ func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	w.Do("SADD", k.Deleted, "player:7", flushtest.TaggedPrefix+"4")
 	w.Do("DEL", flushtest.TaggedPrefix+"4")
 	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
-	w.WantParked("player:7", "no mapping fits")
+	w.WantParked("player:7", "no mapping matches")
 
 	e := w.NewEngine(w.Conn, nil)
 	if found, err := e.Resync(t.Context(), "", nil); err != nil || found != (flush.Resync{Keys: 2, Marked: 2}) {

@@ -139,7 +139,7 @@ func checkEviction(ctx context.Context, j *job.Job, slot int) (fault, err error)
 		return nil, err
 	}
 	if eviction.LosesAnyKey() {
-		return fmt.Errorf("with maxmemory-policy %s, Redis could evict entries that are taken and not yet written: set it to noeviction or to a volatile policy", eviction.Policy), nil
+		return fmt.Errorf("with maxmemory-policy %s, Redis could evict consumed entries before they are written: set it to noeviction or a volatile policy", eviction.Policy), nil
 	}
 	if !visible { // the server hides INFO from scripts, so use a plain command
 		eviction = j.Redis.AskEviction(ctx)

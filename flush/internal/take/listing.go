@@ -59,7 +59,7 @@ func (c *Consumer) addSummaries(ack *ledger.Ack) map[string]int {
 		tables[key] = mapping
 	}
 	for _, key := range slices.Sorted(maps.Keys(counts)) {
-		reason := fmt.Sprintf("this line stands for %d newer entries, whose reasons are in the table lockkeeper_parked", counts[key])
+		reason := fmt.Sprintf("summary of %d newer entries; see the lockkeeper_parked table for their reasons", counts[key])
 		ack.Park(ledger.Mark{Key: key}, ledger.Cause{
 			Table:    tables[key],
 			Reason:   reason,
@@ -286,7 +286,7 @@ func (c *Consumer) removeStaleCopies(ctx context.Context, b *batchBuilder, liste
 		return nil
 	})
 	if lost > 0 { // even if the scan failed, because the removed copies were the only evidence
-		text := fmt.Sprintf("lockkeeper_parked no longer had %d parked entries, and they have no other copy; was the table dropped?", lost)
+		text := fmt.Sprintf("%d parked entries disappeared from lockkeeper_parked, which held their only copy; was the table dropped?", lost)
 		if err := c.job.Ledger.RecordLoss(ctx, ledger.LossOfParked, text); err != nil {
 			return false, err
 		}

@@ -102,7 +102,7 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		return err
 	}
 	if claim.Epoch != c.epoch {
-		return fmt.Errorf("%w: it has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
+		return fmt.Errorf("%w: the database has epoch %d, but this worker has epoch %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
 	}
 	halted, err := c.onMismatch(ctx, control, mismatches)
 	if err != nil {

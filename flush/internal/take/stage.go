@@ -116,4 +116,4 @@ func convertTaken(list []batch.Row) {
 	}
 }
 
-var errUnmapped = &rows.BadValue{Reason: "no mapping with take fits this key"}
+var errUnmapped = &rows.BadValue{Reason: "no take mapping matches this key"}

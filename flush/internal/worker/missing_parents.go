@@ -19,7 +19,7 @@ import (
 // A result named needsTx means that the row must go into another transaction, which writes, parks or drops it.
 
 // reasonParkedParent is the prefix of a parking reason that the breaker doesn't count against the row's mapping.
-const reasonParkedParent = "it refers to a missing row, and a parked key or entry of "
+const reasonParkedParent = "its parent row is missing, but a parked key or entry of "
 
 // handleMissingParents looks for rows with missing parents after a foreign key violation, and postpones, parks or drops
 // them. If it found any, it returns the rows that still need a transaction.
@@ -92,12 +92,12 @@ func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batc
 		return s.postponeForParent(b, row, retry.ParentExpected), nil
 	}
 	if writers.ParkedBy != "" {
-		reason := reasonParkedParent + writers.ParkedBy + " may make it, so nothing is dropped: deal with those, and retry"
+		reason := reasonParkedParent + writers.ParkedBy + " may insert that row, so it was not dropped: resolve those first, then retry"
 		return s.parkInsteadOfDropping(ctx, b, row, reason)
 	}
 	r := row.Route
 	if !b.HasFoundRow(r) && s.dropped[r] >= ParkAllowance {
-		reason := fmt.Sprintf("it refers to a missing row, and the mapping has never written a row into the table %s, so it drops nothing: correct the fields of its foreign keys and retry", r.Table.Name)
+		reason := fmt.Sprintf("its parent row is missing, but it was not dropped because the mapping has never written a row to table %s: check the fields mapped to foreign keys, then retry", r.Table.Name)
 		return s.parkInsteadOfDropping(ctx, b, row, reason)
 	}
 	s.dropped[r]++

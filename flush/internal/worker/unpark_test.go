@@ -38,7 +38,7 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 			w.Do("XDEL", "log:1", entryID)
 			w.PassOf(s)
 			w.WantDirtyAndParked(0, 2)
-			w.WantParked("typo:1", "no mapping fits")
+			w.WantParked("typo:1", "no mapping matches")
 		}
 	}, mappings...)
 }

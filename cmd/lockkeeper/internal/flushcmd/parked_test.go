@@ -49,7 +49,7 @@ func TestParked(t *testing.T) {
 	r := s.Flush("parked ls")
 	r.Want(t, cli.ExitOK, "NAME ", "")
 	for _, want := range []string{
-		"player:1 ", ` field "points": "more than anybody has" is not a 64-bit integer: correct it, or use the type text` + "\n", `"player:a b\n\x1b[31m\xff\"'" `, "  player  id ", "nobody's---", "---...---", "no mapping fits this key\n", "\n--json shows long names in full\n",
+		"player:1 ", ` field "points": "more than anybody has" is not a 64-bit integer: correct it, or use the type text` + "\n", `"player:a b\n\x1b[31m\xff\"'" `, "  player  id ", "nobody's---", "---...---", "no mapping matches this key\n", "\n--json shows long names in full\n",
 	} {
 		if !strings.Contains(r.Stdout, want) {
 			t.Errorf("no %q in\n%s", want, r.Stdout)

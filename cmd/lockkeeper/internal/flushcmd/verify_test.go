@@ -201,7 +201,7 @@ func TestPlan(t *testing.T) {
 		"1 key fits no mapping, and would be parked\n",
 		"  update player:1\n    score: 1 -> 2\n", "  insert player:10\n    name: NULL\n    score: 5\n", "  delete player:3\n",
 		"  insert tags:1\n    member: \"a\"\n    member: \"b\"\n",
-		`  "player:x\n"  player.id: `, `  player:11  player.score: field "points": "a\n" is not a 64-bit integer`, "  other  no mapping fits this key\n",
+		`  "player:x\n"  player.id: `, `  player:11  player.score: field "points": "a\n" is not a 64-bit integer`, "  other  no mapping matches this key\n",
 	} {
 		if !strings.Contains(r.Stdout, want) {
 			t.Errorf("no %q", want)
