@@ -59,7 +59,7 @@ func TestPage(t *testing.T) {
 		{ask("GET", site+"locks/orders", "Act"), "Break...", "log in"},
 		{ask("GET", "https://evil.example.com/locks/"), "421 ", "orders"},
 		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String()), "ann may look, and not act", "is taken"},
-		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String(), "Act"), "is taken from web-1", "not act"},
+		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String(), "Act"), "was revoked from web-1", "not act"},
 	} {
 		if !strings.Contains(tt.answer, tt.has) || strings.Contains(tt.answer, tt.lacks) {
 			t.Errorf("no %s, or %s, in:\n%s", tt.has, tt.lacks, tt.answer)
@@ -106,11 +106,11 @@ func TestRuns(t *testing.T) {
 			return strings.Contains(w.Body.String(), want)
 		})
 	}
-	answers(strict, true, "POST", "trigger", "asked to run")
+	answers(strict, true, "POST", "trigger", "was triggered")
 	answers(strict, true, "GET", "output", "12 invoices")
 	answers(strict, false, "GET", "output", "only users who may act")
 	answers(open, false, "GET", "output", "12 invoices")
-	answers(strict, true, "POST", "stop", "is asked to stop")
+	answers(strict, true, "POST", "stop", "was asked to stop")
 	if err := <-cause; !errors.Is(err, schedule.ErrStopped) {
 		t.Errorf("the run has ended because of %v", err)
 	}

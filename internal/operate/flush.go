@@ -52,17 +52,17 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	}
 	if pause := progress.Find(flushstate.JobPaused); pause != nil {
 		p := s.Pauses[pause.Index]
-		return "", refuse("%s was paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.Command("resume"))
+		return "", refuse("%s was paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.untilResumed("resume"))
 	}
 	if progress.Vacancy() != nil {
-		return "", refuse("no process of %s is active; the next one begins with a pass anyway; start one: %s", f.Job, f.Command("run"))
+		return "", refuse("%s has no active worker; a new worker flushes immediately, so start one: %s", f.Job, f.Command("run"))
 	}
 	if err := f.sendRequest(ctx, func() error { return f.Engine.Now(ctx) }); err != nil {
 		return "", err
 	}
-	said := nameOf(lock) + " is asked for a pass"
+	said := nameOf(lock) + " was asked to flush now"
 	if s.Dirty > 0 || !s.Polls {
-		said += "; " + text.Count(s.Dirty, "key waits", "keys wait")
+		said += "; " + text.Count(s.Dirty, "key is pending", "keys are pending")
 	}
 	if halt != nil {
 		return "", refuse("%s, but %s", said, f.HaltError(s, halt.Reason))
@@ -101,7 +101,7 @@ func (f *Flush) Accept(ctx context.Context, accepted Acceptance) (string, error)
 	}
 	halt := monitor.JudgeProgress(s, lock).Halt()
 	if halt == nil && !accepted.Empty {
-		return "", refuse("no process of %s reports a restore, so nothing is accepted; it takes an active one to notice that: see %s", f.Job, f.Command("status"))
+		return "", refuse("%s is not halted by a restore, so there is nothing to accept (only an active worker can detect one); see %s", f.Job, f.Command("status"))
 	}
 	if halt != nil && !accepted.covers(halt.Reason) {
 		return "", f.HaltError(s, halt.Reason)
@@ -119,11 +119,11 @@ func (f *Flush) Accept(ctx context.Context, accepted Acceptance) (string, error)
 
 // describeAccepted describes the consequences of Accept for a job that had the status s.
 func (f *Flush) describeAccepted(s flush.Status) string {
-	entries := "entries that are back in Redis are written a second time, and those that the database has lost stay lost; " +
-		"if any may be written already, they are parked: see " + f.Command("status")
-	keys := f.Job + " goes on with what Redis has now"
+	entries := "entries that reappeared in Redis are written a second time, and entries missing from the database stay lost; " +
+		"any in-doubt entries are parked; see " + f.Command("status")
+	keys := f.Job + " resumed with the current contents of Redis"
 	if s.Mappings.NeedLoad > 0 {
-		keys += ": keys that the application writes replace their rows"
+		keys += ": keys that the application writes will overwrite their rows"
 	}
 	isEmptied := s.Emptied != nil
 	isRestored := !s.Restored.IsZero()
@@ -133,7 +133,7 @@ func (f *Flush) describeAccepted(s flush.Status) string {
 	case isEmptied:
 		return keys
 	case isRestored:
-		return f.Job + " takes again: " + entries
+		return f.Job + " resumed consuming: " + entries
 	}
 	return f.Job + " was not halted on this Redis, so there was no halt to end; any data loss that no worker has reported yet is now accepted"
 }
@@ -161,7 +161,7 @@ func (f *Flush) part(table string) string {
 	if table == "" {
 		return f.Job
 	}
-	return fmt.Sprintf("the table %s of %s", table, f.Job)
+	return fmt.Sprintf("table %s of job %s", table, f.Job)
 }
 
 // Pause stops the job, or the mapping of a table, until it is resumed.
@@ -173,15 +173,15 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 	if err := f.sendRequest(ctx, func() error { return f.Engine.Pause(ctx, p) }); err != nil {
 		return "", err
 	}
-	resume := f.Command("resume")
+	resume := f.untilResumed("resume")
 	if p.Table != "" {
-		resume = f.Command("resume --table", p.Table)
+		resume = f.untilResumed("resume --table", p.Table)
 	}
-	said := fmt.Sprintf("%s is paused; its changes are kept until %s", f.part(p.Table), resume)
+	said := fmt.Sprintf("%s is paused", f.part(p.Table))
 	if i := slices.IndexFunc(s.Pauses, func(old flush.Pause) bool { return f.selects(p.Table, old.Table) }); i >= 0 {
 		said += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
 	}
-	return said, nil
+	return said + "; changes stay in Redis until " + resume, nil
 }
 
 // Resume ends the pause of the job, or of the mapping of a table.
@@ -194,7 +194,7 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 		return "", err
 	}
 	if halt := monitor.JudgeProgress(s, lock).Halt(); halt != nil {
-		return "", refuse("%s has no pause now, but %s", f.part(table), f.HaltError(s, halt.Reason))
+		return "", refuse("%s is not paused now, but %s", f.part(table), f.HaltError(s, halt.Reason))
 	}
 	said, others := " was not paused", ""
 	for _, p := range s.Pauses {
@@ -202,9 +202,9 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 			others += fmt.Sprintf("; %s is still paused by %s: %s", f.part(p.Table), text.Line(p.By), text.Line(p.Reason))
 			continue
 		}
-		said = " goes on"
+		said = " resumed"
 		if p.ChangesMeaning {
-			others += fmt.Sprintf("; you have accepted that %s changes what its keys mean", p.Table)
+			others += fmt.Sprintf("; confirmed the change in how %s interprets its Redis keys", p.Table)
 		}
 	}
 	return f.part(table) + said + others, nil
@@ -227,11 +227,11 @@ func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown
 	case err != nil:
 		return nil, err
 	case !lock.Held:
-		return nil, refuse("no process of %s is active, so none can step down", f.Job)
+		return nil, refuse("%s has no active worker to step down", f.Job)
 	case fence.Valid() && lock.Holder.Fence != fence:
-		return nil, refuse("%s is active meanwhile, and was not asked to step down", nameOf(lock))
+		return nil, refuse("%s has since become the active worker, and was not asked to step down", nameOf(lock))
 	case lock.Holder.Foreign || s.Epoch == 0:
-		return nil, refuse("%s has the lock of %s, but has not begun to work: it can't be asked to step down", nameOf(lock), f.Job)
+		return nil, refuse("%s holds the lock for %s but has not started flushing, so it can't step down", nameOf(lock), f.Job)
 	}
 	return &StepDown{nameOf(lock), s.Epoch, f, lock}, f.sendRequest(ctx, func() error { return f.Engine.StepDown(ctx, s.Epoch) })
 }
@@ -256,7 +256,7 @@ func (d *StepDown) Wait(ctx context.Context, interval time.Duration) (string, er
 		case lock.Held && lock.Holder.Fence != d.before.Holder.Fence && s.Epoch > d.Epoch:
 			return fmt.Sprintf("%s has stepped down; %s is active (epoch %d)", d.Who, nameOf(lock), s.Epoch), nil
 		case !lock.Held && !hasOtherStandby(s, d.Who):
-			return d.Who + " has stepped down; no process is active, and no other one stands by", nil
+			return d.Who + " has stepped down; no worker is active, and there is no other standby", nil
 		}
 	}
 }

@@ -13,7 +13,9 @@ import (
 // An UnsureError says that Redis did not answer, and may have run the request all the same.
 type UnsureError struct{ Err error }
 
-func (e *UnsureError) Error() string { return e.Err.Error() + "; it may be done all the same" }
+func (e *UnsureError) Error() string {
+	return e.Err.Error() + "; the request may still have taken effect"
+}
 func (e *UnsureError) Unwrap() error { return e.Err }
 
 // Break ends the hold with this fence and no other, and says which processes have the lock now. If it refuses, the
@@ -27,11 +29,11 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 	shown := text.QuoteName(name)
 	switch {
 	case !fence.Valid():
-		return "", refuseBreak(q, "which hold? %s", whoHas(q, shown, monitor.HolderName))
+		return "", refuseBreak(q, "a fencing token is required: %s", whoHas(q, shown, monitor.HolderName))
 	case q.Holder.Group > 0 && q.Holder.Fence == fence:
-		return "", refuseBreak(q, "the fence %s stands for all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+		return "", refuseBreak(q, "fencing token %s refers to all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
 	case !found && !monitor.MayHaveMoreHolds(q):
-		return "", refuseBreak(q, "no hold of %s has the fence %s now; nothing was broken. %s", shown, fence, whoHas(q, "it", monitor.HolderLine))
+		return "", refuseBreak(q, "no current holder of %s has fencing token %s; nothing was broken. %s", shown, fence, whoHas(q, "it", monitor.HolderLine))
 	case !found: // the library finds it among all holders
 		hold.Holder = lockkeeper.Holder{Label: "a holder", Fence: fence}
 	}
@@ -40,11 +42,11 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 	if err != nil {
 		return "", err
 	}
-	warning := holder + " notices at its next renewal, within a third of its TTL, and may go on working until then"
+	warning := holder + " will notice at its next renewal, within a third of its TTL, and may keep working until then"
 	if monitor.IsTicket(hold.Holder) {
-		warning = "no process can adopt the ticket any more"
+		warning = "the ticket can no longer be adopted"
 	}
-	return fmt.Sprintf("%s is taken from %s; %s\n%s", shown, monitor.HolderLine(hold.Holder), now, warning), nil
+	return fmt.Sprintf("%s was revoked from %s; %s\n%s", shown, monitor.HolderLine(hold.Holder), now, warning), nil
 }
 
 // BreakAll ends all holds of a lock. The fence is that of their group, which lasts until the lock is free. If the lock
@@ -59,15 +61,15 @@ func BreakAll(ctx context.Context, locks *lockkeeper.Client, name string, fence 
 	case q.Holder.Group == 0:
 		return Break(ctx, locks, name, fence)
 	case !fence.Valid():
-		return "", refuseBreak(q, "which holds? %s", whoHas(q, shown, monitor.HolderName))
+		return "", refuseBreak(q, "the group's fencing token is required: %s", whoHas(q, shown, monitor.HolderName))
 	case q.Holder.Fence != fence:
-		return "", refuseBreak(q, "the fence %s does not stand for all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+		return "", refuseBreak(q, "fencing token %s does not refer to all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
 	}
 	now, err := sendBreak(ctx, locks, q, fence, "every holder")
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s is taken from %s; %s\neach notices at its next renewal, within a third of its TTL, and may go on working until then",
+	return fmt.Sprintf("%s was revoked from %s; %s\neach holder will notice at its next renewal, within a third of its TTL, and may keep working until then",
 		shown, monitor.HoldersLine(q), now), nil
 }
 
@@ -89,7 +91,7 @@ func RefuseUnbreakable(q *lockkeeper.Queue) *Refusal {
 	case !q.Held:
 		return refuseBreak(q, "%s is free: there is nothing to break", name)
 	case q.Holder.Foreign:
-		return refuseBreak(q, "%s has %s, and lockkeeper never deletes its key", monitor.HolderLabel(q.Holder), name)
+		return refuseBreak(q, "%s holds %s, and lockkeeper never deletes its key", monitor.HolderLabel(q.Holder), name)
 	}
 	return nil
 }
@@ -103,7 +105,7 @@ func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queu
 	err = sendConfirmed(ctx, locks, q.Name, func() error { return locks.Break(ctx, q.Name, fence) })
 	switch {
 	case errors.Is(err, lockkeeper.ErrHeld), errors.Is(err, lockkeeper.ErrNotHeld):
-		return "", refuseBreak(q, "%s has given up %s meanwhile; nothing was broken", holder, text.QuoteName(q.Name))
+		return "", refuseBreak(q, "%s no longer holds %s; nothing was broken", holder, text.QuoteName(q.Name))
 	case errors.As(err, new(*lockkeeper.ReplyError)), errors.As(err, new(*UnconfirmedError)):
 		return "", err
 	case err != nil:
@@ -112,20 +114,20 @@ func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queu
 	after, err := locks.Queue(ctx, q.Name, 0)
 	switch {
 	case err != nil:
-		return "Redis did not say which process has it now", nil
+		return "could not read the current holder from Redis", nil
 	case !after.Held:
-		return "no process waits for it, so it is free", nil
+		return "the lock is now free", nil
 	case len(after.Holds) > 1:
-		return monitor.HoldersLine(&after) + " have it now", nil
+		return monitor.HoldersLine(&after) + " now hold it", nil
 	}
-	return monitor.HoldersLine(&after) + " has it now", nil
+	return monitor.HoldersLine(&after) + " now holds it", nil
 }
 
 // whoHas names the holders of a lock in a sentence. describe names a holder that is alone.
 func whoHas(q *lockkeeper.Queue, lock string, describe func(lockkeeper.Holder) string) string {
 	holds := monitor.Holds(q)
 	if len(holds) > 1 {
-		return fmt.Sprintf("%s have %s", monitor.HoldersLine(q), lock)
+		return fmt.Sprintf("%s hold %s", monitor.HoldersLine(q), lock)
 	}
-	return fmt.Sprintf("%s has %s, for %s", describe(holds[0].Holder), lock, text.Duration(monitor.HeldFor(q)))
+	return fmt.Sprintf("%s has held %s for %s", describe(holds[0].Holder), lock, text.Duration(monitor.HeldFor(q)))
 }

@@ -24,8 +24,8 @@ func refuse(format string, args ...any) error { return &Refusal{Text: fmt.Sprint
 type UnconfirmedError struct{ Err error }
 
 func (e *UnconfirmedError) Error() string {
-	return "the request may be lost, because a failover is under way or the replicas have not confirmed it (" + e.Err.Error() +
-		"); look in some seconds whether it has taken effect, and repeat it if not"
+	return "the request may be lost, because a failover is in progress or the replicas have not confirmed it (" + e.Err.Error() +
+		"); check in a few seconds, and retry if it has not taken effect"
 }
 
 func (e *UnconfirmedError) Unwrap() error      { return e.Err }
@@ -43,9 +43,11 @@ func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, s
 
 // Hints adapt the sentences about a schedule or a flush to their readers.
 type Hints struct {
-	// Command returns the words for doing something, such as resume: the command for it, if the
-	// readers type commands.
+	// Command returns a command line to suggest.
 	Command monitor.CommandFunc
+
+	// HasResumeButton omits the command for ending a pause.
+	HasResumeButton bool
 
 	// Explain says what an error of Redis means; nil leaves it as it is.
 	Explain func(error) error
@@ -58,7 +60,15 @@ func (h *Hints) explain(err error) error {
 	return h.Explain(err)
 }
 
-// wasPaused returns the end of a sentence about a pause that replaces another one.
+// untilResumed completes a sentence that ends in "until".
+func (h *Hints) untilResumed(verb string, args ...string) string {
+	if h.HasResumeButton {
+		return "it is resumed"
+	}
+	return "you run " + h.Command(verb, args...)
+}
+
+// wasPaused returns a remark about a pause that replaces another one.
 func wasPaused(by, reason string) string {
-	return fmt.Sprintf("; before it was paused by %s: %s", text.Line(by), text.Line(reason))
+	return fmt.Sprintf(" (previously paused by %s: %s)", text.Line(by), text.Line(reason))
 }

@@ -110,7 +110,7 @@ func TestRequestCountsOnlyIfAFailoverKeepsIt(t *testing.T) {
 			for verb, request := range requestsOf(t, locks, lease) {
 				switch _, err := request(); {
 				case tt.want == "" && err == nil:
-				case tt.want == "", !errors.Is(err, lockkeeper.ErrUnavailable), !strings.Contains(err.Error(), tt.want), !strings.Contains(err.Error(), "repeat it"):
+				case tt.want == "", !errors.Is(err, lockkeeper.ErrUnavailable), !strings.Contains(err.Error(), tt.want), !strings.Contains(err.Error(), "and retry"):
 					t.Errorf("%s, %s: %v", name, verb, err)
 				}
 			}

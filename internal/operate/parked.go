@@ -86,15 +86,15 @@ func Retryable(list []flush.Parked, isChosen bool) []flush.Parked {
 func Retry(list []flush.Parked, isChosen bool, retry func([]flush.Parked) (int, error)) (string, error) {
 	safe := Retryable(list, isChosen)
 	n, err := retry(safe)
-	said := text.Count(n, "key is marked again; it stays parked until it is flushed", "keys are marked again; each stays parked until it is flushed")
+	said := text.Count(n, "key queued for retry; it stays parked until it is flushed", "keys queued for retry; each stays parked until it is flushed")
 	if slices.ContainsFunc(list, func(p flush.Parked) bool { return p.Taken || p.Field != "" }) {
-		said = fmt.Sprintf("the active process is asked to try %s again; each stays parked until it is written", text.Count(len(safe)+CountFurther(safe), "entry", "entries"))
+		said = fmt.Sprintf("%s queued for retry; each stays parked until it is written", text.Count(len(safe)+CountFurther(safe), "entry", "entries"))
 	} else if marked := len(safe) - n; marked > 0 {
-		said += fmt.Sprintf("; %s already", text.Count(marked, "was marked", "were marked"))
+		said += fmt.Sprintf("; %d already queued", marked)
 	}
 	if left := len(list) - len(safe); left > 0 {
-		said += fmt.Sprintf("; %s before a restore: the status of the job has the command for those",
-			text.Count(left, "is left out, because it may have been written", "are left out, because they may have been written"))
+		said += fmt.Sprintf("; skipped %s that may have been written before a restore; see the job's status for recovery options",
+			text.Count(left, "in-doubt entry", "in-doubt entries"))
 	}
 	return said, err
 }

@@ -46,20 +46,20 @@ func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Reque
 	switch j := find(now, job); {
 	case j == nil:
 	case j.Running != nil:
-		return "", refuse("%s is running already: %s began %s ago", job, text.Line(j.Running.Who), text.Duration(now.Since(j.Running.Started)))
+		return "", refuse("%s is already running: started on %s %s ago", job, text.Line(j.Running.Who), text.Duration(now.Since(j.Running.Started)))
 	case j.Request != nil:
-		return "", refuse("%s is asked to run already, by %s %s ago", job, text.Line(j.Request.By), text.Duration(now.Since(j.Request.At)))
+		return "", refuse("%s was already triggered by %s %s ago", job, text.Line(j.Request.By), text.Duration(now.Since(j.Request.At)))
 	}
 	_, err = s.trigger(ctx, now, job, r)
-	return job + " is asked to run", err
+	return job + " was triggered", err
 }
 
 func (s *Schedule) trigger(ctx context.Context, now *monitor.Schedule, job string, r schedule.Request) (time.Time, error) {
 	if len(now.Processes) == 0 { // else the job would run whenever a process is started, perhaps in a week
-		return time.Time{}, refuse("no process runs %s, so %s can't run; start one: %s", now.Schedule, job, s.Command("run"))
+		return time.Time{}, refuse("no scheduler is running %s, so %s can't run; start one: %s", now.Schedule, job, s.Command("run"))
 	}
 	if who, why := now.Unable(job); len(who) == len(now.Processes) {
-		return time.Time{}, refuse("no machine that runs %s can run %s: %s", now.Schedule, job, text.Line(why))
+		return time.Time{}, refuse("no host in schedule %s can run %s: %s", now.Schedule, job, text.Line(why))
 	}
 	var asked time.Time
 	err := s.sendRequest(ctx, now, job, func() (err error) {
@@ -78,11 +78,11 @@ func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (str
 	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Pause(ctx, job, p) }); err != nil {
 		return "", err
 	}
-	said := job + " is paused until " + s.Command("resume", job)
+	said := job + " is paused"
 	if j := find(now, job); j != nil && j.Paused != nil {
 		said += wasPaused(j.Paused.By, j.Paused.Reason)
 	}
-	return said, nil
+	return said + " until " + s.untilResumed("resume", job), nil
 }
 
 // Resume ends the pause of a job.
@@ -97,7 +97,7 @@ func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
 	if j := find(now, job); j == nil || j.Paused == nil {
 		return job + " was not paused", nil
 	}
-	return job + " goes on", nil
+	return job + " resumed", nil
 }
 
 // Stop asks the process that has a run to end it, and does not wait for that. run is the ID of the run that the
@@ -121,10 +121,10 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 		err := s.Scheduler.Stop(ctx, job, run, stop)
 		switch {
 		case errors.Is(err, schedule.ErrNoRun):
-			refusal = refuse("the run %s of %s is not in progress, so nothing was stopped", text.QuoteName(run), job)
+			refusal = refuse("run %s of %s is not in progress, so nothing was stopped", text.QuoteName(run), job)
 		case errors.Is(err, schedule.ErrUnstoppable):
-			refusal = refuse("%s has %s, and its version of Lockkeeper can't hear a request to stop, so nothing was stopped; "+
-				"end the run on that machine. To prevent retries and further runs, first use %s", who, job, s.Command("pause", job))
+			refusal = refuse("%s is running %s with a Lockkeeper version that doesn't support stop requests, so nothing was stopped; "+
+				"kill the run on that host. To prevent retries and further runs, first run %s", who, job, s.Command("pause", job))
 		default:
 			return err
 		}
@@ -133,12 +133,12 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 	if err := cmp.Or(refusal, err); err != nil {
 		return "", nil, err
 	}
-	said = fmt.Sprintf("%s is asked to stop the run of %s that began %s ago", who, job, text.Duration(now.Since(current.Started)))
+	said = fmt.Sprintf("%s was asked to stop the run of %s that started %s ago", who, job, text.Duration(now.Since(current.Started)))
 	if j.Running == nil {
-		said = fmt.Sprintf("the retry of %s on %s is cancelled", job, who)
+		said = fmt.Sprintf("the retry of %s on %s was canceled", job, who)
 	}
 	if j.Request != nil || (!j.Next.IsZero() && !j.Next.After(now.At) && !j.Next.Equal(current.Scheduled)) {
-		said += "; another run is due and begins after it"
+		said += "; another run is due and will start next"
 	}
 	return said, current, nil
 }
@@ -154,9 +154,9 @@ func mayStillRun(now *monitor.Schedule, j *schedule.JobStatus) string {
 	switch last := j.LastRun(); {
 	case last == nil, last.Outcome == schedule.OK:
 	case !last.IsEndKnown(), last.Outcome == schedule.Hanging:
-		return fmt.Sprintf("; but %s has not reported the end of the last run, so check on that machine whether it still goes on", text.Line(last.Who))
+		return fmt.Sprintf("; however, %s has not reported the end of the last run, so check whether it is still running on that host", text.Line(last.Who))
 	case now.Since(last.Ended) < recentFailure:
-		return fmt.Sprintf("; its last run ended %s ago (%s). If the job has an on_failure command, stop does not reach it: %s ends it after one minute",
+		return fmt.Sprintf("; its last run ended %s ago (%s). If the job has an on_failure command, stop does not affect it: %s kills it after one minute",
 			text.Duration(now.Since(last.Ended)), last.Outcome, text.Line(last.Who))
 	}
 	return ""

@@ -117,7 +117,7 @@ func TestBreakButtonsOfSeveralHolders(t *testing.T) {
 	leases := s.takeSlots("jobs/x", 5, "a", "b", "c", "d")
 	page := s.open("/locks/-?name=jobs%2Fx")
 	page.press("Break...", 2).shows("away from b (slot 1 of 5)?", "The other holders keep the lock.").
-		press("Break this hold", 1).shows("is taken from b (slot 1 of 5, ", "3 holders (a, c, d) have it now")
+		press("Break this hold", 1).shows("was revoked from b (slot 1 of 5, ", "3 holders (a, c, d) now hold it")
 
 	// The page is out of date now, and another holder has the slot.
 	s.takeSlots("jobs/x", 5, "e")
@@ -130,15 +130,15 @@ func TestBreakButtonsOfSeveralHolders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for query, want := range map[string]string{
-		"&fence=" + q.Holder.Fence.String():             "stands for all holders",
-		"&all=true&fence=" + leases[0].Fence().String(): "does not stand for all holders",
+		"&fence=" + q.Holder.Fence.String():             "refers to all holders",
+		"&all=true&fence=" + leases[0].Fence().String(): "does not refer to all holders",
 		"&all=yes&fence=" + q.Holder.Fence.String():     "write true or false",
 	} {
 		to, _ := page.url.Parse(path + query)
 		s.visit(http.MethodPost, to, nil).shows(want)
 	}
 	page.press("Break all...", 1).shows("away from all its holders?", "4 holders (a, e, c and more)").
-		press("Break all holds", 1).shows("is taken from 4 holders", "so it is free")
+		press("Break all holds", 1).shows("was revoked from 4 holders", "the lock is now free")
 }
 
 func TestPagesOfForeignLocks(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -17,12 +16,7 @@ import (
 
 // hints adapts messages to the page. Its users have buttons, but no file of the schedule or the flush.
 func hints(of monitor.Origin) operate.Hints {
-	return operate.Hints{Command: func(verb string, args ...string) string {
-		if strings.HasPrefix(verb, "resume") && !strings.HasPrefix(verb, "resume --accept-") { // no button ends a hold
-			return "it is resumed"
-		}
-		return of.Command(verb, args...)
-	}}
+	return operate.Hints{Command: of.Command, HasResumeButton: true}
 }
 
 // scheduleOf returns the schedule and the job of an order.

@@ -117,10 +117,10 @@ func TestRunInBrowser(t *testing.T) {
 		return focused == "Run now"
 	})
 	do(t, tab, chromedp.KeyEvent(kb.Enter))
-	sees(t, tab, "report is asked to run")
+	sees(t, tab, "report was triggered")
 	sees(t, tab, "running for")
 	press(t, tab, "Run now")
-	sees(t, tab, "report is running already")
+	sees(t, tab, "report is already running")
 	if err := os.WriteFile(f.Done, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -151,12 +151,12 @@ func TestBreakInBrowser(t *testing.T) {
 	second := take()
 	giveReason(t, tab, "it hangs")
 	press(t, tab, "Break the lock")
-	sees(t, tab, "nothing was broken. web-2/77 (fence "+second+") has it")
+	sees(t, tab, "nothing was broken. web-2/77 (fence "+second+") has held it")
 
 	press(t, tab, "Break...") // the browser is back on the page of the lock
 	sees(t, tab, "web-2/77 (fence "+second+") has held it")
 	press(t, tab, "Break the lock")
-	sees(t, tab, "no process waits for it, so it is free")
+	sees(t, tab, "the lock is now free")
 	if n := f.Server.Do(t, "EXISTS", "lockkeeper:orders:7"); n != int64(0) {
 		t.Error("the lock is still held")
 	}
@@ -177,7 +177,7 @@ func TestForeignFormInBrowser(t *testing.T) {
 	press(t, tab, "Win")
 	sees(t, tab, "cross-origin request")
 	if got := f.Server.Do(t, "HGET", binarytest.JobState, "trigger"); got != nil {
-		t.Errorf("the job is asked to run: %v", got)
+		t.Errorf("the job was triggered: %v", got)
 	}
 	do(t, tab, chromedp.Navigate(address(page, foreignSite, "/api/v1/status")))
 	sees(t, tab, "this name is not known here")

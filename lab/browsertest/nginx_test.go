@@ -77,7 +77,7 @@ func TestBehindNginx(t *testing.T) {
 		press(t, tab, "Pause")
 		sees(t, tab, "db/backup is paused until")
 		press(t, tab, "Resume")
-		sees(t, tab, "db/backup goes on")
+		sees(t, tab, "db/backup resumed")
 		is(t, tab, "the browser is still below "+path, isBelowPath)
 
 		name := "/a//../b?#%2F" + path
@@ -88,7 +88,7 @@ func TestBehindNginx(t *testing.T) {
 		follow(name)
 		press(t, tab, "Break...")
 		press(t, tab, "Break the lock")
-		sees(t, tab, "so it is free")
+		sees(t, tab, "the lock is now free")
 		if n := f.Server.Do(t, "EXISTS", "lockkeeper:"+name); n != int64(0) {
 			t.Errorf("%s is still held", name)
 		}

@@ -46,6 +46,14 @@ func (v Version) IsBefore(commit string) bool {
 	return slices.ContainsFunc(strings.Fields(earlier), func(release string) bool { return strings.HasSuffix(string(v), release) })
 }
 
+// Wording returns the text that v prints, for a message that has been reworded since the last release.
+func (v Version) Wording(released, current string) string {
+	if v == "" {
+		return current
+	}
+	return released
+}
+
 // released builds a release from the history of this repository.
 func released(t *testing.T, commit string) Version {
 	t.Helper()

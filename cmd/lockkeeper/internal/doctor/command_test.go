@@ -174,7 +174,7 @@ func TestDoctorOfADatabase(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	args := []string{"--redis", s.Server.URL(), "-f", s.File}
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "there is no such file; lockkeeper flush migrate -f ")
+	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "no such file; to create it, run lockkeeper flush migrate -f ")
 	s.Migrated()
 	r := diagnose(t, cli.ExitOK, args...)
 	wantWell(t, r)

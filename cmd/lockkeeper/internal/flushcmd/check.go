@@ -22,14 +22,14 @@ func checkCommand(a *cli.App) *cobra.Command {
 	var tables bool
 	c := &cobra.Command{
 		Use:   "check -f FILE",
-		Short: "Check a file, and show what it would do",
-		Long: `Check the file of a flush, and show what goes where. Neither Redis nor the database is
-touched. Errors come all at once, as FILE:LINE:COLUMN: MESSAGE, with exit code 64.
+		Short: "Validate a config file and describe its mappings",
+		Long: `Validate a flush config file and show where each column gets its value, without connecting to
+Redis or the database. All errors are reported together as FILE:LINE:COLUMN: MESSAGE, and the
+exit code is 64.
 
-With --tables, the tables of the database are compared with the mappings too, the statements
-of sql are prepared, and the rights of the database's user are checked. If Redis answers, the
-check also names the mappings that a worker would pause, because they change what their keys
-mean. Nothing is written.`,
+With --tables, also compare the mappings with the database schema, prepare any sql statements,
+and check the database user's privileges. If Redis is reachable, list the mappings that a worker
+would pause because they change how their Redis keys are interpreted. Nothing is written.`,
 		Example: `  lockkeeper flush check -f players.yaml
   lockkeeper flush check -f players.yaml --tables`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -46,7 +46,7 @@ mean. Nothing is written.`,
 			return checkTables(c.Context(), a, j)
 		},
 	}
-	c.Flags().BoolVar(&tables, "tables", false, "compare the tables of the database with the mappings too")
+	c.Flags().BoolVar(&tables, "tables", false, "also check the mappings against the database schema")
 	return c
 }
 
@@ -71,7 +71,7 @@ func checkTables(ctx context.Context, a *cli.App, j *flushfile.Definition) error
 		}
 	}
 	warnOfLosses(ctx, a, j, s)
-	_, err = fmt.Fprintln(a.Stdout, "\nthe tables fit their mappings")
+	_, err = fmt.Fprintln(a.Stdout, "\nthe tables match their mappings")
 	checkMeanings(ctx, a, j, s)
 	return err
 }
@@ -100,11 +100,11 @@ func describe(j *flushfile.Definition, w io.Writer) error {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "job %s -> %s\n", j.Job, database)
-	size := "transactions of up to a quarter of a second"
+	size := "transactions of up to 250ms"
 	if j.Batch > 0 {
-		size = fmt.Sprintf("up to %d keys in a transaction", j.Batch)
+		size = fmt.Sprintf("up to %d keys per transaction", j.Batch)
 	}
-	fmt.Fprintf(&b, "%s; a pause of %s when nothing is left; a lock with a TTL of %s\n", size, j.Interval, j.TTL)
+	fmt.Fprintf(&b, "%s; flush interval %s; lock TTL %s\n", size, j.Interval, j.TTL)
 	fmt.Fprintf(&b, "a new or edited mapping is paused when more than %s of its keys can't be written\n", percent(j.MaxParked))
 	descriptions, err := flush.Describe(j.Mappings)
 	if err != nil {
@@ -143,13 +143,13 @@ func intervalLines(m *flush.Mapping, interval time.Duration) []string {
 	if !m.Follow || interval == flush.DefaultInterval {
 		return nil
 	}
-	line := fmt.Sprintf("follow writes each change within a second, whatever interval says (%s)", interval)
+	line := fmt.Sprintf("follow writes each change within a second, regardless of interval (%s)", interval)
 	switch {
 	case interval < flush.DefaultInterval:
 	case m.Take && m.Scan == 0:
-		line += "; to spare the database, remove follow"
+		line += "; to reduce database load, remove follow"
 	default:
-		line += fmt.Sprintf("; to spare the database, replace follow with scan: {every: %s}", interval)
+		line += fmt.Sprintf("; to reduce database load, replace follow with scan: {every: %s}", interval)
 	}
 	return []string{line}
 }
@@ -166,7 +166,7 @@ func columnLines(m *flush.Mapping, d *flush.Description) []string {
 			switch isKey := i < len(m.Key); {
 			case m.SQL != nil:
 			case isKey && d.KeepsRows:
-				note += ", finds the row"
+				note += ", lookup key"
 			case isKey:
 				note += ", primary key"
 			case c.Merge == flush.Add:
@@ -194,19 +194,19 @@ func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
 	case d.Write == flush.Update:
 		lines = append(lines, "updates existing rows; a value without a row is parked")
 	case d.Write == flush.Insert:
-		lines = append(lines, "inserts rows, and leaves existing ones alone")
+		lines = append(lines, "inserts rows, and never updates existing ones")
 	}
 	if d.Write != flush.Update && m.NoRow == flush.NoRowDrop {
-		lines = append(lines, "a new row whose parent row is gone is dropped")
+		lines = append(lines, "a new row is dropped if its parent row is missing")
 	}
 	if m.Quoted {
-		lines = append(lines, "reads names and values without their JSON quotes")
+		lines = append(lines, "strips JSON quotes from names and values")
 	}
 	if m.Group != "" {
-		lines = append(lines, fmt.Sprintf("takes the place of the consumer group %q, and leaves out what that has acknowledged", m.Group))
+		lines = append(lines, fmt.Sprintf("replaces consumer group %q, skipping the entries it has acknowledged", m.Group))
 	}
 	if m.Changed != "" {
-		lines = append(lines, fmt.Sprintf("finds changed keys in the set %q, and removes them from it", m.Changed))
+		lines = append(lines, fmt.Sprintf("consumes the names of changed keys from the set %q", m.Changed))
 	}
 	switch {
 	case m.Take && m.Source == flush.Lists:
@@ -214,7 +214,7 @@ func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
 	case m.Take:
 		lines = append(lines, "removes from Redis: "+d.Removes)
 	case d.KeepsRows && !d.IsPolled && m.Scan == 0 && !m.Follow && m.Changed == "":
-		lines = append(lines, "removes nothing from Redis; without follow or a scan, it sees only the keys that the application marks")
+		lines = append(lines, "removes nothing from Redis; without follow or scan, flushes only the keys that the application marks as dirty")
 	case d.KeepsRows:
 		lines = append(lines, "removes nothing from Redis")
 	}
@@ -235,7 +235,7 @@ func rules(c *flush.Column) string {
 		note += ", required"
 	}
 	if c.Default != nil {
-		note += fmt.Sprintf(", else %q", *c.Default)
+		note += fmt.Sprintf(", default %q", *c.Default)
 	}
 	if c.Constant != nil {
 		note += fmt.Sprintf(", always %q", *c.Constant)
@@ -253,7 +253,7 @@ func rules(c *flush.Column) string {
 		note += ", local time in " + c.Zone
 	}
 	if c.StoredIn != "" {
-		note += ", stored as the time in " + c.StoredIn
+		note += ", stored as local time in " + c.StoredIn
 	}
 	if c.Round {
 		note += ", rounded"
@@ -267,7 +267,7 @@ func rules(c *flush.Column) string {
 func tableNote(m *flush.Mapping, d *flush.Description) string {
 	note := "must exist"
 	if m.Create {
-		note = "is created"
+		note = "created if missing"
 	}
 	switch {
 	case m.SQL != nil && m.Take:
@@ -286,11 +286,11 @@ func tableNote(m *flush.Mapping, d *flush.Description) string {
 		note += "; a missing key's row is kept"
 	}
 	if d.IsPolled {
-		note += "; polled without marks"
+		note += "; changes detected by polling"
 	}
 	switch {
 	case m.Follow:
-		note += fmt.Sprintf("; followed without marks, with a repair scan every %s", cmp.Or(m.Scan, flush.DefaultRepairScan))
+		note += fmt.Sprintf("; changes detected by follow, with a repair scan every %s", cmp.Or(m.Scan, flush.DefaultRepairScan))
 	case m.Scan > 0:
 		note += fmt.Sprintf("; scanned every %s", m.Scan)
 	}
@@ -306,11 +306,13 @@ func migrateCommand(a *cli.App) *cobra.Command {
 	var printOnly bool
 	c := &cobra.Command{
 		Use:   "migrate -f FILE",
-		Short: "Make the tables that a flush needs",
-		Long: `Make the table lockkeeper_fence, for take also lockkeeper_taken and lockkeeper_parked, and
-the tables of the mappings that say create: true. Tables that exist are not changed, so it
-is safe to run this again. At the end every table is compared with its mapping, and the
-statements of sql are prepared.`,
+		Short: "Create the tables that a flush job needs",
+		Long: `Create Lockkeeper's own tables and the tables of mappings with create: true. Existing tables are
+never altered, so the command is safe to repeat.
+
+Every job needs lockkeeper_fence. Jobs that use take also need lockkeeper_taken and
+lockkeeper_parked. After creating the tables, migrate checks each one against its mapping and
+prepares any sql statements.`,
 		Example: `  lockkeeper flush migrate -f players.yaml
   lockkeeper flush migrate -f players.yaml --print | sqlite3 players.db`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -324,7 +326,7 @@ statements of sql are prepared.`,
 			return migrate(c.Context(), a, j)
 		},
 	}
-	c.Flags().BoolVar(&printOnly, "print", false, "print the SQL, and touch nothing")
+	c.Flags().BoolVar(&printOnly, "print", false, "print the SQL instead of running it")
 	return c
 }
 
@@ -358,10 +360,10 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 	defer cancel()
 	refused := s.Check(ctx)
 	if refused != nil && s.Class(refused) != flush.BadSchema {
-		return fmt.Errorf("%s is migrated, but: %w", j.Target, refused)
+		return fmt.Errorf("migrated %s, but validation failed: %w", j.Target, refused)
 	}
 	if err := s.CheckTables(ctx); err != nil {
-		return fmt.Errorf("%s is migrated, but: %w", j.Target, err)
+		return fmt.Errorf("migrated %s, but validation failed: %w", j.Target, err)
 	}
 	if err := s.CheckZones(ctx); err != nil {
 		a.Log.Warn("a column may get another time than was meant", "job", j.Job, "error", err)
@@ -370,6 +372,6 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 		a.Log.Warn("this user can't write to the tables", "job", j.Job, "error", err)
 	}
 	warnOfLosses(ctx, a, j, s)
-	_, err = fmt.Fprintf(a.Stdout, "%s is ready for the job %s\n", j.Target, j.Job)
+	_, err = fmt.Fprintf(a.Stdout, "%s is ready for job %s\n", j.Target, j.Job)
 	return err
 }

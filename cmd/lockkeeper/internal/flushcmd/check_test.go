@@ -55,7 +55,7 @@ func TestCheck(t *testing.T) {
 func TestMigrate(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
-	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitUnavailable, "", "there is no such file")
+	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitUnavailable, "", "no such file")
 	printed := clitest.Run(t, "flush", "migrate", "-f", players, "--print")
 	printed.Want(t, cli.ExitOK, "CREATE TABLE IF NOT EXISTS lockkeeper_fence", "")
 	printed.Want(t, cli.ExitOK, `CREATE TABLE IF NOT EXISTS "player"`, "")
@@ -63,21 +63,21 @@ func TestMigrate(t *testing.T) {
 		t.Error("--print has made the database")
 	}
 	for range 2 {
-		clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitOK, database+" is ready for the job players\n", "")
+		clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitOK, database+" is ready for job players\n", "")
 	}
 
-	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitOK, "the tables fit their mappings", "")
+	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitOK, "the tables match their mappings", "")
 	db := clitest.OpenDatabase(t, database)
 	if _, err := db.Exec("ALTER TABLE player DROP COLUMN score"); err != nil {
 		t.Fatal(err)
 	}
-	clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitFailed, "", "is migrated, but: flush: table player does not fit its mapping")
+	clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitFailed, "", "but validation failed: flush: table player does not fit its mapping")
 	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
 
 	none := clitest.WriteFile(t, "none.yaml", "job: j\nmappings: [{keys: 'k:{k}', table: t, key: {k: text}, columns: {v: text}}]\n")
 	for _, args := range [][]string{{"migrate"}, {"migrate", "--print"}, {"run"}, {"plan"}, {"verify"}} {
 		clitest.Run(t, append([]string{"flush", "-f", none}[:1], append(args, "-f", none)...)...).
-			Want(t, cli.ExitUsage, "", `no database: write it into `+none+` as "database: sqlite:PATH", or set LOCKKEEPER_DATABASE`)
+			Want(t, cli.ExitUsage, "", `no database configured: add a URL to `+none+`, such as "database: sqlite:PATH", or set LOCKKEEPER_DATABASE`)
 	}
 	env := []string{"LOCKKEEPER_DATABASE=sqlite:/nowhere/x.db"}
 	for _, command_ := range []string{"migrate", "run"} {
@@ -228,6 +228,6 @@ func TestCheckSaysThatFollowIgnoresTheInterval(t *testing.T) {
 	t.Parallel()
 	for settings, remedy := range map[string]string{"follow: true, take: true": "remove follow", "follow: true": "replace follow with scan: {every: 1m0s}"} {
 		file := clitest.WriteFile(t, "f.yaml", fileOf("v:{id}", settings, "type: text")+"interval: 60s\n")
-		clitest.Run(t, "flush", "check", "-f", file).Want(t, cli.ExitOK, "whatever interval says (1m0s); to spare the database, "+remedy, "")
+		clitest.Run(t, "flush", "check", "-f", file).Want(t, cli.ExitOK, "regardless of interval (1m0s); to reduce database load, "+remedy, "")
 	}
 }

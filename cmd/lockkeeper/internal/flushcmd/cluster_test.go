@@ -56,7 +56,7 @@ mappings:
 	clitest.RunIn(t, env, "flush", "check", "-f", file).Want(t, cli.ExitOK, "player:{{players}}:{id} -> table player", "")
 	untagged := clitest.WriteFile(t, "visits.yaml", "job: visits\ndatabase: sqlite:"+database+"\nmappings: [{keys: 'visit:{id}', table: visit, create: true, key: {id: int64}, columns: {n: int64}}]\n")
 	clitest.Run(t, "flush", "run", "-f", untagged, "--redis", nodes[0].URL(), "--migrate").
-		Want(t, cli.ExitUsage, "", "is a node of a cluster: flush: not possible on a Redis Cluster: mapping of \"visit:{id}\": a change can only be marked if the key has the hash tag {visits}")
+		Want(t, cli.ExitUsage, "", "is a Redis Cluster node: flush: not possible on a Redis Cluster: mapping of \"visit:{id}\": a change can only be marked if the key has the hash tag {visits}")
 	p := clitest.Start(t, env, "flush", "run", "-f", file, "--migrate")
 	p.Says("term began")
 
@@ -109,9 +109,9 @@ mappings:
 	}
 
 	clitest.RunIn(t, env, "flush", "drain", "-f", file).Want(t, cli.ExitOK, "players is drained", "")
-	clitest.RunIn(t, env, "flush", "resync", "-f", file).Want(t, cli.ExitOK, "19 keys of players: 19 marked", "")
+	clitest.RunIn(t, env, "flush", "resync", "-f", file).Want(t, cli.ExitOK, "19 keys in players: 19 marked", "")
 	clitest.RunIn(t, env, "flush", "drain", "-f", file).Want(t, cli.ExitOK, "players is drained", "")
-	clitest.RunIn(t, env, "flush", "verify", "-f", file).Want(t, cli.ExitOK, "Redis and the database are the same", "")
+	clitest.RunIn(t, env, "flush", "verify", "-f", file).Want(t, cli.ExitOK, "Redis and the database match", "")
 	redistest.Until(t, "the worker has reported its keys", func() bool {
 		return strings.Contains(clitest.RunIn(t, env, "flush", "status", "-f", file).Stdout, "everything is flushed")
 	})

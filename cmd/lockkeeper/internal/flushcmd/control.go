@@ -15,9 +15,9 @@ import (
 func nowCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "now -f FILE",
-		Short: "Ask the active process for a pass at once",
-		Long: `Ask the active process for a pass at once, for a job with a long interval. It begins
-within a second; flush drain waits for its end.`,
+		Short: "Flush without waiting for the next interval",
+		Long: `Ask the active worker to flush without waiting for the next interval. The pass starts within a
+second. To wait until the changes are written, use flush drain.`,
 		Example: `  lockkeeper flush now -f players.yaml`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.say(c.operated().Now(ctx)) })
@@ -45,19 +45,21 @@ func pauseCommand(a *cli.App) *cobra.Command {
 	var p flush.Pause
 	c := &cobra.Command{
 		Use:   "pause -f FILE --reason TEXT",
-		Short: "Stop flushing until resume, and say why",
-		Long: `Stop the flushing of the job, or with --table of one mapping, until flush resume. The
-batch that is on its way is finished; the active process stays active. Changes are kept
-in Redis, and need memory there. flush status shows the reason, and the name of the user.`,
-		Example: `  lockkeeper flush pause -f players.yaml --reason "migration of the table player"
-  lockkeeper flush pause -f players.yaml --reason "too large rows" --table player`,
+		Short: "Pause a flush job or mapping",
+		Long: `Pause a flush job, or one mapping with --table, until you run flush resume. Pending changes
+accumulate in Redis and use memory there.
+
+The active worker finishes its current batch and keeps the lock. flush status shows who paused
+the job and why.`,
+		Example: `  lockkeeper flush pause -f players.yaml --reason "schema migration"
+  lockkeeper flush pause -f players.yaml --reason "oversized rows" --table player`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.pause(ctx, p) })
 		},
 	}
-	c.Flags().StringVar(&p.Reason, "reason", "", "`text` that says why (required)")
+	c.Flags().StringVar(&p.Reason, "reason", "", "`text` explaining the pause (required)")
 	addTableFlag(c, &p.Table, "pause only the mappings with this name or `table`")
-	c.Flags().StringVar(&p.By, "by", "", "`name` to show with the pause (default user@host)")
+	c.Flags().StringVar(&p.By, "by", "", "`name` of the person pausing the job (default user@host)")
 	return c
 }
 
@@ -79,19 +81,21 @@ func resumeCommand(a *cli.App) *cobra.Command {
 	var accepted operate.Acceptance
 	c := &cobra.Command{
 		Use:   "resume -f FILE",
-		Short: "Go on after a pause",
-		Long: `End the pause of the job, or with --table that of one mapping, also if another user has
-paused it. A mapping that Lockkeeper has paused by itself is tried again. If it was paused
-because it changes what its keys mean, resume accepts the change that flush status describes.
+		Short: "Resume a paused or halted flush job",
+		Long: `Resume a paused flush job, or one mapping with --table, regardless of who paused it.
 
-If Redis has lost the job's data, or has started from an older snapshot, the job halts, and
-resume alone exits with 1. flush load fills Redis from the rows. --accept-empty goes on without
-that: a counter that starts again at 1 then replaces the value in its row.
+Resuming an automatically paused mapping retries it. If the mapping was paused because it changes
+how its Redis keys are interpreted, resuming confirms the change shown by flush status.
 
-If Redis or the database has gone back in time, for example to a backup, mappings with take
-halt, and resume alone exits with 1. With --accept-restored they go on: entries that are
-back in Redis are written a second time, and those that the database has lost stay lost.
-flush status says how much each way on discards.
+A halted job needs a recovery option, and resume exits with 1 without one. Run flush status first
+to see how much data each option discards.
+
+  --accept-empty     Redis lost the job's data or started from an older snapshot. Continue
+                     without repopulating it with flush load. A counter that restarted at 1
+                     then overwrites the total in its row.
+  --accept-restored  Redis or the database was restored to an earlier state, which halts take
+                     mappings. Entries that reappeared in Redis are written twice, and entries
+                     missing from the database stay lost.
 
 A restart from a snapshot can cause both halts. You can pass both flags together.`,
 		Example: `  lockkeeper flush resume -f players.yaml
@@ -101,17 +105,17 @@ A restart from a snapshot can cause both halts. You can pass both flags together
 		},
 	}
 	addTableFlag(c, &table, "resume only the mappings with this name or `table`")
-	c.Flags().BoolVar(&accepted.Empty, "accept-empty", false, "go on although Redis has lost the job's data, and let new keys replace their rows")
-	c.Flags().BoolVar(&accepted.Restored, "accept-restored", false, "take again after a restore, although entries may be written twice or stay lost")
+	c.Flags().BoolVar(&accepted.Empty, "accept-empty", false, "resume after Redis lost data, letting new keys overwrite their rows")
+	c.Flags().BoolVar(&accepted.Restored, "accept-restored", false, "resume after a restore, accepting duplicate or lost entries")
 	return c
 }
 
 func (c *console) resume(ctx context.Context, table string, accepted operate.Acceptance) error {
 	switch {
 	case accepted.Restored && table != "":
-		return cli.Usagef("--accept-restored is for the whole job: leave out --table")
+		return cli.Usagef("--accept-restored applies to the whole job; remove --table")
 	case accepted.Empty && table != "":
-		return cli.Usagef("--accept-empty is for the whole job: first load the tables that you need with %s, then leave out --table", c.Command("load --table TABLE"))
+		return cli.Usagef("--accept-empty applies to the whole job; remove --table, after loading any tables you need with %s", c.Command("load --table TABLE"))
 	case accepted.Empty || accepted.Restored:
 		return c.say(c.operated().Accept(ctx, accepted))
 	}
@@ -128,42 +132,42 @@ func stepDownCommand(a *cli.App) *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "step-down -f FILE",
-		Short: "Hand over to a standby",
-		Long: `Ask the active process to hand over to a standby, and wait until it has. It finishes the
-batch that is on its way, gives the lock to the next process, and stands by. If it is the
-only process, it is active again after some seconds.
+		Short: "Fail over to a standby worker",
+		Long: `Ask the active worker to hand over to a standby, and wait for the handoff. The worker finishes its
+current batch, releases the lock and becomes a standby. If it is the only worker, it becomes
+active again after a few seconds.
 
-Exits with 75 if it has not stepped down within --timeout; it may still do so.`,
+Exits with 75 if --timeout expires. The worker may still step down afterward.`,
 		Example: `  lockkeeper flush step-down -f players.yaml
   lockkeeper flush step-down -f players.yaml --wait=false`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.stepDown(ctx, wait, timeout) })
 		},
 	}
-	c.Flags().BoolVar(&wait, "wait", true, "wait until a standby is active, or there is none")
-	c.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait")
+	c.Flags().BoolVar(&wait, "wait", true, "wait until a standby takes over, if there is one")
+	c.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "maximum time to wait")
 	return c
 }
 
 func (c *console) stepDown(ctx context.Context, wait bool, timeout time.Duration) error {
 	if timeout <= 0 {
-		return cli.Usagef("a timeout of %s: it must be more than 0; --wait=false does not wait", timeout)
+		return cli.Usagef("--timeout %s: must be positive; to skip waiting, use --wait=false", timeout)
 	}
 	asked, err := c.operated().StepDown(ctx, 0)
 	if err != nil {
 		return err
 	}
 	if !wait {
-		return c.Printf("%s is asked to step down (epoch %d)\n", asked.Who, asked.Epoch)
+		return c.Printf("%s was asked to step down (epoch %d)\n", asked.Who, asked.Epoch)
 	}
 	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	done, err := asked.Wait(waiting, cli.PollInterval)
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted: %s is asked to step down, and may still do so", asked.Who)
+		return fmt.Errorf("interrupted: %s was asked to step down and may still do so", asked.Who)
 	case err != nil && cli.TimedOut(waiting):
-		return cli.TooLate(fmt.Errorf("%s has not stepped down within %s, and may still do so: see %s", asked.Who, timeout, c.Command("status")))
+		return cli.TooLate(fmt.Errorf("%s did not step down within %s, but may still do so; see %s", asked.Who, timeout, c.Command("status")))
 	}
 	return c.say(done, err)
 }

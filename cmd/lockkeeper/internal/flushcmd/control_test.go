@@ -23,27 +23,27 @@ func TestVerbUsage(t *testing.T) {
 	}{
 		{"pause", nil, "a pause needs a reason, which is shown in the status: add --reason TEXT"},
 		{"pause", []string{"--reason", "  "}, "a pause needs a reason"},
-		{"pause", []string{"--reason", "x", "--table", "players"}, `has the table "players"; there is player, tag`},
-		{"resume", []string{"--table", "Player"}, `has the table "Player"; there is player, tag`},
-		{"resync", []string{"--table", "x"}, `has the table "x"`},
-		{"verify", []string{"--table", "x"}, `has the table "x"`},
-		{"parked ls", []string{"--table", "x"}, `has the table "x"`},
-		{"drain", []string{"--timeout", "-1s"}, "it can't be negative"},
+		{"pause", []string{"--reason", "x", "--table", "players"}, `has no mapping for table "players"; available mappings: player, tag`},
+		{"resume", []string{"--table", "Player"}, `has no mapping for table "Player"; available mappings: player, tag`},
+		{"resync", []string{"--table", "x"}, `has no mapping for table "x"`},
+		{"verify", []string{"--table", "x"}, `has no mapping for table "x"`},
+		{"parked ls", []string{"--table", "x"}, `has no mapping for table "x"`},
+		{"drain", []string{"--timeout", "-1s"}, "must not be negative"},
 		{"drain", []string{"--timeout", "1"}, "expected a duration such as"},
-		{"step-down", []string{"--timeout", "0s"}, "it must be more than 0; --wait=false does not wait"},
-		{"verify", []string{"--full", "--sample", "3"}, "--full or --sample, not both"},
-		{"verify", []string{"--sample", "0"}, "a sample of 0: it is at least 1"},
-		{"verify", []string{"--deletes", "5%"}, "--deletes needs --repair"},
+		{"step-down", []string{"--timeout", "0s"}, "must be positive; to skip waiting, use --wait=false"},
+		{"verify", []string{"--full", "--sample", "3"}, "--full and --sample are mutually exclusive"},
+		{"verify", []string{"--sample", "0"}, "--sample 0: must be at least 1"},
+		{"verify", []string{"--deletes", "5%"}, "--deletes requires --repair"},
 		{"verify", []string{"--deletes", "5", "--repair"}, `--deletes: "5" is not a percentage; include the percent sign, as in 5%`},
-		{"verify", []string{"--deletes", "5%", "--repair", "--sample", "3"}, "--deletes needs --full"},
-		{"verify", []string{"--differences", "0"}, "it is at least 1"},
-		{"plan", []string{"--keys", "-1"}, "it can't be negative"},
-		{"plan", []string{"--changes", "0"}, "it is at least 1"},
-		{"parked ls", []string{"--limit", "-1"}, "it can't be negative"},
-		{"parked show", nil, "which keys? Name them"},
-		{"parked retry", nil, "which keys? Either name them, or say --all, or --table TABLE"},
-		{"parked retry", []string{"--all", "player:1"}, "which keys? Either name them"},
-		{"parked drop", []string{"--all", "--table", "player"}, "which keys? Either name them"},
+		{"verify", []string{"--deletes", "5%", "--repair", "--sample", "3"}, "--deletes requires --full"},
+		{"verify", []string{"--differences", "0"}, "must be at least 1"},
+		{"plan", []string{"--keys", "-1"}, "must not be negative"},
+		{"plan", []string{"--changes", "0"}, "must be at least 1"},
+		{"parked ls", []string{"--limit", "-1"}, "must not be negative"},
+		{"parked show", nil, "missing key name"},
+		{"parked retry", nil, "requires exactly one of NAME..., --all, --table"},
+		{"parked retry", []string{"--all", "player:1"}, "requires exactly one of"},
+		{"parked drop", []string{"--all", "--table", "player"}, "requires exactly one of"},
 		{"parked lst", nil, `unknown command "lst" for lockkeeper flush parked; did you mean ls?`},
 		{"now", []string{"x"}, "lockkeeper flush now takes no arguments"},
 	} {
@@ -74,7 +74,7 @@ func TestVerbsWithoutRedis(t *testing.T) {
 func TestPauseAndResume(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
-	s.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Want(t, cli.ExitOK, "players is paused; its changes are kept until lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
+	s.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Want(t, cli.ExitOK, "players is paused; changes stay in Redis until you run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
 	works(s) // only now, since a pause does not end a pass that has begun
 	s.App.SetPoints(1, 1)
 	status := statusOf(s)
@@ -84,24 +84,24 @@ func TestPauseAndResume(t *testing.T) {
 	s.Flush("status").Want(t, cli.ExitOK, "PAUSED by ana ", "")
 	s.Flush("status").Want(t, cli.ExitOK, ": a migration; 1 key waits, the oldest for ", "")
 	s.Flush("now").Want(t, cli.ExitFailed, "", "players was paused by ana ")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: players is paused by ana (a migration), and 1 key waits; go on with lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: players is paused by ana (a migration), and 1 key is pending; to resume, run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n")
 
-	s.Flush("pause", "--reason", "other").Want(t, cli.ExitOK, "; before it was paused by ana: a migration\n", "")
+	s.Flush("pause", "--reason", "other").Want(t, cli.ExitOK, " (previously paused by ana: a migration); ", "")
 	if by := statusOf(s).Pauses[0].By; !strings.Contains(by, "@") {
 		t.Errorf("it was paused by %q", by)
 	}
-	s.Flush("pause", "--reason", "bad rows", "--table", "tag").Want(t, cli.ExitOK, "the table tag of players is paused; its changes are kept until lockkeeper flush resume --table tag -f ", "")
-	s.Flush("resume").Want(t, cli.ExitOK, "players goes on; the table tag of players is still paused by ", "")
+	s.Flush("pause", "--reason", "bad rows", "--table", "tag").Want(t, cli.ExitOK, "table tag of job players is paused; changes stay in Redis until you run lockkeeper flush resume --table tag -f ", "")
+	s.Flush("resume").Want(t, cli.ExitOK, "players resumed; table tag of job players is still paused by ", "")
 	total(s.App, 1, 1)
-	s.Flush("resume").Want(t, cli.ExitOK, "players was not paused; the table tag", "")
+	s.Flush("resume").Want(t, cli.ExitOK, "players was not paused; table tag", "")
 
 	do(s, "tags:1", "SADD", "a")
 	until(s, "the tag is held", func(j *jobStatus) bool { return len(j.Held) == 1 && j.Held[0].Table == "tag" && j.Held[0].Keys == 1 })
 	s.Flush("status").Want(t, cli.ExitOK, "MAPPING PAUSED: table tag was paused by ", "")
-	s.Flush("status").Want(t, cli.ExitOK, "        1 of the table tag, which is or was paused; the oldest for ", "")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: the table tag is paused by ")
-	s.Flush("resume", "--table", "tag").Want(t, cli.ExitOK, "the table tag of players goes on\n", "")
-	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: nothing waits\n", "")
+	s.Flush("status").Want(t, cli.ExitOK, "        1 for table tag, which is or was paused; oldest ", "")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: table tag is paused by ")
+	s.Flush("resume", "--table", "tag").Want(t, cli.ExitOK, "table tag of job players resumed\n", "")
+	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	if got := rows(t, s.App.DB, "SELECT member FROM tag"); got != "a" {
 		t.Errorf("tags %q", got)
 	}
@@ -110,21 +110,21 @@ func TestPauseAndResume(t *testing.T) {
 func TestNow(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "interval: 1h\n").Migrated()
-	s.Flush("now").Want(t, cli.ExitFailed, "", "no process of players is active; the next one begins with a pass anyway; start one: lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
+	s.Flush("now").Want(t, cli.ExitFailed, "", "players has no active worker; a new worker flushes immediately, so start one: lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
 	p := works(s)
 	awaitFirstPass(s)
 	s.App.SetPoints(1, 7)
-	s.Flush("now").Want(t, cli.ExitOK, fmt.Sprintf("/%d is asked for a pass; 1 key waits\n", p.Cmd.Process.Pid), "")
+	s.Flush("now").Want(t, cli.ExitOK, fmt.Sprintf("/%d was asked to flush now; 1 key is pending\n", p.Cmd.Process.Pid), "")
 	total(s.App, 1, 7)
 	s.App.SetPoints(1, 8)
-	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits\n", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	total(s.App, 1, 8)
 }
 
 func TestStepDown(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
-	s.Flush("step-down").Want(t, cli.ExitFailed, "", "no process of players is active, so none can step down")
+	s.Flush("step-down").Want(t, cli.ExitFailed, "", "players has no active worker to step down")
 	awaitEpoch := func(epoch int64, processes int) {
 		t.Helper()
 		until(s, fmt.Sprint("all are ready in the epoch ", epoch), func(j *jobStatus) bool {
@@ -139,20 +139,20 @@ func TestStepDown(t *testing.T) {
 	a.Stop() // it would leave the job to others for some seconds
 	c := runs(s)
 	awaitEpoch(2, 2)
-	s.Flush("step-down", "--wait=false").Want(t, cli.ExitOK, "is asked to step down (epoch 2)\n", "")
+	s.Flush("step-down", "--wait=false").Want(t, cli.ExitOK, "was asked to step down (epoch 2)\n", "")
 	c.Says("term began")
 	b.Stop()
 	awaitEpoch(3, 1)
-	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no process is active, and no other one stands by\n", c.Cmd.Process.Pid), "")
+	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no worker is active, and there is no other standby\n", c.Cmd.Process.Pid), "")
 	c.Stop()
 
 	if err := s.Redis.Set(clitest.Context(t), lockKey, "foo", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
-	s.Flush("step-down").Want(t, cli.ExitFailed, "", "it can't be asked")
+	s.Flush("step-down").Want(t, cli.ExitFailed, "", "it can't step down")
 	s.Flush("status").Want(t, cli.ExitOK, "HELD BY ANOTHER PROGRAM: the key of the lock has a value that is not Lockkeeper's; it has no TTL", "")
 	s.App.SetPoints(1, 1)
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "is held by something that is not Lockkeeper, and 1 key waits")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "another program holds the lock for players, and 1 key is pending")
 }
 
 // TestTimeouts: the active process is stopped, and does nothing in time.
@@ -165,25 +165,25 @@ func TestTimeouts(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.App.SetPoints(1, 1)
-	s.Flush("step-down", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "has not stepped down within 300ms, and may still do so: see lockkeeper flush status")
+	s.Flush("step-down", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "did not step down within 300ms, but may still do so; see lockkeeper flush status")
 	s.Flush("drain", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "not drained within 300ms: ")
 	p.Send(syscall.SIGCONT)
-	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: nothing waits\n", "")
+	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	p.Says("epoch=2") // it has stepped down after all, and has no standby
 }
 
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, endlessTTL).Migrated()
-	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits\n", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	s.App.SetPoints(1, 1)
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: no process is active, and 1 key waits; start one with lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+", or see ")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: no worker is active, and 1 key is pending; start one with lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
 
 	p := works(s)
 	fill(s, 1200)
-	s.Flush("resync").Want(t, cli.ExitOK, "1200 keys of players: ", "")
+	s.Flush("resync").Want(t, cli.ExitOK, "1200 keys in players: ", "")
 	do(s, "player:x", "HSET", "points", "1")
-	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits; 1 key is parked: lockkeeper flush parked ls -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: no pending changes; 1 key is parked: lockkeeper flush parked ls -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
 	total(s.App, 1200, 1200)
 
 	// A process that has died is waited for as long as its TTL.
@@ -197,7 +197,7 @@ func TestDrain(t *testing.T) {
 	impatient.File = clitest.WriteFile(t, "short.yaml", strings.Replace(clitest.ReadFile(t, s.File), "ttl: 1h", "ttl: 1s", 1))
 	s.App.SetPoints(1, 2)
 	began := time.Now()
-	impatient.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active, and 1 key waits")
+	impatient.Flush("drain").Want(t, cli.ExitFailed, "", "no worker is active, and 1 key is pending")
 	if d := time.Since(began); d < time.Second {
 		t.Errorf("it gave up after %s; the TTL is 1 s", d)
 	}
@@ -216,7 +216,7 @@ func TestDrain(t *testing.T) {
 		t.Errorf("exit code %d, %q", code, d.Stderr())
 	}
 	s.Exec("ALTER TABLE elsewhere RENAME TO player")
-	s.Flush("resume", "--table", "player").Want(t, cli.ExitOK, "goes on", "")
+	s.Flush("resume", "--table", "player").Want(t, cli.ExitOK, "resumed", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 }
 
@@ -233,6 +233,6 @@ func TestFileFromStandardInput(t *testing.T) {
 		return clitest.Finish(t, cmd)
 	}
 	withInput("parked", "ls").Want(t, cli.ExitOK, "player:x", "")
-	withInput("parked", "drop", "--all").Want(t, cli.ExitUsage, "", "Drop 1 parked key of players? Their rows stay as they are. Can't prompt without a terminal; to confirm, add --yes")
-	withInput("parked", "drop", "--all", "--yes").Want(t, cli.ExitOK, "1 key is dropped\n", "")
+	withInput("parked", "drop", "--all").Want(t, cli.ExitUsage, "", "Drop 1 parked key from players? Their rows will not be updated. Can't prompt without a terminal; to confirm, add --yes")
+	withInput("parked", "drop", "--all", "--yes").Want(t, cli.ExitOK, "1 key dropped\n", "")
 }

@@ -23,23 +23,26 @@ func drainCommand(a *cli.App) *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "drain -f FILE",
-		Short: "Wait until the changes so far are flushed",
-		Long: `Wait until all changes from before the drain are written or parked, and show the progress.
-The application may go on writing: the drain does not wait for its later changes. The active
-process does the work, and makes no pauses meanwhile. Mappings with a scan are scanned first.
+		Short: "Wait until pending changes are flushed",
+		Long: `Wait until every change made before this command started is written or parked. The application
+can keep writing; drain doesn't wait for later changes.
 
-Exits with 0 when none of these changes waits, with 75 when that takes longer than --timeout,
-and with 1 at once if waiting is of no use: the job or a mapping is paused, Redis has lost the
-job's data, Redis or the database was restored, a scan fails or is refused, nothing in its keys
-fits a mapping, or no process is active. It waits for a mapping that is tried again by itself,
-such as one whose table is missing.`,
+The active worker flushes continuously during a drain, and scans any mappings with scan first.
+drain keeps waiting for a mapping that is retried automatically, such as one with a missing table.
+
+Exits with 0 once the job is drained, or with 75 if --timeout expires. Exits with 1 immediately
+if waiting wouldn't help:
+  - No worker is active, or the job or a mapping is paused.
+  - Redis lost the job's data, or Redis or the database was restored.
+  - A scan failed or was refused.
+  - None of the data in a mapping's Redis keys matches the mapping.`,
 		Example: `  lockkeeper flush drain -f players.yaml
   lockkeeper flush drain -f players.yaml --timeout 1m`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.drain(ctx, timeout) })
 		},
 	}
-	c.Flags().DurationVar(&timeout, "timeout", 0, "how long to wait; 0 is for ever")
+	c.Flags().DurationVar(&timeout, "timeout", 0, "maximum time to wait; 0 means no limit")
 	return c
 }
 
@@ -60,7 +63,7 @@ type drainer struct {
 
 func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	if timeout < 0 {
-		return cli.Usagef("a timeout of %s: it can't be negative", timeout)
+		return cli.Usagef("--timeout %s: must not be negative", timeout)
 	}
 	unit := "keys"
 	if len(c.NamesWithTake("")) > 0 {
@@ -74,7 +77,7 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	defer cancel()
 	err := d.run(waiting)
 	d.bar.End()
-	left := "the scan has not ended"
+	left := "the scan has not finished"
 	if d.last != nil && (d.scanned || d.last.Polls) {
 		left = d.last.Remaining()
 	}
@@ -93,15 +96,15 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 func (d *drainer) printResult() error {
 	s := d.last
 	if state := s.StateNamed(monitor.StateNothingFits); state != nil {
-		return fmt.Errorf("it can't be drained: %s; %s", state.Text, state.Do)
+		return fmt.Errorf("cannot drain: %s; %s", state.Text, state.Do)
 	}
-	message := d.Job + " is drained: nothing waits"
+	message := d.Job + " is drained: no pending changes"
 	if s.Polls || s.Dirty > 0 {
-		message += " that was there at the start"
+		message += " from before the drain"
 	}
 	if d.isUnserved { // no failure, because a deploy may drain the old worker with the new file
-		message += fmt.Sprintf("; but the active process has other mappings than the file, and has drained only its own: "+
-			"restart it with this file, or give each file a job of its own; see %s", d.Command("status"))
+		message += fmt.Sprintf("; however, the active worker's mappings differ from this config file, and only its own were drained: "+
+			"restart it with this file, or use a separate job name for each file; see %s", d.Command("status"))
 	}
 	message += s.IgnoredNote()
 	if noun := s.ParkedNoun(); s.Parked > 0 {
@@ -151,7 +154,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 		}
 		switch {
 		case halt != nil:
-			return fmt.Errorf("it can't be drained: %w", d.operated().HaltError(s, halt.Reason))
+			return fmt.Errorf("cannot drain: %w", d.operated().HaltError(s, halt.Reason))
 		case s.Polls && !progress.HasReady && time.Since(began) < startMost:
 			err = cli.Sleep(ctx, cli.PollInterval)
 		case !d.scanned:
@@ -183,7 +186,7 @@ func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress flushs
 	pause := progress.LastingPause(func(table string) bool { return table == "" || d.left.Held[table] > 0 })
 	obstacle := cmp.Or(pause, progress.LastingVacancy(time.Since(d.active), d.TTL))
 	if obstacle != nil {
-		return fmt.Errorf("it can't be drained: %s", d.explainObstacle(s, obstacle))
+		return fmt.Errorf("cannot drain: %s", d.explainObstacle(s, obstacle))
 	}
 	if time.Since(d.asked) >= time.Second { // the process may have a long interval
 		if err := d.explain(d.engine.Now(ctx)); err != nil {
@@ -228,11 +231,11 @@ func (d *drainer) awaitScans(ctx context.Context) error {
 	switch {
 	case errors.As(err, &refused):
 		state := d.Origin().DescribeRefusedScan(refused.Table, refused.Keys, refused.Gone)
-		return fmt.Errorf("it can't be drained: %s; %s", state.Text, state.Do)
+		return fmt.Errorf("cannot drain: %s; %s", state.Text, state.Do)
 	case errors.Is(err, flush.ErrPaused):
 		return cli.Sleep(ctx, cli.PollInterval)
 	case errors.Is(err, flush.ErrScanFailed):
-		return fmt.Errorf("it can't be drained: %s; see %s", text.Line(strings.TrimPrefix(err.Error(), "flush: ")), d.Command("status"))
+		return fmt.Errorf("cannot drain: %s; see %s", text.Line(strings.TrimPrefix(err.Error(), "flush: ")), d.Command("status"))
 	default:
 		d.scanned, d.left, d.active = err == nil, left, time.Now()
 		return d.explain(err)
@@ -241,19 +244,19 @@ func (d *drainer) awaitScans(ctx context.Context) error {
 
 // explainObstacle says why keys will wait until an operator acts.
 func (d *drainer) explainObstacle(s flush.Status, o *flushstate.Obstacle) string {
-	left := text.Count(d.left.Keys, "key waits", "keys wait")
+	left := text.Count(d.left.Keys, "key is pending", "keys are pending")
 	switch o.Reason {
 	case flushstate.JobPaused:
 		p := s.Pauses[o.Index]
-		return fmt.Sprintf("%s is paused by %s (%s), and %s; go on with %s", d.Job, text.Line(p.By), text.Line(p.Reason), left, d.Command("resume"))
+		return fmt.Sprintf("%s is paused by %s (%s), and %s; to resume, run %s", d.Job, text.Line(p.By), text.Line(p.Reason), left, d.Command("resume"))
 	case flushstate.MappingPaused:
 		p := s.Pauses[o.Index]
-		return fmt.Sprintf("the table %s is paused by %s (%s), and %s of it wait; go on with %s",
+		return fmt.Sprintf("table %s is paused by %s (%s), with %s pending; to resume, run %s",
 			p.Table, text.Line(p.By), text.Line(p.Reason), text.Count(d.left.Held[p.Table], "key", "keys"), d.Command("resume --table", p.Table))
 	case flushstate.ForeignLock:
-		return fmt.Sprintf("the lock of %s is held by something that is not Lockkeeper, and %s; see %s", d.Job, left, d.Command("status"))
+		return fmt.Sprintf("another program holds the lock for %s, and %s; see %s", d.Job, left, d.Command("status"))
 	}
-	return fmt.Sprintf("no process is active, and %s; start one with %s, or see %s", left, d.Command("run"), d.Command("status"))
+	return fmt.Sprintf("no worker is active, and %s; start one with %s", left, d.Command("run"))
 }
 
 // drainNote names the reason that may keep the count from zero.
@@ -264,13 +267,13 @@ func drainNote(s flush.Status) string {
 	}
 	note := "oldest " + text.Duration(s.Oldest)
 	if s.Waiting > 0 {
-		note += fmt.Sprintf(", %d wait for rows that are locked, or that they refer to", s.Waiting)
+		note += fmt.Sprintf(", %d waiting for locked rows or parent rows", s.Waiting)
 	}
 	if s.Busy > 0 {
-		note += fmt.Sprintf(", %d wait for rows that are locked or missing", s.Busy)
+		note += fmt.Sprintf(", %d waiting for locked or missing rows", s.Busy)
 	}
 	if held > 0 {
-		note += fmt.Sprintf(", %d of paused tables", held)
+		note += fmt.Sprintf(", %d in paused mappings", held)
 	}
 	for _, p := range s.Pauses {
 		if p.Retries && s.Polls {

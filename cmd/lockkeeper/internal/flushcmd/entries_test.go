@@ -37,17 +37,17 @@ func TestDrainOfEntries(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active")
 
 	p := reports(s, clitest.WithMetrics...)
-	s.Flush("drain").Want(t, cli.ExitOK, "that was there at the start; 1 entry fits no mapping, and stays in Redis\n", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "from before the drain; 1 entry fits no mapping, and stays in Redis\n", "")
 	wantQuery(s, postsQuery, "105 12")
 	wantQuery(s, "SELECT n FROM event", "1,2")
 	until(s, "all is counted", func(j *jobStatus) bool { return j.Processes[0].Total.Taken == 4 })
-	s.Flush("status").Want(t, cli.ExitOK, "4 entries were taken and sent to the database; 1 value had no row, and was dropped", "")
+	s.Flush("status").Want(t, cli.ExitOK, "4 entries consumed and sent to the database; 1 value dropped (no matching row)", "")
 	s.Flush("status").Want(t, cli.ExitOK, `1 left in Redis, such as "views": `, "")
 	p.Measures(`lockkeeper_flush_taken_entries_total{name="players",table="events"} 2`,
 		`lockkeeper_flush_dropped_values_total{name="players",table="post:2"} 1`)
 
 	s.Server.Do(t, "INCR", "likes:1")
-	s.Flush("now").Want(t, cli.ExitOK, "is asked for a pass\n", "")
+	s.Flush("now").Want(t, cli.ExitOK, "was asked to flush now\n", "")
 	redistest.Until(t, "the like is added", func() bool { return rows(t, s.App.DB, postsQuery) == "105 13" })
 	s.Flush("resync").Want(t, cli.ExitUsage, "", "does not apply to post:1, post:2, events")
 
@@ -70,18 +70,18 @@ func TestPausedQueueIsLate(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
 	s.Flush("pause", "--reason=test", "--table=post").Want(t, cli.ExitOK, "is paused", "")
-	s.Flush("resume", "--table=post:1").Want(t, cli.ExitOK, "goes on; the table post:2 of players is still paused", "")
-	s.Flush("resume", "--table=post").Want(t, cli.ExitOK, "the table post of players goes on\n", "")
-	s.Flush("pause", "--reason=test", "--table=event").Want(t, cli.ExitUsage, "", "there is post:1, post:2, events")
+	s.Flush("resume", "--table=post:1").Want(t, cli.ExitOK, "resumed; table post:2 of job players is still paused", "")
+	s.Flush("resume", "--table=post").Want(t, cli.ExitOK, "table post of job players resumed\n", "")
+	s.Flush("pause", "--reason=test", "--table=event").Want(t, cli.ExitUsage, "", "available mappings: post:1, post:2, events")
 
 	s.Flush("pause", "--reason=test").Want(t, cli.ExitOK, "is paused", "")
 	s.Server.Do(t, "RPUSH", "log", `{"n":1}`, `{"n":2}`)
 	runs(s)
 	until(s, "the backlog is known", func(j *jobStatus) bool { return j.Entries() == 2 })
-	s.Flush("status").Want(t, cli.ExitOK, "backlog at least 2 entries of events, for ", "")
+	s.Flush("status").Want(t, cli.ExitOK, "backlog at least 2 entries for events; oldest ", "")
 	s.Flush("status", "--check", "--max-age=500ms").Want(t, cli.ExitFailed, "at least 2 entries wait, the oldest for ", "")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "players is paused by ")
-	s.Flush("resume").Want(t, cli.ExitOK, "goes on", "")
+	s.Flush("resume").Want(t, cli.ExitOK, "resumed", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantQuery(s, "SELECT n FROM event", "1,2")
 }
@@ -111,7 +111,7 @@ func TestNothingFits(t *testing.T) {
 	s.Flush("parked show", "seen").Want(t, cli.ExitOK, "field     user_2\nvalue     yesterday\n", "")
 
 	s.Exec("DELETE FROM seen")
-	s.Flush("resync").Want(t, cli.ExitOK, "mappings with take are left out: post:1, post:2, events, stats", "")
+	s.Flush("resync").Want(t, cli.ExitOK, "skipped take mappings: post:1, post:2, events, stats", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantQuery(s, "SELECT id FROM seen", "1")
 }
@@ -126,13 +126,13 @@ func TestParkedEntries(t *testing.T) {
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "set no_row: drop", "")
 	s.Flush("parked retry", "--in-doubt").Want(t, cli.ExitOK, "0 keys", "")
 	s.Flush("parked ls", "--table=post").Want(t, cli.ExitOK, "post_2  5      post:1", "")
-	for _, want := range []string{`value     \x1b[2Jgrün`, `value     "\xff\xfe"`, "üü...\ntaken     it has left Redis"} {
+	for _, want := range []string{`value     \x1b[2Jgrün`, `value     "\xff\xfe"`, "üü...\ntaken     removed from Redis"} {
 		s.Flush("parked show", "log").Want(t, cli.ExitOK, want, "")
 	}
-	s.Flush("parked drop", "log").Want(t, cli.ExitUsage, "", "destroys the only copy of 3 taken values")
-	s.Flush("parked drop", "log", "--yes").Want(t, cli.ExitOK, "destroys the only copy of 3 taken values\n", "")
+	s.Flush("parked drop", "log").Want(t, cli.ExitUsage, "", "destroys the only copy of 3 consumed values")
+	s.Flush("parked drop", "log", "--yes").Want(t, cli.ExitOK, "will delete the only copy of 3 consumed values\n", "")
 	s.Exec("INSERT INTO post VALUES (2, 200, 0)")
-	s.Flush("parked retry", "views").Want(t, cli.ExitOK, "is asked to try 2 entries again", "")
+	s.Flush("parked retry", "views").Want(t, cli.ExitOK, "2 entries queued for retry", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
 	wantQuery(s, postsQuery, "100 10,205 0")
 	wantQuery(s, "SELECT count(*) FROM lockkeeper_parked", "1")
@@ -143,29 +143,29 @@ func TestRestored(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
 	reports(s)
-	s.Flush("resume", "--accept-restored").Want(t, cli.ExitFailed, "", "nothing is accepted")
+	s.Flush("resume", "--accept-restored").Want(t, cli.ExitFailed, "", "nothing to accept")
 	s.CauseRestore()
 	s.Server.Do(t, "INCR", "likes:1")
 	for _, command := range []string{"resume", "now", "drain"} {
 		s.Flush(command).Want(t, cli.ExitFailed, "", "\n      lockkeeper flush resume --accept-restored")
 	}
 	s.Flush("resume", "--accept-empty").Want(t, cli.ExitFailed, "", "--accept-restored")
-	s.Flush("resume", "--accept-restored", "--table=post").Want(t, cli.ExitUsage, "", "is for the whole job")
+	s.Flush("resume", "--accept-restored", "--table=post").Want(t, cli.ExitUsage, "", "applies to the whole job")
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "RESTORED: ", "")
 	wantQuery(s, postsQuery, "100 10")
 
 	s.Flush("resume", "--accept-restored").Want(t, cli.ExitOK, "are written a second time", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
-	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, "try 0 entries again", "")
+	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, "0 entries queued for retry", "")
 	wantQuery(s, postsQuery, "100 11")
 	s.Flush("status").Want(t, cli.ExitOK, "\n      lockkeeper flush parked retry --in-doubt -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
-	s.Flush("parked retry", "--in-doubt").Want(t, cli.ExitOK, "try 1 entry again", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "at the start\n", "")
+	s.Flush("parked retry", "--in-doubt").Want(t, cli.ExitOK, "1 entry queued for retry", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "from before the drain\n", "")
 	wantQuery(s, postsQuery, "107 11")
 }
 
 func TestTakeRefusesEviction(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "", redistest.Args("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")).Taking("")
-	s.Flush("run", "--allow-eviction").Want(t, cli.ExitUnavailable, "", "mappings with take need noeviction")
+	s.Flush("run", "--allow-eviction").Want(t, cli.ExitUnavailable, "", "take mappings require noeviction")
 }

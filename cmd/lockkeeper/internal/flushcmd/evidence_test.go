@@ -19,7 +19,7 @@ func stageWith(t *testing.T, mappings string) *clitest.Stage {
 
 func startActiveWorker(t *testing.T, s *clitest.Stage) {
 	clitest.Start(t, nil, s.Args("run")...)
-	redistest.Until(t, "the worker has scanned", func() bool { return strings.Contains(s.Flush("status").Stdout, "SCAN OF") })
+	redistest.Until(t, "the worker has scanned", func() bool { return strings.Contains(s.Flush("status").Stdout, "FINISHED") })
 }
 
 // TestDrainAfterARefusedScan: rows that a scan would not delete are changes that wait, with and without a worker.
@@ -40,7 +40,7 @@ func TestDrainAfterARefusedScan(t *testing.T) {
 
 	alone := stageWith(t, `  - {keys: "n:{id}", source: string, scan: {every: 1h, deletes: 10%}, table: n, create: true, key: {id: int64}, columns: {v: text}}`)
 	alone.Server.Do(t, "MSET", "n:0", "v", "n:1", "v", "n:2", "v", "n:3", "v")
-	alone.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active") // its scan has recorded the keys
+	alone.Flush("drain").Want(t, cli.ExitFailed, "", "no worker is active") // its scan has recorded the keys
 	alone.Server.Do(t, "DEL", "n:1", "n:2", "n:3")
 	alone.Flush("drain").Want(t, cli.ExitFailed, "", refusal)
 }

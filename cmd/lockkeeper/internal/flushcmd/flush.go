@@ -13,18 +13,18 @@ import (
 func Command(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "flush",
-		Short: "Bring changes in Redis into a SQL database",
-		Long: `Bring changes in Redis into the rows of a SQL database. Start it on several machines: one
-process does the work, and the others stand by.
+		Short: "Flush changes from Redis to a SQL database (write-behind)",
+		Long: `Flush changes from Redis to a SQL database (write-behind). Run workers on several hosts for high
+availability: one is active, and the others are standbys.
 
-A file such as players.yaml says which keys become which rows. lockkeeper help flush-file has an
-example, and explains the settings.`,
+A config file such as players.yaml maps Redis keys to table rows. For an example and a list of
+settings, run lockkeeper help flush-file.`,
 		Example: `  lockkeeper flush init --keys 'player:*' > players.yaml
-  lockkeeper flush check   -f players.yaml     # every mistake in the file at once
-  lockkeeper flush migrate -f players.yaml     # make the tables
-  lockkeeper flush plan    -f players.yaml     # what would be done; nothing is written
-  lockkeeper flush run     -f players.yaml     # on as many machines as you like
-  lockkeeper flush status  -f players.yaml     # how it is`,
+  lockkeeper flush check   -f players.yaml     # validate the config file
+  lockkeeper flush migrate -f players.yaml     # create the tables
+  lockkeeper flush plan    -f players.yaml     # preview the writes
+  lockkeeper flush run     -f players.yaml     # start a worker on each host
+  lockkeeper flush status  -f players.yaml     # check the job's health`,
 	})
 	for _, sub := range []*cobra.Command{
 		runCommand(a), checkCommand(a), migrateCommand(a), planCommand(a),
@@ -42,10 +42,10 @@ example, and explains the settings.`,
 func scriptCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "script",
-		Short: "Print the script that changes a key and marks the change",
-		Long: `Print the Lua script that changes a key and marks the change in one step, for applications in
-any language. Its first lines say which keys and arguments it takes. On a Redis Cluster the
-key needs the hash tag of the job, as in player:{players}:7.`,
+		Short: "Print the Lua script that writes a Redis key and marks it as dirty",
+		Long: `Print the Lua script that atomically writes a Redis key and marks it as dirty, for use from any
+language. The script's header documents its keys and arguments. On Redis Cluster, the key must
+contain the job's hash tag, as in player:{players}:7.`,
 		Example: `  lockkeeper flush script | redis-cli -u "$LOCKKEEPER_REDIS" -x SCRIPT LOAD`,
 		Args:    cli.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
@@ -60,59 +60,62 @@ func addTableFlag(c *cobra.Command, table *string, what string) {
 	c.Flags().StringVar(table, "table", "", what)
 }
 
-// FileHelp explains the file of a flush.
-const FileHelp = `The file of a flush says which keys become which rows; this is players.yaml:
+// FileHelp is the help topic for flush config files.
+const FileHelp = `A flush config file maps Redis keys to table rows. For example, players.yaml:
 
-  job: players                  # all processes of the job use the same name
-  database: sqlite:players.db   # or ` + cli.EnvDatabase + ` in the environment
+  job: players                  # the same for all of the job's workers
+  database: sqlite:players.db   # or set ` + cli.EnvDatabase + `
   mappings:
-    - keys: "player:{id}"       # player:7 becomes the row with id 7
+    - keys: "player:{id}"       # player:7 maps to the row with id 7
       table: player
-      create: true              # make the table if it is not there
+      create: true              # create the table if it doesn't exist
       key:
         id: int64
       columns:
         name: text
         score: {type: int64, field: points, required: true}
-    - keys: "views:{id}"        # INCR views:7 is added to the row of player 7, exactly once
+    - keys: "views:{id}"        # each INCR views:7 is added to row 7 exactly once
       source: string
-      take: true                # what is written leaves Redis
+      take: true                # consume: remove flushed values from Redis
       table: player_views
       create: true
       key: {id: int64}
       columns: {views: {type: int64, merge: add}}
 
-  Databases: sqlite:PATH, postgres://USER@HOST/DATABASE, mysql:// and mariadb:// likewise.
-  Other settings of a file: batch, interval: 1s, ttl: 10s, and max_parked: 5%. If a
-  larger share of a mapping's keys than that can't be written, the mapping is paused.
-  With accept_empty: true the job goes on when Redis has lost its data; see flush load.
-  With accept_restored: true, mappings with take go on after a restore; see flush resume.
-  Of a mapping:
-    source   hash, string, json, set, list, zset or stream: what the keys are
-    each     a row for every field, member or element: {name: "{user}::{post}"}, {value: json}
-    write    upsert, update (never makes or deletes a row) or insert (never changes one)
-    no_row   park or drop: a value for which update finds no row, or a new row whose parent is gone
-    sql      your own statements instead of a table, with a name, and :parameters from values
-    quoted   true: a JSON serializer has written the texts, as in Spring and Redisson
-    missing  keep, park or delete: the row of a key that disappeared without a recorded delete
-    limit    elements of a set, list or sorted set; 10000
-    follow   true: hear of changes from Redis itself, so that the application needs no marks
-    scan     {every: 1m, deletes: 5%}: compare all keys, for what changes without a mark
-  The types: text, bytes, int64, uint64, decimal(p,s), float64, bool, timestamp (RFC 3339),
+  Job settings:
+    database         sqlite:PATH, postgres://USER@HOST/DATABASE, or a mysql:// or mariadb:// URL
+    batch            maximum number of Redis keys per transaction (default: automatic)
+    interval         how long the worker sleeps when nothing is pending (default 1s)
+    ttl              TTL of the active worker's lock (default 10s)
+    max_parked       pause a new or edited mapping that parks more of its keys (default 5%)
+    accept_empty     true: don't halt when Redis loses its data; see flush load
+    accept_restored  true: don't halt take mappings after a restore; see flush resume
+  Mapping settings:
+    source   Redis data type: hash, string, json, set, list, zset or stream
+    each     one row per field, member or element: {name: "{user}::{post}"}, {value: json}
+    write    upsert, update (never inserts or deletes rows) or insert (never changes rows)
+    no_row   park or drop a value that has no row to update, or whose parent row is missing
+    sql      custom statements instead of a table; needs name, and values for the :parameters
+    quoted   true if a JSON serializer quoted the strings, as in Spring and Redisson
+    missing  keep, park or delete: what to do when a Redis key vanishes without a recorded delete
+    limit    maximum number of elements in a set, list or sorted set (default 10000)
+    follow   true: capture changes from Redis, so the application doesn't have to mark keys
+    scan     {every: 1m, deletes: 5%}: periodically compare all keys to detect unmarked changes
+  Column types: text, bytes, int64, uint64, decimal(p,s), float64, bool, timestamp (RFC 3339),
   timestamp(s), (ms), (us) and (ns), date, uuid, json.
-  Of a column, besides type, field and required:
-    merge    add, max or first: how the value and the stored one become one
-    absent   null or keep: the column of a field that is not there
-    zone     the zone of a timestamp that names none, such as Asia/Shanghai
-    default  the value of a field that is not there; otherwise NULL
-    nulls    a list of texts that mean NULL
-    empty    value, null or park: what an empty text is
-    scale    error or round: a decimal with too many digits after the point
-    invalid  park or replace: a text that is not UTF-8
+  Column settings, in addition to type, field and required:
+    merge    add, max or first: how to combine the new value with the stored one
+    absent   null or keep: what to do with the column when its field is missing
+    zone     time zone for timestamps that don't include one, such as Asia/Shanghai
+    default  value to use instead of NULL when the field is missing
+    nulls    list of strings to treat as NULL
+    empty    value, null or park: how to treat an empty string
+    scale    error or round: how to treat a decimal with too many fractional digits
+    invalid  park or replace: how to treat invalid UTF-8
 
-All processes of a job must reach the same database. An SQLite file is for the processes
-of one machine: do not put it on a network drive.
+All of a job's workers must connect to the same database. With SQLite, run them on one host, and
+don't put the database file on a network file system.
 
-The worker finds keys with follow, take, a fixed name or a scan by itself. For other keys,
-the application marks each change in the same step in which it makes it: through the Go
-package flush, or in any other language with the script that flush script prints.`
+The worker detects changes automatically in mappings with follow, take, scan or a fixed key.
+Otherwise, the application must mark each Redis key as dirty, atomically with the write. Use the
+flush package in Go, or the Lua script printed by flush script in any other language.`

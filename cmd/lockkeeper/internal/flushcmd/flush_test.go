@@ -152,7 +152,7 @@ func TestFlushStatus(t *testing.T) {
 	}
 	run := "lockkeeper flush run -f " + players + " --redis " + server.URL()
 	if got, want := status().Stdout, "NO ACTIVE PROCESS: nothing waits, and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data; start one: "+run+"\n\noldest  nothing waits\njob     players\n"+
-		"dirty   0 keys wait\nparked  0 keys can't be flushed\nepoch   none: no process has worked yet\nactive  none\n"; got != want {
+		"dirty   0 keys pending\nparked  0 keys can't be flushed\nepoch   none: no worker has been active yet\nactive  none\n"; got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 	printed := status("--json").Stdout

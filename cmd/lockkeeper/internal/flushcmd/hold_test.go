@@ -79,7 +79,7 @@ func TestHold(t *testing.T) {
 		s.Flush("drain").Want(t, cli.ExitFailed, "", waysOut(s))
 		s.Flush("verify").Want(t, cli.ExitFailed, "player:2", waysOut(s))
 		s.Flush("verify", "--sample=5", "--json").Want(t, cli.ExitFailed, `"ok": false`, waysOut(s))
-		s.Flush("verify", "--repair", "--deletes=100%").Want(t, cli.ExitFailed, "", "nothing is repaired")
+		s.Flush("verify", "--repair", "--deletes=100%").Want(t, cli.ExitFailed, "", "refusing to repair")
 	}
 	wantWarnings() // no worker has noticed the loss yet
 	works(s).Says(holdLog)
@@ -87,7 +87,7 @@ func TestHold(t *testing.T) {
 	for _, command := range []string{"now", "drain", "resume"} {
 		s.Flush(command).Want(t, cli.ExitFailed, "", waysOut(s))
 	}
-	s.Flush("resume", "--accept-empty", "--table=tag").Want(t, cli.ExitUsage, "", "is for the whole job")
+	s.Flush("resume", "--accept-empty", "--table=tag").Want(t, cli.ExitUsage, "", "applies to the whole job")
 	s.Flush("status").Want(t, cli.ExitOK, "REDIS EMPTIED: ", "")
 	s.Flush("status").Want(t, cli.ExitOK, waysOut(s), "")
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "for the ways on: lockkeeper flush status -f "+s.File, "")
@@ -96,7 +96,7 @@ func TestHold(t *testing.T) {
 	}
 	wantPlayers(s, goodPlayers)
 
-	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "players goes on with what Redis has now", "")
+	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "players resumed with the current contents of Redis", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, replacedPlayers)
 }
@@ -105,11 +105,11 @@ func TestResyncAfterARefill(t *testing.T) {
 	t.Parallel()
 	s := newEmptiedStage(t, "")
 	works(s).Says(holdLog)
-	s.Flush("resync").Want(t, cli.ExitOK, "1 key of players", "Redis lacks 2 of the keys that have rows")
+	s.Flush("resync").Want(t, cli.ExitOK, "1 key in players", "Redis lacks 2 of the keys that have rows")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", waysOut(s))
 	s.Server.Do(t, "HSET", "player:2", "name", "Bob", "points", "5")
 	s.Server.Do(t, "SADD", "tags:1", "red")
-	s.Flush("resync", "--table=player").Want(t, cli.ExitOK, "so the job goes on", "")
+	s.Flush("resync", "--table=player").Want(t, cli.ExitOK, "so the job has resumed", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, replacedPlayers)
 }
@@ -138,9 +138,9 @@ func TestLoad(t *testing.T) {
 	for flag, want := range map[string]string{"--prefer=both": `not "both"`, "--expire=-1s": "the shortest TTL", "--table=none": "none"} {
 		s.Flush("load", flag).Want(t, cli.ExitUsage, "", want)
 	}
-	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "would write 3 keys, and end the halt of players", "")
-	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "1 key differs from its rows, as the application has written since the loss; "+
-		"--prefer database discards these values of Redis, for example:\n  player:1  player.", "")
+	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "would write 3 keys and clear the data-loss halt for players", "")
+	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "1 key differs from its rows because of writes since the data loss; "+
+		"--prefer database discards these Redis values, for example:\n  player:1  player.", "")
 	if !maps.Equal(before, contents(s)) {
 		t.Error("a dry run or a refused load has changed Redis")
 	}
@@ -158,10 +158,10 @@ func TestLoad(t *testing.T) {
 	wantReply(s, int64(-1), "TTL", "player:2")
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "loaded so far: tag", "")
 
-	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "has written 1 key; the halt of players has ended", "")
+	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "loaded 1 key; cleared the data-loss halt for players", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, goodPlayers)
-	s.Flush("load").Want(t, cli.ExitOK, "has written 0 keys; no data loss was detected in Redis, so there was no halt for the load to end\n", "")
+	s.Flush("load").Want(t, cli.ExitOK, "loaded 0 keys; no data loss was detected in Redis, so there was no halt for the load to end\n", "")
 	do(s, "player:1", "HINCRBY", "points", "1")
 	awaitPlayers(s, "Ann 1001,Bob 5")
 }
@@ -189,7 +189,7 @@ func TestLoadPrintsJSON(t *testing.T) {
 	works(s)
 	awaitPlayers(s, replacedPlayers)
 	s.Server.Kill()
-	s.Flush("load").Want(t, cli.ExitUnavailable, "", "you can repeat it")
+	s.Flush("load").Want(t, cli.ExitUnavailable, "", "you can run the load again")
 }
 
 // TestDrainScans: a drain covers changes without a mark, or says that it can't.
@@ -202,7 +202,7 @@ func TestDrainScans(t *testing.T) {
 	fill(s, 2)
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, "n1 1,n2 1")
-	s.Flush("verify").Want(t, cli.ExitOK, "Redis and the database are the same", "")
+	s.Flush("verify").Want(t, cli.ExitOK, "Redis and the database match", "")
 	s.Flush("status", "--check").Want(t, cli.ExitOK, "as of the scan", "")
 
 	s.Server.Do(t, "ACL", "SETUSER", "default", "-scan")
@@ -219,7 +219,7 @@ func TestLoadEndsTheHaltBesideNewEntries(t *testing.T) {
 	s.Server.Restart()
 	s.Server.Do(t, "SET", "likes:1", "5")
 	runs(s).Says(holdLog)
-	s.Flush("load").Want(t, cli.ExitOK, "the halt of players has ended", "")
+	s.Flush("load").Want(t, cli.ExitOK, "cleared the data-loss halt for players", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantQuery(s, postsQuery, "100 15")
 }
@@ -238,13 +238,13 @@ func TestHoldOfTake(t *testing.T) {
 	s.Server.Restart()
 	wayOut := "the entries of that snapshot count twice.\n      lockkeeper flush resume --accept-empty -f " + s.File
 	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
-	s.Flush("load").Want(t, cli.ExitFailed, `such as those of "likes:1"`, wayOut)
+	s.Flush("load").Want(t, cli.ExitFailed, `for example in "likes:1"`, wayOut)
 
 	runs(s).Says(holdLog)
 	s.Flush("status").Want(t, cli.ExitOK, wayOut, "")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", wayOut)
 	s.Server.Do(t, "DEL", "likes:1")
-	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "goes on with what Redis has now\n", "")
+	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "resumed with the current contents of Redis\n", "")
 	wantQuery(s, postsQuery, "100 15")
 }
 

@@ -141,7 +141,7 @@ func TestTwoFilesForOneTable(t *testing.T) {
 	other := clitest.WriteFile(t, "likes.yaml", propose("likes:*", "--job", "articles-views").Stdout)
 	redistest.Until(t, "drain names the other mappings", func() bool {
 		r := clitest.RunIn(t, u.env, "flush", "drain", "-f", other)
-		return r.Code == cli.ExitOK && strings.Contains(r.Stdout, "has other mappings than the file")
+		return r.Code == cli.ExitOK && strings.Contains(r.Stdout, "mappings differ from this config file")
 	})
 }
 

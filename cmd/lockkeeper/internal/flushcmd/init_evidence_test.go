@@ -175,8 +175,8 @@ func TestPlanCorrectsSlips(t *testing.T) {
 		{strings.Replace(good, "v:{id}", "v:*", 1), p.URL, cli.ExitUsage, `write keys: "v:{id}"`},
 		{strings.NewReplacer("v:{id}", "v:*", "string", "hash").Replace(good), p.URL, cli.ExitOK, "v:{id}"},
 		{strings.Replace(good, "articles", "artciles", 1), p.URL, cli.ExitOK, `write table: "articles"`},
-		{good, "sqlite:" + folder + "x" + name, cli.ExitOK, "name the database " + p.URL},
-		{good, "sqlite:" + folder + strings.TrimSuffix(name, ".db") + ".sqlite3", cli.ExitOK, "name the database " + p.URL},
+		{good, "sqlite:" + folder + "x" + name, cli.ExitOK, "did you mean " + p.URL},
+		{good, "sqlite:" + folder + strings.TrimSuffix(name, ".db") + ".sqlite3", cli.ExitOK, "did you mean " + p.URL},
 	} {
 		r := clitest.RunIn(t, []string{u.env[0], cli.EnvDatabase + "=" + c.url}, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", c.file))
 		if said := r.Stdout + r.Stderr; r.Code != c.exit || !strings.Contains(said, c.says) || strings.Contains(said, "CREATE TABLE") {

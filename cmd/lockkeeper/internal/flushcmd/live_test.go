@@ -198,7 +198,7 @@ func TestChangesThatNoScanHasSeen(t *testing.T) {
 	quiet.Want(t, cli.ExitFailed, "player:1", "")
 	quiet.Want(t, cli.ExitFailed, "player:2", "")
 	keepCounting(s, marking{count: command("HINCRBY player:10ID points 1")})
-	s.Flush("verify").Want(t, cli.ExitOK, "to be flushed", "")
+	s.Flush("verify").Want(t, cli.ExitOK, "pending key", "")
 	s.Exec("UPDATE player SET score = 9 WHERE id = 3")
 	s.Flush("load", "--dry-run").Want(t, cli.ExitFailed, "player:3", "1 key differs")
 }

@@ -23,29 +23,30 @@ func loadCommand(a *cli.App) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "load -f FILE",
-		Short: "Fill Redis from the rows, after it has lost its data",
-		Long: `Create the keys that Redis lacks from the rows of the database. If Redis has lost the job's
-data, the job halts; it goes on when all its tables are loaded. The workers may run: they wait
-for the load. The load changes no row, and you can interrupt and repeat it.
+		Short: "Repopulate Redis from the database after data loss",
+		Long: `Recreate missing Redis keys from the database. A job that halted because Redis lost its data
+resumes once all its tables are loaded. You can leave the workers running; they wait for the
+load. The load doesn't modify your rows, and you can interrupt and repeat it.
 
-A key that exists and differs from its rows is reported, and needs --prefer:
-  database  the key gets the values of its rows, and loses what the application has written
-  redis     the key stays, and is flushed: a counter that began again at 1 replaces its row
-While the application runs, look with --dry-run first, and load once with --prefer: a second
-one would also discard what the application has written since the first. If the job works, a
-change that is on its way to its row needs no --prefer.
+A Redis key that exists but differs from its rows is a conflict. Resolve conflicts with --prefer:
+  database  overwrite the Redis key, discarding what the application wrote to it
+  redis     keep and flush the Redis key; a counter that restarted at 1 overwrites its row
 
-Mappings with take or write: insert, and streams, need no load and are left out. A mapping
-whose keys do not follow from its rows is refused, and the job stays halted. Unless Redis has
-started empty, it also stays halted while there are entries for take, because these may be from a
-snapshot and written already; flush resume --accept-empty goes on with them.
+If the application is running, start with --dry-run and use --prefer only once. A second load
+would also discard writes made since the first. In a running job, pending changes aren't conflicts.
 
-The rows do not have TTLs, unmapped fields, or the original format of values.
-KEPT counts keys that differ and are flushed. SKIPPED counts rows that need no key: they have
-only NULL, or no key of the pattern leads to them.
+Limitations:
+  - TTLs, unmapped fields and the original formatting of values aren't restored.
+  - Streams and mappings with take or write: insert need no load and are skipped.
+  - If a mapping's Redis keys can't be derived from its rows, the job stays halted.
+  - Unless Redis started empty, the job also stays halted while take mappings have entries, which
+    may come from a snapshot and be written already. Accept them with flush resume --accept-empty.
 
-Exits with 0 if the tables are loaded, and with 1 if keys differ, can't be loaded, or keep
-the job halted.`,
+In the output, KEPT counts conflicting Redis keys that are kept and flushed. SKIPPED counts rows
+that need no Redis key, because they hold only NULLs or no key matching the pattern maps to them.
+
+Exits with 0 if the tables are loaded, or with 1 if any Redis keys conflict, can't be loaded or
+keep the job halted.`,
 		Example: `  lockkeeper flush load -f players.yaml --dry-run
   lockkeeper flush load -f players.yaml --prefer database
   lockkeeper flush load -f players.yaml --table player --expire 24h --json`,
@@ -53,10 +54,10 @@ the job halted.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.load(ctx, o, asJSON) })
 		},
 	}
-	addTableFlag(c, &o.Table, "load only the mapping of this `table`")
-	c.Flags().StringVar((*string)(&o.Prefer), "prefer", "", "the `side` that counts if a key differs from its rows: database or redis")
-	c.Flags().DurationVar(&o.Expire, "expire", 0, "give the loaded keys this TTL")
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be done, and write nothing")
+	addTableFlag(c, &o.Table, "load only the mapping for this `table`")
+	c.Flags().StringVar((*string)(&o.Prefer), "prefer", "", "`side` that wins a conflict: database or redis")
+	c.Flags().DurationVar(&o.Expire, "expire", 0, "TTL to set on the loaded Redis keys")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "preview the load without writing anything")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }
@@ -85,7 +86,7 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 		return err
 	}
 	if err != nil {
-		return c.stopped(ctx, err, fmt.Sprintf("the load had read %s by then; you can repeat it", text.Count(sum.Rows, "row", "rows")))
+		return c.stopped(ctx, err, fmt.Sprintf("read %s so far; you can run the load again", text.Count(sum.Rows, "row", "rows")))
 	}
 	undecided := c.undecided(sum, result)
 	if asJSON {
@@ -121,7 +122,7 @@ func loadedLines(result flush.LoadResult) []string {
 		lines = append(lines, fmt.Sprintf("%s needs no load, because %s", name, result.LeftOut[name]))
 	}
 	if result.Untaken != "" {
-		lines = append(lines, fmt.Sprintf("Redis has entries to take, such as those of %q", result.Untaken))
+		lines = append(lines, fmt.Sprintf("Redis has unconsumed entries, for example in %q", result.Untaken))
 	}
 	tables := result.Tables
 	if len(tables) == 0 {
@@ -133,14 +134,14 @@ func loadedLines(result flush.LoadResult) []string {
 			lines = append(lines, differenceLine(d))
 		}
 		if more := t.Differ + t.Unloadable - len(t.Differences); more > 0 {
-			lines = append(lines, fmt.Sprintf("and %d more of the table %s", more, t.Table))
+			lines = append(lines, fmt.Sprintf("and %d more in table %s", more, t.Table))
 		}
 		if result.GoneBack && t.Created > 0 {
-			lines = append(lines, fmt.Sprintf("Redis lacks %s of %s altogether; without a load, the next write of each replaces its row. "+
-				"With --prefer redis, a load creates these, and keeps all others", text.Count(t.Created, "key", "keys"), t.Table))
+			lines = append(lines, fmt.Sprintf("Redis is missing %s for table %s; without a load, the next write to each overwrites its row. "+
+				"--prefer redis recreates the missing keys and keeps the existing ones", text.Count(t.Created, "key", "keys"), t.Table))
 		}
 		if t.Lower+t.Higher > 0 {
-			lines = append(lines, fmt.Sprintf("in sum, the numbers of the keys that exist are %.15g below the rows of %s, and %.15g above them", t.Lower, t.Table, t.Higher))
+			lines = append(lines, fmt.Sprintf("table %s: flushing the existing Redis keys would decrease values by %.15g in total, and increase others by %.15g", t.Table, t.Lower, t.Higher))
 		}
 		if t.Refusal != "" {
 			lines = append(lines, fmt.Sprintf("%s can't be loaded, because %s", t.Table, t.Refusal))
@@ -169,7 +170,7 @@ func discardedLines(result flush.LoadResult) []string {
 	if replaced == 0 {
 		return nil
 	}
-	lines := []string{describeDiffering(replaced, result) + "; --prefer database discards these values of Redis, for example:"}
+	lines := []string{describeDiffering(replaced, result) + "; --prefer database discards these Redis values, for example:"}
 	for i := range result.Tables {
 		for _, d := range result.Tables[i].Discarded {
 			lines = append(lines, "  "+differenceLine(d))
@@ -182,25 +183,27 @@ func describeDiffering(n int, result flush.LoadResult) string {
 	differ := text.Count(n, "key differs from its rows", "keys differ from their rows")
 	switch {
 	case result.GoneBack:
-		return fmt.Sprintf("%s: up to %d have changed since the loss, and the others have only lost writes", differ, n)
+		return fmt.Sprintf("%s: up to %d changed after the data loss, and the rest are only missing writes", differ, n)
 	case result.Halted:
-		return differ + ", as the application has written since the loss"
+		return differ + " because of writes since the data loss"
 	}
 	return differ
 }
 
 func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
-	verdict, ends, holds := "the load has written %s", "; the halt of %s has ended", "; %s stays halted until these tables are loaded: %s"
-	if dryRun {
-		verdict, ends = "this was a dry run: a load would write %s", ", and end the halt of %s"
-	}
 	sum := sumOfLoaded(result.Tables)
-	verdict = fmt.Sprintf(verdict, text.Count(sum.Created+sum.Replaced, "key", "keys"))
+	keys := text.Count(sum.Created+sum.Replaced, "key", "keys")
+	verdict := "loaded " + keys
+	if dryRun {
+		verdict = "dry run: a load would write " + keys
+	}
 	switch {
+	case result.HoldEnded && dryRun:
+		verdict += " and clear the data-loss halt for " + c.Job
 	case result.HoldEnded:
-		verdict += fmt.Sprintf(ends, c.Job)
+		verdict += "; cleared the data-loss halt for " + c.Job
 	case result.Unloaded != nil:
-		verdict += fmt.Sprintf(holds, c.Job, strings.Join(result.Unloaded, ", "))
+		verdict += fmt.Sprintf("; %s stays halted until these tables are loaded: %s", c.Job, strings.Join(result.Unloaded, ", "))
 	case !result.Halted:
 		verdict += "; no data loss was detected in Redis, so there was no halt for the load to end"
 	}
@@ -213,22 +216,22 @@ func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 	case sum.Differ > 0:
 		return errors.New(monitor.WithChoices(describeDiffering(sum.Differ, result),
 			monitor.Choice{
-				When:    "If the rows are right, as for counters that began again at 1, keep the rows.",
-				Cost:    "This discards these values of Redis.",
+				When:    "If the database is correct, for example because counters restarted at 1, keep the rows.",
+				Cost:    "This discards these Redis values.",
 				Command: c.Command("load --prefer database"),
 			},
 			monitor.Choice{
-				When:    "If the keys are right, because the application writes whole values, keep the keys.",
-				Cost:    "This discards these values of the database.",
+				When:    "If Redis is correct because the application writes complete values, keep the Redis keys.",
+				Cost:    "This discards these database values.",
 				Command: c.Command("load --prefer redis"),
 			}))
 	case result.Untaken != "" && result.Unloaded == nil:
-		return errors.New(monitor.WithChoices("a load does not end the halt of "+c.Job+" while Redis has entries to take", monitor.ChooseEntries(c.Command)))
+		return errors.New(monitor.WithChoices(c.Job+" stays halted after a load because Redis has unconsumed entries", monitor.ChooseEntries(c.Command)))
 	case sum.IsComplete():
 		return nil
 	case result.Unloaded == nil:
-		return errors.New("some keys can't be loaded, see above: correct their rows or the mapping, or create them in another way")
+		return errors.New("some Redis keys can't be loaded (see above); fix their rows or the mapping")
 	}
-	return fmt.Errorf("some keys can't be loaded, see above: correct their rows or the mapping and load again, "+
-		"or create them in another way and then run %s", c.Command("resume --accept-empty"))
+	return fmt.Errorf("some Redis keys can't be loaded (see above); fix their rows or the mapping and load again, "+
+		"or create the keys yourself and run %s", c.Command("resume --accept-empty"))
 }

@@ -17,16 +17,17 @@ import (
 func parkedCommand(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "parked",
-		Short: "List, show, retry and drop the keys that can't be flushed",
-		Long: `List, show, retry and drop parked keys. The worker parks a key whose value does not fit its
-row: it puts the key aside with the reason, and goes on with the others.
+		Short: "Manage parked keys (the dead-letter queue)",
+		Long: `List, inspect, retry and drop parked keys, which are the job's dead-letter queue. When a value
+can't be written as a row, the worker parks it, records the reason and continues with the rest.
 
-The next change of the key is flushed as usual, and ends the parking. With take, an entry that can't
-be written has left Redis. The table lockkeeper_parked keeps it with its value, until you retry or drop it.
+A parked Redis key is flushed as usual when it next changes, which unparks it. An entry consumed
+by a take mapping has already been removed from Redis, so the lockkeeper_parked table stores it
+until you retry or drop it.
 
-The name of a parked key is the key itself. That of a field, member, element or entry is as in
-'orders:7 entry 1526919030474-0', and the key alone selects all of them. Names with special
-characters are shown in quotes with escapes such as \n, and can be given so, too.`,
+NAME is a Redis key, or one of its fields, members, elements or entries, as in
+'orders:7 entry 1526919030474-0'. A Redis key on its own selects all its parked entries. Names with
+special characters are printed in quotes with escapes such as \n, and are accepted in that form.`,
 		Example: `  lockkeeper flush parked ls    -f players.yaml
   lockkeeper flush parked show  -f players.yaml player:7
   lockkeeper flush parked retry -f players.yaml --table player
@@ -53,9 +54,8 @@ func parkedListCommand(a *cli.App) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "ls -f FILE",
-		Short: "List the keys that can't be flushed, the first that was parked first",
-		Long: `List the keys that can't be flushed, each with its table and the reason, the first that
-was parked first.`,
+		Short: "List parked keys, oldest first",
+		Long:  `List parked keys, oldest first, with their tables and the reasons they were parked.`,
 		Example: `  lockkeeper flush parked ls -f players.yaml
   lockkeeper flush parked ls -f players.yaml --table player --limit 0 --json`,
 		Args: cli.NoArgs,
@@ -63,15 +63,15 @@ was parked first.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.listParked(ctx, table, limit, asJSON) })
 		},
 	}
-	addTableFlag(c, &table, "only those of the mappings with this name or `table`")
-	c.Flags().IntVar(&limit, "limit", 100, "how many to list; 0 is all")
+	addTableFlag(c, &table, "list only the mappings with this name or `table`")
+	c.Flags().IntVar(&limit, "limit", 100, "maximum number of keys to list; 0 lists all")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }
 
 func (c *console) listParked(ctx context.Context, table string, limit int, asJSON bool) error {
 	if limit < 0 {
-		return cli.Usagef("a limit of %d: it can't be negative", limit)
+		return cli.Usagef("--limit %d: must not be negative", limit)
 	}
 	list, err := c.allParked(ctx, table)
 	if err != nil {
@@ -93,7 +93,7 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 		}{total, shown})
 	}
 	if total == 0 {
-		_, err := fmt.Fprintln(c.Stdout, "no key is parked")
+		_, err := fmt.Fprintln(c.Stdout, "no parked keys")
 		return err
 	}
 	lines := parkedTable(shown, total)
@@ -114,7 +114,7 @@ func parkedTable(shown []shownParked, total int) []string {
 			}
 			addRow(cells...)
 		}
-		row("NAME", "FIELD", "VALUE", "TABLE", "COLUMN", "CODE", "TIMES", "LAST", "REASON")
+		row("NAME", "FIELD", "VALUE", "TABLE", "COLUMN", "CODE", "ATTEMPTS", "LAST", "REASON")
 		for i := range shown {
 			p := &shown[i]
 			name := cli.CutMiddle(p.Name, 80) // a longer one would make the table too wide
@@ -145,14 +145,14 @@ func parkedShowCommand(a *cli.App) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "show -f FILE NAME...",
-		Short: "Show all that is known of parked keys",
-		Long: `Show all that is known of parked keys: the reason at length, since when, how often it was
-tried, and the table. For an entry, it also shows the beginning of the value.`,
+		Short: "Show the details of parked keys",
+		Long: `Show the details of parked keys: the table, the full reason, when each was parked and the number
+of attempts. For an entry, also show the start of its value.`,
 		Example: `  lockkeeper flush parked show -f players.yaml player:7
   lockkeeper flush parked show -f players.yaml player:7 player:8 --json`,
 		RunE: func(c *cobra.Command, names []string) error {
 			if len(names) == 0 {
-				return cli.Usagef("which keys? Name them: %s -f FILE NAME...", c.CommandPath())
+				return cli.Usagef("missing key name; usage: %s -f FILE NAME...", c.CommandPath())
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.showParked(ctx, names, asJSON) })
 		},
@@ -185,7 +185,7 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 			fmt.Fprintf(c.Stdout, "field     %s\nvalue     %s\n", text.OrDash(text.Line(p.Field)), text.Line(p.Value))
 		}
 		if p.Taken {
-			fmt.Fprintf(c.Stdout, "taken     it has left Redis; its only copy is in the table lockkeeper_parked, with the id %s\n", text.Line(p.Entry))
+			fmt.Fprintf(c.Stdout, "taken     removed from Redis; the only copy is in table lockkeeper_parked, with id %s\n", text.Line(p.Entry))
 		}
 		if p.MayOverwrite {
 			fmt.Fprintln(c.Stdout, "warning   a retry may overwrite newer values in the database")
@@ -209,7 +209,7 @@ func (c *console) parkedOf(ctx context.Context, names []string) ([]flush.Parked,
 			return nil, err
 		}
 		if len(found) == 0 {
-			return nil, fmt.Errorf("%s is not parked; perhaps it is flushed meanwhile: %s", text.QuoteName(name), c.Command("parked ls"))
+			return nil, fmt.Errorf("%s is not parked, and may have been flushed already; see %s", text.QuoteName(name), c.Command("parked ls"))
 		}
 		for _, p := range found {
 			if !isListed[p.Name()] {
@@ -240,9 +240,9 @@ type choice struct {
 }
 
 func (ch *choice) flags(c *cobra.Command) {
-	c.Flags().BoolVar(&ch.all, "all", false, "all of them")
-	addTableFlag(c, &ch.table, "all of the mappings with this name or `table`")
-	c.Flags().BoolVar(&ch.inDoubt, "in-doubt", false, "all that were on their way at a restore, and may be written already")
+	c.Flags().BoolVar(&ch.all, "all", false, "select all parked keys")
+	addTableFlag(c, &ch.table, "select the parked keys of mappings with this name or `table`")
+	c.Flags().BoolVar(&ch.inDoubt, "in-doubt", false, "select entries that were in flight during a restore and may already be written")
 }
 
 // check returns an error unless there is exactly one kind of selection.
@@ -254,7 +254,7 @@ func (ch *choice) check(c *cobra.Command) error {
 		}
 	}
 	if ways != 1 {
-		return cli.Usagef("which keys? Either name them, or say --all, or --table TABLE, or --in-doubt: %s -f FILE NAME...", c.CommandPath())
+		return cli.Usagef("%s requires exactly one of NAME..., --all, --table or --in-doubt", c.CommandPath())
 	}
 	return nil
 }
@@ -273,13 +273,13 @@ func parkedRetryCommand(a *cli.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use:   "retry -f FILE NAME... | --all | --table TABLE | --in-doubt",
-		Short: "Try parked keys again",
-		Long: `Mark parked keys again, for the next pass to try them: after the value or the table was
-corrected. Each stays parked until it is flushed. A key that is changed by the
-application is tried without this, but a taken entry is not.
+		Short: "Retry parked keys",
+		Long: `Retry parked keys in the next pass, after you have fixed the value or the table. Each stays parked
+until it is written. A Redis key is also retried automatically when the application changes it,
+but a consumed entry is not.
 
---all and --table leave out the entries that were on their way at a restore, because these
-may be written already. --in-doubt writes them, so some may count twice.
+--all and --table skip in-doubt entries, which were in flight during a restore and may already be
+in the database. --in-doubt retries those entries, so some may be counted twice.
 
 If an entry may overwrite newer values in its row, the command asks for confirmation.
 With --yes or without a terminal, it prints a warning and proceeds.`,
@@ -337,7 +337,7 @@ func (c *console) inChunks(ctx context.Context, what string, list []flush.Parked
 		n, err := do(ctx, chunk...)
 		done += n
 		if err != nil {
-			return done, c.stopped(ctx, err, fmt.Sprintf("%d of %s are done", seen, text.Count(len(list), "key", "keys")))
+			return done, c.stopped(ctx, err, fmt.Sprintf("processed %d of %s", seen, text.Count(len(list), "key", "keys")))
 		}
 		seen += len(chunk)
 		bar.Report(seen, float64(seen)/float64(len(list)), "")
@@ -350,11 +350,11 @@ func parkedDropCommand(a *cli.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use:   "drop -f FILE NAME... | --all | --table TABLE | --in-doubt",
-		Short: "Forget parked keys, whose rows then stay as they are",
-		Long: `Forget parked keys: what could not be written is not written, and their rows stay as
-they are. The next change of a key is flushed as usual. A taken entry is no longer in Redis,
-so dropping it destroys its only copy. The command asks first; without a terminal it needs
---yes.`,
+		Short: "Discard parked keys without writing them",
+		Long: `Discard parked keys without writing them. Their rows are left unchanged, and later changes to the
+Redis keys are flushed as usual. Dropping an entry consumed by take destroys its only copy.
+
+The command asks for confirmation. Without a terminal, it requires --yes.`,
 		Example: `  lockkeeper flush parked drop -f players.yaml player:7
   lockkeeper flush parked drop -f players.yaml --all --yes`,
 		RunE: func(c *cobra.Command, names []string) error {
@@ -366,7 +366,7 @@ so dropping it destroys its only copy. The command asks first; without a termina
 		},
 	}
 	ch.flags(c)
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
 
@@ -377,10 +377,10 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 	}
 	taken, further := operate.CountTaken(list), operate.CountFurther(list)
 	if len(list) > 0 && !yes {
-		question := fmt.Sprintf("Drop %s of %s? Their rows stay as they are.", text.Count(len(list), "parked key", "parked keys"), c.Job)
+		question := fmt.Sprintf("Drop %s from %s? Their rows will not be updated.", text.Count(len(list), "parked key", "parked keys"), c.Job)
 		if taken > 0 {
-			question = fmt.Sprintf("Drop %s of %s? This destroys the only copy of %s.",
-				text.Count(len(list)+further, "parked entry", "parked entries"), c.Job, text.Count(taken, "taken value", "taken values"))
+			question = fmt.Sprintf("Drop %s from %s? This destroys the only copy of %s.",
+				text.Count(len(list)+further, "parked entry", "parked entries"), c.Job, text.Count(taken, "consumed value", "consumed values"))
 		}
 		if err := c.Confirm(ctx, question, "--yes"); err != nil {
 			return err
@@ -390,13 +390,13 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 	if err != nil {
 		return err
 	}
-	message := text.Count(n, "key is dropped", "keys are dropped")
+	message := text.Count(n, "key dropped", "keys dropped")
 	if taken > 0 {
-		message = fmt.Sprintf("%s; the active process destroys the only copy of %s",
-			text.Count(n+further, "entry is dropped", "entries are dropped"), text.Count(taken, "taken value", "taken values"))
+		message = fmt.Sprintf("%s; the active worker will delete the only copy of %s",
+			text.Count(n+further, "entry dropped", "entries dropped"), text.Count(taken, "consumed value", "consumed values"))
 	}
 	if kept := len(list) - n; kept > 0 {
-		message += fmt.Sprintf("; %s, since it was parked again or flushed meanwhile", text.Count(kept, "is kept", "are kept"))
+		message += fmt.Sprintf("; %d skipped (parked again or flushed in the meantime)", kept)
 	}
 	_, err = fmt.Fprintln(c.Stdout, message)
 	return err

@@ -34,7 +34,7 @@ func parked(s *clitest.Stage, more ...string) parkedJSON {
 func TestParked(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "max_parked: 100%\ninterval: 10ms\n").Migrated()
-	s.Flush("parked ls").Want(t, cli.ExitOK, "no key is parked\n", "")
+	s.Flush("parked ls").Want(t, cli.ExitOK, "no parked keys\n", "")
 	if list := parked(s); list.Total != 0 || list.Parked == nil {
 		t.Errorf("%+v; want an empty list", list)
 	}
@@ -76,25 +76,25 @@ func TestParked(t *testing.T) {
 	for _, name := range []string{odd, shown, strings.Trim(shown, `"`)} {
 		s.Flush("parked show", name).Want(t, cli.ExitOK, "name      "+shown+"\nkey       "+shown+"\nentry     -\ntable     player\ncolumn    id\nreason    ", "")
 	}
-	s.Flush("parked show", "player:1", "player:2").Want(t, cli.ExitFailed, "", "lockkeeper: player:2 is not parked; perhaps it is flushed meanwhile: lockkeeper flush parked ls -f ")
+	s.Flush("parked show", "player:1", "player:2").Want(t, cli.ExitFailed, "", "lockkeeper: player:2 is not parked, and may have been flushed already; see lockkeeper flush parked ls -f ")
 	s.Flush("parked show", "player:1", "--json").Want(t, cli.ExitOK, `"reason": "field \"points\": \"more than anybody has\" is not a 64-bit integer`, "")
 
-	s.Flush("parked retry", "player:1").Want(t, cli.ExitOK, "1 key is marked again; it stays parked until it is flushed\n", "")
+	s.Flush("parked retry", "player:1").Want(t, cli.ExitOK, "1 key queued for retry; it stays parked until it is flushed\n", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "4 keys are parked", "")
 	if err := s.Redis.HSet(clitest.Context(t), "player:1", "points", "3").Err(); err != nil { // without a mark
 		t.Fatal(err)
 	}
-	s.Flush("parked retry", "--table", "player").Want(t, cli.ExitOK, "2 keys are marked again; each stays parked until it is flushed\n", "")
+	s.Flush("parked retry", "--table", "player").Want(t, cli.ExitOK, "2 keys queued for retry; each stays parked until it is flushed\n", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "3 keys are parked", "")
 	total(s.App, 1, 3)
-	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, "3 keys are marked again", "")
+	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, "3 keys queued for retry", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "3 keys are parked", "")
 
-	s.Flush("parked drop", shown).Want(t, cli.ExitUsage, "", "Drop 1 parked key of players?")
-	s.Flush("parked drop", shown, "--yes").Want(t, cli.ExitOK, "1 key is dropped\n", "")
-	s.Flush("parked drop", "--table", "player", "--yes").Want(t, cli.ExitOK, "0 keys are dropped\n", "")
-	s.Flush("parked drop", "--all", "--yes").Want(t, cli.ExitOK, "2 keys are dropped\n", "")
-	s.Flush("parked ls").Want(t, cli.ExitOK, "no key is parked\n", "")
+	s.Flush("parked drop", shown).Want(t, cli.ExitUsage, "", "Drop 1 parked key from players?")
+	s.Flush("parked drop", shown, "--yes").Want(t, cli.ExitOK, "1 key dropped\n", "")
+	s.Flush("parked drop", "--table", "player", "--yes").Want(t, cli.ExitOK, "0 keys dropped\n", "")
+	s.Flush("parked drop", "--all", "--yes").Want(t, cli.ExitOK, "2 keys dropped\n", "")
+	s.Flush("parked ls").Want(t, cli.ExitOK, "no parked keys\n", "")
 	total(s.App, 1, 3)
 }
 
@@ -108,7 +108,7 @@ func TestRetryWarnsOfOverwrites(t *testing.T) {
 		s.Server.Do(t, "RPUSH", "orders", entry)
 		s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
 	}
-	const warning, retried = "may overwrite newer values", "try 1 entry again"
+	const warning, retried = "may overwrite newer values", "1 entry queued for retry"
 	s.Flush("parked ls").Want(t, cli.ExitOK, warning, "")
 	s.Flush("parked show", "orders").Want(t, cli.ExitOK, warning, "")
 	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, retried, warning)
@@ -145,9 +145,9 @@ func TestManyParked(t *testing.T) {
 	if list.Total != n || len(list.Parked) != n || list.Parked[0].Key != "player:0" {
 		t.Errorf("%d of %d, the first is %+v", len(list.Parked), list.Total, list.Parked[0])
 	}
-	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, fmt.Sprintf("%d keys are marked again", n), "")
+	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, fmt.Sprintf("%d keys queued for retry", n), "")
 	s.Flush("drain").Want(t, cli.ExitOK, "", "")
-	s.Flush("parked drop", "--all", "--yes").Want(t, cli.ExitOK, fmt.Sprintf("%d keys are dropped\n", n), "")
+	s.Flush("parked drop", "--all", "--yes").Want(t, cli.ExitOK, fmt.Sprintf("%d keys dropped\n", n), "")
 }
 
 func TestShownName(t *testing.T) {

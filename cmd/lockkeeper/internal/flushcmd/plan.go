@@ -25,35 +25,40 @@ func planCommand(a *cli.App) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "plan -f FILE",
-		Short: "Show what a pass would do now, and write nothing",
-		Long: `Show what a pass would do now with the keys that wait: how many rows it would insert,
-update and delete in each table, some of the changes with the old and the new values,
-keys that would be parked with their reasons, the SQL, and the statements that make
-tables which are not there. Nothing is written, neither to Redis nor to the database.
+		Short: "Preview what a worker would write (dry run)",
+		Long: `Preview what a worker would do with the pending changes, without writing to Redis or the database.
 
-A mapping with take or a fixed key needs neither marks nor a worker: the plan reads its keys,
-and says what would leave Redis and what would stay. It prepares your own statements and
-shows their values, but does not run them. It can't tell which rows the database will refuse.
-It also counts the keys that begin like a pattern, but fit no mapping.
+For each table, the plan shows:
+  - How many rows would be inserted, updated and deleted, with sample old and new values
+  - Which Redis keys would be parked, and why
+  - The SQL, including the statement that would create a missing table
 
-It names the fields that take would lose, because no column gets them. It warns if the numbers
-in Redis would lower most of those in a column, and if no key fits a mapping although one
-differs only by a prefix or by quotes.`,
+For mappings with take or a fixed key, plan reads the Redis keys directly, so it needs neither
+dirty keys nor a worker. It shows what would be removed from Redis and what would remain.
+
+Custom sql statements are prepared and shown with their parameters, but not executed. The plan
+can't predict which rows the database will reject.
+
+The plan also warns about:
+  - Unmapped fields that take would discard
+  - Numbers in Redis that would lower most of the values in a column
+  - Redis keys that share a pattern's prefix but match no mapping
+  - A mapping with no matching Redis keys, if a key differs only by a prefix or by quotes`,
 		Example: `  lockkeeper flush plan -f players.yaml
   lockkeeper flush plan -f players.yaml --keys 1000 --changes 3
   lockkeeper flush plan -f players.yaml --json | jq .tables`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			switch {
 			case o.Keys < 0:
-				return cli.Usagef("--keys %d: it can't be negative", o.Keys)
+				return cli.Usagef("--keys %d: must not be negative", o.Keys)
 			case o.Changes < 1:
-				return cli.Usagef("--changes %d: it is at least 1", o.Changes)
+				return cli.Usagef("--changes %d: must be at least 1", o.Changes)
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.plan(ctx, o, asJSON) })
 		},
 	}
-	c.Flags().IntVar(&o.Keys, "keys", 0, "look at so many marked keys at most, and so many entries of each mapping; 0 is all")
-	c.Flags().IntVar(&o.Changes, "changes", 10, "how many changes of each table to show")
+	c.Flags().IntVar(&o.Keys, "keys", 0, "maximum number of dirty keys, and of entries per mapping, to read; 0 reads all")
+	c.Flags().IntVar(&o.Changes, "changes", 10, "number of sample changes to show per table")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }
@@ -77,7 +82,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	} else if isLost && c.OnlyTakes() {
 		fmt.Fprintf(c.Stderr, "lockkeeper: %s\n", c.explainLoss(ctx))
 	} else if isLost {
-		fmt.Fprintf(c.Stderr, "lockkeeper: %s\nlockkeeper: this plan has only marked keys; %s compares all rows\n", c.explainLoss(ctx), c.Command("load --dry-run"))
+		fmt.Fprintf(c.Stderr, "lockkeeper: %s\nlockkeeper: this plan covers only dirty keys; to compare all rows, run %s\n", c.explainLoss(ctx), c.Command("load --dry-run"))
 	}
 	bar := c.NewGauge("plan", "keys", asJSON)
 	o.Progress = func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) }
@@ -86,7 +91,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	if err != nil {
 		far := "nothing was written"
 		if p != nil {
-			far = fmt.Sprintf("%s were looked at, and nothing was written", text.Count(p.Keys, "key", "keys"))
+			far = fmt.Sprintf("examined %s; nothing was written", text.Count(p.Keys, "key", "keys"))
 		}
 		return c.stopped(ctx, err, far)
 	}
@@ -132,7 +137,7 @@ func (c *console) blameMissingFile(p *flush.Plan) {
 	for i := range p.Tables {
 		switch t := &p.Tables[i]; {
 		case t.DDL == "":
-			t.Problem = cmp.Or(advice, fmt.Sprintf("database %s: there is no such file; check its path", c.Target))
+			t.Problem = cmp.Or(advice, fmt.Sprintf("database %s: no such file; check the path", c.Target))
 		case advice != "":
 			t.Warnings = append(t.Warnings, advice)
 		}
@@ -146,7 +151,7 @@ func suggestDatabase(target store.Database) string {
 	if !isFile || likely == "" || likely == filepath.Clean(path) {
 		return ""
 	}
-	return fmt.Sprintf("there is no file %q, but %q: if that is meant, name the database %s", path, likely, "sqlite:"+likely)
+	return fmt.Sprintf("file %q does not exist; did you mean %s?", path, "sqlite:"+likely)
 }
 
 // correctPath returns the path if it exists, or else one with similar names that does, or "".
@@ -176,7 +181,7 @@ func correctPath(path string) string {
 // announcePauses returns a line for each mapping that would change what its keys mean.
 func (c *console) announcePauses(pauses []flush.Pause) (lines []string) {
 	for _, p := range pauses {
-		lines = append(lines, fmt.Sprintf("a worker with this file will pause the mapping %s before it writes: %s; to accept this change then: %s",
+		lines = append(lines, fmt.Sprintf("a worker with this config file will pause the mapping %s before writing: %s; to confirm the change once it is paused, run %s",
 			p.Table, text.Line(p.Reason), c.Command("resume --table", p.Table)))
 	}
 	return lines
@@ -184,15 +189,15 @@ func (c *console) announcePauses(pauses []flush.Pause) (lines []string) {
 
 // planLines shows a plan to people. besides is how many keys wait that were not looked at.
 func planLines(c *console, p *flush.Plan, besides int) []string {
-	seen := text.Count(p.Keys, "key that waits", "keys that wait")
+	seen := text.Count(p.Keys, "pending key", "pending keys")
 	if p.Entries > 0 && p.Keys == 0 {
 		seen = countEntries(p.Entries)
 	} else if p.Entries > 0 {
 		seen += " and " + countEntries(p.Entries)
 	}
-	lines := []string{fmt.Sprintf("%s of %s -> %s; nothing is written by this", seen, c.Job, c.Target)}
+	lines := []string{fmt.Sprintf("%s in job %s -> %s (dry run)", seen, c.Job, c.Target)}
 	if besides > 0 {
-		lines = append(lines, text.Count(besides, "more key waits", "more keys wait")+": beyond --keys, put aside, or without a version until the next pass")
+		lines = append(lines, text.Count(besides, "more pending key", "more pending keys")+" not shown: over the --keys limit, deferred, or not picked up by a pass yet")
 	}
 	lines = append(lines, "")
 	for _, pause := range p.Pauses {
@@ -207,13 +212,13 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 		}
 	})[1:]...)
 	if p.Unmapped > 0 {
-		lines = append(lines, text.Count(p.Unmapped, "key fits no mapping, and would be parked", "keys fit no mapping, and would be parked"))
+		lines = append(lines, text.Count(p.Unmapped, "key matches no mapping and would be parked", "keys match no mapping and would be parked"))
 	}
 	for i := range p.Tables {
 		lines = append(lines, tablePlanLines(&p.Tables[i])...)
 	}
 	if len(p.Parked) > 0 {
-		lines = append(lines, "", "keys that would be parked, some of them:")
+		lines = append(lines, "", "examples of keys that would be parked:")
 		for i := range p.Parked {
 			k := &p.Parked[i]
 			at := ""
@@ -230,7 +235,7 @@ func tablePlanLines(t *flush.TablePlan) []string {
 	lines := []string{"", "table " + t.Table}
 	switch {
 	case t.DDL != "":
-		lines = append(lines, "  it is not there; flush migrate would make it:")
+		lines = append(lines, "  does not exist; flush migrate would create it:")
 		lines = append(lines, indented(t.DDL)...)
 	case t.Problem != "":
 		lines = append(lines, "  PROBLEM: "+text.Line(t.Problem))
@@ -243,7 +248,7 @@ func tablePlanLines(t *flush.TablePlan) []string {
 		lines = append(lines, "  "+monitor.DescribeUnmatched(t.Table, t.Unmatched, t.UnmatchedExample))
 	}
 	lines = append(lines, changeLines(t)...)
-	lines = append(lines, "  the SQL:")
+	lines = append(lines, "  SQL:")
 	return append(lines, indented(t.SQL)...)
 }
 
@@ -279,18 +284,18 @@ func quoteEntry(key, entry string) string {
 // entryPlanLines says what would become of the entries of a mapping, beyond the changes of rows.
 func entryPlanLines(t *flush.TablePlan) (lines []string) {
 	if t.HasMore {
-		lines = append(lines, "  Redis has more entries than --keys, and the numbers leave them out")
+		lines = append(lines, "  the counts exclude entries over the --keys limit")
 	}
 	add := func(n int, fate string) {
 		if n > 0 {
 			lines = append(lines, "  "+countEntries(n)+" "+fate)
 		}
 	}
-	add(t.Take, "would leave Redis")
-	add(t.Run, "would go to the statements below")
-	add(t.NoRow-t.Drop, "would find no row, and be parked")
-	add(t.Drop, "would find no row, and be dropped")
-	add(t.Stay, "would not fit the mapping, and stay in Redis:")
+	add(t.Take, "would be removed from Redis")
+	add(t.Run, "would be passed to the statements below")
+	add(t.NoRow-t.Drop, "would be parked (no matching row)")
+	add(t.Drop, "would be dropped (no matching row)")
+	add(t.Stay, "would stay in Redis (not matched by the mapping):")
 	for _, s := range t.Staying {
 		lines = append(lines, "    "+quoteEntry(s.Key, s.Entry)+"  "+text.Line(s.Reason))
 	}

@@ -21,7 +21,7 @@ func (r *readiness) Ready() error {
 		r.wasReady.Store(true)
 	}
 	if !r.wasReady.Load() {
-		return errors.New("this process has not been able to work yet; its log says why")
+		return errors.New("this worker is not ready yet; see its log for the cause")
 	}
 	return r.WatchedConn.Ready()
 }

@@ -17,25 +17,26 @@ func resyncCommand(a *cli.App) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "resync -f FILE",
-		Short: "Mark all keys again, so that every row is written once more",
-		Long: `Mark all keys of the mappings, so that the active process flushes them again: after a
-restore of the database, a new column, or at the first start with keys that are there
-already. Rows whose keys are not there stay as they are; flush verify finds them.
-Mappings with take are left out: what they have written is no longer in Redis.
+		Short: "Mark all Redis keys as dirty to flush them again",
+		Long: `Mark all of the job's Redis keys as dirty, so that the active worker flushes them again. Use this
+after restoring the database, to backfill a new column, or to flush keys that predate the job.
 
-If Redis had lost the data of a job of plain mirrors and you have refilled it, resync lets
-the job go on, provided that all rows have their keys again. Otherwise it says how many are
-missing, and the job stays halted. The exit code is 0 in both cases; flush drain tells them apart.
+Rows without a Redis key are left unchanged; flush verify lists them. Mappings with take are
+skipped, because the entries they flushed have been removed from Redis.
 
-It walks through all keys of the Redis server, some at a time. Ctrl-C ends it; what is
-marked by then stays marked.`,
+If a job that has only plain mirrors halted after data loss and you repopulated Redis, resync
+resumes it, provided that every row has a Redis key. Otherwise, it reports how many are missing and
+the job stays halted. The exit code is 0 either way, so check the result with flush drain.
+
+resync scans the entire Redis keyspace incrementally. If you interrupt it with Ctrl-C, the keys
+marked so far stay dirty.`,
 		Example: `  lockkeeper flush resync -f players.yaml
   lockkeeper flush resync -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resync(ctx, table, asJSON) })
 		},
 	}
-	addTableFlag(c, &table, "only the keys of the mapping of this `table`")
+	addTableFlag(c, &table, "resync only the mapping for this `table`")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }
@@ -46,7 +47,7 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	}
 	taken := c.NamesWithTake(table)
 	if len(taken) == len(c.NamesOf(table)) {
-		return cli.Usagef("resync does not apply to %s: with take, Redis no longer has what is written", strings.Join(taken, ", "))
+		return cli.Usagef("resync does not apply to %s: take removes flushed entries from Redis", strings.Join(taken, ", "))
 	}
 	engine, closeDatabase := c.engineForResync(ctx)
 	defer closeDatabase()
@@ -54,7 +55,7 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	done, err := engine.Resync(ctx, table, func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) })
 	bar.End()
 	if err != nil {
-		far := fmt.Sprintf("%s were found by then; %d are marked, and stay so", text.Count(done.Keys, "key", "keys"), done.Marked)
+		far := fmt.Sprintf("found %s so far; the %d already marked stay dirty", text.Count(done.Keys, "key", "keys"), done.Marked)
 		return c.stopped(ctx, err, far)
 	}
 	if done.Halted != "" {
@@ -63,17 +64,17 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, done)
 	}
-	message := fmt.Sprintf("%s of %s: %d marked", text.Count(done.Keys, "key", "keys"), c.Part(table), done.Marked)
+	message := fmt.Sprintf("%s in %s: %d marked as dirty", text.Count(done.Keys, "key", "keys"), c.Part(table), done.Marked)
 	if before := done.Keys - done.Marked; before > 0 {
-		message += fmt.Sprintf(", and %d were marked before", before)
+		message += fmt.Sprintf(", %d already dirty", before)
 	}
 	if done.HoldEnded {
-		message += "; all rows have their keys again, so the job goes on"
+		message += "; every row has a Redis key again, so the job has resumed"
 	}
 	if len(taken) > 0 {
-		message += "; mappings with take are left out: " + strings.Join(taken, ", ")
+		message += "; skipped take mappings: " + strings.Join(taken, ", ")
 	}
-	_, err = fmt.Fprintf(c.Stdout, "%s; see %s\n", message, c.Command("drain"))
+	_, err = fmt.Fprintf(c.Stdout, "%s; to wait for the flush, run %s\n", message, c.Command("drain"))
 	return err
 }
 

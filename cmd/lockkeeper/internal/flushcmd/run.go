@@ -25,26 +25,26 @@ func runCommand(a *cli.App) *cobra.Command {
 	var o runOptions
 	c := &cobra.Command{
 		Use:   "run -f FILE",
-		Short: "Flush while this process is the active one, stand by while it is not",
-		Long: `Flush while this process is the active one of its job, and stand by while it is not.
-Start as many as you like: when the active one ends, the next one goes on at once; when
-it dies, after the TTL of its lock. If it was only slow, and writes after that, the
-database refuses the write.
+		Short: "Start a flush worker",
+		Long: `Start a flush worker. You can run any number of workers for a job: one is active, and the others
+are standbys.
 
-SIGINT, SIGTERM or SIGHUP finishes the batch that is on its way, acknowledges it, gives
-the lock to the next one, says what is left, and ends with exit code 0. While Redis or
-the database can't be reached it waits, and says so; changes are kept in Redis.
+A standby takes over immediately when the active worker exits, or after the lock's TTL if it
+crashes. If a stalled worker tries to write after being replaced, the database rejects the write.
+During a Redis or database outage, the worker logs it and waits. Pending changes stay in Redis.
 
-A Redis that may evict any key when its memory is full (maxmemory-policy allkeys-...) is
-refused with exit code 69: it could evict changes that are not flushed. Set noeviction
-there, or say --allow-eviction, which is not possible for a job with take.
+On SIGINT, SIGTERM or SIGHUP, the worker finishes and acknowledges its current batch, releases the
+lock, logs the remaining backlog and exits with 0.
 
-A process whose database is not the one that the job was flushed into before does not
-work: its URL may be wrong. The same goes for a copy of that database. To move the job to a
-new database or to a copy, start one process with --adopt-database.
+The worker exits with 69 if Redis can evict any key when it is full (maxmemory-policy allkeys-*),
+because unflushed changes could be lost. Set the policy to noeviction. Jobs that don't use take
+can accept the risk with --allow-eviction.
 
-With --metrics, /readyz fails until the process has reached Redis and the job's database. It
-does not fail for a halt, so a rollout can bring a corrected file.`,
+To guard against a wrong URL, a worker stays inactive if it connects to a different database than
+the job used before, or to a copy. To move the job there, start one worker with --adopt-database.
+
+With --metrics, /readyz fails until the worker has connected to Redis and the job's database. A
+halt doesn't affect readiness, so a rolling deploy can still deliver a corrected config file.`,
 		Example: `  lockkeeper flush run -f players.yaml
   lockkeeper flush run -f players.yaml --migrate
   lockkeeper flush run -f players.yaml --redis rediss://redis.example.com:6380/2 --log-format json`,
@@ -60,9 +60,9 @@ does not fail for a halt, so a rollout can bring a corrected file.`,
 			return nil // a signal has ended it, whatever it was doing
 		},
 	}
-	c.Flags().BoolVar(&o.migrate, "migrate", false, "make the tables first, as flush migrate does")
-	c.Flags().BoolVar(&o.allowEviction, "allow-eviction", false, "work with a Redis that may evict changes which are not flushed")
-	c.Flags().BoolVar(&o.adopt, "adopt-database", false, "flush into this database from now on, instead of the one before")
+	c.Flags().BoolVar(&o.migrate, "migrate", false, "create missing tables first, like flush migrate")
+	c.Flags().BoolVar(&o.allowEviction, "allow-eviction", false, "run even if Redis may evict unflushed changes")
+	c.Flags().BoolVar(&o.adopt, "adopt-database", false, "move the job to this database from the one it used before")
 	metrics.AddFlag(c, &o.metrics)
 	return c
 }
@@ -310,7 +310,7 @@ func (m *serverCheck) check(ctx context.Context) error {
 func (m *serverCheck) judge(info doctor.Info) error {
 	if info["cluster_enabled"] == "1" {
 		if err := m.job.CheckCluster(m.app.KeyPrefix()); err != nil {
-			return cli.Usagef("the Redis server at %s is a node of a cluster: %w", m.server.Address, err)
+			return cli.Usagef("the Redis server at %s is a Redis Cluster node: %w", m.server.Address, err)
 		}
 	}
 	if info["aof_enabled"] == "0" {
@@ -325,13 +325,13 @@ func (m *serverCheck) judge(info doctor.Info) error {
 		m.warn("Redis may evict keys that have a TTL, flushed or not; set maxmemory-policy noeviction", "policy", e.Policy)
 	case e.Scope != flushstate.EvictsAnyKey: // the server evicts nothing
 	case e.Limited && len(m.job.NamesWithTake("")) > 0:
-		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict entries that are taken and not yet written (maxmemory-policy %s): "+
-			"mappings with take need noeviction or a volatile policy", m.server.Address, e.Policy))
+		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict consumed entries before they are written (maxmemory-policy %s): "+
+			"take mappings require noeviction or a volatile-* policy", m.server.Address, e.Policy))
 	case m.allow || !e.Limited: // without a memory limit the server evicts nothing
 		m.warn("Redis may evict changes that are not flushed; set maxmemory-policy noeviction", "policy", e.Policy)
 	default:
-		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict changes that are not flushed (maxmemory-policy %s): "+
-			"set maxmemory-policy noeviction, or say --allow-eviction", m.server.Address, e.Policy))
+		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict unflushed changes (maxmemory-policy %s): "+
+			"set maxmemory-policy noeviction, or accept the risk with --allow-eviction", m.server.Address, e.Policy))
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 func TestEviction(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "", redistest.Args("--maxmemory-policy", "allkeys-lru", "--maxmemory", "100mb")).Migrated()
-	const refusal = " may evict changes that are not flushed (maxmemory-policy allkeys-lru): set maxmemory-policy noeviction, or say --allow-eviction\n"
+	const refusal = " may evict unflushed changes (maxmemory-policy allkeys-lru): set maxmemory-policy noeviction, or accept the risk with --allow-eviction\n"
 	s.Flush("run").Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+s.Server.Addr()+refusal)
 	p := works(s, "--allow-eviction")
 	p.Says("Redis may evict changes that are not flushed; set maxmemory-policy noeviction")
@@ -70,7 +70,7 @@ func TestEvictionLater(t *testing.T) {
 	p := runs(s)
 	p.Says("waiting for it")
 	s.Server.Restart()
-	if code := p.ExitCode(); code != cli.ExitUnavailable || !strings.Contains(p.Stderr(), "may evict changes that are not flushed (maxmemory-policy allkeys-lfu)") {
+	if code := p.ExitCode(); code != cli.ExitUnavailable || !strings.Contains(p.Stderr(), "may evict unflushed changes (maxmemory-policy allkeys-lfu)") {
 		t.Errorf("exit code %d", code)
 	}
 	if strings.Contains(p.Stderr(), "append-only") {
@@ -170,7 +170,7 @@ func TestColumnThatRounds(t *testing.T) {
 	storetest.Exec(t, db, "CREATE TABLE visit (id BIGINT PRIMARY KEY, at DATETIME, lockkeeper_version BIGINT NOT NULL)")
 	file := clitest.WriteFile(t, "visits.yaml", "job: visits\nmappings: [{keys: 'visit:{id}', table: visit, key: {id: int64}, columns: {at: timestamp(s)}}]\n")
 	clitest.RunIn(t, []string{"LOCKKEEPER_DATABASE=" + target}, "flush", "migrate", "-f", file).
-		Want(t, cli.ExitOK, " is ready for the job visits\n", "rounds seconds to 0 decimal places")
+		Want(t, cli.ExitOK, " is ready for job visits\n", "rounds seconds to 0 decimal places")
 }
 
 // TestMigrateWhatIsRefused: a read-only server is not ready. A user that may only make the tables is
@@ -193,8 +193,8 @@ func TestMigrateWhatIsRefused(t *testing.T) { // not parallel: it makes the shar
 		code                int
 	}{
 		{"CREATE OR REPLACE USER worker IDENTIFIED BY 'pw'", "", "", -1},
-		{"GRANT CREATE, SELECT, INSERT ON " + u.Path[1:] + ".* TO worker", " is ready for the job players\n", "has its user SELECT, INSERT and UPDATE on lockkeeper_fence?", cli.ExitOK},
-		{"GRANT UPDATE, DELETE ON " + u.Path[1:] + ".* TO worker", " is ready for the job players\n", "", cli.ExitOK},
+		{"GRANT CREATE, SELECT, INSERT ON " + u.Path[1:] + ".* TO worker", " is ready for job players\n", "has its user SELECT, INSERT and UPDATE on lockkeeper_fence?", cli.ExitOK},
+		{"GRANT UPDATE, DELETE ON " + u.Path[1:] + ".* TO worker", " is ready for job players\n", "", cli.ExitOK},
 		{"SET GLOBAL read_only = 1", "", "the database is read-only: connect to a writable primary, not a replica", cli.ExitFailed},
 	} {
 		storetest.Exec(t, admin, c.statement)
@@ -228,18 +228,18 @@ func TestServers(t *testing.T) {
 			}
 			t.Cleanup(func() { _ = db.Close() })
 
-			flush("plan").Want(t, cli.ExitOK, "it is not there; flush migrate would make it:\n    CREATE TABLE ", "")
-			flush("migrate").Want(t, cli.ExitOK, " is ready for the job players\n", "")
+			flush("plan").Want(t, cli.ExitOK, "does not exist; flush migrate would create it:\n    CREATE TABLE ", "")
+			flush("migrate").Want(t, cli.ExitOK, " is ready for job players\n", "")
 			fill(s, 100)
-			flush("resync").Want(t, cli.ExitOK, "100 keys of players: 100 marked", "")
+			flush("resync").Want(t, cli.ExitOK, "100 keys in players: 100 marked", "")
 			flush("plan").Want(t, cli.ExitOK, "player  100     0 ", "")
 			p := clitest.Start(t, env, s.Args("run")...)
 			p.Says("term began")
 			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "is drained", "")
-			flush("verify").Want(t, cli.ExitOK, "are the same\n", "")
+			flush("verify").Want(t, cli.ExitOK, "database match\n", "")
 			storetest.Exec(t, db, "UPDATE player SET name = 'zz' WHERE id = 7")
 			flush("verify").Want(t, cli.ExitFailed, `player:7  player.name  Redis: "n7"  database: "zz"`, "differ")
-			flush("verify", "--repair").Want(t, cli.ExitOK, "all that differed is marked", "")
+			flush("verify", "--repair").Want(t, cli.ExitOK, "all differing keys are marked", "")
 			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "", "")
 			if name := rows(t, db, "SELECT name FROM player WHERE id = 7"); name != "n7" {
 				t.Errorf("the name is %q", name)

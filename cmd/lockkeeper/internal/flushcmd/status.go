@@ -23,26 +23,27 @@ func statusCommand(a *cli.App) *cobra.Command {
 	var maxAge time.Duration
 	c := &cobra.Command{
 		Use:   "status -f FILE",
-		Short: "Show whether changes are flushed, what waits, and which process is active",
-		Long: `Show the state of the job and what to do about it, then the age of the oldest change that
-is not flushed, how many keys wait or are parked, the pauses, the active process, and the
-processes that could take over. It asks Redis, and not the database.
+		Short: "Show a flush job's state, backlog and workers",
+		Long: `Show a flush job's state and recommended action, followed by its lag, backlog, parked keys, workers
+and pauses. The command queries only Redis, not the database.
 
-The first line begins with the most urgent state: OK, SCANNING, CATCHING UP, STANDBY NOT READY,
+The first line starts with the most urgent state: OK, SCANNING, CATCHING UP, STANDBY NOT READY,
 CONFIGURATION DIFFERS, PARKED KEYS, STRANDED KEYS, NOTHING FITS, SCAN FAILED, SCAN REFUSED,
 MAPPING PAUSED, OTHER DATABASE, WAITING FOR DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS,
 HELD BY ANOTHER PROGRAM, PAUSED, RESTORED, LOADING, REDIS EMPTIED, REDIS REFUSES WRITES or REPLACED.
-A halt then lists your choices. Further states follow in lines that begin with "also". Only the
-active process sees what waits for a mapping with take or a fixed key, and reports it every two
-seconds. A note counts the keys that its scans find to begin like a pattern, but to fit no mapping.
+A halt is followed by its recovery options. Other states appear on lines starting with "also".
 
---watch shows it again and again until Ctrl-C, with rates: every second in place on a
-terminal, every two seconds one below the other elsewhere.
+For mappings with take or a fixed key, only the active worker knows the backlog, and it reports
+every two seconds. A note counts scanned keys that share a pattern's prefix but match no mapping.
 
---check prints only the line that matters most, and exits with 1 if a change or a scan waits
-for longer than --max-age, or if a person has to do something: no process is there, the database
-or Redis does not answer, Redis refuses writes or has lost the job's data, either was restored,
-a mapping is paused or fits nothing, a scan has failed or was refused, or keys are parked.`,
+--watch adds rates and refreshes until you press Ctrl-C. It redraws every second on a terminal,
+and otherwise appends a report every two seconds.
+
+--check is a health check. It prints only the most important line, and exits with 1 if:
+  - A change or scan has been pending for longer than --max-age.
+  - No worker is running, Redis or the database is unresponsive, or Redis rejects writes.
+  - Redis lost the job's data, or Redis or the database was restored.
+  - A mapping is paused or matches nothing, a scan failed or was refused, or keys are parked.`,
 		Example: `  lockkeeper flush status -f players.yaml
   lockkeeper flush status -f players.yaml --watch
   lockkeeper flush status -f players.yaml --check --max-age 5m
@@ -66,10 +67,10 @@ a mapping is paused or fits nothing, a scan has failed or was refused, or keys a
 			})
 		},
 	}
-	c.Flags().BoolVar(&watch, "watch", false, "show it until Ctrl-C, with rates")
+	c.Flags().BoolVar(&watch, "watch", false, "refresh until Ctrl-C, and show rates")
 	cli.AddJSONFlag(c, &asJSON)
 	cli.AddCheckFlag(c, &check, "json", "watch")
-	c.Flags().DurationVar(&maxAge, "max-age", monitor.DefaultMaxAge, "with --check: how long a change may wait")
+	c.Flags().DurationVar(&maxAge, "max-age", monitor.DefaultMaxAge, "with --check, the maximum age of a pending change")
 	return c
 }
 
@@ -101,31 +102,31 @@ func (s *jobStatus) lines(now time.Time) []string {
 	lines := monitor.StateLines(s.States)
 	lines = append(lines, "", "oldest  "+s.OldestChange(), "job     "+s.Job)
 	if s.Dirty > 0 || !s.Polls {
-		lines = append(lines, "dirty   "+text.Count(s.Dirty, "key waits", "keys wait"))
+		lines = append(lines, "dirty   "+text.Count(s.Dirty, "key pending", "keys pending"))
 	}
 	if s.Unaged > 0 {
-		lines = append(lines, fmt.Sprintf("        %d that the application put into a set, how long ago is not known", s.Unaged))
+		lines = append(lines, fmt.Sprintf("        %d added to a set by the application, age unknown", s.Unaged))
 	}
 	if s.Waiting > 0 {
-		lines = append(lines, fmt.Sprintf("        %d for rows that are locked, or that they refer to", s.Waiting))
+		lines = append(lines, fmt.Sprintf("        %d waiting for locked rows or parent rows", s.Waiting))
 	}
 	for _, h := range s.Held {
-		lines = append(lines, fmt.Sprintf("        %d of the table %s, which is or was paused; the oldest for %s", h.Keys, h.Table, text.Duration(text.FromSeconds(h.OldestSeconds))))
+		lines = append(lines, fmt.Sprintf("        %d for table %s, which is or was paused; oldest %s", h.Keys, h.Table, text.Duration(text.FromSeconds(h.OldestSeconds))))
 	}
 	for _, b := range s.Backlogs {
 		if b.Entries > 0 {
-			lines = append(lines, fmt.Sprintf("backlog at least %s of %s, for %s", text.Count(b.Entries, "entry", "entries"), b.Table, text.Duration(text.FromSeconds(b.OldestSeconds))))
+			lines = append(lines, fmt.Sprintf("backlog at least %s for %s; oldest %s", text.Count(b.Entries, "entry", "entries"), b.Table, text.Duration(text.FromSeconds(b.OldestSeconds))))
 		}
 	}
 	if s.Busy > 0 {
-		lines = append(lines, fmt.Sprintf("        %d for rows that are locked or missing", s.Busy))
+		lines = append(lines, fmt.Sprintf("        %d waiting for locked or missing rows", s.Busy))
 	}
 	if r := s.Rates; r != nil {
 		lines = append(lines, "rates   "+r.String())
 	}
 	lines = append(lines, fmt.Sprintf("parked  %d %s can't be flushed", s.Parked, s.ParkedNoun()))
 	if s.Refused > 0 {
-		lines = append(lines, "refused "+text.Count(s.Refused, "write that came too late", "writes that came too late"))
+		lines = append(lines, "refused "+text.Count(s.Refused, "stale write", "stale writes"))
 	}
 	for _, loss := range s.Losses {
 		lines = append(lines, "lost    "+s.DescribeLoss(loss))
@@ -139,7 +140,7 @@ func (s *jobStatus) lines(now time.Time) []string {
 	if follow := s.Following(); follow != "" {
 		lines = append(lines, "follows "+follow)
 	}
-	epoch := "none: no process has worked yet"
+	epoch := "none: no worker has been active yet"
 	if s.Epoch > 0 {
 		epoch = fmt.Sprint(s.Epoch)
 	}
@@ -168,7 +169,7 @@ func (s *jobStatus) processLines(now time.Time) []string {
 		return nil
 	}
 	return cli.TableLines(func(row func(cells ...string)) {
-		row("PROCESS", "IS", "LAST PASS", "FLUSHED", "SAYS")
+		row("WORKER", "ROLE", "LAST PASS", "FLUSHED", "NOTES")
 		for i := range s.Processes {
 			p := &s.Processes[i]
 			last := "-"
@@ -184,19 +185,19 @@ func (s *jobStatus) processLines(now time.Time) []string {
 func (s *jobStatus) says(p *monitor.FlushProcess) string {
 	var parts []string
 	if p.ConfigDiffers {
-		parts = append(parts, "other mappings than the file's")
+		parts = append(parts, "mappings differ from the config file")
 	}
 	if p.Refused > 0 {
-		parts = append(parts, text.Count(p.Refused, "write came too late", "writes came too late"))
+		parts = append(parts, text.Count(p.Refused, "stale write rejected", "stale writes rejected"))
 	}
 	if p.Total.Missing > 0 {
-		parts = append(parts, text.Count(p.Total.Missing, "changed key had gone, and its row was kept", "changed keys had gone, and their rows were kept"))
+		parts = append(parts, text.Count(p.Total.Missing, "dirty key missing (row kept)", "dirty keys missing (rows kept)"))
 	}
 	if p.Total.Taken > 0 {
-		parts = append(parts, text.Count(p.Total.Taken, "entry was", "entries were")+" taken and sent to the database")
+		parts = append(parts, text.Count(p.Total.Taken, "entry", "entries")+" consumed and sent to the database")
 	}
 	if p.Total.Dropped > 0 {
-		parts = append(parts, text.Count(p.Total.Dropped, "value had no row, and was dropped", "values had no row, and were dropped"))
+		parts = append(parts, text.Count(p.Total.Dropped, "value", "values")+" dropped (no matching row)")
 	}
 	trouble := text.Line(p.Trouble)
 	switch {
@@ -240,14 +241,14 @@ func (s *jobStatus) scanLines(now time.Time) []string {
 		return nil
 	}
 	return cli.TableLines(func(row func(cells ...string)) {
-		row("SCAN OF", "ENDED", "KEYS", "CHANGED", "GONE", "DELETED", "SAYS")
+		row("SCAN", "FINISHED", "KEYS", "CHANGED", "GONE", "DELETED", "NOTES")
 		for _, scan := range w.Scans {
 			says := "-"
 			switch {
 			case scan.Trouble != "":
 				says = text.Line(scan.Trouble)
 			case scan.Refused:
-				says = "too many have gone: no row is deleted"
+				says = "too many missing keys; no rows deleted"
 			case scan.Ignored > 0:
 				says = fmt.Sprintf("%d left in Redis, such as %s", scan.Ignored, text.Line(scan.WhyIgnored))
 			}

@@ -167,7 +167,7 @@ func TestWatch(t *testing.T) {
 	s.Server.Kill()
 	lines.Next("NO ANSWER FROM REDIS: no answer from Redis at ")
 	s.Server.Restart()
-	lines.Next("dirty   0 keys wait")
+	lines.Next("dirty   0 keys pending")
 	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}

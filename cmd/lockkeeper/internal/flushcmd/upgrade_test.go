@@ -124,7 +124,7 @@ func testMixedHold(t *testing.T, first, released clitest.Version) {
 	wantPlayers(s, goodPlayers)
 	p.Signal(syscall.SIGTERM)
 
-	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "the halt of players has ended", "")
+	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "cleared the data-loss halt for players", "")
 	released.Start(t, s.Args("run")...)
 	do(s, "player:1", "HINCRBY", "points", "1")
 	awaitPlayers(s, "Ann 1001,Bob 5")
@@ -176,10 +176,10 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	if got := rows(t, app.DB, "SELECT id FROM player WHERE id = 1000"); got != "" {
 		t.Error("a key is flushed during a pause")
 	}
-	first.Program(t, s.Args("resume")...).Want(t, cli.ExitOK, "players goes on", "")
-	first.Program(t, s.Args("drain", "--timeout=1m")...).Want(t, cli.ExitOK, "is drained: nothing waits\n", "")
+	first.Program(t, s.Args("resume")...).Want(t, cli.ExitOK, first.Wording("players goes on", "players resumed"), "")
+	first.Program(t, s.Args("drain", "--timeout=1m")...).Want(t, cli.ExitOK, first.Wording("is drained: nothing waits\n", "is drained: no pending changes\n"), "")
 	for _, v := range []clitest.Version{first, second} {
-		v.Program(t, s.Args("verify")...).Want(t, cli.ExitOK, "are the same\n", "")
+		v.Program(t, s.Args("verify")...).Want(t, cli.ExitOK, v.Wording("are the same\n", "database match\n"), "")
 	}
 	if got := rows(t, app.DB, "SELECT count(*) FROM log"); got != fmt.Sprint(entries) {
 		t.Errorf("%s entries of streams are in the database, and %d were written", got, entries)

@@ -27,27 +27,26 @@ func verifyCommand(a *cli.App) *cobra.Command {
 	var f verifyFlags
 	c := &cobra.Command{
 		Use:   "verify -f FILE [--full | --sample N]",
-		Short: "Compare keys with their rows, and repair what differs",
-		Long: `Compare every key with its row, field by field, and look for rows whose key is not there;
-or with --sample only so many keys of each mapping, chosen at random.
+		Short: "Compare Redis with the database and optionally repair differences",
+		Long: `Compare every Redis key with its row, field by field, and find rows that have no Redis key. With
+--sample, compare only that many random Redis keys per mapping.
 
-The application may go on writing, because a change that is on its way is no difference. That
-is a marked key, or one that a running worker follows. With a scan, a change that it has not
-seen yet is a difference only if the mapping's keys rest for two seconds: run flush drain first.
+The application can keep writing. Parked keys, dirty keys and changes that a running worker tracks
+with follow don't count as differences. A change that no scan has detected yet counts only if the
+mapping's Redis keys stay unchanged for two seconds, so run flush drain first.
 
---repair marks the keys that differ, for the active process to flush them. Rows without a
-key are left alone, since the key may have expired; --deletes 5% has them deleted, unless
-they are more than that share of the rows.
+--repair marks differing Redis keys as dirty, and the active worker flushes them. It keeps rows
+without a Redis key, because the key may have expired. Add --deletes 5% to delete those rows,
+provided that they make up at most 5% of all rows.
 
-A mapping that never deletes rows, such as one with each or write: update, may have rows
-without a key. verify can't judge take, sql, or a column that several keys set. It names
-these mappings, and exits with 1 if there is no other.
+Rows without a Redis key are allowed in mappings that never delete rows, such as those with each
+or write: update. verify can't check take, sql, or a column that several Redis keys write. It
+lists those mappings, and exits with 1 if there are no others.
 
-If Redis has lost the job's data, verify exits with 1, and refuses --repair: see flush load.
+If Redis lost the job's data, verify exits with 1 and rejects --repair. Use flush load instead.
 
-Exits with 0 if everything is the same, or after --repair if all that differed is marked;
-with 1 if there are differences. Keys that are parked or wait to be flushed are counted,
-and are no differences. Ctrl-C ends it and says how far it came.`,
+Exits with 0 if there are no differences or --repair marked them all, and otherwise with 1. If you
+interrupt it with Ctrl-C, it reports the results so far.`,
 		Example: `  lockkeeper flush verify -f players.yaml
   lockkeeper flush verify -f players.yaml --sample 1000 --json
   lockkeeper flush verify -f players.yaml --repair --deletes 1%`,
@@ -59,13 +58,13 @@ and are no differences. Ctrl-C ends it and says how far it came.`,
 		},
 	}
 	flags := c.Flags()
-	flags.BoolVar(&f.full, "full", false, "all keys and all rows; this is the default")
-	flags.IntVar(&f.Sample, "sample", 0, "only so many keys of each mapping")
-	addTableFlag(c, &f.Table, "only the mapping of this `table`")
-	flags.BoolVar(&f.Repair, "repair", false, "mark the keys that differ")
-	flags.StringVar(&f.deletes, "deletes", "0%", "with --repair: delete rows without a key, if they are at most this `share` of the rows")
-	flags.BoolVar(&f.ignoreOrphans, "ignore-orphans", false, "do not count rows without a key as differences, for keys that expire")
-	flags.IntVar(&f.Differences, "differences", 20, "how many differences of each mapping to show")
+	flags.BoolVar(&f.full, "full", false, "compare all Redis keys and rows (the default)")
+	flags.IntVar(&f.Sample, "sample", 0, "number of random Redis keys to compare per mapping")
+	addTableFlag(c, &f.Table, "verify only the mapping for this `table`")
+	flags.BoolVar(&f.Repair, "repair", false, "mark differing Redis keys as dirty")
+	flags.StringVar(&f.deletes, "deletes", "0%", "with --repair, delete rows without a Redis key unless they exceed this `share` of all rows")
+	flags.BoolVar(&f.ignoreOrphans, "ignore-orphans", false, "ignore rows without a Redis key, for example if keys expire")
+	flags.IntVar(&f.Differences, "differences", 20, "number of differences to show per mapping")
 	cli.AddJSONFlag(c, &f.json)
 	return c
 }
@@ -77,22 +76,22 @@ func (f *verifyFlags) check(c *cobra.Command) error {
 	case err != nil:
 		return cli.Usagef("--deletes: %w", err)
 	case f.full && c.Flags().Changed("sample"):
-		return cli.Usagef("--full or --sample, not both")
+		return cli.Usagef("--full and --sample are mutually exclusive")
 	case c.Flags().Changed("sample") && f.Sample < 1:
-		return cli.Usagef("a sample of %d: it is at least 1", f.Sample)
+		return cli.Usagef("--sample %d: must be at least 1", f.Sample)
 	case share > 0 && !f.Repair:
-		return cli.Usagef("--deletes needs --repair")
+		return cli.Usagef("--deletes requires --repair")
 	case share > 0 && f.Sample > 0:
-		return cli.Usagef("--deletes needs --full: a sample looks for no rows without a key")
+		return cli.Usagef("--deletes requires --full: sampling doesn't find rows without a Redis key")
 	case f.Differences < 1:
-		return cli.Usagef("--differences %d: it is at least 1", f.Differences)
+		return cli.Usagef("--differences %d: must be at least 1", f.Differences)
 	}
 	f.Deletes = share
 	return nil
 }
 
 // errDiffers ends a comparison that found differences. The summary lists them.
-var errDiffers = errors.New("there are differences between Redis and the database, see above")
+var errDiffers = errors.New("found differences between Redis and the database (see above)")
 
 func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	if err := c.CheckTable(f.Table); err != nil {
@@ -108,7 +107,7 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		return err
 	}
 	if isLost && f.Repair {
-		return fmt.Errorf("nothing is repaired, because the rows may be the only copy: %w", c.explainLoss(ctx))
+		return fmt.Errorf("refusing to repair, because the rows may be the only copy: %w", c.explainLoss(ctx))
 	}
 	bar := c.NewGauge("verify", "compared", f.json)
 	f.Progress = progressOfTables(bar)
@@ -137,7 +136,7 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	case isLost:
 		return c.explainLoss(ctx)
 	case !isJudged:
-		return fmt.Errorf("nothing was compared; %s shows what waits or is parked", c.Command("status"))
+		return fmt.Errorf("nothing was compared; for pending and parked entries, see %s", c.Command("status"))
 	}
 	return errDiffers
 }
@@ -176,7 +175,7 @@ func verifiedSoFar(found []flush.Verified) string {
 		sum.Orphans += found[i].Orphans
 		sum.Repaired += found[i].Repaired
 	}
-	return fmt.Sprintf("%s and %s were compared by then: %d differ, %d rows are without a key, %d are marked",
+	return fmt.Sprintf("compared %s and %s so far: %d differ, %d rows have no Redis key, %d marked as dirty",
 		text.Count(sum.Keys, "key", "keys"), text.Count(sum.Rows, "row", "rows"), sum.Differ, sum.Orphans, sum.Repaired)
 }
 
@@ -205,7 +204,7 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 			lines = append(lines, differenceLine(d))
 		}
 		if shown := len(found[i].Differences); shown >= f.Differences && shown < found[i].Differ+found[i].Orphans {
-			lines = append(lines, fmt.Sprintf("and more of the table %s; --differences says how many are shown", found[i].Table))
+			lines = append(lines, fmt.Sprintf("and more in table %s; increase --differences to see them", found[i].Table))
 		}
 	}
 	if lines != nil {
@@ -235,7 +234,7 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 		case v.Dropped > 0:
 			lines = append(lines, fmt.Sprintf("table %s: %s no row, which no_row: drop allows", v.Table, text.Count(v.Dropped, "entry has", "entries have")))
 		case v.TooMany:
-			lines = append(lines, fmt.Sprintf("table %s: %d of %d rows are without a key, and that is more than %s: none was deleted", v.Table, v.Orphans, v.Rows, percent(f.Deletes)))
+			lines = append(lines, fmt.Sprintf("table %s: %d of %d rows have no Redis key, which exceeds the %s limit; no rows were deleted", v.Table, v.Orphans, v.Rows, percent(f.Deletes)))
 		}
 	}
 	if isSame {
@@ -253,16 +252,16 @@ func (f *verifyFlags) verdict(found []flush.Verified) string {
 	}
 	switch {
 	case differ > 0:
-		return "all that differed is marked, and flushed again"
+		return "all differing keys are marked as dirty and will be flushed again"
 	case notCompared(found) != nil:
-		return "all that was compared is the same; nothing is known about " + strings.Join(notCompared(found), ", ")
+		return "no differences found; not compared: " + strings.Join(notCompared(found), ", ")
 	case parked+pending > 0:
-		return fmt.Sprintf("all that was compared is the same; not compared: %s, %s",
-			text.Count(parked, "key that is parked", "keys that are parked"), text.Count(pending, "key that waits to be flushed", "keys that wait to be flushed"))
+		return fmt.Sprintf("no differences found; not compared: %s, %s",
+			text.Count(parked, "parked key", "parked keys"), text.Count(pending, "pending key", "pending keys"))
 	case f.Sample > 0:
-		return "the sample is the same in Redis and the database"
+		return "no differences found in the sample"
 	case slices.ContainsFunc(found, func(v flush.Verified) bool { return v.KeepsRows }):
-		return "flushing all keys again would change no row"
+		return "flushing all keys again would not change any rows"
 	}
-	return "Redis and the database are the same"
+	return "Redis and the database match"
 }

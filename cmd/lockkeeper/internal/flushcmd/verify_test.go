@@ -27,7 +27,7 @@ func TestVerify(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	s := clitest.NewStage(t, "")
-	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "there is no such file; lockkeeper flush migrate -f "+s.File+" --redis "+s.Server.URL()+" makes it\n")
+	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "no such file; to create it, run lockkeeper flush migrate -f "+s.File+" --redis "+s.Server.URL()+"\n")
 	if _, err := os.Stat(s.Database); err == nil {
 		t.Error("verify has made the database")
 	}
@@ -38,30 +38,30 @@ func TestVerify(t *testing.T) {
 	s.Flush("resync").Want(t, cli.ExitOK, "", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "", "")
 	for _, args := range [][]string{nil, {"--full"}, {"--table", "tag"}, {"--repair", "--deletes", "5%"}} {
-		s.Flush("verify", args...).Want(t, cli.ExitOK, "Redis and the database are the same\n", "")
+		s.Flush("verify", args...).Want(t, cli.ExitOK, "Redis and the database match\n", "")
 	}
 	s.Flush("verify", "--sample", "10").Want(t, cli.ExitOK, "player  10    0     10    0 ", "")
-	s.Flush("verify", "--sample", "10").Want(t, cli.ExitOK, "the sample is the same in Redis and the database\n", "")
+	s.Flush("verify", "--sample", "10").Want(t, cli.ExitOK, "no differences found in the sample\n", "")
 
 	s.Exec("UPDATE player SET name = 'zz' WHERE id = 3")
 	s.Exec("DELETE FROM player WHERE id = 4")
 	s.Exec("DELETE FROM tag WHERE member = 'a'")
 	s.Exec("INSERT INTO player VALUES (500, 'x', 1, 1)")
 	r := s.Flush("verify")
-	r.Want(t, cli.ExitFailed, `player:3  player.name  Redis: "n3"  database: "zz"`+"\n", "lockkeeper: there are differences between Redis and the database, see above\n")
+	r.Want(t, cli.ExitFailed, `player:3  player.name  Redis: "n3"  database: "zz"`+"\n", "lockkeeper: found differences between Redis and the database (see above)\n")
 	r.Want(t, cli.ExitFailed, "player:4  player  Redis: a row  database: no row\n", "")
 	r.Want(t, cli.ExitFailed, `tags:1  tag  Redis: member "a"  database: no row`+"\n", "")
 	r.Want(t, cli.ExitFailed, "player:500  player  Redis: no key  database: a row\n", "")
-	s.Flush("verify", "--differences", "1").Want(t, cli.ExitFailed, "and more of the table player; --differences says how many are shown\n", "")
+	s.Flush("verify", "--differences", "1").Want(t, cli.ExitFailed, "and more in table player; increase --differences to see them\n", "")
 	s.Flush("verify", "--ignore-orphans").Want(t, cli.ExitFailed, "", "differ")
 
 	p.Stop() // the repaired row must not be there before the rows are counted
-	s.Flush("verify", "--repair", "--deletes", "1%").Want(t, cli.ExitFailed, "table player: 1 of 40 rows are without a key, and that is more than 1%: none was deleted\n", "")
+	s.Flush("verify", "--repair", "--deletes", "1%").Want(t, cli.ExitFailed, "table player: 1 of 40 rows have no Redis key, which exceeds the 1% limit; no rows were deleted\n", "")
 	works(s)
 	s.Flush("drain").Want(t, cli.ExitOK, "", "")
-	s.Flush("verify", "--ignore-orphans").Want(t, cli.ExitOK, "Redis and the database are the same\n", "")
+	s.Flush("verify", "--ignore-orphans").Want(t, cli.ExitOK, "Redis and the database match\n", "")
 	s.Flush("verify").Want(t, cli.ExitFailed, "", "differ")
-	s.Flush("verify", "--repair", "--deletes", "10%").Want(t, cli.ExitOK, "all that differed is marked, and flushed again\n", "")
+	s.Flush("verify", "--repair", "--deletes", "10%").Want(t, cli.ExitOK, "all differing keys are marked as dirty and will be flushed again\n", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "", "")
 	r = s.Flush("verify", "--json")
 	r.Want(t, cli.ExitOK, "", "")
@@ -84,9 +84,9 @@ func TestResync(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
 	fill(s, 700)
-	s.Flush("resync", "--table", "tag").Want(t, cli.ExitOK, "0 keys of the table tag of players: 0 marked; see lockkeeper flush drain", "")
-	s.Flush("resync").Want(t, cli.ExitOK, "700 keys of players: 700 marked; see ", "")
-	s.Flush("resync").Want(t, cli.ExitOK, "700 keys of players: 0 marked, and 700 were marked before; see ", "")
+	s.Flush("resync", "--table", "tag").Want(t, cli.ExitOK, "0 keys in table tag of job players: 0 marked as dirty; to wait for the flush, run lockkeeper flush drain", "")
+	s.Flush("resync").Want(t, cli.ExitOK, "700 keys in players: 700 marked as dirty; to wait for the flush, run ", "")
+	s.Flush("resync").Want(t, cli.ExitOK, "700 keys in players: 0 marked as dirty, 700 already dirty; to wait for the flush, run ", "")
 	s.Flush("resync", "--json").Want(t, cli.ExitOK, "{\n  \"keys\": 700,\n  \"marked\": 0\n}\n", "")
 	if dirty := statusOf(s).Dirty; dirty != 700 {
 		t.Errorf("%d keys wait", dirty)
@@ -103,14 +103,14 @@ func TestInterrupted(t *testing.T) {
 	const keys = 10_000
 	fill(s, keys)
 	for _, tt := range []struct{ verb, want string }{
-		{"resync", " keys were found by then; "},
-		{"plan", " keys were looked at, and nothing was written\n"}, // of those that resync has marked
-		{"verify", " rows were compared by then: 0 differ"},
+		{"resync", " keys so far; "},
+		{"plan", " keys; nothing was written\n"}, // of those that resync has marked
+		{"verify", " rows so far: 0 differ"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		r := clitest.Call(ctx, t, nil, "flush", tt.verb, "-f", s.File, "--redis", relayScripts(s, 10, interrupt))
 		r.Want(t, cli.ExitFailed, "", tt.want)
-		if !strings.HasPrefix(r.Stderr, "lockkeeper: interrupted: ") || strings.Contains(r.Stderr, "interrupted: 0 ") {
+		if !strings.HasPrefix(r.Stderr, "lockkeeper: interrupted: ") || strings.Contains(r.Stderr, " 0 keys") {
 			t.Errorf("%s has done nothing: %q", tt.verb, r.Stderr)
 		}
 	}
@@ -164,9 +164,9 @@ func TestPlan(t *testing.T) {
 	if files, err := os.ReadDir(temporary); err != nil || len(files) != 0 {
 		t.Errorf("plan has left %v, %v", files, err)
 	}
-	r.Want(t, cli.ExitOK, "0 keys that wait of players -> sqlite:"+s.Database+"; nothing is written by this\n", "")
-	r.Want(t, cli.ExitOK, "table player\n  it is not there; flush migrate would make it:\n    CREATE TABLE ", "")
-	r.Want(t, cli.ExitOK, "  the SQL:\n    INSERT INTO \"player\"", "")
+	r.Want(t, cli.ExitOK, "0 pending keys in job players -> sqlite:"+s.Database+" (dry run)\n", "")
+	r.Want(t, cli.ExitOK, "table player\n  does not exist; flush migrate would create it:\n    CREATE TABLE ", "")
+	r.Want(t, cli.ExitOK, "  SQL:\n    INSERT INTO \"player\"", "")
 	if files, _ := os.ReadDir(filepath.Dir(s.Database)); len(files) != 0 {
 		t.Errorf("plan has made %v", files)
 	}
@@ -195,10 +195,10 @@ func TestPlan(t *testing.T) {
 	before, rowsBefore := contents(s), rows(t, s.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
 	r = s.Flush("plan")
 	for _, want := range []string{
-		"8 keys that wait of players -> ",
-		"1 more key waits: beyond --keys, put aside, or without a version until the next pass\n",
+		"8 pending keys in job players -> ",
+		"1 more pending key not shown: over the --keys limit, deferred, or not picked up by a pass yet\n",
 		"TABLE   INSERT  UPDATE  DELETE  SAME  GONE  PARK  PAUSED\nplayer  1       1       1       1     0     2     0\ntag     1       0       0       0     0     0     0\n",
-		"1 key fits no mapping, and would be parked\n",
+		"1 key matches no mapping and would be parked\n",
 		"  update player:1\n    score: 1 -> 2\n", "  insert player:10\n    name: NULL\n    score: 5\n", "  delete player:3\n",
 		"  insert tags:1\n    member: \"a\"\n    member: \"b\"\n",
 		`  "player:x\n"  player.id: `, `  player:11  player.score: field "points": "a\n" is not a 64-bit integer`, "  other  no mapping matches this key\n",
@@ -210,7 +210,7 @@ func TestPlan(t *testing.T) {
 	if t.Failed() || r.Code != cli.ExitOK || r.Stderr != "" {
 		t.Errorf("%+v", r)
 	}
-	s.Flush("plan", "--keys", "2", "--changes", "1").Want(t, cli.ExitOK, "2 keys that wait of players -> ", "")
+	s.Flush("plan", "--keys", "2", "--changes", "1").Want(t, cli.ExitOK, "2 pending keys in job players -> ", "")
 	var plan flush.Plan
 	if err := json.Unmarshal([]byte(s.Flush("plan", "--json").Stdout), &plan); err != nil {
 		t.Fatal(err)
@@ -226,7 +226,7 @@ func TestPlan(t *testing.T) {
 	}
 
 	s.Flush("pause", "--reason", "why", "--by", "ana", "--table", "tag").Want(t, cli.ExitOK, "", "")
-	s.Flush("plan").Want(t, cli.ExitOK, "the table tag of players is paused by ana: why\n", "")
+	s.Flush("plan").Want(t, cli.ExitOK, "table tag of job players is paused by ana: why\n", "")
 	s.Exec("ALTER TABLE player DROP COLUMN score")
 	s.Flush("plan").Want(t, cli.ExitOK, "table player\n  PROBLEM: ", "")
 	if r := s.Flush("plan"); strings.Contains(r.Stdout, "CREATE TABLE") {
@@ -257,11 +257,11 @@ mappings:
 `)
 	s.Server.Do(t, "HSET", "points", "7", "3", "8", "1", "total", "4")
 	plan := s.Flush("plan")
-	for _, want := range []string{"2 entries would leave Redis\n", "1 entry would find no row", "stay in Redis:\n    points total ", "(id = 7)\n    score: 1000 -> 1003\n"} {
+	for _, want := range []string{"2 entries would be removed from Redis\n", "1 entry would be parked (no matching row)", "stay in Redis (not matched by the mapping):\n    points total ", "(id = 7)\n    score: 1000 -> 1003\n"} {
 		plan.Want(t, cli.ExitOK, want, "")
 	}
 	s.Flush("migrate").Want(t, cli.ExitOK, "is ready", "")
 	s.Flush("load").Want(t, cli.ExitOK, "points needs no load", "")
-	s.Flush("verify").Want(t, cli.ExitOK, "nothing is known about points\n", "")
+	s.Flush("verify").Want(t, cli.ExitOK, "not compared: points\n", "")
 	s.Flush("verify", "--table", "points", "--json").Want(t, cli.ExitFailed, `"not_compared"`, "nothing was compared")
 }

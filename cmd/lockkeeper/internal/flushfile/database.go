@@ -18,7 +18,7 @@ import (
 // NeedDatabase returns an error if the job has no database, or if the file of its password can't be read.
 func (j *Definition) NeedDatabase() error {
 	if !j.HasDatabase {
-		return cli.Usagef("no database: write it into %s as \"database: sqlite:PATH\", or set %s", j.Name, cli.EnvDatabase)
+		return cli.Usagef("no database configured: add a URL to %s, such as \"database: sqlite:PATH\", or set %s", j.Name, cli.EnvDatabase)
 	}
 	return j.passwordErr
 }
@@ -85,5 +85,5 @@ func (j *Definition) CheckFile() error {
 	if !j.MissingFile() {
 		return nil
 	}
-	return cli.Unavailable(fmt.Errorf("database %s: there is no such file; %s makes it", j.Target, j.Command("migrate")))
+	return cli.Unavailable(fmt.Errorf("database %s: no such file; to create it, run %s", j.Target, j.Command("migrate")))
 }

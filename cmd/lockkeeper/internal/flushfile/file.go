@@ -115,7 +115,7 @@ func (j *Definition) CheckTable(table string) error {
 	if len(j.NamesOf(table)) > 0 {
 		return nil
 	}
-	return cli.Usagef("no mapping of %s has the table %q; there is %s", j.Name, table, strings.Join(j.NamesOf(""), ", "))
+	return cli.Usagef("%s has no mapping for table %q; available mappings: %s", j.Name, table, strings.Join(j.NamesOf(""), ", "))
 }
 
 // Part names the job, or the mapping of a table.
@@ -123,5 +123,5 @@ func (j *Definition) Part(table string) string {
 	if table == "" {
 		return j.Job
 	}
-	return fmt.Sprintf("the table %s of %s", table, j.Job)
+	return fmt.Sprintf("table %s of job %s", table, j.Job)
 }

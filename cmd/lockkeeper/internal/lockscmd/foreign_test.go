@@ -169,7 +169,7 @@ func testForeignLocks(s *foreignStage) {
 		}
 		s.run("show --foreign "+name).Want(t, cli.ExitOK, "holder   "+holder, "")
 		s.run("show --foreign --json "+name).Want(t, cli.ExitOK, `"foreign": true`, "")
-		s.run("break --foreign --fence 5 "+name).Want(t, cli.ExitFailed, "", holder+" has "+name+", and lockkeeper never deletes its key")
+		s.run("break --foreign --fence 5 "+name).Want(t, cli.ExitFailed, "", holder+" holds "+name+", and lockkeeper never deletes its key")
 		s.run("show --foreign --check "+name).Want(t, cli.ExitOK, "", "")
 	}
 	s.lists("--foreign", known...)

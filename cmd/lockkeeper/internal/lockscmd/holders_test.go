@@ -51,23 +51,23 @@ func TestBreakOneOfSeveral(t *testing.T) {
 	s := newLockStage(t)
 	leases := s.share("x", 3, "a", "b", "c")
 	ofB := leases[1].Fence().String()
-	s.program("break", "x").Want(t, cli.ExitUsage, "", "which hold? 3 holders (a, b, c) have x; give the --fence of one holder, or --all; to see the fences: lockkeeper show x")
+	s.program("break", "x").Want(t, cli.ExitUsage, "", "a fencing token is required: 3 holders (a, b, c) hold x; give the --fence of one holder, or --all; to see the fences: lockkeeper show x")
 	r := s.program("break", "x", "--all")
 	r.Want(t, cli.ExitUsage, "", "to break all holds: lockkeeper break x --all --fence ")
 	_, line, _ := strings.Cut(r.Stderr, "holds: lockkeeper ")
 	copied := strings.Fields(line)
-	s.program("break", "x", "--fence", copied[4]).Want(t, cli.ExitFailed, "", "stands for all holders of x; nothing was broken")
-	s.program("break", "x", "--all", "--fence", ofB).Want(t, cli.ExitFailed, "", "does not stand for all holders of x; nothing was broken")
+	s.program("break", "x", "--fence", copied[4]).Want(t, cli.ExitFailed, "", "refers to all holders of x; nothing was broken")
+	s.program("break", "x", "--all", "--fence", ofB).Want(t, cli.ExitFailed, "", "does not refer to all holders of x; nothing was broken")
 	if got := s.holders("x"); got != "a b c" {
 		t.Fatalf("after the refusals, the holders are %q", got)
 	}
 
-	s.program("break", "x", "--fence", ofB).Want(t, cli.ExitOK, "x is taken from b (slot 1 of 3, fence "+ofB+"); 2 holders (a, c) have it now\nb notices", "")
-	s.program("break", "x", "--fence", ofB).Want(t, cli.ExitFailed, "", "no hold of x has the fence "+ofB+" now; nothing was broken. 2 holders (a, c) have it")
+	s.program("break", "x", "--fence", ofB).Want(t, cli.ExitOK, "x was revoked from b (slot 1 of 3, fence "+ofB+"); 2 holders (a, c) now hold it\nb will notice", "")
+	s.program("break", "x", "--fence", ofB).Want(t, cli.ExitFailed, "", "no current holder of x has fencing token "+ofB+"; nothing was broken. 2 holders (a, c) hold it")
 	s.waits("writer", "x", 1)
-	clitest.Run(t, copied...).Want(t, cli.ExitOK, "x is taken from 2 holders (a, c); writer (fence ", "")
+	clitest.Run(t, copied...).Want(t, cli.ExitOK, "x was revoked from 2 holders (a, c); writer (fence ", "")
 	clitest.Run(t, copied...).Want(t, cli.ExitFailed, "", "nothing was broken")
-	s.program("break", "x", "--all").Want(t, cli.ExitUsage, "", "which hold? writer has x")
+	s.program("break", "x", "--all").Want(t, cli.ExitUsage, "", "a fencing token is required: writer has held x")
 	if got := s.holders("x"); got != "writer" {
 		t.Errorf("the holder is %q", got)
 	}
@@ -83,7 +83,7 @@ func TestBreakLastOfSeveral(t *testing.T) {
 	}
 	fence := leases[1].Fence().String()
 	s.program("break", "x").Want(t, cli.ExitUsage, "", "if that is the one to break: lockkeeper break x --fence "+fence)
-	s.program("break", "x", "--fence", fence).Want(t, cli.ExitOK, "x is taken from b (reader, fence "+fence+"); no process waits", "")
+	s.program("break", "x", "--fence", fence).Want(t, cli.ExitOK, "x was revoked from b (reader, fence "+fence+"); the lock is now free", "")
 }
 
 func TestTicket(t *testing.T) {
@@ -96,7 +96,7 @@ func TestTicket(t *testing.T) {
 	s.program("show", "x").Want(t, cli.ExitOK, ticketMeaning, "")
 	s.program("show", "x", "--json").Want(t, cli.ExitOK, `"ticket": true`, "")
 	_, line, _ := strings.Cut(s.program("break", "x").Stderr, "break: lockkeeper ")
-	clitest.Run(t, strings.Fields(line)...).Want(t, cli.ExitOK, "no process can adopt the ticket any more", "")
+	clitest.Run(t, strings.Fields(line)...).Want(t, cli.ExitOK, "the ticket can no longer be adopted", "")
 }
 
 func TestMoreHoldersThanListed(t *testing.T) {
@@ -111,7 +111,7 @@ func TestMoreHoldersThanListed(t *testing.T) {
 	if len(unlisted) != 1 {
 		t.Fatalf("%d holders are not listed", len(unlisted))
 	}
-	s.program("break", "x", "--fence", unlisted[0].Fence().String()).Want(t, cli.ExitOK, "x is taken from a holder (fence ", "")
+	s.program("break", "x", "--fence", unlisted[0].Fence().String()).Want(t, cli.ExitOK, "x was revoked from a holder (fence ", "")
 }
 
 var sharedAt = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)

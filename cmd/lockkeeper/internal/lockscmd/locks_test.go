@@ -309,7 +309,7 @@ func TestBreak(t *testing.T) {
 	lease := s.takes("web-2/77", "report")
 	next := s.waits("web-3/9", "report", 1)
 	r := s.program("break", "report")
-	r.Want(t, cli.ExitUsage, "", "which hold? web-2/77 has report, for ")
+	r.Want(t, cli.ExitUsage, "", "a fencing token is required: web-2/77 has held report for ")
 	_, line, _ := strings.Cut(strings.TrimSpace(r.Stderr), "break: ")
 	copied := strings.Fields(line)[1:] // without the program's name
 	if want := []string{"break", "report", "--fence", lease.Fence().String(), "--redis", s.server.URL()}; !slices.Equal(copied, want) {
@@ -327,18 +327,18 @@ func TestBreak(t *testing.T) {
 		slices.Reverse(results)
 	}
 	now := <-next
-	results[0].Want(t, cli.ExitOK, "report is taken from web-2/77 (fence "+lease.Fence().String()+"); web-3/9 (fence "+now.Fence().String()+") has it now\n", "")
-	results[0].Want(t, cli.ExitOK, "web-2/77 notices at its next renewal", "")
+	results[0].Want(t, cli.ExitOK, "report was revoked from web-2/77 (fence "+lease.Fence().String()+"); web-3/9 (fence "+now.Fence().String()+") now holds it\n", "")
+	results[0].Want(t, cli.ExitOK, "web-2/77 will notice at its next renewal", "")
 	results[1].Want(t, cli.ExitFailed, "", "nothing was broken")
-	clitest.Run(t, copied...).Want(t, cli.ExitFailed, "", "no hold of report has the fence "+lease.Fence().String()+" now; nothing was broken. web-3/9 (fence ")
+	clitest.Run(t, copied...).Want(t, cli.ExitFailed, "", "no current holder of report has fencing token "+lease.Fence().String()+"; nothing was broken. web-3/9 (fence ")
 	if err := now.Err(); err != nil {
 		t.Error(err)
 	}
-	s.program("break", "report", "--fence", now.Fence().String()).Want(t, cli.ExitOK, "no process waits for it, so it is free", "")
+	s.program("break", "report", "--fence", now.Fence().String()).Want(t, cli.ExitOK, "the lock is now free", "")
 	s.program("break", "report", "--fence", now.Fence().String()).Want(t, cli.ExitFailed, "", "lockkeeper: report is free: there is nothing to break\n")
 
 	s.takes("web-2/77", "other")
-	s.program("break", "other", "--fence", "12").Want(t, cli.ExitFailed, "", "lockkeeper: no hold of other has the fence 12 now; nothing was broken. web-2/77 (fence ")
+	s.program("break", "other", "--fence", "12").Want(t, cli.ExitFailed, "", "lockkeeper: no current holder of other has fencing token 12; nothing was broken. web-2/77 (fence ")
 
 	s.set("lockkeeper:it's", "x", 0)
 	redisCLI := "redis-cli -h 127.0.0.1 -p " + strconv.Itoa(s.server.Port())

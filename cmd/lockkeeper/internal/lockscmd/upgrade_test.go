@@ -80,7 +80,7 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 			}
 		}
 		if i%3 == 0 { // a process of the first version holds the lock
-			second.Program(t, "break", "report", "--fence", text, redis).Want(t, cli.ExitOK, "report is taken from ", "")
+			second.Program(t, "break", "report", "--fence", text, redis).Want(t, cli.ExitOK, second.Wording("report is taken from ", "report was revoked from "), "")
 			broken = append(broken, p)
 		} else if code := p.Signal(syscall.SIGTERM); code != 143 {
 			t.Errorf("exit code %d", code)

@@ -52,8 +52,8 @@ WHO="$USER "
 		t.Errorf("its input was %q", got)
 	}
 	run("history "+job).Want(t, cli.ExitOK, " failed ", "")
-	run("pause "+job, "--reason", "x").Want(t, cli.ExitOK, "is paused until lockkeeper schedule resume "+job+" --crontab ", "")
-	run("resume "+job).Want(t, cli.ExitOK, " goes on\n", "")
+	run("pause "+job, "--reason", "x").Want(t, cli.ExitOK, "is paused until you run lockkeeper schedule resume "+job+" --crontab ", "")
+	run("resume "+job).Want(t, cli.ExitOK, " resumed\n", "")
 	clitest.Run(t, "__complete", "schedule", "trigger", "--crontab", file, "").Want(t, cli.ExitOK, job+"\n", "")
 	p.Stop()
 }

@@ -249,9 +249,9 @@ func TestJobsWithoutAFile(t *testing.T) {
 	do("history", "nightly/report").Want(t, cli.ExitOK, "report has not run yet\n", "")
 	do("trigger", "nightly/report", "--wait").Want(t, cli.ExitFailed, "", "failed: exit code 3\n    No space left\n")
 	do("history", "nightly/report").Want(t, cli.ExitOK, " JST  ", "")
-	do("pause", "nightly/report", "--reason", "test").Want(t, cli.ExitOK, "report is paused until lockkeeper schedule resume nightly/report --redis "+f.server.URL()+"\n", "")
+	do("pause", "nightly/report", "--reason", "test").Want(t, cli.ExitOK, "report is paused until you run lockkeeper schedule resume nightly/report --redis "+f.server.URL()+"\n", "")
 	f.schedule("ls").Want(t, cli.ExitOK, "also JOB PAUSED: report was paused by ", "")
-	do("resume", "nightly/report").Want(t, cli.ExitOK, "report goes on\n", "")
+	do("resume", "nightly/report").Want(t, cli.ExitOK, "report resumed\n", "")
 
 	do("history", "report").Want(t, cli.ExitUsage, "", "which schedule? Name its file, as in -f nightly.yaml report; or write SCHEDULE/report")
 	do("history", "nightly/reprt").Want(t, cli.ExitUsage, "", `no process has a job "reprt" of a schedule "nightly" on this Redis`)

@@ -42,7 +42,7 @@ func TestStopCommand(t *testing.T) {
 			f.writes(job)
 		}
 	}
-	f.schedule("stop polite", "--run", "5").Want(t, cli.ExitFailed, "", "the run 5 of polite is not in progress, so nothing was stopped")
+	f.schedule("stop polite", "--run", "5").Want(t, cli.ExitFailed, "", "run 5 of polite is not in progress, so nothing was stopped")
 	clitest.Run(t, "schedule", "stop", "nightly/polite", "--by", "ann", "--reason", "it\nhangs", "--redis", f.server.URL()).Want(t, cli.ExitOK, "polite is stopped\n", "")
 	f.schedule("history polite").Want(t, cli.ExitOK, "    attempt 1 of 4: ann asked to stop it (it hangs): ended with exit code 0\n", "")
 	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "ann asked to stop it (it hangs)", "")
@@ -53,7 +53,7 @@ func TestStopCommand(t *testing.T) {
 	f.until("a retry is planned", func(s *status) bool { return !s.Jobs[2].Retry.IsZero() })
 	f.schedule("stop fails", "--by", "bob").Want(t, cli.ExitOK, "the retry of fails on ", "")
 	f.schedule("history fails").Want(t, cli.ExitOK, "    bob asked to stop it before attempt 2 of 2\n", "")
-	f.schedule("stop fails").Want(t, cli.ExitFailed, "", "If the job has an on_failure command, stop does not reach it")
+	f.schedule("stop fails").Want(t, cli.ExitFailed, "", "If the job has an on_failure command, stop does not affect it")
 	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "because it has printed nothing\n")
 	f.schedule("logs fails").Want(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
 
@@ -235,7 +235,7 @@ func TestUpgradeStopAndLogs(t *testing.T) {
 		second.Program(t, f.args("trigger hangs")...).Want(t, cli.ExitOK, "", "")
 		f.writes("begun")
 		if f.status().Jobs[0].Unstoppable {
-			f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "can't hear a request to stop, so nothing was stopped")
+			f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "doesn't support stop requests, so nothing was stopped")
 			f.schedule("logs hangs").Want(t, cli.ExitOK, "", "has an older version of Lockkeeper")
 			return
 		}

@@ -266,7 +266,7 @@ func TestScheduleCommand(t *testing.T) {
 	p := f.runs()
 	p.Says("this machine can't run a job, and leaves it to others\" schedule=nightly job=none ")
 	f.until("all can see that", func(s *status) bool { return s.State == monitor.StateUnable })
-	f.schedule("trigger none", "--wait").Want(t, cli.ExitFailed, "", "no machine that runs nightly can run none: ")
+	f.schedule("trigger none", "--wait").Want(t, cli.ExitFailed, "", "no host in schedule nightly can run none: ")
 	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: it took longer than its timeout of 300ms")
 	f.schedule("trigger behind", "--wait").Want(t, cli.ExitOK, "behind has ended well ", "")
 	f.schedule("history behind").Want(t, cli.ExitOK, "    done, but the command left processes in the background, which were killed: sleep\n", "")
@@ -358,15 +358,15 @@ func TestMustEnd(t *testing.T) {
 func TestSchedulePauseAndResume(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, quiet)
-	f.schedule("trigger quiet").Want(t, cli.ExitFailed, "", "no process runs nightly, so quiet can't run; start one: lockkeeper schedule run -f "+f.file)
+	f.schedule("trigger quiet").Want(t, cli.ExitFailed, "", "no scheduler is running nightly, so quiet can't run; start one: lockkeeper schedule run -f "+f.file)
 	f.schedule("ls").Want(t, cli.ExitOK, "NO PROCESS: no process runs nightly", "")
 	f.schedule("history quiet").Want(t, cli.ExitOK, "quiet has not run yet\n", "")
 	f.runs()
-	f.schedule("pause quiet", "--reason", "a\nmigration", "--by", "ann").Want(t, cli.ExitOK, "quiet is paused until lockkeeper schedule resume quiet -f "+f.file+" --redis "+f.server.URL()+"\n", "")
+	f.schedule("pause quiet", "--reason", "a\nmigration", "--by", "ann").Want(t, cli.ExitOK, "quiet is paused until you run lockkeeper schedule resume quiet -f "+f.file+" --redis "+f.server.URL()+"\n", "")
 	f.schedule("ls").Want(t, cli.ExitOK, "JOB PAUSED: quiet was paused by ann ", "")
-	f.schedule("pause quiet", "--reason", "other").Want(t, cli.ExitOK, "; before it was paused by ann: a migration\n", "")
+	f.schedule("pause quiet", "--reason", "other").Want(t, cli.ExitOK, " (previously paused by ann: a migration) until ", "")
 	f.schedule("trigger quiet", "--wait").Want(t, cli.ExitOK, "quiet has ended well on ", "")
-	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet goes on\n", "")
+	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet resumed\n", "")
 	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet was not paused\n", "")
 }
 

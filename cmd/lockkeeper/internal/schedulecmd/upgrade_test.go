@@ -41,7 +41,7 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 		v.Program(t, f.args("pause quiet", "--reason=upgrade")...).Want(t, cli.ExitOK, "quiet is paused until ", "")
 		other.Program(t, f.args("ls")...).Want(t, cli.ExitOK, "JOB PAUSED: quiet ", "")
 		v.Program(t, f.args("trigger quiet", "--wait")...).Want(t, cli.ExitOK, "quiet has ended well on ", "")
-		other.Program(t, f.args("resume quiet")...).Want(t, cli.ExitOK, "quiet goes on", "")
+		other.Program(t, f.args("resume quiet")...).Want(t, cli.ExitOK, other.Wording("quiet goes on", "quiet resumed"), "")
 	}
 	shared := f.runsAll(every, from)
 	a.Stop()

@@ -71,29 +71,29 @@ func TestActions(t *testing.T) {
 		said, path string
 		form       url.Values
 	}{
-		{200, "report is asked to run", job + "trigger", nil},
+		{200, "report was triggered", job + "trigger", nil},
 		{409, "report is ", job + "trigger", nil},
 		{409, "nothing was stopped", job + "stop", url.Values{"run": {"other"}}},
 		{404, "no process has a job \"other\"", "schedules/nightly/jobs/other/trigger", nil},
 		{400, "a pause needs a reason", job + "pause", nil},
 		{200, "report is paused until it is resumed", job + "pause", why},
-		{200, "report goes on", job + "resume", nil},
+		{200, "report resumed", job + "resume", nil},
 		{200, "report was not paused", job + "resume", nil},
 
-		{200, "is asked for a pass", players + "now", nil},
-		{200, "players is paused; its changes are kept until it is resumed", players + "pause", why},
+		{200, "was asked to flush now", players + "now", nil},
+		{200, "players is paused; changes stay in Redis until it is resumed", players + "pause", why},
 		{409, "players was paused by ann", players + "now", nil},
-		{200, "players goes on", players + "resume", nil},
-		{200, "1 key is marked again", players + "retry", url.Values{"names": {"player:2"}}},
+		{200, "players resumed", players + "resume", nil},
+		{200, "1 key queued for retry", players + "retry", url.Values{"names": {"player:2"}}},
 		{409, "no such key", players + "retry", url.Values{"names": {"player:1"}}},
-		{409, "is active meanwhile", players + "step-down", url.Values{"fence": {"5"}}},
+		{409, "has since become the active worker", players + "step-down", url.Values{"fence": {"5"}}},
 		{200, "has stepped down; ", players + "step-down", nil},
 		{404, "no process flushes a job", "flush/other/now", nil},
 
 		{400, "which hold?", orders, nil},
 		{400, `a fence of "x"`, orders, url.Values{"fence": {"x"}}},
-		{409, "no hold of orders:7 has the fence 5 now; nothing was broken. web-2/77", orders, url.Values{"fence": {"5"}}},
-		{200, "orders:7 is taken from web-2/77 (fence " + fence + "); no process waits for it, so it is free", orders, url.Values{"fence": {fence}, "reason": {"it hangs"}}},
+		{409, "no current holder of orders:7 has fencing token 5; nothing was broken. web-2/77", orders, url.Values{"fence": {"5"}}},
+		{200, "orders:7 was revoked from web-2/77 (fence " + fence + "); the lock is now free", orders, url.Values{"fence": {fence}, "reason": {"it hangs"}}},
 		{409, "orders:7 is free: there is nothing to break", orders, url.Values{"fence": {fence}}},
 		{400, "the limit is 1000", orders, url.Values{"reason": {strings.Repeat("a", 1001)}}},
 		{400, "write a link to a page of this server", orders, url.Values{"back": {"//example.com"}}},
@@ -106,7 +106,7 @@ func TestActions(t *testing.T) {
 	if err := json.Unmarshal([]byte(body), &list); err != nil || len(list) != 2 {
 		t.Fatalf("%v: %s", err, body)
 	}
-	if a := list[1]; a.User != "ann" || a.Action != "break" || a.Target != "orders:7" || a.Reason != "it hangs" || !a.OK || !strings.HasPrefix(a.Result, "orders:7 is taken from") || a.At.IsZero() {
+	if a := list[1]; a.User != "ann" || a.Action != "break" || a.Target != "orders:7" || a.Reason != "it hangs" || !a.OK || !strings.HasPrefix(a.Result, "orders:7 was revoked from") || a.At.IsZero() {
 		t.Errorf("%+v", a)
 	}
 	page.Process.Says(`msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
@@ -140,9 +140,9 @@ func TestOnlyUsersAct(t *testing.T) {
 		}
 	}
 	if got := state(); got != nil {
-		t.Errorf("the job is asked to run: %v", got)
+		t.Errorf("the job was triggered: %v", got)
 	}
-	page.As(ann).Wants(http.StatusOK, "asked to run", trigger, nil)
+	page.As(ann).Wants(http.StatusOK, "was triggered", trigger, nil)
 
 	// The port is no number, so that the command ends even if it does not check the address.
 	clitest.Run(t, "serve", "--listen", "0.0.0.0:none", "--redis", f.Server.URL()).

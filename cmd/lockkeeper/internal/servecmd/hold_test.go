@@ -45,7 +45,7 @@ func TestHoldIsShown(t *testing.T) {
 	p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_emptied{name="players"} 1`)
 	p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_ok{name="players"} 0`)
 	clitest.Start(t, nil, s.Args("run")...).Says("term began")
-	s.Flush("load").Want(t, cli.ExitOK, "the halt of players has ended", "")
+	s.Flush("load").Want(t, cli.ExitOK, "cleared the data-loss halt for players", "")
 	p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_emptied{name="players"} 0`)
 }
 

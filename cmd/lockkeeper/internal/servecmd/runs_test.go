@@ -30,7 +30,7 @@ jobs:
 	page.AwaitAnswer("/check/schedule/daily/sync", http.StatusOK, "OK")
 	page.AwaitAnswer(output, http.StatusNotFound, "has not run yet")
 	page.Wants(http.StatusConflict, "is not running", job+"stop", nil)
-	page.Wants(http.StatusOK, "asked to run", job+"trigger", nil)
+	page.Wants(http.StatusOK, "was triggered", job+"trigger", nil)
 
 	var out struct {
 		Run  schedule.Run
@@ -57,7 +57,7 @@ jobs:
 
 	server.As(bob).Wants(http.StatusForbidden, "bob may look, and not act", job+"stop", nil)
 	page.Wants(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})
-	page.Wants(http.StatusOK, "is asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
+	page.Wants(http.StatusOK, "was asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
 	page.AwaitAnswer(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
 }
 
