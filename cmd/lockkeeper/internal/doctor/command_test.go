@@ -246,7 +246,7 @@ func TestDoctorOfTLS(t *testing.T) {
 	secure, plain := redistest.Start(t, redistest.TLS()), redistest.Start(t)
 	_, _ = x509.SystemCertPool() // loads the certificates now: on a busy machine, that can take as long as a request may
 	clitest.Run(t, "doctor", "--redis", "redis://"+secure.Addr()).Want(t, cli.ExitUnavailable, "", "rediss")
-	clitest.Run(t, "doctor", "--redis", secure.URL()).Want(t, cli.ExitUnavailable, "", "with --redis-ca-file, and with")
+	clitest.Run(t, "doctor", "--redis", secure.URL()).Want(t, cli.ExitUnavailable, "", "specify its CA certificate with --redis-ca-file")
 	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Want(t, cli.ExitUnavailable, "", "the server does not support TLS: use redis instead of rediss in the URL")
 }
 
