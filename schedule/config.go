@@ -68,13 +68,13 @@ const (
 func (c *Config) check() error {
 	errs := []error{checkName("schedule: name", c.Name, "{}/")}
 	if len(c.Label) > core.MaxLabelBytes || strings.ContainsFunc(c.Label, unicode.IsControl) {
-		errs = append(errs, fmt.Errorf("schedule: label %q: at most %d bytes, without control characters", c.Label, core.MaxLabelBytes))
+		errs = append(errs, fmt.Errorf("schedule: label %q: must be at most %d bytes, without control characters", c.Label, core.MaxLabelBytes))
 	}
 	if c.RunTTL < 0 {
-		errs = append(errs, fmt.Errorf("schedule: run TTL %s: it can't be negative", c.RunTTL))
+		errs = append(errs, fmt.Errorf("schedule: run TTL %s: must not be negative", c.RunTTL))
 	}
 	if c.Runs < 1 || c.Runs > MaxRuns {
-		errs = append(errs, fmt.Errorf("schedule: %d runs in the history: 1 to %d", c.Runs, MaxRuns))
+		errs = append(errs, fmt.Errorf("schedule: history of %d runs: must be between 1 and %d", c.Runs, MaxRuns))
 	}
 	return errors.Join(errs...)
 }

@@ -84,7 +84,7 @@ func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error 
 		return err
 	}
 	if run == "" {
-		return fmt.Errorf("%w: Stop needs the ID of a run", ErrNoRun)
+		return fmt.Errorf("%w: Stop requires a run ID", ErrNoRun)
 	}
 	meant, err := r.findRun(ctx, run)
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error 
 	err = s.store.Stop(ctx, job, meant, jobstore.Stop(stop), stop.String())
 	switch {
 	case errors.Is(err, jobstore.ErrOver):
-		return fmt.Errorf("%w: the run %s of %q is over", ErrNoRun, run, job)
+		return fmt.Errorf("%w: run %s of %q has already ended", ErrNoRun, run, job)
 	case errors.Is(err, jobstore.ErrDeaf):
 		return fmt.Errorf("%w: %s", ErrUnstoppable, meant.Who)
 	}

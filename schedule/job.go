@@ -155,31 +155,31 @@ func (j Job) Check() error {
 	errs := []error{checkName("job name", j.Name, "{}"), j.checkFormerName()}
 	switch w := j.When.(type) {
 	case nil:
-		errs = append(errs, errors.New("it has no When: use Every or Cron"))
+		errs = append(errs, errors.New("missing When: use Every or Cron"))
 	case every:
 		errs = append(errs, w.Check())
 	case *cron.Expr:
 		errs = append(errs, w.Check())
 	}
 	if j.Run == nil {
-		errs = append(errs, errors.New("it has no Run"))
+		errs = append(errs, errors.New("missing Run"))
 	}
 	if j.CatchUp != CatchUpOne && j.CatchUp != CatchUpNone {
-		errs = append(errs, fmt.Errorf("catch up %d: CatchUpOne and CatchUpNone are known", j.CatchUp))
+		errs = append(errs, fmt.Errorf("catch up %d: must be CatchUpOne or CatchUpNone", j.CatchUp))
 	}
 	for _, d := range []struct {
 		name string
 		d    time.Duration
 	}{{"timeout", j.Timeout}, {"min hold", j.MinHold}, {"max hold", j.MaxHold}, {"jitter", j.Jitter}, {"retry pause", j.RetryPause}} {
 		if d.d < 0 {
-			errs = append(errs, fmt.Errorf("%s %s: it can't be negative", d.name, d.d))
+			errs = append(errs, fmt.Errorf("%s %s: must not be negative", d.name, d.d))
 		}
 	}
 	if j.Retries < 0 {
-		errs = append(errs, fmt.Errorf("%d retries: it can't be negative", j.Retries))
+		errs = append(errs, fmt.Errorf("retries %d: must not be negative", j.Retries))
 	}
 	if j.MaxHold > 0 && j.MaxHold < j.Timeout {
-		errs = append(errs, fmt.Errorf("max hold %s: it can't be below the timeout (%s)", j.MaxHold, j.Timeout))
+		errs = append(errs, fmt.Errorf("max hold %s: must not be shorter than the timeout (%s)", j.MaxHold, j.Timeout))
 	}
 	for i, err := range errs {
 		if err != nil {
@@ -194,7 +194,7 @@ func (j *Job) checkFormerName() error {
 	case j.FormerName == "":
 		return nil
 	case j.FormerName == j.Name:
-		return errors.New("its former name is its name")
+		return errors.New("former name must differ from the job name")
 	}
 	return checkName("former name", j.FormerName, "{}")
 }
@@ -204,7 +204,7 @@ func checkName(what, name, not string) error {
 	if name == "" || len(name) > 100 || strings.ContainsAny(name, not) || strings.ContainsFunc(name, func(r rune) bool {
 		return unicode.IsControl(r) || unicode.IsSpace(r)
 	}) {
-		return fmt.Errorf("%s %q: 1 to 100 bytes without white space and the characters %s", what, name, not)
+		return fmt.Errorf("%s %q: must be 1 to 100 bytes, without whitespace or any of the characters %s", what, name, not)
 	}
 	return nil
 }

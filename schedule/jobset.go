@@ -23,7 +23,7 @@ func newJobSet(jobs []Job, check func(Job) error, runnerFor func(Job) *runner) (
 	for _, j := range jobs {
 		errs = append(errs, check(j))
 		if set.byName[j.Name] != nil {
-			errs = append(errs, fmt.Errorf("schedule: job %q: there are two of this name", j.Name))
+			errs = append(errs, fmt.Errorf("schedule: job %q: duplicate job name", j.Name))
 		}
 		r := runnerFor(j)
 		set.runners = append(set.runners, r)
@@ -40,7 +40,7 @@ func (set *jobSet) indexFormerNames() error {
 			continue
 		}
 		if other := set.find(r.FormerName); other != nil && other != r {
-			return fmt.Errorf("schedule: job %q: its former name belongs to the job %q too", r.Name, other.Name)
+			return fmt.Errorf("schedule: job %q: its former name is also used by job %q", r.Name, other.Name)
 		}
 		set.byFormerName[r.FormerName] = r
 	}

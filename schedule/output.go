@@ -52,7 +52,7 @@ func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (
 	case err != nil:
 		return Output{}, err
 	case offset < 0:
-		return Output{}, fmt.Errorf("schedule: offset %d: it can't be negative", offset)
+		return Output{}, fmt.Errorf("schedule: offset %d: must not be negative", offset)
 	}
 	found, err := r.findRun(ctx, run) // first, because a process sends all output before it records the end
 	if err != nil {

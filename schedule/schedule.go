@@ -76,7 +76,7 @@ func (s *Scheduler) findJob(name string) (*runner, error) {
 var errObserver = errors.New("schedule: an observer has no jobs to run")
 
 // errRunning is returned by a second Run.
-var errRunning = errors.New("schedule: it runs already")
+var errRunning = errors.New("schedule: the scheduler is already running")
 
 // Run runs the jobs until ctx is canceled. It then cancels the runs in progress, waits for them to return,
 // and resigns any leadership so that a standby can take over immediately.

@@ -165,7 +165,7 @@ func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, erro
 	case err != nil:
 		return nil, err
 	case n < 1:
-		return nil, fmt.Errorf("schedule: %d runs: at least 1", n)
+		return nil, fmt.Errorf("schedule: history of %d runs: must be at least 1", n)
 	}
 	var all []Run
 	for from := 0; len(all) < n; from += mostRead {

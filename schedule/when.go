@@ -77,9 +77,9 @@ func (e every) Check() error {
 	d := time.Duration(e)
 	switch {
 	case d < schedulerules.MinEvery:
-		return fmt.Errorf("every %s: it must be at least %s", d, schedulerules.MinEvery)
+		return fmt.Errorf("every %s: must be at least %s", d, schedulerules.MinEvery)
 	case d%time.Millisecond != 0:
-		return fmt.Errorf("every %s: ticks are in whole milliseconds", d)
+		return fmt.Errorf("every %s: must be a whole number of milliseconds", d)
 	}
 	return nil
 }

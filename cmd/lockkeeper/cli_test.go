@@ -141,7 +141,7 @@ func TestErrorsInJSON(t *testing.T) {
 		code int
 		says string
 	}{
-		"run --max-hold 100ms x -- sleep 600": {cli.ExitLost, "the command was ended"},
+		"run --max-hold 100ms x -- sleep 600": {cli.ExitLost, "the command was terminated"},
 		"run --wait 0 held -- true":           {cli.ExitTimeout, "is held by"},
 		"run x":                               {cli.ExitUsage, "no command"},
 		"flush check -f " + bad:               {cli.ExitUsage, "unknown key"},

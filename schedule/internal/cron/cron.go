@@ -85,21 +85,21 @@ func (c *Expr) Check() error { return c.err }
 func (c *Expr) parse() error {
 	switch c.location {
 	case nil:
-		return fmt.Errorf("cron %q: no time zone: say which, such as time.UTC", c.expr)
+		return fmt.Errorf("cron %q: no time zone; specify one, such as time.UTC", c.expr)
 	case time.Local:
-		return fmt.Errorf("cron %q: the time zone Local differs between machines: name one, such as Europe/Berlin", c.expr)
+		return fmt.Errorf("cron %q: the time zone Local can differ between hosts; use a named zone, such as Europe/Berlin", c.expr)
 	}
 	text := c.expr
 	if strings.HasPrefix(text, "@") {
 		full, ok := shorthands[strings.ToLower(text)]
 		if !ok {
-			return fmt.Errorf("cron %q: not known: @hourly, @daily, @weekly, @monthly and @yearly are", c.expr)
+			return fmt.Errorf("cron %q: unknown shorthand; use @hourly, @daily, @weekly, @monthly or @yearly", c.expr)
 		}
 		text = full
 	}
 	part := strings.Fields(text)
 	if len(part) != len(fields) {
-		return fmt.Errorf("cron %q: it has %d fields and must have 5: minute, hour, day of the month, month, day of the week", c.expr, len(part))
+		return fmt.Errorf("cron %q: found %d fields, expected 5: minute, hour, day of the month, month, day of the week", c.expr, len(part))
 	}
 	for i, set := range []*uint64{&c.minutes, &c.hours, &c.days, &c.months, &c.weekdays} {
 		var err error
@@ -112,7 +112,7 @@ func (c *Expr) parse() error {
 	c.everyHour = part[1][0] == '*'
 	c.eitherOfTwo = part[2][0] != '*' && part[4][0] != '*'
 	if !c.possible() {
-		return fmt.Errorf("cron %q: no day fits: none of these months has such a day", c.expr)
+		return fmt.Errorf("cron %q: never matches, because that day doesn't occur in any of the given months", c.expr)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (f *field) parse(text string) (set uint64, err error) {
 	for item := range strings.SplitSeq(text, ",") {
 		some, err := f.parseItem(item)
 		if err != nil {
-			return 0, fmt.Errorf("%s %q: %w; allowed are %s", f.name, text, err, f.allowed())
+			return 0, fmt.Errorf("%s %q: %w; valid values: %s", f.name, text, err, f.allowed())
 		}
 		set |= some
 	}
@@ -179,7 +179,7 @@ func (f *field) parseRange(text string) (set uint64, err error) {
 		if _, err := f.step(stepText); err != nil {
 			return 0, err
 		}
-		return 0, fmt.Errorf("a step needs a range: write %s-%d/%s", span, f.max, stepText)
+		return 0, fmt.Errorf("a step requires a range, as in %s-%d/%s", span, f.max, stepText)
 	default:
 		if from, err = f.number(fromText); err != nil {
 			return 0, err

@@ -176,7 +176,7 @@ func (c *Command) prepare(args []string) *exec.Cmd {
 func (c *Command) notRun(err error) (code int, _ error) {
 	if c.Dir != "" {
 		if _, derr := os.Stat(c.Dir); derr != nil {
-			return CodeCannotRun, fmt.Errorf("the folder to run %s in: %w", c.Args[0], derr)
+			return CodeCannotRun, fmt.Errorf("working directory for %s: %w", c.Args[0], derr)
 		}
 	}
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {

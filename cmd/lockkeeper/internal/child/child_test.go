@@ -71,7 +71,7 @@ func TestExitCodes(t *testing.T) {
 		{args: []string{filepath.Join(dir, "none")}, code: 127, fails: "no such file"},
 		{args: []string{write("plain", "exit 0\n", 0o600)}, code: 126, fails: "permission denied: make it executable with: chmod +x "},
 		{args: []string{dir}, code: 126, fails: "permission denied"},
-		{args: []string{"true"}, dir: filepath.Join(dir, "none"), code: 126, fails: "the folder to run true in"},
+		{args: []string{"true"}, dir: filepath.Join(dir, "none"), code: 126, fails: "working directory for true"},
 		{code: 127, fails: "no command"},
 	} {
 		command := child.Command{Args: tt.args, Dir: tt.dir}

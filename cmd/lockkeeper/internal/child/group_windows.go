@@ -26,7 +26,7 @@ type group struct {
 // credentialOf is nothing here: only the user of this process can run commands.
 func credentialOf(u *user.User) (none struct{}, err error) {
 	if u != nil {
-		err = errors.New("on Windows no command can run as another user")
+		err = errors.New("running a command as another user is not supported on Windows")
 	}
 	return none, err
 }

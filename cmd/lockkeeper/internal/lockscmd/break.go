@@ -20,29 +20,29 @@ func breakCommand(a *cli.App) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use:   "break NAME --fence N",
-		Short: "Take a lock away from its holder",
-		Long: `Take a lock away from its holder, and give it to the next process that waits. The fence says
-which hold to end, as lockkeeper show NAME has shown it, so that a later hold is never ended
-by mistake. Without --fence nothing is touched, and the command with today's fence is printed.
+		Short: "Forcibly release a lock",
+		Long: `Forcibly release a lock and hand it to the next waiter. Pass the fencing token from
+lockkeeper show NAME as --fence, so that you can't break a newer lease by mistake. Without --fence,
+break changes nothing, and prints the complete command for the current lease.
 
-A semaphore and a lock of readers have a fence for each holder, and break ends only that
-holder's hold. To end all of them, give --all and the fence of their group, which
-lockkeeper break NAME --all prints.
+Each holder of a semaphore or shared lock has its own fencing token, and break removes only that
+holder. To remove them all, run lockkeeper break NAME --all, then run the command that it prints.
 
-The old holder notices at its next renewal, within a third of its TTL. Until then it may go
-on working beside the new one, and only a database that checks the fence refuses its writes.
-So break the lock of a process that hangs, not of one that works. A key that another program
-has set is never deleted, also with --foreign: break prints the commands to look at it and to
-delete it.`,
+Break a lock only if its holder is hung. The old holder notices at its next renewal, within a third
+of its TTL. Until then, it may keep working alongside the new holder, and only a database that
+checks fencing tokens will reject its writes.
+
+break never deletes a Redis key set by another program, even with --foreign. Instead, it prints the
+commands to inspect and delete the key.`,
 		Example: `  lockkeeper show nightly-report
   lockkeeper break nightly-report --fence 1797487834173525
-  lockkeeper break exports --all     # prints the command that ends all holds`,
+  lockkeeper break exports --all     # prints the command that removes all holders`,
 		Args:              oneName,
 		ValidArgsFunction: completeLock(a),
 		RunE: func(c *cobra.Command, args []string) error {
 			n, err := strconv.ParseUint(fence, 10, 64)
 			if c.Flags().Changed("fence") && (err != nil || n == 0) {
-				return cli.Usagef("a fence of %q: it is a number, which lockkeeper show NAME tells", fence)
+				return cli.Usagef("--fence %q: must be a fencing token, the number printed by lockkeeper show NAME", fence)
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
 				if c.isForeign {
@@ -52,8 +52,8 @@ delete it.`,
 			})
 		},
 	}
-	c.Flags().StringVar(&fence, "fence", "", "the `number` of the hold to end, as show tells it")
-	c.Flags().BoolVar(&all, "all", false, "end the holds of all readers or of all slots; --fence is then that of their group")
+	c.Flags().StringVar(&fence, "fence", "", "fencing `token` of the lease to break (see lockkeeper show)")
+	c.Flags().BoolVar(&all, "all", false, "remove all holders of a semaphore or shared lock; --fence is then the group's token")
 	addForeignFlag(c)
 	return c
 }
@@ -74,7 +74,7 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 	case errors.As(err, new(*operate.UnconfirmedError)):
 		return err
 	case errors.As(err, &unsure):
-		return fmt.Errorf("%w; it may be broken all the same: see %s", c.explain(ctx, unsure.Err), c.lockCommand("show", name))
+		return fmt.Errorf("%w; the lock may have been broken anyway; check with %s", c.explain(ctx, unsure.Err), c.lockCommand("show", name))
 	}
 	return c.explain(ctx, err)
 }
@@ -85,7 +85,7 @@ func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkee
 	switch {
 	case !q.Held:
 		if meant := c.meantLock(ctx, q); meant != "" {
-			return fmt.Errorf("%s is free, but ls prints another lock like that, which is held: %s", text.QuoteName(q.Name), c.commandFor("break", meant))
+			return fmt.Errorf("%s is free, but a lock that ls displays under that name is held: %s", text.QuoteName(q.Name), c.commandFor("break", meant))
 		}
 		if hint := c.foreignNamesake(ctx, q); hint != "" {
 			return fmt.Errorf("%w; %s", r, hint)
@@ -113,13 +113,13 @@ func (c *console) remedy(q *lockkeeper.Queue, fence lockkeeper.Fence, all bool) 
 	case all && isOfGroup:
 		return ""
 	case q.Holder.Group > 0 && (all || isOfGroup):
-		return "to break all holds: " + c.lockCommand("break", q.Name, "--all", "--fence", q.Holder.Fence.String())
+		return "to remove all holders: " + c.lockCommand("break", q.Name, "--all", "--fence", q.Holder.Fence.String())
 	case found:
 		return ""
 	case len(holds) > 1 || holds[0].Holder.Group > 0:
-		return "give the --fence of one holder, or --all; to see the fences: " + c.lockCommand("show", q.Name)
+		return "specify one holder with --fence, or use --all; to list the fencing tokens: " + c.lockCommand("show", q.Name)
 	case fence.Valid():
-		return "if that is the hold to break: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
+		return "to break the current lease: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
 	}
-	return "if that is the one to break: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
+	return "to break this lease: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
 }

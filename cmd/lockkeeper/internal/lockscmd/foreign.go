@@ -19,7 +19,7 @@ import (
 const foreignFlag = "foreign"
 
 func addForeignFlag(c *cobra.Command) {
-	c.Flags().Bool(foreignFlag, false, "look at the locks of other libraries, named as their keys are in Redis")
+	c.Flags().Bool(foreignFlag, false, "inspect other libraries' locks, named by their full Redis keys")
 }
 
 // commandFor returns the command line of a verb for a lock, with --foreign if this command has it.
@@ -49,7 +49,7 @@ func (c *console) remarkOnSearch(s *foreign.Search, asJSON bool) {
 		c.Remark("%s", note)
 	}
 	if !s.AnyKey && !asJSON {
-		c.Remark("only locks of Redisson, ShedLock and Symfony are recognised; for others, such as those of redis-py, say how their keys begin: %s",
+		c.Remark("only Redisson, ShedLock and Symfony locks are detected; for other libraries, such as redis-py, specify a key prefix: %s",
 			c.CommandLine("ls", "--"+foreignFlag, "lock:*"))
 	}
 }
@@ -77,21 +77,21 @@ func (c *console) refuseForeignBreak(ctx context.Context, key string) error {
 	if refusal := operate.RefuseUnbreakable(&q); refusal != nil {
 		return c.refused(ctx, refusal, 0, false)
 	}
-	return fmt.Errorf("%s is a lock of Lockkeeper, and nothing was broken: leave out --%s, and give its name without the prefix", text.QuoteName(key), foreignFlag)
+	return fmt.Errorf("nothing was broken: %s is a Lockkeeper lock; omit --%s and use the lock name without its prefix", text.QuoteName(key), foreignFlag)
 }
 
 // foreignHolder returns the error for a key that another program has set, with the commands that help.
 func (c *console) foreignHolder(ctx context.Context, r *operate.Refusal) error {
-	left := "has no TTL, and stays until it is deleted"
+	left := "has no TTL and never expires"
 	if r.Lock.Left >= 0 {
-		left = "ends by itself in " + text.Duration(r.Lock.Left)
+		left = "expires in " + text.Duration(r.Lock.Left)
 	}
-	key, purpose := r.Lock.Name, "Find out which program it is"
+	key, purpose := r.Lock.Name, "To identify the program"
 	if !c.isForeign {
 		key = c.Prefix + key
 	}
 	if foreign.Library(r.Lock.Holder) != "" {
-		purpose = "To look at it"
+		purpose = "To inspect it"
 	}
 	return fmt.Errorf("%w, which %s. %s: %s; if the key is not needed: %s",
 		r, left, purpose, c.Server.CLILine(c.foreign.ReadCommand(ctx, key)...), c.Server.CLILine("DEL", key))

@@ -181,7 +181,7 @@ func testForeignLocks(s *foreignStage) {
 	s.lists("--foreign nothing")
 	s.lists("--prefix job-lock:", "default:report ShedLock web-3")
 	s.run("ls --foreign").Want(t, cli.ExitOK, "Redisson client 51355f03, thread 57", "ls --foreign 'lock:*'")
-	s.run("ls --foreign x*").Want(t, cli.ExitOK, `no lock of another library was found that matches "x*"`, "")
+	s.run("ls --foreign x*").Want(t, cli.ExitOK, `no foreign lock was found that matches "x*"`, "")
 	s.run("ls --prefix= order:*").Want(t, cli.ExitOK, "no lock is held", "ls --foreign")
 
 	s.run("show --prefix= order:7").Want(t, cli.ExitOK, "holder   Redisson client 51355f03, thread 57", "")
@@ -198,7 +198,7 @@ func testForeignLocks(s *foreignStage) {
 		"--prefix data: list":                   " LRANGE data:list 0 9; ",
 		"order:7":                               "show order:7 --foreign",
 		"--foreign nothing":                     "nothing is free",
-		"--foreign lockkeeper:report --fence 5": "leave out --foreign",
+		"--foreign lockkeeper:report --fence 5": "omit --foreign",
 	} {
 		s.run("break "+line).Want(t, cli.ExitFailed, "", want)
 	}
@@ -247,7 +247,7 @@ func TestRightsToForeignLocks(t *testing.T) {
 	s.run("break --foreign order:7").Want(t, cli.ExitFailed, "", " HGETALL order:7")
 	s.run("show node").Want(t, cli.ExitOK, "the lock is free", "")
 	wantNoDenial()
-	s.run("show --foreign --check node").Want(t, cli.ExitUnavailable, "", "it needs a right to the library's keys")
+	s.run("show --foreign --check node").Want(t, cli.ExitUnavailable, "", "grant the Redis user access to the library's keys")
 
 	s.url = clitest.AsUser(t, server, strings.Fields(rule+" ~order:* +hlen +hgetall")...)
 	s.lists("--foreign", "order:7 Redisson client 51355f03, thread 57")

@@ -51,10 +51,10 @@ func TestBreakOneOfSeveral(t *testing.T) {
 	s := newLockStage(t)
 	leases := s.share("x", 3, "a", "b", "c")
 	ofB := leases[1].Fence().String()
-	s.program("break", "x").Want(t, cli.ExitUsage, "", "a fencing token is required: 3 holders (a, b, c) hold x; give the --fence of one holder, or --all; to see the fences: lockkeeper show x")
+	s.program("break", "x").Want(t, cli.ExitUsage, "", "a fencing token is required: 3 holders (a, b, c) hold x; specify one holder with --fence, or use --all; to list the fencing tokens: lockkeeper show x")
 	r := s.program("break", "x", "--all")
-	r.Want(t, cli.ExitUsage, "", "to break all holds: lockkeeper break x --all --fence ")
-	_, line, _ := strings.Cut(r.Stderr, "holds: lockkeeper ")
+	r.Want(t, cli.ExitUsage, "", "to remove all holders: lockkeeper break x --all --fence ")
+	_, line, _ := strings.Cut(r.Stderr, "holders: lockkeeper ")
 	copied := strings.Fields(line)
 	s.program("break", "x", "--fence", copied[4]).Want(t, cli.ExitFailed, "", "refers to all holders of x; nothing was broken")
 	s.program("break", "x", "--all", "--fence", ofB).Want(t, cli.ExitFailed, "", "does not refer to all holders of x; nothing was broken")
@@ -82,7 +82,7 @@ func TestBreakLastOfSeveral(t *testing.T) {
 		t.Fatal(err)
 	}
 	fence := leases[1].Fence().String()
-	s.program("break", "x").Want(t, cli.ExitUsage, "", "if that is the one to break: lockkeeper break x --fence "+fence)
+	s.program("break", "x").Want(t, cli.ExitUsage, "", "to break this lease: lockkeeper break x --fence "+fence)
 	s.program("break", "x", "--fence", fence).Want(t, cli.ExitOK, "x was revoked from b (reader, fence "+fence+"); the lock is now free", "")
 }
 
@@ -95,7 +95,7 @@ func TestTicket(t *testing.T) {
 	s.program("ls").Want(t, cli.ExitOK, "a ticket from web-1/12 (not adopted yet)", "")
 	s.program("show", "x").Want(t, cli.ExitOK, ticketMeaning, "")
 	s.program("show", "x", "--json").Want(t, cli.ExitOK, `"ticket": true`, "")
-	_, line, _ := strings.Cut(s.program("break", "x").Stderr, "break: lockkeeper ")
+	_, line, _ := strings.Cut(s.program("break", "x").Stderr, "lease: lockkeeper ")
 	clitest.Run(t, strings.Fields(line)...).Want(t, cli.ExitOK, "the ticket can no longer be adopted", "")
 }
 
@@ -103,7 +103,7 @@ func TestMoreHoldersThanListed(t *testing.T) {
 	t.Parallel()
 	s := newLockStage(t)
 	leases := s.share("x", 0, slices.Repeat([]string{"r"}, monitor.MaxHolds+1)...)
-	s.program("ls").Want(t, cli.ExitOK, "and at least 990 more; see show", "")
+	s.program("ls").Want(t, cli.ExitOK, "and at least 990 more; see lockkeeper show", "")
 	s.program("show", "x").Want(t, cli.ExitOK, "holders  at least 1000 readers", "")
 	s.program("show", "x", "--json").Want(t, cli.ExitOK, `"more_holders": true`, "")
 	listed := s.program("show", "x", "--limit", "1000").Stdout
@@ -223,8 +223,8 @@ func TestWatchScreenOfSeveralHolders(t *testing.T) {
 	locks := []lockkeeper.Queue{sharedLock("x", 9, "a", "b", "c", "d"), sharedLock("y", 0, "e", "f", "g")}
 	for height, want := range map[int]string{
 		5:  "x     a (slot 0 of 9)",
-		7:  "and more holders, and 1 more lock; a PATTERN shows fewer",
-		9:  "and 1 more; a PATTERN shows fewer",
+		7:  "and more holders, and 1 more lock; filter with a PATTERN",
+		9:  "and 1 more; filter with a PATTERN",
 		10: "and more holders; lockkeeper show NAME lists them",
 		11: "y     g (reader)",
 	} {

@@ -86,9 +86,9 @@ func (c *console) explain(ctx context.Context, err error) error {
 		return errors.New("interrupted")
 	case errors.As(err, &reply) && script.DeniesKey(reply.Message):
 		if c.isForeign {
-			return cli.Unavailable(fmt.Errorf("%w; it needs a right to the library's keys, such as ~job-lock:*", c.Server.Explain(err)))
+			return cli.Unavailable(fmt.Errorf("%w; grant the Redis user access to the library's keys, such as ~job-lock:*", c.Server.Explain(err)))
 		}
-		return cli.Unavailable(fmt.Errorf("%w; it needs ~%s* and ~{%s*", c.Server.Explain(err), c.Prefix, c.Prefix))
+		return cli.Unavailable(fmt.Errorf("%w; grant the Redis user ~%s* and ~{%s*", c.Server.Explain(err), c.Prefix, c.Prefix))
 	}
 	return c.Server.Explain(err)
 }
@@ -128,7 +128,7 @@ func (c *console) meantLock(ctx context.Context, q *lockkeeper.Queue) string {
 // onePattern checks the argument of ls and watch.
 func onePattern(c *cobra.Command, args []string) error {
 	if len(args) > 1 {
-		return cli.Usagef("%s takes one pattern, and got %d words: put it in quotes, as in %s 'order*'", c.CommandPath(), len(args), c.CommandPath())
+		return cli.Usagef("%s takes one pattern, but got %d arguments; quote the pattern, as in %s 'order*'", c.CommandPath(), len(args), c.CommandPath())
 	}
 	return nil
 }
@@ -137,11 +137,11 @@ func onePattern(c *cobra.Command, args []string) error {
 func oneName(c *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
-		return cli.Usagef("which lock? Name it: %s NAME; lockkeeper ls lists those that are held", c.CommandPath())
+		return cli.Usagef("missing lock name; usage: %s NAME (lockkeeper ls lists held locks)", c.CommandPath())
 	case 1:
 		return nil
 	}
-	return cli.Usagef("%s takes one name, and got %d", c.CommandPath(), len(args))
+	return cli.Usagef("%s takes one lock name, but got %d", c.CommandPath(), len(args))
 }
 
 // patternOf returns the pattern for ls and watch.

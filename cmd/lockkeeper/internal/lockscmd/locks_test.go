@@ -267,8 +267,8 @@ func TestNamesThatAreNoText(t *testing.T) {
 	s.program("ls").Want(t, cli.ExitOK, `"x\u202ey"`, "")
 	s.program("ls", "--json").Want(t, cli.ExitOK, `"name":"x\u202ey"`, "")
 	for _, printed := range []string{`x\u202ey`, `"x\u202ey"`} {
-		s.program("show", printed).Want(t, cli.ExitOK, `ls prints another lock like that, which is held: lockkeeper show $'x\u202ey'`, "")
-		s.program("break", printed).Want(t, cli.ExitFailed, "", `ls prints another lock like that, which is held: lockkeeper break $'x\u202ey'`)
+		s.program("show", printed).Want(t, cli.ExitOK, `a lock that ls displays under that name is held: lockkeeper show $'x\u202ey'`, "")
+		s.program("break", printed).Want(t, cli.ExitFailed, "", `a lock that ls displays under that name is held: lockkeeper break $'x\u202ey'`)
 	}
 	s.program("show", "x\u202ey").Want(t, cli.ExitOK, "another program", "")
 }
@@ -310,7 +310,7 @@ func TestBreak(t *testing.T) {
 	next := s.waits("web-3/9", "report", 1)
 	r := s.program("break", "report")
 	r.Want(t, cli.ExitUsage, "", "a fencing token is required: web-2/77 has held report for ")
-	_, line, _ := strings.Cut(strings.TrimSpace(r.Stderr), "break: ")
+	_, line, _ := strings.Cut(strings.TrimSpace(r.Stderr), "lease: ")
 	copied := strings.Fields(line)[1:] // without the program's name
 	if want := []string{"break", "report", "--fence", lease.Fence().String(), "--redis", s.server.URL()}; !slices.Equal(copied, want) {
 		t.Fatalf("the line to copy is %q, want %q", copied, want)
@@ -342,8 +342,8 @@ func TestBreak(t *testing.T) {
 
 	s.set("lockkeeper:it's", "x", 0)
 	redisCLI := "redis-cli -h 127.0.0.1 -p " + strconv.Itoa(s.server.Port())
-	s.program("break", "it's", "--fence", "5").Want(t, cli.ExitFailed, "", `its key, which has no TTL, and stays until it is deleted. `+
-		`Find out which program it is: `+redisCLI+` GET 'lockkeeper:it'\''s'; if the key is not needed: `+redisCLI+` DEL 'lockkeeper:it'\''s'`)
+	s.program("break", "it's", "--fence", "5").Want(t, cli.ExitFailed, "", `its key, which has no TTL and never expires. `+
+		`To identify the program: `+redisCLI+` GET 'lockkeeper:it'\''s'; if the key is not needed: `+redisCLI+` DEL 'lockkeeper:it'\''s'`)
 	if s.rdb.Get(clitest.Context(t), "lockkeeper:it's").Val() != "x" {
 		t.Error("a foreign key was deleted")
 	}
@@ -355,18 +355,18 @@ func TestLocksUsage(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"ls", "a", "b"}, "lockkeeper ls takes one pattern, and got 2 words: put it in quotes, as in lockkeeper ls 'order*'"},
+		{[]string{"ls", "a", "b"}, "lockkeeper ls takes one pattern, but got 2 arguments; quote the pattern, as in lockkeeper ls 'order*'"},
 		{[]string{"watch", "a", "b"}, "lockkeeper watch takes one pattern"},
-		{[]string{"watch", "--interval", "1ms"}, "an interval of 1ms: at least 50ms"},
-		{[]string{"ls", "--sort", "size"}, `sort by "size": name or age`},
-		{[]string{"show", "a", "--check", "--json"}, "--check or --json, not both"},
-		{[]string{"show"}, "which lock? Name it: lockkeeper show NAME"},
-		{[]string{"show", "a", "b"}, "lockkeeper show takes one name, and got 2"},
+		{[]string{"watch", "--interval", "1ms"}, "--interval 1ms: must be at least 50ms"},
+		{[]string{"ls", "--sort", "size"}, `--sort "size": must be name or age`},
+		{[]string{"show", "a", "--check", "--json"}, "--check and --json are mutually exclusive"},
+		{[]string{"show"}, "missing lock name; usage: lockkeeper show NAME"},
+		{[]string{"show", "a", "b"}, "lockkeeper show takes one lock name, but got 2"},
 		{[]string{"show", "a", "--limit", "-1"}, "-1 waiters: from 0 to 1000 can be read"},
 		{[]string{"show", "a{"}, "braces must form a hash tag"},
-		{[]string{"break"}, "which lock? Name it: lockkeeper break NAME"},
-		{[]string{"break", "a", "--fence", "0"}, `a fence of "0": it is a number, which lockkeeper show NAME tells`},
-		{[]string{"break", "a", "--fence", ""}, `a fence of ""`},
+		{[]string{"break"}, "missing lock name; usage: lockkeeper break NAME"},
+		{[]string{"break", "a", "--fence", "0"}, `--fence "0": must be a fencing token, the number printed by lockkeeper show NAME`},
+		{[]string{"break", "a", "--fence", ""}, `--fence ""`},
 	} {
 		r := clitest.Run(t, tt.args...)
 		r.Want(t, cli.ExitUsage, "", tt.want)
@@ -387,7 +387,7 @@ func TestLocksWithoutRedis(t *testing.T) {
 		{"~* +@all -scan", "'scan'"},
 		{"~* +@all -zcard", "'zcard'"},
 		{"~* +@all -evalsha", "'evalsha'"},
-		{"~lockkeeper:* +@all", "it needs ~lockkeeper:* and ~{lockkeeper:*"},
+		{"~lockkeeper:* +@all", "grant the Redis user ~lockkeeper:* and ~{lockkeeper:*"},
 	} {
 		command := []any{"ACL", "SETUSER", "few", "reset", "on", ">pw"}
 		for _, right := range strings.Fields(tt.rights) {

@@ -21,27 +21,27 @@ func lsCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:        "ls [PATTERN]",
 		SuggestFor: []string{"list", "ps"},
-		Short:      "List the locks that are held, with their holders and waiters",
-		Long: `List the locks that are held on this Redis, by name, each with its holder (host and process),
-its fence, how long it has been held, when it is free unless its holder renews it, and how
-many processes wait for it. A semaphore and a lock of readers have a row for each holder, up
-to 10; lockkeeper show NAME lists more.
+		Short:      "List held locks with their holders and waiters",
+		Long: `List the locks that are currently held, sorted by name. Each row shows the holder (host and
+process), the fencing token, how long the lock has been held, its remaining TTL and the number of
+waiters. Semaphores and shared locks have one row per holder, up to 10; use lockkeeper show NAME
+to see more.
 
-PATTERN is a name, or has wildcards: * for any text, ? for one character, [ab] for one of
-these. Put it in quotes, so that the shell leaves it alone. On a terminal that is too narrow
-the fences are left out, and then long names are cut; a pipe gets everything.
+PATTERN is a lock name or a glob: * matches any text, ? one character, and [ab] either a or b.
+Quote it to prevent shell expansion. On a narrow terminal, fencing tokens are hidden first, and
+then long names are truncated. Piped output is always complete.
 
-Locks of other programs are listed, too, and so are locks without a TTL, which never end by
-themselves. Without a prefix (--prefix '') any key could be the lock of another program: such
-keys are listed only if a process waits for them.
+The list includes locks set by other programs, and locks without a TTL, which never expire. With
+--prefix '', any Redis key could be another program's lock, so such keys are listed only if they
+have waiters.
 
---foreign lists the locks of other libraries instead, named as their keys are in Redis. It
-recognises those of Redisson, ShedLock and Symfony, and names the holder. The lock of redis-py
-and of most others looks like any string. For these, give a PATTERN with a fixed beginning, such
-as 'lock:*': then every key that matches is listed. A value of unknown format is never printed.
+--foreign lists other libraries' locks instead, by Redis key. It detects Redisson, ShedLock and
+Symfony locks and shows their holders. Most other libraries, including redis-py, store locks as
+ordinary strings. To see those, pass a PATTERN with a literal prefix, such as 'lock:*', which lists
+every matching key. Values in an unknown format are never printed.
 
-The list is read in small steps, which do not block the server. A lock that comes or goes
-meanwhile may be missing. More than 5000 locks are printed as they arrive, and sorted only with
+ls scans incrementally to avoid blocking Redis, so it may miss a lock that is acquired or released
+during the scan. If there are more than 5000 locks, they are streamed unsorted unless you pass
 --sort or --json.`,
 		Example: `  lockkeeper ls
   lockkeeper ls 'report:*' --sort age
@@ -51,7 +51,7 @@ meanwhile may be missing. More than 5000 locks are printed as they arrive, and s
 		Args: onePattern,
 		RunE: func(c *cobra.Command, args []string) error {
 			if order != sortName && order != sortAge {
-				return cli.Usagef("sort by %q: %s or %s", order, sortName, sortAge)
+				return cli.Usagef("--sort %q: must be %s or %s", order, sortName, sortAge)
 			}
 			inOrder := asJSON || c.Flags().Changed("sort")
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
@@ -59,7 +59,7 @@ meanwhile may be missing. More than 5000 locks are printed as they arrive, and s
 			})
 		},
 	}
-	c.Flags().StringVar(&order, "sort", sortName, "`order`: name, or age with the longest held first")
+	c.Flags().StringVar(&order, "sort", sortName, "sort `order`: name, or age (longest held first)")
 	addForeignFlag(c)
 	cli.AddJSONFlag(c, &asJSON)
 	return c
@@ -70,7 +70,7 @@ func (c *console) list(ctx context.Context, match, order string, asJSON, inOrder
 	l := newLockList(c.Stdout, c.NewScreen(c.Stdout), order, asJSON, inOrder)
 	locks, none, search := monitor.HeldLocks(ctx, c.Locks, match), "no lock is held", newSearch(match)
 	if c.isForeign {
-		locks, none = c.foreign.List(ctx, search), "no lock of another library was found"
+		locks, none = c.foreign.List(ctx, search), "no foreign lock was found"
 	}
 	if match != "*" {
 		none += fmt.Sprintf(" that matches %q", match)
@@ -85,7 +85,7 @@ func (c *console) list(ctx context.Context, match, order string, asJSON, inOrder
 	case c.isForeign:
 		c.remarkOnSearch(search, asJSON)
 	case c.Prefix == "" && !asJSON && !l.table.isBegun():
-		c.Remark("the keys of other programs are left out; to see their locks: %s, with a pattern such as 'lock:*' if the library is not recognised",
+		c.Remark("other programs' keys are not listed; to see their locks, run %s, adding a pattern such as 'lock:*' if the library is not detected",
 			c.CommandLine("ls", "--"+foreignFlag))
 	}
 	c.Server.WarnOfPart(ctx, c.App)
@@ -162,7 +162,7 @@ func lockRows(q *lockkeeper.Queue) (rows [][]string) {
 		rows = append(rows, []string{name, monitor.HolderName(hold.Holder), fence, held, timeLeft(hold), ""})
 	}
 	if len(holds) > len(rows) {
-		rows = append(rows, []string{name, moreHolders(q, len(rows)) + "; see show", "", "", "", ""})
+		rows = append(rows, []string{name, moreHolders(q, len(rows)) + "; see lockkeeper show", "", "", "", ""})
 	}
 	if rows[0][5] = "-"; q.Length > 0 {
 		rows[0][5] = strconv.Itoa(q.Length)

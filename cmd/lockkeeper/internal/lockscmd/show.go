@@ -20,32 +20,31 @@ func showCommand(a *cli.App) *cobra.Command {
 	var limit int
 	c := &cobra.Command{
 		Use:   "show NAME",
-		Short: "Show who has a lock, and which processes wait for it",
-		Long: `Show all that Redis knows of one lock: its holder, since when, with which fence, when it is
-free unless its holder renews it, and the processes that wait for it, the next one first. It
-is no error if the lock is free. A semaphore and a lock of readers have a row for each holder.
+		Short: "Show a lock's holder and wait queue",
+		Long: `Show a lock's holder, acquisition time, fencing token and remaining TTL, followed by its waiters
+in queue order. Semaphores and shared locks have one row per holder. A free lock is not an error.
 
-With --foreign, NAME is the whole key of another library's lock, as ls --foreign lists it.
+With --foreign, NAME is the full Redis key of another library's lock, as listed by ls --foreign.
 
-With --check nothing is printed, and the exit code says whether the lock is held: 0 if it is,
-1 if it is free, and any other code if that is not known.`,
+With --check, the command prints nothing, and exits with 0 if the lock is held or 1 if it is free.
+Any other exit code means that the lock's state is unknown.`,
 		Example: `  lockkeeper show nightly-report
   lockkeeper show nightly-report --json | jq .holder.label
   lockkeeper show --foreign job-lock:default:report
-  lockkeeper show nightly-report --check && echo "it still runs"`,
+  lockkeeper show nightly-report --check && echo "still running"`,
 		Args:              oneName,
 		ValidArgsFunction: completeLock(a),
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case check && asJSON:
-				return cli.Usagef("--check or --json, not both")
+				return cli.Usagef("--check and --json are mutually exclusive")
 			case check:
 				return onConsole(a, c, func(ctx context.Context, c *console) error { return c.check(ctx, args[0]) })
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.show(ctx, args[0], limit, asJSON) })
 		},
 	}
-	c.Flags().IntVar(&limit, "limit", 100, "how many holders and how many waiting processes to show; 1000 at most")
+	c.Flags().IntVar(&limit, "limit", 100, "maximum number of holders, and of waiters, to show (up to 1000)")
 	c.Flags().BoolVar(&check, "check", false, "print nothing; exit with 0 if the lock is held, and with 1 if it is free")
 	addForeignFlag(c)
 	cli.AddJSONFlag(c, &asJSON)
@@ -74,7 +73,7 @@ func (c *console) show(ctx context.Context, name string, limit int, asJSON bool)
 	}
 	lines := queueLines(&q, limit)
 	if meant := c.meantLock(ctx, &q); meant != "" {
-		lines = append(lines, "", "ls prints another lock like that, which is held: "+c.commandFor("show", meant))
+		lines = append(lines, "", "a lock that ls displays under that name is held: "+c.commandFor("show", meant))
 	}
 	if hint := c.foreignNamesake(ctx, &q); hint != "" {
 		lines = append(lines, "", hint)
@@ -100,7 +99,7 @@ func queueLines(q *lockkeeper.Queue, maxHolders int) []string {
 }
 
 // ticketMeaning explains a hold that was passed on.
-const ticketMeaning = "a ticket keeps the hold until a process adopts it or its time is over, and is not renewed"
+const ticketMeaning = "a ticket reserves the lease, without renewal, until it is adopted or expires"
 
 // holderLines describes the only holder of a lock.
 func holderLines(q *lockkeeper.Queue) (lines []string) {
@@ -113,7 +112,7 @@ func holderLines(q *lockkeeper.Queue) (lines []string) {
 			lines = append(lines, "since    "+cli.FormatTime(h.Since)+" by the holder's clock, for "+text.Duration(monitor.HeldFor(q)))
 		}
 	case h.Foreign:
-		lines = []string{"holder   another program: the value of its key is not Lockkeeper's"}
+		lines = []string{"holder   another program: the Redis key was not set by Lockkeeper"}
 	default:
 		lines = []string{
 			"holder   " + monitor.HolderLabel(h),
@@ -124,7 +123,7 @@ func holderLines(q *lockkeeper.Queue) (lines []string) {
 	}
 	switch {
 	case q.Left < 0:
-		return append(lines, "left     for ever: it has no TTL")
+		return append(lines, "left     never expires (no TTL)")
 	case monitor.IsTicket(q.Holder):
 		return append(lines, "left     "+text.Duration(q.Left)+"; "+ticketMeaning)
 	}
@@ -136,7 +135,7 @@ func occupancy(q *lockkeeper.Queue) string {
 	slots := q.Holds[0].Holder.Slots
 	switch {
 	case slices.ContainsFunc(q.Holds, func(h lockkeeper.Hold) bool { return h.Holder.Slots != slots }):
-		return monitor.CountHolders(q) + ", which disagree on how many may hold it; the largest number is the limit"
+		return monitor.CountHolders(q) + ", with different holder limits; the highest limit applies"
 	case slots == 0:
 		return monitor.CountHolders(q)
 	case monitor.MayHaveMoreHolds(q):
@@ -183,11 +182,11 @@ func waitersTable(q *lockkeeper.Queue, hasKinds bool) []string {
 				row(next, label, waited, says)
 			}
 		}
-		add("NEXT", "WAITS", "KIND", "FOR", "SAYS")
+		add("NEXT", "WAITER", "KIND", "FOR", "NOTES")
 		for i, w := range q.Waiters {
 			says := "-"
 			if w.Left == 0 {
-				says = "silent: it is passed over unless it asks again"
+				says = "silent: skipped unless it polls again"
 			}
 			add(strconv.Itoa(i+1), text.OrDash(text.Line(w.Label)), monitor.SharingOf(w).Kind(), text.Duration(monitor.WaitsFor(q, w)), says)
 		}

@@ -39,7 +39,7 @@ func TestLocksOnATerminal(t *testing.T) {
 		lines := bufio.NewScanner(person)
 		frames, row := 0, ""
 		for frames < 3 && lines.Scan() {
-			if strings.Contains(lines.Text(), "1 lock is held, 0 processes wait") {
+			if strings.Contains(lines.Text(), "1 lock is held, 0 waiters") {
 				frames++
 			}
 			if strings.Contains(lines.Text(), "cron") {

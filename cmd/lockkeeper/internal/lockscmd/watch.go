@@ -21,22 +21,21 @@ func watchCommand(a *cli.App) *cobra.Command {
 	var every time.Duration
 	c := &cobra.Command{
 		Use:   "watch [PATTERN]",
-		Short: "Show the locks that are held, and how they change, until Ctrl-C",
-		Long: `Show the locks that are held, again and again until Ctrl-C, and what has changed: which
-were taken, released, handed over, or lost because their holder did not renew them. On a
-terminal the list is drawn in place; elsewhere there is a line for each lock at first, and
-then one for each change. While Redis does not answer, watch says so, and waits.
+		Short: "Watch lock activity",
+		Long: `Watch locks being acquired, released, handed off, or lost because they weren't renewed, until you
+press Ctrl-C. On a terminal, watch displays a live table. Otherwise, it prints one line per held
+lock, then one line per change. If Redis stops responding, watch reports the outage and waits.
 
-If a lock has several new holders within one interval, only the last one is shown. Each
-reader and each slot of a semaphore has changes of its own. With very many locks the interval
-grows, so that Redis has time for its other clients.`,
+If a lock changes hands several times within one interval, only the last holder is shown. Each
+reader and each semaphore slot is tracked separately. With a very large number of locks, watch
+polls less often to limit the load on Redis.`,
 		Example: `  lockkeeper watch
   lockkeeper watch 'report:*' --interval 200ms
   lockkeeper watch --json | jq -c 'select(.event == "lost")'`,
 		Args: onePattern,
 		RunE: func(c *cobra.Command, args []string) error {
 			if every < leastInterval {
-				return cli.Usagef("an interval of %s: at least %s", every, leastInterval)
+				return cli.Usagef("--interval %s: must be at least %s", every, leastInterval)
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
 				w := &lockWatch{console: c, match: patternOf(args), screen: a.NewScreen(a.Stdout), asJSON: asJSON, now: time.Now}
@@ -44,7 +43,7 @@ grows, so that Redis has time for its other clients.`,
 			})
 		},
 	}
-	c.Flags().DurationVar(&every, "interval", time.Second, "how often to look")
+	c.Flags().DurationVar(&every, "interval", time.Second, "polling interval")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }
@@ -227,9 +226,9 @@ func (w *lockWatch) moreLine(shown int) string {
 	fits, rows := countFitting(w.locks, shown)
 	switch more := len(w.locks) - fits; {
 	case rows == shown:
-		return fmt.Sprintf("and %d more; a PATTERN shows fewer", more)
+		return fmt.Sprintf("and %d more; filter with a PATTERN", more)
 	case more > 0:
-		return "and more holders, and " + text.Count(more, "more lock", "more locks") + "; a PATTERN shows fewer"
+		return "and more holders, and " + text.Count(more, "more lock", "more locks") + "; filter with a PATTERN"
 	}
 	return "and more holders; lockkeeper show NAME lists them"
 }
@@ -240,14 +239,14 @@ func (w *lockWatch) headline() []string {
 		if w.seen.IsZero() {
 			return lines
 		}
-		return append(lines, "This is how it was "+text.Duration(w.now().Sub(w.seen))+" ago:")
+		return append(lines, "Last known state, "+text.Duration(w.now().Sub(w.seen))+" ago:")
 	}
 	waiting := 0
 	for i := range w.locks {
 		waiting += w.locks[i].Length
 	}
 	return []string{fmt.Sprintf("%s held, %s, on Redis at %s", text.Count(len(w.locks), "lock is", "locks are"),
-		text.Count(waiting, "process waits", "processes wait"), w.Server.Address)}
+		text.Count(waiting, "waiter", "waiters"), w.Server.Address)}
 }
 
 // newsLines returns an empty line and the latest changes, if there is room for any.

@@ -155,21 +155,21 @@ func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
 	return r.outcome(code, heldMost, lost)
 }
 
-var errHeldMost = errors.New("it has run for the time that --max-hold allows")
+var errHeldMost = errors.New("it exceeded --max-hold")
 
 // outcome returns the exit code for a command that has run. lost is the reason if it lost the lock
 // meanwhile.
 func (r *lockedRun) outcome(code int, heldMost bool, lost error) error {
 	switch {
 	case lost != nil && r.onLost == onLostTerminate:
-		return cli.Exit(cli.ExitLost, fmt.Errorf("%w; the command has ended with code %d", lost, code))
+		return cli.Exit(cli.ExitLost, fmt.Errorf("%w; the command exited with code %d", lost, code))
 	case lost != nil:
 		if code == 0 {
 			code = cli.ExitLost
 		}
-		return cli.Exit(code, fmt.Errorf("%w; the command ran on without it", lost))
+		return cli.Exit(code, fmt.Errorf("%w; the command kept running without the lock", lost))
 	case heldMost:
-		return cli.Exit(cli.ExitLost, fmt.Errorf("the command was ended: %w", errHeldMost))
+		return cli.Exit(cli.ExitLost, fmt.Errorf("the command was terminated: %w", errHeldMost))
 	case code != 0:
 		return cli.Exit(code, nil)
 	}
@@ -305,11 +305,11 @@ func (r *lockedRun) notObtained(err error) error {
 	var held *lockkeeper.HeldError
 	switch {
 	case errors.As(err, &held) && held.Paused: // no conflict: it may be that no machine runs the command
-		return cli.Unavailable(fmt.Errorf("%w; to outlast the pause, give --wait more than %s", err, r.Locks.FailoverPause))
+		return cli.Unavailable(fmt.Errorf("%w; to wait out the pause, set --wait to more than %s", err, r.Locks.FailoverPause))
 	case held != nil && r.quiet:
 		return cli.Exit(r.conflict, nil)
 	case errors.Is(err, replication.ErrNotReplicated):
-		return cli.Unavailable(fmt.Errorf("%q was given back: %w", r.name, errors.Unwrap(err)))
+		return cli.Unavailable(fmt.Errorf("%q was released: %w", r.name, errors.Unwrap(err)))
 	case errors.Is(err, lockkeeper.ErrQueueFull):
 		return cli.Exit(r.conflict, err)
 	case errors.As(err, &held):

@@ -39,33 +39,36 @@ func Command(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:                   "run [flags] NAME -- COMMAND [ARG...]",
 		DisableFlagsInUseLine: true,
-		Short:                 "Run a command under a lock, on one of many machines at a time",
-		Long: `Wait for the lock NAME, and run a command while holding it. The machines get the lock in the
-order in which they asked for it.
+		Short:                 "Run a command while holding a distributed lock",
+		Long: `Acquire the distributed lock NAME, run a command, and release the lock when the command exits.
+Waiters acquire the lock in arrival order.
 
-With --slots N, up to N commands hold the lock at a time. With --shared, any number of readers
-do. A run with neither flag waits for all of them, and has the lock alone.
+The lock is exclusive by default. --slots N makes it a semaphore with up to N holders, and --shared
+acquires a read lock that any number of readers can hold. An exclusive run waits for all of them.
 
-The command ends before another machine can have the lock. If the lock is lost, as when Redis
-can't be reached for most of the TTL, the command and all processes that it has started get
-SIGTERM, and SIGKILL after the grace. Signals to lockkeeper are passed on to them, and the
-lock is kept until they have ended.
+If the lock is lost, for example because Redis is unreachable for most of the TTL, the command and
+its descendants receive SIGTERM, followed by SIGKILL after --grace. This is timed to stop them
+before the lock expires. Signals sent to lockkeeper are forwarded to them, and the lock is held
+until they exit.
 
-The command has the environment of lockkeeper, and these variables:
-  ` + child.EnvName + `    the name of the lock
-  ` + child.EnvFence + `   a number that is larger than that of every hold before: send it along with
-                     each write, and let the database refuse smaller ones
-  ` + child.EnvOwner + `   the token of this hold
-  ` + envSlot + `    only with --slots: a number from 0 to N-1 that no other holder has. Compare
-                     only the fences of one slot with each other
+The command inherits lockkeeper's environment, plus these variables:
+  ` + child.EnvName + `    the lock name
+  ` + child.EnvFence + `   the fencing token, which increases with each acquisition. Send it with every
+                     write, and have the database reject lower tokens
+  ` + child.EnvOwner + `   the owner token, which identifies this acquisition
+  ` + envSlot + `    with --slots, this holder's unique slot number, from 0 to N-1. Compare
+                     fencing tokens only within a slot
 
-The exit code is the command's own, or 76 if the lock was lost while it ran. If it has not
-run: 75 when the lock was not obtained in time, 69 when Redis gave no answer, 126 when the
-command can't be started, and 127 when it was not found.`,
+lockkeeper exits with the command's exit code, except in these cases:
+  69   Redis is unavailable; the command was not run
+  75   the lock was not acquired in time; the command was not run
+  76   the lock was lost, or the command exceeded --max-hold
+  126  the command could not be started
+  127  the command was not found`,
 		Example: `  ` + runExample + `
-  lockkeeper run --wait 0 --min-hold 30s nightly-report -- ./report.sh     # in the crontab of each machine
+  lockkeeper run --wait 0 --min-hold 30s nightly-report -- ./report.sh     # in every host's crontab
   lockkeeper run --slots 4 exports -- ./export.sh                          # four at a time
-  lockkeeper run --shared dataset -- ./report.sh                           # beside other readers
+  lockkeeper run --shared dataset -- ./report.sh                           # alongside other readers
   lockkeeper run --wait 10m --shell 'make release && ./publish' release`,
 		RunE: func(c *cobra.Command, args []string) error {
 			r, err := newLockedRun(a, c, args, &f)
@@ -83,7 +86,7 @@ command can't be started, and 127 when it was not found.`,
 		if errors.As(err, new(*pflag.InvalidValueError)) { // the flag is one of run's own
 			return c.Root().FlagErrorFunc()(c, err)
 		}
-		return cli.Usagef("%w; the command and its own flags come after --, as in: %s", err, runExample)
+		return cli.Usagef("%w; put the command and its flags after --, for example: %s", err, runExample)
 	})
 	f.addTo(c)
 	return c
@@ -92,18 +95,18 @@ command can't be started, and 127 when it was not found.`,
 func (f *lockedFlags) addTo(c *cobra.Command) {
 	flags := c.Flags()
 	flags.SortFlags = false
-	flags.IntVar(&f.slots, "slots", 0, "let this `number` of commands hold the lock at a time")
-	flags.BoolVar(&f.shared, "shared", false, "hold the lock as a reader, together with other readers")
-	flags.DurationVar(&f.wait, "wait", 0, "how long to wait for the lock; 0 does not wait (default: for ever)")
-	flags.DurationVar(&f.ttl, "ttl", cli.DefaultRunTTL, "how long the lock outlives this process if it is killed")
-	flags.DurationVar(&f.grace, "grace", 0, "between SIGTERM and SIGKILL; at most a sixth of the TTL, which is the default")
-	flags.DurationVar(&f.minHold, "min-hold", 0, "keep the lock for so long, even if the command ends sooner")
-	flags.DurationVar(&f.maxHold, "max-hold", 0, "end the command when it has run for so long")
-	flags.StringVar(&f.onLost, "on-lost", "terminate", "`what` to do with the command if the lock is lost: terminate, ignore")
-	flags.IntVar(&f.conflict, "conflict-exit-code", cli.ExitTimeout, "exit `code` when the lock was not obtained in time")
-	flags.StringVar(&f.shell, "shell", "", "`text` for sh -c, in place of a command")
+	flags.IntVar(&f.slots, "slots", 0, "use the lock as a semaphore with this `number` of slots")
+	flags.BoolVar(&f.shared, "shared", false, "acquire a shared (read) lock")
+	flags.DurationVar(&f.wait, "wait", 0, "maximum time to wait for the lock; 0 means don't wait (default: no limit)")
+	flags.DurationVar(&f.ttl, "ttl", cli.DefaultRunTTL, "time until the lock expires if this process is killed")
+	flags.DurationVar(&f.grace, "grace", 0, "delay between SIGTERM and SIGKILL (maximum and default: a sixth of the TTL)")
+	flags.DurationVar(&f.minHold, "min-hold", 0, "minimum time to hold the lock, even if the command exits sooner")
+	flags.DurationVar(&f.maxHold, "max-hold", 0, "maximum run time, after which the command is terminated")
+	flags.StringVar(&f.onLost, "on-lost", "terminate", "`action` to take if the lock is lost: terminate (the command) or ignore")
+	flags.IntVar(&f.conflict, "conflict-exit-code", cli.ExitTimeout, "exit `code` to use if the lock is not acquired in time")
+	flags.StringVar(&f.shell, "shell", "", "run this `text` with sh -c instead of a command after --")
 	metrics.AddFlag(c, &f.metrics)
-	flags.BoolVarP(&f.quiet, "quiet", "q", false, "say nothing about waiting, nor when the lock was not obtained in time")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "suppress messages about waiting for the lock and timing out")
 }
 
 // newLockedRun checks the command line.
@@ -116,15 +119,15 @@ func newLockedRun(a *cli.App, c *cobra.Command, args []string, f *lockedFlags) (
 	if f.shell != "" && len(command) == 0 {
 		command = []string{"sh", "-c", f.shell}
 	} else if f.shell != "" {
-		return nil, cli.Usagef("--shell and a command after --: give one of them")
+		return nil, cli.Usagef("--shell and a command after -- are mutually exclusive")
 	}
 	switch {
 	case len(names) == 0:
-		return nil, cli.Usagef("which lock? Name it before the --, as in: %s", runExample)
+		return nil, cli.Usagef("missing lock name before --; example: %s", runExample)
 	case len(command) == 0 && len(names) == 1:
-		return nil, cli.Usagef("no command: it comes after --, as in: %s", runExample)
+		return nil, cli.Usagef("missing command after --; example: %s", runExample)
 	case len(names) > 1:
-		return nil, cli.Usagef("one name, and then -- before the command, as in: %s", runExample)
+		return nil, cli.Usagef("expected one lock name, followed by -- and the command; example: %s", runExample)
 	case command[0] == "":
 		return nil, cli.Usagef("the command is empty")
 	}
@@ -145,22 +148,22 @@ func (f *lockedFlags) check() error {
 		time time.Duration
 	}{{"wait", f.wait}, {"grace", f.grace}, {"min-hold", f.minHold}, {"max-hold", f.maxHold}} {
 		if d.time < 0 {
-			return cli.Usagef("--%s %s: it can't be negative", d.flag, d.time)
+			return cli.Usagef("--%s %s: must not be negative", d.flag, d.time)
 		}
 	}
 	switch {
 	case f.wait > 0 && f.wait < shortestWait:
-		return cli.Usagef("--wait %s: 0, or at least %s, so that Redis has the time to answer", f.wait, shortestWait)
+		return cli.Usagef("--wait %s: must be 0 or at least %s, to give Redis time to respond", f.wait, shortestWait)
 	case f.ttl < config.MinCommandTTL:
-		return cli.Usagef("--ttl %s: at least %s, since it takes time to end a command", f.ttl, config.MinCommandTTL)
+		return cli.Usagef("--ttl %s: must be at least %s, to leave time to terminate the command", f.ttl, config.MinCommandTTL)
 	case f.onLost != onLostTerminate && f.onLost != onLostIgnore:
-		return cli.Usagef("--on-lost %q: %s or %s", f.onLost, onLostTerminate, onLostIgnore)
+		return cli.Usagef("--on-lost %q: must be %s or %s", f.onLost, onLostTerminate, onLostIgnore)
 	case f.onLost == onLostTerminate && f.grace > f.ttl/gracePart:
-		return cli.Usagef("--grace %s needs --ttl %s or more: the command must have ended before the lock can be another's", f.grace, gracePart*f.grace)
+		return cli.Usagef("--grace %s requires --ttl %s or more, so that the command exits before the lock expires", f.grace, gracePart*f.grace)
 	case f.maxHold > 0 && f.minHold > f.maxHold:
 		return cli.Usagef("--min-hold %s is longer than --max-hold %s", f.minHold, f.maxHold)
 	case f.conflict < 0 || f.conflict > 255:
-		return cli.Usagef("--conflict-exit-code %d: 0 to 255", f.conflict)
+		return cli.Usagef("--conflict-exit-code %d: must be between 0 and 255", f.conflict)
 	}
 	return nil
 }
@@ -169,11 +172,11 @@ func (f *lockedFlags) check() error {
 func (f *lockedFlags) checkSharing(hasSlots bool, failoverPause time.Duration) error {
 	switch {
 	case hasSlots && (f.slots < 1 || f.slots > lockkeeper.MaxSlots):
-		return cli.Usagef("--slots %d: 1 to %d", f.slots, lockkeeper.MaxSlots)
+		return cli.Usagef("--slots %d: must be between 1 and %d", f.slots, lockkeeper.MaxSlots)
 	case hasSlots && f.shared:
-		return cli.Usagef("--slots or --shared, not both: --slots limits the number of holders, and --shared admits all readers")
+		return cli.Usagef("--slots and --shared are mutually exclusive: --slots limits the number of holders, while --shared allows any number of readers")
 	case f.isSharer() && failoverPause > 0 && f.minHold > failoverPause:
-		return cli.Usagef("--min-hold %s is longer than --%s %s: with --slots or --shared, the pause must outlast the time for which the hold is kept",
+		return cli.Usagef("--min-hold %s is longer than --%s %s, which is not allowed with --slots or --shared; reduce --min-hold",
 			f.minHold, cli.FailoverPauseFlag, failoverPause)
 	}
 	return nil

@@ -24,29 +24,29 @@ import (
 
 func TestRunUsage(t *testing.T) {
 	t.Parallel()
-	const example = "as in: lockkeeper run nightly-report -- ./report.sh --all"
+	const example = "example: lockkeeper run nightly-report -- ./report.sh --all"
 	for args, want := range map[string]string{
-		"":                                    "which lock? Name it before the --, " + example,
-		"-- ls":                               "which lock?",
-		"x":                                   "no command: it comes after --, " + example,
-		"x --":                                "no command",
-		"x ls":                                "one name, and then -- before the command, " + example,
-		"x ls -l":                             "unknown shorthand flag: 'l' in -l; the command and its own flags come after --, " + example,
-		"x y -- ls":                           "one name",
-		"--shell true x -- ls":                "--shell and a command after --: give one of them",
-		"--ttl 999ms x -- ls":                 "--ttl 999ms: at least 1s",
-		"--ttl 10s --grace 2s x -- l":         "--grace 2s needs --ttl 12s or more: the command must have ended before the lock can be another's",
-		"--wait -1s x -- ls":                  "--wait -1s: it can't be negative",
+		"":                                    "missing lock name before --; " + example,
+		"-- ls":                               "missing lock name",
+		"x":                                   "missing command after --; " + example,
+		"x --":                                "missing command",
+		"x ls":                                "expected one lock name, followed by -- and the command; " + example,
+		"x ls -l":                             "unknown shorthand flag: 'l' in -l; put the command and its flags after --, for " + example,
+		"x y -- ls":                           "one lock name",
+		"--shell true x -- ls":                "--shell and a command after -- are mutually exclusive",
+		"--ttl 999ms x -- ls":                 "--ttl 999ms: must be at least 1s",
+		"--ttl 10s --grace 2s x -- l":         "--grace 2s requires --ttl 12s or more, so that the command exits before the lock expires",
+		"--wait -1s x -- ls":                  "--wait -1s: must not be negative",
 		"--wait 5 x -- ls":                    `--wait "5": expected a duration such as 5s, 10m or 1h; see lockkeeper run --help`,
 		"--wait 10min x -- ls":                `--wait "10min": expected a duration such as`,
 		"--conflict-exit-code no x -- ls":     "invalid syntax; see lockkeeper run --help",
-		"--wait 1ms x -- ls":                  "--wait 1ms: 0, or at least 100ms",
-		"--on-lost stop x -- ls":              `--on-lost "stop": terminate or ignore`,
+		"--wait 1ms x -- ls":                  "--wait 1ms: must be 0 or at least 100ms",
+		"--on-lost stop x -- ls":              `--on-lost "stop": must be terminate or ignore`,
 		"--min-hold 2s --max-hold 1s x -- ls": "--min-hold 2s is longer than --max-hold 1s",
-		"--conflict-exit-code 256 x -- ls":    "--conflict-exit-code 256: 0 to 255",
-		"--slots 0 x -- ls":                   "--slots 0: 1 to 10000",
-		"--slots 10001 x -- ls":               "--slots 10001: 1 to 10000",
-		"--slots 2 --shared x -- ls":          "--slots or --shared, not both",
+		"--conflict-exit-code 256 x -- ls":    "--conflict-exit-code 256: must be between 0 and 255",
+		"--slots 0 x -- ls":                   "--slots 0: must be between 1 and 10000",
+		"--slots 10001 x -- ls":               "--slots 10001: must be between 1 and 10000",
+		"--slots 2 --shared x -- ls":          "--slots and --shared are mutually exclusive",
 		"a}b -- ls":                           "braces must form a hash tag",
 		"--metrics 7576 x -- ls":              `--metrics "7576": missing port in address; write an address of this machine and a free port, as in --metrics 127.0.0.1:7576`,
 	} {
@@ -185,7 +185,7 @@ func TestRunCircle(t *testing.T) {
 	t.Parallel()
 	server, other := redistest.Start(t), redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	const circle = `lockkeeper: "a" is held by the command that has started this one, and both would wait for ever: leave out`
+	const circle = `lockkeeper: "a" is already held by an outer lockkeeper command, and waiting for it would deadlock; remove`
 	for _, tt := range []struct {
 		between, last string // the words after lockkeeper run -q a --
 		code          int
@@ -271,7 +271,7 @@ func TestRunLosesItsKey(t *testing.T) {
 		t.Errorf("exit code %d, or process %d runs on", code, pid)
 	}
 	p.Said(t, `lockkeeper: lease on "x" (fence `)
-	p.Said(t, "lost: the key on the server is gone or has another owner; the command has ended with code 137\n")
+	p.Said(t, "lost: the key on the server is gone or has another owner; the command exited with code 137\n")
 
 	// With --on-lost ignore the command runs on. Its exit code counts, but never as a success.
 	for own, want := range map[int]int{0: cli.ExitLost, 4: 4} {
@@ -282,7 +282,7 @@ func TestRunLosesItsKey(t *testing.T) {
 		if code := p.Signal(syscall.SIGHUP); code != want {
 			t.Errorf("exit code %d of a command that ended with %d", code, own)
 		}
-		p.Said(t, "the command ran on without it")
+		p.Said(t, "the command kept running without the lock")
 	}
 }
 
@@ -364,7 +364,7 @@ func TestRunHolds(t *testing.T) {
 		t.Error("a command that was not run holds its lock")
 	}
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--max-hold", "100ms", "--grace", "10ms", "z", "--", "sh", "-c", "trap '' TERM; while :; do sleep 1; done")
-	r.Want(t, cli.ExitLost, "", "lockkeeper: the command was ended: it has run for the time that --max-hold allows\n")
+	r.Want(t, cli.ExitLost, "", "lockkeeper: the command was terminated: it exceeded --max-hold\n")
 	if server.Do(t, "EXISTS", "lockkeeper:z") != int64(0) {
 		t.Error("the lock is held after --max-hold")
 	}

@@ -144,7 +144,7 @@ func TestRunLosesItsSlot(t *testing.T) {
 func TestRunCircleOfSharers(t *testing.T) {
 	t.Parallel()
 	s := newShareStage(t)
-	const certain, possible = "and both would wait for ever", "so both could wait for ever"
+	const certain, possible = "and waiting for it would deadlock", "so waiting could deadlock"
 	s.run("--slots 2 a -- LOCKKEEPER run --slots 2 a -- printenv LOCKKEEPER_SLOT").Want(t, 0, "1\n", "")
 	s.run("--shared b -- LOCKKEEPER run --shared b -- true").Want(t, 0, "", "")
 	s.run("c -- LOCKKEEPER run --shared c -- true").Want(t, cli.ExitUsage, "", certain)

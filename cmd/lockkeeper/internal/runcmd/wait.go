@@ -172,12 +172,11 @@ func (r *lockedRun) checkCircle(q *lockkeeper.Queue) error {
 		if !slices.Contains(above, hold.Holder.Owner) {
 			continue
 		}
-		outlook := "both would wait for ever"
+		outlook := "waiting for it would deadlock"
 		if r.isSharer() && monitor.IsSharer(hold.Holder) {
-			outlook = "can't be shared once more right now, so both could wait for ever"
+			outlook = "can't accept another holder right now, so waiting could deadlock"
 		}
-		return cli.Usagef("%q is held by the command that has started this one, and %s: "+
-			"leave out this lockkeeper run, since the lock is held already, or take another name", r.name, outlook)
+		return cli.Usagef("%q is already held by an outer lockkeeper command, and %s; remove the nested lockkeeper run", r.name, outlook)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []stri
 	case err != nil:
 		return err
 	case ctx.Err() != nil:
-		return fmt.Errorf("it took too long, and was ended after %s", text.Duration(time.Since(began)))
+		return fmt.Errorf("timed out after %s", text.Duration(time.Since(began)))
 	case code != 0:
 		return fmt.Errorf("exit code %d", code)
 	}
@@ -161,7 +161,7 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), strings.NewReader(text))
 	if err != nil {
-		return false, errors.New("the URL can't be used")
+		return false, errors.New("invalid ping URL")
 	}
 	r.Header.Set("User-Agent", "lockkeeper")
 	r.Header.Set("Content-Type", "text/plain; charset=utf-8")
@@ -172,7 +172,7 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	answer, err := pinger.RoundTrip(r)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return true, fmt.Errorf("no answer within %s", pingTimeout)
+		return true, fmt.Errorf("no response within %s", pingTimeout)
 	case err != nil:
 		return true, err
 	}
@@ -181,7 +181,7 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	_ = answer.Body.Close()
 	switch code := answer.StatusCode; {
 	case code < 300 && err != nil: // another try could count the ping twice
-		return false, fmt.Errorf("the answer of the service broke off, so it may have ignored the ping: %w", err)
+		return false, fmt.Errorf("incomplete response from the service, which may have ignored the ping: %w", err)
 	case code < 300:
 		return checkPingAnswer(strings.TrimSpace(body.String()))
 	case code < 400:
@@ -189,9 +189,9 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 		if at, err := answer.Location(); err == nil {
 			where = at.Scheme + "://" + at.Host
 		}
-		return false, fmt.Errorf("the service sends it on to %s; write the address that is right into the file", where)
+		return false, fmt.Errorf("the service redirects to %s; set the job's ping to the final URL", where)
 	default:
-		return code >= 500 || code == http.StatusTooManyRequests, fmt.Errorf("the service answers %d %s", code, http.StatusText(code))
+		return code >= 500 || code == http.StatusTooManyRequests, fmt.Errorf("the service returned %d %s", code, http.StatusText(code))
 	}
 }
 
@@ -201,11 +201,11 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 func checkPingAnswer(body string) (again bool, err error) {
 	switch {
 	case body == "OK (not found)":
-		return false, errors.New(`the service answers "OK (not found)": it has no check with this URL; correct the job's ping`)
+		return false, errors.New(`the service returned "OK (not found)": no check has this URL; correct the job's ping`)
 	case body == "OK (rate limited)":
-		return true, errors.New(`the service answers "OK (rate limited)": it has ignored the ping, because the check gets too many`)
+		return true, errors.New(`the service returned "OK (rate limited)": the ping was ignored because the check receives too many`)
 	case strings.HasPrefix(body, "OK ("): // the text may repeat the URL, which is a secret
-		return false, errors.New(`the service answers "OK" with an unknown remark, so it may have ignored the ping`)
+		return false, errors.New(`the service returned "OK" with an unrecognized note, so it may have ignored the ping`)
 	}
 	return false, nil
 }

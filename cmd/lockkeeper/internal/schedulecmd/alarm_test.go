@@ -95,7 +95,7 @@ func TestScheduleFailure(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 
-	f.schedule("trigger flaky", "--wait").Want(t, cli.ExitOK, "flaky has ended well", "")
+	f.schedule("trigger flaky", "--wait").Want(t, cli.ExitOK, "flaky succeeded", "")
 	f.schedule("history flaky").Want(t, cli.ExitOK, "    done in attempt 2 of 2\n", "")
 	f.schedule("history flaky").Want(t, cli.ExitOK, "    attempt 1 of 2: exit code 1\n", "")
 	if got, want := service.of(t, "secret-2", 2), []string{"POST /secret-2/start?create=1", "POST /secret-2?create=1"}; !slices.Equal(got, want) {
@@ -106,8 +106,8 @@ func TestScheduleFailure(t *testing.T) {
 	f.schedule("trigger slow").Want(t, cli.ExitOK, "", "")
 	f.writes("slow")
 	p.Stop()
-	f.writes(": nightly/slow stopped 1 143 (the process that ran it was stopped: ended with exit code 143) ")
-	if got := service.of(t, "secret-3", 2); got[0] != "POST /secret-3/start" || !strings.HasPrefix(got[1], "POST /secret-3/fail: the process that ran it was stopped") {
+	f.writes(": nightly/slow stopped 1 143 (its scheduler was shut down: ended with exit code 143) ")
+	if got := service.of(t, "secret-3", 2); got[0] != "POST /secret-3/start" || !strings.HasPrefix(got[1], "POST /secret-3/fail: its scheduler was shut down") {
 		t.Errorf("got %q", got)
 	}
 	said := p.Stderr()
@@ -170,17 +170,17 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 		want       string
 	}{
 		{strings.Replace(server.URL, "://", "://ann:pw@", 1), "login", false, "<nil>"},
-		{server.URL, "unknown", false, "the service answers 404 Not Found"},
-		{server.URL, "busy", true, "the service answers 503 Service Unavailable"},
-		{server.URL, "moved", false, "the service sends it on to https://new.example; write the address that is right into the file"},
+		{server.URL, "unknown", false, "the service returned 404 Not Found"},
+		{server.URL, "busy", true, "the service returned 503 Service Unavailable"},
+		{server.URL, "moved", false, "the service redirects to https://new.example; set the job's ping to the final URL"},
 		// https://healthchecks.io/docs/http_api/ lists these two as answers with the status 200.
-		{server.URL, "says?text=OK+(not+found)%0A", false, "it has no check with this URL; correct the job's ping"},
-		{server.URL, "says?text=OK+(rate+limited)", true, "it has ignored the ping, because the check gets too many"},
+		{server.URL, "says?text=OK+(not+found)%0A", false, "no check has this URL; correct the job's ping"},
+		{server.URL, "says?text=OK+(rate+limited)", true, "the ping was ignored because the check receives too many"},
 		{server.URL, "says?text=OK+(no+" + secret + ")", false, "so it may have ignored the ping"},
 		{server.URL, "says?text=OK", false, "<nil>"},
 		{server.URL, "says?text=Created", false, "<nil>"},
-		{server.URL, "cut", false, "so it may have ignored the ping: unexpected EOF"},
-		{server.URL, "silent", true, "no answer within 5s"},
+		{server.URL, "cut", false, "which may have ignored the ping: unexpected EOF"},
+		{server.URL, "silent", true, "no response within 5s"},
 		{"http://" + clitest.ClosedAddr(), "", true, "refused"},
 	} {
 		to, err := url.Parse(tt.base + "/" + secret + "/" + tt.path)

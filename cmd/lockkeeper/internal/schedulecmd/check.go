@@ -16,9 +16,12 @@ import (
 func checkCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check -f FILE",
-		Short: "Check a file, and show when its jobs would run",
-		Long: `Check the file of a schedule, and show what runs when, with the next times of each job. Redis
-is not touched. Errors come all at once, as FILE:LINE:COLUMN: MESSAGE, with exit code 64.`,
+		Short: "Validate a config file and preview when its jobs would run",
+		Long: `Validate a schedule config file, and print each job with its next scheduled times. This command
+does not connect to Redis.
+
+If the file is invalid, every error is reported as FILE:LINE:COLUMN: MESSAGE, and the exit code
+is 64.`,
 		Example: `  lockkeeper schedule check -f nightly.yaml`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			t, err := loadSchedule(a, c)
@@ -32,7 +35,7 @@ is not touched. Errors come all at once, as FILE:LINE:COLUMN: MESSAGE, with exit
 
 // describe shows what a schedule does from now on.
 func (t timetable) describe(now time.Time) []string {
-	lines := []string{fmt.Sprintf("schedule %s: locks with a TTL of %s, %s of each job kept", t.Name, t.TTL, text.Count(t.History, "run", "runs"))}
+	lines := []string{fmt.Sprintf("schedule %s: lock TTL %s, history of %s per job", t.Name, t.TTL, text.Count(t.History, "run", "runs"))}
 	for _, note := range t.Notes {
 		lines = append(lines, "note: "+text.Line(note))
 	}
@@ -56,7 +59,7 @@ func (t timetable) describe(now time.Time) []string {
 				row("limits", limits)
 			}
 			if j.Retries > 0 {
-				row("retries", fmt.Sprintf("up to %d after a failure, each after %s", j.Retries, j.RetryPause))
+				row("retries", fmt.Sprintf("up to %d, with a delay of %s before each", j.Retries, j.RetryPause))
 			}
 			if j.OnFailure != nil {
 				row("on failure", text.Line(text.ShellLine(j.OnFailure)))
@@ -74,9 +77,9 @@ func (t timetable) describe(now time.Time) []string {
 	return lines
 }
 
-const editAdvice = `An edited line is a new job, and a tick runs twice while some machines have the old line.
-To edit a line safely, restart all machines between two of its ticks. If the ticks are too
-close for that, first pause the old job with lockkeeper schedule pause, and let its run end.`
+const editAdvice = `Editing an entry creates a new job, so a tick runs twice while some hosts have the old entry.
+To avoid this, reload or restart all schedulers between two of its ticks. If the job runs too
+often for that, first pause it with lockkeeper schedule pause and wait for its run to finish.`
 
 // nextTicks shows the next three times of a job.
 func (t timetable) nextTicks(j *config.Command, now time.Time) string {
@@ -88,14 +91,14 @@ func (t timetable) nextTicks(j *config.Command, now time.Time) string {
 }
 
 func kindOf(j *config.Command) string {
-	kind := "on the first machine that is ready, at most once a tick"
+	kind := "on the first available host, at most once per tick"
 	if j.Leader {
-		kind = "on one machine; the next one repeats a run that was cut short"
+		kind = "on the leader; the next leader reruns an interrupted tick"
 	}
 	if j.CatchUp == schedule.CatchUpNone {
-		return kind + "; missed ticks are dropped"
+		return kind + "; skips missed ticks"
 	}
-	return kind + "; of missed ticks the latest is run"
+	return kind + "; catches up on the latest missed tick"
 }
 
 func limitsOf(j *config.Command) string {
@@ -103,7 +106,7 @@ func limitsOf(j *config.Command) string {
 	for _, l := range []struct {
 		what string
 		d    time.Duration
-	}{{"ended after", j.Timeout}, {"run elsewhere after", j.MaxHold}, {"not again within", j.MinHold}, {"later by up to", j.Jitter}} {
+	}{{"timeout", j.Timeout}, {"max_hold", j.MaxHold}, {"min_hold", j.MinHold}, {"jitter", j.Jitter}} {
 		if l.d > 0 {
 			list = append(list, l.what+" "+l.d.String())
 		}

@@ -22,11 +22,12 @@ func pauseCommand(a *cli.App) *cobra.Command {
 	var p schedule.Pause
 	c := &cobra.Command{
 		Use:   "pause -f FILE JOB --reason TEXT",
-		Short: "Stop the runs of a job until resume, and say why",
-		Long: `Stop the runs of a job on all machines, until schedule resume. A run in progress goes on, and
-schedule stop ends it. schedule trigger still runs the job. schedule ls shows the reason, and the
-name of the user.`,
-		Example: `  lockkeeper schedule pause -f nightly.yaml report --reason "the database is moved"`,
+		Short: "Pause a job on all hosts",
+		Long: `Pause a job on all hosts until you run schedule resume. schedule ls shows who paused it and why.
+
+Pausing does not interrupt a run in progress; use schedule stop for that. You can still run a
+paused job manually with schedule trigger.`,
+		Example: `  lockkeeper schedule pause -f nightly.yaml report --reason "database migration"`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := cli.CheckReason(p.Reason); err != nil {
 				return err
@@ -34,8 +35,8 @@ name of the user.`,
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error { return c.pauseJob(ctx, job.Name, p) })
 		},
 	}
-	c.Flags().StringVar(&p.Reason, "reason", "", "`text` that says why (required)")
-	c.Flags().StringVar(&p.By, "by", "", "`name` to show with the pause (default user@host)")
+	c.Flags().StringVar(&p.Reason, "reason", "", "`text` explaining why the job is paused (required)")
+	c.Flags().StringVar(&p.By, "by", "", "user `name` to record with the pause (default user@host)")
 	return c
 }
 
@@ -72,10 +73,9 @@ func (c *console) say(done string, err error) error {
 
 func resumeCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use:   "resume -f FILE JOB",
-		Short: "Go on after a pause",
-		Long: `End the pause of a job, also if another user has paused it. Ticks that came meanwhile are not
-caught up.`,
+		Use:     "resume -f FILE JOB",
+		Short:   "Resume a paused job",
+		Long:    `Resume a paused job, regardless of who paused it. Ticks missed during the pause are skipped.`,
 		Example: `  lockkeeper schedule resume -f nightly.yaml report`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error {
@@ -89,29 +89,29 @@ func triggerCommand(a *cli.App) *cobra.Command {
 	var o triggerOptions
 	c := &cobra.Command{
 		Use:   "trigger -f FILE JOB",
-		Short: "Run a job now, once, on one of its machines",
-		Long: `Run a job now, once, on one of the machines that run the schedule, also while it is paused.
-If the job is running already, it runs once more afterwards; min_hold is kept.
+		Short: "Run a job immediately",
+		Long: `Run a job once, immediately, on one of the schedule's hosts, even if the job is paused. If it is
+already running, one more run is queued. The job's min_hold still applies.
 
-With --wait the command waits for the end of that run. It exits with 0 if the run succeeded,
-with 1 if it failed, and with 75 if it has not ended within --timeout; the run goes on then.
-The wait goes on through a restart or a failover of Redis.`,
+With --wait, the command blocks until the run finishes, even across a Redis restart or failover.
+It exits with 0 if the run succeeds, 1 if it fails, and 75 if --timeout expires first. Timing out
+does not cancel the run.`,
 		Example: `  lockkeeper schedule trigger -f nightly.yaml report
   lockkeeper schedule trigger -f nightly.yaml report --wait --timeout 10m`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			switch {
 			case o.timeout < 0:
-				return cli.Usagef("a timeout of %s: it can't be negative", o.timeout)
+				return cli.Usagef("--timeout %s: must not be negative", o.timeout)
 			case o.timeout > 0 && !o.wait:
-				return cli.Usagef("--timeout needs --wait")
+				return cli.Usagef("--timeout requires --wait")
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error { return c.trigger(ctx, job.Name, o) })
 		},
 	}
-	c.Flags().BoolVar(&o.wait, "wait", false, "wait for the end of the run")
-	c.Flags().DurationVar(&o.timeout, "timeout", 0, "how long to wait; 0 is for ever")
-	c.Flags().StringVar(&o.Reason, "reason", "", "`text` that says why")
-	c.Flags().StringVar(&o.By, "by", "", "`name` to show with the request (default user@host)")
+	c.Flags().BoolVar(&o.wait, "wait", false, "wait for the run to finish")
+	c.Flags().DurationVar(&o.timeout, "timeout", 0, "maximum time to wait; 0 means no limit")
+	c.Flags().StringVar(&o.Reason, "reason", "", "`text` explaining why the job is triggered")
+	c.Flags().StringVar(&o.By, "by", "", "user `name` to record with the request (default user@host)")
 	return c
 }
 
@@ -130,7 +130,7 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 		return err
 	}
 	if !o.wait {
-		return c.Printf("%s is asked to run; see %s\n", job, c.command("ls"))
+		return c.Printf("triggered %s; see %s\n", job, c.command("ls"))
 	}
 	waiting, cancel := ctx, context.CancelFunc(func() {})
 	if o.timeout > 0 {
@@ -141,22 +141,22 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 	run, err := c.await(waiting, job, asked)
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted: %s is asked to run, and goes on", job)
+		return fmt.Errorf("interrupted: %s was triggered, and the run has not been canceled", job)
 	case err != nil && cli.TimedOut(waiting):
-		return c.tooLate(job, o.timeout, fmt.Errorf("%s has not ended within %s, and goes on; see %s", job, o.timeout, c.command("ls")))
+		return c.tooLate(job, o.timeout, fmt.Errorf("%s did not finish within %s, and the run has not been canceled; see %s", job, o.timeout, c.command("ls")))
 	case err != nil:
 		return err
 	}
 	if !run.IsEndKnown() {
-		return fmt.Errorf("the run of %s is lost: %s died or lost the lock, and has not reported its end", job, text.Line(run.Who))
+		return fmt.Errorf("the run of %s is lost: %s crashed or lost the lock before reporting a result", job, text.Line(run.Who))
 	}
 	took := fmt.Sprintf("on %s after %s", run.Who, text.Duration(max(0, run.Ended.Sub(run.Started))))
 	if run.Outcome != schedule.OK {
 		reason, output, _ := strings.Cut(run.Error, "\n")
-		result := fmt.Sprintf("%s has ended %s: %s: %s", job, took, run.Outcome, text.Line(reason))
+		result := fmt.Sprintf("%s ended %s: %s: %s", job, took, run.Outcome, text.Line(reason))
 		return errors.New(strings.Join(append([]string{result}, cli.Indent(output)...), "\n"))
 	}
-	return c.Printf("%s has ended well %s\n", job, took)
+	return c.Printf("%s succeeded %s\n", job, took)
 }
 
 // mostAwaited is how many of the last runs each look reads while a command waits for a run. Reading a
@@ -182,7 +182,7 @@ func (c *console) await(ctx context.Context, job string, asked time.Time) (*sche
 		i := slices.IndexFunc(runs, func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(asked) })
 		isMissing := i < 0 && j.Request == nil && j.Current() == nil && c.retrier.HasSeenOutage()
 		if isMissing && wasMissing { // once proves nothing: the run may have ended between the two reads
-			return nil, fmt.Errorf("the request to run %s is gone from Redis, which may have lost data; the logs of its machines say whether it has run", job)
+			return nil, fmt.Errorf("the trigger for %s is gone from Redis, which may have lost data; check the schedulers' logs to see whether it ran", job)
 		}
 		wasMissing = isMissing
 		if i >= 0 {

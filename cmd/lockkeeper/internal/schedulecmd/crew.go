@@ -178,9 +178,9 @@ func (e *commandError) Unwrap() error { return e.error }
 func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
 	how := fmt.Sprintf("ended with exit code %d", code)
 	if code == codeKilled {
-		how = fmt.Sprintf("killed with SIGKILL, since it did not end within its grace of %s", job.Grace)
+		how = fmt.Sprintf("killed with SIGKILL after its grace period of %s", job.Grace)
 		if tick.Lease.Err() != nil { // the grace may have been cut short
-			how = "killed with SIGKILL, since it did not end in time after SIGTERM"
+			how = "killed with SIGKILL because it did not exit in time after SIGTERM"
 		}
 	}
 	select {
@@ -190,11 +190,11 @@ func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.
 	}
 	switch lost := tick.Lease.Err(); {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("it took longer than its timeout of %s: %s", job.Timeout, how)
+		return fmt.Errorf("exceeded its timeout of %s: %s", job.Timeout, how)
 	case lost != nil:
 		return fmt.Errorf("its lock was lost: %s: %w", how, lost)
 	}
-	return fmt.Errorf("the process that ran it was stopped: %s", how)
+	return fmt.Errorf("its scheduler was shut down: %s", how)
 }
 
 // codeKilled is the exit code of a command that SIGKILL has ended.
@@ -213,7 +213,7 @@ func findProgramOf(job *config.Command) error {
 func findProgram(program, dir string) error {
 	if dir != "" {
 		if _, err := os.Stat(dir); err != nil {
-			return fmt.Errorf("the folder to run in: %w", err)
+			return fmt.Errorf("working directory: %w", err)
 		}
 		if strings.Contains(program, "/") && !filepath.IsAbs(program) {
 			program = dir + "/" + program

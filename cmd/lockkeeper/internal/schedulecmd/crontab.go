@@ -27,9 +27,9 @@ const (
 
 // AddCrontabFlags gives a command the flags for a crontab in place of the file of a schedule.
 func AddCrontabFlags(c *cobra.Command) {
-	c.Flags().String(crontabFlag, "", "`file` with a crontab, in place of -f; - is standard input")
-	c.Flags().String(crontabNameFlag, "", "`name` of the crontab's schedule (default: that of its file)")
-	c.Flags().Bool(crontabUsersFlag, false, "the crontab has a user before each command, as those in /etc have")
+	c.Flags().String(crontabFlag, "", "crontab `file` to use instead of -f, or - for standard input")
+	c.Flags().String(crontabNameFlag, "", "schedule `name` for the crontab (default: derived from the file name)")
+	c.Flags().Bool(crontabUsersFlag, false, "use the system crontab format, with a user field before each command")
 	_ = c.MarkFlagFilename(crontabFlag) // fails for an unknown flag only
 }
 
@@ -52,13 +52,13 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 	if err != nil || file == "" {
 		for _, flag := range []string{crontabNameFlag, crontabUsersFlag} {
 			if c.Flags().Changed(flag) {
-				return nil, cli.Usagef("--%s needs --%s", flag, crontabFlag)
+				return nil, cli.Usagef("--%s requires --%s", flag, crontabFlag)
 			}
 		}
 		return nil, err
 	}
 	if c.Flags().Changed(cli.FileFlag) {
-		return nil, cli.Usagef("-f or --crontab, not both")
+		return nil, cli.Usagef("-f and --crontab are mutually exclusive")
 	}
 	name, _ := c.Flags().GetString(crontabNameFlag) // the flags are there
 	hasUsers, _ := c.Flags().GetBool(crontabUsersFlag)
@@ -152,7 +152,7 @@ func atHome(job *config.Command) (*config.Command, error) {
 			return nil, err
 		}
 		if os.Getuid() != 0 && u.Uid != strconv.Itoa(os.Getuid()) {
-			return nil, fmt.Errorf("it runs as %s; this process runs as %s, and only root can change that", job.User, current.Username)
+			return nil, fmt.Errorf("the job must run as %s, but the scheduler runs as %s; only root can switch users", job.User, current.Username)
 		}
 		here.Account = u
 	}

@@ -64,10 +64,10 @@ func TestCrontabUsage(t *testing.T) {
 	check := func(args ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"schedule", "check"}, args...)...)
 	}
-	check("--crontab", file).Want(t, cli.ExitUsage, "", `name "a b": 1 to 100 bytes without white space and the characters {}/; set the schedule name with --name NAME`)
+	check("--crontab", file).Want(t, cli.ExitUsage, "", `name "a b": must be 1 to 100 bytes, without whitespace or any of the characters {}/; set the schedule name with --name NAME`)
 	check("--crontab", file, "--name", "a").Want(t, cli.ExitOK, "schedule a: ", "")
-	check("--crontab", file, "-f", file).Want(t, cli.ExitUsage, "", "-f or --crontab, not both")
-	check("-f", file, "--name", "a").Want(t, cli.ExitUsage, "", "--name needs --crontab")
+	check("--crontab", file, "-f", file).Want(t, cli.ExitUsage, "", "-f and --crontab are mutually exclusive")
+	check("-f", file, "--name", "a").Want(t, cli.ExitUsage, "", "--name requires --crontab")
 	check("--crontab", file+"x").Want(t, cli.ExitUsage, "", "--crontab "+file+"x: no such file or directory")
 
 	wide := "\uFEFF"
@@ -112,7 +112,7 @@ func TestCrontabOfOtherUser(t *testing.T) {
 		t.Error("a user who is not there can run commands")
 	}
 	if os.Getuid() != 0 {
-		if _, err := atHome(&config.Command{Line: new(config.CronLine), User: "root"}); err == nil || !strings.Contains(err.Error(), "only root can change that") {
+		if _, err := atHome(&config.Command{Line: new(config.CronLine), User: "root"}); err == nil || !strings.Contains(err.Error(), "only root can switch users") {
 			t.Error(err)
 		}
 		return

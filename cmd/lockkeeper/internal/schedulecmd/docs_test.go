@@ -11,7 +11,7 @@ import (
 // The file that the help shows is a good one.
 func TestFileInHelp(t *testing.T) {
 	t.Parallel()
-	_, file, _ := strings.Cut(FileHelp, "this is nightly.yaml:\n\n")
+	_, file, _ := strings.Cut(FileHelp, "For example, nightly.yaml:\n\n")
 	file, _, _ = strings.Cut(file, "\n\n")
 	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", file)).Want(t, cli.ExitOK, "schedule nightly: ", "")
 }

@@ -19,30 +19,32 @@ func forgetCommand(a *cli.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use:   "forget SCHEDULE | SCHEDULE/JOB",
-		Short: "Delete what Redis has of a schedule or job that is gone for good",
-		Long: `Delete what Redis has of a schedule that was stopped for good, or has another name now: the
-history, the output, the pauses and the requests of its jobs. Then lockkeeper status and the web
-page no longer show it. The command needs no file.
+		Short: "Delete a retired schedule or job from Redis",
+		Long: `Delete the state of a retired or renamed schedule from Redis, including its jobs' history, output,
+pause state and pending requests. The schedule then disappears from lockkeeper status and the
+dashboard. No config file is required.
 
-SCHEDULE/JOB deletes one job that is no longer in the file. The command refuses while a process
-runs the schedule, or has the job. It asks first; without a terminal it needs --yes.`,
+Use SCHEDULE/JOB to delete a single job that you have removed from the config file.
+
+You can't delete a schedule or job that a running scheduler still uses. The command asks for
+confirmation, and requires --yes when there is no terminal.`,
 		Example: `  lockkeeper schedule forget nightly
   lockkeeper schedule forget nightly/report --yes`,
 		Args: func(c *cobra.Command, args []string) error {
 			switch len(args) {
 			case 0:
-				return cli.Usagef("which schedule? Name it as lockkeeper status does: %s SCHEDULE", c.CommandPath())
+				return cli.Usagef("missing schedule name; usage: %s SCHEDULE (lockkeeper status lists the names)", c.CommandPath())
 			case 1:
 				return nil
 			}
-			return cli.Usagef("%s takes one schedule or job, and got %s besides", c.CommandPath(), cli.QuoteArg(args[1]))
+			return cli.Usagef("%s takes one schedule or job; unexpected argument %s", c.CommandPath(), cli.QuoteArg(args[1]))
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.OnConsole(0, func(k *cli.Console) error { return forget(c.Context(), k, args[0], yes) })
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -55,7 +57,7 @@ func forget(ctx context.Context, k *cli.Console, what string, yes bool) error {
 		return err
 	}
 	if !yes {
-		question := fmt.Sprintf("Forget %s? The history and the pauses of %s are deleted.", what, text.Count(len(jobs), "job", "jobs"))
+		question := fmt.Sprintf("Forget %s? This deletes the history and pause state of %s.", what, text.Count(len(jobs), "job", "jobs"))
 		if err := k.Confirm(ctx, question, "--yes"); err != nil {
 			return err
 		}
@@ -78,7 +80,7 @@ func forget(ctx context.Context, k *cli.Console, what string, yes bool) error {
 	}
 	lines := make([]string, len(jobs))
 	for i, job := range jobs {
-		lines[i] = fmt.Sprintf("%s/%s is deleted, with its history", name, job)
+		lines[i] = fmt.Sprintf("deleted %s/%s and its history", name, job)
 	}
 	return cli.PrintLines(k.Stdout, lines)
 }
@@ -90,7 +92,7 @@ func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what 
 	jobs, found := c.JobNames(ctx, name), c.Schedule(ctx, name)
 	switch err := errors.Join(jobs.Err, found.Err); {
 	case errors.Is(err, monitor.ErrNotFound), err == nil && (len(jobs.Value) == 0 || isJob && !slices.Contains(jobs.Value, job)):
-		return nil, cli.Usagef("this Redis has nothing of %s; to list all schedules, run %s", cli.QuoteArg(what), k.CommandLine("status"))
+		return nil, cli.Usagef("%s not found in Redis; to list all schedules, run %s", cli.QuoteArg(what), k.CommandLine("status"))
 	case err != nil:
 		return nil, k.Server.Explain(err)
 	}
@@ -103,9 +105,9 @@ func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what 
 	switch {
 	case running == "":
 	case !isJob:
-		return nil, fmt.Errorf("%s is run by %s: stop it first, or wait 30s if it was killed", name, running)
+		return nil, fmt.Errorf("%s is still running on %s; stop its schedulers first, or wait 30s if they were killed", name, running)
 	case slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Name == job }):
-		return nil, fmt.Errorf("%s runs %s, or did so in the last minutes: remove the job from the file, restart, and try again after a minute", running, what)
+		return nil, fmt.Errorf("%s runs %s, or did in the last few minutes; remove the job from the config file, restart the schedulers, and retry in a minute", running, what)
 	}
 	if isJob {
 		return []string{job}, nil

@@ -56,14 +56,14 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	do := func(args ...string) clitest.Result {
 		return clitest.RunIn(t, env, append([]string{"schedule"}, args...)...)
 	}
-	forget("nightly", "--yes").Want(t, cli.ExitUsage, "", `this Redis has nothing of "nightly"`)
+	forget("nightly", "--yes").Want(t, cli.ExitUsage, "", `"nightly" not found in Redis`)
 
 	all := file("a", "b/c", "d", "old")
 	p := clitest.Start(t, env, "schedule", "run", "-f", all)
 	redistest.Until(t, "the schedule runs", func() bool { return strings.Contains(do("ls", "-f", all).Stdout, "OK: 1 process runs") })
 	do("trigger", "-f", all, "old", "--wait").Want(t, cli.ExitOK, "", "")
-	forget("nightly", "--yes").Want(t, cli.ExitFailed, "", "nightly is run by ")
-	forget("nightly/old", "--yes").Want(t, cli.ExitFailed, "", " runs nightly/old, or did so in the last minutes")
+	forget("nightly", "--yes").Want(t, cli.ExitFailed, "", "nightly is still running on ")
+	forget("nightly/old", "--yes").Want(t, cli.ExitFailed, "", " runs nightly/old, or did in the last few minutes")
 
 	// Another process runs a file without the job, and has not reported it for ten minutes.
 	p.Signal(syscall.SIGTERM)
@@ -75,7 +75,7 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 			node.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/old}:state", fmt.Sprint((90*24*time.Hour - 10*time.Minute).Milliseconds()))
 		}
 	}
-	if r := forget("nightly/old", "--yes"); r.Code != cli.ExitOK || r.Stdout != "nightly/old is deleted, with its history\n" {
+	if r := forget("nightly/old", "--yes"); r.Code != cli.ExitOK || r.Stdout != "deleted nightly/old and its history\n" {
 		t.Errorf("a job that no process has: %+v", r)
 	}
 	if left := strings.Join(keys(), " "); strings.Contains(left, "old") || !strings.Contains(left, "{nightly/b/c}:state") {
@@ -83,8 +83,8 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	}
 
 	p.Signal(syscall.SIGTERM)
-	forget("nightly").Want(t, cli.ExitUsage, "", "Forget nightly? The history and the pauses of 3 jobs are deleted. Can't prompt without a terminal; to confirm, add --yes")
-	if r := forget("nightly", "--yes"); r.Code != cli.ExitOK || r.Stdout != "nightly/a is deleted, with its history\nnightly/b/c is deleted, with its history\nnightly/d is deleted, with its history\n" {
+	forget("nightly").Want(t, cli.ExitUsage, "", "Forget nightly? This deletes the history and pause state of 3 jobs. Can't prompt without a terminal; to confirm, add --yes")
+	if r := forget("nightly", "--yes"); r.Code != cli.ExitOK || r.Stdout != "deleted nightly/a and its history\ndeleted nightly/b/c and its history\ndeleted nightly/d and its history\n" {
 		t.Errorf("a schedule that no process runs: %+v", r)
 	}
 	if left := keys(); left != nil {

@@ -20,27 +20,26 @@ func historyCommand(a *cli.App) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "history -f FILE JOB",
-		Short: "Show the last runs of a job",
-		Long: `Show the last runs of a job, on any machine, the latest first: the scheduled time, how late
-each run began, how long it took, the result, and the machine. Below a command that failed
-are the last lines that it printed. schedule logs --run shows more of the run with an ID from
-the column RUN.
+		Short: "Show a job's recent runs",
+		Long: `Show a job's recent runs on all hosts, newest first. Each row has the scheduled time, start delay,
+duration, result and host. A failed run is followed by the last lines of its output. To see more,
+pass the ID in the RUN column to schedule logs --run.
 
-How a run ends:
-  ok       the command has ended with exit code 0
-  failed   it has ended with another one, or could not be started
-  timeout  it took longer than its timeout, and was ended
-  stopped  a user has stopped it, or its process was stopped and has ended it
-  lost     its process has died, or has lost the lock; TOOK is unknown unless it reported the end
-  hanging  it could not be ended; the job is run elsewhere since
+Results:
+  ok       the command exited with code 0
+  failed   the command exited with a nonzero code, or could not be started
+  timeout  the command exceeded its timeout and was terminated
+  stopped  the run was stopped by a user or by a scheduler shutdown
+  lost     the scheduler crashed or lost the lock; TOOK is unknown unless it reported a result
+  hanging  the command could not be terminated, so the job was released to other hosts
 
-A run in progress has "not yet" under ENDED. --json lists only runs that have ended.`,
+The ENDED column shows "not yet" for a run in progress. --json lists only finished runs.`,
 		Example: `  lockkeeper schedule history -f nightly.yaml report
   lockkeeper schedule history nightly/report
   lockkeeper schedule history -f nightly.yaml report --runs 1 --json`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if runs < 1 {
-				return cli.Usagef("%d runs: it is at least 1", runs)
+				return cli.Usagef("--runs %d: must be at least 1", runs)
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error {
 				var s *status
@@ -64,7 +63,7 @@ A run in progress has "not yet" under ENDED. --json lists only runs that have en
 			})
 		},
 	}
-	c.Flags().IntVar(&runs, "runs", 20, "how many `runs` to show at most")
+	c.Flags().IntVar(&runs, "runs", 20, "maximum number of `runs` to show")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }

@@ -27,16 +27,16 @@ func logsCommand(a *cli.App) *cobra.Command {
 	var o logsOptions
 	c := &cobra.Command{
 		Use:   "logs SCHEDULE/JOB",
-		Short: "Show what the current or the last run of a job has printed",
-		Long: `Show what the current run of a job has printed, or else the last run, from any machine. Standard
-output and standard error of the job come mixed, less than two seconds after it has printed them.
-Remarks about the run go to standard error. Control characters are shown as escapes.
+		Short: "Show the output of a job's current or last run",
+		Long: `Show the output of a job's current run, or of its last run if the job is idle. This works from any
+host. The job's standard output and standard error are interleaved, and appear within two seconds.
+Control characters are escaped. Status messages about the run go to standard error.
 
-Redis keeps the last 64 KiB of the last 10 runs of each job that printed something, and at most
-16 MiB for a schedule. A job with keep_output: false has no output there.
+For each job, Redis stores the last 64 KiB of the 10 most recent runs that produced output, up to
+16 MiB per schedule. Nothing is stored for a job with keep_output: false.
 
---follow prints new output until the run and its retries have ended. If a trigger waits for a
-machine, it waits for that run. It goes on through a restart or a failover of Redis.`,
+--follow streams new output until the run and its retries finish, even across a Redis restart or
+failover. If a triggered run is waiting for a host, --follow waits for that run.`,
 		Example: `  lockkeeper schedule logs nightly/report --follow
   lockkeeper schedule logs -f nightly.yaml report --run 1796078002000123`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -45,7 +45,7 @@ machine, it waits for that run. It goes on through a restart or a failover of Re
 			}
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error {
 				if job.DropsOutput {
-					return fmt.Errorf("%s has keep_output: false, so its output is only in the log of the machine that ran it", job.Name)
+					return fmt.Errorf("%s has keep_output: false, so its output is only in the log of the scheduler that ran it", job.Name)
 				}
 				if err := c.showLogs(ctx, job.Name, o); ctx.Err() == nil || !o.follow { // Ctrl-C is the usual end of --follow
 					return err
@@ -54,9 +54,9 @@ machine, it waits for that run. It goes on through a restart or a failover of Re
 			})
 		},
 	}
-	c.Flags().BoolVar(&o.follow, "follow", false, "print new output until the run has ended")
-	c.Flags().StringVar(&o.run, runFlag, "", "show the run with this `ID`, which schedule history shows")
-	c.Flags().BoolVar(&o.raw, "raw", false, "print the bytes as they are, also control characters")
+	c.Flags().BoolVar(&o.follow, "follow", false, "stream new output until the run finishes")
+	c.Flags().StringVar(&o.run, runFlag, "", "show the run with this `ID` (see schedule history)")
+	c.Flags().BoolVar(&o.raw, "raw", false, "print the output without escaping control characters")
 	return c
 }
 
@@ -65,7 +65,7 @@ const runFlag = "run"
 // checkRunFlag refuses what can't be the ID of a run. An empty variable in a script must not mean the current run.
 func checkRunFlag(c *cobra.Command, id string) error {
 	if _, err := strconv.ParseUint(id, 10, 64); err != nil && c.Flags().Changed(runFlag) {
-		return cli.Usagef("--run %s: the ID of a run belongs here, from the column RUN of schedule history", cli.QuoteArg(id))
+		return cli.Usagef("--run %s: must be a run ID from the RUN column of schedule history", cli.QuoteArg(id))
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (c *console) showLogs(ctx context.Context, job string, o logsOptions) error
 			c.Remark("%s has not run yet", job)
 			return nil
 		case errors.Is(err, schedule.ErrNoRun):
-			return fmt.Errorf("%s is not among the latest runs of %s; see %s", id, job, c.command("history", job))
+			return fmt.Errorf("run %s not found in the recent history of %s; see %s", id, job, c.command("history", job))
 		case err != nil || !o.follow:
 			return err
 		}
@@ -114,7 +114,7 @@ func (c *console) readOutput(ctx context.Context, job, id string, offset int64) 
 // explainVanished replaces the error for a run that Redis has known before, and knows no more.
 func explainVanished(err error, job string, run *schedule.Run) error {
 	if errors.Is(err, schedule.ErrNoRun) {
-		return fmt.Errorf("the run %s of %s is gone from Redis, which may have lost data; the rest of its output is in the log of %s", run.ID, job, text.Line(run.Who))
+		return fmt.Errorf("run %s of %s is gone from Redis, which may have lost data; the rest of its output is in the log of %s", run.ID, job, text.Line(run.Who))
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 		return nil, err
 	}
 	began := text.Moment(out.Run.Started.In(c.zone(job)), c.Clock())
-	c.Remark("the run %s of %s began at %s on %s", out.Run.ID, job, began, out.Run.Who)
+	c.Remark("run %s of %s started at %s on %s", out.Run.ID, job, began, out.Run.Who)
 	isMidLine := false
 	endLine := func() { // so that a remark on the same terminal has its own line
 		if isMidLine && !o.raw {
@@ -137,7 +137,7 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 	for offset := int64(0); ; {
 		if out.Offset > offset {
 			endLine()
-			c.Remark("%s bytes are left out, since Redis keeps only the last 64 KiB", text.Thousands(int(out.Offset-offset)))
+			c.Remark("%s bytes omitted: Redis stores only the last 64 KiB", text.Thousands(int(out.Offset-offset)))
 		}
 		if !o.raw {
 			out.Text = monitor.PrintableOutput(out.Text)
@@ -174,7 +174,7 @@ func (c *console) remarkOnEnd(last *schedule.Output) {
 	run := &last.Run
 	switch reason, _, _ := strings.Cut(run.Error, "\n"); {
 	case run.Outcome == "":
-		c.Remark("the run is still in progress; --follow prints further output")
+		c.Remark("the run is still in progress; use --follow to stream its output")
 	case !run.IsEndKnown():
 		c.Remark("%s died or lost the lock during the run", run.Who)
 	default:

@@ -20,21 +20,22 @@ func lsCommand(a *cli.App) *cobra.Command {
 	var asJSON, check bool
 	c := &cobra.Command{
 		Use:   "ls -f FILE",
-		Short: "Show what runs next, what runs now and where, and how it went",
-		Long: `Show the jobs of a schedule: when each runs next, which process runs or leads it now, and how
-its last run went. Below them are the processes that run the schedule, and what is special
-about each.
+		Short: "List jobs with their next, current and last runs",
+		Long: `List a schedule's jobs with the next scheduled time, the scheduler that is running or leading each
+job, and the last result. A second table lists the schedulers and any problems they have.
 
-The first line begins with the most urgent state: OK, REDIS REFUSES WRITES, HELD BY ANOTHER
+The first line starts with the most urgent state: OK, REDIS REFUSES WRITES, HELD BY ANOTHER
 PROGRAM, NO PROCESS, CONFIGURATION DIFFERS, JOB CAN'T RUN, CLOCK IS WRONG, TIME ZONES DIFFER,
 RUN FAILED, JOB PAUSED, STOPPING, JOB IS LATE, RUN TAKES LONG or PROCESSES KILLED.
-The lines after it begin with "also", and have the others. A job is late if it has not succeeded
-since the tick before the last one. A first run takes long if it may hang, because two more ticks
-have come. Processes are killed if a command leaves them running in the background.
+Any other states follow on lines that start with "also".
 
---check prints only the line that matters most, and exits with 1 if no process runs the schedule,
-if Redis refuses writes, or if a job can't run, has failed or is late. A paused job is well, and
-so is a long run.`,
+  JOB IS LATE       the job has not succeeded since its second most recent tick
+  RUN TAKES LONG    the job's first run is still in progress two ticks later, and may be hung
+  PROCESSES KILLED  a command left background processes behind, and they were terminated
+
+--check prints only the most important line. It exits with 1 if no scheduler is running, Redis
+rejects writes, or a job can't run, has failed or is late. Paused jobs and long runs count as
+healthy.`,
 		Example: `  lockkeeper schedule ls -f nightly.yaml
   lockkeeper schedule ls -f nightly.yaml --check || mail -s "nightly" ops@example.com </dev/null
   lockkeeper schedule ls -f nightly.yaml --json | jq '.jobs[] | {name, next}'`,
@@ -93,7 +94,7 @@ func (s *status) lines() []string {
 		return lines
 	}
 	return append(lines, cli.TableLines(func(row func(cells ...string)) {
-		row("PROCESS", "FOR", "CLOCK", "SAYS")
+		row("PROCESS", "FOR", "CLOCK", "NOTES")
 		for i := range s.Processes {
 			p := &s.Processes[i]
 			row(p.Label, text.Duration(s.Since(p.Since)), p.Clock(), says(p))
@@ -105,7 +106,7 @@ func (s *status) lines() []string {
 func says(p *monitor.ScheduleProcess) string {
 	var list []string
 	if p.ConfigDiffers {
-		list = append(list, "other jobs than the file's")
+		list = append(list, "jobs differ from the config file")
 	}
 	if len(p.CannotRun) > 0 {
 		list = append(list, "can't run "+strings.Join(slices.Sorted(maps.Keys(p.CannotRun)), ", "))

@@ -253,7 +253,7 @@ func TestJobsWithoutAFile(t *testing.T) {
 	f.schedule("ls").Want(t, cli.ExitOK, "also JOB PAUSED: report was paused by ", "")
 	do("resume", "nightly/report").Want(t, cli.ExitOK, "report resumed\n", "")
 
-	do("history", "report").Want(t, cli.ExitUsage, "", "which schedule? Name its file, as in -f nightly.yaml report; or write SCHEDULE/report")
-	do("history", "nightly/reprt").Want(t, cli.ExitUsage, "", `no process has a job "reprt" of a schedule "nightly" on this Redis`)
+	do("history", "report").Want(t, cli.ExitUsage, "", "missing schedule; use SCHEDULE/report, or pass the config file with -f FILE report")
+	do("history", "nightly/reprt").Want(t, cli.ExitUsage, "", `job "reprt" of schedule "nightly" not found in Redis`)
 	do("history", "a{b/c").Want(t, cli.ExitUsage, "", "schedule: name")
 }

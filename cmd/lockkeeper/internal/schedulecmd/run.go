@@ -14,26 +14,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-const runHelp = `Run the jobs of a schedule at their times. Start as many processes as you like, on as many
-machines: one of them runs each tick.
+const runHelp = `Start a scheduler for the jobs in a config file or crontab. You can run any number of schedulers
+on any number of hosts. Each scheduled time of a job, called a tick, runs on one of them.
 
-A command has ` + child.EnvName + `, ` + child.EnvFence + ` and ` + child.EnvOwner + ` in its
-environment, as under lockkeeper run, and ` + envScheduled + `, the time for which it runs.
-Its output is printed line by line, with the name of its job in front; with --log-format json
-each line is a record of the log. Redis keeps the output for schedule logs, and the history has
-the last lines of a command that failed. --keep-output=false keeps both out of Redis.
+Commands receive ` + child.EnvName + `, ` + child.EnvFence + ` and ` + child.EnvOwner + ` in their
+environment, as with lockkeeper run, and the scheduled time in ` + envScheduled + `.
 
-A run is over when the command has ended. Processes that it has left in the background are
-ended half a second later, because another machine may run the job by then; the history says
-so, and so does lockkeeper status. If they have to go on, let the command wait for them, or
-start them with setsid: then they run without the lock. The background tasks of a crontab's
-line go on without the lock, as under cron.
+Each line of output is prefixed with the job name, or becomes a log record with --log-format json.
+Redis stores the output for schedule logs, and the last lines of a failed run for schedule history.
+Use --keep-output=false to store neither.
 
-After SIGINT, SIGTERM or SIGHUP no run begins, and the running commands are ended: each gets
-SIGTERM, and SIGKILL after its grace. --finish gives them some more time before that. Other
-processes take over at once, and repeat the runs of leader jobs that were cut short. While
-Redis can't be reached no run begins, and running commands are ended before another machine
-can run their jobs.
+A run ends when its command exits. Because another host may then run the job, any background
+processes are terminated half a second later, and reported in the history and in lockkeeper status.
+To let them finish, make the command wait for them. Processes started with setsid keep running
+without the lock, as do the background processes of a crontab entry.
+
+On SIGINT, SIGTERM or SIGHUP, the scheduler stops starting runs. Running commands receive SIGTERM,
+followed by SIGKILL after their grace period. Use --finish to give them time to complete first.
+Other schedulers take over immediately, and rerun interrupted leader jobs.
+
+While Redis is unreachable, no runs start, and running commands are terminated before another
+host can take over their jobs.
 
 With --reload, the scheduler applies changes to the file within ten seconds, and SIGHUP reloads
 it immediately instead of stopping the scheduler. Runs in progress finish with their old
@@ -44,7 +45,7 @@ func runCommand(a *cli.App) *cobra.Command {
 	var o runOptions
 	c := &cobra.Command{
 		Use:   "run -f FILE",
-		Short: "Run the jobs of a schedule, and share them with other machines",
+		Short: "Start a scheduler on this host",
 		Long:  runHelp,
 		Example: `  lockkeeper schedule run -f nightly.yaml
   lockkeeper schedule run -f nightly.yaml --finish 10m --reload
@@ -52,7 +53,7 @@ func runCommand(a *cli.App) *cobra.Command {
   lockkeeper schedule run -f nightly.yaml --redis rediss://redis.example.com:6380/2 --log-format json`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.finish < 0 {
-				return cli.Usagef("--finish %s: it can't be negative", o.finish)
+				return cli.Usagef("--finish %s: must not be negative", o.finish)
 			}
 			src, err := readSource(a, c)
 			if err != nil {
@@ -71,8 +72,8 @@ func runCommand(a *cli.App) *cobra.Command {
 			return runSchedule(c.Context(), a, t, o)
 		},
 	}
-	c.Flags().DurationVar(&o.finish, "finish", 0, "after a signal to stop, let running commands go on for so long")
-	c.Flags().BoolVar(&o.keepsOutput, "keep-output", true, "keep the output of commands in Redis; false overrides the file")
+	c.Flags().DurationVar(&o.finish, "finish", 0, "how long to wait for running commands to finish on shutdown")
+	c.Flags().BoolVar(&o.keepsOutput, "keep-output", true, "store job output in Redis; false overrides the config file")
 	c.Flags().BoolVar(&o.reloads, "reload", false, "reload the file when it changes, and on SIGHUP")
 	metrics.AddFlag(c, &o.metrics)
 	return c

@@ -35,7 +35,7 @@ func TestStopCommand(t *testing.T) {
 	p := clitest.Start(t, nil, f.args("run", "--finish", "1h")...)
 	f.sees(p)
 	f.schedule("stop polite").Want(t, cli.ExitFailed, "", "polite is not running, so nothing was stopped")
-	f.schedule("stop polite", "--run", "").Want(t, cli.ExitUsage, "", "the ID of a run belongs here")
+	f.schedule("stop polite", "--run", "").Want(t, cli.ExitUsage, "", "must be a run ID")
 	for _, job := range []string{"polite", "deaf", "drains", "fails"} {
 		f.schedule("trigger "+job).Want(t, cli.ExitOK, "", "")
 		if job != "fails" {
@@ -48,7 +48,7 @@ func TestStopCommand(t *testing.T) {
 	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "ann asked to stop it (it hangs)", "")
 
 	f.schedule("stop deaf").Want(t, cli.ExitOK, "deaf is stopped\n", "")
-	f.schedule("history deaf").Want(t, cli.ExitOK, " asked to stop it: killed with SIGKILL, since it did not end within its grace of 100ms\n", "")
+	f.schedule("history deaf").Want(t, cli.ExitOK, " asked to stop it: killed with SIGKILL after its grace period of 100ms\n", "")
 
 	f.until("a retry is planned", func(s *status) bool { return !s.Jobs[2].Retry.IsZero() })
 	f.schedule("stop fails", "--by", "bob").Want(t, cli.ExitOK, "the retry of fails on ", "")
@@ -83,7 +83,7 @@ func TestStopOfAFrozenMachine(t *testing.T) {
 	go func() { result <- f.schedule("stop hangs") }()
 	f.until("Redis has the request", func(s *status) bool { return s.Jobs[0].Stop != nil })
 	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/hangs}")
-	(<-result).Want(t, cli.ExitFailed, "", "has not confirmed the stop")
+	(<-result).Want(t, cli.ExitFailed, "", "without confirming the stop")
 	f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "has not reported the end of the last run")
 	f.schedule("ls").Want(t, cli.ExitOK, "lost, began ", "")
 	f.schedule("history hangs").Want(t, cli.ExitOK, "  unknown  lost  ", "")
@@ -151,7 +151,7 @@ func testLogs(t *testing.T, url string) {
 	do("logs nightly/talks").Want(t, cli.ExitOK, "", "talks has not run yet")
 	do("trigger nightly/talks").Want(t, cli.ExitOK, "", "")
 	follower := clitest.Start(t, env, "schedule", "logs", "nightly/talks", "--follow")
-	follower.Says("began at")
+	follower.Says("started at")
 	redistest.Until(t, "the output arrives", func() bool { return do("logs nightly/talks").Stdout == `\x1b[2Jbegun`+"\n" })
 	f.touch(".go")
 	follower.Says("the run ended after")
@@ -161,14 +161,14 @@ func testLogs(t *testing.T, url string) {
 	if len(ids) != 2 || strings.Count(history, "  retry  ") != 1 {
 		t.Fatalf("the history is:\n%s", history)
 	}
-	do("logs nightly/talks --follow").Want(t, cli.ExitOK, "again\n", "the run "+ids[0])
+	do("logs nightly/talks --follow").Want(t, cli.ExitOK, "again\n", "run "+ids[0])
 	do("logs nightly/talks --raw --run "+ids[1]).Want(t, cli.ExitOK, "\x1b[2Jbegun\n", "")
-	do("logs nightly/talks --run 5").Want(t, cli.ExitFailed, "", "5 is not among the latest runs of talks")
+	do("logs nightly/talks --run 5").Want(t, cli.ExitFailed, "", "run 5 not found in the recent history of talks")
 
 	do("trigger nightly/floods").Want(t, cli.ExitOK, "", "")
 	redistest.Until(t, "the flood arrives", func() bool { return strings.HasSuffix(do("logs nightly/floods").Stdout, "\n30000\n") })
 	do("stop nightly/floods").Want(t, cli.ExitOK, "floods is stopped", "")
-	if r := do("logs nightly/floods"); len(r.Stdout) != 64<<10 || !strings.Contains(r.Stderr, " bytes are left out") {
+	if r := do("logs nightly/floods"); len(r.Stdout) != 64<<10 || !strings.Contains(r.Stderr, " bytes omitted") {
 		t.Errorf("%d bytes, and %s", len(r.Stdout), r.Stderr)
 	}
 	p.Stop()
@@ -216,7 +216,7 @@ func TestBackgroundTasksOfACrontab(t *testing.T) {
 	p := clitest.Start(t, nil, args("run", "--log-format", "json")...)
 	redistest.Until(t, "the schedule runs", func() bool { return strings.Contains(clitest.Run(t, args("ls")...).Stdout, "OK: 1 process runs") })
 	for range 2 {
-		clitest.Run(t, args("trigger", job, "--wait")...).Want(t, cli.ExitOK, "has ended well", "")
+		clitest.Run(t, args("trigger", job, "--wait")...).Want(t, cli.ExitOK, "succeeded", "")
 	}
 	clitest.Run(t, args("ls")...).Want(t, cli.ExitOK, "OK: 1 process runs", "")
 	f.touch(".1")

@@ -18,19 +18,19 @@ import (
 func Command(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "schedule",
-		Short: "Run commands at their times, each on one of many machines",
-		Long: `Run commands at their times, on several machines as if they were one: one process runs each
-tick of a job, and machines may come, go and die.
+		Short: "Run cron jobs across several hosts",
+		Long: `Run cron jobs across several hosts. Each scheduled time of a job, called a tick, runs on one host,
+and the schedule keeps running as hosts join, leave or crash.
 
-A file such as nightly.yaml says what runs when. lockkeeper help schedule-file has an example, and
-explains the settings. With --crontab FILE in place of -f, all commands take an existing crontab.
+Define the jobs in a YAML config file; see lockkeeper help schedule-file for an example and the
+settings. To use an existing crontab, pass --crontab FILE instead of -f.
 
-lockkeeper status shows all schedules on this Redis, without their files. history, logs, trigger,
-stop, pause and resume also take a job as it names them, without -f: nightly/report.`,
-		Example: `  lockkeeper schedule check   -f nightly.yaml          # every mistake in the file at once
-  lockkeeper schedule run     -f nightly.yaml          # on as many machines as you like
-  lockkeeper schedule ls      -f nightly.yaml          # what runs next, and how it went
-  lockkeeper schedule history -f nightly.yaml report   # the last runs of one job`,
+If you don't have the config file, list all schedules with lockkeeper status. The history, logs,
+trigger, stop, pause and resume commands accept a full job name, such as nightly/report, without -f.`,
+		Example: `  lockkeeper schedule check   -f nightly.yaml          # validate the config file
+  lockkeeper schedule run     -f nightly.yaml          # run this on every host
+  lockkeeper schedule ls      -f nightly.yaml          # upcoming runs and latest results
+  lockkeeper schedule history -f nightly.yaml report   # recent runs of one job`,
 	})
 	for _, sub := range []*cobra.Command{runCommand(a), checkCommand(a), lsCommand(a)} {
 		sub.Args = cli.NoArgs
@@ -54,13 +54,13 @@ func oneJob(c *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
 		if c.Flags().Lookup("follow") != nil && c.Flags().Changed(cli.FileFlag) { // -f follows in tail, docker and kubectl
-			return cli.Usagef("which job? -f names the file of a schedule; to follow a run, write %s SCHEDULE/JOB --follow", c.CommandPath())
+			return cli.Usagef("missing job name: -f specifies the config file; to follow a run, use %s SCHEDULE/JOB --follow", c.CommandPath())
 		}
-		return cli.Usagef("which job? Name one: %s -f FILE JOB", c.CommandPath())
+		return cli.Usagef("missing job name; usage: %s -f FILE JOB", c.CommandPath())
 	case 1:
 		return nil
 	}
-	return cli.Usagef("%s takes one job, and got %s besides", c.CommandPath(), cli.QuoteArg(args[1]))
+	return cli.Usagef("%s takes one job; unexpected argument %s", c.CommandPath(), cli.QuoteArg(args[1]))
 }
 
 // completeJob offers the jobs of the file to a shell.
@@ -137,7 +137,7 @@ func (t timetable) job(name string) (*config.Command, error) {
 			return &t.Jobs[i], nil
 		}
 	}
-	return nil, cli.Usagef("%s has no job %s; there is %s", t.File, cli.QuoteArg(name), strings.Join(t.jobNames(), ", "))
+	return nil, cli.Usagef("%s has no job %s; available jobs: %s", t.File, cli.QuoteArg(name), strings.Join(t.jobNames(), ", "))
 }
 
 func (t timetable) jobNames() (names []string) {
@@ -167,7 +167,7 @@ func onConsole(a *cli.App, c *cobra.Command, run func(ctx context.Context, k *co
 		if name, job, ok := strings.Cut(c.Flags().Arg(0), "/"); ok {
 			return onRedis(c.Context(), a, name, job, run)
 		}
-		return cli.Usagef("which schedule? Name its file, as in -f nightly.yaml %[1]s; or write SCHEDULE/%[1]s, as lockkeeper status does", c.Flags().Arg(0))
+		return cli.Usagef("missing schedule; use SCHEDULE/%[1]s, or pass the config file with -f FILE %[1]s", c.Flags().Arg(0))
 	}
 	t, err := loadSchedule(a, c)
 	if err != nil {
@@ -227,7 +227,7 @@ func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context
 		case err != nil:
 			return err
 		case s.Jobs[0].Seen.IsZero():
-			return cli.Usagef("no process has a job %s of a schedule %s on this Redis; to list all jobs, run %s", cli.QuoteArg(job), cli.QuoteArg(name), a.CommandLine("status"))
+			return cli.Usagef("job %s of schedule %s not found in Redis; to list all jobs, run %s", cli.QuoteArg(job), cli.QuoteArg(name), a.CommandLine("status"))
 		}
 		c.Jobs = []config.Command{{Job: schedule.Job{Name: job}, Location: s.Zone(&s.Jobs[0])}}
 		return run(ctx, c, &c.Jobs[0])
@@ -244,13 +244,13 @@ func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*
 }
 
 // FileHelp explains the file of a schedule.
-const FileHelp = `The file of a schedule says what runs when; this is nightly.yaml:
+const FileHelp = `A schedule config file defines jobs and when they run. For example, nightly.yaml:
 
-  schedule: nightly             # all processes of the schedule use the same name
-  timezone: Europe/Berlin       # in which cron is meant
+  schedule: nightly             # schedulers with the same name share the jobs
+  timezone: Europe/Berlin       # time zone for cron expressions
   jobs:
     - name: report
-      cron: "30 2 * * MON-FRI"  # minute, hour, day of the month, month, day of the week
+      cron: "30 2 * * MON-FRI"  # minute, hour, day of month, month, day of week
       run: [/usr/bin/report, --all]
       timeout: 30m
     - name: sync
@@ -258,27 +258,27 @@ const FileHelp = `The file of a schedule says what runs when; this is nightly.ya
       shell: rsync -a /srv/in/ /srv/out/ 2>&1 | tail -1
       leader: true
 
-  leader: true   if a machine dies or stops during a run, the next machine repeats the run, or
-                 runs the next tick instead. Without it, each tick is begun once at most
-  cron           also takes L for the last day of the month, and TUE#2 for its second Tuesday
-  former_name    the name before a renaming, so that old and new processes run each tick once
-  catch_up       one (the default) runs the latest of the ticks that were missed; none drops
-                 them
-  timeout        a command that takes longer is ended: SIGTERM, and after the grace SIGKILL
-  grace          10s
-  min_hold       the least time between the starts of two runs, on all machines
-  max_hold       after this time another machine may run the job, even if the run has not ended
-  retries        how often a command that failed is repeated, each time after the retry_pause (1m)
-  on_failure     a command, as a list, that runs after the last attempt has failed or was lost
-  ping           the URL of a check at healthchecks.io or a similar service, which hears of each run
-  keep_output    false keeps the command's output out of Redis; also at the top, for all jobs
-  jitter         delays each tick by up to this time, by the same on all machines
-  env, dir       variables for the command, as {NAME: value}, and its folder
-  timezone       of this job alone
+  leader: true   if a host crashes or shuts down during a run, the next leader reruns the tick (the
+                 scheduled time) or runs the next one instead. By default, a tick starts at most once
+  cron           also supports L (last day of the month) and TUE#2 (second Tuesday)
+  former_name    previous name of a renamed job, so that each tick runs once during a rolling deploy
+  catch_up       one (the default) runs the most recent missed tick; none skips missed ticks
+  timeout        maximum run time, after which the command receives SIGTERM
+  grace          delay between SIGTERM and SIGKILL (default 10s)
+  min_hold       minimum time from the start of one run to the start of the next, across all hosts
+  max_hold       time after which another host may run the job, even if the run has not finished
+  retries        number of times to retry a failed command, after retry_pause (default 1m) each time
+  on_failure     command to run when the final attempt fails or is lost, as a list of arguments
+  ping           URL of a check at healthchecks.io or a compatible service, notified of each run
+  keep_output    set to false to keep the output out of Redis; at the top level, applies to all jobs
+  jitter         maximum random delay added to each tick; all hosts compute the same delay
+  env, dir       environment variables, as {NAME: value}, and working directory
+  timezone       overrides the top-level time zone for this job
 
-  Of the file: ttl: 10s, after which other machines take over the jobs of a dead one, and
-  history: 100, how many runs of a job are kept. Without ttl, a run of a job without a leader
-  has 30s while its next tick is far away, so that it survives a restart of Redis.
+  At the top level, history is the number of runs to keep per job (default 100), and ttl is how
+  soon other hosts take over after a crash (default 10s). If ttl is not set, a running non-leader
+  job gets a 30s TTL until its next tick approaches, so that it can survive a Redis restart.
 
-A fixed local time comes once a day, also when clocks are changed. Ticks that come while
-the job is running, or while no machine is up, become one. A job never runs twice at a time.`
+A job with a fixed local time runs once a day, even when daylight saving time starts or ends.
+Runs of a job don't overlap. Ticks missed while the job is running, or while all hosts are down,
+are combined into one run.`

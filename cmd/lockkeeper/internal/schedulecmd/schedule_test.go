@@ -124,17 +124,17 @@ func TestScheduleUsage(t *testing.T) {
 		args string
 		want string
 	}{
-		{"history", "which job? Name one: lockkeeper schedule history -f FILE JOB"},
-		{"trigger quiet loud", `takes one job, and got "loud" besides`},
-		{"trigger loud", f.file + ` has no job "loud"; there is quiet`},
+		{"history", "missing job name; usage: lockkeeper schedule history -f FILE JOB"},
+		{"trigger quiet loud", `takes one job; unexpected argument "loud"`},
+		{"trigger loud", f.file + ` has no job "loud"; available jobs: quiet`},
 		{"pause quiet", "a pause needs a reason, which is shown in the status: add --reason TEXT"},
 		{"pause loud --reason x", `has no job "loud"`},
-		{"logs", "to follow a run, write lockkeeper schedule logs SCHEDULE/JOB --follow"},
-		{"stop quiet --timeout -1s", "it can't be negative"},
+		{"logs", "to follow a run, use lockkeeper schedule logs SCHEDULE/JOB --follow"},
+		{"stop quiet --timeout -1s", "must not be negative"},
 		{"resume loud", `has no job "loud"`},
-		{"history quiet --runs 0", "0 runs: it is at least 1"},
-		{"trigger quiet --timeout 1s", "--timeout needs --wait"},
-		{"trigger quiet --wait --timeout -1s", "it can't be negative"},
+		{"history quiet --runs 0", "--runs 0: must be at least 1"},
+		{"trigger quiet --timeout 1s", "--timeout requires --wait"},
+		{"trigger quiet --wait --timeout -1s", "must not be negative"},
 		{"ls quiet", "lockkeeper schedule ls takes no arguments"},
 		{"lst", `unknown command "lst" for lockkeeper schedule; did you mean ls?`},
 	} {
@@ -191,11 +191,11 @@ ttl: 20s
 	p := f.runs()
 	f.schedule("trigger deaf").Want(t, cli.ExitOK, "", "")
 	f.writes("deaf")
-	f.schedule("trigger long").Want(t, cli.ExitOK, "long is asked to run; see lockkeeper schedule ls -f "+f.file+" --redis "+f.server.URL()+"\n", "")
+	f.schedule("trigger long").Want(t, cli.ExitOK, "triggered long; see lockkeeper schedule ls -f "+f.file+" --redis "+f.server.URL()+"\n", "")
 	f.writes("began")
 	f.server.Kill()
 	f.writes("told")
-	p.Says("outcome=lost error=\"its lock was lost: killed with SIGKILL, since it did not end in time after SIGTERM: ") // long before its grace is over
+	p.Says("outcome=lost error=\"its lock was lost: killed with SIGKILL because it did not exit in time after SIGTERM: ") // long before its grace is over
 	f.server.Restart()
 	f.until("it leads again", func(s *status) bool { return s.Jobs[0].Holder != nil && len(s.Processes) == 1 })
 	f.schedule("trigger long").Want(t, cli.ExitOK, "", "")
@@ -229,7 +229,7 @@ func TestScheduleCommand(t *testing.T) {
 		logs.Next("started")
 		f.sees(&clitest.Process{Cmd: cmd})
 		r := f.schedule("trigger report", "--wait", "--by", "ann")
-		r.Want(t, cli.ExitFailed, "", "lockkeeper: report has ended on ")
+		r.Want(t, cli.ExitFailed, "", "lockkeeper: report ended on ")
 		r.Want(t, cli.ExitFailed, "", ": failed: exit code 3\n    ")
 		for _, line := range []string{"to out", "no end", "to err"} { // the two streams come in any order
 			r.Want(t, cli.ExitFailed, "", "\n    "+line+"\n")
@@ -267,11 +267,11 @@ func TestScheduleCommand(t *testing.T) {
 	p.Says("this machine can't run a job, and leaves it to others\" schedule=nightly job=none ")
 	f.until("all can see that", func(s *status) bool { return s.State == monitor.StateUnable })
 	f.schedule("trigger none", "--wait").Want(t, cli.ExitFailed, "", "no host in schedule nightly can run none: ")
-	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: it took longer than its timeout of 300ms")
-	f.schedule("trigger behind", "--wait").Want(t, cli.ExitOK, "behind has ended well ", "")
+	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: exceeded its timeout of 300ms")
+	f.schedule("trigger behind", "--wait").Want(t, cli.ExitOK, "behind succeeded ", "")
 	f.schedule("history behind").Want(t, cli.ExitOK, "    done, but the command left processes in the background, which were killed: sleep\n", "")
 	f.schedule("ls").Want(t, cli.ExitOK, "PROCESSES KILLED: behind left processes in the background, which were killed when its last run ended on ", "")
-	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Want(t, cli.ExitTimeout, "", "endless has not ended within 10ms, and goes on")
+	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Want(t, cli.ExitTimeout, "", "endless did not finish within 10ms, and the run has not been canceled")
 	p.Signal(syscall.SIGTERM)
 	r := f.schedule("history slow", "--json")
 	var runs []schedule.Run
@@ -365,7 +365,7 @@ func TestSchedulePauseAndResume(t *testing.T) {
 	f.schedule("pause quiet", "--reason", "a\nmigration", "--by", "ann").Want(t, cli.ExitOK, "quiet is paused until you run lockkeeper schedule resume quiet -f "+f.file+" --redis "+f.server.URL()+"\n", "")
 	f.schedule("ls").Want(t, cli.ExitOK, "JOB PAUSED: quiet was paused by ann ", "")
 	f.schedule("pause quiet", "--reason", "other").Want(t, cli.ExitOK, " (previously paused by ann: a migration) until ", "")
-	f.schedule("trigger quiet", "--wait").Want(t, cli.ExitOK, "quiet has ended well on ", "")
+	f.schedule("trigger quiet", "--wait").Want(t, cli.ExitOK, "quiet succeeded on ", "")
 	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet resumed\n", "")
 	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet was not paused\n", "")
 }
@@ -383,7 +383,7 @@ func TestScheduleDiffers(t *testing.T) {
 	r.Want(t, cli.ExitOK, "CONFIGURATION DIFFERS: the jobs of ", "")
 	r.Want(t, cli.ExitOK, "also CLOCK IS WRONG: the clock of ", "")
 	r.Want(t, cli.ExitOK, "s ahead", "")
-	r.Want(t, cli.ExitOK, "other jobs than the file's\n", "")
+	r.Want(t, cli.ExitOK, "jobs differ from the config file\n", "")
 }
 
 // TestTriggerReadsFewRuns: waiting for a run does not read the whole of a long history again and again.
@@ -394,7 +394,7 @@ func TestTriggerReadsFewRuns(t *testing.T) {
 	f.server.Do(t, "EVAL", "for i = 1, 2000 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", "1", "lockkeeper:schedule:{nightly/quiet}:runs", "7 tick 1000 5 6 failed host/1\n"+strings.Repeat("x", 1000))
 	f.file = clitest.WriteFile(t, "nightly.yaml", "history: 2000\nschedule: nightly\ntimezone: UTC\njobs:\n"+quiet)
 	f.server.Do(t, "CONFIG", "RESETSTAT")
-	f.schedule("trigger", "quiet", "--wait").Want(t, cli.ExitOK, "quiet has ended well", "")
+	f.schedule("trigger", "quiet", "--wait").Want(t, cli.ExitOK, "quiet succeeded", "")
 	stats := fmt.Sprint(f.server.Do(t, "INFO", "stats"))
 	if sent := regexp.MustCompile(`total_net_output_bytes:(\d+)`).FindStringSubmatch(stats); len(sent) != 2 || len(sent[1]) > 6 {
 		t.Errorf("the server has sent %v bytes", sent)

@@ -25,27 +25,28 @@ func stopCommand(a *cli.App) *cobra.Command {
 	var o stopOptions
 	c := &cobra.Command{
 		Use:   "stop SCHEDULE/JOB",
-		Short: "End the current run of a job, on whichever machine has it",
-		Long: `End the current run of a job, on whichever machine has it. Its command gets SIGTERM, and
-SIGKILL after the job's grace. A job of a Go program gets its context cancelled.
+		Short: "Stop a job's current run on any host",
+		Long: `Stop a job's current run, whichever host it is on. The job's command receives SIGTERM, followed by
+SIGKILL after its grace period. For a Go job, the context is canceled. An on_failure command is not
+part of the run, and is not stopped.
 
-The run is not repeated: a planned retry is cancelled, and no other leader runs its tick. The
-history names the user and the reason. Later ticks run as usual, and a tick that has come during
-the run begins right after it. To prevent that, use schedule pause first.
+A stopped run is neither retried nor rerun by another leader. The history records who stopped it
+and why. Later ticks run as usual, and a tick that came due during the run starts as soon as it
+ends. To prevent that, run schedule pause first.
 
-The command waits for the end of the run. It exits with 0 when the machine has confirmed the end.
-It exits with 1 if there is no such run, or if its machine is too old to hear the request, or
-dies or freezes before it confirms. It exits with 75 if the run has not ended within --timeout;
-the request stays then. The wait goes on through a restart or a failover of Redis. A command of
-on_failure is not part of the run, and is not stopped.`,
+The command waits for the run to end, even across a Redis restart or failover. Exit codes:
+  0   the scheduler confirmed that the run has ended
+  1   there is no such run, the scheduler's version doesn't support stop requests, or the
+      scheduler crashed or froze before confirming
+  75  --timeout expired; the stop request remains in effect`,
 		Example: `  lockkeeper schedule stop nightly/report --reason "it hangs on the NFS mount"
   lockkeeper schedule stop -f nightly.yaml report --run 1796078002000123`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			switch {
 			case o.timeout < 0:
-				return cli.Usagef("a timeout of %s: it can't be negative", o.timeout)
+				return cli.Usagef("--timeout %s: must not be negative", o.timeout)
 			case len(o.Reason)+len(o.By) > maxStopText:
-				return cli.Usagef("--reason and --by have %d bytes, and the limit is %d", len(o.Reason)+len(o.By), maxStopText)
+				return cli.Usagef("--reason and --by total %d bytes; the limit is %d", len(o.Reason)+len(o.By), maxStopText)
 			}
 			if err := checkRunFlag(c, o.run); err != nil {
 				return err
@@ -53,11 +54,11 @@ on_failure is not part of the run, and is not stopped.`,
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error { return c.stopRun(ctx, job.Name, o) })
 		},
 	}
-	c.Flags().StringVar(&o.Reason, "reason", "", "`text` that says why, for the history")
-	c.Flags().StringVar(&o.By, "by", "", "`name` to show with the request (default user@host)")
-	c.Flags().StringVar(&o.run, runFlag, "", "stop only the run with this `ID`, which schedule history shows")
-	c.Flags().BoolVar(&o.wait, "wait", true, "wait for the end of the run")
-	c.Flags().DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait; 0 is for ever")
+	c.Flags().StringVar(&o.Reason, "reason", "", "`text` explaining why the run is stopped, saved in the history")
+	c.Flags().StringVar(&o.By, "by", "", "user `name` to record with the request (default user@host)")
+	c.Flags().StringVar(&o.run, runFlag, "", "stop only the run with this `ID` (see schedule history)")
+	c.Flags().BoolVar(&o.wait, "wait", true, "wait for the run to finish")
+	c.Flags().DurationVar(&o.timeout, "timeout", time.Minute, "maximum time to wait; 0 means no limit")
 	return c
 }
 
@@ -81,27 +82,27 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	last, err := c.awaitStop(waiting, job, run)
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted: the request to stop %s stays", job)
+		return fmt.Errorf("interrupted: the request to stop %s remains in effect", job)
 	case err != nil && cli.TimedOut(waiting):
-		return c.tooLate(job, o.timeout, fmt.Errorf("the run of %s has not ended within %s, and the request stays; see %s", job, o.timeout, c.command("ls")))
+		return c.tooLate(job, o.timeout, fmt.Errorf("the run of %s did not finish within %s, but the stop request remains in effect; see %s", job, o.timeout, c.command("ls")))
 	case err != nil:
 		return err
 	}
 	who := text.Line(run.Who)
 	reason, _, _ := strings.Cut(last.Error, "\n")
 	if !last.IsEndKnown() {
-		return fmt.Errorf("%s has not confirmed the stop, and has lost the lock of %s: if it is frozen and not dead, the run may still go on; "+
-			"check on that machine. The run is not repeated", who, job)
+		return fmt.Errorf("%s lost the lock of %s without confirming the stop; check that host, because the job may still be running "+
+			"if the scheduler is only frozen. The run will not be retried", who, job)
 	}
 	switch last.Outcome {
 	case schedule.Stopped:
 		return c.Printf("%s is stopped\n    %s\n", job, text.Line(reason))
 	case schedule.Lost:
-		return c.Printf("%s has ended, because %s lost the lock; the run is not repeated\n", job, who)
+		return c.Printf("%s ended because %s lost the lock; the run will not be retried\n", job, who)
 	case schedule.Hanging:
-		return fmt.Errorf("the run of %s did not end, and %s has given up the job; end it on that machine", job, who)
+		return fmt.Errorf("the run of %s could not be terminated, and %s has released the job; kill the run on that host", job, who)
 	}
-	return c.Printf("%s ended by itself (%s), and is not repeated\n", job, last.Outcome)
+	return c.Printf("%s finished on its own (%s) and will not be retried\n", job, last.Outcome)
 }
 
 // awaitStop waits until no attempt of a run is in progress, and returns the last one.
@@ -131,7 +132,7 @@ func (c *console) awaitStop(ctx context.Context, job string, run *schedule.Run) 
 			return &runs[i], nil
 		}
 	}
-	return nil, fmt.Errorf("the run of %s is over, but the history does not say how it ended", job)
+	return nil, fmt.Errorf("the run of %s has ended, but its result is not in the history", job)
 }
 
 // isSameRun reports whether two attempts are for the same tick or trigger. The first one may be nil.

@@ -40,7 +40,7 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 		v.Program(t, f.args("ls")...).Want(t, cli.ExitOK, "OK: 2 processes run 12 jobs\n", "")
 		v.Program(t, f.args("pause quiet", "--reason=upgrade")...).Want(t, cli.ExitOK, "quiet is paused until ", "")
 		other.Program(t, f.args("ls")...).Want(t, cli.ExitOK, "JOB PAUSED: quiet ", "")
-		v.Program(t, f.args("trigger quiet", "--wait")...).Want(t, cli.ExitOK, "quiet has ended well on ", "")
+		v.Program(t, f.args("trigger quiet", "--wait")...).Want(t, cli.ExitOK, v.Wording("quiet has ended well on ", "quiet succeeded on "), "")
 		other.Program(t, f.args("resume quiet")...).Want(t, cli.ExitOK, other.Wording("quiet goes on", "quiet resumed"), "")
 	}
 	shared := f.runsAll(every, from)

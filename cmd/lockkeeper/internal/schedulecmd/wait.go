@@ -42,7 +42,7 @@ func (c *console) pollHistory(ctx context.Context, job string, most int) (runs [
 // the error says that in place of notEnded.
 func (c *console) tooLate(job string, timeout time.Duration, notEnded error) error {
 	if trouble := c.retrier.Trouble(); trouble != nil {
-		return cli.TooLate(fmt.Errorf("after %s it is not known whether the run of %s has ended: %s", timeout, job, trouble.Error()))
+		return cli.TooLate(fmt.Errorf("timed out after %s without learning whether the run of %s has ended: %s", timeout, job, trouble.Error()))
 	}
 	return cli.TooLate(notEnded)
 }

@@ -98,7 +98,7 @@ func TestWaitsEndIfRedisHasLostTheRun(t *testing.T) {
 	f.server.Restart()
 	wantEnd(t, w.trigger, cli.ExitFailed, "is gone from Redis")
 	wantEnd(t, w.logs, cli.ExitFailed, "is gone from Redis")
-	wantEnd(t, w.stop, cli.ExitFailed, "the history does not say how it ended")
+	wantEnd(t, w.stop, cli.ExitFailed, "its result is not in the history")
 }
 
 func TestWaitsEndAtARefusal(t *testing.T) {
@@ -133,10 +133,10 @@ func TestWaitEndsAtItsTimeLimit(t *testing.T) {
 	f := newFleet(t, slowJob)
 	w := f.startWaits("--timeout", "3s")
 	f.server.Kill()
-	said := "has not ended within 3s" // if the machine is so busy that the time is over already
-	w.stop.ExitCode()                 // waits for the end of the process
+	said := "did not finish within 3s" // if the machine is so busy that the time is over already
+	w.stop.ExitCode()                  // waits for the end of the process
 	if strings.Contains(w.stop.Stderr(), waitsForRedis) {
-		said = "after 3s it is not known whether the run of slow has ended"
+		said = "timed out after 3s without learning whether the run of slow has ended"
 	}
 	wantEnd(t, w.stop, cli.ExitTimeout, said)
 }
@@ -153,7 +153,7 @@ func TestLogsFollowThroughAFailover(t *testing.T) {
 	cmd := clitest.Command(t, env, "schedule", "logs", "nightly/slow", "--follow")
 	cmd.Stdout = &stdout
 	logs := clitest.StartCommand(t, cmd)
-	logs.Says("began at")
+	logs.Says("started at")
 	redistest.Until(t, "the output arrives", func() bool { return clitest.RunIn(t, env, "schedule", "logs", "nightly/slow").Stdout == "first\n" })
 	sentinel.Settle()
 	sentinel.Primary().Kill()

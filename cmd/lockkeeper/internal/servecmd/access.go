@@ -32,18 +32,18 @@ const (
 )
 
 func (s *access) add(flags *pflag.FlagSet) {
-	flags.StringVar(&s.usersFile, "users", "", "`file` of the users who may look, or act; read again when it changes")
-	flags.StringVar(&s.userHeader, "user-header", "", "`name` of the header in which a proxy names the user that it has let in, such as X-Forwarded-User")
-	flags.StringSliceVar(&s.proxies, "trust-proxy", nil, "`address` or network of that proxy, such as 10.0.0.5 or 10.0.0.0/24")
-	flags.StringVar(&s.certFile, certFlag, "", "`file` with the certificate of the server, for https")
-	flags.StringVar(&s.keyFile, keyFlag, "", "`file` with the key of that certificate, if it is a separate one")
+	flags.StringVar(&s.usersFile, "users", "", "`file` listing users and their roles; reloaded when it changes")
+	flags.StringVar(&s.userHeader, "user-header", "", "`name` of the header in which a proxy passes the authenticated user, such as X-Forwarded-User")
+	flags.StringSliceVar(&s.proxies, "trust-proxy", nil, "IP `address` or CIDR range of the authenticating proxy, such as 10.0.0.5 or 10.0.0.0/24")
+	flags.StringVar(&s.certFile, certFlag, "", "server certificate `file`; enables HTTPS")
+	flags.StringVar(&s.keyFile, keyFlag, "", "private key `file`, if the key is not in the certificate file")
 }
 
 // open checks the flags and reads the files.
 func (s *access) open(log *slog.Logger, listen string) error {
 	gate := &users.Gate{File: s.usersFile, Header: s.userHeader, Log: log}
 	if (s.userHeader == "") != (len(s.proxies) == 0) {
-		return cli.Usagef("--user-header and --trust-proxy need each other: any client could send that header, so it counts only from the proxy")
+		return cli.Usagef("--user-header and --trust-proxy must be used together, because any client other than the proxy could forge the header")
 	}
 	for _, proxy := range s.proxies {
 		network, err := netip.ParsePrefix(proxy)
@@ -51,7 +51,7 @@ func (s *access) open(log *slog.Logger, listen string) error {
 			network, err = address.Prefix(address.BitLen())
 		}
 		if err != nil {
-			return cli.Usagef("--trust-proxy %s: write an address or a network, such as 10.0.0.5 or 10.0.0.0/24", cli.QuoteArg(proxy))
+			return cli.Usagef("--trust-proxy %s: must be an IP address or CIDR range, such as 10.0.0.5 or 10.0.0.0/24", cli.QuoteArg(proxy))
 		}
 		gate.Proxies = append(gate.Proxies, network.Masked())
 	}
@@ -63,7 +63,7 @@ func (s *access) open(log *slog.Logger, listen string) error {
 	}
 	if s.certFile != "" || s.keyFile != "" {
 		if s.certFile == "" {
-			return cli.Usagef("--%s: name the certificate too, with --%s", keyFlag, certFlag)
+			return cli.Usagef("--%s requires --%s", keyFlag, certFlag)
 		}
 		if _, err := s.certificate(nil); err != nil {
 			return cli.Usagef("%w", err)
@@ -78,13 +78,13 @@ func (s *access) checkListen(log *slog.Logger, address string) error {
 	var wrong *net.AddrError
 	switch {
 	case errors.As(err, &wrong):
-		return cli.Usagef("--listen %s: %s; write an address and a port, as in --listen %s", cli.QuoteArg(address), wrong.Err, defaultListen)
+		return cli.Usagef("--listen %s: %s; use HOST:PORT, as in --listen %s", cli.QuoteArg(address), wrong.Err, defaultListen)
 	case err != nil:
 		return cli.Usagef("--listen %s: %w", cli.QuoteArg(address), err)
 	case host == "localhost" || net.ParseIP(host).IsLoopback():
 		return nil
 	case s.gate == nil:
-		return cli.Usagef("--listen %s: other machines could reach this address, and look without a password. Make a user, and name the file:\n"+
+		return cli.Usagef("--listen %s: other hosts could access the dashboard without a password. Create a user and pass --users:\n"+
 			"  lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen %s --users users.txt", cli.QuoteArg(address), text.ShellWord(address))
 	case s.certFile == "" && s.usersFile != "":
 		log.Warn("serve: passwords and tokens are sent without encryption; use --"+certFlag+", or a proxy with TLS", "listen", address)
@@ -117,20 +117,21 @@ func userCommand(a *cli.App) *cobra.Command {
 	var mayAct, token bool
 	c := &cobra.Command{
 		Use:   "user NAME",
-		Short: "Make the line of a user for the file of serve --users",
-		Long: `Make the line of a user for the file of lockkeeper serve --users, with a new password. The
-line goes to standard output, and has only a hash of the password. The password itself goes to
-standard error, and is stored nowhere.
+		Short: "Generate an entry for the users file",
+		Long: `Generate a password and an entry for the users file (lockkeeper serve --users). The entry goes to
+standard output, and contains only a hash of the password. The password goes to standard error,
+and is not stored anywhere.
 
-For a program, use --token. The second word of the line is then the token itself, and the program
-sends it in a header: Authorization: Bearer TOKEN
+For an API client, use --token. The entry's second field is then the token itself, which the client
+sends in a header: Authorization: Bearer TOKEN
 
-For a password of your own, take the line of htpasswd -nB NAME, and add the word look or act.`,
+To choose your own password, run htpasswd -nB NAME, and append a space and a role to its output:
+look (read-only) or act.`,
 		Example: `  lockkeeper serve user ann --act >> users.txt
   lockkeeper serve user prometheus --token >> users.txt`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cli.Usagef("which user? Name one: %s NAME", c.CommandPath())
+				return cli.Usagef("expected one user name; usage: %s NAME", c.CommandPath())
 			}
 			return nil
 		},
@@ -140,12 +141,12 @@ For a password of your own, take the line of htpasswd -nB NAME, and add the word
 				return cli.Usagef("%w", err)
 			}
 			if !token {
-				fmt.Fprintf(a.Stderr, "the password of %s: %s\n", args[0], secret)
+				fmt.Fprintf(a.Stderr, "password for %s: %s\n", args[0], secret)
 			}
 			return a.Printf("%s\n", line)
 		},
 	}
-	c.Flags().BoolVar(&mayAct, "act", false, "let the user act, and not only look")
-	c.Flags().BoolVar(&token, "token", false, "make a token for a program instead of a password")
+	c.Flags().BoolVar(&mayAct, "act", false, "allow the user to perform actions (default: read-only)")
+	c.Flags().BoolVar(&token, "token", false, "generate an API token instead of a password")
 	return c
 }

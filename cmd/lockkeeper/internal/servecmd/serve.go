@@ -22,27 +22,27 @@ func Command(a *cli.App) *cobra.Command {
 	s := server{App: a}
 	c := &cobra.Command{
 		Use:   "serve",
-		Short: "Show everything on a web page, and answer monitors and programs over HTTP",
-		Long: `Serve the state of all schedules, flushes and locks on this Redis, until Ctrl-C: a web page for
-people, and checks, metrics and JSON for programs.
+		Short: "Serve the dashboard, health checks, metrics and HTTP API",
+		Long: `Serve a dashboard, health checks, metrics and a JSON API for all schedules, flush jobs and locks
+in Redis, until you press Ctrl-C.
 
-The server finds everything by its keys on Redis, and needs no file. It answers on these paths:
-  /                              the web page
-  /healthz                       200 while this process lives
-  /readyz                        200 if Redis answers, and 503 if not
-  /check/schedule/SCHEDULE/JOB   200 if the job is well, and 503 if not, with the reason
-  /check/flush/JOB?max_age=60s   the same for a flush
+The server discovers them from their Redis keys, so it needs no config file. Endpoints:
+  /                              the dashboard
+  /healthz                       200 while this process is running
+  /readyz                        200 if Redis responds, otherwise 503
+  /check/schedule/SCHEDULE/JOB   200 if the job is healthy, otherwise 503 with the reason
+  /check/flush/JOB?max_age=60s   the same for a flush job
   /check/lock/NAME               200 if the lock is held; with ?held=false, if it is free
-  /metrics                       for Prometheus
-  /api/v1/status                 everything as JSON; docs/reference/json-and-metrics.md
-                                 lists the other paths
+  /metrics                       Prometheus metrics
+  /api/v1/status                 full status as JSON; docs/reference/json-and-metrics.md
+                                 lists the other endpoints
 
-Without --users, every client may look, so --listen takes only addresses that no other machine
-can reach. From another machine, use a tunnel: ssh -L 7575:127.0.0.1:7575 HOST
+By default, there is no authentication, so --listen accepts only loopback addresses. To connect
+from another host, use an SSH tunnel: ssh -L 7575:127.0.0.1:7575 HOST
 
-With a file of users, the server can listen on any address, and some users may act: run a job
-now, stop a run and read its output, pause and resume, break a lock. Each line has a name, a
-bcrypt hash or a token, and look or act. serve user prints such a line.`,
+With --users, the server can listen on any address. Each line of the users file has a name, a bcrypt
+hash or token, and a role; generate one with serve user. The look role is read-only. The act role
+can also trigger, stop, pause and resume jobs, read job output, and break locks.`,
 		Example: `  lockkeeper serve
   curl -f http://127.0.0.1:7575/check/schedule/nightly/report
   lockkeeper serve --lock-metrics 'report:*'
@@ -53,9 +53,9 @@ bcrypt hash or a token, and look or act. serve user prints such a line.`,
 		RunE:        func(c *cobra.Command, _ []string) error { return s.run(c.Context()) },
 	}
 	c.Flags().StringVar(&s.listen, "listen", defaultListen, "`address` and port to listen on")
-	c.Flags().StringSliceVar(&s.hosts, "host", nil, "`name` or name:port under which browsers reach the server or its proxy; localhost and IP addresses always work")
-	c.Flags().StringVar(&s.locks, "lock-metrics", "", "`pattern` of the locks that have metrics of their own, 1000 at most")
-	c.Flags().BoolVar(&s.outputForAll, "output-for-all", false, "show the output of runs, which can hold secrets, also to users who may only look")
+	c.Flags().StringSliceVar(&s.hosts, "host", nil, "host `name` or name:port that browsers use for the server or its proxy; localhost and IP addresses are always allowed")
+	c.Flags().StringVar(&s.locks, "lock-metrics", "", "export per-lock metrics for up to 1000 locks that match this `pattern`")
+	c.Flags().BoolVar(&s.outputForAll, "output-for-all", false, "let read-only users see job output, which may contain secrets")
 	s.access.add(c.Flags())
 	c.AddCommand(userCommand(a))
 	return c

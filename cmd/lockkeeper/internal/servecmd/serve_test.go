@@ -69,7 +69,7 @@ func TestTLS(t *testing.T) {
 		t.Error("the old certificate is still used")
 	}
 	clitest.Run(t, append(args, file(first, "tls-cert-file"))...).Want(t, cli.ExitUsage, "", "--tls-cert and --tls-key: ")
-	clitest.Run(t, append(args, "", "--tls-key", certificate)...).Want(t, cli.ExitUsage, "", "name the certificate too, with --tls-cert")
+	clitest.Run(t, append(args, "", "--tls-key", certificate)...).Want(t, cli.ExitUsage, "", "--tls-key requires --tls-cert")
 }
 
 // TestListen: without users, no other machine may reach the server.
@@ -77,7 +77,7 @@ func TestListen(t *testing.T) {
 	t.Parallel()
 	for address, want := range map[string]string{
 		"127.0.0.1:80": "", "127.8.0.1:80": "", "[::1]:0": "", "localhost:7575": "",
-		"7575":          "missing port in address; write an address and a port, as in --listen 127.0.0.1:7575",
+		"7575":          "missing port in address; use HOST:PORT, as in --listen 127.0.0.1:7575",
 		":7575":         "lockkeeper serve --listen :7575 --users users.txt",
 		"0.0.0.0:80":    "lockkeeper serve user NAME",
 		"[::]:80":       "lockkeeper serve user NAME",

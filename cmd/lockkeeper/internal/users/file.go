@@ -62,7 +62,7 @@ func read(file string) (map[string]*user, error) {
 		}
 		u, err := parse(words)
 		if err == nil && users[u.name] != nil {
-			err = fmt.Errorf("%s is there twice; remove one of the lines", u.name)
+			err = fmt.Errorf("duplicate user %s; remove one of the lines", u.name)
 		}
 		if err != nil {
 			wrong.List = append(wrong.List, config.Error{Line: i + 1, Column: 1, Message: err.Error()})
@@ -74,7 +74,7 @@ func read(file string) (map[string]*user, error) {
 	case len(wrong.List) > 0:
 		return nil, wrong
 	case len(users) == 0:
-		return nil, fmt.Errorf("%s has no user; add one: lockkeeper serve user NAME >> %s", file, file)
+		return nil, fmt.Errorf("%s has no users; add one with: lockkeeper serve user NAME >> %s", file, file)
 	}
 	return users, nil
 }
@@ -87,29 +87,29 @@ func parse(line string) (*user, error) {
 	}
 	name := words[0]
 	if !validName.MatchString(name) {
-		return nil, errors.New("a name may have only letters, digits and ._@+-, and at most 100 of them")
+		return nil, errors.New("invalid user name: use only letters, digits and ._@+-, up to 100 characters")
 	}
 	if len(words) > 1 && isUnsupportedHash(words[1]) {
-		return nil, fmt.Errorf("the second word of %s is no bcrypt hash, and other hashes are not supported; make a new line with htpasswd -nB %s, or with: lockkeeper serve user %s", name, name, name)
+		return nil, fmt.Errorf("unsupported password hash for %s: must be a bcrypt hash; generate a new entry with htpasswd -nB %s or lockkeeper serve user %s", name, name, name)
 	}
 	if htdigestLine.MatchString(line) {
-		return nil, fmt.Errorf("the line of %s has the form that htdigest writes, and that is no bcrypt hash; make a new line with htpasswd -nB %s, "+
-			"or, if it has a token, write a space in place of the first colon", name, name)
+		return nil, fmt.Errorf("the entry for %s is in htdigest format, but only bcrypt is supported; generate a new entry with htpasswd -nB %s "+
+			"(if the entry holds a token, replace its first colon with a space instead)", name, name)
 	}
 	if len(words) == 2 && isSecret(words[1]) {
-		return nil, fmt.Errorf("only the role of %s is missing; add a space and %s or %s at the end of the line", name, look, act)
+		return nil, fmt.Errorf("missing role for %s; append a space and %s or %s to the line", name, look, act)
 	}
 	if len(words) != 3 || words[2] != look && words[2] != act {
-		return nil, fmt.Errorf("write a name, a hash or token, and %s or %s; this makes such a line: lockkeeper serve user %s", look, act, name)
+		return nil, fmt.Errorf("expected a name, a hash or token, and a role (%s or %s); generate an entry with: lockkeeper serve user %s", look, act, name)
 	}
 	u := &user{name: name, secret: words[1], mayAct: words[2] == act}
 	cost, err := bcrypt.Cost([]byte(u.secret))
 	u.hashed = err == nil
 	switch {
 	case u.hashed && cost > maxCost:
-		return nil, fmt.Errorf("the hash of %s has the cost %d, and each login would take seconds; use %d at most", name, cost, maxCost)
+		return nil, fmt.Errorf("the hash for %s has bcrypt cost %d, so each login would take seconds; use a cost of at most %d", name, cost, maxCost)
 	case !u.hashed && !isSecret(u.secret):
-		return nil, fmt.Errorf("the second word of %s is no bcrypt hash, and no token of %d characters or more; this makes such a line: lockkeeper serve user %s", name, minToken, name)
+		return nil, fmt.Errorf("the second field for %s must be a bcrypt hash or a token of at least %d characters; generate an entry with: lockkeeper serve user %s", name, minToken, name)
 	}
 	return u, nil
 }
@@ -164,7 +164,7 @@ func resemblesDigest(token string) string {
 // NewLine returns a line for the file, and the new password or token of the user.
 func NewLine(name string, mayAct, token bool) (line, secret string, err error) {
 	if !validName.MatchString(name) {
-		return "", "", fmt.Errorf("the name %q is not possible: use only letters, digits and ._@+-, and at most 100 of them", name)
+		return "", "", fmt.Errorf("invalid user name %q: use only letters, digits and ._@+-, up to 100 characters", name)
 	}
 	secret = rand.Text()
 	stored := secret

@@ -121,12 +121,12 @@ func (g *Gate) Authenticate(next http.Handler) http.Handler {
 		case wait > 0:
 			seconds := math.Ceil(wait.Seconds())
 			w.Header().Set("Retry-After", fmt.Sprint(seconds))
-			http.Error(w, fmt.Sprintf("too many wrong passwords: try again in %.0f s", seconds), http.StatusTooManyRequests)
+			http.Error(w, fmt.Sprintf("too many failed logins; try again in %.0f s", seconds), http.StatusTooManyRequests)
 		case g.File == "":
-			http.Error(w, "only users of the proxy may look: open the page at the address of the proxy", http.StatusForbidden)
+			http.Error(w, "authentication required: open the dashboard through the proxy", http.StatusForbidden)
 		default:
 			w.Header().Set("WWW-Authenticate", `Basic realm="Lockkeeper", charset="UTF-8"`)
-			http.Error(w, "log in with the name and the password of a user, or send a token", http.StatusUnauthorized)
+			http.Error(w, "authentication required: log in with a user name and password, or send a token", http.StatusUnauthorized)
 		}
 	})
 }

@@ -44,15 +44,15 @@ func TestRead(t *testing.T) {
 	for text, want := range map[string]string{
 		"# people\n\nann " + hash + " act\r\n\tbob\t" + token + "  look": "",
 		"ann:" + hash + " look": "", // as htpasswd writes it
-		"ann:" + hash:           ":1:1: only the role of ann is missing; add a space and look or act at the end of the line",
-		"ann look":              ":1:1: write a name, a hash or token, and look or act; this makes such a line: lockkeeper serve user ann",
-		"\nann secret look":     ":2:1: the second word of ann is no bcrypt hash, and no token of 24 characters",
-		"ann $apr1$secretsecretsecretsecret look":                  ":1:1: the second word of ann is no bcrypt hash",
-		"ann " + hash + " admin":                                   ":1:1: write a name",
-		"ann " + strings.Replace(hash, "$04$", "$20$", 1) + " act": ":1:1: the hash of ann has the cost 20",
-		"a/b " + token + " look":                                   ":1:1: a name may have only letters",
-		"ann " + hash + " act\nann " + token + " look":             ":2:1: ann is there twice",
-		"# nobody": " has no user; add one: lockkeeper serve user NAME >> ",
+		"ann:" + hash:           ":1:1: missing role for ann; append a space and look or act to the line",
+		"ann look":              ":1:1: expected a name, a hash or token, and a role (look or act); generate an entry with: lockkeeper serve user ann",
+		"\nann secret look":     ":2:1: the second field for ann must be a bcrypt hash or a token of at least 24 characters",
+		"ann $apr1$secretsecretsecretsecret look":                  ":1:1: unsupported password hash for ann",
+		"ann " + hash + " admin":                                   ":1:1: expected a name",
+		"ann " + strings.Replace(hash, "$04$", "$20$", 1) + " act": ":1:1: the hash for ann has bcrypt cost 20",
+		"a/b " + token + " look":                                   ":1:1: invalid user name: use only letters",
+		"ann " + hash + " act\nann " + token + " look":             ":2:1: duplicate user ann",
+		"# nobody": " has no users; add one with: lockkeeper serve user NAME >> ",
 		"ann \xff": ":1:5: invalid UTF-8 byte 0xFF",
 	} {
 		write(t, path, text)
@@ -83,7 +83,7 @@ func TestHashIsNoToken(t *testing.T) {
 		"ERubVpmG$jH1ExS8Urx8NTWVywwE0T/", "a$5x9BCHFuSnhStipjdFs8n0", "*" + long + "0A0A0A0A", // openssl passwd -aixmd5, and MySQL
 	} {
 		for _, line := range []string{"ann:" + hash + " act", "ann " + hash + " look"} {
-			if _, err := parse(line); err == nil || !strings.Contains(err.Error(), "no bcrypt hash") || strings.Contains(err.Error(), hash) {
+			if _, err := parse(line); err == nil || !strings.Contains(err.Error(), "must be a bcrypt hash") || strings.Contains(err.Error(), hash) {
 				t.Errorf("%s: %v", line, err)
 			}
 		}
