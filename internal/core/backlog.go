@@ -81,8 +81,10 @@ func (b *Backlog) Sent() { b.sending++ }
 func (b *Backlog) Ended(now Instant, hasFailed bool) {
 	b.sending--
 	b.isFailing = hasFailed
-	b.limit, b.restUntil = MaxSending, now
+	b.limit = MaxSending
+	b.restUntil = now
 	if hasFailed {
-		b.limit, b.restUntil = b.least, now.Add(backlogRest)
+		b.limit = b.least
+		b.restUntil = now.Add(backlogRest)
 	}
 }

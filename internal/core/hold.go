@@ -88,9 +88,11 @@ func (h *Hold) Used() uint64 {
 func (h *Hold) Raise(fence uint64, isForCurrentTurn bool) {
 	switch {
 	case !isForCurrentTurn:
-		h.last, h.spent = h.fence, max(h.spent, fence)
+		h.last = h.fence
+		h.spent = max(h.spent, fence)
 	case fence > h.fence:
-		h.fence, h.last = fence, fence
+		h.fence = fence
+		h.last = fence
 	}
 }
 

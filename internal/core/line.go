@@ -161,11 +161,14 @@ func (l *Line) begin(now Instant) Move {
 
 func (l *Line) newPlace(now Instant) {
 	l.place = Place{Owner: l.newOwner(), validFrom: now, handOffTTL: l.first.Kind.Terms.HandOff().TTL}
-	l.pace.failures, l.pace.lateAnswers, l.mustAskAgain = 0, 0, false
+	l.pace.failures = 0
+	l.pace.lateAnswers = 0
+	l.mustAskAgain = false
 }
 
 func (l *Line) ask() Move {
-	l.state, l.mustAskAgain = asking, false
+	l.state = asking
+	l.mustAskAgain = false
 	return Move{Ask: true}
 }
 
@@ -266,12 +269,12 @@ func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 	}
 	p := &l.place
 	isLastRequest := q.Deadline == p.Unanswered.Deadline && p.Unanswered.Count == p.unansweredBefore.Count+1
-	switch {
-	case r.Answer == NoAnswer: // the request may still run, so it stays counted
-	case isLastRequest: // an undo need not wait for its time limit
-		p.Unanswered = p.unansweredBefore
-	default:
-		p.Unanswered.answered()
+	if r.Answer != NoAnswer { // an unanswered request may still run, so it stays counted
+		if isLastRequest { // an undo need not wait for its time limit
+			p.Unanswered = p.unansweredBefore
+		} else {
+			p.Unanswered.answered()
+		}
 	}
 	return l.replied(now, q, r), true
 }
@@ -308,7 +311,8 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 		l.place.isOnServer = true
 		return l.sleep(now, l.pace.afterFailure())
 	case Held:
-		l.pace.failures, l.pace.lateAnswers = 0, 0
+		l.pace.failures = 0
+		l.pace.lateAnswers = 0
 		l.noteStillWaiting(q, r)
 		if l.mustAskAgain {
 			return l.ask()
@@ -316,7 +320,8 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 		return l.sleep(now, l.pace.untilFree(r, q.Kind.Terms))
 	case Late:
 		// The estimate of the server's clock was wrong, and has just been corrected. So a few requests follow without a pause.
-		if l.pace.lateAnswers++; l.pace.lateAnswers <= 3 {
+		l.pace.lateAnswers++
+		if l.pace.lateAnswers <= 3 {
 			return l.ask()
 		}
 		l.pace.lateAnswers = 0 // after a pause, the estimate of a slow clock is wrong again: only asking at once helps
@@ -326,7 +331,8 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 	default: // Rejected, Full
 		needsUndo := l.place.isOnServer || l.place.Unanswered.Count > 0 || !r.NoEffect
 		m := l.drop()
-		m.Drop, m.Fail = needsUndo, true
+		m.Drop = needsUndo
+		m.Fail = true
 		if !needsUndo {
 			m.Place = Place{}
 		}
@@ -343,7 +349,8 @@ func (l *Line) replaceOwner(now Instant, g Grant) Move {
 	l.newPlace(now)
 	ttl := l.first.Kind.Terms.TTL
 	l.place.Since = cmp.Or(m.Place.Since, g.Server)
-	l.place.ttlLimit, l.place.hasAskedAgain = (ttl - ttl/8).Truncate(time.Millisecond), true
+	l.place.ttlLimit = (ttl - ttl/8).Truncate(time.Millisecond)
+	l.place.hasAskedAgain = true
 	m.Ask = l.ask().Ask
 	return m
 }
@@ -360,14 +367,17 @@ func (l *Line) adaptGrant(now Instant, q Request, g Grant) Move {
 		lease.due = min(lease.due, now.Add(min(firstRenewalDelay, granted.TTL/10)))
 		return l.deliver(now, kind, lease, g)
 	}
-	l.place.isOnServer, l.place.hasAskedAgain = true, true
+	l.place.isOnServer = true
+	l.place.hasAskedAgain = true
 	return l.ask()
 }
 
 // noteStillWaiting records that the place existed, without the lock, after the request was sent.
 func (l *Line) noteStillWaiting(q Request, r Reply) {
 	l.place.validFrom = max(l.place.validFrom, q.Sent)
-	l.place.heldAt, l.place.heldFence, l.place.isOnServer = r.Server, r.Fence, true
+	l.place.heldAt = r.Server
+	l.place.heldFence = r.Fence
+	l.place.isOnServer = true
 	l.place.waitersAhead = r.Before
 	if l.place.Unanswered.Count == 0 { // only a hand-off can bring the lock now
 		l.place.longestTTL = q.Kind.Terms.HandOff().TTL
@@ -378,7 +388,8 @@ func (l *Line) noteStillWaiting(q Request, r Reply) {
 }
 
 func (l *Line) sleep(now Instant, d time.Duration) Move {
-	l.state, l.due = sleeping, now.Add(d)
+	l.state = sleeping
+	l.due = now.Add(d)
 	return Move{}
 }
 
@@ -430,8 +441,10 @@ func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 	// validity is left.
 	isOutdated := g.Server < l.place.heldAt || g.Fence <= l.place.heldFence
 	if isOutdated || lease.until.Sub(now) < granted.validity()/3 {
-		if l.place.missedHandOffs++; l.place.missedHandOffs >= maxMissedHandOffs {
-			l.place.missedHandOffs, l.place.Since = 0, 0 // without Since, its wait begins anew
+		l.place.missedHandOffs++
+		if l.place.missedHandOffs >= maxMissedHandOffs {
+			l.place.missedHandOffs = 0
+			l.place.Since = 0 // without Since, its wait begins anew
 		}
 		return l.Resume(), true
 	}
@@ -526,7 +539,8 @@ func (l *Line) Lost(now Instant, h *Hold) Move {
 	if l.hold != h || l.state != held {
 		return Move{}
 	}
-	l.hold, l.state = nil, empty
+	l.hold = nil
+	l.state = empty
 	if l.first == nil {
 		return Move{}
 	}

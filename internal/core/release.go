@@ -47,7 +47,10 @@ func NewRelease(until Instant) Release { return Release{until: until} }
 func (r *Release) Until() Instant { return r.until }
 
 // Hurry means that the caller's context has ended. The release ends by until, and after its second failure.
-func (r *Release) Hurry(until Instant) { r.until, r.isHurried = min(r.until, until), true }
+func (r *Release) Hurry(until Instant) {
+	r.until = min(r.until, until)
+	r.isHurried = true
+}
 
 // Start returns the first step.
 func (r *Release) Start(now Instant) ReleaseStep { return r.send(now) }

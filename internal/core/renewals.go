@@ -107,7 +107,8 @@ func (l *Lease) Deadline(now Instant) Instant {
 
 // DeadlineWithin is Deadline for a request that has longest at most, however long the TTL is.
 func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
-	wait, left := min(longest, RenewTimeout(l.terms.TTL)), l.until.Sub(now)
+	wait := min(longest, RenewTimeout(l.terms.TTL))
+	left := l.until.Sub(now)
 	if left > wait {
 		wait = min(wait, left/2)
 	}
@@ -268,10 +269,12 @@ func (k *Keeper) spread() float64 {
 // relax computes check anew, so rarely that it costs nothing: one short lease must
 // not make the keeper look often for ever.
 func (k *Keeper) relax() {
-	if k.ticks++; k.ticks <= len(k.leases) || len(k.leases) == 0 {
+	k.ticks++
+	if k.ticks <= len(k.leases) || len(k.leases) == 0 {
 		return
 	}
-	k.ticks, k.check = 0, k.leases[0].x.terms.Margin/2
+	k.ticks = 0
+	k.check = k.leases[0].x.terms.Margin / 2
 	for _, n := range k.leases {
 		k.check = min(k.check, n.x.terms.Margin/2)
 	}

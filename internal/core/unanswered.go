@@ -11,13 +11,16 @@ type Unanswered struct {
 
 // sent adds a request. If any of the requests has no NotAfter, the result has none.
 func (u *Unanswered) sent(deadline Instant, notAfter int64) {
-	if u.Count > 0 && (u.NotAfter == 0 || notAfter != 0) {
-		notAfter = max(notAfter, u.NotAfter)
-		if u.NotAfter == 0 {
-			notAfter = 0
-		}
+	switch {
+	case u.Count <= 0:
+		u.NotAfter = notAfter
+	case u.NotAfter == 0 || notAfter == 0: // one of the requests has no time limit
+		u.NotAfter = 0
+	default:
+		u.NotAfter = max(u.NotAfter, notAfter)
 	}
-	u.Count, u.Deadline, u.NotAfter = u.Count+1, max(u.Deadline, deadline), notAfter
+	u.Count++
+	u.Deadline = max(u.Deadline, deadline)
 }
 
 // answered removes a request.

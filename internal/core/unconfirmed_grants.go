@@ -16,7 +16,8 @@ type Unconfirmed struct {
 
 // Begin records that a grant begins to wait for the replicas.
 func (u *Unconfirmed) Begin(now Instant) {
-	u.waited, u.changed = u.Waited(now), now
+	u.waited = u.Waited(now)
+	u.changed = now
 	u.open++
 }
 
@@ -24,11 +25,18 @@ func (u *Unconfirmed) Begin(now Instant) {
 func (u *Unconfirmed) Confirmed(now Instant) { *u = Unconfirmed{open: u.open - 1, changed: now} }
 
 // CutOff records that a grant is given back before any answer could have come. Its time does not count.
-func (u *Unconfirmed) CutOff(now Instant) { u.open, u.changed = u.open-1, now }
+func (u *Unconfirmed) CutOff(now Instant) {
+	u.open--
+	u.changed = now
+}
 
 // Failed records that a grant is given back. isLack is false if that alone is too little to blame the replicas.
 func (u *Unconfirmed) Failed(now Instant, isLack bool) {
-	u.waited, u.changed, u.hasLack = u.Waited(now), now, u.hasLack || isLack
+	u.waited = u.Waited(now)
+	u.changed = now
+	if isLack {
+		u.hasLack = true
+	}
 	u.open--
 }
 

@@ -51,11 +51,12 @@ func (u *Undo) Resume(now Instant) ReleaseStep {
 // serverTime is the server's time in microseconds.
 func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
 	isAnswerStale := u.isAnswerStale
-	u.isSending, u.isAnswerStale = false, false
+	u.isSending = false
+	u.isAnswerStale = false
 	if isAnswerStale { // that request may have taken the lock after this release, so release again at once
 		return u.sleep(now, 0)
 	}
-	if u.unanswered.Count == 0 || deleted && u.unanswered.Only {
+	if u.unanswered.Count == 0 || (deleted && u.unanswered.Only) {
 		return ReleaseStep{Do: Freed} // no request is open, or the only one has run, since the owner had the lock
 	}
 	if u.unanswered.NotAfter == 0 || deleted { // there is no time limit, or the reply has no time to compare it with
@@ -91,7 +92,8 @@ func (u *Undo) Hurry() { u.isHurried = true }
 
 // Failed handles a request without a usable reply.
 func (u *Undo) Failed(now Instant) ReleaseStep {
-	u.isSending, u.isAnswerStale = false, false
+	u.isSending = false
+	u.isAnswerStale = false
 	pause := backoff(u.failures, minReleasePause, maxReleasePause)
 	u.failures++
 	return u.sleep(now, pause)

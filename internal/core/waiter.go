@@ -12,7 +12,9 @@ type Waiter struct {
 // The calls of a line, in their order.
 
 func (l *Line) push(w *Waiter) {
-	w.queued, w.prev, w.next = true, l.last, nil
+	w.queued = true
+	w.prev = l.last
+	w.next = nil
 	if l.last == nil {
 		l.first = w
 	} else {
@@ -39,6 +41,8 @@ func (l *Line) remove(w *Waiter) {
 	} else {
 		w.next.prev = w.prev
 	}
-	w.queued, w.prev, w.next = false, nil, nil
+	w.queued = false
+	w.prev = nil
+	w.next = nil
 	l.length--
 }

@@ -112,7 +112,8 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 		return pass{}, g.unsent(ctx, nil)
 	}
 	deadline, _ := ctx.Deadline()
-	priority, now := PriorityOf(ctx), time.Now()
+	priority := PriorityOf(ctx)
+	now := time.Now()
 	g.mu.Lock()
 	g.noticeSilenceLocked(now)
 	if g.waiting.isEmpty() && g.hasRoomLocked(now, priority != Backlog) {
@@ -234,7 +235,8 @@ func (g *Gate) admitLocked(now time.Time) {
 
 func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 	if g.inFlight == 0 {
-		g.quietSince, g.busySince = now, now
+		g.quietSince = now
+		g.busySince = now
 	}
 	g.inFlight++
 	p := pass{sent: now, epoch: g.epoch, round: g.rounds.join(), answeredAt: g.answeredAt}

@@ -70,7 +70,9 @@ type RoundTrip struct {
 func (r *RoundTrip) Note(sent, now time.Time) {
 	r.steady = min(now.Sub(sent), 2*(r.steady+time.Millisecond))
 	if !sent.Before(r.sampledAt) { // requests that were on their way together may have met the same stall
-		r.before, r.last, r.sampledAt = r.last, now.Sub(sent), now
+		r.before = r.last
+		r.last = now.Sub(sent)
+		r.sampledAt = now
 	}
 }
 
@@ -106,7 +108,8 @@ func (g *Gate) noticeSilenceLocked(now time.Time) {
 func (g *Gate) closeLocked(reason error) {
 	reason = script.HideContextError(reason) // other calls report it
 	g.closedBy.Store(&reason)
-	g.answers, g.lastFailure = 0, reason
+	g.answers = 0
+	g.lastFailure = reason
 }
 
 // noteAnswerLocked opens the gate.
@@ -122,5 +125,6 @@ func (g *Gate) noteAnswerLocked(now time.Time) {
 	g.closedBy.Store(nil)
 	g.pings.hasTimedOut = false
 	g.answers++
-	g.answeredAt, g.quietSince = now, now
+	g.answeredAt = now
+	g.quietSince = now
 }

@@ -40,17 +40,22 @@ func (l *limit) allows(inFlight int, isCatchingUp bool) bool {
 // follow changes the limit at the answer of a healthy server, when so many requests are on their way or wait.
 func (l *limit) follow(now time.Time, needed int) {
 	if now.Sub(l.peakSince) >= peakPeriod {
-		l.current, l.peak, l.peakSince = max(l.least, l.peak+1), 0, now
+		l.current = max(l.least, l.peak+1)
+		l.peak = 0
+		l.peakSince = now
 	}
-	l.current, l.peak = max(l.current, needed+1), max(l.peak, needed)
+	l.current = max(l.current, needed+1)
+	l.peak = max(l.peak, needed)
 }
 
 // catchUp changes the limit at an answer after a failure, when so many new requests wait. Each call of a backlog
 // brings a new request, its release. So only more new requests than that show a need.
 func (l *limit) catchUp(now time.Time, waiting int, roundTrip time.Duration) {
 	if waiting > 2*l.current && now.Sub(l.grownAt) >= catchUpGrowth {
-		l.current, l.grownAt = l.current+1, now
+		l.current++
+		l.grownAt = now
 	}
 	l.current = max(l.current, min(waiting, int(time.Duration(waiting)*roundTrip/maxDelay)))
-	l.peak, l.peakSince = l.current-1, now
+	l.peak = l.current - 1
+	l.peakSince = now
 }

@@ -96,10 +96,13 @@ func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Dura
 	if kind == PatientPing {
 		g.pings.hasPatient = false
 	} else {
-		g.pings.hasShort, g.pings.hasTimedOut = false, hasTimedOut && g.Failure() != nil
+		g.pings.hasShort = false
+		g.pings.hasTimedOut = hasTimedOut && g.Failure() != nil
+	}
+	if g.Failure() == nil { // another answer was faster
+		return
 	}
 	switch {
-	case g.Failure() == nil: // another answer was faster
 	case IsAnswer(err):
 		g.epoch++ // the requests on their way no longer count, because they may be on dead connections
 		g.inFlight = 0
@@ -107,9 +110,11 @@ func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Dura
 		g.noteAnswerLocked(now)
 		g.admitLocked(now)
 	case hasTimedOut, g.answeredAt.After(began): // this failure proves nothing, or is older than an answer
+		return
 	case judge(err) == unknown && !IsUnsent(err): // the client refuses pings, so the requests have to find out
 		g.closedBy.Store(nil)
-		g.inFlight, g.epoch = 0, g.epoch+1
+		g.inFlight = 0
+		g.epoch++
 		g.admitLocked(now)
 	default:
 		g.closeLocked(err)

@@ -60,14 +60,17 @@ func (g *Gate) EvalWait(ctx context.Context, key string, replicas int, send func
 	}
 	value, err := Send(ctx, g.replicaGate, key, replicas, func(ctx context.Context, replicas int) (any, error) {
 		reply, have, err := send(ctx)
-		if err == nil && have < replicas {
-			err = &FewReplicasError{have}
+		if err != nil {
+			return result{reply, have}, err
 		}
-		return result{reply, have}, err
+		if have < replicas {
+			return result{reply, have}, &FewReplicasError{have}
+		}
+		return result{reply, have}, nil
 	})
 	got, wasSent := value.(result)
 	if wasSent && errors.As(err, new(*FewReplicasError)) {
-		err = nil
+		return got.reply, got.have, nil
 	}
 	return got.reply, got.have, err
 }

@@ -20,7 +20,9 @@ func (a AcquireAll) Encode(s *Scripts) Request {
 	args := append(make([]string, 0, 1+3*n), formatInt(a.NotAfter))
 	for i := range n {
 		l := a.Lock(i)
-		keys[i], keys[n+i], keys[2*n+i] = l.Keys.Lock(), l.Keys.all[lineKey], l.Keys.all[counterKey]
+		keys[i] = l.Keys.Lock()
+		keys[n+i] = l.Keys.all[lineKey]
+		keys[2*n+i] = l.Keys.all[counterKey]
 		args = append(args, l.Owner, string(l.TTL), l.Label)
 	}
 	return Request{s.acquireAll, s.pause.appendTo(keys), trimRepeats(args, 3)}
@@ -47,11 +49,13 @@ func ReadAcquireAll(reply any, count int) AcquireAllReply {
 		}
 		r.IsRefused = v == 0 || r.HeldIndex >= 0
 	case string: // the server's time, which is also each fence
-		r.IsGranted, r.serverTime = true, script.Number(reply)
+		r.IsGranted = true
+		r.serverTime = script.Number(reply)
 	case []any: // the server's time, and the fence of each lock
 		if len(v) == 1+count {
 			_, r.IsGranted = v[0].(string)
-			r.serverTime, r.fences = script.Number(v[0]), v[1:]
+			r.serverTime = script.Number(v[0])
+			r.fences = v[1:]
 		}
 	}
 	return r
@@ -75,10 +79,13 @@ type ReleaseAll struct {
 // Encode returns the request. ReadReleaseAll reads its reply.
 func (r ReleaseAll) Encode() Request {
 	n := r.Count
-	keys, owners := make([]string, 2*n), make([]string, n)
+	keys := make([]string, 2*n)
+	owners := make([]string, n)
 	for i := range n {
 		k, owner := r.Lock(i)
-		keys[i], keys[n+i], owners[i] = k.Lock(), k.all[lineKey], owner
+		keys[i] = k.Lock()
+		keys[n+i] = k.all[lineKey]
+		owners[i] = owner
 	}
 	return Request{releaseAllScript, keys, trimRepeats(owners, 1)}
 }

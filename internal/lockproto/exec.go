@@ -60,13 +60,15 @@ type ExecReply struct {
 // beside the error.
 func ReadExec(reply any, count int) (ExecReply, error) {
 	v, _ := reply.([]any)
-	switch {
-	case len(v) != 2: // an unexpected reply
-	case v[0] == "done":
+	if len(v) != 2 {
+		return ExecReply{}, unexpected(reply)
+	}
+	switch v[0] {
+	case "done":
 		return ExecReply{Result: v[1]}, nil
-	case v[0] == "failed":
+	case "failed":
 		return ExecReply{IsRefused: true, Refusal: fmt.Sprint(v[1])}, nil
-	case v[0] == "lost":
+	case "lost":
 		if n := script.Number(v[1]); n >= 1 && n <= int64(count) {
 			return ExecReply{IsLost: true, LostIndex: int(n - 1)}, nil
 		}

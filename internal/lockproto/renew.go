@@ -19,7 +19,8 @@ func NewRenew(count int) Renew {
 
 // Add adds a hold.
 func (r *Renew) Add(h Hold, ttl Millis) {
-	keys, args := r.request.Keys, r.request.Args
+	keys := r.request.Keys
+	args := r.request.Args
 	if h.Keys.isSharer() {
 		r.request = Request{reshareScript, h.Keys.appendHoldKeys(keys), append(args, h.encode(), string(ttl))}
 	} else {
@@ -38,7 +39,9 @@ func (r *Renew) IsForOneSharer() bool {
 // SendKeyByKey renews one sharer while a cluster moves its slot, and so refuses requests with several keys. It calls send
 // for each step of lua/renew_shared_by_key.lua, and returns a reply for ReadRenew. IsForOneSharer must be true.
 func (r *Renew) SendKeyByKey(send func(Request) (any, error)) (any, error) {
-	lock, ends, holders := r.request.Keys[0], r.request.Keys[1], r.request.Keys[2]
+	lock := r.request.Keys[0]
+	ends := r.request.Keys[1]
+	holders := r.request.Keys[2]
 	runStep := func(step, key string, group ...string) (any, error) {
 		return send(Request{reshareKeyScript, []string{key}, slices.Concat([]string{step}, r.request.Args, group)})
 	}
