@@ -167,7 +167,8 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		}
 		if result.Answer == core.Held && !hasResentReleases && c.resendPendingReleases(l.key(), now) {
 			c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2))
-			now, hasResentReleases = c.clock.Now(), true
+			now = c.clock.Now()
+			hasResentReleases = true
 			continue
 		}
 		if step == core.Obtained {
@@ -186,7 +187,8 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 // beginHold makes the lease for a request that was granted without a wait. Later calls stand in line behind it, unless
 // it is a sharer, or this process already has a line for the key. unanswered are the owner's requests without an answer.
 func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant core.Grant, now core.Instant, unanswered core.Unanswered) (*Lease, error) {
-	l, c := r.lock, r.lock.c
+	l := r.lock
+	c := l.c
 	first := &firstCall{call: l.newCall(ctx, mode)}
 	first.hold.core = core.NewHold(r.Owner, r.Kind, r.Sent, grant)
 	first.hold.core.Unanswered = unanswered
@@ -222,7 +224,8 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 		return nil, ErrClosed
 	case ln == nil:
 		first := &firstCall{call: l.newCall(ctx, mode)}
-		a, ln = &first.call, &first.line
+		a = &first.call
+		ln = &first.line
 		ln.open(l, l.key(), c.newMutexOwner)
 		ln.firstHold = &first.hold
 	case ln.core.Len() >= c.cfg.MaxQueue:
@@ -236,7 +239,8 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 	if ln.core.Join(now, &a.waiter).Ask {
 		a.sendFirstRequest(ctx, ln, now)
 	}
-	a.mutexLine, a.joined = ln, now
+	a.mutexLine = ln
+	a.joined = now
 	return a.awaitAndUnlock(ctx, mutexQueue{a})
 }
 
@@ -300,7 +304,8 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 		c.mu.Unlock()
 		return a.result(ctx)
 	}
-	a.ready, a.ctxDone = make(chan struct{}, 1), ctx.Done()
+	a.ready = make(chan struct{}, 1)
+	a.ctxDone = ctx.Done()
 	if queue.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
 		c.listen()
 	}
@@ -388,7 +393,8 @@ func (a *call) waitingCall() *call { return a }
 
 // accept gives the call a lease on a lock that this process has, lets the keeper renew it, and wakes the caller.
 func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
-	c, l := a.lock.c, &a.leaseStorage
+	c := a.lock.c
+	l := &a.leaseStorage
 	*l = Lease{lock: a.lock, hold: h, isReleasedByCall: a.mode.isReleasedByCall, wasContended: wasContended, turn: h.core.Turns(), began: now}
 	l.fence.Store(h.core.Fence())
 	longest := a.lock.maxHold
@@ -401,9 +407,11 @@ func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	} else {
 		c.keeper.Limit(&h.core.Lease, now, longest)
 	}
-	h.current, h.backgroundCtx = l, &a.backgroundCtx
+	h.current = l
+	h.backgroundCtx = &a.backgroundCtx
 	c.wakeKeeperLocked(now)
-	a.lease, a.isTooLate = l, a.hasGivenUp()
+	a.lease = l
+	a.isTooLate = a.hasGivenUp()
 	a.wake()
 }
 

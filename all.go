@@ -78,24 +78,34 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	mode.defersMaxHold = true
 	began := l.c.clock.Now()
 	parts, busy, err := l.takeFreeParts(ctx, mode)
-	switch {
-	case parts != nil:
+	if parts != nil {
 		return l.combineParts(parts), nil
-	case err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrClosed)): // the call or the client has ended
-		return nil, acquireError(l.name, contextError(ctx), nil, err)
-	case err != nil: // the failed request counts towards the time limit of Try
-		mode.until = min(mode.until, began.Add(core.MaxTry))
+	}
+	if err != nil {
+		callOrClientEnded := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrClosed)
+		if callOrClientEnded {
+			return nil, acquireError(l.name, contextError(ctx), nil, err)
+		}
+		mode.until = min(mode.until, began.Add(core.MaxTry)) // the failed request counts towards the time limit of Try
 	}
 	for {
 		parts, lost, err := l.acquireParts(ctx, mode, busy)
-		switch {
-		case err == nil && lost == nil:
-			return l.combineParts(parts), nil
-		case err == nil && errors.Is(lost, ErrLost) && mode.waits && ctx.Err() != nil: // a part was lost, and no time is left to begin again
-			return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
-		case !errors.Is(lost, ErrLost) || ctx.Err() != nil: // only a lost part is a reason to begin again
-			return nil, cmp.Or(err, lost)
-		case !mode.waits:
+		partWasLost := errors.Is(lost, ErrLost)
+		if err == nil {
+			if lost == nil {
+				return l.combineParts(parts), nil
+			}
+			if partWasLost && mode.waits && ctx.Err() != nil { // no time is left to begin again
+				return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
+			}
+		}
+		if !partWasLost || ctx.Err() != nil { // only a lost part is a reason to begin again
+			if err != nil {
+				return nil, err
+			}
+			return nil, lost
+		}
+		if !mode.waits {
 			return nil, lost
 		}
 		l.c.cfg.Logger.Info("a lock was lost during the wait for the others, so the wait begins again", "name", l.name, "error", lost)
@@ -129,7 +139,9 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 		part.callAtEnd(cancel) // its loss ends the wait for the later ones
 	}
 	for _, part := range parts {
-		lost = cmp.Or(lost, part.Err())
+		if partErr := part.Err(); lost == nil { // Err also ends a part that has expired, so call it on every part
+			lost = partErr
+		}
 	}
 	if lost == nil && err == nil {
 		return parts, nil, nil
@@ -204,7 +216,8 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	if isInUse, held := l.partsInUse(); isInUse || !l.reachesAllParts(ctx) {
 		return nil, held, nil
 	}
-	start, now := time.Now(), c.clock.NowOrEarlier()
+	start := time.Now()
+	now := c.clock.NowOrEarlier()
 	deadline := min(c.clock.DeadlineOf(ctx), now.Add(core.RequestFirst))
 	notAfter := c.transport.ServerTime(deadline)
 	requests := l.requestsForParts(now)
@@ -285,7 +298,8 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 	}
 	grants := make([]core.Grant, len(requests))
 	for i := range requests {
-		r, grant := &requests[i], reply.Grant(i)
+		r := &requests[i]
+		grant := reply.Grant(i)
 		result := r.resultOf(&grant)
 		if result.Answer != core.Granted || now >= r.Kind.Terms.Until(r.Sent) {
 			return nil
@@ -384,9 +398,16 @@ func sendCombinedRelease(ctx context.Context, releases []*release) {
 	if err == nil {
 		reply, err = lockproto.ReadReleaseAll(raw, len(releases))
 	}
+	if err != nil {
+		for _, r := range releases {
+			r.wasCombined = true
+			r.combinedErr = err
+		}
+		return
+	}
 	for i, r := range releases {
-		if err != nil || reply.IsReleased(i) {
-			r.wasCombined, r.combinedErr = true, err
+		if reply.IsReleased(i) {
+			r.wasCombined = true
 		}
 	}
 }
@@ -400,7 +421,8 @@ func forEach[T any](items []T, f func(i int, item T) error) error {
 		return f(0, items[0])
 	}
 	var calls sync.WaitGroup
-	errs, running := make([]error, len(items)), make(chan struct{}, maxParallel)
+	errs := make([]error, len(items))
+	running := make(chan struct{}, maxParallel)
 	for i, item := range items {
 		running <- struct{}{}
 		calls.Go(func() {

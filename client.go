@@ -174,7 +174,8 @@ type lockBatchers struct{ acquire, release *transport.Batcher }
 type clientBatchers struct{ mutex, sharer, flushWorker lockBatchers }
 
 func (c *Client) newBatchers() clientBatchers {
-	t, s := c.transport, c.scripts
+	t := c.transport
+	s := c.scripts
 	var acquires, releases *transport.BatchRule
 	if c.cfg.FailoverPause == 0 {
 		always := func(_, _ []string) bool { return true }

@@ -127,7 +127,8 @@ func (l *Lease) hasWorkLocked() bool {
 
 // awaitWork waits, after Close has canceled the lease, until its work has stopped or its margin has passed.
 func (l *Lease) awaitWork() {
-	c, h := l.lock.c, l.hold
+	c := l.lock.c
+	h := l.hold
 	stopped := make(chan struct{})
 	c.mu.Lock()
 	l.workStopped = stopped

@@ -163,6 +163,7 @@ func (e *ReplyError) Advice() string {
 	case e.Message == replication.Replaced:
 		return ""
 	case e.Code != "ERR": // the code alone decides
+		return advice[e.Code]
 	case script.Denied(e.Message):
 		return advice["NOPERM"]
 	case script.NeedsLogin(e.Message):

@@ -20,7 +20,8 @@ type Election struct{ lock *Lock }
 // allows, even if replicas are down or the wait queue is full.
 func (c *Client) Election(name string, opts ...Option) *Election {
 	lock := c.Mutex(name, opts...)
-	lock.maxWait, lock.failsOnTooFew = 0, false
+	lock.maxWait = 0
+	lock.failsOnTooFew = false
 	if strings.HasPrefix(name, core.FlushLockPrefix) {
 		lock.batchers = &c.batchers.flushWorker
 	}
@@ -65,10 +66,13 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 // [ErrNotHeld].
 func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	s, err := e.state(ctx)
-	if err == nil && !s.Held {
-		err = fmt.Errorf("%w: no process is elected for %q", ErrNotHeld, e.lock.name)
+	if err != nil {
+		return s.Holder, err
 	}
-	return s.Holder, err
+	if !s.Held {
+		return s.Holder, fmt.Errorf("%w: no process is elected for %q", ErrNotHeld, e.lock.name)
+	}
+	return s.Holder, nil
 }
 
 func (e *Election) state(ctx context.Context) (State, error) {
@@ -101,7 +105,8 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 					return
 				}
 			case !seen || s.Holder != last:
-				seen, last = true, s.Holder
+				seen = true
+				last = s.Holder
 				if !yield(s.Holder, nil) {
 					return
 				}

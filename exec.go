@@ -117,7 +117,8 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 // deadline. Until endWrite reports an answer, no other call of this process gets these locks directly. Such a call would
 // keep the lock's value, so the server would accept the late write.
 func (l *Lease) beginWrite() (holds []lockproto.Hold, deadline core.Instant, err error) {
-	c, leases := l.lock.c, l.partsOrSelf()
+	c := l.lock.c
+	leases := l.partsOrSelf()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, lease := range leases {

@@ -78,7 +78,8 @@ const maxRaise = Fence(1 << 52)
 
 // sendRaise asks for a fence above seen.
 func (h *hold) sendRaise(ctx context.Context, deadline core.Instant, seen Fence) (lockproto.RaiseReply, error) {
-	l, c := h.lock, h.lock.c
+	l := h.lock
+	c := l.c
 	raise := lockproto.Raise{Keys: &l.keys, Owner: h.core.Owner, TTL: l.ttl, AboveFence: uint64(seen)}
 	raw, err := c.send(ctx, deadline, raise.Encode(c.scripts))
 	if err != nil {

@@ -133,8 +133,13 @@ func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error
 func (c *Client) Queues(ctx context.Context, match string) iter.Seq2[Queue, error] {
 	if !strings.ContainsAny(match, `*?[\`) {
 		return func(yield func(Queue, error) bool) {
-			if q, err := c.Queue(ctx, match, 0); err != nil || q.Held {
+			q, err := c.Queue(ctx, match, 0)
+			if err != nil {
 				yield(q, err)
+				return
+			}
+			if q.Held {
+				yield(q, nil)
 			}
 		}
 	}
@@ -363,7 +368,8 @@ func parseHolder(value string) Holder {
 	// The owner of a group begins with "*". Its label has a digit for each slot, which is 1 if the slot is taken.
 	if rest, ok := strings.CutPrefix(v.Label, groupLabel+" "); ok && s.isSharer && strings.HasPrefix(v.Owner, "*") {
 		slots, _, _ := strings.Cut(rest, " ")
-		h.Group, h.Label = max(1, strings.Count(slots, "1")), groupLabel
+		h.Group = max(1, strings.Count(slots, "1"))
+		h.Label = groupLabel
 	}
 	return h
 }
@@ -451,7 +457,8 @@ func (r *recentKeys) add(key string) bool {
 		return false
 	}
 	if len(r.latest) == maxRecent {
-		r.older, r.latest = r.latest, make(map[uint64]struct{}, maxRecent)
+		r.older = r.latest
+		r.latest = make(map[uint64]struct{}, maxRecent)
 	}
 	r.latest[hash] = struct{}{}
 	return true
@@ -505,7 +512,8 @@ func readOneByOne[T any](keys []string, read func(keys []string) ([]T, error)) (
 // readGroups sends one request for each group of keys, side by side.
 func readGroups[T any](groups [][]string, read func(keys []string) ([]T, error)) ([]T, error) {
 	var requests sync.WaitGroup
-	lists, errs := make([][]T, len(groups)), make([]error, len(groups))
+	lists := make([][]T, len(groups))
+	errs := make([]error, len(groups))
 	for i, keys := range groups {
 		requests.Go(func() { lists[i], errs[i] = read(keys) })
 	}

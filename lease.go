@@ -227,7 +227,8 @@ func (l *Lease) errAt(now core.Instant) error {
 		c.mu.Unlock()
 		return l.finish(ErrClosed)
 	}
-	if l.err == nil && c.keeper.Expire(&h.core.Lease, now) {
+	isActive := l.err == nil
+	if isActive && c.keeper.Expire(&h.core.Lease, now) {
 		c.mu.Unlock()
 		h.lose(h.core.Lease.End(), now)
 		c.mu.Lock()
@@ -240,7 +241,8 @@ func (l *Lease) errAt(now core.Instant) error {
 func (l *Lease) loseWithInner(end core.End) {
 	c := l.lock.c
 	c.mu.Lock()
-	err, leases := l.lostError(end), l.appendWithInnerLocked(nil)
+	err := l.lostError(end)
+	leases := l.appendWithInnerLocked(nil)
 	c.mu.Unlock()
 	wasActive := false
 	for _, lease := range leases {
@@ -270,7 +272,8 @@ func (l *Lease) finish(err error) error {
 	for cancel := range l.boundContexts {
 		cancels = append(cancels, *cancel)
 	}
-	isGrantTraced, atEnd := l.isGrantTraced, l.atEnd
+	isGrantTraced := l.isGrantTraced
+	atEnd := l.atEnd
 	c.mu.Unlock()
 	for _, cancel := range cancels {
 		cancel(err) // outside the lock: it runs callers' code
@@ -325,7 +328,8 @@ func (l *Lease) changeEndToLoss() error {
 
 // heldErrorLocked describes a lease of this process to the calls that wait for it.
 func (l *Lease) heldErrorLocked(now core.Instant) *HeldError {
-	h, s := l.hold.core, l.hold.lock.sharing
+	h := l.hold.core
+	s := l.hold.lock.sharing
 	return &HeldError{
 		Name: l.lock.name,
 		Holder: Holder{
@@ -399,7 +403,8 @@ func holdOf(l *core.Lease) *hold { return l.Holder.(*hold) }
 
 // start links a new hold with its line, its lock and the keeper's record.
 func (h *hold) start(ln *line, l *Lock) {
-	h.line, h.lock = ln, l
+	h.line = ln
+	h.lock = l
 	h.core.Lease.Holder = h
 }
 
@@ -432,7 +437,8 @@ func (h *hold) lose(end core.End, now core.Instant) {
 
 // startMaxHold begins the time of WithMaxHold for a lease whose call has deferred it, and for an inner lease.
 func (l *Lease) startMaxHold() {
-	c, longest := l.lock.c, l.lock.maxHold
+	c := l.lock.c
+	longest := l.lock.maxHold
 	if longest == 0 {
 		return
 	}
@@ -469,7 +475,8 @@ func (l *Lease) endAtMaxHold() {
 	}
 	defer c.tasks.EndWork()
 	c.mu.Lock()
-	leases, ctx := l.appendWithInnerLocked(nil), l.hold.backgroundCtx
+	leases := l.appendWithInnerLocked(nil)
+	ctx := l.hold.backgroundCtx
 	c.mu.Unlock()
 	releaseForHolders(ctx, leases...)
 }

@@ -80,7 +80,9 @@ const (
 
 // open makes an empty line. newOwner returns the owner for each place that it takes on the server.
 func (ln *line) open(l *Lock, id string, newOwner func() string) {
-	ln.lock, ln.id, ln.backgroundCtx = l, id, l.c.tasks.Context()
+	ln.lock = l
+	ln.id = id
+	ln.backgroundCtx = l.c.tasks.Context()
 	ln.core = core.NewLine(newOwner, rand.Float64())
 	ln.core.Of = ln
 	l.c.lines[id] = ln
@@ -105,7 +107,8 @@ func (ln *line) nextRequest(now core.Instant, isSentByCaller bool, until core.In
 // ask sends the next request in a goroutine of its own, since the waiters may leave while it is on its way. After a
 // failure, the request waits in a backlog instead.
 func (ln *line) ask(now core.Instant) {
-	c, key := ln.lock.c, ln.lock.key()
+	c := ln.lock.c
+	key := ln.lock.key()
 	if !ln.core.HasTrouble() && c.health.Failure(key) == nil {
 		r := ln.nextRequest(now, sentInBackground, core.Never)
 		ctx := ln.backgroundCtx
@@ -151,16 +154,20 @@ func (ln *line) handleResult(now core.Instant, r *acquireRequest, result acquire
 // ends.
 func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest, result acquireResult) {
 	h := ln.core.Hold()
-	switch {
-	case h != nil && h.Owner == r.Owner: // the owner has got the lock meanwhile, so the answer is out of date
-	case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // the line asks again for another call's TTL
-		ln.last.err = nil
-	case result.held != nil || result.err != nil && !transport.IsCutOff(result.err): // a request that was cut off says nothing about Redis
-		ln.last = answer{result.held, result.err, now}
+	isOutdated := h != nil && h.Owner == r.Owner // the owner has got the lock meanwhile
+	if !isOutdated {
+		switch {
+		case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // the line asks again for another call's TTL
+			ln.last.err = nil
+		case result.held != nil, result.err != nil && !transport.IsCutOff(result.err): // a request that was cut off says nothing about Redis
+			ln.last = answer{result.held, result.err, now}
+		}
 	}
 	ln.apply(now, move)
+	if ln.core.Len() == 0 { // no call waits any more
+		return
+	}
 	switch {
-	case ln.core.Len() == 0: // no call waits any more
 	case !result.Answer.IsFailure():
 		ln.lock.c.listen()
 	case ln.last.err != nil && ln.retry != nil: // a first request may only have been too short for a slow link
@@ -240,7 +247,8 @@ func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 // serve gives the hold that the line has got from the server to a waiter.
 func (ln *line) serve(now core.Instant, w *core.Waiter) {
 	wasContended := ln.last.held != nil || ln.isContended
-	ln.last, ln.isContended = answer{}, true // later calls wait behind this one
+	ln.last = answer{}
+	ln.isContended = true // later calls wait behind this one
 	waiter := w.Call.(lineWaiter)
 	h := ln.firstHold
 	if h == nil {
@@ -249,7 +257,8 @@ func (ln *line) serve(now core.Instant, w *core.Waiter) {
 	ln.firstHold = nil
 	h.core = ln.core.Hold()
 	if ln.retry != nil { // after an outage, grants come faster than replicas confirm them, so those waits get a low priority
-		h.priority, ln.retry = gate.Backlog, nil
+		h.priority = gate.Backlog
+		ln.retry = nil
 	}
 	h.start(ln, waiter.waitingCall().lock)
 	waiter.accept(h, now, wasContended)
@@ -283,14 +292,18 @@ func (ln *line) holder(now core.Instant) *HeldError {
 
 // lastAnswer returns the holder of the lock, and why there is no usable answer, as far as they are known.
 func (ln *line) lastAnswer(now core.Instant) answer {
-	c, silence := ln.lock.c, now.Sub(ln.sent)
-	switch failure := c.health.Failure(ln.lock.key()); {
-	case !ln.core.IsAsking() && !ln.core.IsReleasing(): // no request is on its way
-	case failure != nil:
-		return answer{ln.holder(now), failure, now}
-	case ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil: // the wait in the backlog is no silence
-	case silence >= max(longSilence, c.health.Patience()):
-		return answer{ln.holder(now), fmt.Errorf("no answer for %s", silence), now}
+	c := ln.lock.c
+	silence := now.Sub(ln.sent)
+	failure := c.health.Failure(ln.lock.key())
+	hasRequestInFlight := ln.core.IsAsking() || ln.core.IsReleasing()
+	if hasRequestInFlight {
+		if failure != nil {
+			return answer{ln.holder(now), failure, now}
+		}
+		waitsInBacklog := ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil // which does not count as silence
+		if !waitsInBacklog && silence >= max(longSilence, c.health.Patience()) {
+			return answer{ln.holder(now), fmt.Errorf("no answer for %s", silence), now}
+		}
 	}
 	return answer{ln.holder(now), ln.last.err, ln.last.at}
 }

@@ -91,7 +91,9 @@ func (c *Client) setSubscribed(live bool, err error) {
 // receive handles a message of a script: the lock was handed to this client, or another process waits for a lock that it holds.
 func (c *Client) receive(text string) {
 	message, ok := lockproto.ReadMessage(text)
-	key, owner, grant := message.Key, message.Owner, message.Grant
+	key := message.Key
+	owner := message.Owner
+	grant := message.Grant
 	if !ok || !strings.HasPrefix(owner, script.ValueMark+c.id+".") {
 		return // for another client, whose locks are not ours to release
 	}
@@ -107,7 +109,8 @@ func (c *Client) receive(text string) {
 		return
 	}
 	now := c.clock.Now()
-	ln, sharing := c.lines[key], sharingOf(owner)
+	ln := c.lines[key]
+	sharing := sharingOf(owner)
 	if sharing.isSharer {
 		ln = c.lines[owner] // a reader or a caller of a semaphore has a line for each owner
 	}

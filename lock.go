@@ -103,7 +103,8 @@ func (l *Lock) fail(err error) {
 // lockOfKey describes a lock by its key alone.
 func (c *Client) lockOfKey(key string, s sharing) *Lock {
 	l := c.lockTemplate
-	l.name, l.keys = key, lockproto.KeysOf(key)
+	l.name = key
+	l.keys = lockproto.KeysOf(key)
 	l.setSharing(s)
 	return &l
 }
@@ -111,7 +112,8 @@ func (c *Client) lockOfKey(key string, s sharing) *Lock {
 // setSharing gives a semaphore or a reader's lock its own scripts and keys. It does nothing for a mutex.
 func (l *Lock) setSharing(s sharing) {
 	if s.isSharer {
-		l.sharing, l.batchers = s, &l.c.batchers.sharer
+		l.sharing = s
+		l.batchers = &l.c.batchers.sharer
 		l.keys = l.keys.ForSharer()
 	}
 }

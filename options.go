@@ -74,7 +74,8 @@ func WithMaxHold(d time.Duration) Option {
 func WithReplicas(n int) Option {
 	return option(func(l *Lock) {
 		l.fail(checkReplicas(l.c.conn, n))
-		l.replicas, l.failsOnTooFew = n, true
+		l.replicas = n
+		l.failsOnTooFew = true
 	})
 }
 

@@ -18,8 +18,11 @@ import (
 func withReentry(obtain obtainFunc) obtainFunc {
 	return func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		lease, err := l.reenter(ctx, mode)
-		if lease != nil || err != nil {
+		if err != nil {
 			return lease, err
+		}
+		if lease != nil {
+			return lease, nil
 		}
 		if err := checkContext(ctx); err != nil { // it may have ended with the outer lease
 			return nil, unavailable("acquire", l.name, err)
@@ -89,7 +92,8 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	held := l.heldErrorLocked(c.clock.Now())
-	held.Own, held.hint = true, ", and another inner call has its turn: if that one is the caller, it has to pass down the context of its own lease"
+	held.Own = true
+	held.hint = ", and another inner call has its turn: if that one is the caller, it has to pass down the context of its own lease"
 	return false, acquireError(inner.name, contextError(ctx), held, nil)
 }
 
@@ -221,7 +225,8 @@ func (l *Lock) explainOwnHold(ctx context.Context, err error) {
 	if own := l.leaseIn(ctx); own != nil {
 		var held *HeldError
 		if errors.As(err, &held) {
-			held.Own, held.hint = true, l.hintFor(own)
+			held.Own = true
+			held.hint = l.hintFor(own)
 		}
 	}
 }

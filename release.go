@@ -72,7 +72,8 @@ type release struct {
 
 // beginRelease ends the lease, and passes the lock to the next call of this process if it may.
 func (l *Lease) beginRelease(ctx context.Context) release {
-	c, h := l.lock.c, l.hold
+	c := l.lock.c
+	h := l.hold
 	now := c.clock.Now()
 	r := release{lease: l, began: now}
 	why := l.errAt(now) // why the lease is over: an earlier end, or else this release
@@ -114,7 +115,8 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 
 // endTurnLocked gives the hold to the next call of this process, or prepares its release on the server.
 func (r *release) endTurnLocked() {
-	c, h := r.lease.lock.c, r.lease.hold
+	c := r.lease.lock.c
+	h := r.lease.hold
 	var next *core.Waiter
 	var waitsAgain bool
 	if h.line != nil && !c.closed {
@@ -154,7 +156,8 @@ func (r *release) finish(ctx context.Context) error {
 
 // newMachine returns the state machine of the release. The release may go on until graceEnd even if ctx has ended.
 func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEnd core.Instant) {
-	h, c := r.lease.hold, r.lease.lock.c
+	h := r.lease.hold
+	c := r.lease.lock.c
 	began := r.began
 	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.key()) == nil {
 		began = answered // the time behind other releases of All or Close does not count while Redis answers
@@ -170,7 +173,9 @@ func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEn
 
 // send carries out the steps that core.Release decides.
 func (r *release) send(ctx context.Context) error {
-	l, h, c := r.lease, r.lease.hold, r.lease.lock.c
+	l := r.lease
+	h := l.hold
+	c := l.lock.c
 	defer h.undoUnanswered(ctx)
 	machine, graceEnd := r.newMachine(ctx)
 	now := c.clock.NowOrEarlier()
@@ -214,7 +219,8 @@ func (r *release) send(ctx context.Context) error {
 
 // continueInBackground leaves the release to an undo.
 func (r *release) continueInBackground(ctx context.Context, cause error) {
-	h, c := r.lease.hold, r.lease.lock.c
+	h := r.lease.hold
+	c := r.lease.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tasks.IsStopped() {
@@ -233,7 +239,8 @@ func (r *release) continueInBackground(ctx context.Context, cause error) {
 // usedFence returns the last fence that this process has used, or 0 if the server knows it. The server does not know the
 // fences of calls that have passed the lock on among themselves.
 func (r *release) usedFence() uint64 {
-	l, c := r.lease, r.lease.lock.c
+	l := r.lease
+	c := l.lock.c
 	used := l.hold.core.Used()
 	if c.clock.NowOrEarlier().Sub(l.began) > c.cfg.FenceTTL/2 { // the counter may be gone, and the server's clock set back
 		used = max(used, uint64(l.Fence()))
@@ -243,7 +250,9 @@ func (r *release) usedFence() uint64 {
 
 // sendOnce sends one request. The first one also asks for the next turn, and the line handles its result.
 func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst bool) (deleted bool, err error) {
-	h, c, next := r.lease.hold, r.lease.lock.c, &r.next
+	h := r.lease.hold
+	c := r.lease.lock.c
+	next := &r.next
 	waitsAgain := isFirst && next.Owner != ""
 	var got response
 	isSent := isFirst && r.wasCombined
@@ -261,14 +270,16 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 	result := acquireResult{Reply: core.Reply{Answer: core.Late}} // no place was made for a next turn
 	switch {
 	case got.err != nil:
-		result, err = next.readResponse(got), got.err
+		result = next.readResponse(got)
+		err = got.err
 		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.Patience() {
 			result.err = transport.CutOff(result.err) // the lease has ended too soon for an answer, so waiters must not report an outage
 		}
 	case isSent: // the combined request of All has succeeded
 		deleted = true
 	case waitsAgain && lockproto.AnswersNext(got.reply): // the process waits again, or has the lock again
-		result, deleted = next.readResponse(got), true
+		result = next.readResponse(got)
+		deleted = true
 	default:
 		var reply lockproto.ReleaseReply
 		reply, err = lockproto.ReadRelease(got.reply)
@@ -313,7 +324,8 @@ const maxAbandonWait = 100 * time.Millisecond
 // abandon releases, in the background, a lease that its caller will not get. It waits briefly for that, and not beyond
 // until.
 func (l *Lease) abandon(ctx context.Context, until core.Instant) {
-	c, key := l.lock.c, l.lock.key()
+	c := l.lock.c
+	key := l.lock.key()
 	until = min(until, c.clock.Now().Add(maxAbandonWait))
 	c.startWithdrawal([]string{key}, func() { l.lock.source.giveBack(ctx, l) })
 	c.withdrawals.await(ctx, c.clock, key, until)
@@ -328,7 +340,8 @@ type pendingRelease struct {
 
 // startPendingReleaseLocked releases a hold in the background. c.mu must be held.
 func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Unanswered) *pendingRelease {
-	c, key := h.lock.c, h.lock.key()
+	c := h.lock.c
+	key := h.lock.key()
 	p := &pendingRelease{undo: h.newUndoLocked(ctx, unanswered)}
 	p.atEnd = p.remove
 	c.pendingReleases[key] = append(c.pendingReleases[key], p)
@@ -337,7 +350,8 @@ func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Un
 }
 
 func (p *pendingRelease) remove() {
-	c, key := p.lock.c, p.lock.key()
+	c := p.lock.c
+	key := p.lock.key()
 	c.pendingReleases[key] = slices.DeleteFunc(c.pendingReleases[key], func(other *pendingRelease) bool { return other == p })
 	if len(c.pendingReleases[key]) == 0 {
 		delete(c.pendingReleases, key)

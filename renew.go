@@ -290,8 +290,10 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 	if !isKept() {
 		return
 	}
-	err := c.renew(ctx, []*core.Lease{l}, core.Never)
-	if err == nil && wasMissing && isKept() {
+	if err := c.renew(ctx, []*core.Lease{l}, core.Never); err != nil {
+		return
+	}
+	if wasMissing && isKept() {
 		c.layout.StartSurvey(ctx) // the lock exists after all, so find out whether a proxy spreads the keys over servers
 	}
 }

@@ -31,7 +31,8 @@ func (l *Lock) needsReplicas() bool { return l.replicas > 0 || l.c.cfg.Sentinel 
 func withReplicas(obtain obtainFunc) obtainFunc {
 	return func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		unconfirmed := mode
-		unconfirmed.defersMaxHold, unconfirmed.until = true, l.c.endOfCall(ctx, mode)
+		unconfirmed.defersMaxHold = true
+		unconfirmed.until = l.c.endOfCall(ctx, mode)
 		unconfirmed.reserve += l.confirmReserve()
 		watch := l.c.watches.join(l.key())
 		defer l.c.watches.leave(l.key())
@@ -41,10 +42,13 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 				return nil, acquireError(l.name, contextError(ctx), nil, outage)
 			}
 		}
-		if err == nil && !mode.defersMaxHold {
+		if err != nil {
+			return nil, err
+		}
+		if !mode.defersMaxHold {
 			lease.startMaxHold()
 		}
-		return lease, err
+		return lease, nil
 	}
 }
 
@@ -70,7 +74,8 @@ func (l *Lock) confirmReserve() time.Duration {
 
 // obtainReplicated calls obtain until the replicas have a grant. It gives back each grant that they lack.
 func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acquireMode, watch *replicaWatch) (*Lease, error) {
-	c, until := l.c, mode.until
+	c := l.c
+	until := mode.until
 	var replicaErr error // why the replicas have not confirmed the last grant
 	var replicaErrAt core.Instant
 	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.
@@ -110,7 +115,8 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 			if replicaErr == nil {
 				c.cfg.Logger.Warn("a lock waits for replicas", "name", l.name, "error", err)
 			}
-			replicaErr, replicaErrAt = err, c.clock.Now()
+			replicaErr = err
+			replicaErrAt = c.clock.Now()
 		}
 		if c.clock.SleepUntil(ctx, again) != nil || ctx.Err() != nil {
 			return nil, explain(acquireError(l.name, contextError(ctx), nil, err))
@@ -175,7 +181,8 @@ func (l *Lease) confirmWithRetries(ctx context.Context) error {
 
 // confirm waits until the replicas have the lock. Calls of this process that pass the lock on need to wait only once.
 func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
-	c, h := l.lock.c, l.hold
+	c := l.lock.c
+	h := l.hold
 	c.mu.Lock()
 	known := h.confirmed && h.replicas >= l.lock.replicas
 	fence := l.expectedFenceLocked()
@@ -192,7 +199,8 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	if lease := &h.core.Lease; lease.End() != core.NotEnded || now >= lease.Until() {
 		return errGrantGone
 	}
-	h.confirmed, h.replicas = true, max(h.replicas, l.lock.replicas)
+	h.confirmed = true
+	h.replicas = max(h.replicas, l.lock.replicas)
 	return nil
 }
 
@@ -210,7 +218,8 @@ const maxConfirmAttempt = 2 * core.MaxTry
 // confirmDeadlineLocked returns when confirm gives up. With Sentinel, it may use the whole lease, up to maxConfirmAttempt.
 // Otherwise it has only the share of the lease that a renewal gets, or more on a slow link.
 func (l *Lease) confirmDeadlineLocked() core.Instant {
-	c, lease := l.lock.c, &l.hold.core.Lease
+	c := l.lock.c
+	lease := &l.hold.core.Lease
 	now := c.clock.Now()
 	latest := min(lease.Until(), now.Add(maxConfirmAttempt))
 	if c.cfg.Sentinel != nil {
@@ -234,9 +243,9 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 	if err == nil {
 		usual := max(time.Duration(c.confirmTime.Load()), c.health.RoundTrip(l.lock.key()))
 		c.confirmTime.Store(int64(min(c.clock.Now().Sub(sent), usual+usual/4))) // one slow answer changes little
-	}
-	if err == nil && !lockproto.IsAllRenewed(reply) {
-		_ = l.endAsLost() // the caller never gets this lease
+		if !lockproto.IsAllRenewed(reply) {
+			_ = l.endAsLost() // the caller never gets this lease
+		}
 	}
 	if l.Err() != nil && !errors.Is(err, replication.ErrNotReplicated) {
 		return errGrantGone
@@ -345,7 +354,8 @@ func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool)
 func (w *replicaWatch) outage(now core.Instant, reserve time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	minWaited, maxAge := longSilence, longSilence+reserve // of all failed grants together, and of the last one
+	minWaited := longSilence        // of all failed grants together
+	maxAge := longSilence + reserve // of the last failed grant
 	if !w.grants.IsOutage(now, minWaited, maxAge) {
 		return nil
 	}

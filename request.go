@@ -49,10 +49,12 @@ const (
 // send sends the request. waits asks for a place in the line if the lock is held.
 func (r *acquireRequest) send(ctx context.Context, waits bool) response {
 	l := r.lock
-	ttl, place := l.ttl, l.place.newcomer
+	ttl := l.ttl
+	place := l.place.newcomer
 	// The lock has its usual arguments encoded in advance. Others are encoded here, with 0 for no limit on the line's length.
 	if terms := r.Kind.Terms; r.isSuccessor || terms != l.kind.Terms {
-		ttl, place = lockproto.MillisOf(terms.TTL), lockproto.NewPlaceTerms(terms, 0, l.c.channelPrefix())
+		ttl = lockproto.MillisOf(terms.TTL)
+		place = lockproto.NewPlaceTerms(terms, 0, l.c.channelPrefix())
 	}
 	acquire := r.describe(ttl, place)
 	if !waits {
@@ -265,7 +267,10 @@ func startAsyncRequest(ctx context.Context, r acquireRequest, waits bool, limit 
 		async.response = async.request.send(ctx, waits)
 		c.asyncRequests.Add(-1)
 		close(async.ended)
-		if async.response.err == nil && c.isClosed() {
+		if async.response.err != nil {
+			return
+		}
+		if c.isClosed() {
 			// Close cuts the cleanup of failed calls short, so that may have ended before this request took the lock.
 			c.tasks.RunWhenIdle(func() { async.undo(ctx) })
 		}

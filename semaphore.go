@@ -231,7 +231,9 @@ func (q *sharerQueue) addLatePlace(a *queuedCall, now core.Instant) {
 // returns the place's own call, which has given up and releases the lock.
 func (q *sharerQueue) nextCall(p *sharerPlace) *call {
 	isBehind := false
-	for e, n := q.calls.Front(), 0; e != nil && n < maxPlaces; e, n = e.Next(), n+1 {
+	visited := 0
+	for e := q.calls.Front(); e != nil && visited < maxPlaces; e = e.Next() {
+		visited++
 		a := &e.Value.(*queuedCall).call
 		// A call gets its channel ready only when it begins to wait, after its first request.
 		isWaiting := !a.hasGivenUp() && (a.ready != nil || a == p.call)
@@ -241,7 +243,9 @@ func (q *sharerQueue) nextCall(p *sharerPlace) *call {
 		if isWaiting && isBehind {
 			break
 		}
-		isBehind = isBehind || a == p.call
+		if a == p.call {
+			isBehind = true
+		}
 	}
 	return p.call
 }
@@ -273,7 +277,9 @@ func (p *sharerPlace) assign(a *call, now core.Instant) {
 
 // nextOwner returns an owner for the place. Messages find the line of a sharer by its owner.
 func (p *sharerPlace) nextOwner() string {
-	if ln, lines := &p.line, p.queue.c.lines; p.hasOwner {
+	if p.hasOwner {
+		ln := &p.line
+		lines := p.queue.c.lines
 		delete(lines, ln.id)
 		ln.id = ln.lock.newOwner()
 		lines[ln.id] = ln

@@ -38,7 +38,8 @@ import (
 // Pass retries until ctx is done or the lease expires, for at most 9 s. If the error matches [ErrUnavailable] or
 // [ErrLost], no ticket is issued, the lease has ended, and the lock is released.
 func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err error) {
-	c, leases := l.lock.c, l.partsOrSelf()
+	c := l.lock.c
+	leases := l.partsOrSelf()
 	ttl = roundTTL(ttl)
 	if err := c.cfg.checkTTL(ttl); err != nil {
 		return "", err
@@ -57,7 +58,9 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	callDeadline := min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry))
 	ctx, cancel := outliveLease(ctx)
 	defer cancel()
-	owners, sent, parts := make([]string, len(leases)), make([]core.Unanswered, len(leases)), make([]string, len(leases))
+	owners := make([]string, len(leases))
+	sent := make([]core.Unanswered, len(leases))
+	parts := make([]string, len(leases))
 	err = forEach(leases, func(i int, lease *Lease) (err error) {
 		owners[i] = lease.lock.newTicketOwner(ttl)
 		parts[i] = base64.RawURLEncoding.EncodeToString([]byte(lease.lock.key())) + "." + bareOwner(owners[i])
@@ -66,7 +69,8 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	})
 	for i, lease := range leases {
 		lease.hold.undoUnanswered(ctx)
-		if h := lease.hold; err != nil { // the lock may be with either owner, so release it for both
+		if err != nil { // the lock may be with either owner, so release it for both
+			h := lease.hold
 			c.mu.Lock()
 			h.startPendingReleaseLocked(ctx, core.Unanswered{})
 			ofTicket := newUndo(ctx, h.lock, owners[i], sent[i], 0)
@@ -169,7 +173,8 @@ func (c *Client) beginPass(leases []*Lease) error {
 // detachHold ends a lease for a reason, and stops its renewals without releasing the lock. It returns why the lease is
 // over, which is another reason if the lease was lost before.
 func (l *Lease) detachHold(reason error) error {
-	c, h := l.lock.c, l.hold
+	c := l.lock.c
+	h := l.hold
 	why := l.finish(reason)
 	now := c.clock.Now()
 	c.mu.Lock()
@@ -185,12 +190,14 @@ func (l *Lease) detachHold(reason error) error {
 // passTo ends a lease, and gives its lock to the owner of a ticket. It returns the unanswered requests, which may still
 // run.
 func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, callDeadline core.Instant) (unanswered core.Unanswered, err error) {
-	c, h := l.lock.c, l.hold
+	c := l.lock.c
+	h := l.hold
 	if why := l.detachHold(errPassed); why != errPassed {
 		return unanswered, why
 	}
 	c.mu.Lock()
-	until, used := min(h.core.Lease.Until(), callDeadline), max(h.core.Used(), h.core.Fence())
+	until := min(h.core.Lease.Until(), callDeadline)
+	used := max(h.core.Used(), h.core.Fence())
 	c.mu.Unlock()
 	for failures := 0; ; failures++ {
 		now := c.clock.Now()
@@ -233,7 +240,10 @@ func (l *Lock) sendPass(ctx context.Context, deadline core.Instant, transfer loc
 
 // parseTicket returns the locks of a ticket as one lock of All.
 func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
-	opts = append(slices.Clip(opts), option(func(l *Lock) { l.isReentrant, l.source = false, ticketSource{} }))
+	opts = append(slices.Clip(opts), option(func(l *Lock) {
+		l.isReentrant = false
+		l.source = ticketSource{}
+	}))
 	var locks []*Lock
 	for part := range strings.SplitSeq(strings.TrimSpace(ticket), ",") {
 		match := ticketPart.FindStringSubmatch(part)
@@ -308,7 +318,8 @@ func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 // restoreTicket gives the adopted locks back to the ticket, and waits a little for that. It restores the first
 // lock last, because an adopter that gets that lock must find all the others.
 func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
-	c, firstKey := locks[0].c, locks[0].key()
+	c := locks[0].c
+	firstKey := locks[0].key()
 	now := c.clock.Now()
 	until := min(now.Add(maxWithdrawal), max(now.Add(maxAbandonWait), c.clock.DeadlineOf(ctx)))
 	ctx = context.WithoutCancel(ctx)
@@ -331,10 +342,13 @@ type ticketSource struct{ owner string }
 func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, deadline core.Instant, a lockproto.Acquire) (any, error) {
 	adopt := lockproto.Transfer{Keys: a.Keys, From: s.owner, To: a.Owner, TTL: a.TTL, Label: a.Label, NotAfter: a.NotAfter}
 	reply, err := l.c.send(ctx, deadline, adopt.Encode(l.c.scripts))
-	if err == nil && lockproto.IsGone(reply) {
+	if err != nil {
+		return reply, err
+	}
+	if lockproto.IsGone(reply) {
 		return nil, &LostError{Name: l.name, Reason: "its ticket has expired or was adopted before, or the lock was broken"}
 	}
-	return reply, err
+	return reply, nil
 }
 
 func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) {

@@ -61,8 +61,10 @@ type undos struct {
 // used, or 0.
 func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) *undo {
 	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func() {}, endWithdrawal: func() {}}
-	u.backgroundCtx, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
-	u.send, u.request = u.sendRelease, newBacklogEntry(u.prepare)
+	u.backgroundCtx = *l.c.tasks.WithValuesOf(ctx)
+	u.ttl = l.kind.Terms.TTL
+	u.send = u.sendRelease
+	u.request = newBacklogEntry(u.prepare)
 	return u
 }
 
@@ -101,10 +103,12 @@ func (c *Client) countDroppedUndoLocked(now core.Instant) {
 
 // handleStaleReply handles the reply to a request whose owner is not in use any more. c.mu must be held.
 func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r core.Reply) {
+	if r.Answer == core.NoAnswer { // the request may still run, as its undo assumes
+		return
+	}
 	id := lockOwner{l.key(), owner}
 	u := c.undos.awaitingAnswer[id]
 	switch {
-	case r.Answer == core.NoAnswer: // the request may still run, as its undo assumes
 	case u != nil: // the undo need not wait for this request any more
 		u.machine.Answered()
 		if u.request.task.IsWaiting() {
@@ -204,7 +208,8 @@ func (u *undo) logIfUnreleased() {
 
 // sendRelease gives up whatever the owner has: the lock or a place in the line. The caller must not hold c.mu.
 func (u *undo) sendRelease(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
-	l, c := u.lock, u.lock.c
+	l := u.lock
+	c := l.c
 	raw, err := l.sendRelease(ctx, deadline, lockproto.Release{Keys: &l.keys, Owner: u.owner, UsedFence: u.usedFence})
 	if err != nil {
 		return lockproto.ReleaseReply{}, err
