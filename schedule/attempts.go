@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,17 +42,23 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 				err = r.withdrawRetry(leaseCtx, &w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1))
 			} else {
 				outcome = outcomeWithoutRetry(ctx, leaseCtx, outcome, jobErr, err)
-				err = cmp.Or(err, r.withdrawRetry(leaseCtx, &w, outcome, jobErr))
+				withdrawErr := r.withdrawRetry(leaseCtx, &w, outcome, jobErr) // also after an error
+				if err == nil {
+					err = withdrawErr
+				}
 			}
 		}
 		resigns := r.conclude(leaseCtx, w, t, outcome, jobErr)
-		switch {
-		case err == nil && isUnable:
+		if err != nil {
+			return err
+		}
+		if isUnable {
 			return errUnable
-		case err == nil && resigns:
+		}
+		if resigns {
 			return errFailedHere
 		}
-		return err
+		return nil
 	}
 }
 
@@ -145,21 +150,17 @@ func withAttemptNumber(n, most int, err error) error {
 // over from the last one can't write any more. isClaimed is false if there is no next attempt: the job was
 // paused, an operator has stopped the run, or leaseCtx has ended.
 func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, w *work) (isClaimed bool, err error) {
-	if err := r.awaitRetry(leaseCtx, w); err != nil || w.stop != nil {
+	if err := r.awaitRetry(leaseCtx, w); err != nil {
+		return false, nil
+	}
+	if w.stop != nil {
 		return false, nil
 	}
 	w.failed = w.Fence
 	for failures := 0; ; failures++ {
 		err := lease.RaiseFence(leaseCtx, w.failed)
 		if err == nil {
-			if isClaimed, err = r.claim(leaseCtx, lease, w); isClaimed {
-				return true, err
-			}
-			w.Fence = w.failed // claim has set the new fence, but Redis knows the last attempt by the old one
-			if err == nil {
-				w.stop = r.readStop(leaseCtx, w)
-			}
-			return false, err
+			break
 		}
 		if jobstore.IsRefusal(err) || errors.Is(err, lockkeeper.ErrLost) {
 			return false, err
@@ -168,6 +169,16 @@ func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, w *wor
 			return false, nil
 		}
 	}
+	isClaimed, err = r.claim(leaseCtx, lease, w)
+	if isClaimed {
+		return true, nil
+	}
+	w.Fence = w.failed // claim has set the new fence, but Redis knows the last attempt by the old one
+	if err != nil {
+		return false, err
+	}
+	w.stop = r.readStop(leaseCtx, w)
+	return false, nil
 }
 
 // awaitRetry waits until the pause before the next attempt is over, or an operator stops the run or

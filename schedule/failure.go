@@ -27,7 +27,8 @@ func (f failure) headStartLeft(j *Job, w work, st jobstore.State, now time.Time,
 	if f.at.IsZero() || w.Kind == "" || !p.exist {
 		return 0
 	}
-	wait, waited := headStart, time.UnixMicro(st.Now).Sub(w.scheduled).Abs()
+	wait := headStart
+	waited := time.UnixMicro(st.Now).Sub(w.scheduled).Abs()
 	if w.Kind == jobstore.Tick {
 		due := j.tickAt(w.scheduled).at
 		wait += 2 * min(p.behind, earlyMost)

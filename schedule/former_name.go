@@ -41,8 +41,11 @@ func (r *runner) followFormer(ctx context.Context) (jobstore.State, error) {
 		return jobstore.State{}, err
 	}
 	former, err := r.former.look(ctx, 1, 0)
-	if err != nil || former.Last == 0 {
+	if err != nil {
 		return former.State, err
+	}
+	if former.Last == 0 {
+		return former.State, nil
 	}
 	own, err := r.look(ctx, 1, 0)
 	if err != nil {
@@ -53,11 +56,11 @@ func (r *runner) followFormer(ctx context.Context) (jobstore.State, error) {
 	}
 	switch {
 	case former.Paused != nil && own.Paused == nil:
-		err = sharePause(ctx, r.former, *former.Paused, r, own.State)
+		return former.State, sharePause(ctx, r.former, *former.Paused, r, own.State)
 	case former.Paused == nil && own.Paused != nil:
-		err = sharePause(ctx, r, *own.Paused, r.former, former.State)
+		return former.State, sharePause(ctx, r, *own.Paused, r.former, former.State)
 	}
-	return former.State, err
+	return former.State, nil
 }
 
 // sharePause gives the pause of one name to the other name, or ends it if the other was resumed later.
@@ -159,7 +162,8 @@ func (r *runner) finishUnderFormerName(leaseCtx context.Context, w work, outcome
 	if claimed == nil {
 		return
 	}
-	w.Attempt, w.output = claimed.Attempt, ""
+	w.Attempt = claimed.Attempt
+	w.output = ""
 	if err := r.former.finish(leaseCtx, &w, outcome, problem, again); err != nil {
 		r.former.log("the end of a run was not told", err)
 	}

@@ -25,7 +25,8 @@ const (
 // report reports this process until ctx ends, and logs processes with other jobs.
 func (s *Scheduler) report(ctx context.Context) {
 	since := s.cfg.Now().UnixMicro()
-	othersDiffer, isClockWrong := false, false
+	othersDiffer := false
+	isClockWrong := false
 	var members []jobstore.Member
 	forgotten := false                // Redis may have lost the jobs
 	wasAway := false                  // the last report got no answer
@@ -37,8 +38,12 @@ func (s *Scheduler) report(ctx context.Context) {
 			switch {
 			case err == nil:
 				s.roster.Store(&roster)
-				members, forgotten = roster.Members, forgotten || !roster.WasKnown
-				othersDiffer, isClockWrong = s.compare(members, othersDiffer), s.checkClock(members, isClockWrong)
+				members = roster.Members
+				if !roster.WasKnown {
+					forgotten = true
+				}
+				othersDiffer = s.compare(members, othersDiffer)
+				isClockWrong = s.checkClock(members, isClockWrong)
 				if !roster.WasKnown || wasAway {
 					refreshAt = time.Time{}
 				}
@@ -64,10 +69,13 @@ func (s *Scheduler) report(ctx context.Context) {
 		}
 		select {
 		case <-s.heard: // a server that is back may have lost the report
-			reportAt, refreshAt = time.Time{}, time.Time{}
+			reportAt = time.Time{}
+			refreshAt = time.Time{}
 		case <-s.changed:
 			stale := slices.DeleteFunc(slices.Clone(s.jobs()), func(r *runner) bool { return !r.isStale.Swap(false) })
-			forgotten = s.syncJobs(ctx, members, stale, s.store.Join) != nil || forgotten
+			if err := s.syncJobs(ctx, members, stale, s.store.Join); err != nil {
+				forgotten = true
+			}
 		case <-time.After(time.Until(next)):
 		case <-ctx.Done():
 		}

@@ -63,8 +63,12 @@ func (r *runner) watch(ctx context.Context, w work) (time.Duration, error) {
 // watchLock is watch for one name of the job: named is r, or r.former.
 func (r *runner) watchLock(ctx context.Context, named *runner) (time.Duration, error) {
 	lock, err := r.locks.Inspect(ctx, jobstore.LockName(r.cfg.Name, named.Name))
-	if err != nil || lock.Held { // look again just after the lock would expire
-		return max(lock.Left+raceRest, time.Second), err
+	afterExpiry := max(lock.Left+raceRest, time.Second) // look again just after the lock would expire
+	if err != nil {
+		return afterExpiry, err
+	}
+	if lock.Held {
+		return afterExpiry, nil
 	}
 	lease, err := named.lock.Try(ctx)
 	if errors.Is(err, lockkeeper.ErrHeld) {
@@ -108,8 +112,11 @@ func (r *runner) isInDoubt(w work) bool {
 func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeeper.Lease) error {
 	found, err := named.look(ctx, min(r.Retries+1, mostRead), 0) // enough records for the attempts of one run
 	lost := r.unsettled(found.State, r.cfg.Now())
-	if err != nil || lost == (jobstore.Attempt{}) {
+	if err != nil {
 		return err
+	}
+	if lost == (jobstore.Attempt{}) {
+		return nil
 	}
 	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone { // this process knows the end that Redis lacks
 		_, err := r.store.Finish(ctx, named.Name, end)

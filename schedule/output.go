@@ -84,7 +84,8 @@ func cutOutput(run Run, from int64, text string, offset int64) Output {
 	start := max(offset, from, end-MaxOutput)
 	text = text[start-from:]
 	for i := 1; start > offset && i < utf8.UTFMax && text != "" && !utf8.RuneStart(text[0]); i++ {
-		start, text = start+1, text[1:]
+		start++
+		text = text[1:]
 	}
 	for i := len(text) - 1; run.Outcome == "" && i >= max(0, len(text)-utf8.UTFMax); i-- {
 		if utf8.RuneStart(text[i]) {

@@ -60,7 +60,9 @@ func (b *outputBuffer) Write(p []byte) (int, error) {
 	if len(b.bytes)+n > 2*MaxOutput {
 		drop := int(firstKept(b.end()+int64(n)) - b.start)
 		old := min(drop, len(b.bytes))
-		b.start, b.bytes, p = b.start+int64(drop), slices.Delete(b.bytes, 0, old), p[drop-old:]
+		b.start += int64(drop)
+		b.bytes = slices.Delete(b.bytes, 0, old)
+		p = p[drop-old:]
 	}
 	b.bytes = append(b.bytes, p...)
 	if !b.isQueued {
@@ -86,7 +88,8 @@ func (b *outputBuffer) close() {
 		b.isQueued = true
 		b.uploader.enqueue(b)
 	}
-	flushed, isQueued := make(chan struct{}, 1), b.isQueued
+	flushed := make(chan struct{}, 1)
+	isQueued := b.isQueued
 	b.flushed = flushed
 	b.mu.Unlock()
 	if !isQueued {
@@ -123,10 +126,12 @@ func (b *outputBuffer) recordUpload(end int64, err error) {
 		b.failures++
 	}
 	givesUp := hasEnded && (jobstore.IsRefusal(err) || b.failures >= maxUploadTries)
-	if b.isQueued = b.sent < b.end() && !givesUp; b.isQueued {
+	b.isQueued = b.sent < b.end() && !givesUp
+	if b.isQueued {
 		b.uploader.enqueue(b)
 	}
-	if hasEnded && (err != nil || !b.isQueued) {
+	keepsWaiting := err == nil && b.isQueued // close waits for the rest only while uploads succeed
+	if hasEnded && !keepsWaiting {
 		nudge(b.flushed)
 	}
 }
@@ -148,7 +153,8 @@ func (u *uploader) enqueue(b *outputBuffer) {
 // reports whether others stay.
 func (u *uploader) take(all bool) (due []*outputBuffer, othersWait bool) {
 	u.mu.Lock()
-	due, u.unsent = u.unsent, nil
+	due = u.unsent
+	u.unsent = nil
 	u.mu.Unlock()
 	var later []*outputBuffer
 	due = slices.DeleteFunc(due, func(b *outputBuffer) bool {
@@ -173,7 +179,8 @@ func (u *uploader) run(ctx context.Context) {
 		select {
 		case <-u.wake:
 		case <-round:
-			all, round = true, nil
+			all = true
+			round = nil
 		case <-ctx.Done():
 			return
 		}
@@ -188,7 +195,8 @@ func (u *uploader) run(ctx context.Context) {
 		if jobstore.IsRefusal(err) && !isFailing {
 			u.cfg.Logger.Warn("Redis refuses the output of runs; the runs go on", "schedule", u.cfg.Name, "error", err)
 		}
-		if isFailing = jobstore.IsRefusal(err); err != nil && !isFailing {
+		isFailing = jobstore.IsRefusal(err)
+		if err != nil && !isFailing {
 			_ = rest(ctx, uploadEvery) // the loop sees the end of ctx
 		}
 	}

@@ -91,12 +91,13 @@ const (
 // done its work nevertheless stays a success.
 func afterStop(stop *Stop, outcome Outcome, err error) (Outcome, error) {
 	cause := &StopError{*stop}
-	switch {
-	case outcome == OK && err == nil:
+	if outcome == OK {
+		if err != nil {
+			return OK, fmt.Errorf("%w; %w", cause, err)
+		}
 		return OK, fmt.Errorf("%w, although %w", ErrDone, cause)
-	case outcome == OK:
-		return OK, fmt.Errorf("%w; %w", cause, err)
-	case errors.Is(err, ErrStopped):
+	}
+	if errors.Is(err, ErrStopped) {
 		return Stopped, err
 	}
 	return Stopped, fmt.Errorf("%w: %w", cause, err)

@@ -48,7 +48,8 @@ type runner struct {
 }
 
 func newRunner(s *shared, j Job) *runner {
-	name, label := jobstore.LockName(s.cfg.Name, j.Name), lockkeeper.WithLabel(s.cfg.Label)
+	name := jobstore.LockName(s.cfg.Name, j.Name)
+	label := lockkeeper.WithLabel(s.cfg.Label)
 	r := &runner{
 		Job:      j,
 		shared:   s,
@@ -170,20 +171,23 @@ func (r *runner) guard(ctx context.Context) error {
 		return r.rest(ctx, w, wait)
 	}
 	lease, err := r.take(ctx, w)
-	if lease == nil {
-		if err == nil {
-			err = rest(ctx, raceRest)
-		}
+	if err != nil {
 		return err
+	}
+	if lease == nil {
+		return rest(ctx, raceRest)
 	}
 	bound, cancel := lease.Bind(ctx)
 	ran, err := r.turn(ctx, bound, lease)
 	cancel()
 	r.release(ctx, lease)
-	if err == nil && !ran {
+	if err != nil {
+		return err
+	}
+	if !ran {
 		return rest(ctx, raceRest)
 	}
-	return err
+	return nil
 }
 
 func (r *runner) release(ctx context.Context, lease *lockkeeper.Lease) {
@@ -201,8 +205,12 @@ func (r *runner) take(ctx context.Context, w work) (*lockkeeper.Lease, error) {
 		return lease, err
 	}
 	// Most processes learn here that the holder of the lock is running this very tick.
-	if w, err = r.next(ctx); err != nil || !w.due(r.cfg.Now()) {
+	w, err = r.next(ctx)
+	if err != nil {
 		return nil, err
+	}
+	if !w.due(r.cfg.Now()) {
+		return nil, nil
 	}
 	if w.Kind == jobstore.Tick && r.CatchUp == CatchUpNone {
 		var cancel context.CancelFunc
@@ -211,7 +219,7 @@ func (r *runner) take(ctx context.Context, w work) (*lockkeeper.Lease, error) {
 	}
 	lease, err = r.lock.Acquire(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = nil // the tick is dropped
+		return nil, nil // the tick is dropped
 	}
 	return lease, err
 }
@@ -248,12 +256,13 @@ func (r *runner) lead(ctx, bound context.Context, lease *lockkeeper.Lease) error
 		if r.isRetired() {
 			return errRetired
 		}
-		switch {
-		case err == nil:
+		if err == nil {
 			failures = 0
 			continue
-		case bound.Err() != nil:
-		case errors.Is(err, errNoProgress), errors.Is(err, errUntold), errors.Is(err, errUnable), errors.Is(err, errFailedHere), failures+1 >= resignAfter:
+		}
+		isLeading := bound.Err() == nil
+		mustResign := errors.Is(err, errNoProgress) || errors.Is(err, errUntold) || errors.Is(err, errUnable) || errors.Is(err, errFailedHere)
+		if isLeading && (mustResign || failures+1 >= resignAfter) {
 			return fmt.Errorf("resigned as the leader: %w", err)
 		}
 		failures++

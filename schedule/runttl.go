@@ -22,7 +22,8 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 		}
 		return following.Sub(s.cfg.Now()) - ttlSlack
 	}
-	long, usual := s.cfg.RunTTL, s.locks.TTL()
+	long := s.cfg.RunTTL
+	usual := s.locks.TTL()
 	if min(long, left()) <= usual {
 		return func() {}
 	}

@@ -57,7 +57,8 @@ func (s *shared) ablePeers(job string) (p peers) {
 		case m.ID == s.id:
 			own = m.Ahead()
 		case m.Unable[job] == "" && (!p.exist || m.Ahead() < slowest):
-			p.exist, slowest = true, m.Ahead()
+			p.exist = true
+			slowest = m.Ahead()
 		}
 	}
 	p.behind = max(0, own-slowest)

@@ -170,8 +170,11 @@ func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, erro
 	var all []Run
 	for from := 0; len(all) < n; from += mostRead {
 		found, err := r.look(ctx, min(n, mostRead), from)
-		if err != nil || len(found.Runs) == 0 {
+		if err != nil {
 			return all, err
+		}
+		if len(found.Runs) == 0 {
+			break
 		}
 		runs := make([]Run, len(found.Runs))
 		for i := range runs {
@@ -190,7 +193,8 @@ func (r *runner) status(ctx context.Context, members []jobstore.Member) (JobStat
 	if err != nil {
 		return JobStatus{}, err
 	}
-	st, holder := found.State, found.Holder
+	st := found.State
+	holder := found.Holder
 	if r.When == nil { // an observer has only the name
 		r = r.observed(found, members)
 	}
@@ -258,7 +262,8 @@ type Member struct {
 // three times as long as the last successful one. With a MinHold, the two ticks are at least that far
 // apart.
 func (j *Job) due(s *JobStatus, st jobstore.State) time.Time {
-	from, now := max(st.New, st.Since, st.Back), time.UnixMicro(st.Now)
+	from := max(st.New, st.Since, st.Back)
+	now := time.UnixMicro(st.Now)
 	if s.Paused != nil || from == 0 {
 		return time.Time{}
 	}

@@ -59,23 +59,28 @@ func (r *runner) turn(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) (r
 	}
 	if !w.due(r.cfg.Now()) {
 		if r.Leader {
-			err = r.rest(leaseCtx, w, maxRest)
+			return false, r.rest(leaseCtx, w, maxRest)
 		}
-		return false, err
+		return false, nil
 	}
 	r.isBusy.Store(true) // before the check, so that a concurrent reload either prevents the run or waits for it
 	defer r.isBusy.Store(false)
 	if r.isRetired() {
 		return false, errRetired
 	}
-	if ran, err = r.claim(leaseCtx, lease, &w); err != nil || !ran {
-		if err == nil && r.Leader {
-			err = rest(leaseCtx, raceRest)
-		}
+	isClaimed, err := r.claim(leaseCtx, lease, &w)
+	if err != nil {
 		return false, err
 	}
+	if !isClaimed {
+		if r.Leader {
+			return false, rest(leaseCtx, raceRest)
+		}
+		return false, nil
+	}
 	if !r.Leader {
-		defer r.lengthenTTL(leaseCtx, lease, w.following)() // lengthenTTL runs now, and the function that it returns after the run
+		stopLengthening := r.lengthenTTL(leaseCtx, lease, w.following)
+		defer stopLengthening()
 	}
 	return true, r.runWithRetries(ctx, leaseCtx, lease, w)
 }
@@ -83,14 +88,16 @@ func (r *runner) turn(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) (r
 // settle reports the job's last run if it is lost, and returns the next one, for the process that has the job.
 func (r *runner) settle(leaseCtx context.Context, lease *lockkeeper.Lease) (work, error) {
 	w, err := r.next(leaseCtx)
-	if err == nil && r.isInDoubt(w) { // just after an outage, other processes get time to tell Redis what has run
+	if err != nil {
+		return w, err
+	}
+	if r.isInDoubt(w) { // just after an outage, other processes get time to tell Redis what has run
 		if err := rest(leaseCtx, r.reconnectLeft()); err != nil {
 			return w, err
 		}
-		w, err = r.next(leaseCtx)
-	}
-	if err != nil {
-		return w, err
+		if w, err = r.next(leaseCtx); err != nil {
+			return w, err
+		}
 	}
 	for w.isRunAlive { // Redis has lost the lock of the previous run, whose scheduler will record the outcome
 		if err := rest(leaseCtx, alivePoll); err != nil {
@@ -103,12 +110,16 @@ func (r *runner) settle(leaseCtx context.Context, lease *lockkeeper.Lease) (work
 	// For the time watchIn, the previous run may still report its end. Unless a new run is due, watch (loss.go) looks later.
 	canWait := !r.Leader && w.watchIn > 0 && !w.due(r.cfg.Now())
 	if w.unsettled != (jobstore.Attempt{}) && !canWait {
-		err = r.reportLoss(leaseCtx, r, lease)
+		if err := r.reportLoss(leaseCtx, r, lease); err != nil {
+			return w, err
+		}
 	}
-	if err == nil && w.unsettledFormer != (jobstore.Attempt{}) && r.Leader {
-		err = r.reportLoss(leaseCtx, r.former, lease)
+	if w.unsettledFormer != (jobstore.Attempt{}) && r.Leader {
+		if err := r.reportLoss(leaseCtx, r.former, lease); err != nil {
+			return w, err
+		}
 	}
-	return w, err
+	return w, nil
 }
 
 // claim records the start of a run on Redis. It repeats a request with an unknown outcome: otherwise a
@@ -128,7 +139,8 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 			if w.Kind == jobstore.Trigger || !r.Leader { // such a run counts as done once it is claimed, a leader's tick only at its end
 				r.memory.learnDone(w.RunName, w.mark)
 			}
-			w.id, w.output = id, ""
+			w.id = id
+			w.output = ""
 			return true, nil
 		}
 		if !errors.Is(err, lockkeeper.ErrUnavailable) {
@@ -159,8 +171,10 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 	defer cancel()
 	runCtx, stop := context.WithCancelCause(limited)
 	defer stop(nil)
-	output, stopped := &outputBuffer{uploader: &r.uploader, job: r.Name, run: w.id}, make(chan struct{})
-	t.Output, t.Stopped = output, stopped
+	output := &outputBuffer{uploader: &r.uploader, job: r.Name, run: w.id}
+	stopped := make(chan struct{})
+	t.Output = output
+	t.Stopped = stopped
 	if r.DiscardOutput {
 		t.Output = io.Discard
 	}
@@ -174,7 +188,8 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 	})
 	outcome := outcomeOf(ctx, runCtx, err) // before the wait for the output, during which a limit may pass
 	output.close()
-	w.printed, w.output = output, r.absenceOf(output)
+	w.printed = output
+	w.output = r.absenceOf(output)
 	if returned {
 		return outcome, err
 	}
@@ -212,13 +227,15 @@ func (r *runner) awaitReturn(ctx context.Context, w *work, done <-chan error, st
 			}
 			continue
 		case <-shutdown:
-			shutdown, poll = nil, time.Tick(stopPoll)
+			shutdown = nil
+			poll = time.Tick(stopPoll)
 			continue
 		case <-r.wake:
 		case <-poll:
 		}
 		if w.stop == nil {
-			if w.stop = r.readStop(context.WithoutCancel(ctx), w); w.stop != nil {
+			w.stop = r.readStop(context.WithoutCancel(ctx), w)
+			if w.stop != nil {
 				stop()
 			}
 		}
@@ -228,10 +245,12 @@ func (r *runner) awaitReturn(ctx context.Context, w *work, done <-chan error, st
 // limit returns the context of a run. It ends at Timeout, or shortly before MaxHold, so that Run can return before it counts
 // as hanging.
 func (r *runner) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	limit, why := r.Timeout, errTimeout
+	limit := r.Timeout
+	why := errTimeout
 	if most := r.maxHold(); most > 0 {
 		if end := most - min(most/10, time.Second); limit == 0 || end < limit {
-			limit, why = end, errMaxHold
+			limit = end
+			why = errMaxHold
 		}
 	}
 	if limit == 0 {
@@ -288,7 +307,8 @@ func (r *runner) finish(leaseCtx context.Context, w *work, outcome Outcome, prob
 	if !again {
 		r.memory.learnEnd(end)
 	}
-	over, ended := time.Now().Add(finishTimeout), false
+	over := time.Now().Add(finishTimeout)
+	ended := false
 	for failures := 0; ; failures++ {
 		receipt, err := r.store.Finish(ctx, r.Name, end)
 		if err == nil {
@@ -299,7 +319,8 @@ func (r *runner) finish(leaseCtx context.Context, w *work, outcome Outcome, prob
 			return nil
 		}
 		if leaseCtx.Err() != nil && !ended {
-			over, ended = time.Now().Add(finishTimeoutAfterLoss), true
+			over = time.Now().Add(finishTimeoutAfterLoss)
+			ended = true
 		}
 		if jobstore.IsRefusal(err) || time.Now().After(over) {
 			return fmt.Errorf("%w: %w", errUntold, err)

@@ -100,7 +100,8 @@ func latest(w When, after, now time.Time) time.Time {
 		if next.IsZero() || next.After(now) || !next.After(from) { // the last case is a When that breaks its contract
 			return last
 		}
-		last, from = next, next
+		last = next
+		from = next
 	}
 }
 
@@ -116,15 +117,24 @@ func parseWhen(text string) When {
 	kind, rest, _ := strings.Cut(text, " ")
 	switch kind {
 	case "every":
-		if d, err := time.ParseDuration(rest); err == nil && every(d).Check() == nil {
+		d, err := time.ParseDuration(rest)
+		if err != nil {
+			return foreignWhen(text)
+		}
+		if every(d).Check() == nil {
 			return Every(d)
 		}
 	case "cron":
 		at := strings.LastIndex(rest, " ")
-		if location, err := time.LoadLocation(rest[at+1:]); err == nil && at > 0 {
-			if c := cron.Parse(rest[:at], location); c.Check() == nil {
-				return c
-			}
+		if at <= 0 {
+			return foreignWhen(text)
+		}
+		location, err := time.LoadLocation(rest[at+1:])
+		if err != nil {
+			return foreignWhen(text)
+		}
+		if c := cron.Parse(rest[:at], location); c.Check() == nil {
+			return c
 		}
 	}
 	return foreignWhen(text)

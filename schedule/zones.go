@@ -69,7 +69,8 @@ func (r *runner) views(members []jobstore.Member, st jobstore.State) (views []*v
 		i := slices.IndexFunc(views, func(v *view) bool { return slices.Equal(v.zone, z) })
 		if i < 0 {
 			i = len(views)
-			there, job := c.With(z), r.Job
+			there := c.With(z)
+			job := r.Job
 			job.When = there
 			views = append(views, &view{zone: z, job: &job, cron: there, done: job.done(st)})
 		}

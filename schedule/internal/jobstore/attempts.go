@@ -28,7 +28,8 @@ type Claim struct {
 // Claim records the start of an attempt, and returns its ID. That is "" if the run is done, paused or not due. The
 // error matches lockkeeper.ErrLost if the owner does not have the lock. Repeating the request is harmless.
 func (s *Store) Claim(ctx context.Context, job string, c Claim) (id string, err error) {
-	k, kind := s.Keys(job), "guarded"
+	k := s.Keys(job)
+	kind := "guarded"
 	if c.Leader {
 		kind = "leader"
 	}

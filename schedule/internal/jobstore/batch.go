@@ -129,32 +129,44 @@ func (g *gatherer) send(batch []*gathered) gatheredReply {
 	var keys []string
 	args := []string{strconv.Itoa(len(first.keys)), strconv.Itoa(len(first.args))}
 	for _, r := range batch {
-		keys, args = append(keys, r.keys...), append(args, r.args...)
+		keys = append(keys, r.keys...)
+		args = append(args, r.args...)
 	}
+	replies, err := g.evalBatch(keys, args, len(batch))
+	for i := len(batch) - 1; i > 0; i-- {
+		batch[i].reply <- replyAt(i, replies, err)
+	}
+	return replyAt(0, replies, err)
+}
+
+// evalBatch runs the combined script, and returns one reply for each of its count requests.
+func (g *gatherer) evalBatch(keys, args []string, count int) ([]any, error) {
 	reply, err := g.eval(context.Background(), g.many, keys, args...)
-	replies, _ := reply.([]any)
 	if script.IsCrossSlot(script.Line(err)) {
 		g.s.asksAlone.Store(true)
 	}
-	switch {
-	case IsRefusal(err): // the refusal may concern only one job
-		err = errAlone
-	case err == nil && len(replies) != len(batch):
-		err = unexpected(reply)
+	if IsRefusal(err) { // the refusal may concern only one job
+		return nil, errAlone
 	}
-	for i := len(batch) - 1; i >= 0; i-- {
-		one := gatheredReply{err: err}
-		if err == nil {
-			if one.value = replies[i]; one.value == nil {
-				one.err = errAlone
-			}
-		}
-		if i == 0 {
-			return one
-		}
-		batch[i].reply <- one
+	if err != nil {
+		return nil, err
 	}
-	return gatheredReply{}
+	replies, _ := reply.([]any)
+	if len(replies) != count {
+		return nil, unexpected(reply)
+	}
+	return replies, nil
+}
+
+// replyAt returns request i's part of the result of evalBatch.
+func replyAt(i int, replies []any, err error) gatheredReply {
+	if err != nil {
+		return gatheredReply{err: err}
+	}
+	if replies[i] == nil {
+		return gatheredReply{err: errAlone}
+	}
+	return gatheredReply{value: replies[i]}
 }
 
 // ForEach calls f for several jobs at a time, so that their requests travel together. It stops at the

@@ -19,7 +19,8 @@ type Look struct {
 // Look reads a job, and n of its runs after skipping the latest ones, as many as later says.
 func (s *Store) Look(ctx context.Context, job string, n, later int) (found Look, err error) {
 	k := s.Keys(job)
-	keys, args := []string{k.Lock, k.State, k.Runs}, []string{strconv.Itoa(n), strconv.Itoa(later)}
+	keys := []string{k.Lock, k.State, k.Runs}
+	args := []string{strconv.Itoa(n), strconv.Itoa(later)}
 	ask := s.looks.run
 	if n > 1 { // a history fills a request
 		ask = s.looks.runAlone

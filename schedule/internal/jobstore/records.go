@@ -121,7 +121,10 @@ func (r *Request) Name() RunName { return RunName{Trigger, r.At.UnixMicro()} }
 func parseRequest(text string) *Request {
 	us, rest, _ := strings.Cut(text, " ")
 	r := &Request{}
-	if err := json.Unmarshal([]byte(rest), r); err != nil || number(us) == 0 {
+	if err := json.Unmarshal([]byte(rest), r); err != nil {
+		return nil
+	}
+	if number(us) == 0 {
 		return nil
 	}
 	r.At = time.UnixMicro(number(us)).UTC() // by the server's clock
@@ -138,8 +141,12 @@ type Stop struct {
 // parseStop reads KIND NUMBER US JSON, and ignores the line after it. It returns nil for any other text.
 func parseStop(text string) (RunName, *Stop) {
 	text, _, _ = strings.Cut(text, "\n")
-	part, stop := strings.SplitN(text, " ", 4), &Stop{}
-	if len(part) != 4 || json.Unmarshal([]byte(part[3]), stop) != nil {
+	part := strings.SplitN(text, " ", 4)
+	if len(part) != 4 {
+		return RunName{}, nil
+	}
+	stop := &Stop{}
+	if err := json.Unmarshal([]byte(part[3]), stop); err != nil {
 		return RunName{}, nil
 	}
 	stop.At = time.UnixMicro(number(part[2])).UTC()
