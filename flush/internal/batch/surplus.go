@@ -215,7 +215,7 @@ func (b *Batch) confirmDeletes(ctx context.Context, j *job.Job, db RowFinder, c 
 
 // invalidateDigest makes the next scan mark a Redis key as dirty, because its rows don't match the value that was read.
 func (b *Batch) invalidateDigest(c *Contents) {
-	digests := b.Digests[c.Route.Family[0].Name]
+	digests := b.Digests[c.Route.Reader().Name]
 	for i := range digests {
 		if digests[i].Key == c.Mark.Key {
 			digests[i].Sum += "-"
@@ -225,7 +225,7 @@ func (b *Batch) invalidateDigest(c *Contents) {
 
 // KnownKeys returns a mapping's existing Redis keys, and those whose disappearance the worker would detect.
 func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
-	reader := r.Family[0]
+	reader := r.Reader()
 	if reader.Mapper.Keys.IsFixed() {
 		return []string{reader.Mapper.Keys.Key(nil)}, nil
 	}
@@ -251,7 +251,7 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 // findPendingKeys returns a mapping's Redis keys that are dirty or in its Changed set, whether or not they exist. It
 // visits the sets in the order that a key moves through them, so it misses none but may return duplicates.
 func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
-	reader := r.Family[0]
+	reader := r.Reader()
 	if reader.Mapper.Keys.IsFixed() {
 		return nil, nil // KnownKeys always returns a fixed key
 	}
