@@ -22,7 +22,7 @@ var (
 	errGoneBack = fmt.Errorf("%w since an earlier time", ErrEmptied)
 )
 
-// haltError returns the error of a job that holds.
+// haltError returns the error for a halted job.
 func haltError(c ledger.Control) error {
 	if c.HasGoneBack() {
 		return errGoneBack

@@ -14,25 +14,28 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A job whose mappings all have take need not halt when Redis is emptied, because no key has the value of a row. But it
-// must be sure that Redis was emptied, and not restored or replaced. So it keeps a few hashes about Redis in its
-// checkpoint, a row of the database, and compares them when its keys are missing. Meanings are the job's record of its
-// mappings.
+// A take-only job can continue after Redis is emptied, because no Redis key holds the current value of a row. But it
+// must first rule out that Redis was restored or replaced, so it stores a few hashes in its checkpoint for comparison.
 
-// flushEvidence is what the database of a job that only takes keeps, so that a worker can tell whether missing keys are
-// harmless. It is stored in dialect.Checkpoint.Server.
+// flushEvidence lets a take-only job determine why its Redis keys are missing. It is stored in dialect.Checkpoint.Server.
 type flushEvidence struct {
-	server  string // stands for the process of Redis; "" if that does not tell
-	flushes string // stands for its calls of FLUSHDB and FLUSHALL
-	setup   string // stands for the meanings, the pauses and a halt after a restore, which these calls would erase
+	server  string // a prefix of the Redis run_id; "" if Redis hides it
+	flushes string // a hash of the FLUSHDB and FLUSHALL statistics
+	setup   string // a hash of the state that those commands erase: meanings, pauses and a halt after a restore
 
-	// These stand for the location of the database. A restart or a new URL changes one of them, and a copy has neither.
+	// Two hashes of the database's location. A restart or a new URL changes one of them, while a copy differs in both.
 	byServer, byAddress string
 }
 
+// With these lengths, the encoded evidence fits in its column.
+const (
+	runIDLength     = 6
+	shortHashLength = 5
+)
+
 func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, at flushstate.Location) flushEvidence {
 	return flushEvidence{
-		server:    s.RunID[:min(6, len(s.RunID))],
+		server:    s.RunID[:min(runIDLength, len(s.RunID))],
 		flushes:   shortHash(s.FlushAllStats),
 		setup:     shortHash(meanings, strconv.FormatBool(isPaused)),
 		byServer:  shortHash(at.Name, at.Schema, at.Server),
@@ -40,10 +43,9 @@ func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, at fl
 	}
 }
 
-// shortHash returns five characters, so that all of the evidence fits into its column.
 func shortHash(texts ...string) string {
 	sum := sha256.Sum256([]byte(strings.Join(texts, "\n")))
-	return base64.RawURLEncoding.EncodeToString(sum[:])[:5]
+	return base64.RawURLEncoding.EncodeToString(sum[:])[:shortHashLength]
 }
 
 func (e flushEvidence) encode() string {
@@ -53,39 +55,47 @@ func (e flushEvidence) encode() string {
 	return strings.Join([]string{e.server, e.flushes, e.setup, e.byServer, e.byAddress}, " ")
 }
 
-func parseFlushEvidence(text string) (e flushEvidence) {
-	if parts := strings.Fields(text); len(parts) == 5 {
-		e = flushEvidence{parts[0], parts[1], parts[2], parts[3], parts[4]}
+func parseFlushEvidence(text string) flushEvidence {
+	parts := strings.Fields(text)
+	if len(parts) != 5 {
+		return flushEvidence{}
 	}
-	return e
+	return flushEvidence{server: parts[0], flushes: parts[1], setup: parts[2], byServer: parts[3], byAddress: parts[4]}
 }
 
-// readFlushEvidence returns the text to store, or "" after a FLUSHDB that no process has dealt with: then the stored one
-// is still needed.
+// currentFlushEvidence returns the evidence for the setup that the control hash records.
+func currentFlushEvidence(server flushstate.Server, c ledger.Control) flushEvidence {
+	paused := c.HasLastingPause() || c.RestoredAt() > 0
+	return newFlushEvidence(server, meaning.DescribeRecorded(c), paused, c.Locations().Current)
+}
+
+// readFlushEvidence returns the encoded evidence to store. After a FLUSHDB that no process has handled yet, it returns "",
+// because the stored evidence is still needed.
 func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored string) (string, error) {
 	server, err := g.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
-	describe := func(c ledger.Control) string {
-		return newFlushEvidence(server, meaning.DescribeRecorded(c), c.HasLastingPause() || c.RestoredAt() > 0, c.Locations().Current).encode()
-	}
-	if err != nil || describe(c) == stored {
-		return stored, err
-	}
-	// A FLUSHDB may have come since c was read. Then the control hash names no database any more.
-	c, err = g.Job.Ledger.ReadControl(ctx)
-	if err != nil || c.Database() == "" {
+	if err != nil {
 		return "", err
 	}
-	return describe(c), nil
+	if currentFlushEvidence(server, c).encode() == stored {
+		return stored, nil
+	}
+	c, err = g.Job.Ledger.ReadControl(ctx) // a FLUSHDB may have run since c was read
+	if err != nil {
+		return "", err
+	}
+	if c.Database() == "" {
+		return "", nil
+	}
+	return currentFlushEvidence(server, c).encode(), nil
 }
 
-// gatherFlushEvidence finds out whether FLUSHDB or FLUSHALL has removed the job's keys on the very server that the database
-// knows, or whether Redis has restarted without data.
+// gatherFlushEvidence determines whether the job's keys were removed by FLUSHDB or FLUSHALL on the Redis server named in
+// the checkpoint, or by a restart without data.
 //
-// The loss has also erased the job's setup: its meanings, its pauses, and a halt after a restore. To go on without them
-// could hide an edit or end a pause. So the setup counts as known only if this process remembers it, or if the stored
-// hash shows the present mappings without a pause.
+// The loss has also erased the job's setup. Continuing without it could hide a config change or end a pause, so the setup
+// counts as known only if this process remembers it, or if the stored hash matches the current mappings with no pause.
 //
-// isCopy says that the database is a copy of the one that has worked with this very Redis.
+// isCopy means that db is a copy of the database that was used with this Redis server.
 func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e flushstate.LossEvidence, isCopy bool, err error) {
 	e.OnlyTakes = g.Job.Routes.OnlyTake()
 	if db.Store == nil || !e.OnlyTakes { // other jobs store no evidence
@@ -96,32 +106,53 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 		return e, false, err
 	}
 	server, isEmptyStart, err := g.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil || (server.FlushAllStats == "" && !isEmptyStart) { // no sign of a FLUSHDB, a FLUSHALL or an empty start
+	if err != nil {
 		return e, false, err
+	}
+	if server.FlushAllStats == "" && !isEmptyStart {
+		return e, false, nil
 	}
 	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})
-	before, now := parseFlushEvidence(checkpoint.Server), newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), false, location)
-	if err != nil || now.server == "" {
+	if err != nil {
 		return e, false, err
 	}
-	missing := &flushstate.MissingKeys{AreFlushed: now.server == before.server && now.flushes != before.flushes}
-	if isEmptyStart && now.server != before.server {
-		missing.HasStartedEmpty, err = g.hasStartedSinceClaim(ctx, db, server)
+
+	const isPaused = false
+	before := parseFlushEvidence(checkpoint.Server)
+	now := newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), isPaused, location)
+	if now.server == "" {
+		return e, false, nil
 	}
+	sameServer := now.server == before.server
+	missing := &flushstate.MissingKeys{AreFlushed: sameServer && now.flushes != before.flushes}
+	if isEmptyStart && !sameServer {
+		missing.HasStartedEmpty, err = g.hasStartedSinceClaim(ctx, db, server)
+		if err != nil {
+			return e, false, err
+		}
+	}
+
 	remembers := g.Job.Ledger.RemembersControl()
 	hasMoved := now.byServer != before.byServer && now.byAddress != before.byAddress
-	mayHaveTakenOver := len(location.Ancestors) > 0 // as a promoted standby does, which is no copy
+	mayHaveTakenOver := len(location.Ancestors) > 0 // a promoted replica is not a copy
 	wouldRecordSame := !hasMoved && now.setup == before.setup
 	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembers || wouldRecordSame)
 	e.MissingKeys = missing
 	isCopy = missing.AreFlushed && !remembers && hasMoved && !mayHaveTakenOver
-	return e, isCopy, err
+	return e, isCopy, nil
 }
 
-// hasStartedSinceClaim tells a restarted server from one that has been running beside the job's own, as after a wrong URL.
+// hasStartedSinceClaim distinguishes a restarted Redis server from an unrelated one, reached through a wrong URL, that
+// was already running.
 func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server flushstate.Server) (bool, error) {
-	const clocksApart = time.Minute // by which the clock of Redis may be behind the one that has dated the claim
+	const maxClockSkew = time.Minute // between Redis and the clock that dated the claim
 	claim, err := db.Current(ctx, g.Job.Name)
-	claimedAt, unreadable := time.Parse(time.RFC3339, claim.ClaimedAt)
-	return unreadable == nil && server.StartedBy > claimedAt.Add(-clocksApart).UnixMicro(), err
+	if err != nil {
+		return false, err
+	}
+	claimedAt, err := time.Parse(time.RFC3339, claim.ClaimedAt)
+	if err != nil {
+		return false, nil // an undated claim proves nothing
+	}
+	return server.StartedBy > claimedAt.Add(-maxClockSkew).UnixMicro(), nil
 }

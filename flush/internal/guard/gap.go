@@ -8,11 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A staging log lists the batches that a job has taken in one slot of Redis. A mismatch is a log that lacks the last
-// batch that the database has written, so one of the two servers has gone back in time. The gap is the sum of all
-// mismatches.
-
-// HandleMismatches reports the loss that staging logs show, or halts the mappings with take.
+// HandleMismatches handles staging logs that don't contain their checkpoints, which means that Redis or the database was
+// rolled back. It either reports the loss or halts the take mappings.
 func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error) {
 	// A failover is dated by the control hash, and only explains batches staged before that date. If this worker stalled
 	// after reading c, another worker may have staged the lost batches since.
@@ -33,6 +30,7 @@ func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatch
 	return true, g.Job.Ledger.RecordGap(ctx, c, &gap)
 }
 
+// describeGap returns text that becomes part of a log message. Alerts may match it, so it must not change.
 func describeGap(gap flushstate.Gap) string {
 	size := fmt.Sprintf("up to %d taken entries", gap.Entries)
 	if gap.Lasts > 0 {

@@ -14,24 +14,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// This file notices that Redis has gone back in time, as after a restart from an old snapshot. A position is a growing
-// timestamp that the worker writes to the job's control hash in Redis, and commits with its rows. On a cluster, each
-// primary has its own position in a key called its anchor. source.OwnSlot stands for the server of the control hash.
-
-// A rollback is a server that lacks the position that it should have.
+// A rollback describes a Redis server that is behind its expected position.
 type rollback struct {
 	flushstate.Rollback
-	slot    int // of its anchor, or source.OwnSlot
+	slot    int // the slot of its anchor, or source.OwnSlot for the server that has the control hash
 	verdict flushstate.Verdict
 }
 
-// findRollbacks compares the servers with the position that the database has, and with the anchors. It leaves a primary
-// that does not answer to the batches that need it.
+// findRollbacks compares each anchor with its recorded position, and then the control hash with the position that was
+// written to the database.
 func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flushstate.Position) (list []rollback, err error) {
 	anchors := c.Anchors()
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		found, err := g.Job.Ledger.ReadAnchor(ctx, slot)
-		if err == nil && found.IsBehind(anchors[slot]) {
+		if err != nil {
+			continue // an unresponsive primary is reported by the batches that need it
+		}
+		if found.IsBehind(anchors[slot]) {
 			list = append(list, rollback{slot: slot, Rollback: flushstate.Rollback{Found: found, Expected: anchors[slot], IsOfAnchor: true}})
 		}
 	}
@@ -77,44 +76,60 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []r
 		return c, nil
 	}
 	if slot := list[first].slot; slot != source.OwnSlot && c.HasCanaries() && !c.IsHalted() {
-		after, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(slot)}, false) // the primary may have no data at all
-		if err != nil || after.IsHalted() {
+		// The primary may have lost all of its data, and not just recent writes.
+		const onlyTakes = false
+		after, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(slot)}, onlyTakes)
+		if err != nil {
 			return after, err
+		}
+		if after.IsHalted() {
+			return after, nil
 		}
 	}
 	after, err := g.Job.Ledger.HaltForRollback(ctx, c, &list[first].Rollback)
-	if err != nil || !after.IsHalted() {
+	if err != nil {
 		return after, err
 	}
+	if !after.IsHalted() {
+		return after, nil
+	}
 	if c.HasCanaries() {
-		err = g.markLostPrimaries(ctx, c, list)
+		if err := g.markLostPrimaries(ctx, c, list); err != nil {
+			return after, err
+		}
 	}
-	last := list[len(list)-1] // findRollbacks puts the server of the control hash last
-	isControlLost := last.slot == source.OwnSlot && last.verdict == flushstate.HaltJob
-	if err == nil && isControlLost {
-		err = g.Job.Ledger.ForgetDigests(ctx, nil) // they have gone back too, and no longer describe the rows
+	if isControlLost(list) {
+		return after, g.Job.Ledger.ForgetDigests(ctx, nil) // they were rolled back too, so they don't match the rows
 	}
-	return after, err
+	return after, nil
 }
 
-// markLostPrimaries marks the slots whose keys are older than their rows, for a later load. If the control hash has
-// gone back, so have its records of the anchors. Then each primary counts that has restarted since.
+// isControlLost reports whether the server with the control hash has a rollback that halts the job.
+func isControlLost(list []rollback) bool {
+	return slices.ContainsFunc(list, func(r rollback) bool {
+		return r.slot == source.OwnSlot && r.verdict == flushstate.HaltJob
+	})
+}
+
+// markLostPrimaries marks the slots whose keys are older than their rows, for a later load. If the control hash was rolled
+// back, its record of the anchors is stale too, so every primary that may have restarted since then counts as lost.
 func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []rollback) error {
-	layout, isLost := g.Job.Redis.ReadPrimaries(ctx), make(map[string]bool)
-	isControlLost := false
+	layout := g.Job.Redis.ReadPrimaries(ctx)
+	isLost := make(map[string]bool) // by primary
 	for _, r := range list {
-		switch {
-		case r.verdict != flushstate.HaltJob: // this rollback alone asks for no load; the loop below may still count its server
-		case r.slot == source.OwnSlot:
-			isControlLost = true
+		if r.verdict != flushstate.HaltJob {
+			continue
+		}
+		if r.slot == source.OwnSlot {
 			isLost[layout[script.Slot(g.Job.Keys.Control)]] = true
-		default:
+		} else {
 			isLost[layout[r.slot]] = true
 		}
 	}
+	controlLost := isControlLost(list)
 	var slots []uint16
 	for slot, primary := range layout {
-		if _, isJudged := isLost[primary]; !isJudged && isControlLost {
+		if _, decided := isLost[primary]; !decided && controlLost {
 			server, err := g.Job.Ledger.ReadServer(ctx, c, slot)
 			if err != nil {
 				return err
@@ -133,21 +148,25 @@ func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control
 	if db.Store == nil || c.Database() == "" {
 		return nil, nil
 	}
-	if isClaimed, err := g.wasClaimed(ctx, db); !isClaimed {
+	claimed, err := g.wasClaimed(ctx, db)
+	if err != nil {
 		return nil, err
+	}
+	if !claimed {
+		return nil, nil
 	}
 	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
 	if err != nil {
 		return nil, err
 	}
-	c, err = g.Job.Ledger.ReadControl(ctx) // a worker may have moved both positions on
+	c, err = g.Job.Ledger.ReadControl(ctx) // a worker may have advanced both positions
 	if err != nil {
 		return nil, err
 	}
 	return g.findRollbacks(ctx, c, flushstate.ParsePosition(checkpoint.Position))
 }
 
-// HaltIfGoneBack halts the job if Redis has gone back in time, and returns the control hash as it is afterwards.
+// HaltIfGoneBack halts the job if a Redis rollback requires it, and returns the updated control hash.
 func (g *Guard) HaltIfGoneBack(ctx context.Context, db Database, c ledger.Control) (ledger.Control, error) {
 	list, err := g.readRollbacks(ctx, db, c)
 	if err != nil {
@@ -156,12 +175,15 @@ func (g *Guard) HaltIfGoneBack(ctx context.Context, db Database, c ledger.Contro
 	return g.haltForRollbacks(ctx, c, list)
 }
 
-// HasGoneBack reports whether the job is halted because Redis has gone back in time, or will be as soon as a worker
+// HasGoneBack reports whether the job is halted because Redis was rolled back, or will be as soon as a worker
 // notices that. It writes nothing.
 func (g *Guard) HasGoneBack(ctx context.Context, db Database, c ledger.Control) (bool, error) {
 	if c.IsHalted() {
 		return c.HasGoneBack(), nil
 	}
 	list, err := g.readRollbacks(ctx, db, c)
-	return findHalt(list) >= 0, err
+	if err != nil {
+		return false, err
+	}
+	return findHalt(list) >= 0, nil
 }

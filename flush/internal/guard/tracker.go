@@ -18,14 +18,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// This file notices when Redis or the database goes back in time while a worker runs. Each records how far the other is:
-//
-//   - Redis has a position, a growing timestamp, in the job's control hash. On a cluster, each primary has another one in
-//     a key that is called its anchor.
-//   - The database has a checkpoint: a row with the position of Redis, and the number of the last transaction.
-//   - After each commit, the worker stores that number in Redis.
-
-// A Tracker keeps these records during one epoch, which is one worker's time as the active process.
+// A Tracker detects rollbacks of Redis and the database during one epoch. It stores the Redis position in the database's
+// checkpoint, and the checkpoint's commit number in Redis.
 //
 // One goroutine may read batches while another one writes them. Neither may run during Compare. All methods do nothing if
 // the database keeps no checkpoints.
@@ -34,15 +28,15 @@ type Tracker struct {
 	store Store
 	claim int64 // the epoch with which the worker has claimed the database
 
-	// These belong to the reads.
+	// Owned by the goroutine that reads batches.
 	epoch       int64               // of new positions
 	position    flushstate.Position // the latest one that the database has or may get
-	isBehind    bool                // a server has lacked its position
+	isBehind    bool                // a server was behind its expected position
 	stream      string              // the replication ID of Redis, from before the values of the next batch were read
 	primaries   []string            // the primary of each slot; nil unless the job has anchors
 	primariesAt time.Time
 
-	// These belong to the writes.
+	// Owned by the goroutine that writes batches.
 	commit    int64 // the last transaction that is known to be committed
 	attempted int64 // the last one that was begun
 	rollbacks int
@@ -53,7 +47,7 @@ func (g *Guard) NewTracker(epoch int64) *Tracker {
 	return &Tracker{guard: g, store: g.Database.Store, claim: epoch, epoch: epoch}
 }
 
-// IsDue reports whether Compare has to be called before the next batch, by a new state of the control hash.
+// IsDue reports whether Compare must be called before the next batch, given a fresh snapshot of the control hash.
 func (t *Tracker) IsDue(c ledger.Control) bool {
 	return t.store != nil && (t.isBehind || c.Position().IsBehind(t.position))
 }
@@ -65,35 +59,51 @@ func (t *Tracker) IsChallenged(c ledger.Control) bool {
 	return t.store != nil && asked > answered
 }
 
-// Advance moves the positions on after the values of some keys were read. It returns the position to commit with their
-// rows, and the control hash. After ledger.ErrBehind, the values must not be written.
+// Advance advances the positions after values were read from the given hash slots. It returns the position to commit with
+// their rows, and the control hash. After ledger.ErrBehind, the values must not be written.
 func (t *Tracker) Advance(ctx context.Context, c ledger.Control, slots []uint16) (string, ledger.Control, error) {
-	records := t.guard.Job.Ledger
 	if t.store == nil {
-		c, err := records.ReadControl(ctx)
+		c, err := t.guard.Job.Ledger.ReadControl(ctx)
 		return "", c, err
 	}
-	anchors, err := t.advanceAnchors(ctx, c, t.findAnchors(ctx, c, slots))
-	if err == nil {
-		t.position, c, err = records.AdvancePosition(ctx, ledger.Advance{
-			Slot: source.OwnSlot, Epoch: t.epoch, Expected: t.position, After: c.AcceptedAt(), Anchors: anchors, Stream: t.stream,
-		})
-	}
-	isOtherServer := t.position.Stream != "" && t.position.Stream != t.stream
-	if err == nil && isOtherServer {
-		t.stream, err = t.position.Stream, ledger.ErrBehind // the values may come from a server that has lost them since
-	}
+	c, err := t.advancePositions(ctx, c, slots)
 	t.isBehind = errors.Is(err, ledger.ErrBehind)
 	return t.position.String(), c, err
 }
 
-// findAnchors returns a slot for each primary of some slots: that of its anchor, or a new one.
+func (t *Tracker) advancePositions(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
+	anchors, err := t.advanceAnchors(ctx, c, t.findAnchors(ctx, c, slots))
+	if err != nil {
+		return c, err
+	}
+	position, c, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
+		Slot:     source.OwnSlot,
+		Epoch:    t.epoch,
+		Expected: t.position,
+		After:    c.AcceptedAt(),
+		Anchors:  anchors,
+		Stream:   t.stream,
+	})
+	if err != nil {
+		return c, err
+	}
+	t.position = position
+	serverChanged := position.Stream != "" && position.Stream != t.stream
+	if serverChanged {
+		t.stream = position.Stream
+		return c, ledger.ErrBehind // the new server may not have the values that were read
+	}
+	return c, nil
+}
+
+// findAnchors returns one anchor slot for each primary that serves any of the given slots.
 func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uint16) []int {
 	if len(slots) == 0 || !c.HasCanaries() {
 		return nil
 	}
 	if time.Since(t.primariesAt) > job.ControlInterval {
-		t.primaries, t.primariesAt = t.guard.Job.Redis.ReadPrimaries(ctx), time.Now()
+		t.primaries = t.guard.Job.Redis.ReadPrimaries(ctx)
+		t.primariesAt = time.Now()
 	}
 	chosen := make(map[string]int)
 	for _, slot := range slots {
@@ -115,11 +125,14 @@ func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []
 		})
 		return p, err
 	})
+	if err != nil {
+		return nil, err
+	}
 	anchors := make(map[int]flushstate.Position, len(positions))
 	for i, p := range positions {
 		anchors[slots[i]] = p
 	}
-	return anchors, err
+	return anchors, nil
 }
 
 // NextStep returns what the next transaction does to the checkpoint, or nil. position is a result of Advance, or "".
@@ -131,12 +144,13 @@ func (t *Tracker) NextStep(position string) *dialect.CheckpointStep {
 	return &dialect.CheckpointStep{Known: t.commit, Next: dialect.Checkpoint{Commit: t.attempted, Position: position}}
 }
 
-// NoteStep learns from a transaction that has ended.
+// NoteStep records the outcome of a transaction.
 func (t *Tracker) NoteStep(step *dialect.CheckpointStep) {
 	if step == nil {
 		return
 	}
-	t.attempted, t.commit = step.Next.Commit, step.Known
+	t.attempted = step.Next.Commit
+	t.commit = step.Known
 	if step.IsCommitted {
 		t.commit = step.Next.Commit
 	}
@@ -145,16 +159,19 @@ func (t *Tracker) NoteStep(step *dialect.CheckpointStep) {
 // LastCommit returns the number of the last committed transaction, or 0.
 func (t *Tracker) LastCommit() int64 { return t.commit }
 
-// Compare compares Redis with the database. If Redis has gone back in time, it halts the job. If the database has, it
-// records that all keys have to be written again. c is a new state of the control hash. isFirst is true for the call that
-// directly follows the worker's claim.
+// Compare checks Redis against the database. A Redis rollback is reported or halts the job, and a database rollback
+// schedules a rewrite of all keys. c must be a fresh snapshot. isFirst is true for the call right after the worker's claim.
 func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) error {
 	if t.store == nil {
 		return nil
 	}
 	if !isFirst {
-		if isOurs, err := t.checkClaim(ctx, c); !isOurs {
+		isOurs, err := t.checkClaim(ctx, c)
+		if err != nil {
 			return err
+		}
+		if !isOurs {
+			return nil
 		}
 	}
 	checkpoint, err := t.settleCheckpoint(ctx, c, isFirst)
@@ -162,7 +179,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 		return err
 	}
 	t.position = flushstate.ParsePosition(checkpoint.Position)
-	if c.Position().IsBehind(t.position) { // another worker may have moved both positions on since c was read
+	if c.Position().IsBehind(t.position) { // another worker may have advanced both positions since c was read
 		c, err = t.guard.Job.Ledger.ReadControl(ctx)
 		if err != nil {
 			return err
@@ -172,42 +189,56 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	t.epoch = max(t.epoch, t.position.Epoch)
 	if isFirst {
 		t.epoch = max(t.epoch, c.Position().Epoch)
-		var server flushstate.Server
-		server, err = t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
-		t.stream = server.Stream
-		if unseen := server.Unseen(); err == nil && unseen != nil {
-			t.guard.Job.WarnOnce("", "Redis hides a part of INFO from scripts, so the worker can't notice "+strings.Join(unseen, "; nor "))
+		if err := t.identifyServer(ctx, c); err != nil {
+			return err
 		}
 	} else {
-		_, err = t.guard.recordCurrentLocation(ctx, c)
-	}
-	if err != nil {
-		return err
+		if _, err := t.guard.recordCurrentLocation(ctx, c); err != nil {
+			return err
+		}
 	}
 	if c.IsHalted() || c.Database() == "" {
 		return nil
 	}
-	err = t.compareServers(ctx, c)
-	t.isBehind = t.isBehind && err != nil // a comparison that has succeeded has dealt with it
-	return err
+	if err := t.compareServers(ctx, c); err != nil {
+		return err
+	}
+	t.isBehind = false
+	return nil
 }
 
-// checkClaim reports whether the database has the claim of this worker, and not one from a backup. A claim from a backup
-// is an error. That of a successor usually is none, because the next write fails anyway. But while IsDue is true, the worker
-// reads no batch and would never get to that write.
+// identifyServer reads the Redis replication ID, and warns if Redis hides INFO fields that loss detection relies on.
+func (t *Tracker) identifyServer(ctx context.Context, c ledger.Control) error {
+	server, err := t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
+	if err != nil {
+		return err
+	}
+	t.stream = server.Stream
+	if unseen := server.Unseen(); unseen != nil {
+		t.guard.Job.WarnOnce("", "Redis hides a part of INFO from scripts, so the worker can't notice "+strings.Join(unseen, "; nor "))
+	}
+	return nil
+}
+
+// checkClaim reports whether the database still has this worker's claim. An older claim comes from a backup, and is an
+// error. A successor's claim normally isn't, because the next write fails anyway. But while IsDue is true, the worker reads
+// no batches and would never reach that write.
 func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
+	if err != nil {
+		return false, err
+	}
 	isFromBackup := claim.Epoch < t.claim
 	hasSuccessor := claim.Epoch > t.claim
-	if err == nil && (isFromBackup || (hasSuccessor && t.IsDue(c))) {
-		err = fmt.Errorf("%w: the database has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, t.claim)
+	if isFromBackup || (hasSuccessor && t.IsDue(c)) {
+		return false, fmt.Errorf("%w: the database has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, t.claim)
 	}
-	return err == nil && claim.Epoch == t.claim, err
+	return claim.Epoch == t.claim, nil
 }
 
-// settleCheckpoint returns the checkpoint once no earlier transaction can change it any more. A transaction that got no
-// answer may still commit. So if there is one, this writes a number above all that were tried. It also writes at the first
-// call, to answer a standby, and if the stored checkpoint is not the expected one.
+// settleCheckpoint returns the checkpoint once no earlier transaction can change it. A transaction that is in doubt may
+// still commit, so it is fenced off by writing a commit number above all attempted ones. The checkpoint is also written on
+// the first call, to answer a challenge, and if it differs from what the tracker expects.
 func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirst bool) (dialect.Checkpoint, error) {
 	j := t.guard.Job
 	stored, err := t.store.ReadCheckpoint(ctx, j.Name)
@@ -225,7 +256,8 @@ func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirs
 			return stored, err
 		}
 	}
-	isCurrent := stored.Commit == known && t.attempted == known && (next.Server == "" || next.Server == stored.Server)
+	evidenceChanged := next.Server != "" && next.Server != stored.Server
+	isCurrent := stored.Commit == known && t.attempted == known && !evidenceChanged
 	if isFirst || next.Proof != 0 || !isCurrent {
 		t.attempted = next.Commit
 		stored, err = t.writeCheckpoint(ctx, known, next)
@@ -234,10 +266,12 @@ func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirs
 		}
 		t.commit = next.Commit
 	}
+	var answerErr error
 	if next.Proof != 0 {
-		err = j.Ledger.RecordAnswer(ctx, next.Proof)
+		answerErr = j.Ledger.RecordAnswer(ctx, next.Proof)
 	}
-	return stored, errors.Join(err, j.Ledger.RecordCommit(ctx, c, t.commit))
+	commitErr := j.Ledger.RecordCommit(ctx, c, t.commit)
+	return stored, errors.Join(answerErr, commitErr)
 }
 
 // RecordSetup updates the checkpoint after the recorded mappings have changed, if all mappings have take. Compare does so
@@ -251,31 +285,36 @@ func (t *Tracker) RecordSetup(ctx context.Context, c ledger.Control) error {
 	return err
 }
 
-// Rollbacks returns how often the tracker has found that the database has gone back in time.
+// Rollbacks returns the number of database rollbacks that the tracker has detected.
 func (t *Tracker) Rollbacks() int { return t.rollbacks }
 
-// writeCheckpoint lets a write decide whether the database lacks a commit, because a read may come from a replica.
+// writeCheckpoint advances the checkpoint, and handles a database rollback. Only a rejected write proves that a commit is
+// missing, because a read may be served by a replica.
 func (t *Tracker) writeCheckpoint(ctx context.Context, known int64, next dialect.Checkpoint) (dialect.Checkpoint, error) {
-	j := t.guard.Job
-	moveErr := t.store.AdvanceCheckpoint(ctx, j.Name, known, next)
-	if moveErr != nil && !errors.Is(moveErr, dialect.ErrCheckpointMoved) {
-		return next, moveErr
+	name := t.guard.Job.Name
+	writeErr := t.store.AdvanceCheckpoint(ctx, name, known, next)
+	if writeErr == nil {
+		return t.store.ReadCheckpoint(ctx, name)
 	}
-	stored, err := t.store.ReadCheckpoint(ctx, j.Name)
-	switch {
-	case err != nil || moveErr == nil:
+	if !errors.Is(writeErr, dialect.ErrCheckpointMoved) {
+		return next, writeErr
+	}
+	stored, err := t.store.ReadCheckpoint(ctx, name)
+	if err != nil {
 		return stored, err
-	case stored.Commit >= known: // a late transaction has come between
-		return stored, moveErr
 	}
-	t.rollbacks++ // the database lacks a commit that it once had
+	if stored.Commit >= known { // a late transaction committed first
+		return stored, writeErr
+	}
+	t.rollbacks++
 	if err := t.guard.RequestRewrite(ctx); err != nil {
 		return stored, err
 	}
-	return stored, t.store.AdvanceCheckpoint(ctx, j.Name, 0, next) // 0 demands no earlier commit
+	const anyCommit = 0
+	return stored, t.store.AdvanceCheckpoint(ctx, name, anyCommit, next)
 }
 
-// compareServers halts the job, or moves the servers that lack their positions on.
+// compareServers handles Redis rollbacks. It either halts the job, or advances the servers past the positions they lost.
 func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 	g := t.guard
 	list, err := g.findRollbacks(ctx, c, t.position)
@@ -313,10 +352,11 @@ func (t *Tracker) spreadAnchors(ctx context.Context, c ledger.Control, anchors m
 	if t.guard.Job.Routes.OnlyTake() || !c.HasCanaries() {
 		return
 	}
-	known, wanted := c.Anchors(), t.findAnchors(ctx, c, ledger.SpreadSlots(0, script.Slots))
+	known := c.Anchors()
+	wanted := t.findAnchors(ctx, c, ledger.SpreadSlots(0, script.Slots))
 	for _, slot := range wanted {
 		if _, exists := known[slot]; !exists {
-			added, _ := t.advanceAnchors(ctx, c, []int{slot}) // a primary that does not answer gets its anchor later
+			added, _ := t.advanceAnchors(ctx, c, []int{slot}) // an unresponsive primary gets its anchor later
 			maps.Copy(anchors, added)
 		}
 	}
