@@ -15,12 +15,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file pauses a new or edited mapping whose first pass would destroy data: by deleting most rows, because Redis
-// has never had their entries, or by erasing a column, because the keys lack its new field. A Meaning says how a
-// mapping treats its keys, and the record has those that the job has worked with. A rows.Fallback is a field with the
-// value that its column gets without it. Such fields are called erasing, because that value replaces the stored one.
+// This file detects new or edited mappings whose first pass would destroy data, either by deleting most rows because Redis
+// never had their entries, or by erasing a column because the keys lack its new field. A field is called erasing if its
+// column gets a fallback value (rows.Fallback) when the field is missing.
 
-// Tables are what a reviewer can ask about the data. Both fields may be nil.
+// Tables gives a reviewer access to the data. Both fields may be nil.
 type Tables struct {
 	Rows    batch.RowFinder
 	Samples Sampler
@@ -37,20 +36,24 @@ type Sampler interface {
 type Sample struct {
 	Entries  [][]any
 	Stored   [][]any  // the row of each entry, or nil
-	Rows     [][]any  // the first ones of the table
-	Defaults []string // the columns for which the table has one
+	Rows     [][]any  // the table's first rows
+	Defaults []string // the columns that have a default
 }
 
 // An objection is a reason to pause a mapping. An operator accepts its id, which leaves out numbers that may change.
 type objection struct {
-	id, reason string
-	isUnsure   bool      // the rows could not be read
-	validUntil time.Time // so that counting takes only a part of the time
+	id, reason   string
+	inconclusive bool      // the rows could not be read
+	validUntil   time.Time // a slow check isn't repeated before this time
 }
 
-// checkFirstPasses updates the objections to the mappings that read new fields, and to those that have not deleted entries
-// since they were added. looksAhead says that no take will follow, so that the reviewer has to search for entries itself.
-func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec record, looksAhead bool) {
+// recheckFactor multiplies the duration of a check, in whole seconds, to give the time for which its objection is cached.
+// A check that takes less than a second runs at every review.
+const recheckFactor = 10
+
+// checkFirstPasses updates the objections to mappings that read new fields, or that are about to start deleting rows.
+// isPreview means that no consumer will supply entries, so the reviewer must search for them itself.
+func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec record, isPreview bool) {
 	for _, r := range rv.job.Routes {
 		began := time.Now()
 		if began.Before(rv.objections[r].validUntil) {
@@ -58,22 +61,21 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 		}
 		now := Of(r)
 		isPausedForEdit := c.Pauses()[r.Name].Change != ""
-		o := rv.judgeEdit(ctx, r, rv.findEdit(c, rec, r, &now), looksAhead || isPausedForEdit)
+		o := rv.checkEdit(ctx, r, rv.findEdit(c, rec, r, &now), isPreview || isPausedForEdit)
 		i := rec.find(&now)
 		ownsNewEntries := i < 0 || rec[i].OwnsEntries != now.OwnsEntries
 		if r.DeletesEntries && rv.tables.Rows != nil && ownsNewEntries {
-			o = o.join(rv.judgeDeletes(ctx, r, now.OwnsEntries))
+			o = o.join(rv.checkDeletes(ctx, r, now.OwnsEntries))
 		}
-		if o.reason != "" && !o.isUnsure {
-			// A slow check rests for ten times as long as it took. One of less than a second runs at each review.
-			o.validUntil = time.Now().Add(10 * time.Since(began).Truncate(time.Second))
+		if o.reason != "" && !o.inconclusive {
+			o.validUntil = time.Now().Add(recheckFactor * time.Since(began).Truncate(time.Second))
 		}
 		rv.objections[r] = o
 	}
 }
 
-// findEdit compares a mapping with the record. One with take that the record lacks may be new, or come from another job. After
-// a loss of Redis it may also have worked for years.
+// findEdit compares a mapping with the record. A take mapping that isn't recorded may be new, may come from another job,
+// or may have lost its record when Redis lost data.
 func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *Meaning) edit {
 	recorded := newEdit(r, rec.findErasing(now, rv.job.Routes))
 	inherited, isInherited := rv.registry.findErasing(now)
@@ -94,7 +96,7 @@ func (o objection) join(other objection) objection {
 	if o.reason == "" || other.reason == "" {
 		return cmp.Or(o, other)
 	}
-	return objection{id: o.id + other.id, reason: o.reason + "; also, " + other.reason, isUnsure: o.isUnsure && other.isUnsure}
+	return objection{id: o.id + other.id, reason: o.reason + "; also, " + other.reason, inconclusive: o.inconclusive && other.inconclusive}
 }
 
 // An edit has the new fields of a mapping, whose absence would erase or lose a value.
@@ -112,16 +114,16 @@ func newEdit(r *route.Route, former []string) edit {
 	return edit{former: former, added: added, removed: without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))}
 }
 
-// judgeEdit objects if an edit would erase the values of a column, or keep them from its new rows. For a mapping with
-// take, it leaves a question about the fields that it can't judge yet.
-func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searches bool) objection {
+// checkEdit objects if an edit would erase a column's values or omit them from new rows. For a take mapping, it keeps the
+// fields that can't be verified yet in openEdits.
+func (rv *Reviewer) checkEdit(ctx context.Context, r *route.Route, e edit, searches bool) objection {
 	delete(rv.openEdits, r)
 	if len(e.added) == 0 || rv.tables.Samples == nil {
 		return objection{}
 	}
 	changesRows := !r.IsCustom() && len(r.Table.Key) > 0 && r.Table.Write != dialect.Insert
 	if changesRows && !r.Take {
-		return rv.judgeStoredRows(ctx, r, e)
+		return rv.checkStoredRows(ctx, r, e)
 	}
 	entries, err := rv.consumeEvidence(ctx, r, searches || !r.Take)
 	if err != nil {
@@ -132,14 +134,17 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 		open.added = e.findUnanswered(r, entries)
 		rv.openEdits[r] = open
 	}
-	mayEraseStored := changesRows && len(e.former) > 0 && len(entries) > 0
-	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !mayEraseStored {
+	if o := rv.checkNewRows(ctx, r, e, entries); o.reason != "" {
 		return o
 	}
-	return rv.judgeStoredRows(ctx, r, e)
+	mayEraseStored := changesRows && len(e.former) > 0 && len(entries) > 0
+	if !mayEraseStored {
+		return objection{}
+	}
+	return rv.checkStoredRows(ctx, r, e)
 }
 
-// keepOpen changes a meaning so that the next review finds the same question.
+// keepOpen updates a meaning so that the next review finds the same unverified fields.
 func (e edit) keepOpen(m *Meaning) {
 	answered := slices.DeleteFunc(slices.Clone(m.Erasing), func(field string) bool {
 		return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return f.Field == field })
@@ -147,12 +152,12 @@ func (e edit) keepOpen(m *Meaning) {
 	m.FormerErasing = append(answered, e.removed...)
 }
 
-// objectToUnread objects to an edit that can't be judged, if it has replaced a field.
+// objectToUnread objects to an edit that can't be checked, if it has replaced a field.
 func (e edit) objectToUnread(r *route.Route, err error) objection {
 	if len(e.removed) == 0 {
 		return objection{}
 	}
-	return objection{id: "unread " + e.added[0].Field, isUnsure: true, reason: fmt.Sprintf(
+	return objection{id: "unread " + e.added[0].Field, inconclusive: true, reason: fmt.Sprintf(
 		"the worker can't tell yet whether the new field %s would erase values in the table %s, and tries again: %s", e.added[0].Field, r.Table.Name, err)}
 }
 
@@ -164,9 +169,9 @@ func (e edit) adviseField() string {
 	return "if the field has another name, give the column that name as its field:"
 }
 
-// judgeStoredRows objects if an edit would erase values in the rows that exist.
-func (rv *Reviewer) judgeStoredRows(ctx context.Context, r *route.Route, e edit) (all objection) {
-	added := slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return f.Value == value.Absent{} || r.Mapper.Column(f.Place).IsMerged })
+// checkStoredRows objects if an edit would erase values in the rows that exist.
+func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit) (all objection) {
+	added := slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return keepsColumnIfMissing(r, f) })
 	if len(added) == 0 {
 		return objection{}
 	}
@@ -174,19 +179,31 @@ func (rv *Reviewer) judgeStoredRows(ctx context.Context, r *route.Route, e edit)
 	if err != nil {
 		return e.objectToUnread(r, err)
 	}
+	if r.Take && len(sample.Entries) == 0 {
+		return objection{}
+	}
+	isReplacement := len(e.removed) > 0
 	for _, f := range added {
 		column := r.Mapper.Column(f.Place).Name
-		if (len(sample.Entries) > 0 || !r.Take) && sample.wouldErase(f, slices.Contains(sample.Defaults, column), len(e.removed) > 0) {
-			all = all.join(objection{id: "erases " + column + " " + f.Field, reason: fmt.Sprintf(
-				"keys of %s lack the field %s, so the column %s of the table %s would lose its values; %s; "+
-					"to keep the values until the keys have the field, give it absent: keep", r.Mapper.Keys.Text, f.Field, column, r.Table.Name, e.adviseField())})
+		hasDefault := slices.Contains(sample.Defaults, column)
+		if !sample.wouldErase(f, hasDefault, isReplacement) {
+			continue
 		}
+		reason := fmt.Sprintf("keys of %s lack the field %s, so the column %s of the table %s would lose its values; %s; "+
+			"to keep the values until the keys have the field, give it absent: keep",
+			r.Mapper.Keys.Text, f.Field, column, r.Table.Name, e.adviseField())
+		all = all.join(objection{id: "erases " + column + " " + f.Field, reason: reason})
 	}
 	return all
 }
 
-// wouldErase judges a new field. One that replaces another may erase nothing. Any other may be optional, so it counts only if no
-// entry has it. A new column has nothing to lose, even if the table's default fills it.
+// keepsColumnIfMissing reports whether a column keeps its stored value when its field is missing.
+func keepsColumnIfMissing(r *route.Route, f rows.Fallback) bool {
+	return f.Value == value.Absent{} || r.Mapper.Column(f.Place).IsMerged
+}
+
+// wouldErase reports whether a new field would erase stored values. A field that replaces another must not erase any. Other
+// fields may be optional, so they count only if no entry has them. A column that holds only its default has nothing to lose.
 func (s *Sample) wouldErase(f rows.Fallback, hasDefault, isReplacement bool) bool {
 	var values []any
 	holdsValue := func(row []any) bool { return row != nil && row[f.Place] != nil && !value.Equal(row[f.Place], f.Value) }
@@ -199,11 +216,13 @@ func (s *Sample) wouldErase(f rows.Fallback, hasDefault, isReplacement bool) boo
 	if len(values) == 0 || hasOnlyDefault {
 		return false
 	}
-	hasField, erases := false, false
+	var hasField, erases bool
 	for i, entry := range s.Entries {
-		lacksField := value.Equal(entry[f.Place], f.Value)
-		hasField = hasField || !lacksField
-		erases = erases || (lacksField && holdsValue(s.Stored[i]))
+		if !value.Equal(entry[f.Place], f.Value) {
+			hasField = true
+		} else if holdsValue(s.Stored[i]) {
+			erases = true
+		}
 	}
 	if isReplacement {
 		return erases || !hasField
@@ -211,13 +230,14 @@ func (s *Sample) wouldErase(f rows.Fallback, hasDefault, isReplacement bool) boo
 	return erases && !hasField
 }
 
-func (rv *Reviewer) judgeDeletes(ctx context.Context, r *route.Route, owned string) objection {
+// checkDeletes objects if the first pass would delete more than half of the mapping's rows.
+func (rv *Reviewer) checkDeletes(ctx context.Context, r *route.Route, owned string) objection {
 	deleted, stored, err := batch.CountDeletes(ctx, rv.job, rv.tables.Rows, r)
-	switch {
-	case err != nil:
-		return objection{id: "uncounted " + owned, isUnsure: true, reason: fmt.Sprintf(
+	if err != nil {
+		return objection{id: "uncounted " + owned, inconclusive: true, reason: fmt.Sprintf(
 			"the worker can't count the rows that missing: delete would delete from the table %s, and tries again: %s", r.Table.Name, err)}
-	case 2*deleted > stored:
+	}
+	if 2*deleted > stored {
 		return objection{id: "deletes " + owned, reason: fmt.Sprintf(
 			"missing: delete would delete %d of the %d rows of the table %s that belong to the mapping, because the keys %s lack their entries; flush plan shows them; "+
 				"to keep the rows, put their entries into Redis, for example with flush load, or remove missing: delete",

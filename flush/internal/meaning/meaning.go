@@ -13,9 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Meaning says what a mapping makes of its keys. Redis stores it as JSON. Its methods do no I/O.
+// A Meaning describes how a mapping interprets its Redis keys. Redis stores it as JSON. Its methods do no I/O.
 type Meaning struct {
-	Mapping string   `json:"mapping,omitempty"` // its last name
+	Mapping string   `json:"mapping,omitempty"` // its most recent name; "" once it is removed from the config
 	Table   string   `json:"table,omitempty"`
 	Keys    string   `json:"keys"`
 	Names   string   `json:"names,omitempty"`  // the pattern of each
@@ -31,7 +31,7 @@ type Meaning struct {
 	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
 	OpensFields bool `json:"opens_fields,omitempty"`
 
-	OnlyUpdates bool          `json:"only_updates,omitempty"` // the mapping makes no rows
+	OnlyUpdates bool          `json:"only_updates,omitempty"` // the mapping inserts no rows
 	ScanDelay   time.Duration `json:"scan_delay,omitempty"`   // see route.Route.ScanDelay
 
 	IgnoresOrder bool `json:"ignores_order,omitempty"` // see route.Route; for readers without the config file
@@ -57,10 +57,19 @@ const (
 
 // Of returns the meaning of a mapping.
 func Of(r *route.Route) Meaning {
-	m := Meaning{Mapping: r.Name, Keys: r.Mapper.Keys.Text, Type: r.Mapper.Type, IsTaken: r.Take, OwnsRows: r.OwnsRows && r.Mapper.Type != rows.Stream}
-	m.Table, m.Changed, m.OnlyUpdates = r.Table.Name, r.Changed, r.Table.Write == dialect.Update
-	m.ScanDelay, m.Erasing = r.ScanDelay(), []string{}
-	m.IgnoresOrder = r.IgnoresOrder
+	m := Meaning{
+		Mapping:      r.Name,
+		Table:        r.Table.Name,
+		Keys:         r.Mapper.Keys.Text,
+		Type:         r.Mapper.Type,
+		Erasing:      []string{}, // nil would mean that an earlier release recorded the meaning
+		OnlyUpdates:  r.Table.Write == dialect.Update,
+		ScanDelay:    r.ScanDelay(),
+		IgnoresOrder: r.IgnoresOrder,
+		Changed:      r.Changed,
+		IsTaken:      r.Take,
+		OwnsRows:     r.OwnsRows && r.Mapper.Type != rows.Stream,
+	}
 	for _, f := range r.Mapper.Fallbacks() {
 		m.Erasing = append(m.Erasing, f.Field)
 	}
@@ -72,13 +81,15 @@ func Of(r *route.Route) Meaning {
 		m.Names = r.Mapper.Name.Text
 	}
 	if r.Mapper.Kind() == rows.Hash {
-		fields, finding := r.Mapper.TakenFields()
-		m.Fields = fields[finding:]
+		fields, keyFieldCount := r.Mapper.TakenFields()
+		valueFields := fields[keyFieldCount:]
+		m.Fields = valueFields
 		if slices.ContainsFunc(m.Fields, isRead) { // two jobs may both have a clock, and stats.a and stats.b may be unrelated
 			m.Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(field string) bool { return !isRead(field) })
 		}
 		if r.Take {
-			m.AlsoTaken, m.OpensFields = without(fields[finding:], m.Fields), r.Mapper.HasOpenedField()
+			m.AlsoTaken = without(valueFields, m.Fields)
+			m.OpensFields = r.Mapper.HasOpenedField()
 		}
 	}
 	m.NameTypes = r.Mapper.NameTypes()
@@ -105,9 +116,10 @@ func Of(r *route.Route) Meaning {
 	return m
 }
 
-// describeOwned returns a text for all that decides which rows a mapping deletes with their entries.
+// describeOwned encodes the settings that determine which rows a mapping deletes with their entries.
 func describeOwned(r *route.Route) string {
-	origins, text := r.Mapper.DescribeOrigins(), r.Table.Name
+	origins := r.Mapper.DescribeOrigins()
+	text := r.Table.Name
 	for i, c := range r.Table.Key {
 		text += ", " + c.Name + ": " + origins[c.Name]
 		if constant := r.Mapper.Constant(i); constant != nil {
@@ -117,16 +129,20 @@ func describeOwned(r *route.Route) string {
 	return text
 }
 
-// isOfSameData reports whether two meanings have the same patterns, whatever the names of their parts.
-func (m *Meaning) isOfSameData(other *Meaning) bool {
-	keys, otherKeys := m.parseKeys(), other.parseKeys()
-	names, otherNames := m.parseNames(), other.parseNames()
-	return keys.Covers(otherKeys) && otherKeys.Covers(keys) && names.Covers(otherNames) && otherNames.Covers(names)
+// hasSamePatterns reports whether two meanings have the same patterns, whatever the names of their parts.
+func (m *Meaning) hasSamePatterns(other *Meaning) bool {
+	return areEquivalent(m.parseKeys(), other.parseKeys()) && areEquivalent(m.parseNames(), other.parseNames())
 }
+
+func areEquivalent(a, b *rows.Pattern) bool { return a.Covers(b) && b.Covers(a) }
 
 // findSharedKey returns a key whose data both meanings are about, or "".
 func (m *Meaning) findSharedKey(other *Meaning) string {
-	if (m.Type != other.Type && m.Type != "" && other.Type != "") || !(m.readsNameOf(other) || other.readsNameOf(m)) {
+	typesDiffer := m.Type != other.Type && m.Type != "" && other.Type != ""
+	if typesDiffer {
+		return ""
+	}
+	if !m.readsNameOf(other) && !other.readsNameOf(m) {
 		return ""
 	}
 	return findSharedName(m.parseKeys(), other.parseKeys())
@@ -154,14 +170,23 @@ func (m *Meaning) readsName(name string) bool {
 	if m.Fields != nil {
 		return slices.Contains(m.Fields, name)
 	}
-	parts, fits := m.parseNames().Match(name)
-	for i := 0; fits && i < min(len(parts), len(m.NameTypes)); i++ {
-		if t, err := value.Parse(m.NameTypes[i]); err == nil && parts[i] != samplePart {
-			_, err = t.Convert(rows.Unwrap(parts[i]), value.Rules{Calendar: &value.Calendar{}})
-			fits = err == nil
+	parts, matches := m.parseNames().Match(name)
+	if !matches {
+		return false
+	}
+	for i := range min(len(parts), len(m.NameTypes)) {
+		if parts[i] == samplePart {
+			continue
+		}
+		partType, err := value.Parse(m.NameTypes[i])
+		if err != nil {
+			continue // a part without a known type accepts any value
+		}
+		if _, err := partType.Convert(rows.Unwrap(parts[i]), value.Rules{Calendar: &value.Calendar{}}); err != nil {
+			return false
 		}
 	}
-	return fits
+	return true
 }
 
 // samplePart stands for any part of a name.
@@ -174,9 +199,11 @@ func sampleOf(p *rows.Pattern) string {
 // anyName is the pattern of a mapping that has none for its names.
 var anyName, _ = rows.ParsePattern("{name*}")
 
-// parseKeys returns a pattern that matches no real key if the stored one is damaged.
-func (m *Meaning) parseKeys() *rows.Pattern {
-	p, _ := rows.ParsePattern(m.Keys)
+func (m *Meaning) parseKeys() *rows.Pattern { return parseStoredPattern(m.Keys) }
+
+// parseStoredPattern parses a recorded key pattern. If it is corrupt, the result matches no real key.
+func parseStoredPattern(text string) *rows.Pattern {
+	p, _ := rows.ParsePattern(text)
 	return cmp.Or(p, &rows.Pattern{Literals: []string{""}})
 }
 
@@ -189,7 +216,7 @@ func (m *Meaning) parseNames() *rows.Pattern {
 func findSharedName(a, b *rows.Pattern) string {
 	for _, pair := range [][2]*rows.Pattern{{a, b}, {b, a}} {
 		sample := sampleOf(pair[0])
-		if _, fits := pair[1].Match(sample); fits {
+		if _, matches := pair[1].Match(sample); matches {
 			return sample
 		}
 	}
@@ -210,7 +237,8 @@ func without(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(text string) bool { return slices.Contains(b, text) })
 }
 
-// describeChange says what would go wrong if the keys of an earlier meaning got this one, or returns "".
+// describeChange explains why it is unsafe to replace an earlier meaning with m, or returns "". The text is hashed into
+// Pause.Change, so it must not change.
 func (m *Meaning) describeChange(before *Meaning) string {
 	nowTotal := findShared(without(before.Added, m.Added), m.Replaced)
 	nowAdded := findShared(without(m.Added, before.Added), before.Replaced)
@@ -240,7 +268,8 @@ func (m *Meaning) describeChange(before *Meaning) string {
 	return ""
 }
 
-// describeConflict says why this meaning does not go with that of another job for the same keys, or returns "".
+// describeConflict explains why m conflicts with another job's meaning for the same keys, or returns "". The text is hashed
+// into Pause.Change, so it must not change.
 func (m *Meaning) describeConflict(job string, other *Meaning) string {
 	switch {
 	case m.sharesSetWith(*other):
@@ -261,8 +290,13 @@ func (m *Meaning) agreesWith(other *Meaning) bool { return m.describeChange(othe
 
 // copiesAllOf reports whether a mapping without take writes all that another one has written.
 func (m *Meaning) copiesAllOf(other *Meaning) bool {
-	isAlike := !m.IsTaken && m.agreesWith(other) && m.isOfSameData(other) && m.Type == other.Type && m.Table == cmp.Or(other.Table, m.Table)
-	return isAlike && len(without(slices.Concat(other.Fields, other.Erasing), slices.Concat(m.Fields, m.Erasing))) == 0
+	if m.IsTaken || !m.agreesWith(other) {
+		return false
+	}
+	sameSource := m.hasSamePatterns(other) && m.Type == other.Type
+	sameTable := other.Table == "" || m.Table == other.Table
+	omitted := without(slices.Concat(other.Fields, other.Erasing), slices.Concat(m.Fields, m.Erasing))
+	return sameSource && sameTable && len(omitted) == 0
 }
 
 // erasingBefore returns the fields with which those of a later meaning have to be compared.

@@ -13,21 +13,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// After a mapping is edited, this file checks that the entries in Redis have each field that it now reads. If the column
-// total is renamed to amount while the entries still have total, new rows get NULL, and with take the value is lost.
+// This file verifies that the entries in Redis have the fields that an edited mapping reads. If the column total is renamed
+// to amount while the entries still have total, new rows get NULL, and a take mapping loses the value.
 //
-// "Do the entries have the new fields?" is the mapping's question. A queue is often empty when its worker starts, so the
-// question stays open until the consumer, which takes the entries, meets some that answer it. A review then judges them,
-// and its objection pauses the mapping. A rows.Fallback is a field with the value that its column gets without it.
-//
-// Reviewer.openEdits keeps each question as an edit, which compares the mapping with the record on Redis of what it read
-// before: former has the fields of that record, and added and removed the difference.
+// A queue is often empty when its worker starts. Whether the entries have the new fields then remains an open question, kept
+// in Reviewer.openEdits, until the consumer finds entries that answer it. The next review checks those entries, and pauses
+// the mapping if they would lose values.
 
 // An evidence has the entries that may answer a question, or their keys.
 type evidence struct {
 	keys      []string
 	taken     []sampledEntry // that have left their keys
-	isPending bool           // no review has judged them yet
+	isPending bool           // no review has checked them yet
 }
 
 // searchedKeys is how many keys a reviewer looks for.
@@ -41,35 +38,41 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	if rv.evidence[r].isPending {
 		return false
 	}
-	if rv.isSampled[r] { // AdmitsTaken judges the later entries, so that the worker reads no key twice
+	if rv.isSampled[r] { // AdmitsTaken checks the later entries, so that the worker reads no key twice
 		return true
 	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
-	e, entries := rv.openEdits[r], listEntries(r, found)
-	if err == nil && !e.isAnsweredBy(r, entries) && !e.suspects(r, entries) {
-		rv.isSampled[r] = len(entries) > 0
-		return true
+	if err != nil {
+		rv.requestReview(r, evidence{keys: keys}) // the review reads them again
+		return false
 	}
-	rv.requestReview(r, evidence{keys: keys})
-	return false
+	e := rv.openEdits[r]
+	entries := listEntries(r, found)
+	if e.isAnsweredBy(r, entries) || e.mayLoseValues(r, entries) {
+		rv.requestReview(r, evidence{keys: keys})
+		return false
+	}
+	rv.isSampled[r] = len(entries) > 0
+	return true
 }
 
 // AdmitsTaken implements take.Inspector. It asks for a review if the entries answer the question, and holds them back if one may
 // lose a value.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
-	e, entries := rv.openEdits[r], listEntries(r, taken)
-	isSuspect := e.suspects(r, entries)
+	e := rv.openEdits[r]
+	entries := listEntries(r, taken)
+	atRisk := e.mayLoseValues(r, entries)
 	isAnswer := !rv.evidence[r].isPending && e.isAnsweredBy(r, entries)
-	if isSuspect || isAnswer {
+	if atRisk || isAnswer {
 		rv.requestReview(r, evidence{taken: entries})
 	}
-	return !isSuspect
+	return !atRisk
 }
 
 // requestReview keeps evidence for the next review, and makes that review due.
-func (rv *Reviewer) requestReview(r *route.Route, met evidence) {
-	met.isPending = true
-	rv.evidence[r] = met
+func (rv *Reviewer) requestReview(r *route.Route, collected evidence) {
+	collected.isPending = true
+	rv.evidence[r] = collected
 	rv.seen = "" // IsDue compares the job's state with this
 }
 
@@ -79,7 +82,7 @@ type sampledEntry struct {
 	unmapped []string // the fields and paths of the entry that no column takes
 }
 
-// has reports whether the entry has a field, which shows in a cell other than the one that it would get without it.
+// has reports whether the entry has a field, which is assumed if its cell differs from the fallback value.
 func (entry sampledEntry) has(f rows.Fallback) bool {
 	return !batch.IsSameCell(entry.cells[f.Place], f.Value)
 }
@@ -99,21 +102,24 @@ func listEntries(r *route.Route, list []batch.Row) (entries []sampledEntry) {
 	return entries
 }
 
-// consumeEvidence returns the entries that the consumer has met, and with searches also others. The evidence is then no
-// longer pending, so the consumer may ask for another review.
+// consumeEvidence returns the entries that the consumer has found, plus others from Redis if searches is set. Afterwards,
+// the consumer may request another review.
 func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, searches bool) ([]sampledEntry, error) {
-	met := rv.evidence[r]
-	met.isPending = false
-	rv.evidence[r] = met
-	keys := met.keys
+	collected := rv.evidence[r]
+	collected.isPending = false
+	rv.evidence[r] = collected
+	keys := collected.keys
 	if searches {
-		keys = slices.Concat(keys, rv.job.FindSomeKeys(ctx, r.Family[0], searchedKeys))
+		keys = slices.Concat(keys, rv.job.FindSomeKeys(ctx, r.Reader(), searchedKeys))
 	}
 	if len(keys) == 0 {
-		return met.taken, nil
+		return collected.taken, nil
 	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
-	return slices.Concat(met.taken, listEntries(r, found)), err
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(collected.taken, listEntries(r, found)), nil
 }
 
 // A finding is what some entries say about a new field. For the new field amount, replaced could be total, which the mapping
@@ -124,11 +130,11 @@ type finding struct {
 	meant    string // none has it, but one has this field, whose name is nearly the same or that of the column
 }
 
-func (f finding) isSuspect() bool { return f.replaced != "" || f.meant != "" }
+func (f finding) hasOtherName() bool { return f.replaced != "" || f.meant != "" }
 
-// suspects reports whether one of some entries may lose a value.
-func (e edit) suspects(r *route.Route, entries []sampledEntry) bool {
-	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isSuspect() })
+// mayLoseValues reports whether one of some entries may lose a value.
+func (e edit) mayLoseValues(r *route.Route, entries []sampledEntry) bool {
+	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).hasOtherName() })
 }
 
 // examine returns what some entries say about the new field f.
@@ -174,8 +180,7 @@ func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry)
 
 // isHarmlessIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the column is unchanged.
 func isHarmlessIfMissing(r *route.Route, f rows.Fallback) bool {
-	keepsColumn := f.Value == value.Absent{} || r.Mapper.Column(f.Place).IsMerged
-	return keepsColumn && r.Mapper.LeavesUnmapped(f.Place)
+	return keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.Place)
 }
 
 // isAnsweredBy reports whether some entries answer the question for at least one new field.
@@ -188,7 +193,7 @@ func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fall
 	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return e.isFieldAnswered(r, f, entries) })
 }
 
-// isFieldAnswered reports whether some entries are enough to judge the new field f.
+// isFieldAnswered reports whether some entries are enough to verify the new field f.
 func (e edit) isFieldAnswered(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
 	isSpellingTrusted := f.Field == r.Mapper.Column(f.Place).Name
 	switch {
@@ -200,15 +205,20 @@ func (e edit) isFieldAnswered(r *route.Route, f rows.Fallback, entries []sampled
 		return true
 	}
 	found := e.examine(r, f, entries)
-	return found.hasField || found.isSuspect()
+	return found.hasField || found.hasOtherName()
 }
 
-// judgeNewRows objects to each new field whose column would miss values of the entries.
-func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) (all objection) {
+// checkNewRows objects to each new field whose column would miss values of the entries.
+func (rv *Reviewer) checkNewRows(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) (all objection) {
 	for _, f := range e.added {
-		if found := e.examine(r, f, entries); rv.losesValue(ctx, r, e, f, found) {
-			all = all.join(objection{id: "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field, reason: describeLostValues(r, f, e.remedyFor(found))})
+		found := e.examine(r, f, entries)
+		if !rv.losesValue(ctx, r, e, f, found) {
+			continue
 		}
+		all = all.join(objection{
+			id:     "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field,
+			reason: describeLostValues(r, f, e.remedyFor(found)),
+		})
 	}
 	return all
 }

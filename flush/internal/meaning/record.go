@@ -12,10 +12,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A Meaning says how a mapping treats its keys, for example whether it takes or mirrors them. The job records these in
-// Redis, so that a worker notices an edit. A recorded meaning whose Mapping is "" belongs to a removed mapping, and one
-// named now is that of a present mapping. A released worker is one of an earlier release, which has recorded less.
-
 // A record has the meanings that a job has worked with, the newest last. It keeps those of removed mappings, because
 // their keys may get a mapping again. Its methods do no I/O.
 type record []Meaning
@@ -32,13 +28,14 @@ func (rec record) encode() string {
 	return string(text)
 }
 
-// readRecord returns the record of a job. If only a released worker has run it, the record has what that one has left.
+// readRecord returns a job's record. If the job has only run on a release that stores no meanings, it infers what it can.
 func readRecord(c ledger.Control, routes route.Routes) (rec record) {
 	if c.Meanings() != "" {
 		_ = json.Unmarshal([]byte(c.Meanings()), &rec) // an unreadable record counts as none
 		return rec
 	}
-	before, pauses := c.Mappings(), c.Pauses()
+	before := c.Mappings()
+	pauses := c.Pauses()
 	for _, r := range routes {
 		if m, isKnown := guessFormer(r, routes, before, pauses[r.Name]); isKnown {
 			rec = append(rec, m)
@@ -62,8 +59,11 @@ func DescribeWanted(routes route.Routes) string { return newRecord(routes).descr
 // RestoreRecord records the meanings of the mappings of a load, if the job is halted and Redis has lost its record.
 func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Routes) error {
 	c, err := records.ReadControl(ctx)
-	if err != nil || !c.IsHalted() || len(readRecord(c, routes)) > 0 {
+	if err != nil {
 		return err
+	}
+	if !c.IsHalted() || len(readRecord(c, routes)) > 0 {
+		return nil
 	}
 	_, err = records.RecordReview(ctx, c, ledger.Review{Meanings: newRecord(routes).encode()})
 	return err
@@ -77,42 +77,36 @@ func newRecord(routes route.Routes) (rec record) {
 	return rec
 }
 
-// describeActive leaves out the meanings of removed mappings, and all that an edit can change without harm.
+// describeActive encodes the meanings of the current mappings, without the settings that are safe to change.
 func (rec record) describeActive() string {
 	var texts []string
 	for _, m := range rec {
-		if m.Mapping != "" {
-			m.Mapping, m.Table = "", ""
-			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing, m.FormerErasing = nil, nil, nil, nil, nil
-			m.OpensFields = false
-			m.OnlyUpdates = false
-			m.IgnoresOrder = false
-			m.ScanDelay = 0
-			texts = append(texts, record{m}.encode())
+		if m.Mapping == "" {
+			continue
 		}
+		m.Mapping = ""
+		m.Table = ""
+		m.Accepts = nil
+		m.NameTypes = nil
+		m.AlsoTaken = nil
+		m.Erasing = nil
+		m.FormerErasing = nil
+		m.OpensFields = false
+		m.OnlyUpdates = false
+		m.IgnoresOrder = false
+		m.ScanDelay = 0
+		texts = append(texts, record{m}.encode())
 	}
 	slices.Sort(texts)
 	return strings.Join(texts, "")
 }
 
-// guessFormer returns the meaning of a mapping's keys under a released worker, as far as that has recorded it.
+// guessFormer infers a mapping's meaning under a release that stored no meanings. Such a release recorded only the patterns
+// that it consumed (before.Taken) and a hash of each mapping (before.Tables).
 func guessFormer(r *route.Route, routes route.Routes, before ledger.Mappings, pause ledger.Pause) (m Meaning, isKnown bool) {
 	m = Of(r)
-	overlaps := func(r *route.Route, keys string) bool {
-		return findSharedName(r.Mapper.Keys, (&Meaning{Keys: keys}).parseKeys()) != ""
-	}
-	// Such a worker has recorded the patterns that it took (before.Taken), and a hash for each mapping (before.Tables). The
-	// keys of r were taken if r covers such a pattern, and no other mapping still takes that one.
-	wasTaken := pause.IsOfFormerTake() || slices.ContainsFunc(before.Taken, func(keys string) bool {
-		return r.Mapper.Keys.Covers((&Meaning{Keys: keys}).parseKeys()) && !slices.ContainsFunc(routes, func(other *route.Route) bool {
-			return other != r && other.Take && other.Mapper.Keys.Text == keys
-		})
-	})
-	// r may be a former take whose pattern was edited: a taken pattern overlaps its own, or belongs to no mapping any more.
-	hasNewPattern := slices.ContainsFunc(before.Taken, func(keys string) bool {
-		return overlaps(r, keys) || !slices.ContainsFunc(routes, func(r *route.Route) bool { return overlaps(r, keys) })
-	})
-	wasMirrored := !hasNewPattern && before.Tables[r.Name] != ""
+	wasTaken := pause.IsOfFormerTake() || coversFormerTake(r, routes, before.Taken)
+	wasMirrored := !mayBeEditedTake(r, routes, before.Taken) && before.Tables[r.Name] != ""
 	sharesRowsNow := r.WouldOwnRows && !r.OwnsRows && r.Mapper.Type != rows.Stream
 	hadTableAlone := r.Name != r.Table.Name && before.Tables[r.Table.Name] == r.RowsHash
 	switch {
@@ -128,36 +122,69 @@ func guessFormer(r *route.Route, routes route.Routes, before ledger.Mappings, pa
 	return m, true
 }
 
-// find returns the index of the meaning with the same patterns as a mapping's, or -1.
-func (rec record) find(now *Meaning) int {
-	return slices.IndexFunc(rec, func(m Meaning) bool { return m.isOfSameData(now) && m.findSharedKey(now) != "" })
-}
-
-// findErasing returns the fields whose absence has erased a value under a mapping until now, or nil if they are unknown.
-// An edit may have replaced them all, and also the keys.
-func (rec record) findErasing(now *Meaning, routes route.Routes) []string {
-	i := rec.find(now)
-	// Without a meaning for these patterns, take the newest one for the same data or table that no present mapping has.
-	for n := len(rec) - 1; i < 0 && n >= 0; n-- {
-		isInUse := slices.ContainsFunc(routes, func(r *route.Route) bool {
-			other := Of(r)
-			return rec.find(&other) == n
+// coversFormerTake reports whether r covers a formerly consumed pattern that no other mapping still consumes.
+func coversFormerTake(r *route.Route, routes route.Routes, taken []string) bool {
+	for _, pattern := range taken {
+		stillTaken := slices.ContainsFunc(routes, func(other *route.Route) bool {
+			return other != r && other.Take && other.Mapper.Keys.Text == pattern
 		})
-		if !isInUse && (rec[n].isOfSameData(now) || rec[n].Table == now.Table) {
-			i = n
+		if !stillTaken && r.Mapper.Keys.Covers(parseStoredPattern(pattern)) {
+			return true
 		}
 	}
-	switch {
-	case i < 0:
-		return nil
-	case rec[i].Erasing == nil: // a released worker has recorded it
-		return rec[i].Fields
-	}
-	return rec[i].erasingBefore(now)
+	return false
 }
 
-// describeChange says what a mapping would change, or returns "". Without a meaning for its very patterns, those count
-// whose keys it gets now.
+// mayBeEditedTake reports whether r may be a former take mapping with an edited pattern. That is possible if a formerly
+// consumed pattern overlaps r, or overlaps no mapping at all.
+func mayBeEditedTake(r *route.Route, routes route.Routes, taken []string) bool {
+	for _, text := range taken {
+		pattern := parseStoredPattern(text)
+		overlaps := func(other *route.Route) bool { return findSharedName(other.Mapper.Keys, pattern) != "" }
+		if overlaps(r) || !slices.ContainsFunc(routes, overlaps) {
+			return true
+		}
+	}
+	return false
+}
+
+// find returns the index of the meaning with the same patterns as a mapping's, or -1.
+func (rec record) find(now *Meaning) int {
+	return slices.IndexFunc(rec, func(m Meaning) bool { return m.hasSamePatterns(now) && m.findSharedKey(now) != "" })
+}
+
+// findErasing returns a mapping's erasing fields before its latest edit, or nil if they are unknown.
+func (rec record) findErasing(now *Meaning, routes route.Routes) []string {
+	before := rec.findPredecessor(now, routes)
+	if before == nil {
+		return nil
+	}
+	if before.Erasing == nil { // recorded by an earlier release
+		return before.Fields
+	}
+	return before.erasingBefore(now)
+}
+
+// findPredecessor returns a mapping's recorded meaning, or nil. An edit may have replaced all of its fields, or its key
+// pattern, so the fallback is the newest unused meaning for the same data or table.
+func (rec record) findPredecessor(now *Meaning, routes route.Routes) *Meaning {
+	if i := rec.find(now); i >= 0 {
+		return &rec[i]
+	}
+	for i := range slices.Backward(rec) {
+		inUse := slices.ContainsFunc(routes, func(r *route.Route) bool {
+			other := Of(r)
+			return rec.find(&other) == i
+		})
+		if !inUse && (rec[i].hasSamePatterns(now) || rec[i].Table == now.Table) {
+			return &rec[i]
+		}
+	}
+	return nil
+}
+
+// describeChange explains why a mapping is an unsafe change, or returns "". If its exact patterns aren't recorded, it is
+// compared with the newest meaning whose keys it takes over.
 func (rec record) describeChange(r *route.Route, routes route.Routes) string {
 	now := Of(r)
 	if i := rec.find(&now); i >= 0 {
@@ -176,20 +203,22 @@ func (rec record) describeChange(r *route.Route, routes route.Routes) string {
 func (m *Meaning) isOfFamily(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(other *route.Route) bool {
 		now := Of(other)
-		return other != r && m.isOfSameData(&now) && now.agreesWith(m)
+		return other != r && m.hasSamePatterns(&now) && now.agreesWith(m)
 	})
 }
 
-// with returns the record after a mapping has got its meaning.
+// with returns a copy of the record in which now is added or updated.
 func (rec record) with(now Meaning) record {
 	rec = slices.Clone(rec)
 	if i := rec.find(&now); i >= 0 {
 		rec[i] = now
 		return rec
 	}
-	return append(slices.DeleteFunc(rec, func(m Meaning) bool { // the mapping has all keys of these now
-		return m.Mapping == "" && now.parseKeys().Covers(m.parseKeys()) && now.Names == m.Names && now.findSharedKey(&m) != ""
-	}), now)
+	superseded := func(m Meaning) bool {
+		removed := m.Mapping == ""
+		return removed && now.parseKeys().Covers(m.parseKeys()) && now.Names == m.Names && now.findSharedKey(&m) != ""
+	}
+	return append(slices.DeleteFunc(rec, superseded), now)
 }
 
 // trimmed returns the record with the present names, and without the oldest meanings of removed mappings.
@@ -214,10 +243,11 @@ func (rec record) trimmed(routes route.Routes) (kept record) {
 	return kept
 }
 
-// movePauses returns the changes that keep the pauses of operators with their mappings and tables, although an edit has
-// added mappings or changed their names.
+// movePauses returns the changes that make operators' pauses follow their mappings and tables when mappings are added or
+// renamed.
 func (rec record) movePauses(c ledger.Control, routes route.Routes) map[string]*ledger.Pause {
-	pauses, moves := c.Pauses(), make(map[string]*ledger.Pause)
+	pauses := c.Pauses()
+	moves := make(map[string]*ledger.Pause)
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
 		p := pauses[name]
 		if name == "" || p.Auto || p.Change != "" { // the pause of the whole job, or not an operator's

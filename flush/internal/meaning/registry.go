@@ -17,9 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// This file notices when two jobs have the same keys, for example when one takes what the other mirrors, or when a job
-// was renamed. A Meaning says how a mapping treats its keys. A parameter named now is a meaning of this job, and theirs
-// one of another job. Meaning.Accepts names the jobs that an operator has overruled.
+// This file detects jobs that share Redis keys, for example when one consumes what another mirrors, or when a job was
+// renamed. Throughout, now is a meaning of this job, and theirs is a meaning of another job.
 
 // A registry is one job's view of the hash in which all jobs with the same prefix list the meanings that they work with.
 type registry struct {
@@ -53,37 +52,59 @@ type otherJob struct {
 	isRunning      bool
 	hasLeftEntries bool // it has taken entries that are not written, or are parked
 	hasOurDatabase bool
-	isHalted       bool // Redis has lost its data, or has gone back in time
+	isHalted       bool // Redis has lost its data, or was rolled back
 	isRemoved      bool // an operator has deleted its keys
 }
 
 // read finds the other jobs. Only the first read has to succeed, because the hash may be on a primary that the job does
 // not need otherwise.
-func (g *registry) read(ctx context.Context, c ledger.Control) error {
-	texts, err := g.job.Ledger.ReadRegistry(ctx)
-	var others []otherJob
-	for _, name := range slices.Sorted(maps.Keys(texts)) {
-		other := otherJob{name: name}
-		if name == g.job.Name || json.Unmarshal([]byte(texts[name]), &other.entry) != nil || !g.sharesKeysWith(other.entry) {
-			continue
-		}
-		other.hasOurDatabase = c.Database() == "" || c.Database() == other.Database
-		err = errors.Join(err, g.inspect(ctx, &other))
-		others = append(others, other)
+func (reg *registry) read(ctx context.Context, c ledger.Control) error {
+	texts, readErr := reg.job.Ledger.ReadRegistry(ctx)
+	others, inspectErr := reg.inspectOthers(ctx, c, texts)
+	if err := errors.Join(readErr, inspectErr); err != nil {
+		return reg.handleReadError(err)
 	}
-	switch {
-	case err == nil:
-		g.texts, g.others = texts, others
-	case script.Denied(err.Error()):
-		g.job.WarnOnce("", "the job can't notice it if another one has the same keys: give the user of Redis the right to all keys of Lockkeeper", "error", err)
-	case g.texts == nil:
+	reg.texts = texts
+	reg.others = others
+	return nil
+}
+
+// handleReadError returns nil if the job can continue without a fresh view of the registry.
+func (reg *registry) handleReadError(err error) error {
+	if script.Denied(err.Error()) {
+		reg.job.WarnOnce("", "the job can't notice it if another one has the same keys: give the user of Redis the right to all keys of Lockkeeper", "error", err)
+		return nil
+	}
+	if reg.texts == nil {
 		return err
 	}
 	return nil
 }
 
-func (g *registry) sharesKeysWith(e entry) bool {
-	return slices.ContainsFunc(g.job.Routes, func(r *route.Route) bool {
+// inspectOthers reads the state of each registered job that shares keys with this one.
+func (reg *registry) inspectOthers(ctx context.Context, c ledger.Control, texts map[string]string) ([]otherJob, error) {
+	var others []otherJob
+	var errs []error
+	for _, name := range slices.Sorted(maps.Keys(texts)) {
+		if name == reg.job.Name {
+			continue
+		}
+		other := otherJob{name: name}
+		if err := json.Unmarshal([]byte(texts[name]), &other.entry); err != nil {
+			continue
+		}
+		if !reg.sharesKeysWith(other.entry) {
+			continue
+		}
+		other.hasOurDatabase = c.Database() == "" || c.Database() == other.Database
+		errs = append(errs, reg.inspect(ctx, &other))
+		others = append(others, other)
+	}
+	return others, errors.Join(errs...)
+}
+
+func (reg *registry) sharesKeysWith(e entry) bool {
+	return slices.ContainsFunc(reg.job.Routes, func(r *route.Route) bool {
 		now := Of(r)
 		return slices.ContainsFunc(e.Meanings, now.sharesKeysWith) || slices.ContainsFunc(e.Meanings, now.sharesSetWith)
 	})
@@ -99,14 +120,20 @@ func (m *Meaning) sharesSetWith(other Meaning) bool {
 // conflictsWith reports whether one mapping would remove what the other needs: the members of a set of changed keys, or
 // the data of a key that at least one of them takes.
 func (m *Meaning) conflictsWith(other Meaning) bool {
-	return m.sharesSetWith(other) || ((m.IsTaken || other.IsTaken) && m.withoutUnopened().findSharedKey(other.withoutUnopened()) != "")
+	if m.sharesSetWith(other) {
+		return true
+	}
+	if !m.IsTaken && !other.IsTaken {
+		return false
+	}
+	return m.withoutUnopened().findSharedKey(other.withoutUnopened()) != ""
 }
 
-func (g *registry) open(name string) *job.Job {
-	if g.jobs[name] == nil {
-		g.jobs[name] = g.openJob(name)
+func (reg *registry) open(name string) *job.Job {
+	if reg.jobs[name] == nil {
+		reg.jobs[name] = reg.openJob(name)
 	}
-	return g.jobs[name]
+	return reg.jobs[name]
 }
 
 // isRemoved reports whether an operator has deleted the keys of a job.
@@ -114,7 +141,7 @@ func isRemoved(s *ledger.Status) bool {
 	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
 }
 
-// Makers describes the mappings that make rows in a table. A worker asks before it drops a row whose parent is
+// Makers describes the mappings that insert rows into a table. A worker asks before it drops a row whose parent is
 // missing in that table, because they may still write the parent.
 type Makers struct {
 	AreBehind bool          // one is stopped, paused, halted or late
@@ -123,11 +150,17 @@ type Makers struct {
 }
 
 // describeMakers looks at the other jobs of this database.
-func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table string) (all Makers) {
+func (reg *registry) describeMakers(ctx context.Context, c ledger.Control, table string) (all Makers) {
 	const late = 5 * time.Second
-	for name, text := range g.texts {
+	for name, text := range reg.texts {
+		if name == reg.job.Name {
+			continue
+		}
 		var other entry
-		if name == g.job.Name || json.Unmarshal([]byte(text), &other) != nil || other.Database != c.Database() {
+		if err := json.Unmarshal([]byte(text), &other); err != nil {
+			continue
+		}
+		if other.Database != c.Database() {
 			continue
 		}
 		makers := slices.DeleteFunc(other.Meanings, func(m Meaning) bool {
@@ -136,11 +169,12 @@ func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table s
 		if len(makers) == 0 {
 			continue
 		}
-		s, err := g.open(name).Ledger.ReadStatus(ctx)
-		if err == nil && isRemoved(&s) {
+		s, err := reg.open(name).Ledger.ReadStatus(ctx)
+		if err != nil {
+			all.AreBehind = true // its state is unknown, but its scan delay still applies
+		} else if isRemoved(&s) {
 			continue
 		}
-		// After an error, s shows no active worker, so the job counts as behind.
 		isPaused := s.Control.IsPaused() || slices.ContainsFunc(makers, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
 		isHalted := s.Control.IsHalted() || s.Control.RestoredAt() > 0
 		isLate := max(s.Dirty.Oldest, s.Waiting.Oldest) > late
@@ -158,11 +192,11 @@ func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table s
 }
 
 // findErasing looks for a job that has taken the keys of a new mapping until now. It returns the fields whose absence has
-// erased a value there (Meaning.Erasing), so that the mapping is judged as an edit of that job's.
-func (g *registry) findErasing(now *Meaning) (erasing []string, isInherited bool) {
-	for _, other := range g.others {
+// erased a value there (Meaning.Erasing), so that the mapping is treated as an edit of that job's.
+func (reg *registry) findErasing(now *Meaning) (erasing []string, isInherited bool) {
+	for _, other := range reg.others {
 		for _, theirs := range other.Meanings {
-			if other.hasOurDatabase && theirs.IsTaken && now.isOfSameData(&theirs) && now.sharesKeysWith(theirs) {
+			if other.hasOurDatabase && theirs.IsTaken && now.hasSamePatterns(&theirs) && now.sharesKeysWith(theirs) {
 				return theirs.erasingBefore(now), true
 			}
 		}
@@ -171,20 +205,24 @@ func (g *registry) findErasing(now *Meaning) (erasing []string, isInherited bool
 }
 
 // inspect fills in the state of another job.
-func (g *registry) inspect(ctx context.Context, other *otherJob) error {
-	j := g.open(other.name)
+func (reg *registry) inspect(ctx context.Context, other *otherJob) error {
+	j := reg.open(other.name)
 	status, err := j.Ledger.ReadStatus(ctx)
-	other.epoch = status.Epoch
-	other.isRunning, other.isHalted = status.HasActiveWorker(), status.Control.IsHalted()
-	other.isRemoved = err == nil && isRemoved(&status)
-	if err != nil || other.isRunning {
+	if err != nil {
 		return err
+	}
+	other.epoch = status.Epoch
+	other.isRunning = status.HasActiveWorker()
+	other.isHalted = status.Control.IsHalted()
+	other.isRemoved = isRemoved(&status)
+	if other.isRunning {
+		return nil
 	}
 	other.hasLeftEntries, err = take.HasEntries(ctx, j, status.Control)
 	return err
 }
 
-// hasRetired reports whether the job has nothing to do any more that this one would not do for it.
+// hasRetired reports whether the job is stopped and has no staged or parked entries.
 func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasLeftEntries }
 
 // yields reports whether a meaning of this job may replace one of the other job without an operator. In the same
@@ -210,20 +248,22 @@ func (o *otherJob) isReplacedBy(now, theirs *Meaning) bool {
 	return o.hasRetired() && o.hasOurDatabase && !o.isHalted && now.copiesAllOf(theirs)
 }
 
-// findRivals returns the other jobs whose meanings are in the way of one, and the reasons.
-func (g *registry) findRivals(now *Meaning) (names, reasons []string) {
-	for _, other := range g.others {
+// findConflicts returns the other jobs that conflict with a meaning, and the reasons.
+func (reg *registry) findConflicts(now *Meaning) (names, reasons []string) {
+	for _, other := range reg.others {
 		i := slices.IndexFunc(other.Meanings, func(theirs Meaning) bool { return now.conflictsWith(theirs) && !other.yields(now, &theirs) })
 		if i >= 0 && !slices.Contains(now.Accepts, other.name) {
-			names, reasons = append(names, other.name), append(reasons, now.describeConflict(other.name, &other.Meanings[i]))
+			names = append(names, other.name)
+			reasons = append(reasons, now.describeConflict(other.name, &other.Meanings[i]))
 		}
 	}
 	return names, reasons
 }
 
-// findHalted says which halted jobs have had the keys of a mapping that is new to this job. A new name must not end a halt.
-func (g *registry) findHalted(now *Meaning) (reasons []string) {
-	for _, other := range g.others {
+// findHalted returns a reason for each halted job that shares keys with a new mapping, so that renaming a job doesn't bypass
+// its halt. The text is hashed into Pause.Change, so it must not change.
+func (reg *registry) findHalted(now *Meaning) (reasons []string) {
+	for _, other := range reg.others {
 		if other.isHalted && other.hasOurDatabase && slices.ContainsFunc(other.Meanings, now.sharesKeysWith) {
 			reasons = append(reasons, fmt.Sprintf("the job %s has the keys %s too, and is halted because Redis has lost data, so they may be "+
 				"older than their rows; run flush load or flush resume --accept-empty for that job, and this one goes on", other.name, now.Keys))
@@ -233,8 +273,8 @@ func (g *registry) findHalted(now *Meaning) (reasons []string) {
 }
 
 // findStranded returns the overruled jobs that have left taken entries, and that no process runs.
-func (g *registry) findStranded(now *Meaning) (names []string) {
-	for _, other := range g.others {
+func (reg *registry) findStranded(now *Meaning) (names []string) {
+	for _, other := range reg.others {
 		if slices.Contains(now.Accepts, other.name) && other.hasLeftEntries {
 			names = append(names, other.name)
 		}
@@ -244,41 +284,42 @@ func (g *registry) findStranded(now *Meaning) (names []string) {
 
 // findPaused returns the registered meanings of this job whose keys belong to a paused mapping. They stay, because the job
 // may still have entries of them.
-func (g *registry) findPaused(active []Meaning) []Meaning {
+func (reg *registry) findPaused(active []Meaning) []Meaning {
 	var own entry
-	_ = json.Unmarshal([]byte(g.texts[g.job.Name]), &own) // an unreadable entry counts as none
+	_ = json.Unmarshal([]byte(reg.texts[reg.job.Name]), &own) // an unreadable entry counts as none
 	return slices.DeleteFunc(own.Meanings, func(m Meaning) bool {
-		isMapped := slices.ContainsFunc(g.job.Routes, func(r *route.Route) bool { return m.sharesKeysWith(Of(r)) })
+		isMapped := slices.ContainsFunc(reg.job.Routes, func(r *route.Route) bool { return m.sharesKeysWith(Of(r)) })
 		return !isMapped || slices.ContainsFunc(active, m.sharesKeysWith)
 	})
 }
 
 // write registers the meanings that the job works with, and removes those that they have replaced. A job that has none
 // left gets this one as its successor, so that no monitor misses its workers.
-func (g *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
-	if g.texts == nil { // the registry could never be read
+func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
+	if reg.texts == nil { // the registry could never be read
 		return
 	}
-	err := g.job.Ledger.Register(ctx, g.job.Name, g.texts[g.job.Name], entry{c.Database(), slices.Concat(active, g.findPaused(active))}.encode())
-	for _, other := range g.others {
+	own := entry{Database: c.Database(), Meanings: slices.Concat(active, reg.findPaused(active))}
+	err := reg.job.Ledger.Register(ctx, reg.job.Name, reg.texts[reg.job.Name], own.encode())
+	for _, other := range reg.others {
 		other.Meanings = slices.DeleteFunc(slices.Clone(other.Meanings), func(theirs Meaning) bool {
 			return slices.ContainsFunc(active, func(now Meaning) bool { return other.isReplacedBy(&now, &theirs) })
 		})
 		if other.hasRetired() {
-			err = errors.Join(err, g.retire(ctx, &other))
+			err = errors.Join(err, reg.retire(ctx, &other))
 		}
 	}
 	if err != nil {
-		g.job.WarnOnce("", "the job could not tell other jobs which keys it has; it tries again", "error", err)
+		reg.job.WarnOnce("", "the job could not tell other jobs which keys it has; it tries again", "error", err)
 	}
 }
 
 // retire registers the meanings that are left to a retired job.
-func (g *registry) retire(ctx context.Context, other *otherJob) error {
+func (reg *registry) retire(ctx context.Context, other *otherJob) error {
 	if len(other.Meanings) == 0 && other.hasOurDatabase && !other.isRemoved {
-		if err := g.jobs[other.name].Ledger.RecordSuccessor(ctx, g.job.Name, other.epoch); err != nil {
+		if err := reg.jobs[other.name].Ledger.RecordSuccessor(ctx, reg.job.Name, other.epoch); err != nil {
 			return err
 		}
 	}
-	return g.job.Ledger.Register(ctx, other.name, g.texts[other.name], other.encode())
+	return reg.job.Ledger.Register(ctx, other.name, reg.texts[other.name], other.encode())
 }

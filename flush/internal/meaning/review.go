@@ -14,12 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A job records on Redis what each mapping makes of its keys: their meaning. A review pauses a mapping for three kinds of
-// reason: it differs from that record, it conflicts with another job in the registry (a rival), or a look at the data has
-// raised an objection (firstpass.go). The pause has a hash of its reasons, Pause.Change. An operator accepts that hash, so
-// other reasons pause the mapping again.
-
-// A Reviewer compares the mappings of one term with the meanings of their keys. Only one goroutine at a time may use it.
+// A Reviewer compares the mappings of one epoch with the meanings of their keys. Only one goroutine at a time may use it.
 type Reviewer struct {
 	job      *job.Job
 	label    string
@@ -37,16 +32,21 @@ type Reviewer struct {
 // NewReviewer returns the reviewer of a process with this label. openJob returns another job on the same Redis.
 func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name string) *job.Job) *Reviewer {
 	return &Reviewer{
-		job: j, label: label, tables: tables, objections: make(map[*route.Route]objection),
-		openEdits: make(map[*route.Route]edit), evidence: make(map[*route.Route]evidence),
-		isSampled: make(map[*route.Route]bool),
-		registry:  registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
+		job:        j,
+		label:      label,
+		tables:     tables,
+		objections: make(map[*route.Route]objection),
+		openEdits:  make(map[*route.Route]edit),
+		evidence:   make(map[*route.Route]evidence),
+		isSampled:  make(map[*route.Route]bool),
+		registry:   registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
 	}
 }
 
 // describeState returns a text that changes with the recorded meanings, and with the pauses of mappings other than Auto ones.
 func describeState(c ledger.Control) string {
-	pauses, state := c.Pauses(), c.Meanings()
+	pauses := c.Pauses()
+	state := c.Meanings()
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
 		if p := pauses[name]; name != "" && !p.Auto {
 			state += "\n" + name + " " + p.Change
@@ -55,25 +55,32 @@ func describeState(c ledger.Control) string {
 	return state
 }
 
-// IsDue reports whether Review has to be called before the next batch, by a new state of the hash control.
+// IsDue reports whether Review must be called before the next batch, given a fresh snapshot of the control hash.
 func (rv *Reviewer) IsDue(c ledger.Control) bool { return describeState(c) != rv.seen }
 
-// Review pauses the mappings that would change a meaning, and records the meanings of the others. Unless IsDue is false
-// for a later state of the hash control, it has to be called again. It reports whether it has ended a pause.
+// Review pauses the mappings with unsafe changes, and records the meanings of the others. Call it again until IsDue is false
+// for a fresh snapshot of the control hash. It reports whether it ended a pause.
 func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bool, err error) {
 	if err := rv.registry.read(ctx, c); err != nil {
 		return false, err
 	}
-	rv.checkFirstPasses(ctx, c, readRecord(c, rv.job.Routes), false)
+	const isPreview = false
+	rv.checkFirstPasses(ctx, c, readRecord(c, rv.job.Routes), isPreview)
 	review, active := rv.decide(c)
 	isStored, err := rv.job.Ledger.RecordReview(ctx, c, review)
-	if !isStored {
+	if err != nil {
 		return false, err
+	}
+	if !isStored {
+		return false, nil
 	}
 	before := c.Pauses()
 	for name, p := range review.Pauses {
-		hasResumed = hasResumed || p == nil
-		if p != nil && p.Change != "" && p.Change != before[name].Change {
+		if p == nil {
+			hasResumed = true
+			continue
+		}
+		if p.Change != "" && p.Change != before[name].Change {
 			rv.job.Log.Error("mapping paused, because it would change what its keys mean", "table", name, "reason", p.Reason)
 		}
 	}
@@ -82,7 +89,7 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	return hasResumed, nil
 }
 
-// DescribeMakers describes the mappings of other jobs for a table. It may run beside the methods of take.Inspector.
+// DescribeMakers describes the mappings of other jobs for a table. It may run concurrently with the methods of take.Inspector.
 func (rv *Reviewer) DescribeMakers(ctx context.Context, c ledger.Control, table string) Makers {
 	return rv.registry.describeMakers(ctx, c, table)
 }
@@ -92,21 +99,24 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 	if err := rv.registry.read(ctx, c); err != nil {
 		return nil, err
 	}
-	rec, pauses := readRecord(c, rv.job.Routes), make(map[string]ledger.Pause)
-	rv.checkFirstPasses(ctx, c, rec, true)
-	maps.DeleteFunc(rv.objections, func(_ *route.Route, o objection) bool { return o.isUnsure }) // the table may be still to come
+	rec := readRecord(c, rv.job.Routes)
+	const isPreview = true
+	rv.checkFirstPasses(ctx, c, rec, isPreview)
+	maps.DeleteFunc(rv.objections, func(_ *route.Route, o objection) bool { return o.inconclusive }) // the table may not exist yet
+	pauses := make(map[string]ledger.Pause)
 	for _, r := range rv.job.Routes {
-		if _, p := rv.judge(c, rec, r); p != nil {
+		if _, p := rv.reviewMapping(c, rec, r); p != nil {
 			pauses[r.Name] = *p
 		}
 	}
 	return pauses, nil
 }
 
-// decide returns what to store, and the meanings of the mappings that may go on.
+// decide returns what to store, and the meanings of the mappings that may run.
 func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Meaning) {
 	routes := rv.job.Routes
-	before, pauses := readRecord(c, routes), c.Pauses()
+	before := readRecord(c, routes)
+	pauses := c.Pauses()
 	review.Pauses = before.movePauses(c, routes)
 	// In review.Pauses, nil ends a pause, and a missing name leaves it as it is. The pauses of earlier reviews end, unless
 	// the second loop finds that they are still needed.
@@ -117,38 +127,44 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 	}
 	after := before.trimmed(routes)
 	for _, r := range routes {
-		now, needed := rv.judge(c, before, r)
-		existing, isPaused := pauses[r.Name]
-		switch {
-		case needed == nil: // the mapping may go on
+		now, needed := rv.reviewMapping(c, before, r)
+		if needed == nil {
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
 			if rv.HasQuestion(r) {
 				rv.openEdits[r].keepOpen(&now)
 			}
-			after, active = after.with(now), append(active, now)
+			after = after.with(now)
+			active = append(active, now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)
-		case review.Pauses[r.Name] != nil: // an operator's pause ends first
-		case isPaused && existing.Change == needed.Change: // it has this very pause already
-			delete(review.Pauses, r.Name)
-		default:
+			continue
+		}
+		if review.Pauses[r.Name] != nil { // an operator's pause takes precedence
+			continue
+		}
+		if existing, paused := pauses[r.Name]; paused && existing.Change == needed.Change {
+			delete(review.Pauses, r.Name) // keep the existing pause
+		} else {
 			review.Pauses[r.Name] = needed
 		}
 	}
 	slices.Sort(review.StrandedJobs)
-	review.StrandedJobs, review.Meanings = slices.Compact(review.StrandedJobs), after.trimmed(routes).encode()
+	review.StrandedJobs = slices.Compact(review.StrandedJobs)
+	review.Meanings = after.trimmed(routes).encode()
 	return review, active
 }
 
-// judge returns the meaning of a mapping, and the pause that it needs, or nil.
-func (rv *Reviewer) judge(c ledger.Control, rec record, r *route.Route) (Meaning, *ledger.Pause) {
+// reviewMapping returns the meaning of a mapping, and the pause that it needs, or nil.
+func (rv *Reviewer) reviewMapping(c ledger.Control, rec record, r *route.Route) (Meaning, *ledger.Pause) {
 	now := Of(r)
 	recorded := rec.find(&now)
 	if recorded >= 0 && now.agreesWith(&rec[recorded]) {
 		now.Accepts = rec[recorded].Accepts
-		now.OpensFields = now.OpensFields || (now.AlsoTaken != nil && rec[recorded].OpensFields)
+		if now.AlsoTaken != nil && rec[recorded].OpensFields {
+			now.OpensFields = true
+		}
 	}
-	rivals, reasons := rv.registry.findRivals(&now)
+	conflictingJobs, reasons := rv.registry.findConflicts(&now)
 	if recorded < 0 {
 		reasons = append(reasons, rv.registry.findHalted(&now)...)
 	}
@@ -157,7 +173,8 @@ func (rv *Reviewer) judge(c ledger.Control, rec record, r *route.Route) (Meaning
 	}
 	id := strings.Join(reasons, "; also, ")
 	if o := rv.objections[r]; o.reason != "" {
-		id, reasons = id+o.id, append(reasons, o.reason)
+		id += o.id
+		reasons = append(reasons, o.reason)
 	}
 	if reasons == nil {
 		return now, nil
@@ -166,7 +183,7 @@ func (rv *Reviewer) judge(c ledger.Control, rec record, r *route.Route) (Meaning
 	sum := sha256.Sum256([]byte(id))
 	change := hex.EncodeToString(sum[:6])
 	if c.AcceptedChange(r.Name) == change {
-		now.Accepts = slices.Concat(now.Accepts, rivals)
+		now.Accepts = slices.Concat(now.Accepts, conflictingJobs)
 		return now, nil
 	}
 	return now, &ledger.Pause{Table: r.Name, Reason: reason, By: rv.label, Since: time.Now(), Change: change}

@@ -5,14 +5,14 @@ import (
 	"unicode"
 )
 
-// IsMisspelt reports whether two names differ by a slip of the pen in one word: two letters are swapped, or one is missing or
+// IsMisspelt reports whether two names differ by a typo in one word: two letters are swapped, or one is missing or
 // wrong, or a long word lacks two inner ones. Numbers, short words and first letters differ that little on purpose, as in
 // user_id and user_ip.
 func IsMisspelt(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a
 	}
-	start, end := 0, 0 // so many bytes are the same at the beginning and at the end
+	var start, end int // the lengths of the common prefix and suffix
 	for start < len(a) && a[start] == b[start] {
 		start++
 	}
@@ -22,8 +22,9 @@ func IsMisspelt(a, b string) bool {
 	const lowerCase = "abcdefghijklmnopqrstuvwxyz"
 	before := start - len(strings.TrimRight(b[:start], lowerCase))
 	after := end - len(strings.TrimLeft(b[len(b)-end:], lowerCase))
-	// From here on, a and b are only the parts that differ. Their word has so many letters before and after them.
-	a, b = a[start:len(a)-end], b[start:len(b)-end]
+	// Keep only the parts that differ. before and after count the letters around them in the same word.
+	a = a[start : len(a)-end]
+	b = b[start : len(b)-end]
 	wordLength := before + len(b) + after
 	switch {
 	case wordLength < 3, strings.ContainsAny(a+b, "0123456789"):
@@ -41,7 +42,8 @@ func IsMisspelt(a, b string) bool {
 // isMisspeltStep reports whether a JSON path begins with a misspelling of an object's name, as usr.id does for user. An
 // entry has few objects, so even a short name counts if the path lacks one of its letters.
 func isMisspeltStep(path, object string) bool {
-	steps, depth := strings.Split(path, "."), 1+strings.Count(object, ".")
+	steps := strings.Split(path, ".")
+	depth := 1 + strings.Count(object, ".")
 	if len(steps) <= depth {
 		return false
 	}
