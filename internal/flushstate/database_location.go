@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A copy of a database has the identity of the original. So a flush also remembers where its database is. While a worker
-// is active, a database elsewhere has to prove that it gets that worker's writes. Otherwise the locations alone decide.
+// A copy of a database has the same identity as the original, so a job also records where its database runs. While a worker
+// is active, a database elsewhere must prove that it receives that worker's writes. Otherwise, the recorded locations decide.
 
 // IdentityResource is the row of lockkeeper_fence whose owner is the identity of the database. It is never claimed.
 const IdentityResource = "lockkeeper: identity of this database"
@@ -35,8 +35,8 @@ func (p Location) String() string {
 
 func (p Location) hasNameOf(other Location) bool {
 	isSameDatabase := p.Name == other.Name || p.isRenamed(other)
-	fitsSchema := p.Schema == other.Schema || p.Schema == "" || other.Schema == ""
-	return isSameDatabase && fitsSchema
+	schemaMatches := p.Schema == other.Schema || p.Schema == "" || other.Schema == ""
+	return isSameDatabase && schemaMatches
 }
 
 // isRenamed compares the IDs of two databases. A dump or a clone on another server can have the same ID.
@@ -93,11 +93,16 @@ func (all Locations) Admits(p Location) bool {
 // maxFailoverGap is how far the rows of a server that has taken over can be behind those of its predecessor.
 const maxFailoverGap = 5 * time.Minute
 
-// IsOldCopy reports whether a database lacks too much to have taken over in a failover. A clone, or a dump with the
-// position of replication, has the ancestors of a replica. written is the position of Redis that it has, and lacking is
-// the number of transactions that it does not have. An idle job has old positions, so a few of those prove nothing.
-func IsOldCopy(written, latest Position, lacking int64) bool {
-	return lacking > 3 && written.At != 0 && time.Duration(latest.At-written.At)*time.Microsecond > maxFailoverGap
+// maxIdleCommits is how many missing transactions are inconclusive, because an idle job's position is old anyway.
+const maxIdleCommits = 3
+
+// IsOldCopy reports whether a database is too far behind to be a promoted replica. Its ancestors can't show that, because a
+// clone, or a dump that includes the replication position, has the same ones. written is the Redis position in its checkpoint.
+func IsOldCopy(written, latest Position, missingCommits int64) bool {
+	if missingCommits <= maxIdleCommits || written.At == 0 {
+		return false
+	}
+	return time.Duration(latest.At-written.At)*time.Microsecond > maxFailoverGap
 }
 
 // IsHome reports whether the job's database was at this very location, whatever is there now.
@@ -111,34 +116,44 @@ func (all Locations) hasKnown(matches func(Location) bool) bool {
 	return matches(all.Current) || slices.ContainsFunc(all.Others, matches)
 }
 
-// WithCurrent returns the locations after a worker has become active at one. The job moves there if isAdopted is set,
-// unless that is the database that it had.
+// WithCurrent returns the locations after a worker has become active at p. If isAdopted is set and p is a different
+// database, the former one counts as a copy from then on.
 func (all Locations) WithCurrent(p Location, isAdopted bool, now time.Time) Locations {
+	if !all.IsEmpty() {
+		all = all.retireCurrent(p, isAdopted, now)
+	}
+	all.Current = p
+	all.Others = without(all.Others, p.isEqual)
+	all.Copies = without(all.Copies, p.isSame)
+	return all
+}
+
+// retireCurrent adds the current location to Copies or Others, before next replaces it.
+func (all Locations) retireCurrent(next Location, isAdopted bool, now time.Time) Locations {
 	former := all.Current
-	switch {
-	case all.IsEmpty(): // there is no former location to remember
-	case isAdopted && !p.isSame(former): // the job moves, and leaves the former database behind
+	if isAdopted && !next.isSame(former) {
 		all = all.WithCopy(former)
 		all.Others = nil
-	default:
-		all = all.WithOther(former)
-		if p.Server != former.Server && slices.Contains(p.Ancestors, former.Lineage) {
-			all.FailedOverAt = now.UnixMicro()
-		}
+		return all
 	}
-	all.Current, all.Others, all.Copies = p, without(all.Others, p.isEqual), without(all.Copies, p.isSame)
-	return all
+	promoted := next.Server != former.Server && slices.Contains(next.Ancestors, former.Lineage)
+	if promoted {
+		all.FailedOverAt = now.UnixMicro()
+	}
+	return all.WithOther(former)
 }
 
 // WithOther returns the locations after one has shown that it has the job's database.
 func (all Locations) WithOther(p Location) Locations {
-	all.Others, all.Copies = addLocation(all.Others, p), without(all.Copies, p.isSame)
+	all.Others = addLocation(all.Others, p)
+	all.Copies = without(all.Copies, p.isSame)
 	return all
 }
 
 // WithCopy returns the locations after one has shown that it has only a copy.
 func (all Locations) WithCopy(p Location) Locations {
-	all.Others, all.Copies = without(all.Others, p.isSame), addLocation(all.Copies, p)
+	all.Others = without(all.Others, p.isSame)
+	all.Copies = addLocation(all.Copies, p)
 	return all
 }
 
@@ -151,7 +166,7 @@ func without(list []Location, matches func(Location) bool) []Location {
 	return slices.DeleteFunc(slices.Clone(list), matches)
 }
 
-// addLocation leaves a list that has the location as it is, so that repeated checks change nothing.
+// addLocation adds p to a list. It is idempotent, so that repeated checks write nothing.
 func addLocation(list []Location, p Location) []Location {
 	if slices.ContainsFunc(list, p.isEqual) {
 		return list

@@ -8,39 +8,42 @@ import (
 	"time"
 )
 
-// Each slot has a staging log: the batches that a flush has taken from its keys. The database records the last batch
-// that it has written, and Redis the last one that it has dropped. If the two do not fit together, the IDs of these
-// batches tell which server has gone back in time, and how far.
+// Each hash slot has a staging log of the batches consumed from its keys. The database records the last batch written, and
+// Redis records the last batch dropped from the log. If they disagree, the two batch IDs show which server was rolled back,
+// and how far.
 //
 // An ID begins with its generation, which grows whenever a loss is accepted. A series is a run of batches whose entries are
 // counted together: if the database is at 70 and Redis has dropped 100 of the same series, up to 30 entries are lost.
 
-// A stamp is the end of a batch's ID. Earlier releases write none, and read an ID as any text. In the ID, a dot comes before
-// each field: 0-RANDOM.SERIE.6b000000.a.3c.100 ends 10 busy seconds after a rest of 60, with 100 entries so far.
+// A stamp is the dot-separated suffix of a batch ID. Earlier releases write none, and treat IDs as opaque. For example,
+// 0-RANDOM.SERIE.6b000000.a.3c.100 was staged after 60 idle and then 10 busy seconds, with 100 entries in the series so far.
 type stamp struct {
-	series  string // stands for the generation, and for the ID before the first batch that the numbers count
-	at      int64  // when the batch was taken, in seconds by the clock of Redis
-	busy    int64  // for how many seconds batches have been taken since the last rest
-	rest    int64  // how many seconds that rest had; a rest is longer than FailoverLoss
-	entries int64  // at most so many were taken in the series, with those of this batch
+	series  string // a hash of the generation, and of the batch ID that precedes the series
+	at      int64  // when the batch was staged, in seconds by the Redis clock
+	busy    int64  // seconds since the last idle period
+	idle    int64  // the length of that period, in seconds; only a pause longer than FailoverLoss counts as one
+	entries int64  // an upper bound on the entries in the series, including this batch
 }
+
+// noBatch is the ID that precedes the first batch.
+const noBatch = "0"
 
 const stampFormat = "%s %x %x %x %d"
 
 func parseStamp(id string) (s stamp, isStamped bool) {
 	_, text, _ := strings.Cut(id, ".")
-	_, err := fmt.Sscanf(strings.ReplaceAll(text, ".", " "), stampFormat, &s.series, &s.at, &s.busy, &s.rest, &s.entries)
+	_, err := fmt.Sscanf(strings.ReplaceAll(text, ".", " "), stampFormat, &s.series, &s.at, &s.busy, &s.idle, &s.entries)
 	return s, err == nil
 }
 
-// busySince returns for how many seconds at most the batches after an earlier one were taken. A rest before the first of
-// them does not count, because the replica of an idle job is not behind.
+// busySince returns an upper bound on the seconds of activity since an earlier batch. An idle period right after that batch
+// doesn't count, because an idle job's replica isn't behind.
 func (s stamp) busySince(earlier stamp) int64 {
-	if began := s.at - s.busy; earlier.at >= began-s.rest { // the earlier one is the last before the rest, or came after it
+	if began := s.at - s.busy; earlier.at >= began-s.idle { // the earlier one is the last before the idle period, or came after it
 		return s.at - max(began, earlier.at)
 	}
-	if earlier.at == 0 { // it has no stamp, so only the last rest is known
-		return s.busy + s.rest
+	if earlier.at == 0 { // it has no stamp, so only the last idle period is known
+		return s.busy + s.idle
 	}
 	return s.at - earlier.at
 }
@@ -50,7 +53,7 @@ func generationOf(id string) string {
 	return generation
 }
 
-// countFrom returns the stamp from which the successors of the batch id go on counting, in a generation. That is its own
+// countFrom returns the stamp from which the successors of the batch id continue counting, in a generation. That is its own
 // stamp. If it has none, or is of another generation, a new series begins with 0 entries.
 func countFrom(id, generation string) stamp {
 	s, isStamped := parseStamp(id)
@@ -66,13 +69,14 @@ func countFrom(id, generation string) stamp {
 func StampBatch(id, previous string, now time.Time) string {
 	s := countFrom(previous, generationOf(id))
 	pause := max(0, now.Unix()-s.at)
-	followsRest := s.entries == 0 || pause > int64(FailoverLoss.Seconds())
-	if followsRest {
-		s.busy, s.rest = 0, pause
+	wasIdle := s.entries == 0 || pause > int64(FailoverLoss.Seconds())
+	if wasIdle {
+		s.busy = 0
+		s.idle = pause
 	} else {
 		s.busy += pause
 	}
-	return id + "." + strings.ReplaceAll(fmt.Sprintf(stampFormat, s.series, now.Unix(), s.busy, s.rest, s.entries), " ", ".")
+	return id + "." + strings.ReplaceAll(fmt.Sprintf(stampFormat, s.series, now.Unix(), s.busy, s.idle, s.entries), " ", ".")
 }
 
 // A Mismatch is a slot whose staging log lacks the position of the database.
@@ -82,7 +86,7 @@ type Mismatch struct {
 	Dropped string // the ID of the last batch that Redis has dropped; "0" if there is none
 }
 
-// A Presence says whether a database has the entries of a staged batch whose log does not fit its position.
+// A Presence says whether a database has the entries of a staged batch whose log does not match its position.
 type Presence int
 
 // The presences.
@@ -103,24 +107,24 @@ func JudgePresence(id, written string, movedAt time.Time) Presence {
 		return ProbablyWritten
 	case !isStamped || batch.at <= movedAt.Unix():
 		return PerhapsWritten
-	case batch.series == last.series, written == "0", last.at > 0 && isLater: // "0": the database has no batch
+	case batch.series == last.series, written == noBatch, last.at > 0 && isLater:
 		return Unwritten
 	}
 	return PerhapsWritten
 }
 
-// The servers that can have gone back in time. These texts are stored, and are part of the status.
+// The servers that can be rolled back. These texts are stored, and are part of the status.
 const (
 	OlderDatabase = "database" // it lacks entries that have left Redis
 	OlderRedis    = "redis"    // it has entries again that are written
 )
 
-// A Gap is the evidence about staging logs that do not fit the database.
+// A Gap is the evidence about staging logs that do not match the database.
 type Gap struct {
 	Older   string        // OlderDatabase or OlderRedis; "" if that is unknown, and then the numbers are too
 	Entries int64         // at most so many are lost, or are back
 	Lasts   time.Duration // at most, from the state of the older server to the last of these entries; 0 if that is unknown
-	Busy    time.Duration // the same, without a rest before the first of them
+	Busy    time.Duration // the same, without an idle period before the first of them
 	Until   time.Time     // when the last of them was taken
 
 	HasFailedOver bool // a replica has taken the database's place since then
@@ -149,7 +153,8 @@ func (m Mismatch) compare() (older string, from, to stamp) {
 // MeasureGap adds up the mismatches of a job, of which there must be one. failedOverAt is Locations.FailedOverAt.
 func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
 	var g Gap
-	var olderAt, first, last int64 // the latest batch of the older server; the earliest and the latest end of a slot's gap
+	var olderAt int64     // the time of the older server's latest batch
+	var first, last int64 // the earliest and latest times at which a slot's gap ends
 	for i, m := range mismatches {
 		older, from, to := m.compare()
 		if older == "" || (i > 0 && older != g.Older) {
@@ -158,7 +163,8 @@ func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
 		if i == 0 || to.at < first {
 			first = to.at
 		}
-		olderAt, last = max(olderAt, from.at), max(last, to.at)
+		olderAt = max(olderAt, from.at)
+		last = max(last, to.at)
 		g.Older = older
 		g.Entries += to.entries - from.entries
 		g.Busy = max(g.Busy, time.Duration(to.busySince(from))*time.Second)

@@ -7,13 +7,13 @@ import "time"
 // flush/internal/ledger/halt.go.
 
 // A Verdict says what a flush job does after Redis or its database has lost data. A job halts only if a person can make
-// a better decision than going on.
+// a better decision than continuing.
 type Verdict int
 
 // The verdicts, the mildest first.
 const (
 	GoOn      Verdict = iota // nothing is lost, or an operator has accepted it
-	Report                   // the job goes on, and its status shows the loss
+	Report                   // the job continues, and its status shows the loss
 	HaltTakes                // the mappings with take halt
 	HaltJob                  // all mappings halt
 )
@@ -39,7 +39,7 @@ type MissingKeys struct {
 	IsSetupKnown    bool // the worker knows the recorded mappings and the pauses that the lost keys had
 }
 
-// A Rollback is the evidence about a Redis server that has gone back in time: its position, a timestamp that the worker
+// A Rollback is the evidence about a Redis server that was rolled back: its position, a timestamp that the worker
 // commits with the rows, is older than the database expects.
 type Rollback struct {
 	Server          Server
@@ -48,16 +48,19 @@ type Rollback struct {
 	IsAccepted      bool // by an operator
 }
 
-// JudgeLoss is the one verdict about losses. TestJudgeLoss lists the events that lead to each piece of evidence.
+// JudgeLoss returns the most severe verdict that the evidence calls for. The package documentation of flush/internal/guard
+// lists the events behind each kind of evidence.
 func JudgeLoss(e LossEvidence) Verdict {
 	return max(e.judgeMissingKeys(), e.judgeRollback(), e.judgeGap(), e.judgeCommits())
 }
 
 func (e *LossEvidence) judgeMissingKeys() Verdict {
-	switch m := e.MissingKeys; {
-	case m == nil, m.AreEvicted:
+	missing := e.MissingKeys
+	if missing == nil || missing.AreEvicted {
 		return GoOn
-	case e.OnlyTakes && (m.AreFlushed || m.HasStartedEmpty) && m.IsSetupKnown: // otherwise a snapshot may have brought entries back
+	}
+	emptied := missing.AreFlushed || missing.HasStartedEmpty // otherwise, a snapshot may have brought entries back
+	if e.OnlyTakes && emptied && missing.IsSetupKnown {
 		return Report
 	}
 	return HaltJob
@@ -74,11 +77,13 @@ func (e *LossEvidence) judgeRollback() Verdict {
 }
 
 // lacksOnlyAnchorKey reports whether the anchor was evicted or deleted. The canary keys show whether all keys are gone.
-// The signs are that the anchor is missing and not only old, that the replication ID is the same, and that the server
-// either evicts keys or has not restarted.
 func (r *Rollback) lacksOnlyAnchorKey() bool {
-	return r.IsOfAnchor && r.Found == Position{} && r.Server.Stream == r.Expected.Stream &&
-		(r.Server.MayLoseAnyKey() || !r.Server.MayHaveRestartedSince(r.Expected.At))
+	anchorMissing := r.IsOfAnchor && r.Found == Position{}
+	sameStream := r.Server.Stream == r.Expected.Stream
+	if !anchorMissing || !sameStream {
+		return false
+	}
+	return r.Server.MayLoseAnyKey() || !r.Server.MayHaveRestartedSince(r.Expected.At)
 }
 
 // Lost returns the longest span of time whose writes may be missing, or 0 if that is unknown.
@@ -92,10 +97,12 @@ func (r *Rollback) Lost() time.Duration {
 // judgeGap halts for a restored backup, because an operator may have a newer one. What a promoted replica lacks is lost
 // either way.
 func (e *LossEvidence) judgeGap() Verdict {
-	switch g := e.Gap; {
-	case g == nil:
+	if e.Gap == nil {
 		return GoOn
-	case e.AcceptsRestored, g.Older == OlderDatabase && g.HasFailedOver && g.Busy <= 2*FailoverLoss: // Busy can include a pause of up to FailoverLoss
+	}
+	const maxBusy = 2 * FailoverLoss // Busy can include a pause of up to FailoverLoss
+	lostInFailover := e.Gap.Older == OlderDatabase && e.Gap.HasFailedOver && e.Gap.Busy <= maxBusy
+	if e.AcceptsRestored || lostInFailover {
 		return Report
 	}
 	return HaltTakes

@@ -1,7 +1,7 @@
 package flushstate
 
-// Unseen says what a flush can't notice on a server that hides fields of INFO from scripts, one phrase for each field.
-// The job then goes on with the protections that remain.
+// Unseen lists what a flush job can't detect because the server hides INFO fields from scripts, one phrase per field. The job
+// continues with its remaining safeguards. The phrases are part of a log message, so they must not change.
 func (s Server) Unseen() (phrases []string) {
 	if s.RunID == "" {
 		phrases = append(phrases, "a failover during a scan, which can then miss keys until the next scan (run_id)")

@@ -6,10 +6,8 @@ import (
 	"time"
 )
 
-// A flush moves a position on Redis after it has read values, and commits that position together with their rows. So if
-// Redis has an earlier position than the database, it has lost writes that the rows have.
-
-// A Position is a point in the history of one Redis server. Its times are in microseconds, by the clock of that server.
+// A Position is a point in the history of one Redis server. Its times are in microseconds, by that server's clock.
+// A worker advances it after reading values, and commits it with their rows.
 type Position struct {
 	Epoch int64 // of the worker, so that a former one can't catch up with its successor
 	At    int64
@@ -21,11 +19,11 @@ type Position struct {
 	Stream string // the beginning of the server's replication ID; "" if the server does not tell
 }
 
-// FailoverLoss is the time whose writes an ordinary failover may lose. Positions keep it only roughly: a loss of up to
-// three times as much can pass too, as the example at Position.Then shows.
+// FailoverLoss is the window of writes that an ordinary failover may lose. Positions track it only approximately, so a loss
+// of up to three times as much can also count as a failover. See the example at Position.Then.
 const FailoverLoss = 30 * time.Second
 
-// powerCutLoss is the time whose writes an append-only file with appendfsync everysec may lack, with a margin.
+// powerCutLoss is the window of writes that a power loss can cost with appendfsync everysec, plus a margin.
 const powerCutLoss = 5 * time.Second
 
 // StreamLength is how many characters of a replication ID a position keeps.
@@ -56,16 +54,19 @@ func (p Position) IsBehind(other Position) bool {
 func (p Position) Then(next Position) Position {
 	switch window := FailoverLoss.Microseconds(); {
 	case next.At-p.At > window: // after an idle time
-		next.Floor, next.NextFloor = p.At, next.At
+		next.Floor = p.At
+		next.NextFloor = next.At
 	case next.At-p.NextFloor > window: // the window that began at NextFloor is full
-		next.Floor, next.NextFloor = p.NextFloor, next.At
+		next.Floor = p.NextFloor
+		next.NextFloor = next.At
 	default: // the same window
-		next.Floor, next.NextFloor = p.Floor, p.NextFloor
+		next.Floor = p.Floor
+		next.NextFloor = p.NextFloor
 	}
 	return next
 }
 
-// A Server is what a Redis server says about its past. A text is "" and a time 0 if it does not tell.
+// A Server is a Redis server's history, according to INFO. Fields that the server doesn't report are zero.
 type Server struct {
 	Eviction
 	RunID            string
@@ -85,15 +86,21 @@ func ParseServer(info string, now int64) Server {
 	fields := ParseInfo(info)
 	shorten := func(id string) string { return id[:min(len(id), StreamLength)] }
 	s := Server{
-		Eviction: ParseEviction(info), RunID: fields["run_id"], WasReplica: parseInt(fields["total_net_repl_input_bytes"]) > 0,
-		Stream: shorten(fields["master_replid"]), FormerStream: shorten(fields["master_replid2"]),
+		Eviction:     ParseEviction(info),
+		RunID:        fields["run_id"],
+		WasReplica:   parseInt(fields["total_net_repl_input_bytes"]) > 0,
+		Stream:       shorten(fields["master_replid"]),
+		FormerStream: shorten(fields["master_replid2"]),
 	}
-	// A server that has started from a snapshot writes its file anew when an operator turns that on.
-	isRewritten := cmp.Or(fields["aof_last_rewrite_time_sec"], "-1") != "-1" || fields["aof_rewrite_in_progress"] == "1" || fields["aof_rewrite_scheduled"] == "1"
-	s.StartedFromAOF = fields["aof_enabled"] == "1" && !isRewritten
-	// The counts of keys leave out the commands of an append-only file, so the server must have found none.
-	hasNoCommands := fields["aof_enabled"] == "0" || (s.StartedFromAOF && fields["aof_base_size"] == "0")
-	s.HasLoadedNothing = fields["rdb_last_load_keys_loaded"] == "0" && fields["rdb_last_load_keys_expired"] == "0" && hasNoCommands && !s.WasReplica
+	// Enabling the append-only file after starting from a snapshot triggers a rewrite.
+	rewritten := cmp.Or(fields["aof_last_rewrite_time_sec"], "-1") != "-1"
+	rewriting := fields["aof_rewrite_in_progress"] == "1" || fields["aof_rewrite_scheduled"] == "1"
+	s.StartedFromAOF = fields["aof_enabled"] == "1" && !rewritten && !rewriting
+
+	// The key counts don't include commands replayed from an append-only file.
+	loadedNoKeys := fields["rdb_last_load_keys_loaded"] == "0" && fields["rdb_last_load_keys_expired"] == "0"
+	replayedNothing := fields["aof_enabled"] == "0" || (s.StartedFromAOF && fields["aof_base_size"] == "0")
+	s.HasLoadedNothing = loadedNoKeys && replayedNothing && !s.WasReplica
 	if uptime := fields["uptime_in_seconds"]; uptime != "" {
 		now = cmp.Or(parseInt(fields["server_time_usec"]), now)
 		s.StartedBy = (now/1e6 - parseInt(uptime) + 1) * 1e6 // the server counts whole seconds

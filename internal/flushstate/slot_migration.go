@@ -2,8 +2,8 @@ package flushstate
 
 import "strings"
 
-// A Migrations is what a primary tells about keys that have left it or come to it. If two of them are equal, it is the
-// same process, and no key has moved in between. The zero value stands for a server that does not tell.
+// Migrations holds a primary's key migration counters. Two equal values come from the same process, with no keys moved in
+// between. The zero value means that the server doesn't report them.
 type Migrations struct {
 	RunID   string
 	Calls   string // the counts of the commands that move keys
