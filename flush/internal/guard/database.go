@@ -121,7 +121,7 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (ledg
 }
 
 // noIdentity is the placeholder for a missing identity. It appears in the error of checkIdentity.
-const noIdentity = "one without the rows of Lockkeeper"
+const noIdentity = "none"
 
 // readIdentity returns the database's identity, and creates one only if the job may be bound to that database. Any other
 // database may be in the middle of a restore from a dump, which would fail on a row that we inserted.
@@ -149,7 +149,7 @@ func checkIdentity(c ledger.Control, b ledger.Binding) error {
 	case b.Location != nil && c.Locations().IsHome(*b.Location):
 		return &DroppedError{Tables: ownTablesOf(c), IsRemade: true}
 	default:
-		return fmt.Errorf("%w: that was %v, this is %s", ErrOtherDatabase, known, b.Identity)
+		return fmt.Errorf("%w: expected identity %s, found %s", ErrOtherDatabase, known, b.Identity)
 	}
 }
 

@@ -156,7 +156,7 @@ func TestDroppedTablesAreNamed(t *testing.T) {
 			t.Errorf("the pass returned %v", err)
 		}
 		w.Must(w.Sink.Migrate(t.Context()))
-		wantOtherDatabase(w, "made again")
+		wantOtherDatabase(w, "recreated")
 	}, flushtest.LogQueue())
 }
 

@@ -18,7 +18,7 @@ var (
 	ErrRestored      = fmt.Errorf("%w, because Redis or the database has gone back in time", ErrPaused)
 	ErrOtherDatabase = errors.New("flush: this is another database than the one that the job was flushed into")
 
-	errLoading  = fmt.Errorf("%w, because a load fills Redis", ErrPaused)
+	errLoading  = fmt.Errorf("%w, because a load into Redis is in progress", ErrPaused)
 	errGoneBack = fmt.Errorf("%w since an earlier time", ErrEmptied)
 )
 
@@ -39,8 +39,8 @@ const (
 
 var contentOfTables = map[string]string{
 	fenceTable:  "the job's claims and its checkpoint",
-	takenTable:  "the record of which taken entries are written",
-	parkedTable: "the only whole copy of the parked entries",
+	takenTable:  "the record of which consumed entries were written",
+	parkedTable: "the only complete copy of the parked entries",
 }
 
 // A DroppedError says that Lockkeeper's own tables were dropped from the job's database.
@@ -53,7 +53,7 @@ func (e *DroppedError) Error() string {
 	lost := lists.Map(e.Tables, func(table string) string { return contentOfTables[table] })
 	what := "were dropped"
 	if e.IsRemade {
-		what = "were dropped and made again, or the whole database was"
+		what = "were dropped and recreated, or the whole database was"
 	}
 	return fmt.Sprintf("flush: Lockkeeper's own tables (%s) %s; lost with them: %s", strings.Join(e.Tables, ", "), what, strings.Join(lost, ", "))
 }

@@ -158,15 +158,15 @@ func (e edit) objectToUnread(r *route.Route, err error) objection {
 		return objection{}
 	}
 	return objection{id: "unread " + e.added[0].Field, inconclusive: true, reason: fmt.Sprintf(
-		"the worker can't tell yet whether the new field %s would erase values in the table %s, and tries again: %s", e.added[0].Field, r.Table.Name, err)}
+		"could not check whether the new field %s would erase values in table %s (will retry): %s", e.added[0].Field, r.Table.Name, err)}
 }
 
 // adviseField says how a column gets its values back.
 func (e edit) adviseField() string {
 	if len(e.removed) == 1 {
-		return "if the column was renamed, give it field: " + e.removed[0]
+		return "if the column was renamed, set field: " + e.removed[0]
 	}
-	return "if the field has another name, give the column that name as its field:"
+	return `if the field has a different name in Redis, put that name in the column's "field:" setting`
 }
 
 // checkStoredRows objects if an edit would erase values in the rows that exist.
@@ -189,8 +189,8 @@ func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit)
 		if !sample.wouldErase(f, hasDefault, isReplacement) {
 			continue
 		}
-		reason := fmt.Sprintf("keys of %s lack the field %s, so the column %s of the table %s would lose its values; %s; "+
-			"to keep the values until the keys have the field, give it absent: keep",
+		reason := fmt.Sprintf("Redis keys matching %s have no field %s, so column %s of table %s would lose its values; %s; "+
+			"to keep them while the field is missing, set absent: keep",
 			r.Mapper.Keys.Text, f.Field, column, r.Table.Name, e.adviseField())
 		all = all.join(objection{id: "erases " + column + " " + f.Field, reason: reason})
 	}
@@ -235,12 +235,13 @@ func (rv *Reviewer) checkDeletes(ctx context.Context, r *route.Route, owned stri
 	deleted, stored, err := batch.CountDeletes(ctx, rv.job, rv.tables.Rows, r)
 	if err != nil {
 		return objection{id: "uncounted " + owned, inconclusive: true, reason: fmt.Sprintf(
-			"the worker can't count the rows that missing: delete would delete from the table %s, and tries again: %s", r.Table.Name, err)}
+			"could not count the rows of table %s that missing: delete would remove (will retry): %s", r.Table.Name, err)}
 	}
 	if 2*deleted > stored {
 		return objection{id: "deletes " + owned, reason: fmt.Sprintf(
-			"missing: delete would delete %d of the %d rows of the table %s that belong to the mapping, because the keys %s lack their entries; flush plan shows them; "+
-				"to keep the rows, put their entries into Redis, for example with flush load, or remove missing: delete",
+			"missing: delete would delete %d of the %d rows of the table %s that belong to the mapping, "+
+				"because their entries are not in %s (flush plan shows them); "+
+				"to keep the rows, copy them to Redis with flush load, or remove missing: delete",
 			deleted, stored, r.Table.Name, r.Mapper.Keys.Text)}
 	}
 	return objection{}

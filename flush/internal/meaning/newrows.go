@@ -238,7 +238,7 @@ func (rv *Reviewer) losesValue(ctx context.Context, r *route.Route, e edit, f ro
 // remedyFor tells the operator how the column gets its values.
 func (e edit) remedyFor(found finding) string {
 	if found.meant != "" {
-		return fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
+		return fmt.Sprintf(`if you meant %s, correct the column's "field:" setting`, value.Show(found.meant))
 	}
 	if found.replaced != "" { // of all removed fields, the advice names this one
 		return edit{removed: []string{found.replaced}}.adviseField()
@@ -247,11 +247,11 @@ func (e edit) remedyFor(found finding) string {
 }
 
 func describeLostValues(r *route.Route, f rows.Fallback, remedy string) string {
-	receiver := fmt.Sprintf("the column %s of the table %s", r.Mapper.Column(f.Place).Name, r.Table.Name)
+	receiver := fmt.Sprintf("column %s of table %s", r.Mapper.Column(f.Place).Name, r.Table.Name)
 	if r.IsCustom() {
-		receiver = ":" + r.Mapper.Column(f.Place).Name + " in its statements"
+		receiver = ":" + r.Mapper.Column(f.Place).Name + " in the mapping's SQL"
 	}
-	return fmt.Sprintf("entries of %s lack the field %s, so %s would not get their values; %s", r.Mapper.Keys.Text, f.Field, receiver, remedy)
+	return fmt.Sprintf("entries in %s have no field %s, so %s would not receive their values; %s", r.Mapper.Keys.Text, f.Field, receiver, remedy)
 }
 
 // findUnmapped returns the first unmapped name of some entries that matches, or "".
