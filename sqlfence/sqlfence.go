@@ -94,7 +94,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 func (s *Store) Current(ctx context.Context, resource string) (Row, error) {
 	row, err := readRow(ctx, s.db, s.sql.read, resource)
 	if err != nil && !errors.Is(err, errNoRow) {
-		return Row{}, wrap("read the claim of", resource, err)
+		return Row{}, wrap("read the claim on", resource, err)
 	}
 	return row, nil
 }
@@ -105,7 +105,7 @@ type queryer interface {
 }
 
 // errNoRow means that a resource has no row, or had none a moment ago.
-var errNoRow = errors.New("the row is missing, or was a moment ago")
+var errNoRow = errors.New("the resource's row was not found")
 
 func readRow(ctx context.Context, q queryer, query, resource string) (Row, error) {
 	var r Row
@@ -154,17 +154,17 @@ func checkClaim(resource string, holder Holder) error {
 	case holder == nil:
 		return errors.New("sqlfence: nil holder")
 	case isLease && lease == nil:
-		return errors.New("sqlfence: nil lease; Lease.Of returns that for a name that the lease does not have")
+		return errors.New("sqlfence: nil lease; Lease.Of returns nil if the name is not part of the lease")
 	case isLease && lease.IsReader():
-		return fmt.Errorf("sqlfence: a reader of %q can't claim %q: writes need the Mutex of that name", lease.Name(), resource)
+		return fmt.Errorf("sqlfence: a shared (read) lock on %q can't claim %q; acquire the Mutex with that name to write", lease.Name(), resource)
 	case isLease && !lease.Fence().Valid():
-		return fmt.Errorf("sqlfence: the lease of All has no fence: claim %q with the lease of one name, see Lease.Of", resource)
+		return fmt.Errorf("sqlfence: a multi-lock (All) lease has no fencing token; claim %q with a single lock's lease from Lease.Of", resource)
 	case resource == "" || len(resource) > 255:
-		return fmt.Errorf("sqlfence: resource name of %d bytes: 1 to 255", len(resource))
+		return fmt.Errorf("sqlfence: resource name must be 1 to 255 bytes long, got %d", len(resource))
 	case !holder.Fence().Valid():
-		return errors.New("sqlfence: the holder has no fence: fence 0 can't be claimed with")
+		return errors.New("sqlfence: the holder has no fencing token (Fence is 0)")
 	case holder.Fence() > math.MaxInt64:
-		return fmt.Errorf("sqlfence: fence %s: databases count to %d", holder.Fence(), int64(math.MaxInt64))
+		return fmt.Errorf("sqlfence: fencing token %s exceeds the database maximum of %d", holder.Fence(), int64(math.MaxInt64))
 	case holder.Owner() == "":
 		return errors.New("sqlfence: the holder has no owner token")
 	}
@@ -205,7 +205,7 @@ func (s *Store) inTx(ctx context.Context, f func(tx *sql.Tx) error) error {
 }
 
 // opWrite is the operation whose errors usually come from the caller's function.
-const opWrite = "write under the claim of"
+const opWrite = "fenced write to"
 
 // wrap adds the operation and the resource to an error, unless the error names them itself.
 func wrap(op, resource string, err error) error {
@@ -278,7 +278,7 @@ func (c *Claim) stands(row Row) error {
 // minimizes how long the next claim is blocked.
 func (c *Claim) Check(ctx context.Context, tx *sql.Tx) error {
 	if err := c.check(ctx, tx); err != nil {
-		return wrap("check the claim of", c.resource, err)
+		return wrap("check the claim on", c.resource, err)
 	}
 	return nil
 }

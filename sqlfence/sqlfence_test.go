@@ -644,7 +644,7 @@ func TestClaimsOfEachKindOfLock(t *testing.T) {
 		wantRows(t, db, "adopted kept")
 
 		all := take(locks.All(locks.Mutex("a"), locks.Shared("b")))
-		for lease, want := range map[*lockkeeper.Lease]string{all: "Lease.Of", all.Of("b"): "reader", all.Of("c"): "nil lease", all.Of("a"): "<nil>"} {
+		for lease, want := range map[*lockkeeper.Lease]string{all: "Lease.Of", all.Of("b"): "shared (read) lock", all.Of("c"): "nil lease", all.Of("a"): "<nil>"} {
 			if _, err := s.Claim(ctx, "r", lease); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}

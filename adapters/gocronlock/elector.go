@@ -125,7 +125,7 @@ func (e *Elector) term() (*lockkeeper.Lease, error) {
 	case err != nil:
 		return nil, fmt.Errorf("gocronlock: election %q: %w", e.name, err)
 	}
-	return nil, fmt.Errorf("gocronlock: election %q: this process is not elected: %w", e.name, lockkeeper.ErrNotHeld)
+	return nil, fmt.Errorf("gocronlock: election %q: this process is not the leader: %w", e.name, lockkeeper.ErrNotHeld)
 }
 
 // Task wraps fn in a task whose context is canceled before another process can become the leader. An

@@ -106,7 +106,7 @@ func TestLateClock(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(lateness)
-			if err := late.tick(); !errors.Is(err, lockkeeper.ErrHeld) || !strings.Contains(err.Error(), "began this tick 5") {
+			if err := late.tick(); !errors.Is(err, lockkeeper.ErrHeld) || !strings.Contains(err.Error(), "started this tick 5") {
 				t.Fatalf("the late machine: %v", err)
 			}
 			time.Sleep(time.Minute - lateness)
@@ -233,7 +233,7 @@ func TestTaskWithoutItsLock(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.Start()
-		if err := <-ended; !strings.Contains(err.Error(), `"report" runs without its lock`) {
+		if err := <-ended; !strings.Contains(err.Error(), `"report" is running without its lock`) {
 			t.Error(err)
 		}
 	})

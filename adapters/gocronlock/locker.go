@@ -121,9 +121,9 @@ func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.
 		var refused *lockkeeper.ReplyError
 		switch {
 		case err == nil && !ok:
-			return fmt.Errorf("unexpected answer %v from Redis", reply)
+			return fmt.Errorf("unexpected reply from Redis: %v", reply)
 		case err == nil && ago >= 0:
-			return fmt.Errorf("another process began this tick %s ago: %w", time.Duration(ago)*time.Millisecond, lockkeeper.ErrHeld)
+			return fmt.Errorf("another process started this tick %s ago: %w", time.Duration(ago)*time.Millisecond, lockkeeper.ErrHeld)
 		case err == nil:
 			return lease.Err()
 		case errors.As(err, &refused):
@@ -177,7 +177,7 @@ func (l *Locker) Task(job string, fn func(ctx context.Context, lease *lockkeeper
 		lease := l.held[job]
 		l.mu.Unlock()
 		if lease == nil {
-			return fmt.Errorf("gocronlock: job %q runs without its lock: has it another name, or its scheduler an elector?", job)
+			return fmt.Errorf("gocronlock: job %q is running without its lock; check that the name matches the job's and that the scheduler does not use an elector", job)
 		}
 		return run(ctx, lease, fn)
 	})

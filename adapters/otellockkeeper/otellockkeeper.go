@@ -87,13 +87,13 @@ func (r *reporter) instruments() {
 		report(err)
 		return h
 	}
-	r.acquire = seconds("lockkeeper.acquire.duration", "Time from the call to the lock, or until the call gave up.")
-	r.renewal = seconds("lockkeeper.renewal.duration", "Time of a request that renews leases.")
-	r.delay = seconds("lockkeeper.wakeup.delay", "How late the client came to look after its leases.")
+	r.acquire = seconds("lockkeeper.acquire.duration", "Duration of lock acquisition calls, whether or not they succeeded.")
+	r.renewal = seconds("lockkeeper.renewal.duration", "Duration of lease renewal requests.")
+	r.delay = seconds("lockkeeper.wakeup.delay", "Delay with which the client woke up to renew or check its leases.")
 	var err error
-	r.leases, err = meter.Int64UpDownCounter("lockkeeper.lease.count", metric.WithUnit("{lease}"), metric.WithDescription("Leases that this process holds."))
+	r.leases, err = meter.Int64UpDownCounter("lockkeeper.lease.count", metric.WithUnit("{lease}"), metric.WithDescription("Number of leases held by this process."))
 	report(err)
-	r.losses, err = meter.Int64Counter("lockkeeper.lease.losses", metric.WithUnit("{loss}"), metric.WithDescription("Leases that were lost before their release."))
+	r.losses, err = meter.Int64Counter("lockkeeper.lease.losses", metric.WithUnit("{loss}"), metric.WithDescription("Number of leases lost before they were released."))
 	report(err)
 }
 

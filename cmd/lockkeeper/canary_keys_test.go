@@ -29,7 +29,7 @@ mappings: [{keys: "visit:{id}", scan: {every: 1h}, table: visit, create: true, k
 		return keys > 16384
 	})
 	for command, want := range map[string]string{
-		"ls": "flush:{visits}", "ls --prefix=": "flush:{visits}", "status": "visits", "doctor --json": "nothing odd among",
+		"ls": "flush:{visits}", "ls --prefix=": "flush:{visits}", "status": "visits", "doctor --json": "no problems found in",
 	} {
 		r := clitest.RunIn(t, env, strings.Fields(command)...)
 		if r.Code != cli.ExitOK || !strings.Contains(r.Stdout, want) || strings.Contains(r.Stdout, "lk-witness") {

@@ -52,7 +52,7 @@ var standIns = []standIn{
 		TLS: true, HasSlots: true, NeedsScriptKey: true, Refused: slices.Concat(withoutTracking, []string{"WAIT", "PSUBSCRIBE", "SLOWLOG"}),
 		RefusedInScripts: []string{"INFO"}, HiddenInfo: slices.Concat(redistest.ReplicationInfo, []string{"run_id", "maxmemory_policy", "aof_enabled"}),
 	}, follows: "scan", says: []string{"a failover pause does not work on this server"}, logs: []string{"does not say whether it may evict"}},
-	{name: "scripts without TIME", redis: redistest.Restrictions{RefusedInScripts: []string{"TIME"}}, isUnusable: true, says: []string{"could not take a test lock"}},
+	{name: "scripts without TIME", redis: redistest.Restrictions{RefusedInScripts: []string{"TIME"}}, isUnusable: true, says: []string{"could not acquire a test lock"}},
 	{name: "Memorystore", redis: redistest.Restrictions{Refused: []string{"CLIENT", "COMMAND", "CONFIG", "ACL"}}, follows: "scan", isPauseSafe: true},
 	{name: "Azure Cache for Redis", redis: redistest.Restrictions{TLS: true, Refused: []string{"CONFIG"}, HiddenInfo: redistest.ReplicationInfo},
 		follows: "tracking", isPauseSafe: true, says: []string{"does not tell whether it has any"}, logs: []string{"does not tell whether it has any", "(master_replid)"}},
@@ -216,7 +216,7 @@ func (r *rental) flushExactly(t *testing.T) {
 	if !r.isPauseSafe {
 		r.diagnose(t, cli.ExitFailed, "--failover-pause", "1m")
 	}
-	advised, logged := "would follow by "+r.follows, "method="+r.follows
+	advised, logged := "change capture would use "+r.follows, "method="+r.follows
 	if r.follows == "scan" {
 		advised, logged = "would scan", "scans find them"
 	}

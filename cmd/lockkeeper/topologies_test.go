@@ -245,7 +245,7 @@ func (d *deployment) everyCommand() {
 func (d *deployment) demo() *clitest.Process {
 	d.t.Helper()
 	demo := d.start("demo", "--seconds", "8", "--rate", "50", "--serve", "--json") // with --json, the log has the progress
-	demo.Says("Web page: ")
+	demo.Says("Dashboard: ")
 	redistest.Until(d.t, "the page shows a worker", func() bool { return strings.Contains(d.read(demo.Stderr()), "worker-") })
 	return demo
 }

@@ -60,8 +60,8 @@ jobs:
 	redistest.Until(t, "the schedule is there", func() bool { return server.Do(t, "EXISTS", binarytest.JobState) == int64(1) })
 	run(t, "schedule", "trigger", "-f", file, "--redis", server.URL(), "report", "--wait")
 	demo := binarytest.Start(t, nil, "demo", "--serve", "--json", "--seconds", "120", "--redis", server.URL())
-	demo.Says("Web page: ")
-	url := regexp.MustCompile(`Web page: (\S+)`).FindStringSubmatch(demo.Stderr())[1]
+	demo.Says("Dashboard: ")
+	url := regexp.MustCompile(`Dashboard: (\S+)`).FindStringSubmatch(demo.Stderr())[1]
 
 	tab := browse(t)
 	do(t, tab, chromedp.Navigate(url))

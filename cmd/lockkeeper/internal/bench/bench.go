@@ -47,13 +47,13 @@ func (o *Options) Check() error {
 		errs = append(errs, fmt.Errorf("%w: "+format, append([]any{ErrUsage}, args...)...))
 	}
 	if o.Duration < 2*time.Second || o.Duration > 10*time.Minute {
-		bad("--duration %s: 2s to 10m", o.Duration)
+		bad("--duration %s: must be from 2s to 10m", o.Duration)
 	}
 	if o.Goroutines < 1 || o.Goroutines > 256 {
-		bad("--goroutines %d: 1 to 256", o.Goroutines)
+		bad("--goroutines %d: must be from 1 to 256", o.Goroutines)
 	}
 	if o.Leases < 1 || o.Leases > 20000 {
-		bad("--leases %d: 1 to 20000", o.Leases)
+		bad("--leases %d: must be from 1 to 20000", o.Leases)
 	}
 	return errors.Join(errs...)
 }
@@ -218,7 +218,7 @@ func (b *bench) noteMissing(missing []string, effect string) {
 		}
 	}
 	if len(lacks) > 0 {
-		b.note("the user of Redis lacks %s: %s", strings.Join(lacks, " "), effect)
+		b.note("the Redis user lacks %s: %s", strings.Join(lacks, " "), effect)
 	}
 }
 
@@ -249,10 +249,10 @@ func (b *bench) tell() {
 	}
 	besides := ""
 	if b.o.Goroutines < handOffClients {
-		besides = fmt.Sprintf(" (%d for the hand-off between clients)", handOffClients)
+		besides = fmt.Sprintf(" (%d for the handoff between clients)", handOffClients)
 	}
-	b.o.Tell(fmt.Sprintf("about %.0f s on Redis at %s, with up to %s at a time%s, which can keep one core of it busy for a fifth of that, and up to %s; "+
-		"the keys are %s, and are deleted",
+	b.o.Tell(fmt.Sprintf("running for about %.0f s on Redis at %s, with up to %s at a time%s and up to %s. This "+
+		"can saturate one Redis core for a fifth of the run. Test keys (%s) are deleted afterward.",
 		b.o.Duration.Seconds(), b.o.Address, count(b.o.Goroutines, "request", "requests"), besides,
 		count(b.o.Leases, "lock", "locks"), b.out.KeyPattern))
 }

@@ -237,7 +237,7 @@ func TestOneGoroutine(t *testing.T) {
 		}
 		names[s.name] = true
 	}
-	if b.tell(); len(names) != 4 || !strings.Contains(told, "with up to 1 request at a time (4 for the hand-off between clients), ") {
+	if b.tell(); len(names) != 4 || !strings.Contains(told, "with up to 1 request at a time (4 for the handoff between clients) and ") {
 		t.Errorf("%d steps: %s", len(names), told)
 	}
 	timing := &Timing{Complete: true, Goroutines: 1, Connections: 1, P50: 1, PerSecond: 1}
@@ -245,7 +245,7 @@ func TestOneGoroutine(t *testing.T) {
 	if err := (&Result{Goroutines: 1, FreeLock: timing, FreeLockParallel: timing, Complete: true}).Print(&out); err != nil {
 		t.Fatal(err)
 	}
-	if strings.Count(out.String(), "free lock, 1 goroutine") != 1 || strings.Contains(out.String(), "many at a time") {
+	if strings.Count(out.String(), "uncontended, 1 goroutine") != 1 || strings.Contains(out.String(), "concurrent") {
 		t.Error(out.String())
 	}
 }
@@ -256,7 +256,7 @@ func TestPrintNothing(t *testing.T) {
 	if err := r.Print(&b); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.String(); !strings.Contains(got, "Redis at h:1") || !strings.Contains(got, "note            a note\nNOT COMPLETE    ") {
+	if got := b.String(); !strings.Contains(got, "Redis at h:1") || !strings.Contains(got, "note            a note\nINCOMPLETE      ") {
 		t.Error(got)
 	}
 }

@@ -33,27 +33,27 @@ func newCommand(a *cli.App, run func(context.Context, Options) (*Result, error))
 	var f benchFlags
 	c := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure how many locks, hand-offs and renewals a second your Redis can do",
-		Long: `Measure from this machine how fast locks are on a Redis server.
+		Short: "Benchmark lock acquisition, handoff and renewal on your Redis",
+		Long: `Measure lock latency and throughput between this host and a Redis server.
 
 The benchmark has these steps:
-  round trip   the smallest possible script, by one goroutine
-  free lock    taken and released by one goroutine, and by many at a time
-  hand-off     from a release to the next holder: among clients that want the same lock,
-               and among the goroutines of one client
-  renewals     the cost of keeping many leases, and how many one core can keep
+  round trip   run a minimal script from one goroutine
+  uncontended  acquire and release a free lock, from one goroutine and then from many
+  handoff      pass a contended lock to the next waiter, first between clients and then
+               between goroutines that share a client
+  renewals     renew many leases, and estimate how many one core can sustain
 
-You can run the benchmark on a server that other programs use. It sends scripts, and INFO
-where that is allowed; it changes no setting. It sends at most --goroutines requests at a
-time, and 4 while it measures the hand-off between clients. With 64, one core of Redis can
-be busy for a fifth of the time; with fewer, the figures for many goroutines are lower.
-All keys have a random part in their names. The benchmark deletes them after each step, and
-also if a signal ends it. If it is killed, its locks and queues expire within a minute, and
-the fence counters of the current step within an hour. It needs the same rights as locks.
+You can run the benchmark on a shared server. It needs the same permissions as a lock client,
+runs scripts and (if permitted) INFO, and changes no settings. It sends at most --goroutines
+concurrent requests, except that the handoff between clients uses 4. With 64 goroutines, it can
+saturate one Redis core for a fifth of the run. Fewer goroutines give lower concurrent results.
 
-All clients are in this process. On a machine with few cores, they compete for the CPU with
-each other, and with Redis if it is on the same machine. Then the figures are lower than
-with clients on several machines.`,
+Test keys have randomized names, and are deleted after each step or when you interrupt the run.
+If the process is killed, its locks and wait queues expire within a minute, and the current
+step's fencing token counters within an hour.
+
+All clients run in one process. On a host with few cores, they compete for CPU with each other
+and with a local Redis, so throughput is lower than with clients on separate hosts.`,
 		Example: `  lockkeeper bench
   lockkeeper bench --redis rediss://redis.example.com:6380 --quick
   lockkeeper bench --redis redis://127.0.0.1:6379 --duration 5m --json | jq .hand_off.p99_us`,
@@ -61,7 +61,7 @@ with clients on several machines.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if f.quick {
 				if c.Flags().Changed("duration") {
-					return cli.Usagef("--quick and --duration: give one of them")
+					return cli.Usagef("--quick and --duration can't be used together")
 				}
 				f.duration = quickDuration
 			}
@@ -70,9 +70,9 @@ with clients on several machines.`,
 	}
 	flags := c.Flags()
 	flags.SortFlags = false
-	flags.DurationVar(&f.duration, "duration", time.Minute, "about how long the benchmark takes")
-	flags.BoolVar(&f.quick, "quick", false, "take only about 10 s, for a first impression")
-	flags.IntVar(&f.goroutines, "goroutines", 64, "number of goroutines that send requests, at most 256; fewer cause less load")
+	flags.DurationVar(&f.duration, "duration", time.Minute, "approximate total run time")
+	flags.BoolVar(&f.quick, "quick", false, "run for about 10 s to get a rough estimate")
+	flags.IntVar(&f.goroutines, "goroutines", 64, "number of concurrent goroutines (at most 256); use fewer to reduce the load")
 	flags.IntVar(&f.leases, "leases", 2000, "number of leases to renew")
 	flags.BoolVar(&f.json, "json", false, "print the result as one JSON object")
 	return c
@@ -129,12 +129,12 @@ func explainBench(s *cli.Server, err error) error {
 	case errors.Is(err, ErrUsage):
 		return cli.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	case errors.Is(err, ErrInterrupted):
-		return errors.New("interrupted before the end: what was measured is not complete")
+		return errors.New("benchmark interrupted; the results are incomplete")
 	case errors.As(err, &rights):
 		if rights.Err == nil { // otherwise, rights.Err already refers to that page
-			err = fmt.Errorf("%w; docs/operations/redis.md#rights lists all that locks need", err)
+			err = fmt.Errorf("%w; see docs/operations/redis.md#rights for the required permissions", err)
 		}
-		return cli.Unavailable(fmt.Errorf("the Redis server at %s refuses: %w", s.Address, err))
+		return cli.Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w", s.Address, err))
 	}
 	return s.Explain(err)
 }

@@ -43,20 +43,20 @@ const fullTTL = "--duration=40s"
 func TestBenchText(t *testing.T) {
 	server := redistest.Start(t)
 	r := simulation{server: server}.run(t, fullTTL)
-	r.Want(t, cli.ExitOK, "Redis ", "lockkeeper bench: about 40 s on Redis at "+server.Addr()+", with up to 4 requests at a time")
+	r.Want(t, cli.ExitOK, "Redis ", "lockkeeper bench: running for about 40 s on Redis at "+server.Addr()+", with up to 4 requests at a time")
 	for _, row := range []string{
-		`round trip +\S+ [um]?s +\S+ [um]?s +\S+ [um]?s +[\d,]+`, `free lock, 1 goroutine +\S+ [um]?s `, `free lock, 4 goroutines +\S+ [um]?s `,
-		`hand-off, 4 clients +\S+ [um]?s `, `hand-off in one process +\S+ [um]?s `, `a batch of \d+ renewals? +\S+ [um]?s `,
-		`round trip +about \S+ [um]?s to Redis and back`, `free lock +about \S+ [um]?s to take a lock`, `many at a time +about [\d,]+ a second`,
-		`hand-off +about \S+ [um]?s from one client's release`, `in one process +about \S+ [um]?s from one goroutine's release`,
-		`renewals +about [\d,]+ leases can be renewed a second over one connection, and [\d,]+ with one core`,
-		`leases +about [\d,]+ leases per core at TTL 10 s`, `Redis +its CPU: .* for a renewal, so that its core carries about`,
+		`round trip +\S+ [um]?s +\S+ [um]?s +\S+ [um]?s +[\d,]+`, `uncontended, 1 goroutine +\S+ [um]?s `, `uncontended, 4 goroutines +\S+ [um]?s `,
+		`handoff, 4 clients +\S+ [um]?s `, `handoff in one process +\S+ [um]?s `, `batch of \d+ renewals? +\S+ [um]?s `,
+		`round trip +about \S+ [um]?s to run a minimal script`, `uncontended +about \S+ [um]?s to acquire and release a free lock`, `concurrent +about [\d,]+ per second`,
+		`handoff +about \S+ [um]?s from one client's release`, `in one process +about \S+ [um]?s from one goroutine's release`,
+		`renewals +about [\d,]+ renewals per second over one connection, and [\d,]+ per client core`,
+		`leases +about [\d,]+ leases per core at TTL 10 s`, `Redis +CPU time: .* per renewal, enough for about`,
 	} {
 		if !regexp.MustCompile(`(?m)^` + row).MatchString(r.Stdout) {
 			t.Errorf("no line like %q in\n%s", row, r.Stdout)
 		}
 	}
-	if strings.Contains(r.Stdout, " \n") || strings.Contains(r.Stdout, "NOT COMPLETE") || strings.Count(r.Stderr, "\n") != 1 {
+	if strings.Contains(r.Stdout, " \n") || strings.Contains(r.Stdout, "INCOMPLETE") || strings.Count(r.Stderr, "\n") != 1 {
 		t.Errorf("%q, %q", r.Stdout, r.Stderr)
 	}
 	wantNoKeys(t, clitest.Redis(t, server))
@@ -144,16 +144,16 @@ func TestBenchJSON(t *testing.T) {
 
 func TestBenchUsage(t *testing.T) {
 	for want, args := range map[string][]string{
-		"takes no arguments, but got a URL":                    {"redis://u:secret@h"},
-		"--quick and --duration: give one of them":             {"--quick", "--duration", "30s"},
-		"--duration 1s: 2s to 10m":                             {"--duration", "1s"},
-		"--duration 1h0m0s: 2s to 10m":                         {"--duration", "1h"},
-		`--duration "soon": expected a duration such as`:       {"--duration", "soon"},
-		"--goroutines 0: 1 to 256":                             {"--goroutines", "0"},
-		"--leases -1: 1 to 20000":                              {"--leases", "-1"},
-		"; bench: invalid options: --leases 30000: 1 to 20000": {"--goroutines", "300", "--leases", "30000"},
-		"must begin with redis://":                             {"--redis", "secret"},
-		"unknown flag: --max-load":                             {"--max-load", "3"},
+		"takes no arguments, but got a URL":                                 {"redis://u:secret@h"},
+		"--quick and --duration can't be used together":                     {"--quick", "--duration", "30s"},
+		"--duration 1s: must be from 2s to 10m":                             {"--duration", "1s"},
+		"--duration 1h0m0s: must be from 2s to 10m":                         {"--duration", "1h"},
+		`--duration "soon": expected a duration such as`:                    {"--duration", "soon"},
+		"--goroutines 0: must be from 1 to 256":                             {"--goroutines", "0"},
+		"--leases -1: must be from 1 to 20000":                              {"--leases", "-1"},
+		"; bench: invalid options: --leases 30000: must be from 1 to 20000": {"--goroutines", "300", "--leases", "30000"},
+		"must begin with redis://":                                          {"--redis", "secret"},
+		"unknown flag: --max-load":                                          {"--max-load", "3"},
 	} {
 		r := clitest.Run(t, append([]string{"bench"}, args...)...)
 		r.Want(t, cli.ExitUsage, "", want)
@@ -212,7 +212,7 @@ func TestBenchInterrupted(t *testing.T) {
 			return nil
 		}}.run(t, "--quick", "--json")
 		r.Want(t, cli.ExitFailed, "", "about 10 s on Redis")
-		r.Want(t, cli.ExitFailed, "", "lockkeeper: interrupted before the end: what was measured is not complete\n")
+		r.Want(t, cli.ExitFailed, "", "lockkeeper: benchmark interrupted; the results are incomplete\n")
 		got := parseResult(t, r)
 		if got.Complete || got.Error != "interrupted" || got.RoundTrip == nil || !got.RoundTrip.Complete {
 			t.Errorf("%s: %s", kind, r.Stdout)
@@ -234,7 +234,7 @@ func TestBenchAsAProcess(t *testing.T) {
 	if code := p.Signal(syscall.SIGINT); code != cli.ExitFailed {
 		t.Errorf("exit code %d", code)
 	}
-	p.Said(t, "interrupted before the end")
+	p.Said(t, "benchmark interrupted")
 	wantNoKeys(t, clitest.Redis(t, server))
 }
 
@@ -247,8 +247,8 @@ func TestBenchLosesRedis(t *testing.T) {
 		}
 		return nil
 	}}.run(t, "--quick")
-	r.Want(t, cli.ExitUnavailable, "free lock, 4 goroutines", "no answer from Redis at "+server.Addr())
-	r.Want(t, cli.ExitUnavailable, "NOT COMPLETE", "check that Redis is running and that --redis is correct")
+	r.Want(t, cli.ExitUnavailable, "uncontended, 4 goroutines", "no answer from Redis at "+server.Addr())
+	r.Want(t, cli.ExitUnavailable, "INCOMPLETE", "check that Redis is running and that --redis is correct")
 	r.Want(t, cli.ExitUnavailable, "keys could not be deleted: lockkeeper:bench:", "")
 }
 
@@ -274,7 +274,7 @@ func TestBenchStall(t *testing.T) {
 		}
 		return os.ErrDeadlineExceeded
 	}}.run(t, fullTTL, "--goroutines=1")
-	r.Want(t, cli.ExitOK, "20 leases were lost: Redis did not answer for longer than their TTL", "")
+	r.Want(t, cli.ExitOK, "20 leases were lost: Redis was unresponsive for longer than the TTL", "")
 	wantNoKeys(t, clitest.Redis(t, server))
 }
 
@@ -283,7 +283,7 @@ func TestBenchFarAway(t *testing.T) {
 	server := redistest.Start(t)
 	far := simulation{server: server, onScript: func(string, func()) error { time.Sleep(4 * scriptTakes); return nil }}
 	r := far.run(t, fullTTL, "--goroutines=16", "--leases=2000", "--json")
-	r.Want(t, cli.ExitOK, "leases for the renewals, and not 2,000", "")
+	r.Want(t, cli.ExitOK, "leases instead of 2,000", "")
 	if n := parseResult(t, r).Renewals; n == nil || n.Leases >= 2000 || n.Lost == n.Leases {
 		t.Errorf("%s", r.Stdout)
 	}

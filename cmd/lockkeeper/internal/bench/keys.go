@@ -54,9 +54,9 @@ func (b *bench) sweep(ctx context.Context, conn lockkeeper.Conn) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
 	defer cancel()
 	if err := b.onKeys(ctx, conn, deleteKeys, b.used); err != nil {
-		b.note("keys could not be deleted: %s and {%s}*; locks and lines expire within a minute, counters of fences within an hour",
+		b.note("keys could not be deleted: %s and {%s}*; locks and wait queues expire within a minute, fencing token counters within an hour",
 			b.out.KeyPattern, b.out.KeyPattern)
-		return fmt.Errorf("delete the keys of the benchmark: %w", err)
+		return fmt.Errorf("delete the benchmark keys: %w", err)
 	}
 	b.used = b.used[:0]
 	return nil

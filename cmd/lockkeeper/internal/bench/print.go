@@ -12,8 +12,8 @@ import (
 // The names of the measurements.
 const (
 	rowRoundTrip = "round trip"
-	rowFreeLock  = "free lock"
-	rowHandOff   = "hand-off"
+	rowFreeLock  = "uncontended"
+	rowHandOff   = "handoff"
 	rowRenewals  = "renewals"
 )
 
@@ -38,14 +38,14 @@ func (r *Result) Print(w io.Writer) error {
 		fmt.Fprintf(&b, "%-14s  %s\n", "note", note)
 	}
 	if !r.Complete {
-		fmt.Fprintf(&b, "%-14s  the run ended early, and these are the values so far: %s\n", "NOT COMPLETE", r.Error)
+		fmt.Fprintf(&b, "%-14s  the run ended early, so these results are partial: %s\n", "INCOMPLETE", r.Error)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
 func (r *Result) printTable(b *strings.Builder) {
-	names := len("a batch of 128 renewals")
+	names := len("batch of 128 renewals")
 	for _, row := range r.rows() {
 		names = max(names, len(row.name))
 	}
@@ -53,14 +53,14 @@ func (r *Result) printTable(b *strings.Builder) {
 		text := fmt.Sprintf("%-*s  %8s  %8s  %8s  %9s  %s", append([]any{names}, columns...)...)
 		b.WriteString(strings.TrimRight(text, " ") + "\n")
 	}
-	line("", "p50", "p99", "most", "a second", "")
+	line("", "p50", "p99", "max", "ops/s", "")
 	for _, row := range r.rows() {
 		if t := row.timing; t != nil {
 			line(row.name, duration(t.P50), duration(t.P99), duration(t.Max), grouped(t.PerSecond), part(t.Complete))
 		}
 	}
 	if n := r.Renewals; n != nil {
-		batch := "a batch of " + count(int(math.Round(n.PerBatch)), "renewal", "renewals")
+		batch := "batch of " + count(int(math.Round(n.PerBatch)), "renewal", "renewals")
 		line(batch, duration(n.BatchP50), duration(n.BatchP99), "", "", part(n.Complete))
 	}
 }
@@ -76,7 +76,7 @@ func (r *Result) rows() []row {
 	rows := []row{
 		{name: rowRoundTrip, label: rowRoundTrip, timing: r.RoundTrip},
 		{name: rowFreeLock + ", 1 goroutine", label: rowFreeLock, timing: r.FreeLock},
-		{name: rowFreeLock + ", " + count(r.Goroutines, "goroutine", "goroutines"), label: "many at a time", timing: r.FreeLockParallel},
+		{name: rowFreeLock + ", " + count(r.Goroutines, "goroutine", "goroutines"), label: "concurrent", timing: r.FreeLockParallel},
 		{name: rowHandOff + ", " + strconv.Itoa(handOffClients) + " clients", label: rowHandOff, timing: r.HandOff},
 		{name: rowHandOff + " in one process", label: "in one process", timing: r.HandOffInProcess},
 	}
@@ -94,22 +94,23 @@ func (r *Result) rows() []row {
 // meanings explain each row in a sentence.
 var meanings = []func(t *Timing) string{
 	func(t *Timing) string {
-		return fmt.Sprintf("about %s to Redis and back, with the smallest script: every other operation needs at least one of these", about(t.P50))
+		return fmt.Sprintf("about %s to run a minimal script; every other operation needs at least one round trip", about(t.P50))
 	},
 	func(t *Timing) string {
-		return fmt.Sprintf("about %s to take a lock that is free and give it back, in %s requests: %s a second for one goroutine",
+		return fmt.Sprintf("about %s to acquire and release a free lock (%s requests); %s per second from one goroutine",
 			about(t.P50), number(t.Requests), roughly(t.PerSecond))
 	},
 	func(t *Timing) string {
-		return fmt.Sprintf("about %s a second by %s over %s, each with a lock of its own; about %s each",
+		return fmt.Sprintf("about %s per second from %s over %s, with one lock per goroutine; about %s per operation",
 			roughly(t.PerSecond), count(t.Goroutines, "goroutine", "goroutines"), count(t.Connections, "connection", "connections"), about(t.P50))
 	},
 	func(t *Timing) string {
-		return fmt.Sprintf("about %s from one client's release until the next client has the lock: %s hand-offs a second on one key, among %d clients with connections of their own",
+		return fmt.Sprintf("about %s from one client's release to the next client's acquisition; "+
+			"%s handoffs per second on one lock, among %d separately connected clients",
 			about(t.P50), roughly(t.PerSecond), t.Clients)
 	},
 	func(t *Timing) string {
-		return fmt.Sprintf("about %s from one goroutine's release until the next goroutine has the lock: %s a second on one key, among %s of one client",
+		return fmt.Sprintf("about %s from one goroutine's release to the next goroutine's acquisition; %s per second on one lock, with %s sharing a client",
 			about(t.P50), roughly(t.PerSecond), grouped(float64(t.Goroutines)))
 	},
 }
@@ -119,13 +120,13 @@ func (r *Result) printRenewals(b *strings.Builder) {
 	if n == nil {
 		return
 	}
-	fmt.Fprintf(b, "%-14s  about %s leases can be renewed a second over one connection", rowRenewals, roughly(n.Connection))
+	fmt.Fprintf(b, "%-14s  about %s renewals per second over one connection", rowRenewals, roughly(n.Connection))
 	if n.ProcessCPU != nil && n.Core != nil {
-		fmt.Fprintf(b, ", and %s with one core of this process (%s us each)", roughly(*n.Core), number(*n.ProcessCPU))
+		fmt.Fprintf(b, ", and %s per client core (%s us each)", roughly(*n.Core), number(*n.ProcessCPU))
 	}
 	fmt.Fprintf(b, "; %s held, %s lost\n", count(n.Leases, "lease was", "leases were"), grouped(float64(n.Lost)))
 	if n.LeasesCore != nil {
-		fmt.Fprintf(b, "%-14s  about %s leases per core at TTL 10 s, where each is renewed every 3.3 s; about %s over one connection\n",
+		fmt.Fprintf(b, "%-14s  about %s leases per core at TTL 10 s (renewed every 3.3 s); about %s per connection\n",
 			"leases", roughly(*n.LeasesCore), roughly(n.LeasesConnection))
 	}
 }
@@ -133,20 +134,20 @@ func (r *Result) printRenewals(b *strings.Builder) {
 func (r *Result) printServer(b *strings.Builder) {
 	var parts []string
 	if t := r.FreeLockParallel; t != nil && t.ServerCPU != nil {
-		parts = append(parts, fmt.Sprintf("%s us for a lock taken and given back", number(*t.ServerCPU)))
+		parts = append(parts, fmt.Sprintf("%s us per acquire and release", number(*t.ServerCPU)))
 	}
 	if t := r.HandOff; t != nil && t.ServerCPU != nil {
-		parts = append(parts, fmt.Sprintf("%s us for a hand-off", number(*t.ServerCPU)))
+		parts = append(parts, fmt.Sprintf("%s us per handoff", number(*t.ServerCPU)))
 	}
 	if n := r.Renewals; n != nil && n.LeasesServer != nil {
-		text := fmt.Sprintf("%s us for a renewal, so that its core carries about %s leases at TTL 10 s", number(*n.ServerCPU), roughly(*n.LeasesServer))
+		text := fmt.Sprintf("%s us per renewal, enough for about %s leases per core at TTL 10 s", number(*n.ServerCPU), roughly(*n.LeasesServer))
 		if n.ServerScripts != nil {
-			text += fmt.Sprintf(" (%s us of it in the script)", number(*n.ServerScripts))
+			text += fmt.Sprintf(" (each renewal spends %s us in the script)", number(*n.ServerScripts))
 		}
 		parts = append(parts, text)
 	}
 	if len(parts) > 0 {
-		fmt.Fprintf(b, "%-14s  its CPU: %s\n", "Redis", strings.Join(parts, ", "))
+		fmt.Fprintf(b, "%-14s  CPU time: %s\n", "Redis", strings.Join(parts, ", "))
 	}
 }
 

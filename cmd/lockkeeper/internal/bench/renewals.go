@@ -32,7 +32,7 @@ func (b *bench) terms(d time.Duration) (leases int, term time.Duration) {
 func (b *bench) renewals(ctx context.Context, d time.Duration) error {
 	n, term := b.terms(d)
 	if n < b.o.Leases {
-		b.note("%s for the renewals, and not %s: with this round trip, one connection could not renew more in time",
+		b.note("renewing %s instead of %s: at this latency, one connection can't renew more in time",
 			count(n, "lease", "leases"), grouped(float64(b.o.Leases)))
 	}
 	return b.with(ctx, 1, term, func(clients []*client) error {
@@ -118,9 +118,9 @@ func (b *bench) watchRenewals(ctx context.Context, d time.Duration, clients []*c
 	case ctx.Err() != nil:
 	case r.Lost > 0 && r.Lost == r.Leases: // no error: the run goes on after a stall, and the next request notices an outage
 		r.Complete = false
-		b.note("%s lost: Redis did not answer for longer than their TTL, which is %s", count(r.Lost, "lease was", "leases were"), term)
+		b.note("%s lost: Redis was unresponsive for longer than the TTL of %s", count(r.Lost, "lease was", "leases were"), term)
 	case r.Count == 0:
-		b.note("no renewal was due within %s: measure for longer", d.Round(time.Millisecond))
+		b.note("no renewal was due within %s; increase --duration", d.Round(time.Millisecond))
 	}
 	if r.Count == 0 {
 		return nil

@@ -20,7 +20,7 @@ func (b *bench) missingRights(ctx context.Context, conn lockkeeper.Conn) ([]stri
 	case err != nil && len(lack.Rights) > 0:
 		return nil, &RightsError{Missing: lack.Rights, Err: err}
 	case err == nil && slices.Contains(lack.Gone, "+del"):
-		return nil, errors.New("the server has no command DEL, so the benchmark could not delete its keys")
+		return nil, errors.New("the server does not provide DEL, which the benchmark needs to delete its keys")
 	}
 	return lack.Rights, err
 }

@@ -43,8 +43,8 @@ func TestBenchWithoutInfo(t *testing.T) {
 	result := parseResult(t, simulation{server: server, url: clitest.AsUser(t, server, rights...)}.run(t, fullTTL, "--goroutines=1", "--json"))
 	wantNoneRefused(t, server, rights)
 	wantNoKeys(t, clitest.Redis(t, server))
-	if len(result.Notes) != 2 || !strings.Contains(result.Notes[0], "lacks +info: a waiter that has died") ||
-		!strings.Contains(result.Notes[1], "INFO gives nothing (NOPERM") || result.RedisVersion != nil ||
+	if len(result.Notes) != 2 || !strings.Contains(result.Notes[0], "lacks +info: a dead waiter") ||
+		!strings.Contains(result.Notes[1], "INFO failed (NOPERM") || result.RedisVersion != nil ||
 		result.FreeLock.ServerCPU != nil || result.Renewals == nil || result.Renewals.LeasesServer != nil || result.Renewals.LeasesCore == nil {
 		t.Errorf("without the right for INFO: %+v", result)
 	}
@@ -66,7 +66,7 @@ func TestBenchNamesMissingRights(t *testing.T) {
 		r := simulation{server: server, url: clitest.AsUser(t, server, rest...)}.run(t, "--duration=2s")
 		switch right {
 		case "+publish", "+subscribe", "&lockkeeper:wake:*":
-			r.Want(t, cli.ExitOK, "note            the user of Redis lacks "+right+": waiters get no message", "")
+			r.Want(t, cli.ExitOK, "note            the Redis user lacks "+right+": waiters poll for the lock", "")
 		case "+eval", "+evalsha":
 			r.Want(t, cli.ExitUnavailable, "", "'"+right[1:]+"'")
 		default:
@@ -74,7 +74,7 @@ func TestBenchNamesMissingRights(t *testing.T) {
 			r.Want(t, cli.ExitUnavailable, "", "docs/operations/redis.md#rights")
 			_, lacks, _ := strings.Cut(r.Stderr, "; this user lacks ")
 			if right == "+del" {
-				_, lacks, _ = strings.Cut(r.Stderr, "refuses: this user lacks ")
+				_, lacks, _ = strings.Cut(r.Stderr, "rejected the request: this user lacks ")
 			}
 			lacks, _, _ = strings.Cut(strings.TrimSuffix(lacks, "\n"), ";")
 			if !slices.Contains(strings.Fields(lacks), right) || r.Stdout != "" {
@@ -126,7 +126,7 @@ func TestBenchPrefix(t *testing.T) {
 			}
 		}
 		r := simulation{server: server, url: clitest.AsUser(t, server, rights...)}.run(t, "--duration=2s", "--prefix", prefix, "--json")
-		r.Want(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "the keys are "+prefix+"bench:")
+		r.Want(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "Test keys ("+prefix+"bench:")
 		if strings.Contains(r.Stdout, "lacks") {
 			t.Errorf("%q: %s", prefix, r.Stdout)
 		}

@@ -15,7 +15,7 @@ func (b *bench) askServer(ctx context.Context, server *cli.Server) {
 	texts, err := server.Info(ctx, "server")
 	if err != nil {
 		b.noInfo = true
-		b.note("INFO gives nothing (%s): the server's CPU time is unknown", err)
+		b.note("INFO failed (%s), so the server's CPU time is unknown", err)
 		return
 	}
 	if version := field(texts[0], "redis_version"); version != "" {
@@ -31,7 +31,7 @@ func (b *bench) askServer(ctx context.Context, server *cli.Server) {
 	if n := sum(ctx, server, "stats", perSecond); n >= 0 {
 		b.out.CommandsBefore = &n
 		if n >= 1000 {
-			b.note("other clients sent %s commands a second when the run began: the server's CPU time includes them", grouped(n))
+			b.note("other clients were sending %s commands per second when the run started; the server's CPU time includes their load", grouped(n))
 		}
 	}
 }

@@ -20,10 +20,10 @@ func (b *bench) tallied(ctx context.Context, d time.Duration, clients []*client,
 		failed += c.meter.failed.Load()
 	}
 	if failed > 0 {
-		b.note("%s: Redis gave no usable answer to %s in time, and the client asked again", b.now, count(int(failed), "request", "requests"))
+		b.note("%s: the client retried %s that failed or timed out", b.now, count(int(failed), "request", "requests"))
 	}
 	if timing == nil && err == nil {
-		b.note("%s: no operation ended within %s", b.now, d.Round(time.Millisecond))
+		b.note("%s: no operation completed within %s", b.now, d.Round(time.Millisecond))
 	}
 	return timing, err
 }

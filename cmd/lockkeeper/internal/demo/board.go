@@ -110,13 +110,13 @@ func (b *board) take(r report) {
 		case freezing:
 			w.set("stopped", r)
 			b.out("stopped", r.worker.name, r.at)
-			b.say(r.at, "%s has read a batch, and is stopped before it writes", r.worker.name)
+			b.say(r.at, "%s is stopped between reading a batch and writing it", r.worker.name)
 		case refused:
 			b.refused++
-			b.say(r.at, "the database REFUSED the stale write of %s (epoch %d)", r.worker.name, r.Epoch)
+			b.say(r.at, "the database REFUSED a stale write from %s (epoch %d)", r.worker.name, r.Epoch)
 		case endedTerm:
 			if b.out("lost", r.worker.name, r.at) {
-				b.say(r.at, "%s has stopped working: %s", r.worker.name, r.Error)
+				b.say(r.at, "%s is no longer active: %s", r.worker.name, r.Error)
 			}
 		}
 	})

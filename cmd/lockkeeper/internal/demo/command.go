@@ -20,25 +20,25 @@ func Command(a *cli.App) *cobra.Command {
 	var f demoFlags
 	c := &cobra.Command{
 		Use:   "demo",
-		Short: "Watch workers take over from each other when one fails",
-		Long: `Watch workers take over from each other when one fails, while they bring changes into SQLite.
+		Short: "Watch a flush job survive worker failures",
+		Long: `Run a write-behind flush from Redis to SQLite, inject failures, and verify the result.
 
-A writer changes, creates and deletes keys in Redis all the time, and one of several worker
-processes is active. After a third of the time, the demo kills it. The demo stops the next active
-worker after it has read a batch and before it writes it, for longer than the TTL. When that worker
-continues, it does not know that it has lost its lock: it tries to write, and the database refuses.
-At the end, the writer stops, and the demo compares every key with its row.
+A writer continuously creates, updates and deletes Redis keys. One worker process flushes the
+changes while the others stand by. A third of the way through, the demo kills the active worker.
+It then suspends the next one for longer than the lock TTL, between reading a batch and writing
+it. That worker resumes unaware that it lost the lock, and the database rejects its stale write.
+Finally, the demo stops the writer and compares every Redis key with its row.
 
-The writer also counts page views in a hash. The workers take the counts, and add them to a
-column. Its sum has to equal the number of views, in spite of both faults.
+The writer also counts page views in a hash. The workers consume these deltas and add them to a
+column, whose total must be exact despite both failures.
 
-Without --redis, the demo uses an embedded Redis, and ignores the environment variables for
-Redis. It ends by emptying that Redis: the job halts, a load fills Redis from the rows, and the
-demo compares once more. On a real Redis, it touches only its own keys, and deletes them at the
-end. Without --db, the database is a temporary file.
+Without --redis, the demo uses an embedded Redis and ignores the Redis environment variables.
+As a last step, it empties the embedded Redis, waits for the job to halt, reloads Redis from the
+database, and compares again. With --redis, it touches only its own keys and deletes them
+afterward. Without --db, the database is a temporary file.
 
-Exits with 0 only if every key equals its row, no view was lost or doubled, there was a
-takeover, and a stale write was refused.`,
+Exits with 0 only if every key matches its row, no views were lost or counted twice, a standby
+took over, and a stale write was rejected.`,
 		Example: `  lockkeeper demo
   lockkeeper demo --seconds 15 --json
   lockkeeper demo --serve --seconds 60
@@ -49,20 +49,20 @@ takeover, and a stale write was refused.`,
 	}
 	flags := c.Flags()
 	flags.SortFlags = false
-	flags.Float64Var(&f.Seconds, "seconds", 20, "how long the writer writes")
-	flags.IntVar(&f.Workers, "workers", 3, "worker processes, at least 3")
-	flags.IntVar(&f.Rate, "rate", 200, "changes a second")
-	flags.DurationVar(&f.TTL, "ttl", 2*time.Second, "TTL of the lock")
-	flags.StringVar(&f.DB, "db", "", "`path` of the SQLite file, without rows of another run")
-	flags.StringVar(&f.Input, "input", "", "`file` with records for the writer: one flat JSON object with an id per line")
-	flags.BoolVar(&f.Serve, "serve", false, "also show the processes on a web page while the demo runs")
-	flags.BoolVar(&f.Keep, "keep", false, "keep the database and the keys")
+	flags.Float64Var(&f.Seconds, "seconds", 20, "how long to generate writes")
+	flags.IntVar(&f.Workers, "workers", 3, "number of worker processes (at least 3)")
+	flags.IntVar(&f.Rate, "rate", 200, "writes per second")
+	flags.DurationVar(&f.TTL, "ttl", 2*time.Second, "lock TTL")
+	flags.StringVar(&f.DB, "db", "", "`path` to the SQLite database; must not contain rows from an earlier run")
+	flags.StringVar(&f.Input, "input", "", "`file` of records to write: one flat JSON object per line, each with an id")
+	flags.BoolVar(&f.Serve, "serve", false, "serve the dashboard while the demo runs")
+	flags.BoolVar(&f.Keep, "keep", false, "keep the database and the Redis keys afterward")
 	flags.BoolVar(&f.json, "json", false, "print the summary as one JSON object; progress goes to standard error")
 	return c
 }
 
 // errDemo is the error of a failed demo. The summary has the reasons.
-var errDemo = errors.New("the demo failed, see above")
+var errDemo = errors.New("the demo failed; see the summary above")
 
 func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
 	o := f.Options
@@ -104,7 +104,7 @@ const workerName = "demo-worker"
 func WorkerCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:    workerName,
-		Short:  "Run a worker of the demo, which starts this command",
+		Short:  "Run a demo worker (started by lockkeeper demo)",
 		Hidden: true,
 		Args:   cli.NoArgs,
 		RunE:   func(c *cobra.Command, _ []string) error { return runWorker(c.Context(), a) },

@@ -104,7 +104,7 @@ const (
 )
 
 // inputForm ends the errors about lines that are no object.
-const inputForm = `write one object a line, as in {"id": 1, "name": "Ann"}`
+const inputForm = `use one JSON object per line, such as {"id": 1, "name": "Ann"}`
 
 func parseInput(text []byte) (*dataset, error) {
 	d := &dataset{restore: true}
@@ -118,20 +118,20 @@ func parseInput(text []byte) (*dataset, error) {
 			continue
 		}
 		if len(text) > maxLine {
-			return nil, fmt.Errorf("line %d: %d bytes, and the limit is %d", line, len(text), maxLine)
+			return nil, fmt.Errorf("line %d: too long (%d bytes; the limit is %d)", line, len(text), maxLine)
 		}
 		rec, err := parseLine(text, kinds)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
 		if first, twice := lines[rec.id]; twice {
-			return nil, fmt.Errorf("line %d: id %q was on line %d already", line, rec.id, first)
+			return nil, fmt.Errorf("line %d: duplicate id %q (first used on line %d)", line, rec.id, first)
 		}
 		lines[rec.id] = line
 		d.records = append(d.records, rec)
 	}
 	if len(d.records) == 0 || len(kinds) == 0 {
-		return nil, errors.New("no object with an id and another field; " + inputForm)
+		return nil, errors.New("no objects with an id and at least one other field; " + inputForm)
 	}
 	for name, kind := range kinds {
 		d.columns = append(d.columns, flush.Column{Name: name, Type: kind})
@@ -159,7 +159,7 @@ func parseLine(text []byte, kinds map[string]flush.Type) (record, error) {
 		case err != nil:
 			return record{}, fmt.Errorf("field %q: %w", name, err)
 		case strings.ContainsRune(name+v, utf8.RuneError) && flush.JSON.Check(string(text)) != nil: // the decoder has replaced it
-			return record{}, fmt.Errorf("field %q: half of a character, such as \\ud83d alone; write both halves", name)
+			return record{}, fmt.Errorf("field %q: unpaired UTF-16 surrogate, such as \\ud83d; write the complete surrogate pair", name)
 		case value == nil:
 			continue // like a missing field
 		case name == "id":
@@ -173,10 +173,10 @@ func parseLine(text []byte, kinds map[string]flush.Type) (record, error) {
 		kinds[name] = kind
 	}
 	if rec.id == "" {
-		return record{}, fmt.Errorf("no id")
+		return record{}, fmt.Errorf("missing id")
 	}
 	if len(rec.fields) == 0 {
-		return record{}, fmt.Errorf("id %q has no other field", rec.id)
+		return record{}, fmt.Errorf("the object with id %q has no other fields", rec.id)
 	}
 	return rec, nil
 }
@@ -185,15 +185,15 @@ func parseLine(text []byte, kinds map[string]flush.Type) (record, error) {
 func notObject(line []byte, err error) error {
 	switch {
 	case line[0] == '[':
-		return errors.New("a JSON array; " + inputForm + "; jq -c '.[]' FILE does that")
+		return errors.New("unexpected JSON array; " + inputForm + " (convert with jq -c '.[]' FILE)")
 	case bytes.ContainsAny(line, "“”„"):
-		return errors.New("curly quotes; JSON has straight ones: \"")
+		return errors.New("curly quotes are not valid JSON; use straight quotes (\")")
 	case line[0] != '{':
-		return errors.New("no JSON object; " + inputForm)
+		return errors.New("not a JSON object; " + inputForm)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return errors.New("the object does not end in this line; " + inputForm + "; jq -c . FILE does that")
+		return errors.New("incomplete JSON object; " + inputForm + " (convert with jq -c . FILE)")
 	}
-	return fmt.Errorf("no JSON object: %w", err)
+	return fmt.Errorf("invalid JSON: %w", err)
 }
 
 func scalar(value any) (flush.Type, string, error) {
@@ -213,5 +213,5 @@ func scalar(value any) (flush.Type, string, error) {
 		}
 		return flush.Text, v.String(), nil // a float could round the number
 	}
-	return "", "", fmt.Errorf("a nested value; the object must be flat")
+	return "", "", fmt.Errorf("nested values are not supported; use a flat object")
 }

@@ -69,7 +69,7 @@ func Run(ctx context.Context, a *cli.App, o Options) (*Summary, error) {
 	return s.play(ctx)
 }
 
-var errNoStop = errors.New("demo: it stops and continues processes, which this system can't; use Linux, macOS or WSL")
+var errNoStop = errors.New("demo: suspending processes is not supported on this operating system; use Linux, macOS or WSL")
 
 func build(ctx context.Context, a *cli.App, o *Options) (*stage, error) {
 	s := &stage{options: o, app: a, job: "demo-" + strings.ToLower(rand.Text()[:8]), data: madeUp(400)}
@@ -166,7 +166,7 @@ func (s *stage) wantEmpty(ctx context.Context) error {
 		case err != nil:
 			return err
 		case n > 0:
-			return fmt.Errorf("%w: --db %s: its table %s has %d rows already; name a new file", ErrUsage, s.dbPath, table, n)
+			return fmt.Errorf("%w: --db %s: table %s already contains %d rows; use a new file", ErrUsage, s.dbPath, table, n)
 		}
 	}
 	return nil
@@ -263,9 +263,9 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 // leave deletes this run's keys, and notes in the summary what is kept.
 func (s *show) leave(ctx context.Context, sum *Summary, reason error) {
 	if s.options.Keep {
-		sum.left("the database is %s; the workers' logs are in %s", s.dbPath, s.dir)
+		sum.left("database: %s; worker logs: %s", s.dbPath, s.dir)
 		if s.embedded == nil {
-			sum.left("keys in Redis: %s", s.keys())
+			sum.left("Redis keys: %s", s.keys())
 		}
 		return
 	}
@@ -275,7 +275,7 @@ func (s *show) leave(ctx context.Context, sum *Summary, reason error) {
 		if reason == nil {
 			sum.fail(err)
 		}
-		sum.left("keys in Redis: %s", s.keys())
+		sum.left("Redis keys: %s", s.keys())
 	}
 }
 
@@ -296,9 +296,9 @@ func (s *show) perform(ctx context.Context) error {
 	stop()
 	writer.Wait()
 	if reason := endedEarly(ctx); reason != nil {
-		s.board.tell("the show ends: %s", reason)
+		s.board.tell("the demo ended early: %s", reason)
 	} else {
-		s.board.tell("the writer stops; what is left is flushed")
+		s.board.tell("the writer is done; flushing the remaining changes")
 	}
 	return err
 }
@@ -331,9 +331,9 @@ func (s *show) awaitStatus(ctx context.Context, task string, isDone func(flush.S
 			return status, nil
 		case ctx.Err() == nil: // go on waiting
 		case dirty < 0:
-			return status, fmt.Errorf("the number of unflushed keys is unknown, since Redis has not reported it for %s: %w", most, err)
+			return status, fmt.Errorf("the backlog is unknown because Redis has not reported it for %s: %w", most, err)
 		default:
-			return status, fmt.Errorf("the workers did not %s within %s; %d keys wait", task, most, dirty)
+			return status, fmt.Errorf("the workers did not %s within %s; %d keys are still dirty", task, most, dirty)
 		}
 		pause(ctx, 20*time.Millisecond)
 	}

@@ -112,7 +112,7 @@ func checkFaults(t *testing.T, s *demo.Summary, screen string) {
 			t.Errorf("the screen has to say %s with the embedded Redis, and only then:\n%s", word, screen)
 		}
 	}
-	for _, want := range []string{"KILLED", "REFUSED", "took over from", "can't notice that it loses the lock"} {
+	for _, want := range []string{"KILLED", "REFUSED", "took over from", "lock loss detection is now disabled"} {
 		if !strings.Contains(screen, want) {
 			t.Errorf("the screen never said %q:\n%s", want, screen)
 		}
@@ -144,7 +144,7 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 	reader.Go(func() {
 		defer cancel()
 		redistest.Until(t, "the page shows a worker and the rate", func() bool {
-			_, rest, _ := strings.Cut(screen.String(), "Web page: ")
+			_, rest, _ := strings.Cut(screen.String(), "Dashboard: ")
 			url, _, ok := strings.Cut(rest, "\n")
 			if !ok {
 				return false
@@ -163,7 +163,7 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantNothingProved(t, s, "interrupted; nothing was proved")
+	wantNothingProved(t, s, "interrupted; the results were not verified")
 }
 
 // A server that may evict any key can't have the view counter, and the rest of the show works there.
@@ -224,7 +224,7 @@ func TestDemoWithInput(t *testing.T) {
 	}
 	var text strings.Builder
 	s.Print(&text)
-	_, logs, told := strings.Cut(text.String(), "left        the database is "+db+"; the workers' logs are in ")
+	_, logs, told := strings.Cut(text.String(), "kept        database: "+db+"; worker logs: ")
 	if logs = strings.TrimSpace(logs); !told {
 		t.Errorf("--keep does not say where:\n%s", text.String())
 	} else if _, err := os.Stat(filepath.Join(logs, "worker-1.log")); err != nil {
@@ -246,7 +246,7 @@ func wantNothingProved(t *testing.T, s *demo.Summary, failure string) {
 	if s.OK || len(s.Failures) != 1 || s.Failures[0] != failure {
 		t.Errorf("OK %t, failures %q; want only %q", s.OK, s.Failures, failure)
 	}
-	if text := b.String(); !strings.Contains(text, "not compared") || strings.Contains(text, "differences") {
+	if text := b.String(); !strings.Contains(text, "compared    skipped") || strings.Contains(text, "differences") {
 		t.Errorf("the summary is\n%s", text)
 	}
 }
@@ -271,8 +271,8 @@ func TestDemoWithoutItsRedis(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantNothingProved(t, s, "Redis at "+server.Addr()+" has not answered for 10 s; nothing was proved")
-	if !strings.Contains(screen.String(), "Redis at "+server.Addr()+" DOES NOT ANSWER, for ") {
+	wantNothingProved(t, s, "Redis at "+server.Addr()+" has not responded for 10 s; the results were not verified")
+	if !strings.Contains(screen.String(), "Redis at "+server.Addr()+" has been UNRESPONSIVE for ") {
 		t.Errorf("the screen does not say so:\n%s", screen)
 	}
 }

@@ -67,7 +67,7 @@ func (d *director) activeProcess(ctx context.Context) *process {
 func (d *director) killActive(ctx context.Context) error {
 	p := d.activeProcess(ctx)
 	if p == nil {
-		return d.missed(ctx, "no worker was active when the active one was to be killed")
+		return d.missed(ctx, "there was no active worker to kill")
 	}
 	err := p.kill()
 	now := time.Now()
@@ -98,7 +98,7 @@ func (d *director) freezeActive(ctx context.Context) error {
 		if active == nil || tries == 5 {
 			return d.missed(ctx, "no worker stayed active for long enough to be stopped")
 		}
-		d.board.tell("%s: from now on it can't notice that it loses the lock", active.name)
+		d.board.tell("lock loss detection is now disabled on %s", active.name)
 		stopped, err := d.freeze(ctx, active)
 		if err != nil {
 			return err
@@ -140,12 +140,12 @@ func (d *director) thaw(ctx context.Context, p *process) error {
 		return d.missed(ctx, "the worker that took over from %s wrote nothing", p.name)
 	}
 	pause(ctx, time.Until(frozen.Add(d.ttl+d.ttl/4)))
-	d.board.tell("%s is continued after %.2f s, and writes what it has read", p.name, time.Since(frozen).Seconds())
+	d.board.tell("%s resumes after %.2f s and tries to write its stale batch", p.name, time.Since(frozen).Seconds())
 	if err := errors.Join(resume(p.cmd.Process), p.tell(cmdGoOn)); err != nil {
 		return fmt.Errorf("continue %s: %w", p.name, err)
 	}
 	if !d.board.wait(ctx, d.patience(), func() bool { return d.board.refused > refused }) {
-		return d.missed(ctx, "the stale write of %s was not refused", p.name)
+		return d.missed(ctx, "the stale write from %s was not refused", p.name)
 	}
 	return nil
 }

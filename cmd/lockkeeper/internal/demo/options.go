@@ -34,10 +34,10 @@ func (o *Options) Check() error {
 		errs = append(errs, fmt.Errorf("%w: "+format, append([]any{ErrUsage}, args...)...))
 	}
 	if o.Workers < 3 || o.Workers > 32 {
-		bad("--workers %d: must be from 3 to 32: one is killed, one is stopped, and one has to take over", o.Workers)
+		bad("--workers %d: must be from 3 to 32 (one to kill, one to suspend, and one to take over)", o.Workers)
 	}
 	if o.Rate < 1 || o.Rate > 20000 {
-		bad("--rate %d: must be from 1 to 20000 writes a second", o.Rate)
+		bad("--rate %d: must be from 1 to 20000 writes per second", o.Rate)
 	}
 	if o.TTL < 200*time.Millisecond || o.TTL > time.Minute || o.TTL%time.Millisecond != 0 {
 		bad("--ttl %s: must be from 200ms to 1m, in whole milliseconds", o.TTL)

@@ -53,18 +53,18 @@ func TestInputIsReadWhole(t *testing.T) {
 func TestBadInputIsRefusedWithItsLine(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"nothing", "\n\n", "no object"},
-		{"no id", `{"a":1}`, "line 1: no id"},
-		{"null id", `{"id":null,"a":1}`, "line 1: no id"},
+		{"no id", `{"a":1}`, "line 1: missing id"},
+		{"null id", `{"id":null,"a":1}`, "line 1: missing id"},
 		{"only an id", `{"id":"x"}`, "no other field"},
-		{"nested", "{\"id\":\"x\",\"a\":1}\n{\"id\":\"y\",\"a\":[1]}", "line 2: field \"a\": a nested value"},
-		{"an array", "[\n{\"id\":\"x\",\"a\":1}]", "line 1: a JSON array; write one object a line"},
-		{"CSV", "id,a\nx,1", "line 1: no JSON object; write one object a line"},
-		{"an object over several lines", "{\n \"id\":\"x\",\"a\":1}", "line 1: the object does not end in this line"},
+		{"nested", "{\"id\":\"x\",\"a\":1}\n{\"id\":\"y\",\"a\":[1]}", "line 2: field \"a\": nested values"},
+		{"an array", "[\n{\"id\":\"x\",\"a\":1}]", "line 1: unexpected JSON array; use one JSON object per line"},
+		{"CSV", "id,a\nx,1", "line 1: not a JSON object; use one JSON object per line"},
+		{"an object over several lines", "{\n \"id\":\"x\",\"a\":1}", "line 1: incomplete JSON object"},
 		{"curly quotes", `{“id”:“x”,“a”:1}`, "line 1: curly quotes"},
-		{"half a character", `{"id":"x","a":"\ud83d"}`, `line 1: field "a": half of a character`},
-		{"a long line", "\n" + strings.Repeat("x", maxLine+1), "line 2: 16777217 bytes, and the limit is 16777216"},
+		{"half a character", `{"id":"x","a":"\ud83d"}`, `line 1: field "a": unpaired UTF-16 surrogate`},
+		{"a long line", "\n" + strings.Repeat("x", maxLine+1), "line 2: too long (16777217 bytes; the limit is 16777216)"},
 		{"two values", `{"id":"x","a":1} {"id":"y","a":1}`, "more than one"},
-		{"twice", "{\"id\":\"x\",\"a\":1}\n\n{\"id\":\"x\",\"a\":2}", `line 3: id "x" was on line 1`},
+		{"twice", "{\"id\":\"x\",\"a\":1}\n\n{\"id\":\"x\",\"a\":2}", `line 3: duplicate id "x" (first used on line 1)`},
 		{"column name", `{"id":"x","a?b":1}`, `column name "a?b"`},
 		{"NUL", `{"id":"x","a":"\u0000"}`, "NUL"},
 	} {
@@ -227,9 +227,9 @@ func TestWhatIsNotKnownIsNotShown(t *testing.T) {
 	b := newBoard([]string{"a"})
 	s := &screen{show: &show{stage: &stage{redis: "host:1", options: &Options{Width: func() int { return 80 }}}, board: b, writer: &writer{}}}
 	r := reading{err: errors.New("refused"), silent: 3200 * time.Millisecond, rows: 7}
-	const want = "Redis at host:1 DOES NOT ANSWER, for 3.2 s (refused)"
+	const want = "Redis at host:1 has been UNRESPONSIVE for 3.2 s (refused)"
 	frame := strings.Join(s.lines(r), "\n")
-	if !strings.Contains(frame, "  backlog    not known: "+want) || !strings.Contains(frame, "  database   7 rows") {
+	if !strings.Contains(frame, "  backlog    unknown: "+want) || !strings.Contains(frame, "  database   7 rows") {
 		t.Errorf("frame:\n%s", frame)
 	}
 }
@@ -260,8 +260,8 @@ func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 		synctest.Wait()
 
 		const want = `  0.10 s  a is active (epoch 1)
- 10.20 s  Redis at host:1 DOES NOT ANSWER, for 0.1 s (refused)
- 15.20 s  Redis at host:1 answers again
+ 10.20 s  Redis at host:1 has been UNRESPONSIVE for 0.1 s (refused)
+ 15.20 s  Redis at host:1 is responding again
  20.10 s  the end
 `
 		if out.String() != want {

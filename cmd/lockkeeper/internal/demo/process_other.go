@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-var errNoSignals = errors.New("this system can't stop and continue a process")
+var errNoSignals = errors.New("suspending processes is not supported on this operating system")
 
 func stop(*os.Process) error { return errNoSignals }
 

@@ -12,13 +12,13 @@ import (
 const silenceEnds = 10 * time.Second
 
 // errInterrupted is the failure of a show that the user has ended.
-var errInterrupted = errors.New("interrupted; nothing was proved")
+var errInterrupted = errors.New("interrupted; the results were not verified")
 
 // A silenceError is the failure of a show that has lost its Redis.
 type silenceError struct{ redis string }
 
 func (e *silenceError) Error() string {
-	return fmt.Sprintf("%s has not answered for %g s; nothing was proved", e.redis, silenceEnds.Seconds())
+	return fmt.Sprintf("%s has not responded for %g s; the results were not verified", e.redis, silenceEnds.Seconds())
 }
 
 // A pulse pings Redis all the time. It tells the screen whether Redis answers, and ends the show after a

@@ -36,13 +36,13 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	}
 	// A load can't tell a new view from one that an old snapshot has brought back. The demo knows that it is new.
 	if len(result.Untaken) == 0 {
-		return nil, fmt.Errorf("the load has not reported the view that was counted during the halt: %+v", result)
+		return nil, fmt.Errorf("the load did not report the view that was counted during the halt: %+v", result)
 	}
 	if err := s.engine.AcceptEmpty(ctx); err != nil {
-		return nil, fmt.Errorf("end the halt: %w", err)
+		return nil, fmt.Errorf("resume the halted job: %w", err)
 	}
 	loaded := result.Tables[0].Created + result.Tables[0].Replaced
-	s.board.tell("%d keys are LOADED from the rows, and the job goes on", loaded)
+	s.board.tell("%d keys are LOADED from the database, and the job resumes", loaded)
 	if _, err := s.awaitStatus(ctx, "flush the changes after the load", isDrained); err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 		return nil, err
 	}
 	if !maps.EqualFunc(before, after, maps.Equal) {
-		return nil, errors.New("rows have changed after Redis was emptied")
+		return nil, errors.New("rows changed after Redis was emptied")
 	}
 	c, err := compare(ctx, s.server.Redis, s.db, s.job, &s.mapping)
 	if err != nil {
@@ -66,14 +66,14 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 func (s *show) causeHalt(ctx context.Context, id string) error {
 	s.board.change(func() { s.board.emptied = true })
 	s.embedded.server.FlushAll() // this is no command on a connection, so it can't reach a real server
-	s.board.tell("Redis is EMPTIED, and the writer makes a key with only one field")
+	s.board.tell("Redis is EMPTIED, and the writer recreates a key with one field")
 	column := s.data.columns[0]
 	if err := s.writer.producer.Set(ctx, dataKey(s.job, id), column.Name, change(column.Type, "new", 1)); err != nil {
 		return fmt.Errorf("write to the emptied Redis: %w", err)
 	}
-	_, err := s.awaitStatus(ctx, "notice that Redis was emptied", func(status flush.Status) bool { return status.Emptied != nil })
+	_, err := s.awaitStatus(ctx, "detect that Redis was emptied", func(status flush.Status) bool { return status.Emptied != nil })
 	if err == nil {
-		s.board.tell("the job HALTS: it has noticed the loss, and changes no row")
+		s.board.tell("the job detects the data loss and HALTS without changing any rows")
 	}
 	return err
 }

@@ -70,10 +70,10 @@ func (s *screen) read() reading {
 
 func (s *screen) title() {
 	o := s.show.options
-	fmt.Fprintf(o.Screen, "lockkeeper demo: %d workers, of which one is active by a lock with a TTL of %s\n", o.Workers, o.TTL)
+	fmt.Fprintf(o.Screen, "lockkeeper demo: %d workers, one active at a time (lock TTL %s)\n", o.Workers, o.TTL)
 	fmt.Fprintf(o.Screen, "Redis: %s   database: %s\n", s.show.redis, s.show.dbPath)
 	if s.show.page != "" {
-		fmt.Fprintf(o.Screen, "Web page: %s\n", s.show.page)
+		fmt.Fprintf(o.Screen, "Dashboard: %s\n", s.show.page)
 	}
 }
 
@@ -85,7 +85,7 @@ func (s *screen) printNews() {
 	case err != nil && !s.silent:
 		b.tell("%s", s.trouble(reading{silent: silent, err: err}))
 	case err == nil && s.silent:
-		b.tell("%s answers again", s.show.redisName())
+		b.tell("%s is responding again", s.show.redisName())
 	}
 	s.silent = err != nil
 
@@ -109,7 +109,7 @@ func (s *screen) trouble(r reading) string {
 	if r.silent == 0 {
 		return fmt.Sprintf("%s did not report the backlog (%v)", s.show.redisName(), r.err)
 	}
-	return fmt.Sprintf("%s DOES NOT ANSWER, for %.1f s (%v)", s.show.redisName(), r.silent.Seconds(), r.err)
+	return fmt.Sprintf("%s has been UNRESPONSIVE for %.1f s (%v)", s.show.redisName(), r.silent.Seconds(), r.err)
 }
 
 // newsShown is the number of news lines in a frame.
@@ -142,9 +142,9 @@ func (s *screen) lines(r reading) []string {
 		lines = append(lines, s.worker(name, b.workers[name], r))
 	}
 	writer := s.show.writer
-	backlog := fmt.Sprintf("%d keys, oldest unflushed change %.2f s", r.dirty, r.oldest.Seconds())
+	backlog := fmt.Sprintf("%d dirty keys, oldest pending change %.2f s", r.dirty, r.oldest.Seconds())
 	if r.err != nil {
-		backlog = "not known: " + s.trouble(r)
+		backlog = "unknown: " + s.trouble(r)
 	}
 	lines = append(lines, "",
 		"  backlog    "+backlog,
@@ -196,7 +196,7 @@ func (s *screen) paint(line string) string {
 	color := ""
 	switch {
 	case !s.show.options.Color:
-	case strings.Contains(line, "REFUSED"), strings.Contains(line, "DOES NOT ANSWER"), strings.Contains(line, "KILLED"),
+	case strings.Contains(line, "REFUSED"), strings.Contains(line, "UNRESPONSIVE"), strings.Contains(line, "KILLED"),
 		strings.Contains(line, "EMPTIED"), strings.Contains(line, " killed  "):
 		color = "\x1b[31m"
 	case strings.Contains(line, " active "), strings.Contains(line, "took over"), strings.Contains(line, "LOADED"):

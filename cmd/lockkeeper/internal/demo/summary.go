@@ -72,9 +72,9 @@ func (s *Summary) finish(show *show, c *Comparison, ended bool) {
 	if c != nil {
 		s.Compared, s.compared = *c, true
 		s.failf(c.Differences > 0, "%d differences between Redis and the database", c.Differences)
-		s.failf(c.Keys == 0, "nothing was compared: there is no key")
+		s.failf(c.Keys == 0, "there were no keys to compare")
 		lost := show.data.restore && c.Keys != len(show.data.records)
-		s.failf(lost, "%d of %d records of the input are there at the end", c.Keys, len(show.data.records))
+		s.failf(lost, "found %d of %d input records at the end", c.Keys, len(show.data.records))
 	}
 	if r := s.Reloaded; r != nil {
 		s.failf(r.Compared.Differences > 0, "%d differences between Redis and the database after the load", r.Compared.Differences)
@@ -94,23 +94,23 @@ func (s *Summary) Print(w io.Writer) {
 	p("written     %d sets and %d deletes in Redis, in %.1f s", s.Written.Sets, s.Written.Deletes, s.Seconds)
 	p("flushed     %d upserts and %d deletes in %d batches", s.Flushed.Upserts, s.Flushed.Deletes, s.Batches)
 	if s.drained {
-		p("drained     the last of it %.0f ms after the last write", s.DrainMS)
+		p("drained     %.0f ms after the last write", s.DrainMS)
 	} else {
 		p("drained     no")
 	}
 	for _, t := range s.Takeovers {
 		p("takeover    %s to %s (%s): no worker was active for %.0f ms", t.From, t.To, t.Cause, t.GapMS)
 	}
-	p("refused     stale writes: %d, by the fence in the database", s.Refused)
+	p("refused     stale writes: %d (outdated fencing token)", s.Refused)
 	if s.compared {
 		s.Compared.print(w)
 	} else {
-		p("compared    nothing: not compared")
+		p("compared    skipped")
 	}
 	s.Views.print(w)
 	if r := s.Reloaded; r != nil {
-		p("emptied     Redis lost all its keys: the job halted, and no row changed")
-		p("loaded      %d keys from the rows", r.Loaded)
+		p("emptied     Redis lost all its keys; the job halted and no rows changed")
+		p("loaded      %d keys from the database", r.Loaded)
 		r.Compared.print(w)
 		r.Views.print(w)
 	}
@@ -121,7 +121,7 @@ func (s *Summary) Print(w io.Writer) {
 		p("FAILED      %s", f)
 	}
 	for _, k := range s.kept {
-		p("left        %s", k)
+		p("kept        %s", k)
 	}
 }
 

@@ -56,7 +56,7 @@ func compare(ctx context.Context, rdb redis.UniversalClient, db *sql.DB, job str
 	}
 	c.Keys = len(seen)
 	for id := range rows {
-		c.differ("row %s: there is no such key: a delete was lost", id)
+		c.differ("row %s has no Redis key: a delete was lost", id)
 	}
 	return c, nil
 }
@@ -64,7 +64,7 @@ func compare(ctx context.Context, rdb redis.UniversalClient, db *sql.DB, job str
 // one compares a key with its row.
 func (c *Comparison) one(id string, fields map[string]string, row map[string]string, m *flush.Mapping) {
 	if row == nil {
-		c.differ("key %s: it has no row", id)
+		c.differ("key %s has no row", id)
 		return
 	}
 	for _, column := range m.Columns {
@@ -72,7 +72,7 @@ func (c *Comparison) one(id string, fields map[string]string, row map[string]str
 		want, inRedis := fields[column.Name]
 		got, inRow := row[column.Name]
 		if inRedis != inRow || canonical(column.Type, want) != got {
-			c.differ("key %s, field %s: Redis %q (%t), database %q (%t)", id, column.Name, want, inRedis, got, inRow)
+			c.differ("key %s, field %s: Redis %q (present: %t), database %q (present: %t)", id, column.Name, want, inRedis, got, inRow)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func (v *Views) String() string {
 	case v.Counted != v.Stored:
 		return fmt.Sprintf("%d counted in Redis, but %d in the database", v.Counted, v.Stored)
 	}
-	return fmt.Sprintf("%d counted in Redis, %d in the database: none lost, none doubled", v.Counted, v.Stored)
+	return fmt.Sprintf("%d counted in Redis, %d in the database: none lost or duplicated", v.Counted, v.Stored)
 }
 
 func (s *stage) storedViews(ctx context.Context) (n int64, err error) {

@@ -204,7 +204,7 @@ func (w *worker) ended(ctx context.Context, err error) {
 	}
 	why := fmt.Sprint(err)
 	if ctx.Err() != nil { // by the signal at the end of the demo
-		why = "it was told to end"
+		why = "shutdown requested"
 	}
 	w.tell(event{Kind: endedTerm, Epoch: w.epoch, Error: why})
 	w.tell(event{Kind: standsBy})

@@ -14,26 +14,26 @@ func checkDatabase(f *Facts) []Finding {
 	case d == nil:
 		return nil
 	case d.Open != nil:
-		return bad(Serious, strings.TrimPrefix(oneLine(d.Open), "database "), "no change reaches it", "")
+		return bad(Serious, strings.TrimPrefix(oneLine(d.Open), "database "), "changes can't be written to the database", "")
 	case d.Network != "":
 		return bad(Serious, d.Name+" is on a network file system ("+d.Network+")",
-			"SQLite can't lock a file there: two machines that write to it destroy it", "put it on a local disk; for several machines use PostgreSQL or MariaDB")
+			"SQLite's file locking is unreliable there, so writes from two hosts corrupt the database", "move the file to a local disk; for several hosts, use PostgreSQL or MariaDB")
 	case d.Other != "":
-		return bad(Serious, "the job was flushed into another database before, "+d.Other,
-			"no worker writes to this one: its URL may be wrong", "correct the database in the file; or, if this is the job's new database, run flush run --adopt-database once")
+		return bad(Serious, "the job previously wrote to a different database: "+d.Other,
+			"workers refuse to write to this database because its URL may be wrong", "correct the database URL in the config file; if the job moved on purpose, run flush run --adopt-database once")
 	case d.DataLost:
-		fix, command := "see what a load would do; flush status lists the ways on, and what each discards", d.Load
+		fix, command := "preview a load; flush status lists the recovery options and what each one discards", d.Load
 		if d.AcceptEmpty != "" {
-			fix, command = "go on with the entries that Redis has", d.AcceptEmpty
+			fix, command = "resume with the entries that are in Redis now", d.AcceptEmpty
 		}
-		return bad(Serious, "the job was flushed into this database, but Redis has lost its data", "the job has halted: it changes no row until you decide",
-			"if --redis and --prefix are right, "+fix, command)
+		return bad(Serious, "the job has written to this database before, but Redis has lost its data", "the job is halted and changes no rows until you choose a recovery option",
+			"if --redis and --prefix are correct, "+fix, command)
 	case d.AcceptRestored != "":
-		return bad(Serious, "Redis or the database has gone back in time", "the job has halted: it takes nothing until you decide",
-			"flush status says how much is lost; to accept that some entries are written twice or stay lost, go on", d.AcceptRestored)
+		return bad(Serious, "Redis or the database was restored to an older state", "the job is halted and consumes no entries until you choose a recovery option",
+			"run flush status to see how much was lost; resume only if you accept that some entries are written twice or stay lost", d.AcceptRestored)
 	}
 	if d.Version == "" {
-		return fine("%s answers", d.Name)
+		return fine("%s is reachable", d.Name)
 	}
 	return fine("%s at %s", d.Version, d.Name)
 }
@@ -52,14 +52,14 @@ func checkTables(f *Facts) []Finding {
 	case d == nil || d.Open != nil:
 		return nil
 	case d.Fence != nil && f.Takes:
-		return bad(Serious, withoutStatements(d.Fence), "no worker writes to the database unless it can use lockkeeper_fence, lockkeeper_taken and lockkeeper_parked",
-			"make the tables, and grant the rights", d.Migrate)
+		return bad(Serious, withoutStatements(d.Fence), "workers can't write without access to lockkeeper_fence, lockkeeper_taken and lockkeeper_parked",
+			"create the tables and grant the required privileges", d.Migrate)
 	case d.Fence != nil:
-		return bad(Serious, oneLine(d.Fence), "without the table lockkeeper_fence, no worker writes to the database", "make the table", d.Migrate)
+		return bad(Serious, oneLine(d.Fence), "workers can't write without the lockkeeper_fence table", "create the table", d.Migrate)
 	case d.Tables != nil:
-		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes wait on Redis", "make the missing tables, and correct the others by hand", d.Migrate)
+		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes stay pending in Redis", "create any missing tables with this command; existing tables must be altered manually", d.Migrate)
 	}
-	return fine("all tables fit their mappings")
+	return fine("all tables match their mappings")
 }
 
 func checkSessions(f *Facts) []Finding {
@@ -68,17 +68,18 @@ func checkSessions(f *Facts) []Finding {
 	case d == nil || d.Open != nil:
 		return nil
 	case d.Settings.Dropped != nil:
-		return bad(Warning, "settings of PGOPTIONS do not reach the database: "+strings.Join(d.Settings.Dropped, ", "),
-			"the worker may see other tables or rows than you expect", "connect without the pooler, or give the flush a role of its own, and set them for that with ALTER ROLE")
+		return bad(Warning, "these PGOPTIONS settings do not reach the database: "+strings.Join(d.Settings.Dropped, ", "),
+			"the worker may see different tables or rows than you expect", "create a dedicated role for the flush job and apply the settings with ALTER ROLE, which also works through a connection pooler")
 	case d.Settings.IdleForever:
-		return bad(Warning, "the database never ends an idle transaction (idle_in_transaction_session_timeout 0)",
-			"a worker that stops in the middle of a transaction keeps its rows locked, and the next worker waits for them",
-			"give the flush a role of its own, and set the limits for that: they apply to every new session of the role, also to those of an application", store.LimitsForRole(d.User)...)
+		return bad(Warning, "idle transactions never time out (idle_in_transaction_session_timeout 0)",
+			"a worker that hangs during a transaction keeps its row locks and blocks the next worker",
+			"set these timeouts on a role dedicated to the flush job; they affect every "+
+				"new session of the role, including your application's if it shares the role", store.LimitsForRole(d.User)...)
 	case d.Settings.HidesIdleLimit:
-		return bad(Note, "the database does not say whether it ends an idle transaction",
-			"if it does not, a worker that stops in the middle of one keeps its rows locked", "see the settings of the service")
+		return bad(Note, "the database does not report its idle transaction timeout",
+			"without a timeout, a worker that hangs during a transaction keeps its row locks", "check the settings of your managed service")
 	}
-	return fine("the database ends idle transactions")
+	return fine("idle transactions time out")
 }
 
 func checkCommits(f *Facts) []Finding {
@@ -87,10 +88,10 @@ func checkCommits(f *Facts) []Finding {
 	case d == nil || d.Open != nil:
 		return nil
 	case len(d.Settings.Loose) == 0 && len(d.Settings.Hidden) > 0:
-		return bad(Note, "the database does not say whether it has each commit on its disk ("+strings.Join(d.Settings.Hidden, ", ")+")",
-			"if it loses commits in a crash, Redis has forgotten those changes", "see the settings of the service")
+		return bad(Note, "the database does not report whether commits are durable ("+strings.Join(d.Settings.Hidden, ", ")+")",
+			"commits lost in a crash are not retried, because their changes are no longer pending in Redis", "check the settings of your managed service")
 	case len(d.Settings.Loose) == 0:
-		return fine("the database has each commit of the flush on its disk")
+		return fine("the flush job's commits are durable")
 	}
 	var now, safe []string
 	for _, setting := range d.Settings.Loose {
@@ -98,5 +99,5 @@ func checkCommits(f *Facts) []Finding {
 		safe = append(safe, setting.Safe)
 	}
 	return bad(Warning, "the database can lose commits in a crash ("+strings.Join(now, ", ")+")",
-		"Redis has forgotten those changes by then: rows stay old, and taken entries are lost", "set "+strings.Join(safe, " and ")+" in the server's configuration")
+		"those changes are no longer pending in Redis, so rows stay stale and consumed entries are lost", "set "+strings.Join(safe, " and ")+" in the server's configuration")
 }

@@ -29,25 +29,25 @@ func (p *Patient) tryWait(ctx context.Context, f *Facts) error {
 func checkFailover(f *Facts) []Finding {
 	findings := slices.Concat(f.missingFailoverRights(), f.missingFailoverFlags())
 	if len(f.Unseen) > 0 {
-		findings = append(findings, bad(Note, "Redis hides a part of INFO from scripts", "a worker can't notice "+strings.Join(f.Unseen, "; nor "),
-			"after a failover or a restart of Redis, run lockkeeper flush verify")...)
+		findings = append(findings, bad(Note, "Redis hides some INFO fields from scripts", "a worker can't detect "+strings.Join(f.Unseen, "; nor "),
+			"run lockkeeper flush verify after a Redis failover or restart")...)
 	}
 	return findings
 }
 
 func (f *Facts) missingFailoverRights() (findings []Finding) {
-	const why = "a planned failover can give a lock to two holders, and start a guarded tick twice"
+	const why = "a planned failover can leave a lock with two holders and run a guarded job twice for the same tick"
 	grant := rights.Grant(f.User, []string{"+wait", "+info"})
 	switch {
 	case f.Topology != cli.Sentinel:
 	case f.LacksWait || slices.Contains(f.Rights.Missing, "+info"):
-		findings = bad(Warning, "the user "+f.User+" can't wait for replicas", why, "allow that on every server", grant)
+		findings = bad(Warning, "user "+f.User+" lacks permission to wait for replicas", why, "grant access on every server", grant)
 	case f.Trials.Lock.Doubt != nil:
-		findings = bad(Warning, "a lock "+oneLine(f.Trials.Lock.Doubt), why, "use servers that allow WAIT, and name their replicas to scripts in INFO")
+		findings = bad(Warning, "a lock "+oneLine(f.Trials.Lock.Doubt), why, "use servers that allow WAIT and let scripts read the replica list from INFO")
 	}
 	if slices.ContainsFunc(f.Sentinels, func(v SentinelView) bool { return v.HidesReplicas }) {
-		findings = append(findings, bad(Warning, "the user at the Sentinels may not ask them for the replicas", why,
-			"allow that on every Sentinel", f.grantAtSentinels("+sentinel|master +sentinel|replicas"))...)
+		findings = append(findings, bad(Warning, "the Sentinel user lacks permission to list replicas", why,
+			"grant access on every Sentinel", f.grantAtSentinels("+sentinel|master +sentinel|replicas"))...)
 	}
 	return findings
 }
@@ -60,7 +60,7 @@ func (f *Facts) grantAtSentinels(missing string) string {
 func (f *Facts) missingFailoverFlags() []Finding {
 	if pause := f.Locks.FailoverPause; pause > 0 && pause < f.TTL && (f.TTLGiven || f.HasFile) { // any other TTL gives way to the pause
 		return bad(Serious, fmt.Sprintf("--%s %s is shorter than the TTL of %s", cli.FailoverPauseFlag, pause, f.TTL),
-			"no process starts with it, because a lock that the server has lost may be in use for a whole TTL",
+			"processes refuse to start with this value, because a lock that the server lost can stay in use for a full TTL",
 			fmt.Sprintf("give all clients --%s %s or more, or lower the TTL", cli.FailoverPauseFlag, f.TTL+f.timeAlone()))
 	}
 	if f.Locks.FailoverPause > 0 {
@@ -78,9 +78,9 @@ func (f *Facts) missingFailoverFlags() []Finding {
 	}
 	pause := longest + f.timeAlone()
 	if f.Locks.FailoverPause >= pause && f.Trials.Pause.hasWorked() {
-		return fine("--%s %s outlasts locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
+		return fine("--%s %s is long enough for locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
 	}
-	return bad(Note, what, "another process can then get them while their holders still work", f.adviseFlags(longest, pause))
+	return bad(Note, what, "a second process can then acquire a lock while the first is still working", f.adviseFlags(longest, pause))
 }
 
 // checkGivenPause reports a failover pause of the user's that does not work.
@@ -88,17 +88,17 @@ func (f *Facts) checkGivenPause() []Finding {
 	const flag = "--" + cli.FailoverPauseFlag
 	switch t := f.Trials.Pause; {
 	case t.isRefused() && script.Denied(script.Line(t.Err)):
-		return bad(Serious, "the user "+f.User+" can't notice a failover", "with "+flag+", no lock can be taken",
-			"allow that on every server", rights.Grant(f.User, []string{"+info"}))
+		return bad(Serious, "user "+f.User+" lacks permission to detect a failover", "with "+flag+", locks can't be acquired",
+			"grant access on every server", rights.Grant(f.User, []string{"+info"}))
 	case t.isRefused():
-		return bad(Serious, "the server refuses a failover pause: "+script.Line(t.Err), "with "+flag+", no lock can be taken", "leave the flag out, and "+checkTheFence)
+		return bad(Serious, "the failover pause does not work on this server: "+script.Line(t.Err), "with "+flag+", locks can't be acquired", "remove the flag and "+checkTheFence)
 	case errors.Is(t.Doubt, replication.ErrNoIdentity):
-		return bad(Serious, flag+" does not notice a failover: "+t.Doubt.Error(), "two processes can get the same lock in spite of the flag", checkTheFence)
+		return bad(Serious, flag+" can't detect a failover: "+t.Doubt.Error(), "two processes can hold the same lock despite the flag", checkTheFence)
 	}
 	return nil
 }
 
-const checkTheFence = "have the store that the work writes to check the fence"
+const checkTheFence = "check the fencing token wherever the holder writes data"
 
 // describeLossOfLocks names the event that can lose held locks, or returns "" if the doctor knows of none.
 func (f *Facts) describeLossOfLocks() string {
@@ -106,11 +106,11 @@ func (f *Facts) describeLossOfLocks() string {
 	case !f.Info.mayBePrimary():
 		return ""
 	case !f.Info.tellsReplicas():
-		return "a failover of the service can lose locks that are held"
+		return "held locks can be lost if the service fails over"
 	case len(f.Replicas) > 0:
-		return "a crash of the primary can lose locks that are held"
+		return "held locks can be lost if the primary crashes"
 	case f.Info["aof_enabled"] != "1":
-		return "a restart of the server can lose locks that are held"
+		return "held locks can be lost if the server restarts"
 	}
 	return ""
 }
@@ -120,19 +120,19 @@ func (f *Facts) adviseFlags(longestTTL, pause time.Duration) string {
 	var fix string
 	switch t := f.Trials.Pause; {
 	case t.isRefused() && script.Denied(script.Line(t.Err)):
-		fix = "a failover pause would prevent that, but needs the right +info; without it, " + checkTheFence
+		fix = "a failover pause would prevent this, but requires the +info permission; without it, " + checkTheFence
 	case t.isRefused() || errors.Is(t.Doubt, replication.ErrNoIdentity):
 		fix = "a failover pause does not work on this server, so " + checkTheFence
 	case !t.hasWorked():
-		fix = "the doctor could not try whether a failover pause works here; " + checkTheFence
+		fix = "the failover pause could not be tested on this server; " + checkTheFence
 	default:
-		fix = fmt.Sprintf("if no lock has a TTL above %s (see --ttl), give all clients --%s %s: no lock is granted for so long afterwards", longestTTL, cli.FailoverPauseFlag, pause)
+		fix = fmt.Sprintf("if your longest TTL is at most %s (see --ttl), give all clients --%s %s, which blocks new locks for that long after such an event", longestTTL, cli.FailoverPauseFlag, pause)
 		if f.Topology == cli.Sentinel {
-			fix += ", also after each planned failover"
+			fix += " and after each planned failover"
 		}
 	}
 	if f.Trials.Replica.hasWorked() {
-		fix += fmt.Sprintf("; --%s 1 makes the loss rare, also that of a tick's claim, but stops the work while there is no replica", cli.ReplicasFlag)
+		fix += fmt.Sprintf("; --%s 1 makes it rare to lose a lock or a tick's claim, but stops all work while no replica is available", cli.ReplicasFlag)
 	}
 	return fix
 }

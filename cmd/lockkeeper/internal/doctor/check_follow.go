@@ -52,27 +52,27 @@ func tryFollow(ctx context.Context, conn lockkeeper.Conn, cfg flush.Config, pref
 
 // checkFollow reports how a worker would hear of changes. If it can't, it scans, so nothing is serious.
 func checkFollow(f *Facts) []Finding {
-	const why = "the worker finds changes only by scans, which takes longer and keeps Redis busy"
+	const why = "the worker can only find changes by scanning, which is slower and adds load on Redis"
 	w := &f.Follow
 	switch {
 	case w.Sources == nil:
 		return nil
 	case w.Err == nil && w.State.Unheard != "":
-		return bad(Warning, "a worker would follow by "+w.State.Method+", which leave out the expired fields of hashes",
-			"the column of such a field keeps its value until the next scan", "add x to notify-keyspace-events", f.enableNotifications()...)
+		return bad(Warning, "change capture would use "+w.State.Method+", which are not reporting expired hash fields",
+			"when a field expires, its column keeps the old value until the next scan", "add x to notify-keyspace-events", f.enableNotifications()...)
 	case w.Err == nil:
-		return []Finding{{Level: OK, What: "a worker would follow by " + w.State.Method, brief: "by " + w.State.Method}}
+		return []Finding{{Level: OK, What: "change capture would use " + w.State.Method, brief: "via " + w.State.Method}}
 	case errors.Is(w.Err, context.DeadlineExceeded):
-		return bad(Note, "the doctor could not finish its trial of follow: "+oneLine(w.Err), "if Redis reports no changes, "+why, "see lockkeeper flush status")
+		return bad(Note, "could not finish testing change capture: "+oneLine(w.Err), "if Redis reports no changes, "+why, "check lockkeeper flush status")
 	}
-	what := "a worker would scan, because it can't follow: " + oneLine(w.Err)
+	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
 	switch {
 	case script.Denied(w.Err.Error()):
-		return bad(Warning, what, why, "allow notifications or tracking on every server", rights.Grant(f.User, f.forServer(w.Use).Rights()))
+		return bad(Warning, what, why, "grant the permissions for keyspace notifications or client tracking on every server", rights.Grant(f.User, f.forServer(w.Use).Rights()))
 	case strings.Contains(w.Err.Error(), "notifications are off"):
-		return bad(Warning, what, why, "switch keyspace notifications on, if the server has them", f.enableNotifications()...)
+		return bad(Warning, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
 	}
-	return bad(Warning, what, why, "leave follow out, and choose an interval at which scans cost little")
+	return bad(Warning, what, why, "remove follow from the mapping, and choose a scan interval that keeps the load low")
 }
 
 // enableNotifications returns the command that adds the missing classes, if the server tells those that it has.

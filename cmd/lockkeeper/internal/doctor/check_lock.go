@@ -20,7 +20,7 @@ import (
 // A Trial is the outcome of a real lock under a random name. The zero value was not tried.
 type Trial struct {
 	IsTried bool
-	Step    string // that has failed: take, renew or release
+	Step    string // that has failed: acquire, renew or release
 	Err     error
 	Doubt   error // why a protection is off although the lock works, as the lock client has logged it
 }
@@ -63,7 +63,7 @@ func tryLock(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) T
 	return runTrial(ctx, conn, cfg, name, func(ctx context.Context, lock *lockkeeper.Lock) (string, error) {
 		lease, err := lock.Try(ctx)
 		if err != nil {
-			return "take", err
+			return "acquire", err
 		}
 		if err := lease.Extend(ctx, cmp.Or(cfg.TTL, lockkeeper.DefaultTTL)); err != nil {
 			return "renew", err
@@ -87,7 +87,7 @@ func tryPause(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) 
 		if errors.As(err, &held) && held.Paused {
 			err = nil
 		}
-		return "take", err
+		return "acquire", err
 	})
 }
 
@@ -159,24 +159,24 @@ func checkLock(f *Facts) []Finding {
 	t := f.Trials.Lock
 	switch {
 	case !f.canDelete(), script.Denied(script.Line(t.Err)) && len(f.Rights.Missing) > 0 && !f.lacksWaitForReplicas():
-		return bad(Note, "the doctor could try neither a lock nor a failover pause, because the user "+f.User+" lacks rights",
-			"the other checks only read, so they can miss a command that the server refuses", "run the doctor as the user that takes the locks")
+		return bad(Note, "could not test locking or the failover pause, because user "+f.User+" lacks permissions",
+			"the remaining checks are read-only and can miss a command that the server rejects", "run doctor as the Redis user that acquires your locks")
 	case !t.IsTried:
 		return nil
 	case t.Err == nil:
-		return fine("a test lock was taken, renewed and released")
+		return fine("acquired, renewed and released a test lock")
 	}
-	what := "the doctor could not " + t.Step + " a test lock: " + oneLine(t.Err)
-	const why = "your locks, schedules and flushes would fail in the same way"
+	what := "could not " + t.Step + " a test lock: " + oneLine(t.Err)
+	const why = "your locks, schedules and flush jobs would fail in the same way"
 	switch {
 	case errors.As(t.Err, new(*replication.TooFewError)):
-		return bad(Serious, what, "with this number in --"+cli.ReplicasFlag+", no lock can be taken", "bring the replicas back, or lower the number")
+		return bad(Serious, what, "with this value of --"+cli.ReplicasFlag+", locks can't be acquired", "bring the replicas back online, or lower the value")
 	case f.lacksWaitForReplicas():
-		return bad(Serious, what, "with --"+cli.ReplicasFlag+", no lock can be taken", "allow WAIT on every server, or leave the flag out", rights.Grant(f.User, []string{"+wait"}))
+		return bad(Serious, what, "with --"+cli.ReplicasFlag+", locks can't be acquired", "allow WAIT on every server, or remove the flag", rights.Grant(f.User, []string{"+wait"}))
 	case t.isRefused() && f.Locks.Replicas > 0 && script.LacksCommand(script.Line(t.Err)):
-		return bad(Serious, what, why, "if that command is WAIT, leave --"+cli.ReplicasFlag+" out")
+		return bad(Serious, what, why, "if the missing command is WAIT, remove the --"+cli.ReplicasFlag+" flag")
 	case t.isRefused():
-		return bad(Serious, what, why, "remove the cause that the server names; if it is a limit of the service, Lockkeeper can't run there")
+		return bad(Serious, what, why, "resolve the error that the server reported; if it is a restriction of your managed service, Lockkeeper can't run there")
 	}
-	return bad(Warning, what, why+", unless that was a passing trouble", "see the other findings, and run the doctor again")
+	return bad(Warning, what, why+", unless the error was transient", "review the other findings, then run doctor again")
 }

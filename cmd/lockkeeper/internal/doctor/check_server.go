@@ -25,8 +25,8 @@ func checkSentinel(f *Facts) []Finding {
 		name := pairs(f.Info[fmt.Sprint("master", i)])["name"]
 		commands = append(commands, f.doctorCommand(cli.Sentinel, f.Server+"/"+name))
 	}
-	return bad(Serious, "this is a Sentinel, not a server that keeps keys",
-		"Sentinel knows which server is the primary; there are no locks on it", "say so in the URL, and list the other Sentinels too", commands...)
+	return bad(Serious, "this address belongs to a Sentinel, not a data server",
+		"a Sentinel directs clients to the primary and can't store locks", "use a Sentinel URL that lists all your Sentinels", commands...)
 }
 
 // doctorCommand returns the command that checks another address with the same connection settings.
@@ -52,25 +52,25 @@ func checkRole(f *Facts) []Finding {
 		return nil
 	case f.Info.isReplica():
 		primary := f.Info["master_host"] + ":" + f.Info["master_port"]
-		return bad(Serious, "this is a replica, of "+primary,
-			"a replica refuses writes: no lock can be taken there", "use the primary", f.doctorCommand(cli.OneServer, primary))
+		return bad(Serious, "this server is a replica of "+primary,
+			"replicas reject writes, so locks can't be acquired here", "connect to the primary", f.doctorCommand(cli.OneServer, primary))
 	case f.Info["role"] == "active-replica":
-		return bad(Serious, "this server and another one are both a primary (active-replica)",
-			"each of them grants a lock without asking the other: two processes have it", "set active-replica no on both, and make one the replica")
+		return bad(Serious, "this server is one of two active primaries (active-replica)",
+			"each server grants locks independently, so two processes can hold the same lock", "set active-replica no on both servers, and make one a replica of the other")
 	}
-	return fine("a primary")
+	return fine("the server is a primary")
 }
 
 func checkCluster(f *Facts) []Finding {
 	switch {
 	case f.IsSharded:
-		return bad(Warning, "a proxy spreads the keys over several servers",
-			f.harm("a lock gets a second holder if the proxy gives its key to another server", "a flush refuses keys without the hash tag of its job"),
-			"let the proxy go by hash tags and keep failed servers in its pool, or use one server")
+		return bad(Warning, "a proxy shards keys across several servers",
+			f.harm("a lock can get a second holder if the proxy reassigns its key to another server", "a flush job rejects keys that lack the job's hash tag"),
+			"configure the proxy to shard by hash tag and keep failed servers in its pool")
 	case f.Info["cluster_enabled"] == "":
 		return nil
 	case f.Info["cluster_enabled"] != "1":
-		return fine("no cluster")
+		return fine("cluster mode is disabled")
 	}
 	broken := ""
 	if ok, known := f.Cluster.number("cluster_slots_ok"); known && (f.Cluster["cluster_state"] != "ok" || ok < script.Slots) {
@@ -80,25 +80,25 @@ func checkCluster(f *Facts) []Finding {
 	timeout := time.Duration(ms) * time.Millisecond
 	switch {
 	case f.Topology != cli.Cluster && f.HasAllKeys && broken == "":
-		return bad(Note, "this server is the only primary of a cluster", "if the cluster gets another one, locks that belong to that are refused (MOVED)",
-			"say so in the URL", f.doctorCommand(cli.Cluster, f.Server))
+		return bad(Note, "this server is the only primary of a cluster", "if you add another primary, requests for the locks in its hash slots will fail (MOVED)",
+			"use a Redis Cluster URL", f.doctorCommand(cli.Cluster, f.Server))
 	case f.Topology != cli.Cluster:
-		what := "this server is a node of a cluster"
+		what := "this server is part of a Redis Cluster"
 		if broken != "" {
 			what += ", which " + broken
 		}
-		return bad(Serious, what, "locks that belong to another node are refused (MOVED)", "say so in the URL", f.doctorCommand(cli.Cluster, f.Server))
+		return bad(Serious, what, "requests for locks on other nodes fail (MOVED)", "use a Redis Cluster URL", f.doctorCommand(cli.Cluster, f.Server))
 	case broken != "":
-		return bad(Serious, "the cluster "+broken, "no lock of the other slots can be taken or renewed", "bring back the nodes that have these slots", "CLUSTER NODES")
+		return bad(Serious, "the cluster "+broken, "locks in the unavailable hash slots can't be acquired or renewed", "bring the nodes that own those hash slots back online", "CLUSTER NODES")
 	case f.Info.tellsReplicas() && len(f.Replicas) == 0:
-		return withoutReplica("a primary of the cluster")
+		return withoutReplica("a cluster primary")
 	case known && f.isSlow(clusterDetectionFactor, timeout):
 		return f.slowFailover(clusterDetectionFactor, timeout, "CONFIG SET cluster-node-timeout")
 	}
 	if f.Cluster["cluster_slots_ok"] == "" {
 		return nil
 	}
-	return fine("all slots are served")
+	return fine("all hash slots are served")
 }
 
 func checkVersion(f *Facts) []Finding {
@@ -108,10 +108,10 @@ func checkVersion(f *Facts) []Finding {
 	case major == 0:
 		return nil
 	case major < 6:
-		return bad(Serious, f.Info.product()+" is too old", "the scripts of the locks need 6.0 or later", "update the server")
+		return bad(Serious, f.Info.product()+" is too old", "Lockkeeper's scripts require version 6.0 or newer", "upgrade the server")
 	case name != "Redis" && name != "Valkey":
-		return bad(Warning, f.Info.product()+" speaks the protocol of Redis, but was never tested with Lockkeeper",
-			"its scripts, rights and TTLs may differ in details that locks rely on", "use Redis or Valkey")
+		return bad(Warning, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
+			"its scripting, ACLs and key expiration may differ in ways that affect locks", "use Redis or Valkey")
 	}
 	return fine("%s", f.Info.product())
 }
@@ -124,12 +124,12 @@ func checkRights(f *Facts) []Finding {
 	case len(r.Missing)+len(r.Gone) > 0:
 		return append(f.missingCommands(), f.missingRights()...)
 	case r.Refusal != nil:
-		return bad(Serious, "Redis runs no script: "+oneLine(r.Refusal), "every step of a lock is a script", "allow EVAL and EVALSHA")
+		return bad(Serious, "Redis rejects Lua scripts: "+oneLine(r.Refusal), "every lock operation runs as a script", "allow EVAL and EVALSHA")
 	case f.Config != nil && !f.Network.Local:
-		return bad(Note, fmt.Sprintf("the user %s has more rights than Lockkeeper needs", f.User),
-			"an attacker who takes over a program with this user has them too", "give Lockkeeper a user of its own", f.rule())
+		return bad(Note, fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
+			"an attacker who compromises a program that connects as this user gains the same permissions", "create a dedicated user for Lockkeeper", f.rule())
 	}
-	return fine("the user %s has all rights that Lockkeeper needs", f.User)
+	return fine("user %s has all required permissions", f.User)
 }
 
 // A loss groups missing rights that have the same effect.
@@ -167,15 +167,15 @@ func (f *Facts) missingRights() []Finding {
 	var findings []Finding
 	for _, l := range f.losses(f.Rights.Missing) {
 		if l.why == "" {
-			l.why = "Redis refuses the steps of Lockkeeper that need them (NOPERM)"
+			l.why = "operations that require these permissions fail (NOPERM)"
 			if slices.Contains(l.rights, "+eval") {
-				l.why += "; without +eval, the doctor can't check the others"
+				l.why += "; other permissions can't be checked without +eval"
 			}
 		}
-		findings = append(findings, bad(l.level, fmt.Sprintf("the user %s lacks %s", f.User, strings.Join(l.rights, " ")), l.why, "", rights.Grant(f.User, l.rights))...)
+		findings = append(findings, bad(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.rights, " ")), l.why, "", rights.Grant(f.User, l.rights))...)
 	}
 	if len(findings) > 0 {
-		findings[0].Fix = "grant them, or make a user with exactly the rights that Lockkeeper needs"
+		findings[0].Fix = "grant the missing permissions (first command), or set up the user with only those that Lockkeeper needs (second command)"
 		findings[0].Commands = append(findings[0].Commands, f.rule())
 	}
 	return findings
@@ -186,16 +186,17 @@ func (f *Facts) missingCommands() []Finding {
 	var findings []Finding
 	for _, l := range f.losses(f.Rights.Gone) {
 		if l.why == "" {
-			l.why = "the steps of Lockkeeper that need them fail (ERR unknown command)"
+			l.why = "operations that use these commands fail (ERR unknown command)"
 			if slices.Contains(l.rights, "+eval") {
-				l.why += "; without EVAL, the doctor can't check the others"
+				l.why += "; other commands can't be checked without EVAL"
 			}
 		}
 		names := strings.ToUpper(strings.ReplaceAll(strings.Join(l.rights, ", "), "+", ""))
-		findings = append(findings, bad(l.level, "this server has no "+names+": disabled, or renamed, or not allowed in scripts", l.why, "")...)
+		findings = append(findings, bad(l.level, "this server does not provide "+names+" (disabled, renamed, or not allowed in scripts)", l.why, "")...)
 	}
 	if len(findings) > 0 {
-		findings[0].Fix = "on your own server, remove their rename-command lines from redis.conf, and restart Redis; an ACL can limit a command to some users instead"
+		findings[0].Fix = "if you manage the server, remove the matching rename-command lines " +
+			"from redis.conf and restart Redis; use ACLs to restrict commands instead"
 		if findings[0].Level == Serious {
 			findings[0].Fix += ". Lockkeeper can't use a service that does not offer these commands"
 		}
@@ -209,7 +210,7 @@ func oneLine(err error) string {
 }
 
 func checkPassword(f *Facts) []Finding {
-	const why = "anyone who can connect can take, break and delete locks, read all data, and often take over the machine"
+	const why = "anyone who can connect can acquire, break and delete locks, read all data, and often take over the host"
 	bind := strings.Fields(f.Config["bind"])
 	isLocal := len(bind) > 0 && !slices.ContainsFunc(bind, func(a string) bool {
 		a = strings.TrimPrefix(a, "-")
@@ -217,52 +218,52 @@ func checkPassword(f *Facts) []Finding {
 	})
 	switch {
 	case !f.Network.Open:
-		return fine("Redis asks for a password")
+		return fine("Redis requires a password")
 	case !f.Network.Local:
 		level := Warning
 		if f.Network.Public {
 			level = Serious
 		}
-		return bad(level, "Redis asks for no password, also from other machines", why, "set one, here and in all clients", "CONFIG SET requirepass PASSWORD")
+		return bad(level, "Redis accepts connections from other hosts without a password", why, "set a password on the server and in all clients", "CONFIG SET requirepass PASSWORD")
 	case f.Config["protected-mode"] == "":
 		return nil
 	case f.Config["protected-mode"] == "no" && !isLocal:
-		return bad(Warning, "Redis asks for no password, and other machines may connect (protected-mode no)", why,
-			"allow connections from this machine only, or set a password", "CONFIG SET protected-mode yes")
+		return bad(Warning, "Redis has no password and allows connections from other hosts (protected-mode no)", why,
+			"restrict Redis to local connections, or set a password", "CONFIG SET protected-mode yes")
 	}
-	return fine("no password, and no other machine may connect")
+	return fine("no password, but only local connections are allowed")
 }
 
 func checkEncryption(f *Facts) []Finding {
 	switch {
 	case f.Network.SkipsVerify:
-		return bad(Note, "the connection is encrypted, but the server's certificate is not checked (skip_verify)",
-			"anybody on the network could pose as the server, and get the password", "if the service has the file of its authority, name it with --redis-ca-file instead")
+		return bad(Note, "the connection is encrypted, but the server certificate is not verified (skip_verify)",
+			"anyone on the network could impersonate the server and capture the password", "if your provider offers a CA certificate, pass it with --redis-ca-file and remove skip_verify")
 	case f.Network.TLS:
 		return fine("TLS")
 	case f.Network.Local:
-		return fine("the connection does not leave this machine")
+		return fine("the connection is local to this host")
 	}
-	return bad(Note, "the connection is not encrypted", "anyone who can listen on the network gets the password and the data, and can change the data",
-		"if you do not trust the network, set up TLS on the server (tls-port), and use rediss://")
+	return bad(Note, "the connection is not encrypted", "anyone who can intercept the traffic can read the password, and read or modify the data",
+		"on an untrusted network, enable TLS on the server (tls-port) and connect with rediss://")
 }
 
 func checkSettings(f *Facts) []Finding {
-	const why = "some managed services refuse it to all users, others allow it to users with the right"
+	const why = "the command requires an ACL permission, and some managed services block it for all users"
 	if f.Info == nil {
-		return bad(Note, "INFO is refused: the doctor could not make most checks", why, "use a Redis user with these rights", rights.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
+		return bad(Note, "INFO was denied, so most checks were skipped", why, "use a Redis user with these permissions", rights.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
 	}
 	var findings []Finding
 	if f.Config == nil {
-		findings = bad(Note, "CONFIG is refused: the doctor could not check how Redis saves its data, how many replicas it requires, its timeouts and its buffers", why,
-			"use a Redis user with these rights, or look into the settings of the service", rights.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
+		findings = bad(Note, "CONFIG was denied, so the settings for persistence, required replicas, timeouts and buffers were not checked", why,
+			"use a Redis user with these permissions, or check the settings of your managed service", rights.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
 	}
 	if hidden := f.hiddenFacts(); len(hidden) > 0 {
-		findings = append(findings, bad(Note, "the server does not tell "+strings.Join(hidden, ", ")+", so the doctor could not check these",
-			"some managed services hide them", "look into the settings of the service")...)
+		findings = append(findings, bad(Note, "the server does not report "+strings.Join(hidden, ", ")+", so the related checks were skipped",
+			"some managed services hide these values", "check the settings of your managed service")...)
 	}
 	if findings == nil {
-		return fine("all settings could be read")
+		return fine("all settings are readable")
 	}
 	return findings
 }

@@ -10,23 +10,24 @@ import (
 )
 
 func checkClock(f *Facts) []Finding {
-	const keep = "have each machine keep its time (chrony, or systemd-timesyncd), and never set a clock by hand"
+	const keep = "synchronize every host's clock with NTP (chrony or systemd-timesyncd), and never set it manually"
 	c := f.Clock
 	if !c.Known {
 		return nil
 	}
 	var findings []Finding
 	if c.Stepped > 0 {
-		findings = append(findings, bad(Warning, fmt.Sprintf("a clock was set by %s, here or at the server, while they were compared", short(c.Stepped)),
-			"if the server's clock goes forward, locks expire while their holders still work; if it goes back, locks of dead processes last longer", keep)...)
+		findings = append(findings, bad(Warning, fmt.Sprintf("the clock on this host or the server jumped by %s during the check", short(c.Stepped)),
+			"if the server clock jumps forward, locks expire while their holders "+
+				"are still working; if it jumps back, locks of dead processes last longer", keep)...)
 	}
 	if ahead := f.Keys.FenceAhead; ahead > time.Minute {
-		findings = append(findings, bad(Warning, fmt.Sprintf("the server's clock was once %s later than it is now: a fence shows it", short(ahead)),
-			"the clock was set back, or the keys are from another server; such a step makes locks of dead processes last longer", keep)...)
+		findings = append(findings, bad(Warning, fmt.Sprintf("a stored fencing token is %s ahead of the server clock", short(ahead)),
+			"either the keys came from another server, or the clock was set back, which makes locks of dead processes last longer", keep)...)
 	}
 	if off := c.sure(); off.Abs() > time.Second && c.Stepped == 0 {
-		findings = append(findings, bad(Warning, fmt.Sprintf("the server's clock is %s this machine's, give or take %s", direction(c.Ahead), short(c.Error)),
-			"one of them is wrong, and will be corrected some day; if the server's clock jumps forward, locks expire early. Schedules use the clock of their machine",
+		findings = append(findings, bad(Warning, fmt.Sprintf("the server clock is %s this host's (+/- %s)", direction(c.Ahead), short(c.Error)),
+			"one of the clocks is wrong. If a correction moves the server clock forward, locks expire early. Schedulers use their own host's clock",
 			keep, "timedatectl set-ntp true")...)
 	}
 	for _, r := range f.Replicas {
@@ -34,16 +35,16 @@ func checkClock(f *Facts) []Finding {
 		if !to.Known || to.sure().Abs() <= core.DefaultMargin(f.TTL) {
 			continue
 		}
-		why := "after a failover to it, locks expire early, while their holders still work"
+		why := "after a failover to this replica, locks expire early, while their holders are still working"
 		if to.Ahead < 0 {
-			why = "after a failover to it, locks of dead processes last longer"
+			why = "after a failover to this replica, locks of dead processes last longer"
 		}
-		findings = append(findings, bad(Warning, fmt.Sprintf("the clock of the replica %s is %s the primary's, give or take %s", r.Address, direction(to.Ahead), short(to.Error)), why, keep)...)
+		findings = append(findings, bad(Warning, fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)", r.Address, direction(to.Ahead), short(to.Error)), why, keep)...)
 	}
 	if len(findings) > 0 {
 		return findings
 	}
-	return fine("the server's clock is within %s of this machine's", short(c.Ahead.Abs()+c.Error))
+	return fine("the server clock is within %s of this host's", short(c.Ahead.Abs()+c.Error))
 }
 
 func direction(ahead time.Duration) string {
@@ -60,16 +61,16 @@ func checkLatency(f *Facts) []Finding {
 	if l.N == 0 {
 		return nil
 	}
-	what := fmt.Sprintf("a request takes %s, and the slowest of %d took %s; locks have a TTL of %s", short(l.Median), l.N, short(l.Most), f.TTL)
-	fix, commands := "give locks a longer TTL, or find out what makes Redis slow", []string{"CONFIG SET latency-monitor-threshold 100", "LATENCY DOCTOR"}
+	what := fmt.Sprintf("median latency is %s, and the slowest of %d requests took %s; the lock TTL is %s", short(l.Median), l.N, short(l.Most), f.TTL)
+	fix, commands := "increase the lock TTL, or investigate why Redis is slow", []string{"CONFIG SET latency-monitor-threshold 100", "LATENCY DOCTOR"}
 	if l.Ping > l.Median/2 {
-		fix, commands = "give locks a longer TTL, or move closer to Redis: the network takes most of the time", nil
+		fix, commands = "most of the latency comes from the network; increase the lock TTL or move closer to Redis", nil
 	}
 	switch {
 	case l.Median >= core.RenewTimeout(f.TTL):
-		return bad(Serious, what, "no renewal is answered in time: every lock is lost", fix, commands...)
+		return bad(Serious, what, "renewals time out, so every lock is lost", fix, commands...)
 	case l.Median >= f.TTL/20 || l.Most >= core.RenewTimeout(f.TTL):
-		return bad(Warning, what, "a renewal fails if its answer takes longer than a quarter of the TTL; after a few failures, the lock is lost", fix, commands...)
+		return bad(Warning, what, "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals", fix, commands...)
 	}
 	return fine("%s", what)
 }
@@ -79,7 +80,7 @@ const longStall = 100 * time.Millisecond
 
 // checkStalls reports commands and forks during which the server answered no other client.
 func checkStalls(f *Facts) []Finding {
-	const why = "meanwhile, Redis answers no other client, and no lock is renewed"
+	const why = "while Redis is blocked, it serves no other clients and locks can't be renewed"
 	level := func(took time.Duration) Level {
 		if took >= core.RenewTimeout(f.TTL) {
 			return Warning
@@ -90,12 +91,12 @@ func checkStalls(f *Facts) []Finding {
 	fork := time.Duration(forked) * time.Microsecond
 	var findings []Finding
 	if s := f.Slowest; s.Took >= longStall {
-		findings = append(findings, bad(level(s.Took), fmt.Sprintf("the command %s took %s, %s ago", strings.ToUpper(s.Command), short(s.Took), short(s.Ago)), why,
-			"find the program that sends it, and have it ask for less at a time (SCAN for KEYS, UNLINK for DEL)", "SLOWLOG GET 10")...)
+		findings = append(findings, bad(level(s.Took), fmt.Sprintf("a slow %s command took %s (%s ago)", strings.ToUpper(s.Command), short(s.Took), short(s.Ago)), why,
+			"change the program that sends it to work incrementally (SCAN instead of KEYS, UNLINK instead of DEL)", "SLOWLOG GET 10")...)
 	}
 	if fork >= longStall {
-		findings = append(findings, bad(level(fork), "Redis stood still for "+short(fork)+" when it last started to save", why,
-			"keep less data on one server, or save on a replica")...)
+		findings = append(findings, bad(level(fork), "Redis was blocked for "+short(fork)+" the last time it forked to save its data", why,
+			"store less data per server, or take snapshots on a replica")...)
 	}
 	if findings == nil && known {
 		return fine("no command or fork has blocked the server for long")
@@ -115,20 +116,20 @@ func checkConnections(f *Facts) []Finding {
 		if now >= most*95/100 {
 			level = Serious
 		}
-		findings = append(findings, bad(level, fmt.Sprintf("%d of %d connections are taken", now, most),
-			"when all are taken, a process that has to reconnect can't renew its locks", "find the program that has so many, or raise the limit",
+		findings = append(findings, bad(level, fmt.Sprintf("%d of %d connections are in use", now, most),
+			"at the limit, a process that needs to reconnect can't renew its locks", "find out which program holds the connections, or raise the limit",
 			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", most*2))...)
 	}
 	idle, hasTimeout := f.setting("timeout")
 	if hasTimeout && idle > 0 && time.Duration(idle)*time.Second <= core.RenewInterval(f.TTL) {
-		findings = append(findings, bad(Warning, fmt.Sprintf("Redis closes a connection after %d s without a request (timeout)", idle),
-			fmt.Sprintf("a lock is renewed every %s, and needs a new connection each time", short(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
+		findings = append(findings, bad(Warning, fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
+			fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect", short(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
 	}
 	if f.Advice != "" {
-		findings = append(findings, bad(Warning, "the client waits too long for a server that has become silent", "it finds the next server only after its locks have expired", f.Advice)...)
+		findings = append(findings, bad(Warning, "the client waits too long for an unresponsive server", "its locks expire before it switches to another server", f.Advice)...)
 	}
 	if findings == nil && (known && hasNow) {
-		return fine("%d of %d connections are taken", now, most)
+		return fine("%d of %d connections are in use", now, most)
 	}
 	return findings
 }
@@ -140,19 +141,19 @@ func checkSubscriptions(f *Facts) []Finding {
 	var findings []Finding
 	alive, known := f.setting("tcp-keepalive")
 	if known && alive == 0 {
-		findings = append(findings, bad(Warning, "Redis does not notice a client whose machine is gone (tcp-keepalive 0)",
-			"if such a client was waiting for a lock, it can still get the lock, and the next waiter loses up to 4 s", "", "CONFIG SET tcp-keepalive 60")...)
+		findings = append(findings, bad(Warning, "Redis can't detect that a client's host is down (tcp-keepalive 0)",
+			"a lock can be handed to a dead waiter, which delays the next waiter by up to 4 s", "", "CONFIG SET tcp-keepalive 60")...)
 	}
 	words := strings.Fields(f.Config["client-output-buffer-limit"]) // class, hard limit, soft limit, seconds, ...
 	for i := 0; i+3 < len(words); i += 4 {
 		hard, _ := strconv.ParseInt(words[i+1], 10, 64)
 		if words[i] == "pubsub" && hard > 0 && hard < leastBuffer {
-			findings = append(findings, bad(Warning, fmt.Sprintf("Redis ends a subscription when %s of messages wait (client-output-buffer-limit)", plural(hard, "byte", "bytes")),
-				"waiters then get no message, and poll for their lock", "", `CONFIG SET client-output-buffer-limit "pubsub 33554432 8388608 60"`)...)
+			findings = append(findings, bad(Warning, fmt.Sprintf("Redis disconnects a subscriber once %s of messages are buffered (client-output-buffer-limit)", plural(hard, "byte", "bytes")),
+				"waiters then miss notifications and fall back to polling", "", `CONFIG SET client-output-buffer-limit "pubsub 33554432 8388608 60"`)...)
 		}
 	}
 	if findings == nil && known {
-		return fine("Redis notices after about %d s that a client is gone", alive)
+		return fine("Redis detects dead clients after about %d s", alive)
 	}
 	return findings
 }
@@ -163,8 +164,8 @@ func checkScripts(f *Facts) []Finding {
 	case !known:
 		return nil
 	case limit <= 0:
-		return bad(Warning, "a script that never ends can't be killed (lua-time-limit 0)", "Redis answers no client until you kill Redis itself, which loses all writes that are not saved",
+		return bad(Warning, "a runaway script can't be killed (lua-time-limit 0)", "it would block all clients until you kill Redis, which loses all unsaved writes",
 			"", "CONFIG SET lua-time-limit 5000")
 	}
-	return fine("a script that never ends can be killed after %s", time.Duration(limit)*time.Millisecond)
+	return fine("a runaway script can be killed after %s", time.Duration(limit)*time.Millisecond)
 }

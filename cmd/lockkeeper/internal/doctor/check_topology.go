@@ -42,32 +42,33 @@ func primaryOf(views []SentinelView) string {
 
 // checkTopology names the topology, and what a failover can lose.
 func checkTopology(f *Facts) []Finding {
-	const why = "a primary grants a lock before its replicas know of it: after a failover, another process can get a lock that is still held. " +
-		"The first holder notices the loss at its next renewal, within a third of the TTL; until then, only the fence stops its writes"
-	const fix = checkTheFence + ", or use a service that loses no write in a failover"
+	const why = "replication is asynchronous, so after a failover a second process can acquire a lock that is still held. The first " +
+		"holder detects the loss at its next renewal, within a third of the TTL. Until then, only a fencing token check stops its writes"
+	const fix = checkTheFence + ", or use a service that preserves all writes during a failover"
 	replicas := plural(int64(len(f.Replicas)), "replica", "replicas")
 	if !f.Info.tellsReplicas() {
 		replicas = "an unknown number of replicas"
 	}
 	switch f.Topology {
 	case cli.Sentinel:
-		planned := "a planned failover keeps all locks, since this program, and others with Config.Sentinel, wait for the replicas. "
+		planned := "a planned failover keeps all locks, because the lockkeeper binary and Go programs that set Config.Sentinel wait for replication. "
 		if len(f.missingFailoverRights()) > 0 {
-			planned = "a planned failover can lose locks until the user has the rights that the check failover names. "
+			planned = "a planned failover can lose locks until you resolve the findings of the failover check. "
 		}
 		return bad(Note, fmt.Sprintf("Sentinel: a primary at %s with %s", cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas),
-			planned+"After a crash, a server that lacks a lock can still become the primary; then only the fence stops the first holder's writes", fix)
+			planned+"After a crash, a replica that never received a lock can still be "+
+				"promoted, and only a fencing token check stops the first holder's writes", fix)
 	case cli.Cluster:
-		return bad(Note, "a cluster: each lock is on one of its primaries", why, fix)
+		return bad(Note, "Redis Cluster: each lock is stored on one primary", why, fix)
 	}
 	if f.Info["role"] == "" {
 		return nil
 	}
-	return fine("one server with %s", replicas)
+	return fine("single server with %s", replicas)
 }
 
 func withoutReplica(primary string) []Finding {
-	return bad(Warning, primary+" has no replica", "if it fails, its locks can't be renewed or taken until it is back", "give it a replica")
+	return bad(Warning, primary+" has no replica", "if it fails, its locks can't be acquired or renewed until it recovers", "add a replica")
 }
 
 // How long a silent primary can stay unnoticed, as a multiple of the setting (down-after-milliseconds or
@@ -99,14 +100,14 @@ func (f *Facts) isSlow(detectionFactor float64, timeout time.Duration) bool {
 // slowFailover returns the finding for a slow failover. command changes the setting; its last word, the
 // value in milliseconds, is missing.
 func (f *Facts) slowFailover(detectionFactor float64, timeout time.Duration, command string) []Finding {
-	what := fmt.Sprintf("it can take %s to replace a primary that fails; locks with a TTL of %s can have only %s left",
+	what := fmt.Sprintf("a failover can take %s, but a lock with a TTL of %s may have only %s left to be renewed",
 		short(failoverTime(detectionFactor, timeout)), f.TTL, short(f.renewalTime()))
-	const why = "meanwhile, no lock can be renewed or taken, and holders lose their locks"
-	fix := "shorten the setting on each Sentinel or node, or give locks a longer TTL"
+	const why = "locks can't be acquired or renewed during a failover, so holders lose them"
+	fix := "lower this timeout on every Sentinel or cluster node, or increase the lock TTL"
 	best := time.Duration(float64(f.renewalTime()-electionTime) / detectionFactor).Truncate(timeoutStep)
 	if best < timeoutStep {
 		best = timeoutStep
-		fix = fmt.Sprintf("give locks a TTL of %s or more", (3*failoverTime(detectionFactor, best) + time.Second - 1).Truncate(time.Second))
+		fix = fmt.Sprintf("increase the lock TTL to at least %s", (3*failoverTime(detectionFactor, best) + time.Second - 1).Truncate(time.Second))
 	}
 	if timeout <= best {
 		return bad(Warning, what, why, fix)
@@ -126,20 +127,20 @@ func checkSentinels(f *Facts) []Finding {
 		var refusal redis.Error
 		switch {
 		case errors.As(v.Err, &refusal):
-			findings = append(findings, bad(Note, fmt.Sprintf("the Sentinel at %s refuses to describe the primary: %s", v.Address, refusal), "the doctor can't check whether a failover is possible",
-				"use a Sentinel user with these rights", f.grantAtSentinels("+sentinel|master +sentinel|ckquorum"))...)
+			findings = append(findings, bad(Note, fmt.Sprintf("the Sentinel at %s rejected a query about the primary: %s", v.Address, refusal), "doctor can't check whether a failover is possible",
+				"use a Sentinel user with these permissions", f.grantAtSentinels("+sentinel|master +sentinel|ckquorum"))...)
 			continue
 		case v.Err != nil:
-			add(fmt.Sprintf("the Sentinel at %s gives no answer: %s", v.Address, oneLine(v.Err)), "a failover needs more than half of all Sentinels", "start the Sentinel, or remove it from the URL")
+			add(fmt.Sprintf("the Sentinel at %s is not responding: %s", v.Address, oneLine(v.Err)), "a failover requires a majority of the Sentinels", "start the Sentinel, or remove it from the URL")
 			continue
 		case v.Primary != primaryOf(f.Sentinels):
-			add(fmt.Sprintf("the Sentinel at %s says that the primary is at %s, and another one says %s", v.Address, v.Primary, primaryOf(f.Sentinels)),
-				"clients that ask different Sentinels can get the same lock", "wait until the failover is over; if the Sentinels still disagree, see their logs")
+			add(fmt.Sprintf("the Sentinel at %s reports %s as the primary, but another reports %s", v.Address, v.Primary, primaryOf(f.Sentinels)),
+				"clients that use different Sentinels can acquire the same lock", "wait for the failover to finish; if the Sentinels still disagree, check their logs")
 		case v.NoQuorum != nil:
 			noQuorum = append(noQuorum, v.Address)
 			reason = v.NoQuorum
 		case v.Others < 2:
-			add(fmt.Sprintf("there is no more than %s", plural(int64(v.Others+1), "Sentinel", "Sentinels")), "if one fails, the others are too few for a failover", "run three, on machines that do not fail together")
+			add(fmt.Sprintf("the primary is monitored by only %s", plural(int64(v.Others+1), "Sentinel", "Sentinels")), "if one Sentinel fails, too few remain to perform a failover", "run three Sentinels on hosts that fail independently")
 		}
 		answers, others = answers+1, max(others, v.Others)
 		if v.DownAfter > slowest.DownAfter {
@@ -149,9 +150,9 @@ func checkSentinels(f *Facts) []Finding {
 	if reason != nil {
 		fix := "start the missing Sentinels"
 		if answers == len(f.Sentinels) && answers > others {
-			fix = "the Sentinels do not see each other: check sentinel-pass and the network between them"
+			fix = "the Sentinels can't reach each other; check sentinel-pass and the network between them"
 		}
-		add(fmt.Sprintf("there can be no failover: %s (%s)", oneLine(reason), strings.Join(noQuorum, ", ")), "if the primary fails, no lock can be taken or renewed until it is back", fix)
+		add(fmt.Sprintf("failover is not possible: %s (%s)", oneLine(reason), strings.Join(noQuorum, ", ")), "if the primary fails, locks can't be acquired or renewed until it recovers", fix)
 	}
 	if unlinked := f.findUnlinkedReplicas(); len(unlinked) > 0 {
 		findings = append(findings, unlinked...)
@@ -162,7 +163,7 @@ func checkSentinels(f *Facts) []Finding {
 		findings = append(findings, f.slowFailover(sentinelDetectionFactor, slowest.DownAfter, "SENTINEL SET "+f.Primary+" down-after-milliseconds")...)
 	}
 	if findings == nil {
-		return fine("%s can replace the primary", plural(int64(others+1), "Sentinel", "Sentinels"))
+		return fine("%s can perform a failover", plural(int64(others+1), "Sentinel", "Sentinels"))
 	}
 	return findings
 }
@@ -182,9 +183,9 @@ func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
 		return nil
 	}
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(views.Lacking(primary, false)))) {
-		findings = append(findings, bad(Serious, "the replica at "+addr+" has no link to the primary, but the Sentinels could still promote it",
-			"grants and renewals wait for that replica, so all work under locks stops",
-			"repair the link (the replica's log has the reason), or set replica-priority 0 on that replica")...)
+		findings = append(findings, bad(Serious, "the replica at "+addr+" is disconnected from the primary, but the Sentinels could still promote it",
+			"lock acquisitions and renewals wait for this replica, so all work that needs a lock stops",
+			"restore replication (the replica's log shows the cause), or set replica-priority 0 on the replica")...)
 	}
 	return findings
 }

@@ -56,9 +56,9 @@ func checkCrontab(f *Facts) []Finding {
 	if f.CronFile == "" {
 		return nil
 	}
-	return bad(Warning, "cron also runs the commands of this crontab, from "+f.CronFile,
-		"cron takes no lock, so each job runs once more on every machine where cron is active",
-		"take the commands away from cron; lockkeeper schedule check with the same flags says how")
+	return bad(Warning, "cron also runs this crontab's commands, from "+f.CronFile,
+		"cron does not use locks, so each job runs an extra time on every host where cron is active",
+		"remove the entries from cron; for instructions, run lockkeeper schedule check with the same flags")
 }
 
 // setting returns a setting as a number, or false if it is unknown or no whole number.

@@ -49,7 +49,7 @@ func readTime(reply any) (time.Time, error) {
 			return time.Unix(sec, usec*1000), nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("doctor: TIME answers %v", reply)
+	return time.Time{}, fmt.Errorf("doctor: unexpected reply to TIME: %v", reply)
 }
 
 // compare asks a server for its time repeatedly. It returns the difference between the server's clock

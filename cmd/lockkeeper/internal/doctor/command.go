@@ -34,22 +34,22 @@ func Command(a *cli.App) *cobra.Command {
 	var f doctorFlags
 	c := &cobra.Command{
 		Use:   "doctor [-f FILE]",
-		Short: "Find problems of your Redis, with their reasons and fixes",
-		Long: `Check a Redis server for problems that would harm locks or changes: settings, rights, replicas,
-clocks, latency, keys. The worst problem comes first, each with its reason and with the command
-that fixes it. With the file of a flush, the doctor also checks the rights of the flush and its
-database; with the file of a schedule, or a crontab, the rights of the schedule.
+		Short: "Diagnose problems with your Redis setup and suggest fixes",
+		Long: `Check a Redis server's settings, permissions, replicas, clocks, latency and keys for problems
+that put locks or pending changes at risk. Findings are sorted by severity, and come with an
+explanation and a suggested fix. Pass a flush config file to also check the job's permissions and
+database, or a schedule config file or crontab to check the scheduler's permissions.
 
-The doctor takes, renews and releases a lock under a random name, and tries a setting before it
-advises it. It leaves nothing behind on Redis, and takes a few seconds. It says so if it may not
-read or try something, such as the settings of a managed service.
-docs/operations/redis.md#doctor lists the checks.
+The checks take a few seconds. Doctor acquires, renews and releases a randomly named lock, tests
+failover flags before recommending them, and deletes its test keys. It also reports what it was
+not allowed to check, such as the settings of a managed service.
+For the list of checks, see docs/operations/redis.md#doctor.
 
-Exits with 0 if no problem is serious, with 1 if one is, and with 69 if Redis can't be reached.`,
+Exits with 0 if there are no serious problems, 1 if there are, and 69 if Redis is unreachable.`,
 		Example: `  lockkeeper doctor
   lockkeeper doctor --redis rediss://redis.example.com:6380 --ttl 3s
-  lockkeeper doctor -f players.yaml            # of a flush
-  lockkeeper doctor -f nightly.yaml            # of a schedule
+  lockkeeper doctor -f players.yaml            # a flush job
+  lockkeeper doctor -f nightly.yaml            # a schedule
   lockkeeper doctor --crontab /etc/lockkeeper/reports.crontab
   lockkeeper doctor --json | jq '.findings[] | select(.level == "serious")'`,
 		Args: cli.NoArgs,
@@ -57,8 +57,8 @@ Exits with 0 if no problem is serious, with 1 if one is, and with 69 if Redis ca
 	}
 	cli.AddFileFlag(c, "flush or schedule")
 	schedulecmd.AddCrontabFlags(c)
-	c.Flags().DurationVar(&f.ttl, "ttl", lockkeeper.DefaultTTL, "TTL of your locks; with -f, that of the file")
-	c.Flags().BoolVar(&f.schedule, "schedule", false, "also check the rights that schedules need")
+	c.Flags().DurationVar(&f.ttl, "ttl", lockkeeper.DefaultTTL, "lock TTL to check against; with -f, defaults to the TTL in the config file")
+	c.Flags().BoolVar(&f.schedule, "schedule", false, "also check the permissions that schedulers need")
 	cli.AddJSONFlag(c, &f.json)
 	return c
 }
@@ -69,7 +69,7 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 		return err
 	}
 	if f.ttl <= 0 {
-		return cli.Usagef("--ttl %s: it has to be more than 0", f.ttl)
+		return cli.Usagef("--ttl %s: must be greater than 0", f.ttl)
 	}
 	s, err := a.Connect()
 	if err != nil {

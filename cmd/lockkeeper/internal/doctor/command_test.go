@@ -72,8 +72,8 @@ func TestDoctor(t *testing.T) {
 	r := diagnose(t, cli.ExitFailed, "--redis", server.URL())
 	wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
 	wantFinding(t, r, "eviction", doctor.Serious, "CONFIG SET maxmemory-policy noeviction")
-	wantFinding(t, r, "replicas", doctor.Serious, "wants 2 replicas, and has 0")
-	wantFinding(t, r, "connections", doctor.Warning, "after 1 s without a request")
+	wantFinding(t, r, "replicas", doctor.Serious, "requires 2 replicas but has 0")
+	wantFinding(t, r, "connections", doctor.Warning, "idle for 1 s")
 	wantFinding(t, r, "subscriptions", doctor.Warning, "tcp-keepalive 0")
 	wantFinding(t, r, "subscriptions", doctor.Warning, "1000 bytes")
 	wantFinding(t, r, "scripts", doctor.Warning, "can't be killed")
@@ -114,8 +114,8 @@ func TestDoctorOfRights(t *testing.T) {
 	least := clitest.LeastRights(t)
 	locks := diagnose(t, cli.ExitOK, "--redis", clitest.AsUser(t, s.Server, least...))
 	wantWell(t, locks, "settings")
-	wantFinding(t, locks, "settings", doctor.Note, "CONFIG is refused")
-	wantFinding(t, locks, "rights", doctor.OK, "has all rights")
+	wantFinding(t, locks, "settings", doctor.Note, "CONFIG was denied")
+	wantFinding(t, locks, "rights", doctor.OK, "has all required permissions")
 
 	url := clitest.AsUser(t, s.Server, slices.DeleteFunc(slices.Clone(least), func(r string) bool { return r == "+zadd" || r == "+info" })...)
 	args := []string{"--redis", url, "-f", s.File, "--schedule"}
@@ -127,11 +127,11 @@ func TestDoctorOfRights(t *testing.T) {
 			s.Server.Do(t, strings.Fields(f.Commands[0])...)
 		}
 	}
-	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all rights")
+	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
 
 	s.Server.Do(t, "ACL", "SETUSER", "locks", "reset", "on", ">pw")
 	s.Server.Do(t, strings.Fields(strings.Replace(lacks.Rule, ">PASSWORD", ">pw", 1))...)
-	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all rights")
+	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
 
 	s.Server.Do(t, "ACL", "SETUSER", "locks", "-eval")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "rights", doctor.Serious, "lacks +eval")
@@ -154,20 +154,20 @@ func TestDoctorOfKeys(t *testing.T) {
 	wantFinding(t, r, "keys", doctor.Warning, `1 lock has no TTL: "lockkeeper:forever"`)
 	wantFinding(t, r, "keys", doctor.Warning, `"lockkeeper:cart"`)
 	wantFinding(t, r, "keys", doctor.Warning, `"{lockkeeper:good}:lk-line"`)
-	wantFinding(t, r, "keys", doctor.Warning, "the flush old has no worker, and 1 change waits")
-	wantFinding(t, r, "clock", doctor.Warning, "a fence shows it")
+	wantFinding(t, r, "keys", doctor.Warning, "flush job old has no worker and 1 pending change")
+	wantFinding(t, r, "clock", doctor.Warning, "a stored fencing token is")
 	for _, f := range r.Findings {
-		if strings.Contains(f.What, "flush new") {
+		if strings.Contains(f.What, "flush job new") {
 			t.Errorf("it has a worker: %+v", f)
 		}
 	}
 	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", clitest.AsUser(t, server, clitest.LeastRights(t)...)), "keys", doctor.Warning, `"lockkeeper:cart"`)
 	server.Do(t, "FLUSHALL")
 	server.Do(t, "HSET", "lockkeeper:gocron:{short}:last", "by", "somebody", "at", "1700000000000")
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL()), "keys", doctor.OK, "nothing odd among 1 key")
+	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL()), "keys", doctor.OK, "no problems found in 1 key")
 	server.Do(t, "FLUSHALL")
 	server.Do(t, "SET", "mine", "x")
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL(), "--prefix", ""), "keys", doctor.OK, "nothing odd among 1 key")
+	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL(), "--prefix", ""), "keys", doctor.OK, "no problems found in 1 key")
 }
 
 func TestDoctorOfADatabase(t *testing.T) {
@@ -200,7 +200,7 @@ func TestDoctorOfADisabledCommand(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--rename-command", "EVALSHA", ""))
 	clitest.Run(t, "run", "report", "--redis", server.URL(), "--", "true").Want(t, cli.ExitUnavailable, "", "unknown command 'evalsha'")
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", server.URL()), "rights", doctor.Serious, "this server has no EVALSHA: disabled, or renamed")
+	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", server.URL()), "rights", doctor.Serious, "this server does not provide EVALSHA (disabled, renamed")
 }
 
 // TestDoctorOfASchedule: with the file of a schedule, the doctor checks the rights of schedules.
@@ -211,10 +211,10 @@ func TestDoctorOfASchedule(t *testing.T) {
 	nightly := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\njobs: [{name: report, every: 1h, run: [report]}]\n")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url, "-f", nightly), "rights", doctor.Serious, "lacks +hgetall +hexists +hincrby")
 	server.Do(t, append([]string{"ACL", "SETUSER", "locks"}, strings.Fields("+hgetall +hexists +hincrby +lpush +ltrim +lrange")...)...)
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "-f", nightly), "rights", doctor.OK, "has all rights")
+	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "-f", nightly), "rights", doctor.OK, "has all required permissions")
 
 	crontab := clitest.WriteFile(t, "nightly", "CRON_TZ=UTC\n30 2 * * * /usr/bin/report\n")
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "--crontab", crontab), "rights", doctor.OK, "has all rights")
+	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "--crontab", crontab), "rights", doctor.OK, "has all required permissions")
 	server.Do(t, "ACL", "SETUSER", "locks", "-hgetall")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url, "--crontab", crontab), "rights", doctor.Serious, "lacks +hgetall")
 	clitest.Run(t, "doctor", "-f", crontab).Want(t, cli.ExitUsage, "", "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab")
@@ -229,9 +229,9 @@ func TestDoctorUnreachable(t *testing.T) {
 	clitest.Run(t, "doctor").Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": ")
 	server := redistest.Start(t, redistest.Args("--requirepass", "secret"))
 	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "NOAUTH")
-	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Want(t, cli.ExitUsage, "", "--ttl 0s: it has to be more than 0")
+	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Want(t, cli.ExitUsage, "", "--ttl 0s: must be greater than 0")
 	r := diagnose(t, cli.ExitOK, "--redis", "redis://:secret@"+server.Addr())
-	wantFinding(t, r, "password", doctor.OK, "Redis asks for a password")
+	wantFinding(t, r, "password", doctor.OK, "Redis requires a password")
 	if text := fmt.Sprint(r); strings.Contains(text, "secret") {
 		t.Errorf("the report has the password: %s", text)
 	}
@@ -271,7 +271,7 @@ func TestDoctorOfAReader(t *testing.T) {
 	server := redistest.Start(t)
 	for _, lacks := range []string{"-@write", "-set", "-del"} {
 		r := diagnose(t, cli.ExitFailed, "--redis", clitest.AsUser(t, server, "~*", "&*", "+@all", lacks))
-		wantFinding(t, r, "lock", doctor.Note, "could try neither a lock nor a failover pause")
+		wantFinding(t, r, "lock", doctor.Note, "could not test locking or the failover pause")
 		wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
 		if said := fmt.Sprint(r); strings.Contains(said, "--failover-pause") || server.Do(t, "DBSIZE") != int64(0) {
 			t.Errorf("with %s, the keys are %q, and the doctor says %s", lacks, server.Do(t, "KEYS", "*"), said)

@@ -25,7 +25,7 @@ func (k *Keys) counters() Counters {
 }
 
 func (c Counters) String() string {
-	return fmt.Sprintf("%s (about %s)", plural(c.N, "fence counter", "fence counters"), size(c.Bytes))
+	return fmt.Sprintf("%s (about %s)", plural(c.N, "fencing token counter", "fencing token counters"), size(c.Bytes))
 }
 
 // check reports counters that use much memory.
@@ -33,6 +33,6 @@ func (c Counters) check() []Finding {
 	if c.Bytes < manyCounters {
 		return nil
 	}
-	return bad(Note, "Redis has "+c.String(), "each lock name leaves one for an hour after its last use, and for 7 days after a lock of the first version",
-		"set Config.FenceTTL to some minutes (--fence-ttl 5m), or use fewer names")
+	return bad(Note, "Redis has "+c.String(), "each lock name keeps a counter for an hour after its last use (7 days with Lockkeeper 0.1)",
+		"lower Config.FenceTTL to a few minutes (--fence-ttl 5m), or use fewer lock names")
 }

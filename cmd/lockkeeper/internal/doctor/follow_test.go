@@ -22,7 +22,7 @@ func TestDoctorOfFollow(t *testing.T) {
 	args := []string{"--redis", clitest.AsUser(t, s.Server, strings.Fields(rule)[5:]...), "-f", s.File}
 	wantFollows := func(method string) {
 		t.Helper()
-		wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.OK, "would follow by "+method)
+		wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.OK, "change capture would use "+method)
 		worker := clitest.Start(t, nil, append([]string{"flush", "run"}, args...)...)
 		worker.Says("method=" + method)
 		worker.Signal(syscall.SIGTERM)

@@ -117,7 +117,7 @@ func (i Info) kind() (name, version string) {
 // product returns the name and the version for the report.
 func (i Info) product() string {
 	name, version := i.kind()
-	return name + " " + cmp.Or(version, "of an unknown version")
+	return name + " " + cmp.Or(version, "(unknown version)")
 }
 
 // Eviction returns the policy from INFO, which many users may read without the right to CONFIG.

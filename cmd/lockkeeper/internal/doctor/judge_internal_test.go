@@ -66,30 +66,30 @@ var sick = []struct {
 	make  func(*Facts)
 }{
 	{"topology", Note, "Sentinel: a primary at 10.0.0.1:6379 with 1 replica", func(f *Facts) { underSentinels(f) }},
-	{"topology", Note, "each lock is on one of its primaries", func(f *Facts) { f.Topology = cli.Cluster }},
+	{"topology", Note, "each lock is stored on one primary", func(f *Facts) { f.Topology = cli.Cluster }},
 	{"take", Note, "as soon as the server has a replica", func(f *Facts) {
 		removeReplica(f)
 		f.Takes, f.LacksWait, f.Config["min-replicas-to-write"] = true, true, "0"
 	}},
-	{"follow", Warning, "switch keyspace notifications on", func(f *Facts) { followsWithoutTracking(f, flush.Hashes) }},
+	{"follow", Warning, "enable keyspace notifications", func(f *Facts) { followsWithoutTracking(f, flush.Hashes) }},
 	{"follow", Note, "could not finish", func(f *Facts) {
 		f.Follow = Follow{Sources: []flush.Source{flush.Hashes}, Err: context.DeadlineExceeded}
 	}},
 	{"lock", Serious, "could not renew a test lock: ERR no", func(f *Facts) { f.Trials.Lock = refusedTrial("renew", "ERR no") }},
-	{"lock", Warning, "passing trouble", func(f *Facts) { f.Trials.Lock.Err = context.DeadlineExceeded }},
-	{"failover", Serious, "leave the flag out", func(f *Facts) { f.Trials.Pause = refusedTrial("take", "ERR no INFO") }},
-	{"failover", Serious, "ACL SETUSER locks +info", func(f *Facts) { f.Trials.Pause = refusedTrial("take", "ERR ACL failure in script") }},
-	{"failover", Serious, "does not notice a failover", func(f *Facts) { f.Trials.Pause.Doubt = replication.ErrNoIdentity }},
-	{"failover", Note, "could not try whether a failover pause works", func(f *Facts) { f.Trials = Trials{} }},
-	{"failover", Note, "can't notice this; nor that", func(f *Facts) { f.Unseen = []string{"this", "that"} }},
-	{"replicas", Note, "does not name its replicas", func(f *Facts) { f.Replicas = nil; delete(f.Info, "slave0") }},
-	{"failover", Note, "a crash of the primary", func(f *Facts) { f.Locks.FailoverPause = 0; delete(f.Info, "role") }},
+	{"lock", Warning, "the error was transient", func(f *Facts) { f.Trials.Lock.Err = context.DeadlineExceeded }},
+	{"failover", Serious, "remove the flag", func(f *Facts) { f.Trials.Pause = refusedTrial("acquire", "ERR no INFO") }},
+	{"failover", Serious, "ACL SETUSER locks +info", func(f *Facts) { f.Trials.Pause = refusedTrial("acquire", "ERR ACL failure in script") }},
+	{"failover", Serious, "can't detect a failover", func(f *Facts) { f.Trials.Pause.Doubt = replication.ErrNoIdentity }},
+	{"failover", Note, "the failover pause could not be tested", func(f *Facts) { f.Trials = Trials{} }},
+	{"failover", Note, "can't detect this; nor that", func(f *Facts) { f.Unseen = []string{"this", "that"} }},
+	{"replicas", Note, "does not list its replicas", func(f *Facts) { f.Replicas = nil; delete(f.Info, "slave0") }},
+	{"failover", Note, "if the primary crashes", func(f *Facts) { f.Locks.FailoverPause = 0; delete(f.Info, "role") }},
 	{"role", Serious, "'rediss://locks@10.0.0.1:1?skip_verify=true'", func(f *Facts) {
 		f.Info["role"], f.Info["master_host"], f.Info["master_port"], f.Network.SkipsVerify = "slave", "10.0.0.1", "1", true
 	}},
 	{"cluster", Note, "the only primary", func(f *Facts) { f.Info["cluster_enabled"], f.HasAllKeys = "1", true }},
-	{"settings", Note, "does not tell aof_enabled, appendfsync", func(f *Facts) { delete(f.Info, "aof_enabled"); delete(f.Config, "appendfsync") }},
-	{"commits", Note, "does not say", func(f *Facts) { f.Database.Settings.Hidden = []string{"fsync"} }},
+	{"settings", Note, "does not report aof_enabled, appendfsync", func(f *Facts) { delete(f.Info, "aof_enabled"); delete(f.Config, "appendfsync") }},
+	{"commits", Note, "does not report", func(f *Facts) { f.Database.Settings.Hidden = []string{"fsync"} }},
 	{"follow", Warning, "notify-keyspace-events Exgz", func(f *Facts) {
 		followsWithoutTracking(f, flush.SortedSets)
 		f.Config["notify-keyspace-events"] = "Ex"
@@ -98,14 +98,14 @@ var sick = []struct {
 		f.Follow = Follow{Sources: []flush.Source{flush.Hashes}, State: flush.FollowState{Method: "notifications", Unheard: "expired fields"}}
 		f.Config["notify-keyspace-events"], f.Info["valkey_version"] = "Kgh", "9.1.0"
 	}},
-	{"take", Note, "could not try", func(f *Facts) { f.Takes, f.WaitDoubt = true, errors.New("timeout") }},
+	{"take", Note, "could not test", func(f *Facts) { f.Takes, f.WaitDoubt = true, errors.New("timeout") }},
 	{"take", Serious, "ACL SETUSER locks +wait", func(f *Facts) { f.Takes, f.LacksWait = true, true }},
 	{"sentinel", Serious, "lockkeeper doctor --redis rediss-sentinel://locks@redis.example.com:6379/main", func(f *Facts) {
 		f.Info = Info{"sentinel_masters": "1", "master0": "name=main,status=ok,address=10.0.0.1:6379,slaves=2,sentinels=3"}
 	}},
-	{"sentinel", Warning, "the Sentinel at b:26379 gives no answer: i/o timeout", func(f *Facts) { underSentinels(f)[1].Err = errors.New("i/o timeout") }},
-	{"sentinel", Warning, "the Sentinel at b:26379 says that the primary is at 10.0.0.2:6379", func(f *Facts) { underSentinels(f)[1].Primary = "10.0.0.2:6379" }},
-	{"sentinel", Warning, "there can be no failover: NOQUORUM (a:26379)", func(f *Facts) { underSentinels(f)[0].NoQuorum = errors.New("NOQUORUM") }},
+	{"sentinel", Warning, "the Sentinel at b:26379 is not responding: i/o timeout", func(f *Facts) { underSentinels(f)[1].Err = errors.New("i/o timeout") }},
+	{"sentinel", Warning, "the Sentinel at b:26379 reports 10.0.0.2:6379 as the primary", func(f *Facts) { underSentinels(f)[1].Primary = "10.0.0.2:6379" }},
+	{"sentinel", Warning, "failover is not possible: NOQUORUM (a:26379)", func(f *Facts) { underSentinels(f)[0].NoQuorum = errors.New("NOQUORUM") }},
 	{"sentinel", Warning, "start the missing Sentinels", func(f *Facts) { underSentinels(f)[0].NoQuorum = errors.New("NOQUORUM") }},
 	{"sentinel", Warning, "check sentinel-pass", func(f *Facts) {
 		for i := range underSentinels(f) {
@@ -113,23 +113,25 @@ var sick = []struct {
 		}
 	}},
 	{"sentinel", Warning, "the primary has no replica", func(f *Facts) { underSentinels(f); removeReplica(f); f.Config["min-replicas-to-write"] = "0" }},
-	{"sentinel", Warning, "no more than 2 Sentinels", func(f *Facts) { underSentinels(f)[0].Others = 1 }},
+	{"sentinel", Warning, "only 2 Sentinels", func(f *Facts) { underSentinels(f)[0].Others = 1 }},
 	{"sentinel", Warning, "SENTINEL SET main down-after-milliseconds 500", func(f *Facts) { underSentinels(f)[1].DownAfter = time.Second }},
-	{"sentinel", Warning, "give locks a TTL of 9s or more", func(f *Facts) { underSentinels(f); f.TTL = 8 * time.Second }},
-	{"role", Serious, "replica, of 10.0.0.1:6379", func(f *Facts) {
+	{"sentinel", Warning, "increase the lock TTL to at least 9s", func(f *Facts) { underSentinels(f); f.TTL = 8 * time.Second }},
+	{"role", Serious, "replica of 10.0.0.1:6379", func(f *Facts) {
 		f.Info["role"], f.Info["master_host"], f.Info["master_port"] = "slave", "10.0.0.1", "6379"
 	}},
-	{"failover", Note, "--failover-pause 42s: no lock is granted for so long afterwards; --replicas 1", func(f *Facts) { f.Locks.FailoverPause = 0 }},
+	{"failover", Note, "--failover-pause 42s, which blocks new locks for that long after such an event; --replicas 1", func(f *Facts) { f.Locks.FailoverPause = 0 }},
 	{"failover", Note, "--failover-pause 25s", func(f *Facts) { f.Topology, f.Locks.FailoverPause, f.TTLGiven = cli.Cluster, f.TTL, true }},
 	{"failover", Warning, "ACL SETUSER locks +wait", func(f *Facts) { underSentinels(f); f.LacksWait = true }},
 	{"failover", Warning, "ACL SETUSER watch +sentinel|master +sentinel|replicas", func(f *Facts) { underSentinels(f)[0].HidesReplicas, f.SentinelUser = true, "watch" }},
 	{"failover", Serious, "5s is shorter than the TTL of 10s", func(f *Facts) { f.Locks.FailoverPause, f.HasFile = 5*time.Second, true }},
 	{"failover", Note, "--failover-pause 42s", func(f *Facts) { f.Locks.FailoverPause = 5 * time.Second }},
 	{"topology", Note, "with an unknown number of replicas", func(f *Facts) { underSentinels(f); f.Info, f.Replicas = nil, nil }},
-	{"lock", Serious, "ACL SETUSER locks +wait", func(f *Facts) { f.LacksWait, f.Locks.Replicas, f.Trials.Lock = true, 1, refusedTrial("take", "NOPERM") }},
-	{"lock", Serious, "lower the number", func(f *Facts) { f.Trials.Lock.Err = &replication.TooFewError{} }},
-	{"role", Serious, "both a primary", func(f *Facts) { f.Info["role"] = "active-replica" }},
-	{"cluster", Serious, "a node of a cluster", func(f *Facts) { f.Info["cluster_enabled"] = "1" }},
+	{"lock", Serious, "ACL SETUSER locks +wait", func(f *Facts) {
+		f.LacksWait, f.Locks.Replicas, f.Trials.Lock = true, 1, refusedTrial("acquire", "NOPERM")
+	}},
+	{"lock", Serious, "lower the value", func(f *Facts) { f.Trials.Lock.Err = &replication.TooFewError{} }},
+	{"role", Serious, "two active primaries", func(f *Facts) { f.Info["role"] = "active-replica" }},
+	{"cluster", Serious, "part of a Redis Cluster", func(f *Facts) { f.Info["cluster_enabled"] = "1" }},
 	{"cluster", Serious, "serves 10000 of its 16384 slots (state fail)", func(f *Facts) {
 		f.Info["cluster_enabled"], f.Cluster = "1", Info{"cluster_state": "fail", "cluster_slots_ok": "10000"}
 	}},
@@ -144,90 +146,90 @@ var sick = []struct {
 		f.Info["cluster_enabled"], f.Topology, f.Config["cluster-node-timeout"] = "1", cli.Cluster, "2000"
 	}},
 	{"version", Serious, "Redis 5.0.14 is too old", func(f *Facts) { f.Info["redis_version"] = "5.0.14" }},
-	{"version", Warning, "KeyDB 6.3.4 speaks", func(f *Facts) { f.Info["redis_version"], f.Info["mvcc_depth"] = "6.3.4", "0" }},
-	{"version", Warning, "Dragonfly 1.24.0 speaks", func(f *Facts) { f.Info["dragonfly_version"] = "df-v1.24.0" }},
-	{"version", Warning, "Garnet 1.0.1 speaks", func(f *Facts) { f.Info["garnet_version"] = "1.0.1" }},
+	{"version", Warning, "KeyDB 6.3.4 implements", func(f *Facts) { f.Info["redis_version"], f.Info["mvcc_depth"] = "6.3.4", "0" }},
+	{"version", Warning, "Dragonfly 1.24.0 implements", func(f *Facts) { f.Info["dragonfly_version"] = "df-v1.24.0" }},
+	{"version", Warning, "Garnet 1.0.1 implements", func(f *Facts) { f.Info["garnet_version"] = "1.0.1" }},
 	{"rights", Serious, "ACL SETUSER locks +zadd", func(f *Facts) { f.Rights.Missing, f.Locks.FailoverPause = []string{"+zadd", "+info"}, 0 }},
-	{"rights", Serious, "the doctor can't check the others", func(f *Facts) { f.Rights.Missing = []string{"+eval"} }},
-	{"rights", Warning, "waiters get no message", func(f *Facts) { f.Rights.Missing = []string{"+publish"} }},
-	{"rights", Warning, "a waiter that has died", func(f *Facts) { f.Rights.Missing, f.Locks.FailoverPause = []string{"+info"}, 0 }},
+	{"rights", Serious, "other permissions can't be checked", func(f *Facts) { f.Rights.Missing = []string{"+eval"} }},
+	{"rights", Warning, "waiters poll for the lock", func(f *Facts) { f.Rights.Missing = []string{"+publish"} }},
+	{"rights", Warning, "a dead waiter", func(f *Facts) { f.Rights.Missing, f.Locks.FailoverPause = []string{"+info"}, 0 }},
 	{"rights", Warning, "can't be listed", func(f *Facts) { f.Rights.Missing = []string{"+scan"} }},
 	{"rights", Serious, "lacks +scan", func(f *Facts) { f.Rights.Missing, f.Flush = []string{"+scan"}, true }},
-	{"rights", Serious, "Redis runs no script: ERR no", func(f *Facts) { f.Rights.Refusal = errors.New("ERR no") }},
-	{"rights", Serious, "this server has no EVALSHA, GET: disabled", func(f *Facts) { f.Rights.Gone = []string{"+evalsha", "+get", "+publish"} }},
-	{"rights", Warning, "this server has no PUBLISH: disabled", func(f *Facts) { f.Rights.Gone = []string{"+publish"} }},
-	{"rights", Warning, "waiters get no message", func(f *Facts) { f.Rights.Gone = []string{"+subscribe"} }},
-	{"rights", Note, "more rights than Lockkeeper needs", func(f *Facts) { f.Network.Local = false }},
-	{"eviction", Serious, "evicts any key", func(f *Facts) { f.Info["maxmemory_policy"] = "allkeys-lru" }},
+	{"rights", Serious, "Redis rejects Lua scripts: ERR no", func(f *Facts) { f.Rights.Refusal = errors.New("ERR no") }},
+	{"rights", Serious, "this server does not provide EVALSHA, GET (disabled", func(f *Facts) { f.Rights.Gone = []string{"+evalsha", "+get", "+publish"} }},
+	{"rights", Warning, "this server does not provide PUBLISH (disabled", func(f *Facts) { f.Rights.Gone = []string{"+publish"} }},
+	{"rights", Warning, "waiters poll for the lock", func(f *Facts) { f.Rights.Gone = []string{"+subscribe"} }},
+	{"rights", Note, "more permissions than Lockkeeper needs", func(f *Facts) { f.Network.Local = false }},
+	{"eviction", Serious, "can evict any key", func(f *Facts) { f.Info["maxmemory_policy"] = "allkeys-lru" }},
 	{"eviction", Serious, "never reaches the database", func(f *Facts) { f.Info["maxmemory_policy"], f.Flush = "allkeys-random", true }},
 	{"eviction", Warning, "every lock has a TTL", func(f *Facts) { f.Info["maxmemory_policy"] = "volatile-lru" }},
 	{"eviction", Serious, "has evicted 3 keys", func(f *Facts) { f.Info["maxmemory_policy"], f.Info["evicted_keys"] = "volatile-ttl", "3" }},
-	{"eviction", Warning, "does not know (optimistic-volatile)", func(f *Facts) { f.Info["maxmemory_policy"] = "optimistic-volatile" }},
-	{"eviction", Warning, "does not know (volatile-new)", func(f *Facts) { f.Info["maxmemory_policy"], f.Info["maxmemory"] = "volatile-new", "0" }},
+	{"eviction", Warning, "unrecognized eviction policy (optimistic-volatile)", func(f *Facts) { f.Info["maxmemory_policy"] = "optimistic-volatile" }},
+	{"eviction", Warning, "unrecognized eviction policy (volatile-new)", func(f *Facts) { f.Info["maxmemory_policy"], f.Info["maxmemory"] = "volatile-new", "0" }},
 	{"eviction", Serious, "has evicted 3 keys", func(f *Facts) { f.Info["maxmemory_policy"], f.Info["evicted_keys"] = "eviction", "3" }},
-	{"eviction", Note, "does not say", func(f *Facts) { delete(f.Info, "maxmemory_policy") }},
-	{"eviction", Note, "if there were a maxmemory", func(f *Facts) { f.Info["maxmemory_policy"], f.Info["maxmemory"] = "allkeys-lru", "0" }},
-	{"memory", Warning, "95.0 MiB of 100.0 MiB", func(f *Facts) { f.Info["used_memory"] = "99614720" }},
-	{"memory", Serious, "refuses new locks (OOM)", func(f *Facts) { f.Info["used_memory"] = "104857600" }},
+	{"eviction", Note, "does not report", func(f *Facts) { delete(f.Info, "maxmemory_policy") }},
+	{"eviction", Note, "if maxmemory were set", func(f *Facts) { f.Info["maxmemory_policy"], f.Info["maxmemory"] = "allkeys-lru", "0" }},
+	{"memory", Warning, "95.0 MiB of its 100.0 MiB", func(f *Facts) { f.Info["used_memory"] = "99614720" }},
+	{"memory", Serious, "rejects new locks (OOM)", func(f *Facts) { f.Info["used_memory"] = "104857600" }},
 	{"memory", Warning, "7.5 GiB of the 8.0 GiB", func(f *Facts) { f.Info["used_memory"], f.Info["maxmemory"] = "8053063680", "0" }},
 	{"writes", Serious, "MISCONF", func(f *Facts) { f.Info["rdb_last_bgsave_status"], f.Trials = "err", Trials{} }},
 	{"writes", Serious, "append-only file", func(f *Facts) { f.Info["aof_last_write_status"] = "err" }},
-	{"writes", Warning, "snapshot has failed", func(f *Facts) {
+	{"writes", Warning, "snapshot failed", func(f *Facts) {
 		f.Info["rdb_last_bgsave_status"], f.Config["stop-writes-on-bgsave-error"] = "err", "no"
 	}},
-	{"persistence", Note, "a second or two", func(f *Facts) { f.Config["appendfsync"] = "everysec" }},
-	{"persistence", Warning, "half a minute", func(f *Facts) { f.Config["appendfsync"] = "no" }},
+	{"persistence", Note, "the last second or two", func(f *Facts) { f.Config["appendfsync"] = "everysec" }},
+	{"persistence", Warning, "30 seconds", func(f *Facts) { f.Config["appendfsync"] = "no" }},
 	{"persistence", Warning, "its last snapshot", func(f *Facts) { f.Info["aof_enabled"] = "0" }},
 	{"persistence", Warning, "loses everything", func(f *Facts) { f.Info["aof_enabled"], f.Config["save"] = "0", "" }},
 	{"persistence", Serious, "never reaches the database", func(f *Facts) { f.Info["aof_enabled"], f.Config["save"], f.Flush = "0", "", true }},
 	{"replicas", Warning, "CONFIG SET min-replicas-to-write 1", func(f *Facts) { f.Config["min-replicas-to-write"] = "0" }},
 	{"replicas", Warning, "add a second replica first", func(f *Facts) { f.Config["min-replicas-to-write"] = "0" }},
-	{"failover", Note, "also after each planned failover", func(f *Facts) { underSentinels(f); f.Locks.FailoverPause = 0 }},
-	{"replicas", Serious, "wants 1 replica, and has 0 (NOREPLICAS)", removeReplica},
+	{"failover", Note, "and after each planned failover", func(f *Facts) { underSentinels(f); f.Locks.FailoverPause = 0 }},
+	{"replicas", Serious, "requires 1 replica but has 0 (NOREPLICAS)", removeReplica},
 	{"replicas", Warning, "not up to date (wait_bgsave)", func(f *Facts) {
 		f.Replicas = append(f.Replicas, Replica{Address: "10.0.0.3:6379", State: "wait_bgsave"})
 	}},
-	{"replicas", Warning, "nothing for 40 s", func(f *Facts) {
+	{"replicas", Warning, "has not responded for 40 s", func(f *Facts) {
 		f.Replicas = append(f.Replicas, Replica{Address: "10.0.0.3:6379", State: "online", Lag: 40})
 	}},
-	{"clock", Warning, "3s ahead of this machine's, give or take 1ms", func(f *Facts) { f.Clock.Ahead, f.Replicas[0].Clock.Ahead = 3*time.Second, 3*time.Second }},
-	{"clock", Warning, "3s behind this machine's", func(f *Facts) { f.Clock.Ahead, f.Replicas[0].Clock.Ahead = -3*time.Second, -3*time.Second }},
-	{"clock", Warning, "set by 500ms", func(f *Facts) { f.Clock.Stepped = 500 * time.Millisecond }},
-	{"clock", Warning, "once 1h0m0s later", func(f *Facts) { f.Keys.FenceAhead = time.Hour }},
+	{"clock", Warning, "3s ahead of this host's (+/- 1ms)", func(f *Facts) { f.Clock.Ahead, f.Replicas[0].Clock.Ahead = 3*time.Second, 3*time.Second }},
+	{"clock", Warning, "3s behind this host's", func(f *Facts) { f.Clock.Ahead, f.Replicas[0].Clock.Ahead = -3*time.Second, -3*time.Second }},
+	{"clock", Warning, "jumped by 500ms", func(f *Facts) { f.Clock.Stepped = 500 * time.Millisecond }},
+	{"clock", Warning, "1h0m0s ahead of the server clock", func(f *Facts) { f.Keys.FenceAhead = time.Hour }},
 	{"clock", Warning, "expire early", func(f *Facts) { f.Replicas[0].Clock.Ahead = 2 * time.Second }},
 	{"clock", Warning, "of dead processes last longer", func(f *Facts) { f.Replicas[0].Clock.Ahead = -2 * time.Second }},
 	{"latency", Serious, "every lock is lost", func(f *Facts) { f.TTL = 800 * time.Microsecond }},
-	{"latency", Warning, "takes 200µs, and the slowest of 50 took 3ms; locks have a TTL of 10ms", func(f *Facts) { f.TTL = 10 * time.Millisecond }},
+	{"latency", Warning, "is 200µs, and the slowest of 50 requests took 3ms; the lock TTL is 10ms", func(f *Facts) { f.TTL = 10 * time.Millisecond }},
 	{"latency", Warning, "move closer", func(f *Facts) { f.TTL, f.Latency.Ping = 10*time.Millisecond, 150*time.Microsecond }},
-	{"stalls", Warning, "the command KEYS took 3s, 1m0s ago", func(f *Facts) { f.Slowest = Slow{"keys", 3 * time.Second, time.Minute} }},
+	{"stalls", Warning, "KEYS command took 3s (1m0s ago)", func(f *Facts) { f.Slowest = Slow{"keys", 3 * time.Second, time.Minute} }},
 	{"stalls", Note, "took 150ms", func(f *Facts) { f.Slowest = Slow{"KEYS", 150 * time.Millisecond, time.Minute} }},
-	{"stalls", Note, "stood still for 400ms", func(f *Facts) { f.Info["latest_fork_usec"] = "400000" }},
+	{"stalls", Note, "was blocked for 400ms", func(f *Facts) { f.Info["latest_fork_usec"] = "400000" }},
 	{"keys", Warning, `another program uses Lockkeeper's keys: "lockkeeper:a", "lockkeeper:b", "lockkeeper:c" and 2 more`, func(f *Facts) {
 		for _, name := range []string{"a", "b", "c", "d", "e"} {
 			f.Keys.WrongType.add("lockkeeper:" + name)
 		}
 	}},
 	{"keys", Warning, `1 lock has no TTL: "lockkeeper:a"`, func(f *Facts) { f.Keys.NoTTL.add("lockkeeper:a") }},
-	{"keys", Warning, "the flush players has no worker, and 2 changes wait, the first for 5m0s", func(f *Facts) { f.Keys.Orphans = []Orphan{{"players", 2, 5 * time.Minute}} }},
-	{"keys", Note, "4000000 fence counters (about 572.2 MiB)", func(f *Facts) {
+	{"keys", Warning, "flush job players has no worker and 2 pending changes (oldest: 5m0s)", func(f *Facts) { f.Keys.Orphans = []Orphan{{"players", 2, 5 * time.Minute}} }},
+	{"keys", Note, "4000000 fencing token counters (about 572.2 MiB)", func(f *Facts) {
 		f.Keys.Seen, f.Keys.Total, f.Keys.Counters = 1000, 5000000, Counters{800, 120000}
 	}},
-	{"password", Warning, "also from other machines", func(f *Facts) { f.Network = Network{Open: true} }},
-	{"password", Serious, "also from other machines", func(f *Facts) { f.Network = Network{Open: true, Public: true} }},
+	{"password", Warning, "from other hosts without a password", func(f *Facts) { f.Network = Network{Open: true} }},
+	{"password", Serious, "from other hosts without a password", func(f *Facts) { f.Network = Network{Open: true, Public: true} }},
 	{"password", Warning, "protected-mode no", func(f *Facts) { f.Network.Open, f.Config["protected-mode"] = true, "no" }},
 	{"encryption", Note, "not encrypted", func(f *Facts) { f.Network = Network{} }},
 	{"connections", Warning, "8500 of 10000", func(f *Facts) { f.Info["connected_clients"] = "8500" }},
 	{"connections", Serious, "9900 of 10000", func(f *Facts) { f.Info["connected_clients"] = "9900" }},
-	{"connections", Warning, "after 3 s without a request", func(f *Facts) { f.Config["timeout"] = "3" }},
+	{"connections", Warning, "idle for 3 s", func(f *Facts) { f.Config["timeout"] = "3" }},
 	{"connections", Warning, "add read_timeout=1s", func(f *Facts) { f.Advice = "add read_timeout=1s" }},
 	{"subscriptions", Warning, "tcp-keepalive 0", func(f *Facts) { f.Config["tcp-keepalive"] = "0" }},
-	{"subscriptions", Warning, "when 1024 bytes of messages wait", func(f *Facts) { f.Config["client-output-buffer-limit"] = "normal 0 0 0 pubsub 1024 0 0" }},
+	{"subscriptions", Warning, "once 1024 bytes of messages are buffered", func(f *Facts) { f.Config["client-output-buffer-limit"] = "normal 0 0 0 pubsub 1024 0 0" }},
 	{"scripts", Warning, "lua-time-limit 0", func(f *Facts) { f.Config["lua-time-limit"] = "0" }},
-	{"settings", Note, "CONFIG is refused", func(f *Facts) { f.Config = nil }},
-	{"settings", Note, "INFO is refused", func(f *Facts) { f.Info = nil }},
+	{"settings", Note, "CONFIG was denied", func(f *Facts) { f.Config = nil }},
+	{"settings", Note, "INFO was denied", func(f *Facts) { f.Info = nil }},
 	{"database", Serious, "connection refused", func(f *Facts) { f.Database.Open = errors.New("database x: connection refused") }},
 	{"database", Serious, "file system (nfs)", func(f *Facts) { f.Database.Network = "nfs" }},
-	{"database", Serious, "another database before, ABC", func(f *Facts) { f.Database.Other = "ABC" }},
+	{"database", Serious, "a different database: ABC", func(f *Facts) { f.Database.Other = "ABC" }},
 	{"tables", Serious, "flush migrate -f players.yaml", func(f *Facts) { f.Database.Fence = errors.New("no table") }},
 	{"tables", Serious, "one; two", func(f *Facts) { f.Database.Tables = errors.Join(errors.New("one"), errors.New("two")) }},
 	{"commits", Warning, "set fsync = on", func(f *Facts) {
@@ -349,7 +351,7 @@ func TestSeveralServers(t *testing.T) {
 	for _, f := range Judge(nodes...).Findings {
 		said[f.Check] = append(said[f.Check], f.What)
 	}
-	for check, want := range map[string]string{"eviction": "10.0.0.2:6379, 10.0.0.3:6379: when its", "subscriptions": "Redis does", "memory": "0 bytes"} {
+	for check, want := range map[string]string{"eviction": "10.0.0.2:6379, 10.0.0.3:6379: Redis can evict", "subscriptions": "Redis can't detect", "memory": "0 bytes"} {
 		if len(said[check]) != 1 || !strings.HasPrefix(said[check][0], want) {
 			t.Errorf("%s says %q, want one that begins with %q", check, said[check], want)
 		}
@@ -362,7 +364,7 @@ func TestManaged(t *testing.T) {
 	f := healthy()
 	f.Managed, f.Info["maxmemory_policy"] = true, "allkeys-lru"
 	worst := Judge(f).Findings[0]
-	if len(worst.Commands) > 0 || !strings.Contains(worst.Fix, "; this server has no CONFIG SET: look for maxmemory-policy noeviction in") {
+	if len(worst.Commands) > 0 || !strings.Contains(worst.Fix, "; CONFIG SET is unavailable on this server, so set maxmemory-policy noeviction in") {
 		t.Errorf("%+v", worst)
 	}
 }

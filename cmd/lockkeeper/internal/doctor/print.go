@@ -38,7 +38,7 @@ func (r *Report) Print(w io.Writer, width int, colour bool) error {
 		p.wrap(p.paint(OK, "ok"), strings.Join(fine, ", "))
 	}
 	if changes {
-		p.wrap("keep it", "a restart of Redis undoes CONFIG SET and ACL SETUSER, unless you run CONFIG REWRITE (or ACL SAVE) after them")
+		p.wrap("hint", "changes made with CONFIG SET and ACL SETUSER are lost on restart; persist them with CONFIG REWRITE (or ACL SAVE)")
 	}
 	p.wrap(p.paint(r.Verdict, "verdict"), r.verdict())
 	_, err := io.WriteString(w, p.text.String())
@@ -68,11 +68,11 @@ func (r *Report) verdict() string {
 	case Serious:
 		return all + ": fix the serious problems first"
 	case Warning:
-		return all + ": good enough to work with"
+		return all + ": no serious problems found"
 	case Note:
-		return "all is well; " + all
+		return "no problems found; " + all
 	}
-	return "all is well"
+	return "no problems found"
 }
 
 // A printer collects lines.

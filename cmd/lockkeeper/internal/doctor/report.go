@@ -83,7 +83,7 @@ func (f *Finding) nameSettings() {
 	}
 	if len(settings) > 0 {
 		f.Commands = others
-		f.Fix = strings.TrimPrefix(f.Fix+"; ", "; ") + "this server has no CONFIG SET: look for " + strings.Join(settings, ", ") + " in the settings of the service"
+		f.Fix = strings.TrimPrefix(f.Fix+"; ", "; ") + "CONFIG SET is unavailable on this server, so set " + strings.Join(settings, ", ") + " in the settings of your managed service"
 	}
 }
 

@@ -76,8 +76,8 @@ func TestDoctorOfTake(t *testing.T) {
 	s.Server.Do(t, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 	r := diagnose(t, cli.ExitFailed, args...)
 	wantFinding(t, r, "database", doctor.Serious, "flush resume --accept-restored -f ")
-	wantFinding(t, r, "take", doctor.Serious, "also with --allow-eviction")
-	wantFinding(t, r, "take", doctor.Warning, "the last snapshot brings back")
+	wantFinding(t, r, "take", doctor.Serious, "even with --allow-eviction")
+	wantFinding(t, r, "take", doctor.Warning, "the last snapshot restores")
 	s.Exec("DROP TABLE lockkeeper_parked")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "check the table lockkeeper_parked")
 }
@@ -106,7 +106,7 @@ func TestDoctorTriesToWait(t *testing.T) {
 		return words
 	}}
 	wantFinding(t, behind(refusesWait), "take", doctor.Warning, "the server refuses WAIT")
-	wantFinding(t, behind(redistest.WithPolicy("eviction")), "take", doctor.Warning, "a policy that Lockkeeper does not know")
+	wantFinding(t, behind(redistest.WithPolicy("eviction")), "take", doctor.Warning, "an unrecognized eviction policy")
 	silent := redistest.Service{Text: strings.NewReplacer(",lag=0", ",lag=7", ",lag=1", ",lag=7").Replace}
 	wantFinding(t, behind(silent), "take", doctor.Warning, "only 0 of the 1")
 	replica.Pause()

@@ -44,8 +44,8 @@ type Process struct {
 
 // AddFlag gives a command the flag --metrics.
 func AddFlag(c *cobra.Command, address *string) {
-	c.Flags().StringVar(address, "metrics", "", "serve /metrics, /healthz and /readyz of this process, and /check/..., at an `address`, such as "+exampleAddress+
-		"; every client that reaches it sees the names of locks, jobs and tables")
+	c.Flags().StringVar(address, "metrics", "", "serve /metrics, /healthz, /readyz and /check/... on this `address`, such as "+exampleAddress+
+		"; anyone who can connect can see lock, job and table names")
 }
 
 const exampleAddress = "127.0.0.1:7576"
@@ -64,7 +64,7 @@ func Listen(ctx context.Context, log *slog.Logger, address string, conn Conn, pr
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	if err != nil {
-		return nil, cli.Usagef("--metrics %s: %w; write an address of this machine and a free port, as in --metrics %s",
+		return nil, cli.Usagef("--metrics %s: %w; use a local address with a free port, such as --metrics %s",
 			cli.QuoteArg(address), reasonOf(err), exampleAddress)
 	}
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{Prefix: prefix, Logger: slog.New(slog.DiscardHandler)})
@@ -151,19 +151,19 @@ func newProcess(locks *lockkeeper.Client) *Process {
 		Registry:                prometheus.NewRegistry(),
 		locks:                   locks,
 		collector:               monitor.NewCollector(locks),
-		leaders:                 newLeaderGauge(prometheus.NewGaugeVec(gauge("leader", "1 while this process has the lock of its work, and 0 while it stands by."), []string{"name"})),
-		reloadOK:                prometheus.NewGaugeVec(gauge("schedule_reload_ok", "0 if the last reload of the schedule file failed, and otherwise 1. Only with --reload."), []string{"schedule"}),
-		leases:                  prometheus.NewGauge(gauge("leases", "Locks that this process holds.")),
-		lost:                    prometheus.NewCounter(counter("leases_lost_total", "Locks that this process lost before it released them.")),
-		late:                    prometheus.NewCounter(counter("woken_late_total", "Times that this process was late to renew or check its locks, because it got too little CPU, or it or its machine was stopped.")),
-		renewals:                prometheus.NewCounterVec(counter("renewals_total", "Requests to renew locks, by result: ok or failed."), []string{"result"}),
-		renewalSeconds:          prometheus.NewHistogram(seconds("renewal", "Time that Redis took to renew locks.")),
-		wait:                    prometheus.NewHistogram(seconds("wait", "Time that this process waited for a lock until it got it or gave up.")),
-		runs:                    prometheus.NewCounterVec(counter("schedule_runs_total", "Runs that have ended on this process, by outcome; a run with retries counts once."), []string{"schedule", "name", "outcome"}),
-		flushRows:               prometheus.NewCounterVec(counter("flush_rows_total", "Rows that this process has written, by op: upsert or delete."), []string{"name", "table", "op"}),
-		flushTaken:              prometheus.NewCounterVec(counter("flush_taken_entries_total", "Entries that this process has taken from Redis and written."), []string{"name", "table"}),
-		flushDropped:            prometheus.NewCounterVec(counter("flush_dropped_values_total", "Values that this process has dropped for lack of a row or its parent (no_row: drop)."), []string{"name", "table"}),
-		flushTransactionSeconds: prometheus.NewHistogramVec(seconds("flush_transaction", "Time that a transaction of the database took."), []string{"name"}),
+		leaders:                 newLeaderGauge(prometheus.NewGaugeVec(gauge("leader", "1 if this process holds the lock for its work, 0 if it is a standby."), []string{"name"})),
+		reloadOK:                prometheus.NewGaugeVec(gauge("schedule_reload_ok", "0 if the last reload of the schedule config file failed, 1 otherwise. Requires --reload."), []string{"schedule"}),
+		leases:                  prometheus.NewGauge(gauge("leases", "Number of locks held by this process.")),
+		lost:                    prometheus.NewCounter(counter("leases_lost_total", "Total number of locks that this process lost before releasing them.")),
+		late:                    prometheus.NewCounter(counter("woken_late_total", "Total number of times this process was late to renew or check its locks because of CPU starvation or a suspended process or host.")),
+		renewals:                prometheus.NewCounterVec(counter("renewals_total", "Total number of lock renewal requests, by result (ok or failed)."), []string{"result"}),
+		renewalSeconds:          prometheus.NewHistogram(seconds("renewal", "Duration of lock renewal requests.")),
+		wait:                    prometheus.NewHistogram(seconds("wait", "Time spent waiting for a lock, whether or not it was acquired.")),
+		runs:                    prometheus.NewCounterVec(counter("schedule_runs_total", "Total number of runs finished by this process, by outcome. A run with retries counts once."), []string{"schedule", "name", "outcome"}),
+		flushRows:               prometheus.NewCounterVec(counter("flush_rows_total", "Total number of rows written by this process, by operation (upsert or delete)."), []string{"name", "table", "op"}),
+		flushTaken:              prometheus.NewCounterVec(counter("flush_taken_entries_total", "Total number of entries that this process consumed from Redis and wrote to the database."), []string{"name", "table"}),
+		flushDropped:            prometheus.NewCounterVec(counter("flush_dropped_values_total", "Total number of values dropped by this process because their row or its parent row was missing (no_row: drop)."), []string{"name", "table"}),
+		flushTransactionSeconds: prometheus.NewHistogramVec(seconds("flush_transaction", "Duration of database transactions."), []string{"name"}),
 	}
 	p.MustRegister(p.leaders.vec, p.reloadOK, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTaken, p.flushDropped, p.flushTransactionSeconds)
 	return p

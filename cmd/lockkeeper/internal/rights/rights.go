@@ -161,8 +161,8 @@ func quoted(word string) string {
 
 // How locks work without some of the rights. Without the other rights, they do not work.
 const (
-	NobodyWoken = "waiters get no message, and poll for the lock"
-	DeadServed  = "a waiter that has died is given the lock once, for a few seconds"
+	NobodyWoken = "waiters poll for the lock instead of being notified"
+	DeadServed  = "a dead waiter is handed the lock once, which blocks it for a few seconds"
 	NoList      = "locks can't be listed"
 )
 

@@ -56,7 +56,7 @@ func TestRunMetricsAddressTaken(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t) // the server has the port
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--metrics", server.Addr(), "x", "--", "echo", "never")
-	r.Want(t, cli.ExitUsage, "", `lockkeeper: --metrics "`+server.Addr()+`": bind: address already in use; write an address of this machine and a free port`)
+	r.Want(t, cli.ExitUsage, "", `lockkeeper: --metrics "`+server.Addr()+`": bind: address already in use; use a local address with a free port`)
 	if keys := server.Do(t, "DBSIZE"); r.Stdout != "" || keys != int64(0) {
 		t.Errorf("it has said %q, and Redis has %v keys", r.Stdout, keys)
 	}

@@ -48,7 +48,7 @@ func TestRunUsage(t *testing.T) {
 		"--slots 10001 x -- ls":               "--slots 10001: must be between 1 and 10000",
 		"--slots 2 --shared x -- ls":          "--slots and --shared are mutually exclusive",
 		"a}b -- ls":                           "braces must form a hash tag",
-		"--metrics 7576 x -- ls":              `--metrics "7576": missing port in address; write an address of this machine and a free port, as in --metrics 127.0.0.1:7576`,
+		"--metrics 7576 x -- ls":              `--metrics "7576": missing port in address; use a local address with a free port, such as --metrics 127.0.0.1:7576`,
 	} {
 		r := clitest.Run(t, append([]string{"run"}, strings.Fields(args)...)...)
 		r.Want(t, cli.ExitUsage, "", want)
