@@ -103,140 +103,222 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	c := stored.Control
+	control := stored.Control
 	s := Status{
-		Oldest:  max(stored.Dirty.Oldest, stored.Waiting.Oldest),
-		Unaged:  stored.Intake,
-		Waiting: stored.Waiting.Keys,
-		Parked:  stored.Parked,
-		Epoch:   stored.Epoch,
-		Pauses:  exportPauses(c.Pauses()),
-		Members: parseMembers(stored.Reports),
-		Loading: c.IsLoading(),
-		Polls:   e.job.Routes.Polls() || c.Mappings().Polls,
-
-		Rewriting:    c.IsRewriteDue(),
-		Losses:       lists.Map(c.Losses(), func(l ledger.Loss) Loss { return Loss(l) }),
-		StrandedJobs: c.StrandedJobs(),
-
-		scanRequest: c.ScanRequest(),
+		Parked:       stored.Parked,
+		Epoch:        stored.Epoch,
+		Pauses:       exportPauses(control.Pauses()),
+		Members:      parseMembers(stored.Reports),
+		Loading:      control.IsLoading(),
+		Polls:        e.job.Routes.Polls() || control.Mappings().Polls,
+		Rewriting:    control.IsRewriteDue(),
+		Losses:       lists.Map(control.Losses(), func(l ledger.Loss) Loss { return Loss(l) }),
+		StrandedJobs: control.StrandedJobs(),
+		scanRequest:  control.ScanRequest(),
 	}
-	s.StepDown, _ = c.StepDown()
-	if c.IsHalted() {
-		lost, at := c.LostWrites()
-		s.Emptied = &Emptied{c.HaltedSince(), c.LoadedTables(), c.HasGoneBack(), lost.Seconds(), at}
+	s.StepDown, _ = control.StepDown()
+	s.setHalts(control)
+	s.setDirtyKeys(stored, e.job.Routes)
+	s.setBacklogs(control)
+	e.setMappings(&s, control.Mappings())
+
+	s.Successor, err = e.findSuccessor(ctx, &s, control)
+	if err != nil {
+		return s, err
 	}
-	e.describeMappings(&s, c.Mappings())
-	marks := stored.Dirty.Keys + s.Waiting
-	for i, held := range stored.Held {
-		if held.Keys > 0 {
-			s.Held = append(s.Held, Held{e.job.Routes[i].Name, held.Keys, held.Oldest})
-			marks, s.Oldest = marks+held.Keys, max(s.Oldest, held.Oldest)
+	return s, nil
+}
+
+// setHalts sets the fields that describe a halt after a data loss or a restore.
+func (s *Status) setHalts(control ledger.Control) {
+	if control.IsHalted() {
+		lost, lostAt := control.LostWrites()
+		s.Emptied = &Emptied{
+			Since:       control.HaltedSince(),
+			Loaded:      control.LoadedTables(),
+			GoneBack:    control.HasGoneBack(),
+			LostSeconds: lost.Seconds(),
+			LostAt:      lostAt,
 		}
 	}
-	if worker := s.judgeProgress().Worker; worker >= 0 {
-		s.Backlogs = s.Members[worker].Backlogs
+	if at := control.RestoredAt(); at > 0 {
+		s.Restored = time.UnixMicro(at).UTC()
 	}
-	if count := c.EntryCount(); count.Epoch == s.Epoch {
-		s.addEntryCount(count, c.ReadAt())
+	if gap := control.Gap(); gap.Older != "" {
+		s.Gap = &Gap{Older: gap.Older, Entries: gap.Entries, Seconds: gap.Lasts.Seconds()}
+	}
+}
+
+// setDirtyKeys sets the number and age of the dirty keys.
+func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
+	s.Oldest = max(stored.Dirty.Oldest, stored.Waiting.Oldest)
+	s.Unaged = stored.Intake
+	s.Waiting = stored.Waiting.Keys
+
+	marked := stored.Dirty.Keys + stored.Waiting.Keys
+	for i, held := range stored.Held {
+		if held.Keys == 0 {
+			continue
+		}
+		s.Held = append(s.Held, Held{Table: routes[i].Name, Keys: held.Keys, Oldest: held.Oldest})
+		s.Oldest = max(s.Oldest, held.Oldest)
+		marked += held.Keys
+	}
+	s.Stranded = max(0, stored.Versions-marked)
+	s.Dirty = marked + s.Unaged + s.Stranded
+}
+
+// setBacklogs sets the backlogs of the Take mappings, and includes their age in s.Oldest.
+func (s *Status) setBacklogs(control ledger.Control) {
+	if active := s.judgeProgress().Worker; active >= 0 {
+		s.Backlogs = slices.Clone(s.Members[active].Backlogs)
+	}
+	if count := control.EntryCount(); count.Epoch == s.Epoch {
+		s.addEntryCount(count, control.ReadAt())
 	}
 	for _, backlog := range s.Backlogs {
 		s.Oldest = max(s.Oldest, backlog.Oldest)
 	}
-	if at := c.RestoredAt(); at > 0 {
-		s.Restored = time.UnixMicro(at).UTC()
-	}
-	if gap := c.Gap(); gap.Older != "" {
-		s.Gap = &Gap{gap.Older, gap.Entries, gap.Lasts.Seconds()}
-	}
-	s.Stranded = max(0, stored.Versions-marks)
-	s.Dirty = marks + s.Unaged + s.Stranded
-	s.Successor, err = e.findSuccessor(ctx, &s, c)
-	return s, err
 }
 
-// findSuccessor returns Status.Successor. The marks that a worker has left do not count: the successor's scans find these changes.
-func (e *Engine) findSuccessor(ctx context.Context, s *Status, c ledger.Control) (string, error) {
-	successor := c.Successor(s.Epoch)
-	if successor == "" || s.Parked+s.Unaged > 0 {
+// addEntryCount adds the consumed entries that are stored only in the database. Those that are waiting for their rows
+// count toward the backlog.
+func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
+	s.Parked += count.Unlisted
+	for _, table := range slices.Sorted(maps.Keys(count.Busy)) {
+		busy := count.Busy[table]
+		backlog := s.findOrAddBacklog(table)
+		backlog.Entries += busy.Entries
+		backlog.Oldest = max(backlog.Oldest, now.Sub(time.UnixMicro(busy.FirstID)))
+
+		s.Busy += busy.Entries
+		if s.busyEntries.FirstID == 0 || busy.FirstID < s.busyEntries.FirstID {
+			s.busyEntries.FirstID = busy.FirstID
+		}
+		s.busyEntries.LastID = max(s.busyEntries.LastID, busy.LastID)
+	}
+}
+
+func (s *Status) findOrAddBacklog(table string) *Backlog {
+	for i := range s.Backlogs {
+		if s.Backlogs[i].Table == table {
+			return &s.Backlogs[i]
+		}
+	}
+	s.Backlogs = append(s.Backlogs, Backlog{Table: table})
+	return &s.Backlogs[len(s.Backlogs)-1]
+}
+
+// setMappings sets s.Config and s.Mappings. An observer has no mappings of its own, so it uses the workers'.
+func (e *Engine) setMappings(s *Status, recorded ledger.Mappings) {
+	s.Config = hashMappings(e.cfg.Mappings...)
+	isObserver := e.sink.Sink == nil
+	if !isObserver {
+		s.Mappings = countMappings(e.job.Routes)
+		return
+	}
+	s.Mappings = MappingCounts{
+		All:      len(recorded.Tables),
+		Taking:   len(recorded.Taken),
+		NeedLoad: len(recorded.Tables) - len(recorded.Taken),
+	}
+	if len(s.Members) == 0 {
+		return
+	}
+	newest := slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) })
+	s.Config = newest.Config
+	s.Mappings = cmp.Or(newest.Mappings, s.Mappings) // older workers report no counts
+}
+
+func countMappings(routes route.Routes) MappingCounts {
+	counts := MappingCounts{All: len(routes)}
+	for _, r := range routes {
+		if r.Take {
+			counts.Taking++
+		}
+		if !r.NeedsLoad() {
+			continue
+		}
+		counts.NeedLoad++
+		if reconcile.WhyUnloadable(routes, r) != "" {
+			counts.Unloadable++
+		}
+	}
+	return counts
+}
+
+// findSuccessor returns Status.Successor. It ignores keys that a worker marked as dirty, because the successor's scans
+// find those changes.
+func (e *Engine) findSuccessor(ctx context.Context, s *Status, control ledger.Control) (string, error) {
+	successor := control.Successor(s.Epoch)
+	if successor == "" || s.Parked > 0 || s.Unaged > 0 {
 		return "", nil
 	}
-	if isLeft, err := e.job.Ledger.HasMarksOfApplication(ctx); isLeft || err != nil {
+	hasMarks, err := e.job.Ledger.HasMarksOfApplication(ctx)
+	if err != nil {
 		return "", err
+	}
+	if hasMarks {
+		return "", nil
 	}
 	return successor, nil
 }
 
-// describeMappings sets what a status says about the mappings. An observer has none, and goes by what the workers say.
-func (e *Engine) describeMappings(s *Status, recorded ledger.Mappings) {
-	s.Config = hashMappings(e.cfg.Mappings...)
-	if e.sink.Sink != nil {
-		s.Mappings = countMappings(e.job.Routes)
-		return
-	}
-	s.Mappings = MappingCounts{All: len(recorded.Tables), Taking: len(recorded.Taken), NeedLoad: len(recorded.Tables) - len(recorded.Taken)}
-	if len(s.Members) > 0 {
-		newest := slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) })
-		s.Config, s.Mappings = newest.Config, cmp.Or(newest.Mappings, s.Mappings)
-	}
-}
-
-func countMappings(routes route.Routes) MappingCounts {
-	loaded := routes.Filter((*route.Route).NeedsLoad)
-	return MappingCounts{
-		All:        len(routes),
-		Taking:     len(routes.Filter(func(r *route.Route) bool { return r.Take })),
-		NeedLoad:   len(loaded),
-		Unloadable: len(loaded.Filter(func(r *route.Route) bool { return reconcile.WhyUnloadable(routes, r) != "" })),
-	}
-}
-
-// addEntryCount adds the taken entries that only the database has. Those that wait for their rows are a backlog.
-func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
-	s.Parked += count.Unlisted
-	s.Backlogs = slices.Clone(s.Backlogs)
-	for _, table := range slices.Sorted(maps.Keys(count.Busy)) {
-		list, all := count.Busy[table], &s.busyEntries
-		i := slices.IndexFunc(s.Backlogs, func(b Backlog) bool { return b.Table == table })
-		if i < 0 {
-			i = len(s.Backlogs)
-			s.Backlogs = append(s.Backlogs, Backlog{Table: table})
-		}
-		s.Backlogs[i].Entries += list.Entries
-		s.Backlogs[i].Oldest = max(s.Backlogs[i].Oldest, now.Sub(time.UnixMicro(list.FirstID)))
-		s.Busy += list.Entries
-		all.FirstID = min(list.FirstID, cmp.Or(all.FirstID, list.FirstID))
-		all.LastID = max(list.LastID, all.LastID)
-	}
-}
-
-// listScanned returns the mappings whose changes a running process finds by itself.
+// listScanned returns the mappings whose changes a running worker will find by scanning.
 func (s *Status) listScanned() []string {
 	progress := s.judgeProgress()
-	process := progress.Worker
-	if process < 0 {
-		process = progress.Candidate
-	}
-	if process < 0 || progress.AwaitsLoad() {
+	if progress.AwaitsLoad() {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Collect(maps.Keys(s.Members[process].ScanDelays)), func(table string) bool {
-		return slices.ContainsFunc(progress.Obstacles, func(o flushstate.Obstacle) bool { return o.Table == table })
-	})
+	member, _ := findWorker(s, progress)
+	scanned := maps.Clone(member.ScanDelays)
+	for _, obstacle := range progress.Obstacles {
+		delete(scanned, obstacle.Table)
+	}
+	return slices.Collect(maps.Keys(scanned))
 }
 
-// judgeProgress says what is in the job's way, apart from its lock. monitor.JudgeProgress passes on the same facts.
+// judgeProgress returns what is blocking the job, except for reasons that depend on its lock.
 func (s *Status) judgeProgress() flushstate.Progress {
-	facts := flushstate.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
-	facts.Pauses = lists.Map(s.Pauses, func(p Pause) flushstate.PauseFacts { return flushstate.PauseFacts{Table: p.Table, Retries: p.Retries} })
-	for _, m := range s.Members {
-		member := flushstate.MemberFacts{Epoch: m.Epoch, Age: m.Age, IsReady: m.Ready, HasTrouble: m.Trouble != "" && m.Trouble != ErrSteppedDown.Error()}
-		for _, scan := range m.Scans {
-			member.Scans = append(member.Scans, flushstate.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
-		}
-		facts.Members = append(facts.Members, member)
+	return flushstate.JudgeFlush(s.Facts())
+}
+
+// Facts lets the lockkeeper command and the dashboard derive the job's state from the same input as this package.
+// Its result is internal and not part of the stable API.
+func (s *Status) Facts() flushstate.FlushFacts {
+	return flushstate.FlushFacts{
+		Epoch:    s.Epoch,
+		Emptied:  s.Emptied != nil,
+		GoneBack: s.Emptied != nil && s.Emptied.GoneBack,
+		Loading:  s.Loading,
+		Restored: !s.Restored.IsZero(),
+		Lock:     flushstate.LockUnknown,
+		Pauses:   lists.Map(s.Pauses, pauseFacts),
+		Members:  lists.Map(s.Members, memberFacts),
 	}
-	return flushstate.JudgeFlush(facts)
+}
+
+func pauseFacts(p Pause) flushstate.PauseFacts {
+	return flushstate.PauseFacts{Table: p.Table, Retries: p.Retries}
+}
+
+func memberFacts(m Member) flushstate.MemberFacts {
+	return flushstate.MemberFacts{
+		Epoch:      m.Epoch,
+		Age:        m.Age,
+		IsReady:    m.Ready,
+		HasTrouble: flushstate.IsFailure(m.Trouble, m.TroubleSource),
+		Scans:      lists.Map(m.Scans, scanFacts),
+	}
+}
+
+func scanFacts(scan ScanResult) flushstate.ScanFacts {
+	return flushstate.ScanFacts{
+		Table:       scan.Table,
+		Failed:      scan.Trouble != "",
+		Refused:     scan.Refused,
+		NothingFits: scan.NothingFits,
+	}
 }
 
 // IsReady reports whether [Engine.Run] has reached the job's database and found Lockkeeper's tables there. Halts

@@ -335,12 +335,3 @@ func (p Progress) LastingVacancy(vacantFor, ttl time.Duration) *Obstacle {
 	}
 	return p.Find(ForeignLock)
 }
-
-// The sources of the trouble that a process reports. They are stored in Redis.
-const (
-	TroubleOfRedis         = "redis"
-	TroubleOfDatabase      = "database"
-	TroubleOfOtherDatabase = "other_database"
-	TroubleOfDroppedTables = "dropped_tables"
-	TroubleOfRemadeTables  = "remade_tables"
-)

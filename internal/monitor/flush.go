@@ -49,6 +49,7 @@ type Flush struct {
 	inLine  int    // processes that wait for the lock
 	refusal *State // see WithRefusal
 
+	progress     flushstate.Progress
 	mappings     flush.MappingCounts
 	parkedCauses parkedCauses
 }
@@ -113,7 +114,8 @@ func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now 
 	status := copyFlush(s, lock, now)
 	status.Job = job
 	status.of = of
-	for i, role := range status.Progress().Roles {
+	status.progress = JudgeProgress(s, lock)
+	for i, role := range status.progress.Roles {
 		status.Processes[i].Role = string(role)
 	}
 	status.Judge()
@@ -199,7 +201,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		scanDelays:    m.ScanDelays,
 		troubleSource: m.TroubleSource,
 	}
-	if m.TroubleSource == "" && m.Trouble == releasedPause {
+	if flushstate.IsLegacyPause(m.Trouble, m.TroubleSource) {
 		p.Trouble = "" // a pause is no trouble, and is reported elsewhere
 	}
 	return p
@@ -243,13 +245,16 @@ func (s *Flush) Standbys() int {
 	return n
 }
 
-// Worker returns the process that reports that it is active, or nil.
+// Worker returns the active worker with the latest epoch, or nil. It also works on a Flush decoded from JSON.
 func (s *Flush) Worker() *FlushProcess {
-	i := s.Progress().Worker
-	if i < 0 {
-		return nil
+	var latest *FlushProcess
+	for i := range s.Processes {
+		p := &s.Processes[i]
+		if p.Role == RoleActive && (latest == nil || p.Epoch > latest.Epoch) {
+			latest = p
+		}
 	}
-	return &s.Processes[i]
+	return latest
 }
 
 // NoFlush returns the state of a job while Redis does not answer.
@@ -261,5 +266,7 @@ func NoFlush(of Origin, job string, err error) *Flush {
 		Held:   []FlushHeld{}, Pauses: []FlushPause{}, Processes: []FlushProcess{},
 		At: time.Now().UTC().Truncate(time.Millisecond),
 		of: of,
+
+		progress: JudgeProgress(flush.Status{}, lockkeeper.State{}),
 	}
 }

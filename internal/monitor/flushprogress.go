@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -10,38 +9,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// flushstate.JudgeFlush decides what is in the way of a job. This file gives it the facts, and puts its answer into words.
+// flushstate.JudgeFlush decides what is blocking a job. This file turns its verdict into states and messages.
 
-// JudgeProgress says what is in the way of a job with this status and this lock.
+// JudgeProgress returns what is blocking a job, given its status and its lock.
 func JudgeProgress(s flush.Status, lock lockkeeper.State) flushstate.Progress {
-	return copyFlush(s, lock, time.Time{}).Progress()
-}
-
-// Progress says what is in the way of the job. Package flush passes on the same facts for Engine.AwaitScans.
-func (s *Flush) Progress() flushstate.Progress {
-	facts := flushstate.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
+	facts := s.Facts()
 	switch {
-	case s.Active == nil:
+	case !lock.Held:
 		facts.Lock = flushstate.LockFree
-	case s.Active.Foreign:
+	case lock.Holder.Foreign:
 		facts.Lock = flushstate.LockForeign
 	default:
 		facts.Lock = flushstate.LockHeld
 	}
-	for _, p := range s.Pauses {
-		facts.Pauses = append(facts.Pauses, flushstate.PauseFacts{Table: p.Table, Retries: p.Retries})
-	}
-	for i := range s.Processes {
-		p := &s.Processes[i]
-		hasTrouble := p.Trouble != "" && p.Trouble != flush.ErrSteppedDown.Error() // such a process soon stands for election again
-		member := flushstate.MemberFacts{Epoch: p.Epoch, Age: text.FromSeconds(p.SaidSeconds), IsReady: p.Ready, HasTrouble: hasTrouble}
-		for _, scan := range p.Scans {
-			member.Scans = append(member.Scans, flushstate.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
-		}
-		facts.Members = append(facts.Members, member)
-	}
 	return flushstate.JudgeFlush(facts)
 }
+
+// Progress returns what was blocking the job when its status was read.
+func (s *Flush) Progress() flushstate.Progress { return s.progress }
 
 // describeObstacles returns one state for each kind of obstacle, the most urgent first.
 func (s *Flush) describeObstacles() []State {
@@ -60,15 +45,13 @@ func (s *Flush) describeObstacles() []State {
 func (s *Flush) describeObstacle(o flushstate.Obstacle) *State {
 	switch o.Reason {
 	case flushstate.Loading:
-		return newState(StateLoading, "flush load is filling Redis from the rows, and the workers wait for it; "+s.Remaining(), "")
+		return s.describeLoading()
 	case flushstate.ForeignLock:
 		return s.describeForeignLock()
 	case flushstate.JobPaused:
-		p := s.Pauses[o.Index]
-		return newState(StatePaused, fmt.Sprintf("%s: %s; %s", p.describeStart(), text.Line(p.Reason), s.Remaining()), "to resume it: "+s.of.Command("resume"))
+		return s.describeJobPause(&s.Pauses[o.Index])
 	case flushstate.StandbyTrouble:
-		p := &s.Processes[o.Index]
-		return s.describeTrouble(p, fmt.Sprintf("no process is active, and %s says: %s; %s", p.Label, text.Line(p.Trouble), s.Remaining()))
+		return s.describeStandbyTrouble(&s.Processes[o.Index])
 	case flushstate.Takeover:
 		return s.describeTakeover()
 	case flushstate.NoProcess:
@@ -81,21 +64,39 @@ func (s *Flush) describeObstacle(o flushstate.Obstacle) *State {
 		scan := s.Scans()[o.Index]
 		return s.of.DescribeRefusedScan(scan.Table, scan.Keys, scan.Gone)
 	case flushstate.ScanFailed:
-		scan := s.Scans()[o.Index]
-		_, do := s.classifyTrouble(scan.Trouble, scan.TroubleSource)
-		return newState(StateScanFailed, fmt.Sprintf("changes of the table %s may not arrive; %s says: %s", scan.Table, s.Worker().Label, text.Line(scan.Trouble)), do)
+		return s.describeFailedScan(s.Scans()[o.Index])
 	case flushstate.NothingFits:
 		return s.describeNothingFits(s.Scans()[o.Index])
 	}
 	return s.describeHalt(o.Reason)
 }
 
+func (s *Flush) describeLoading() *State {
+	return newState(StateLoading, "flush load is filling Redis from the rows, and the workers wait for it; "+s.Remaining(), "")
+}
+
+func (s *Flush) describeJobPause(p *FlushPause) *State {
+	what := fmt.Sprintf("%s: %s; %s", p.describeStart(), text.Line(p.Reason), s.Remaining())
+	return newState(StatePaused, what, "to resume it: "+s.of.Command("resume"))
+}
+
+func (s *Flush) describeStandbyTrouble(p *FlushProcess) *State {
+	what := fmt.Sprintf("no process is active, and %s says: %s; %s", p.Label, text.Line(p.Trouble), s.Remaining())
+	return s.describeTrouble(p, what)
+}
+
 func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
-	comfort := "nothing is lost, "
-	if p.troubleSource == flushstate.TroubleOfDroppedTables {
-		comfort = ""
+	what := fmt.Sprintf("%s says: %s; ", p.Label, text.Line(p.Trouble))
+	if p.troubleSource != flushstate.TroubleOfDroppedTables {
+		what += "nothing is lost, "
 	}
-	return s.describeTrouble(p, fmt.Sprintf("%s says: %s; %s%s", p.Label, text.Line(p.Trouble), comfort, s.Remaining()))
+	return s.describeTrouble(p, what+s.Remaining())
+}
+
+func (s *Flush) describeFailedScan(scan flush.ScanResult) *State {
+	what := fmt.Sprintf("changes of the table %s may not arrive; %s says: %s", scan.Table, s.Worker().Label, text.Line(scan.Trouble))
+	_, remedy := s.classifyTrouble(scan.Trouble, scan.TroubleSource)
+	return newState(StateScanFailed, what, remedy)
 }
 
 func (s *Flush) describeForeignLock() *State {
@@ -113,7 +114,8 @@ func (s *Flush) describeTakeover() *State {
 			running++
 		}
 	}
-	return newState(StateInactive, fmt.Sprintf("%s by, and one should be active in a moment; %s", text.Count(running, "process stands", "processes stand"), s.Remaining()), "")
+	what := text.Count(running, "process stands", "processes stand") + " by, and one should be active in a moment; " + s.Remaining()
+	return newState(StateInactive, what, "")
 }
 
 func (s *Flush) describeNoProcess() *State {

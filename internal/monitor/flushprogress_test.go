@@ -1,7 +1,9 @@
 package monitor
 
 import (
+	"reflect"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -43,6 +45,29 @@ func TestStateOfTrouble(t *testing.T) {
 		got := NewFlush(Origin{}, "players", status, lockkeeper.State{Held: true}, now).States[0]
 		if got.Name != tt.state || !got.Fails || (got.Name != StateOther && got.Do != tt.do) {
 			t.Errorf("%q from %q: %+v, want %s with %q", tt.trouble, tt.source, got, tt.state, tt.do)
+		}
+	}
+}
+
+func TestEngineAndMonitorReachTheSameVerdict(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		worker flush.Member
+		writes bool
+	}{
+		"healthy":                 {flush.Member{Epoch: 1}, true},
+		"failing":                 {flush.Member{Epoch: 1, Trouble: "EOF"}, false},
+		"stepping down":           {flush.Member{Epoch: 1, Trouble: flush.ErrSteppedDown.Error()}, true},
+		"older worker, resumed":   {flush.Member{Epoch: 1, Trouble: "flush: the job is paused"}, true},
+		"just before the timeout": {flush.Member{Epoch: 1, Age: flush.MemberTimeout - time.Microsecond}, true},
+	} {
+		status := flush.Status{Epoch: 1, Members: []flush.Member{tt.worker}}
+		engine := flushstate.JudgeFlush(status.Facts())
+		if monitor := judgeFlush(status).Progress(); !reflect.DeepEqual(engine, monitor) {
+			t.Errorf("%s: the engine's verdict is %+v, but the monitor's is %+v", name, engine, monitor)
+		}
+		if got := engine.WritesAllMappings(); got != tt.writes {
+			t.Errorf("%s: WritesAllMappings() = %t, want %t", name, got, tt.writes)
 		}
 	}
 }

@@ -101,7 +101,6 @@ func (s *Flush) suggestForDroppedTables(goOn string) string {
 const (
 	releasedOtherDatabase = "flush: this is another database than the one that the job was flushed into"
 	releasedRedis         = ": Redis: "
-	releasedPause         = "flush: the job is paused"
 )
 
 // guessTroubleSource returns the source of the trouble of such a worker.
