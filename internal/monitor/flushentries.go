@@ -59,6 +59,17 @@ func (s *Flush) Amount() string {
 	return ""
 }
 
+// isOldestKnown reports whether OldestSeconds is a measurement, rather than zero for lack of one.
+func (s *Flush) isOldestKnown() bool {
+	if s.OldestSeconds > 0 {
+		return true
+	}
+	if s.Unaged > 0 {
+		return false
+	}
+	return s.Amount() != "" || !s.Polls || s.isPolling()
+}
+
 // OldestChange returns the age of the oldest change in a few words, or why there is none.
 func (s *Flush) OldestChange() string {
 	switch {

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/text"
@@ -23,6 +24,12 @@ func (r *Rates) String() string {
 		line += ", empty in " + text.Duration(text.FromSeconds(r.EmptySeconds))
 	}
 	return line
+}
+
+// HasRates reports whether s.Rates is based on current reports from the workers.
+func (s *Flush) HasRates() bool {
+	isReporting := func(p FlushProcess) bool { return p.Role != RoleSilent }
+	return s.Rates != nil && slices.ContainsFunc(s.Processes, isReporting)
 }
 
 // A Meter calculates rates from a series of statuses.

@@ -15,6 +15,9 @@ const (
 	// recordEvery is how often the collector looks for changes while no caller asks.
 	recordEvery = 5 * time.Second
 
+	// SampleMaxAge is how long a measurement counts as current.
+	SampleMaxAge = 3 * recordEvery
+
 	// maxChanges is how many changes a record keeps.
 	maxChanges = 100
 
@@ -37,9 +40,27 @@ type Change struct {
 
 // A Sample is the state of a flush at one moment.
 type Sample struct {
-	At     time.Time
-	Oldest time.Duration // how long the oldest change had waited
-	Out    float64       // flushed keys a second
+	At time.Time
+
+	Oldest      time.Duration // the age of the oldest pending change
+	OldestKnown bool
+
+	Out      float64 // keys flushed per second
+	OutKnown bool
+}
+
+func newSample(f *Flush, now time.Time) Sample {
+	s := Sample{At: now}
+	if now.Sub(f.At) > SampleMaxAge { // reads are failing, and f is the last known state
+		return s
+	}
+	s.Oldest = f.oldest()
+	s.OldestKnown = f.isOldestKnown()
+	if f.HasRates() {
+		s.Out = f.Rates.Out
+		s.OutKnown = true
+	}
+	return s
 }
 
 // A record has the changes between overviews, and the samples of flushes.
@@ -159,11 +180,7 @@ func (r *record) takeLocks(o *Overview) {
 func (r *record) takeFlushes(o *Overview) {
 	for _, f := range o.Flushes {
 		if n := len(r.tracks[f.Job]); n == 0 || o.At.Sub(r.tracks[f.Job][n-1].At) >= recordEvery*9/10 {
-			s := Sample{At: o.At, Oldest: f.oldest()}
-			if f.Rates != nil {
-				s.Out = f.Rates.Out
-			}
-			track := append(r.tracks[f.Job], s)
+			track := append(r.tracks[f.Job], newSample(f, o.At))
 			old := slices.IndexFunc(track, func(s Sample) bool { return o.At.Sub(s.At) <= trackFor })
 			r.tracks[f.Job] = track[old:]
 		}

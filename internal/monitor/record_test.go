@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
 )
 
 // If an overview has only some of the locks, a new lock in it may have been held before.
@@ -34,6 +35,31 @@ func TestChangesOfManyLocks(t *testing.T) {
 	} {
 		if got := look(tt.held, tt.names...); got != tt.want {
 			t.Errorf("%d: %d changes, want %d", i, got, tt.want)
+		}
+	}
+}
+
+func TestSampleMarksUnknownValues(t *testing.T) {
+	t.Parallel()
+	active := []flush.Member{{Epoch: 1, Scans: []flush.ScanResult{{Table: "views"}}}}
+	silent := []flush.Member{{Epoch: 1, Age: time.Minute}}
+	for name, tt := range map[string]struct {
+		status                flush.Status
+		age                   time.Duration
+		oldestKnown, outKnown bool
+	}{
+		"idle take mapping":     {status: flush.Status{Polls: true, Members: active}, oldestKnown: true, outKnown: true},
+		"halted take mapping":   {status: flush.Status{Polls: true, Members: active, Restored: now}, outKnown: true},
+		"silent worker":         {status: flush.Status{Polls: true, Members: silent}},
+		"dirty key, no worker":  {status: flush.Status{Dirty: 1, Oldest: time.Second}, oldestKnown: true},
+		"key of unknown age":    {status: flush.Status{Dirty: 1, Unaged: 1, Members: active}, outKnown: true},
+		"status is out of date": {status: flush.Status{Members: active}, age: time.Minute},
+	} {
+		f := judgeFlush(tt.status)
+		f.Rates = &Rates{}
+		got := newSample(f, now.Add(tt.age))
+		if got.OldestKnown != tt.oldestKnown || got.OutKnown != tt.outKnown {
+			t.Errorf("%s: got %+v, want OldestKnown %t and OutKnown %t", name, got, tt.oldestKnown, tt.outKnown)
 		}
 	}
 }

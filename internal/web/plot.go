@@ -12,73 +12,95 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// A plot shows a value over the last hour, or since the server was started.
+// A plot charts a value over the last hour, or since the server started.
 type plot struct {
-	Title, Now, Most, Window string
-	SVG                      template.HTML
+	Title, Summary, Now, Window string
+	SVG                         template.HTML
 }
 
 const (
-	plotEvery  = 15 * time.Second // the time that one point covers, with several samples
-	plotHeight = 100
+	plotEvery     = 15 * time.Second // the period that one point covers
+	minPlotWindow = 2 * time.Minute
+	plotHeight    = 100
+	plotHeadroom  = 4 // keeps the line at the peak from being clipped
+
+	// unknown is drawn as a gap. It is less than any measurement.
+	unknown = -1.0
 )
 
-// plotsOf draws two plots of a flush: the age of the oldest change, and the rate.
+// plotsOf charts a flush job's lag and throughput.
 func plotsOf(samples []monitor.Sample, now time.Time) []plot {
-	age := func(s monitor.Sample) float64 { return s.Oldest.Seconds() }
-	out := func(s monitor.Sample) float64 { return s.Out }
 	return []plot{
-		newPlot("Oldest change", samples, now, age, func(v float64) string { return span(text.FromSeconds(v)) }),
-		newPlot("Keys flushed", samples, now, out, func(v float64) string { return rate(v) + "/s" }),
+		newPlot("Oldest change", samples, now, lagOf, func(v float64) string { return span(text.FromSeconds(v)) }),
+		newPlot("Keys flushed", samples, now, throughputOf, func(v float64) string { return rate(v) + "/s" }),
 	}
 }
 
-func newPlot(title string, samples []monitor.Sample, now time.Time, value func(monitor.Sample) float64, show func(float64) string) plot {
-	window := 2 * time.Minute
+func lagOf(s monitor.Sample) float64 {
+	if !s.OldestKnown {
+		return unknown
+	}
+	return s.Oldest.Seconds()
+}
+
+func throughputOf(s monitor.Sample) float64 {
+	if !s.OutKnown {
+		return unknown
+	}
+	return s.Out
+}
+
+func newPlot(title string, samples []monitor.Sample, now time.Time, value func(monitor.Sample) float64, format func(float64) string) plot {
+	window := minPlotWindow
 	if len(samples) > 0 {
 		window = max(window, now.Sub(samples[0].At))
 	}
-	points := make([]float64, 1+window/plotEvery) // the highest value of each part
-	for i := range points {
-		points[i] = -1
-	}
-	most := 0.0
+	points := slices.Repeat([]float64{unknown}, int(1+window/plotEvery)) // the maximum of each period
+	current := unknown
 	for _, s := range samples {
-		if i := len(points) - 1 - int(now.Sub(s.At)/plotEvery); i >= 0 && i < len(points) {
+		age := now.Sub(s.At)
+		if i := len(points) - 1 - int(age/plotEvery); i >= 0 && i < len(points) {
 			points[i] = max(points[i], value(s))
-			most = max(most, value(s))
+		}
+		if age <= monitor.SampleMaxAge {
+			current = value(s)
 		}
 	}
-	p := plot{Title: title, Most: show(most), Window: span(window.Round(time.Minute))}
-	if len(samples) > 0 {
-		p.Now = show(value(samples[len(samples)-1]))
+
+	p := plot{Title: title, Summary: "no data", Now: "unknown", Window: span(window.Round(time.Minute))}
+	if current != unknown {
+		p.Now = format(current)
 	}
-	line, area := paths(points, max(most, 1)) // a few milliseconds must not look like a peak
-	p.SVG = template.HTML(fmt.Sprintf(`<svg viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s in the last %s: %s at most"><path class="area" d="%s"/><path class="line" d="%s"/></svg>`,
-		len(points)-1, plotHeight, title, p.Window, p.Most, area, line)) //nolint:gosec // it contains no foreign text
+	peak := slices.Max(points)
+	if peak != unknown {
+		p.Summary = "peak " + format(peak)
+	}
+	p.Summary += " in the last " + p.Window
+
+	line, area := paths(points, max(peak, 1)) // a few milliseconds must not look like a spike
+	p.SVG = template.HTML(fmt.Sprintf(`<svg viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s: %s"><path class="area" d="%s"/><path class="line" d="%s"/></svg>`,
+		len(points)-1, plotHeight, title, p.Summary, area, line)) //nolint:gosec // it contains no user text
 	return p
 }
 
-// paths draws points, with gaps where there are none.
-func paths(points []float64, most float64) (line, area string) {
+// paths returns the SVG path data for a line through the points and for the area below it. top is the value at the top
+// of the chart.
+func paths(points []float64, top float64) (line, area string) {
 	var lines, areas strings.Builder
-	for i := 0; i < len(points); i++ {
-		if points[i] < 0 {
+	for x, value := range points {
+		if value == unknown {
 			continue
 		}
-		from := i
-		verb := byte('M')
-		fmt.Fprintf(&areas, "M%d %d", from, plotHeight)
-		for ; i < len(points) && points[i] >= 0; i++ {
-			y := float64(plotHeight)
-			if most > 0 {
-				y -= points[i] / most * (plotHeight - 4)
-			}
-			fmt.Fprintf(&lines, "%c%d %.1f", verb, i, y)
-			fmt.Fprintf(&areas, "L%d %.1f", i, y)
-			verb = 'L'
+		y := plotHeight - value/top*(plotHeight-plotHeadroom)
+		if x == 0 || points[x-1] == unknown {
+			fmt.Fprintf(&lines, "M%d %.1f", x, y)
+			fmt.Fprintf(&areas, "M%d %d", x, plotHeight)
 		}
-		fmt.Fprintf(&areas, "V%dZ", plotHeight)
+		fmt.Fprintf(&lines, "L%d %.1f", x, y) // a point between two gaps becomes a dot
+		fmt.Fprintf(&areas, "L%d %.1f", x, y)
+		if x == len(points)-1 || points[x+1] == unknown {
+			fmt.Fprintf(&areas, "V%dZ", plotHeight)
+		}
 	}
 	return lines.String(), areas.String()
 }

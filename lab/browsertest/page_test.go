@@ -70,7 +70,7 @@ func is(t *testing.T, tab context.Context, what, script string) {
 // seesOverview checks the first page for a stage of newStage.
 func seesOverview(t *testing.T, tab context.Context) {
 	t.Helper()
-	is(t, tab, "the first line says what is wrong", `/^RUN FAILED\s+nightly\/report: failed .* exit code 3/.test(document.body.innerText.trim())`)
+	is(t, tab, "the heading says what is wrong", `/^RUN FAILED\s+nightly\/report: failed .* exit code 3/.test(document.querySelector("h1").innerText.trim())`)
 	for _, text := range []string{"at 02:30 on Monday to Friday", "02:30 JST", "17:30 UTC", "1 process stands by"} {
 		sees(t, tab, text)
 	}
@@ -97,7 +97,7 @@ const readable = `(() => {
 	});
 })()`
 
-// The page needs only Redis, and works without JavaScript. Its first line says what is wrong. It works on a phone, with
+// The page needs only Redis, and works without JavaScript. Its heading says what is wrong. It works on a phone, with
 // the keyboard and without colours. It shows the output of commands as text, and a new active process without a reload.
 func TestPageInBrowser(t *testing.T) {
 	tab := browse(t)
@@ -214,6 +214,9 @@ func TestHaltOnAPhone(t *testing.T) {
 	sees(t, tab, "lockkeeper flush load --prefer database")
 	is(t, tab, "the page fits into 375 px", `document.documentElement.scrollWidth <= 375`)
 	is(t, tab, "the colours are readable", readable)
+	is(t, tab, "the navigation names the job", `document.querySelector("nav [aria-current]").innerText === "players"`)
+	is(t, tab, "the navigation is at the top", `document.querySelector("nav").getBoundingClientRect().bottom < 80`)
+	is(t, tab, "the state follows it", `document.querySelector("h1").getBoundingClientRect().top < 160`)
 	is(t, tab, "each of four choices has a command in one line", `[...document.querySelectorAll(".decision li code")].map((code) => code.getClientRects().length).join() === "1,1,1,1"`)
 }
 
