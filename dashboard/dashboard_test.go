@@ -58,8 +58,8 @@ func TestPage(t *testing.T) {
 		{ask("GET", site+"locks/orders"), "web-1", "Break..."},
 		{ask("GET", site+"locks/orders", "Act"), "Break...", "log in"},
 		{ask("GET", "https://evil.example.com/locks/"), "421 ", "orders"},
-		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String()), "ann may look, and not act", "is taken"},
-		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String(), "Act"), "was revoked from web-1", "not act"},
+		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String()), "ann has read-only access", "is taken"},
+		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String(), "Act"), "was revoked from web-1", "read-only"},
 	} {
 		if !strings.Contains(tt.answer, tt.has) || strings.Contains(tt.answer, tt.lacks) {
 			t.Errorf("no %s, or %s, in:\n%s", tt.has, tt.lacks, tt.answer)
@@ -108,7 +108,7 @@ func TestRuns(t *testing.T) {
 	}
 	answers(strict, true, "POST", "trigger", "was triggered")
 	answers(strict, true, "GET", "output", "12 invoices")
-	answers(strict, false, "GET", "output", "only users who may act")
+	answers(strict, false, "GET", "output", "requires the act role")
 	answers(open, false, "GET", "output", "12 invoices")
 	answers(strict, true, "POST", "stop", "was asked to stop")
 	if err := <-cause; !errors.Is(err, schedule.ErrStopped) {

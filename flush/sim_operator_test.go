@@ -50,7 +50,7 @@ func (w *world) judgeAdvice(lines []string) (commands []string) {
 		choice += " " + strings.TrimSpace(line)
 		for _, match := range printedCommand.FindAllStringSubmatch(line, -1) {
 			erases := hasNewWrites && match[1] == "load --prefer database"
-			if erases && (commands == nil || !strings.Contains(choice, "discards what the application has written")) {
+			if erases && (commands == nil || !strings.Contains(choice, "discards the application's writes")) {
 				w.fail("%s: this advice erases the writes since the loss: %s", misadvised, choice)
 			}
 			commands, choice = append(commands, match[1]), ""

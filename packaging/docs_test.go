@@ -420,7 +420,7 @@ var changing = []struct {
 	{regexp.MustCompile(`[ \t]+`), " "},
 	// The watcher may look in the moment before the next holder has the lock. Then it reports both
 	// events in turn.
-	{regexp.MustCompile(`(did not renew it)\nTIME \S+ is taken by (\S+ \(fence FENCE\))`), "$1; $2 has it now"},
+	{regexp.MustCompile(`(did not renew it)\nTIME \S+ was acquired by (\S+ \(fence FENCE\))`), "$1; $2 now holds it"},
 }
 
 // shows reports whether an output has all lines of a page, in their order, except for the changing parts.

@@ -18,7 +18,7 @@ func (s *Schedule) Cells(j *schedule.JobStatus, zone *time.Location) []string {
 	if run := j.LastRun(); run != nil && run.IsEndKnown() {
 		last = fmt.Sprintf("%s %s ago", run.Outcome, text.Duration(s.Since(run.Ended)))
 	} else if run != nil {
-		last = fmt.Sprintf("%s, began %s ago", run.Outcome, text.Duration(s.Since(run.Started)))
+		last = fmt.Sprintf("%s, started %s ago", run.Outcome, text.Duration(s.Since(run.Started)))
 	}
 	return []string{next, in, s.now(j), last}
 }
@@ -90,11 +90,11 @@ func (s *Schedule) now(j *schedule.JobStatus) string {
 		}
 		return fmt.Sprintf("running%s on %s for %s", again, j.Holder.Who, text.Duration(s.Since(j.Running.Started)))
 	case Retrying:
-		return fmt.Sprintf("%s retries it in %s", j.Holder.Who, text.Duration(max(0, j.Retry.Sub(s.At))))
+		return fmt.Sprintf("%s will retry in %s", j.Holder.Who, text.Duration(max(0, j.Retry.Sub(s.At))))
 	case Leading:
-		return j.Holder.Who + " leads"
+		return j.Holder.Who + " is the leader"
 	case Locked:
-		return j.Holder.Who + " has its lock"
+		return j.Holder.Who + " holds its lock"
 	}
 	return "-"
 }

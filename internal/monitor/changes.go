@@ -44,29 +44,29 @@ func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
 	case EventHeld:
 		return fmt.Sprintf("%s is held by %s, for %s", name, describe(e.now), text.Duration(text.FromSeconds(e.Holder.HeldSeconds)))
 	case EventTaken:
-		return fmt.Sprintf("%s is taken by %s", name, describe(e.now))
+		return fmt.Sprintf("%s was acquired by %s", name, describe(e.now))
 	case EventReleased:
-		return fmt.Sprintf("%s is released by %s", name, HolderName(e.then))
+		return fmt.Sprintf("%s was released by %s", name, HolderName(e.then))
 	case EventHandedOver:
-		return fmt.Sprintf("%s is handed over from %s to %s", name, HolderName(e.then), describe(e.now))
+		return fmt.Sprintf("%s was handed off from %s to %s", name, HolderName(e.then), describe(e.now))
 	case EventLost:
-		lost := fmt.Sprintf("%s is lost by %s, which did not renew it", name, HolderName(e.then))
+		lost := fmt.Sprintf("%s was lost by %s, which did not renew it", name, HolderName(e.then))
 		if IsTicket(e.then) {
-			lost = fmt.Sprintf("%s is lost by %s, which no process has adopted in time", name, HolderLabel(e.then))
+			lost = fmt.Sprintf("%s was lost by %s, which was not adopted in time", name, HolderLabel(e.then))
 		}
 		if e.Holder != nil {
-			lost += "; " + describe(e.now) + " has it now"
+			lost += "; " + describe(e.now) + " now holds it"
 		}
 		return lost
 	case EventGone:
 		if IsSharer(e.then) {
 			return fmt.Sprintf("%s is no longer held by %s", name, HolderName(e.then))
 		}
-		return fmt.Sprintf("%s is free; %s had it", name, HolderName(e.then))
+		return fmt.Sprintf("%s is free; last held by %s", name, HolderName(e.then))
 	case EventNoAnswer:
 		return e.Error
 	}
-	return fmt.Sprintf("Redis answers again, after %s", text.Duration(text.FromSeconds(e.Silence)))
+	return fmt.Sprintf("Redis is responding again after %s", text.Duration(text.FromSeconds(e.Silence)))
 }
 
 // A Watch compares each look at the locks with the last one, and returns the changes as events,

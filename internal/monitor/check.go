@@ -36,7 +36,7 @@ func (s *Schedule) CheckJob(name string) Verdict {
 func (s *Schedule) progress(j *schedule.JobStatus) string {
 	switch {
 	case !j.Retry.IsZero():
-		return "failed, and its retry begins in " + text.Duration(max(0, j.Retry.Sub(s.At)))
+		return "failed and will retry in " + text.Duration(max(0, j.Retry.Sub(s.At)))
 	case j.Succeeded != nil:
 		return "succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago"
 	case j.Running != nil:

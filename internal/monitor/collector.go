@@ -111,7 +111,7 @@ func (c *Collector) Schedule(ctx context.Context, name string) Reading[*Schedule
 		}
 		jobs, ok := x.Value.schedules[name]
 		if !ok {
-			return nil, notFoundError{fmt.Errorf("no process runs a schedule %q on this Redis", name)}
+			return nil, notFoundError{fmt.Errorf("schedule %q not found in Redis", name)}
 		}
 		s, err := c.readSchedule(ctx, name, jobs)
 		if err == nil {
@@ -128,7 +128,7 @@ func (c *Collector) Job(ctx context.Context, name, job string) Reading[*Schedule
 	return getJudged(ctx, c, "job "+name+"/"+job, func(ctx context.Context) (*Schedule, error) {
 		s, err := c.readSchedule(ctx, name, []string{job})
 		if err == nil && len(s.Jobs) == 0 {
-			err = notFoundError{fmt.Errorf("no process has a job %q of a schedule %q on this Redis", job, name)}
+			err = notFoundError{fmt.Errorf("job %q of schedule %q not found in Redis", job, name)}
 		}
 		if err == nil && zoneOf(&s.Jobs[0]) == nil { // as in the list of all jobs
 			c.mu.Lock()
@@ -231,7 +231,7 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 			return nil, err
 		}
 		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 && s.Emptied == nil {
-			return nil, notFoundError{fmt.Errorf("no process flushes a job %q on this Redis", job)}
+			return nil, notFoundError{fmt.Errorf("flush job %q not found in Redis", job)}
 		}
 		f := NewFlush(FlushFile("", time.Minute).WithCommands(c.Commands), job, s, lock.State, time.Now())
 		f.inLine = lock.Length

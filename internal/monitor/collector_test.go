@@ -154,7 +154,7 @@ func TestJobsThatNoProcessCanRun(t *testing.T) {
 	if s := o.Schedules[0]; s.Jobs[0].Next.IsZero() || s.Cells(&s.Jobs[0], time.UTC)[2] != "can't run" {
 		t.Errorf("%+v", s.Jobs)
 	}
-	for name, want := range map[string]string{"report": "report: no process can run it: no such file", "sync": "OK: sync "} {
+	for name, want := range map[string]string{"report": "report: no scheduler can run it: no such file", "sync": "OK: sync "} {
 		if r := c.Job(t.Context(), "nightly", name); r.Err != nil || !strings.Contains(r.Value.CheckJob(name).Text, want) {
 			t.Errorf("%s: %+v", name, r)
 		}

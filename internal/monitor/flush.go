@@ -211,17 +211,17 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 func (p *FlushProcess) Is() string {
 	switch {
 	case p.Role == RoleSilent:
-		return "silent for " + text.Duration(text.FromSeconds(p.SaidSeconds))
+		return "unresponsive for " + text.Duration(text.FromSeconds(p.SaidSeconds))
 	case p.Role == RoleActive:
 		return fmt.Sprintf("active, epoch %d", p.Epoch)
 	case p.Role == RoleFormer:
 		return fmt.Sprintf("was active, epoch %d", p.Epoch)
 	case !p.Ready && p.Trouble == "":
-		return "starts"
+		return "starting"
 	case p.Ready:
-		return "stands by, ready"
+		return "standby, ready"
 	}
-	return "stands by, NOT READY"
+	return "standby, NOT READY"
 }
 
 // CanPass reports whether an active process would follow a request for a pass.

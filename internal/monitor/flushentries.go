@@ -50,11 +50,11 @@ func (s *Flush) isPolling() bool {
 func (s *Flush) Amount() string {
 	switch entries := s.Entries(); {
 	case entries > 0 && s.Dirty > 0:
-		return text.Count(s.Dirty, "key", "keys") + " and at least " + text.Count(entries, "entry", "entries") + " wait"
+		return text.Count(s.Dirty, "key", "keys") + " and at least " + text.Count(entries, "entry", "entries") + " pending"
 	case entries > 0:
-		return "at least " + text.Count(entries, "entry waits", "entries wait")
+		return "at least " + text.Count(entries, "entry pending", "entries pending")
 	case s.Dirty > 0:
-		return text.Count(s.Dirty, "key waits", "keys wait")
+		return text.Count(s.Dirty, "key pending", "keys pending")
 	}
 	return ""
 }
@@ -76,24 +76,24 @@ func (s *Flush) OldestChange() string {
 	case s.Amount() != "":
 		return s.Age()
 	case !s.Polls:
-		return "nothing waits"
+		return "nothing pending"
 	case s.isPolling() && s.hearsAll():
-		return "none that Redis has reported"
+		return "none reported by Redis"
 	case s.isPolling():
 		return "none as of the last scan"
 	}
-	return "not known"
+	return "unknown"
 }
 
 // Remaining describes how much there is to flush.
 func (s *Flush) Remaining() string {
 	switch {
 	case s.Amount() != "":
-		return s.Amount() + ", the oldest for " + s.Age()
+		return s.Amount() + ", lag " + s.Age()
 	case s.Polls:
-		return "it is not known how many entries wait"
+		return "backlog unknown"
 	}
-	return "nothing waits"
+	return "nothing pending"
 }
 
 // ParkedNoun returns the noun for the number Parked.
@@ -117,7 +117,7 @@ func (s *Flush) IgnoredNote() string {
 	if n == 0 {
 		return ""
 	}
-	return "; " + text.Count(n, "entry fits no mapping, and stays", "entries fit no mapping, and stay") + " in Redis"
+	return "; " + text.Count(n, "entry matches no mapping and remains", "entries match no mapping and remain") + " in Redis"
 }
 
 // StateNamed returns the state with a name if it applies, or nil.
@@ -130,7 +130,7 @@ func (s *Flush) StateNamed(name string) *State {
 
 // DescribeRefusedScan returns the state after a scan that has found too many keys gone.
 func (o Origin) DescribeRefusedScan(table string, keys, gone int) *State {
-	return newState(StateScan, fmt.Sprintf("%d of %d keys of the table %s have disappeared at once, so no row is deleted", gone, keys+gone, table),
+	return newState(StateScan, fmt.Sprintf("%d of %d keys for table %s disappeared between scans, so no rows were deleted", gone, keys+gone, table),
 		"restore the keys, or delete their rows too: "+o.Command("verify --repair --deletes 100% --table", table))
 }
 
@@ -180,7 +180,7 @@ func (s *Flush) Advice() (sentences []string) {
 // DescribeUnmatched reports keys that begin like the pattern of a mapping, and fit no mapping.
 func DescribeUnmatched(table string, keys int, example string) string {
 	if keys == 1 {
-		return fmt.Sprintf("1 key begins like the pattern of %s, but fits no mapping: %s", table, text.QuoteName(example))
+		return fmt.Sprintf("1 key has the same prefix as mapping %s but matches no mapping: %s", table, text.QuoteName(example))
 	}
-	return fmt.Sprintf("%d keys begin like the pattern of %s, but fit no mapping, such as %s", keys, table, text.QuoteName(example))
+	return fmt.Sprintf("%d keys have the same prefix as mapping %s but match no mapping, for example %s", keys, table, text.QuoteName(example))
 }

@@ -11,21 +11,21 @@ import (
 )
 
 // This file has all that people are told about a halt after a loss: what was lost, and the choices that apply to the job.
-// No command appears twice, and the first one never discards what the application has written since the loss.
+// No command appears twice, and the first one never discards the application's writes since the data loss.
 
 // SummarizeHalt says in one line why a job has halted. job names it.
 func SummarizeHalt(reason flushstate.Reason, job string, gap *flush.Gap) string {
 	switch {
 	case reason == flushstate.RedisEmptied:
-		return "Redis has lost its data, and " + job + " changes no row until you decide"
+		return "Redis has lost its data, so " + job + " is halted"
 	case reason == flushstate.RedisGoneBack:
-		return "Redis has gone back in time, and " + job + " changes no row until you decide"
+		return "Redis has reverted to older data, so " + job + " is halted"
 	case gap == nil:
-		return "Redis or the database has gone back in time, and " + job + " takes nothing until you decide"
+		return "Redis or the database has reverted to older data, so " + job + " has halted its take mappings"
 	case gap.Older == flushstate.OlderDatabase:
-		return "the database has gone back in time, and " + job + " takes nothing until you decide"
+		return "the database has reverted to older data, so " + job + " has halted its take mappings"
 	}
-	return "Redis has gone back in time, and " + job + " takes nothing until you decide"
+	return "Redis has reverted to older data, so " + job + " has halted its take mappings"
 }
 
 // ListChoices returns the ways to end a halt, also one that no worker has noticed yet. It is for commands that refuse their work.
@@ -40,7 +40,7 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 	if reason == flushstate.Restored && s.Emptied != nil {
 		return &State{Name: StateRestored, Text: d.Summary, IsImplied: true}
 	}
-	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for the ways on: " + s.of.Command("status")}
+	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for recovery options: " + s.of.Command("status")}
 	if reason == flushstate.Restored {
 		state.Name = StateRestored
 	}
@@ -79,26 +79,26 @@ func (h halt) listDetails(reason flushstate.Reason) []string {
 	if reason == flushstate.Restored {
 		return []string{
 			describeGap(h.gap),
-			"A worker noticed it at " + h.restored.Format(time.RFC3339) + ". New entries wait in Redis.",
+			"Detected at " + h.restored.Format(time.RFC3339) + ". New entries stay in Redis until you choose a recovery option.",
 			"To accept duplicate or lost entries automatically instead of halting, set accept_restored: true in the config file.",
 		}
 	}
-	details := []string{"The changes that were not flushed are gone."}
+	details := []string{"Changes that had not been flushed are lost."}
 	if reason == flushstate.RedisGoneBack {
-		details[0] = "It has probably started from a snapshot, and lacks " + h.describeLostWrites() + ", which the rows have."
+		details[0] = "Redis probably restarted from a snapshot. Compared with the database, it is missing " + h.describeLostWrites() + "."
 	}
-	details[0] += " A worker noticed it at " + h.emptied.Since.Format(time.RFC3339) + "."
+	details = append(details, "Detected at "+h.emptied.Since.Format(time.RFC3339)+". No rows are written until you choose a recovery option.")
 	if !h.restored.IsZero() {
 		details = append(details, "The take mappings are affected too: resuming "+describeCostOfGap(h.gap)+".")
 	}
 	if h.countLoaded() > 0 {
-		details = append(details, "These mappings are loaded so far: "+strings.Join(h.emptied.Loaded, ", ")+".")
+		details = append(details, "Mappings loaded so far: "+strings.Join(h.emptied.Loaded, ", ")+".")
 	}
 	if reason == flushstate.RedisEmptied && h.canLoad() && mayTake(h.mappings) {
-		details = append(details, "After a load, entries to take may still keep the job halted. The load then names one last step, which discards nothing.")
+		details = append(details, "A job with take mappings may stay halted after a load. If so, load prints one last step, which discards nothing.")
 	}
 	if n := h.mappings.Unloadable; n > 0 {
-		details = append(details, fmt.Sprintf("A load can't restore the keys of %s, because they do not follow from the rows.", text.Count(n, "mapping", "mappings")))
+		details = append(details, fmt.Sprintf("The Redis keys of %s can't be rebuilt from the database, so load can't restore them.", text.Count(n, "mapping", "mappings")))
 	}
 	return details
 }
@@ -114,17 +114,17 @@ func describeTime(bound string, d time.Duration) string {
 func describeGap(gap *flush.Gap) string {
 	switch {
 	case gap == nil:
-		return "It is not known by how much."
+		return "The number of affected entries is unknown."
 	case gap.Older == flushstate.OlderDatabase:
-		return "It lacks " + describeEntries(gap) + " that Redis no longer has."
+		return "The database is missing " + describeEntries(gap) + " that Redis no longer has."
 	}
-	return "It may again have " + describeEntries(gap) + " that the database has already."
+	return "Redis may contain " + describeEntries(gap) + " that the database already has."
 }
 
 func describeEntries(gap *flush.Gap) string {
-	entries := "up to " + text.Count(int(gap.Entries), "taken entry", "taken entries")
+	entries := "up to " + text.Count(int(gap.Entries), "consumed entry", "consumed entries")
 	if within := describeTime("at most", text.FromSeconds(gap.Seconds)); within != "" {
-		entries += " (from " + within + ")"
+		entries += " (spanning " + within + ")"
 	}
 	return entries
 }
@@ -132,18 +132,18 @@ func describeEntries(gap *flush.Gap) string {
 func describeCostOfGap(gap *flush.Gap) string {
 	switch {
 	case gap == nil:
-		return "writes some taken entries a second time, or leaves them lost"
+		return "either duplicates or permanently loses some consumed entries"
 	case gap.Older == flushstate.OlderDatabase:
-		return "leaves " + describeEntries(gap) + " lost"
+		return "permanently loses " + describeEntries(gap)
 	}
 	return "writes " + describeEntries(gap) + " a second time"
 }
 
 func (h halt) describeLostWrites() string {
 	if h.emptied == nil || h.emptied.LostSeconds <= 0 {
-		return "the writes since its snapshot"
+		return "the writes made after the snapshot"
 	}
-	return "the writes of " + describeTime("up to", text.FromSeconds(h.emptied.LostSeconds))
+	return describeTime("up to", text.FromSeconds(h.emptied.LostSeconds)) + " of writes"
 }
 
 func (h halt) describeNewWrites() string {
@@ -159,7 +159,7 @@ func (h halt) describeNewWrites() string {
 	if since != "" {
 		since = " (" + since + ")"
 	}
-	return "what the application has written since the loss" + since
+	return "the application's writes since the data loss" + since
 }
 
 func (h halt) listChoices(reason flushstate.Reason) []Choice {
@@ -177,8 +177,8 @@ func (h halt) listChoices(reason flushstate.Reason) []Choice {
 // ChooseEntries returns the way to end the halt after an emptied Redis, if only the entries to take are left.
 func ChooseEntries(command CommandFunc) Choice {
 	return Choice{
-		"If Redis has started empty, go on with the entries that it has now.",
-		"This discards nothing. But if Redis has started from a snapshot from before the job's first run, the entries of that snapshot count twice.",
+		"If Redis started empty, resume with its current entries.",
+		"This discards nothing. However, if Redis loaded a snapshot that predates the job's first run, the entries in that snapshot are counted twice.",
 		command("resume --accept-empty"),
 	}
 }
@@ -187,30 +187,30 @@ func (h halt) chooseWithoutLoad() Choice {
 	if mayTake(h.mappings) {
 		return ChooseEntries(h.command)
 	}
-	return Choice{"No row of this job needs its key back, so go on as soon as Redis is well.", "This discards nothing.", h.command("resume --accept-empty")}
+	return Choice{"This job has no Redis keys to restore, so resume once Redis is healthy.", "This discards nothing.", h.command("resume --accept-empty")}
 }
 
 const changesNothing = "This changes nothing."
 
 func (h halt) listChoicesAfterEmptied() []Choice {
 	withoutLoad := Choice{
-		"If you have refilled Redis, or the application refills missing keys from the rows, go on without a load.",
-		"Any other key then replaces its row as soon as the application writes it, which discards the row's values.",
+		"If you repopulated Redis yourself, or the application reloads missing keys from the database, resume without loading.",
+		"A key that wasn't repopulated replaces its row the next time the application writes to it, which discards the row's values.",
 		h.command("resume --accept-empty"),
 	}
 	if !h.canLoad() {
 		return []Choice{withoutLoad}
 	}
 	return []Choice{
-		{"If you do not know which keys the application has written since, look first.", changesNothing, h.command("load --dry-run")},
+		{"If you're unsure which keys the application has written since the data loss, start with a dry run.", changesNothing, h.command("load --dry-run")},
 		{
-			"If the application counts in its keys, or writes only some of their fields, fill Redis from the rows.",
-			"In keys that have rows, this discards " + h.describeNewWrites() + ".",
+			"If the application increments counters or updates individual fields, restore Redis from the database.",
+			"For keys that have a row, this discards " + h.describeNewWrites() + ".",
 			h.command("load --prefer database"),
 		},
 		{
-			"If the application always writes whole values, fill in only the missing keys.",
-			"This discards the rows' values of the other keys: a counter that began again at 1 replaces its total.",
+			"If the application always writes complete values, restore only the missing keys.",
+			"For keys that exist in Redis, this discards the database values: a counter that restarted at 1 overwrites its total.",
 			h.command("load --prefer redis"),
 		},
 		withoutLoad,
@@ -224,41 +224,41 @@ func (h halt) listChoicesAfterRollback() []Choice {
 	case !h.restored.IsZero():
 		resume += " --accept-restored"
 		twice = ", and " + describeCostOfGap(h.gap)
-		nextHalt = " The job then stays " + StateRestored + " until you accept that it " + describeCostOfGap(h.gap) + "."
+		nextHalt = " The job then stays halted with " + StateRestored + " until you resume it, which " + describeCostOfGap(h.gap) + "."
 	case mayTake(h.mappings):
-		nextHalt = " If Redis has written entries again, the job then halts with " + StateRestored + "."
+		nextHalt = " If the snapshot contains entries that were already flushed, the job then halts with " + StateRestored + "."
 	}
 	keepKeys := Choice{
-		"If the application has written more since the loss than Redis lacks, keep the keys.",
-		"This discards " + h.describeLostWrites() + " from the rows" + twice + ".",
+		"If the new writes outweigh those that Redis lost, keep the Redis values.",
+		"This discards " + h.describeLostWrites() + " from the database" + twice + ".",
 		h.command(resume),
 	}
 	if !h.canLoad() {
-		keepKeys.When = "If you have corrected the keys yourself, or can do without the lost writes, keep the keys."
+		keepKeys.When = "If you repaired the keys yourself or don't need the lost writes, keep the Redis values."
 		return []Choice{keepKeys}
 	}
 	return []Choice{
-		{"If you do not know which side has more to lose, look first.", changesNothing, h.command("load --dry-run --prefer database")},
+		{"If you're unsure which side to keep, start with a dry run.", changesNothing, h.command("load --dry-run --prefer database")},
 		keepKeys,
 		{
-			"If Redis lacks more than the application has written since, keep the rows.",
-			"In keys that have rows, this discards " + h.describeNewWrites() + "." + nextHalt,
+			"If the writes that Redis lost outweigh the new ones, keep the database values.",
+			"For keys that have a row, this discards " + h.describeNewWrites() + "." + nextHalt,
 			h.command("load --prefer database"),
 		},
 	}
 }
 
 func (h halt) listChoicesAfterRestore() []Choice {
-	server, cost := "the server that has gone back", "what was written to that server since"
+	server, cost := "the restored server", "all writes to that server since the restore"
 	switch {
 	case h.gap == nil: // it is unknown which server that is
 	case h.gap.Older == flushstate.OlderDatabase:
-		server, cost = "the database", "what others have written to the database since"
+		server, cost = "the database", "other clients' writes to the database since the restore"
 	default:
 		server, cost = "Redis", h.describeNewWrites()
 	}
 	return []Choice{
-		{"If you have no newer copy of " + server + ", go on, but only after a running restore has ended.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
-		{"If you have a newer copy, restore that. The halt then ends automatically.", "This discards " + cost + ".", ""},
+		{"If you have no newer copy of " + server + ", wait for any restore in progress to finish, then resume.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
+		{"If you have a newer copy, restore it. The job then resumes automatically.", "This discards " + cost + ".", ""},
 	}
 }

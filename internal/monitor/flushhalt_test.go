@@ -20,21 +20,22 @@ func TestHaltInATerminal(t *testing.T) {
 		Emptied:  &flush.Emptied{Since: now, GoneBack: true, LostSeconds: 12, LostAt: now.Add(-time.Hour)},
 		Restored: now, Gap: &flush.Gap{Older: "redis", Entries: 7},
 	})
-	const want = `REDIS EMPTIED: Redis has gone back in time, and the job changes no row until you decide
-  It has probably started from a snapshot, and lacks the writes of up to 12s, which the rows have. A worker noticed it at 2026-12-01T12:00:00Z.
-  The take mappings are affected too: resuming writes up to 7 taken entries a second time.
+	const want = `REDIS EMPTIED: Redis has reverted to older data, so the job is halted
+  Redis probably restarted from a snapshot. Compared with the database, it is missing up to 12s of writes.
+  Detected at 2026-12-01T12:00:00Z. No rows are written until you choose a recovery option.
+  The take mappings are affected too: resuming writes up to 7 consumed entries a second time.
 
-  If you do not know which side has more to lose, look first.
+  If you're unsure which side to keep, start with a dry run.
   This changes nothing.
       lockkeeper flush load --dry-run --prefer database -f f.yaml
 
-  If the application has written more since the loss than Redis lacks, keep the keys.
-  This discards the writes of up to 12s from the rows, and writes up to 7 taken entries a second time.
+  If the new writes outweigh those that Redis lost, keep the Redis values.
+  This discards up to 12s of writes from the database, and writes up to 7 consumed entries a second time.
       lockkeeper flush resume --accept-empty --accept-restored -f f.yaml
 
-  If Redis lacks more than the application has written since, keep the rows.
-  In keys that have rows, this discards what the application has written since the loss (about 1h0m0s). ` +
-		`The job then stays RESTORED until you accept that it writes up to 7 taken entries a second time.
+  If the writes that Redis lost outweigh the new ones, keep the database values.
+  For keys that have a row, this discards the application's writes since the data loss (about 1h0m0s). ` +
+		`The job then stays halted with RESTORED until you resume it, which writes up to 7 consumed entries a second time.
       lockkeeper flush load --prefer database -f f.yaml`
 	if got := strings.Join(StateLines(f.States), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -74,7 +75,7 @@ func TestChoicesApplyToTheJob(t *testing.T) {
 		"a counter":                  {flush.Status{Emptied: emptied, Mappings: counter}, "resume --accept-empty", "This discards nothing"},
 		"a stream":                   {flush.Status{Emptied: emptied, Mappings: flush.MappingCounts{All: 1}}, "resume --accept-empty", "This discards nothing"},
 		"statements":                 {flush.Status{Emptied: emptied, Mappings: custom}, "resume --accept-empty", "replaces its row"},
-		"a restore":                  {flush.Status{Restored: now, Mappings: counter}, "resume --accept-restored, ", "after a running restore has ended"},
+		"a restore":                  {flush.Status{Restored: now, Mappings: counter}, "resume --accept-restored, ", "wait for any restore in progress"},
 		"a mirror's other database":  {flush.Status{Members: trouble("other_database"), Mappings: mirror}, "run, run --adopt-database", ""},
 		"a counter's other database": {flush.Status{Members: trouble("other_database"), Mappings: counter}, "run, run --adopt-database", StateRestored},
 		"dropped tables":             {flush.Status{Members: trouble("dropped_tables"), Mappings: counter}, ", run --migrate --adopt-database", StateRestored},

@@ -66,29 +66,29 @@ func (s *Flush) hasParked() *State {
 	causes, list := s.parkedCauses, s.of.Command("parked ls")
 	what := fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun())
 	if causes.noRow > 0 {
-		what += "; if missing rows are normal, as after a delete, set " + dropSetting + " in the mapping"
+		what += "; if missing rows are expected, for example after deletes, set " + dropSetting + " in the mapping"
 	}
 	if causes.inDoubt == 0 {
 		return newFailure(StateParked, what, "see the reasons: "+list)
 	}
-	inDoubt := text.Count(causes.inDoubt, "entry was on its way", "entries were on their way")
+	inDoubt := text.Count(causes.inDoubt, "entry was in flight", "entries were in flight")
 	if causes.read < s.Parked {
 		inDoubt = "at least " + inDoubt
 	}
-	d := Decision{Summary: inDoubt + " at a restore, and may be written already", Choices: []Choice{{
-		"Nobody can tell that from the rows. Unless a duplicate is worse than a gap, write them.",
-		"This discards nothing, but those that were written already then count twice.",
+	d := Decision{Summary: inDoubt + " during a restore and may already have been written", Choices: []Choice{{
+		"The rows don't show whether these entries were written. Retry them, unless duplicates are worse than missing data.",
+		"This discards nothing, but any that were already written are counted twice.",
 		s.of.Command("parked retry --in-doubt"),
 	}}}
 	if causes.written == causes.inDoubt {
 		d.Choices[0] = Choice{
-			"The database has later entries, so it most likely has these too. Unless a gap is worse than a duplicate, drop them.",
+			"The database has later entries, so it most likely has these too. Drop them, unless missing data is worse than duplicates.",
 			"This discards their only copy.",
 			s.of.Command("parked drop --in-doubt"),
 		}
 	}
 	if causes.inDoubt < causes.read {
-		d.Details = []string{"Others are parked too: in all, " + what + "."}
+		d.Details = []string{"Other entries are also parked. In total, " + what + "."}
 	}
-	return newFailure(StateParked, what+"; "+d.Summary, "for those: "+d.Choices[0].Command).withDecision(d)
+	return newFailure(StateParked, what+"; "+d.Summary, "for the in-doubt entries: "+d.Choices[0].Command).withDecision(d)
 }

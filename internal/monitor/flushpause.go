@@ -31,7 +31,7 @@ func (s *Flush) describePausedMappings() *State {
 		}
 		what := fmt.Sprintf("table %s was paused %s: %s", p.Table, p.describeStart(), text.Line(p.Reason))
 		if p.Retries {
-			what += " (the worker tries it again by itself)"
+			what += " (the worker retries automatically)"
 			repair = s.suggestRepair(p.Reason)
 		} else if resume == "" {
 			resume = p.describeResume() + s.of.Command("resume --table", p.Table)
@@ -51,45 +51,45 @@ func (s *Flush) describePausedMappings() *State {
 func (p *FlushPause) summarize() string {
 	switch {
 	case p.ChangesMeaning:
-		return "table " + p.Table + " was paused, because its mapping could harm the rows"
+		return "table " + p.Table + " was paused because its mapping could corrupt or delete rows"
 	case p.Retries:
-		return "table " + p.Table + " was paused, because the worker can't write it"
+		return "table " + p.Table + " was paused because the worker can't write to it"
 	}
-	return "table " + p.Table + " was paused, because too many of its keys do not fit"
+	return "table " + p.Table + " was paused because too many of its keys can't be written"
 }
 
-const changesWait = "This discards nothing: the changes wait in Redis meanwhile."
+const changesWait = "This discards nothing: pending changes stay in Redis."
 
 func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
 	resume := s.of.Command("resume --table", p.Table)
 	switch {
 	case p.ChangesMeaning:
 		return []Choice{
-			{"If this is a mistake, correct it, check the file, and restart the workers.", changesWait, s.of.Command("check --tables")},
-			{"If you want this change, and have prepared the data for it, accept it.", "The worker then writes the rows as described above, and you can't get back what that discards.", resume},
+			{"If the change is a mistake, revert it, check the config file and restart the workers.", changesWait, s.of.Command("check --tables")},
+			{"If the change is intended and you have prepared the data for it, accept it.", "The worker then writes the rows as described above. Any data that this discards is permanently lost.", resume},
 		}
 	case p.Retries:
 		repair, command, _ := strings.Cut(s.suggestRepair(p.Reason), ": ")
-		return []Choice{{"The worker goes on by itself once the cause is gone, so " + repair + ".", changesWait, command}}
+		return []Choice{{"To fix this, " + repair + ". The worker then resumes automatically.", changesWait, command}}
 	}
 	return []Choice{
-		{"If the mapping is wrong, read the reasons, correct the file, and restart the workers.", changesWait, s.of.Command("parked ls --table", p.Table)},
-		{"If the mapping is right and the values are bad, go on.", "This discards nothing: the worker parks the bad values.", resume},
+		{"If the mapping is wrong, review the errors, fix the config file and restart the workers.", changesWait, s.of.Command("parked ls --table", p.Table)},
+		{"If the mapping is correct and the values are invalid, resume it.", "This discards nothing: the worker parks the invalid values.", resume},
 	}
 }
 
 // deniedRight matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
 var deniedRight = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
 
-const grantRedisRights = "give the user the rights that docs/operations/redis.md#rights lists"
+const grantRedisRights = "grant the Redis user the permissions listed in docs/operations/redis.md#rights"
 
 // suggestRepair returns the remedy for a mapping that the worker has paused. It goes by what the servers have said.
 func (s *Flush) suggestRepair(reason string) string {
 	switch {
 	case deniedRight.MatchString(reason):
-		return "grant the right that the database names; a trigger or function may need one on another table"
+		return "grant the privilege named in the error (a trigger or function may need it on another table)"
 	case script.Denied(reason):
 		return grantRedisRights
 	}
-	return "compare the tables with the file: " + s.of.Command("migrate")
+	return "check the tables against the config file: " + s.of.Command("migrate")
 }

@@ -72,7 +72,7 @@ func (s *Flush) describeObstacle(o flushstate.Obstacle) *State {
 }
 
 func (s *Flush) describeLoading() *State {
-	return newState(StateLoading, "flush load is filling Redis from the rows, and the workers wait for it; "+s.Remaining(), "")
+	return newState(StateLoading, "workers are waiting for flush load to repopulate Redis from the database; "+s.Remaining(), "")
 }
 
 func (s *Flush) describeJobPause(p *FlushPause) *State {
@@ -81,30 +81,30 @@ func (s *Flush) describeJobPause(p *FlushPause) *State {
 }
 
 func (s *Flush) describeStandbyTrouble(p *FlushProcess) *State {
-	what := fmt.Sprintf("no process is active, and %s says: %s; %s", p.Label, text.Line(p.Trouble), s.Remaining())
+	what := fmt.Sprintf("no worker is active, and %s reports: %s; %s", p.Label, text.Line(p.Trouble), s.Remaining())
 	return s.describeTrouble(p, what)
 }
 
 func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
-	what := fmt.Sprintf("%s says: %s; ", p.Label, text.Line(p.Trouble))
+	what := fmt.Sprintf("%s reports: %s; ", p.Label, text.Line(p.Trouble))
 	if p.troubleSource != flushstate.TroubleOfDroppedTables {
-		what += "nothing is lost, "
+		what += "nothing is lost; "
 	}
 	return s.describeTrouble(p, what+s.Remaining())
 }
 
 func (s *Flush) describeFailedScan(scan flush.ScanResult) *State {
-	what := fmt.Sprintf("changes of the table %s may not arrive; %s says: %s", scan.Table, s.Worker().Label, text.Line(scan.Trouble))
+	what := fmt.Sprintf("changes may not reach table %s; %s reports: %s", scan.Table, s.Worker().Label, text.Line(scan.Trouble))
 	_, remedy := s.classifyTrouble(scan.Trouble, scan.TroubleSource)
 	return newState(StateScanFailed, what, remedy)
 }
 
 func (s *Flush) describeForeignLock() *State {
-	left := "it has no TTL, and stays until it is deleted"
+	left := "it has no TTL and will never expire"
 	if s.Active.LeaseSeconds >= 0 {
-		left = fmt.Sprintf("it has %s left", text.Duration(text.FromSeconds(s.Active.LeaseSeconds)))
+		left = fmt.Sprintf("it expires in %s", text.Duration(text.FromSeconds(s.Active.LeaseSeconds)))
 	}
-	return newState(StateForeign, "the key of the lock has a value that is not Lockkeeper's; "+left, "find out which program has set the key")
+	return newState(StateForeign, "the job's lock key was not set by Lockkeeper; "+left, "find out which program set the key")
 }
 
 func (s *Flush) describeTakeover() *State {
@@ -114,20 +114,20 @@ func (s *Flush) describeTakeover() *State {
 			running++
 		}
 	}
-	what := text.Count(running, "process stands", "processes stand") + " by, and one should be active in a moment; " + s.Remaining()
+	what := text.Count(running, "worker is", "workers are") + " on standby, so a takeover is expected shortly; " + s.Remaining()
 	return newState(StateInactive, what, "")
 }
 
 func (s *Flush) describeNoProcess() *State {
 	what := s.Remaining()
 	if s.Epoch == 0 {
-		what += ", and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data"
+		what += "; either this job has never run here (check --redis and --prefix) or Redis has lost its data"
 	}
-	return newState(StateInactive, what, "start one: "+s.of.Command("run"))
+	return newState(StateInactive, what, "start a worker: "+s.of.Command("run"))
 }
 
 func (s *Flush) describeNothingFits(scan flush.ScanResult) *State {
-	what := fmt.Sprintf("the mapping %s finds %s, but nothing there fits it, so it writes nothing", scan.Table, text.Count(scan.Keys, "key", "keys"))
+	what := fmt.Sprintf("mapping %s found %s but no matching data, so it writes nothing", scan.Table, text.Count(scan.Keys, "key", "keys"))
 	if scan.WhyIgnored != "" {
 		what += " (" + text.Line(scan.WhyIgnored) + ")"
 	}

@@ -52,7 +52,7 @@ func (s *Flush) Judge() {
 		s.States = []State{{Name: StateOK, Text: s.describeGoodState() + s.IgnoredNote() + s.describeLastLoss()}}
 	}
 	if s.IsReplaced() {
-		s.States = []State{{Name: StateReplaced, Text: "the job " + s.Successor + " has taken over all mappings, so this one needs no process"}}
+		s.States = []State{{Name: StateReplaced, Text: "job " + s.Successor + " has taken over all mappings, so this job needs no workers"}}
 	}
 	s.States = PutFirst(s.refusal, s.States)
 	s.State = s.States[0].Name
@@ -68,21 +68,21 @@ func (s *Flush) IsReplaced() bool {
 // If it reports none, the keys may have existed before any change was marked.
 func (s *Flush) describeGoodState() string {
 	if s.Amount() != "" {
-		return fmt.Sprintf("flushing; the oldest change has waited for %s", s.Age())
+		return fmt.Sprintf("flushing; lag %s", s.Age())
 	}
 	if s.Polls && !s.isPolling() {
 		return "flushing; " + s.Remaining()
 	}
 	w := s.Worker()
 	if s.hearsAll() {
-		return "everything that Redis has reported is flushed"
+		return "all changes reported by Redis are flushed"
 	}
 	if w != nil && len(w.Scans) > 0 {
 		oldest := slices.MinFunc(w.Scans, func(a, b flush.ScanResult) int { return a.At.Compare(b.At) })
 		return fmt.Sprintf("everything is flushed, as of the scan %s ago", text.Duration(max(0, s.At.Sub(oldest.At))))
 	}
 	if w != nil && w.Total.Keys == 0 {
-		return fmt.Sprintf("nothing waits, and %s has reported no flushed key yet (for keys that existed before: %s)", w.Label, s.of.Command("resync"))
+		return fmt.Sprintf("nothing pending, and %s has not reported any flushed keys yet (to flush existing keys: %s)", w.Label, s.of.Command("resync"))
 	}
 	return "everything is flushed"
 }
@@ -93,7 +93,7 @@ func (s *Flush) Age() string {
 	case s.Unaged == 0:
 		return text.Duration(s.oldest())
 	case s.OldestSeconds == 0:
-		return "an unknown time, because the application put it into a set"
+		return "unknown (the application's dirty set has no timestamps)"
 	}
 	return text.Duration(s.oldest()) + " or more"
 }
@@ -107,7 +107,7 @@ func (s *Flush) awaitsReport() *State {
 	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || hasOwnLoop {
 		return nil
 	}
-	return newState(StateInactive, fmt.Sprintf("%s has the lock, but has not reported that it works; %s", s.Active.Label, s.Remaining()), "")
+	return newState(StateInactive, fmt.Sprintf("%s holds the lock but has not reported any activity; %s", s.Active.Label, s.Remaining()), "")
 }
 
 // overdueScan returns the table that lacks a recent scan for longest, and for how long, or "". A scan may
@@ -136,7 +136,7 @@ func (s *Flush) awaitsScan() *State {
 	if table == "" {
 		return nil
 	}
-	return newState(StateScanning, fmt.Sprintf("the scan of the table %s has been due for %s, and has not ended yet", table, text.Duration(overdue)), "")
+	return newState(StateScanning, fmt.Sprintf("the scan for table %s was due %s ago and has not finished", table, text.Duration(overdue)), "")
 }
 
 // hearsAll reports whether the active process follows Redis without a gap.
@@ -152,7 +152,7 @@ func (s *Flush) hasGap() *State {
 	if w == nil || w.Follow == nil || w.Follow.Gap == "" || w.Follow.Method == flush.FollowsByScan || s.Progress().AwaitsLoad() || s.awaitsScan() != nil {
 		return nil
 	}
-	return newState(StateScanning, "some changes wait for a scan: "+text.Line(w.Follow.Gap), "")
+	return newState(StateScanning, "a scan is needed to find missed changes: "+text.Line(w.Follow.Gap), "")
 }
 
 // Following says how the active process learns of changes, or "" if no mapping has Follow.
@@ -164,13 +164,13 @@ func (s *Flush) Following() string {
 	since, gap := text.Duration(max(0, s.At.Sub(w.Follow.GapSince))), text.Line(w.Follow.Gap)
 	switch {
 	case w.Follow.Method == flush.FollowsByScan:
-		return fmt.Sprintf("by scans alone, for %s: %s", since, gap)
+		return fmt.Sprintf("by scanning only, for the last %s: %s", since, gap)
 	case gap != "":
-		return fmt.Sprintf("by %s; a scan will close a gap that began %s ago: %s", w.Follow.Method, since, gap)
+		return fmt.Sprintf("by %s; a scan will find changes missed in the last %s: %s", w.Follow.Method, since, gap)
 	case w.Follow.Unheard != "":
 		return "by " + w.Follow.Method + "; " + text.Line(w.Follow.Unheard)
 	}
-	return "by " + w.Follow.Method + ", without a gap"
+	return "by " + w.Follow.Method + ", no changes missed"
 }
 
 // hasStranded returns a state for marks that no mapping of the reader's file would flush. A reader without a
@@ -179,8 +179,8 @@ func (s *Flush) hasStranded() *State {
 	if s.Stranded == 0 || s.of.file == "" {
 		return nil
 	}
-	return newFailure(StateStranded, text.Count(s.Stranded, "key was", "keys were")+" put aside for a table that the file does not have",
-		"run a process of this version with this file: once it is active, it queues them again")
+	return newFailure(StateStranded, text.Count(s.Stranded, "key was", "keys were")+" held back for a table that is not in the config file",
+		"start a worker with this version and config file; it requeues them once it is active")
 }
 
 func (s *Flush) hasStrandedJobs() *State {
@@ -188,15 +188,15 @@ func (s *Flush) hasStrandedJobs() *State {
 		return nil
 	}
 	job := s.StrandedJobs[0]
-	return newFailure(StateStranded, fmt.Sprintf("the job %s took these keys before, and has left entries that are not written or are parked", job),
-		fmt.Sprintf("run a process with job: %s in a copy of the file, resume its mappings, drain it, retry or drop its parked entries, and stop it", job))
+	return newFailure(StateStranded, fmt.Sprintf("job %s previously consumed these keys and left unwritten or parked entries", job),
+		fmt.Sprintf("start a worker with job: %s in a copy of the config file, then resume its mappings, drain it, retry or drop its parked entries, and stop it", job))
 }
 
 func (s *Flush) isRewriting() *State {
 	if !s.Rewriting {
 		return nil
 	}
-	return newState(StateBehind, "the database has gone back in time, so the job writes all keys again", "")
+	return newState(StateBehind, "the database has reverted to older data, so the job is rewriting all keys", "")
 }
 
 func (s *Flush) describeLastLoss() string {
@@ -223,10 +223,10 @@ func (s *Flush) isBehind() *State {
 	}
 	behind := s.Remaining()
 	if s.Rates != nil && s.Rates.EmptySeconds > 0 {
-		behind += "; at this rate the backlog is gone in " + text.Duration(text.FromSeconds(s.Rates.EmptySeconds))
+		behind += "; at this rate the backlog clears in " + text.Duration(text.FromSeconds(s.Rates.EmptySeconds))
 	}
 	if s.Busy > 0 {
-		behind += "; " + text.Count(s.Busy, "entry waits", "entries wait") + " for rows that are locked or missing"
+		behind += "; " + text.Count(s.Busy, "entry is", "entries are") + " waiting for locked or missing rows"
 	}
 	return newState(StateBehind, behind, "")
 }

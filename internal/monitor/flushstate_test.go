@@ -56,10 +56,10 @@ func TestStatesOfScansAndHolds(t *testing.T) {
 func TestStatesOfFollow(t *testing.T) {
 	now := time.Now()
 	for want, follow := range map[string]flush.FollowState{
-		"OK: everything that Redis has reported is flushed; by tracking, without a gap": {Method: "tracking"},
-		"OK: everything is flushed, as of the scan 2.0s ago; by scans alone, for 9.0s: no right": {
+		"OK: all changes reported by Redis are flushed; by tracking, no changes missed": {Method: "tracking"},
+		"OK: everything is flushed, as of the scan 2.0s ago; by scanning only, for the last 9.0s: no right": {
 			Method: flush.FollowsByScan, Gap: "no right", GapSince: now.Add(-9 * time.Second)},
-		"SCANNING: some changes wait for a scan: EOF; by tracking; a scan will close a gap that began 1.0s ago: EOF": {
+		"SCANNING: a scan is needed to find missed changes: EOF; by tracking; a scan will find changes missed in the last 1.0s: EOF": {
 			Method: "tracking", Gap: "EOF", GapSince: now.Add(-time.Second)},
 	} {
 		member := flush.Member{Epoch: 1, Ready: true, Follow: &follow, Scans: []flush.ScanResult{{Table: "player", At: now.Add(-2 * time.Second)}}}

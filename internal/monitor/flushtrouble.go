@@ -18,14 +18,14 @@ import (
 func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
 	state := newState(name, what, do)
-	d := Decision{Details: []string{fmt.Sprintf("%s says: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
+	d := Decision{Details: []string{fmt.Sprintf("%s reports: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
 	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
 	case flushstate.TroubleOfOtherDatabase:
-		d.Summary, d.Choices = "a worker's database is not the job's, and nothing is written until you decide", s.listChoicesOfDatabase()
+		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase()
 	case flushstate.TroubleOfDroppedTables:
-		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, and nothing is written until they are back", s.listChoicesOfTables(remakeTables)
+		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, so the job can't write", s.listChoicesOfTables(remakeTables)
 	case flushstate.TroubleOfRemadeTables:
-		d.Summary, d.Choices = "Lockkeeper's own tables were made anew, and nothing is written until you decide", s.listChoicesOfTables("run --adopt-database")
+		d.Summary, d.Choices = "Lockkeeper's own tables were recreated, so the job is halted", s.listChoicesOfTables("run --adopt-database")
 	default:
 		return state
 	}
@@ -37,23 +37,23 @@ const remakeTables = "run --migrate --adopt-database"
 
 func (s *Flush) listChoicesOfDatabase() []Choice {
 	return []Choice{
-		{"If the URL is a mistake, correct it, and start the worker again.", changesWait, s.of.Command("run")},
+		{"If the database URL is wrong, fix it and restart the worker.", changesWait, s.of.Command("run")},
 		{
-			"If you have moved or restored the job's database there, start one worker with this flag, once.",
-			"This discards what only the former database has." + s.announceRestored("If this one lacks taken entries"),
+			"If you moved or restored the job's database there, adopt it. Use this flag only once, on one worker.",
+			"This discards any data that exists only in the previous database." + s.announceRestored("If the new one is missing consumed entries"),
 			s.of.Command("run --adopt-database"),
 		},
 	}
 }
 
 func (s *Flush) listChoicesOfTables(goOn string) []Choice {
-	cost := "This discards what the tables had."
+	cost := "This discards the previous contents of those tables."
 	if s.Parked > 0 && mayTake(s.mappings) {
-		cost = fmt.Sprintf("This discards %d parked %s, so first save what parked show still has of them.", s.Parked, s.ParkedNoun())
+		cost = fmt.Sprintf("This discards %d parked %s, so first save whatever parked show can still display.", s.Parked, s.ParkedNoun())
 	}
 	return []Choice{
-		{"If a restore is running, wait for its end. Otherwise restore the tables lockkeeper_* from a backup, and keep your migration tool away from them. The job then goes on by itself.", changesWait, ""},
-		{"If no restore is running and you have no backup, go on with new tables: start one worker like this, once.", cost + s.announceRestored("If the job has taken entries"), s.of.Command(goOn)},
+		{"If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.", changesWait, ""},
+		{"If no restore is in progress and you have no backup, continue with new tables. Use this command only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.of.Command(goOn)},
 	}
 }
 
@@ -62,7 +62,7 @@ func (s *Flush) announceRestored(condition string) string {
 	if !mayTake(s.mappings) {
 		return ""
 	}
-	return " " + condition + ", the job then halts with " + StateRestored + ", which resume --accept-restored ends."
+	return " " + condition + ", the job then halts with " + StateRestored + " until you run resume --accept-restored."
 }
 
 // classifyTrouble returns the state for the error that a process reports, and the remedy.
@@ -74,13 +74,13 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 	case source == flushstate.TroubleOfOtherDatabase:
 		move := "to move the job to this database"
 		if mayTake(s.mappings) {
-			move += " (" + StateRestored + " follows if it lacks taken entries)"
+			move += " (it halts with " + StateRestored + " if consumed entries are missing)"
 		}
-		return StateOther, "correct the database in its file; or, " + move + ", start the process once as " + s.of.Command("run --adopt-database")
+		return StateOther, "correct the database URL in the worker's config file or, " + move + ", start the worker once with " + s.of.Command("run --adopt-database")
 	case source == flushstate.TroubleOfDroppedTables:
-		return StateDatabase, s.suggestForDroppedTables("start a process once as " + s.of.Command(remakeTables))
+		return StateDatabase, s.suggestForDroppedTables("start a worker once with " + s.of.Command(remakeTables))
 	case source == flushstate.TroubleOfRemadeTables:
-		return StateOther, s.suggestForDroppedTables("start a process once as " + s.of.Command("run --adopt-database"))
+		return StateOther, s.suggestForDroppedTables("start a worker once with " + s.of.Command("run --adopt-database"))
 	case source != flushstate.TroubleOfRedis:
 		return StateDatabase, ""
 	case script.Denied(trouble):
@@ -90,7 +90,7 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 }
 
 func (s *Flush) suggestForDroppedTables(goOn string) string {
-	do := "keep your migration tool away from the tables lockkeeper_*, and restore them from a backup; or "
+	do := "restore the lockkeeper_* tables from a backup and exclude them from schema migrations; without a backup, "
 	if s.Parked > 0 && s.Polls {
 		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.of.Command("parked ls"), s.Parked, s.ParkedNoun())
 	}

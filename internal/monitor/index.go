@@ -36,7 +36,7 @@ const restPerKey = 20 * time.Microsecond
 func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 	scanner, ok := locks.Conn().(lockkeeper.Scanner)
 	if !ok {
-		return nil, errors.New("this client of Redis can't list keys")
+		return nil, errors.New("this Redis client can't list keys")
 	}
 	x := &index{schedules: make(map[string][]string), flushes: make(map[string][]string)}
 	prefix := locks.Prefix()

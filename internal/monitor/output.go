@@ -10,20 +10,20 @@ import (
 
 // ExplainNoOutput says why Redis has no output of a run, as far as that is known.
 func ExplainNoOutput(out schedule.Output) string {
-	const none = "Redis has no output of this run"
+	const none = "No output is stored for this run"
 	switch {
 	case out.Absence == schedule.OutputEmpty:
-		return none + ", because it has printed nothing"
+		return none + " because it printed nothing"
 	case out.Absence == schedule.OutputDiscarded:
-		return none + ", because the job does not keep it (keep_output: false); it is in the log of " + out.Run.Who
+		return none + " because the job sets keep_output: false; check the log on " + out.Run.Who
 	case out.Absence == schedule.OutputUnsupported:
-		return none + ", because " + out.Run.Who + " has an older version of Lockkeeper; it is in the log of that process"
+		return none + " because " + out.Run.Who + " runs an older version of Lockkeeper; check that scheduler's log"
 	case out.Absence == schedule.OutputGone:
-		return none + ", although it has printed something; that is in the log of " + out.Run.Who
+		return none + ", although it printed some; check the log on " + out.Run.Who
 	case out.Run.Outcome == "":
-		return none + " so far: it has printed nothing yet, or the job does not keep its output"
+		return none + " yet: either it has printed nothing, or the job does not keep its output"
 	}
-	return none + ", and can't tell why; if the run has printed something, that is in the log of " + out.Run.Who
+	return none + " (reason unknown); check the log on " + out.Run.Who
 }
 
 // Output returns what a run has printed from an offset on, see schedule.Scheduler.Output. Each call asks Redis.

@@ -118,7 +118,7 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 	r := Reading[T]{At: v.At, Err: v.Err, Since: v.Since}
 	r.Value, _ = v.Value.(T)
 	if v.done != nil && v.Err == nil { // the read goes on
-		r.Err, r.Since = fmt.Errorf("no answer within %s", c.patience), v.began
+		r.Err, r.Since = fmt.Errorf("no response within %s", c.patience), v.began
 	}
 	if r.At.IsZero() && r.Err == nil { // after close, the cache reads nothing
 		r.Err, r.Since = c.ctx.Err(), now

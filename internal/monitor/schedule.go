@@ -98,7 +98,7 @@ func (s *Schedule) fails(job, name, do, format string, args ...any) {
 func (s *Schedule) areForeign() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Holder != nil && j.Holder.Fence == 0 {
-			s.fails(j.Name, StateForeign, "find out which program has set the key", "%s can't run, because its lock has a value that is not Lockkeeper's", j.Name)
+			s.fails(j.Name, StateForeign, "find out which program set the key", "%s can't run because its lock key was not set by Lockkeeper", j.Name)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (s *Schedule) isAlone() {
 	if s.of.name != "" { // the reader has no file, perhaps because the schedule is gone for good
 		do += "; or delete its remaining keys: " + s.of.Command("forget")
 	}
-	s.fails("", StateNoProcess, do, "no process runs %s", s.Schedule)
+	s.fails("", StateNoProcess, do, "no scheduler is running %s", s.Schedule)
 }
 
 func (s *Schedule) haveOtherConfig() {
@@ -133,9 +133,9 @@ func (s *Schedule) areUnable() {
 		switch {
 		case who == nil:
 		case s.NoneCanRun(job):
-			s.fails(job, StateUnable, "fix the cause; no process needs a restart", "%s: no process can run it: %s", job, text.Line(why))
+			s.fails(job, StateUnable, "fix the cause; no restart is needed", "%s: no scheduler can run it: %s", job, text.Line(why))
 		default:
-			s.is(job, StateUnable, "", "%s: %s can't run it, so others do: %s", job, strings.Join(who, " and "), text.Line(why))
+			s.is(job, StateUnable, "", "%s: %s can't run it, so it runs on other schedulers: %s", job, strings.Join(who, " and "), text.Line(why))
 		}
 	}
 }
@@ -163,7 +163,7 @@ const clockMost = 2 * time.Second
 func (s *Schedule) haveWrongClocks() {
 	for i := range s.Processes {
 		if p := &s.Processes[i]; text.FromSeconds(p.AheadSeconds).Abs() > clockMost {
-			s.is("", StateClock, "correct the clock that is wrong", "the clock of %s is %s the Redis server's", p.Label, strings.Replace(p.Clock(), "ahead", "ahead of", 1))
+			s.is("", StateClock, "synchronize the clocks", "the clock on %s is %s the Redis server's", p.Label, strings.Replace(p.Clock(), "ahead", "ahead of", 1))
 		}
 	}
 }
@@ -189,7 +189,7 @@ func (s *Schedule) haveOtherZones() {
 	if n := len(jobs) - 1; n > 0 {
 		others = "; " + text.Count(n, "other job has", "other jobs have") + " the same problem"
 	}
-	s.is("", StateZones, "update tzdata everywhere, or set ZONEINFO, and restart", "machines disagree on the time of a run of %s: it is at %s%s", first.Name, strings.Join(times, ", at "), others)
+	s.is("", StateZones, "update tzdata or set ZONEINFO on every host, then restart the schedulers", "hosts disagree on when %s is due: at %s%s", first.Name, strings.Join(times, ", at "), others)
 }
 
 func (s *Schedule) haveFailed() {
@@ -199,10 +199,10 @@ func (s *Schedule) haveFailed() {
 		switch {
 		case !hasFailed(j):
 		case j.Interrupted != nil: // the history has this run only after the next one begins
-			s.fails(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that began %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
+			s.fails(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that started %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
 		case j.Latest.Outcome == schedule.Lost && !j.Latest.IsEndKnown():
 			stop := strings.TrimSuffix(", after "+text.Line(j.Latest.Error), ", after ")
-			s.fails(j.Name, StateFailed, do, "%s: %s died or lost the lock during a run that began %s ago%s%s", j.Name, j.Latest.Who, text.Duration(s.Since(j.Latest.Started)), stop, s.nextAttempt(j))
+			s.fails(j.Name, StateFailed, do, "%s: %s died or lost the lock during a run that started %s ago%s%s", j.Name, j.Latest.Who, text.Duration(s.Since(j.Latest.Started)), stop, s.nextAttempt(j))
 		default:
 			reason, _, _ := strings.Cut(j.Latest.Error, "\n")
 			s.fails(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s%s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason), s.nextAttempt(j))
@@ -227,7 +227,7 @@ func (s *Schedule) nextAttempt(j *schedule.JobStatus) string {
 	case j.Running != nil:
 		return fmt.Sprintf("; %s has been running it again for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 	}
-	return "; its next retry begins in " + text.Duration(max(0, j.Retry.Sub(s.At)))
+	return "; next retry in " + text.Duration(max(0, j.Retry.Sub(s.At)))
 }
 
 func (s *Schedule) areLate() {
@@ -255,9 +255,9 @@ func (s *Schedule) howToEnd(j *schedule.JobStatus) string {
 	case j.Stop != nil:
 		return ""
 	case j.Unstoppable:
-		return "if it hangs, end it on that machine, whose version of Lockkeeper can't hear a request to stop"
+		return "if it is stuck, kill it on that host, whose Lockkeeper version doesn't support stop requests"
 	}
-	return "if it hangs, end it: " + s.of.Command("stop", j.Name)
+	return "if it is stuck, stop it: " + s.of.Command("stop", j.Name)
 }
 
 // afterStop returns the end of a sentence about a run that a user has asked to stop, or "".
@@ -301,7 +301,7 @@ func (s *Schedule) haveKilledProcesses() {
 func (s *Schedule) takeLong() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Overruns && j.Succeeded == nil {
-			s.is(j.Name, StateLongRun, s.howToEnd(j), "%s has not succeeded yet, and %s has been running it for %s, which is longer than the time between two runs",
+			s.is(j.Name, StateLongRun, s.howToEnd(j), "%s has not succeeded yet, and %s has been running it for %s, longer than the interval between runs",
 				j.Name, j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 		}
 	}
@@ -324,7 +324,7 @@ func (s *Schedule) Since(at time.Time) time.Duration { return max(0, s.At.Sub(at
 func (p *ScheduleProcess) Clock() string {
 	switch d := text.FromSeconds(p.AheadSeconds); {
 	case d.Abs() < 100*time.Millisecond:
-		return "right"
+		return "in sync"
 	case d > 0:
 		return text.Duration(d) + " ahead"
 	default:

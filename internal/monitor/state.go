@@ -164,6 +164,6 @@ func (o Origin) WithCommands(commands text.CommandBuilder) Origin {
 
 // configDiffers returns the state for processes with other settings than the file.
 func (o Origin) configDiffers(what string, processes []string) *State {
-	file := cmp.Or(o.file, "the process that was started last")
-	return newState(StateConfig, fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file), "use the same file everywhere, and restart")
+	file := cmp.Or(o.file, "the newest process")
+	return newState(StateConfig, fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file), "deploy the same config file to every host and restart")
 }

@@ -27,7 +27,7 @@ var probeName = rand.Text() + ":lk-probe"
 
 // wordsOfRefusals has the cause and the remedy of each refusal.
 var wordsOfRefusals = map[script.WriteRefusal]struct{ cause, do string }{
-	script.CantSave:       {"can't save to its disk (MISCONF)", "see the log of Redis; most likely the disk is full"},
+	script.CantSave:       {"can't save to disk (MISCONF)", "see the Redis log; the disk is probably full"},
 	script.OutOfMemory:    {"has reached maxmemory (OOM)", "raise maxmemory, or free memory"},
 	script.TooFewReplicas: {"has fewer replicas than min-replicas-to-write (NOREPLICAS)", "bring the replicas back, or lower that setting"},
 	script.IsReplica:      {"is a replica (READONLY)", "connect to the primary, or promote this server"},
@@ -66,7 +66,7 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.
 		server = "the primary of slot " + strconv.Itoa(int(script.Slot(keys[i])))
 	}
 	words := wordsOfRefusals[refusals[i]]
-	return newFailure(StateNoWrites, server+" "+words.cause+", so no lock can be taken there", words.do)
+	return newFailure(StateNoWrites, server+" "+words.cause+", so locks can't be acquired on it", words.do)
 }
 
 // probeKeys returns the name of a key on each primary that can have keys of Lockkeeper.

@@ -75,32 +75,32 @@ func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxOrder)
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "application/json" {
 		if err := json.NewDecoder(r.Body).Decode(o); err != nil {
-			return nil, fmt.Errorf("the body is not as in {\"reason\":\"text\"}: %w", err)
+			return nil, fmt.Errorf("invalid request body, expected JSON such as {\"reason\":\"text\"}: %w", err)
 		}
 	} else {
 		if err := r.ParseForm(); err != nil {
-			return nil, fmt.Errorf("the form can't be read: %w", err)
+			return nil, fmt.Errorf("invalid form data: %w", err)
 		}
 		o.Reason, o.Fence, o.Names, o.Back = r.Form.Get("reason"), r.Form.Get("fence"), r.Form["names"], r.Form.Get("back")
 		o.Run = r.Form.Get("run")
 		var err error
 		if o.All, err = strconv.ParseBool(cmp.Or(r.Form.Get("all"), "false")); err != nil {
-			return nil, fmt.Errorf("all=%q: write true or false", r.Form.Get("all"))
+			return nil, fmt.Errorf("all=%q: must be true or false", r.Form.Get("all"))
 		}
 	}
 	o.Reason = strings.TrimSpace(o.Reason)
 	if len(o.Reason) > maxReason {
-		return nil, fmt.Errorf("a reason of %d bytes: the limit is %d", len(o.Reason), maxReason)
+		return nil, fmt.Errorf("the reason is %d bytes long; the limit is %d", len(o.Reason), maxReason)
 	}
 	if o.Fence != "" {
 		n, err := strconv.ParseUint(o.Fence, 10, 64)
 		if err != nil || n == 0 {
-			return nil, fmt.Errorf("a fence of %q: it is a number, as the lock shows it", o.Fence)
+			return nil, fmt.Errorf("fence=%q: must be the lock's numeric fencing token", o.Fence)
 		}
 		o.fence = lockkeeper.Fence(n)
 	}
 	if o.Back != "" && !isLocal(o.Back) {
-		return nil, fmt.Errorf("back=%q: write a link to a page of this server", o.Back)
+		return nil, fmt.Errorf("back=%q: must be a relative link to a dashboard page", o.Back)
 	}
 	return o, nil
 }
@@ -118,9 +118,9 @@ func (h *handler) mayAct(next http.HandlerFunc) http.HandlerFunc {
 		case u.MayAct:
 			next(w, r)
 		case u.Name == "":
-			h.tell(w, r, http.StatusForbidden, "no user may act here: lockkeeper serve needs --users FILE, and a Go program dashboard.WithUser", "")
+			h.tell(w, r, http.StatusForbidden, "actions require authentication: start lockkeeper serve with --users FILE, or use dashboard.WithUser in Go", "")
 		default:
-			h.tell(w, r, http.StatusForbidden, fmt.Sprintf("%s may look, and not act", u.Name), "")
+			h.tell(w, r, http.StatusForbidden, fmt.Sprintf("%s has read-only access", u.Name), "")
 		}
 	}
 }
@@ -129,11 +129,11 @@ func (h *handler) mayAct(next http.HandlerFunc) http.HandlerFunc {
 func (a *action) lacks(o *order) string {
 	switch {
 	case strings.HasSuffix(a.name, " pause") && o.Reason == "":
-		return "a pause needs a reason, which others see: reason=TEXT"
+		return "a pause needs a reason to show to other users: send reason=TEXT"
 	case a.name == "break" && o.fence == 0 && o.All:
-		return "which holds? Send the group_fence that the lock shows: fence=NUMBER"
+		return "the lock's group_fence is required: send it as fence=NUMBER"
 	case a.name == "break" && o.fence == 0:
-		return "which hold? Send its fence, as the lock shows it: fence=NUMBER"
+		return "the holder's fencing token is required: send it as fence=NUMBER"
 	}
 	return ""
 }

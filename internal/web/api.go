@@ -70,7 +70,7 @@ func limitOf(w http.ResponseWriter, r *http.Request, name string, usual, most in
 	}
 	limit, err := strconv.Atoi(value)
 	if err != nil || limit < 1 || limit > most {
-		fail(w, http.StatusBadRequest, fmt.Sprintf("%s=%q: write a number from 1 to %d", name, value, most))
+		fail(w, http.StatusBadRequest, fmt.Sprintf("%s=%q: must be a number from 1 to %d", name, value, most))
 		return 0, false
 	}
 	return limit, true

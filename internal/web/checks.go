@@ -40,7 +40,7 @@ func (h *handler) ready(w http.ResponseWriter, r *http.Request) {
 		answer(w, silent(ping.Err, ping.Since))
 		return
 	}
-	answer(w, monitor.Verdict{OK: true, Text: fmt.Sprintf("OK: Redis answers in %.1f ms", ping.Value.Seconds()*1000)})
+	answer(w, monitor.Verdict{OK: true, Text: fmt.Sprintf("OK: Redis responded in %.1f ms", ping.Value.Seconds()*1000)})
 }
 
 func (h *handler) checkAll(w http.ResponseWriter, r *http.Request) {
@@ -61,7 +61,7 @@ func (h *handler) checkFlush(w http.ResponseWriter, r *http.Request) {
 	if value := r.FormValue("max_age"); value != "" {
 		var err error
 		if maxAge, err = time.ParseDuration(value); err != nil || maxAge < 0 {
-			http.Error(w, fmt.Sprintf("max_age=%q: write a time such as 90s or 5m", value), http.StatusBadRequest)
+			http.Error(w, fmt.Sprintf("max_age=%q: must be a duration such as 90s or 5m", value), http.StatusBadRequest)
 			return
 		}
 	}
@@ -73,7 +73,7 @@ func (h *handler) checkLock(w http.ResponseWriter, r *http.Request) {
 	if value := r.FormValue("held"); value != "" {
 		var err error
 		if held, err = strconv.ParseBool(value); err != nil {
-			http.Error(w, fmt.Sprintf("held=%q: write true or false", value), http.StatusBadRequest)
+			http.Error(w, fmt.Sprintf("held=%q: must be true or false", value), http.StatusBadRequest)
 			return
 		}
 	}

@@ -104,7 +104,7 @@ func guard(own ownSites, next http.Handler) http.Handler {
 		header.Set("Referrer-Policy", "same-origin") // with no-referrer, browsers would send forms with the origin "null"
 		header.Set("Content-Security-Policy", "default-src 'none'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 		if !own.allowsHost(r.Host) {
-			http.Error(w, "this name is not known here: use localhost or an IP address, or name it to the server: --host NAME, or Config.Hosts in a Go program", http.StatusMisdirectedRequest)
+			http.Error(w, "this host name is not allowed: use localhost or an IP address, or allow it with --host NAME (Config.Hosts in Go)", http.StatusMisdirectedRequest)
 			return
 		}
 		next.ServeHTTP(w, r)

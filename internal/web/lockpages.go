@@ -39,11 +39,11 @@ func (h *handler) readLocks(r *http.Request, most int) (locks monitor.Reading[[]
 	}
 	// The name of any key can be a secret, such as that of a session, just as the output of a run can.
 	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasFixedBeginning(pattern) && h.mayReadOutput(r)}
-	switch known := "only locks of Redisson, ShedLock and Symfony are recognised; "; {
+	switch known := "only Redisson, ShedLock and Symfony locks are detected automatically; "; {
 	case !h.mayReadOutput(r):
-		notes = []string{known + "only users who may act can list other keys, because their names can be secrets"}
+		notes = []string{known + "listing other keys requires the act role, because key names can contain secrets"}
 	case !search.AnyKey:
-		notes = []string{known + "for others, such as those of redis-py, say how their keys begin, as in lock:*"}
+		notes = []string{known + "for redis-py and other libraries, search by key prefix, such as lock:*"}
 	}
 	read := h.collector.MatchForeign(r.Context(), search, most)
 	locks = monitor.Reading[[]monitor.Lock]{Value: read.Value.Locks, At: read.At, Err: read.Err, Since: read.Since}
@@ -64,7 +64,7 @@ func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
 		p.Data = &locksPage{r.FormValue("match"), list, len(list) == maxLocks, notes}
 		p.States = []monitor.State{{Name: monitor.StateOK, Text: text.Count(len(list), "lock is held", "locks are held")}}
 		if len(list) == maxLocks {
-			p.States[0].Text = fmt.Sprintf("%d locks or more are held", maxLocks)
+			p.States[0].Text = fmt.Sprintf("at least %d locks are held", maxLocks)
 		}
 		if p.IsForeign {
 			p.States[0].Text += " by other libraries"

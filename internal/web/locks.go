@@ -60,16 +60,16 @@ func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
 	case !lock.Held:
 		return &question{Title: fmt.Sprintf("%s is free: there is nothing to break.", name)}, nil
 	case lock.Holder.Foreign:
-		return &question{Title: fmt.Sprintf("Another program has %s, and Lockkeeper never deletes its key.", name)}, nil
+		return &question{Title: fmt.Sprintf("Another program holds %s, and Lockkeeper never deletes its key.", name)}, nil
 	case o.All && lock.Holder.Group > 0:
 		return askBreakAll(&lock), nil
 	case o.fence.Valid():
 		if hold, found := monitor.FindHold(&lock, o.fence); found {
 			return askBreakOne(&lock, hold), nil
 		}
-		return &question{Title: fmt.Sprintf("The hold of %s that you saw has ended.", name), Facts: []string{"Go back to see who has the lock now."}}, nil
+		return &question{Title: fmt.Sprintf("The lease on %s that you selected has ended.", name), Facts: []string{"Go back to see who holds the lock now."}}, nil
 	case len(holds) > 1 || holds[0].Holder.Group > 0:
-		return &question{Title: fmt.Sprintf("%s has %s.", name, monitor.CountHolders(&lock)), Facts: []string{"Go back, and choose one of them."}}, nil
+		return &question{Title: fmt.Sprintf("%s has %s.", name, monitor.CountHolders(&lock)), Facts: []string{"Go back and choose one of them."}}, nil
 	}
 	return askBreakOne(&lock, holds[0]), nil
 }
@@ -77,31 +77,31 @@ func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
 func askBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *question {
 	facts := []string{
 		fmt.Sprintf("%s has held it for %s. %s", monitor.HolderLine(hold.Holder), text.Duration(monitor.HoldAge(lock, hold)), nextInLine(lock)),
-		"Do this only if the holder hangs. The holder notices the loss within a third of its TTL. Until then it may work at the same time as the next holder, and only a database that checks the fence refuses its writes.",
+		"Do this only if the holder is stuck. It detects the loss within a third of its TTL. Until then, it may run concurrently with the next holder, and its writes are rejected only if the database checks fencing tokens.",
 	}
 	if monitor.IsTicket(hold.Holder) {
-		facts[1] = "No process works under this hold now. If you break it, the process that gets the ticket can't adopt it, and will not finish the work."
+		facts[1] = "This lease is being transferred with a ticket, so no process is using it. If you break it, the recipient can't adopt it and won't finish the work."
 	}
 	q := &question{
-		Title:  fmt.Sprintf("Take %s away from %s?", text.QuoteName(lock.Name), monitor.HolderName(hold.Holder)),
+		Title:  fmt.Sprintf("Revoke %s from %s?", text.QuoteName(lock.Name), monitor.HolderName(hold.Holder)),
 		Facts:  facts,
 		Button: "Break the lock",
 		Fence:  hold.Holder.Fence.String(),
 	}
 	if len(lock.Holds) > 1 {
-		q.Facts, q.Button = append(facts, "The other holders keep the lock."), "Break this hold"
+		q.Facts, q.Button = append(facts, "The other holders keep the lock."), "Break this lease"
 	}
 	return q
 }
 
 func askBreakAll(lock *lockkeeper.Queue) *question {
 	return &question{
-		Title: fmt.Sprintf("Take %s away from all its holders?", text.QuoteName(lock.Name)),
+		Title: fmt.Sprintf("Revoke %s from all its holders?", text.QuoteName(lock.Name)),
 		Facts: []string{
-			fmt.Sprintf("It is held by %s. Holders that join them before you confirm lose it too. %s", monitor.HoldersLine(lock), nextInLine(lock)),
-			"Do this only if all of them hang. Each notices the loss within a third of its TTL. Until then it may work at the same time as the next holders.",
+			fmt.Sprintf("It is held by %s. Any holder that joins before you confirm also loses it. %s", monitor.HoldersLine(lock), nextInLine(lock)),
+			"Do this only if all holders are stuck. Each detects the loss within a third of its TTL, and may run concurrently with the next holders until then.",
 		},
-		Button: "Break all holds",
+		Button: "Break all leases",
 		Fence:  lock.Holder.Fence.String(),
 		All:    true,
 	}
@@ -109,9 +109,9 @@ func askBreakAll(lock *lockkeeper.Queue) *question {
 
 func nextInLine(lock *lockkeeper.Queue) string {
 	if len(lock.Waiters) == 0 {
-		return "No process waits for it."
+		return "There are no waiters."
 	}
-	return fmt.Sprintf("%s is the next in line.", text.OrDash(text.Line(lock.Waiters[0].Label)))
+	return fmt.Sprintf("%s is first in the wait queue.", text.OrDash(text.Line(lock.Waiters[0].Label)))
 }
 
 func breakLock(ctx context.Context, h *handler, o *order) (string, error) {

@@ -101,8 +101,8 @@ func TestPagesOfSeveralHolders(t *testing.T) {
 	for _, path := range []string{"/", "/locks"} {
 		s.open(path).shows("&lt;b&gt; <small>slot 1 of 5</small>", "a ticket from c <small>slot 2 of 5</small> <small>(not adopted yet)</small>", "and 97 more")
 	}
-	s.open("/locks/exports").shows("&lt;b&gt;<small>fence "+leases[1].Fence().String(), "1<small>semaphore of 5</small>", "unless a process adopts the ticket")
-	s.open("/locks/{many}:x").shows("These are the first 100, and 2 more")
+	s.open("/locks/exports").shows("&lt;b&gt;<small>fencing token "+leases[1].Fence().String(), "1<small>semaphore of 5</small>", "unless a process adopts the ticket")
+	s.open("/locks/{many}:x").shows("these 100 holders and 2 more")
 	s.open("/check/lock/exports").shows("exports is held by 3 holders (a, <b>, a ticket from c)")
 	s.open("/api/v1/locks/exports").shows(`"holder":{"label":"a",`, `"slots":5,"slot":1}`, `"group_fence":"`)
 	s.open("/api/v1/status").shows(`"locks":{"held":2,"waiting":0,`)
@@ -116,12 +116,12 @@ func TestBreakButtonsOfSeveralHolders(t *testing.T) {
 	s := newSite(t, nil)
 	leases := s.takeSlots("jobs/x", 5, "a", "b", "c", "d")
 	page := s.open("/locks/-?name=jobs%2Fx")
-	page.press("Break...", 2).shows("away from b (slot 1 of 5)?", "The other holders keep the lock.").
-		press("Break this hold", 1).shows("was revoked from b (slot 1 of 5, ", "3 holders (a, c, d) now hold it")
+	page.press("Break...", 2).shows("Revoke jobs/x from b (slot 1 of 5)?", "The other holders keep the lock.").
+		press("Break this lease", 1).shows("was revoked from b (slot 1 of 5, ", "3 holders (a, c, d) now hold it")
 
 	// The page is out of date now, and another holder has the slot.
 	s.takeSlots("jobs/x", 5, "e")
-	page.press("Break...", 2).shows("that you saw has ended")
+	page.press("Break...", 2).shows("that you selected has ended")
 
 	const path = "/api/v1/locks/-/break?name=jobs%2Fx"
 	s.open(path).shows("has 4 holders.", "choose one of them")
@@ -132,13 +132,13 @@ func TestBreakButtonsOfSeveralHolders(t *testing.T) {
 	for query, want := range map[string]string{
 		"&fence=" + q.Holder.Fence.String():             "refers to all holders",
 		"&all=true&fence=" + leases[0].Fence().String(): "does not refer to all holders",
-		"&all=yes&fence=" + q.Holder.Fence.String():     "write true or false",
+		"&all=yes&fence=" + q.Holder.Fence.String():     "must be true or false",
 	} {
 		to, _ := page.url.Parse(path + query)
 		s.visit(http.MethodPost, to, nil).shows(want)
 	}
-	page.press("Break all...", 1).shows("away from all its holders?", "4 holders (a, e, c and more)").
-		press("Break all holds", 1).shows("was revoked from 4 holders", "the lock is now free")
+	page.press("Break all...", 1).shows("from all its holders?", "4 holders (a, e, c and more)").
+		press("Break all leases", 1).shows("was revoked from 4 holders", "the lock is now free")
 }
 
 func TestPagesOfForeignLocks(t *testing.T) {
@@ -147,10 +147,10 @@ func TestPagesOfForeignLocks(t *testing.T) {
 	s.redis.Do(t, "HSET", "{order/7}", "51355f03-7a1c-4d0e-9b6a-0c2f4e8d1a77:57", "1")
 	s.redis.Do(t, "SET", "job-lock:default:report", "ADDED:2020-01-02T03:04:05.006Z@web-3")
 	s.redis.Do(t, "SET", "lock:job", "hunter2")
-	s.open("/").shows("No lock of Lockkeeper is held", `href="./locks?foreign=true"`)
-	s.open("/locks").shows("No lock is held", `href="./locks?foreign=true"`)
+	s.open("/").shows("No Lockkeeper locks are held", `href="./locks?foreign=true"`)
+	s.open("/locks").shows("No locks are held", `href="./locks?foreign=true"`)
 	s.open("/locks?foreign=true").shows("2 locks are held by other libraries", "Redisson client 51355f03, thread 57", "ShedLock web-3",
-		`href="./locks/-?foreign=true&amp;name=%7Border%2F7%7D"`, "say how their keys begin")
+		`href="./locks/-?foreign=true&amp;name=%7Border%2F7%7D"`, "search by key prefix")
 	s.open("/locks/-?foreign=true&name=%7Border%2F7%7D").shows("is held by Redisson client 51355f03, thread 57")
 	s.open("/locks/job-lock:default:report?foreign=true").shows("ShedLock web-3", "Held for")
 	s.open("/api/v1/locks?foreign=true").shows(`"library":"Redisson"`, `"since":"2020-01-02T03:04:05.006Z"`)
@@ -164,7 +164,7 @@ func TestPagesOfForeignLocks(t *testing.T) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1:7575/locks?foreign=true&match=lock:*", nil)
 	s.http.ServeHTTP(w, web.WithUser(r, "bob", false))
-	if body := w.Body.String(); strings.Contains(body, "lock:job") || !strings.Contains(body, "only users who may act") {
+	if body := w.Body.String(); strings.Contains(body, "lock:job") || !strings.Contains(body, "requires the act role") {
 		t.Errorf("the page is %s", body)
 	}
 

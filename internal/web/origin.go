@@ -49,7 +49,7 @@ func (own ownSites) allowsHost(host string) bool {
 func (own ownSites) refuseOtherSites(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		why := "this cross-origin request is refused: it comes from a page of another site"
+		why := "cross-origin request rejected: it was sent from another site"
 		if u, err := url.Parse(r.Header.Get("Origin")); err == nil && u.Host != "" && r.Header.Get("Sec-Fetch-Site") == "" {
 			origin := parseSite(u.Host)
 			origin.port = cmp.Or(origin.port, map[string]string{"http": "80", "https": "443"}[u.Scheme])
@@ -57,7 +57,7 @@ func (own ownSites) refuseOtherSites(next http.Handler) http.Handler {
 				next.ServeHTTP(w, r)
 				return
 			}
-			why += fmt.Sprintf(". If %s is your proxy in front of this server, name it: --host NAME:PORT, or Config.Hosts in a Go program", net.JoinHostPort(origin.name, origin.port))
+			why += fmt.Sprintf(". If %s is your reverse proxy, allow it with --host NAME:PORT (Config.Hosts in Go)", net.JoinHostPort(origin.name, origin.port))
 		}
 		http.Error(w, why, http.StatusForbidden)
 	}))

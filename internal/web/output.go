@@ -22,8 +22,8 @@ func (h *handler) mayReadOutput(r *http.Request) bool {
 	return !isKnown || u.MayAct || h.outputForAll
 }
 
-const outputDenied = "only users who may act can read the output of runs, because it can hold secrets; " +
-	"to show it to all users, use lockkeeper serve --output-for-all, or Config.OutputForAll in a Go program"
+const outputDenied = "viewing job output requires the act role, because output can contain secrets; " +
+	"to show it to all users, use lockkeeper serve --output-for-all (Config.OutputForAll in Go)"
 
 // readOutput reads the output of the run that a request names, or else of the current or the latest one.
 func (h *handler) readOutput(r *http.Request, offset int64) (schedule.Output, error) {
@@ -42,7 +42,7 @@ func (h *handler) output(w http.ResponseWriter, r *http.Request) {
 	if value := r.FormValue("offset"); value != "" {
 		var err error
 		if offset, err = strconv.ParseInt(value, 10, 64); err != nil || offset < 0 {
-			fail(w, http.StatusBadRequest, fmt.Sprintf("offset=%q: write a number of bytes, such as the field next of the last answer", value))
+			fail(w, http.StatusBadRequest, fmt.Sprintf("offset=%q: must be a byte offset, such as the value of next in the previous response", value))
 			return
 		}
 	}
@@ -73,7 +73,7 @@ func (o *shownOutput) Skipped() int { return int(o.Offset) }
 func (h *handler) outputOfPage(r *http.Request, redis monitor.Redis) *shownOutput {
 	shown := &shownOutput{IsChosen: r.FormValue("run") != ""}
 	if !redis.Answers {
-		shown.Unread = "Redis does not answer"
+		shown.Unread = "Redis is not responding"
 		return shown
 	}
 	out, err := h.readOutput(r, 0)

@@ -102,7 +102,7 @@ func (p *page) write(w http.ResponseWriter, status int) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	var all bytes.Buffer
 	if err := templates.ExecuteTemplate(&all, "page", p); err != nil {
-		http.Error(w, "this page can't be shown: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "this page failed to render: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.WriteHeader(status)

@@ -72,19 +72,19 @@ func askStopRun(ctx context.Context, h *handler, o *order) (*question, error) {
 	case run == nil:
 		return &question{Title: fmt.Sprintf("%s is not running, so there is nothing to stop.", job)}, nil
 	case o.Run != "" && o.Run != run.ID:
-		return &question{Title: fmt.Sprintf("The run of %s that you saw has ended.", job), Facts: []string{"Another one has begun since. Go back to see it."}}, nil
+		return &question{Title: fmt.Sprintf("The run of %s that you selected has ended.", job), Facts: []string{"A new run has started. Go back to see it."}}, nil
 	case j.Unstoppable:
 		return &question{Title: fmt.Sprintf("This run of %s can't be stopped from here.", job), Facts: []string{
-			fmt.Sprintf("%s has an older version of Lockkeeper, which does not hear the request. End the run on that machine.", run.Who),
+			fmt.Sprintf("%s runs an older version of Lockkeeper that doesn't support stop requests. Kill the job on that host.", run.Who),
 		}}, nil
 	case j.Running == nil:
 		return &question{Title: fmt.Sprintf("Cancel the retry of %s?", job), Button: "Cancel the retry", Run: run.ID, Facts: []string{
-			fmt.Sprintf("An attempt failed %s ago on %s. If you cancel, no further attempt follows. Later runs begin as scheduled.", span(now.Since(run.Ended)), run.Who),
+			fmt.Sprintf("An attempt failed %s ago on %s. Canceling skips all remaining attempts. Future runs start as scheduled.", span(now.Since(run.Ended)), run.Who),
 		}}, nil
 	}
 	return &question{Title: fmt.Sprintf("Stop this run of %s?", job), Button: "Stop the run", Run: run.ID, Facts: []string{
-		fmt.Sprintf("It began %s ago on %s.", span(now.Since(run.Started)), run.Who),
-		"A command gets SIGTERM, and SIGKILL after its grace period. For a Go job, its context is cancelled. No retry follows, and later runs begin as scheduled.",
+		fmt.Sprintf("It started %s ago on %s.", span(now.Since(run.Started)), run.Who),
+		"A command receives SIGTERM, then SIGKILL after its grace period. A Go job's context is canceled. The run is not retried, and future runs start as scheduled.",
 	}}, nil
 }
 
@@ -92,7 +92,7 @@ func askPauseJob(ctx context.Context, h *handler, o *order) (*question, error) {
 	_, job, err := h.scheduleOf(ctx, o)
 	return &question{
 		Title:  fmt.Sprintf("Pause %s?", job),
-		Facts:  []string{"No scheduled run begins until the job is resumed. A run in progress continues."},
+		Facts:  []string{"Scheduled runs won't start until you resume the job. A run in progress continues."},
 		Button: "Pause",
 		Why:    true,
 	}, err
@@ -105,7 +105,7 @@ func askPauseFlush(ctx context.Context, h *handler, o *order) (*question, error)
 	}
 	return &question{
 		Title:  fmt.Sprintf("Pause %s?", f.Job),
-		Facts:  []string{"Nothing reaches the database until it is resumed. Changes are kept in Redis, and need memory there."},
+		Facts:  []string{"Database writes stop until you resume the job. Pending changes accumulate in Redis and use its memory."},
 		Button: "Pause",
 		Why:    true,
 	}, nil
@@ -133,13 +133,13 @@ func askStepDown(ctx context.Context, h *handler, o *order) (*question, error) {
 		return nil, err
 	}
 	if !lock.Held {
-		return &question{Title: fmt.Sprintf("No process of %s is active, so none can step down.", o.path("job"))}, nil
+		return &question{Title: fmt.Sprintf("%s has no active worker to step down.", o.path("job"))}, nil
 	}
 	return &question{
-		Title: fmt.Sprintf("Should %s hand over %s?", monitor.HolderName(lock.Holder), o.path("job")),
+		Title: fmt.Sprintf("Ask %s to step down as the active worker of %s?", monitor.HolderName(lock.Holder), o.path("job")),
 		Facts: []string{
 			fmt.Sprintf("%s has been active for %s.", monitor.HolderLine(lock.Holder), text.Duration(monitor.HeldFor(&lock))),
-			"It finishes its batch, and a standby takes over. Without a standby, the same process becomes active again after a few seconds.",
+			"The worker finishes its current batch, then a standby takes over. If there is no standby, the same worker becomes active again after a few seconds.",
 		},
 		Button: "Step down",
 		Fence:  lock.Holder.Fence.String(),

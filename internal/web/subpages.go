@@ -124,7 +124,7 @@ func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, re
 	switch {
 	case status == http.StatusNotFound:
 		p.States = []monitor.State{{Name: "NOT FOUND", Text: unread(read.Err), Fails: true}}
-		p.Data = "The first page lists the schedules and flushes that Redis knows."
+		p.Data = "The home page lists all schedules and flush jobs found in Redis."
 	case read.Err != nil && p.Redis.Answers:
 		p.States = append([]monitor.State{{Name: monitor.StateUnread, Text: unread(read.Err), Fails: true}}, p.States...)
 	}

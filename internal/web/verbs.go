@@ -137,7 +137,7 @@ func stepDown(ctx context.Context, h *handler, o *order) (string, error) {
 	defer cancel()
 	done, err := asked.Wait(waiting, 200*time.Millisecond)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Sprintf("%s is asked to step down, and has not done so within %s", asked.Who, stepDownMost), nil
+		return fmt.Sprintf("%s was asked to step down but did not do so within %s", asked.Who, stepDownMost), nil
 	}
 	return done, err
 }
@@ -153,7 +153,7 @@ func parkedOf(ctx context.Context, f *operate.Flush, o *order) (list []flush.Par
 		return nil, err
 	}
 	if len(list) == 0 {
-		return nil, &operate.Refusal{Text: "no such key of " + f.Job + " is parked"}
+		return nil, &operate.Refusal{Text: f.Job + " has no matching parked keys"}
 	}
 	return list, nil
 }

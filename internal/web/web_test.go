@@ -84,10 +84,10 @@ func TestPaths(t *testing.T) {
 		want string
 	}{
 		{"/healthz", 200, "OK\n"},
-		{"/readyz", 200, "OK: Redis answers in "},
+		{"/readyz", 200, "OK: Redis responded in "},
 		{"/check/lock/orders", 200, "orders is held by web-1 (fence "},
 		{"/check/lock/orders?held=false", 503, "orders is held by web-1"},
-		{"/check/lock/orders?held=x", 400, `held="x": write true or false`},
+		{"/check/lock/orders?held=x", 400, `held="x": must be true or false`},
 		{"/check/lock/free", 503, "free is free"},
 		{"/check/lock/a%2Fb%20c", 200, `"a/b c" is held by`},
 		{"/check/lock/a/b%20c", 200, `"a/b c" is held by`}, // as nginx passes it on
@@ -95,28 +95,28 @@ func TestPaths(t *testing.T) {
 		{"/check/lock/-", 503, "is free"},
 		{"/check/lock/orders?name=other", 200, "orders is held"},
 		{"/check/lock/orders/", 404, "not found"},
-		{"/check/schedule/nightly/a/b", 404, `no process has a job "a/b" of a schedule "nightly"`},
-		{"/api/v1/schedules/nightly/jobs/a/b/runs", 404, `no process has a job \"a/b\"`},
+		{"/check/schedule/nightly/a/b", 404, `job "a/b" of schedule "nightly" not found`},
+		{"/api/v1/schedules/nightly/jobs/a/b/runs", 404, `job \"a/b\" of schedule \"nightly\" not found`},
 		{"/api/v1/locks/a/b%20c", 200, `{"name":"a/b c",`},
 		{"/api/v1/flush/a/b/parked", 200, "[]\n"},
 		{"/check/lock/x:lk-line", 400, "are reserved"},
-		{"/check/schedule/nightly", 503, "NO PROCESS: no process runs nightly"},
+		{"/check/schedule/nightly", 503, "NO PROCESS: no scheduler is running nightly"},
 		{"/check/schedule/nightly/report", 503, "NO PROCESS: "},
-		{"/check/schedule/nightly/nope", 404, `no process has a job "nope" of a schedule "nightly" on this Redis`},
-		{"/check/schedule/nope", 404, `no process runs a schedule "nope"`},
-		{"/check/flush/players", 503, "NO ACTIVE PROCESS: 1 key waits"},
-		{"/check/flush/players?max_age=-1s", 400, "write a time such as 90s"},
-		{"/check/flush/nope", 404, "no process flushes"},
+		{"/check/schedule/nightly/nope", 404, `job "nope" of schedule "nightly" not found in Redis`},
+		{"/check/schedule/nope", 404, `schedule "nope" not found`},
+		{"/check/flush/players", 503, "NO ACTIVE PROCESS: 1 key pending"},
+		{"/check/flush/players?max_age=-1s", 400, "must be a duration such as 90s"},
+		{"/check/flush/nope", 404, `flush job "nope" not found`},
 		{"/api/v1/status", 200, `{"state":"NO PROCESS","states":[{`},
 		{"/api/v1/locks", 200, `[{"name":"a/b c","holder":{"label":"web-1",`},
 		{"/api/v1/locks?match=zz*", 200, "[]\n"},
-		{"/api/v1/locks?limit=0", 400, `{"error":"limit=\"0\": write a number from 1 to 10000"}`},
+		{"/api/v1/locks?limit=0", 400, `{"error":"limit=\"0\": must be a number from 1 to 10000"}`},
 		{"/api/v1/locks/orders", 200, `"waiting":0,"waiters":[]}`},
 		{"/api/v1/schedules", 200, `[{"schedule":"nightly",`},
 		{"/api/v1/schedules/nightly", 200, `{"schedule":"nightly",`},
 		{"/api/v1/schedules/nightly/jobs/report/runs", 200, `"error":"<script>"}]`},
 		{"/api/v1/schedules/nightly/jobs/report/runs?runs=1", 200, "[{"},
-		{"/api/v1/schedules/nightly/jobs/nope/runs", 404, `no process has a job \"nope\"`},
+		{"/api/v1/schedules/nightly/jobs/nope/runs", 404, `job \"nope\" of schedule \"nightly\" not found`},
 		{"/api/v1/flush", 200, `[{"job":"players",`},
 		{"/api/v1/flush/players", 200, `{"job":"players",`},
 		{"/api/v1/flush/players/parked", 200, "[]\n"},
@@ -159,7 +159,8 @@ func TestPageSaysWhatIsKnown(t *testing.T) {
 		{"/schedules/nightly/report", "retry, 40s after", "40s late"},
 		{"/schedules/nightly/sync", "every 1h30m<", "30m0s"},
 		{"/schedules/nightly/other", "NOT FOUND", "BE READ"},
-		{"/", "BE READ", "on this Redis"},
+		{"/", "BE READ", " found."},
+		{"/", "BE READ", "locks are held"},
 	} {
 		if _, body := s.asks("GET", "http://localhost"+tt.path); !strings.Contains(body, tt.has) || strings.Contains(body, tt.lacks) {
 			t.Errorf("%s has no %q, or has %q:\n%s", tt.path, tt.has, tt.lacks, body)
@@ -245,7 +246,7 @@ func TestOrigins(t *testing.T) {
 		{"ops.test", "http://ops.test:8080", "Sec-Fetch-Site", false},
 	} {
 		_, body := s.asks("POST", "http://"+tt.host+"/api/v1/flush/f/now", "Origin", tt.origin, tt.header, "same-site")
-		if isOwn := strings.Contains(body, "no user may act"); isOwn != tt.isOwn || isOwn == strings.Contains(body, "cross-origin") {
+		if isOwn := strings.Contains(body, "actions require authentication"); isOwn != tt.isOwn || isOwn == strings.Contains(body, "cross-origin") {
 			t.Errorf("%+v: %s", tt, body)
 		}
 	}

@@ -180,5 +180,5 @@ func TestForeignFormInBrowser(t *testing.T) {
 		t.Errorf("the job was triggered: %v", got)
 	}
 	do(t, tab, chromedp.Navigate(address(page, foreignSite, "/api/v1/status")))
-	sees(t, tab, "this name is not known here")
+	sees(t, tab, "this host name is not allowed")
 }

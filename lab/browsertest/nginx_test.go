@@ -108,7 +108,7 @@ func TestBehindNginx(t *testing.T) {
 		t.Cleanup(foreign.Close)
 		do(t, tab, chromedp.Navigate(strings.Replace(foreign.URL, "127.0.0.1", foreignSite, 1)))
 		press(t, tab, "Win")
-		sees(t, tab, "cross-origin request is refused")
+		sees(t, tab, "cross-origin request rejected")
 	}
 }
 

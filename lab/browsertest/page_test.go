@@ -71,7 +71,7 @@ func is(t *testing.T, tab context.Context, what, script string) {
 func seesOverview(t *testing.T, tab context.Context) {
 	t.Helper()
 	is(t, tab, "the heading says what is wrong", `/^RUN FAILED\s+nightly\/report: failed .* exit code 3/.test(document.querySelector("h1").innerText.trim())`)
-	for _, text := range []string{"at 02:30 on Monday to Friday", "02:30 JST", "17:30 UTC", "1 process stands by"} {
+	for _, text := range []string{"at 02:30 on Monday to Friday", "02:30 JST", "17:30 UTC", "1 on standby"} {
 		sees(t, tab, text)
 	}
 	is(t, tab, "there is a countdown", `/^(\d+d)?(\d+h)?(\d+m)?(\d+s)?$/.test(document.querySelector("td.count").innerText)`)
@@ -149,7 +149,7 @@ func TestPageInBrowser(t *testing.T) {
 			is(t, tab, path+" "+what, script)
 		}
 		if path == "/locks" {
-			sees(t, tab, "1 other thing needs attention")
+			sees(t, tab, "1 problem elsewhere")
 		}
 	}
 	dark := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: "dark"}}}
@@ -232,7 +232,7 @@ func TestForeignLocksInBrowser(t *testing.T) {
 	sees(t, tab, "Redisson client 51355f03, thread 57")
 	is(t, tab, "the page fits into 375 px", `document.documentElement.scrollWidth <= 375`)
 	is(t, tab, "a pattern is typed", `Boolean(document.getElementById("match").value = "lock:*")`)
-	press(t, tab, "Show")
+	press(t, tab, "Search")
 	is(t, tab, "the list has the key", `document.querySelector("[id='lock-lock:job'] a").click() === undefined`)
 	sees(t, tab, "lock:job is held by another program")
 	is(t, tab, "the value is not there", `!document.documentElement.outerHTML.includes("hunter2")`)

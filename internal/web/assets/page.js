@@ -53,7 +53,7 @@ async function refresh() {
 		document.body.className = "old";
 		document.title = "NO ANSWER FROM THE SERVER";
 		const warning = document.createElement("h1");
-		warning.textContent = `NO ANSWER FROM THE SERVER of this page. The page shows the state at ${document.getElementById("clock").textContent}, and keeps trying.`;
+		warning.textContent = `NO ANSWER FROM THE SERVER. Showing the state as of ${document.getElementById("clock").textContent} while reconnecting.`;
 		document.getElementById("verdict").replaceChildren(warning);
 		document.getElementById("redis").textContent = "";
 	} finally {

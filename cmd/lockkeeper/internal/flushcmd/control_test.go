@@ -82,7 +82,7 @@ func TestPauseAndResume(t *testing.T) {
 		t.Errorf("%+v", status)
 	}
 	s.Flush("status").Want(t, cli.ExitOK, "PAUSED by ana ", "")
-	s.Flush("status").Want(t, cli.ExitOK, ": a migration; 1 key waits, the oldest for ", "")
+	s.Flush("status").Want(t, cli.ExitOK, ": a migration; 1 key pending, lag ", "")
 	s.Flush("now").Want(t, cli.ExitFailed, "", "players was paused by ana ")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: players is paused by ana (a migration), and 1 key is pending; to resume, run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n")
 
@@ -150,7 +150,7 @@ func TestStepDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Flush("step-down").Want(t, cli.ExitFailed, "", "it can't step down")
-	s.Flush("status").Want(t, cli.ExitOK, "HELD BY ANOTHER PROGRAM: the key of the lock has a value that is not Lockkeeper's; it has no TTL", "")
+	s.Flush("status").Want(t, cli.ExitOK, "HELD BY ANOTHER PROGRAM: the job's lock key was not set by Lockkeeper; it has no TTL", "")
 	s.App.SetPoints(1, 1)
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "another program holds the lock for players, and 1 key is pending")
 }
@@ -212,7 +212,7 @@ func TestDrain(t *testing.T) {
 	s.Redis.HDel(clitest.Context(t), control, "now")
 	d := clitest.Start(t, nil, s.Args("drain")...)
 	redistest.Until(t, "it waits", func() bool { return s.Redis.HExists(clitest.Context(t), control, "now").Val() })
-	if code := d.Signal(syscall.SIGINT); code != cli.ExitFailed || !strings.Contains(d.Stderr(), "lockkeeper: interrupted: 1 key waits, the oldest for ") {
+	if code := d.Signal(syscall.SIGINT); code != cli.ExitFailed || !strings.Contains(d.Stderr(), "lockkeeper: interrupted: 1 key pending, lag ") {
 		t.Errorf("exit code %d, %q", code, d.Stderr())
 	}
 	s.Exec("ALTER TABLE elsewhere RENAME TO player")

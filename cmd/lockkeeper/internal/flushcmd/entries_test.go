@@ -33,11 +33,11 @@ func TestDrainOfEntries(t *testing.T) {
 	s.Server.Do(t, "HSET", "views", "post_1", "5", "total", "5")
 	s.Server.Do(t, "MSET", "likes:1", "2", "likes:9", "1")
 	s.Server.Do(t, "RPUSH", "log", `{"n":1}`, `{"n":2}`)
-	s.Flush("status").Want(t, cli.ExitOK, "NO ACTIVE PROCESS: it is not known how many entries wait", "")
+	s.Flush("status").Want(t, cli.ExitOK, "NO ACTIVE PROCESS: backlog unknown", "")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active")
 
 	p := reports(s, clitest.WithMetrics...)
-	s.Flush("drain").Want(t, cli.ExitOK, "from before the drain; 1 entry fits no mapping, and stays in Redis\n", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "from before the drain; 1 entry matches no mapping and remains in Redis\n", "")
 	wantQuery(s, postsQuery, "105 12")
 	wantQuery(s, "SELECT n FROM event", "1,2")
 	until(s, "all is counted", func(j *jobStatus) bool { return j.Processes[0].Total.Taken == 4 })
@@ -53,7 +53,7 @@ func TestDrainOfEntries(t *testing.T) {
 
 	p.Signal(syscall.SIGTERM)
 	reports(s) // it finds only the field total, but the mapping has fitted before
-	s.Flush("drain").Want(t, cli.ExitOK, "1 entry fits no mapping", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "1 entry matches no mapping", "")
 }
 
 func TestStatusNamesDiscardedFields(t *testing.T) {
@@ -79,7 +79,7 @@ func TestPausedQueueIsLate(t *testing.T) {
 	runs(s)
 	until(s, "the backlog is known", func(j *jobStatus) bool { return j.Entries() == 2 })
 	s.Flush("status").Want(t, cli.ExitOK, "backlog at least 2 entries for events; oldest ", "")
-	s.Flush("status", "--check", "--max-age=500ms").Want(t, cli.ExitFailed, "at least 2 entries wait, the oldest for ", "")
+	s.Flush("status", "--check", "--max-age=500ms").Want(t, cli.ExitFailed, "at least 2 entries pending, lag ", "")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "players is paused by ")
 	s.Flush("resume").Want(t, cli.ExitOK, "resumed", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
@@ -96,7 +96,7 @@ func TestNothingFits(t *testing.T) {
 		s.Server.Do(t, "HSET", c[0], c[1], "1")
 	}
 	reports(s)
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "finds 1 key, but nothing there fits it")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "found 1 key but no matching data")
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "NOTHING FITS: ", "")
 	for _, scan := range statusOf(s).Scans() {
 		if scan.NothingFits != (scan.Keys > 0) {

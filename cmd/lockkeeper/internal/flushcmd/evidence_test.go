@@ -29,7 +29,7 @@ func TestDrainAfterARefusedScan(t *testing.T) {
 	for i := range 4 {
 		s.Server.Do(t, "SET", fmt.Sprint("n:", i), "v")
 	}
-	const refusal = "3 of 4 keys of the table n have disappeared at once, so no row is deleted; restore the keys, or delete their rows too: " +
+	const refusal = "3 of 4 keys for table n disappeared between scans, so no rows were deleted; restore the keys, or delete their rows too: " +
 		"lockkeeper flush verify --repair --deletes 100% --table n -f "
 	startActiveWorker(t, s)
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
@@ -79,10 +79,10 @@ func TestUnmatchedKeys(t *testing.T) {
 	const rest = `source: string, create: true, key: {id: int64}, columns: {n: int64}}` + "\n"
 	s := stageWith(t, `  - {keys: "lo{id}:n", take: true, table: lo, `+rest+`  - {keys: "user:{id}", table: users, `+rest)
 	s.Server.Do(t, "MSET", "lo1:n", "1", "lo1:m", "1", "lo2", "1", "user:7:sessions", "1", "other", "1")
-	const note = "2 keys begin like the pattern of lo, but fit no mapping, such as lo1:m\n"
+	const note = "2 keys have the same prefix as mapping lo but match no mapping, for example lo1:m\n"
 	startActiveWorker(t, s)
 	s.Flush("plan").Want(t, cli.ExitOK, note, "")
-	s.Flush("plan").Want(t, cli.ExitOK, "1 key begins like the pattern of users, but fits no mapping: user:7:sessions\n", "")
+	s.Flush("plan").Want(t, cli.ExitOK, "1 key has the same prefix as mapping users but matches no mapping: user:7:sessions\n", "")
 	s.Flush("plan", "--json").Want(t, cli.ExitOK, `"unmatched_example": "lo1:m"`, "")
 	s.Flush("status").Want(t, cli.ExitOK, note, "")
 	s.Flush("status", "--json").Want(t, cli.ExitOK, `"unmatched": 2`, "")

@@ -151,7 +151,7 @@ func TestFlushStatus(t *testing.T) {
 		return r
 	}
 	run := "lockkeeper flush run -f " + players + " --redis " + server.URL()
-	if got, want := status().Stdout, "NO ACTIVE PROCESS: nothing waits, and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data; start one: "+run+"\n\noldest  nothing waits\njob     players\n"+
+	if got, want := status().Stdout, "NO ACTIVE PROCESS: nothing pending; either this job has never run here (check --redis and --prefix) or Redis has lost its data; start a worker: "+run+"\n\noldest  nothing pending\njob     players\n"+
 		"dirty   0 keys pending\nparked  0 keys can't be flushed\nepoch   none: no worker has been active yet\nactive  none\n"; got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
@@ -172,8 +172,8 @@ func TestFlushStatus(t *testing.T) {
   "states": [
     {
       "name": "NO ACTIVE PROCESS",
-      "text": "nothing waits, and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data",
-      "do": "start one: ` + run + `"
+      "text": "nothing pending; either this job has never run here (check --redis and --prefix) or Redis has lost its data",
+      "do": "start a worker: ` + run + `"
     }
   ],
   "pauses": [],
@@ -182,7 +182,7 @@ func TestFlushStatus(t *testing.T) {
 		t.Errorf("got:\n%s\nwant:\n%s", printed, want)
 	}
 	app.SetPoints(1, 1)
-	status().Want(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key waits, the oldest for ", "")
+	status().Want(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key pending, lag ", "")
 
 	started := time.Now().Truncate(time.Second)
 	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")

@@ -67,7 +67,7 @@ func wantReply(s *clitest.Stage, want any, command ...string) {
 }
 
 func waysOut(s *clitest.Stage) string {
-	return "look first.\n  This changes nothing.\n      lockkeeper flush load --dry-run -f " + s.File + " --redis " + s.Server.URL() + "\n"
+	return "start with a dry run.\n  This changes nothing.\n      lockkeeper flush load --dry-run -f " + s.File + " --redis " + s.Server.URL() + "\n"
 }
 
 // TestHold: every command names the ways out of a hold, and none but these ends it or marks a delete.
@@ -90,7 +90,7 @@ func TestHold(t *testing.T) {
 	s.Flush("resume", "--accept-empty", "--table=tag").Want(t, cli.ExitUsage, "", "applies to the whole job")
 	s.Flush("status").Want(t, cli.ExitOK, "REDIS EMPTIED: ", "")
 	s.Flush("status").Want(t, cli.ExitOK, waysOut(s), "")
-	s.Flush("status", "--check").Want(t, cli.ExitFailed, "for the ways on: lockkeeper flush status -f "+s.File, "")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "for recovery options: lockkeeper flush status -f "+s.File, "")
 	if status := statusOf(s); status.Emptied == nil || len(status.Pauses) > 0 {
 		t.Errorf("emptied %v, pauses %v", status.Emptied, status.Pauses)
 	}
@@ -207,7 +207,7 @@ func TestDrainScans(t *testing.T) {
 
 	s.Server.Do(t, "ACL", "SETUSER", "default", "-scan")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "a scan has failed: table player")
-	s.Flush("status", "--check").Want(t, cli.ExitFailed, "SCAN FAILED: changes of the table player may not arrive", "")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "SCAN FAILED: changes may not reach table player", "")
 }
 
 // TestLoadEndsTheHaltBesideNewEntries: Redis has loaded no snapshot, so the application has written the entries since.
@@ -236,7 +236,7 @@ func TestHoldOfTake(t *testing.T) {
 	s.Server.Do(t, "SET", "likes:1", "5")
 	s.Server.Do(t, "SAVE")
 	s.Server.Restart()
-	wayOut := "the entries of that snapshot count twice.\n      lockkeeper flush resume --accept-empty -f " + s.File
+	wayOut := "the entries in that snapshot are counted twice.\n      lockkeeper flush resume --accept-empty -f " + s.File
 	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
 	s.Flush("load").Want(t, cli.ExitFailed, `for example in "likes:1"`, wayOut)
 

@@ -50,13 +50,13 @@ func TestStates(t *testing.T) {
 	}{
 		{"healthy", func(*testStatus) {}, []string{"OK: everything is flushed"}},
 		{"nothing flushed", func(s *testStatus) { s.Members[0].Total = flush.Stats{} },
-			[]string{"OK: nothing waits, and web-2/77 has reported no flushed key yet (for keys that existed before: lockkeeper flush resync -f p.yaml)"}},
-		{"flushing", func(s *testStatus) { s.Dirty, s.Oldest = 3, 2*time.Second }, []string{"OK: flushing; the oldest change has waited for 2.0s"}},
-		{"behind", func(s *testStatus) { s.Dirty, s.Oldest = 1, 7*time.Second }, []string{"CATCHING UP: 1 key waits, the oldest for 7.0s"}},
+			[]string{"OK: nothing pending, and web-2/77 has not reported any flushed keys yet (to flush existing keys: lockkeeper flush resync -f p.yaml)"}},
+		{"flushing", func(s *testStatus) { s.Dirty, s.Oldest = 3, 2*time.Second }, []string{"OK: flushing; lag 2.0s"}},
+		{"behind", func(s *testStatus) { s.Dirty, s.Oldest = 1, 7*time.Second }, []string{"CATCHING UP: 1 key pending, lag 7.0s"}},
 		{"parked", func(s *testStatus) { s.Parked = 3 }, []string{"PARKED KEYS: 3 keys can't be written to the database; see the reasons: lockkeeper flush parked ls -f p.yaml"}},
 		{"paused", func(s *testStatus) { s.Pauses = []flush.Pause{pause} },
-			[]string{"PAUSED by ana 5m0s ago: migration; nothing waits; to resume it: lockkeeper flush resume -f p.yaml"}},
-		{"a pause by hand", func(s *testStatus) { s.Pauses = []flush.Pause{{Reason: "yes"}} }, []string{"PAUSED by an unknown user: yes; nothing waits; to resume it: lockkeeper flush resume -f p.yaml"}},
+			[]string{"PAUSED by ana 5m0s ago: migration; nothing pending; to resume it: lockkeeper flush resume -f p.yaml"}},
+		{"a pause by hand", func(s *testStatus) { s.Pauses = []flush.Pause{{Reason: "yes"}} }, []string{"PAUSED by an unknown user: yes; nothing pending; to resume it: lockkeeper flush resume -f p.yaml"}},
 		{"a mapping is paused", func(s *testStatus) { p := pause; p.Table = "tag"; s.Pauses = []flush.Pause{p} },
 			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: migration; to resume it: lockkeeper flush resume --table tag -f p.yaml"}},
 		{"a mapping has paused itself", func(s *testStatus) {
@@ -64,50 +64,50 @@ func TestStates(t *testing.T) {
 			p.Table, p.Auto, p.Retries = "tag", true, true
 			s.Pauses = []flush.Pause{p}
 		},
-			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: migration (the worker tries it again by itself); compare the tables with the file: lockkeeper flush migrate -f p.yaml"}},
+			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: migration (the worker retries automatically); check the tables against the config file: lockkeeper flush migrate -f p.yaml"}},
 		{"a trigger lacks a right", func(s *testStatus) {
 			p := pause
 			p.Table, p.Auto, p.Retries, p.Reason = "tag", true, true, "permission denied for table audit (SQLSTATE 42501)"
 			s.Pauses = []flush.Pause{p}
 		},
-			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: permission denied for table audit (SQLSTATE 42501) (the worker tries it again by itself); " +
-				"grant the right that the database names; a trigger or function may need one on another table"}},
+			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: permission denied for table audit (SQLSTATE 42501) (the worker retries automatically); " +
+				"grant the privilege named in the error (a trigger or function may need it on another table)"}},
 		{"the user of Redis lacks a right", func(s *testStatus) {
 			p := pause
 			p.Table, p.Auto, p.Retries, p.Reason = "tag", true, true, "flush: Redis: ERR The user executing the script can't run this command"
 			s.Pauses = []flush.Pause{p}
 		},
-			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: flush: Redis: ERR The user executing the script can't run this command (the worker tries it again by itself); " +
-				"give the user the rights that docs/operations/redis.md#rights lists"}},
+			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: flush: Redis: ERR The user executing the script can't run this command (the worker retries automatically); " +
+				"grant the Redis user the permissions listed in docs/operations/redis.md#rights"}},
 		{"nobody", func(s *testStatus) { s.lock, s.Members, s.Dirty, s.Oldest = lockkeeper.State{}, nil, 2, time.Minute },
-			[]string{"NO ACTIVE PROCESS: 2 keys wait, the oldest for 1m0s; start one: lockkeeper flush run -f p.yaml"}},
+			[]string{"NO ACTIVE PROCESS: 2 keys pending, lag 1m0s; start a worker: lockkeeper flush run -f p.yaml"}},
 		{"only the dead", func(s *testStatus) {
 			s.lock = lockkeeper.State{}
 			s.Members = s.Members[1:]
 			s.Members[0].Age = time.Minute
 		},
-			[]string{"NO ACTIVE PROCESS: nothing waits; start one: lockkeeper flush run -f p.yaml"}},
+			[]string{"NO ACTIVE PROCESS: nothing pending; start a worker: lockkeeper flush run -f p.yaml"}},
 		{"between two", func(s *testStatus) { s.lock = lockkeeper.State{}; s.Members = s.Members[1:] },
-			[]string{"NO ACTIVE PROCESS: 1 process stands by, and one should be active in a moment; nothing waits"}},
+			[]string{"NO ACTIVE PROCESS: 1 worker is on standby, so a takeover is expected shortly; nothing pending"}},
 		{"no database for anybody", func(s *testStatus) {
 			s.lock, s.Members = lockkeeper.State{}, s.Members[1:]
 			s.Members[0].Ready, s.Members[0].Trouble = false, "no route\nto host"
-		}, []string{"WAITING FOR DATABASE: no process is active, and web-1/12 says: no route to host; nothing waits"}},
+		}, []string{"WAITING FOR DATABASE: no worker is active, and web-1/12 reports: no route to host; nothing pending"}},
 		{"no database for the active one", func(s *testStatus) { s.Members[0].Trouble = trouble },
-			[]string{"WAITING FOR DATABASE: web-2/77 says: " + trouble + "; nothing is lost, nothing waits"}},
+			[]string{"WAITING FOR DATABASE: web-2/77 reports: " + trouble + "; nothing is lost; nothing pending"}},
 		{"no Redis for the active one", func(s *testStatus) { s.Members[0].Trouble = "flush: job \"players\": Redis: EOF" },
-			[]string{"WAITING FOR REDIS: web-2/77 says: flush: job \"players\": Redis: EOF; nothing is lost, nothing waits"}},
+			[]string{"WAITING FOR REDIS: web-2/77 reports: flush: job \"players\": Redis: EOF; nothing is lost; nothing pending"}},
 		{"paused is no trouble", func(s *testStatus) { s.Members[0].Trouble = flush.ErrPaused.Error() }, []string{"OK: everything is flushed"}},
 		{"a standby is not ready", func(s *testStatus) { s.Members[1].Ready, s.Members[1].Trouble = false, "timeout" },
 			[]string{"STANDBY NOT READY: web-1/12 would not be able to take over: timeout"}},
 		{"another file", func(s *testStatus) { s.Members[1].Config = "c2" },
-			[]string{"CONFIGURATION DIFFERS: the mappings of web-1/12 differ from those of p.yaml; use the same file everywhere, and restart"}},
+			[]string{"CONFIGURATION DIFFERS: the mappings of web-1/12 differ from those of p.yaml; deploy the same config file to every host and restart"}},
 		{"another file of one that is gone", func(s *testStatus) { s.Members[1].Config, s.Members[1].Age = "c2", time.Minute }, []string{"OK: everything is flushed"}},
 		{"foreign", func(s *testStatus) {
 			s.lock = lockkeeper.State{Held: true, Left: 3 * time.Second, Holder: lockkeeper.Holder{Foreign: true}}
 			s.Members = nil
 		},
-			[]string{"HELD BY ANOTHER PROGRAM: the key of the lock has a value that is not Lockkeeper's; it has 3.0s left; find out which program has set the key"}},
+			[]string{"HELD BY ANOTHER PROGRAM: the job's lock key was not set by Lockkeeper; it expires in 3.0s; find out which program set the key"}},
 		{"all at once", func(s *testStatus) {
 			s.Pauses = []flush.Pause{pause, {Table: "tag", Reason: "x", By: "bob"}}
 			s.Dirty, s.Oldest, s.Parked = 2, time.Minute, 1
@@ -162,7 +162,7 @@ func TestWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
-	lines.Next("OK: nothing waits, and ")
+	lines.Next("OK: nothing pending, and ")
 	lines.Next("rates   in ")
 	s.Server.Kill()
 	lines.Next("NO ANSWER FROM REDIS: no answer from Redis at ")
@@ -210,12 +210,12 @@ func TestFlushVerdict(t *testing.T) {
 		want   string
 	}{
 		{func(*testStatus) {}, true, "OK: everything is flushed"},
-		{func(s *testStatus) { s.Dirty, s.Oldest = 1, 30*time.Second }, true, "CATCHING UP: 1 key waits"},
-		{func(s *testStatus) { s.Dirty, s.Oldest = 1, 2*time.Minute }, false, "CATCHING UP: 1 key waits, the oldest for 2m0s; the limit is 1m0s"},
+		{func(s *testStatus) { s.Dirty, s.Oldest = 1, 30*time.Second }, true, "CATCHING UP: 1 key pending"},
+		{func(s *testStatus) { s.Dirty, s.Oldest = 1, 2*time.Minute }, false, "CATCHING UP: 1 key pending, lag 2m0s; the limit is 1m0s"},
 		{func(s *testStatus) { s.Pauses = []flush.Pause{{Reason: "x"}} }, true, "PAUSED by an unknown user: x"},
 		{func(s *testStatus) { s.Pauses, s.Parked = []flush.Pause{{Reason: "x"}}, 1 }, false, "PARKED KEYS: 1 key"},
-		{func(s *testStatus) { s.lock, s.Members = lockkeeper.State{}, s.Members[1:] }, true, "NO ACTIVE PROCESS: 1 process stands by, and one should be active in a moment"},
-		{func(s *testStatus) { s.lock, s.Members = lockkeeper.State{}, nil }, false, "NO ACTIVE PROCESS: nothing waits; start one"},
+		{func(s *testStatus) { s.lock, s.Members = lockkeeper.State{}, s.Members[1:] }, true, "NO ACTIVE PROCESS: 1 worker is on standby, so a takeover is expected shortly"},
+		{func(s *testStatus) { s.lock, s.Members = lockkeeper.State{}, nil }, false, "NO ACTIVE PROCESS: nothing pending; start a worker"},
 	} {
 		s := healthy()
 		tt.change(s)

@@ -188,17 +188,17 @@ func TestLedgerOfSeveralHolders(t *testing.T) {
 	for want, looks := range map[string][]lockkeeper.Queue{
 		"x is held by a (reader), for 1m0s|x is held by b (reader), for 2m0s|": {sharedLock("x", 0, "a", "b")},
 
-		"x is taken by b (slot 1 of 3)|":                                         {alone, sharedLock("x", 3, "a", "b")},
-		"x is released by a (slot 0 of 3)|":                                      {sharedLock("x", 3, "a", "b"), sharedLock("x", 3, "", "b")},
-		"x is handed over from b (slot 1 of 3) to c (slot 1 of 3)|":              {sharedLock("x", 3, "a", "b"), sharedLock("x", 3, "a", "c")},
-		"x is released by b (reader)|x is taken by c (reader)|":                  {sharedLock("x", 0, "a", "b"), sharedLock("x", 0, "a", "c")},
-		"x is lost by b (slot 1 of 3), which did not renew it|":                  {sharedLock("x", 3, "a", "b"), dying, sharedLock("x", 3, "a")},
-		"x is no longer held by b (slot 1 of 3)|":                                {dying, sharedLock("x", 3, "a")},
-		"x is handed over from web-2/77 to a (reader)|x is taken by b (reader)|": {writer, sharedLock("x", 0, "a", "b")},
+		"x was acquired by b (slot 1 of 3)|":                                         {alone, sharedLock("x", 3, "a", "b")},
+		"x was released by a (slot 0 of 3)|":                                         {sharedLock("x", 3, "a", "b"), sharedLock("x", 3, "", "b")},
+		"x was handed off from b (slot 1 of 3) to c (slot 1 of 3)|":                  {sharedLock("x", 3, "a", "b"), sharedLock("x", 3, "a", "c")},
+		"x was released by b (reader)|x was acquired by c (reader)|":                 {sharedLock("x", 0, "a", "b"), sharedLock("x", 0, "a", "c")},
+		"x was lost by b (slot 1 of 3), which did not renew it|":                     {sharedLock("x", 3, "a", "b"), dying, sharedLock("x", 3, "a")},
+		"x is no longer held by b (slot 1 of 3)|":                                    {dying, sharedLock("x", 3, "a")},
+		"x was handed off from web-2/77 to a (reader)|x was acquired by b (reader)|": {writer, sharedLock("x", 0, "a", "b")},
 
 		// A look that has missed holders reports no change of them.
-		"x is taken by c (slot 2 of 3)|": {sharedLock("x", 3, "a", "b"), sharedLock("x", 3), sharedLock("x", 3, "a", "b", "c")},
-		"":                               {crowd(0), crowd(5)},
+		"x was acquired by c (slot 2 of 3)|": {sharedLock("x", 3, "a", "b"), sharedLock("x", 3), sharedLock("x", 3, "a", "b", "c")},
+		"":                                   {crowd(0), crowd(5)},
 	} {
 		var ledger monitor.Ledger
 		got := ""

@@ -37,15 +37,15 @@ func TestLockLedger(t *testing.T) {
 		want  string             // of the last
 	}{
 		{"nothing", []lockkeeper.Queue{lock("x", 9*s), lock("x", 8*s)}, false, ""},
-		{"taken", []lockkeeper.Queue{lock("", 0), lock("x", 8*s)}, false, "taken: a is taken by x (fence 5)"},
-		{"released", []lockkeeper.Queue{lock("x", 9*s), lock("", 0)}, false, "released: a is released by x"},
-		{"released without a TTL", []lockkeeper.Queue{lock("x", -1), lock("", 0)}, false, "released: a is released by x"},
-		{"handed over", []lockkeeper.Queue{lock("x", 9*s), lock("y", 4*s)}, false, "handed_over: a is handed over from x to y (fence 5)"},
-		{"lost", []lockkeeper.Queue{lock("x", 3*s), lock("x", 2*s), lock("x", s), lock("", 0)}, false, "lost: a is lost by x, which did not renew it"},
+		{"taken", []lockkeeper.Queue{lock("", 0), lock("x", 8*s)}, false, "taken: a was acquired by x (fence 5)"},
+		{"released", []lockkeeper.Queue{lock("x", 9*s), lock("", 0)}, false, "released: a was released by x"},
+		{"released without a TTL", []lockkeeper.Queue{lock("x", -1), lock("", 0)}, false, "released: a was released by x"},
+		{"handed over", []lockkeeper.Queue{lock("x", 9*s), lock("y", 4*s)}, false, "handed_over: a was handed off from x to y (fence 5)"},
+		{"lost", []lockkeeper.Queue{lock("x", 3*s), lock("x", 2*s), lock("x", s), lock("", 0)}, false, "lost: a was lost by x, which did not renew it"},
 		{"lost to another", []lockkeeper.Queue{lock("x", 3*s), lock("x", 2*s), lock("x", s), lock("y", 4*s)}, false,
-			"lost: a is lost by x, which did not renew it; y (fence 5) has it now"},
-		{"renewed, and released in its last second", []lockkeeper.Queue{lock("x", s), lock("x", s), lock("", 0)}, false, "gone: a is free; x had it"},
-		{"Redis has lost its memory", []lockkeeper.Queue{lock("x", 9*s), lock("", 0)}, true, "gone: a is free; x had it"},
+			"lost: a was lost by x, which did not renew it; y (fence 5) now holds it"},
+		{"renewed, and released in its last second", []lockkeeper.Queue{lock("x", s), lock("x", s), lock("", 0)}, false, "gone: a is free; last held by x"},
+		{"Redis has lost its memory", []lockkeeper.Queue{lock("x", 9*s), lock("", 0)}, true, "gone: a is free; last held by x"},
 	} {
 		var l monitor.Ledger
 		var got string
@@ -198,20 +198,20 @@ func TestWatchLocks(t *testing.T) {
 	if err := lease.Release(clitest.Context(t)); err != nil {
 		t.Fatal(err)
 	}
-	lines.Next(" report is handed over from web-2/77 to web-3/9 (fence ")
+	lines.Next(" report was handed off from web-2/77 to web-3/9 (fence ")
 	if e := event(monitor.EventHandedOver); e.Before.Label != "web-2/77" || e.Holder.Label != "web-3/9" {
 		t.Errorf("%+v", e)
 	}
 	if err := (<-next).Release(clitest.Context(t)); err != nil {
 		t.Fatal(err)
 	}
-	lines.Next(" report is released by web-3/9")
+	lines.Next(" report was released by web-3/9")
 	if e := event(monitor.EventReleased); e.Before.Label != "web-3/9" || e.Holder != nil {
 		t.Errorf("%+v", e)
 	}
 
 	s.set("lockkeeper:report", "somebody", 0)
-	lines.Next(" report is taken by another program")
+	lines.Next(" report was acquired by another program")
 	if e := event(monitor.EventTaken); !e.Holder.Foreign || e.Before != nil {
 		t.Errorf("%+v", e)
 	}
@@ -220,7 +220,7 @@ func TestWatchLocks(t *testing.T) {
 	lines.Next(" no answer from Redis at ")
 	event(monitor.EventNoAnswer)
 	s.server.Restart()
-	lines.Next(" Redis answers again, after ")
+	lines.Next(" Redis is responding again after ")
 	if e := event(monitor.EventAnswers); e.Silence <= 0 {
 		t.Errorf("%+v", e)
 	}
@@ -237,7 +237,7 @@ func TestWatchBeforeRedis(t *testing.T) {
 	cmd, lines := s.watches("report")
 	lines.Next("connection refused; check that Redis is running and that --redis is correct")
 	s.server.Restart()
-	lines.Next(" Redis answers again, after ")
+	lines.Next(" Redis is responding again after ")
 	s.server.Pause()
 	defer s.server.Resume()
 	interrupted(t, cmd, lines)

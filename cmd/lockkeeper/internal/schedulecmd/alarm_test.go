@@ -128,7 +128,7 @@ func TestScheduleShowsRetry(t *testing.T) {
 	f.until("it waits for the next attempt", func(s *status) bool { return !s.Jobs[0].Retry.IsZero() })
 	r := f.schedule("ls")
 	r.Want(t, cli.ExitOK, "OK: 1 process runs 1 job\n", "")
-	r.Want(t, cli.ExitOK, " retries it in ", "")
+	r.Want(t, cli.ExitOK, " will retry in ", "")
 	r.Want(t, cli.ExitOK, " failed ", "")
 	f.schedule("pause broken", "--reason", "a new disk").Want(t, cli.ExitOK, "", "")
 	f.schedule("trigger broken", "--wait", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "") // which has a pause of its own

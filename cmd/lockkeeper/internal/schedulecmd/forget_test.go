@@ -26,7 +26,7 @@ func TestForget(t *testing.T) {
 func TestNoProcessWithoutAFile(t *testing.T) {
 	t.Parallel()
 	s := monitor.NewSchedule(monitor.ScheduleOnRedis("nightly"), schedule.Status{Schedule: "nightly"})
-	if got, want := s.States[0].Line(), "NO PROCESS: no process runs nightly; start one: lockkeeper schedule run -f FILE; or delete its remaining keys: lockkeeper schedule forget nightly"; got != want {
+	if got, want := s.States[0].Line(), "NO PROCESS: no scheduler is running nightly; start one: lockkeeper schedule run -f FILE; or delete its remaining keys: lockkeeper schedule forget nightly"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

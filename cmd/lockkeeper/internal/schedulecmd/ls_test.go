@@ -78,35 +78,35 @@ func TestScheduleStates(t *testing.T) {
 		want   []string
 	}{
 		{"good", func(*schedule.Status) {}, []string{"OK: 2 processes run 3 jobs"}},
-		{"nobody", func(s *schedule.Status) { s.Members = nil }, []string{"NO PROCESS: no process runs nightly; start one: lockkeeper schedule run -f nightly.yaml"}},
+		{"nobody", func(s *schedule.Status) { s.Members = nil }, []string{"NO PROCESS: no scheduler is running nightly; start one: lockkeeper schedule run -f nightly.yaml"}},
 		{"another file", func(s *schedule.Status) { s.Members[1].Differs = true },
-			[]string{"CONFIGURATION DIFFERS: the jobs of web-2/77 differ from those of nightly.yaml; use the same file everywhere, and restart"}},
+			[]string{"CONFIGURATION DIFFERS: the jobs of web-2/77 differ from those of nightly.yaml; deploy the same config file to every host and restart"}},
 		{"a program", func(s *schedule.Status) { s.Members[0].Unable = map[string]string{"moon": "no \x1bmoon"} },
-			[]string{"JOB CAN'T RUN: moon: web-1/12 can't run it, so others do: no \\x1bmoon"}},
+			[]string{"JOB CAN'T RUN: moon: web-1/12 can't run it, so it runs on other schedulers: no \\x1bmoon"}},
 		{"a program nowhere", func(s *schedule.Status) {
 			s.Members[0].Unable = map[string]string{"moon": "no moon"}
 			s.Members[1].Unable = s.Members[0].Unable
-		}, []string{"JOB CAN'T RUN: moon: no process can run it: no moon; fix the cause; no process needs a restart"}},
+		}, []string{"JOB CAN'T RUN: moon: no scheduler can run it: no moon; fix the cause; no restart is needed"}},
 		{"a clock", func(s *schedule.Status) { s.Members[0].Ahead = -90 * time.Second },
-			[]string{"CLOCK IS WRONG: the clock of web-1/12 is 1m30s behind the Redis server's; correct the clock that is wrong"}},
+			[]string{"CLOCK IS WRONG: the clock on web-1/12 is 1m30s behind the Redis server's; synchronize the clocks"}},
 		{"time zones", func(s *schedule.Status) {
 			at := time.Date(2026, 12, 2, 0, 30, 0, 0, time.UTC)
 			s.Jobs[0].Instants = &[]schedule.Instant{{At: at, Who: []string{"web-1/12"}}, {At: at.Add(time.Hour), Who: []string{"web-2/77"}}, {Who: []string{"web-3/9"}}}
 			s.Jobs[2].Instants = &[]schedule.Instant{{At: at.Add(time.Hour), Who: []string{"web-1/12"}}, {At: at.Add(2 * time.Hour), Who: []string{"web-2/77"}}}
-		}, []string{"TIME ZONES DIFFER: machines disagree on the time of a run of report: it is at 2026-12-02 00:30 UTC on web-1/12, at 2026-12-02 01:30 UTC on web-2/77, at an unknown time on web-3/9; 1 other job has the same problem; update tzdata everywhere, or set ZONEINFO, and restart"}},
+		}, []string{"TIME ZONES DIFFER: hosts disagree on when report is due: at 2026-12-02 00:30 UTC on web-1/12, at 2026-12-02 01:30 UTC on web-2/77, at an unknown time on web-3/9; 1 other job has the same problem; update tzdata or set ZONEINFO on every host, then restart the schedulers"}},
 		{"failed", func(s *schedule.Status) { s.Jobs[0].Latest = run(schedule.Failed, "exit code 3\nno \x1b[31mdisk") },
 			[]string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; see lockkeeper schedule history report -f nightly.yaml"}},
 		{"late, since all attempts fail", func(s *schedule.Status) {
 			s.Jobs[0].Latest, s.Jobs[0].Retry, s.Jobs[0].Due = run(schedule.Failed, "exit code 3"), clitest.Now.Add(time.Minute), clitest.Now
-		}, []string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; its next retry begins in 1m0s; see lockkeeper schedule history report -f nightly.yaml"}},
+		}, []string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; next retry in 1m0s; see lockkeeper schedule history report -f nightly.yaml"}},
 		{"died, and the next run has found that out", func(s *schedule.Status) { s.Jobs[1].Latest = run(schedule.Lost, "") },
-			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that began 1h0m0s ago; see lockkeeper schedule history sync -f nightly.yaml"}},
+			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that started 1h0m0s ago; see lockkeeper schedule history sync -f nightly.yaml"}},
 		{"killed by a release", func(s *schedule.Status) {
 			s.Jobs[0].Latest = run(schedule.OK, "done, but what it had left running was ended: sleep")
 		},
 			[]string{"PROCESSES KILLED: report left processes in the background, which were killed when its last run ended on web-1/12: sleep; if they must finish, end the command with wait"}},
 		{"died", func(s *schedule.Status) { s.Jobs[1].Interrupted = run("", "") },
-			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that began 1h0m0s ago"}},
+			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that started 1h0m0s ago"}},
 		{"paused", func(s *schedule.Status) {
 			s.Jobs[0].Paused = &schedule.Pause{By: "ann", Reason: "a\nmigration", Since: clitest.Now.Add(-time.Minute)}
 		},
@@ -114,20 +114,20 @@ func TestScheduleStates(t *testing.T) {
 		{"a first run", func(s *schedule.Status) {
 			s.Jobs[2].Running, s.Jobs[2].Overruns = &schedule.Run{Who: "web-1/12", Started: clitest.Now.Add(-9 * time.Hour)}, true
 			s.Jobs[0].Running, s.Jobs[0].Overruns, s.Jobs[0].Succeeded = s.Jobs[2].Running, true, s.Jobs[0].Latest
-		}, []string{"RUN TAKES LONG: moon has not succeeded yet, and web-1/12 has been running it for 9h0m0s, which is longer than the time between two runs; if it hangs, end it: lockkeeper schedule stop moon -f nightly.yaml"}},
+		}, []string{"RUN TAKES LONG: moon has not succeeded yet, and web-1/12 has been running it for 9h0m0s, longer than the interval between runs; if it is stuck, stop it: lockkeeper schedule stop moon -f nightly.yaml"}},
 		{"a late run on a release", func(s *schedule.Status) {
 			s.Jobs[2].Running, s.Jobs[2].Due, s.Jobs[2].Unstoppable = &schedule.Run{Who: "web-1/12", Started: clitest.Now.Add(-time.Hour)}, clitest.Now, true
 		}, []string{"JOB IS LATE: moon has not succeeded yet, although at least two runs were due; web-1/12 has been running it for 1h0m0s; " +
-			"if it hangs, end it on that machine, whose version of Lockkeeper can't hear a request to stop"}},
+			"if it is stuck, kill it on that host, whose Lockkeeper version doesn't support stop requests"}},
 		{"a stop", func(s *schedule.Status) {
 			s.Jobs[2].Running, s.Jobs[2].Stop = &schedule.Run{Who: "web-1/12"}, &schedule.Stop{By: "ann", Reason: "it\x1bhangs", At: clitest.Now.Add(-time.Minute)}
 		}, []string{"STOPPING: moon is still running on web-1/12, 1m0s after ann asked to stop it (it hangs)"}},
 		{"foreign", func(s *schedule.Status) { s.Jobs[2].Holder = &schedule.Holder{} },
-			[]string{"HELD BY ANOTHER PROGRAM: moon can't run, because its lock has a value that is not Lockkeeper's; find out which program has set the key"}},
+			[]string{"HELD BY ANOTHER PROGRAM: moon can't run because its lock key was not set by Lockkeeper; find out which program set the key"}},
 		{"all at once", func(s *schedule.Status) {
 			s.Jobs[0].Latest, s.Jobs[1].Paused = run(schedule.TimedOut, "x"), &schedule.Pause{}
 			s.Members[0].Differs, s.Members[0].Ahead = true, 3*time.Second
-		}, []string{"CONFIGURATION DIFFERS: ", "CLOCK IS WRONG: the clock of web-1/12 is 3.0s ahead of ", "RUN FAILED: report: timeout", "JOB PAUSED: sync was paused by an unknown user"}},
+		}, []string{"CONFIGURATION DIFFERS: ", "CLOCK IS WRONG: the clock on web-1/12 is 3.0s ahead of ", "RUN FAILED: report: timeout", "JOB PAUSED: sync was paused by an unknown user"}},
 	} {
 		s := goodSchedule()
 		tt.change(&s)
@@ -219,7 +219,7 @@ func TestScheduleVerdict(t *testing.T) {
 		{late, false, "JOB IS LATE: report last succeeded 2d0h ago, although at least two runs were due since then; see ", "JOB IS LATE: report"},
 		{paused, true, "JOB PAUSED: report was paused by ann: a migration; to resume it: ", "JOB PAUSED: report"},
 		{long, true, "RUN TAKES LONG: report has not succeeded yet", "RUN TAKES LONG: report"},
-		{alone, false, "NO PROCESS: no process runs nightly", "NO PROCESS"},
+		{alone, false, "NO PROCESS: no scheduler is running nightly", "NO PROCESS"},
 	} {
 		s := newStatus(nightlyTable(t), tt.s, text.CommandBuilder{})
 		if v := s.Check(); v.OK != tt.ok || !strings.HasPrefix(v.Text, tt.want) {
@@ -233,7 +233,7 @@ func TestScheduleVerdict(t *testing.T) {
 		}
 	}
 	server, file := redistest.Start(t), clitest.WriteFile(t, "nightly.yaml", nightly)
-	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check").Want(t, cli.ExitFailed, "NO PROCESS: no process runs nightly; start one: ", "")
+	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check").Want(t, cli.ExitFailed, "NO PROCESS: no scheduler is running nightly; start one: ", "")
 	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check", "--json").Want(t, cli.ExitUsage, "", "--check or --json, not both")
 }
 

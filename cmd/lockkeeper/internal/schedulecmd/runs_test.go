@@ -54,7 +54,7 @@ func TestStopCommand(t *testing.T) {
 	f.schedule("stop fails", "--by", "bob").Want(t, cli.ExitOK, "the retry of fails on ", "")
 	f.schedule("history fails").Want(t, cli.ExitOK, "    bob asked to stop it before attempt 2 of 2\n", "")
 	f.schedule("stop fails").Want(t, cli.ExitFailed, "", "If the job has an on_failure command, stop does not affect it")
-	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "because it has printed nothing\n")
+	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "because it printed nothing\n")
 	f.schedule("logs fails").Want(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
 
 	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -85,7 +85,7 @@ func TestStopOfAFrozenMachine(t *testing.T) {
 	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/hangs}")
 	(<-result).Want(t, cli.ExitFailed, "", "without confirming the stop")
 	f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "has not reported the end of the last run")
-	f.schedule("ls").Want(t, cli.ExitOK, "lost, began ", "")
+	f.schedule("ls").Want(t, cli.ExitOK, "lost, started ", "")
 	f.schedule("history hangs").Want(t, cli.ExitOK, "  unknown  lost  ", "")
 
 	f.touch(".good")
@@ -107,7 +107,7 @@ func TestCheckFailsUntilASuccess(t *testing.T) {
 	f.schedule("ls", "--check").Want(t, cli.ExitOK, "OK: ", "")
 	f.schedule("stop redo").Want(t, cli.ExitOK, "", "")
 	failOnce()
-	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "attempt 1 of 2: exit code 1; its next retry begins in ", "")
+	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "attempt 1 of 2: exit code 1; next retry in ", "")
 	f.touch(".good")
 	f.schedule("trigger redo", "--wait").Want(t, cli.ExitOK, "", "")
 	f.schedule("ls", "--check").Want(t, cli.ExitOK, "OK: ", "")
@@ -199,7 +199,7 @@ func TestKeepOutput(t *testing.T) {
 			t.Errorf("%q: on_failure got %q", args, got)
 		}
 	}
-	f.schedule("logs leaks").Want(t, cli.ExitOK, "", "Redis has no output of this run, because the job does not keep it")
+	f.schedule("logs leaks").Want(t, cli.ExitOK, "", "No output is stored for this run because the job sets keep_output: false")
 }
 
 // The tasks of a crontab's line outlive its run, the next run and the process, and can go on printing.
@@ -236,7 +236,7 @@ func TestUpgradeStopAndLogs(t *testing.T) {
 		f.writes("begun")
 		if f.status().Jobs[0].Unstoppable {
 			f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "doesn't support stop requests, so nothing was stopped")
-			f.schedule("logs hangs").Want(t, cli.ExitOK, "", "has an older version of Lockkeeper")
+			f.schedule("logs hangs").Want(t, cli.ExitOK, "", "runs an older version of Lockkeeper")
 			return
 		}
 		f.schedule("stop hangs", "--by", "ann").Want(t, cli.ExitOK, "hangs is stopped", "")

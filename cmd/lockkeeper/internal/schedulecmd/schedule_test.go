@@ -359,7 +359,7 @@ func TestSchedulePauseAndResume(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, quiet)
 	f.schedule("trigger quiet").Want(t, cli.ExitFailed, "", "no scheduler is running nightly, so quiet can't run; start one: lockkeeper schedule run -f "+f.file)
-	f.schedule("ls").Want(t, cli.ExitOK, "NO PROCESS: no process runs nightly", "")
+	f.schedule("ls").Want(t, cli.ExitOK, "NO PROCESS: no scheduler is running nightly", "")
 	f.schedule("history quiet").Want(t, cli.ExitOK, "quiet has not run yet\n", "")
 	f.runs()
 	f.schedule("pause quiet", "--reason", "a\nmigration", "--by", "ann").Want(t, cli.ExitOK, "quiet is paused until you run lockkeeper schedule resume quiet -f "+f.file+" --redis "+f.server.URL()+"\n", "")
@@ -381,7 +381,7 @@ func TestScheduleDiffers(t *testing.T) {
 	b.Says("processes of this schedule have other jobs or settings")
 	r := f.schedule("ls")
 	r.Want(t, cli.ExitOK, "CONFIGURATION DIFFERS: the jobs of ", "")
-	r.Want(t, cli.ExitOK, "also CLOCK IS WRONG: the clock of ", "")
+	r.Want(t, cli.ExitOK, "also CLOCK IS WRONG: the clock on ", "")
 	r.Want(t, cli.ExitOK, "s ahead", "")
 	r.Want(t, cli.ExitOK, "jobs differ from the config file\n", "")
 }
@@ -414,7 +414,7 @@ func TestScheduleZonesDiffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.runs("ZONEINFO=" + zones).Says("their time zone databases differ")
-	f.schedule("ls").Want(t, cli.ExitOK, "TIME ZONES DIFFER: machines disagree on the time of a run of report: it is at ", "")
+	f.schedule("ls").Want(t, cli.ExitOK, "TIME ZONES DIFFER: hosts disagree on when report is due: at ", "")
 	if s := f.status(); s.Jobs[1].Instants == nil || len(*s.Jobs[1].Instants) != 2 || s.Jobs[0].Instants != nil {
 		t.Errorf("got %+v", s.Jobs)
 	}

@@ -74,7 +74,7 @@ func TestActions(t *testing.T) {
 		{200, "report was triggered", job + "trigger", nil},
 		{409, "report is ", job + "trigger", nil},
 		{409, "nothing was stopped", job + "stop", url.Values{"run": {"other"}}},
-		{404, "no process has a job \"other\"", "schedules/nightly/jobs/other/trigger", nil},
+		{404, `job "other" of schedule "nightly" not found`, "schedules/nightly/jobs/other/trigger", nil},
 		{400, "a pause needs a reason", job + "pause", nil},
 		{200, "report is paused until it is resumed", job + "pause", why},
 		{200, "report resumed", job + "resume", nil},
@@ -85,18 +85,18 @@ func TestActions(t *testing.T) {
 		{409, "players was paused by ann", players + "now", nil},
 		{200, "players resumed", players + "resume", nil},
 		{200, "1 key queued for retry", players + "retry", url.Values{"names": {"player:2"}}},
-		{409, "no such key", players + "retry", url.Values{"names": {"player:1"}}},
+		{409, "no matching parked keys", players + "retry", url.Values{"names": {"player:1"}}},
 		{409, "has since become the active worker", players + "step-down", url.Values{"fence": {"5"}}},
 		{200, "has stepped down; ", players + "step-down", nil},
-		{404, "no process flushes a job", "flush/other/now", nil},
+		{404, `flush job "other" not found`, "flush/other/now", nil},
 
-		{400, "which hold?", orders, nil},
-		{400, `a fence of "x"`, orders, url.Values{"fence": {"x"}}},
+		{400, "fencing token is required", orders, nil},
+		{400, `fence="x": must be`, orders, url.Values{"fence": {"x"}}},
 		{409, "no current holder of orders:7 has fencing token 5; nothing was broken. web-2/77", orders, url.Values{"fence": {"5"}}},
 		{200, "orders:7 was revoked from web-2/77 (fence " + fence + "); the lock is now free", orders, url.Values{"fence": {fence}, "reason": {"it hangs"}}},
 		{409, "orders:7 is free: there is nothing to break", orders, url.Values{"fence": {fence}}},
 		{400, "the limit is 1000", orders, url.Values{"reason": {strings.Repeat("a", 1001)}}},
-		{400, "write a link to a page of this server", orders, url.Values{"back": {"//example.com"}}},
+		{400, "must be a relative link to a dashboard page", orders, url.Values{"back": {"//example.com"}}},
 	} {
 		page.Wants(step.status, step.said, step.path, step.form)
 	}
@@ -122,7 +122,7 @@ func TestOnlyUsersAct(t *testing.T) {
 	open := clitest.Serve(t, f.Server.URL())
 	open.Wants(http.StatusForbidden, "--users FILE", trigger, nil)
 	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
-	page.As(bob).Wants(http.StatusForbidden, "bob may look, and not act", trigger, nil)
+	page.As(bob).Wants(http.StatusForbidden, "bob has read-only access", trigger, nil)
 	if status, _ := page.Ask(http.MethodPost, "/api/v1/"+trigger, nil, nil); status != http.StatusUnauthorized {
 		t.Errorf("without a user: %d", status)
 	}

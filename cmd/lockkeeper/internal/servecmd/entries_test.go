@@ -18,7 +18,7 @@ func TestEntriesAreShown(t *testing.T) {
 	worker := clitest.Start(t, nil, s.Args("run")...)
 	worker.Says("key parked")
 	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
-	p.AwaitAnswer("/flush/players", http.StatusOK, "they do not fit the mapping<small>")
+	p.AwaitAnswer("/flush/players", http.StatusOK, "entries don't match the mapping<small>")
 	s.CauseRestore()
 	s.Server.Do(t, "RPUSH", "log", "1", "2", "3")
 
@@ -35,8 +35,8 @@ func TestEntriesAreShown(t *testing.T) {
 		p.AwaitAnswer("/metrics", http.StatusOK, "lockkeeper_flush_"+line)
 	}
 	worker.Stop()
-	p.AwaitAnswer("/", http.StatusOK, `"Oldest change">not known<`)
-	clitest.Run(t, "status", "--redis", s.Server.URL()).Want(t, cli.ExitOK, "it is not known how many entries wait", "")
+	p.AwaitAnswer("/", http.StatusOK, `"Oldest change">unknown<`)
+	clitest.Run(t, "status", "--redis", s.Server.URL()).Want(t, cli.ExitOK, "backlog unknown", "")
 }
 
 func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {

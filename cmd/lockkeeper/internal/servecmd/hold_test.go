@@ -74,7 +74,7 @@ mappings: [{keys: words, each: {name: "{word}"}, quoted: true, table: words, cre
 	worker.Says("term began")
 	s.Server.Do(t, "FLUSHALL")
 	worker.Says("Redis has lost the job's data")
-	page := clitest.Serve(t, s.Server.URL()).AwaitAnswer("/flush/players", http.StatusOK, "restore the keys of 1 mapping")
+	page := clitest.Serve(t, s.Server.URL()).AwaitAnswer("/flush/players", http.StatusOK, "The Redis keys of 1 mapping can&#39;t be rebuilt")
 	if strings.Contains(page, "flush load") {
 		t.Error(page)
 	}

@@ -41,21 +41,21 @@ jobs:
 		t.Fatalf("%+v, %v", out, err)
 	}
 	page.AwaitAnswer(output+"?offset=3", http.StatusOK, `"text":"secret`)
-	page.AwaitAnswer(output+"?offset=-1", http.StatusBadRequest, "write a number of bytes")
+	page.AwaitAnswer(output+"?offset=-1", http.StatusBadRequest, "must be a byte offset")
 	page.AwaitAnswer(output+"?run=other", http.StatusNotFound, "is not among the latest runs")
 	page.AwaitAnswer(jobPage, http.StatusOK, `<pre>&lt;b&gt;secret\x1b[0m`)
 	page.AwaitAnswer(jobPage, http.StatusOK, fmt.Sprintf(`name="run" value="%s"`, out.Run.ID))
-	page.AwaitAnswer("/api/v1/"+job+"stop?run=other", http.StatusOK, "that you saw has ended")
+	page.AwaitAnswer("/api/v1/"+job+"stop?run=other", http.StatusOK, "that you selected has ended")
 
 	server.As(bob).AwaitAnswer(output, http.StatusForbidden, "--output-for-all")
-	if body := server.As(bob).AwaitAnswer(jobPage+"?run="+out.Run.ID, http.StatusOK, "Only users who may act"); strings.Contains(body, "&gt;secret") {
+	if body := server.As(bob).AwaitAnswer(jobPage+"?run="+out.Run.ID, http.StatusOK, "requires the act role"); strings.Contains(body, "&gt;secret") {
 		t.Errorf("bob sees the output: %s", body)
 	}
 	clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--output-for-all").As(bob).AwaitAnswer(output, http.StatusOK, "<b>secret")
 	reads, _ := documentedRights(t)
 	clitest.Serve(t, clitest.AsUser(t, f.Server, reads...)).AwaitAnswer(output, http.StatusOK, "<b>secret")
 
-	server.As(bob).Wants(http.StatusForbidden, "bob may look, and not act", job+"stop", nil)
+	server.As(bob).Wants(http.StatusForbidden, "bob has read-only access", job+"stop", nil)
 	page.Wants(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})
 	page.Wants(http.StatusOK, "was asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
 	page.AwaitAnswer(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
@@ -73,6 +73,6 @@ func TestLostRunOnThePages(t *testing.T) {
 	page.AwaitAnswer("/schedules/daily/sync", http.StatusOK, "<pre>begun")
 	_ = machine.Cmd.Process.Kill()
 	redistest.Until(t, "the lock is gone", func() bool { return server.Do(t, "DEL", "lockkeeper:schedule:{daily/sync}") == int64(0) })
-	page.AwaitAnswer("/", http.StatusOK, "lost<small>began ")
-	page.AwaitAnswer("/schedules/daily/sync", http.StatusOK, `<td data-label="Took">unknown</td>`)
+	page.AwaitAnswer("/", http.StatusOK, "lost<small>started ")
+	page.AwaitAnswer("/schedules/daily/sync", http.StatusOK, `<td data-label="Duration">unknown</td>`)
 }

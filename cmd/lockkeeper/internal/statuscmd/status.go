@@ -18,16 +18,16 @@ func Command(a *cli.App) *cobra.Command {
 	var asJSON, check bool
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show what needs attention: all schedules, flushes and locks on this Redis",
-		Long: `Show the state of all schedules, flushes and locks on this Redis. The command finds them by
-their keys, and needs no file.
+		Short: "Show the state of all schedules, flush jobs and locks",
+		Long: `Show the state of all schedules, flush jobs and locks in a Redis deployment. They are discovered
+from their Redis keys, so no config file is needed.
 
-The first line says OK, or names the most urgent problem. Each further problem has a line that
-begins with "also". Below a failed job are the last lines of its output, and below parked keys
-the reasons for the first ones.
+The first line reports OK or the most urgent problem. Other problems appear on lines starting with
+"also". A failed run is followed by the end of its output, and parked keys by a few of their errors.
 
---check prints only the first line, and exits with 1 if a person has to do something. It
-also fails while Redis refuses writes: it can't save, is full, lacks replicas, or is a replica.`,
+--check is a health check. It prints only the first line, and exits with 1 if an operator needs to
+act. That includes Redis rejecting writes because it can't save to disk, is out of memory, has too
+few replicas or is itself a replica.`,
 		Example: `  lockkeeper status
   lockkeeper status --check || mail -s lockkeeper ops@example.com </dev/null
   lockkeeper status --json | jq '.states'`,
@@ -104,9 +104,9 @@ func tables(o *monitor.Overview, commands text.CommandBuilder) (lines []string) 
 			lines = append(lines, f.Job+": "+note)
 		}
 	}
-	locks := "no lock is held"
+	locks := "no locks are held"
 	if o.Locks.Held > 0 {
-		locks = text.Count(o.Locks.Held, "lock is held", "locks are held") + ", with those of jobs; see " + commands.Line("ls")
+		locks = text.Count(o.Locks.Held, "lock is held", "locks are held") + ", including job locks; see " + commands.Line("ls")
 	}
 	return append(lines, "", locks)
 }

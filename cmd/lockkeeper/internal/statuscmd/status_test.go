@@ -29,7 +29,7 @@ func TestStatus(t *testing.T) {
 	status := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"status", "--redis", s.Server.URL()}, more...)...)
 	}
-	status().Want(t, cli.ExitOK, "OK: nothing needs your attention\n\nno lock is held\n", "")
+	status().Want(t, cli.ExitOK, "OK: nothing needs your attention\n\nno locks are held\n", "")
 	status("--check").Want(t, cli.ExitOK, "OK: nothing needs your attention\n", "")
 
 	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: UTC\njobs:\n  - {name: report, cron: '30 2 * * *', shell: 'echo No space left; exit 3'}\n")
@@ -48,10 +48,10 @@ func TestStatus(t *testing.T) {
 JOB             NEXT +IN +NOW  LAST RUN
 nightly/report  \w+ \d+ \w+ 02:30 UTC .* failed \S+ ago
 
-FLUSH    ACTIVE +STANDBYS  OLDEST CHANGE  PARKED
-players  \S+ +0         nothing waits  -
+FLUSH    ACTIVE +STANDBYS  OLDEST CHANGE    PARKED
+players  \S+ +0         nothing pending  -
 
-1 lock is held, with those of jobs; see lockkeeper ls --redis redis://\S+
+1 lock is held, including job locks; see lockkeeper ls --redis redis://\S+
 $`)
 	if r := status(); r.Code != cli.ExitOK || !want.MatchString(r.Stdout) {
 		t.Errorf("%d %s\n%s", r.Code, r.Stderr, r.Stdout)
