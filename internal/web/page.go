@@ -23,6 +23,7 @@ const pagePolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img
 // A page is the data of the template "page".
 type page struct {
 	Title   string
+	Crumb   string // a shorter name for the navigation; defaults to Title
 	Root    string // the relative path of the first page
 	Here    target // this page
 	User    user

@@ -51,7 +51,7 @@ func (h *handler) tell(w http.ResponseWriter, r *http.Request, status int, what,
 }
 
 func (h *handler) show(w http.ResponseWriter, r *http.Request, status int, q *question) {
-	p := &page{Title: q.Title, Body: "question", Data: q, Still: true}
+	p := &page{Title: q.Title, Crumb: "Action", Body: "question", Data: q, Still: true}
 	h.prepare(p, r)
 	p.write(w, status)
 }

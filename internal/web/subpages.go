@@ -70,7 +70,7 @@ func (j *jobPage) Listed() (list []listedRun) {
 
 func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
 	name, job := nameIn(r, "schedule"), nameIn(r, "job")
-	p := &page{Title: name + "/" + job, Body: "job", isLive: true, Trail: []link{{Path: schedulePath(name), Name: name}}}
+	p := &page{Title: name + "/" + job, Crumb: job, Body: "job", isLive: true, Trail: []link{{Path: schedulePath(name), Name: name}}}
 	show(h, w, r, p, h.collector.Job(r.Context(), name, job), func(p *page, s *monitor.Schedule) {
 		runs := h.collector.Runs(r.Context(), name, job, maxRuns)
 		data := &jobPage{Schedule: s, Job: s.Jobs[0], Runs: runs.Value, Unread: unread(runs.Err), MayReadOutput: h.mayReadOutput(r)}
