@@ -72,7 +72,7 @@ func TestActions(t *testing.T) {
 		form       url.Values
 	}{
 		{200, "report was triggered", job + "trigger", nil},
-		{409, "report is ", job + "trigger", nil},
+		{409, " already ", job + "trigger", nil},
 		{409, "nothing was stopped", job + "stop", url.Values{"run": {"other"}}},
 		{404, `job "other" of schedule "nightly" not found`, "schedules/nightly/jobs/other/trigger", nil},
 		{400, "a pause needs a reason", job + "pause", nil},
