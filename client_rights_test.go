@@ -232,7 +232,7 @@ func TestMissingRightIsNoWrongAnswer(t *testing.T) {
 			if err := lease.Release(t.Context()); err != nil {
 				wantErr(t, err, lockkeeper.ErrUnavailable)
 				wantNotErr(t, err, lockkeeper.ErrLost)
-				if !strings.Contains(err.Error(), "the ACL user lacks a right") {
+				if !strings.Contains(err.Error(), "the ACL user lacks a permission") {
 					t.Errorf("release: %q does not say what to do", err)
 				}
 			}
@@ -276,7 +276,7 @@ func TestMissingRightIsSaid(t *testing.T) {
 			redistest.Until(t, "somebody waits", func() bool { return s.exists(t, lineKey) })
 			err := lease.Release(t.Context())
 			wantErr(t, err, lockkeeper.ErrUnavailable)
-			if err == nil || !strings.Contains(err.Error(), "lacks a right") {
+			if err == nil || !strings.Contains(err.Error(), "lacks a permission") {
 				t.Errorf("without %s: %v", right, err)
 			}
 			s.Do(t, "DEL", ordersKey)

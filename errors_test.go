@@ -149,7 +149,7 @@ func TestBusy(t *testing.T) {
 func TestLoading(t *testing.T) {
 	withRedis(t, func(t *testing.T, s *real) {
 		s.Do(t, "DEBUG", "POPULATE", "6000", "key", "1024") // reading these would take a minute
-		s.waitThrough(t, "DEBUG RELOAD", "CONFIG SET key-load-delay 0", "LOADING", "is loading the dataset in memory", "it will answer when that is done")
+		s.waitThrough(t, "DEBUG RELOAD", "CONFIG SET key-load-delay 0", "LOADING", "is loading the dataset in memory", "retry when it has finished")
 	}, redistest.Args("--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024", "--rdbcompression", "no"))
 }
 
@@ -240,7 +240,7 @@ func TestMissingRights(t *testing.T) {
 		c := newClient(t, conn, lockkeeper.Config{TTL: time.Minute})
 		_, err := c.Mutex("orders").Acquire(t.Context())
 		wantErr(t, err, lockkeeper.ErrUnavailable)
-		if !strings.Contains(err.Error(), "executing the script") && !strings.Contains(err.Error(), "ACL failure") || !strings.Contains(err.Error(), "the ACL user lacks a right") {
+		if !strings.Contains(err.Error(), "executing the script") && !strings.Contains(err.Error(), "ACL failure") || !strings.Contains(err.Error(), "the ACL user lacks a permission") {
 			t.Errorf("got %q", err)
 		}
 		s.Do(t, "ACL", "SETUSER", "locks", "+set")
@@ -259,7 +259,7 @@ func TestMissingRights(t *testing.T) {
 		s.Do(t, "ACL", "SETUSER", "locks", "+get", "-evalsha") // needed to run the script
 		err = lease.Extend(t.Context(), time.Minute)
 		wantErr(t, err, lockkeeper.ErrUnavailable)
-		wantServerError(t, "extend", err, "NOPERM", "evalsha", "the ACL user lacks a right")
+		wantServerError(t, "extend", err, "NOPERM", "evalsha", "the ACL user lacks a permission")
 		if err := lease.Err(); err != nil {
 			t.Errorf("the lease was lost to a missing right: %v", err)
 		}
@@ -274,7 +274,7 @@ func TestAdviceForMissingRights(t *testing.T) {
 		"ERR The user executing the script can't run this command or subcommand script: 1b3, on @user_script:1.",
 		"ERR ACL failure in script: User locks has no permissions to run the 'get' command script: 1b3, on @user_script:1.",
 	} {
-		if got := lockkeeper.NewReplyError(line).Advice(); !strings.Contains(got, "lacks a right") {
+		if got := lockkeeper.NewReplyError(line).Advice(); !strings.Contains(got, "lacks a permission") {
 			t.Errorf("%s: %q", line, got)
 		}
 	}

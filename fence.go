@@ -34,10 +34,10 @@ func (f Fence) String() string { return strconv.FormatUint(uint64(f), 10) }
 // and are rejected.
 func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	if l.parts != nil {
-		return invalidf("the lease of All has no fence: raise that of one name, see Lease.Of")
+		return invalidf("a multi-lock lease has no fencing token: select one lock with Lease.Of")
 	}
 	if !seen.Valid() {
-		return invalidf("fence 0 is no fence")
+		return invalidf("0 is not a valid fencing token")
 	}
 	if seen > maxRaise {
 		return invalidf("fence %s: no fence is above %s", seen, maxRaise)

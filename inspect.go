@@ -187,7 +187,7 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	case err != nil:
 		return err
 	case !fence.Valid():
-		return invalidf("fence 0 is no fence: name the one that Inspect shows")
+		return invalidf("0 is not a valid fencing token: pass the one that Inspect returns")
 	case c.isClosed():
 		return ErrClosed
 	}

@@ -24,7 +24,7 @@ func keysOf(prefix, name string) (keys lockproto.Keys, err error) {
 	case strings.ContainsAny(key, "{}") && core.HashTag(key) == "":
 		return keys, invalidf("name %q: braces must form a hash tag, as in \"{user:7}:cart\"", name)
 	case isOnlyHashTag(key):
-		return keys, invalidf("name %q: a key that is a hash tag and nothing else would share its line with the key %q", name, key[1:len(key)-1])
+		return keys, invalidf("name %q: a key that consists only of a hash tag would share its wait queue with the key %q", name, key[1:len(key)-1])
 	}
 	return lockproto.KeysOf(key), nil
 }

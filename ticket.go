@@ -248,7 +248,7 @@ func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
 	for part := range strings.SplitSeq(strings.TrimSpace(ticket), ",") {
 		match := ticketPart.FindStringSubmatch(part)
 		if match == nil || len(locks) == maxAll {
-			return nil, invalidf("ticket of %d bytes: it is not one that Pass has returned, or it was cut or changed", len(ticket))
+			return nil, invalidf("ticket of %d bytes: it was not returned by Pass, or was truncated or modified", len(ticket))
 		}
 		key, err := base64.RawURLEncoding.DecodeString(match[1])
 		name, hasPrefix := strings.CutPrefix(string(key), c.cfg.Prefix)

@@ -10,9 +10,9 @@ maintainer: The Lockkeeper authors <lockkeeper@users.noreply.github.com>
 homepage: https://github.com/lockkeeper/lockkeeper
 license: Apache-2.0
 description: |-
-  distributed locks on Redis, and jobs for one of many machines
-  One of many machines does the work while the others stand by: it runs a
-  command or a schedule, or brings changes in Redis into a SQL database.
+  Redis-based distributed locks, cron and write-behind to SQL
+  Lockkeeper runs a command on one host at a time, runs cron jobs across
+  several hosts, and flushes changes from Redis to a SQL database.
 rpm:
   buildhost: localhost # the name of the machine would change the package
 contents:

@@ -61,7 +61,7 @@ func TestSentinelRefuses(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t, redistest.Args("--requirepass", "secret"))
 	for _, test := range []struct{ name, password, want string }{
-		{s.Name, "", "a Sentinel wants a password: set SentinelPassword"},
+		{s.Name, "", "a Sentinel requires a password: set SentinelPassword"},
 		{s.Name, "wrong", "see SentinelUsername and SentinelPassword"},
 		{"unknown", "secret", "no Sentinel knows a primary of this name (MasterName)"},
 	} {

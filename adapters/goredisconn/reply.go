@@ -85,6 +85,6 @@ func replyError(err error) error {
 
 // sentinelRefusals say what to set if no Sentinel lets the client in, by code.
 var sentinelRefusals = map[string]string{
-	"NOAUTH":    "ERR a Sentinel wants a password: set SentinelPassword",
+	"NOAUTH":    "ERR a Sentinel requires a password: set SentinelPassword",
 	"WRONGPASS": "ERR a Sentinel refuses the user or the password: see SentinelUsername and SentinelPassword",
 }

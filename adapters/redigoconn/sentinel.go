@@ -24,7 +24,7 @@ const otherSentinels = 250 * time.Millisecond
 // most common address.
 func PrimaryAddr(ctx context.Context, name string, sentinels []string, options ...redis.DialOption) (string, error) {
 	if len(sentinels) == 0 {
-		return "", errors.New("no address of a Sentinel is given")
+		return "", errors.New("no Sentinel address is configured")
 	}
 	asked, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -65,7 +65,7 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 		case <-enough:
 			return most, nil
 		case <-ctx.Done():
-			return "", fmt.Errorf("no Sentinel has answered in time: %w", ctx.Err())
+			return "", fmt.Errorf("no Sentinel responded in time: %w", ctx.Err())
 		}
 	}
 	if most == "" {
@@ -87,7 +87,7 @@ func askSentinel(ctx context.Context, name, sentinel string, options []redis.Dia
 	case err != nil:
 		return "", fmt.Errorf("the Sentinel at %s: %w", sentinel, err)
 	case len(addr) != 2:
-		return "", fmt.Errorf("the Sentinel at %s has answered %q instead of a host and a port", sentinel, addr)
+		return "", fmt.Errorf("the Sentinel at %s returned %q instead of a host and port", sentinel, addr)
 	}
 	return net.JoinHostPort(addr[0], addr[1]), nil
 }

@@ -66,7 +66,7 @@ func TestPrimaryAddr(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	_, err := PrimaryAddr(ctx, "main", nil)
-	wantText(t, err, "no address of a Sentinel is given")
+	wantText(t, err, "no Sentinel address is configured")
 
 	server, down := redistest.Start(t), redistest.StartKilled(t)
 	_, err = PrimaryAddr(ctx, "main", []string{server.Addr(), down.Addr()})

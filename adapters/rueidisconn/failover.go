@@ -79,7 +79,7 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	if !ok || script.InTime(timeout+time.Second, ttl) {
 		return ""
 	}
-	return fmt.Sprintf("make the client with rueidis.NewClient(rueidisconn.ForSentinel(option)); ConnWriteTimeout is %s", timeout)
+	return fmt.Sprintf("create the client with rueidis.NewClient(rueidisconn.ForSentinel(option)); ConnWriteTimeout is %s", timeout)
 }
 
 // connWriteTimeout reads the option of a client behind Sentinel. Rueidis has no method for that. So the

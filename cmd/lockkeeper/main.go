@@ -28,7 +28,7 @@ var commands = cli.Program{Sections: []cli.Section{
 	{Title: "Help topics (lockkeeper help TOPIC)", Commands: []cli.Command{
 		cli.Topic("environment", "Redis URLs and environment variables", cli.EnvironmentHelp),
 		cli.Topic("flush-file", "Flush config file reference", flushcmd.FileHelp),
-		cli.Topic("schedule-file", "Schedule file reference", schedulecmd.FileHelp),
+		cli.Topic("schedule-file", "Schedule config file reference", schedulecmd.FileHelp),
 	}},
 	{Commands: []cli.Command{demo.WorkerCommand}},
 }}

@@ -55,7 +55,7 @@ var standIns = []standIn{
 	{name: "scripts without TIME", redis: redistest.Restrictions{RefusedInScripts: []string{"TIME"}}, isUnusable: true, says: []string{"could not acquire a test lock"}},
 	{name: "Memorystore", redis: redistest.Restrictions{Refused: []string{"CLIENT", "COMMAND", "CONFIG", "ACL"}}, follows: "scan", isPauseSafe: true},
 	{name: "Azure Cache for Redis", redis: redistest.Restrictions{TLS: true, Refused: []string{"CONFIG"}, HiddenInfo: redistest.ReplicationInfo},
-		follows: "tracking", isPauseSafe: true, says: []string{"does not tell whether it has any"}, logs: []string{"does not tell whether it has any", "(master_replid)"}},
+		follows: "tracking", isPauseSafe: true, says: []string{"does not report its replicas"}, logs: []string{"does not report its replicas", "(master_replid)"}},
 	{name: "Redis Cloud", redis: redistest.Restrictions{Refused: []string{"CONFIG SET"}, RefusedInScripts: []string{"INFO"}},
 		follows: "tracking", says: []string{"a failover pause does not work on this server"}, logs: []string{"hides a part of INFO"}},
 	{name: "Azure Managed Redis", redis: redistest.Restrictions{TLS: true, HasSlots: true, Refused: []string{"CONFIG SET"}, RefusedInScripts: []string{"INFO"}},

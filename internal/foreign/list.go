@@ -30,8 +30,8 @@ type Search struct {
 // Notes returns a sentence for each reason why the list may lack locks for want of a right.
 func (s *Search) Notes() (notes []string) {
 	if s.deniedKeys > 0 {
-		notes = append(notes, "this Redis user has no right to "+text.Count(s.deniedKeys, "key that matches", "keys that match")+
-			", so locks may be missing; it needs a right to the library's keys, such as ~job-lock:*")
+		notes = append(notes, "this Redis user has no permission for "+text.Count(s.deniedKeys, "key that matches", "keys that match")+
+			", so locks may be missing; it needs access to the library's keys, such as ~job-lock:*")
 	}
 	if s.unreadHashes > 0 {
 		notes = append(notes, "this Redis user can't tell whether Redisson holds "+text.Count(s.unreadHashes, "hash", "hashes")+
@@ -104,7 +104,7 @@ func (r *Reader) pages(ctx context.Context, pattern string) iter.Seq2[[]string, 
 		}
 		scanner, ok := r.locks.Conn().(lockkeeper.Scanner)
 		if !ok {
-			yield(nil, errors.New("this client of Redis can't list keys"))
+			yield(nil, errors.New("this Redis client can't list keys"))
 			return
 		}
 		var page []string

@@ -65,4 +65,4 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 	return inner, cmp.Or(cmp.Or(failures...), cmp.Or(doubts...))
 }
 
-var errUnnamedServer = fmt.Errorf("%w: a server does not tell scripts its replication ID", ErrCantWait)
+var errUnnamedServer = fmt.Errorf("%w: a server does not expose its replication ID to scripts", ErrCantWait)

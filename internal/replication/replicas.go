@@ -29,12 +29,12 @@ var (
 )
 
 // ErrNoWaitRight is the ErrCantWait of a server for which the right +wait is known to be all that is missing.
-var ErrNoWaitRight = fmt.Errorf("%w: the Redis user needs the right +wait", ErrCantWait)
+var ErrNoWaitRight = fmt.Errorf("%w: the Redis user needs the +wait permission", ErrCantWait)
 
 var (
 	errReplaced    = fmt.Errorf("%w: another server is taking over", ErrNotReplicated)
-	errHidden      = fmt.Errorf("%w: the server does not tell whether it has any (INFO replication lacks connected_slaves)", ErrCantWait)
-	errUnconfirmed = fmt.Errorf("%w: WAIT counts fewer of them than INFO lists", ErrCantWait)
+	errHidden      = fmt.Errorf("%w: the server does not report its replicas (INFO replication lacks connected_slaves)", ErrCantWait)
+	errUnconfirmed = fmt.Errorf("%w: WAIT reports fewer replicas than INFO", ErrCantWait)
 )
 
 // A Waiter is a connection that can send WAIT after a script.
@@ -196,7 +196,7 @@ func CheckReplicas(ctx context.Context, conn script.Runner, key string, withSent
 }
 
 // ErrNoIdentity means that scripts can't tell a server from the one that takes its place.
-var ErrNoIdentity = errors.New("the server tells scripts neither its master_replid nor its run_id")
+var ErrNoIdentity = errors.New("the server exposes neither master_replid nor run_id to scripts")
 
 // CheckIdentity returns ErrNoIdentity if that is so for the server of a key.
 func (r *Replicas) CheckIdentity(ctx context.Context, key string) error {
@@ -307,7 +307,7 @@ func (r *Replicas) send(ctx context.Context, s *script.Script, keys, args []stri
 	case strings.Contains(info, "section ("): // a server without this section has no replicas
 		return parts[2], p, nil
 	case script.Denied(info):
-		return parts[2], p, fmt.Errorf("%w: the Redis user needs the right +info", ErrCantWait)
+		return parts[2], p, fmt.Errorf("%w: the Redis user needs the +info permission", ErrCantWait)
 	}
 	return parts[2], p, fmt.Errorf("%w: the server refuses INFO in a script: %s", ErrCantWait, info)
 }
@@ -366,8 +366,8 @@ func explainLacking(p Primary, addr string) error {
 	if slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Addr == addr }) {
 		return fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, addr)
 	}
-	return fmt.Errorf("%w: the replica %s does not have it, and has no link to the primary; "+
-		"if that lasts, repair the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
+	return fmt.Errorf("%w: the replica %s does not have it, and is disconnected from the primary; "+
+		"if this persists, repair the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
 }
 
 // explainReplaced returns errReplaced, with the address of the replica that is being promoted unless that is "".

@@ -67,7 +67,7 @@ func (l *sentinelLink) ask(ctx context.Context) sentinelAnswer {
 func (l *sentinelLink) explain(refusal string) error {
 	switch {
 	case script.Denied(refusal):
-		return fmt.Errorf("%w: the user at the Sentinels needs the rights +sentinel|master +sentinel|replicas", ErrCantWait)
+		return fmt.Errorf("%w: the Sentinel user needs the permissions +sentinel|master +sentinel|replicas", ErrCantWait)
 	case strings.Contains(refusal, "subcommand"):
 		return fmt.Errorf("%w: the Sentinel at %s answers: %s", ErrCantWait, l.addr, refusal)
 	case script.Classify(script.Code(refusal), refusal) == script.Transient:
@@ -150,7 +150,7 @@ func readReplies(in *bufio.Reader, n int) (replies []any, err error) {
 			_, err = io.ReadFull(in, bulk)
 			reply = string(bulk[:size])
 		default:
-			err = errors.New("the answer is not in the protocol of Redis")
+			err = errors.New("the response is not valid RESP")
 		}
 		if err != nil {
 			return nil, err

@@ -102,7 +102,7 @@ func (s *sentinels) ask(ctx context.Context) (Views, error) {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: no Sentinel has answered in time", ErrNotReplicated)
+		return nil, fmt.Errorf("%w: no Sentinel responded in time", ErrNotReplicated)
 	}
 	last := s.last.Load()
 	if last.began.After(called) {

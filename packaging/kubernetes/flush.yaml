@@ -35,8 +35,8 @@ metadata:
     app.kubernetes.io/instance: players
 spec:
   replicas: 2 # one is active, the other stands by
-  # An update stops an old pod only after a new one has been ready for this long. So a pod with a mistake in its
-  # file, or with a wrong address, replaces none.
+  # A rollout stops an old pod only after a new one has been ready for this long, so a pod with an invalid
+  # config file or a wrong address replaces none.
   minReadySeconds: 30
   selector:
     matchLabels: *labels
@@ -44,11 +44,11 @@ spec:
     metadata:
       labels: *labels
     spec:
-      # A stop finishes the current batch, and hands the lock over.
+      # On shutdown, the worker finishes its current batch and releases the lock.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       affinity:
-        podAntiAffinity: # not on the same machine
+        podAntiAffinity: # spread the pods across nodes
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -65,7 +65,7 @@ spec:
         - name: flush
           image: registry.example.com/lockkeeper:v1
           args: [flush, run, -f, /etc/lockkeeper/players.yaml, --migrate, --metrics, ":7576"]
-          # This port asks for no password, and shows the names of jobs and tables. A NetworkPolicy can keep
+          # This port has no authentication, and exposes the names of jobs and tables. A NetworkPolicy can keep
           # other pods out.
           ports:
             - {name: metrics, containerPort: 7576}
@@ -102,7 +102,7 @@ spec:
           configMap:
             name: lockkeeper-players
 ---
-# When machines are drained, one of the two pods stays.
+# Keep one of the two pods running while nodes are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

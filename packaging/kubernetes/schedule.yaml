@@ -1,4 +1,4 @@
-# Three pods of which one runs each tick of a task. Insert your image, address, password and task, and run:
+# Three scheduler pods; each tick runs on one of them. Insert your image, address, password and task, and run:
 # kubectl apply -f schedule.yaml
 apiVersion: v1
 kind: ConfigMap
@@ -40,7 +40,7 @@ spec:
     metadata:
       labels: *labels
     spec:
-      # After a stop, a run has the time of --finish, and then its grace of 10 s. on_failure, pings and the exit take up to 45 s.
+      # On shutdown, a run gets the --finish time plus a 10 s grace period. on_failure, pings and the exit take up to 45 s.
       terminationGracePeriodSeconds: 115
       automountServiceAccountToken: false
       securityContext:

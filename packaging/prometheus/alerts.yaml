@@ -1,5 +1,5 @@
 # Alerts for the metrics of `lockkeeper serve` and of processes with --metrics.
-# docs/operations/monitoring.md says how to use them. The runbook_url of each alert is its section of the manual.
+# docs/operations/monitoring.md explains how to use them. Each runbook_url links to the manual.
 groups:
   - name: lockkeeper
     rules:
@@ -13,31 +13,31 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus gets no metrics from lockkeeper serve{{ with $labels.instance }} at {{ . }}{{ end }}
-          description: No alert about schedules and flushes can fire meanwhile. Start serve, or see the error on the Targets page of Prometheus.
+          summary: Prometheus can't scrape lockkeeper serve{{ with $labels.instance }} at {{ . }}{{ end }}
+          description: Schedule and flush alerts can't fire until this is fixed. Start serve, or check the Prometheus Targets page for the error.
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/monitoring.md#alerts
       - alert: LockkeeperRedisSilent
         expr: lockkeeper_redis_up == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Redis does not answer Lockkeeper
-          description: Locks can't be taken, and changes are not flushed. Nothing else is known of the fleet meanwhile.
+          summary: Redis is not responding to Lockkeeper
+          description: Locks can't be acquired, changes are not being flushed, and the state of all jobs is unknown.
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/redis.md#doctor
       - alert: LockkeeperRedisUnreadable
         expr: min without (part) (lockkeeper_readable) == 0 unless lockkeeper_redis_up == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Redis answers, but lockkeeper serve can't read the schedules, flushes or locks
-          description: "Their alerts can't fire meanwhile. See the reason, such as a missing right, at /check/ or with: lockkeeper status"
+          summary: Redis is up, but lockkeeper serve can't read schedules, flush jobs or locks
+          description: "Their alerts can't fire until this is fixed. For the cause, such as a missing permission, open /check/ or run: lockkeeper status"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/redis.md#rights
       - alert: LockkeeperScheduleStopped
         expr: lockkeeper_schedule_processes == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No process runs the schedule {{ $labels.schedule }}
+          summary: No scheduler is running for schedule {{ $labels.schedule }}
           description: "Start one: lockkeeper schedule run -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/guides/schedule.md#start-on-two-machines
       - alert: LockkeeperJobNotSucceeding
@@ -45,8 +45,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The job {{ $labels.name }} of {{ $labels.schedule }} has failed, or has not succeeded for two of its intervals
-          description: "See what it said: lockkeeper schedule history {{ $labels.schedule }}/{{ $labels.name }}"
+          summary: Job {{ $labels.schedule }}/{{ $labels.name }} has failed, or has not succeeded for two intervals
+          description: "Check its recent runs: lockkeeper schedule history {{ $labels.schedule }}/{{ $labels.name }}"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#when-a-run-fails
       - alert: LockkeeperScheduleReloadFailed
         expr: lockkeeper_schedule_reload_ok == 0
@@ -61,55 +61,55 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The oldest change of {{ $labels.name }} waits for {{ $value | humanizeDuration }}
-          description: "See what keeps it: lockkeeper flush status -f FILE"
+          summary: The oldest change in flush job {{ $labels.name }} has been pending for {{ $value | humanizeDuration }}
+          description: "Find the cause: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       - alert: LockkeeperRedisEmptied
         expr: lockkeeper_flush_emptied == 1
         labels: {severity: critical}
         annotations:
-          summary: Redis has lost the data of {{ $labels.name }}, and the job changes no row until you decide
-          description: "See your choices, and what each discards: lockkeeper flush status -f FILE"
+          summary: Flush job {{ $labels.name }} is halted because Redis lost its data
+          description: "Review the recovery options and what each discards: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alert: LockkeeperRestored
         expr: lockkeeper_flush_restored == 1
         labels: {severity: critical}
         annotations:
-          summary: Redis or the database of {{ $labels.name }} has gone back in time, and the job takes nothing until you decide
-          description: "See your choices, and what each discards: lockkeeper flush status -f FILE"
+          summary: Flush job {{ $labels.name }} has halted its take mappings because Redis or the database reverted to an earlier state
+          description: "Review the recovery options and what each discards: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#after-a-restore
       - alert: LockkeeperEntriesDoNotFit
         expr: lockkeeper_flush_nothing_fits == 1 or delta(lockkeeper_flush_ignored_entries[5m]) > 0
         for: 10m # longer than the range, so that a single new entry is not enough
         labels: {severity: warning}
         annotations:
-          summary: Entries stay in Redis, because they do not fit the mapping {{ $labels.table }} of {{ $labels.name }}
-          description: "See the reason: lockkeeper flush status -f FILE"
+          summary: Entries remain in Redis because they don't match mapping {{ $labels.table }} in flush job {{ $labels.name }}
+          description: "Find the cause: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       - alert: LockkeeperScanFailing
         expr: lockkeeper_flush_scan_failing == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A scan of {{ $labels.name }} fails, so changes may not reach the database
-          description: "See the reason: lockkeeper flush status -f FILE"
+          summary: A scan in flush job {{ $labels.name }} is failing, so changes may not reach the database
+          description: "Find the cause: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       - alert: LockkeeperKeysParked
         expr: lockkeeper_flush_parked_keys > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} keys of {{ $labels.name }} can't be written to the database"
-          description: "If their rows are missing and that is normal, set no_row: drop in the mapping. See the reasons: lockkeeper flush parked ls -f FILE"
+          summary: "Flush job {{ $labels.name }} has {{ $value }} parked keys that can't be written to the database"
+          description: "If missing rows are the cause and are expected, set no_row: drop in the mapping. List the reasons: lockkeeper flush parked ls -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#parked-keys
       - alert: LockkeeperFlushStopped
         expr: lockkeeper_flush_active == 0
         for: 30s # three times the default TTL, after which a standby takes over
         labels: {severity: critical}
         annotations:
-          summary: No process flushes {{ $labels.name }}
+          summary: Flush job {{ $labels.name }} has no active worker
           description: "Start one: lockkeeper flush run -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
-      # Any other reason for which the check of a flush fails. It waits longer than the alerts that it defers to.
+      # Covers any other cause of a failing flush health check. It waits longer than the alerts that it defers to.
       - alert: LockkeeperFlushCheckFails
         expr: |
           lockkeeper_flush_ok == 0 unless on (job, instance, name)
@@ -117,10 +117,10 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: The check of the flush {{ $labels.name }} fails
-          description: "See the reason: lockkeeper flush status -f FILE"
+          summary: Flush job {{ $labels.name }} is failing its health check
+          description: "Find the cause: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-a-job-halts
-      # The alerts of a job end when Redis loses its keys, and its check answers 404. These two then fire for a day.
+      # When Redis loses a job's keys, its alerts resolve and its health check returns 404. These two then fire for a day.
       - alert: LockkeeperFlushVanished
         expr: |
           (max by (job, name) (max_over_time(lockkeeper_flush_ok[1d])) unless on (job, name) lockkeeper_flush_ok)
@@ -128,8 +128,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Redis no longer knows the flush {{ $labels.name }}
-          description: "Unless you have removed the job, Redis has lost its data and no process flushes: lockkeeper doctor -f FILE"
+          summary: Flush job {{ $labels.name }} has disappeared from Redis
+          description: "Unless you have removed the job, Redis has lost its data and no worker is running. Diagnose it with: lockkeeper doctor -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alert: LockkeeperScheduleVanished
         expr: |
@@ -138,21 +138,21 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Redis no longer knows the schedule {{ $labels.schedule }}
-          description: "Unless you have removed the schedule, start a process: lockkeeper schedule run -f FILE"
+          summary: Schedule {{ $labels.schedule }} has disappeared from Redis
+          description: "Unless you have removed the schedule, start a scheduler: lockkeeper schedule run -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#what-happens-when
       - alert: LockkeeperNoStandby
         expr: lockkeeper_flush_ready_standbys == 0 and on (name) lockkeeper_flush_active == 1
         for: 10m
         labels: {severity: info}
         annotations:
-          summary: No process could take over {{ $labels.name }}
-          description: Start a second one on another machine, or see why the standby can't reach the database.
+          summary: Flush job {{ $labels.name }} has no ready standby
+          description: Start a worker on another host, or check why the standby can't reach the database.
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#states
       - alert: LockkeeperLocksLost
         expr: increase(lockkeeper_leases_lost_total[1h]) > 2
         labels: {severity: warning}
         annotations:
           summary: The process at {{ $labels.instance }} has lost {{ $value | printf "%.0f" }} locks within an hour
-          description: It could not reach Redis in time, or got too little CPU. Its log names the reason.
+          description: It could not reach Redis in time, or was starved of CPU. Check its log for the cause.
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/guarantees.md#what-happens-when

@@ -50,16 +50,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, schedule: nightly, name: report}
             exp_annotations:
-              summary: The job report of nightly has failed, or has not succeeded for two of its intervals
-              description: "See what it said: lockkeeper schedule history nightly/report"
+              summary: Job nightly/report has failed, or has not succeeded for two intervals
+              description: "Check its recent runs: lockkeeper schedule history nightly/report"
               runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#when-a-run-fails
       - alertname: LockkeeperRedisEmptied
         eval_time: 0s # at once
         exp_alerts:
           - exp_labels: {severity: critical, name: players}
             exp_annotations:
-              summary: Redis has lost the data of players, and the job changes no row until you decide
-              description: "See your choices, and what each discards: lockkeeper flush status -f FILE"
+              summary: Flush job players is halted because Redis lost its data
+              description: "Review the recovery options and what each discards: lockkeeper flush status -f FILE"
               runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alertname: LockkeeperScanFailing
         eval_time: 45s # the next scan may succeed

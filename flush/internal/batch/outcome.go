@@ -96,7 +96,7 @@ func (r *Row) NoRowReason() *rows.BadValue {
 		return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s, and the mapping has never found one, so it drops nothing: correct its key and retry",
 			r.Route.Table.Name, r.DescribeKey())}
 	}
-	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: make the row and retry, set no_row: drop, or set write: upsert if the mapping has all that a new row needs",
+	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: insert the row and retry, set no_row: drop, or set write: upsert if the mapping has all that a new row needs",
 		r.Route.Table.Name, r.DescribeKey())}
 }
 

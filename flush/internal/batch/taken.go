@@ -73,7 +73,7 @@ type Taken struct {
 }
 
 // ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
-const ReasonWaits = "its mapping is paused; the worker writes it when the mapping goes on"
+const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"
 
 // CodeBusy identifies an entry that waits for a locked row or a missing parent row. Operators see it as backlog.
 const CodeBusy = "busy"

@@ -51,7 +51,7 @@ func (s *Store) CheckTags(ctx context.Context) error {
 		s.outages.noteResult(time.Now(), err)
 		return s.unavailable(err)
 	case spread == script.OnSeveralServers:
-		return fmt.Errorf("%w: schedule %q: a proxy spreads the keys of one job over several servers: let it go by hash tags "+
+		return fmt.Errorf("%w: schedule %q: a proxy spreads the keys of one job over several servers: configure it to route by hash tags "+
 			`(hash_tag: "{}" for twemproxy), or connect to one server`, lockkeeper.ErrInvalid, s.schedule)
 	}
 	return nil

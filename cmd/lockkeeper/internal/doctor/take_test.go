@@ -110,7 +110,7 @@ func TestDoctorTriesToWait(t *testing.T) {
 	silent := redistest.Service{Text: strings.NewReplacer(",lag=0", ",lag=7", ",lag=1", ",lag=7").Replace}
 	wantFinding(t, behind(silent), "take", doctor.Warning, "only 0 of the 1")
 	replica.Pause()
-	wantFinding(t, behind(redistest.WithoutInfoInScripts()), "take", doctor.Warning, "WAIT counts fewer")
+	wantFinding(t, behind(redistest.WithoutInfoInScripts()), "take", doctor.Warning, "WAIT reports fewer")
 }
 
 // TestTakeOnACluster: fixed names and take need no scan, and the printed rights cover the parcels of a prefix with braces.

@@ -242,7 +242,7 @@ func TestRightsToForeignLocks(t *testing.T) {
 	s.lists("--foreign", "invoice Symfony", "job-lock:default:report ShedLock web-3")
 	s.lists("--foreign order:*", "order:7")
 	s.run("ls --foreign --json").Want(t, cli.ExitOK, "", "whether Redisson holds 1 hash; it needs +hlen and +hgetall")
-	s.run("ls --foreign session:*").Want(t, cli.ExitOK, "", "has no right to 250 keys that match")
+	s.run("ls --foreign session:*").Want(t, cli.ExitOK, "", "has no permission for 250 keys that match")
 	s.run("show --foreign order:7").Want(t, cli.ExitOK, "holder   another program", "")
 	s.run("break --foreign order:7").Want(t, cli.ExitFailed, "", " HGETALL order:7")
 	s.run("show node").Want(t, cli.ExitOK, "the lock is free", "")

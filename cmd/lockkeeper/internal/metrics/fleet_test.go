@@ -107,7 +107,7 @@ func TestDashboardShowsMissingData(t *testing.T) {
 		}
 		for minute := range 4 {
 			samples := ""
-			if minute == 0 || (minute == 1 && strings.Contains(panel.Title, "silent")) {
+			if minute == 0 || (minute == 1 && strings.Contains(panel.Title, "Unresponsive")) {
 				samples = "{labels: '{}', value: 0}"
 			}
 			tests += fmt.Sprintf("  - {expr: '%s', eval_time: %dm, exp_samples: [%s]}\n", query.Expr, minute, samples)
