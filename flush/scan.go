@@ -192,10 +192,3 @@ func explainFailedScan(scans []ScanResult, progress flushstate.Progress) error {
 // have disappeared (ScanResult.Refused). Its Table, Keys and Gone fields come from that [ScanResult]. It matches
 // [ErrScanFailed].
 type ScanRefusedError = scan.RefusedError
-
-// ForgetScan takes the result of a mapping's last scan back, so that the status shows only that one is due.
-func (r *reporter) ForgetScan(table string) {
-	r.update(func(me *Member) {
-		me.Scans = slices.DeleteFunc(slices.Clone(me.Scans), func(s ScanResult) bool { return s.Table == table })
-	})
-}
