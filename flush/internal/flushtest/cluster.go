@@ -69,10 +69,12 @@ func (c *Cluster) RestartNode(t *testing.T, restarted *redistest.Server) {
 func (c *Cluster) MoveSlot(t *testing.T, key string, f func()) {
 	t.Helper()
 	slot := strconv.Itoa(int(script.Slot(key)))
-	from, to := c.Nodes[c.NodeOf(key)], c.Nodes[(c.NodeOf(key)+1)%3]
-	ids := []string{from.Do(t, "CLUSTER", "MYID").(string), to.Do(t, "CLUSTER", "MYID").(string)}
-	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", ids[0])
-	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", ids[1])
+	from := c.Nodes[c.NodeOf(key)]
+	to := c.Nodes[(c.NodeOf(key)+1)%3]
+	fromID := from.Do(t, "CLUSTER", "MYID").(string)
+	toID := to.Do(t, "CLUSTER", "MYID").(string)
+	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", fromID)
+	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", toID)
 	migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.Port()), "", "0", fmt.Sprint(Watchdog.Milliseconds()), "KEYS"}
 	for _, k := range from.Do(t, "CLUSTER", "GETKEYSINSLOT", slot, "100").([]any) {
 		migrate = append(migrate, k.(string))
@@ -80,6 +82,6 @@ func (c *Cluster) MoveSlot(t *testing.T, key string, f func()) {
 	from.Do(t, migrate...)
 	f()
 	for _, node := range []*redistest.Server{to, from, c.Nodes[(c.NodeOf(key)+2)%3]} {
-		node.Do(t, "CLUSTER", "SETSLOT", slot, "NODE", ids[1])
+		node.Do(t, "CLUSTER", "SETSLOT", slot, "NODE", toID)
 	}
 }

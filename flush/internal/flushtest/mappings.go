@@ -39,7 +39,8 @@ const SelectScoreSum = "SELECT count(*), coalesce(sum(score), 0) FROM player"
 // ScannedPlayers is [Players] with scans, which may delete any number of rows.
 func ScannedPlayers() flush.Mapping {
 	m := Players()
-	m.Scan, m.ScanDeletes = time.Hour, 1
+	m.Scan = time.Hour
+	m.ScanDeletes = 1
 	return m
 }
 

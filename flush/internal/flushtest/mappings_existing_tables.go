@@ -19,14 +19,19 @@ func ViewCounts() flush.Mapping {
 // ViewKeys is ViewCounts with a string for each row.
 func ViewKeys() flush.Mapping {
 	m := ViewCounts()
-	m.Keys, m.Source, m.Each = "views:{day}:{id}", flush.Strings, nil
+	m.Keys = "views:{day}:{id}"
+	m.Source = flush.Strings
+	m.Each = nil
 	return m
 }
 
 // ViewTotals maps a string for each row to the column views. takes sets Take instead of Follow, and adds sets merge: add.
 func ViewTotals(keys string, takes, adds bool) flush.Mapping {
 	m := ViewKeys()
-	m.Keys, m.Take, m.Follow, m.Columns = keys, takes, !takes, []flush.Column{{Name: "views", Type: flush.Int64}}
+	m.Keys = keys
+	m.Take = takes
+	m.Follow = !takes
+	m.Columns = []flush.Column{{Name: "views", Type: flush.Int64}}
 	if adds {
 		m.Columns[0].Merge = flush.Add
 	}
@@ -44,10 +49,13 @@ type WayToCount struct {
 
 // WaysToCount returns a mapping for each way in which the fields of the hash n can reach the table counts.
 func WaysToCount() map[string]WayToCount {
-	id, n := flush.Column{Name: "id", Type: flush.Int64}, flush.Column{Name: "n", Field: "value", Type: flush.Int64}
+	id := flush.Column{Name: "id", Type: flush.Int64}
+	n := flush.Column{Name: "n", Field: "value", Type: flush.Int64}
 	copied := flush.Mapping{Keys: "n", Each: &flush.Each{Name: "{id}"}, Table: "counts", Key: []flush.Column{id}, Columns: []flush.Column{n}, Write: flush.Update}
-	replaced, added := copied, copied
-	replaced.Take, added.Take = true, true
+	replaced := copied
+	added := copied
+	replaced.Take = true
+	added.Take = true
 	added.Columns = []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Merge: flush.Add}}
 	custom := flush.Mapping{Keys: "n", Each: copied.Each, Take: true, Name: "counts", Values: []flush.Column{id, n},
 		SQL: []string{"UPDATE counts SET n = 10 * n + :n WHERE id = :id"}}

@@ -105,11 +105,12 @@ func QueryLines(t *testing.T, db *sql.DB, query, between string) []string {
 	}
 	var found []string
 	for rows.Next() {
-		values, places := make([]any, len(types)), make([]any, len(types))
+		values := make([]any, len(types))
+		dest := make([]any, len(types))
 		for i := range values {
-			places[i] = &values[i]
+			dest[i] = &values[i]
 		}
-		if err := rows.Scan(places...); err != nil {
+		if err := rows.Scan(dest...); err != nil {
 			t.Fatal(err)
 		}
 		words := make([]string, len(types))

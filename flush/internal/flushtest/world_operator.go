@@ -31,8 +31,11 @@ func (w *World) AcceptEmpty() {
 func (w *World) RetryParked(list ...flush.Parked) {
 	w.T.Helper()
 	n, err := w.NewEngine(w.Conn, nil).RetryParked(w.T.Context(), list...)
-	if err != nil || n != len(list) {
-		w.T.Fatalf("retried %d of %d: %v", n, len(list), err)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	if n != len(list) {
+		w.T.Fatalf("retried %d of %d", n, len(list))
 	}
 }
 
@@ -108,8 +111,11 @@ func (w *World) WantLoad(o flush.LoadOptions, haltEnds bool, want flush.Loaded) 
 	w.T.Helper()
 	result := w.Load(o)
 	got := result.Tables[0]
-	want.Table, want.Differences, want.Discarded = got.Table, got.Differences, got.Discarded
-	want.Lower, want.Higher = got.Lower, got.Higher
+	want.Table = got.Table
+	want.Differences = got.Differences
+	want.Discarded = got.Discarded
+	want.Lower = got.Lower
+	want.Higher = got.Higher
 	if result.HoldEnded != haltEnds || len(got.Discarded) != min(5, got.Replaced) || !reflect.DeepEqual(got, want) {
 		w.T.Fatalf("the load did %+v\nwant %+v, and that the halt ends: %v", result, want, haltEnds)
 	}

@@ -116,8 +116,12 @@ func (w *World) WantHalt(s *flush.Session) {
 	if _, err := s.Pass(w.T.Context()); !errors.Is(err, flush.ErrEmptied) || !errors.Is(err, flush.ErrPaused) {
 		w.T.Fatalf("the pass returned %v, want ErrEmptied", err)
 	}
-	if status, err := w.NewEngine(w.Conn, nil).Status(w.T.Context()); err != nil || status.Emptied == nil || status.Pauses != nil {
-		w.T.Fatalf("the status is %+v, %v; want a halt and no pause", status, err)
+	status, err := w.NewEngine(w.Conn, nil).Status(w.T.Context())
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	if status.Emptied == nil || status.Pauses != nil {
+		w.T.Fatalf("the status is %+v; want a halt and no pause", status)
 	}
 }
 

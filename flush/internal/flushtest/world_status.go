@@ -83,8 +83,11 @@ func (w *World) WantParked(key, want string) {
 func (w *World) GetParked(name string) flush.Parked {
 	w.T.Helper()
 	list, err := w.NewEngine(w.Conn, nil).GetParked(w.T.Context(), name)
-	if err != nil || len(list) != 1 {
-		w.T.Fatalf("%d parked keys have the name %s: %v", len(list), name, err)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	if len(list) != 1 {
+		w.T.Fatalf("%d parked keys have the name %s", len(list), name)
 	}
 	return list[0]
 }

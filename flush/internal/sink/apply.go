@@ -1,7 +1,6 @@
 package sink
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -16,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// routesOf returns the mappings that have rows to write, in the order of their first ones.
+// routesOf returns the routes that have rows to write, in order of first appearance.
 func routesOf(rows []batch.Row) (routes route.Routes) {
 	for r, run := range batch.ByRoute(rows) {
 		if !slices.Contains(routes, r) && slices.ContainsFunc(run, func(row batch.Row) bool { return row.IsForTable() }) {
@@ -64,7 +63,8 @@ func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []batch.Row, vers
 
 // applyRoute writes those of a batch's rows that belong to one mapping.
 func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []batch.Row, version int64, locking dialect.Locking) error {
-	rows, changes := make([]*batch.Row, 0, len(all)), dialect.Changes{Rows: make([][]any, 0, len(all))}
+	rows := make([]*batch.Row, 0, len(all))
+	changes := dialect.Changes{Rows: make([][]any, 0, len(all))}
 	for i := range all {
 		row := &all[i]
 		switch {
@@ -74,11 +74,14 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 			changes.Deleted = append(changes.Deleted, row.Cells)
 			continue
 		case r.ReplacesSet:
-			changes.Rows, changes.Replaced = append(changes.Rows, row.Set...), append(changes.Replaced, row.Cells)
+			changes.Rows = append(changes.Rows, row.Set...)
+			changes.Replaced = append(changes.Replaced, row.Cells)
 		case r.HasPath:
-			rows, changes.Rows = append(rows, slices.Repeat([]*batch.Row{row}, len(row.Set))...), append(changes.Rows, row.Set...)
+			rows = append(rows, slices.Repeat([]*batch.Row{row}, len(row.Set))...)
+			changes.Rows = append(changes.Rows, row.Set...)
 		default:
-			rows, changes.Rows = append(rows, row), append(changes.Rows, row.Cells)
+			rows = append(rows, row)
+			changes.Rows = append(changes.Rows, row.Cells)
 		}
 		if r.Mapper.WithoutClock != nil {
 			changes.Compared = row.AppendCompared(changes.Compared)
@@ -87,7 +90,10 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 	switch {
 	case !r.IsCustom():
 		outcomes, err := s.Tables.Apply(ctx, tx, r.Table, changes, version, locking)
-		return cmp.Or(err, noteOutcomes(r, rows, outcomes))
+		if err != nil {
+			return err
+		}
+		return setResults(r, rows, outcomes)
 	case r.Func != nil:
 		return s.callFunc(ctx, tx, r, rows, changes.Rows)
 	}
@@ -98,12 +104,13 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 	return statements.Run(ctx, tx, changes.Rows, locking)
 }
 
-// noteOutcomes sets the results of rows. A row with several rows of the table is there once for each of them.
-func noteOutcomes(r *route.Route, rows []*batch.Row, outcomes []dialect.Outcome) error {
+// setResults sets the result of each row. A batch row appears in rows once for each of its table rows.
+func setResults(r *route.Route, rows []*batch.Row, outcomes []dialect.Outcome) error {
 	hasFoundRow := r.HasFoundRow.Load() || slices.ContainsFunc(outcomes, func(o dialect.Outcome) bool { return o != dialect.NoRow })
-	for i := 0; i < len(outcomes); i += max(1, len(rows[i].Set)) {
+	for i := 0; i < len(outcomes); {
 		row := rows[i]
-		outcome, err := joinOutcomes(row, outcomes[i:i+max(1, len(row.Set))])
+		tableRows := max(1, len(row.Set))
+		outcome, err := joinOutcomes(row, outcomes[i:i+tableRows])
 		if err != nil {
 			return err
 		}
@@ -117,6 +124,7 @@ func noteOutcomes(r *route.Route, rows []*batch.Row, outcomes []dialect.Outcome)
 		case outcome == dialect.NoRow:
 			row.Result = row.IfMissing
 		}
+		i += tableRows
 	}
 	return nil
 }
@@ -124,11 +132,13 @@ func noteOutcomes(r *route.Route, rows []*batch.Row, outcomes []dialect.Outcome)
 // errLacksRow marks an entry of which only some elements have a row to update.
 var errLacksRow = errors.New("the table has no row")
 
-// joinOutcomes returns the outcome of an entry for those of its elements. It fails if only some are written, and the
-// others would come again: the entry is parked or repeated as a whole.
+// joinOutcomes combines the outcomes of an entry's elements. It fails if some were written and others need a retry,
+// because an entry is parked or retried as a whole.
 func joinOutcomes(row *batch.Row, outcomes []dialect.Outcome) (dialect.Outcome, error) {
-	switch missing := slices.Index(outcomes, dialect.NoRow); {
-	case slices.Min(outcomes) == slices.Max(outcomes):
+	missing := slices.Index(outcomes, dialect.NoRow)
+	allEqual := slices.Min(outcomes) == slices.Max(outcomes)
+	switch {
+	case allEqual:
 		return outcomes[0], nil
 	case slices.Contains(outcomes, dialect.Busy), missing >= 0 && row.IfMissing == batch.Waiting:
 		return 0, dialect.ErrBusy
@@ -144,10 +154,13 @@ var errFuncRefuses = errors.New("the mapping's function has failed")
 func (s *SQL) callFunc(ctx context.Context, tx *sql.Tx, r *route.Route, rows []*batch.Row, cells [][]any) error {
 	keys := lists.Map(rows, func(row *batch.Row) string { return row.Mark.Key })
 	err := script.Catch(func() error { return r.Func(ctx, tx, keys, cells) })
-	if err == nil || s.Code(err) != "" || errors.Is(err, driver.ErrBadConn) {
+	if err == nil {
+		return nil
+	}
+	if s.Code(err) != "" || errors.Is(err, driver.ErrBadConn) {
 		return err
 	}
-	if _, broken := tx.ExecContext(ctx, "SELECT 1"); broken != nil && s.Code(broken) == "" { // the connection is lost
+	if _, pingErr := tx.ExecContext(ctx, "SELECT 1"); pingErr != nil && s.Code(pingErr) == "" { // the connection is lost
 		return err
 	}
 	return fmt.Errorf("%w: %w", errFuncRefuses, err)

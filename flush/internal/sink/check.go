@@ -15,9 +15,9 @@ import (
 
 // CheckRoutes returns an error unless the sink has every mapping of an engine, in any order. The sink
 // has checked only its own mappings, and creates only their tables.
-func (s *SQL) CheckRoutes(ofEngine route.Routes) error {
+func (s *SQL) CheckRoutes(engineRoutes route.Routes) error {
 	var errs []error
-	for _, r := range ofEngine {
+	for _, r := range engineRoutes {
 		own := s.Routes.Filter(func(own *route.Route) bool { return own.Table.Name == r.Table.Name })
 		switch {
 		case len(own) == 0 || (r.Take && !s.Routes.Takes()):
@@ -30,19 +30,20 @@ func (s *SQL) CheckRoutes(ofEngine route.Routes) error {
 }
 
 // describeDifference describes a column that differs between r and the route of a sink, or returns "".
-func describeDifference(r, ofSink *route.Route) string {
-	mine, theirs := describeColumns(r), describeColumns(ofSink)
-	for _, name := range slices.Sorted(maps.Keys(mine)) {
-		switch there := theirs[name]; there {
-		case mine[name]:
-			delete(theirs, name)
+func describeDifference(r, sinkRoute *route.Route) string {
+	engineColumns := describeColumns(r)
+	sinkColumns := describeColumns(sinkRoute)
+	for _, name := range slices.Sorted(maps.Keys(engineColumns)) {
+		switch sinkType := sinkColumns[name]; sinkType {
+		case engineColumns[name]:
+			delete(sinkColumns, name)
 		case "":
-			return fmt.Sprintf("the column %q is %s in Config.Mappings, and NewSQL was given none", name, mine[name])
+			return fmt.Sprintf("the column %q is %s in Config.Mappings, and NewSQL was given none", name, engineColumns[name])
 		default:
-			return fmt.Sprintf("the column %q is %s in Config.Mappings, and %s in what NewSQL was given", name, mine[name], there)
+			return fmt.Sprintf("the column %q is %s in Config.Mappings, and %s in what NewSQL was given", name, engineColumns[name], sinkType)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(theirs)) {
+	for _, name := range slices.Sorted(maps.Keys(sinkColumns)) {
 		return fmt.Sprintf("NewSQL was given a column %q, and Config.Mappings has none", name)
 	}
 	return ""
@@ -64,15 +65,21 @@ func describeColumns(r *route.Route) map[string]string {
 
 // Check returns nil if the database answers, has Lockkeeper's own tables, and lets this user write to them.
 func (s *SQL) Check(ctx context.Context) error {
-	_, err := s.Fence.Current(ctx, "check")
-	if err == nil {
-		err = s.Tables.ProbeClaim(ctx, s.DB)
+	if _, err := s.Fence.Current(ctx, "check"); err != nil {
+		return s.explainFenceError(ctx, err)
 	}
-	switch {
-	case err == nil && s.Routes.Takes():
+	if err := s.Tables.ProbeClaim(ctx, s.DB); err != nil {
+		return s.explainFenceError(ctx, err)
+	}
+	if s.Routes.Takes() {
 		return s.Tables.ProbeTaken(ctx, s.DB, s.Code)
-	case err == nil:
-		return nil
+	}
+	return nil
+}
+
+// explainFenceError adds the likely cause to an error from accessing the fence table.
+func (s *SQL) explainFenceError(ctx context.Context, err error) error {
+	switch {
 	case errors.Is(err, sqlfence.ErrNoTable):
 		return fmt.Errorf("flush: the database is not ready; apply the migration: %w", err)
 	case s.Classify(err) == dialect.BadSchema:
@@ -84,55 +91,59 @@ func (s *SQL) Check(ctx context.Context) error {
 	return fmt.Errorf("flush: the database can't be reached: %w", err)
 }
 
-// CheckTables returns why the tables of the routes do not fit, joined, or nil.
+// CheckTables checks that each route's table matches its mapping, and joins the errors.
 func (s *SQL) CheckTables(ctx context.Context) error {
 	return errors.Join(lists.Map(s.Routes, func(r *route.Route) error { return s.checkTable(ctx, r) })...)
 }
 
 func (s *SQL) checkTable(ctx context.Context, r *route.Route) error {
-	if err := s.ProbeTarget(ctx, r); err != nil && r.IsCustom() {
-		return fmt.Errorf("flush: mapping %s: %w", r.Name, err)
-	} else if err != nil {
-		return fmt.Errorf("flush: table %s does not fit its mapping: %w", r.Table.Name, err)
+	err := s.ProbeTarget(ctx, r)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if r.IsCustom() {
+		return fmt.Errorf("flush: mapping %s: %w", r.Name, err)
+	}
+	return fmt.Errorf("flush: table %s does not fit its mapping: %w", r.Table.Name, err)
 }
 
-// CheckMappings returns for each route what CheckTables finds, or else what CheckRights finds, joined.
+// CheckMappings combines CheckTables and CheckRights. It checks privileges only on tables that match their mappings.
 func (s *SQL) CheckMappings(ctx context.Context) error {
 	var errs []error
 	for _, r := range s.Routes {
-		err := s.checkTable(ctx, r)
-		if err == nil && !r.IsCustom() {
-			err = s.checkTableRights(ctx, r)
+		if err := s.checkTable(ctx, r); err != nil {
+			errs = append(errs, err)
+			continue
 		}
-		errs = append(errs, err)
+		if !r.IsCustom() {
+			errs = append(errs, s.checkTablePrivileges(ctx, r))
+		}
 	}
 	return errors.Join(errs...)
 }
 
-// CheckRights returns why the database would refuse all rows of a route although its table fits, joined, or nil.
+// CheckRights checks that the database accepts writes to each route's table, and joins the errors.
 func (s *SQL) CheckRights(ctx context.Context) error {
-	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.checkTableRights(ctx, r) })...)
+	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.checkTablePrivileges(ctx, r) })...)
 }
 
-func (s *SQL) checkTableRights(ctx context.Context, r *route.Route) error {
+func (s *SQL) checkTablePrivileges(ctx context.Context, r *route.Route) error {
 	if err := s.Tables.ProbeWrite(ctx, s.DB, r.Table); err != nil && s.Classify(err) == dialect.BadSchema {
 		return s.explain(ctx, fmt.Errorf("flush: %w", err))
 	}
 	return nil
 }
 
-// CheckZones returns what dialect.DB.CheckZones finds in the table of each route, joined.
+// CheckZones runs dialect.DB.CheckZones on each route's table, and joins the errors.
 func (s *SQL) CheckZones(ctx context.Context) error {
 	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.Tables.CheckZones(ctx, s.DB, r.Table) })...)
 }
 
-// CollectWarnings returns what a function says about the table of each route.
-func (s *SQL) CollectWarnings(ctx context.Context, ofTable func(context.Context, dialect.Queryer, *dialect.Table) ([]string, error)) ([]string, error) {
+// CollectWarnings calls warningsFor on each route's table, and concatenates the results.
+func (s *SQL) CollectWarnings(ctx context.Context, warningsFor func(context.Context, dialect.Queryer, *dialect.Table) ([]string, error)) ([]string, error) {
 	var all []string
 	for _, r := range s.tableRoutes() {
-		list, err := ofTable(ctx, s.DB, r.Table)
+		list, err := warningsFor(ctx, s.DB, r.Table)
 		if err != nil {
 			return nil, fmt.Errorf("flush: %w", err)
 		}
@@ -145,15 +156,18 @@ func (s *SQL) tableRoutes() route.Routes {
 	return s.Routes.Filter(func(r *route.Route) bool { return !r.IsCustom() })
 }
 
-// CheckWrites returns why the database would refuse all entries of a mapping. It writes nothing.
+// CheckWrites returns an error if the database would reject all of a mapping's entries. It writes nothing.
 func (s *SQL) CheckWrites(ctx context.Context, r *route.Route) error {
-	if err := s.ProbeTarget(ctx, r); err != nil || r.IsCustom() {
+	if err := s.ProbeTarget(ctx, r); err != nil {
 		return err
+	}
+	if r.IsCustom() {
+		return nil
 	}
 	return s.explain(ctx, s.Tables.ProbeWrite(ctx, s.DB, r.Table))
 }
 
-// ProbeTarget returns why the table or the statements of a mapping do not fit the database.
+// ProbeTarget checks a mapping's table or custom SQL against the database schema.
 func (s *SQL) ProbeTarget(ctx context.Context, r *route.Route) error {
 	switch {
 	case r.Func != nil:
@@ -168,7 +182,7 @@ func (s *SQL) ProbeTarget(ctx context.Context, r *route.Route) error {
 	return statements.Probe(ctx, s.DB)
 }
 
-// CollectStatementLosses returns a sentence for each value that the statements of a mapping may change.
+// CollectStatementLosses returns a warning for each value that a mapping's custom SQL may alter.
 func (s *SQL) CollectStatementLosses(ctx context.Context) (all []string, err error) {
 	for _, r := range s.Routes.Filter(func(r *route.Route) bool { return len(r.SQL) > 0 }) {
 		statements, err := s.statementsOf(r)

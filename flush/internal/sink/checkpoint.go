@@ -13,14 +13,15 @@ func (s *SQL) ReadCheckpoint(ctx context.Context, job string) (dialect.Checkpoin
 	return s.Tables.ReadCheckpoint(ctx, s.DB, job)
 }
 
-// AdvanceCheckpoint is that of dialect.DB, outside of a batch. Without a known commit, it creates the checkpoint.
+// AdvanceCheckpoint advances the checkpoint outside a batch. If known is 0, it creates the checkpoint first.
 func (s *SQL) AdvanceCheckpoint(ctx context.Context, job string, known int64, next dialect.Checkpoint) error {
 	if known == 0 {
 		if err := s.Tables.CreateCheckpoint(ctx, s.DB, job); err != nil {
-			return s.explain(ctx, s.blameOwnKeys(ctx, err))
+			return s.explain(ctx, s.explainMissingKey(ctx, err))
 		}
 	}
-	return s.explain(ctx, s.blameOwnKeys(ctx, s.Tables.AdvanceCheckpoint(ctx, s.DB, job, known, next)))
+	err := s.Tables.AdvanceCheckpoint(ctx, s.DB, job, known, next)
+	return s.explain(ctx, s.explainMissingKey(ctx, err))
 }
 
 // HasIdentity reports whether the database has an identity. Unlike sqlfence.Store.Identity, it writes nothing.

@@ -37,8 +37,9 @@ func (s *SQL) CreateTable(r *route.Route) string {
 	t.Columns = nil
 	for _, other := range sharing {
 		for _, c := range other.Table.Columns {
-			if !slices.ContainsFunc(slices.Concat(t.Key, t.Columns), func(known dialect.Column) bool { return strings.EqualFold(known.Name, c.Name) }) {
-				c.NotNull = false // another mapping may make the row
+			sameName := func(known dialect.Column) bool { return strings.EqualFold(known.Name, c.Name) }
+			if !slices.ContainsFunc(slices.Concat(t.Key, t.Columns), sameName) {
+				c.NotNull = false // another mapping may insert the row
 				t.Columns = append(t.Columns, c)
 			}
 		}
@@ -50,16 +51,17 @@ func (s *SQL) CreateTable(r *route.Route) string {
 func (s *SQL) Migrate(ctx context.Context) error { return s.explain(ctx, s.migrate(ctx)) }
 
 func (s *SQL) migrate(ctx context.Context) error {
-	// Existing tables are not created again: a user with the right to write may lack the right to create.
+	// Existing tables are not created again: a user who can write may lack the CREATE privilege.
 	if _, err := s.Fence.Current(ctx, "check"); err != nil {
 		if err := s.Fence.Migrate(ctx); err != nil {
 			return err
 		}
 	}
-	if probe := func() error { return s.Tables.ProbeTaken(ctx, s.DB, s.Code) }; s.Routes.Takes() && probe() != nil {
+	probeTaken := func() error { return s.Tables.ProbeTaken(ctx, s.DB, s.Code) }
+	if s.Routes.Takes() && probeTaken() != nil {
 		for _, ddl := range s.Tables.CreateTaken() {
-			if err := s.create(ctx, ddl, probe); err != nil {
-				return fmt.Errorf("flush: create the tables for taken entries: %w", errors.Join(err, probe()))
+			if err := s.create(ctx, ddl, probeTaken); err != nil {
+				return fmt.Errorf("flush: create the tables for taken entries: %w", errors.Join(err, probeTaken()))
 			}
 		}
 	}
@@ -81,13 +83,20 @@ func (s *SQL) migrate(ctx context.Context) error {
 // create creates a table. If several processes do this at the same time, all but
 // one can fail on PostgreSQL, in spite of IF NOT EXISTS.
 func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error {
+	const (
+		maxAttempts = 10
+		retryDelay  = 20 * time.Millisecond
+	)
 	var err error
-	for range 10 {
+	for range maxAttempts {
 		err = s.Tables.WithSettings(ctx, s.DB, func(q dialect.Queryer) error {
 			_, err := q.ExecContext(ctx, ddl)
 			return err
 		})
-		if err == nil || s.Classify(err) == dialect.Transient {
+		if err == nil {
+			return nil
+		}
+		if s.Classify(err) == dialect.Transient {
 			return err
 		}
 		if probe() == nil {
@@ -96,7 +105,7 @@ func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error 
 		if s.Tables.LacksRight(s.Code(err)) {
 			return err
 		}
-		if err := backoff.Sleep(ctx, 20*time.Millisecond, nil); err != nil {
+		if err := backoff.Sleep(ctx, retryDelay, nil); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// Increments for a row that is missing or busy add up in one parked entry, which keeps the ID of the first one.
+// Deltas for a missing or locked row are summed in one parked entry, which keeps the first delta's ID.
 
 // A sumIndex finds the parked entry to which an increment may be added. lockkeeper_parked has no index for that. An
 // outdated ID does no harm, because the transaction reads the entry.
@@ -25,43 +25,51 @@ const maxSums = 500_000
 // errNoSumIndex ends the first transaction that needs the index, so that no row stays locked while it is read.
 var errNoSumIndex = errors.New("the parked entries have to be read first")
 
-func placeOf(key, name string, waits bool) uint64 {
-	place, _ := (&rows.Item{Key: key, Name: name}).Hashes()
+// sumHash returns an entry's key in a sumIndex. Waiting and parked entries are summed separately.
+func sumHash(key, name string, waits bool) uint64 {
+	hash, _ := (&rows.Item{Key: key, Name: name}).Hashes()
 	if waits {
-		return ^place
+		return ^hash
 	}
-	return place
+	return hash
 }
 
 func (w *Writer) readSumIndex(ctx context.Context) error {
 	index := make(sumIndex)
 	err := w.SQL.Tables.EachParkedName(ctx, w.SQL.DB, w.Job, maxSums, func(id int64, key, name string, waits bool) {
-		place := placeOf(key, name, waits)
-		index[place] = max(index[place], id)
+		hash := sumHash(key, name, waits)
+		index[hash] = max(index[hash], id)
 	})
-	if err == nil {
-		w.sums = index
+	if err != nil {
+		return err
 	}
-	return err
+	w.sums = index
+	return nil
 }
 
 // updateSumIndex notes what a committed transaction has parked and unparked.
 func (w *Writer) updateSumIndex(list []batch.Row) {
-	for i := 0; i < len(list) && w.sums != nil; i++ {
+	if w.sums == nil {
+		return
+	}
+	for i := range list {
 		t := list[i].Taken
-		if t != nil && t.Retry != nil {
-			if place := placeOf(list[i].Item.Key, list[i].Item.Name, t.Retry.WasWaiting); w.sums[place] == t.ID {
-				delete(w.sums, place)
+		if t == nil {
+			continue
+		}
+		if t.Retry != nil {
+			if hash := sumHash(list[i].Item.Key, list[i].Item.Name, t.Retry.WasWaiting); w.sums[hash] == t.ID {
+				delete(w.sums, hash)
 			}
 		}
-		if t != nil && t.Sum != nil && len(w.sums) < maxSums {
-			w.sums[placeOf(t.Sum.Key, t.Sum.Name, t.Sum.Waits)] = t.Sum.ID
+		if t.Sum != nil && len(w.sums) < maxSums {
+			w.sums[sumHash(t.Sum.Key, t.Sum.Name, t.Sum.Waits)] = t.Sum.ID
 		}
 	}
 }
 
-// refreshRetries reads the entries again that are about to be unparked. The batch was read while the one before was
-// written, which may have added to them.
+// refreshRetries rereads the entries that are about to be unparked. This batch was read while the previous one was
+// being written, and that write may have added to them.
 func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Row) error {
 	retried := make(map[int64]*batch.Row)
 	for i := range list {
@@ -84,7 +92,7 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Ro
 	return err
 }
 
-// parkEntries parks the taken items that have not reached their rows, and sets their Sum.
+// parkEntries parks the consumed entries that weren't written to their rows, and sets their Sum.
 func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, list []batch.Row) error {
 	sums, err := w.readSums(ctx, tx, list)
 	if err != nil {
@@ -101,11 +109,11 @@ func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, list []batch.Row) 
 			continue
 		}
 		entry, _ := row.ParkedEntry()
-		place := placeOf(entry.Key, entry.Name, entry.Waits)
-		sum := sums[place]
+		hash := sumHash(entry.Key, entry.Name, entry.Waits)
+		sum := sums[hash]
 		if sum == nil || !addEntry(row, sum, &entry) {
 			sum = &entry
-			sums[place] = sum
+			sums[hash] = sum
 		}
 		if isStored[sum] {
 			replaced = append(replaced, sum.ID)
@@ -119,7 +127,7 @@ func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, list []batch.Row) 
 	return w.SQL.Tables.ParkEntries(ctx, tx, w.Job, batch.ParkedEntries(list))
 }
 
-// readSums returns the parked entries to which those of rows may be added, by their places.
+// readSums returns the parked entries that the deltas in list can be added to, keyed by sumHash.
 func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (map[uint64]*dialect.ParkedEntry, error) {
 	var ids []int64
 	for i := range list {
@@ -130,7 +138,7 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 		if w.sums == nil {
 			return nil, errNoSumIndex
 		}
-		if id, isKnown := w.sums[placeOf(row.Item.Key, row.Item.Name, row.Outcome() == batch.Waiting)]; isKnown {
+		if id, isKnown := w.sums[sumHash(row.Item.Key, row.Item.Name, row.Outcome() == batch.Waiting)]; isKnown {
 			ids = append(ids, id)
 		}
 	}
@@ -138,7 +146,7 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Compact(ids), math.MaxInt)
 	sums := make(map[uint64]*dialect.ParkedEntry, len(entries))
 	for i, e := range entries {
-		sums[placeOf(e.Key, e.Name, e.Waits)] = &entries[i]
+		sums[sumHash(e.Key, e.Name, e.Waits)] = &entries[i]
 	}
 	return sums, err
 }

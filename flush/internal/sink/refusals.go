@@ -22,17 +22,21 @@ func (s *SQL) Classify(err error) dialect.Class {
 	return s.Tables.Classify(err, s.Code)
 }
 
-// IsBusy reports whether a statement has failed at a lock of another transaction.
+// IsBusy reports whether a statement failed on a lock held by another transaction.
 func (s *SQL) IsBusy(err error) bool { return s.Tables.IsBusy(err, s.Code) }
 
-// HasGivenWay reports whether Write has given up on a lock of the application, and has written nothing. That can also
-// happen at the commit, which checks deferred foreign keys.
+// HasGivenWay reports whether Write rolled back because the application holds a lock. That can also happen during the
+// commit, which checks deferred foreign keys.
 func (s *SQL) HasGivenWay(err error) bool { return !errors.Is(err, errOwnTables) && s.IsBusy(err) }
 
 // IsRefusedAtCommit reports whether a deferred constraint has refused the rows of Write.
 func (s *SQL) IsRefusedAtCommit(err error) bool {
 	class := s.Classify(err)
-	return (class == dialect.BadRow || class == dialect.BadReference) && !errors.As(err, new(rolledBack)) && !errors.Is(err, dialect.ErrSkipped)
+	if class != dialect.BadRow && class != dialect.BadReference {
+		return false
+	}
+	failedBeforeCommit := errors.As(err, new(rolledBack)) || errors.Is(err, dialect.ErrSkipped)
+	return !failedBeforeCommit
 }
 
 // IsTooSlow reports whether the statements of Write took too long, and it has written nothing.
@@ -42,17 +46,18 @@ func (s *SQL) IsTooSlow(err error) bool {
 
 // HasBadValue reports whether a column of the table does not accept a value of these rows.
 func (s *SQL) HasBadValue(ctx context.Context, rows []batch.Row, table string) bool {
-	var of *route.Route
+	var target *route.Route
 	var values [][]any
 	for i := range rows {
 		if r := rows[i].Route; r.Name == table && !r.IsCustom() && rows[i].IsForTable() {
-			of, values = r, append(values, sentRows(&rows[i])...)
+			target = r
+			values = append(values, sentRows(&rows[i])...)
 		}
 	}
-	if of == nil {
+	if target == nil {
 		return false
 	}
-	column, _ := s.Tables.Refused(ctx, s.DB, of.Table, values, s.Code)
+	column, _ := s.Tables.Refused(ctx, s.DB, target.Table, values, s.Code)
 	return column != ""
 }
 
@@ -83,27 +88,32 @@ func sentRows(row *batch.Row) [][]any {
 	return row.TableRows()
 }
 
-// FindOrphans returns for each of the table rows of some rows the name of a table that lacks its parent, or "". It looks only
-// at the new rows of mappings with DropsOrphans, and writes nothing. isComplete is as in dialect.DB.FindOrphans.
-func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]string, isComplete bool) {
+// FindOrphans returns, for each table row of each row in list, the table in which its parent row is missing, or "".
+// It examines only new rows of mappings with DropsOrphans, and writes nothing. For isComplete, see
+// dialect.DB.FindOrphans.
+func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (parentTables [][]string, isComplete bool) {
 	isComplete = true
 	dropping := routesOf(list).Filter(func(r *route.Route) bool { return r.DropsOrphans })
-	lacking = s.findNewOrphans(ctx, list, dropping, func(r *route.Route, all [][]any) []string {
+	parentTables = s.findForNewRows(ctx, list, dropping, func(r *route.Route, all [][]any) []string {
 		found, isKnown := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
-		isComplete = isComplete && isKnown
+		if !isKnown {
+			isComplete = false
+		}
 		return found
 	})
-	return lacking, isComplete
+	return parentTables, isComplete
 }
 
-// FindRefusedOrphans is FindOrphans after a foreign key has refused the rows, for every mapping that inserts rows. If no
-// lookup shows the cause, the refusal of a single row is evidence enough, and several are tried.
+// FindRefusedOrphans is like FindOrphans, but runs after a foreign key violation and covers every mapping that
+// inserts rows. If lookups don't reveal the cause, a single row is assumed to be at fault, and multiple rows are
+// tested with trial writes.
 func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row, refusal error) [][]string {
-	return s.findNewOrphans(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, all [][]any) []string {
+	return s.findForNewRows(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, all [][]any) []string {
 		if r.DropsOrphans || !s.Tables.HasWriteTrigger(ctx, s.DB, r.Table) { // a trigger may insert the parent
-			lacking, isComplete := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
-			if isComplete || cmp.Or(lacking...) != "" {
-				return lacking
+			parentTables, isComplete := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+			foundAny := cmp.Or(parentTables...) != ""
+			if isComplete || foundAny {
+				return parentTables
 			}
 		}
 		switch {
@@ -116,8 +126,8 @@ func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row, refusal 
 	})
 }
 
-// findNewOrphans calls find with the table rows of each of the routes, and returns its results for new rows.
-func (s *SQL) findNewOrphans(ctx context.Context, list []batch.Row, routes route.Routes, find func(r *route.Route, all [][]any) []string) [][]string {
+// findForNewRows calls find with the table rows of each of the routes, and returns its results for new rows.
+func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route.Routes, find func(r *route.Route, all [][]any) []string) [][]string {
 	results := make([][]string, len(list))
 	for _, r := range routes {
 		var all [][]any
@@ -132,7 +142,8 @@ func (s *SQL) findNewOrphans(ctx context.Context, list []batch.Row, routes route
 		s.Tables.ExcuseStoredRows(ctx, s.DB, r.Table, all, found)
 		for _, i := range indexes {
 			n := len(list[i].TableRows())
-			results[i], found = found[:n], found[n:]
+			results[i] = found[:n]
+			found = found[n:]
 		}
 	}
 	return results

@@ -30,7 +30,8 @@ type SQL struct {
 	statements sync.Map // see statementsOf
 }
 
-// CheckNames returns why this kind of database can't have the tables or the statements of the routes. It sends nothing.
+// CheckNames checks that the routes' tables and statements are valid in this dialect, without contacting the
+// database.
 func (s *SQL) CheckNames() error {
 	var errs []error
 	for _, r := range s.Routes {
@@ -55,12 +56,15 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*s
 		return nil, err
 	}
 	claim, err := s.Fence.Claim(ctx, resource(job), holder)
-	return claim, s.explain(ctx, s.blameOwnKeys(ctx, err))
+	return claim, s.explain(ctx, s.explainMissingKey(ctx, err))
 }
 
-// blameOwnKeys adds to an error of Lockkeeper's own tables that one of them lacks its key, as it does during a restore.
-func (s *SQL) blameOwnKeys(ctx context.Context, err error) error {
-	if err == nil || errors.Is(err, sqlfence.ErrFenced) || (s.Classify(err) != dialect.BadSchema && !errors.Is(err, dialect.ErrCheckpointMoved)) {
+// explainMissingKey annotates err if one of Lockkeeper's own tables has no primary key, as happens during a restore.
+func (s *SQL) explainMissingKey(ctx context.Context, err error) error {
+	if err == nil || errors.Is(err, sqlfence.ErrFenced) {
+		return err
+	}
+	if s.Classify(err) != dialect.BadSchema && !errors.Is(err, dialect.ErrCheckpointMoved) {
 		return err
 	}
 	if cause := s.Tables.CheckOwnKeys(ctx, s.DB); cause != nil {
@@ -69,7 +73,7 @@ func (s *SQL) blameOwnKeys(ctx context.Context, err error) error {
 	return err
 }
 
-// explain puts the cause before an error that does not name it.
+// explain prefixes err with its underlying cause, if that can be diagnosed.
 func (s *SQL) explain(ctx context.Context, err error) error {
 	if err == nil || errors.Is(err, sqlfence.ErrFenced) {
 		return err
@@ -89,10 +93,11 @@ func (s *SQL) statementsOf(r *route.Route) (*dialect.Statements, error) {
 		return known.(*dialect.Statements), nil
 	}
 	statements, err := s.Tables.ParseStatements(r.SQL, slices.Concat(r.Table.Key, r.Table.Columns))
-	if err == nil {
-		s.statements.Store(r, statements)
+	if err != nil {
+		return nil, err
 	}
-	return statements, err
+	s.statements.Store(r, statements)
+	return statements, nil
 }
 
 // ReadPositions returns the stored position of each slot.

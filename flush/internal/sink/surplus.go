@@ -14,43 +14,49 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// FindSurplus implements batch.RowFinder. A row belongs to a key only if it has the very parts of its name, even where
-// the column ignores case. But the database decides which rows the entries have, as it does in a write.
+// FindSurplus implements batch.RowFinder. A row belongs to a Redis key only if it matches the key's placeholder
+// values exactly, even in a case-insensitive column. Entries, however, are matched to rows by the database, as in a
+// write.
 func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][][]any, error) {
 	r := contents[0].Route
 	stored, err := s.readOwnedKeys(ctx, contents)
 	if err != nil {
 		return nil, err
 	}
-	places, isStored := make(map[string]int), make(map[string]bool)
+	ownerIndex := make(map[string]int)
+	isSurplus := make(map[string]bool) // true for a stored row until an entry matches it
 	for _, key := range stored {
-		isStored[rows.KeyID(key)] = true
+		isSurplus[rows.KeyID(key)] = true
 	}
-	var unmatched [][]any // they are new, or their columns have another spelling
+	var unmatched [][]any // new, or stored in a different but equivalent form
 	for i, c := range contents {
-		places[rows.KeyID(c.Owner)] = i
+		ownerIndex[rows.KeyID(c.Owner)] = i
 		for _, key := range c.Keys {
 			id := rows.KeyID(key)
-			if _, isKnown := isStored[id]; !isKnown {
+			if _, isKnown := isSurplus[id]; !isKnown {
 				unmatched = append(unmatched, key)
 			}
-			isStored[id] = false
+			isSurplus[id] = false
 		}
 	}
-	stored = slices.DeleteFunc(stored, func(key []any) bool { return !isStored[rows.KeyID(key)] || slices.ContainsFunc(key, isNoKey) })
+	stored = slices.DeleteFunc(stored, func(key []any) bool {
+		return !isSurplus[rows.KeyID(key)] || slices.ContainsFunc(key, isInvalidKeyValue)
+	})
 	surplus := make([][][]any, len(contents))
 	if len(stored) == 0 {
 		return surplus, nil
 	}
-	respelled, err := s.readKeys(ctx, r, unmatched)
-	for _, key := range respelled {
-		isStored[rows.KeyID(key)] = false
+	matchedByDatabase, err := s.readKeys(ctx, r, unmatched)
+	for _, key := range matchedByDatabase {
+		isSurplus[rows.KeyID(key)] = false
 	}
 	for _, key := range stored {
 		id := rows.KeyID(key)
-		if i, isOwned := places[rows.KeyID(key[:r.Mapper.OwnerWidth])]; isOwned && isStored[id] {
+		owner := key[:r.Mapper.OwnerWidth]
+		i, isOwned := ownerIndex[rows.KeyID(owner)]
+		if isOwned && isSurplus[id] {
 			surplus[i] = append(surplus[i], key)
-			isStored[id] = false // without a unique index, a key may be there twice
+			isSurplus[id] = false // without a unique index, a key may be there twice
 		}
 	}
 	return surplus, err
@@ -64,8 +70,8 @@ func (s *SQL) IsLocked(ctx context.Context, r *route.Route) bool {
 	return err != nil && s.IsBusy(err)
 }
 
-// isNoKey reports whether no entry can have written a value of a key column.
-func isNoKey(v any) bool {
+// isInvalidKeyValue reports whether v is a key column value that no entry could have written.
+func isInvalidKeyValue(v any) bool {
 	_, isUnreadable := v.(dialect.Unreadable)
 	return v == nil || isUnreadable
 }
@@ -84,13 +90,17 @@ func (s *SQL) readOwnedKeys(ctx context.Context, contents []batch.Contents) (key
 	return s.readKeys(ctx, r, owners)
 }
 
-// readKeys returns the keys of the rows that begin with one of some distinct parents. A parent that its column refuses has none.
+// readKeys returns the primary keys that start with one of parents, which must be distinct. A parent that is invalid
+// for its column matches no rows.
 func (s *SQL) readKeys(ctx context.Context, r *route.Route, parents [][]any) ([][]any, error) {
 	if len(parents) <= source.MaxKeys {
 		limited, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 		defer cancel()
 		keys, err := s.Tables.Read(limited, s.DB, r.KeysOnly, parents, math.MaxInt)
-		if err == nil || s.Classify(err) != dialect.BadRow {
+		if err == nil {
+			return keys, nil
+		}
+		if s.Classify(err) != dialect.BadRow {
 			return keys, err
 		}
 		if len(parents) == 1 {
@@ -116,12 +126,16 @@ func (s *SQL) CountRows(ctx context.Context, r *route.Route, enough int) (count 
 // eachKeyPage calls f with the keys of all rows of a table, some at a time, until it returns false.
 func (s *SQL) eachKeyPage(ctx context.Context, r *route.Route, f func(page [][]any) bool) error {
 	const pageSize = 5000
-	for after := []any(nil); ; {
+	var after []any
+	for {
 		limited, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 		page, err := s.Tables.Keys(limited, s.DB, r.KeysOnly, after, pageSize)
 		cancel()
-		if err != nil || !f(page) || len(page) < pageSize {
+		if err != nil {
 			return err
+		}
+		if !f(page) || len(page) < pageSize {
+			return nil
 		}
 		after = page[len(page)-1]
 	}

@@ -2,26 +2,30 @@ package sink
 
 import "time"
 
-// turns shares the time of a database that has one writer at a time, and no line for the others. SQLite lets them sleep
-// and look again, so they would hardly ever find the moment between two transactions of a backlog.
+// turns yields a single-writer database to other writers. SQLite has no wait queue: blocked writers sleep and poll,
+// so they would rarely hit the gap between two back-to-back transactions.
 type turns struct {
 	commits     int64 // the last result of dialect.DB.CountOtherCommits
 	sharesUntil time.Time
 	nextTurn    time.Time
 }
 
-// begin learns from a transaction that has got the lock. It has met another writer if it has waited, and the count has
-// moved. Either sign alone can come from a busy machine, or from another connection of the pool.
+// begin detects contention when a transaction acquires the write lock: the transaction had to wait, and the commit
+// count has changed. Either sign alone could come from a busy host or from another connection in the pool.
 func (t *turns) begin(waited time.Duration, commits int64, now time.Time) {
-	const shortestWait, memory = time.Millisecond, 3 * time.Second
+	const (
+		shortestWait  = time.Millisecond
+		sharingPeriod = 3 * time.Second
+	)
 	isSharing := now.Before(t.sharesUntil)
-	if commits != t.commits && t.commits != 0 && (waited >= shortestWait || isSharing) {
-		t.sharesUntil = now.Add(memory)
+	othersCommitted := t.commits != 0 && commits != t.commits
+	if othersCommitted && (waited >= shortestWait || isSharing) {
+		t.sharesUntil = now.Add(sharingPeriod)
 	}
 	t.commits = commits
 }
 
-// end leaves the database to other writers for as long as the transaction has had it.
+// end delays the next transaction, under contention, for as long as this one held the lock.
 func (t *turns) end(took time.Duration, now time.Time) {
 	const longestPause = 250 * time.Millisecond
 	if now.Before(t.sharesUntil) {
