@@ -127,7 +127,11 @@ const Now = "now"
 // usesClock reports whether the column can get the value Now.
 func (c *Column) usesClock() bool {
 	text := cmp.Or(c.Constant, c.Default)
-	return text != nil && *text == Now && (c.tableType().Kind == value.Timestamp || c.tableType().Kind == value.Date)
+	if text == nil || *text != Now {
+		return false
+	}
+	kind := c.tableType().Kind
+	return kind == value.Timestamp || kind == value.Date
 }
 
 // isGenerated reports whether the worker, and not the application, is meant to fill the column.
@@ -143,31 +147,33 @@ const (
 	EmptyPark  Empty = "park"  // park the row
 )
 
-// at returns the place of one of the column's settings.
+// at locates one of the column's settings, for error messages.
 func (c *Column) at(names ...string) setting.Place { return setting.OfColumn(c.Name, names...) }
 
 // check returns the errors of the column that do not depend on other columns.
 func (c *Column) check() []error {
-	ofName := dialect.CheckName("column", c.Name)
+	nameErr := dialect.CheckName("column", c.Name)
 	t, err := value.Parse(string(c.Type))
 	if err != nil {
-		return []error{ofName, c.at("type").Errorf("%w", err)}
+		return []error{nameErr, c.at("type").Errorf("%w", err)}
 	}
 	isKnownEmpty := slices.Contains([]Empty{"", EmptyValue, EmptyNull, EmptyPark}, c.Empty)
 	errs := []error{
-		ofName,
+		nameErr,
 		c.at("scale").RefuseIf(c.Round && t.Kind != value.Decimal, "only a decimal can be rounded"),
 		c.at("invalid").RefuseIf(c.Replace && t.Kind != value.Text, "only in a text can bytes be replaced"),
 		c.at("empty").RefuseIf(!isKnownEmpty, "unknown policy %q for empty texts: value, null or park", c.Empty),
 		c.checkMerge(t),
 		c.checkZone(c.Zone, t == value.Type{Kind: value.Timestamp}, "zone", "timezone"),
 		c.checkZone(c.StoredIn, t.Kind == value.Timestamp, "stored_in"),
-		c.at("serialized").RefuseIf(c.KeepSerialized && t.Kind != value.Text && t.Kind != value.JSON, "serialized has an effect only on a text, or on a whole hash"),
+		c.at("serialized").RefuseIf(c.KeepSerialized && t.Kind != value.Text && t.Kind != value.JSON,
+			"serialized has an effect only on a text, or on a whole hash"),
 		checkChoice(c.at("absent"), "absent", c.Absent, AbsentNull, AbsentKeep),
 	}
 	if c.Constant != nil {
 		return append(errs, c.checkFixedText(t, "constant", c.Constant),
-			c.at("constant").RefuseIf(c.Field != "" || c.Default != nil, "constant takes the place of field and default: remove them"))
+			c.at("constant").RefuseIf(c.Field != "" || c.Default != nil,
+				"constant takes the place of field and default: remove them"))
 	}
 	return append(errs, c.checkFixedText(t, "default", c.Default))
 }
@@ -187,26 +193,29 @@ func (c *Column) checkFixedText(t value.Type, name string, text *string) error {
 	return c.at(name).Errorf("%s %w", name, err)
 }
 
-// mergedTypes says in words what each merge accepts that does not accept all types.
+// mergedTypes describes the accepted types of each merge rule that restricts them.
 var mergedTypes = map[Merge]string{Add: "a number", Max: "a number, a timestamp or a date"}
 
 func (c *Column) checkMerge(t value.Type) error {
-	return cmp.Or(
-		checkChoice(c.at("merge"), "merge", c.Merge, Add, Max, First),
-		c.at("merge").RefuseIf(!value.Merge(c.Merge).Accepts(t.Kind), "merge: %s needs %s, not a %s", c.Merge, mergedTypes[c.Merge], c.Type))
+	if err := checkChoice(c.at("merge"), "merge", c.Merge, Add, Max, First); err != nil {
+		return err
+	}
+	return c.at("merge").RefuseIf(!value.Merge(c.Merge).Accepts(t.Kind),
+		"merge: %s needs %s, not a %s", c.Merge, mergedTypes[c.Merge], c.Type)
 }
 
-// checkZone checks a setting that names a zone. Whatever the type, it has an effect on a day from the clock.
+// checkZone checks a time zone setting. A zone always applies to a date that is filled with Now.
 func (c *Column) checkZone(zone string, suitsType bool, names ...string) error {
 	at := c.at(names...)
-	if zone != "" && !suitsType && (c.tableType().Kind != value.Date || !c.usesClock()) {
+	isCurrentDate := c.tableType().Kind == value.Date && c.usesClock()
+	if zone != "" && !suitsType && !isCurrentDate {
 		return at.Errorf("%s has no effect on the type %s: remove it, or use the type timestamp", names[0], c.Type)
 	}
 	_, err := value.LoadZone(zone)
 	return at.RefuseIf(err != nil, "%w", err)
 }
 
-// storedZone returns the zone of a column that has passed its check, or nil for UTC.
+// storedZone returns the zone of a validated column, or nil for UTC.
 func (c *Column) storedZone() *time.Location {
 	zone, _ := value.LoadZone(c.StoredIn)
 	if zone == time.UTC || c.tableType().Kind != value.Timestamp {
@@ -215,12 +224,18 @@ func (c *Column) storedZone() *time.Location {
 	return zone
 }
 
-// tableColumn returns a column that has passed its check, as the database sees it.
+// tableColumn returns a validated column, as the database sees it.
 func (c *Column) tableColumn() dialect.Column {
 	t := c.tableType()
 	column := dialect.Column{
-		Name: c.Name, Type: t, NotNull: c.Required, Merge: value.Merge(c.Merge), HasDefault: c.Default != nil,
-		StoredIn: c.storedZone(), NamesStoredZone: c.StoredIn != "", AssumesUTC: c.Zone == "" && t.Unit == value.RFC3339 && !c.isGenerated(),
+		Name:            c.Name,
+		Type:            t,
+		NotNull:         c.Required,
+		Merge:           value.Merge(c.Merge),
+		HasDefault:      c.Default != nil,
+		StoredIn:        c.storedZone(),
+		NamesStoredZone: c.StoredIn != "",
+		AssumesUTC:      c.Zone == "" && t.Unit == value.RFC3339 && !c.isGenerated(),
 	}
 	if c.isGenerated() && c.usesClock() && c.Zone != "UTC" {
 		column.IdleZone = c.Zone
@@ -236,20 +251,32 @@ func checkChoice[T ~string](at setting.Place, name string, chosen T, choices ...
 
 // checkAsKey checks a column of an exact key.
 func (c *Column) checkAsKey() (errs []error) {
-	if t, err := value.Parse(string(c.Type)); err == nil && !t.Kind.InKey() {
+	if c.Type.lacksCanonicalForm() {
 		errs = append(errs, c.refuseAsKey("type", string(c.Type)+" can be written in several ways; a key is text, bytes, int64, uint64, date or uuid"))
 	}
-	if c.Default != nil || c.Constant != nil || c.Nulls != nil || (c.Empty != "" && c.Empty != EmptyValue) || c.Round || c.Replace {
+	hasFixedValue := c.Default != nil || c.Constant != nil
+	hasEmptyPolicy := c.Empty != "" && c.Empty != EmptyValue
+	altersValue := c.Nulls != nil || c.Round || c.Replace
+	if hasFixedValue || hasEmptyPolicy || altersValue {
 		errs = append(errs, c.refuseAsKey("default", "a key has no default, no nulls, no rounding and no replacing"))
 	}
 	return errs
+}
+
+// lacksCanonicalForm reports whether different strings can represent the same value of type t.
+func (t Type) lacksCanonicalForm() bool {
+	parsed, err := value.Parse(string(t))
+	if err != nil {
+		return false // Column.check reports it
+	}
+	return !parsed.Kind.InKey()
 }
 
 func (c *Column) refuseAsKey(name, reason string) error {
 	return c.at(name).Wrap(fmt.Errorf("key column %q: %s", c.Name, reason))
 }
 
-// tableType returns the type of a column that has passed its check, as the database sees it.
+// tableType returns the type of a validated column, as the database sees it.
 func (c *Column) tableType() value.Type {
 	t, _ := value.Parse(string(c.Type))
 	t.IsCompact = false

@@ -17,72 +17,125 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// compileMappings makes the routes of mappings that have passed their Check.
+// compileMappings compiles validated mappings into routes.
 func compileMappings(mappings []Mapping) route.Routes {
 	all := make(route.Routes, len(mappings))
 	for i, name := range Names(mappings) {
 		all[i] = mappings[i].compile(mappings[i].sharesRows(mappings))
-		all[i].Name, all[i].Rank = name, i
+		all[i].Name = name
+		all[i].Rank = i
 	}
 	for i, r := range all {
-		r.Family = all.Filter(func(other *route.Route) bool { return other == r || mappings[other.Rank].sharesKeysWith(&mappings[i]) })
-		r.Family[0].DeletesMissing = r.Family[0].DeletesMissing || r.DeletesEntries
+		r.Family = all.Filter(func(other *route.Route) bool {
+			return other == r || mappings[other.Rank].sharesKeysWith(&mappings[i])
+		})
+		if r.DeletesEntries {
+			r.Reader().DeletesMissing = true
+		}
 	}
 	return all
 }
 
-// compile decides the kind of a mapping. No later step asks the mapping again.
+// compile derives the mapping's route. The rest of the engine uses only the route.
 func (m *Mapping) compile(sharesRows bool) *route.Route {
-	key, others := m.rowColumns()
+	key, _ := m.rowColumns()
 	each := cmp.Or(m.Each, &Each{})
-	exactKey := m.hasExactKey() && (!sharesRows || len(key) == len(m.Key)) // rows of others could be taken for surplus elements
+	// In a shared table, another mapping's rows could be mistaken for elements that were removed from a collection.
+	oneRowPerKey := len(key) == len(m.Key)
+	exactKey := m.hasExactKey() && (!sharesRows || oneRowPerKey)
 	r := &route.Route{
-		Hash: hashMappings(*m), Patterns: m.Keys + " " + each.Name, Func: m.bindFunc(),
-		OwnsRows: exactKey && !sharesRows && m.write() == Upsert, Verbatim: exactKey && m.isPlain(), IgnoresOrder: m.ignoresOrder(),
-		Take: m.Take, Follow: m.Follow, Changed: m.Changed, Group: m.Group, Create: m.Create, Scan: m.Scan, ScanDeletes: m.ScanDeletes, SQL: m.SQL,
-		DeletesMissing: m.Missing == Delete, ParksMissing: m.Missing == Park, TakesFromRight: each.Oldest == Right,
-		DropsNoRow: m.NoRow == NoRowDrop && m.write() == Update, DropsOrphans: m.NoRow == NoRowDrop && m.write() != Update,
+		Hash:           hashMappings(*m),
+		Patterns:       m.Keys + " " + each.Name,
+		Func:           m.bindFunc(),
+		OwnsRows:       exactKey && !sharesRows && m.write() == Upsert,
+		Verbatim:       exactKey && m.isPlain(),
+		IgnoresOrder:   m.ignoresOrder(),
+		Take:           m.Take,
+		Follow:         m.Follow,
+		Changed:        m.Changed,
+		Group:          m.Group,
+		Create:         m.Create,
+		Scan:           m.Scan,
+		ScanDeletes:    m.ScanDeletes,
+		SQL:            m.SQL,
+		DeletesMissing: m.Missing == Delete,
+		ParksMissing:   m.Missing == Park,
+		TakesFromRight: each.Oldest == Right,
+		DropsNoRow:     m.NoRow == NoRowDrop && m.write() == Update,
+		DropsOrphans:   m.NoRow == NoRowDrop && m.write() != Update,
 	}
 	r.DeletesEntries = m.deletesEntries()
-	ofRows := Mapping{Keys: m.Keys, Source: m.source(), Key: m.Key, Columns: m.Columns, Each: m.Each, Write: m.Write, Absent: m.Absent, SQL: m.SQL, Values: m.Values}
-	if r.DeletesEntries {
-		ofRows.Missing = Delete
-	}
-	r.RowsHash = hashMappings(ofRows)
+	r.RowsHash = m.rowsHash()
 	r.WouldOwnRows = m.hasExactKey() && m.write() == Upsert
-	r.Mapper, _ = m.newMapper(exactKey)
-	r.Table = &dialect.Table{Name: m.Table, Parent: len(key), KeepsRows: !r.OwnsRows, DeletesSingly: r.DeletesEntries, IsTaken: m.Take}
-	if exactKey {
-		r.Table.Parent = len(m.Key)
-	}
-	if m.write() != Upsert {
-		r.Table.Write = dialect.Write(m.write())
-	}
-	for _, c := range key {
-		column := c.tableColumn()
-		column.NotNull = true
-		r.Table.Key = append(r.Table.Key, column)
-	}
+	r.Mapper, _ = m.newMapper(exactKey) // Check has reported any error
+	r.Table = m.compileTable(r, exactKey)
 	keysOnly := *r.Table
+	keysOnly.Columns = nil
 	r.KeysOnly = &keysOnly
-	for _, c := range others {
-		column := c.tableColumn()
-		column.MayBeAbsent = m.keepsValue(c)
-		r.Table.Columns = append(r.Table.Columns, column)
-	}
-	r.IsMirror, r.ReplacesSet, r.IsPaged = r.Table.IsMirror(), exactKey && r.Mapper.IsCollection(), r.Mapper.IsEach
+	r.IsMirror = r.Table.IsMirror()
+	r.ReplacesSet = exactKey && r.Mapper.IsCollection()
+	r.IsPaged = r.Mapper.IsEach
 	r.HasPath = each.Path != ""
 	r.IsPolled = m.Scan == 0 && (m.Follow || m.Take || m.Changed != "" || r.Mapper.Keys.IsFixed())
 	r.IsSearched = m.Changed == "" || m.Take
 	return r
 }
 
-// bindFunc returns Func for the rows of the engine, or nil.
+// rowsHash returns a fingerprint of only those settings that determine the contents of the rows.
+func (m *Mapping) rowsHash() string {
+	relevant := Mapping{
+		Keys:    m.Keys,
+		Source:  m.source(),
+		Key:     m.Key,
+		Columns: m.Columns,
+		Each:    m.Each,
+		Write:   m.Write,
+		Absent:  m.Absent,
+		SQL:     m.SQL,
+		Values:  m.Values,
+	}
+	if m.deletesEntries() {
+		relevant.Missing = Delete
+	}
+	return hashMappings(relevant)
+}
+
+// compileTable describes the target table of the mapping's route r.
+func (m *Mapping) compileTable(r *route.Route, exactKey bool) *dialect.Table {
+	key, others := m.rowColumns()
+	table := &dialect.Table{
+		Name:          m.Table,
+		Parent:        len(key),
+		KeepsRows:     !r.OwnsRows,
+		DeletesSingly: r.DeletesEntries,
+		IsTaken:       m.Take,
+	}
+	if exactKey {
+		table.Parent = len(m.Key)
+	}
+	if m.write() != Upsert {
+		table.Write = dialect.Write(m.write())
+	}
+	for _, c := range key {
+		column := c.tableColumn()
+		column.NotNull = true
+		table.Key = append(table.Key, column)
+	}
+	for _, c := range others {
+		column := c.tableColumn()
+		column.MayBeAbsent = m.keepsValue(c)
+		table.Columns = append(table.Columns, column)
+	}
+	return table
+}
+
+// bindFunc adapts Func to the engine's rows. It returns nil if Func is nil.
 func (m *Mapping) bindFunc() func(context.Context, *sql.Tx, []string, [][]any) error {
 	if m.Func == nil {
 		return nil
 	}
-	names, zones := m.columnNames(), lists.Map(slices.Concat(m.rowColumns()), func(c Column) *time.Location { return c.storedZone() })
+	names := m.columnNames()
+	zones := lists.Map(slices.Concat(m.rowColumns()), func(c Column) *time.Location { return c.storedZone() })
 	return func(ctx context.Context, tx *sql.Tx, keys []string, rows [][]any) error {
 		entries := make([]Entry, len(rows))
 		for i, row := range rows {
@@ -98,7 +151,7 @@ func (m *Mapping) bindFunc() func(context.Context, *sql.Tx, []string, [][]any) e
 	}
 }
 
-// newMapper returns the mapper of a mapping, or what is wrong with its patterns and fields.
+// newMapper returns the mapping's mapper, or an error if its patterns or fields are invalid.
 func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 	l, err := m.layout(exactKey)
 	if err != nil {
@@ -122,14 +175,25 @@ func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 // parseColumn returns a column in the form of package rows.
 func (m *Mapping) parseColumn(c *Column, quoting rows.Quoting) rows.Column {
 	parsed := rows.Column{
-		Name: c.Name, Field: c.Field, Quoting: quoting, Rules: value.Rules{Round: c.Round, Replace: c.Replace, IsMerged: value.Merge(c.Merge).Computes()},
-		Required: c.Required, Default: c.Default, Nulls: c.Nulls, ParksEmpty: c.Empty == EmptyPark, Overwrites: c.Overwrite,
-		KeepsAbsent: cmp.Or(c.Absent, m.absent()) == AbsentKeep, IsMerged: c.Merge != "", IsGenerated: c.isGenerated(),
-		StoredIn: c.storedZone(), KeepsSerialized: c.KeepSerialized,
+		Name:            c.Name,
+		Field:           c.Field,
+		Quoting:         quoting,
+		Rules:           value.Rules{Round: c.Round, Replace: c.Replace, IsMerged: value.Merge(c.Merge).Computes()},
+		Required:        c.Required,
+		Default:         c.Default,
+		Nulls:           c.Nulls,
+		ParksEmpty:      c.Empty == EmptyPark,
+		Overwrites:      c.Overwrite,
+		KeepsAbsent:     cmp.Or(c.Absent, m.absent()) == AbsentKeep,
+		IsMerged:        c.Merge != "",
+		IsGenerated:     c.isGenerated(),
+		StoredIn:        c.storedZone(),
+		KeepsSerialized: c.KeepSerialized,
 	}
 	parsed.Type, _ = value.Parse(string(c.Type))
 	if c.Constant != nil {
-		parsed.Field, parsed.Default = rows.NoField, c.Constant
+		parsed.Field = rows.NoField
+		parsed.Default = c.Constant
 	}
 	if c.usesClock() {
 		parsed.Now = time.Now
@@ -153,16 +217,33 @@ func (m *Mapping) keepsValue(c Column) bool {
 
 // ignoresOrder reports whether a value may be written after newer ones.
 func (m *Mapping) ignoresOrder() bool {
-	return !m.isCustom() && (m.write() == Insert || !slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge == "" && !(c.isGenerated() && c.usesClock()) }))
-}
-
-// hasExactKey reports whether the name of a key and the key of its rows follow from each other.
-func (m *Mapping) hasExactKey() bool {
-	p, err := rows.ParsePattern(m.Keys)
-	if err != nil || p.IsFixed() || m.Each != nil || m.Take || m.isCustom() {
+	if m.isCustom() {
 		return false
 	}
-	if shape, _ := rows.ShapeOf(string(m.source())); shape.ElementField != "" && (m.write() != Upsert || slices.ContainsFunc(m.Columns, m.keepsValue)) {
+	if m.write() == Insert {
+		return true
+	}
+	for _, c := range m.Columns {
+		alwaysNow := c.isGenerated() && c.usesClock()
+		if c.Merge == "" && !alwaysNow {
+			return false
+		}
+	}
+	return true
+}
+
+// hasExactKey reports whether Redis key names and values of Mapping.Key correspond one to one.
+func (m *Mapping) hasExactKey() bool {
+	p, err := rows.ParsePattern(m.Keys)
+	if err != nil {
+		return false
+	}
+	if p.IsFixed() || m.Each != nil || m.Take || m.isCustom() {
+		return false
+	}
+	shape, _ := rows.ShapeOf(string(m.source()))
+	overwritesRows := m.write() == Upsert && !slices.ContainsFunc(m.Columns, m.keepsValue)
+	if shape.ElementField != "" && !overwritesRows {
 		return false
 	}
 	parts := lists.Map(m.Key, func(c Column) string { return cmp.Or(c.Field, c.Name) })
@@ -171,7 +252,7 @@ func (m *Mapping) hasExactKey() bool {
 	return slices.Equal(slices.Compact(parts), p.Parts)
 }
 
-// isPlain reports whether the mapping only mirrors whole keys, with their values verbatim. Every release can do that.
+// isPlain reports whether the mapping only mirrors whole keys verbatim, which every release supports.
 func (m *Mapping) isPlain() bool {
 	return m.hasExactKey() && m.Name == "" && m.Write == "" && m.Absent == "" && !m.Quoted &&
 		!slices.ContainsFunc(m.Columns, func(c Column) bool {
@@ -179,34 +260,56 @@ func (m *Mapping) isPlain() bool {
 		})
 }
 
-// sharesRows reports whether another one of the mappings makes rows in the table of m.
+// sharesRows reports whether another mapping inserts rows into m's table that can't be distinguished from m's.
 func (m *Mapping) sharesRows(mappings []Mapping) bool {
 	for i := range mappings {
-		if other := &mappings[i]; other != m && strings.EqualFold(other.Table, m.Table) && other.write() != Update && !m.isApartFrom(other) {
+		other := &mappings[i]
+		if other == m || !strings.EqualFold(other.Table, m.Table) {
+			continue
+		}
+		if other.write() != Update && !m.isDisjointFrom(other) {
 			return true
 		}
 	}
 	return false
 }
 
-// isApartFrom reports whether a constant in the key keeps the rows of m from those of another mapping.
-func (m *Mapping) isApartFrom(other *Mapping) bool {
-	return slices.ContainsFunc(m.Key, func(mine Column) bool {
-		return mine.Constant != nil && slices.ContainsFunc(slices.Concat(other.Key, other.Columns), func(theirs Column) bool {
-			if !strings.EqualFold(mine.Name, theirs.Name) || theirs.Constant == nil {
-				return false
+// isDisjointFrom reports whether a constant key column separates m's rows from those of other.
+func (m *Mapping) isDisjointFrom(other *Mapping) bool {
+	otherColumns := slices.Concat(other.Key, other.Columns)
+	for _, mine := range m.Key {
+		for _, theirs := range otherColumns {
+			if strings.EqualFold(mine.Name, theirs.Name) && haveDifferentConstants(mine, theirs) {
+				return true
 			}
-			a, _ := mine.tableType().Convert(*mine.Constant, value.Rules{})
-			b, _ := theirs.tableType().Convert(*theirs.Constant, value.Rules{})
-			return !strings.EqualFold(strings.TrimSpace(value.Spell(a)), strings.TrimSpace(value.Spell(b))) // as a collation may
-		})
-	})
+		}
+	}
+	return false
 }
 
-// layout returns where the items of a mapping have their data.
+// haveDifferentConstants reports whether both columns are constant, with different values. It ignores case and
+// surrounding whitespace, as a collation might.
+func haveDifferentConstants(a, b Column) bool {
+	if a.Constant == nil || b.Constant == nil {
+		return false
+	}
+	return !strings.EqualFold(a.normalizedConstant(), b.normalizedConstant())
+}
+
+func (c *Column) normalizedConstant() string {
+	converted, _ := c.tableType().Convert(*c.Constant, value.Rules{})
+	return strings.TrimSpace(value.Spell(converted))
+}
+
+// layout describes how the mapping's data is stored in Redis.
 func (m *Mapping) layout(exactKey bool) (rows.Layout, error) {
 	each := *cmp.Or(m.Each, &Each{})
-	l := rows.Layout{IsJSON: each.Value == EachJSON || m.source() == Documents, IsTaken: m.Take, ExactKey: exactKey, Limit: cmp.Or(m.Limit, defaultLimit)}
+	l := rows.Layout{
+		IsJSON:   each.Value == EachJSON || m.source() == Documents,
+		IsTaken:  m.Take,
+		ExactKey: exactKey,
+		Limit:    cmp.Or(m.Limit, defaultLimit),
+	}
 	l.Shape, _ = rows.ShapeOf(string(m.source()))
 	l.KeepsKeys = m.KeepKeys
 	l.IsEach = !exactKey && m.hasEntries()
@@ -215,22 +318,26 @@ func (m *Mapping) layout(exactKey bool) (rows.Layout, error) {
 	if l.OwnsEntries {
 		l.OwnerWidth = len(m.ownerColumns())
 	}
-	l.IsJSON = l.IsJSON || (l.Path != "" && (l.IsEach || m.source() == Strings))
+	if l.Path != "" && (l.IsEach || m.source() == Strings) {
+		l.IsJSON = true
+	}
 	if l.IsJSON {
 		each.Value = ""
 	}
-	var errs [3]error
-	l.Keys, errs[0] = rows.ParsePattern(m.Keys)
-	l.Name, errs[1] = rows.ParseItemPattern(each.Name, false)
-	l.Value, errs[2] = rows.ParseItemPattern(each.Value, true)
+	var keysErr, nameErr, valueErr error
+	l.Keys, keysErr = rows.ParsePattern(m.Keys)
+	l.Name, nameErr = rows.ParseItemPattern(each.Name, false)
+	l.Value, valueErr = rows.ParseItemPattern(each.Value, true)
 	if l.Path != "" && !l.IsEach {
-		l.Name, l.ElementName = nil, l.Name
+		// The pattern matches the names in the JSON map, not fields or members.
+		l.ElementName = l.Name
+		l.Name = nil
 	}
 	keys := setting.Place{Names: []string{"keys"}, IsLacking: m.Keys == ""}
-	return l, errors.Join(keys.Wrap(errs[0]), setting.Named("each").Wrap(errors.Join(errs[1:]...)))
+	return l, errors.Join(keys.Wrap(keysErr), setting.Named("each").Wrap(errors.Join(nameErr, valueErr)))
 }
 
-// hasEntries reports whether the fields, members or elements of a key are entries of their own, unless the key is exact.
+// hasEntries reports whether each field, member or element is a separate entry. An exact key overrides this.
 func (m *Mapping) hasEntries() bool {
 	if m.source() == Hashes {
 		return m.Each != nil && (m.Each.Path == "" || m.Each.Value == EachJSON)
@@ -239,37 +346,45 @@ func (m *Mapping) hasEntries() bool {
 	return shape.IsCollection()
 }
 
-// rowColumns returns the columns that find a row, and the others. Without Each, the column that takes the member,
-// position or ID of an element is the last one of the key. If entries are deleted, ownerColumns are the first.
+// rowColumns returns the columns that identify a row, and the rest. Without Each, the column that holds an element's
+// member, position or ID comes last in key. If the mapping deletes entries, ownerColumns come first.
 func (m *Mapping) rowColumns() (key, others []Column) {
-	key, others = slices.Clone(m.Key), slices.Clone(m.Values)
+	key = slices.Clone(m.Key)
+	others = slices.Clone(m.Values)
 	for _, c := range m.Columns {
-		if m.Each == nil && m.takesElement(&c) {
+		if m.Each == nil && m.identifiesElement(&c) {
 			key = append(key, c)
 		} else {
 			others = append(others, c)
 		}
 	}
 	if m.deletesEntries() {
-		key = append(m.ownerColumns(), slices.DeleteFunc(key, m.namesOwner)...)
+		key = append(m.ownerColumns(), slices.DeleteFunc(key, m.isOwnerColumn)...)
 	}
 	return key, others
 }
 
-// deletesEntries reports whether the mapping asks to delete the rows of single entries, which only its Check can allow.
+// deletesEntries reports whether the mapping is configured to delete the rows of individual entries. Check decides
+// whether its key columns allow that.
 func (m *Mapping) deletesEntries() bool {
 	hasSeveralRows := m.hasEntries() || (m.Each != nil && m.source() != Streams)
 	return m.Missing == Delete && hasSeveralRows && !m.hasExactKey() && !m.Take && !m.isCustom() && m.write() == Upsert
 }
 
-// ownerColumns returns the key columns that are the same in all rows of a key.
+// ownerColumns returns the key columns that have the same value in all rows of one Redis key.
 func (m *Mapping) ownerColumns() []Column {
-	return slices.DeleteFunc(slices.Clone(m.Key), func(c Column) bool { return !m.namesOwner(c) })
+	return slices.DeleteFunc(slices.Clone(m.Key), func(c Column) bool { return !m.isOwnerColumn(c) })
 }
 
-func (m *Mapping) namesOwner(c Column) bool {
+func (m *Mapping) isOwnerColumn(c Column) bool {
+	if c.Constant != nil {
+		return true
+	}
 	p, err := rows.ParsePattern(m.Keys)
-	return c.Constant != nil || (err == nil && slices.Contains(p.Parts, cmp.Or(c.Field, c.Name)))
+	if err != nil {
+		return false
+	}
+	return slices.Contains(p.Parts, cmp.Or(c.Field, c.Name))
 }
 
 // columnNames returns the names of rowColumns.
@@ -277,8 +392,8 @@ func (m *Mapping) columnNames() []string {
 	return lists.Map(slices.Concat(m.rowColumns()), func(c Column) string { return c.Name })
 }
 
-// takesElement reports whether a column takes the member, position or ID of an element.
-func (m *Mapping) takesElement(c *Column) bool {
+// identifiesElement reports whether c holds an element's member, position or ID.
+func (m *Mapping) identifiesElement(c *Column) bool {
 	shape, _ := rows.ShapeOf(string(m.source()))
 	return c.Constant == nil && cmp.Or(c.Field, c.Name) == shape.ElementField
 }

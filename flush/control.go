@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -36,11 +35,19 @@ type Pause struct {
 	ChangesMeaning bool `json:"changes_meaning,omitempty"`
 }
 
-// exportPauses returns pauses in the order of their names, that of the job first.
+// exportPauses returns the pauses sorted by name, so the job's own pause comes first.
 func exportPauses(stored map[string]ledger.Pause) []Pause {
 	return lists.Map(slices.Sorted(maps.Keys(stored)), func(name string) Pause {
 		p := stored[name]
-		return Pause{Table: name, Reason: p.Reason, By: p.By, Since: p.Since, Auto: p.Auto || p.Change != "", Retries: p.Retries, ChangesMeaning: p.Change != ""}
+		return Pause{
+			Table:          name,
+			Reason:         p.Reason,
+			By:             p.By,
+			Since:          p.Since,
+			Auto:           p.Auto || p.Change != "",
+			Retries:        p.Retries,
+			ChangesMeaning: p.Change != "",
+		}
 	})
 }
 
@@ -66,7 +73,14 @@ func (e *Engine) previewPauses(ctx context.Context, db resolvedSink) ([]Pause, e
 // or the whole job if p.Table is empty. The active worker notices within a second and remains active. Dirty keys
 // stay marked.
 func (e *Engine) Pause(ctx context.Context, p Pause) error {
-	return e.job.Pause(ctx, ledger.Pause{Table: p.Table, Reason: p.Reason, By: p.By, Since: p.Since, Auto: p.Auto, Retries: p.Retries})
+	return e.job.Pause(ctx, ledger.Pause{
+		Table:   p.Table,
+		Reason:  p.Reason,
+		By:      p.By,
+		Since:   p.Since,
+		Auto:    p.Auto,
+		Retries: p.Retries,
+	})
 }
 
 // Resume resumes the mapping for table, or the job if table is empty. It does nothing if there is no such pause. It
@@ -78,14 +92,21 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 	if table == "" {
 		return e.job.Ledger.ResumeJob(ctx)
 	}
-	routes, unknown := e.job.Routes.Named(table)
-	if unknown != nil {
-		if c, err := e.job.Ledger.ReadControl(ctx); err != nil || !c.IsTablePaused(table) {
-			return cmp.Or(err, unknown)
+	routes, unknownErr := e.job.Routes.Named(table)
+	if unknownErr != nil {
+		control, err := e.job.Ledger.ReadControl(ctx)
+		if err != nil {
+			return err
+		}
+		if !control.IsTablePaused(table) {
+			return unknownErr
 		}
 	}
-	names := slices.Compact(append(routes.Names(), table))
-	return errors.Join(lists.Map(names, func(name string) error { return e.job.Ledger.ResumeTable(ctx, name) })...)
+	var errs []error
+	for _, name := range slices.Compact(append(routes.Names(), table)) {
+		errs = append(errs, e.job.Ledger.ResumeTable(ctx, name))
+	}
+	return errors.Join(errs...)
 }
 
 // Now asks the active worker to start a pass immediately, which is useful for jobs with a long interval.

@@ -25,7 +25,7 @@ type Description struct {
 
 // Describe returns a [Description] for each of a job's mappings, or an error if they are invalid.
 func Describe(mappings []Mapping) ([]Description, error) {
-	if err := cmp.Or(checkEach(mappings)...); err != nil {
+	if err := checkUntilError(mappings); err != nil {
 		return nil, err
 	}
 	all := compileMappings(mappings)
@@ -33,8 +33,13 @@ func Describe(mappings []Mapping) ([]Description, error) {
 	for i, r := range all {
 		m := &mappings[i]
 		d := Description{
-			Name: r.Name, Absent: cmp.Or(m.absent(), AbsentNull), KeepsRows: !r.OwnsRows && !r.DeletesEntries, IsPolled: r.IsPolled && !r.Follow && r.Changed == "",
-			Origins: r.Mapper.DescribeOrigins(), Removes: r.Mapper.DescribeTaken(), Warnings: r.Mapper.Warnings(m.replacedColumns(), len(r.SQL) > 0),
+			Name:      r.Name,
+			Absent:    cmp.Or(m.absent(), AbsentNull),
+			KeepsRows: !r.OwnsRows && !r.DeletesEntries,
+			IsPolled:  r.IsPolled && !r.Follow && r.Changed == "",
+			Origins:   r.Mapper.DescribeOrigins(),
+			Removes:   r.Mapper.DescribeTaken(),
+			Warnings:  r.Mapper.Warnings(m.replacedColumns(), len(r.SQL) > 0),
 		}
 		if !r.IsCustom() {
 			d.Write = m.write()
@@ -54,7 +59,7 @@ func Describe(mappings []Mapping) ([]Description, error) {
 	return descriptions, CheckMappings(mappings)
 }
 
-// replacedColumns returns the columns in which the value that is written last stays.
+// replacedColumns returns the columns in which the last write wins.
 func (m *Mapping) replacedColumns() (names []string) {
 	_, others := m.rowColumns()
 	for _, c := range others {
@@ -71,7 +76,11 @@ func (m *Mapping) contestedColumns(other *Mapping) (names []string) {
 		return nil
 	}
 	for _, c := range m.Columns {
-		if !c.usesClock() && slices.ContainsFunc(other.Columns, func(o Column) bool { return strings.EqualFold(o.Name, c.Name) && (c.Merge == "" || c.Merge != o.Merge) }) {
+		conflicts := func(o Column) bool {
+			sameMerge := c.Merge != "" && c.Merge == o.Merge
+			return strings.EqualFold(o.Name, c.Name) && !sameMerge
+		}
+		if !c.usesClock() && slices.ContainsFunc(other.Columns, conflicts) {
 			names = append(names, c.Name)
 		}
 	}

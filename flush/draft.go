@@ -36,7 +36,15 @@ type DraftOptions struct {
 // If Draft would have to guess, the error matches [lockkeeper.ErrInvalid]. It may then still return mappings, with
 // FILL_IN placeholders for the user to complete. Errors from Redis match [lockkeeper.ErrUnavailable].
 func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, mappings string, err error) {
-	options := draft.Options{Keys: o.Keys, Each: o.Each, Table: o.Table, Column: o.Column, Group: o.Group, As: draft.Meaning(o.As), Command: o.Command}
+	options := draft.Options{
+		Keys:    o.Keys,
+		Each:    o.Each,
+		Table:   o.Table,
+		Column:  o.Column,
+		Group:   o.Group,
+		As:      draft.Meaning(o.As),
+		Command: o.Command,
+	}
 	var db *draft.Database
 	if o.DB != nil {
 		tables, err := dialect.New(o.Dialect)

@@ -16,17 +16,17 @@ import (
 // its count reaches zero even while the application keeps writing. It is not safe for concurrent use.
 type Drain struct {
 	engine *Engine
-	first  Status
-	unaged int // keys that the application has put into a set, and that are too many to be given marks at once
+	first  Status // the status when the drain began
+	unaged int    // keys still in the application's dirty sets, because there are too many to mark immediately
 
-	// A mark may stand for an earlier change if it was made up to one of these times. The last two are 0 until they are known.
+	// Cutoff times: a mark up to its cutoff may represent a tracked change. The last two are 0 until known.
 	began   int64
-	scanned int64 // for the marks that a worker makes: when its scans had ended
-	reread  int64 // for the keys in paged: when all other marks had gone
+	scanned int64 // for marks created by a worker: when its scans finished
+	reread  int64 // for the keys in paged: when all other marks had been flushed
 
-	isWorkerMarking bool              // a worker may have marked keys of any mapping since the beginning
-	paged           map[string]bool   // the keys that a worker may have read in part at the beginning; nil means all
-	streamEnds      map[string]string // the IDs that the cursors of streams have to reach
+	isWorkerMarking bool              // a worker may have marked keys of any mapping since the drain began
+	paged           map[string]bool   // keys that may have been partly read when the drain began; nil means all
+	streamEnds      map[string]string // the ID that each stream's cursor must reach
 }
 
 // Undrained counts the changes that a [Drain] is still waiting for.
@@ -42,10 +42,11 @@ func (e *Engine) BeginDrain(ctx context.Context) (*Drain, error) {
 	return d, d.begin(ctx)
 }
 
-// maxUnaged is how many keys a drain moves out of the application's sets. Their marks need more memory on Redis.
+// maxUnaged limits how many keys a drain moves out of the application's dirty sets, because marks use more Redis
+// memory.
 const maxUnaged = 100_000
 
-// begin gives each change a time, and notes the present one.
+// begin timestamps the pending changes, and records the current time as the cutoff.
 func (d *Drain) begin(ctx context.Context) (err error) {
 	records := d.engine.job.Ledger
 	d.first, err = d.engine.Status(ctx)
@@ -57,12 +58,13 @@ func (d *Drain) begin(ctx context.Context) (err error) {
 		err := records.MarkIntake(ctx)
 		if err == nil {
 			d.unaged = 0
-		} else if !source.IsRefusal(err) { // without the rights of a worker, the drain waits until the sets are empty
+		} else if !source.IsRefusal(err) { // without a worker's permissions, the drain waits until the sets are empty
 			return err
 		}
 	}
 	old, err := records.ReadOldMarks(ctx, 0)
-	d.began, d.paged = old.Until, d.findPaged(old)
+	d.began = old.Until
+	d.paged = d.findPaged(old)
 	return err
 }
 
@@ -70,7 +72,8 @@ func isReadInPages(r *route.Route) bool { return r.IsPaged && !r.Take }
 
 // findPaged returns the value for Drain.paged.
 func (d *Drain) findPaged(old ledger.OldMarks) map[string]bool {
-	routes, paged := d.engine.job.Routes, make(map[string]bool)
+	routes := d.engine.job.Routes
+	paged := make(map[string]bool)
 	for _, set := range old.Sets {
 		if set.Unnamed > 0 && slices.ContainsFunc(routes, isReadInPages) {
 			return nil
@@ -96,7 +99,8 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 		if err := d.begin(ctx); err != nil {
 			return Undrained{}, err
 		}
-		d.scanned, d.isWorkerMarking = d.began, true
+		d.scanned = d.began
+		d.isWorkerMarking = true
 	}
 	s, err := d.engine.Status(ctx)
 	if err != nil {
@@ -107,34 +111,42 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 		return Undrained{}, err
 	}
 	if d.scanned == 0 {
-		d.scanned, d.isWorkerMarking = old.Until, d.hasWorkerMarked(&s)
+		d.scanned = old.Until
+		d.isWorkerMarking = d.hasWorkerMarked(&s)
 	}
-	left, err := d.countEarlier(ctx, old)
+	left, err := d.countTracked(ctx, old)
 	left.Keys += d.unaged + s.Stranded
-	if err != nil || left.Keys > 0 || d.reread != 0 || (d.paged != nil && len(d.paged) == 0) {
+	if err != nil {
 		return left, err
 	}
-	// The mark of a key with several pages gets the time of the last one, although the first may have changed before.
+	mayHavePagedKeys := d.paged == nil || len(d.paged) > 0
+	needsReread := d.reread == 0 && mayHavePagedKeys
+	if left.Keys > 0 || !needsReread {
+		return left, nil
+	}
+	// A paged key's mark gets the time of its last page, although its first page may have changed earlier.
 	old, err = d.engine.job.Ledger.ReadOldMarks(ctx, 0)
 	if err != nil {
 		return left, err
 	}
 	d.reread = old.Until
-	return d.countEarlier(ctx, old)
+	return d.countTracked(ctx, old)
 }
 
-// hasWorkerMarked reports whether a worker may have marked other keys than those that the engine's mappings scan. It does
-// so when its term begins, when the database has gone back in time, and if it has other mappings.
+// hasWorkerMarked reports whether a worker may have marked keys other than those that the engine's mappings scan.
+// That happens at the start of an epoch, after a database restore, and if the worker has different mappings.
 func (d *Drain) hasWorkerMarked(s *Status) bool {
 	hasOtherMappings := slices.ContainsFunc(s.Members, func(m Member) bool { return m.Config != s.Config })
-	return d.first.judgeProgress().Worker < 0 || s.Epoch != d.first.Epoch || d.first.Rewriting || !slices.Equal(s.Losses, d.first.Losses) || hasOtherMappings
+	newEpoch := d.first.judgeProgress().Worker < 0 || s.Epoch != d.first.Epoch
+	restored := d.first.Rewriting || !slices.Equal(s.Losses, d.first.Losses)
+	return newEpoch || restored || hasOtherMappings
 }
 
-// countEarlier counts the marks that may stand for changes from before the beginning.
-func (d *Drain) countEarlier(ctx context.Context, old ledger.OldMarks) (Undrained, error) {
+// countTracked counts the marks that may represent changes made before the drain began.
+func (d *Drain) countTracked(ctx context.Context, old ledger.OldMarks) (Undrained, error) {
 	left := Undrained{Held: make(map[string]int)}
 	for _, set := range old.Sets {
-		maps.DeleteFunc(set.Since, func(key string, since int64) bool { return since > d.limitOf(key) })
+		maps.DeleteFunc(set.Since, func(key string, since int64) bool { return since > d.cutoffFor(key) })
 		written, err := d.countWrittenStreams(ctx, slices.Collect(maps.Keys(set.Since)))
 		if err != nil {
 			return left, err
@@ -148,21 +160,22 @@ func (d *Drain) countEarlier(ctx context.Context, old ledger.OldMarks) (Undraine
 	return left, nil
 }
 
-// limitOf returns the time up to which the mark of a key may stand for an earlier change.
-func (d *Drain) limitOf(key string) int64 {
-	switch r, _ := d.engine.job.Routes.Match(key); {
+// cutoffFor returns the latest time at which a key's mark may represent a tracked change.
+func (d *Drain) cutoffFor(key string) int64 {
+	r, _ := d.engine.job.Routes.Match(key)
+	switch {
 	case r == nil:
 		return d.scanned
 	case d.reread != 0 && isReadInPages(r) && (d.paged == nil || d.paged[key]):
 		return d.reread
-	case d.isWorkerMarking || (!r.Take && (r.Scan > 0 || r.IsPolled)): // a scan that takes needs no marks
+	case d.isWorkerMarking || (!r.Take && (r.Scan > 0 || r.IsPolled)): // take mappings scan without marking
 		return d.scanned
 	}
 	return d.began
 }
 
-// countWrittenStreams counts the streams among some keys that have got later entries, and whose earlier ones are written.
-// A stream keeps its mark, and the time of that, while any entry waits.
+// countWrittenStreams counts the streams among keys whose tracked entries are written, but that have received newer
+// ones. A stream keeps its mark and the mark's time as long as any entry is pending.
 func (d *Drain) countWrittenStreams(ctx context.Context, keys []string) (written int, err error) {
 	j := d.engine.job
 	streams := slices.DeleteFunc(keys, func(key string) bool {

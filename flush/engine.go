@@ -43,13 +43,14 @@ func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	all, resolved := compileMappings(cfg.Mappings), resolveSink(sink)
+	routes := compileMappings(cfg.Mappings)
+	resolved := resolveSink(sink)
 	if resolved.tables != nil {
-		if err := resolved.tables.CheckRoutes(all); err != nil {
+		if err := resolved.tables.CheckRoutes(routes); err != nil {
 			return nil, err
 		}
 	}
-	e := newEngine(conn, resolved, cfg, all)
+	e := newEngine(conn, resolved, cfg, routes)
 	e.hasGivenBatch = hasGivenBatch
 	return e, nil
 }
@@ -65,28 +66,51 @@ func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*E
 	if err := checkJob(job); err != nil {
 		return nil, err
 	}
-	all := lists.Map(tables, func(table string) *route.Route { return &route.Route{Name: table, Table: &dialect.Table{Name: table}} })
-	return newEngine(conn, resolvedSink{}, Config{Job: job, Prefix: prefix}.withDefaults(), all), nil
+	routes := lists.Map(tables, func(table string) *route.Route {
+		return &route.Route{Name: table, Table: &dialect.Table{Name: table}}
+	})
+	return newEngine(conn, resolvedSink{}, Config{Job: job, Prefix: prefix}.withDefaults(), routes), nil
 }
 
-func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, all route.Routes) *Engine {
+func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, routes route.Routes) *Engine {
 	k := KeysOf(cfg.Prefix, cfg.Job)
-	j := &job.Job{Name: cfg.Job, Batch: cfg.Batch, Interval: cfg.Interval, Log: cfg.Logger.With("job", cfg.Job), Routes: all, Keys: k.forLedger()}
+	j := &job.Job{
+		Name:     cfg.Job,
+		Batch:    cfg.Batch,
+		Interval: cfg.Interval,
+		Log:      cfg.Logger.With("job", cfg.Job),
+		Routes:   routes,
+		Keys:     k.forLedger(),
+	}
 	place := source.Job{Name: cfg.Job, Prefix: k.prefix, OwnKey: k.Dirty, Log: j.Log}
-	for i, r := range all[:len(cfg.Mappings)] { // the routes of an observer have no mappings
+	for i, r := range routes[:len(cfg.Mappings)] { // the routes of an observer have no mappings
 		r.OwnPrefix = k.prefix
 		place.OutsideKey = cmp.Or(source.KeyOutsideSlot(r.Mapper.Keys, k.Dirty), place.OutsideKey)
 		place.Refusal = errors.Join(place.Refusal, k.CheckCluster(&cfg.Mappings[i]))
 	}
 	j.Redis = source.NewRedis(conn, place)
-	j.Ledger = ledger.New(j.Redis, j.Keys, all.Names())
-	for _, r := range all {
+	j.Ledger = ledger.New(j.Redis, j.Keys, routes.Names())
+	for _, r := range routes {
 		j.Readers = append(j.Readers, &source.Reader{Redis: j.Redis, Mapper: r.Mapper, Cursors: j.Ledger.Cursors()})
 	}
-	e := &Engine{cfg: cfg, conn: conn, job: j, sink: s, self: &reporter{ledger: j.Ledger, scanned: all.Scanned().Names(), changed: make(chan struct{}, 1)}}
+	e := &Engine{
+		cfg:  cfg,
+		conn: conn,
+		job:  j,
+		sink: s,
+		self: &reporter{
+			ledger:  j.Ledger,
+			scanned: routes.Scanned().Names(),
+			changed: make(chan struct{}, 1),
+		},
+	}
 	e.guard = &guard.Guard{
-		Job: j, Database: s.database, ReportSoon: e.self.reportSoon,
-		AdoptDatabase: cfg.AdoptDatabase, AcceptEmpty: cfg.AcceptEmpty, AcceptRestored: cfg.AcceptRestored,
+		Job:            j,
+		Database:       s.database,
+		ReportSoon:     e.self.reportSoon,
+		AdoptDatabase:  cfg.AdoptDatabase,
+		AcceptEmpty:    cfg.AcceptEmpty,
+		AcceptRestored: cfg.AcceptRestored,
 	}
 	e.finder = &scan.Finder{Job: j, Guard: e.guard, CheckDeletes: e.sink.checkDeletes}
 	return e
@@ -104,7 +128,8 @@ func (e *Engine) newReviewer(db resolvedSink) *meaning.Reviewer {
 	})
 }
 
-// checkSink returns why the engine can't have a term. It can still look at the job, and control it.
+// checkSink returns an error if the engine's sink can't flush the job. Such an engine can still monitor and control
+// it.
 func (e *Engine) checkSink() error {
 	if e.sink.Sink == nil {
 		return errObserver
@@ -117,12 +142,12 @@ func (e *Engine) checkSink() error {
 	return nil
 }
 
-// reconciler returns what compares the job's keys with the rows of a database.
+// reconciler returns a Reconciler that compares the job's Redis keys with the rows in db.
 func (e *Engine) reconciler(db *sink.SQL) *reconcile.Reconciler {
 	return &reconcile.Reconciler{Job: e.job, Guard: e.guard, Sink: db}
 }
 
-// forwardProgress passes the progress of a reconciler to a function of the user, which may be nil.
+// forwardProgress adapts the user's progress callback, which may be nil, for a reconciler.
 func forwardProgress(report func(Progress)) func(reconcile.Progress) {
 	return func(p reconcile.Progress) {
 		if report != nil {

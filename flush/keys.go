@@ -80,9 +80,12 @@ func (k Keys) Mark(key string) []string {
 // hash tag or need no marking. Otherwise, it returns an error that matches [ErrCluster] and suggests a fix.
 func (k Keys) CheckCluster(m *Mapping) error {
 	p, err := rows.ParsePattern(m.Keys)
-	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != ""
-	if err != nil || needsNoMarks || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
+	if err != nil {
 		return err
+	}
+	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != ""
+	if needsNoMarks || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
+		return nil
 	}
 	tag := core.HashTag(k.Dirty)
 	return fmt.Errorf("%w: mapping of %q: a change can only be marked if the key has the hash tag {%s}. "+
@@ -91,13 +94,27 @@ func (k Keys) CheckCluster(m *Mapping) error {
 
 func (k Keys) forLedger() ledger.Keys {
 	return ledger.Keys{
-		Dirty: k.Dirty, Versions: k.Versions, Clock: k.Clock, Changed: k.Changed, Deleted: k.Deleted, Epoch: k.Epoch, Parked: k.Parked,
-		Waiting: k.Waiting, Cursors: k.Cursors, Control: k.Control, Members: k.Members, Digests: k.Digests, Held: k.Held,
-		StagingLog: k.base + "parcels", Requests: k.base + "requests", Listed: k.base + "listed", Registry: k.registry,
+		Dirty:      k.Dirty,
+		Versions:   k.Versions,
+		Clock:      k.Clock,
+		Changed:    k.Changed,
+		Deleted:    k.Deleted,
+		Epoch:      k.Epoch,
+		Parked:     k.Parked,
+		Waiting:    k.Waiting,
+		Cursors:    k.Cursors,
+		Control:    k.Control,
+		Members:    k.Members,
+		Digests:    k.Digests,
+		Held:       k.Held,
+		StagingLog: k.base + "parcels",
+		Requests:   k.base + "requests",
+		Listed:     k.base + "listed",
+		Registry:   k.registry,
 	}
 }
 
-// checkJob refuses names that do not fit into Redis keys and the database's table of claims.
+// checkJob rejects job names that can't be used in Redis keys or in the fence table.
 func checkJob(job string) error {
 	if job == "" || len(job) > 200 || strings.ContainsAny(job, "{} \n\r\t\x00") {
 		return fmt.Errorf("flush: job name %q: 1 to 200 bytes without braces and white space", job)

@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -98,7 +97,7 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 	if o.Expire != 0 && o.Expire < time.Millisecond {
 		return fmt.Errorf("flush: loaded keys can't expire after %s: the shortest TTL is 1ms", o.Expire)
 	}
-	if err := cmp.Or(checkEach(mappings)...); err != nil {
+	if err := checkUntilError(mappings); err != nil {
 		return err
 	}
 	chosen, _ := compileMappings(mappings).Named(o.Table) // Load reports an unknown table
@@ -140,24 +139,46 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 		return LoadResult{}, err
 	}
 	options := e.loadOptions(s.db, o)
-	options.IsFlushing, options.Scanned = status.judgeProgress().WritesAllMappings(), status.listScanned()
+	options.IsFlushing = status.judgeProgress().WritesAllMappings()
+	options.Scanned = status.listScanned()
 	found, err := e.reconciler(s.db).Load(ctx, routes, options)
 	return LoadResult{
-		HoldEnded: found.HoldEnded, Unloaded: found.Unloaded, LeftOut: found.LeftOut, Untaken: found.Untaken,
-		Halted: found.IsAfterLoss, GoneBack: found.HasGoneBack,
-		Tables: lists.Map(found.Tables, func(t reconcile.Loaded) Loaded {
-			return Loaded{
-				Table: t.Table, Rows: t.Rows, Created: t.Created, Same: t.Same, Differ: t.Differ, Replaced: t.Replaced, Kept: t.Kept,
-				Skipped: t.Skipped, Unloadable: t.Unloadable, Refusal: t.Refusal, Differences: lists.Map(t.Differences, exportDifference),
-				Discarded: lists.Map(t.Discarded, exportDifference), Lower: t.Lower, Higher: t.Higher,
-			}
-		}),
+		HoldEnded: found.HoldEnded,
+		Unloaded:  found.Unloaded,
+		LeftOut:   found.LeftOut,
+		Untaken:   found.Untaken,
+		Halted:    found.IsAfterLoss,
+		GoneBack:  found.HasGoneBack,
+		Tables:    lists.Map(found.Tables, exportLoaded),
 	}, err
+}
+
+func exportLoaded(t reconcile.Loaded) Loaded {
+	return Loaded{
+		Table:       t.Table,
+		Rows:        t.Rows,
+		Created:     t.Created,
+		Same:        t.Same,
+		Differ:      t.Differ,
+		Replaced:    t.Replaced,
+		Kept:        t.Kept,
+		Skipped:     t.Skipped,
+		Unloadable:  t.Unloadable,
+		Refusal:     t.Refusal,
+		Differences: lists.Map(t.Differences, exportDifference),
+		Discarded:   lists.Map(t.Discarded, exportDifference),
+		Lower:       t.Lower,
+		Higher:      t.Higher,
+	}
 }
 
 func (e *Engine) loadOptions(db *sink.SQL, o LoadOptions) reconcile.LoadOptions {
 	return reconcile.LoadOptions{
-		Prefer: reconcile.Prefer(o.Prefer), Expire: o.Expire, DryRun: o.DryRun, Progress: forwardProgress(o.Progress), CheckWorkers: e.checkWorkers,
+		Prefer:       reconcile.Prefer(o.Prefer),
+		Expire:       o.Expire,
+		DryRun:       o.DryRun,
+		Progress:     forwardProgress(o.Progress),
+		CheckWorkers: e.checkWorkers,
 		ClaimJob: func(ctx context.Context) (int64, error) {
 			term, err := e.claimJob(ctx, &SQL{db}, &loadHolder{fence: 1, owner: "load " + rand.Text()})
 			if err != nil {

@@ -157,15 +157,16 @@ type Mapping struct {
 // Names returns the effective name of each of a job's mappings: its Name if set, and otherwise its Table. Unnamed
 // mappings that share a table are numbered, as in articles:1 and articles:2.
 func Names(mappings []Mapping) []string {
-	names, users := make([]string, len(mappings)), make(map[string]int)
+	names := make([]string, len(mappings))
+	perTable := make(map[string]int)
 	for i := range mappings {
-		users[mappings[i].Table]++
+		perTable[mappings[i].Table]++
 	}
 	numbers := make(map[string]int)
 	for i := range mappings {
 		m := &mappings[i]
 		names[i] = cmp.Or(m.Name, m.Table)
-		if m.Name == "" && users[m.Table] > 1 {
+		if m.Name == "" && perTable[m.Table] > 1 {
 			numbers[m.Table]++
 			names[i] += ":" + strconv.Itoa(numbers[m.Table])
 		}
@@ -224,24 +225,35 @@ func (m *Mapping) Covers(other *Mapping) bool {
 	if err != nil {
 		return false
 	}
-	b, err := rows.ParsePattern(other.Keys)
 	if m.sharesKeysWith(other) {
 		a, _ = rows.ParseItemPattern(m.Each.Name, false)
-		b, _ = rows.ParseItemPattern(other.Each.Name, false)
+		b, _ := rows.ParseItemPattern(other.Each.Name, false)
 		return a == nil || (b != nil && a.Covers(b))
 	}
-	return err == nil && a.Covers(b)
+	b, err := rows.ParsePattern(other.Keys)
+	if err != nil {
+		return false
+	}
+	return a.Covers(b)
 }
 
 // sharesKeysWith reports whether two mappings divide the fields or members of the same keys between them.
 func (m *Mapping) sharesKeysWith(other *Mapping) bool {
-	return m.Each != nil && other.Each != nil && m.hasEntries() && other.hasEntries() && m.Keys == other.Keys && m.source() == other.source() && m.source() != Lists && m.Take == other.Take
+	if !m.hasNamedEntries() || !other.hasNamedEntries() {
+		return false
+	}
+	return m.Keys == other.Keys && m.source() == other.source() && m.Take == other.Take
+}
+
+// hasNamedEntries reports whether Each.Name can select among the entries of a Redis key.
+func (m *Mapping) hasNamedEntries() bool {
+	return m.Each != nil && m.hasEntries() && m.source() != Lists
 }
 
 // isCustom reports whether the user's own code writes the entries.
 func (m *Mapping) isCustom() bool { return len(m.SQL) > 0 || m.Func != nil }
 
-// write returns Write with its default. A queue without a key can only be appended.
+// write returns the effective write mode. A queue without key columns can only append rows.
 func (m *Mapping) write() Write {
 	if m.Take && (m.source() == Lists || m.source() == Streams) && len(m.Key) == 0 {
 		return cmp.Or(m.Write, Insert)
@@ -249,7 +261,8 @@ func (m *Mapping) write() Write {
 	return cmp.Or(m.Write, Upsert)
 }
 
-// absent returns Absent with its default. A hash lacks the fields that were taken before.
+// absent returns the effective Absent policy. Consumed fields are missing from their hash, so by default their
+// columns keep their values.
 func (m *Mapping) absent() Absent {
 	if m.Take && m.source() == Hashes && m.Each == nil && !m.isCustom() {
 		return cmp.Or(m.Absent, AbsentKeep)
@@ -257,7 +270,7 @@ func (m *Mapping) absent() Absent {
 	return m.Absent
 }
 
-// hashMappings returns the same text for the same mappings. Redis stores it.
+// hashMappings returns a fingerprint of the mappings. It is stored in Redis, so it must stay stable.
 func hashMappings(mappings ...Mapping) string {
 	text, _ := json.Marshal(mappings) // a mapping can always be encoded
 	sum := sha256.Sum256(text)

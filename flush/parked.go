@@ -52,9 +52,23 @@ type Parked struct {
 
 func newParked(p ledger.Parked) Parked {
 	return Parked{
-		Key: p.Key, Table: p.Table, Column: p.Column, Reason: p.Reason, Code: p.Code, Entry: p.Entry, Version: p.Version,
-		Attempts: p.Attempts, Unlisted: p.Unlisted, First: p.First, Last: p.Last, raw: p.Stored,
-		Taken: p.Kind == ledger.TakenEntry, Field: p.Field, Value: p.Value, kind: p.Kind, MayBeWritten: p.Reason == ledger.ReasonRestored,
+		Key:          p.Key,
+		Table:        p.Table,
+		Column:       p.Column,
+		Reason:       p.Reason,
+		Code:         p.Code,
+		Entry:        p.Entry,
+		Version:      p.Version,
+		Attempts:     p.Attempts,
+		Unlisted:     p.Unlisted,
+		First:        p.First,
+		Last:         p.Last,
+		raw:          p.Stored,
+		Taken:        p.Kind == ledger.TakenEntry,
+		Field:        p.Field,
+		Value:        p.Value,
+		kind:         p.Kind,
+		MayBeWritten: p.Reason == ledger.ReasonRestored,
 	}
 }
 
@@ -64,7 +78,7 @@ func (p *Parked) Name() string { return ledger.ParkedName(p.Key, p.Entry) }
 // EachParked calls f for each parked key, in no particular order, until f returns false. It may visit a key twice,
 // or miss one that is parked during the iteration.
 func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
-	enough := errors.New("f wants no more keys")
+	errStop := errors.New("iteration stopped")
 	err := e.job.Ledger.EachParked(ctx, func(stored []ledger.Parked) error {
 		list, err := e.exportParked(ctx, stored)
 		if err != nil {
@@ -72,12 +86,12 @@ func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
 		}
 		for _, p := range list {
 			if !f(p) {
-				return enough
+				return errStop
 			}
 		}
 		return nil
 	})
-	if errors.Is(err, enough) {
+	if errors.Is(err, errStop) {
 		return nil
 	}
 	return err
@@ -140,7 +154,11 @@ func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 			if p.raw == "" {
 				return dropped, errors.New("flush: only what GetParked or EachParked returned can be dropped")
 			}
-			records = append(records, ledger.Parked{Key: p.Key, Cause: ledger.Cause{Entry: p.Entry, Kind: p.kind, Version: p.Version}, Stored: p.raw})
+			records = append(records, ledger.Parked{
+				Key:    p.Key,
+				Cause:  ledger.Cause{Entry: p.Entry, Kind: p.kind, Version: p.Version},
+				Stored: p.raw,
+			})
 		}
 		n, err := e.job.Ledger.DropParked(ctx, records)
 		if err != nil {

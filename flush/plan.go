@@ -14,7 +14,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
@@ -117,15 +116,23 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	if err != nil {
 		return nil, err
 	}
+	const defaultChanges = 10
 	found, err := e.reconciler(s.db).Plan(ctx, reconcile.PlanOptions{
-		Keys: o.Keys, Changes: cmp.Or(o.Changes, 10), Marks: status.Dirty, Progress: forwardProgress(o.Progress),
+		Keys:     o.Keys,
+		Changes:  cmp.Or(o.Changes, defaultChanges),
+		Marks:    status.Dirty,
+		Progress: forwardProgress(o.Progress),
 	})
 	if found == nil {
 		return nil, err
 	}
 	plan := &Plan{
-		Keys: found.Keys, Unmapped: found.Unmapped, Entries: found.Entries, Pauses: status.Pauses, WouldPause: wouldPause,
-		Tables: lists.Map(found.Tables, exportTablePlan),
+		Keys:       found.Keys,
+		Unmapped:   found.Unmapped,
+		Entries:    found.Entries,
+		Pauses:     status.Pauses,
+		WouldPause: wouldPause,
+		Tables:     lists.Map(found.Tables, exportTablePlan),
 	}
 	plan.Parked = lists.Map(found.Parked, func(p batch.Parking) Parked { return newParked(ledger.Parked{Key: p.Mark.Key, Cause: p.Cause}) })
 	if err != nil {
@@ -133,13 +140,14 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	}
 	for i, r := range e.job.Routes {
 		t := &plan.Tables[i]
+		otherEntries := t.Insert + t.Same + t.Park + t.Run + t.Drop + t.Stay
 		var warning string
 		switch {
 		case errors.Is(found.Tables[i].Problem, dialect.ErrNoTable) && !r.Create:
 			t.Problem = cmp.Or(suggestTable(ctx, s, r.Table.Name), t.Problem)
 		case t.Update > 0 || t.HasMore:
 			warning = e.reconciler(s.db).WarnOfLowering(ctx, r)
-		case t.Insert+t.Same+t.Park+t.Run+t.Drop+t.Stay == 0:
+		case otherEntries == 0:
 			warning = e.job.ExplainNoKeys(ctx, r)
 		}
 		if warning != "" {
@@ -159,10 +167,10 @@ func suggestTable(ctx context.Context, s *SQL, name string) string {
 	return fmt.Sprintf("there is no table %q, but %q: if that is meant, write table: %q in the mapping", name, likely, likely)
 }
 
-// warnOfNewMappings logs which of the mappings that have never run would lower most numbers of a column.
+// warnOfNewMappings logs a warning for each mapping that has never run and would decrease most values in a column.
 func (e *Engine) warnOfNewMappings(ctx context.Context) {
-	suspects := e.job.Routes.Filter(reconcile.ReplacesNumbers)
-	if len(suspects) == 0 || e.sink.tables == nil {
+	overwriting := e.job.Routes.Filter(reconcile.ReplacesNumbers)
+	if len(overwriting) == 0 || e.sink.tables == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.CheckInterval)
@@ -171,7 +179,10 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 	if err != nil { // the election reports it
 		return
 	}
-	for _, r := range suspects.Filter(func(r *route.Route) bool { return c.Mappings().Tables[r.Name] != r.RowsHash }) {
+	for _, r := range overwriting {
+		if c.Mappings().Tables[r.Name] == r.RowsHash {
+			continue // the mapping has run before
+		}
 		if warning := e.reconciler(e.sink.tables).WarnOfLowering(ctx, r); warning != "" {
 			e.job.Log.Warn(warning, "table", r.Name)
 		}
@@ -180,10 +191,25 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 
 func exportTablePlan(t reconcile.TablePlan) TablePlan {
 	plan := TablePlan{
-		Table: t.Table, Insert: t.Insert, Update: t.Update, Same: t.Same, Delete: t.Delete, Missing: t.Missing, Park: t.Park, Held: t.Held,
-		Run: t.Run, NoRow: t.NoRow, Drop: t.Drop, Take: t.Take, Stay: t.Stay, HasMore: t.HasMore, SQL: t.SQL, DDL: t.DDL,
-		Unmatched: t.Unmatched.Keys, UnmatchedExample: t.Unmatched.Example,
-		Staying: lists.Map(t.Staying, func(s reconcile.Staying) Staying { return Staying(s) }),
+		Table:            t.Table,
+		Insert:           t.Insert,
+		Update:           t.Update,
+		Same:             t.Same,
+		Delete:           t.Delete,
+		Missing:          t.Missing,
+		Park:             t.Park,
+		Held:             t.Held,
+		Run:              t.Run,
+		NoRow:            t.NoRow,
+		Drop:             t.Drop,
+		Take:             t.Take,
+		Stay:             t.Stay,
+		HasMore:          t.HasMore,
+		SQL:              t.SQL,
+		DDL:              t.DDL,
+		Unmatched:        t.Unmatched.Keys,
+		UnmatchedExample: t.Unmatched.Example,
+		Staying:          lists.Map(t.Staying, func(s reconcile.Staying) Staying { return Staying(s) }),
 	}
 	for _, c := range t.Changes {
 		columns := lists.Map(c.Columns, func(c reconcile.ColumnChange) ColumnChange { return ColumnChange(c) })

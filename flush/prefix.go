@@ -9,14 +9,15 @@ import (
 // warnOfOtherPrefix warns if the job's lock and its state have different prefixes. Such a job works, and its state has to
 // stay where it is.
 func (e *Engine) warnOfOtherPrefix(locks *lockkeeper.Client) {
-	ofState, ofLock := cmp.Or(e.cfg.Prefix, lockkeeper.DefaultPrefix), cmp.Or(locks.Prefix(), lockkeeper.NoPrefix)
-	if ofState == ofLock {
+	statePrefix := cmp.Or(e.cfg.Prefix, lockkeeper.DefaultPrefix)
+	lockPrefix := cmp.Or(locks.Prefix(), lockkeeper.NoPrefix)
+	if statePrefix == lockPrefix {
 		return
 	}
 	e.job.Log.Warn("flush.Config.Prefix is not the prefix of the lock client, so the job's status is wrong under both. "+
 		"The job's state does not move with that setting: keep it, and give Run a lock client with the same prefix. "+
 		"See docs/reference/library.md#a-flush-with-two-prefixes",
-		"flush_prefix", describePrefix(ofState), "lock_prefix", describePrefix(ofLock))
+		"flush_prefix", describePrefix(statePrefix), "lock_prefix", describePrefix(lockPrefix))
 }
 
 func describePrefix(prefix string) string {

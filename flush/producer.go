@@ -88,8 +88,8 @@ func (p *Producer) Do(ctx context.Context, key, command string, args ...string) 
 	return nil, fmt.Errorf("flush: %s %q: %w", command, key, err)
 }
 
-// severalKeys are the commands that can change other keys than the first.
-var severalKeys = []string{
+// multiKeyCommands are the commands that can change other keys than the first.
+var multiKeyCommands = []string{
 	"RENAME", "RENAMENX", "COPY", "MOVE", "SMOVE", "LMOVE", "BLMOVE", "RPOPLPUSH", "BRPOPLPUSH", "MSET", "MSETNX",
 	"LMPOP", "ZMPOP", "BLMPOP", "BZMPOP", "BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX", "BITOP",
 }
@@ -97,11 +97,19 @@ var severalKeys = []string{
 // checkCommand refuses commands that change a key without a mark.
 func checkCommand(command string, args []string) error {
 	command = strings.ToUpper(command)
-	switch {
-	case slices.Contains(severalKeys, command),
-		(command == "DEL" || command == "UNLINK") && len(args) > 0,
-		(command == "SORT" || strings.HasPrefix(command, "GEORADIUS")) && slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(strings.ToUpper(a), "STORE") }):
+	if modifiesOtherKeys(command, args) {
 		return fmt.Errorf("flush: %s changes another key too, which would have no mark: write one key at a time", command)
 	}
 	return nil
+}
+
+func modifiesOtherKeys(command string, args []string) bool {
+	switch {
+	case command == "DEL" || command == "UNLINK":
+		return len(args) > 0
+	case command == "SORT" || strings.HasPrefix(command, "GEORADIUS"):
+		isStoreOption := func(arg string) bool { return strings.HasPrefix(strings.ToUpper(arg), "STORE") }
+		return slices.ContainsFunc(args, isStoreOption)
+	}
+	return slices.Contains(multiKeyCommands, command)
 }

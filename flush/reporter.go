@@ -23,17 +23,18 @@ import (
 const (
 	// reportInterval is how often a process reports its state.
 	reportInterval = 2 * time.Second
-	// othersEvery says that a process reads the reports of the others with each fourth one of its own. It needs them only after long trouble.
-	othersEvery = 4
-	// forgottenAfter is the age at which a report is removed.
-	forgottenAfter = 6 * MemberTimeout
+	// readOthersEvery is how many reports a worker sends per read of the other workers' reports, which it needs
+	// only after prolonged failure.
+	readOthersEvery = 4
+	// reportTTL is the age at which a report is removed.
+	reportTTL = 6 * MemberTimeout
 )
 
-// A reporter tells the other processes of a job about this one, and keeps their last reports.
+// A reporter publishes this worker's state in Redis, and caches the other workers' latest reports.
 type reporter struct {
 	ledger  *ledger.Ledger
 	scanned []string      // the tables of the mappings with a scan
-	changed chan struct{} // asks for a report at once
+	changed chan struct{} // triggers an immediate report
 
 	discards take.Discards
 
@@ -59,7 +60,7 @@ func (r *reporter) startReports(ctx context.Context, label, config string) (stop
 	var reports sync.WaitGroup
 	reports.Go(func() {
 		for sent := 0; ctx.Err() == nil; sent++ {
-			r.sendReport(ctx, sent%othersEvery == 0)
+			r.sendReport(ctx, sent%readOthersEvery == 0)
 			_ = backoff.Sleep(ctx, reportInterval, r.changed)
 		}
 	})
@@ -68,11 +69,12 @@ func (r *reporter) startReports(ctx context.Context, label, config string) (stop
 		reports.Wait()
 		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_, _ = r.ledger.ExchangeReports(leave, id, "", forgottenAfter) // if it fails, the others forget this process by its age
+		_, _ = r.ledger.ExchangeReports(leave, id, "", reportTTL) // on failure, the report expires
 	}
 }
 
-// sendReport writes the state of this process to Redis, and reads that of the others if asked to or in trouble.
+// sendReport writes this worker's state to Redis. It also reads the other workers' reports if readsOthers is set or
+// this worker is failing.
 func (r *reporter) sendReport(ctx context.Context, readsOthers bool) {
 	r.mu.Lock()
 	me := r.me
@@ -85,13 +87,16 @@ func (r *reporter) sendReport(ctx context.Context, readsOthers bool) {
 	}
 	r.mu.Unlock()
 	me.Discarded = r.discards.Fields()
-	text, _ := json.Marshal(me) // it has only texts, integers and valid times
-	var maxAge time.Duration
+	text, _ := json.Marshal(me) // it contains only strings, integers and valid times
+	var maxAge time.Duration    // zero reads no reports
 	if readsOthers || me.Trouble != "" {
-		maxAge = forgottenAfter
+		maxAge = reportTTL
 	}
 	reports, err := r.ledger.ExchangeReports(ctx, me.ID, string(text), maxAge)
-	if err != nil || maxAge == 0 { // the next report has the same news
+	if err != nil {
+		return // the next report carries the same state
+	}
+	if maxAge == 0 {
 		return
 	}
 	r.mu.Lock()
@@ -101,7 +106,7 @@ func (r *reporter) sendReport(ctx context.Context, readsOthers bool) {
 
 func (r *reporter) reportSoon() { job.Signal(r.changed) }
 
-// update changes the state of this process, and reports it at once.
+// update modifies this worker's state and triggers a report.
 func (r *reporter) update(change func(me *Member)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,12 +114,17 @@ func (r *reporter) update(change func(me *Member)) {
 	r.reportSoon()
 }
 
-// setEpoch notes that a term began, or with 0 that it is over.
+// setEpoch records the start of an epoch, or its end if epoch is 0.
 func (r *reporter) setEpoch(epoch int64) {
 	r.update(func(me *Member) {
-		me.Epoch, me.Backlogs, me.Follow, r.scanDue = epoch, nil, nil, make(map[string]time.Time)
-		if epoch != 0 { // the scans of an earlier term are no evidence for this one
-			me.Scans, me.ScanRequest, me.CheckRequest = nil, 0, 1
+		me.Epoch = epoch
+		me.Backlogs = nil
+		me.Follow = nil
+		r.scanDue = make(map[string]time.Time)
+		if epoch != 0 { // scans from an earlier epoch don't count
+			me.Scans = nil
+			me.ScanRequest = 0
+			me.CheckRequest = 1 // 0 would identify an older worker
 			for _, table := range r.scanned {
 				r.scanDue[table] = time.Now()
 			}
@@ -122,7 +132,7 @@ func (r *reporter) setEpoch(epoch int64) {
 	})
 }
 
-// RecordScanRequest notes the last request that the scans have answered.
+// RecordScanRequest records the latest scan request that has been completed.
 func (r *reporter) RecordScanRequest(answered int64) {
 	r.update(func(me *Member) { me.ScanRequest = answered })
 }
@@ -132,35 +142,37 @@ func (r *reporter) RecordCheckRequest(request int64) {
 	r.update(func(me *Member) { me.CheckRequest = request })
 }
 
-// RecordFollow notes how the process learns of changes.
+// RecordFollow records the state of change capture.
 func (r *reporter) RecordFollow(state scan.FollowState) {
 	r.update(func(me *Member) { me.Follow = (*FollowState)(&state) })
 }
 
-// RecordScan notes the result of a scan. If it has succeeded, the next one is due at next.
+// RecordScan records the result of a scan. If it has succeeded, the next one is due at next.
 func (r *reporter) RecordScan(found scan.Result, err error, next time.Time) {
 	result := ScanResult(found)
 	result.Trouble, result.TroubleSource = describeTrouble(err)
 	r.update(func(me *Member) {
-		me.Scans = append(slices.DeleteFunc(slices.Clone(me.Scans), func(s ScanResult) bool { return s.Table == result.Table }), result)
+		me.Scans = append(scansExcept(me.Scans, result.Table), result)
 		if result.Trouble == "" {
 			r.scanDue[result.Table] = next
 		}
 	})
 }
 
-// MoveScanDue notes that the next scan of a mapping is due at another time.
+// MoveScanDue reschedules a mapping's next scan.
 func (r *reporter) MoveScanDue(table string, next time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.scanDue[table] = next
 }
 
-// RecordBacklog notes the progress of a take scan. Its scan is not late meanwhile: the backlog tells of the delay.
+// RecordBacklog records a take mapping's backlog. Its scan isn't reported as overdue meanwhile, because the backlog
+// already shows the delay.
 func (r *reporter) RecordBacklog(backlog scan.Backlog) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.me.Backlogs = append(slices.DeleteFunc(slices.Clone(r.me.Backlogs), func(b Backlog) bool { return b.Table == backlog.Table }), Backlog(backlog))
+	others := slices.DeleteFunc(slices.Clone(r.me.Backlogs), func(b Backlog) bool { return b.Table == backlog.Table })
+	r.me.Backlogs = append(others, Backlog(backlog))
 	slices.SortFunc(r.me.Backlogs, func(a, b Backlog) int { return cmp.Compare(a.Table, b.Table) })
 	if backlog.Entries > 0 {
 		r.scanDue[backlog.Table] = time.Now()
@@ -186,33 +198,39 @@ func (r *reporter) RecordBatch(stats worker.Stats) {
 	r.me.Total.Add(Stats(stats))
 }
 
-// RecordPass notes the outcome of a pass.
+// RecordPass records the outcome of a pass.
 func (r *reporter) RecordPass(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.me.setTrouble(nil)
 	r.refused = false
-	switch {
-	case err == nil:
+	if err == nil {
 		r.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
-	case errors.Is(err, ErrPaused), errors.Is(err, worker.ErrLoadClaimed): // the status shows these already
-	case errors.Is(err, context.Canceled) && !errors.Is(err, sqlfence.ErrFenced): // the term is over, and nothing is broken
-	default:
-		r.me.setTrouble(err)
-		r.refused = source.IsRefusal(err)
-		if errors.Is(err, sqlfence.ErrFenced) {
-			r.me.Refused++
-		}
+		return
+	}
+	if errors.Is(err, ErrPaused) || errors.Is(err, worker.ErrLoadClaimed) {
+		return // the status already shows these
+	}
+	fenced := errors.Is(err, sqlfence.ErrFenced)
+	if errors.Is(err, context.Canceled) && !fenced {
+		return // the epoch ended normally
+	}
+	r.me.setTrouble(err)
+	r.refused = source.IsRefusal(err)
+	if fenced {
+		r.me.Refused++
 	}
 }
 
-// recordCheck notes whether this process could work.
+// recordCheck records the result of a readiness check.
 func (r *reporter) recordCheck(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.me.Ready = err == nil
+	if r.me.Epoch != 0 {
+		return // the active worker reports the errors of its passes instead
+	}
 	switch {
-	case r.me.Epoch != 0: // the active process reports the trouble of its passes instead
 	case err != nil:
 		r.me.setTrouble(err)
 		r.refused = false
@@ -221,16 +239,21 @@ func (r *reporter) recordCheck(err error) {
 	}
 }
 
-// StandbyIsReady reports whether a standby says that it could work.
+// StandbyIsReady reports whether a standby is ready to take over.
 func (r *reporter) StandbyIsReady() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.ContainsFunc(r.others, func(m Member) bool { return m.ID != r.me.ID && m.Ready && m.Epoch == 0 && m.Age < MemberTimeout })
 }
 
-// ForgetScan takes the result of a mapping's last scan back, so that the status shows only that one is due.
+// ForgetScan discards a mapping's last scan result, so that the status shows only that a scan is due.
 func (r *reporter) ForgetScan(table string) {
 	r.update(func(me *Member) {
-		me.Scans = slices.DeleteFunc(slices.Clone(me.Scans), func(s ScanResult) bool { return s.Table == table })
+		me.Scans = scansExcept(me.Scans, table)
 	})
+}
+
+// scansExcept returns a copy of scans without the result for table. sendReport may still be reading the original.
+func scansExcept(scans []ScanResult, table string) []ScanResult {
+	return slices.DeleteFunc(slices.Clone(scans), func(s ScanResult) bool { return s.Table == table })
 }

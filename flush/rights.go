@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -11,7 +10,7 @@ import (
 // which must be valid. It omits the permissions that every worker needs, which are listed in
 // docs/operations/redis.md#rights.
 func FurtherCommands(mappings []Mapping) (commands []string) {
-	if cmp.Or(checkEach(mappings)...) != nil {
+	if checkUntilError(mappings) != nil {
 		return nil
 	}
 	for _, r := range compileMappings(mappings) {

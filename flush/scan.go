@@ -18,8 +18,11 @@ import (
 // active worker also does this periodically; see Mapping.Scan. If the job is halted or a load is running, the error
 // matches [ErrPaused].
 func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
+	if table == "" {
+		return ScanResult{}, route.NoTableError(table)
+	}
 	routes, err := e.job.Routes.Named(table)
-	if err != nil || table == "" {
+	if err != nil {
 		return ScanResult{Table: table}, route.NoTableError(table)
 	}
 	const marksDeletes = true
@@ -30,7 +33,7 @@ func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 // ErrScanFailed indicates that a scan requested by [Engine.AwaitScans] couldn't mark all changes.
 var ErrScanFailed = scan.ErrFailed
 
-// scanPoll is how often AwaitScans looks for the answer.
+// scanPoll is how often AwaitScans polls the job's status.
 const scanPoll = 100 * time.Millisecond
 
 // AwaitScans waits until every mapping that uses Scan, Changed, Take or a fixed key name has completed a scan that
@@ -42,11 +45,14 @@ const scanPoll = 100 * time.Millisecond
 // or [ErrRestored].
 func (e *Engine) AwaitScans(ctx context.Context) error {
 	scanned, err := e.awaitWorkerScans(ctx)
+	if err != nil {
+		return err
+	}
 	left := slices.DeleteFunc(e.job.Routes.Scanned(), func(r *route.Route) bool {
 		return slices.ContainsFunc(scanned, func(s ScanResult) bool { return s.Table == r.Name })
 	})
-	if err != nil || len(left) == 0 {
-		return err
+	if len(left) == 0 {
+		return nil
 	}
 	if left.Takes() {
 		if err := e.checkNothingToTake(ctx, left.Filter(func(r *route.Route) bool { return r.Take })); err != nil {
@@ -58,19 +64,20 @@ func (e *Engine) AwaitScans(ctx context.Context) error {
 	return err
 }
 
-// A stalledError says why entries are not taken. It matches ErrScanFailed.
+// A stalledError explains why a scan can't make progress. It matches ErrScanFailed.
 type stalledError string
 
 func (e stalledError) Error() string { return "flush: " + string(e) }
 
 func (stalledError) Unwrap() error { return ErrScanFailed }
 
-// checkNothingToTake returns an error if Redis has entries for mappings with Take, or if taken ones are not written yet.
+// checkNothingToTake returns an error if take mappings have entries that haven't been consumed or written yet.
 func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) error {
 	notTaken := func(key string) error {
 		return stalledError(fmt.Sprintf("no process is active that takes keys such as %q", key))
 	}
-	err := e.job.WalkKeys(ctx, taken.Filter(func(r *route.Route) bool { return !r.StaysWhenTaken() }), func(_ int, keys []string, _ float64) error {
+	removedWhenTaken := taken.Filter(func(r *route.Route) bool { return !r.StaysWhenTaken() })
+	err := e.job.WalkKeys(ctx, removedWhenTaken, func(_ int, keys []string, _ float64) error {
 		return notTaken(keys[0])
 	})
 	if err != nil {
@@ -111,9 +118,9 @@ func (e *Engine) explainStall(s *Status, progress flushstate.Progress) error {
 	return stalledError(fmt.Sprintf("%s is paused by %s (%s)", cmp.Or(p.Table, e.cfg.Job), p.By, p.Reason))
 }
 
-// awaitWorkerScans asks the active process for scans, and returns their results. It returns none if no process takes
-// the request. Requests have growing numbers. A worker reports the last one for which it has scanned, and the last one
-// for which it has made a check: a comparison of Redis with the database.
+// awaitWorkerScans requests scans from the active worker and returns their results, or nil if no worker accepts the
+// request. Requests have increasing sequence numbers. A worker reports the latest request that it has scanned for,
+// and the latest that it has run a check for, which compares Redis with the database.
 func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 	var request int64                  // 0 until it is sent
 	lastBusyID := int64(math.MaxInt64) // the last entry that had to wait for its row when the scans ended
@@ -158,7 +165,7 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 	}
 }
 
-// findWorker returns the active process, or else a candidate for that role, or else the zero Member.
+// findWorker returns the active worker, or else a candidate for that role, or else the zero Member.
 func findWorker(s *Status, progress flushstate.Progress) (worker Member, isActive bool) {
 	switch {
 	case progress.Worker >= 0:
@@ -178,7 +185,8 @@ func checkNoRewrite(s *Status) error {
 
 // explainFailedScan returns the error of the first of the worker's scans that has failed or was refused, or nil.
 func explainFailedScan(scans []ScanResult, progress flushstate.Progress) error {
-	failed, refused := progress.Find(flushstate.ScanFailed), progress.Find(flushstate.ScanRefused)
+	failed := progress.Find(flushstate.ScanFailed)
+	refused := progress.Find(flushstate.ScanRefused)
 	switch {
 	case failed != nil:
 		return fmt.Errorf("%w: table %s: %s", ErrScanFailed, failed.Table, scans[failed.Index].Trouble)

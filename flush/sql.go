@@ -31,12 +31,16 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(checkEach(mappings)...); err != nil {
+	if err := errors.Join(checkAll(mappings)...); err != nil {
 		return nil, err
 	}
 	s := &SQL{&sink.SQL{
-		DB: db, Fence: fence, Tables: tables, Routes: compileMappings(mappings), Code: ErrorCode,
-		TableError: func(table string, err error) error { return &TableError{table, err} },
+		DB:         db,
+		Fence:      fence,
+		Tables:     tables,
+		Routes:     compileMappings(mappings),
+		Code:       ErrorCode,
+		TableError: func(table string, err error) error { return &TableError{Table: table, Err: err} },
 	}}
 	if err := s.db.CheckNames(); err != nil {
 		return nil, err
@@ -110,12 +114,12 @@ func (s *SQL) CheckZones(ctx context.Context) error { return s.db.CheckZones(ctx
 // such as a DATETIME without fractional seconds or a DECIMAL with fewer decimal places. In Mapping.Key, such a
 // column can make different Redis keys share a row.
 func (s *SQL) Losses(ctx context.Context) ([]string, error) {
-	ofTables, err := s.db.CollectWarnings(ctx, s.db.Tables.Losses)
+	tableLosses, err := s.db.CollectWarnings(ctx, s.db.Tables.Losses)
 	if err != nil {
-		return ofTables, err
+		return tableLosses, err
 	}
-	ofStatements, err := s.db.CollectStatementLosses(ctx)
-	return append(ofTables, ofStatements...), err
+	statementLosses, err := s.db.CollectStatementLosses(ctx)
+	return append(tableLosses, statementLosses...), err
 }
 
 // SideEffects returns warnings about how flushing affects data outside the mapped columns. In particular, it
@@ -145,7 +149,7 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Te
 	if err != nil {
 		return nil, err
 	}
-	return &sqlTerm{claim, sink.Writer{SQL: s.db, Claim: claim, Job: job}}, nil
+	return &sqlTerm{Claim: claim, writer: sink.Writer{SQL: s.db, Claim: claim, Job: job}}, nil
 }
 
 // sqlTerm is the Term of a SQL sink.

@@ -81,24 +81,45 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 	if err := s.db.CheckRoutes(e.job.Routes); err != nil {
 		return nil, err
 	}
-	if o.Sample < 0 || !(o.Deletes >= 0 && o.Deletes <= 1) || o.Deletes > 0 && !o.Repair {
+	isFraction := o.Deletes >= 0 && o.Deletes <= 1
+	if o.Sample < 0 || !isFraction || (o.Deletes > 0 && !o.Repair) {
 		return nil, errors.New("flush: verify: Sample can't be negative, and Deletes is a share from 0 to 1 that needs Repair")
 	}
 	status, err := e.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
+	const defaultDifferences = 20
 	found, err := e.reconciler(s.db).Verify(ctx, routes, reconcile.VerifyOptions{
-		Sample: o.Sample, Differences: max(0, cmp.Or(o.Differences, 20)), Repair: o.Repair, Deletes: o.Deletes, Progress: forwardProgress(o.Progress),
-		Scanned: status.listScanned(),
+		Sample:      o.Sample,
+		Differences: max(0, cmp.Or(o.Differences, defaultDifferences)),
+		Repair:      o.Repair,
+		Deletes:     o.Deletes,
+		Progress:    forwardProgress(o.Progress),
+		Scanned:     status.listScanned(),
 	})
-	return lists.Map(found, func(v reconcile.Verified) Verified {
-		return Verified{
-			Table: v.Table, Keys: v.Keys, Rows: v.Rows, Same: v.Same, Differ: v.Differ, Orphans: v.Orphans, Pending: v.Pending, Parked: v.Parked,
-			Unreadable: v.Unreadable, Repaired: v.Repaired, Deleted: v.Deleted, TooMany: v.TooMany, Dropped: v.Dropped, KeepsRows: v.KeepsRows,
-			NotCompared: v.NotCompared, Differences: lists.Map(v.Differences, exportDifference),
-		}
-	}), err
+	return lists.Map(found, exportVerified), err
+}
+
+func exportVerified(v reconcile.Verified) Verified {
+	return Verified{
+		Table:       v.Table,
+		Keys:        v.Keys,
+		Rows:        v.Rows,
+		Same:        v.Same,
+		Differ:      v.Differ,
+		Orphans:     v.Orphans,
+		Pending:     v.Pending,
+		Parked:      v.Parked,
+		Unreadable:  v.Unreadable,
+		Repaired:    v.Repaired,
+		Deleted:     v.Deleted,
+		TooMany:     v.TooMany,
+		Dropped:     v.Dropped,
+		KeepsRows:   v.KeepsRows,
+		NotCompared: v.NotCompared,
+		Differences: lists.Map(v.Differences, exportDifference),
+	}
 }
 
 func exportDifference(d reconcile.Difference) Difference { return Difference(d) }
