@@ -161,19 +161,19 @@ func (c *Column) check() []error {
 	errs := []error{
 		nameErr,
 		c.at("scale").RefuseIf(c.Round && t.Kind != value.Decimal, "only a decimal can be rounded"),
-		c.at("invalid").RefuseIf(c.Replace && t.Kind != value.Text, "only in a text can bytes be replaced"),
-		c.at("empty").RefuseIf(!isKnownEmpty, "unknown policy %q for empty texts: value, null or park", c.Empty),
+		c.at("invalid").RefuseIf(c.Replace && t.Kind != value.Text, "invalid bytes can be replaced only in a text column"),
+		c.at("empty").RefuseIf(!isKnownEmpty, "unknown policy %q for empty strings: use value, null or park", c.Empty),
 		c.checkMerge(t),
 		c.checkZone(c.Zone, t == value.Type{Kind: value.Timestamp}, "zone", "timezone"),
 		c.checkZone(c.StoredIn, t.Kind == value.Timestamp, "stored_in"),
 		c.at("serialized").RefuseIf(c.KeepSerialized && t.Kind != value.Text && t.Kind != value.JSON,
-			"serialized has an effect only on a text, or on a whole hash"),
+			"serialized applies only to a text column or a whole hash"),
 		checkChoice(c.at("absent"), "absent", c.Absent, AbsentNull, AbsentKeep),
 	}
 	if c.Constant != nil {
 		return append(errs, c.checkFixedText(t, "constant", c.Constant),
 			c.at("constant").RefuseIf(c.Field != "" || c.Default != nil,
-				"constant takes the place of field and default: remove them"))
+				"constant can't be combined with field or default: remove them"))
 	}
 	return append(errs, c.checkFixedText(t, "default", c.Default))
 }
@@ -246,19 +246,19 @@ func (c *Column) tableColumn() dialect.Column {
 // checkChoice refuses a setting that is neither empty nor one of its choices.
 func checkChoice[T ~string](at setting.Place, name string, chosen T, choices ...T) error {
 	known := strings.Join(lists.Map(choices, func(choice T) string { return string(choice) }), " or ")
-	return at.RefuseIf(chosen != "" && !slices.Contains(choices, chosen), "%s: %q is unknown: %s", name, chosen, known)
+	return at.RefuseIf(chosen != "" && !slices.Contains(choices, chosen), "%s: %q is unknown: use %s", name, chosen, known)
 }
 
 // checkAsKey checks a column of an exact key.
 func (c *Column) checkAsKey() (errs []error) {
 	if c.Type.lacksCanonicalForm() {
-		errs = append(errs, c.refuseAsKey("type", string(c.Type)+" can be written in several ways; a key is text, bytes, int64, uint64, date or uuid"))
+		errs = append(errs, c.refuseAsKey("type", string(c.Type)+" has no canonical form: use text, bytes, int64, uint64, date or uuid"))
 	}
 	hasFixedValue := c.Default != nil || c.Constant != nil
 	hasEmptyPolicy := c.Empty != "" && c.Empty != EmptyValue
 	altersValue := c.Nulls != nil || c.Round || c.Replace
 	if hasFixedValue || hasEmptyPolicy || altersValue {
-		errs = append(errs, c.refuseAsKey("default", "a key has no default, no nulls, no rounding and no replacing"))
+		errs = append(errs, c.refuseAsKey("default", "defaults, constants, null handling, rounding and byte replacement are not allowed here: remove them"))
 	}
 	return errs
 }

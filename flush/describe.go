@@ -50,7 +50,7 @@ func Describe(mappings []Mapping) ([]Description, error) {
 		for _, earlier := range mappings[:i] {
 			if shared := m.contestedColumns(&earlier); len(shared) > 0 {
 				d.Warnings = append(d.Warnings, fmt.Sprintf(
-					"the mapping of %q also sets %s, and two mappings have no order: if both can have one row, give each its own columns, or merge",
+					"the mapping of %q also sets %s, and the write order between mappings is undefined: if both can write the same row, use separate columns or a merge rule",
 					earlier.Keys, strings.Join(shared, ", ")))
 			}
 		}

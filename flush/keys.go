@@ -89,7 +89,7 @@ func (k Keys) CheckCluster(m *Mapping) error {
 	}
 	tag := core.HashTag(k.Dirty)
 	return fmt.Errorf("%w: mapping of %q: a change can only be marked if the key has the hash tag {%s}. "+
-		"Rename the keys to fit %q, or give the mapping a scan or follow: true", ErrCluster, m.Keys, tag, "{{"+tag+"}}:"+m.Keys)
+		"Rename the keys to match %q, or give the mapping a scan or follow: true", ErrCluster, m.Keys, tag, "{{"+tag+"}}:"+m.Keys)
 }
 
 func (k Keys) forLedger() ledger.Keys {
@@ -117,7 +117,7 @@ func (k Keys) forLedger() ledger.Keys {
 // checkJob rejects job names that can't be used in Redis keys or in the fence table.
 func checkJob(job string) error {
 	if job == "" || len(job) > 200 || strings.ContainsAny(job, "{} \n\r\t\x00") {
-		return fmt.Errorf("flush: job name %q: 1 to 200 bytes without braces and white space", job)
+		return fmt.Errorf("flush: job name %q: must be 1 to 200 bytes, without braces or whitespace", job)
 	}
 	return nil
 }

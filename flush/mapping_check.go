@@ -31,7 +31,7 @@ func (m *Mapping) Check() error {
 	)
 	isKnownPolicy := slices.Contains([]Missing{"", Keep, Park, Delete}, m.Missing)
 	errs = append(errs, setting.Named("missing").RefuseIf(!isKnownPolicy,
-		"unknown policy %q for missing keys: keep, park or delete", m.Missing))
+		"unknown policy %q for missing keys: use keep, park or delete", m.Missing))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("flush: mapping of %q: %w", m.Keys, err)
 	}
@@ -57,7 +57,7 @@ func checkUntilError(mappings []Mapping) error {
 func (m *Mapping) checkSource() []error {
 	shape, known := rows.ShapeOf(string(m.source()))
 	if !known {
-		return []error{setting.Named("source").Errorf("unknown source %q: hash, string, json, set, list, zset or stream", m.Source)}
+		return []error{setting.Named("source").Errorf("unknown source %q: use hash, string, json, set, list, zset or stream", m.Source)}
 	}
 	errs := m.checkExactKey(shape)
 	mapper, err := m.newMapper(m.hasExactKey())
@@ -86,10 +86,10 @@ func (m *Mapping) checkCustomTarget() []error {
 	return []error{
 		sqlErr,
 		setting.Named().RefuseIf(m.Name == "" && m.Table == "",
-			"a mapping with sql needs a name, by which status and pause know it"),
+			"a mapping with sql needs a name to identify it in status and pause"),
 		setting.Named().RefuseIf(len(m.SQL) > 0 && m.Func != nil, "it has both SQL and Func: remove one"),
 		setting.Named("sql").RefuseIf(!m.Take && !m.Repeatable,
-			"sql would run again for values that stay in Redis: add take: true, or repeatable: true if that does no harm"),
+			"sql would run again for values that stay in Redis: add take: true, or repeatable: true if the statements are idempotent"),
 		setting.Named("sql").RefuseIf(len(m.Columns) > 0, "sql gets its parameters from values: rename columns to values"),
 		setting.Named("write").RefuseIf(m.Write != "" || m.Create || m.Absent != "",
 			"write, create and absent have no effect on sql: remove them"),
@@ -101,17 +101,17 @@ func (m *Mapping) checkTableTarget() []error {
 	return []error{
 		setting.Place{Names: []string{"table"}, IsLacking: m.Table == ""}.Wrap(dialect.CheckTableName(m.Table)),
 		setting.Named("values").RefuseIf(len(m.Values) > 0 || m.Repeatable,
-			"values and repeatable belong to sql: add it, or use columns"),
+			"values and repeatable apply only to sql: add sql, or use columns"),
 		setting.Lacking("columns").RefuseIf(len(m.Columns) == 0 && (m.hasExactKey() || len(key) == 0),
-			"no columns: name them with their types, such as columns: {name: text}"),
+			"no columns: list them with their types, such as columns: {name: text}"),
 		setting.Named("write").RefuseIf(len(others) == 0 && m.Write == Update,
-			"write: update needs a column beside the key"),
+			"write: update needs a column that is not part of key"),
 		setting.Lacking("key").RefuseIf(len(key) == 0 && m.write() != Insert,
-			"no key: name the columns that find a row, or append rows with write: insert and take: true"),
+			"no key: list the columns that identify a row, or append rows with write: insert and take: true"),
 		setting.Named("write").RefuseIf(len(key) == 0 && m.write() == Insert && !m.Take,
-			"write: insert without a key would append the same values again and again: add take: true, or a key"),
+			"write: insert without a key would append the same values repeatedly: add take: true, or a key"),
 		setting.Named("write").RefuseIf(m.Create && m.Write == Update,
-			"write: update makes no rows, so a table from create would stay empty: remove one of the two"),
+			"write: update never inserts rows, so the table from create would stay empty: remove write or create"),
 	}
 }
 
@@ -148,12 +148,12 @@ func (m *Mapping) checkEachOptions() []error {
 	return []error{
 		at.RefuseIf(needsPath && !hasPath,
 			"each needs the source hash, set, zset or list, or the path of an array or map, such as each: {path: items}"),
-		at.RefuseIf(hasPath && valueExcludesPath, "each: path leads into JSON, so value does not apply: remove it"),
+		at.RefuseIf(hasPath && valueExcludesPath, "each: path reads JSON, so value does not apply: remove it"),
 		at.RefuseIf(hasPath && !isValidPath(each.Path),
-			"each: path has names with points between them, such as order.items, or a single point for the whole value"),
+			"each: path must be a dot-separated path, such as order.items, or a single dot for the whole value"),
 		at.RefuseIf(each.Oldest != "" && source != Lists, "each: oldest needs source: list"),
 		at.RefuseIf(hasValuePattern && !strings.Contains(each.Value, "{"),
-			`each: value is json, or a pattern with parts such as "{status}:{time}"`),
+			`each: value must be json, or a pattern with placeholders such as "{status}:{time}"`),
 		at.RefuseIf(each.Name != "" && source == Lists, "each: the elements of a list have no names: use value"),
 	}
 }
@@ -181,9 +181,9 @@ func (m *Mapping) checkColumnOptions() []error {
 	for _, c := range m.Columns {
 		errs = append(errs,
 			setting.OfColumn(c.Name, "merge").RefuseIf(c.Merge == Add && !m.Take,
-				"merge: add would add the same value again and again: add take: true"),
+				"merge: add would add the same value repeatedly: add take: true"),
 			setting.OfColumn(c.Name, "merge").RefuseIf(c.Merge != "" && m.write() == Insert,
-				"write: insert changes no row, so it can't merge: remove one of the two"))
+				"write: insert never updates rows, so it can't merge: remove write or merge"))
 	}
 	key, _ := m.rowColumns()
 	for _, c := range slices.Concat(key, m.Values) {
@@ -192,7 +192,7 @@ func (m *Mapping) checkColumnOptions() []error {
 	}
 	for _, c := range key {
 		if c.usesClock() && !m.Take {
-			errs = append(errs, c.refuseAsKey("", "now would make new rows of the same values again and again: add take: true"))
+			errs = append(errs, c.refuseAsKey("", "now would insert a new row every time the same value is flushed: add take: true"))
 		}
 	}
 	return errs
@@ -208,11 +208,11 @@ func (m *Mapping) checkSourceOptions() []error {
 		setting.Named("group").RefuseIf(m.Group != "" && (!m.Take || m.source() != Streams),
 			"group needs source: stream and take: true"),
 		setting.Named("group").RefuseIf(m.Group == "lockkeeper",
-			"group: the worker keeps its own position in the group lockkeeper; remove the setting"),
+			"group: the consumer group lockkeeper is reserved for the worker's own position: remove the setting"),
 		changed.RefuseIf(hasDirtySet && (m.Follow || m.Scan > 0),
-			"changed, follow and scan are three ways to find changes: keep one of them"),
+			"changed can't be combined with follow or scan: choose one way to detect changes"),
 		changed.RefuseIf(hasDirtySet && m.hasFixedKey(),
-			"the worker looks at a key with a fixed name by itself: remove changed"),
+			"the worker already polls a key with a fixed name: remove changed"),
 	}
 }
 
@@ -238,12 +238,12 @@ func (m *Mapping) checkCounters(mapper *rows.Mapper) (errs []error) {
 			setting.OfColumn(c.Name, "merge").RefuseIf(i < len(key) || (c.Merge != Add && !m.isCustom()),
 				"keep_keys leaves each value at 0, so it is only for counters: give the column merge: add, or remove it"),
 			setting.OfColumn(c.Name, "type").RefuseIf(m.isCustom() && !c.tableType().Kind.IsNumber(),
-				"keep_keys leaves each of the values at 0, and this one is no counter: move it to key"),
+				"keep_keys resets everything in values to 0, but this value is not a counter: move it to key"),
 			setting.OfColumn(c.Name, "field").RefuseIf(m.source() == Hashes && m.Each == nil && strings.Contains(c.Field, "."),
-				"keep_keys can't subtract inside JSON, to which a point may lead: count in a field whose name has none"))
+				"keep_keys can't subtract inside JSON, and a dot may denote a JSON path: use a field name without dots"))
 	}
 	if !mapper.HasPlainValues() || !hasCounter {
-		return []error{setting.Named("keep_keys").Errorf("keep_keys is for counters, and no column takes a plain number from a string, hash or zset: remove it")}
+		return []error{setting.Named("keep_keys").Errorf("keep_keys is for counters, but no column reads a plain number from a string, hash or zset: remove it")}
 	}
 	return errs
 }
@@ -254,9 +254,9 @@ func (m *Mapping) whyNoDeletes() string {
 	deleting := *m
 	deleting.Missing = Delete
 	if deleting.deletesEntries() {
-		return "a scan deletes the rows of entries only with missing: delete: add it, or remove the deletes of the scan"
+		return "a scan deletes the rows of entries only with missing: delete: add it, or remove deletes from scan"
 	}
-	return "this mapping never deletes rows, because of its take, write, sql, source or key: remove missing: delete and the deletes of its scan"
+	return "this mapping never deletes rows, because of its take, write, sql, source or key setting: remove missing: delete and the scan's deletes setting"
 }
 
 // checkOwner checks that, if the mapping deletes entries, its key columns identify each row's Redis key.
@@ -273,17 +273,17 @@ func (m *Mapping) checkOwner() (errs []error) {
 	for _, part := range p.Parts {
 		hasColumn := slices.ContainsFunc(owners, func(c Column) bool { return c.Constant == nil && cmp.Or(c.Field, c.Name) == part })
 		errs = append(errs, setting.Named("missing").RefuseIf(!hasColumn,
-			"missing: delete has to know which key a row belongs to: add the part {%s} to key", part))
+			"missing: delete needs to know which Redis key owns each row: add the placeholder {%s} to key", part))
 	}
 	for _, c := range key {
 		if c.Constant == nil && m.isOwnerColumn(c) {
 			errs = append(errs, c.checkAsKey()...)
 		} else if c.Default != nil {
-			errs = append(errs, c.refuseAsKey("default", "with missing: delete, a key has no default: remove it, or write constant"))
+			errs = append(errs, c.refuseAsKey("default", "with missing: delete, a key column can't have a default: remove it, or use constant"))
 		}
 	}
 	return append(errs, setting.Named("missing").RefuseIf(len(key) > 0 && len(key) == len(owners),
-		"missing: delete needs a row for each entry: add a column for its name or for a part of it to key"))
+		"missing: delete needs a row for each entry: add a key column for the entry's name or part of it"))
 }
 
 // A ConflictError reports that a mapping conflicts with another in the same job.
@@ -308,12 +308,12 @@ func CheckMappings(mappings []Mapping) error {
 			errs = append(errs, &ConflictError{Index: i, Keys: m.Keys, Reason: fmt.Sprintf(format, args...)})
 		}
 		if m.asksForDeletes() && m.sharesRows(mappings) {
-			refuse("it would delete rows that another mapping makes in the table %s: remove its deletes%s", m.Table, m.hintConstant())
+			refuse("it would delete rows that another mapping inserts into table %s: turn off its deletes%s", m.Table, m.hintConstant())
 		}
 		for n := range mappings[:i] {
 			earlier := &mappings[n]
 			if names[n] == names[i] {
-				refuse("the name %s is already that of %q: give it another one", names[i], earlier.Keys)
+				refuse("the name %s is already used by the mapping of %q: choose a different name", names[i], earlier.Keys)
 			}
 			if earlier.sharesKeysWith(m) && (earlier.Scan != m.Scan || earlier.Follow != m.Follow) {
 				refuse("it shares its keys with an earlier mapping: give both the same scan and follow")
@@ -322,7 +322,7 @@ func CheckMappings(mappings []Mapping) error {
 				refuse("it shares its keys with an earlier mapping: give both the same changed and keep_keys")
 			}
 			if earlier.Covers(m) {
-				refuse("no key is left for it: all fit %q, which comes before it", earlier.Keys)
+				refuse("it is unreachable: all of its keys match %q, which comes before it", earlier.Keys)
 			}
 		}
 	}
@@ -333,7 +333,7 @@ func (m *Mapping) hintConstant() string {
 	if !m.deletesEntries() {
 		return ""
 	}
-	return ", or give a key column another constant in each mapping"
+	return ", or give a key column a different constant in each mapping"
 }
 
 func (m *Mapping) checkNumbers() []error {
@@ -343,7 +343,7 @@ func (m *Mapping) checkNumbers() []error {
 			"limit of %d elements: it must be 1 to %d", m.Limit, MaxLimit),
 		scan.RefuseIf(m.Scan != 0 && m.Scan < MinScan, "scan every %s: it must be at least %s", m.Scan, MinScan),
 		scan.RefuseIf(!(m.ScanDeletes >= 0 && m.ScanDeletes <= 1),
-			"scan deletes a share of %v: it must be 0 to 1", m.ScanDeletes),
+			"scan deletes is %v: it must be a fraction from 0 to 1", m.ScanDeletes),
 		scan.RefuseIf(m.ScanDeletes > 0 && m.Scan == 0 && !m.Follow, "scan deletes need a scan"),
 	}
 }
@@ -358,7 +358,7 @@ func (m *Mapping) checkColumns() []error {
 			errs = append(errs, setting.OfColumn(c.Name).Wrap(fmt.Errorf("column %q is reserved: the worker fills it if the table has it, so remove it from the mapping", c.Name)))
 		}
 		if names[strings.ToLower(c.Name)] {
-			errs = append(errs, setting.OfColumn(c.Name).Wrap(fmt.Errorf("column %q is there twice", c.Name)))
+			errs = append(errs, setting.OfColumn(c.Name).Wrap(fmt.Errorf("column %q is listed twice", c.Name)))
 		}
 		names[strings.ToLower(c.Name)] = true
 	}
@@ -377,11 +377,11 @@ func (m *Mapping) checkExactKey(shape rows.Shape) (errs []error) {
 		isElementColumn := i >= len(m.Key)
 		want := elementTypes[m.source()]
 		if isElementColumn && want != "" && c.Type != want {
-			errs = append(errs, setting.OfColumn(c.Name, "type").Errorf("the %s of a %s is of type %s", shape.ElementField, m.source(), want))
+			errs = append(errs, setting.OfColumn(c.Name, "type").Errorf("the %s of a %s must have type %s", shape.ElementField, m.source(), want))
 		}
 	}
 	if shape.ElementField != "" && len(key) != len(m.Key)+1 && len(m.Columns) > 0 {
-		errs = append(errs, setting.Named("columns").Errorf("columns: exactly one takes the field %q of a %s: it tells the rows of a key apart", shape.ElementField, m.source()))
+		errs = append(errs, setting.Named("columns").Errorf("columns: exactly one column must read the field %q of a %s, to distinguish the rows of one Redis key", shape.ElementField, m.source()))
 	}
 	return errs
 }

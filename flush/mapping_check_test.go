@@ -16,7 +16,7 @@ func TestKeyTypes(t *testing.T) {
 			Key:     []flush.Column{{Name: "f", Type: kind}},
 			Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
 		}
-		if err := m.Check(); err == nil || !strings.Contains(err.Error(), "a key is text, bytes, int64") {
+		if err := m.Check(); err == nil || !strings.Contains(err.Error(), "use text, bytes, int64") {
 			t.Errorf("%s as a key: got %v", kind, err)
 		}
 	}
@@ -61,7 +61,7 @@ func TestMappingThatCoversAnother(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}}); err == nil || !strings.Contains(err.Error(), "no key is left for it") {
+		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}}); err == nil || !strings.Contains(err.Error(), "it is unreachable") {
 			t.Errorf("%v: %v", pair, err)
 		}
 		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}}); pair[0] != "p:{id}" && err != nil {
@@ -72,10 +72,10 @@ func TestMappingThatCoversAnother(t *testing.T) {
 
 func TestDeletesOfEntriesNeedTheirOwner(t *testing.T) {
 	for want, edit := range map[string]func(m *flush.Mapping){
-		"add the part {owner} to key": func(m *flush.Mapping) { m.Key = m.Key[:1] },
-		"needs a row for each entry":  func(m *flush.Mapping) { m.Key = m.Key[1:] },
-		"never deletes rows":          func(m *flush.Mapping) { m.Take = true },
-		"only with missing: delete":   func(m *flush.Mapping) { m.Missing, m.ScanDeletes = "", 0.1 },
+		"add the placeholder {owner} to key": func(m *flush.Mapping) { m.Key = m.Key[:1] },
+		"needs a row for each entry":         func(m *flush.Mapping) { m.Key = m.Key[1:] },
+		"never deletes rows":                 func(m *flush.Mapping) { m.Take = true },
+		"only with missing: delete":          func(m *flush.Mapping) { m.Missing, m.ScanDeletes = "", 0.1 },
 	} {
 		m := flushtest.Carts()
 		edit(&m)
@@ -95,8 +95,8 @@ func TestSettingsOfStayingKeysAreChecked(t *testing.T) {
 			m.Write, m.Columns, m.SQL = "", nil, []string{"UPDATE post SET seen = :seen WHERE id = :id"}
 			m.Values = []flush.Column{{Name: "seen", Field: "value", Type: flush.Timestamp}}
 		},
-		"keep one of them": func(m *flush.Mapping) { m.Changed, m.Follow = "viewed", true },
-		"remove changed":   func(m *flush.Mapping) { m.Changed, m.Keys = "viewed", "views" },
+		"choose one way": func(m *flush.Mapping) { m.Changed, m.Follow = "viewed", true },
+		"remove changed": func(m *flush.Mapping) { m.Changed, m.Keys = "viewed", "views" },
 	} {
 		m := flushtest.WithKeepKeys(flushtest.ViewKeys())
 		edit(&m)

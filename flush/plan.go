@@ -103,7 +103,7 @@ type ColumnChange struct {
 // set in its own transaction, until a pass has assigned them versions.
 func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error) {
 	if o.Keys < 0 || o.Changes < 0 {
-		return nil, errors.New("flush: plan: a number of keys can't be negative")
+		return nil, errors.New("flush: plan: Keys and Changes can't be negative")
 	}
 	if err := s.db.CheckRoutes(e.job.Routes); err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func suggestTable(ctx context.Context, s *SQL, name string) string {
 	if likely == "" || likely == name {
 		return ""
 	}
-	return fmt.Sprintf("there is no table %q, but %q: if that is meant, write table: %q in the mapping", name, likely, likely)
+	return fmt.Sprintf("there is no table %q; if you meant %q, write table: %q in the mapping", name, likely, likely)
 }
 
 // warnOfNewMappings logs a warning for each mapping that has never run and would decrease most values in a column.
@@ -216,7 +216,7 @@ func exportTablePlan(t reconcile.TablePlan) TablePlan {
 		plan.Changes = append(plan.Changes, Change{Key: c.Key, Do: c.Do, Columns: columns, Entry: c.Entry, Row: c.Row})
 	}
 	if len(t.Lost) > 0 {
-		plan.Warnings = []string{fmt.Sprintf("these fields are lost, because take removes them from Redis and no column gets them: %s; "+
+		plan.Warnings = []string{fmt.Sprintf("these fields are lost, because take removes them from Redis and no column stores them: %s; "+
 			"to keep one, name it as the field of a column or value", strings.Join(lists.Map(t.Lost, strconv.Quote), ", "))}
 	}
 	if t.Problem != nil {

@@ -48,7 +48,7 @@ func NewProducer(conn lockkeeper.Conn, prefix, job string) (*Producer, error) {
 // values, and leaves other fields unchanged.
 func (p *Producer) Set(ctx context.Context, key string, fieldsAndValues ...string) error {
 	if len(fieldsAndValues) == 0 || len(fieldsAndValues)%2 != 0 {
-		return fmt.Errorf("flush: set %q: %d fields and values: they come in pairs", key, len(fieldsAndValues))
+		return fmt.Errorf("flush: set %q: got %d arguments, but expected one or more field-value pairs", key, len(fieldsAndValues))
 	}
 	_, err := p.Do(ctx, key, "HSET", fieldsAndValues...)
 	return err
@@ -98,7 +98,7 @@ var multiKeyCommands = []string{
 func checkCommand(command string, args []string) error {
 	command = strings.ToUpper(command)
 	if modifiesOtherKeys(command, args) {
-		return fmt.Errorf("flush: %s changes another key too, which would have no mark: write one key at a time", command)
+		return fmt.Errorf("flush: %s changes another key too, which would not be marked as dirty: write one key at a time", command)
 	}
 	return nil
 }

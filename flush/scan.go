@@ -74,7 +74,7 @@ func (stalledError) Unwrap() error { return ErrScanFailed }
 // checkNothingToTake returns an error if take mappings have entries that haven't been consumed or written yet.
 func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) error {
 	notTaken := func(key string) error {
-		return stalledError(fmt.Sprintf("no process is active that takes keys such as %q", key))
+		return stalledError(fmt.Sprintf("no worker is active to consume keys such as %q", key))
 	}
 	removedWhenTaken := taken.Filter(func(r *route.Route) bool { return !r.StaysWhenTaken() })
 	err := e.job.WalkKeys(ctx, removedWhenTaken, func(_ int, keys []string, _ float64) error {
@@ -96,7 +96,7 @@ func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) err
 	}
 	s, err := e.Status(ctx)
 	if hasStaged || s.Busy > 0 {
-		return stalledError("no process is active that writes the entries that are taken")
+		return stalledError("no worker is active to write the consumed entries")
 	}
 	return err
 }
@@ -178,7 +178,7 @@ func findWorker(s *Status, progress flushstate.Progress) (worker Member, isActiv
 
 func checkNoRewrite(s *Status) error {
 	if s.Rewriting {
-		return stalledError("the database has gone back in time, and no process is active that writes all keys again")
+		return stalledError("the database was restored from an older snapshot, and no worker is active to rewrite all keys")
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 	}
 	isFraction := o.Deletes >= 0 && o.Deletes <= 1
 	if o.Sample < 0 || !isFraction || (o.Deletes > 0 && !o.Repair) {
-		return nil, errors.New("flush: verify: Sample can't be negative, and Deletes is a share from 0 to 1 that needs Repair")
+		return nil, errors.New("flush: verify: Sample can't be negative, and Deletes must be a fraction from 0 to 1 and requires Repair")
 	}
 	status, err := e.Status(ctx)
 	if err != nil {

@@ -117,7 +117,7 @@ func TestConstantsKeepDeletesApart(t *testing.T) {
 	w.WantNoDifference()
 	other := flushtest.BannedSet()
 	other.Missing = ""
-	w.WantText(flush.CheckMappings([]flush.Mapping{listOf("ips"), other}), "another constant")
+	w.WantText(flush.CheckMappings([]flush.Mapping{listOf("ips"), other}), "a different constant")
 }
 
 func TestRemovedElementLosesItsRow(t *testing.T) {

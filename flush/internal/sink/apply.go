@@ -143,7 +143,7 @@ func joinOutcomes(row *batch.Row, outcomes []dialect.Outcome) (dialect.Outcome, 
 	case slices.Contains(outcomes, dialect.Busy), missing >= 0 && row.IfMissing == batch.Waiting:
 		return 0, dialect.ErrBusy
 	case missing >= 0 && !row.Route.DropsNoRow:
-		return 0, fmt.Errorf("%w with %s: make the row and retry, or set no_row: drop", errLacksRow, row.Route.Mapper.DescribeKey(row.Set[missing]))
+		return 0, fmt.Errorf("%w with %s: insert the row and retry, or set no_row: drop", errLacksRow, row.Route.Mapper.DescribeKey(row.Set[missing]))
 	}
 	return dialect.Written, nil
 }

@@ -83,7 +83,7 @@ func (s *SQL) explainFenceError(ctx context.Context, err error) error {
 	case errors.Is(err, sqlfence.ErrNoTable):
 		return fmt.Errorf("flush: the database is not ready; apply the migration: %w", err)
 	case s.Classify(err) == dialect.BadSchema:
-		return fmt.Errorf("flush: the database refuses; has its user SELECT, INSERT and UPDATE on lockkeeper_fence? %w", err)
+		return fmt.Errorf("flush: the database refuses access; check that the user has SELECT, INSERT and UPDATE on lockkeeper_fence: %w", err)
 	}
 	if cause := s.explain(ctx, err); cause != err {
 		return fmt.Errorf("flush: %w", cause)

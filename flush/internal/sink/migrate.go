@@ -61,7 +61,7 @@ func (s *SQL) migrate(ctx context.Context) error {
 	if s.Routes.Takes() && probeTaken() != nil {
 		for _, ddl := range s.Tables.CreateTaken() {
 			if err := s.create(ctx, ddl, probeTaken); err != nil {
-				return fmt.Errorf("flush: create the tables for taken entries: %w", errors.Join(err, probeTaken()))
+				return fmt.Errorf("flush: create the tables for take mappings: %w", errors.Join(err, probeTaken()))
 			}
 		}
 	}

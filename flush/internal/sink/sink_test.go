@@ -68,7 +68,7 @@ func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
 	db.SetMaxIdleConns(0) // a session keeps its rights
 	for _, right := range []string{"INSERT", "SELECT"} {
 		storetest.Exec(t, admin, "GRANT "+right+" ON "+u.Path[1:]+".* TO worker")
-		wantError(t, "without a right", sink.Check(t.Context()), "has its user SELECT, INSERT and UPDATE")
+		wantError(t, "without a right", sink.Check(t.Context()), "check that the user has SELECT, INSERT and UPDATE")
 	}
 }
 

@@ -197,7 +197,7 @@ func TestMappingsThatWouldLoseCounts(t *testing.T) {
 		{"source: string, write: update, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitUsage, `use constant: "a"`},
 		{"source: string, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitOK, ""},
 		{table + "{n: {type: int64, constant: now}}", cli.ExitUsage, `constant "now" is not`},
-		{table + "{n: {type: int64, constant: 1, field: n}}", cli.ExitUsage, "takes the place of field"},
+		{table + "{n: {type: int64, constant: 1, field: n}}", cli.ExitUsage, "can't be combined with field"},
 		{"table: t, key: {day: {type: date, default: now}}, columns: {n: int64}", cli.ExitUsage, "add take: true"},
 		{"take: true, " + table + "{n: {type: int64, merge: add}, at: {type: timestamp, default: now}}", cli.ExitOK, ""},
 		{"source: string, " + sql + "{post_id: int64, n: {type: int64, default: 1}}", cli.ExitUsage, "set field to id or value"},

@@ -34,7 +34,7 @@ func TestDrainOfEntries(t *testing.T) {
 	s.Server.Do(t, "MSET", "likes:1", "2", "likes:9", "1")
 	s.Server.Do(t, "RPUSH", "log", `{"n":1}`, `{"n":2}`)
 	s.Flush("status").Want(t, cli.ExitOK, "NO ACTIVE PROCESS: backlog unknown", "")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "no worker is active")
 
 	p := reports(s, clitest.WithMetrics...)
 	s.Flush("drain").Want(t, cli.ExitOK, "from before the drain; 1 entry matches no mapping and remains in Redis\n", "")

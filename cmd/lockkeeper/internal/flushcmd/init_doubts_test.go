@@ -132,7 +132,7 @@ func TestInitAndPlanNameLostFields(t *testing.T) {
 		`RPUSH q {"shop":1,"items":[{"kind":"a","user_id":7,"price":2}]}`:            `"shop", "items.price";`,
 	} {
 		u := application{tables: "CREATE TABLE t (id SERIAL, kind text, user_id integer)", keys: keys}.install(t, onSQLite(t))
-		want := "are lost, because take removes them from Redis and no column gets them: " + lost
+		want := "are lost, because take removes them from Redis and no column stores them: " + lost
 		file := u.runInit("--keys", "q", "--table", "t", "--as", "queue")
 		file.Want(t, cli.ExitOK, want, "Review these warnings")
 		clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file.Stdout)).Want(t, cli.ExitOK, want, "")

@@ -193,7 +193,7 @@ func TestMigrateWhatIsRefused(t *testing.T) { // not parallel: it makes the shar
 		code                int
 	}{
 		{"CREATE OR REPLACE USER worker IDENTIFIED BY 'pw'", "", "", -1},
-		{"GRANT CREATE, SELECT, INSERT ON " + u.Path[1:] + ".* TO worker", " is ready for job players\n", "has its user SELECT, INSERT and UPDATE on lockkeeper_fence?", cli.ExitOK},
+		{"GRANT CREATE, SELECT, INSERT ON " + u.Path[1:] + ".* TO worker", " is ready for job players\n", "check that the user has SELECT, INSERT and UPDATE on lockkeeper_fence:", cli.ExitOK},
 		{"GRANT UPDATE, DELETE ON " + u.Path[1:] + ".* TO worker", " is ready for job players\n", "", cli.ExitOK},
 		{"SET GLOBAL read_only = 1", "", "the database is read-only: connect to a writable primary, not a replica", cli.ExitFailed},
 	} {
