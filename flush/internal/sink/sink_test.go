@@ -103,7 +103,7 @@ func TestCausesOnPostgres(t *testing.T) {
 	u, _ := url.Parse(p.URL)
 	storetest.Exec(t, w.DB, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
 	_, _, err = store.Open(t.Context(), p.URL)
-	wantError(t, "a read-only database", err, "name the primary, not a replica")
+	wantError(t, "a read-only database", err, "the database is read-only: connect to the primary")
 }
 
 // onEachSink runs a test on each database, with a sink that has only Lockkeeper's own tables.
