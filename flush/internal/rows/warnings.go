@@ -32,7 +32,7 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 		}
 	}
 	if m.IsTaken && !m.readsValue() {
-		warn("take removes values that no column stores: add a column with field: value, unless you only need the names")
+		warn("take removes values that no column takes: add a column with field: value, unless only the names count")
 	}
 	if isSQL {
 		return append(warnings, m.parameterWarnings()...)

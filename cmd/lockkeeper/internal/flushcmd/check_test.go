@@ -139,7 +139,7 @@ func TestCheckDescribesAndWarns(t *testing.T) {
 	clitest.Golden(t, "doubtful.txt", r.Stdout)
 	warnings := []string{
 		"differ in {day} may overwrite seen of the same row", "also sets seen,", "key column user_id is looked up in the value, and {id} is unused",
-		"the field visits is missing after it is consumed", "take removes values that no column stores", "lacks their name, and they are written in any order",
+		"the field visits is missing after it is consumed", "take removes values that no column takes", "lacks their name, and they are written in any order",
 	}
 	for _, warning := range warnings {
 		r.Want(t, cli.ExitOK, "", warning)
