@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
@@ -152,15 +155,28 @@ func (w *world) failOverToLaggingDatabase() {
 		return
 	}
 	w.backUpDatabase()
+	staged := w.chain()[1:]
 	w.keepBusy()
-	if w.cutDatabase() {
-		w.note("-", databaseLags, nil)
-		if k := w.takes; k != nil && k.wasRestored { // this loss may add to an earlier one that no worker has seen yet
-			k.mayHalt = true
-		}
-		w.rollBackDatabase(w.events.backup)
-		w.failOverDatabase()
+	if !w.cutDatabase() {
+		return
 	}
+	w.note("-", databaseLags, nil)
+	// This loss may add to an earlier one that no worker has seen yet. After an outage, it may also include old entries.
+	if k := w.takes; k != nil && (k.wasRestored || slices.ContainsFunc(staged, w.stagedLongAgo)) {
+		k.mayHalt = true
+	}
+	w.rollBackDatabase(w.events.backup)
+	w.failOverDatabase()
+}
+
+// stagedLongAgo reports whether a batch is older than the data that an ordinary failover loses. The third field of a
+// batch ID is the Unix time at which the batch was staged.
+func (w *world) stagedLongAgo(id string) bool {
+	seconds, err := strconv.ParseInt(strings.Split(id, ".")[2], 16, 64)
+	if err != nil {
+		w.fail("batch ID %q: %v", id, err)
+	}
+	return time.UnixMicro(w.now).Sub(time.Unix(seconds, 0)) > flushstate.FailoverLoss
 }
 
 func (w *world) rollBackDatabase(b *dbBackup) {
