@@ -9,119 +9,119 @@ import (
 )
 
 // This file paces the requests that a client sends in the background, so that its retries do not fill the connection pool
-// during an outage. Such requests wait in a queue, the backlog, which sends only a few at a time while they fail.
+// during an outage. Such requests wait in a retry queue, which sends only a few at a time while they fail.
 
-// A backlog sends the requests of one kind that have piled up for one server, as core.Backlog decides. It has one
+// A retryQueue sends the requests of one kind that have piled up for one server, as core.RetryQueue decides. It has one
 // goroutine, and one for each request on its way. The client's mutex guards it.
-type backlog struct {
+type retryQueue struct {
 	c      *Client
-	key    backlogKey
-	core   core.Backlog
+	key    retryQueueKey
+	core   core.RetryQueue
 	wakeUp chan struct{} // wakes its goroutine
 }
 
-type backlogKey struct {
-	kind   backlogKind
+type retryQueueKey struct {
+	kind   retryKind
 	server transport.Server
 }
 
-type backlogKind int
+type retryKind int
 
 const (
-	undoBacklog    backlogKind = iota // releases of what failed calls may have taken
-	lineBacklog                       // requests of waiting calls, after a failure
-	renewalBacklog                    // renewals that came due while the server was failing
+	undoRetry    retryKind = iota // releases of what failed calls may have taken
+	lineRetry                     // requests of waiting calls, after a failure
+	renewalRetry                  // renewals that came due while the server was failing
 )
 
-// A backlogEntry is a request that waits in a backlog without a goroutine.
-type backlogEntry struct {
-	task    core.Task
-	backlog *backlog
+// A retryEntry is a request that waits in a retry queue without a goroutine.
+type retryEntry struct {
+	task  core.Task
+	queue *retryQueue
 
 	// prepare is called with the client's mutex when it is the request's turn. It returns the function that sends the
 	// request and reports a failure, or nil if nothing has to be sent any more.
 	prepare func(now core.Instant) (send func() (hasFailed bool))
 }
 
-func newBacklogEntry(prepare func(core.Instant) func() bool) *backlogEntry {
-	r := &backlogEntry{prepare: prepare}
+func newRetryEntry(prepare func(core.Instant) func() bool) *retryEntry {
+	r := &retryEntry{prepare: prepare}
 	r.task = core.NewTask(r)
 	return r
 }
 
-// scheduleLocked puts a request into the backlog for the server of a key. c.mu must be held.
-func (c *Client) scheduleLocked(r *backlogEntry, kind backlogKind, key string, due core.Instant) {
+// scheduleLocked puts a request into the retry queue for the server of a key. c.mu must be held.
+func (c *Client) scheduleLocked(r *retryEntry, kind retryKind, key string, due core.Instant) {
 	r.cancelLocked()
-	r.backlog = c.backlogLocked(backlogKey{kind, c.health.ServerOf(key)})
-	r.backlog.core.Schedule(&r.task, due)
-	r.backlog.wake()
+	r.queue = c.retryQueueLocked(retryQueueKey{kind, c.health.ServerOf(key)})
+	r.queue.core.Schedule(&r.task, due)
+	r.queue.wake()
 }
 
-// cancelLocked takes the request out of its backlog, if it still waits there. r may be nil.
-func (r *backlogEntry) cancelLocked() {
+// cancelLocked takes the request out of its retry queue, if it still waits there. r may be nil.
+func (r *retryEntry) cancelLocked() {
 	if r != nil && r.task.IsWaiting() {
-		r.backlog.core.Remove(&r.task)
-		r.backlog.wake()
+		r.queue.core.Remove(&r.task)
+		r.queue.wake()
 	}
 }
 
-// backlogLocked returns a backlog, which may be a new one. After Close has given up, a new one sends nothing.
-func (c *Client) backlogLocked(key backlogKey) *backlog {
-	if b := c.backlogs[key]; b != nil {
-		return b
+// retryQueueLocked returns a retry queue, which may be a new one. After Close has given up, a new one sends nothing.
+func (c *Client) retryQueueLocked(key retryQueueKey) *retryQueue {
+	if q := c.retryQueues[key]; q != nil {
+		return q
 	}
-	b := &backlog{c: c, key: key, core: core.NewBacklog(1), wakeUp: make(chan struct{}, 1)}
-	c.backlogs[key] = b
-	if key.kind == renewalBacklog { // renewals go side by side, so that one dead connection does not cost all leases
-		b.core = core.NewBacklog(core.MaxSending)
-		c.tasks.Start(b.run)
-		return b
+	q := &retryQueue{c: c, key: key, core: core.NewRetryQueue(1), wakeUp: make(chan struct{}, 1)}
+	c.retryQueues[key] = q
+	if key.kind == renewalRetry { // renewals go side by side, so that one dead connection does not cost all leases
+		q.core = core.NewRetryQueue(core.MaxSending)
+		c.tasks.Start(q.run)
+		return q
 	}
-	c.tasks.StartAwaited(b.run) // Close waits, because it has to release what these requests take
-	return b
+	c.tasks.StartAwaited(q.run) // Close waits, because it has to release what these requests take
+	return q
 }
 
-func (b *backlog) wake() {
+func (q *retryQueue) wake() {
 	select {
-	case b.wakeUp <- struct{}{}:
+	case q.wakeUp <- struct{}{}:
 	default:
 	}
 }
 
 // run sends the requests until none is left, or Close gives up.
-func (b *backlog) run() {
+func (q *retryQueue) run() {
 	for {
-		pause, isDone := b.sendDue()
-		if isDone || backoff.Sleep(b.c.tasks.Context(), pause, b.wakeUp) != nil {
+		pause, isDone := q.sendDue()
+		if isDone || backoff.Sleep(q.c.tasks.Context(), pause, q.wakeUp) != nil {
 			return
 		}
 	}
 }
 
 // sendDue starts the requests whose turn it is. It returns the time until the next one.
-func (b *backlog) sendDue() (pause time.Duration, isDone bool) {
-	c := b.c
+func (q *retryQueue) sendDue() (pause time.Duration, isDone bool) {
+	c := q.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.clock.Now()
-	task, wake := b.core.Next(now)
-	for ; task != nil; task, wake = b.core.Next(now) {
-		if send := task.Of.(*backlogEntry).prepare(now); send != nil {
-			b.core.Sent()
-			c.tasks.Start(func() { b.noteEnd(send()) })
+	task, wake := q.core.Next(now)
+	for ; task != nil; task, wake = q.core.Next(now) {
+		if send := task.Of.(*retryEntry).prepare(now); send != nil {
+			q.core.Sent()
+			c.tasks.Start(func() { q.noteEnd(send()) })
 		}
 	}
-	if b.core.IsDone(now) {
-		delete(c.backlogs, b.key)
+	if q.core.IsDone(now) {
+		delete(c.retryQueues, q.key)
 		return 0, true
 	}
 	return wake.Sub(now), false
 }
 
-func (b *backlog) noteEnd(hasFailed bool) {
-	c := b.c
+func (q *retryQueue) noteEnd(hasFailed bool) {
+	c := q.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b.core.Ended(c.clock.Now(), hasFailed)
-	b.wake()
+	q.core.Ended(c.clock.Now(), hasFailed)
+	q.wake()
 }

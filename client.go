@@ -60,7 +60,7 @@ type Client struct {
 	keeperWakeUp    chan struct{}
 	lines           map[string]*line                // the client's places in the waiting lines on the server, by line.id
 	sharerQueues    map[sharerQueueKey]*sharerQueue // the calls that wait for a semaphore or as readers
-	backlogs        map[backlogKey]*backlog         // the requests that wait for their turn after a failure
+	retryQueues     map[retryQueueKey]*retryQueue   // the requests that wait for their turn after a failure
 	undos           undos                           // releases in the background of what failed calls may have taken
 	releasing       map[lockOwner]struct{}          // owners whose release is being tried again
 	awaitingRelease map[*hold]struct{}              // holds ended by Release or Close, until they are released or left to an undo
@@ -118,7 +118,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		keeperWakeUp:    make(chan struct{}, 1),
 		lines:           make(map[string]*line),
 		sharerQueues:    make(map[sharerQueueKey]*sharerQueue),
-		backlogs:        make(map[backlogKey]*backlog),
+		retryQueues:     make(map[retryQueueKey]*retryQueue),
 		undos:           undos{running: make(map[*undo]struct{}), awaitingAnswer: make(map[lockOwner]*undo)},
 		pendingReleases: make(map[string][]*pendingRelease),
 		pastMaxHold:     make(map[*hold]struct{}),

@@ -16,7 +16,7 @@ import (
 // hold, and gives it to the call that has waited longest.
 //
 // core.Line makes all decisions, and returns each as a core.Move, which apply carries out. After a failure, requests wait
-// in a backlog, which paces them. An undo gives up a place in the background.
+// in a retry queue, which paces them. An undo gives up a place in the background.
 
 // A line is one place of this process in the line on the server, and the calls that wait for it. All calls for a mutex
 // share one line. Readers and callers of a semaphore, the sharers, have a line for each place. All methods need the
@@ -25,8 +25,8 @@ type line struct {
 	lock      *Lock  // the Lock of the first call, which has the keys
 	id        string // its key in Client.lines: the key of a mutex, or the owner of a sharer
 	core      core.Line
-	firstHold *hold         // allocated in advance for the first hold; nil once it is used
-	retry     *backlogEntry // nil until a request has had to wait in a backlog
+	firstHold *hold       // allocated in advance for the first hold; nil once it is used
+	retry     *retryEntry // nil until a request has had to wait in a retry queue
 
 	backgroundCtx context.Context // the context of the call for which the last request was sent
 
@@ -105,7 +105,7 @@ func (ln *line) nextRequest(now core.Instant, isSentByCaller bool, until core.In
 }
 
 // ask sends the next request in a goroutine of its own, since the waiters may leave while it is on its way. After a
-// failure, the request waits in a backlog instead.
+// failure, the request waits in a retry queue instead.
 func (ln *line) ask(now core.Instant) {
 	c := ln.lock.c
 	key := ln.lock.key()
@@ -116,16 +116,16 @@ func (ln *line) ask(now core.Instant) {
 		return
 	}
 	if ln.retry == nil {
-		ln.retry = newBacklogEntry(ln.prepareRetry)
+		ln.retry = newRetryEntry(ln.prepareRetry)
 	}
 	ln.sent = now
-	c.scheduleLocked(ln.retry, lineBacklog, key, now)
+	c.scheduleLocked(ln.retry, lineRetry, key, now)
 }
 
-// prepareRetry returns the function that sends the next request, when its turn in the backlog has come.
+// prepareRetry returns the function that sends the next request, when its turn in the retry queue has come.
 func (ln *line) prepareRetry(now core.Instant) func() bool {
 	r := ln.nextRequest(now, sentInBackground, core.Never)
-	ctx := gate.WithPriority(ln.backgroundCtx, gate.Backlog)
+	ctx := gate.WithPriority(ln.backgroundCtx, gate.PriorityRetry)
 	return func() bool { return ln.sendRequest(ctx, &r) }
 }
 
@@ -257,7 +257,7 @@ func (ln *line) serve(now core.Instant, w *core.Waiter) {
 	ln.firstHold = nil
 	h.core = ln.core.Hold()
 	if ln.retry != nil { // after an outage, grants come faster than replicas confirm them, so those waits get a low priority
-		h.priority = gate.Backlog
+		h.priority = gate.PriorityRetry
 		ln.retry = nil
 	}
 	h.start(ln, waiter.waitingCall().lock)
@@ -300,8 +300,8 @@ func (ln *line) lastAnswer(now core.Instant) answer {
 		if failure != nil {
 			return answer{ln.holder(now), failure, now}
 		}
-		waitsInBacklog := ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil // which does not count as silence
-		if !waitsInBacklog && silence >= max(longSilence, c.health.Patience()) {
+		awaitsRetry := ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil // which does not count as silence
+		if !awaitsRetry && silence >= max(longSilence, c.health.Patience()) {
 			return answer{ln.holder(now), fmt.Errorf("no answer for %s", silence), now}
 		}
 	}

@@ -166,7 +166,7 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	}
 }
 
-// startRenewalLocked renews a batch in the background. While the server fails, the batch waits in a backlog, which limits
+// startRenewalLocked renews a batch in the background. While the server fails, the batch waits in a retry queue, which limits
 // the requests that are on their way.
 func (c *Client) startRenewalLocked(batch []*core.Lease) {
 	ctx := holdOf(batch[0]).backgroundCtx
@@ -183,7 +183,7 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 	for _, l := range batch {
 		holdOf(l).renewErr = cmp.Or(holdOf(l).renewErr, failure)
 	}
-	entry := newBacklogEntry(func(core.Instant) func() bool {
+	entry := newRetryEntry(func(core.Instant) func() bool {
 		batch = slices.DeleteFunc(batch, func(l *core.Lease) bool { return l.End() != core.NotEnded })
 		if len(batch) == 0 {
 			return nil
@@ -191,7 +191,7 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 		return send
 	})
 	due := min(c.clock.NowOrEarlier(), batch[0].Until().Add(-batch[0].Terms().TTL)) // the oldest lease goes first
-	c.scheduleLocked(entry, renewalBacklog, key, due)
+	c.scheduleLocked(entry, renewalRetry, key, due)
 }
 
 // renew renews a batch in one request, which ends by limit. An error concerns the whole batch and is no loss: the leases
@@ -242,7 +242,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 // sendRenewal sends a renewal. With Config.Sentinel, it counts only if a planned failover
 // keeps it: a former primary goes on renewing a lock that expires on the new one.
 func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockproto.Request) (any, error) {
-	ctx = gate.WithPriority(ctx, gate.Urgent)
+	ctx = gate.WithPriority(ctx, gate.PriorityUrgent)
 	if c.cfg.Sentinel == nil {
 		return c.send(ctx, deadline, r)
 	}

@@ -20,11 +20,11 @@ import (
 // This file cleans up after calls that have returned. Each call asks for its lock under a random token, its owner. A
 // request without an answer may still take the lock for that owner, and a call that gives up leaves a place in the line.
 //
-//   - An undo releases both in the background. Its requests wait in a backlog, which paces them (backlog.go).
+//   - An undo releases both in the background. Its requests wait in a retry queue, which paces them (retry_queue.go).
 //   - A withdrawal makes a later Try of this client wait for an undo.
 
 // An undo gives back the lock or the place in the line that an owner has or may still get. core.Undo decides when it
-// asks, and the backlog of its server sends the requests. The client's mutex guards it.
+// asks, and the retry queue of its server sends the requests. The client's mutex guards it.
 type undo struct {
 	backgroundCtx tasks.Context
 	lock          *Lock
@@ -32,7 +32,7 @@ type undo struct {
 	usedFence     uint64          // the last fence that the owner has used, if the server can't know it
 	unanswered    core.Unanswered // requests of the owner that may still run
 	machine       core.Undo
-	request       *backlogEntry
+	request       *retryEntry
 
 	// send sends one request: a release, or the transfer that restores a ticket.
 	send func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error)
@@ -64,7 +64,7 @@ func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Unanswe
 	u.backgroundCtx = *l.c.tasks.WithValuesOf(ctx)
 	u.ttl = l.kind.Terms.TTL
 	u.send = u.sendRelease
-	u.request = newBacklogEntry(u.prepare)
+	u.request = newRetryEntry(u.prepare)
 	return u
 }
 
@@ -75,7 +75,7 @@ func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswer
 	c.startUndoLocked(newUndo(ctx, l, owner, unanswered, used))
 }
 
-// startUndoLocked puts the first request of an undo into the backlog, unless the client has maxUndos already.
+// startUndoLocked puts the first request of an undo into the retry queue, unless the client has maxUndos already.
 func (c *Client) startUndoLocked(u *undo) {
 	now := c.clock.Now()
 	if len(c.undos.running) >= maxUndos && !c.closed {
@@ -128,21 +128,21 @@ func (c *Client) isReleasing(id lockOwner) bool {
 }
 
 func (u *undo) schedule(due core.Instant) {
-	u.lock.c.scheduleLocked(u.request, undoBacklog, u.lock.key(), due)
+	u.lock.c.scheduleLocked(u.request, undoRetry, u.lock.key(), due)
 }
 
-// prepare returns the function that sends the next request, when its turn in the backlog has come. It returns nil if the
+// prepare returns the function that sends the next request, when its turn in the retry queue has come. It returns nil if the
 // undo has given up. The function reports whether the server has failed.
 func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
 	step := u.machine.Resume(now)
-	if step.Do != core.Send || c.closed && c.shutdown.GivesUp(now, &u.request.backlog.core) {
+	if step.Do != core.Send || c.closed && c.shutdown.GivesUp(now, &u.request.queue.core) {
 		u.end()
 		return nil
 	}
 	var ctx context.Context = &u.backgroundCtx
 	if u.machine.IsAfterFailure() {
-		ctx = gate.WithPriority(ctx, gate.Backlog)
+		ctx = gate.WithPriority(ctx, gate.PriorityRetry)
 	}
 	deadline := c.health.StretchDeadline(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
 	if c.closed { // the last retry must not outlive Close

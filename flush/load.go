@@ -148,7 +148,7 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 		LeftOut:   found.LeftOut,
 		Untaken:   found.Untaken,
 		Halted:    found.IsAfterLoss,
-		GoneBack:  found.HasGoneBack,
+		GoneBack:  found.RolledBack,
 		Tables:    lists.Map(found.Tables, exportLoaded),
 	}, err
 }

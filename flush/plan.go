@@ -146,7 +146,7 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		case errors.Is(found.Tables[i].Problem, dialect.ErrNoTable) && !r.Create:
 			t.Problem = cmp.Or(suggestTable(ctx, s, r.Table.Name), t.Problem)
 		case t.Update > 0 || t.HasMore:
-			warning = e.reconciler(s.db).WarnOfLowering(ctx, r)
+			warning = e.reconciler(s.db).LoweringWarning(ctx, r)
 		case otherEntries == 0:
 			warning = e.job.ExplainNoKeys(ctx, r)
 		}
@@ -183,7 +183,7 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 		if c.Mappings().Tables[r.Name] == r.RowsHash {
 			continue // the mapping has run before
 		}
-		if warning := e.reconciler(e.sink.tables).WarnOfLowering(ctx, r); warning != "" {
+		if warning := e.reconciler(e.sink.tables).LoweringWarning(ctx, r); warning != "" {
 			e.job.Log.Warn(warning, "table", r.Name)
 		}
 	}

@@ -158,7 +158,7 @@ type change struct {
 }
 
 func (t *simTerm) Write(ctx context.Context, number int64, rows []Row) (err error) {
-	w, step := t.slot.world, sink.OrdersOf(ctx).Step
+	w, step := t.slot.world, sink.TxOptionsFrom(ctx).Step
 	var sent *dialect.CheckpointStep // a late commit must not see what the worker does to its step
 	if step != nil {
 		sent = &dialect.CheckpointStep{Known: step.Known, Next: step.Next}

@@ -72,8 +72,8 @@ type simEvents struct {
 	servers        int // of databases, so far
 	losses         []*redisLoss
 	written        []writtenValue
-	newestPosition flushstate.Position // that a worker has got from Redis
-	formerPosition flushstate.Position // the same, when the present server became the primary
+	newestPosition flushstate.RedisPosition // that a worker has got from Redis
+	formerPosition flushstate.RedisPosition // the same, when the present server became the primary
 
 	file, oldFile []Mapping
 	wasEdited     bool

@@ -222,7 +222,7 @@ func (w *world) checkSeen() {
 }
 
 // maxScanSleep allows for two consecutive scans that each stalled for half a minute.
-const maxScanSleep = job.PollRest * 30 * time.Second
+const maxScanSleep = job.PollSleepFactor * 30 * time.Second
 
 // findStaleRow describes a field whose row is missing or has another value, or returns "".
 func (w *world) findStaleRow() string {

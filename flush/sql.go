@@ -104,7 +104,7 @@ func (s *SQL) CheckMappings(ctx context.Context) error { return s.db.CheckMappin
 
 // CheckWrites checks whether the database would reject all of a mapping's rows even though the schema matches, for
 // example because of a missing privilege. It writes nothing, and returns all problems joined into one error.
-func (s *SQL) CheckWrites(ctx context.Context) error { return s.db.CheckRights(ctx) }
+func (s *SQL) CheckWrites(ctx context.Context) error { return s.db.CheckPrivileges(ctx) }
 
 // CheckZones reports each [Now] column that sets Column.Zone where Column.StoredIn was evidently intended: the SQL
 // type has no time zone, and the database's time zone isn't UTC. A worker writes UTC to such a column.

@@ -136,7 +136,7 @@ func (s *Status) setHalts(control ledger.Control) {
 		s.Emptied = &Emptied{
 			Since:       control.HaltedSince(),
 			Loaded:      control.LoadedTables(),
-			GoneBack:    control.HasGoneBack(),
+			GoneBack:    control.IsRolledBack(),
 			LostSeconds: lost.Seconds(),
 			LostAt:      lostAt,
 		}
@@ -254,7 +254,7 @@ func (e *Engine) findSuccessor(ctx context.Context, s *Status, control ledger.Co
 	if successor == "" || s.Parked > 0 || s.Unaged > 0 {
 		return "", nil
 	}
-	hasMarks, err := e.job.Ledger.HasMarksOfApplication(ctx)
+	hasMarks, err := e.job.Ledger.HasApplicationMarks(ctx)
 	if err != nil {
 		return "", err
 	}

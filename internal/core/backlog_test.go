@@ -7,7 +7,7 @@ import (
 )
 
 func TestBacklogSendsOneAtATimeUntilASuccess(t *testing.T) {
-	b := core.NewBacklog(1)
+	b := core.NewRetryQueue(1)
 	for i := range 1000 {
 		task := core.NewTask(i)
 		b.Schedule(&task, core.Instant(i))

@@ -31,5 +31,7 @@ func (s *Shutdown) WorkDeadline(l *Lease, margin time.Duration) Instant {
 // WorkStopped restarts the retry period, so that waiting for work doesn't use up the time for releasing its lock.
 func (s *Shutdown) WorkStopped(now Instant) { s.retryUntil = max(s.retryUntil, now.Add(MaxRetry)) }
 
-// GivesUp reports whether to drop the releases in a backlog. They are never dropped while the server responds.
-func (s *Shutdown) GivesUp(now Instant, b *Backlog) bool { return b.isFailing && now >= s.retryUntil }
+// GivesUp reports whether to drop the releases in a retry queue. They are never dropped while the server responds.
+func (s *Shutdown) GivesUp(now Instant, b *RetryQueue) bool {
+	return b.isFailing && now >= s.retryUntil
+}

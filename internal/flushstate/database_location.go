@@ -98,7 +98,7 @@ const maxIdleCommits = 3
 
 // IsOldCopy reports whether a database is too far behind to be a promoted replica. Its ancestors can't show that, because a
 // clone, or a dump that includes the replication position, has the same ones. written is the Redis position in its checkpoint.
-func IsOldCopy(written, latest Position, missingCommits int64) bool {
+func IsOldCopy(written, latest RedisPosition, missingCommits int64) bool {
 	if missingCommits <= maxIdleCommits || written.At == 0 {
 		return false
 	}

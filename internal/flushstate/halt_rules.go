@@ -43,7 +43,7 @@ type MissingKeys struct {
 // commits with the rows, is older than the database expects.
 type Rollback struct {
 	Server          Server
-	Found, Expected Position
+	Found, Expected RedisPosition
 	IsOfAnchor      bool // the position is from an anchor: a key that has only the position of one primary of a cluster
 	IsAccepted      bool // by an operator
 }
@@ -78,7 +78,7 @@ func (e *LossEvidence) judgeRollback() Verdict {
 
 // lacksOnlyAnchorKey reports whether the anchor was evicted or deleted. The canary keys show whether all keys are gone.
 func (r *Rollback) lacksOnlyAnchorKey() bool {
-	anchorMissing := r.IsOfAnchor && r.Found == Position{}
+	anchorMissing := r.IsOfAnchor && r.Found == RedisPosition{}
 	sameStream := r.Server.Stream == r.Expected.Stream
 	if !anchorMissing || !sameStream {
 		return false

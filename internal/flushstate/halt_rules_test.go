@@ -13,7 +13,7 @@ var (
 )
 
 // The rows have a position of this time, on a server with this stream. A failover may go back to the floor.
-var written = Position{Epoch: 1, At: 5000e6, Floor: 4960e6, NextFloor: 4990e6, Stream: "aaaaaaaaaaaa"}
+var written = RedisPosition{Epoch: 1, At: 5000e6, Floor: 4960e6, NextFloor: 4990e6, Stream: "aaaaaaaaaaaa"}
 
 // What servers say about their past.
 var (
@@ -26,7 +26,7 @@ var (
 )
 
 func (e LossEvidence) lacksWrites(s Server, d time.Duration) LossEvidence {
-	e.Rollback = &Rollback{Server: s, Expected: written, Found: Position{Epoch: 1, At: written.At - d.Microseconds()}}
+	e.Rollback = &Rollback{Server: s, Expected: written, Found: RedisPosition{Epoch: 1, At: written.At - d.Microseconds()}}
 	return e
 }
 

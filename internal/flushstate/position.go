@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A Position is a point in the history of one Redis server. Its times are in microseconds, by that server's clock.
+// A RedisPosition is a point in the history of one Redis server. Its times are in microseconds, by that server's clock.
 // A worker advances it after reading values, and commits it with their rows.
-type Position struct {
+type RedisPosition struct {
 	Epoch int64 // of the worker, so that a former one can't catch up with its successor
 	At    int64
 
@@ -30,17 +30,17 @@ const powerCutLoss = 5 * time.Second
 const StreamLength = 12
 
 // ParsePosition is the reverse of Position.String. Missing fields are zero.
-func ParsePosition(text string) (p Position) {
+func ParsePosition(text string) (p RedisPosition) {
 	_, _ = fmt.Sscan(text, &p.Epoch, &p.At, &p.Floor, &p.NextFloor, &p.Stream) // Redis keeps only the first two
 	return p
 }
 
-func (p Position) String() string {
+func (p RedisPosition) String() string {
 	return fmt.Sprint(p.Epoch, p.At, p.Floor, p.NextFloor) + " " + p.Stream
 }
 
 // IsBehind reports whether p comes before another position.
-func (p Position) IsBehind(other Position) bool {
+func (p RedisPosition) IsBehind(other RedisPosition) bool {
 	return cmp.Or(cmp.Compare(p.Epoch, other.Epoch), cmp.Compare(p.At, other.At)) < 0
 }
 
@@ -51,7 +51,7 @@ func (p Position) IsBehind(other Position) bool {
 //	130  10     100        the same window
 //	160  100    160        the window is full
 //	190  100    160        the same window; Floor is now three times FailoverLoss before At
-func (p Position) Then(next Position) Position {
+func (p RedisPosition) Then(next RedisPosition) RedisPosition {
 	switch window := FailoverLoss.Microseconds(); {
 	case next.At-p.At > window: // after an idle time
 		next.Floor = p.At
@@ -111,7 +111,7 @@ func ParseServer(info string, now int64) Server {
 // HasLostOnlyLastWrites reports whether the server lacks only the last seconds before the expected position, and nothing
 // newer can be had: it is a promoted replica of the same primary, or it has started from its append-only file. A server
 // that has started from a snapshot can have the ID of its former stream too, so its age counts as well.
-func (s Server) HasLostOnlyLastWrites(found, expected Position) bool {
+func (s Server) HasLostOnlyLastWrites(found, expected RedisPosition) bool {
 	hasRestartedFromDisk := !s.WasReplica && s.StartedBy > expected.At
 	switch {
 	case found.At < expected.Floor:
@@ -130,7 +130,7 @@ func (s Server) HasLostOnlyLastWrites(found, expected Position) bool {
 // long one, Then sets NextFloor to At. So if NextFloor is among the lost seconds, any distance is plausible. An idle time of up
 // to FailoverLoss leaves no such trace, and is always allowed for. If the expected At is 190 s and its NextFloor 160 s, a
 // server at 160 s fits, and one at 130 s does not.
-func fitsPowerCut(found, expected Position) bool {
+func fitsPowerCut(found, expected RedisPosition) bool {
 	mayFollowIdleTime := expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
 	return mayFollowIdleTime || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds()
 }

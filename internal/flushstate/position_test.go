@@ -6,7 +6,7 @@ import (
 )
 
 func TestPositionRoundTrip(t *testing.T) {
-	for _, p := range []Position{{}, {Epoch: 3, At: 7}, {3, 1_800_000_000_000_000, 5, 6, "0123456789ab"}} {
+	for _, p := range []RedisPosition{{}, {Epoch: 3, At: 7}, {3, 1_800_000_000_000_000, 5, 6, "0123456789ab"}} {
 		if got := ParsePosition(p.String()); got != p {
 			t.Errorf("%q is read as %+v", p, got)
 		}
@@ -17,13 +17,13 @@ func TestPositionRoundTrip(t *testing.T) {
 func TestFloorKeepsTheLastSeconds(t *testing.T) {
 	window := FailoverLoss.Microseconds()
 	for _, step := range []time.Duration{100 * time.Millisecond, 7 * time.Second, 29 * time.Second, 31 * time.Second, time.Hour} {
-		history := []Position{{Epoch: 1, At: 1e15}}
+		history := []RedisPosition{{Epoch: 1, At: 1e15}}
 		for n := range 2000 {
 			last, pause := history[len(history)-1], step
 			if n%700 == 0 {
 				pause = 24 * time.Hour
 			}
-			history = append(history, last.Then(Position{Epoch: 1, At: last.At + pause.Microseconds()}))
+			history = append(history, last.Then(RedisPosition{Epoch: 1, At: last.At + pause.Microseconds()}))
 			expected := history[len(history)-1]
 			for i := len(history) - 2; i >= max(0, len(history)-1200); i-- {
 				lost := expected.At - history[i+1].At
@@ -37,7 +37,7 @@ func TestFloorKeepsTheLastSeconds(t *testing.T) {
 
 func TestHasLostLastWrites(t *testing.T) {
 	const now = 2000 * 1e6
-	found, expected := Position{At: 1890 * 1e6}, Position{At: 1900 * 1e6, Stream: "aaaaaaaaaaaa"}
+	found, expected := RedisPosition{At: 1890 * 1e6}, RedisPosition{At: 1900 * 1e6, Stream: "aaaaaaaaaaaa"}
 	const promoted, other = "master_replid2:aaaaaaaaaaaaffff\r\n", "master_replid2:0000000000000000\r\n"
 	for info, want := range map[string]bool{
 		"uptime_in_seconds:500\r\n" + promoted:                                true,
@@ -97,7 +97,7 @@ func TestLocationsAdmit(t *testing.T) {
 }
 
 func TestIsOldCopy(t *testing.T) {
-	at := func(d time.Duration) Position { return Position{At: (1000*time.Hour + d).Microseconds()} }
+	at := func(d time.Duration) RedisPosition { return RedisPosition{At: (1000*time.Hour + d).Microseconds()} }
 	for name, c := range map[string]struct {
 		behind  time.Duration
 		lacking int64

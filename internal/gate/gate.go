@@ -116,7 +116,7 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 	now := time.Now()
 	g.mu.Lock()
 	g.noticeSilenceLocked(now)
-	if g.waiting.isEmpty() && g.hasRoomLocked(now, priority != Backlog) {
+	if g.waiting.isEmpty() && g.hasRoomLocked(now, priority != PriorityRetry) {
 		defer g.mu.Unlock()
 		return g.issuePassLocked(now, deadline), nil
 	}
@@ -198,17 +198,17 @@ func (g *Gate) isCatchingUp(now time.Time) bool {
 
 // noticeBacklogLocked begins or prolongs the catching up. A few retries must not slow down a healthy client.
 func (g *Gate) noticeBacklogLocked(now time.Time) {
-	hasLargeBacklog := g.waiting.byPriority[Backlog].Len() > smallBacklog
+	hasLargeBacklog := g.waiting.byPriority[PriorityRetry].Len() > smallBacklog
 	isStillBehind := g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current
 	if hasLargeBacklog || isStillBehind {
 		g.prolongCatchUp(now)
 	}
 }
 
-// smallBacklog is how many requests with the priority Backlog may wait without a sign that requests have piled up.
+// smallBacklog is how many requests with PriorityRetry may wait without a sign that requests have piled up.
 const smallBacklog = 4
 
-// hasRoomLocked reports whether one more request may be sent now. isNew means that its priority is not Backlog.
+// hasRoomLocked reports whether one more request may be sent now. isNew means that its priority is not PriorityRetry.
 func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
 	if g.Failure() != nil || !g.limit.fitsPool(g.inFlight) {
 		return false

@@ -170,7 +170,7 @@ func TestBacklogGoesLastAndOpensFewConnections(t *testing.T) {
 
 func TestOrderOfPriorities(t *testing.T) {
 	withServer(t, 1, func(t *testing.T, s *server) {
-		for i, p := range []gate.Priority{gate.Normal, gate.Backlog, gate.Normal, gate.Urgent} {
+		for i, p := range []gate.Priority{gate.PriorityNormal, gate.PriorityRetry, gate.PriorityNormal, gate.PriorityUrgent} {
 			s.calls.Go(func() { _ = s.send(gate.WithPriority(t.Context(), p), "abcd"[i:i+1], time.Second) })
 			synctest.Wait()
 		}
@@ -184,7 +184,7 @@ func TestOrderOfPriorities(t *testing.T) {
 func TestBusyClientGetsToItsBacklog(t *testing.T) {
 	withServer(t, 1, func(t *testing.T, s *server) {
 		s.load("new", ms, 100*ms, time.Hour)
-		if err := s.send(gate.WithPriority(t.Context(), gate.Backlog), "undo", 20*roundTrip); err != nil {
+		if err := s.send(gate.WithPriority(t.Context(), gate.PriorityRetry), "undo", 20*roundTrip); err != nil {
 			t.Error(err)
 		}
 	})
@@ -207,7 +207,7 @@ func TestLimitFollowsTheCallers(t *testing.T) {
 
 func TestBurstGoesAtOnce(t *testing.T) {
 	withServer(t, 0, func(t *testing.T, s *server) {
-		for _, before := range []gate.Priority{gate.Normal, gate.Backlog} { // a late undo is no outage
+		for _, before := range []gate.Priority{gate.PriorityNormal, gate.PriorityRetry} { // a late undo is no outage
 			time.Sleep(time.Minute)
 			_ = s.send(gate.WithPriority(t.Context(), before), "calm", time.Second)
 			if failed := s.countErrors(s.load("burst", time.Microsecond, ms, roundTrip+ms), isError); failed > 0 {
@@ -222,7 +222,7 @@ func TestPiledUpRenewalsGoSoon(t *testing.T) {
 		s.change(func() { s.isSilent = true })
 		s.load("lost", roundTrip, 2*roundTrip, 400*ms)
 		for range 500 {
-			s.calls.Go(func() { _ = s.send(gate.WithPriority(t.Context(), gate.Urgent), "renewal", time.Hour) })
+			s.calls.Go(func() { _ = s.send(gate.WithPriority(t.Context(), gate.PriorityUrgent), "renewal", time.Hour) })
 		}
 		time.Sleep(time.Second)
 		s.change(func() { s.isSilent = false })

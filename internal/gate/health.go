@@ -118,7 +118,7 @@ func (g *Gate) noteAnswerLocked(now time.Time) {
 	if g.Failure() != nil && !wasConnecting {
 		g.reopenedAt = now
 		if now.Sub(g.quietSince) >= g.maxSilence() {
-			g.waiting.moveToBacklog() // after a long failure, new requests go before those that have piled up
+			g.waiting.demoteToRetry() // after a long failure, new requests go before those that have piled up
 		}
 		g.prolongCatchUp(now)
 	}

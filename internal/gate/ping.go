@@ -86,7 +86,7 @@ func (g *Gate) startPingsLocked(now time.Time) {
 // ping opens the gate if the server answers. Otherwise the requests that were waiting at its start get its error, as they
 // would have got it themselves. A short ping that runs out of time proves nothing. It has the key and the context values of w.
 func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
-	ctx, cancel := context.WithDeadline(WithPriority(context.WithoutCancel(w.ctx), Normal), began.Add(timeout))
+	ctx, cancel := context.WithDeadline(WithPriority(context.WithoutCancel(w.ctx), PriorityNormal), began.Add(timeout))
 	defer cancel()
 	err := script.OrLeave(ctx, func() error { return g.client.Ping(ctx, w.key, kind) }) // a client may ignore ctx while it connects
 	now := time.Now()

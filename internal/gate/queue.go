@@ -11,9 +11,9 @@ import (
 type Priority int
 
 const (
-	Normal  Priority = iota
-	Urgent           // renews a lease, or lets other requests travel together
-	Backlog          // repeats or undoes a request that has failed, or has waited through a failure
+	PriorityNormal Priority = iota
+	PriorityUrgent          // renews a lease, or lets other requests travel together
+	PriorityRetry           // repeats or undoes a request that has failed, or has waited through a failure
 )
 
 type priorityKey struct{}
@@ -49,13 +49,15 @@ const backlogTurn = 16
 
 // queues has the waiters of a gate, in their order.
 type queues struct {
-	byPriority [Backlog + 1]list.List
+	byPriority [PriorityRetry + 1]list.List
 	popped     int
 }
 
-func (q *queues) countNew() int { return q.byPriority[Urgent].Len() + q.byPriority[Normal].Len() }
+func (q *queues) countNew() int {
+	return q.byPriority[PriorityUrgent].Len() + q.byPriority[PriorityNormal].Len()
+}
 
-func (q *queues) isEmpty() bool { return q.countNew() == 0 && q.byPriority[Backlog].Len() == 0 }
+func (q *queues) isEmpty() bool { return q.countNew() == 0 && q.byPriority[PriorityRetry].Len() == 0 }
 
 func (q *queues) push(w *waiter, p Priority) {
 	w.queue = &q.byPriority[p]
@@ -68,22 +70,22 @@ func (q *queues) remove(w *waiter) { w.queue.Remove(w.element) }
 // pop removes the waiter whose turn it is. There must be one.
 func (q *queues) pop() *waiter {
 	q.popped++
-	isBacklogsTurn := q.popped%backlogTurn == 0 && q.byPriority[Backlog].Len() > 0
-	p := Backlog
+	isBacklogsTurn := q.popped%backlogTurn == 0 && q.byPriority[PriorityRetry].Len() > 0
+	p := PriorityRetry
 	switch {
-	case q.byPriority[Urgent].Len() > 0:
-		p = Urgent
-	case q.byPriority[Normal].Len() > 0 && !isBacklogsTurn:
-		p = Normal
+	case q.byPriority[PriorityUrgent].Len() > 0:
+		p = PriorityUrgent
+	case q.byPriority[PriorityNormal].Len() > 0 && !isBacklogsTurn:
+		p = PriorityNormal
 	}
 	queue := &q.byPriority[p]
 	return queue.Remove(queue.Front()).(*waiter)
 }
 
-// moveToBacklog gives all normal waiters the priority of a backlog.
-func (q *queues) moveToBacklog() {
-	for normal := &q.byPriority[Normal]; normal.Len() > 0; {
-		q.push(normal.Remove(normal.Front()).(*waiter), Backlog)
+// demoteToRetry gives all normal waiters PriorityRetry.
+func (q *queues) demoteToRetry() {
+	for normal := &q.byPriority[PriorityNormal]; normal.Len() > 0; {
+		q.push(normal.Remove(normal.Front()).(*waiter), PriorityRetry)
 	}
 }
 
@@ -104,6 +106,6 @@ func (q *queues) rejectUpTo(came time.Time, err error) {
 
 // latest returns the last waiter with the highest priority. There must be a waiter.
 func (q *queues) latest() *waiter {
-	last := cmp.Or(q.byPriority[Urgent].Back(), q.byPriority[Normal].Back(), q.byPriority[Backlog].Back())
+	last := cmp.Or(q.byPriority[PriorityUrgent].Back(), q.byPriority[PriorityNormal].Back(), q.byPriority[PriorityRetry].Back())
 	return last.Value.(*waiter)
 }

@@ -108,7 +108,7 @@ func (l *Layout) StartSurvey(ctx context.Context) <-chan struct{} {
 	ended := make(chan struct{})
 	l.tasks.Start(func() {
 		defer l.isSurveying.Store(false)
-		found, _ := l.survey.Find(gate.WithPriority(l.tasks.WithValuesOf(ctx), gate.Urgent)) // after an error, the spread stays unknown
+		found, _ := l.survey.Find(gate.WithPriority(l.tasks.WithValuesOf(ctx), gate.PriorityUrgent)) // after an error, the spread stays unknown
 		close(ended)
 		if found == script.SpreadUnknown { // isSurveying stays set, so that a failed survey is not repeated at once
 			_ = backoff.Sleep(l.tasks.Context(), time.Second, nil)

@@ -14,8 +14,8 @@ const MaxBytes = 8 << 20
 // A Batch is a page of dirty keys and the rows built from them. The zero Batch can only collect Rows and Parks.
 type Batch struct {
 	ledger.Page
-	Size  int  // the limit for dirty keys and, separately, for consumed entries
-	IsCut bool // some values, or the rest of a stream, are left for the next batch
+	Size      int  // the limit for dirty keys and, separately, for consumed entries
+	Truncated bool // some values, or the rest of a stream, are left for the next batch
 
 	Rows          []Row
 	Parks         []Parking
@@ -31,10 +31,10 @@ type Batch struct {
 	Pages       []KeyPage
 	MarksToTake map[*route.Route][]Key
 
-	Committed   []Row             // the rows whose transactions have committed
-	Forgotten   []*rows.Item      // items to evict from the pager's cache, because their rows are deferred or deleted
-	Waiting     map[string]string // Redis keys with deferred rows; for a stream, the value is the first deferred ID
-	HasBusyRows bool              // some of the deferred rows are locked by another transaction
+	Committed     []Row             // the rows whose transactions have committed
+	Forgotten     []*rows.Item      // items to evict from the pager's cache, because their rows are deferred or deleted
+	Waiting       map[string]string // Redis keys with deferred rows; for a stream, the value is the first deferred ID
+	HasLockedRows bool              // some of the deferred rows are locked by another transaction
 
 	mayDrop    map[*route.Route]bool // see LimitDrops
 	tailsByKey map[string]*Tail      // index of Tails, built on first use
@@ -211,7 +211,7 @@ func ignoresClock(row *Row) bool {
 	if mapper.WithoutClock == nil || row.Route.IsCustom() {
 		return false
 	}
-	if row.Item == nil && row.Mark.IsOfApplication() {
+	if row.Item == nil && row.Mark.IsFromApplication() {
 		return false // the application's mark counts as a change of the whole key, but not of each entry
 	}
 	if mapper.HasOnlyClock() {
@@ -242,7 +242,7 @@ func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 // Postpone leaves unread keys for the next batch.
 func (b *Batch) Postpone(unread []Key) {
 	if len(unread) > 0 {
-		b.IsCut = true
+		b.Truncated = true
 		b.DropMarks(KeyNames(unread))
 	}
 }
@@ -305,7 +305,7 @@ func (b *Batch) DeferRow(row *Row) {
 
 // DeferLockedRow is like DeferRow, but later stream entries for the same table row wait behind this one.
 func (b *Batch) DeferLockedRow(row *Row) {
-	b.HasBusyRows = true
+	b.HasLockedRows = true
 	b.holdEntry(row, waitBehind)
 	b.keepDirty(row)
 }

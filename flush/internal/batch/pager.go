@@ -105,7 +105,7 @@ func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, read *source.It
 	}
 	b.Pages = append(b.Pages, page)
 	if page.Next != "" {
-		b.IsCut = true
+		b.Truncated = true
 		return
 	}
 	b.addContents(r, m, page.seen)

@@ -116,15 +116,15 @@ func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 	}
 	b.Tails = append(b.Tails, tail)
 	if entries.HasMore {
-		b.IsCut = true
+		b.Truncated = true
 	}
 }
 
 // IsAhead reports whether the read started beyond a deferred entry, in which case Before isn't the stored cursor.
 func (t *Tail) IsAhead() bool { return t.progress != nil && t.progress.resumeAfter != "" }
 
-// ReadsOn reports whether the next batch continues after this tail even though an entry is deferred.
-func (t *Tail) ReadsOn() bool {
+// ContinuesRound reports whether the next batch continues after this tail even though an entry is deferred.
+func (t *Tail) ContinuesRound() bool {
 	if !t.hasDeferredEntries() || !t.HasMore || t.Route.IsCustom() {
 		return false
 	}
@@ -205,7 +205,7 @@ func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r 
 			others = append(others, key)
 			continue
 		}
-		if b.IsCut { // the batch is large enough
+		if b.Truncated { // the batch is large enough
 			b.Postpone([]Key{key})
 			continue
 		}
@@ -241,7 +241,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 }
 
 func (s *streamProgress) advance(tail *Tail) {
-	if tail.ReadsOn() { // depends on s, so it must come before the other updates
+	if tail.ContinuesRound() { // depends on s, so it must come before the other updates
 		s.resumeAfter = tail.Last
 		s.holds = tail.holds
 	} else {

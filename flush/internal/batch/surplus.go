@@ -271,7 +271,7 @@ func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string,
 		if err != nil {
 			return nil, err
 		}
-		if err := j.Ledger.EachLeftListed(ctx, reader.Changed, add); err != nil {
+		if err := j.Ledger.EachStagedChange(ctx, reader.Changed, add); err != nil {
 			return nil, err
 		}
 	}

@@ -65,7 +65,7 @@ func (b *Batch) DateWaitingMarks() map[string]int64 {
 	for i := range b.Tails { // the new entries of streams
 		tail := &b.Tails[i]
 		tail.times.NotePart(readAt, b.waitingEntries[tail.Mark.Key])
-		if len(tail.times.current.pendingSince) > 0 && !tail.ReadsOn() {
+		if len(tail.times.current.pendingSince) > 0 && !tail.ContinuesRound() {
 			sawAllEntries := !tail.HasMore && !tail.Route.IsCustom()
 			times[tail.Mark.Key] = tail.times.EndRound(sawAllEntries)
 		}

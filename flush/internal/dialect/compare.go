@@ -16,9 +16,9 @@ func IsSameRow(a, b []any) bool { return slices.EqualFunc(a, b, isSameStored) }
 // isSameStored compares two values that were read, which may be Unreadable.
 func isSameStored(a, b any) bool { return value.Equal(a, b) || reflect.DeepEqual(a, b) }
 
-// Respell replaces each value in have by its counterpart in want if the database says that they differ only in
+// IgnoreFormatDifferences replaces each value in have by its counterpart in want if the database says that they differ only in
 // formatting. want[n] and have[n] must have the same key.
-func (db *DB) Respell(ctx context.Context, q Queryer, t *Table, want, have [][]any) error {
+func (db *DB) IgnoreFormatDifferences(ctx context.Context, q Queryer, t *Table, want, have [][]any) error {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func (db *DB) Respell(ctx context.Context, q Queryer, t *Table, want, have [][]a
 	return nil
 }
 
-// compareColumn is Respell for column i.
+// compareColumn is IgnoreFormatDifferences for column i.
 func (db *DB) compareColumn(ctx context.Context, q Queryer, p *plan, i int, want, have [][]any) error {
 	if err := ctx.Err(); err != nil {
 		return err

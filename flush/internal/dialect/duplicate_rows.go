@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// FindAmbiguous returns one error per key: the error that an update would get if the key matches several rows, or nil.
-func (db *DB) FindAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]any) ([]error, error) {
+// FindDuplicateRows returns one error per key: the error that an update would get if the key matches several rows, or nil.
+func (db *DB) FindDuplicateRows(ctx context.Context, q Queryer, t *Table, keys [][]any) ([]error, error) {
 	reasons := make([]error, len(keys))
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
 		return markDuplicateRows(ctx, q, p, keys, reasons)
@@ -23,11 +23,11 @@ func (db *DB) FindAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]a
 		return reasons, nil
 	}
 	half := len(keys) / 2
-	first, err := db.FindAmbiguous(ctx, q, t, keys[:half])
+	first, err := db.FindDuplicateRows(ctx, q, t, keys[:half])
 	if err != nil {
 		return nil, err
 	}
-	second, err := db.FindAmbiguous(ctx, q, t, keys[half:])
+	second, err := db.FindDuplicateRows(ctx, q, t, keys[half:])
 	return append(first, second...), err
 }
 

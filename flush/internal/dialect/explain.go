@@ -38,8 +38,8 @@ func explainsItself(err error) bool {
 	return errors.Is(err, ErrSkipped) || errors.Is(err, errMerge) || errors.Is(err, errSeveralRows)
 }
 
-// LacksRight reports whether the code of an error says that the user lacks a privilege.
-func (db *DB) LacksRight(code string) bool {
+// LacksPrivilege reports whether the code of an error says that the user lacks a privilege.
+func (db *DB) LacksPrivilege(code string) bool {
 	return slices.Contains(db.server.facts().privilegeCodes, code)
 }
 

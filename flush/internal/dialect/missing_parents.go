@@ -32,12 +32,12 @@ func valuesAt(row []any, positions []int) []any {
 // table, and no reason to drop the entry.
 func (k foreignKey) isMapped() bool { return !slices.Contains(k.positions, notMapped) }
 
-// SomeTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
-const SomeTable = "?"
+// UnknownTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
+const UnknownTable = "?"
 
-// FindOrphans returns, for each row, the table in which its parent row is missing, or "". It only reads.
+// FindMissingParents returns, for each row, the table in which its parent row is missing, or "". It only reads.
 // complete is false if some foreign key couldn't be checked.
-func (db *DB) FindOrphans(ctx context.Context, pool *sql.DB, t *Table, rows [][]any) (missingIn []string, complete bool) {
+func (db *DB) FindMissingParents(ctx context.Context, pool *sql.DB, t *Table, rows [][]any) (missingIn []string, complete bool) {
 	missingIn = make([]string, len(rows))
 	keys, err := db.foreignKeysOf(ctx, pool, t)
 	if err != nil {
@@ -65,9 +65,9 @@ func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
 	return slices.ContainsFunc(p.traits[writeCode], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
 }
 
-// ExcuseStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
+// ExcludeStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
 // a deleted parent. If the lookup fails, it clears all of them.
-func (db *DB) ExcuseStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
+func (db *DB) ExcludeStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
 	if len(t.Key) == 0 {
 		return
 	}
@@ -98,9 +98,9 @@ func (db *DB) ExcuseStoredRows(ctx context.Context, q Queryer, t *Table, rows []
 	}
 }
 
-// BlamesEntry reports whether an error comes from a foreign key whose columns are all mapped, rather than from
+// ViolatesMappedForeignKey reports whether an error comes from a foreign key whose columns are all mapped, rather than from
 // another foreign key or a trigger.
-func (db *DB) BlamesEntry(ctx context.Context, q Queryer, t *Table, rejection error) bool {
+func (db *DB) ViolatesMappedForeignKey(ctx context.Context, q Queryer, t *Table, rejection error) bool {
 	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no entry is blamed
 	return db.namesMappedKey(keys, rejection)
 }
@@ -140,7 +140,7 @@ func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, pare
 // checks wait for those anyway, or if the database can't list them.
 func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string {
 	text := db.server.facts().writersQuery
-	if text == "" || table == SomeTable {
+	if text == "" || table == UnknownTable {
 		return nil
 	}
 	writers, _ := queryColumn[string](ctx, q, text, newTableInfo(db.server, &Table{Name: table}).quotedName)

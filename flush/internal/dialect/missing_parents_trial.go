@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// TryRows is FindOrphans for parents that can't be looked up. It writes one sample row for each combination of
+// TryRows is FindMissingParents for parents that can't be looked up. It writes one sample row for each combination of
 // parents, and rolls back. After an unrelated error, it returns what it has found so far.
 func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (missingIn []string) {
 	keys, _ := db.foreignKeysOf(ctx, pool, t) // without them, no row is an orphan
@@ -89,7 +89,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 		case len(chunk) > 1:
 			chunkSize = len(chunk) / 2
 		case class == BadReference && db.namesMappedKey(keys, err):
-			missingIn = append(missingIn, SomeTable)
+			missingIn = append(missingIn, UnknownTable)
 		default:
 			missingIn = append(missingIn, "")
 		}

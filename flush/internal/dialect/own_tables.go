@@ -82,7 +82,7 @@ func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t takeTable, err 
 		return err
 	}
 	hint := "create it with\n" + t.create
-	if db.LacksRight(code(err)) {
+	if db.LacksPrivilege(code(err)) {
 		hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.privilege, t.name)
 	}
 	return fmt.Errorf("%w; take mappings require this table, with the privileges SELECT, INSERT and %s; %s", err, t.privilege, hint)

@@ -180,7 +180,7 @@ func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []
 	if len(undecided) == 0 {
 		return nil
 	}
-	if err := w.db.Respell(ctx, w.tx, p.table, want, have); err != nil {
+	if err := w.db.IgnoreFormatDifferences(ctx, w.tx, p.table, want, have); err != nil {
 		return err
 	}
 	for i, n := range undecided {

@@ -189,7 +189,7 @@ func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySk
 // confirmValues returns ErrSkipped unless want and have are equal apart from formatting.
 func (w *writer) confirmValues(ctx context.Context, want, have [][]any) error {
 	p := w.plan
-	if err := w.db.Respell(ctx, w.tx, p.table, want, have); err != nil {
+	if err := w.db.IgnoreFormatDifferences(ctx, w.tx, p.table, want, have); err != nil {
 		return err
 	}
 	for n, row := range want {

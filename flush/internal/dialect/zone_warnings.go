@@ -62,7 +62,7 @@ func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, er
 				return nil, err
 			}
 			if reader != "" {
-				losses = append(losses, fmt.Sprintf("statement %d of sql receives :%s as a local time in %s, but %s interprets it in the session's time zone: "+
+				losses = append(losses, fmt.Sprintf("statement %d of sql receives :%s as a local time in %s, but %s interprets it in the statement's time zone: "+
 					"if the value is used there, remove its stored_in", n+1, param.Name, param.StoredIn, reader))
 			}
 		}

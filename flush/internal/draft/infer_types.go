@@ -48,7 +48,7 @@ func convert(t value.Type, v string) (any, error) {
 	if t != (value.Type{Kind: value.Timestamp}) {
 		return t.Convert(v, calendarRules)
 	}
-	v = value.RespellHour(v)
+	v = value.NormalizeHour(v)
 	if dayOrMonth.MatchString(v) { // see needsDateCast
 		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil {
 			v = value.Spell(day) + "T00:00"

@@ -240,7 +240,7 @@ func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column
 	keys := slices.Concat(cellsOf(listRows(entries, key)), t.listStored(ctx, key, maxCompared))
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	reasons, _ := t.db.Tables.FindAmbiguous(ctx, t.db.Pool, t.describe(key, nil), keys) // the dry run reports an error
+	reasons, _ := t.db.Tables.FindDuplicateRows(ctx, t.db.Pool, t.describe(key, nil), keys) // the dry run reports an error
 	return errors.Join(reasons...) != nil
 }
 

@@ -24,7 +24,7 @@ var (
 
 // haltError returns the error for a halted job.
 func haltError(c ledger.Control) error {
-	if c.HasGoneBack() {
+	if c.IsRolledBack() {
 		return errGoneBack
 	}
 	return ErrEmptied

@@ -22,19 +22,19 @@ type Guard struct {
 	probedSlot atomic.Uint32 // the slot whose canary key was probed last
 }
 
-// CheckIntact reads the control hash, and calls NoticeLoss with it and the slots of keys that were read.
+// CheckIntact reads the control hash, and calls DetectLoss with it and the slots of keys that were read.
 func (g *Guard) CheckIntact(ctx context.Context, keys []string) (ledger.Control, error) {
 	c, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return c, err
 	}
-	return g.NoticeLoss(ctx, c, g.Job.Redis.RemoteSlots(keys))
+	return g.DetectLoss(ctx, c, g.Job.Redis.RemoteSlots(keys))
 }
 
-// NoticeLoss halts the job if Redis has lost the control hash or one of the given hash slots. It returns the updated
+// DetectLoss halts the job if Redis has lost the control hash or one of the given hash slots. It returns the updated
 // control hash, and an error that matches ErrPaused if the job is halted or a load is running. It also creates the canary
 // keys if necessary, so that no batch or scan runs without them.
-func (g *Guard) NoticeLoss(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
+func (g *Guard) DetectLoss(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
 	c, err := g.haltIfKeysLost(ctx, c, slots)
 	g.logLosses(c) // even if the check failed partway
 	if err != nil {
@@ -127,7 +127,7 @@ func (g *Guard) ProbeCanaries(ctx context.Context, c ledger.Control) error {
 	g.probedSlot.Store(uint32(slots[len(slots)-1]))
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
-	if _, err := g.NoticeLoss(ctx, c, slots); errors.Is(err, ErrPaused) {
+	if _, err := g.DetectLoss(ctx, c, slots); errors.Is(err, ErrPaused) {
 		return err
 	}
 	return nil
@@ -168,7 +168,7 @@ func (g *Guard) IsEmptied(ctx context.Context, db Database) (bool, error) {
 	if c.Database() == "" {
 		return g.IsLost(ctx, db, c)
 	}
-	rolledBack, err := g.HasGoneBack(ctx, db, c)
+	rolledBack, err := g.IsRolledBack(ctx, db, c)
 	if err != nil {
 		return false, err
 	}

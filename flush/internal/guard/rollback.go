@@ -23,7 +23,7 @@ type rollback struct {
 
 // findRollbacks compares each anchor with its recorded position, and then the control hash with the position that was
 // written to the database.
-func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flushstate.Position) (list []rollback, err error) {
+func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flushstate.RedisPosition) (list []rollback, err error) {
 	anchors := c.Anchors()
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		found, err := g.Job.Ledger.ReadAnchor(ctx, slot)
@@ -166,8 +166,8 @@ func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control
 	return g.findRollbacks(ctx, c, flushstate.ParsePosition(checkpoint.Position))
 }
 
-// HaltIfGoneBack halts the job if a Redis rollback requires it, and returns the updated control hash.
-func (g *Guard) HaltIfGoneBack(ctx context.Context, db Database, c ledger.Control) (ledger.Control, error) {
+// HaltIfRolledBack halts the job if a Redis rollback requires it, and returns the updated control hash.
+func (g *Guard) HaltIfRolledBack(ctx context.Context, db Database, c ledger.Control) (ledger.Control, error) {
 	list, err := g.readRollbacks(ctx, db, c)
 	if err != nil {
 		return c, err
@@ -175,11 +175,11 @@ func (g *Guard) HaltIfGoneBack(ctx context.Context, db Database, c ledger.Contro
 	return g.haltForRollbacks(ctx, c, list)
 }
 
-// HasGoneBack reports whether the job is halted because Redis was rolled back, or will be as soon as a worker
+// IsRolledBack reports whether the job is halted because Redis was rolled back, or will be as soon as a worker
 // notices that. It writes nothing.
-func (g *Guard) HasGoneBack(ctx context.Context, db Database, c ledger.Control) (bool, error) {
+func (g *Guard) IsRolledBack(ctx context.Context, db Database, c ledger.Control) (bool, error) {
 	if c.IsHalted() {
-		return c.HasGoneBack(), nil
+		return c.IsRolledBack(), nil
 	}
 	list, err := g.readRollbacks(ctx, db, c)
 	if err != nil {

@@ -77,7 +77,7 @@ func (g *Guard) challenge(ctx context.Context) challengeResult {
 	if !status.HasActiveWorker() {
 		return challengeUnanswered
 	}
-	ours, err := g.Job.Ledger.RequestAnswer(ctx)
+	ours, err := g.Job.Ledger.IssueChallenge(ctx)
 	if err != nil {
 		return challengeUnanswered
 	}

@@ -29,11 +29,11 @@ type Tracker struct {
 	claim int64 // the epoch with which the worker has claimed the database
 
 	// Owned by the goroutine that reads batches.
-	epoch       int64               // of new positions
-	position    flushstate.Position // the latest one that the database has or may get
-	isBehind    bool                // a server was behind its expected position
-	stream      string              // the replication ID of Redis, from before the values of the next batch were read
-	primaries   []string            // the primary of each slot; nil unless the job has anchors
+	epoch       int64                    // of new positions
+	position    flushstate.RedisPosition // the latest one that the database has or may get
+	isBehind    bool                     // a server was behind its expected position
+	stream      string                   // the replication ID of Redis, from before the values of the next batch were read
+	primaries   []string                 // the primary of each slot; nil unless the job has anchors
 	primariesAt time.Time
 
 	// Owned by the goroutine that writes batches.
@@ -117,9 +117,9 @@ func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uin
 	return slices.Sorted(maps.Values(chosen))
 }
 
-func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []int) (map[int]flushstate.Position, error) {
+func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []int) (map[int]flushstate.RedisPosition, error) {
 	expected := c.Anchors()
-	positions, err := source.AskEach(slots, func(slot int) (flushstate.Position, error) {
+	positions, err := source.MapConcurrently(slots, func(slot int) (flushstate.RedisPosition, error) {
 		p, _, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 			Slot: slot, Epoch: max(t.epoch, expected[slot].Epoch), Expected: expected[slot], After: c.AcceptedAt(),
 		})
@@ -128,7 +128,7 @@ func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []
 	if err != nil {
 		return nil, err
 	}
-	anchors := make(map[int]flushstate.Position, len(positions))
+	anchors := make(map[int]flushstate.RedisPosition, len(positions))
 	for i, p := range positions {
 		anchors[slots[i]] = p
 	}
@@ -331,7 +331,7 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 			return err
 		}
 	}
-	anchors := make(map[int]flushstate.Position)
+	anchors := make(map[int]flushstate.RedisPosition)
 	for _, r := range list {
 		next, _, err := g.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 			Slot: r.slot, Epoch: max(t.epoch, r.Expected.Epoch), Expected: r.Expected, After: c.AcceptedAt(), IsForced: true,
@@ -348,7 +348,7 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 }
 
 // spreadAnchors gives each primary one anchor, also after slots have moved. It adds its changes to anchors.
-func (t *Tracker) spreadAnchors(ctx context.Context, c ledger.Control, anchors map[int]flushstate.Position) {
+func (t *Tracker) spreadAnchors(ctx context.Context, c ledger.Control, anchors map[int]flushstate.RedisPosition) {
 	if t.guard.Job.Routes.OnlyTake() || !c.HasCanaries() {
 		return
 	}

@@ -28,8 +28,8 @@ const (
 	// CheckInterval is how often a standby checks that it could work.
 	CheckInterval = 5 * time.Second
 
-	// PollRest is the ratio of sleep to work when polling. It limits polling to a tenth of the time, whatever the data size.
-	PollRest = 9
+	// PollSleepFactor is the ratio of sleep to work when polling. It limits polling to a tenth of the time, whatever the data size.
+	PollSleepFactor = 9
 )
 
 // A Job is one flush, as one process sees it. It is safe for concurrent use.

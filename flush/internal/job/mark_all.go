@@ -43,9 +43,9 @@ func (j *Job) MarkAllKeys(ctx context.Context, table string, afterPart func(Mark
 		return nil
 	}
 	err = j.WalkKeysWith(ctx, routes, WalkOptions{Restart: restart}, func(i int, keys []string, share float64) error {
-		var starts []ledger.Position
+		var starts []ledger.StreamCursor
 		if routes[i].Mapper.Type == rows.Stream {
-			starts = lists.Map(keys, func(key string) ledger.Position { return ledger.Position{Stream: key} })
+			starts = lists.Map(keys, func(key string) ledger.StreamCursor { return ledger.StreamCursor{Stream: key} })
 		}
 		if err := j.Ledger.RewindStreams(ctx, starts...); err != nil {
 			return err

@@ -38,8 +38,8 @@ func (l *Ledger) MarkListed(ctx context.Context, set string, members, keys []str
 	return l.markStaged(ctx, set, keys, slices.Repeat([]string{token}, len(keys)))
 }
 
-// MarkLeftListed marks the keys that a failed MarkListed has removed from a set, and returns their number.
-func (l *Ledger) MarkLeftListed(ctx context.Context, set string) (marked int, err error) {
+// MarkStagedChanges marks the keys that a failed MarkListed has removed from a set, and returns their number.
+func (l *Ledger) MarkStagedChanges(ctx context.Context, set string) (marked int, err error) {
 	err = l.scanHash(ctx, l.stagingHash(set), func(keys, tokens []string) error {
 		marked += len(keys)
 		return l.markStaged(ctx, set, keys, tokens)
@@ -47,8 +47,8 @@ func (l *Ledger) MarkLeftListed(ctx context.Context, set string) (marked int, er
 	return marked, err
 }
 
-// EachLeftListed calls visit with chunks of the keys that were removed from a changed set but may not be marked yet.
-func (l *Ledger) EachLeftListed(ctx context.Context, set string, visit func(keys []string)) error {
+// EachStagedChange calls visit with chunks of the keys that were removed from a changed set but may not be marked yet.
+func (l *Ledger) EachStagedChange(ctx context.Context, set string, visit func(keys []string)) error {
 	return l.scanHash(ctx, l.stagingHash(set), func(keys, _ []string) error {
 		visit(keys)
 		return nil

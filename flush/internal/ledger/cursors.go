@@ -27,11 +27,11 @@ func (l *Ledger) readCursor(ctx context.Context, stream string) (string, error) 
 	return script.Texts(ids)[0], nil
 }
 
-// A Position is an entry of a stream. The ID "" stands for the first entry.
-type Position struct{ Stream, ID string }
+// A StreamCursor is an entry of a stream. The ID "" stands for the first entry.
+type StreamCursor struct{ Stream, ID string }
 
 // RewindStreams moves cursors back, so that the worker reads streams again from these entries on.
-func (l *Ledger) RewindStreams(ctx context.Context, from ...Position) error {
+func (l *Ledger) RewindStreams(ctx context.Context, from ...StreamCursor) error {
 	if len(from) == 0 {
 		return nil
 	}

@@ -27,7 +27,7 @@ func (c Control) beginGeneration() {
 func (l *Ledger) AcceptRestored(ctx context.Context) error {
 	_, err := l.update(ctx, func(c Control) {
 		c.beginGeneration()
-		if c.HasGoneBack() {
+		if c.IsRolledBack() {
 			c.acceptLoss()
 		}
 	})

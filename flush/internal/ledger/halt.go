@@ -158,7 +158,7 @@ func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstat
 // endHalt ends the halt of the whole job. After a rollback, the mappings with take can still halt by themselves, because
 // only an operator may decide to write entries twice.
 func (c Control) endHalt() {
-	wasEmptied := (c.IsHalted() && !c.HasGoneBack()) || c.Database() == ""
+	wasEmptied := (c.IsHalted() && !c.IsRolledBack()) || c.Database() == ""
 	if wasEmptied {
 		c.beginGeneration() // the staged batches are lost too
 	}
@@ -173,8 +173,8 @@ func (c Control) endHalt() {
 // IsHalted reports whether a process has noticed that Redis lost the job's data, and no operator has decided yet.
 func (c Control) IsHalted() bool { return c.fields[fieldHalt] != "" }
 
-// HasGoneBack reports whether the job is halted because Redis has older data than the rows, as opposed to no data.
-func (c Control) HasGoneBack() bool { return c.IsHalted() && c.halt().Lacks != 0 }
+// IsRolledBack reports whether the job is halted because Redis has older data than the rows, as opposed to no data.
+func (c Control) IsRolledBack() bool { return c.IsHalted() && c.halt().Lacks != 0 }
 
 // HaltedSince returns when the halt began.
 func (c Control) HaltedSince() time.Time { return c.halt().Since }
@@ -196,7 +196,7 @@ func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, er
 		// A primary may have lost its staged batches without anyone noticing yet. acceptLoss resets the canary keys, which
 		// would have shown that, so this loss is accepted now too.
 		mayLackStaged := c.HasCanaries() && c.fields[fieldRestored] == ""
-		if isByOperator && (c.HasGoneBack() || mayLackStaged) {
+		if isByOperator && (c.IsRolledBack() || mayLackStaged) {
 			c.beginGeneration()
 		}
 		c.acceptLoss()

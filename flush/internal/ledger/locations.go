@@ -65,8 +65,8 @@ func (c Control) Challenge() (asked, answered int64) {
 	return script.Number(c.fields[fieldChallenge]), script.Number(c.fields[fieldAnswer])
 }
 
-// RequestAnswer sets a new challenge, and returns it.
-func (l *Ledger) RequestAnswer(ctx context.Context) (int64, error) {
+// IssueChallenge sets a new challenge, and returns it.
+func (l *Ledger) IssueChallenge(ctx context.Context) (int64, error) {
 	c, err := l.update(ctx, func(c Control) { c.raiseField(fieldChallenge) })
 	if err != nil {
 		return 0, err

@@ -37,8 +37,8 @@ type Mark struct {
 // IsDelete reports whether the mark records a delete. That includes the combined operation "DU" from intake.lua.
 func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.Version, opDelete) }
 
-// IsOfApplication reports whether the application itself has marked the key. The versions of a worker's marks begin with 0.
-func (m Mark) IsOfApplication() bool { return m.Version != "" && m.Version[0] != '0' }
+// IsFromApplication reports whether the application itself has marked the key. The versions of a worker's marks begin with 0.
+func (m Mark) IsFromApplication() bool { return m.Version != "" && m.Version[0] != '0' }
 
 // A Marker atomically modifies application keys and marks them as dirty. It is safe for concurrent use.
 type Marker struct {
@@ -175,13 +175,13 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 	return states, err
 }
 
-// HasMarksOfApplication reports whether the application itself has marked a key that is not flushed.
-func (l *Ledger) HasMarksOfApplication(ctx context.Context) (bool, error) {
+// HasApplicationMarks reports whether the application itself has marked a key that is not flushed.
+func (l *Ledger) HasApplicationMarks(ctx context.Context) (bool, error) {
 	errFound := errors.New("one mark is enough")
 	err := l.scanHash(ctx, l.keys.Versions, func(_, versions []string) error {
 		for _, version := range versions {
 			mark := Mark{Version: version}
-			if mark.IsOfApplication() {
+			if mark.IsFromApplication() {
 				return errFound
 			}
 		}

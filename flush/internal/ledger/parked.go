@@ -199,7 +199,7 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 	keys := make([]string, len(list))
 	ops := make([]string, len(list))
-	var entries []Position
+	var entries []StreamCursor
 	for i, p := range list {
 		op := opUpdate
 		if (Mark{Version: p.Version}).IsDelete() {
@@ -209,7 +209,7 @@ func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 		ops[i] = strings.ToLower(op) // marks the key whether or not it exists
 		isStreamEntry := p.Entry != "" && p.Kind == ""
 		if isStreamEntry { // rewinding also rewrites the later entries, which is harmless
-			entries = append(entries, Position{Stream: p.Key, ID: p.Entry})
+			entries = append(entries, StreamCursor{Stream: p.Key, ID: p.Entry})
 		}
 	}
 	if err := l.RewindStreams(ctx, entries...); err != nil {

@@ -33,13 +33,13 @@ func (l *Ledger) positionKey(slot int) string {
 }
 
 // Position returns the position of the server that has the control hash.
-func (c Control) Position() flushstate.Position {
+func (c Control) Position() flushstate.RedisPosition {
 	return flushstate.ParsePosition(c.fields[fieldPosition])
 }
 
 // Anchors returns the position that each anchor must have, by its slot.
-func (c Control) Anchors() map[int]flushstate.Position {
-	anchors := make(map[int]flushstate.Position)
+func (c Control) Anchors() map[int]flushstate.RedisPosition {
+	anchors := make(map[int]flushstate.RedisPosition)
 	for field, text := range c.fields {
 		if slot, isAnchor := strings.CutPrefix(field, fieldAnchor); isAnchor {
 			anchors[parseCount(slot)] = flushstate.ParsePosition(text)
@@ -48,10 +48,10 @@ func (c Control) Anchors() map[int]flushstate.Position {
 	return anchors
 }
 
-func anchorFields(anchors map[int]flushstate.Position) (fieldsAndValues []string) {
+func anchorFields(anchors map[int]flushstate.RedisPosition) (fieldsAndValues []string) {
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		text := ""
-		if anchors[slot] != (flushstate.Position{}) {
+		if anchors[slot] != (flushstate.RedisPosition{}) {
 			text = anchors[slot].String()
 		}
 		fieldsAndValues = append(fieldsAndValues, fieldAnchor+strconv.Itoa(slot), text)
@@ -60,7 +60,7 @@ func anchorFields(anchors map[int]flushstate.Position) (fieldsAndValues []string
 }
 
 // RecordAnchors sets some of Anchors. The zero position removes one.
-func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.Position) error {
+func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.RedisPosition) error {
 	if len(anchors) == 0 {
 		return nil
 	}
@@ -68,10 +68,10 @@ func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.P
 }
 
 // ReadAnchor returns the position that an anchor has.
-func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.Position, error) {
+func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.RedisPosition, error) {
 	values, err := l.getFields(ctx, l.positionKey(slot), fieldPosition)
 	if err != nil {
-		return flushstate.Position{}, err
+		return flushstate.RedisPosition{}, err
 	}
 	return flushstate.ParsePosition(script.Texts(values)[0]), nil
 }
@@ -125,7 +125,7 @@ var ErrBehind = errors.New("flush: Redis lacks its last position")
 type Advance struct {
 	Slot     int
 	Epoch    int64
-	Expected flushstate.Position
+	Expected flushstate.RedisPosition
 	After    int64 // the new position is later than this time
 	IsForced bool  // the position moves although the server lacks the expected one
 
@@ -133,7 +133,7 @@ type Advance struct {
 	// and only returns its ID.
 	Stream string
 
-	Anchors map[int]flushstate.Position // to record in the same step; only for source.OwnSlot
+	Anchors map[int]flushstate.RedisPosition // to record in the same step; only for source.OwnSlot
 }
 
 // The layout of the reply of position.lua.
@@ -145,10 +145,10 @@ const (
 )
 
 // AdvancePosition returns the server's resulting position and, for source.OwnSlot, the control hash.
-func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Position, Control, error) {
+func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.RedisPosition, Control, error) {
 	required := a.Expected
 	if a.IsForced {
-		required = flushstate.Position{} // no position is behind this one
+		required = flushstate.RedisPosition{} // no position is behind this one
 	}
 	args := []string{
 		strconv.FormatInt(required.Epoch, 10),

@@ -78,7 +78,7 @@ type LaggingGroup struct{ Stream, Group string }
 // A Misfit is a key that is left in Redis because it doesn't match what its mapping expects.
 type Misfit struct {
 	Key    string
-	Reason string // for rows.Mapper.RefuseMisfit
+	Reason string // for rows.Mapper.ExplainMismatch
 }
 
 func (l *Ledger) stagingLogKey(slot int) string {
@@ -134,7 +134,7 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 		args = append(args, t.Oldest)
 	case rows.Hash:
 		fields, finding := t.Mapper.TakenFields()
-		layout := strconv.Itoa(finding) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.SpellLookups(fields)
+		layout := strconv.Itoa(finding) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.EncodeLookups(fields)
 		args = append(args, layout)
 		args = append(args, fields...)
 	}
@@ -374,10 +374,10 @@ func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
 	return l.setControl(ctx, fieldTakes, "")
 }
 
-// HasFit reports whether these patterns of a mapping have matched items before, even if none was taken.
-func (c Control) HasFit(name, patterns string) bool { return c.fields[fieldFits+name] == patterns }
+// HasMatched reports whether these patterns of a mapping have matched items before, even if none was taken.
+func (c Control) HasMatched(name, patterns string) bool { return c.fields[fieldFits+name] == patterns }
 
-// RecordFit sets HasFit.
-func (l *Ledger) RecordFit(ctx context.Context, name, patterns string) error {
+// RecordMatch sets HasMatched.
+func (l *Ledger) RecordMatch(ctx context.Context, name, patterns string) error {
 	return l.setControl(ctx, fieldFits+name, patterns)
 }

@@ -20,18 +20,18 @@ var (
 
 // A Status is a snapshot of a job's records.
 type Status struct {
-	Dirty, Waiting Backlog
-	Held           []Backlog // in the order of the tables
-	Intake         int       // keys that an application has put into a set, and that have no version yet
-	Versions       int       // keys that have a version, wherever their marks are
+	Dirty, Waiting DirtyCount
+	Held           []DirtyCount // in the order of the tables
+	Intake         int          // keys that an application has put into a set, and that have no version yet
+	Versions       int          // keys that have a version, wherever their marks are
 	Parked         int
 	Epoch          int64
 	Control        Control
 	Reports        []Report
 }
 
-// A Backlog describes the marks of one sorted set.
-type Backlog struct {
+// A DirtyCount describes the marks of one sorted set.
+type DirtyCount struct {
 	Keys   int
 	Oldest time.Duration
 }
@@ -71,8 +71,8 @@ func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 	}
 	now := script.Number(reply[statusTime])
 	s := Status{
-		Dirty:    parseBacklog(now, reply[statusDirty], reply[statusOldestDirty]),
-		Waiting:  parseBacklog(now, deferred[0], deferred[1]),
+		Dirty:    parseDirtyCount(now, reply[statusDirty], reply[statusOldestDirty]),
+		Waiting:  parseDirtyCount(now, deferred[0], deferred[1]),
 		Intake:   parseCount(reply[statusIntake]),
 		Versions: parseCount(reply[statusVersions]),
 		Parked:   parseCount(reply[statusParked]),
@@ -81,7 +81,7 @@ func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 		Reports:  parseReports(now, reply[statusReports]),
 	}
 	for pair := range slices.Chunk(deferred[2:], 2) {
-		s.Held = append(s.Held, parseBacklog(now, pair[0], pair[1]))
+		s.Held = append(s.Held, parseDirtyCount(now, pair[0], pair[1]))
 	}
 	return s, nil
 }
@@ -111,8 +111,8 @@ func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge ti
 	return parseReports(script.Number(v[0]), v[1]), nil
 }
 
-func parseBacklog(now int64, size, oldestScore any) Backlog {
-	b := Backlog{Keys: parseCount(size)}
+func parseDirtyCount(now int64, size, oldestScore any) DirtyCount {
+	b := DirtyCount{Keys: parseCount(size)}
 	if since := script.Number(oldestScore); since > 0 {
 		b.Oldest = ageAt(now, since)
 	}

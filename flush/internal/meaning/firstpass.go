@@ -86,7 +86,7 @@ func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *
 		return recorded
 	case isInherited: // from another job
 		return newEdit(r, inherited)
-	case c.HasFit(r.Name, r.Patterns), isRecordLost: // the mapping is probably not new, and there is nothing to compare it with
+	case c.HasMatched(r.Name, r.Patterns), isRecordLost: // the mapping is probably not new, and there is nothing to compare it with
 		return edit{}
 	}
 	return newEdit(r, []string{}) // a new mapping: all its fields are added

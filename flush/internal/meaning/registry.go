@@ -164,7 +164,7 @@ func (reg *registry) describeMakers(ctx context.Context, c ledger.Control, table
 			continue
 		}
 		makers := slices.DeleteFunc(other.Meanings, func(m Meaning) bool {
-			return m.OnlyUpdates || (table != dialect.SomeTable && !(&dialect.Table{Name: m.Table}).HasName(table))
+			return m.OnlyUpdates || (table != dialect.UnknownTable && !(&dialect.Table{Name: m.Table}).HasName(table))
 		})
 		if len(makers) == 0 {
 			continue

@@ -20,7 +20,7 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 		return rc.readWithOtherFields(ctx, r, lists.Head(keys, sampleEntries))
 	}
 	seen := 0
-	err = rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
+	err = rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
 		entries = append(entries, v.rowsOf(r)...)
 		seen += len(v.Rows) + len(v.Parks) + len(v.ignored)
 		if len(entries) >= sampleEntries || seen >= maxExaminedEntries {

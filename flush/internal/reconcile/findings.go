@@ -67,10 +67,10 @@ func (v *verifier) compare(ctx context.Context, keys []string) error {
 // repair marks the keys of all findings, so that none waits for a scan. The worker parks an unreadable one with the reason.
 func (v *verifier) repair(ctx context.Context, persistent findings) error {
 	records := v.Job.Ledger
-	var starts []ledger.Position
+	var starts []ledger.StreamCursor
 	for key, f := range persistent {
 		if f.firstEntry != "" {
-			starts = append(starts, ledger.Position{Stream: key, ID: f.firstEntry})
+			starts = append(starts, ledger.StreamCursor{Stream: key, ID: f.firstEntry})
 		}
 	}
 	if err := records.RewindStreams(ctx, starts...); err != nil {
@@ -162,7 +162,7 @@ const (
 // isBeingWritten reports whether an unflushed change may be newer than the start of the comparison. With Follow, the
 // worker learns of changes immediately, so that is always true. Otherwise, the first call watches the keys.
 func (v *verifier) isBeingWritten(ctx context.Context) (bool, error) {
-	if v.route.Family[0].Follow {
+	if v.route.Reader().Follow {
 		return true, nil
 	}
 	if v.activity == unwatched {
@@ -220,7 +220,7 @@ func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
 	if err := add(v.findings.keys()); err != nil {
 		return sum, ignoreStop(err)
 	}
-	err = v.Job.WalkKeys(ctx, route.Routes{v.route.Family[0]}, func(_ int, keys []string, _ float64) error {
+	err = v.Job.WalkKeys(ctx, route.Routes{v.route.Reader()}, func(_ int, keys []string, _ float64) error {
 		return add(keys)
 	})
 	return sum, ignoreStop(err)
@@ -228,7 +228,7 @@ func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
 
 // isScanned reports whether a worker will find a key of the mapping that has changed without a mark.
 func (v *verifier) isScanned() bool {
-	reader := v.route.Family[0]
+	reader := v.route.Reader()
 	return reader.IsSearched && slices.Contains(v.opts.Scanned, reader.Name)
 }
 
@@ -242,7 +242,7 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 	if v.route.Mapper.Type == rows.Stream {
 		stored, err = v.Job.Ledger.ReadCursors(ctx, keys)
 	} else {
-		stored, err = v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, keys)
+		stored, err = v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, keys)
 	}
 	if err != nil {
 		return nil, err
@@ -258,7 +258,7 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 
 // computeDigests returns the digest that a scan would give each key, or for a stream its last ID. It is "" for a missing key.
 func (v *verifier) computeDigests(ctx context.Context, keys []string) (digests []string, err error) {
-	r := v.route.Family[0]
+	r := v.route.Reader()
 	if r.Mapper.Type == rows.Stream {
 		return v.Job.Ledger.ReadStreamEnds(ctx, keys)
 	}

@@ -43,7 +43,7 @@ type LoadResult struct {
 	LeftOut     map[string]string // the mappings that need no load, with the reasons
 	Untaken     string            // a key that keeps the job halted, see findKeyAtRiskOfReplay
 	IsAfterLoss bool              // Redis had lost the job's data
-	HasGoneBack bool              // Redis had been restored from an older snapshot, not emptied
+	RolledBack  bool              // Redis had been restored from an older snapshot, not emptied
 }
 
 // A loader stops the workers for one load, and ends the halt afterwards.
@@ -72,7 +72,7 @@ func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOp
 		}
 	}
 	result.IsAfterLoss = l.halted
-	result.HasGoneBack = l.rolledBack
+	result.RolledBack = l.rolledBack
 	result.Tables = []Loaded{}
 	result.LeftOut = make(map[string]string)
 	for _, r := range routes {
@@ -203,7 +203,7 @@ func (l *loader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.rolledBack, err = l.Guard.HasGoneBack(ctx, l.Database(), c)
+	l.rolledBack, err = l.Guard.IsRolledBack(ctx, l.Database(), c)
 	if err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) 
 	if err != nil {
 		return c, err
 	}
-	return l.Guard.HaltIfGoneBack(ctx, l.Database(), c)
+	return l.Guard.HaltIfRolledBack(ctx, l.Database(), c)
 }
 
 // releaseWorkers lets the workers resume, even if ctx is canceled. If it fails, they resume when the lease expires.

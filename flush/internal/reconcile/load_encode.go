@@ -62,7 +62,7 @@ func (t *tableLoader) isForeign(stored []any) bool {
 func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	r := t.route
 	owner, parts := t.Job.Routes.Match(u.key.Key)
-	if owner != r.Family[0] {
+	if owner != r.Reader() {
 		return false
 	}
 	if u.item != nil {
@@ -75,7 +75,7 @@ func (t *tableLoader) mapsBackToRows(u *unit) bool {
 // encodeUnit sets the value of an exact key, and checks that flushing the unit would change no row.
 func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	for _, row := range u.stored {
-		t.route.Mapper.RespellWhole(row)
+		t.route.Mapper.NormalizeWholeHash(row)
 		if i := slices.IndexFunc(row, isUnreadable); i >= 0 {
 			return &rows.BadValue{Column: t.route.Mapper.Column(i).Name,
 				Reason: "the value " + row[i].(dialect.Unreadable).Text + " is invalid for the mapped type: " +

@@ -74,7 +74,7 @@ func (t *tableLoader) checkNames(ctx context.Context) error {
 		}
 		return t.renewLease(ctx)
 	}
-	reader := r.Family[0]
+	reader := r.Reader()
 	err := t.Job.WalkKeys(ctx, route.Routes{reader}, func(_ int, keys []string, _ float64) error {
 		return t.eachPreview(ctx, reader, keys, check)
 	})

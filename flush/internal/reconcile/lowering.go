@@ -30,16 +30,16 @@ func replacedNumbers(r *route.Route) map[int]*value.Lowering {
 	return counts
 }
 
-// WarnOfLowering compares some entries of a mapping with their rows. It returns a warning if they would lower most
+// LoweringWarning compares some entries of a mapping with their rows. It returns a warning if they would lower most
 // numbers of a column, and otherwise "". An error only ends the comparison.
-func (rc *Reconciler) WarnOfLowering(ctx context.Context, r *route.Route) string {
+func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route) string {
 	counts := replacedNumbers(r)
 	if len(counts) == 0 {
 		return ""
 	}
 	keys := rc.findMarkedKeys(ctx, r)
 	if r.Scan > 0 || r.IsPolled {
-		keys = rc.Job.FindSomeKeys(ctx, r.Family[0], sampleEntries)
+		keys = rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)
 	}
 	_ = rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) {
 		for place, count := range counts {

@@ -163,7 +163,7 @@ func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
 	}
 	// Any error other than a missing privilege means that the migration hasn't created Lockkeeper's tables yet.
 	_, readErr := p.Sink.ReadPositions(ctx, "")
-	migrated := readErr == nil || p.Sink.Tables.LacksRight(p.Sink.Code(readErr))
+	migrated := readErr == nil || p.Sink.Tables.LacksPrivilege(p.Sink.Code(readErr))
 	if problem == nil && migrated {
 		problem = p.Sink.Check(ctx)
 	}

@@ -63,7 +63,7 @@ func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, list []batc
 		return list, nil
 	}
 	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
-	reasons, err := p.Sink.Tables.FindAmbiguous(ctx, p.Sink.DB, r.Table, keys)
+	reasons, err := p.Sink.Tables.FindDuplicateRows(ctx, p.Sink.DB, r.Table, keys)
 	if err != nil {
 		return nil, fmt.Errorf("flush: table %s: %w", r.Table.Name, err)
 	}

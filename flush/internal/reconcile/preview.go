@@ -142,7 +142,7 @@ func (rc *Reconciler) previewUntaken(ctx context.Context, r *route.Route, keys [
 		}
 		v := &preview{}
 		if untaken.Misfit != "" {
-			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: keys[0]}, "", r.Mapper.RefuseMisfit(untaken.Misfit)))
+			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: keys[0]}, "", r.Mapper.ExplainMismatch(untaken.Misfit)))
 		}
 		for i := range untaken.Items {
 			v.addTaken(r, &untaken.Items[i])

@@ -19,7 +19,7 @@ const (
 // ReadSample implements meaning.Tables. Its three reads are independent: it returns whatever they found, along with
 // the first error.
 func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning.Sample, err error) {
-	keys := append(rc.findMarkedKeys(ctx, r), rc.Job.FindSomeKeys(ctx, r.Family[0], sampleEntries)...)
+	keys := append(rc.findMarkedKeys(ctx, r), rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)...)
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	entriesErr := rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) {
@@ -54,7 +54,7 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning
 func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys []string) {
 	page, _ := rc.Job.Ledger.ReadPage(ctx, rc.Job.Keys.Dirty, 0, sampleEntries)
 	for _, m := range page.Marks {
-		if owner, _ := rc.Job.Routes.Match(m.Key); owner == r.Family[0] {
+		if owner, _ := rc.Job.Routes.Match(m.Key); owner == r.Reader() {
 			keys = append(keys, m.Key)
 		}
 	}
@@ -66,7 +66,7 @@ func (rc *Reconciler) compareKeys(ctx context.Context, r *route.Route, keys []st
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	seen := 0
-	err := rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
+	err := rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
 		if seen >= sampleEntries {
 			return errStopWalk
 		}

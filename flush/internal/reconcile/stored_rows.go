@@ -133,7 +133,7 @@ func (rc *Reconciler) reformat(ctx context.Context, t *dialect.Table, list []bat
 			}
 		}
 	}
-	return rc.Sink.Tables.Respell(ctx, rc.Sink.DB, t, want, have)
+	return rc.Sink.Tables.IgnoreFormatDifferences(ctx, rc.Sink.DB, t, want, have)
 }
 
 // withoutUnsetValues returns a copy of a row with NULL for the values that are absent or accumulated.

@@ -17,7 +17,7 @@ func (p *planner) planSurplus(ctx context.Context) error {
 		if !r.DeletesEntries || t.Problem != nil {
 			continue
 		}
-		keys := p.marked[r.Family[0]]
+		keys := p.marked[r.Reader()]
 		if isWalked(r) {
 			known, err := batch.KnownKeys(ctx, p.Job, r)
 			if err != nil {

@@ -107,7 +107,7 @@ func (rc *Reconciler) runVerifiers(ctx context.Context, verifiers []*verifier) e
 	}
 	visit := func(i int, keys []string, share float64) error {
 		for _, v := range verifiers {
-			if v.route.Family[0] != readers[i] {
+			if v.route.Reader() != readers[i] {
 				continue
 			}
 			if v.opts.Sample > 0 {
@@ -217,10 +217,10 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 
 // withoutDropped filters out and counts the rows that a worker drops because of a missing parent row.
 func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept []batch.Row) {
-	if !v.route.DropsOrphans || len(list) == 0 {
+	if !v.route.DropsMissingParents || len(list) == 0 {
 		return list
 	}
-	lacking, _ := v.Sink.FindOrphans(ctx, list) // a row whose parent is unknown is compared
+	lacking, _ := v.Sink.FindMissingParents(ctx, list) // a row whose parent is unknown is compared
 	for i, row := range list {
 		var complete [][]any
 		for n, cells := range row.TableRows() {

@@ -19,7 +19,7 @@ type entryMismatch struct {
 
 // comparePages compares the fields, members or elements of keys with their rows.
 func (v *verifier) comparePages(ctx context.Context, keys []string) error {
-	err := v.eachPreview(ctx, v.route.Family[0], keys, func(page *preview) error {
+	err := v.eachPreview(ctx, v.route.Reader(), keys, func(page *preview) error {
 		return v.comparePage(ctx, page)
 	})
 	return ignoreStop(err)

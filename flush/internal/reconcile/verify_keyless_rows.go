@@ -50,7 +50,7 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 		name := rows[i].Mark.Key
 		v.result.Orphans++
 		v.addDifferences(Difference{Key: name, Table: v.route.Name, Redis: "no key", Database: "a row"})
-		if r, _ := v.Job.Routes.Match(name); r == v.route.Family[0] { // otherwise its delete would delete another row
+		if r, _ := v.Job.Routes.Match(name); r == v.route.Reader() { // otherwise its delete would delete another row
 			v.gone = append(v.gone, name)
 		}
 	}
@@ -108,7 +108,7 @@ func (v *verifier) withoutPendingDeletes(ctx context.Context, keyless []batch.Ro
 	if len(keyless) == 0 || !workerDeletes || v.opts.Deletes > 0 {
 		return keyless, nil
 	}
-	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, redisKeysOf(keyless))
+	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, redisKeysOf(keyless))
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (v *verifier) deleteRowsWithoutKeys(ctx context.Context) error {
 		return nil
 	}
 	for chunk := range slices.Chunk(lists.Distinct(v.gone), source.MaxKeys) {
-		n, err := v.Job.Ledger.MarkDeleted(ctx, v.route.Family[0].Name, chunk)
+		n, err := v.Job.Ledger.MarkDeleted(ctx, v.route.Reader().Name, chunk)
 		v.result.Deleted += n
 		if err != nil {
 			return err

@@ -70,5 +70,5 @@ func (e *Entry) IsThrottled(routes route.Routes) bool {
 	if r == nil {
 		return true
 	}
-	return slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.DropsOrphans })
+	return slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.DropsMissingParents })
 }

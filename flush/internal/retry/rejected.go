@@ -27,7 +27,7 @@ func (l *WaitList) NoteRejected(row *batch.Row, now time.Time) (tryAgain bool) {
 		return false
 	}
 	rejected.triedAt = now
-	if row.Route.DropsOrphans {
+	if row.Route.DropsMissingParents {
 		return true // the worker checks for late parents instead of backing off
 	}
 	if delay := rejected.attempts.backoff(len(l.rejected)); delay > MinDelay { // RequeueDelay already covers MinDelay

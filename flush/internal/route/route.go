@@ -32,19 +32,19 @@ type Route struct {
 	Family Routes
 
 	// The kind of the mapping follows from these facts, and from Mapper.ExactKey.
-	OwnsRows       bool // the rows of a key are deleted with it
-	WouldOwnRows   bool // it would own its rows if no other mapping inserted into its table
-	IsMirror       bool // it owns its rows, and a write replaces all their values
-	ReplacesSet    bool // a key is read whole, and the rows of its removed elements are deleted
-	DeletesEntries bool // the key is not exact, and yet the rows of its removed entries are deleted
-	Verbatim       bool // values are read as the first releases read them
-	IsPaged        bool // a key is read in pages, and each field, member or element gives a row of its own
-	HasPath        bool // a key, field, member or element gives a row for each element of an array or map in its JSON
-	IsPolled       bool // the worker looks for changes although the mapping has no Scan
-	IsSearched     bool // a scan goes through its keys, and not only through the set Changed
-	IgnoresOrder   bool // a value may be written after newer ones
-	DropsNoRow     bool // it only updates, and drops values whose row does not exist
-	DropsOrphans   bool // it inserts rows, and drops values whose parent row is missing
+	OwnsRows            bool // the rows of a key are deleted with it
+	WouldOwnRows        bool // it would own its rows if no other mapping inserted into its table
+	IsMirror            bool // it owns its rows, and a write replaces all their values
+	ReplacesSet         bool // a key is read whole, and the rows of its removed elements are deleted
+	DeletesEntries      bool // the key is not exact, and yet the rows of its removed entries are deleted
+	Verbatim            bool // values are read as the first releases read them
+	IsPaged             bool // a key is read in pages, and each field, member or element gives a row of its own
+	HasPath             bool // a key, field, member or element gives a row for each element of an array or map in its JSON
+	IsPolled            bool // the worker looks for changes although the mapping has no Scan
+	IsSearched          bool // a scan goes through its keys, and not only through the set Changed
+	IgnoresOrder        bool // a value may be written after newer ones
+	DropsNoRow          bool // it only updates, and drops values whose row does not exist
+	DropsMissingParents bool // it inserts rows, and drops values whose parent row is missing
 
 	// These are settings of flush.Mapping.
 	Take, Follow, Create         bool
@@ -156,7 +156,7 @@ func (r *Route) WriterOf(name string) *Route {
 // IsSerialized reports whether name is binary or serialized. Such a name must be reported even if it matches no pattern,
 // because its decoded form might.
 func IsSerialized(name string) bool {
-	return !utf8.ValidString(name) || value.NameSerializer(name) != ""
+	return !utf8.ValidString(name) || value.DetectSerializer(name) != ""
 }
 
 // DeletableShare returns the fraction of keys whose rows one scan may delete. There is no limit with Follow and

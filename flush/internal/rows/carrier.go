@@ -124,9 +124,9 @@ func (m *Mapper) usesCarrier(it *Item) bool {
 // missing, so that the value gets parked.
 func (m *Mapper) isArrayColumn(column int) bool { return m.Path != "" && column == m.Width() }
 
-// SpellLookups encodes, for parseLookups in carriers.lua, the positions in fields where each column that has carriers
+// EncodeLookups encodes, for parseLookups in carriers.lua, the positions in fields where each column that has carriers
 // may find its value. Positions are 1-based, and 0 means that the field is not consumed.
-func (m *Mapper) SpellLookups(fields []string) (text string) {
+func (m *Mapper) EncodeLookups(fields []string) (text string) {
 	place := func(field int) int { return 1 + slices.Index(fields, m.Fields[field]) }
 	for i, column := range m.fieldColumns {
 		c := &m.columns[column]
@@ -163,7 +163,7 @@ func (m *Mapper) takesCarrier(it *Item, field int) bool {
 		found, _ := m.findCarrier(it, c)
 		switch {
 		case found == nil:
-			serialized := value.NameSerializer(text) != ""
+			serialized := value.DetectSerializer(text) != ""
 			if serialized && (m.isArrayColumn(column) || hasName(text, member)) {
 				return true
 			}
@@ -189,7 +189,7 @@ func hasName(text, name string) bool {
 // refuseCarrier explains why a hash can't be consumed when a column's value is inside a serialized field.
 func refuseCarrier(field, text string) *BadValue {
 	return &BadValue{Reason: fmt.Sprintf("the field %s is %s, so a JSON path can't be read from it: store the field as JSON, then retry",
-		value.Show(field), cmp.Or(value.NameSerializer(text), "not JSON"))}
+		value.Show(field), cmp.Or(value.DetectSerializer(text), "not JSON"))}
 }
 
 // find returns the value at the carrier's path, or "" if the JSON lacks it.

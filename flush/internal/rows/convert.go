@@ -170,7 +170,7 @@ func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Patt
 	if from == fromKeyPart || p.isWhole() {
 		return match(p, text)
 	}
-	if value.NameSerializer(text) != "" {
+	if value.DetectSerializer(text) != "" {
 		return nil, false
 	}
 	if plain := Evident.unwrap(text); plain != text {
@@ -215,7 +215,7 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 			text = c.unwrap(text)
 		}
 		if from != fromValuePart && c.Type == (value.Type{Kind: value.Timestamp}) {
-			text = value.RespellHour(text)
+			text = value.NormalizeHour(text)
 		}
 		v, err := c.convertPart(text, mayBeWrapped)
 		if err != nil {

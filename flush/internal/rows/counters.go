@@ -86,7 +86,7 @@ func refuseCounter(field, text string) *BadValue {
 	if field != "" {
 		what = "the field " + value.Show(field)
 	}
-	found := cmp.Or(value.NameSerializer(text), value.Show(text))
+	found := cmp.Or(value.DetectSerializer(text), value.Show(text))
 	return &BadValue{Reason: fmt.Sprintf("%s is %s, but keep_keys can only subtract from a plain number: "+
 		"store counters as integers, fix this value, then retry", what, found)}
 }

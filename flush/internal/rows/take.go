@@ -62,9 +62,9 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	return fields, keyCount
 }
 
-// RefuseMisfit explains why a key can't be consumed. found is the report from take.lua: either the key's actual type,
+// ExplainMismatch explains why a key can't be consumed. found is the report from take.lua: either the key's actual type,
 // or a category followed by a space and details.
-func (m *Mapper) RefuseMisfit(found string) *BadValue {
+func (m *Mapper) ExplainMismatch(found string) *BadValue {
 	what, name, hasName := strings.Cut(found, " ")
 	switch {
 	case !hasName:

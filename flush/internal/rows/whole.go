@@ -76,8 +76,8 @@ func decodeFields(stored any) (fields []string) {
 	return fields
 }
 
-// RespellWhole re-encodes a stored whole-hash column as a flush would write it, because the database may reformat JSON.
-func (m *Mapper) RespellWhole(stored []any) {
+// NormalizeWholeHash re-encodes a stored whole-hash column as a flush would write it, because the database may reformat JSON.
+func (m *Mapper) NormalizeWholeHash(stored []any) {
 	for i := range stored {
 		if !m.takesAllFields(&m.columns[i]) {
 			continue

@@ -29,7 +29,7 @@ type cooldown struct {
 func (c cooldown) after(scan *tableScan, now time.Time) cooldown {
 	next := cooldown{began: now, worked: scan.result.Took - scan.waited, lastCost: c.lastCost}
 	next.usualCost = min(next.worked, cmp.Or(c.lastCost, maxFirstCost))
-	next.ownPart = job.PollRest * min(next.worked-scan.walked, next.usualCost)
+	next.ownPart = job.PollSleepFactor * min(next.worked-scan.walked, next.usualCost)
 	if scan.err == nil {
 		next.lastCost = max(next.worked, time.Millisecond) // a fast scan is rounded to 0
 	}
@@ -42,7 +42,7 @@ func (c cooldown) after(scan *tableScan, now time.Time) cooldown {
 // length returns how long a mapping sleeps after a successful scan. The time that the scan has waited for the database
 // put no load on Redis, so it counts as sleep.
 func (c cooldown) length(mapping *route.Route, interval, waited time.Duration) time.Duration {
-	loadLimit := job.PollRest*c.usualCost - waited
+	loadLimit := job.PollSleepFactor*c.usualCost - waited
 	pause := mapping.Scan
 	if mapping.IsPolled || mapping.Follow {
 		pause = max(interval, loadLimit)

@@ -41,7 +41,7 @@ const (
 // when source.Feed.Run returns, and when the buffer exceeds maxReportedBytes. A scan every DefaultRepairScan covers
 // undetected gaps, such as notifications being turned off between two probes.
 type follower struct {
-	term   *Term
+	term   *Runner
 	routes route.Routes
 
 	mu            sync.Mutex
@@ -63,7 +63,7 @@ type followedScan struct {
 }
 
 // newFollower returns nil if no mapping has Follow.
-func newFollower(t *Term) *follower {
+func newFollower(t *Runner) *follower {
 	followed := followedRoutes(t.Job)
 	if followed == nil {
 		return nil
@@ -355,7 +355,7 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 	case !last.began.After(f.gaplessSince): // with repeated gaps, scans run at most half of the time
 		return later(f.gaplessSince, last.ended.Add(last.cost))
 	}
-	loadLimit := job.PollRest * last.cost
+	loadLimit := job.PollSleepFactor * last.cost
 	period := r.Scan
 	if period == 0 {
 		period = max(DefaultRepairScan, loadLimit)

@@ -12,7 +12,7 @@ import (
 
 // A keyFinder finds the keys of one scan, by a shared walk or by one of its own.
 type keyFinder struct {
-	term      *Term
+	term      *Runner
 	routes    route.Routes
 	requested bool        // an operator waits for the scan
 	shared    *sharedWalk // nil if the scan walks alone; it owns the fields below until it is done
@@ -36,7 +36,7 @@ type walkResult struct {
 var errIncomplete = errors.New("the scan may have missed keys")
 
 // walk goes through the keyspace once.
-func (t *Term) walk(ctx context.Context, routes route.Routes, requested bool, visit job.Visit) (result walkResult) {
+func (t *Runner) walk(ctx context.Context, routes route.Routes, requested bool, visit job.Visit) (result walkResult) {
 	result.unmatched = t.prepareCount(ctx, routes, requested)
 	began := time.Now()
 	options := job.WalkOptions{Restart: func() error { return errIncomplete }, Unmatched: result.unmatched}

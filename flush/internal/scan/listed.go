@@ -35,7 +35,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 	if lists.Every(s.routesSharingSet(), paused) {
 		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s", r.Changed, pauses[r.Name].Reason)
 	}
-	s.hasMatch = c.HasFit(r.Name, r.Patterns)
+	s.hasMatch = c.HasMatched(r.Name, r.Patterns)
 	err = j.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
 		if result.Ignored == 0 && listed.Unknown != nil {
 			result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.Changed)
@@ -53,7 +53,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 	if err != nil && !errors.Is(err, errNoKey) {
 		return err
 	}
-	left, err := j.Ledger.MarkLeftListed(ctx, r.Changed)
+	left, err := j.Ledger.MarkStagedChanges(ctx, r.Changed)
 	result.Changed = result.Keys + left
 	result.NothingFits = !s.hasMatch && result.Ignored > 0
 	return err
@@ -89,7 +89,7 @@ func (s *tableScan) requireMatch(ctx context.Context, listed []string) error {
 		return errNoKey
 	}
 	s.hasMatch = true
-	return j.Ledger.RecordFit(ctx, r.Name, r.Patterns)
+	return j.Ledger.RecordMatch(ctx, r.Name, r.Patterns)
 }
 
 // anyKeyMatches searches the keyspace for a key of any mapping that shares the Changed set.

@@ -18,7 +18,7 @@ const maxSharedBytes = 4 << 20
 // overflows, it detaches the scan with the most keys, which then walks alone. That way, a mapping that is paused or
 // far behind doesn't block the others.
 type sharedWalk struct {
-	term     *Term
+	term     *Runner
 	finders  []*keyFinder
 	hasBegun atomic.Bool
 	done     chan struct{}

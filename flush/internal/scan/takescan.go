@@ -15,7 +15,7 @@ import (
 // when their items are written or parked. It writes no marks, so it can also drain a Redis that is out of memory.
 type takeScan struct {
 	tableScan
-	term    *Term
+	term    *Runner
 	tasks   []*take.Task // submitted and not yet finished
 	began   time.Time
 	shownAt time.Time
@@ -23,7 +23,7 @@ type takeScan struct {
 	idle    int // counters at 0, and streams without a new entry
 
 	requested   bool  // an operator waits for the scan
-	lastRequest int64 // Term.lastRequest at its beginning
+	lastRequest int64 // Runner.lastRequest at its beginning
 }
 
 // errSuperseded ends a slow take scan when an operator asks for a new one. If the new scan had to wait for the slow one,
@@ -39,7 +39,7 @@ const (
 
 // scanToTake runs a take scan. If an operator requested it, it also covers retries of parked entries and all staged
 // batches.
-func (t *Term) scanToTake(ctx context.Context, r *route.Route, requested bool, finder *keyFinder) tableScan {
+func (t *Runner) scanToTake(ctx context.Context, r *route.Route, requested bool, finder *keyFinder) tableScan {
 	s := &takeScan{
 		tableScan:   t.newTableScan(r),
 		term:        t,
@@ -98,7 +98,7 @@ func (s *takeScan) checkPattern(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.result.NothingFits = !c.HasFit(s.route.Name, s.route.Patterns)
+	s.result.NothingFits = !c.HasMatched(s.route.Name, s.route.Patterns)
 	return nil
 }
 

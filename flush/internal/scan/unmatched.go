@@ -20,7 +20,7 @@ type unmatchedCount struct {
 
 // prepareCount returns the counter of unmatched keys for a walk, or nil if no count is due. For a pattern that had no
 // keys, the counter also looks for similar ones.
-func (t *Term) prepareCount(ctx context.Context, walked route.Routes, requested bool) *route.UnmatchedKeys {
+func (t *Runner) prepareCount(ctx context.Context, walked route.Routes, requested bool) *route.UnmatchedKeys {
 	outdated := walked.Filter(func(r *route.Route) bool { return time.Since(t.lastCount(r).at) >= countUnmatchedEvery })
 	if !requested && len(outdated) == 0 {
 		return nil
@@ -34,7 +34,7 @@ func (t *Term) prepareCount(ctx context.Context, walked route.Routes, requested 
 }
 
 // withoutIdle leaves out the mappings that have taken keys before: they have none only because they are idle.
-func (t *Term) withoutIdle(ctx context.Context, keyless route.Routes) route.Routes {
+func (t *Runner) withoutIdle(ctx context.Context, keyless route.Routes) route.Routes {
 	if !keyless.Takes() {
 		return keyless
 	}
@@ -42,11 +42,11 @@ func (t *Term) withoutIdle(ctx context.Context, keyless route.Routes) route.Rout
 	if err != nil { // assume that all take mappings are idle
 		return keyless.Filter(func(r *route.Route) bool { return !r.Take })
 	}
-	return keyless.Filter(func(r *route.Route) bool { return !r.Take || !c.HasFit(r.Name, r.Patterns) })
+	return keyless.Filter(func(r *route.Route) bool { return !r.Take || !c.HasMatched(r.Name, r.Patterns) })
 }
 
 // addUnmatched adds the count of a walk to the result of a scan, or else the last count.
-func (t *Term) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) {
+func (t *Runner) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) {
 	count := t.lastCount(s.route)
 	if s.sawAllKeys() {
 		if unmatched != nil {
@@ -64,7 +64,7 @@ func (t *Term) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.
 
 // explainNoKeys suggests a similar key if a scan found none. A fixed key needs an extra short walk for that, which
 // runs only on the first scan and on request.
-func (t *Term) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) string {
+func (t *Runner) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) string {
 	r := s.route
 	last := t.lastCount(s.route)
 	switch {
@@ -80,7 +80,7 @@ func (t *Term) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route
 	return t.Job.ExplainNoKeys(ctx, r)
 }
 
-func (t *Term) lastCount(r *route.Route) unmatchedCount {
+func (t *Runner) lastCount(r *route.Route) unmatchedCount {
 	stored, _ := t.counts.Load(r)
 	count, _ := stored.(unmatchedCount)
 	return count

@@ -122,8 +122,8 @@ func (s *SQL) CheckMappings(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// CheckRights checks that the database accepts writes to each route's table, and joins the errors.
-func (s *SQL) CheckRights(ctx context.Context) error {
+// CheckPrivileges checks that the database accepts writes to each route's table, and joins the errors.
+func (s *SQL) CheckPrivileges(ctx context.Context) error {
 	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.checkTablePrivileges(ctx, r) })...)
 }
 

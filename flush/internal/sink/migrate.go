@@ -102,7 +102,7 @@ func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error 
 		if probe() == nil {
 			return nil
 		}
-		if s.Tables.LacksRight(s.Code(err)) {
+		if s.Tables.LacksPrivilege(s.Code(err)) {
 			return err
 		}
 		if err := backoff.Sleep(ctx, retryDelay, nil); err != nil {

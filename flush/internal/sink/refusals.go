@@ -25,9 +25,9 @@ func (s *SQL) Classify(err error) dialect.Class {
 // IsBusy reports whether a statement failed on a lock held by another transaction.
 func (s *SQL) IsBusy(err error) bool { return s.Tables.IsBusy(err, s.Code) }
 
-// HasGivenWay reports whether Write rolled back because the application holds a lock. That can also happen during the
+// YieldedToLock reports whether Write rolled back because the application holds a lock. That can also happen during the
 // commit, which checks deferred foreign keys.
-func (s *SQL) HasGivenWay(err error) bool { return !errors.Is(err, errOwnTables) && s.IsBusy(err) }
+func (s *SQL) YieldedToLock(err error) bool { return !errors.Is(err, errOwnTables) && s.IsBusy(err) }
 
 // IsRefusedAtCommit reports whether a deferred constraint has refused the rows of Write.
 func (s *SQL) IsRefusedAtCommit(err error) bool {
@@ -88,14 +88,14 @@ func sentRows(row *batch.Row) [][]any {
 	return row.TableRows()
 }
 
-// FindOrphans returns, for each table row of each row in list, the table in which its parent row is missing, or "".
-// It examines only new rows of mappings with DropsOrphans, and writes nothing. For isComplete, see
-// dialect.DB.FindOrphans.
-func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (parentTables [][]string, isComplete bool) {
+// FindMissingParents returns, for each table row of each row in list, the table in which its parent row is missing, or "".
+// It examines only new rows of mappings with DropsMissingParents, and writes nothing. For isComplete, see
+// dialect.DB.FindMissingParents.
+func (s *SQL) FindMissingParents(ctx context.Context, list []batch.Row) (parentTables [][]string, isComplete bool) {
 	isComplete = true
-	dropping := routesOf(list).Filter(func(r *route.Route) bool { return r.DropsOrphans })
+	dropping := routesOf(list).Filter(func(r *route.Route) bool { return r.DropsMissingParents })
 	parentTables = s.findForNewRows(ctx, list, dropping, func(r *route.Route, all [][]any) []string {
-		found, isKnown := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+		found, isKnown := s.Tables.FindMissingParents(ctx, s.DB, r.Table, all)
 		if !isKnown {
 			isComplete = false
 		}
@@ -104,23 +104,23 @@ func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (parentTables [
 	return parentTables, isComplete
 }
 
-// FindRefusedOrphans is like FindOrphans, but runs after a foreign key violation and covers every mapping that
+// DiagnoseMissingParents is like FindMissingParents, but runs after a foreign key violation and covers every mapping that
 // inserts rows. If lookups don't reveal the cause, a single row is assumed to be at fault, and multiple rows are
 // tested with trial writes.
-func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row, refusal error) [][]string {
+func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refusal error) [][]string {
 	return s.findForNewRows(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, all [][]any) []string {
-		if r.DropsOrphans || !s.Tables.HasWriteTrigger(ctx, s.DB, r.Table) { // a trigger may insert the parent
-			parentTables, isComplete := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+		if r.DropsMissingParents || !s.Tables.HasWriteTrigger(ctx, s.DB, r.Table) { // a trigger may insert the parent
+			parentTables, isComplete := s.Tables.FindMissingParents(ctx, s.DB, r.Table, all)
 			foundAny := cmp.Or(parentTables...) != ""
 			if isComplete || foundAny {
 				return parentTables
 			}
 		}
 		switch {
-		case !s.Tables.BlamesEntry(ctx, s.DB, r.Table, refusal):
+		case !s.Tables.ViolatesMappedForeignKey(ctx, s.DB, r.Table, refusal):
 			return make([]string, len(all))
 		case len(list) == 1 && len(all) == 1 && !r.ReplacesSet: // a set also deletes rows, to which others may refer
-			return []string{dialect.SomeTable}
+			return []string{dialect.UnknownTable}
 		}
 		return s.Tables.TryRows(ctx, s.DB, r.Table, all, s.Code)
 	})
@@ -139,7 +139,7 @@ func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route
 			}
 		}
 		found := find(r, all)
-		s.Tables.ExcuseStoredRows(ctx, s.DB, r.Table, all, found)
+		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, all, found)
 		for _, i := range indexes {
 			n := len(list[i].TableRows())
 			results[i] = found[:n]

@@ -117,8 +117,8 @@ func (r *Redis) EachRun(ctx context.Context, keys []string, f func(local, remote
 // MaxInFlight is how many remote keys are requested at the same time without a pipeline.
 const MaxInFlight = 32
 
-// AskEach calls ask for each key, up to MaxInFlight concurrently, and returns the results in order.
-func AskEach[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
+// MapConcurrently calls ask for each key, up to MaxInFlight concurrently, and returns the results in order.
+func MapConcurrently[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
 	answers := make([]T, len(keys))
 	errs := make([]error, len(keys))
 	for first := 0; first < len(keys); first += MaxInFlight {

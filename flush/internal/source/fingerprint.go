@@ -59,7 +59,7 @@ func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	if len(keys) == 0 {
 		keys = []string{r.job.OwnKey}
 	}
-	f.primaries, _ = AskEach(keys, func(key string) (flushstate.Migrations, error) {
+	f.primaries, _ = MapConcurrently(keys, func(key string) (flushstate.Migrations, error) {
 		info, _ := r.ReadInfo(ctx, key, "server", "commandstats") // the scan reports a server that is down
 		return flushstate.ParseMigrations(info), nil
 	})

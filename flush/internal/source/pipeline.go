@@ -44,7 +44,7 @@ func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf 
 	if err != nil {
 		return nil, err
 	}
-	return AskEach(commands, func(c lockkeeper.Command) (any, error) { return r.tryCommand(ctx, conn, name, c.Key, c.Tail) })
+	return MapConcurrently(commands, func(c lockkeeper.Command) (any, error) { return r.tryCommand(ctx, conn, name, c.Key, c.Tail) })
 }
 
 // tryCommand runs a plain command. If the server refuses it, the reply is the error.
@@ -80,7 +80,7 @@ type Call struct{ Keys, Args []string }
 func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]any, error) {
 	pipeliner, hasPipelines := r.conn.(lockkeeper.Pipeliner)
 	if !hasPipelines || len(calls) == 1 {
-		return AskEach(calls, func(c Call) (any, error) { return r.Eval(ctx, s, c.Keys, c.Args...) })
+		return MapConcurrently(calls, func(c Call) (any, error) { return r.Eval(ctx, s, c.Keys, c.Args...) })
 	}
 	replies := make([]any, 0, len(calls))
 	for some := range slices.Chunk(calls, MaxBulkKeys) {
@@ -124,7 +124,7 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 			}
 		}
 		alone := refused[:min(singles, len(refused))]
-		answers, err = AskEach(alone, func(i int) (any, error) { return r.Eval(ctx, s, calls[i].Keys, calls[i].Args...) })
+		answers, err = MapConcurrently(alone, func(i int) (any, error) { return r.Eval(ctx, s, calls[i].Keys, calls[i].Args...) })
 		if err != nil {
 			return nil, err
 		}

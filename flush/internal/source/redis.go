@@ -105,7 +105,7 @@ const replicatedTimeout = 3 * RequestTimeout
 func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, calls []Call) ([]any, error) {
 	replicas := r.replicas.Load()
 	if len(calls) <= 1 || !r.canWaitForPipelines(ctx) {
-		return AskEach(calls, func(c Call) (any, error) {
+		return MapConcurrently(calls, func(c Call) (any, error) {
 			ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 			defer cancel()
 			reply, err := replicas.Run(ctx, s, c.Keys, c.Args)
@@ -148,8 +148,8 @@ func (r *Redis) handleWaitError(err error) error {
 	return nil
 }
 
-// MissingWaitRight returns the permission error that kept the last EvalReplicated from waiting for replicas, or nil.
-func (r *Redis) MissingWaitRight() error {
+// MissingWaitPermission returns the permission error that kept the last EvalReplicated from waiting for replicas, or nil.
+func (r *Redis) MissingWaitPermission() error {
 	if reason := r.cantWait.Load(); reason != nil && errors.Is(*reason, replication.ErrNoWaitRight) {
 		return *reason
 	}

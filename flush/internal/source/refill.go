@@ -44,7 +44,7 @@ func (r *Restorer) Refill(ctx context.Context, items []*rows.Item, mode RefillMo
 		slot := r.Redis.SlotOf(it.Key)
 		bySlot[slot] = append(bySlot[slot], &found[i])
 	}
-	_, err := AskEach(slices.Collect(maps.Values(bySlot)), func(inSlot []*Refilled) (struct{}, error) {
+	_, err := MapConcurrently(slices.Collect(maps.Values(bySlot)), func(inSlot []*Refilled) (struct{}, error) {
 		return struct{}{}, r.refillSlot(ctx, inSlot, mode)
 	})
 	return found, err

@@ -69,7 +69,7 @@ func (r *Restorer) Restore(ctx context.Context, keys []Key, replace bool) ([]boo
 
 // restoreEach restores keys separately, so they may be in different slots.
 func (r *Restorer) restoreEach(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
-	written, err := AskEach(keys, func(key Key) ([]bool, error) {
+	written, err := MapConcurrently(keys, func(key Key) ([]bool, error) {
 		return r.restoreInSlot(ctx, []Key{key}, replace)
 	})
 	if err != nil {

@@ -111,7 +111,7 @@ func checkWaitPermission(ctx context.Context, j *job.Job) (fault, err error) {
 	if _, err := j.Ledger.ConfirmStagingLogs(ctx, []ledger.StagedRef{{Slot: source.OwnSlot}}); err != nil {
 		return nil, err
 	}
-	return j.Redis.MissingWaitRight(), nil
+	return j.Redis.MissingWaitPermission(), nil
 }
 
 // FindEviction returns a fault if the eviction policy lets Redis evict staged batches. It writes nothing.
@@ -120,7 +120,7 @@ func FindEviction(ctx context.Context, j *job.Job) (fault, err error) {
 	if err != nil {
 		return nil, err
 	}
-	faults, err := source.AskEach(slots, func(slot int) (fault, err error) { return checkEviction(ctx, j, slot) })
+	faults, err := source.MapConcurrently(slots, func(slot int) (fault, err error) { return checkEviction(ctx, j, slot) })
 	if err != nil {
 		return nil, err
 	}

@@ -153,7 +153,7 @@ func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked b
 
 	now := time.Now()
 	took := now.Sub(began)
-	cooldown := job.PollRest * took
+	cooldown := job.PollSleepFactor * took
 	c.listing.nextRecount = now.Add(cooldown)
 	if complete {
 		c.nextSync = now.Add(max(SyncInterval, cooldown))

@@ -114,7 +114,7 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		return nil
 	}
 	c.haltedAt = time.Time{}
-	if control.HasGoneBack() { // an operator may still bring back the newer Redis, which matches the current checkpoints
+	if control.IsRolledBack() { // an operator may still bring back the newer Redis, which matches the current checkpoints
 		return nil
 	}
 	for _, move := range repairs {

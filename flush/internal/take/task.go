@@ -183,7 +183,7 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 		task.Found += len(result.Items)
 		task.Idle += result.Idle
 		for _, bad := range result.Misfits {
-			task.report(bad.Key, task.Route.Mapper.RefuseMisfit(bad.Reason))
+			task.report(bad.Key, task.Route.Mapper.ExplainMismatch(bad.Reason))
 		}
 		for _, pick := range picks[:result.Done] {
 			delete(task.remaining, pick.Key)

@@ -172,8 +172,8 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 	}
 
 	// Record that the patterns have matched, so that finding no keys later isn't mistaken for a wrong pattern.
-	if task.Found+task.Idle > 0 && !b.Control.HasFit(r.Name, r.Patterns) {
-		_ = c.job.Ledger.RecordFit(ctx, r.Name, r.Patterns) // on failure, the next step tries again
+	if task.Found+task.Idle > 0 && !b.Control.HasMatched(r.Name, r.Patterns) {
+		_ = c.job.Ledger.RecordMatch(ctx, r.Name, r.Patterns) // on failure, the next step tries again
 	}
 	return nil
 }

@@ -116,8 +116,8 @@ func addDashes(s string) string {
 // hourInName has only years from 2000 to 2099, because ten digits that begin with 1 are seconds since 1970.
 var hourInName = regexp.MustCompile(`^(20\d\d)-?(0[1-9]|1[0-2])-?([0-3]\d)[-T _:]?([01]\d|2[0-3])$`)
 
-// RespellHour returns an hour such as 2026010215 or 2026-01-02T15 as a timestamp, and other texts unchanged.
-func RespellHour(s string) string { return hourInName.ReplaceAllString(s, "${1}-${2}-${3}T${4}:00") }
+// NormalizeHour returns an hour such as 2026010215 or 2026-01-02T15 as a timestamp, and other texts unchanged.
+func NormalizeHour(s string) string { return hourInName.ReplaceAllString(s, "${1}-${2}-${3}T${4}:00") }
 
 // FromClock returns a moment as a value of a Timestamp or Date.
 func (t Type) FromClock(now time.Time, c *Calendar) any {

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// NameSerializer returns the name of the format of a serialized value, and "" for any other text.
-func NameSerializer(s string) string {
+// DetectSerializer returns the name of the format of a serialized value, and "" for any other text.
+func DetectSerializer(s string) string {
 	switch {
 	case isMarshal(s):
 		return "Ruby's Marshal"
@@ -24,7 +24,7 @@ func NameSerializer(s string) string {
 
 // RefuseSerialized returns an error that names the format of a serialized value, and nil for any other text.
 func RefuseSerialized(s string) error {
-	format := NameSerializer(s)
+	format := DetectSerializer(s)
 	if format == "" {
 		return nil
 	}

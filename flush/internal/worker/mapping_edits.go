@@ -72,7 +72,7 @@ func (s *Session) markKeysOfEditedMappings(ctx context.Context, previous ledger.
 			continue
 		}
 		// A new mapping has no digests yet, unless it shares its keys with another mapping that reads them.
-		reader := r.Family[0]
+		reader := r.Reader()
 		if previousHash == "" && reader == r {
 			continue
 		}

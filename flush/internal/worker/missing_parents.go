@@ -30,7 +30,7 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	searches := make(parentSearches)
-	for i, parentTables := range s.sink.SQL.FindRefusedOrphans(ctx, list, txErr) {
+	for i, parentTables := range s.sink.SQL.DiagnoseMissingParents(ctx, list, txErr) {
 		row := list[i]
 		table := cmp.Or(parentTables...) // the first table with a missing parent
 		if table == "" {
@@ -39,7 +39,7 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 		}
 		found = true
 		var needsTx bool
-		if row.Route.DropsOrphans {
+		if row.Route.DropsMissingParents {
 			search := searches.get(ctx, s, b, row.Route, table)
 			needsTx, err = s.postponeOrDrop(ctx, b, &row, parentTables, search)
 		} else {
@@ -67,7 +67,7 @@ func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batc
 		return s.postponeForParent(b, row, retry.ParentUnknown), nil
 	}
 	reason := "its foreign key refers to a missing row"
-	if parentTable != dialect.SomeTable {
+	if parentTable != dialect.UnknownTable {
 		reason += " of the table " + parentTable
 	}
 	return s.parkOrRetry(ctx, b, row, rejection{class: dialect.BadReference, code: s.sink.Code(txErr), reason: reason})

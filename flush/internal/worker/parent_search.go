@@ -18,7 +18,7 @@ import (
 // A parentSearch determines whether the missing parents in one table are gone or just late, because a drop is irreversible.
 type parentSearch struct {
 	session   *Session
-	table     string       // may be dialect.SomeTable
+	table     string       // may be dialect.UnknownTable
 	inserters route.Routes // the job's other mappings that may insert into the table
 
 	jobIsBehind        bool // one of them has pending changes
@@ -72,7 +72,7 @@ func mayInsertInto(r *route.Route, table string) bool {
 	if r.Table.Write == dialect.Update {
 		return false
 	}
-	return table == dialect.SomeTable || r.IsCustom() || r.Table.HasName(table)
+	return table == dialect.UnknownTable || r.IsCustom() || r.Table.HasName(table)
 }
 
 // hasPendingChanges reports whether a mapping probably has unwritten changes beyond the current batch.

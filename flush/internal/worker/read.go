@@ -100,7 +100,7 @@ func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, ne
 	switch {
 	case b.taken.Items >= size:
 		b.isFull = true
-	case b.IsCut:
+	case b.Truncated:
 		// A batch that is less than half full was cut short by large values, not by its size.
 		b.isFull = 2*len(b.Rows) >= min(size, source.MaxItems)
 	default:
@@ -108,7 +108,7 @@ func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, ne
 	}
 	// A read-ahead skips the first marks by position, and other marks may have moved into those positions.
 	mayHaveMissedMarks := len(inFlight) > 0
-	b.hasNext = hasMoreMarks || mayHaveMissedMarks || b.IsCut || b.taken.HasWork
+	b.hasNext = hasMoreMarks || mayHaveMissedMarks || b.Truncated || b.taken.HasWork
 	return b, nil
 }
 
@@ -129,7 +129,7 @@ func stopRequest(c ledger.Control, epoch int64) error {
 // fillIfSafe fills b with rows. It sets b.stop if the job is halted, and b.needsCheck if a check must run first.
 func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
 	// Values are valid only if Redis had the job's data both before they were read (here) and after (verifyValues).
-	control, err := s.guard.NoticeLoss(ctx, b.Control, nil)
+	control, err := s.guard.DetectLoss(ctx, b.Control, nil)
 	if err != nil {
 		return s.stopIfHalted(ctx, b, control, err)
 	}
@@ -159,7 +159,7 @@ func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control led
 		return err
 	}
 	b.stop = err
-	if s.consumer != nil && control.HasGoneBack() {
+	if s.consumer != nil && control.IsRolledBack() {
 		_ = s.consumer.LookForMismatches(ctx, control) // only the status needs this, and the next pass retries
 	}
 	return nil
@@ -192,7 +192,7 @@ func (s *Session) verifyValues(ctx context.Context, b *pendingBatch) error {
 		return err
 	}
 	b.position = position
-	_, err = s.guard.NoticeLoss(ctx, control, slots)
+	_, err = s.guard.DetectLoss(ctx, control, slots)
 	return err
 }
 
@@ -202,7 +202,7 @@ func (s *Session) handleRedisBehind(ctx context.Context, b *pendingBatch, slots 
 	if err != nil {
 		return err
 	}
-	control, err = s.guard.NoticeLoss(ctx, control, slots)
+	control, err = s.guard.DetectLoss(ctx, control, slots)
 	if err != nil {
 		return err
 	}

@@ -107,7 +107,7 @@ func (s *Session) addParked(r *receipt, p *batch.Parking) {
 // and stream was read. Those keys are deferred only after their last part, so that a waiting row doesn't delay the
 // rest of its key.
 func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
-	if b.HasBusyRows {
+	if b.HasLockedRows {
 		s.hasBusyMarks = true
 	}
 	alreadyDeferred := b.DeferredKeys() // mostly because their mappings are paused
@@ -140,7 +140,7 @@ func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
 		}
 		r.tails = append(r.tails, tail)
 		waits := hasWaitingRows(b, key) || tail.IsAhead()
-		if waits && !tail.ReadsOn() {
+		if waits && !tail.ContinuesRound() {
 			b.DeferMark(waitingSet, tail.Mark)
 		}
 	}

@@ -101,7 +101,7 @@ type rejection struct {
 func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.Row, rejected rejection) (needsTx bool, err error) {
 	reason := rejected.reason
 	lacksParent := rejected.class == dialect.BadReference && !row.IsDelete
-	if lacksParent && row.Route.InsertsRows() && !row.Route.DropsOrphans {
+	if lacksParent && row.Route.InsertsRows() && !row.Route.DropsMissingParents {
 		reason += "; if the row that it refers to is gone for good, set no_row: drop"
 	}
 	p := row.Parking(&rows.BadValue{Column: rejected.column, Reason: "the database refuses it: " + reason})

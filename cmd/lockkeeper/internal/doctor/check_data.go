@@ -183,7 +183,7 @@ func checkKeys(f *Facts) []Finding {
 			"a lock without a TTL is never released if its holder dies; Lockkeeper does not create such locks", "look up the holder, and delete the key only if no process is using the lock",
 			"GET "+fmt.Sprintf("%q", k.NoTTL.Names[0]), "DEL "+fmt.Sprintf("%q", k.NoTTL.Names[0]))...)
 	}
-	for _, o := range k.Orphans {
+	for _, o := range k.UnattendedJobs {
 		if o.Since < time.Minute {
 			continue // a worker may be about to start
 		}

@@ -112,14 +112,14 @@ type Replica struct {
 
 // Keys describes the keys with Lockkeeper's prefix.
 type Keys struct {
-	Known       bool
-	Seen, Total int64 // keys of the server with any name: that SCAN has passed, and all
-	Locks       int
-	Counters    Counters
-	WrongType   Some // keys
-	NoTTL       Some // locks
-	Orphans     []Orphan
-	FenceAhead  time.Duration // how far the largest fence is ahead of the server's clock, or 0
+	Known          bool
+	Seen, Total    int64 // keys of the server with any name: that SCAN has passed, and all
+	Locks          int
+	Counters       Counters
+	WrongType      Some // keys
+	NoTTL          Some // locks
+	UnattendedJobs []UnattendedJob
+	FenceAhead     time.Duration // how far the largest fence is ahead of the server's clock, or 0
 }
 
 // Some counts names, and keeps the first few.
@@ -138,8 +138,8 @@ func (s *Some) add(name string) {
 	}
 }
 
-// An Orphan is a flush with waiting changes and without a worker.
-type Orphan struct {
+// An UnattendedJob is a flush job with pending changes and no worker.
+type UnattendedJob struct {
 	Job     string
 	Changes int64
 	Since   time.Duration // the age of the first change

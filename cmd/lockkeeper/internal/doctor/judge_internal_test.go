@@ -210,7 +210,7 @@ var sick = []struct {
 		}
 	}},
 	{"keys", Warning, `1 lock has no TTL: "lockkeeper:a"`, func(f *Facts) { f.Keys.NoTTL.add("lockkeeper:a") }},
-	{"keys", Warning, "flush job players has no worker and 2 pending changes (oldest: 5m0s)", func(f *Facts) { f.Keys.Orphans = []Orphan{{"players", 2, 5 * time.Minute}} }},
+	{"keys", Warning, "flush job players has no worker and 2 pending changes (oldest: 5m0s)", func(f *Facts) { f.Keys.UnattendedJobs = []UnattendedJob{{"players", 2, 5 * time.Minute}} }},
 	{"keys", Note, "4000000 fencing token counters (about 572.2 MiB)", func(f *Facts) {
 		f.Keys.Seen, f.Keys.Total, f.Keys.Counters = 1000, 5000000, Counters{800, 120000}
 	}},

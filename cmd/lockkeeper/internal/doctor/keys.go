@@ -158,14 +158,14 @@ func (w *walk) fence(value string) {
 // orphans looks for jobs without a worker.
 func (w *walk) orphans(ctx context.Context, conn lockkeeper.Conn) error {
 	for jobs := range w.portions(w.jobs[:min(len(w.jobs), 100)]) {
-		if err := w.orphansOf(ctx, conn, jobs); err != nil {
+		if err := w.findUnattendedJobs(ctx, conn, jobs); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *walk) orphansOf(ctx context.Context, conn lockkeeper.Conn, jobs []string) error {
+func (w *walk) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, jobs []string) error {
 	var keys []string
 	for _, job := range jobs {
 		keys = append(keys, w.prefix+flush.LockName(job)+":dirty", w.prefix+flush.LockName(job))
@@ -184,7 +184,7 @@ func (w *walk) orphansOf(ctx context.Context, conn lockkeeper.Conn, jobs []strin
 		text, _ := v[3*i+2].(string)
 		since, _ := strconv.ParseFloat(text, 64)
 		if held, _ := v[3*i+3].(int64); held == 0 && changes > 0 {
-			w.found.Orphans = append(w.found.Orphans, Orphan{job, changes, time.Duration((now - since/1e6) * 1e9).Truncate(time.Second)})
+			w.found.UnattendedJobs = append(w.found.UnattendedJobs, UnattendedJob{job, changes, time.Duration((now - since/1e6) * 1e9).Truncate(time.Second)})
 		}
 	}
 	return nil
