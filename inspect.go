@@ -35,7 +35,7 @@ type State struct {
 type Holder struct {
 	Owner   string    // random owner token; "" for a foreign holder
 	Fence   Fence     // 0 for a foreign holder
-	Since   time.Time // server time of the grant; zero for a foreign holder
+	Since   time.Time // acquisition time, by the Redis clock; zero for a foreign holder
 	Label   string    // human-readable name, from Config.Label or WithLabel
 	Foreign bool      // the lock was created by a plain SET or another library
 

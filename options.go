@@ -60,14 +60,14 @@ func WithMaxHold(d time.Duration) Option {
 	})
 }
 
-// WithReplicas requires n replicas to acknowledge each acquisition, overriding Config.Replicas. If they don't within
-// a second, or an eighth of the TTL, the lock is released and the error, which gives the reason, matches
-// [ErrUnavailable]. An [Election] instead waits for them to recover. With exactly n replicas, every acquisition fails
-// while one is down.
+// WithReplicas requires n replicas to acknowledge each acquisition, overriding Config.Replicas. It normally waits for
+// one second or TTL/8, whichever is shorter. If too few replicas respond, the lock is released and the error, which
+// gives the reason, matches [ErrUnavailable]. An [Election] instead waits for them to recover. With exactly n
+// replicas, every acquisition fails while one is down.
 //
 // This reduces the risk of losing a lock in a failover, but does not eliminate it. The promoted replica may not have
-// the lock, and later changes such as renewals don't wait for replicas. Fencing tokens protect the data either way.
-// With Redis Sentinel, prefer Config.Sentinel.
+// the lock, and later changes such as renewals don't wait for replicas. Fencing tokens still protect a data store
+// that checks them. With Redis Sentinel, prefer Config.Sentinel.
 //
 // The option adds one round trip per acquisition and requires permission to run WAIT. The Conn must implement
 // [ReplicaWaiter], as the adapters do.
@@ -91,5 +91,5 @@ func WithReplicas(n int) Option {
 // A nested call can't upgrade the lock. These combinations fail with [ErrInvalid]:
 //
 //   - A mutex inside a shared lock or a semaphore.
-//   - A semaphore inside a shared lock or a semaphore with more slots.
+//   - A semaphore inside a shared lock, or inside a semaphore with more slots.
 func Reentrant() Option { return option(func(l *Lock) { l.isReentrant = true }) }

@@ -25,8 +25,9 @@ import (
 // ttl has the same limits as Config.TTL, and can't exceed Config.FailoverPause if that is set. With [WithMaxHold],
 // Extend can't keep the lock beyond that limit plus the lease's original margin.
 //
-// The error matches [ErrLost] if the lease has ended. It matches [ErrUnavailable] if there is no usable response
-// within ttl/4, up to 9 s. In that case the lease is unchanged, and the next renewal requests the new TTL.
+// If the lease has ended, Extend returns [Lease.Err], which matches [ErrLost] for a lost lease. The error matches
+// [ErrUnavailable] if there is no usable response within ttl/4, up to 9 s. In that case the lease is unchanged, and
+// the next renewal requests the new TTL.
 func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	ttl = roundTTL(ttl)
 	if err := l.lock.c.cfg.checkTTL(ttl); err != nil {

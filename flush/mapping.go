@@ -67,8 +67,11 @@ type Mapping struct {
 	Scan time.Duration
 
 	// ScanDeletes lets a scan delete the rows of Redis keys that have disappeared, up to this fraction of the keys,
-	// from 0 to 1. If more are missing, the scan deletes nothing, so that emptying Redis doesn't empty the
-	// database. If zero, scans never delete rows.
+	// from 0 to 1. If more are missing, the scan deletes nothing, so that emptying Redis doesn't empty the database.
+	// If zero, those rows are kept, except as described below.
+	//
+	// Setting Missing to Delete lets scans delete rows without a limit in two cases: with Follow, and if ScanDeletes
+	// is zero in a mapping that deletes the rows of removed entries.
 	ScanDeletes float64
 
 	// Create lets SQL.Migrate create the table if it doesn't exist.
@@ -110,7 +113,7 @@ type Mapping struct {
 	Changed string `json:",omitempty"`
 
 	// Follow enables change capture, so the application doesn't have to mark keys. The active worker uses keyspace
-	// notifications if they are enabled. Otherwise it uses CLIENT TRACKING, which requires the Conn to implement
+	// notifications if they are enabled. Otherwise it uses CLIENT TRACKING. Both require the Conn to implement
 	// lockkeeper.Watcher.
 	//
 	// The worker scans whenever it may have missed a change. While change capture is unavailable, it spends up to

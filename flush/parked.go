@@ -72,7 +72,7 @@ func newParked(p ledger.Parked) Parked {
 	}
 }
 
-// Name returns the name to pass to [Engine.GetParked]: the Redis key, plus the ID for a stream entry.
+// Name returns the name to pass to [Engine.GetParked]: the Redis key, combined with Entry if that is set.
 func (p *Parked) Name() string { return ledger.ParkedName(p.Key, p.Entry) }
 
 // EachParked calls f for each parked key, in no particular order, until f returns false. It may visit a key twice,

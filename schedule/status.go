@@ -77,8 +77,12 @@ type JobStatus struct {
 	// running.
 	Retry time.Time `json:"retry,omitzero"`
 
-	// Due is the second most recent tick. A job is late if it has not succeeded since then. Due is zero if the
-	// job is paused or has had fewer than two ticks.
+	// Due is the second most recent tick. A job is late if it has not succeeded since then. With Job.MinHold, Due is
+	// the latest tick that precedes the most recent one by at least MinHold.
+	//
+	// Ticks during the current run count only once it has taken three times as long as Succeeded, and never if
+	// Succeeded is nil. Due is zero if the job is paused, or has had too few ticks since it was added, rescheduled or
+	// resumed, or since Redis lost its state.
 	Due time.Time `json:"due,omitzero"`
 
 	// Seen is when a scheduler last reported having the job. Redis retains jobs for 90 days.

@@ -12,7 +12,7 @@
 //		Addr:      "redis.example.com:6379",
 //		Username:  "worker",             // an ACL user; empty is the default user
 //		Password:  os.Getenv("REDIS_PASSWORD"),
-//		DB:        2,                    // the database's number
+//		DB:        2,                    // database number
 //		TLSConfig: &tls.Config{ServerName: "redis.example.com"},
 //	})
 //

@@ -13,7 +13,7 @@
 //		InitAddress: []string{"redis.example.com:6379"},
 //		Username:    "worker",           // an ACL user; empty is the default user
 //		Password:    os.Getenv("REDIS_PASSWORD"),
-//		SelectDB:    2,                  // the database's number
+//		SelectDB:    2,                  // database number
 //		TLSConfig:   &tls.Config{ServerName: "redis.example.com"},
 //		DisableCache: true,
 //	})

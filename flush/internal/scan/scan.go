@@ -19,10 +19,11 @@ import (
 // ErrFailed is documented at flush.ErrScanFailed.
 var ErrFailed = errors.New("flush: a scan has failed")
 
-// RefusedError is documented at flush.ScanRefusedError.
+// A RefusedError reports that a scan refused to delete rows because too many Redis keys disappeared. It is exported
+// as flush.ScanRefusedError.
 type RefusedError struct {
 	Table      string
-	Keys, Gone int // as in the result of the scan
+	Keys, Gone int // keys found, and keys that disappeared since the previous scan
 }
 
 func (e *RefusedError) Error() string {

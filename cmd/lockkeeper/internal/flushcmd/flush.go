@@ -87,7 +87,7 @@ const FileHelp = `A flush config file maps Redis keys to table rows. For example
     batch            maximum number of Redis keys per transaction (default: automatic)
     interval         how long the worker sleeps when nothing is pending (default 1s)
     ttl              TTL of the active worker's lock (default 10s)
-    max_parked       pause a new or edited mapping that parks more of its keys (default 5%)
+    max_parked       share of keys a new or edited mapping may park before pausing (default 5%)
     accept_empty     true: don't halt when Redis loses its data; see flush load
     accept_restored  true: don't halt take mappings after a restore; see flush resume
   Mapping settings:

@@ -36,12 +36,17 @@ table doesn't exist, the file creates it. Choose --as by what your old flush job
   queue       writes each entry to a row, then removes it from Redis
   copy        overwrites rows, and leaves the data in Redis
 
+Use increments only for deltas that the table doesn't include yet, and totals if the application
+reads the counts from Redis. Use queue only if it never reads an entry again, and copy only if
+the values change nowhere but in Redis.
+
 With copy, removing a field or member also deletes its row, unless the Redis keys have a TTL.
 init asks first if the table has data that Redis lacks. Without --as, the file removes nothing
 from Redis or the table, and init asks for --as if the numbers could be deltas.
 
 A column is mapped if you name it, if its name matches one in Redis (view_count matches
 viewCount and views), if its values match the sample, or if there is only one harmless choice.
+Other columns are left unchanged.
 
 When init needs a decision, it exits with status 64 and prints either commands to choose from
 or a file with FILL_IN placeholders to replace. It doesn't generate custom SQL.

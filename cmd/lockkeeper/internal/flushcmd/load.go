@@ -38,7 +38,7 @@ would also discard writes made since the first. In a running job, pending change
 Limitations:
   - TTLs, unmapped fields and the original formatting of values aren't restored.
   - Streams and mappings with take or write: insert need no load and are skipped.
-  - If a mapping's Redis keys can't be derived from its rows, the job stays halted.
+  - A mapping whose Redis keys can't be derived from its rows is refused, and the job stays halted.
   - Unless Redis started empty, the job also stays halted while take mappings have entries, which
     may come from a snapshot and be written already. Accept them with flush resume --accept-empty.
 
