@@ -60,7 +60,7 @@ func WithMaxHold(d time.Duration) Option {
 	})
 }
 
-// WithReplicas requires n replicas to acknowledge each acquisition, overriding Config.Replicas. It normally waits for
+// WithReplicas requires n replicas to acknowledge each acquisition, overriding Config.Replicas. The usual timeout is
 // one second or TTL/8, whichever is shorter. If too few replicas respond, the lock is released and the error, which
 // gives the reason, matches [ErrUnavailable]. An [Election] instead waits for them to recover. With exactly n
 // replicas, every acquisition fails while one is down.
