@@ -8,8 +8,8 @@ import (
 
 // evidence supports an option. The zero value means that the option is a guess.
 type evidence struct {
-	isFromUser bool // the user specified it
-	isFromName bool // a name in Redis matches
+	isFromUser bool // the user specified the option
+	isFromName bool // a name in Redis supports the option
 
 	agreeing int // how many stored rows agree with the sample
 	byChance int // how many could agree by chance
@@ -24,7 +24,7 @@ type evidence struct {
 type option[T any] struct {
 	value T
 	evidence
-	when string // when it applies, or what it does
+	when string // the comment printed with the option: when it applies, or what it does
 }
 
 // A choice has the options for one line, the most likely first.
@@ -38,11 +38,11 @@ type choice[T any] struct {
 type verdict int
 
 const (
-	omitted      verdict = iota
-	suggested            // as a comment
-	askedForName         // with FILL_IN, and a list from which the user has to name the answer
-	asked                // with FILL_IN, and options to copy
-	active
+	omitted      verdict = iota // the line is not printed
+	suggested                   // the line is commented out
+	askedForName                // the line has FILL_IN, and the user must type a name from a list
+	asked                       // the line has FILL_IN, and the user can copy one of the options
+	active                      // the line is enabled
 )
 
 // A line is a resolved choice. An active line keeps only the winning option.
@@ -112,7 +112,8 @@ func (c choice[T]) reversedIf(condition bool) choice[T] {
 	return c
 }
 
-// rank converts conditions into a sort key, most significant first.
+// rank converts conditions into a sort key for lists.Best and lists.SortByRank. True ranks above false, and each
+// condition only breaks ties among the earlier ones.
 func rank(conditions ...bool) []int { return lists.Map(conditions, oneIf) }
 
 func oneIf(condition bool) int {

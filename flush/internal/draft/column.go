@@ -14,10 +14,11 @@ type column struct {
 	typ   value.Type
 	from  *piece // nil if the worker or the database fills it
 	merge value.Merge
-	isKey bool // so it can't be NULL
+	isKey bool // the column is part of the row key, so it can't be NULL
 
-	fallback, constant string // the settings default and constant
-	needsSQL           bool   // only custom SQL can generate the value
+	fallback string // the column's "default" setting, or ""
+	constant string // the column's "constant" setting, or ""
+	needsSQL bool   // only custom SQL can generate the value
 }
 
 func (c column) isFromField() bool { return c.from != nil && c.from.isField() }
@@ -97,7 +98,8 @@ func (c column) isNamedByUser() bool {
 	return c.from != nil && c.from.isNamedByUser && foldName(c.from.name) == foldName(c.name)
 }
 
-// isNamedInRedis reports whether a column has the name of its field, or the word before its part: user_id for user:*.
+// isNamedInRedis reports whether a name in Redis points to the column. For a field, that is the field's name. For a part,
+// it is the preceding word, so user:* points to user_id.
 func isNamedInRedis(f facts, c column) bool {
 	p := c.from
 	if p == nil || c.truncatesID() {

@@ -29,7 +29,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 			continue
 		}
 		for _, c := range named {
-			if slices.Contains(free, c) && fitsColumn(p, c) {
+			if slices.Contains(free, c) && canStore(p, c) {
 				options[c.Name] = append(options[c.Name], offerPiece(p, c, e))
 			}
 		}
@@ -41,7 +41,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
 	var unmatched []*piece
 	for _, p := range unnamed {
-		candidates := lists.Filter(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(p, c) })
+		candidates := lists.Filter(free, func(c tableColumn) bool { return isOpen(c) && canStore(p, c) })
 		found, e := findAgreeingColumns(ctx, f, key, p, candidates)
 		for _, c := range found {
 			options[c.Name] = []option[column]{offerPiece(p, c, e)}
@@ -79,8 +79,8 @@ func askWhichValue(c tableColumn) string {
 	return "which value belongs in column " + quote(c.Name) + "?"
 }
 
-// listValues returns the pieces available to non-key columns. For deltas, the parts of names only distinguish Redis
-// keys.
+// listValues returns the pieces available to non-key columns. With --as increments, the parts of names are excluded,
+// because they only distinguish one counter from another.
 func listValues(f facts, key rowKey) []*piece {
 	usesNames := f.As != Increments && !key.isUnknown
 	var all []*piece
@@ -94,14 +94,20 @@ func listValues(f facts, key rowKey) []*piece {
 	if f.whole != nil && f.As != Increments && f.Column != "" {
 		all = append(all, f.whole)
 	}
-	return lists.Filter(all, func(p *piece) bool { // a field that is null in the whole sample has only its name
-		return !usesPiece(key.columns, p) && (len(p.values) > 0 || len(f.table.named(p.plainName())) > 0)
+	return lists.Filter(all, func(p *piece) bool {
+		if usesPiece(key.columns, p) {
+			return false
+		}
+		// A field that is null in the whole sample has no values, so it can only be matched by name.
+		return len(p.values) > 0 || len(f.table.named(p.plainName())) > 0
 	})
 }
 
+// offerPiece returns the option of writing a piece to a column. Unless the match is obvious, it shows a sample value.
 func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 	o := option[column]{value: p.into(c), evidence: e}
-	if !e.isFromUser && !e.isFromName || e.doubt != "" {
+	isObvious := (e.isFromUser || e.isFromName) && e.doubt == ""
+	if !isObvious {
 		o.when = p.describe()
 	}
 	return o
@@ -111,12 +117,13 @@ func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 // score and position don't come from Redis, so they aren't evidence.
 func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	isValue := p.origin == wholeValue || p == f.whole
+	mayBeCountedID := f.source == rows.List && f.As == Increments // see proposeCount
 	switch {
 	case isValue && f.Column != "":
 		return f.table.named(f.Column), evidence{isFromUser: true}
 	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
 		return f.table.named(p.name), evidence{isFromUser: true}
-	case p.origin == wholeValue && !(f.source == rows.List && f.As == Increments):
+	case p.origin == wholeValue && !mayBeCountedID:
 		named = f.namedColumns()
 	case p.isField():
 		named = closestTo(p.plainName(), f.table.columns)
@@ -159,7 +166,8 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 	return agreeing, e
 }
 
-// proposeCount counts the entries of a list or stream that hold only a row's ID.
+// proposeCount handles a list or stream whose entries hold only a row's ID, as in RPUSH views 7. It proposes adding 1 to
+// a column for each entry.
 func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 	if f.As != Increments || !f.isSequence() || len(key.columns) == 0 {
 		return nil

@@ -14,8 +14,10 @@ import (
 
 // A comparison holds an entry's value for a column, and the value stored in its row.
 type comparison struct {
-	name, sent, stored string
-	isUnreadable       bool // the stored value is not of the type that the mapping gives the column
+	name         string // identifies the entry in messages
+	sent         string // the value from Redis that the mapping would write
+	stored       string // the value in the row
+	isUnreadable bool   // the stored value is not of the type that the mapping gives the column
 }
 
 func compareCells(name string, sent, stored any) comparison {

@@ -19,6 +19,21 @@
 // A question is skipped if it has one sensible answer that can't overwrite a stored value: the only unique key or value
 // column of an empty table, or the current time for a required created_at.
 //
+// # Terms
+//
+// The examples use the hash post:7, which has the fields title and views.
+//
+//   - An entry is the data that becomes one row. Here it is the whole hash.
+//   - A part is the text that a placeholder matches (7). The literals are the fixed text around it ("post:").
+//   - A piece is anything that a column can be filled from: a part, a field or a whole value.
+//   - A layout is one way to split Redis keys into entries, such as one per hash or one per field. Applying it to the
+//     sample gives a reading.
+//   - The row key is the set of columns that identify an entry's row. In this package, "key" alone usually means this.
+//   - A table's own ID is its surrogate primary key (posts.id). The owner of an ID is the entity that it refers to:
+//     "user" for user_id.
+//   - A choice lists the options for one line of the file. Evidence can enable an option, a doubt prevents that, and a
+//     clue only makes it safe to offer first.
+//
 // # Ranking options
 //
 // Users tend to copy the first option, so it must be harmless or backed by a clue: a similar name, totals close to the

@@ -16,14 +16,14 @@ import (
 
 // facts holds the inputs of every proposal. No step modifies them.
 type facts struct {
-	*Request
-	*reading
-	table *table // nil if it does not exist
+	*Request        // the flags: As, Column, Group and so on
+	*reading        // the sample: source, entries, parts, fields and so on
+	table    *table // the target table, or nil if it does not exist
 }
 
 // losesFields reports whether take also removes unmapped fields from Redis. Unmapped hash fields stay.
 func (f facts) losesFields() bool {
-	return f.As.takes() && (f.source != rows.Hash || f.names.Pattern != nil)
+	return f.As.takes() && (f.source != rows.Hash || f.names.isSet())
 }
 
 // namedColumns returns the columns that the patterns name for the value.
@@ -41,7 +41,7 @@ type mapping struct {
 	columns []line[column]
 
 	write, missing, changed, oldest, group, keepKeys, take line[string]
-	ignored                                                line[string] // a question without a setting
+	ignored                                                line[string] // asks whether unmapped data is safe to ignore; it is not a setting
 
 	canMapValue bool     // the value is mapped, or has a candidate column
 	refusal     *refusal // a question that another command answers, or why the layout needs custom SQL
@@ -139,7 +139,7 @@ func chooseLayout(ctx context.Context, r *Request, s selection, t *table, change
 	if len(candidates) == 0 {
 		return nil, failures[0]
 	}
-	best := lists.Best(candidates, (*mapping).rankFit)[0]
+	best := lists.Best(candidates, (*mapping).rankLayout)[0]
 	if t == nil {
 		return best, nil
 	}
@@ -156,7 +156,7 @@ func chooseLayout(ctx context.Context, r *Request, s selection, t *table, change
 // buildMapping proposes and resolves each line of a mapping.
 func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	m := &mapping{facts: f, notes: slices.Clone(f.notes)}
-	var noKey, noValue, needsSQL *refusal
+	var keyRefusal, valueRefusal, sqlRefusal *refusal
 	var key rowKey
 	if f.table == nil {
 		keys, sources := proposeNewTable(f)
@@ -166,14 +166,14 @@ func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mappi
 	} else {
 		m.key = resolve(proposeKey(ctx, f))
 		key = m.key.assumed()
-		noKey = askForKey(f, m.key)
-		if noKey != nil {
+		keyRefusal = askForKey(f, m.key)
+		if keyRefusal != nil {
 			key = rowKey{isUnknown: true} // the columns are still needed to rank this layout
 		}
 		m.columns = lists.Map(proposeColumns(ctx, f, key), resolve)
-		noValue = askForValue(ctx, f, key, assumedColumns(m.columns))
+		valueRefusal = askForValue(ctx, f, key, assumedColumns(m.columns))
 	}
-	m.canMapValue = noValue == nil || len(noValue.offers) > 0
+	m.canMapValue = valueRefusal == nil || len(valueRefusal.offers) > 0
 
 	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
 	for i, source := range m.columns {
@@ -184,8 +184,8 @@ func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mappi
 			m.columns[i].options = withMerges(f, key, source.options, stored)
 		}
 	}
-	if noKey != nil {
-		m.refusal = noKey
+	if keyRefusal != nil {
+		m.refusal = keyRefusal
 		return m
 	}
 
@@ -198,7 +198,7 @@ func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mappi
 		columns = assumedColumns(m.columns)
 		m.ignored = resolve(askAboutIgnored(f, key, columns, write))
 		m.missing = resolve(proposeDeletes(ctx, f, key, columns, write))
-		needsSQL = checkTableMapping(f, key, columns, write)
+		sqlRefusal = checkTableMapping(f, key, columns, write)
 	}
 	m.take = resolve(proposeTake(ctx, f, key, m.columns))
 	m.changed = resolve(proposeChangedSet(f, changedSets))
@@ -206,9 +206,10 @@ func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mappi
 	m.keepKeys = resolve(proposeKeepKeys(f))
 	m.group = resolve(proposeGroup(ctx, f))
 
-	noMeaning := askForMeaning(f, columns, stored)
-	noGroup := askForGroup(f, m.group)
-	m.refusal = cmp.Or(noValue, noMeaning, needsSQL, noGroup)
+	// Only the first of these refusals is shown.
+	meaningRefusal := askForMeaning(f, columns, stored)
+	groupRefusal := askForGroup(f, m.group)
+	m.refusal = cmp.Or(valueRefusal, meaningRefusal, sqlRefusal, groupRefusal)
 	return m
 }
 
@@ -232,16 +233,16 @@ func (m *mapping) findOnlyColumn(ctx context.Context) string {
 	return ""
 }
 
-// rankFit ranks how well the reading suits the table: first by having a key and a value, then by how much is mapped.
-func (m *mapping) rankFit() []int {
+// rankLayout ranks how well the reading suits the table: first by having a key and a value, then by how much is mapped.
+func (m *mapping) rankLayout() []int {
 	key := m.key.assumed()
 	hasKey := len(m.key.options) > 0
-	appendsNames := key.appends() && m.names.Pattern != nil
+	appendsNames := key.appends() && m.names.isSet()
 	placed := lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool {
 		return slices.Contains(m.evident, p) || usesPiece(key.columns, p)
 	})
 	var guessed []column
-	if m.values.Pattern != nil || m.isJSON {
+	if m.values.isSet() || m.isJSON {
 		guessed = lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
 	}
 	return []int{
@@ -262,7 +263,8 @@ func (m *mapping) isReady() bool {
 	return m.refusal == nil && !slices.ContainsFunc(verdicts, verdict.isQuestion)
 }
 
-// noteLosses adds migrate's warnings to an incomplete file, which gets no dry run.
+// noteLosses adds the warnings that migrate would print to a file that still has questions. A complete file gets them
+// from its dry run instead.
 func (m *mapping) noteLosses(ctx context.Context) {
 	if m.isReady() || m.refusal != nil {
 		return

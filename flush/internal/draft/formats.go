@@ -14,7 +14,8 @@ import (
 // Even the correct column may receive values in a format that the application can't read. This file compares the format
 // of the values in Redis with that of the stored ones.
 
-// matchStoredFormat returns an option that keeps the format of the stored values, or else one with a doubt.
+// matchStoredFormat checks that an option writes values in the format that the column already holds. If it doesn't, the
+// function tries leaving Unix times unconverted. If the formats still differ, it adds a doubt to the option.
 func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column]) option[column] {
 	doubt := compareFormats(ctx, f, key, o.value)
 	if doubt == "" {
@@ -43,12 +44,14 @@ func compareFormats(ctx context.Context, f facts, key rowKey, c column) string {
 	if len(compared) == 0 && c.from.areUnixTimes() { // new rows need the format of the others
 		compared = lists.Filter(f.table.compareWithAnyRows(ctx, c), isSet)
 	}
+	if len(compared) == 0 {
+		return ""
+	}
 	sent := lists.Map(compared, func(row comparison) string { return shapeOf(row.sent) })
 	stored := lists.Map(compared, func(row comparison) string { return shapeOf(row.stored) })
+	allUnreadable := lists.Every(compared, func(row comparison) bool { return row.isUnreadable })
 	switch {
-	case len(compared) == 0:
-		return ""
-	case c.typ.Kind != value.Decimal && lists.Every(compared, func(row comparison) bool { return row.isUnreadable }): // SQLite adds noise to decimals
+	case allUnreadable && c.typ.Kind != value.Decimal: // in SQLite, rounding errors can make a decimal unreadable
 		return "stored values such as " + quote(compared[0].stored) + " are not of type " + c.typ.String()
 	case !hasAny(sent, stored):
 		return "Redis has " + sent[0] + ", but the column has " + stored[0]

@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Guesses never enable a line. They order a question's options, and buildMapping whether a clue favors the first one. Without
+// Guesses never enable a line. They order a question's options, and decide whether a clue favors the first one. Without
 // a clue, the user has to type the answer.
 
 // leads reports whether an item ranks higher than all others.
@@ -25,13 +25,22 @@ const (
 	sameWords
 )
 
+// guessLikeness compares the words of two names, ignoring filler words such as "id" and "count".
 func guessLikeness(a, b []string) int {
 	a = without(a, fillers)
 	b = without(b, fillers)
 	if !hasAny(a, b) {
 		return unlike
 	}
-	return oneIf(len(without(a, b)) == 0) + oneIf(len(without(b, a)) == 0)
+	aHasMore := len(without(a, b)) > 0
+	bHasMore := len(without(b, a)) > 0
+	switch {
+	case aHasMore && bHasMore:
+		return unlike
+	case aHasMore || bHasMore:
+		return alike
+	}
+	return sameWords
 }
 
 // resemblance says how much the name of a piece resembles that of a column, with or without the words of the table.
@@ -56,7 +65,7 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 		return true
 	}
 	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name)) // such as deleted_at
-	if isMilestone || f.table.isOwnID(c.Name) || !fitsColumn(p, c) {
+	if isMilestone || f.table.isOwnID(c.Name) || !canStore(p, c) {
 		return false
 	}
 	if isReference(c.Name) && !p.areTimes() {
@@ -84,7 +93,8 @@ func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
 	}
 }
 
-// guessColumn returns at most one column to ask about for a piece without evidence.
+// guessColumn returns at most one column to ask about for a piece without evidence. spare and open are the pieces and
+// columns that are still unmatched. hasNamed says whether any other piece was matched by name.
 func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasNamed bool) []tableColumn {
 	amounts := lists.Filter(spare, func(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() })
 	times := lists.Filter(spare, (*piece).areTimes)
@@ -142,10 +152,10 @@ func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
 }
 
 // guessColumnsOfValue ranks the candidate columns for a value that has no name in Redis.
-func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fitting []tableColumn) (options []option[string]) {
+func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, candidates []tableColumn) (options []option[string]) {
 	clues := make(map[tableColumn][]int)
 	stored := make(map[tableColumn]string)
-	for _, c := range fitting {
+	for _, c := range candidates {
 		compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, p.into(c)), comparison.hasStored)
 		isSynonym := isMonotonicName(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
 		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
@@ -154,9 +164,9 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 		}
 	}
 	cluesOf := func(c tableColumn) []int { return clues[c] }
-	for _, c := range lists.SortByRank(fitting, cluesOf) {
+	for _, c := range lists.SortByRank(candidates, cluesOf) {
 		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c))
-		hasClue := slices.Max(clues[c]) > 0 && leads(c, fitting, cluesOf) && !isAtStake
+		hasClue := slices.Max(clues[c]) > 0 && leads(c, candidates, cluesOf) && !isAtStake
 		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, quote(c.Name) + " stores " + p.describe() + stored[c]})
 	}
 	return options
@@ -176,7 +186,7 @@ func rankKey(f facts, k rowKey, isEmpty bool) []int {
 	}
 	return []int{
 		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasTextIDs)),
-		oneIf(k.isNear),
+		oneIf(k.hasSimilarTotals),
 		nameScore,
 		oneIf(k.found > 0),
 		-len(k.ignoredParts(f.parts)),

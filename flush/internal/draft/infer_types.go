@@ -63,6 +63,7 @@ func (p *piece) allMatch(format *regexp.Regexp) bool {
 }
 
 var (
+	// compactDay matches 20260102. calendar also matches 2026-01-02, 2026010215, 2026-01 and 2026-W01.
 	compactDay   = regexp.MustCompile(`^20\d\d(0[1-9]|1[0-2])[0-3]\d$`)
 	calendar     = regexp.MustCompile(`^20\d\d([-/_]?(0[1-9]|1[0-2])[-/_]?[0-3]\d([-T _]?[0-2]\d([0-5]\d)?)?|[-/_](0[1-9]|1[0-2]|W\d\d))$`)
 	dayAndTime   = regexp.MustCompile(`^\d{4}[-/]\d\d[-/]\d\d[T ]`)
@@ -92,8 +93,8 @@ func (p *piece) suits(c tableColumn) bool {
 	}
 }
 
-// fits reports whether a type accepts most of the first values. The dry run checks the rest.
-func (p *piece) fits(t value.Type, check typeCheck) bool {
+// convertsTo reports whether a type accepts most of the first values. The dry run checks the rest.
+func (p *piece) convertsTo(t value.Type, check typeCheck) bool {
 	return len(p.values) == 0 || p.mostly(func(v string) bool { return check(t, v) })
 }
 
@@ -105,8 +106,8 @@ func (p *piece) mostly(condition func(string) bool) bool {
 
 // recognizableTypes lists the types that can be recognized from a value's format. A number with a leading zero is text.
 var recognizableTypes = []struct {
-	kind     value.Kind
-	spelling *regexp.Regexp
+	kind   value.Kind
+	format *regexp.Regexp
 }{
 	{value.Int64, regexp.MustCompile(`^(0|-?[1-9]\d*)$`)},
 	{value.Float64, regexp.MustCompile(`^-?(0|[1-9]\d{0,14})(\.\d+)?([eE][+-]\d+)?$`)},
@@ -129,7 +130,7 @@ func (p *piece) inferType(check typeCheck) value.Type {
 		if p.isText && !slices.Contains([]value.Kind{value.UUID, value.Date, value.Timestamp, value.Text}, e.kind) {
 			continue
 		}
-		if lists.Every(values, func(v string) bool { return e.spelling.MatchString(v) && check(t, v) }) {
+		if lists.Every(values, func(v string) bool { return e.format.MatchString(v) && check(t, v) }) {
 			return t
 		}
 	}
@@ -198,21 +199,21 @@ func isUnixTime(n, unitsPerSecond float64) bool {
 	return n >= year2001*unitsPerSecond && n < year2096*unitsPerSecond
 }
 
-// fitsColumn reports whether a column can store a piece.
-func fitsColumn(p *piece, c tableColumn) bool { return p.fits(p.into(c).typ, accepts) }
+// canStore reports whether a column can store a piece.
+func canStore(p *piece, c tableColumn) bool { return p.convertsTo(p.into(c).typ, accepts) }
 
-// fitsKey is fitsColumn for a column of the key.
-func fitsKey(f facts, p *piece, c tableColumn) bool {
+// canStoreAsKey reports whether a column can store a piece as part of the row key, which may require the canonical form.
+func canStoreAsKey(f facts, p *piece, c tableColumn) bool {
 	t := p.intoKey(c).typ
 	if needsCanonicalForm(f, p) && !p.isCalendar() { // checkTableMapping reports dates that need converting
-		return p.fits(t, acceptsCanonical)
+		return p.convertsTo(t, acceptsCanonical)
 	}
-	return p.fits(t, accepts)
+	return p.convertsTo(t, accepts)
 }
 
 // needsCanonicalForm reports whether a part must be in canonical form, because its Redis key is copied rather than consumed.
 func needsCanonicalForm(f facts, p *piece) bool {
-	return p.origin == partOfKeyName && !f.As.takes() && f.names.Pattern == nil
+	return p.origin == partOfKeyName && !f.As.takes() && !f.names.isSet()
 }
 
 // typeFor returns the config file type for writing a piece to a column.
@@ -222,7 +223,9 @@ func typeFor(p *piece, c tableColumn, check typeCheck) value.Type {
 		return value.Type{Kind: value.Date, IsCompact: true}
 	case kind == value.Timestamp, isTime(c) && p.areUnixTimes():
 		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTime()}
-	case kind == anyKind, kind == value.Int64 && p.kind() == value.Bool, kind == value.Text && p.isField() && p.kind() == value.JSON:
+	case kind == anyKind,
+		kind == value.Int64 && p.kind() == value.Bool,               // booleans in an integer column
+		kind == value.Text && p.isField() && p.kind() == value.JSON: // JSON in a text column
 		return p.inferType(check)
 	case kind == value.Int64 && p.kind() == value.Text && p.allMatch(digitsOnly):
 		overflows := slices.ContainsFunc(p.values, func(v string) bool { return !accepts(c.Type, v) })

@@ -19,7 +19,7 @@ const unreachable = "\x00"
 // A fieldSet indexes fields by name.
 type fieldSet map[string]*piece
 
-// named returns the field with this name, adding it unless the set is full.
+// named returns the field with this name, adding it if necessary. If the set is full, it returns a throwaway piece.
 func (s fieldSet) named(name string) *piece {
 	if s[name] == nil && len(s) == maxPaths {
 		return &piece{}
@@ -30,7 +30,8 @@ func (s fieldSet) named(name string) *piece {
 	return s[name]
 }
 
-// addPaths adds the members of a possibly truncated JSON object. A path can't address a name that contains a dot.
+// addPaths adds the members of a possibly truncated JSON object, down to depth levels. With a depth of 2,
+// {"user":{"id":7}} adds the fields user and user.id. A path can't address a name that contains a dot.
 func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 	members := json.NewDecoder(strings.NewReader(object))
 	_, _ = members.Token() // the brace
@@ -89,10 +90,10 @@ func listArrays(payloads []string) (paths []string) {
 func findArrays(payload string) map[string][]string {
 	arrays := make(map[string][]string)
 	members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
-	_ = json.Unmarshal([]byte(payload), &members) // an array has none
+	_ = json.Unmarshal([]byte(payload), &members) // fails unless the payload is an object, leaving only the whole value
 	for name, member := range members {
 		var list []json.RawMessage
-		_ = json.Unmarshal(member, &list) // only an array has elements
+		_ = json.Unmarshal(member, &list) // fails unless the member is an array, leaving the list empty
 		elements := lists.Map(lists.Head(list, sample.MaxElements), func(raw json.RawMessage) string { return string(raw) })
 		if areObjects(elements) && (name == rows.WholeField || plainName.MatchString(name)) {
 			arrays[name] = elements

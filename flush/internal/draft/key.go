@@ -16,19 +16,20 @@ import (
 
 // The limits of the search for a key.
 const (
-	maxAssignments = 2000 // of parts to columns
-	maxLookups     = 30
+	maxAssignments = 2000 // ways to assign parts to columns that are kept for each part
+	maxLookups     = 30   // candidate keys that are looked up in the table
 )
 
 // A rowKey is one way to identify an entry's row. Without columns, every entry is inserted.
 type rowKey struct {
-	columns        []column
-	found, missing int  // how many of the sample's values have a row, and how many have none
-	isNear         bool // in some column, these rows have about the totals that Redis has
-	isUnchecked    bool // the rows could not be looked up
-	isUnknown      bool // the user has yet to choose the key
+	columns          []column
+	found, missing   int  // how many of the sample's values have a row, and how many have none
+	hasSimilarTotals bool // in some column, these rows have about the totals that Redis has
+	isUnchecked      bool // the rows could not be looked up
+	isUnknown        bool // the user has yet to choose the key
 }
 
+// appends reports whether every entry is inserted as a new row.
 func (k rowKey) appends() bool { return len(k.columns) == 0 && !k.isUnknown }
 
 func (k rowKey) truncatesID() bool { return slices.ContainsFunc(k.columns, column.truncatesID) }
@@ -166,8 +167,8 @@ func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []opti
 	return options
 }
 
-// fitsIntoFlags reports whether the user can choose a key by naming parts, as in --keys 'views:{post_id}'.
-func fitsIntoFlags(f facts, k rowKey) bool {
+// canChooseWithFlags reports whether the user can choose a key by naming parts, as in --keys 'views:{post_id}'.
+func canChooseWithFlags(f facts, k rowKey) bool {
 	getsPart := func(c column) bool { return c.from != nil && c.from.isPartOfName() }
 	return slices.ContainsFunc(k.columns, getsPart) && lists.Every(k.columns, func(c column) bool {
 		return getsPart(c) && plainName.MatchString(c.name) || c.isFromField() && isNamedInRedis(f, c)
@@ -177,8 +178,8 @@ func fitsIntoFlags(f facts, k rowKey) bool {
 // askForKey suggests a command for each option, with placeholders named after their columns. It returns nil if the key
 // is settled, or if the answer can't be expressed in flags.
 func askForKey(f facts, key line[rowKey]) *refusal {
-	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || f.names.Pattern == nil })
-	needsFile := slices.ContainsFunc(options, func(o option[rowKey]) bool { return f.isOneOfSeveral || !fitsIntoFlags(f, o.value) })
+	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || !f.names.isSet() })
+	needsFile := slices.ContainsFunc(options, func(o option[rowKey]) bool { return f.isOneOfSeveral || !canChooseWithFlags(f, o.value) })
 	if key.verdict == active || needsFile {
 		return nil
 	}
@@ -200,7 +201,8 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	return cause.suggestSQL()
 }
 
-// namingParts returns a function that names a command's placeholders after their columns.
+// namingParts returns a function that names a command's placeholders after their columns. For example, it changes
+// --keys 'views:*' to --keys 'views:{post_id}'.
 func namingParts(f facts, columns []column) func(*Options) {
 	var names []string
 	for i, p := range f.parts {
@@ -211,7 +213,7 @@ func namingParts(f facts, columns []column) func(*Options) {
 	}
 	return func(o *Options) {
 		o.Keys = f.keys.format(names)
-		if f.names.Pattern != nil {
+		if f.names.isSet() {
 			o.Each = f.names.format(names[len(f.keys.Parts):])
 		}
 	}

@@ -38,26 +38,39 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 // findRivalColumn returns a column of a competing key, or "". A key competes if it matches more rows than k. If k isn't
 // named in Redis, or is the table's own ID, any key that may hold the same IDs competes.
 func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
-	first := k.columns[0]
-	isOwnID := k.isOwnID(f.table)
-	isWeak := isOwnID || !isNamedKey
+	isWeak := k.isOwnID(f.table) || !isNamedKey
 	for _, other := range all {
 		if len(other.ignoredParts(f.parts)) > len(k.ignoredParts(f.parts)) {
 			continue
 		}
 		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
-			mayHaveIDs := other.isUnchecked || 2*other.found >= max(k.found, 1)
-			isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInIndex(c.name))
-			if !mayHaveIDs && isOwnID && isColumnOfIDs { // it matches few rows now, but more may be inserted
-				tooFewMatches := k.found <= equalByChance
-				mayHaveIDs = tooFewMatches || (!first.hasTextIDs() && (!isNamedKey || explainAmbiguity(ctx, f, other) == ""))
-			}
+			mayHaveIDs := mayHoldSameIDs(ctx, f, k, isNamedKey, other, c)
 			if other.found > k.found || (mayHaveIDs && isWeak) {
 				return c.name
 			}
 		}
 	}
 	return ""
+}
+
+// mayHoldSameIDs reports whether the sampled IDs may belong in column c of another key instead of in k.
+func mayHoldSameIDs(ctx context.Context, f facts, k rowKey, isNamedKey bool, other rowKey, c column) bool {
+	matchesHalfAsMany := 2*other.found >= max(k.found, 1)
+	if other.isUnchecked || matchesHalfAsMany {
+		return true
+	}
+	// The other key matches few rows now, but more may be inserted. That only counts against the table's own ID.
+	first := k.columns[0]
+	isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInIndex(c.name))
+	switch {
+	case !k.isOwnID(f.table) || !isColumnOfIDs:
+		return false
+	case k.found <= equalByChance:
+		return true
+	case first.hasTextIDs():
+		return false
+	}
+	return !isNamedKey || explainAmbiguity(ctx, f, other) == ""
 }
 
 // doubtKey returns an objection to a key that the user didn't choose, or "".

@@ -18,7 +18,7 @@ import (
 
 // listKeys returns every assignment of parts to columns. Fields can complete a unique index.
 func listKeys(f facts) (keys []rowKey) {
-	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != partOfValue || f.names.Pattern == nil })
+	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != partOfValue || !f.names.isSet() })
 	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the IDs
 		ids = append(slices.Clip(ids), f.payload())
 	}
@@ -62,7 +62,7 @@ func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
 	unnamed := lists.Filter(f.fields, func(p *piece) bool { return p.isField() && closestTo(p.plainName(), f.table.columns) == nil })
 	for _, c := range f.table.freeColumns() {
 		for _, p := range unnamed {
-			if key := []column{p.intoKey(c)}; f.table.isUnique(key) && key[0].hasTextIDs() && fitsKey(f, p, c) {
+			if key := []column{p.intoKey(c)}; f.table.isUnique(key) && key[0].hasTextIDs() && canStoreAsKey(f, p, c) {
 				keys = append(keys, rowKey{columns: key})
 			}
 		}
@@ -71,7 +71,8 @@ func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
 	return lists.Filter(keys, func(k rowKey) bool { return k.found > 0 })
 }
 
-// assignParts returns every assignment of a subset of the parts to distinct columns.
+// assignParts returns every assignment of a subset of the parts to distinct columns. For the 7 in cart:7, these could be
+// {id: 7}, {user_id: 7} and the empty assignment.
 func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 	ways := [][]column{nil}
 	for _, p := range lists.Head(parts, sample.MaxParts) {
@@ -93,11 +94,13 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 		return field.isField() && foldName(field.name) == foldName(c.Name) && hasOtherValues
 	}
 	switch named := f.table.named(p.name); {
-	case !fitsKey(f, p, c) || c.IsComputed && !f.table.isInIndex(c.Name):
+	case !canStoreAsKey(f, p, c) || c.IsComputed && !f.table.isInIndex(c.Name):
 		return false
 	case p.isNamedByUser && len(named) > 0:
 		return slices.Contains(named, c)
-	case slices.ContainsFunc(f.fields, claimsColumn), c.Name == f.Column, p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
+	case slices.ContainsFunc(f.fields, claimsColumn), c.Name == f.Column: // the column receives another value
+		return false
+	case p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
 		return false
 	case isDay(c) || isTime(c):
 		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isRowTimestamp(c))
@@ -105,7 +108,8 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
 	isAmount := isPlainNumber(c) && (isCountName(c.Name) || slices.Contains(f.namedColumns(), c))
-	return !isAmount && (c.Type.Kind == anyKind || slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Text, value.UUID}, c.Type.Kind))
+	idKinds := []value.Kind{anyKind, value.Int64, value.Uint64, value.Text, value.UUID}
+	return !isAmount && slices.Contains(idKinds, c.Type.Kind)
 }
 
 // completeIndex fills the other columns of an index from fields, or with the day of the flush. It returns nil if it can't.
@@ -140,7 +144,7 @@ func findKeyField(f facts, key []column, c tableColumn) *piece {
 		if !hasName || repeatsPart || usesPiece(key, p) {
 			continue
 		}
-		if isMajority(len(p.values), len(f.entries)) && fitsKey(f, p, c) && slices.Max(likeness(p)) > 0 {
+		if isMajority(len(p.values), len(f.entries)) && canStoreAsKey(f, p, c) && slices.Max(likeness(p)) > 0 {
 			candidates = append(candidates, p)
 		}
 	}
@@ -180,7 +184,8 @@ func findTypeColumn(t *table, k rowKey) string {
 	return ""
 }
 
-// addOwnerTypes extends each key of a polymorphic association with the stored values of its type column.
+// addOwnerTypes handles polymorphic associations. For a key on owner_id, it adds one candidate for each value stored in
+// owner_type, such as (owner_id, owner_type = "Post").
 func addOwnerTypes(ctx context.Context, f facts, keys []rowKey) []rowKey {
 	for _, k := range lists.Filter(keys, func(k rowKey) bool { return findTypeColumn(f.table, k) != "" }) {
 		kind := column{name: findTypeColumn(f.table, k), typ: value.Type{Kind: value.Text}}
@@ -202,7 +207,7 @@ func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 	k.missing = len(list) - k.found
 	k.isUnchecked = !ok
 	if !f.As.takes() && k.found > equalByChance {
-		k.isNear = hasSimilarTotals(ctx, f, k)
+		k.hasSimilarTotals = hasSimilarTotals(ctx, f, k)
 	}
 
 	compact := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date })
@@ -248,7 +253,9 @@ func isPlausibleKey(f facts, k rowKey) bool {
 		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
 	case f.As == Queue && len(f.entries) > len(f.chosen) && lists.Every(k.columns, isUnnamedKeyPart):
 		return false // the entries of a key would overwrite each other
-	case f.As == Queue && (f.table.isAutoIncrement(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
+	case f.As == Queue && f.table.isAutoIncrement(k.columns[0].name):
+		return false
+	case f.As == Queue && !isUnique && !f.names.isSet():
 		return false
 	}
 	return lists.Every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })

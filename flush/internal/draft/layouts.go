@@ -15,12 +15,13 @@ import (
 
 // A selection holds the sampled Redis keys for one mapping.
 type selection struct {
-	keys, each     pattern // each has no Pattern unless the user or listSplits has given one
-	chosen         []sample.Key
-	source         string
-	isQuoted       bool
-	isOneOfSeveral bool   // other mappings have other keys or names of the sample
-	column         string // the column that distinguishes this selection from the others, or ""
+	keys           pattern      // matches the names of the Redis keys
+	each           pattern      // matches field or member names; set only by --each or listSplits
+	chosen         []sample.Key // the sampled Redis keys, which all have the same type
+	source         string       // the mapping's "source" setting
+	isQuoted       bool         // the application JSON-encodes its strings
+	isOneOfSeveral bool         // other mappings have other keys or names of the sample
+	column         string       // the column that distinguishes this selection from the others, or ""
 	notes          []string
 }
 
@@ -55,7 +56,7 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 			return s, refuse("%s", limit)
 		}
 		s.notes = append(s.notes, limit+". This mapping copies the raw bytes.")
-	case s.each.Pattern != nil && (s.isSequence() || s.source == rows.String):
+	case s.each.isSet() && (s.isSequence() || s.source == rows.String):
 		return s, refuse("--each applies only to hashes, sets and sorted sets, but %s is a %s", example, s.source).
 			suggest(r.Options, "", func(o *Options) { o.Each = "" })
 	case s.isSequence() && r.As == Totals:
@@ -79,19 +80,19 @@ func (s selection) expires() bool {
 	return slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Expires })
 }
 
-// A layout is one way to read a selection.
+// A layout is one way to split the Redis keys of a selection into entries and pieces.
 type layout struct {
-	names  pattern // has a Pattern if each field or member is a row
-	values pattern // has one if a value has several parts
-	isJSON bool    // the fields are paths
-	path   string  // of an array in the JSON whose elements are the rows
+	names  pattern // matches field or member names; set if each of them becomes a row
+	values pattern // splits a value such as 7|42 into parts; unset if values are used whole
+	isJSON bool    // each entry is a JSON object, and its fields are paths into it
+	path   string  // the path of a JSON array whose elements become the rows, or ""
 }
 
 // listLayouts returns the ways to read a selection, the most likely first. A new table takes the first.
 func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
 	for _, names := range listNamePatterns(s, r.As, t) {
 		var payloads []string
-		isEach := names.Pattern != nil
+		isEach := names.isSet()
 		switch {
 		case s.hasMembers() && isEach:
 			payloads = sample.ListNames(s.chosen)
@@ -131,7 +132,7 @@ func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 	var wholeKey pattern
 	isLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
 	switch {
-	case s.each.Pattern != nil:
+	case s.each.isSet():
 		return []pattern{s.each}
 	case s.source != rows.Hash && !s.hasMembers():
 		return []pattern{wholeKey}
@@ -141,7 +142,8 @@ func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 	names := sample.ListNames(s.chosen)
 	aroundIDs := sample.LiteralsAroundIDs(names, sample.IDOrWord)
 	aroundDigits := sample.LiteralsAroundIDs(names, sample.Digits)
-	for _, literals := range [][]string{aroundIDs, {"", ""}, sample.LiteralsBetweenParts(names), aroundDigits} {
+	wholeName := []string{"", ""} // one placeholder with no text around it
+	for _, literals := range [][]string{aroundIDs, wholeName, sample.LiteralsBetweenParts(names), aroundDigits} {
 		if literals != nil && !slices.ContainsFunc(patterns, func(p pattern) bool { return slices.Equal(p.Literals, literals) }) {
 			patterns = append(patterns, namePattern(literals))
 		}
@@ -201,7 +203,7 @@ func listSplits(s selection) (splits []map[string]selection) {
 			splits = append(splits, splitByPart(s, i))
 		}
 	}
-	if s.each.Pattern != nil || (s.source != rows.Hash && s.source != rows.SortedSet) {
+	if s.each.isSet() || (s.source != rows.Hash && s.source != rows.SortedSet) {
 		return splits
 	}
 	var forms []string
@@ -233,7 +235,7 @@ func splitByPart(s selection, i int) map[string]selection {
 		word := parts[i]
 		share := s
 		share.chosen = append(byWord[word].chosen, k)
-		share.keys = s.keys.fix(i, word)
+		share.keys = s.keys.withLiteral(i, word)
 		byWord[word] = share
 	}
 	return byWord

@@ -32,7 +32,7 @@ func isMonotonicName(column string) bool {
 // storedValues compares the sample with the stored rows, by column name.
 type storedValues struct {
 	rows    map[string][]comparison
-	numbers map[string]*value.Lowering // only of the columns that get amounts
+	numbers map[string]*value.Lowering // for columns of amounts: whether writing the sample would lower the stored numbers
 }
 
 func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column) storedValues {
@@ -125,11 +125,10 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 		return either(larger, c.withMerge("", "any of the times is acceptable: OVERWRITES the stored value"),
 			"should column "+quote(c.name)+" keep the latest time? Several Redis keys update the same row, and an older one may be written last.")
 	case !c.hasAmounts() && f.table != nil && c.from.isField() && (f.As == Increments || f.As == Totals):
-		other := only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
 		if len(s.numbers) == 0 {
 			return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? The value isn't a counter.")
 		}
-		return other
+		return only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
 	case looksCached && !isCounter:
 		return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? Most rows already match, so Redis may just be a cache.").
 			reversedIf(isLive)
@@ -144,7 +143,8 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 			reversedIf(f.As == Copy && !isCountName(c.name))
 	case f.As == Totals, f.As == "" && key.found > 0 && (isCountName(c.name) || f.expires()):
 		larger.isFromName = c.neverDecreases()
-		if isSameName(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
+		// Likes can decrease, which max would ignore. Replacing is safe if another counter shows that no key was reset.
+		if isSameName(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 {
 			replace.agreeing = s.countNeverResetKeys()
 			replace.byChance = 1
 		}
@@ -169,8 +169,8 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 		add.doubt = "most sampled rows already equal Redis, so adding may double them; for running totals, use --as totals"
 	}
 	mayAddUp := f.As == Increments || lowering.IsMost() || key.found == 0 && f.isSequence() && len(key.columns) > 1
-	merges := either(add, replace, "should the numbers be added to column "+quote(c.name)+"?").
-		reversedIf(!mayAddUp || replace.doubt == "" || add.doubt != "")
+	prefersReplace := !mayAddUp || replace.doubt == "" || add.doubt != ""
+	merges := either(add, replace, "should the numbers be added to column "+quote(c.name)+"?").reversedIf(prefersReplace)
 	larger := c.withMerge(value.Max, "keeps the larger value")
 	if hasAny(peaks, stems(c.name)) {
 		merges.options = slices.Insert(merges.options, 0, larger)

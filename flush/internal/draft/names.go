@@ -100,6 +100,7 @@ func namedByPattern(literals []string, t *table) []tableColumn {
 	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(columnNames(t.columns), ownerOf))
 	columns := lists.Filter(t.columns, func(c tableColumn) bool { return !isReference(c.Name) && !t.isInIndex(c.Name) })
 	patternWords := words(frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), ""))
+	// Try each run of consecutive words as the column name, starting from the end of the pattern.
 	for end := len(patternWords); end > 0; end-- {
 		for start := range end {
 			others := lists.Map(slices.Concat(patternWords[:start], patternWords[end:]), singular)
@@ -117,7 +118,7 @@ func isCountName(name string) bool {
 	all := stems(name)
 	last := lastOf(words(name))
 	if slices.Contains([]string{"count", "cnt", "num", "total", "sum"}, last) {
-		all = all[:max(0, len(all)-2)] // rating_count
+		all = all[:max(0, len(all)-2)] // ignore the counted word too: rating is a state, but rating_count is a count
 	} else if singular(last) == last && !slices.Contains(monotonicCounters, last) {
 		return false
 	}
@@ -187,7 +188,8 @@ func snakeCase(name string) string {
 	return strings.ToValidUTF8(name[:min(len(name), maxBytes)], "")
 }
 
-// singular is good enough to compare names: both sides go through it.
+// singular strips a plural ending. The result isn't always correct English, which doesn't matter when both sides of a
+// comparison go through this function.
 func singular(name string) string {
 	if stem, found := strings.CutSuffix(name, "ies"); found {
 		return stem + "y"

@@ -33,7 +33,7 @@ func checkTableMapping(f facts, key rowKey, columns []column, write string) *ref
 			return refuse("inserted rows need a generated value for %s, and the column has no default", quote(c.name)).suggestSQL()
 		case f.table.needsArrayCast(c):
 			return refuse("column %s is an array, but Redis holds JSON", quote(c.name)).suggestSQL()
-		case c.needsDateCast(), isDateInKeyName && !c.from.fits(c.typ, acceptsCanonical):
+		case c.needsDateCast(), isDateInKeyName && !c.from.convertsTo(c.typ, acceptsCanonical):
 			return refuse("dates such as %s must be converted for column %s", quote(c.from.values[0]), quote(c.name)).suggestSQL()
 		}
 	}
@@ -51,6 +51,6 @@ func checkTableMapping(f facts, key rowKey, columns []column, write string) *ref
 
 // upsertsAsMirror reports whether "write: upsert" would make the mapping a mirror, which needs a unique index.
 func upsertsAsMirror(f facts, key rowKey) bool {
-	hasEach := f.names.Pattern != nil || f.path != "" || f.source == rows.List
+	hasEach := f.names.isSet() || f.path != "" || f.source == rows.List
 	return !f.As.takes() && !hasEach && lists.Every(key.columns, column.isFromKeyName)
 }

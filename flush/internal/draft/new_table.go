@@ -53,14 +53,15 @@ func (p *piece) typeOfNewPart() value.Type {
 	return p.inferType(acceptsCanonical)
 }
 
-// namesInNewTable returns names for a part, the best first: id if it is the only one, or else one from the word before it.
+// namesInNewTable returns column names for a part, the best first. The 7 in user:7 becomes id if it identifies the row on
+// its own, and user_id otherwise.
 func (d *reading) namesInNewTable(p *piece) (names []string) {
 	kind := p.typeOfNewPart().Kind
-	hasElements := d.names.Pattern == nil && d.source != rows.Hash && d.source != rows.String && d.source != rows.JSON
-	switch isOfEach := p.origin == partOfEntryName; {
+	hasElements := !d.names.isSet() && d.source != rows.Hash && d.source != rows.String && d.source != rows.JSON
+	switch {
 	case kind == value.Date:
 		names = append(names, "day")
-	case isOfEach && kind == value.Text && p.wordBefore == "":
+	case p.origin == partOfEntryName && kind == value.Text && p.wordBefore == "":
 		names = append(names, "name")
 	case len(d.parts) == 1 && !hasElements:
 		names = append(names, "id")

@@ -20,13 +20,14 @@ var (
 	stars          = regexp.MustCompile(`\*+`)
 )
 
-// isGlob reports whether a pattern has a * as a wildcard. Its braces are then those of a hash tag. The * in {id*}
-// belongs to the part, and that in {a}*{b} is a separator.
+// isGlob reports whether the user typed a glob (views:*) instead of named placeholders (views:{id}). In a glob, braces
+// are literal text, as in a hash tag. Two uses of * aren't wildcards: {id*} is a placeholder that can match colons, and
+// {a}*{b} has * as a separator.
 func isGlob(typed string) bool {
 	return strings.Contains(partWithColons.ReplaceAllString(strings.ReplaceAll(typed, "}*{", "}{"), ""), "*")
 }
 
-// numberStars converts a glob to config file syntax, with numbered placeholders.
+// numberStars converts a glob to config file syntax: views:* becomes views:{part1}.
 func numberStars(typed string) string {
 	if !isGlob(typed) {
 		return typed
@@ -54,16 +55,19 @@ func (p pattern) format(names []string) string {
 	return joinPattern(p.Literals, names)
 }
 
-// fix returns the key pattern with its i-th placeholder replaced by a word.
-func (p pattern) fix(i int, word string) pattern {
+// withLiteral returns the key pattern with its i-th placeholder replaced by a word.
+func (p pattern) withLiteral(i int, word string) pattern {
 	literals := slices.Replace(slices.Clone(p.Literals), i, i+2, p.Literals[i]+word+p.Literals[i+1])
 	p.Pattern, _ = rows.ParsePattern(joinPattern(literals, slices.Delete(slices.Clone(p.Parts), i, i+1)))
 	return p
 }
 
-func (p pattern) fits(text string) bool {
-	_, fits := p.Match(text)
-	return fits
+// isSet reports whether there is a pattern. The zero value stands for none.
+func (p pattern) isSet() bool { return p.Pattern != nil }
+
+func (p pattern) matches(text string) bool {
+	_, ok := p.Match(text)
+	return ok
 }
 
 func (p pattern) countParts() int {

@@ -18,18 +18,20 @@ import (
 )
 
 const (
-	maxFields   = 150    // a hash with more names has IDs as its fields
-	maxPaths    = 2000   // further ones are ignored
-	maxDepth    = 3      // of a path into JSON
-	maxEntries  = 2000   // of the whole sample
+	maxFields   = 150    // if hashes have more distinct field names, the names are assumed to be IDs
+	maxPaths    = 2000   // fields and JSON paths beyond this number are ignored
+	maxDepth    = 3      // how many levels of nested JSON are read
+	maxEntries  = 2000   // how many entries are used from the whole sample
 	mirrorLimit = 10_000 // the default of flush.Mapping.Limit
 )
 
 // An entry is what becomes one row.
 type entry struct {
-	key, name, value string
-	fields           []string // of a hash or of a stream's entry: name, value, ...
-	outer            string   // the JSON around the array that has the value
+	key    string   // the name of the Redis key
+	name   string   // the field name, member, position or stream entry ID, if any
+	value  string   // the string, field value, score or element, if any
+	fields []string // alternating names and values, for a whole hash or a stream entry
+	outer  string   // the enclosing JSON document, if the value is an array element
 }
 
 func (e entry) describe() string { return strings.TrimSpace(e.key + " " + e.name) }
@@ -49,17 +51,21 @@ const (
 // A piece is a possible source for a column, with its sampled values. It is a field, a whole value, or a part: the text
 // that a placeholder matches, such as the 7 in views:7.
 type piece struct {
-	name          string
-	origin        origin
-	values        []string
-	entries       []int  // the index of the entry of each value
-	wordBefore    string // of a part: the word before it, or ""
-	prefix        string // of a part: the text between the last colon and it
-	isNamedByUser bool   // of a part: the user has chosen its name
-	hasNull       bool   // of a path: it is null in some entry
-	isText        bool   // of a path: JSON has it in quotes
+	name    string
+	origin  origin
+	values  []string
+	entries []int // values[i] comes from reading.entries[entries[i]]
 
-	inferred value.Kind // the result of the method kind, once it is known
+	// These are set only for parts. The examples are for app:device-{id}.
+	wordBefore    string // the preceding word ("device"), or ""
+	prefix        string // the text since the last colon ("device-")
+	isNamedByUser bool   // the user named the placeholder
+
+	// These are set only for JSON paths.
+	hasNull bool // the value is null in some entry
+	isText  bool // the value is a JSON string in some entry
+
+	inferred value.Kind // caches the result of the kind method
 }
 
 func (p *piece) isField() bool { return p.origin == namedField }
@@ -109,7 +115,7 @@ type reading struct {
 	selection
 	layout
 	entries []entry
-	parts   []*piece // of the key's name, then of the names of each, and then of its values
+	parts   []*piece // the parts of the keys, names and values patterns, in that order
 	fields  []*piece // the fields and unnamed values
 	whole   *piece   // all fields as JSON, or nil
 }
@@ -119,7 +125,7 @@ func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) 
 	d := &reading{selection: s, layout: l}
 	example := quote(s.chosen[0].Name)
 	d.findEntries()
-	if len(d.entries) == 0 && d.names.Pattern != nil {
+	if len(d.entries) == 0 && d.names.isSet() {
 		return nil, refuse("no field or member of %s matches --each %s: their names look like %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
 			suggest(r.Options, "", func(o *Options) { o.Each = "" })
 	}
@@ -139,7 +145,7 @@ func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) 
 	switch {
 	case len(d.parts) == 0 && r.As != Queue && t == nil && (d.source == rows.String || d.source == rows.JSON || r.As == Increments):
 		return nil, refuse("%s has no ID to identify a row: put a * in place of the ID in --keys", example)
-	case len(d.entries) == 0, len(d.fields) == 0 && d.source != rows.Set && d.values.Pattern == nil:
+	case len(d.entries) == 0, len(d.fields) == 0 && d.source != rows.Set && !d.values.isSet():
 		return nil, refuse("%s has no fields that can be mapped: run init again after the application has written some data", example)
 	case r.Column != "" && !d.hasOneValue() && d.whole == nil:
 		return nil, refuse("--column applies only to entries with a single value or score, but %s is a %s", example, d.source).
@@ -150,7 +156,7 @@ func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) 
 
 // literals returns the texts around the parts of the names.
 func (d *reading) literals() []string {
-	if d.names.Pattern == nil {
+	if !d.names.isSet() {
 		return d.keys.Literals
 	}
 	return slices.Concat(d.keys.Literals, d.names.Literals)
@@ -177,7 +183,7 @@ func (d *reading) findEntries() {
 				continue
 			case d.source == rows.List:
 				e.name = strconv.Itoa(len(d.entries) - first)
-			case d.names.Pattern != nil && !d.names.fits(e.name):
+			case d.names.isSet() && !d.names.matches(e.name):
 				continue
 			}
 			if len(d.entries)-first < max(maxEntries/len(d.chosen), 1) || d.source == rows.Stream {
@@ -189,18 +195,18 @@ func (d *reading) findEntries() {
 
 // hasOneValue reports whether each entry has a single, unnamed value.
 func (d *reading) hasOneValue() bool {
-	if d.isJSON || d.values.Pattern != nil {
+	if d.isJSON || d.values.isSet() {
 		return false
 	}
 	if d.source == rows.Hash {
-		return d.names.Pattern != nil
+		return d.names.isSet()
 	}
 	return d.source == rows.String || d.source == rows.SortedSet || d.source == rows.List
 }
 
 // hasFields reports whether each entry is a list of fields: a stream entry, or a whole hash.
 func (d *reading) hasFields() bool {
-	return d.source == rows.Stream || (d.source == rows.Hash && d.names.Pattern == nil)
+	return d.source == rows.Stream || (d.source == rows.Hash && !d.names.isSet())
 }
 
 // payload returns the value or score of a reading that has one value.
@@ -211,7 +217,7 @@ func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 		part := &piece{name: p.Parts[i], origin: from, isNamedByUser: p.isNamedByUser, wordBefore: lastOf(words(p.Literals[i]))}
 		part.prefix = p.Literals[i][strings.LastIndexByte(p.Literals[i], ':')+1:]
 		for n, e := range d.entries {
-			if values, fits := p.Match(textOf(e)); fits {
+			if values, ok := p.Match(textOf(e)); ok {
 				part.add(n, values[i])
 			}
 		}
@@ -236,7 +242,7 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 		d.addField("id", elementID, nameOf)
 	case d.source == rows.List && !as.takes() && d.path == "":
 		d.addField("position", elementID, nameOf)
-	case d.hasMembers() && d.names.Pattern == nil && !d.isJSON:
+	case d.hasMembers() && !d.names.isSet() && !d.isJSON:
 		d.addField("member", elementID, nameOf)
 	}
 	if d.source == rows.SortedSet {

@@ -154,16 +154,16 @@ func printMapping(p *yamlWriter, m *mapping) {
 // printEach prints the "each" setting, using names for its placeholders.
 func printEach(p *yamlWriter, m *mapping, names []string) {
 	isJSON := m.isJSON && m.source != rows.JSON
-	if m.names.Pattern != nil || m.values.Pattern != nil || isJSON || m.path != "" || len(m.oldest.options) > 0 {
+	if m.names.isSet() || m.values.isSet() || isJSON || m.path != "" || len(m.oldest.options) > 0 {
 		p.writeLine("    each:", "one row per field, member or element")
 	} else if m.source == rows.List && m.table != nil {
 		p.writeLine("    each: true", "one row per element, from left to right")
 		return
 	}
-	if m.names.Pattern != nil {
+	if m.names.isSet() {
 		p.writeLine(columnIndent+"name: "+scalar(m.names.format(names)), "")
 	}
-	if m.values.Pattern != nil {
+	if m.values.isSet() {
 		p.writeLine(columnIndent+"value: "+scalar(m.values.format(names[m.names.countParts():])), "")
 	} else if isJSON {
 		p.writeLine(columnIndent+"value: json", "")
@@ -183,7 +183,7 @@ func printTable(p *yamlWriter, m *mapping) {
 	p.writeLine("    table: "+scalar(m.TableName), "")
 	if m.table == nil {
 		p.writeLine("    create: true", "the table wasn't found, so flush migrate will create it")
-		isMirror := m.names.Pattern == nil && m.source != rows.Stream && len(m.keys.Parts) > 0 && !m.As.takes()
+		isMirror := !m.names.isSet() && m.source != rows.Stream && len(m.keys.Parts) > 0 && !m.As.takes()
 		if isMirror && !m.changed.isWritten() {
 			p.writeLine("    # scan: {deletes: 5%}", "enable to delete the rows of deleted or expired Redis keys")
 		}
@@ -261,7 +261,8 @@ func printKey(p *yamlWriter, columns []column) {
 	}
 }
 
-// formatColumn returns the settings of a column.
+// formatColumn returns the settings of a column, such as {type: int64, field: views, merge: add}. If the type is the only
+// setting, it returns the short form, int64.
 func formatColumn(c column, more ...string) string {
 	settings := []string{"type: " + scalar(c.typ.String())}
 	if c.from != nil && c.from.name != c.name {

@@ -17,7 +17,7 @@ const maxOffers = 6
 type refusal struct {
 	reason     string
 	offers     []offer
-	candidates []string // if the only offer has FILL_IN: what the user can name there
+	candidates []string // the possible answers, if the suggested command contains FILL_IN
 
 	suggestsSQL bool // custom SQL is the answer if no offer applies
 }

@@ -31,7 +31,7 @@ type Options struct {
 	Keys, Each, Table, Column, Group string
 	As                               Meaning
 
-	Command string // how each command in the advice begins
+	Command string // the beginning of each suggested command; "lockkeeper flush init" by default
 }
 
 // commandLine returns the command that has these options.
@@ -53,7 +53,8 @@ type Request struct {
 	Options
 	TableName string // Options.Table, or one that is named after the keys
 
-	keyPattern, eachPattern pattern // the second has no Pattern without Options.Each
+	keyPattern  pattern // the parsed --keys
+	eachPattern pattern // the parsed --each, if given
 }
 
 // NewRequest checks the options.

@@ -29,6 +29,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	isOwnID := key.isOwnID(f.table)
 	free := f.table.freeColumns(key.columns, columns)
 	isCombination := len(key.columns) > 1 || slices.ContainsFunc(key.columns, func(c column) bool { return c.from == nil || c.from.isCalendar() })
+	// Redis can supply a whole row if the unmapped columns are only times, numbers or, with take, the table's own ID.
 	isWholeRow := lists.Every(free, func(c tableColumn) bool {
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
 	})
@@ -62,14 +63,18 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 // proposeDeletes proposes deleting the rows of removed entries, for a copy where Redis clearly holds all the data.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
 	canDelete := write == upsert
-	isCollection := f.names.Pattern != nil || f.source == rows.List || f.path != ""
-	if !isCollection || f.As != Copy || f.isOneOfSeveral || len(key.columns) == 1 && !canDelete {
+	isCollection := f.names.isSet() || f.source == rows.List || f.path != ""
+	if !isCollection || f.As != Copy || f.isOneOfSeveral {
+		return choice[string]{}
+	}
+	if len(key.columns) == 1 && !canDelete {
 		return choice[string]{}
 	}
 	keeping := option[string]{value: "keep", when: "rows are kept when entries are removed from Redis"}
 	deleting := option[string]{"delete", evidence{isFromUser: true}, "Redis holds every entry: a row is DELETED when its entry is removed or expires"}
 	const question = "should a row be deleted when its entry is removed from Redis?"
-	switch others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isRowTimestamp(c) }); {
+	others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isRowTimestamp(c) })
+	switch {
 	case !canDelete || len(key.ignoredParts(f.parts)) > 0:
 		return only(keeping.value, evidence{isOnlyAnswer: true}, keeping.when) // listNotes adds a warning
 	case f.expires():
@@ -84,7 +89,7 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 
 // proposeChangedSet asks about the application's own dirty set, because the worker would remove IDs from it.
 func proposeChangedSet(f facts, sets []sample.Key) (c choice[string]) {
-	if f.As.takes() || len(f.keys.Parts) != 1 || f.names.Pattern != nil {
+	if f.As.takes() || len(f.keys.Parts) != 1 || f.names.isSet() {
 		return c
 	}
 	for _, set := range sets {
@@ -92,6 +97,7 @@ func proposeChangedSet(f facts, sets []sample.Key) (c choice[string]) {
 			parts, _ := f.keys.Match(k.Name)
 			return slices.Contains(set.Pairs, k.Name) || slices.Contains(set.Pairs, parts[0])
 		}
+		// A full sample may have missed the Redis keys that the set lists.
 		mayListKeys := slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == sample.MaxKeys
 		if mayListKeys && hasAny(append(f.keyWords(), "dirty"), stems(set.Name)) {
 			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only your old job reads this set: just the IDs in it are flushed, then REMOVED from it"})

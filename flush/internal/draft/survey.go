@@ -20,14 +20,17 @@ import (
 )
 
 const (
-	maxGuessTime = 2 * time.Second // for the search for tables; with the times of sample.ReadSurvey, that is sample.MaxSearch
-	maxListed    = 40
+	// maxGuessTime limits the search for matching tables. It is what remains of sample.MaxSearch after
+	// sample.ReadSurvey has used its time for scanning and reading.
+	maxGuessTime = 2 * time.Second
+
+	maxListed = 40 // how many patterns a survey prints
 )
 
-// A finding is a pattern with some of its keys, and the command for it.
+// A finding is one line of the survey.
 type finding struct {
-	sample.Group
-	Options
+	group sample.Group // the Redis keys that share a pattern
+	flags Options      // the flags of the command that is suggested for them
 }
 
 // Survey lists the key patterns in Redis, each with a suggested command that keeps o.Table and o.As. db may be nil.
@@ -50,40 +53,63 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	return listFindings(findings, o.As, survey, db != nil), ctx.Err()
 }
 
-// chooseCommand guesses the table of a finding, and adapts the pattern to it.
-func chooseCommand(ctx context.Context, g sample.Group, o Options, db *Database) finding {
-	f := finding{g, o}
-	t, _ := db.readTable(ctx, o.Table) // the next step reports an error
-	if o.Table == "" {
-		t = guessTable(ctx, f.Form, f.Sample, db)
+// chooseCommand suggests --table and --keys for a group of Redis keys.
+func chooseCommand(ctx context.Context, g sample.Group, flags Options, db *Database) finding {
+	t, _ := db.readTable(ctx, flags.Table) // if this fails, the suggested command will report the error
+	if flags.Table == "" {
+		t = guessTable(ctx, g.Form, g.Sample, db)
 	}
-	segments := strings.Split(f.Form, ":")
+	segments := strings.Split(g.Form, ":")
 	if t != nil {
-		f.Table = t.name
-		for i := 1; i < len(segments); i++ { // the ID in usage:key1 may be key1
-			isWholeID := func(c tableColumn) bool {
-				return c.Type.Kind == value.Text && hasAny(stems(segments[i]), stems(c.Name))
-			}
-			if strings.Contains(segments[i], sample.Wildcard) && !strings.ContainsAny(segments[i], `{}"`) && slices.ContainsFunc(t.columns, isWholeID) {
+		flags.Table = t.name
+		for i := 1; i < len(segments); i++ {
+			if isWholeSegmentID(segments[i], t) {
 				segments[i] = sample.Wildcard
 			}
 		}
 	}
-	if i := slices.Index(segments, sample.Wildcard); i > 0 && isDjangoVersion(f.Sample, segments[:i], segments[i+1:], t) {
+	if i := slices.Index(segments, sample.Wildcard); i > 0 && isDjangoVersion(g.Sample, segments[:i], segments[i+1:], t) {
 		segments[i] = "1"
 	}
-	f.Keys = sample.GlobOf(strings.Join(segments, ":"))
-	return f
+	flags.Keys = sample.GlobOf(strings.Join(segments, ":"))
+	return finding{group: g, flags: flags}
+}
+
+// isWholeSegmentID reports whether the text next to a segment's wildcard belongs to the ID. The survey groups usage:key1
+// under usage:key*. If the table has a text column such as api_key, the ID is probably "key1", so usage:* is better.
+func isWholeSegmentID(segment string, t *table) bool {
+	if !strings.Contains(segment, sample.Wildcard) || strings.ContainsAny(segment, `{}"`) {
+		return false
+	}
+	return slices.ContainsFunc(t.columns, func(c tableColumn) bool {
+		return c.Type.Kind == value.Text && hasAny(stems(segment), stems(c.Name))
+	})
 }
 
 // isDjangoVersion reports whether the number between some segments is the 1 that Django puts after its prefix, as in
 // shop:1:views:7. t may be nil.
 func isDjangoVersion(keys []sample.Key, before, after []string, t *table) bool {
-	owner := singular(lastOf(before))
+	if mayPrecedeID(singular(lastOf(before)), t) {
+		return false
+	}
+	// The application's own key must follow, with both a word and an ID.
 	rest := strings.Join(after, ":")
-	mayBeID := owner != "" && (t == nil || slices.Contains(t.words, owner) || len(t.named(owner+"_id")) > 0)
-	return !mayBeID && strings.Contains(rest, sample.Wildcard) && len(stems(rest)) > 0 &&
-		lists.Every(keys, func(k sample.Key) bool { return strings.HasPrefix(k.Name, strings.Join(before, ":")+":1:") })
+	if !strings.Contains(rest, sample.Wildcard) || len(stems(rest)) == 0 {
+		return false
+	}
+	prefix := strings.Join(before, ":") + ":1:"
+	return lists.Every(keys, func(k sample.Key) bool { return strings.HasPrefix(k.Name, prefix) })
+}
+
+// mayPrecedeID reports whether the number after a word may be an ID, as in shop:1 for a table with a shop_id column.
+func mayPrecedeID(word string, t *table) bool {
+	if word == "" {
+		return false
+	}
+	if t == nil { // without a table, nothing rules it out
+		return true
+	}
+	return slices.Contains(t.words, word) || len(t.named(word+"_id")) > 0
 }
 
 // memberName matches the name of a JSON member.
@@ -96,11 +122,14 @@ func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Data
 	}
 	asActions := strings.NewReplacer("likers", "likes", "voters", "votes", "ers", "").Replace(pattern) // followers may be in "follows"
 	patternWords := slices.Concat(stems(pattern), stems(asActions))
+
+	// Collect field names from the first Redis key, including the member names in its JSON values.
 	content := strings.Join(lists.Head(keys[0].Pairs, 2*sample.FewWords), " ")
 	fields := lists.Head(sample.ListNames(keys[:1]), sample.FewWords)
 	fields = lists.Distinct(append(fields, memberName.FindAllString(content, sample.FewWords)...))
 
 	names, _ := db.listTables(ctx) // on error, there is no guess
+	// Time may run out, so start with the tables whose names share a word with the pattern.
 	names = lists.SortByRank(names, func(name string) []int { return rank(hasAny(patternWords, stems(name))) })
 	began := time.Now()
 	var best *table
@@ -150,7 +179,7 @@ func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasD
 	if survey.Seen == 0 {
 		return "No application keys found. Check the Redis URL, including its database number.\n"
 	}
-	findings = lists.SortByRank(findings, func(f finding) []int { return []int{oneIf(f.Table != ""), f.Count} })
+	findings = lists.SortByRank(findings, func(f finding) []int { return []int{oneIf(f.flags.Table != ""), f.group.Count} })
 	var out strings.Builder
 	lines := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0)
 	atLeast := ""
@@ -160,8 +189,8 @@ func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasD
 	}
 	fmt.Fprintln(lines, "PATTERN\tTYPE\tKEYS\tTABLE\tNEXT STEP")
 	for _, f := range findings[:min(len(findings), maxListed)] {
-		listed += f.Count
-		fmt.Fprintf(lines, "%s\t%s\t%s\t%s\t%s\n", f.Keys, text.Line(f.Sample[0].Type), strconv.Itoa(f.Count)+atLeast, cmp.Or(f.Table, "-"), f.nextStep())
+		listed += f.group.Count
+		fmt.Fprintf(lines, "%s\t%s\t%s\t%s\t%s\n", f.flags.Keys, text.Line(f.group.Sample[0].Type), strconv.Itoa(f.group.Count)+atLeast, cmp.Or(f.flags.Table, "-"), f.nextStep())
 	}
 	_ = lines.Flush() // a strings.Builder never fails
 	out.WriteString("\n")
@@ -187,15 +216,15 @@ func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasD
 }
 
 func (f *finding) nextStep() string {
-	switch _, isKnown := rows.ShapeOf(f.Sample[0].Type); {
+	switch _, isKnown := rows.ShapeOf(f.group.Sample[0].Type); {
 	case !isKnown:
 		return "none: unsupported type"
-	case sample.FindLibrary(f.Sample) != "":
-		return "none: these keys belong to " + sample.FindLibrary(f.Sample)
-	case f.Sample[0].IsHyperLogLog():
+	case sample.FindLibrary(f.group.Sample) != "":
+		return "none: these keys belong to " + sample.FindLibrary(f.group.Sample)
+	case f.group.Sample[0].IsHyperLogLog():
 		return "none: a flush job can't count a HyperLogLog"
-	case f.Table == "" && f.Sample[0].Type == rows.String && !strings.Contains(f.Form, sample.Wildcard):
+	case f.flags.Table == "" && f.group.Sample[0].Type == rows.String && !strings.Contains(f.group.Form, sample.Wildcard):
 		return "none: the name has no ID to identify a row"
 	}
-	return f.commandLine()
+	return f.flags.commandLine()
 }

@@ -24,11 +24,11 @@ const (
 
 // A Database reads and caches table definitions. A nil Database has no tables. It is not safe for concurrent use.
 type Database struct {
-	Tables *dialect.DB
-	Pool   *sql.DB
+	Tables *dialect.DB // builds and runs the queries in this database's SQL dialect
+	Pool   *sql.DB     // the connections that the queries use
 
-	names  []string
-	tables map[string]*table
+	names  []string          // caches the result of listTables
+	tables map[string]*table // caches the results of readTable
 }
 
 // readTable returns nil if there is no such table.
@@ -40,10 +40,14 @@ func (db *Database) readTable(ctx context.Context, name string) (*table, error) 
 		return t, nil
 	}
 	outline, err := db.Tables.ReadOutline(ctx, db.Pool, name)
-	if outline == nil {
+	if err != nil {
 		return nil, err
 	}
-	t := &table{db: db, name: name, words: stems(name[strings.Index(name, ".")+1:]), primary: outline.Primary}
+	if outline == nil {
+		return nil, nil
+	}
+	unqualified := name[strings.Index(name, ".")+1:]
+	t := &table{db: db, name: name, words: stems(unqualified), primary: outline.Primary}
 	t.columns = lists.Filter(outline.Columns, func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
 	t.indexes = lists.Filter(slices.Concat([][]string{outline.Primary}, outline.Unique), func(index []string) bool { return len(index) > 0 })
 	if db.tables == nil {
@@ -83,10 +87,10 @@ type table struct {
 	db      *Database
 	name    string
 	words   []string      // the stems in its name, without the schema
-	columns []tableColumn // without the one that the worker keeps for itself
-	primary []string
-	indexes [][]string // the unique ones, with the primary key
-	isSlow  bool       // a search without an index has run out of time
+	columns []tableColumn // all columns except the worker's version column
+	primary []string      // the columns of the primary key
+	indexes [][]string    // the columns of each unique index, including the primary key
+	isSlow  bool          // a search without an index has run out of time
 }
 
 // named returns the column with this exact name, or else those that differ only in naming style.
@@ -147,9 +151,15 @@ func (t *table) isUnique(key []column) bool {
 	})
 }
 
-// describe returns a dialect.Table that is only suitable for reading.
+// describe converts a candidate row key and some other columns into the dialect.Table that queries need. The result is
+// only suitable for reading.
 func (t *table) describe(key, others []column) *dialect.Table {
-	d := &dialect.Table{Name: t.name, Parent: len(key), KeepsRows: true, Write: dialect.Update}
+	d := &dialect.Table{
+		Name:      t.name,
+		Parent:    len(key), // rows are looked up by all of the key's columns
+		KeepsRows: true,
+		Write:     dialect.Update,
+	}
 	for _, c := range key {
 		c.typ.IsCompact = false
 		d.Key = append(d.Key, dialect.Column{Name: c.name, Type: c.typ, NotNull: true})
@@ -165,29 +175,36 @@ func (t *table) describe(key, others []column) *dialect.Table {
 
 // A sampleRow holds an entry's values for some columns, and the stored ones.
 type sampleRow struct {
-	name          string // of the entry, for people
-	cells, stored []any  // stored is nil if there is no row
+	name   string // identifies the entry in messages
+	cells  []any  // the values from Redis: the key columns first, then the others
+	stored []any  // the row's values in the same order, or nil if there is no row
 }
 
-// listRows returns the rows of the first entries that have a key, and each key only once.
-func listRows(entries []entry, key []column, others ...column) (list []sampleRow) {
-	all := lists.Map(entries, func(entry) []any { return make([]any, len(key)+len(others)) })
-	for i, c := range slices.Concat(key, others) {
-		if c.from == nil {
-			for n := range all {
-				all[n][i] = c.constant
-				if c.constant == "" {
-					all[n][i] = c.typ.FromClock(time.Now(), nil)
-				}
-			}
-			continue
+// cellsByEntry returns the value that each entry would write to the column, or nil where an entry has none.
+func (c column) cellsByEntry(entryCount int) []any {
+	cells := make([]any, entryCount)
+	if c.from != nil {
+		for i, entryIndex := range c.from.entries {
+			cells[entryIndex], _ = convert(c.typ, c.from.values[i]) // an invalid value counts as missing
 		}
-		for place, n := range c.from.entries {
-			all[n][i], _ = convert(c.typ, c.from.values[place]) // an invalid value counts as missing
+		return cells
+	}
+	for i := range cells {
+		if c.constant != "" {
+			cells[i] = c.constant
+		} else {
+			cells[i] = c.typ.FromClock(time.Now(), nil)
 		}
 	}
+	return cells
+}
+
+// listRows converts entries into at most maxCompared rows. It skips entries whose row key is incomplete or a duplicate.
+func listRows(entries []entry, key []column, others ...column) (list []sampleRow) {
+	byColumn := lists.Map(slices.Concat(key, others), func(c column) []any { return c.cellsByEntry(len(entries)) })
 	isSeen := make(map[string]bool)
-	for n, cells := range all {
+	for n := range entries {
+		cells := lists.Map(byColumn, func(byEntry []any) any { return byEntry[n] })
 		keyCells := cells[:len(key)]
 		id := fmt.Sprintf("%#v", keyCells)
 		if !isSeen[id] && !slices.Contains(keyCells, nil) {
@@ -247,9 +264,10 @@ func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column
 // compare returns a comparison for each entry that has both a value and a row.
 func (t *table) compare(ctx context.Context, entries []entry, key []column, c column) []comparison {
 	list, _ := t.lookUp(ctx, entries, key, c)
-	list = lists.Filter(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil })
+	position := len(key) // c follows the key columns
+	list = lists.Filter(list, func(row sampleRow) bool { return row.stored != nil && row.cells[position] != nil })
 	return lists.Map(list, func(row sampleRow) comparison {
-		return compareCells(row.name, row.cells[len(key)], row.stored[len(key)])
+		return compareCells(row.name, row.cells[position], row.stored[position])
 	})
 }
 
@@ -270,9 +288,15 @@ func (t *table) hasMoreRows(ctx context.Context, key []column, n int) bool {
 	return err != nil || len(stored) > n
 }
 
+// isEmpty reports whether the table is known to have no rows. It tries to read one value from a primary key column, or
+// from the first column if there is no primary key.
 func (t *table) isEmpty(ctx context.Context) bool {
-	c := t.named(cmp.Or(lastOf(t.primary), t.columns[0].Name))[0]
-	return !t.hasMoreRows(ctx, []column{{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}}, 0)
+	c := t.columns[0]
+	if len(t.primary) > 0 {
+		c = t.named(lastOf(t.primary))[0]
+	}
+	probe := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
+	return !t.hasMoreRows(ctx, []column{probe}, 0)
 }
 
 // hasExactIndex reports whether a unique index consists of exactly the key's columns.

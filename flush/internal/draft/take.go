@@ -44,7 +44,7 @@ func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []colum
 	switch {
 	case f.As != Queue || f.source == rows.Stream:
 		return ""
-	case !f.isSequence() && !f.hasMembers() && (f.names.Pattern == nil || f.isJSON):
+	case !f.isSequence() && !f.hasMembers() && (!f.names.isSet() || f.isJSON):
 		return "each entry can be read and updated by name"
 	case f.expires():
 		return "the Redis keys have a TTL, like a cache"
@@ -54,6 +54,7 @@ func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []colum
 		return ""
 	}
 	ids := lists.Filter(columns, func(c column) bool { return c.from != nil && c.typ.Kind.IsNumber() && isReference(c.name) })
+	// Look for rows that equal the entries, by treating their IDs and strings as one row key.
 	same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
 	if same.found > max(1, same.missing) && isMajority(same.found, min(len(f.entries), maxCompared)) {
 		return "most entries are already in the table"
@@ -67,7 +68,7 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 	if f.source != rows.List || !f.As.takes() {
 		return c
 	}
-	const clearMajority = 4 // times that are in no particular order say nothing about the direction
+	const clearMajority = 4 // one direction must be over this many times as common, so that unordered times don't count
 	var rising, falling int
 	for _, p := range slices.Concat(f.fields, f.parts) {
 		if p.origin == partOfKeyName || !p.areTimes() {
@@ -100,8 +101,8 @@ func proposeKeepKeys(f facts) choice[string] {
 }
 
 const (
-	ownGroup = "lockkeeper" // has the worker's position in a stream
-	noGroup  = "none"       // as Options.Group
+	ownGroup = "lockkeeper" // the consumer group that tracks the worker's position in a stream
+	noGroup  = "none"       // the value of --group that takes over no consumer group
 )
 
 var writerGroupName = regexp.MustCompile(`(?i)db|database|sql|flush|writ|persist|stor|sav`)

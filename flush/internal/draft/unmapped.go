@@ -53,15 +53,16 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	}
 
 	cause := explainMissingColumn(f, p)
+	// Offer the columns that can store the value, preferring those that are intended for such values.
 	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
-	fitting := lists.Filter(free, func(c tableColumn) bool { return fitsColumn(p, c) && (!isCounted || isPlainNumber(c)) })
-	if natural := lists.Filter(fitting, p.suits); len(natural) > 0 || p == f.whole {
-		fitting = natural
+	candidates := lists.Filter(free, func(c tableColumn) bool { return canStore(p, c) && (!isCounted || isPlainNumber(c)) })
+	if natural := lists.Filter(candidates, p.suits); len(natural) > 0 || p == f.whole {
+		candidates = natural
 	}
-	if p == f.whole && isKeyOnlyRow && f.Column == "" && len(fitting) == 0 { // see askAboutIgnored
+	if p == f.whole && isKeyOnlyRow && f.Column == "" && len(candidates) == 0 { // see askAboutIgnored
 		return nil
 	}
-	which := resolve(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, differsInNames: true})
+	which := resolve(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, candidates), question: cause.reason, differsInNames: true})
 	cause.suggestAnswers(f.Options, which, func(o *Options, name string) { o.Column = name })
 	if p == f.whole {
 		cause.reason += "\n" + renamedFieldHint
@@ -77,7 +78,7 @@ func explainMissingColumn(f facts, p *piece) *refusal {
 	switch serialized := value.RefuseSerialized(p.values[0]); {
 	case serialized != nil:
 		return refuse("the value %v", serialized)
-	case len(named) > 0 && !fitsColumn(p, named[0]):
+	case len(named) > 0 && !canStore(p, named[0]):
 		return refuse("column %s has type %s, which can't store %s", quote(named[0].Name), quote(named[0].Declared), p.describe())
 	case f.Column != "":
 		return refuse("table %s has no writable non-key column %s", quote(f.table.name), quote(f.Column))
@@ -114,6 +115,7 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 // mayBeAction reports whether a piece divides the entries into a few kinds, is named like an action, or is their only
 // value. For rows of only IDs and times, one kind is enough, since the old job may have just consumed the others.
 func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
+	// Entries that lack the piece count as one more kind.
 	kinds := len(lists.Distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
 	switch {
 	case hasAny(actions, stems(p.name)):
@@ -187,7 +189,7 @@ func hasObviousFiller(ctx context.Context, f facts, key rowKey, c tableColumn) b
 	return flushesCounters && c.Type.Kind.IsNumber() && isPlainNumber(c) && isCountName(c.Name)
 }
 
-// offerFiller proposes a value for a column that has no source in Redis.
+// offerFiller proposes a filler: a constant or the current time, for a column that has no source in Redis.
 func offerFiller(f facts, c tableColumn) option[column] {
 	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
 	when := "a fixed value, which you can edit"

@@ -12,12 +12,12 @@ import (
 
 // The limits of a census.
 const (
-	maxExamples = 5
-	FewWords    = 12      // with more words than this at one position, they are IDs
-	maxWords    = 200     // at one position, while keys are added
-	maxRoots    = 2000    // the same for the first position, where a word is seldom an ID
-	maxBranches = 100_000 // of all forms; keys that need further ones are left out
-	maxKeyBytes = 1000
+	maxExamples = 5       // how many key names are kept for each group
+	FewWords    = 12      // if more distinct words occur at one position, they are probably IDs
+	maxWords    = 200     // how many distinct segments are tracked after one prefix; further ones become wildcards
+	maxRoots    = 2000    // replaces maxWords for the first segment, which is seldom an ID
+	maxBranches = 100_000 // how many prefixes are tracked in total; after that, keys are ignored
+	maxKeyBytes = 1000    // longer key names are ignored
 )
 
 // A Group has the keys of one form.
@@ -28,6 +28,7 @@ type Group struct {
 	Sample   []Key    // the examples, once they are read
 }
 
+// plus merges two groups into one with the given form.
 func (g Group) plus(form string, other Group) Group {
 	return Group{
 		Form:     form,
@@ -89,12 +90,13 @@ func (c census) extend(prefix, segment string) string {
 // code matches a segment such as a country or currency code.
 var code = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
 
-// listGroups returns the groups, after withMerge those that differ only in a word that appears to be an ID.
+// listGroups returns the groups, after merging those that differ only in a word that appears to be an ID.
 func (c census) listGroups() []Group {
 	return joinWords(slices.Collect(maps.Values(c.groups)), c.isVariable)
 }
 
 // isVariable treats a word as an ID, as in user:ann:score, if many words occur at its position and few keys share it.
+// In that example, before is "user:", after is "score", and alike holds the groups of all users, largest first.
 func (c census) isVariable(g Group, alike []Group, before, after string) bool {
 	word := g.Form[len(before) : len(g.Form)-len(after)]
 	if len(alike) > 1 && strings.Contains(before, Wildcard) && code.MatchString(word) {

@@ -17,8 +17,8 @@ const Wildcard = "\x00"
 
 // The limits of a form.
 const (
-	MaxFieldBytes = 200 // the length of a field's name
-	MaxParts      = 8   // how many IDs it has
+	MaxFieldBytes = 200 // the maximum length of a field name
+	MaxParts      = 8   // the maximum number of IDs in one name
 )
 
 // GlobOf converts a form to the syntax of --keys.
@@ -51,7 +51,7 @@ func FormOfKey(key string) string {
 		i = end
 	}
 	joined := form.String()
-	for _, separator := range []string{"-", ".", "/"} { // those of dates, UUIDs and addresses
+	for _, separator := range []string{"-", ".", "/"} { // a date, UUID or address is one ID, so *-*-* becomes *
 		for strings.Contains(joined, Wildcard+separator+Wildcard) {
 			joined = strings.ReplaceAll(joined, Wildcard+separator+Wildcard, Wildcard)
 		}
@@ -126,7 +126,8 @@ func LiteralsAroundIDs(names []string, tokens *regexp.Regexp) []string {
 	return nil
 }
 
-// LiteralsBetweenParts returns the literals of strings with the same number of one separator, as in ann|/home, or nil.
+// LiteralsBetweenParts looks for a separator that occurs equally often in every string, and returns the literals of the
+// resulting pattern. For ann|/home and bob|/cart, it returns {"", "|", ""}. It returns nil if there is no such separator.
 func LiteralsBetweenParts(texts []string) []string {
 	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", "*", ":", "_"} {
 		counts := slices.Compact(lists.Map(texts, func(text string) int { return strings.Count(text, separator) }))

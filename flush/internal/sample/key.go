@@ -15,14 +15,18 @@ import (
 type Key struct {
 	Name, Type string
 	Size       int64    // how many elements it has
-	Pairs      []string // name, value, ...; see lua/sample.lua
+	Pairs      []string // alternating names and values, with "" where the type has none; see lua/sample.lua
 	Groups     []string // the consumer groups of a stream
 	Expires    bool
 }
 
 // IsHyperLogLog reports whether a string was made by PFADD.
 func (k Key) IsHyperLogLog() bool {
-	return k.Type == rows.String && len(k.Pairs) == 2 && (strings.HasPrefix(k.Pairs[1], "HYLL\x00") || strings.HasPrefix(k.Pairs[1], "HYLL\x01"))
+	if k.Type != rows.String || len(k.Pairs) != 2 {
+		return false
+	}
+	content := k.Pairs[1]
+	return strings.HasPrefix(content, "HYLL\x00") || strings.HasPrefix(content, "HYLL\x01") // dense or sparse encoding
 }
 
 // IsSequence reports whether the key is a list or a stream.
@@ -74,6 +78,7 @@ func RemoveQuotes(keys []Key) (plain []Key, isQuoted bool) {
 	return plain, isQuoted
 }
 
+// areQuoted reports whether the strings that are clearly JSON-encoded outnumber those that clearly aren't.
 func areQuoted(texts []string) bool {
 	plain := lists.Filter(texts, func(text string) bool { return !SerializedAsJSON.MatchString(text) && !sameInJSON.MatchString(text) })
 	return len(lists.Filter(texts, SerializedAsJSON.MatchString)) > len(plain)

@@ -12,7 +12,7 @@ import (
 type library struct {
 	name    string
 	keys    *regexp.Regexp
-	members []string // of the JSON of its messages, whose queues can have any name
+	members []string // JSON member names that identify its messages, since a queue can have any name
 }
 
 var libraries = []library{

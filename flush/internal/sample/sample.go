@@ -22,8 +22,8 @@ import (
 // The limits of a sample.
 const (
 	MaxKeys     = 100
-	MaxElements = 200      // of one key
-	MaxBytes    = 64 << 10 // of one key; a longer text is cut to this length
+	MaxElements = 200      // how many elements are read from each Redis key
+	MaxBytes    = 64 << 10 // how many bytes are read from each Redis key; longer strings are truncated
 	MaxSearch   = 10 * time.Second
 
 	maxChangedSets = 6
@@ -91,7 +91,8 @@ func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) (
 	names := make(map[string]bool)
 	timedOut, err := redis.search(ctx, strings.Join(glob, "*"), MaxSearch, func(name string) bool {
 		_, matches := p.Match(name)
-		if matches && (!isOwnKey(name) || isOwnKey(p.Literals[0])) {
+		isHidden := isOwnKey(name) && !isOwnKey(p.Literals[0]) // skip Lockkeeper's keys unless the pattern asks for them
+		if matches && !isHidden {
 			names[name] = true
 		} else if len(names) == 0 || s.Stray == "" {
 			s.recordNearMiss(p, name)
@@ -114,7 +115,8 @@ func (s *Sample) recordNearMiss(p *rows.Pattern, name string) {
 	}
 }
 
-// isOwnKey reports whether a key is Lockkeeper's. A flush with another prefix has its name in braces.
+// isOwnKey reports whether a Redis key belongs to Lockkeeper. The keys of a flush job with a custom prefix are recognized
+// by the "flush:{" before the job's name.
 func isOwnKey(name string) bool {
 	return strings.HasPrefix(strings.TrimPrefix(name, "{"), lockkeeper.DefaultPrefix) || strings.Contains(name, ":lk-") || strings.Contains(name, "flush:{")
 }

@@ -20,9 +20,9 @@ import (
 
 // The limits of a survey.
 const (
-	SurveySearch = 6 * time.Second // for the search through the names of all keys
-	surveyReads  = 2 * time.Second // after this time, no further group's examples are read
-	maxGroups    = 200             // whose examples are read
+	SurveySearch = 6 * time.Second // the time limit for scanning key names
+	surveyReads  = 2 * time.Second // the time limit for starting to read another group's example keys
+	maxGroups    = 200             // how many groups have their example keys read
 )
 
 // A Survey says which kinds of keys Redis has.
