@@ -28,15 +28,15 @@ type Batch struct {
 	Contents []Contents // Redis keys whose surplus rows must be deleted
 
 	Pager       *Pager
-	Pages       []KeyPage
-	MarksToTake map[*route.Route][]Key
+	Pages       []KeyPage              // the pages that Pager has read for this batch
+	MarksToTake map[*route.Route][]Key // dirty keys of take mappings, which package take consumes
 
 	Committed     []Row             // the rows whose transactions have committed
 	Forgotten     []*rows.Item      // items to evict from the pager's cache, because their rows are deferred or deleted
 	Waiting       map[string]string // Redis keys with deferred rows; for a stream, the value is the first deferred ID
 	HasLockedRows bool              // some of the deferred rows are locked by another transaction
 
-	mayDrop    map[*route.Route]bool // see LimitDrops
+	mayDrop    map[*route.Route]bool // whether a mapping may drop updates that find no row; set by LimitDrops
 	tailsByKey map[string]*Tail      // index of Tails, built on first use
 	hasHolds   bool                  // a stream entry is deferred
 
@@ -79,7 +79,7 @@ func (b *Batch) ParseKey(r *route.Route, m ledger.Mark, parts []string) (key Key
 		bad = checkOwnerKeys(r, parts)
 	}
 	if bad != nil {
-		b.Parks = append(b.Parks, NewParking(r.Name, m, "", bad))
+		b.Parks = append(b.Parks, NewParking(r.Name, m, wholeKey, bad))
 		return key, false
 	}
 	return key, true
@@ -120,8 +120,8 @@ func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 		b.addSet(r, key, v)
 	case v.Type == r.Mapper.Type:
 		b.addWholeValue(r, key, v)
-	case v.Exists(): // a key of the wrong type has no entries, so it blocks no deletes
-		b.Parks = append(b.Parks, NewParking(r.Name, key.Mark, "", r.Mapper.RefuseType(v.Type)))
+	case v.Exists(): // the Redis key has the wrong type; it has no entries, so it doesn't block deletes
+		b.Parks = append(b.Parks, NewParking(r.Name, key.Mark, wholeKey, r.Mapper.RefuseType(v.Type)))
 	default:
 		b.addMissingKey(r, key)
 	}
@@ -171,8 +171,8 @@ func (b *Batch) addMissingKey(r *route.Route, key Key) {
 }
 
 // parkMark parks a Redis key for a reason that applies whether or not the key exists.
-func (b *Batch) parkMark(table string, m ledger.Mark, reason string) {
-	b.Parks = append(b.Parks, Parking{Mark: m, Cause: ledger.Cause{Table: table, Reason: reason, Version: m.Version}})
+func (b *Batch) parkMark(mapping string, m ledger.Mark, reason string) {
+	b.Parks = append(b.Parks, Parking{Mark: m, Cause: ledger.Cause{Table: mapping, Reason: reason, Version: m.Version}})
 }
 
 // AddItem builds the row for an item that stays in Redis, or parks the item under the name entry.
@@ -194,7 +194,8 @@ func convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValue {
 	return row.Convert(it, parent)
 }
 
-// convertWithoutClock returns Row.WithoutClock for an item. It ignores bad values, because Row.Convert reports them.
+// convertWithoutClock converts an item to table rows that omit the current time, for use as Row.WithoutClock. It
+// ignores bad values, because Row.Convert reports them.
 func convertWithoutClock(r *route.Route, it *rows.Item, parent []any) [][]any {
 	if r.HasPath {
 		set, _ := r.Mapper.WithoutClock.Rows(it)
@@ -205,7 +206,8 @@ func convertWithoutClock(r *route.Route, it *rows.Item, parent []any) [][]any {
 	return [][]any{cells}
 }
 
-// ignoresClock reports whether the columns that store the current time are updated only when another column changes.
+// ignoresClock reports whether columns that store the current time, such as updated_at, are left out when the row is
+// compared with the stored one. They are then updated only if another column has changed.
 func ignoresClock(row *Row) bool {
 	mapper := row.Route.Mapper
 	if mapper.WithoutClock == nil || row.Route.IsCustom() {
@@ -215,7 +217,9 @@ func ignoresClock(row *Row) bool {
 		return false // the application's mark counts as a change of the whole key, but not of each entry
 	}
 	if mapper.HasOnlyClock() {
-		return row.IsRepeated // such a mapping exists to record when its keys or entries change
+		// The mapping only records when its keys or entries change, so the time must be written unless the item is
+		// known to be unchanged.
+		return row.IsRepeated
 	}
 	return true
 }
@@ -310,6 +314,7 @@ func (b *Batch) DeferLockedRow(row *Row) {
 	b.keepDirty(row)
 }
 
+// keepDirty records that a row is deferred, so that the acknowledgment doesn't clear the mark of its Redis key.
 func (b *Batch) keepDirty(row *Row) {
 	key := row.Mark.Key
 	b.waitingEntries[key] = append(b.waitingEntries[key], row.Entry)
@@ -317,7 +322,7 @@ func (b *Batch) keepDirty(row *Row) {
 		b.Forgotten = append(b.Forgotten, row.Item)
 	}
 	first, ok := b.Waiting[key]
-	if !ok || (row.Entry != "" && rows.CompareIDs(row.Entry, first) < 0) {
+	if !ok || (row.Entry != wholeKey && rows.CompareIDs(row.Entry, first) < 0) {
 		b.Waiting[key] = row.Entry
 	}
 }

@@ -45,7 +45,8 @@ func Fill(ctx context.Context, j *job.Job, b *Batch) error {
 	return nil
 }
 
-// readValues adds the rows of a mapping that reads whole values or streams.
+// readValues reads the Redis keys of a mapping that reads whole values or streams, and adds their rows to the batch.
+// Keys beyond maxBytes are left for the next batch.
 func readValues(ctx context.Context, j *job.Job, b *Batch, r *route.Route, keys []Key, maxBytes int) (bytesRead int, err error) {
 	unread, err := b.Pager.readAhead(ctx, j.Redis, b, r, keys)
 	if err != nil {
@@ -72,7 +73,8 @@ func routeMarks(j *job.Job, b *Batch) [][]Key {
 	for _, m := range b.Marks {
 		r, parts := j.Routes.Match(m.Key)
 		if r == nil {
-			b.parkMark("", m, "no mapping matches this key")
+			const noMapping = ""
+			b.parkMark(noMapping, m, "no mapping matches this key")
 			continue
 		}
 		if _, paused := pauses[r.Name]; paused {

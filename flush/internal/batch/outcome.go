@@ -27,7 +27,9 @@ func (r *Row) Outcome() Outcome {
 	switch {
 	case r.IsForTable():
 		return r.Result
-	case r.LacksParent, r.Taken.Cause == nil:
+	case r.LacksParent:
+		return Dropped
+	case r.Taken.Cause == nil: // an operator asked to drop the entry
 		return Dropped
 	case r.Taken.Cause.Code == CodeBusy, r.Taken.Cause.Reason == ReasonWaits:
 		return Waiting
@@ -58,8 +60,10 @@ func (r *Row) ClearResult() {
 	}
 }
 
-// LimitDrops sets Row.IfMissing. A mapping that has never found a row probably has the wrong primary key, so it parks
-// entries instead of dropping them if the batch has more than its allowance.
+// LimitDrops decides whether updates that find no row are dropped or parked, and stores the result in Row.IfMissing.
+//
+// Only mappings with no_row: drop can drop them. If such a mapping has never found a row, its primary key is probably
+// wrong. It may then drop updates only if it has at most allowance(mapping) rows in the batch.
 func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
 	counts := make(map[*route.Route]int)
 	b.mayDrop = make(map[*route.Route]bool)
@@ -104,7 +108,7 @@ func (r *Row) NoRowReason() *rows.BadValue {
 func (r *Row) Parking(bad *rows.BadValue) Parking {
 	p := NewParking(r.Route.Name, r.Mark, r.Entry, bad)
 	p.IsInRedis = !r.IsDelete
-	writesWholeKey := r.Entry == "" && !r.IsDelete
+	writesWholeKey := r.Entry == wholeKey && !r.IsDelete
 	if writesWholeKey && (r.Route.ReplacesSet || r.Route.DeletesEntries) {
 		p.noteBlockedDeletes()
 	}
@@ -117,7 +121,8 @@ func (r *Row) Parking(bad *rows.BadValue) Parking {
 	return p
 }
 
-// Refuse makes the transaction park a consumed entry.
+// Refuse marks a consumed entry as invalid, so that the transaction stores it in lockkeeper_parked instead of its
+// table.
 func (r *Row) Refuse(bad *rows.BadValue) {
 	r.Taken.Cause = &ledger.Cause{Table: r.Route.Name, Column: bad.Column, Reason: bad.Reason}
 }
@@ -146,8 +151,8 @@ func (r *Row) AwaitParent() { r.Taken.Cause = &parentCause }
 // AwaitsParent reports whether the row was parked by AwaitParent.
 func (r *Row) AwaitsParent() bool { return r.Taken != nil && r.Taken.Cause == &parentCause }
 
-// DropMissingParents drops the table rows whose parent rows are missing. For each of TableRows, parentTables names the
-// table of the missing parent, or has "" if none is missing.
+// DropMissingParents drops the table rows whose parent rows are missing. parentTables[i] names the table that lacks
+// the parent of TableRows()[i], and is "" if no parent of that row is missing.
 func (r *Row) DropMissingParents(parentTables []string) {
 	allMissing := !slices.Contains(parentTables, "")
 	if allMissing && !r.Route.ReplacesSet { // an empty set is still written, to delete the rows of removed elements
@@ -195,7 +200,8 @@ func (r *Row) MayAddUp() bool {
 		return false // it would inherit the attempt count of the older entry
 	}
 	rejectedOrLocked := cause.Code != ""
-	return (r.IsForTable() || rejectedOrLocked) && AddsUp(r.Route)
+	parkedByWrite := r.IsForTable() // the write found no row to update, or skipped a locked one
+	return (parkedByWrite || rejectedOrLocked) && AddsUp(r.Route)
 }
 
 // ParkedEntry returns the lockkeeper_parked record for a consumed entry, or false if the entry isn't parked.

@@ -24,7 +24,7 @@ func EntryName(it *rows.Item) string {
 // The pager skips parked items that haven't changed. It also skips unchanged items that user code has written. Other
 // written items are compared with their table rows whenever the key changes.
 type Pager struct {
-	rewrite string // ledger.Control.LastRewrite when the pager was created
+	rewrite string // the latest request to rewrite all items when the pager was created
 	cache   rows.ItemCache
 	last    map[string]KeyPage // the last acknowledged page of each key that has more pages or deferred rows
 	streams map[string]*streamProgress
@@ -37,9 +37,9 @@ type KeyPage struct {
 	Next  string      // the cursor of the next page, or "" after the last one
 	Waits bool        // a row of this or an earlier page is deferred
 
-	isRetry bool // the key is unchanged, and is read only to retry deferred rows
-	digest  rows.ItemDigest
-	seen    *seenPage
+	isRetry bool            // the key is unchanged, and is read only to retry deferred rows
+	digest  rows.ItemDigest // covers the items of all pages so far
+	seen    *seenPage       // the primary keys of all pages so far, for finding surplus rows
 	times   WaitTimes
 }
 
@@ -88,6 +88,8 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 	return nil
 }
 
+// addPage adds the rows for one page of a Redis key. After the last page, it also records the key's contents and
+// digest.
 func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, read *source.ItemPage) {
 	page := p.last[m.Key]
 	if page.Next == "" { // start again from the first page
@@ -120,7 +122,8 @@ func (p *Pager) addItem(b *Batch, writer *route.Route, m ledger.Mark, page *KeyP
 	cached := p.cache.Recall(it)
 	blocksDeletes := page.seen.blocksDeletes(it)
 	compareWithRow := cached == rows.WasWritten && !page.isRetry && !writer.IsCustom()
-	if cached != rows.IsNew && !blocksDeletes && !compareWithRow {
+	needsRow := cached == rows.IsNew || blocksDeletes || compareWithRow
+	if !needsRow {
 		return
 	}
 	row := b.EmptyRow(writer, m, it)
@@ -128,6 +131,7 @@ func (p *Pager) addItem(b *Batch, writer *route.Route, m ledger.Mark, page *KeyP
 	row.IsRepeated = cached == rows.WasWritten
 	b.addItemRow(&row, nil)
 
+	// If addItemRow has just parked the item, add to the reason that it also prevents deletes.
 	if blocksDeletes && len(b.Parks) > 0 {
 		if last := &b.Parks[len(b.Parks)-1]; last.Item == it {
 			last.noteBlockedDeletes()
@@ -135,7 +139,7 @@ func (p *Pager) addItem(b *Batch, writer *route.Route, m ledger.Mark, page *KeyP
 	}
 }
 
-// ForgetItems makes items count as changed.
+// ForgetItems evicts items from the cache, so that the next read treats them as changed.
 func (p *Pager) ForgetItems(items []*rows.Item) {
 	for _, it := range items {
 		p.cache.Forget(it)
@@ -145,17 +149,20 @@ func (p *Pager) ForgetItems(items []*rows.Item) {
 // Advance records the pages and items of an acknowledged batch.
 func (p *Pager) Advance(pages []KeyPage, written, parked []*rows.Item) {
 	for _, it := range written {
-		p.cache.Remember(it, false)
+		const isParked = false
+		p.cache.Remember(it, isParked)
 	}
 	for _, it := range parked {
-		p.cache.Remember(it, true)
+		const isParked = true
+		p.cache.Remember(it, isParked)
 	}
 	for _, page := range pages {
-		if page.Next == "" {
+		isLastPage := page.Next == ""
+		if isLastPage {
 			page.seen = nil
 		}
 		p.last[page.Mark.Key] = page
-		if page.Next == "" && !page.Waits {
+		if isLastPage && !page.Waits {
 			delete(p.last, page.Mark.Key)
 		}
 	}

@@ -10,6 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
+// wholeKey is the entry name that refers to a Redis key as a whole, rather than to one of its entries.
+const wholeKey = ""
+
 // A Parking describes a Redis key or an entry that is about to be parked.
 type Parking struct {
 	Mark ledger.Mark
@@ -20,11 +23,11 @@ type Parking struct {
 }
 
 // NewParking returns the Parking for an existing Redis key or, if entry is set, for one of its entries.
-func NewParking(table string, m ledger.Mark, entry string, bad *rows.BadValue) Parking {
+func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue) Parking {
 	return Parking{
 		Mark: m,
 		Cause: ledger.Cause{
-			Table:     table,
+			Table:     mapping,
 			Column:    bad.Column,
 			Reason:    bad.Reason,
 			Entry:     entry,
@@ -46,7 +49,7 @@ func (p *Parking) Describe() string {
 	return fmt.Sprintf("%q%s: %s", p.Name(), column, p.Reason)
 }
 
-// ParkingOf returns the Redis copy of a record in lockkeeper_parked.
+// ParkingOf converts a record of the lockkeeper_parked table to the shortened copy that Redis keeps for operators.
 func ParkingOf(e *dialect.ParkedEntry) Parking {
 	return Parking{
 		Mark:  ledger.Mark{Key: e.Key},

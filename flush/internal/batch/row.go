@@ -15,7 +15,7 @@ import (
 // A Row is the change to write for one Redis key, or for one of its fields, members, elements or stream entries.
 type Row struct {
 	Route *route.Route
-	Mark  ledger.Mark // as it was read
+	Mark  ledger.Mark // the dirty mark of the Redis key, as the batch read it
 	Entry string      // the name under which the item would be parked; "" for a whole Redis key
 
 	// Cells holds the column values. For a delete or with Route.ReplacesSet, it holds only the primary key or its prefix.
@@ -25,7 +25,8 @@ type Row struct {
 	Set      [][]any
 	IsDelete bool // delete the table rows that match Cells
 
-	// WithoutClock is TableRows with value.Absent for each current time that shouldn't cause an update. It may be nil.
+	// WithoutClock is a copy of the table rows in which value.Absent replaces the current time. It keeps a column such
+	// as updated_at from making an unchanged row look changed. It is nil if no column needs that.
 	WithoutClock [][]any
 
 	Item       *rows.Item // nil if the row comes from a whole key that stays in Redis
@@ -36,10 +37,11 @@ type Row struct {
 	SomeLackParents bool // some rows of Set were dropped for that reason
 
 	IfMissing Outcome // the outcome if an update finds no row: Waiting, Parked or Dropped
-	Result    Outcome // set by the last transaction if IsForTable; see Row.Outcome
+	Result    Outcome // the result of the last write to the table; Row.Outcome also covers rows that weren't sent
 }
 
-// Convert fills in the row's values from an item. parent is Key.Parent, or nil.
+// Convert fills in the row's values from an item. parent holds the primary key values that were already parsed from
+// the Redis key's name (Key.Parent), and may be nil.
 func (r *Row) Convert(it *rows.Item, parent []any) (bad *rows.BadValue) {
 	if !r.Route.HasPath {
 		return r.Route.Mapper.Row(it, parent, r.Cells)
@@ -59,9 +61,13 @@ func (r *Row) IsInSequence() bool {
 // Name returns the name under which the row would be parked.
 func (r *Row) Name() string { return ledger.ParkedName(r.Mark.Key, r.Entry) }
 
-// ItemName returns the field, member, index or stream ID that the row was built from, or "" with Mapper.ExactKey.
+// ItemName returns the field, member, index or stream ID that the row was built from. It returns "" if the row has no
+// item, or if its mapping identifies rows by the Redis key's name (Mapper.ExactKey).
 func (r *Row) ItemName() string {
-	if r.Item == nil || (r.Route != route.Unmapped && r.Route.Mapper.ExactKey) {
+	if r.Item == nil {
+		return ""
+	}
+	if r.Route != route.Unmapped && r.Route.Mapper.ExactKey {
 		return ""
 	}
 	return r.Item.Name
@@ -80,14 +86,14 @@ func (r *Row) TableRows() [][]any {
 
 // AppendCompared appends the table rows in the form used to detect changes, which omits the current time.
 func (r *Row) AppendCompared(compared [][]any) [][]any {
-	all := r.Set
+	tableRows := r.Set
 	if !r.Route.ReplacesSet && r.Set == nil {
-		all = [][]any{r.Cells}
+		tableRows = [][]any{r.Cells}
 	}
-	if len(r.WithoutClock) != len(all) { // there is nothing to omit, or a flush.Term has edited the set
-		return append(compared, all...)
+	if len(r.WithoutClock) != len(tableRows) { // there is nothing to omit, or a flush.Term has edited the set
+		return append(compared, tableRows...)
 	}
-	for n, cells := range all {
+	for n, cells := range tableRows {
 		cells = slices.Clone(cells)
 		for i, v := range r.WithoutClock[n] {
 			if _, absent := v.(value.Absent); absent && i < len(cells) {
@@ -107,7 +113,7 @@ func (r *Row) DescribeKey() string { return r.Route.Mapper.DescribeKey(r.Cells) 
 func sortRows(list []Row) {
 	slices.SortFunc(list, func(a, b Row) int {
 		order := rows.CompareKeys(a.Cells[:a.Route.Table.Parent], b.Cells)
-		if order != 0 || a.Entry == "" {
+		if order != 0 || a.Entry == wholeKey {
 			return order
 		}
 		return rows.CompareIDs(a.Entry, b.Entry)

@@ -14,6 +14,9 @@ import (
 // A stream's stored cursor can't move past a deferred entry. So that the entry doesn't block the stream, the worker
 // reads ahead in rounds, each from the cursor to the end, and tracks in memory which entries it has written. A stream
 // that user code writes stops at the deferred entry instead.
+//
+// For example, if entry 2 of entries 1 to 5 is deferred, the first round writes 1, 3, 4 and 5, and the stored cursor
+// stays before 2. The next round retries 2 and skips 3 to 5. Once 2 is written, the cursor moves to 5.
 
 // A Tail is the part of a stream that a batch has read. Each entry becomes a Row, and they all share one mark.
 type Tail struct {
@@ -34,7 +37,8 @@ type Tail struct {
 type streamProgress struct {
 	doneUpTo string // entries up to this ID are written or parked, except those in waiting
 
-	// waiting keeps the fields of deferred entries by ID, in case the stream is trimmed. Beyond MaxBytes, they are nil.
+	// waiting keeps the fields of deferred entries by ID, in case the stream is trimmed before they are retried. Once
+	// waitingBytes exceeds MaxBytes, further entries are recorded with nil fields.
 	waiting      map[string][]string
 	waitingBytes int
 
@@ -240,6 +244,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 	}
 }
 
+// advance updates the progress of a stream with the tail that an acknowledged batch has read from it.
 func (s *streamProgress) advance(tail *Tail) {
 	if tail.ContinuesRound() { // depends on s, so it must come before the other updates
 		s.resumeAfter = tail.Last
@@ -261,7 +266,7 @@ func (s *streamProgress) advance(tail *Tail) {
 		s.waiting[entry.ID] = entry.Fields
 		s.waitingBytes += rows.TextSize(entry.Fields...)
 	}
-	// User code receives all entries after the cursor again.
+	// User code receives all entries after the cursor again, so none of them is recorded as done.
 	if !tail.Route.IsCustom() && rows.CompareIDs(tail.Last, s.doneUpTo) > 0 {
 		s.doneUpTo = tail.Last
 	}

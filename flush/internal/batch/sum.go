@@ -22,6 +22,7 @@ func AddsUp(r *route.Route) bool {
 }
 
 // SumItems returns an item that has the same effect as writing older and then newer, or false if it can't build one.
+// For example, the increments "2" and "3" of one counter give "5".
 func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
 	mapper := r.Mapper
 	olderCells, ok := cellsOf(mapper, older)
@@ -41,6 +42,7 @@ func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
 		return nil, false
 	}
 
+	// Start from the newer item, and replace its text for each column whose merged value differs.
 	sum := *newer
 	sum.Fields = slices.Clone(newer.Fields)
 	for i := keyWidth; i < len(merged); i++ {
@@ -66,7 +68,10 @@ func convertsTo(mapper *rows.Mapper, it *rows.Item, want []any) bool {
 		return false
 	}
 	for i := range want {
-		if mapper.Column(i).Now == nil && !IsSameCell(want[i], got[i]) {
+		if storesCurrentTime := mapper.Column(i).Now != nil; storesCurrentTime {
+			continue
+		}
+		if !IsSameCell(want[i], got[i]) {
 			return false
 		}
 	}

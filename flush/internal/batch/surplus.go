@@ -103,7 +103,8 @@ func (b *Batch) addContents(r *route.Route, m ledger.Mark, last *seenPage) {
 
 // A RowFinder queries the tables of mappings with Route.DeletesEntries.
 type RowFinder interface {
-	// FindSurplus returns the primary keys of the surplus rows for each of contents, which share one mapping.
+	// FindSurplus finds the table rows whose entries are gone from Redis. Element i of the result lists their primary
+	// keys for contents[i]. All contents must belong to the same mapping.
 	FindSurplus(ctx context.Context, contents []Contents) ([][][]any, error)
 
 	// CountRows counts the rows that a mapping's Redis keys can own. It may stop counting at enough.
@@ -204,7 +205,8 @@ func (b *Batch) confirmDeletes(ctx context.Context, j *job.Job, db RowFinder, c 
 	kept := slices.DeleteFunc(deletes, func(row Row) bool {
 		return belongsToKey(row) && !confirmed[rows.KeyID(row.Cells)]
 	})
-	if len(kept) < len(deletes) { // even after an error, because a schema error doesn't abort the batch
+	// This comes before the error check, because the batch is still acknowledged after a schema error.
+	if len(kept) < len(deletes) {
 		b.invalidateDigest(c)
 	}
 	if err != nil {
@@ -218,12 +220,13 @@ func (b *Batch) invalidateDigest(c *Contents) {
 	digests := b.Digests[c.Route.Reader().Name]
 	for i := range digests {
 		if digests[i].Key == c.Mark.Key {
-			digests[i].Sum += "-"
+			digests[i].Sum += "-" // any change keeps it from matching the digest that the scan computes
 		}
 	}
 }
 
-// KnownKeys returns a mapping's existing Redis keys, and those whose disappearance the worker would detect.
+// KnownKeys returns the Redis keys of a mapping that exist or have a stored digest. A mapping's fixed key is always
+// included. These are the keys whose disappearance the worker would detect.
 func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
 	reader := r.Reader()
 	if reader.Mapper.Keys.IsFixed() {
@@ -284,7 +287,7 @@ func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string,
 // CountDeletes returns how many rows a flush of all Redis keys would delete, and how many the mapping has stored. It
 // stops counting stored rows at twice the number of deletes.
 func CountDeletes(ctx context.Context, j *job.Job, db RowFinder, r *route.Route) (deleted, stored int, err error) {
-	stored, err = db.CountRows(ctx, r, 1)
+	stored, err = db.CountRows(ctx, r, 1) // only find out whether there are any rows
 	if err != nil {
 		return 0, 0, err
 	}

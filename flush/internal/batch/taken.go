@@ -29,6 +29,8 @@ func ParseStagingOffset(text string) StagingOffset {
 	return StagingOffset{StagedID: ledger.StagedID(id), Left: n}
 }
 
+// String formats the offset as a checkpoint stores it: "<ID>" if the staged batch is fully written, or "<ID> 3" if
+// three of its entries are left.
 func (o StagingOffset) String() string {
 	if o.Left == 0 {
 		return string(o.StagedID)
@@ -36,7 +38,7 @@ func (o StagingOffset) String() string {
 	return string(o.StagedID) + " " + strconv.Itoa(o.Left)
 }
 
-// BatchID returns StagedID as it appears in a staging log.
+// BatchID returns the ID to look for in a staging log. Before the first staged batch, that is ledger.NoStagedBatch.
 func (o StagingOffset) BatchID() ledger.StagedID { return cmp.Or(o.StagedID, ledger.NoStagedBatch) }
 
 // Unwritten returns the staged batches that have entries after the offset. If the log doesn't contain the offset, Redis
@@ -44,10 +46,10 @@ func (o StagingOffset) BatchID() ledger.StagedID { return cmp.Or(o.StagedID, led
 func (o StagingOffset) Unwritten(log ledger.StagingLog) (staged []ledger.StagedID, inLog bool) {
 	// log[0] is the last dropped batch, whose entries are gone from Redis.
 	i := slices.Index(log, o.BatchID())
-	if i >= 0 && o.Left == 0 {
+	if i >= 0 && o.Left == 0 { // the offset's own batch is fully written
 		return log[i+1:], true
 	}
-	if i > 0 {
+	if i > 0 { // the offset's own batch is partly written, and still staged
 		return log[i:], true
 	}
 	return log[1:], false
@@ -101,5 +103,5 @@ func ItemOf(e *dialect.ParkedEntry) *rows.Item {
 // A Retry describes the record in lockkeeper_parked that an entry was read from.
 type Retry struct {
 	IsDrop     bool // an operator asked to drop the entry instead of writing it
-	WasWaiting bool // the record has dialect.ParkedEntry.Waits set
+	WasWaiting bool // the record was stored as waiting for an automatic retry
 }

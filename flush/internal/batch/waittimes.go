@@ -16,6 +16,7 @@ type WaitTimes struct {
 	previous readRound
 }
 
+// A readRound is one read of a Redis key from start to end, which can span several batches.
 type readRound struct {
 	startedAt    int64
 	pendingSince map[string]int64 // by deferred entry
@@ -38,11 +39,12 @@ func (w *WaitTimes) NotePart(readAt int64, entries []string) {
 	}
 }
 
-// EndRound returns a time before which all of the key's changes are flushed, or 0 if that is unknown.
+// EndRound finishes the current round, and returns the time since which the oldest deferred entry has been pending.
+// All earlier changes to the Redis key are flushed. It returns 0 if that time is unknown.
 func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
 	ended := w.current
 	*w = WaitTimes{}
-	_, hasUnknownDeletes := ended.pendingSince[""] // the lookup of surplus rows was deferred
+	_, hasUnknownDeletes := ended.pendingSince[wholeKey] // the lookup of surplus rows was deferred
 	if !sawAllEntries || hasUnknownDeletes || len(ended.pendingSince) == 0 {
 		return 0
 	}

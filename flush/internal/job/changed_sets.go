@@ -12,9 +12,9 @@ import (
 
 // Listed is one page of a changed set, the Redis set in which the application lists the keys it has changed.
 type Listed struct {
-	Members []string // those that stand for keys
-	Keys    []string
-	Unknown []string // the other members
+	Members []string // the members that identify Redis keys of a mapping, such as "7" for "user:7"
+	Keys    []string // the Redis keys that they identify
+	Unknown []string // the members that match no mapping
 }
 
 // WalkListed calls visit for each page of a changed set. It covers every member that is present throughout the walk.
@@ -37,11 +37,16 @@ func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) err
 	})
 }
 
-// FindListed reports for each key whether it is listed as changed, but may not be marked as dirty yet.
+// FindListed reports for each Redis key whether the application has listed it in the mapping's changed set. Such a
+// key may not be marked as dirty yet.
+//
+// The set can name a key in several forms, such as "7" or "user:7", with or without quotes. FindListed tries each
+// form.
 func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
 	isListed := make([]bool, len(keys))
-	for form := range r.MembersOf("") {
-		var members []string
+	formCount := len(r.MembersOf("")) // the same for every key of the mapping
+	for form := range formCount {
+		var members []string // Ledger.FindListed expects three candidates per key
 		for _, key := range keys {
 			member := r.MembersOf(key)[form]
 			members = append(members, key, member, strconv.Quote(member))

@@ -25,25 +25,25 @@ const (
 	// ControlInterval is how often the active worker checks for operator requests while idle.
 	ControlInterval = time.Second
 
-	// CheckInterval is how often a standby checks that it could work.
+	// CheckInterval is how often the active worker runs a routine check, and a standby checks that it could take over.
 	CheckInterval = 5 * time.Second
 
 	// PollSleepFactor is the ratio of sleep to work when polling. It limits polling to a tenth of the time, whatever the data size.
 	PollSleepFactor = 9
 )
 
-// A Job is one flush, as one process sees it. It is safe for concurrent use.
+// A Job holds one process's settings and Redis access for a flush job. It is safe for concurrent use.
 type Job struct {
 	Name     string
-	Batch    int           // see flush.Config
-	Interval time.Duration // see flush.Config
-	Log      *slog.Logger  // names the job
+	Batch    int           // the initial batch size
+	Interval time.Duration // how long an idle worker sleeps between passes
+	Log      *slog.Logger  // adds the job's name to every record
 
 	Routes  route.Routes
 	Redis   *source.Redis
-	Readers []*source.Reader // by the rank of their routes
+	Readers []*source.Reader // Readers[i] reads the values of Routes[i]
 	Ledger  *ledger.Ledger
-	Keys    ledger.Keys
+	Keys    ledger.Keys // the names of the ledger's Redis keys
 
 	warned sync.Map // has the subject and the message of each warning that was logged
 }
@@ -63,27 +63,30 @@ func (j *Job) WarnOnce(subject, message string, details ...any) {
 	}
 }
 
-// A Visit receives a chunk of keys for the mapping at index; see source.Redis.Walk.
+// A Visit function receives a chunk of Redis keys that belong to one mapping. index is the mapping's index in the
+// routes that were passed to WalkKeys, and progress estimates how much of the walk is done.
 type Visit = func(index int, keys []string, progress float64) error
 
-// WalkOptions are for callers that count keys.
+// WalkOptions holds the optional settings of WalkKeysWith.
 type WalkOptions struct {
-	// Restart is called before the walk starts over because it may have missed keys.
+	// Restart, if set, is called before the walk starts over, so that the caller can reset its counts.
 	Restart func() error
 
-	// Unmatched, if it is not nil, is filled for its mappings. The server then has to send more keys.
+	// Unmatched, if set, collects Redis keys that match no mapping. Its patterns widen the walk, so the server has to
+	// send more keys.
 	Unmatched *route.UnmatchedKeys
 }
 
-// WalkKeys calls visit with all keys of some of the job's mappings, as source.Redis.Walk describes.
+// WalkKeys calls visit with the Redis keys of the wanted mappings. Every key that exists throughout the walk is
+// visited at least once. The walk starts over after a failover or a slot migration, because it may have missed keys.
 func (j *Job) WalkKeys(ctx context.Context, wanted route.Routes, visit Visit) error {
 	return j.WalkKeysWith(ctx, wanted, WalkOptions{}, visit)
 }
 
 // WalkKeysWith is WalkKeys with options.
 func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOptions, visit Visit) error {
-	walked := wanted.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
-	patterns := lists.Map(walked, func(r *route.Route) *rows.Pattern { return r.Mapper.Keys })
+	withPlaceholders := wanted.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
+	patterns := lists.Map(withPlaceholders, func(r *route.Route) *rows.Pattern { return r.Mapper.Keys })
 	unmatched := cmp.Or(opts.Unmatched, &route.UnmatchedKeys{})
 	patterns = append(patterns, unmatched.Patterns()...)
 	if err := j.visitFixedKeys(ctx, wanted, visit); err != nil {
@@ -92,12 +95,13 @@ func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOp
 	if len(patterns) == 0 {
 		return nil
 	}
+	// Redis.Walk groups the keys by their index in withPlaceholders, which visitWalked converts to an index in wanted.
 	indexOf := func(key string) int {
 		r, _ := j.Routes.Match(key)
 		if r == nil && opts.Unmatched != nil && !j.Routes.IsSetOfChanges(key) {
 			opts.Unmatched.Add(key)
 		}
-		return slices.Index(walked, r)
+		return slices.Index(withPlaceholders, r)
 	}
 	restart := func() error {
 		unmatched.Reset()
@@ -110,11 +114,12 @@ func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOp
 		return j.visitFixedKeys(ctx, wanted, visit)
 	}
 	visitWalked := func(i int, keys []string, progress float64) error {
-		return visit(slices.Index(wanted, walked[i]), keys, progress)
+		return visit(slices.Index(wanted, withPlaceholders[i]), keys, progress)
 	}
 	return j.Redis.Walk(ctx, patterns, indexOf, visitWalked, restart)
 }
 
+// visitFixedKeys calls visit for each wanted mapping whose pattern is a fixed key, if that key exists.
 func (j *Job) visitFixedKeys(ctx context.Context, wanted route.Routes, visit Visit) error {
 	for i, r := range wanted {
 		if !r.Mapper.Keys.IsFixed() {

@@ -9,16 +9,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// maxSearch limits a search that only serves a hint.
+// maxSearch is the timeout of a keyspace search whose result is only used for advice.
 const maxSearch = 2 * time.Second
 
-// ExplainNoKeys returns advice if a mapping has no key, but Redis has one that differs only by a prefix or by quotes.
-// Otherwise it returns "", also if the search fails.
+// ExplainNoKeys suggests why a mapping matches no Redis keys, by looking for a key that differs only by a prefix or
+// by quotes. It returns "" if it finds a key that does match, or finds no similar one before an error or timeout.
 func (j *Job) ExplainNoKeys(ctx context.Context, r *route.Route) string {
 	ctx, stop := context.WithTimeout(ctx, maxSearch)
 	defer stop()
 	var advice string
 	hasKey := false
+	// inspect sees every key and then tells Walk to skip it, so Walk needs no other callbacks.
 	inspect := func(key string) int {
 		owner, _ := j.Routes.Match(key)
 		switch {

@@ -24,7 +24,8 @@ func (l *WaitList) AwaitsReference(row *batch.Row, now time.Time) bool {
 	return l.waitFor(cause, row, now)
 }
 
-// AwaitsUniqueValue is like AwaitsReference, for a waiting change that may free a value in a unique index.
+// AwaitsUniqueValue reports whether a waiting change to the same table may resolve a row's unique constraint
+// violation, by freeing the value. If so, it adds the row to the list.
 func (l *WaitList) AwaitsUniqueValue(row *batch.Row, now time.Time) bool {
 	cause := oldest(maps.Values(l.rows), now, func(w *waitingRow) bool {
 		return !w.dependent && mayWriteTo(w.route, row.Route.Table.Name)
@@ -32,13 +33,16 @@ func (l *WaitList) AwaitsUniqueValue(row *batch.Row, now time.Time) bool {
 	return l.waitFor(cause, row, now)
 }
 
-// waitFor makes a rejected row wait if cause, which may be nil, can explain the rejection.
+// waitFor decides whether a rejected row should wait instead of being parked. cause is the oldest waiting row that
+// could explain the rejection, or nil. If cause started waiting first, the rejected row is recorded as dependent.
 func (l *WaitList) waitFor(cause *waitingRow, row *batch.Row, now time.Time) bool {
 	const maxSoloRejections = 2
 	own := l.find(row)
 	wasLocked := own != nil && !own.dependent
 	if wasLocked && own.soloRejections < maxSoloRejections && l.HasLinkedRows(now) {
-		own.soloRejections++ // its lock was released while it was tried alone, and it may need its dependent rows
+		// The row's lock was released while it was being tried alone. A deferred constraint may only accept it together
+		// with its dependent rows, so it gets another attempt.
+		own.soloRejections++
 		return true
 	}
 	if !l.precedes(cause, row) {
@@ -58,7 +62,8 @@ func (l *WaitList) NoteRejectedCommit(rows []batch.Row, now time.Time) {
 		row := &rows[i]
 		wasLocked := row.Result == batch.Waiting && row.IfMissing != batch.Waiting
 		if wasLocked {
-			l.countConflict(row, 0, now)
+			const noDelayPerRow = 0
+			l.countConflict(row, noDelayPerRow, now)
 		}
 	}
 }
@@ -79,7 +84,8 @@ func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
 	return oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool { return w.route == r }) != nil
 }
 
-// An insertCache has, for each mapping, the oldest waiting change that may insert into its table, or nil.
+// An insertCache saves repeated searches in followsWaitingInsert. It maps a mapping to the oldest waiting change that
+// may insert into its table, or to nil if there is none.
 type insertCache map[*route.Route]*waitingRow
 
 // followsWaitingInsert reports whether row is an update whose table row may yet be inserted by an earlier change.
@@ -98,6 +104,7 @@ func (l *WaitList) followsWaitingInsert(row *batch.Row, cache insertCache, now t
 	return l.precedes(insert, row)
 }
 
+// mayWriteTo reports whether a mapping may write to a table. User code can write to any table.
 func mayWriteTo(r *route.Route, table string) bool {
 	return r.IsCustom() || strings.EqualFold(r.Table.Name, table)
 }
@@ -106,7 +113,7 @@ func mayWriteTo(r *route.Route, table string) bool {
 func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow) bool) *waitingRow {
 	var found *waitingRow
 	for w := range rows {
-		abandoned := len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay // its dirty key never came back
+		abandoned := len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay // its dirty key is long overdue for a retry
 		if w.since.IsZero() || abandoned || !matches(w) {
 			continue
 		}
@@ -126,7 +133,7 @@ func (l *WaitList) precedes(cause *waitingRow, row *batch.Row) bool {
 	if own == cause {
 		return false
 	}
-	if own == nil || own.since.IsZero() {
+	if own == nil || own.since.IsZero() { // row hasn't had a conflict yet
 		return true
 	}
 	return !cause.since.After(own.since)

@@ -22,4 +22,12 @@
 //   - A [Plan] travels with each batch from the queue to the wait list and back.
 //
 // All of this state is in memory, so attempt counts start over with each epoch.
+//
+// # Terms
+//
+//   - A record is a consumed entry as it is stored in lockkeeper_parked.
+//   - A batch.Row has Taken set if it comes from a consumed entry. Otherwise it comes from a dirty key.
+//   - A conflict is an attempt that found its row locked. A row with repeated conflicts is starving (locks.go).
+//   - A dependent row isn't locked, but may only succeed after another waiting row is written (dependencies.go).
+//   - The quota is the number of rejected rows that one batch may retry (throttle.go).
 package retry

@@ -37,7 +37,7 @@ type Entry struct {
 	ledger.Request
 	Reason Reason
 
-	mapping       string // set if Reason.IsWaiting
+	mapping       string // the mapping's name; only set if the entry is stored as waiting
 	blocksMapping bool   // newer entries of the mapping would only queue up behind this one
 	attempts      attempts
 	notBefore     time.Time
@@ -60,8 +60,11 @@ func waitingEntry(record *dialect.ParkedEntry) Entry {
 // consumedAt returns roughly when the entry was consumed, in Redis time. See batch.Taken.ID.
 func (e *Entry) consumedAt() time.Time { return time.UnixMicro(e.ID) }
 
-// IsThrottled reports whether the retry counts against a batch's quota. The attempts before an entry with a missing
-// parent is parked don't: they are few, and a drain waits for them.
+// IsThrottled reports whether the retry counts against a batch's quota, which normally applies after a failed
+// attempt.
+//
+// An entry with a missing parent is exempt if it will be parked rather than dropped. It gets only a few attempts, and
+// throttling them would delay a drain.
 func (e *Entry) IsThrottled(routes route.Routes) bool {
 	if e.Reason != MissingParent {
 		return e.attempts > 0

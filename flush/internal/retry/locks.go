@@ -19,7 +19,8 @@ const (
 	// conflictMemory is how long a conflict affects later transactions.
 	conflictMemory = 10 * time.Second
 
-	// slowFailure is when a conflict becomes expensive. MySQL takes a second to fail if it can't lock up front.
+	// slowFailure is the duration from which a failed transaction is too expensive to repeat. MySQL takes a second to
+	// fail if it can't lock its rows up front.
 	slowFailure = 900 * time.Millisecond
 
 	// The wait for a row's lock doubles each time it fails, up to four seconds.
@@ -36,14 +37,14 @@ const (
 	delayPerSkippedRow   = 200 * time.Microsecond
 	delayPerDependentRow = 2 * time.Millisecond
 	delayPerFailedRow    = 20 * time.Millisecond
-	delayPerTimeSpent    = 4 // a factor, where the cost was measured
+	delayPerTimeSpent    = 4 // multiplies the time that a conflict took, if it was measured
 )
 
 // A LockPolicy says how a transaction treats the application's locks.
 type LockPolicy struct {
-	SkipsBusy  bool          // see dialect.Locking
+	SkipsBusy  bool          // lock the available rows up front, and skip the others
 	FirstWait  time.Duration // how long the first entry may wait
-	IsStarving bool          // see dialect.Locking
+	IsStarving bool          // the first entry was blocked so often that all its statements may wait
 }
 
 // A Conflict describes a transaction that failed on a lock.
@@ -123,6 +124,8 @@ func (l *WaitList) NoteConflict(rows []batch.Row, conflict Conflict, now time.Ti
 	return l.LockPolicyFor(rows, now).FirstWait > 0
 }
 
+// noteFailedLockWait suspends lock waits in proportion to the time that a failed one has wasted: briefly for all
+// rows, and longer for the row that was waited for.
 func (l *WaitList) noteFailedLockWait(row *batch.Row, took time.Duration, now time.Time) {
 	const (
 		negligibleWait    = 300 * time.Millisecond
@@ -230,6 +233,7 @@ func (l *WaitList) SplitOffLocked(rows []batch.Row) (others []batch.Row, groups 
 	return others, groups
 }
 
+// canSplitOff reports whether a row may be written after the rest of its batch.
 func canSplitOff(row *batch.Row) bool {
 	if row.Taken == nil {
 		return true

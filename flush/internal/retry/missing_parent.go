@@ -16,10 +16,12 @@ const (
 )
 
 const (
-	// maxAncestors is how many levels of parent rows may arrive in the same batch as an entry. Each attempt writes one.
+	// maxAncestors limits the attempts before an entry is parked. Its parent, grandparent and so on may arrive in the
+	// same batch, and each attempt writes one more level of that chain.
 	maxAncestors = 3
 
-	// minAttemptsBeforeDrop applies after ParentWait. The throttle could otherwise stretch MaxAttempts over a long time.
+	// minAttemptsBeforeDrop replaces MaxAttempts once an entry has waited for ParentWait. Retries are throttled, so
+	// using up MaxAttempts could take a long time.
 	minAttemptsBeforeDrop = 3
 
 	// maxScanWait limits the wait for a scan. A mapping that scans less often probably has its keys marked as well.
@@ -66,7 +68,8 @@ func AwaitsScan(row *batch.Row, scanInterval time.Duration, redisNow time.Time) 
 		return false
 	}
 	wait := ParentWait + min(scanInterval, maxScanWait)
-	return row.Taken.ID > redisNow.Add(-wait).UnixMicro()
+	consumedAt := row.Taken.ID // an entry's ID approximates the Redis time in microseconds
+	return consumedAt > redisNow.Add(-wait).UnixMicro()
 }
 
 // PostponeForParent leaves a row with a missing parent for a later batch. It reports whether a transaction must first
@@ -84,7 +87,7 @@ func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, row *batch.Row,
 	}
 
 	entry := plan.entryOf(row)
-	if !entry.Reason.IsBacklog() {
+	if !entry.Reason.IsBacklog() { // the entry isn't stored as backlog yet
 		row.AwaitParent()
 		return true
 	}

@@ -27,6 +27,7 @@ func (p *Plan) UseQuota() { p.quotaUsed++ }
 // ReasonOf returns why the batch is retrying a consumed entry, or None on its first attempt.
 func (p *Plan) ReasonOf(row *batch.Row) Reason { return p.entryOf(row).Reason }
 
+// entryOf returns the retry that the batch carries out for a consumed entry, or the zero Entry on its first attempt.
 func (p *Plan) entryOf(row *batch.Row) Entry { return p.current[row.Taken.ID] }
 
 // nextRetry returns the retry for an entry that was just stored as record. Its Reason is None if there is no retry.
@@ -64,7 +65,8 @@ func (l *WaitList) ScheduleParked(plan *Plan, row *batch.Row, record *dialect.Pa
 	return entry.Reason
 }
 
-// schedule adds a retry to a plan. It only sets the time for a locked row, and leaves the others to Queue.Settle.
+// schedule adds a retry to a plan. For a locked row, it also sets the time of the retry. Queue.Settle sets the time
+// for the other reasons that have a delay.
 func (l *WaitList) schedule(plan *Plan, row *batch.Row, entry Entry, now time.Time) {
 	if entry.Reason == LockedRow {
 		r := row.Route

@@ -15,7 +15,7 @@ const maxBacklog = 50_000
 type Queue struct {
 	entries  map[int64]Entry // by ID
 	inFlight map[int64]bool  // entries in an unacknowledged batch
-	blocked  map[string]bool // see Blocks
+	blocked  map[string]bool // mappings whose new entries should stay in Redis
 	throttle throttle
 }
 
@@ -51,7 +51,7 @@ func (q *Queue) AddRequest(request ledger.Request) {
 	entry := Entry{Request: request, mapping: known.mapping}
 	switch known.Reason {
 	case LockedRow, MissingParent:
-		entry.Reason = LockedRow // as in waitingEntry
+		entry.Reason = LockedRow // both reasons are stored with the same code, which is read back as LockedRow
 	case PausedMapping:
 		entry.Reason = PausedMapping
 	default:
@@ -60,8 +60,8 @@ func (q *Queue) AddRequest(request ledger.Request) {
 	q.entries[request.ID] = entry
 }
 
-// AddWaiting makes a record due that is stored as waiting. mapping is the current name of its mapping. Attempts to
-// find a missing parent aren't reset.
+// AddWaiting schedules an immediate retry of a record that is stored as waiting. mapping is the current name of its
+// mapping. If the entry is already waiting for a missing parent, it keeps its attempt count.
 func (q *Queue) AddWaiting(record *dialect.ParkedEntry, mapping string) {
 	entry := waitingEntry(record)
 	entry.mapping = mapping

@@ -36,8 +36,9 @@ func (l *WaitList) NoteRejected(row *batch.Row, now time.Time) (tryAgain bool) {
 	return true
 }
 
-// AllowWhileParked makes ScheduleParked retry a consumed entry that is being parked for a possibly temporary cause.
-// Newer entries overtake a parked one, so this only applies if the mapping's order doesn't matter.
+// AllowWhileParked allows automatic retries of a consumed entry that is being parked for a cause that may be
+// temporary. Newer entries overtake a parked one, so it only allows them if the mapping's entries can be written in
+// any order.
 func AllowWhileParked(row *batch.Row) { row.Taken.MayRepeat = row.Route.IgnoresOrder }
 
 // ChooseRetries returns the names of the rejected rows that a batch retries, and delays those that exceed the quota.

@@ -2,7 +2,8 @@ package retry
 
 import "time"
 
-// cooldownFactor limits wasted work to a quarter of the time: each unit is followed by three units without any.
+// cooldownFactor is the ratio of the pause after failed work to the time that the work took. It limits such work to a
+// quarter of the worker's time.
 const cooldownFactor = 3
 
 // A throttle limits how many rejected rows a batch retries. The database doesn't say which row it rejected, so every
@@ -20,7 +21,8 @@ func (t *throttle) quota(now time.Time) int {
 	return max(t.nextQuota, fewRejected)
 }
 
-// observe adjusts the quota after a batch with retries. failed means that the batch had rejected rows again.
+// observe adjusts the quota after a batch has retried some rows. The quota grows if the batch succeeded. If it had
+// rejected rows again (failed), the quota is scaled so that the next such batch takes about targetTime.
 func (t *throttle) observe(retried int, failed bool, took time.Duration, now time.Time) {
 	const (
 		targetTime         = 250 * time.Millisecond

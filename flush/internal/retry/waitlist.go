@@ -19,7 +19,9 @@ type WaitList struct {
 	rejected map[string]*rejectedRow // by batch.Row.Name
 	throttle throttle
 
-	hasDeferredConstraint bool // it may only accept waiting rows together, so they are retried together
+	// hasDeferredConstraint is set once a deferred constraint has rejected a commit. The constraint may only accept the
+	// waiting rows together, so their individual delays are then ignored.
+	hasDeferredConstraint bool
 
 	skipLockedUntil time.Time // until then, transactions lock their rows up front and skip locked ones
 	waitFirstUntil  time.Time // until then, their first entries may wait for a lock, because skipping wasn't enough
@@ -55,6 +57,7 @@ func NewWaitList() *WaitList {
 
 func (l *WaitList) hasRows() bool { return len(l.rows) > 0 || len(l.rejected) > 0 }
 
+// find returns the waiting state of the table row that row changes, or nil if it isn't waiting.
 func (l *WaitList) find(row *batch.Row) *waitingRow {
 	if len(l.rows) == 0 {
 		return nil // avoid computing the target
@@ -100,6 +103,9 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, rows []batch.Row, now time.
 	return admitted
 }
 
+// mustWait reports whether a row must stay out of the next transaction, because its retry isn't due or it would
+// overtake an older entry. dequeued counts the waiting entries of each table row that are already in that
+// transaction.
 func (l *WaitList) mustWait(b *batch.Batch, row *batch.Row, dequeued map[*waitingRow]int, now time.Time) bool {
 	if !row.IsForTable() {
 		return false
@@ -135,7 +141,7 @@ func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, row *batch.Row, now time
 		return false
 	}
 	entry := plan.entryOf(row)
-	if !entry.Reason.IsBacklog() {
+	if !entry.Reason.IsBacklog() { // the entry isn't stored as backlog yet
 		row.AwaitRow()
 		return true
 	}
@@ -183,6 +189,7 @@ func (l *WaitList) enqueue(row *batch.Row) {
 	}
 }
 
+// dequeue removes a consumed entry from those that wait for its table row.
 func (l *WaitList) dequeue(id int64) {
 	waiting := l.byEntry[id]
 	if waiting == nil {
@@ -197,6 +204,7 @@ func (l *WaitList) dequeue(id int64) {
 	waiting.entries = slices.Delete(waiting.entries, i, i+1)
 }
 
+// forgetRow discards the retry state of a row that has stopped waiting.
 func (l *WaitList) forgetRow(row *batch.Row) {
 	if row.Taken != nil {
 		l.dequeue(row.Taken.ID)

@@ -12,6 +12,7 @@ import (
 // controller: it multiplies each size by a factor that moves the measured duration toward a target.
 //
 // Each mapping has its own row limit. A transaction's fill is the sum of rows/limit over its mappings, so 1 means full.
+// For example, 50 rows of a mapping with limit 100 and 100 rows of one with limit 400 give a fill of 0.75.
 type Sizer struct {
 	defaultBatch int
 	maxBatch     int
@@ -53,12 +54,13 @@ func NewSizer(defaultBatch, maxBatch int, fixed bool) *Sizer {
 // BatchSize returns the next batch's limit for dirty keys and, separately, for consumed entries.
 func (s *Sizer) BatchSize() int { return s.batchSize }
 
-// NoteBatch adjusts the batch size after a batch was written. size was its limit, and full means that it reached it.
+// NoteBatch adjusts the batch size after a batch was written. size is the limit with which the batch was read, and
+// full reports whether the batch reached that limit.
 func (s *Sizer) NoteBatch(size int, full bool, took time.Duration) {
 	if s.fixed {
 		return
 	}
-	const transactionsPerBatch = 4 // how often a batch may pay the overhead
+	const transactionsPerBatch = 4 // the time limit allows for the fixed cost of this many transactions
 	limit := maxBatchTime + transactionsPerBatch*s.overhead.estimate
 	if took > limit {
 		target := int(float64(size) * ratio(limit/2, took))
@@ -124,14 +126,14 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 	)
 	weights, fill := s.weigh(rows)
 	s.overhead.observe(len(rows), took)
-	if s.fixed {
+	if s.fixed { // only a timeout can have lowered the limits, so let them recover to well below its duration
 		target := s.lastTimeout / 4
 		s.raiseLimits(weights, ratio(target, took))
 		return
 	}
 
 	ceiling := maxLockTime + s.overhead.estimate
-	toTarget := ratio(ceiling/2, took)
+	toTarget := ratio(ceiling/2, took) // the factor on the row count that would have met the target duration
 	fast := took-s.overhead.estimate < maxLockTime/4
 	switch {
 	case took > ceiling:
@@ -161,6 +163,7 @@ func (s *Sizer) NoteTimeout(rows []batch.Row, took time.Duration) {
 	}
 }
 
+// limitOf returns how many of a mapping's table rows fill a transaction.
 func (s *Sizer) limitOf(r *route.Route) float64 {
 	if limit, ok := s.limits[r]; ok {
 		return limit
@@ -185,6 +188,7 @@ func (s *Sizer) weigh(rows []batch.Row) (weights map[*route.Route]float64, fill 
 	return weights, fill
 }
 
+// scaleLimits multiplies the row limit of each mapping in weights by factor.
 func (s *Sizer) scaleLimits(weights map[*route.Route]float64, factor float64) {
 	for r := range weights {
 		s.limits[r] = max(1, s.limitOf(r)*factor)
@@ -233,6 +237,7 @@ func (o *overhead) observe(rows int, took time.Duration) {
 	}
 }
 
+// weightOf returns how many table rows a change writes, and at least 1.
 func weightOf(row *batch.Row) int { return max(1, len(row.Set)) }
 
 // ratio returns a/b, treating b as at least one millisecond.

@@ -13,10 +13,10 @@ type Inspector interface {
 	// HasQuestion reports whether the inspector wants to see the entries of a mapping.
 	HasQuestion(r *route.Route) bool
 
-	// AdmitsKeys examines the first entries of some Redis keys.
+	// AdmitsKeys examines the first entries of the Redis keys, and reports whether they may be consumed.
 	AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool
 
-	// AdmitsTaken examines entries that are already consumed.
+	// AdmitsTaken reports whether entries that are already consumed may be written.
 	AdmitsTaken(r *route.Route, taken []batch.Row) bool
 }
 

@@ -25,7 +25,8 @@ type slowCheck struct {
 
 const firstCheckTimeout = 2 * time.Second
 
-// checkReady reports whether a mapping's entries may be consumed and written. After a fault, the batch pauses the mapping.
+// checkReady reports whether a mapping's entries may be consumed and written. It checks every mapping that shares the
+// same Redis keys, unless that mapping has already passed or is paused.
 func (c *Consumer) checkReady(ctx context.Context, b *batchBuilder, r *route.Route) (bool, error) {
 	for _, member := range r.Family {
 		name := member.Name
@@ -58,10 +59,12 @@ func (c *Consumer) checkReady(ctx context.Context, b *batchBuilder, r *route.Rou
 	return !c.isPaused(r), nil
 }
 
+// pauseMapping stops consuming a mapping's entries, and adds the fault to the batch so that the worker stores the
+// pause.
 func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
 	c.paused[r.Name] = true
-	b.Faults[r.Name] = fault
-	b.HasWork = true
+	b.taken.Faults[r.Name] = fault
+	b.taken.HasWork = true
 }
 
 // errCheckIsSlow means that the database is up but the check of one table timed out, probably because it is locked.
@@ -148,8 +151,9 @@ func checkEviction(ctx context.Context, j *job.Job, slot int) (fault, err error)
 	return nil, nil
 }
 
-// warnOfEviction warns once of a policy that is unknown, or that evicts any key and is hidden from scripts. Neither is
-// a fault, because jobs of earlier releases run on such servers.
+// warnOfEviction warns once if the eviction policy is unrecognized or can evict any key. The latter only gets here on
+// servers that hide the policy from scripts. Neither case pauses the mapping, because jobs of earlier releases run on
+// such servers and must keep working.
 func warnOfEviction(j *job.Job, eviction flushstate.Eviction) {
 	isUnknown := eviction.Scope == flushstate.EvictsUnknown && eviction.Policy != ""
 	if isUnknown || eviction.LosesAnyKey() {
@@ -157,8 +161,9 @@ func warnOfEviction(j *job.Job, eviction flushstate.Eviction) {
 	}
 }
 
-// sampleSlots returns the job's own hash slot. If its keys are spread over a cluster, it adds the slots of the fixed
-// keys of take mappings, and the next few slots after the given one in the order of ledger.SpreadSlots.
+// sampleSlots chooses the hash slots for a spot check. The job's own slot always comes first. If the job's keys are
+// spread over a cluster, it adds the slots of the take mappings' fixed keys, and a sample of all slots. To get a
+// different sample, pass the last slot of the previous one as after.
 func sampleSlots(ctx context.Context, j *job.Job, after uint16) ([]int, error) {
 	const sampleSize = 16
 	hasRemoteKeys, err := j.Redis.HasRemoteKeys(ctx)

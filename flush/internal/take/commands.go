@@ -6,7 +6,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// takeCommands read and remove each kind of item.
+// takeCommands lists the Redis commands that read and remove entries, by kind of item.
 var takeCommands = map[string][]string{
 	rows.String:    {"GET", "DEL"},
 	rows.Hash:      {"HMGET", "HLEN", "HDEL"},
@@ -17,7 +17,7 @@ var takeCommands = map[string][]string{
 	rows.Stream:    {"XINFO", "XRANGE", "XLEN", "XPENDING", "XGROUP", "XACK", "XTRIM of Redis 6.2 or later"},
 }
 
-// subtractCommands read each kind of counter, and leave it at 0.
+// subtractCommands lists the Redis commands for mappings that keep their keys, and reset a consumed counter to 0.
 var subtractCommands = map[string][]string{
 	rows.String:    {"GET", "SET"},
 	rows.Hash:      {"HMGET", "HINCRBYFLOAT"},

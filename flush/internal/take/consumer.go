@@ -24,7 +24,7 @@ type Consumer struct {
 	inspector  Inspector
 
 	mu    sync.Mutex
-	inbox []*Task
+	inbox []*Task // submitted tasks that aren't queued yet; guarded by mu
 
 	tasks   []*Task
 	paused  map[string]bool // mappings that were seen paused during this pass
@@ -38,14 +38,14 @@ type Consumer struct {
 	inFlight   int   // unacknowledged batches that have consumed entries
 	lastID     int64 // the highest entry ID so far
 
-	conversions sync.WaitGroup
+	conversions sync.WaitGroup // the goroutines that convert staged entries to rows
 
-	stagingLogs
+	logs        stagingLogs
 	retries     *retry.Queue
 	sweeps      []*sweep
 	listing     listing
-	lastRequest string    // ledger.Control.LastRequest when the operators' requests were last read
-	nextSync    time.Time // see SyncInterval
+	lastRequest string    // identifies the latest operator request that the consumer has read
+	nextSync    time.Time // when to compare Redis with the database again
 }
 
 // A reporter is the worker that parked a Redis key. Each worker reports a key once.
@@ -56,7 +56,7 @@ const (
 	thisWorker
 )
 
-// A TakenBatch is the consumer's part of a batch, apart from the rows.
+// A TakenBatch holds the consumer's bookkeeping for one batch, from Fill until Ack. The rows are in the batch.Batch.
 type TakenBatch struct {
 	HasWork   bool             // the consumer made progress or has more to do
 	HasSynced bool             // all waiting entries will be retried before any newer entry
@@ -69,23 +69,24 @@ type TakenBatch struct {
 	Resolved  []string         // previously reported keys that can now be consumed
 
 	bytes         int
-	stagedBatches map[int]ledger.StagedID // the newest one in each hash slot
-	finished      []*Task
+	stagedBatches map[int]ledger.StagedID // the newest staged batch in each hash slot
+	finished      []*Task                 // the tasks that Ack completes
 }
 
 // A batchBuilder is a batch that the consumer is filling.
 type batchBuilder struct {
 	*batch.Batch
-	*TakenBatch
+	taken    *TakenBatch
 	sweeping bool // a sweep is in progress
 
-	// unready has the mappings whose check timed out. They sit out the whole batch, so no entry overtakes an older one.
+	// unready has the mappings whose check timed out. They are skipped for the rest of the batch, so that no
+	// entry overtakes an older one.
 	unready map[string]bool
 }
 
 func (b *batchBuilder) isFull() bool {
 	const maxStagedBytes = batch.MaxBytes / 4
-	return b.Items >= b.Size || b.bytes >= maxStagedBytes
+	return b.taken.Items >= b.Size || b.taken.bytes >= maxStagedBytes
 }
 
 func (b *batchBuilder) lastRows(n int) []batch.Row { return b.Rows[len(b.Rows)-n:] }
@@ -97,23 +98,23 @@ const SyncInterval = 30 * time.Second
 // NewConsumer returns the consumer for an epoch.
 func NewConsumer(j *job.Job, db Database, epoch int64, onMismatch MismatchHandler, inspector Inspector) *Consumer {
 	return &Consumer{
-		job:         j,
-		db:          db,
-		epoch:       epoch,
-		onMismatch:  onMismatch,
-		inspector:   inspector,
-		paused:      make(map[string]bool),
-		checked:     make(map[string]bool),
-		reported:    make(map[string]reporter),
-		slowChecks:  make(map[string]slowCheck),
-		budgets:     make(map[*route.Route]*source.Budget),
-		stagingLogs: stagingLogs{open: make(map[int]bool)},
-		retries:     retry.NewQueue(),
+		job:        j,
+		db:         db,
+		epoch:      epoch,
+		onMismatch: onMismatch,
+		inspector:  inspector,
+		paused:     make(map[string]bool),
+		checked:    make(map[string]bool),
+		reported:   make(map[string]reporter),
+		slowChecks: make(map[string]slowCheck),
+		budgets:    make(map[*route.Route]*source.Budget),
+		logs:       stagingLogs{open: make(map[int]bool)},
+		retries:    retry.NewQueue(),
 	}
 }
 
 // IsHalted reports whether the consumer has stopped because Redis or the database was restored from an older snapshot.
-func (c *Consumer) IsHalted() bool { return !c.haltedAt.IsZero() }
+func (c *Consumer) IsHalted() bool { return !c.logs.haltedAt.IsZero() }
 
 // ForgetReport allows a Redis key that can't be consumed to be parked again.
 func (c *Consumer) ForgetReport(key string) { delete(c.reported, key) }
@@ -125,7 +126,7 @@ func (c *Consumer) SynchronizeSoon() { c.nextSync = time.Time{} }
 func (c *Consumer) EndPass(hasFailed bool) {
 	clear(c.paused)
 	if hasFailed || c.inFlight > 0 {
-		c.markOutOfSync()
+		c.logs.markOutOfSync()
 		c.inFlight = 0
 	}
 	for _, task := range c.tasks {
@@ -140,9 +141,9 @@ func (c *Consumer) EndPass(hasFailed bool) {
 // Fill adds consumed entries to a batch. It uses the first of these sources that has any: leftover staged batches,
 // parked entries that are due for a retry, and new entries.
 func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch) error {
-	b := &batchBuilder{Batch: to, TakenBatch: taken, unready: make(map[string]bool)}
-	b.stagedBatches = make(map[int]ledger.StagedID)
-	b.Faults = make(map[string]error)
+	b := &batchBuilder{Batch: to, taken: taken, unready: make(map[string]bool)}
+	b.taken.stagedBatches = make(map[int]ledger.StagedID)
+	b.taken.Faults = make(map[string]error)
 	for name := range b.Control.Pauses() {
 		c.notePaused(name)
 	}
@@ -152,7 +153,7 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 
 	defer c.markInFlight(b) // entries may have been added before an error
 	if err := c.addEntries(ctx, b); err != nil {
-		c.markOutOfSync()
+		c.logs.markOutOfSync()
 		return err
 	}
 	return nil
@@ -161,20 +162,21 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
 	if c.needsSync(b.Control) {
 		if c.inFlight > 0 { // wait, because that batch is about to move the checkpoints
-			b.HasWork = true
+			b.taken.HasWork = true
 			return nil
 		}
 		if err := c.synchronize(ctx, b); err != nil {
 			return err
 		}
 	}
-	if !c.isInSync || b.Items > 0 {
+	hasLeftovers := b.taken.Items > 0
+	if !c.logs.isInSync || hasLeftovers {
 		return nil
 	}
 	if err := c.addRetries(ctx, b); err != nil {
 		return err
 	}
-	if len(b.Requests) > 0 || b.sweeping {
+	if len(b.taken.Requests) > 0 || b.sweeping {
 		return nil
 	}
 	return c.runTasks(ctx, b)
@@ -182,17 +184,17 @@ func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
 
 func (c *Consumer) needsSync(control ledger.Control) bool {
 	hasNewRequests := c.lastRequest != control.LastRequest()
-	return !c.isInSync || hasNewRequests || !time.Now().Before(c.nextSync)
+	return !c.logs.isInSync || hasNewRequests || !time.Now().Before(c.nextSync)
 }
 
 // markInFlight shows a batch's consumed entries to the inspector, and counts the batch until Ack.
 func (c *Consumer) markInFlight(b *batchBuilder) {
-	if b.Items == 0 {
+	if b.taken.Items == 0 {
 		return
 	}
-	c.admitTaken(b.lastRows(b.Items))
+	c.admitTaken(b.lastRows(b.taken.Items))
 	c.inFlight++
-	b.HasWork = true
+	b.taken.HasWork = true
 }
 
 // notePaused records that a mapping is paused, and must be checked again when it resumes.
@@ -255,8 +257,8 @@ func (c *Consumer) dropStaged(ctx context.Context, written map[int]ledger.Staged
 		return err
 	}
 	for i, slot := range slots {
-		if c.isInSync && !logs[i].HasBatches() && logs[i].Newest() == c.newest[slot] {
-			delete(c.open, slot)
+		if c.logs.isInSync && !logs[i].HasBatches() && logs[i].Newest() == c.logs.newest[slot] {
+			delete(c.logs.open, slot)
 		}
 	}
 	return nil

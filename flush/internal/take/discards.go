@@ -27,7 +27,7 @@ const (
 // The zero value is ready to use, and it is safe for concurrent use.
 type Discards struct {
 	mu    sync.Mutex
-	names map[string][]string // by mapping, oldest first; elements are never modified, so readers can share a slice
+	names map[string][]string // by mapping, oldest first; elements are never modified, so Fields needn't copy them
 }
 
 // Sample inspects some rows of a committed batch, and logs the field names that are new.
@@ -65,7 +65,8 @@ func (d *Discards) add(mapping string, names []string) (toLog []string) {
 		d.names = make(map[string][]string)
 	}
 	for _, name := range names {
-		name = fmt.Sprintf("%.*s", maxNameLength, name) // also a copy, which doesn't keep the entry in memory
+		// Truncate the name. Sprintf also copies it, so that it doesn't keep the whole entry in memory.
+		name = fmt.Sprintf("%.*s", maxNameLength, name)
 		known := d.names[mapping]
 		if slices.Contains(known, name) {
 			continue

@@ -12,4 +12,15 @@
 //
 // The consumer only stages entries while it is in sync, meaning that it knows the checkpoints and staging logs. After
 // anything that puts this in doubt, Fill reloads both (staging_logs.go).
+//
+// # Terms
+//
+//   - A route (route.Route) is a compiled mapping. Its Family lists all mappings that share its Redis keys.
+//   - A hash slot is open if it may have staged batches. source.OwnSlot is the slot of the job's own Redis keys.
+//   - A leftover is a staged batch that a failed pass or an earlier worker didn't finish writing.
+//   - A batch is in flight from Fill until Ack.
+//   - A fault is a problem that pauses one mapping, whereas an error fails the pass (checks.go).
+//   - A Redis key that can't be consumed, for example because of its type, is reported: it is listed as parked, and
+//     its value stays in Redis.
+//   - A sweep retries or drops many parked entries at an operator's request (retries.go).
 package take

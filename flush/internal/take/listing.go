@@ -31,7 +31,7 @@ const (
 
 // A listing tracks the copies in Redis.
 type listing struct {
-	copies      int
+	copies      int            // how many parked entries have a copy
 	lastListed  int64          // entries with higher IDs have no copy
 	unlisted    map[string]int // the number of those entries, by mapping
 	recorded    string         // the last ledger.EntryCount stored in Redis
@@ -52,16 +52,16 @@ func (c *Consumer) summaryKey(mapping string) string {
 // addSummaries adds the summaries to ack, and returns how many entries each represents, by summaryKey.
 func (c *Consumer) addSummaries(ack *ledger.Ack) map[string]int {
 	counts := make(map[string]int)
-	tables := make(map[string]string)
+	mappingByKey := make(map[string]string)
 	for _, mapping := range slices.Sorted(maps.Keys(c.listing.unlisted)) {
 		key := c.summaryKey(mapping)
 		counts[key] += c.listing.unlisted[mapping]
-		tables[key] = mapping
+		mappingByKey[key] = mapping
 	}
 	for _, key := range slices.Sorted(maps.Keys(counts)) {
 		reason := fmt.Sprintf("summary of %d newer entries; see the lockkeeper_parked table for their reasons", counts[key])
 		ack.Park(ledger.Mark{Key: key}, ledger.Cause{
-			Table:    tables[key],
+			Table:    mappingByKey[key],
 			Reason:   reason,
 			Entry:    strconv.Itoa(summaryID),
 			Kind:     ledger.TakenEntry,
@@ -72,7 +72,8 @@ func (c *Consumer) addSummaries(ack *ledger.Ack) map[string]int {
 	return counts
 }
 
-// listBatch updates the copies after a batch is written.
+// listBatch updates the copies in Redis after a batch is written. It adds copies of the entries that the batch
+// parked, as far as MaxListed allows, and removes those of the entries that it wrote or dropped.
 func (c *Consumer) listBatch(ctx context.Context, taken *TakenBatch) error {
 	l := &c.listing
 	ack := ledger.NewAck(&ledger.Page{})
@@ -214,6 +215,7 @@ func (c *Consumer) listParked(ctx context.Context, afterID int64, onlyWaiting bo
 	return c.db.ListParked(ctx, c.job.Name, afterID, onlyWaiting)
 }
 
+// countUnlisted asks the database how many parked entries of each mapping come after the last listed one.
 func (c *Consumer) countUnlisted(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
@@ -245,11 +247,14 @@ func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch
 	return err
 }
 
-// isLost reports whether an entry that is missing from lockkeeper_parked can't have been written by a worker. Without
-// an operator's request, a worker only retries entries that were waiting or that the database rejected.
+// isLost reports whether an entry that has a copy in Redis but is missing from lockkeeper_parked must have been lost.
+// That is the case if no worker had a reason to retry or drop it.
 func (c *Consumer) isLost(p *ledger.Parked) bool {
 	isRequested := c.isQueued(script.Number(p.Entry)) || len(c.sweeps) > 0
-	return !isRequested && p.Code == "" && p.Reason != batch.ReasonWaits
+	wasRejectedByDatabase := p.Code != ""
+	waitedForMapping := p.Reason == batch.ReasonWaits
+	mayHaveBeenRetried := isRequested || wasRejectedByDatabase || waitedForMapping
+	return !mayHaveBeenRetried
 }
 
 // maxRemovals limits the work of one removeStaleCopies, because early releases made a copy of every entry.
@@ -265,7 +270,7 @@ func (c *Consumer) removeStaleCopies(ctx context.Context, b *batchBuilder, liste
 	scanErr := c.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		ack := ledger.NewAck(&ledger.Page{Control: b.Control})
 		for _, p := range page {
-			if p.Entry == "" {
+			if isWholeKey := p.Entry == ""; isWholeKey {
 				c.inheritReport(p.Key)
 			}
 			if !isStaleCopy(&p, listed, summarized) {

@@ -23,7 +23,7 @@ type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []fl
 // findMismatches returns the mismatches that haven't been accepted, and the checkpoint moves that would resolve them.
 func (c *Consumer) findMismatches(slots []int, logs []ledger.StagingLog, generation int64) (mismatches []flushstate.Mismatch, repairs []dialect.Move) {
 	for i, log := range logs {
-		checkpoint := c.checkpoints[slots[i]]
+		checkpoint := c.logs.checkpoints[slots[i]]
 		lastDropped := log[0]
 		_, inLog := checkpoint.Unwritten(log)
 		accepted := generation > max(checkpoint.StagedID.Generation(), lastDropped.Generation())
@@ -43,21 +43,23 @@ func (c *Consumer) findMismatches(slots []int, logs []ledger.StagingLog, generat
 // LookForMismatches examines a job that is halted because Redis was restored. The status can then say whether consumed
 // entries have reappeared too, so that the operator only has to decide once.
 func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
-	if c.inFlight > 0 || c.examinedHalt.Equal(control.HaltedSince()) { // once per halt, and only between batches
+	if c.inFlight > 0 || c.logs.examinedHalt.Equal(control.HaltedSince()) { // once per halt, and only between batches
 		return nil
 	}
-	c.markOutOfSync()
+	c.logs.markOutOfSync()
 	if _, _, err := c.reloadOpenStagingLogs(ctx); err != nil {
 		return err
 	}
 	if err := c.handleMismatches(ctx, control); err != nil {
 		return err
 	}
-	c.examinedHalt = control.HaltedSince()
+	c.logs.examinedHalt = control.HaltedSince()
 	return nil
 }
 
-// handleUnlessEmptied calls handleMismatches, unless the slot's primary was emptied, which is a different kind of loss.
+// handleUnlessEmptied handles a mismatch that was found in a hash slot. On Redis Cluster, the slot's primary may have
+// lost all its data, which is a different incident from a restore. It checks the slot's canary key for that first,
+// and otherwise calls handleMismatches.
 func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slot int) error {
 	if slot != source.OwnSlot && b.Control.HasCanaries() {
 		after, err := c.job.Ledger.HaltIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
@@ -65,7 +67,7 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slo
 			return err
 		}
 		if after.IsHalted() || after.Generation() != b.Control.Generation() {
-			b.HasWork = true // the next batch picks up the new state
+			b.taken.HasWork = true // the next batch picks up the new state
 			return nil
 		}
 	}
@@ -73,20 +75,23 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slo
 		return err
 	}
 	if !c.IsHalted() {
-		b.HasWork = true // the next batch picks up the new checkpoints
+		b.taken.HasWork = true // the next batch picks up the new checkpoints
 	}
 	return nil
 }
 
-// handleMismatches examines all hash slots, so that one incident gets one verdict. If the job continues, it repairs the
-// checkpoints. Starting a new generation instead would hide a second loss until the next batch is written.
+// handleMismatches collects the mismatches of all hash slots, so that onMismatch decides only once per incident
+// whether to halt the job.
+//
+// If the job continues, it moves the checkpoints to match the staging logs. It doesn't start a new generation,
+// because that would hide a second loss until the next batch is written.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
-	isSameHalt := c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.haltedGeneration
+	isSameHalt := c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.logs.haltedGeneration
 	if isSameHalt {
-		c.haltedAt = time.Now()
+		c.logs.haltedAt = time.Now()
 		return nil
 	}
-	slots, logs, err := readAllStagingLogs(ctx, c.job, c.checkpoints)
+	slots, logs, err := readAllStagingLogs(ctx, c.job, c.logs.checkpoints)
 	if err != nil {
 		return err
 	}
@@ -109,16 +114,16 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		return err
 	}
 	if halted {
-		c.haltedAt = time.Now()
-		c.haltedGeneration = control.Generation()
+		c.logs.haltedAt = time.Now()
+		c.logs.haltedGeneration = control.Generation()
 		return nil
 	}
-	c.haltedAt = time.Time{}
+	c.logs.haltedAt = time.Time{}
 	if control.IsRolledBack() { // an operator may still bring back the newer Redis, which matches the current checkpoints
 		return nil
 	}
 	for _, move := range repairs {
-		c.open[move.Slot] = true
+		c.logs.open[move.Slot] = true
 	}
 	return c.db.MovePositions(ctx, c.job.Name, repairs)
 }

@@ -70,20 +70,20 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	records, done, err := c.db.ReadParked(ctx, c.job.Name, ids)
+	records, idsRead, err := c.db.ReadParked(ctx, c.job.Name, ids)
 	if err != nil {
 		return err
 	}
 	for _, record := range records {
 		entry := c.retries.Get(record.ID)
 		origin := &batch.Retry{IsDrop: entry.IsDrop, WasWaiting: entry.Reason.IsWaiting()}
-		c.addTaken(b, nil, batch.ItemOf(&record), &batch.Taken{ID: record.ID, Retry: origin})
+		c.addTaken(b, nil /* look up the mapping */, batch.ItemOf(&record), &batch.Taken{ID: record.ID, Retry: origin})
 	}
 	convertTaken(b.lastRows(len(records)))
-	requests := c.retries.Start(&b.Retries, ids[:done]) // the rest exceeded the byte limit, and stay due
-	b.Requests = append(b.Requests, requests...)
-	if done > 0 {
-		b.HasWork = true
+	requests := c.retries.Start(&b.taken.Retries, ids[:idsRead]) // the rest exceeded the byte limit, and stay due
+	b.taken.Requests = append(b.taken.Requests, requests...)
+	if idsRead > 0 {
+		b.taken.HasWork = true
 	}
 	return nil
 }
@@ -91,11 +91,11 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 // chooseRetries returns as many due entries as fit into the batch, skipping mappings that aren't ready.
 func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []int64, err error) {
 	now := time.Now()
-	b.Retries = c.retries.NewPlan(now)
+	b.taken.Retries = c.retries.NewPlan(now)
 	for _, id := range c.retries.Due(now) {
 		entry := c.retries.Get(id)
 		throttled := entry.IsThrottled(c.job.Routes)
-		if throttled && !b.Retries.HasQuota() {
+		if throttled && !b.taken.Retries.HasQuota() {
 			continue
 		}
 		r, _ := c.job.Routes.Match(entry.Key)
@@ -110,7 +110,7 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 		}
 		ids = append(ids, id)
 		if throttled {
-			b.Retries.UseQuota()
+			b.taken.Retries.UseQuota()
 		}
 		if len(ids) == b.Size {
 			break
@@ -125,7 +125,8 @@ func (c *Consumer) settleRetries(taken *TakenBatch) {
 	c.sweeps = slices.DeleteFunc(c.sweeps, func(s *sweep) bool { return slices.Contains(taken.Requests, s.Request) })
 }
 
-// advanceSweeps queues the next page of entries for each sweep. A sweep ends in a later batch than its last entries.
+// advanceSweeps queues the next page of parked entries for each sweep. A sweep is only marked as done when a later
+// batch finds that it has no entries left.
 func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 	for _, s := range c.sweeps {
 		r, _ := c.job.Routes.Match(s.Key)
@@ -138,11 +139,11 @@ func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 		if err != nil {
 			return err
 		}
-		b.HasWork = true
+		b.taken.HasWork = true
 		b.sweeping = true
 		if len(records) == 0 || s.afterID >= s.lastID {
 			s.done = true
-			b.Requests = append(b.Requests, s.Request)
+			b.taken.Requests = append(b.taken.Requests, s.Request)
 		}
 		for _, record := range records {
 			s.afterID = record.ID
@@ -156,6 +157,7 @@ func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 
 func (c *Consumer) isQueued(id int64) bool { return c.retries.Get(id).Reason != retry.None }
 
+// sweepCovers reports whether a sweep applies to a record in lockkeeper_parked.
 func (c *Consumer) sweepCovers(s *sweep, record *dialect.ParkedEntry) bool {
 	if record.Waits {
 		return false // the worker retries it automatically

@@ -20,17 +20,17 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 		budget = &source.Budget{}
 		c.budgets[r] = budget
 	}
-	maxItems := min(source.MaxItems, b.Size-b.Items)
+	maxItems := min(source.MaxItems, b.Size-b.taken.Items)
 	takes := task.nextTakes(c.job.Redis.SlotOf, maxItems, budget.Width())
 	if len(takes) == 0 {
 		return nil
 	}
 	for _, request := range takes {
-		request.After = c.newestOf(request.Slot)
-		request.Written = c.checkpoints[request.Slot].BatchID()
+		request.After = c.logs.newestOf(request.Slot)
+		request.Written = c.logs.checkpoints[request.Slot].BatchID()
 		request.Generation = b.Control.Generation()
 		request.Now = b.Control.ReadAt()
-		c.open[request.Slot] = true
+		c.logs.open[request.Slot] = true
 	}
 	results, err := c.job.Ledger.StageBatches(ctx, takes, budget)
 	if err != nil {
@@ -41,9 +41,9 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 	for i := range results {
 		result := &results[i]
 		if result.IsOutdated {
-			c.markOutOfSync()
+			c.logs.markOutOfSync()
 		}
-		b.bytes += result.Bytes
+		b.taken.bytes += result.Bytes
 		c.addStaged(b, r, takes[i].Slot, result.ID, result.Items)
 		if result.Lagging != nil {
 			c.job.WarnOnce(r.Name, "a stream keeps many written entries for another consumer group; if that group is no longer used, remove it with XGROUP DESTROY",
@@ -52,10 +52,10 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 	}
 	added := b.Rows[first:]
 	hasPath := slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.HasPath })
-	if hasPath {
+	if hasPath { // the conversion modifies the Row structs, so it can't run in the background
 		convertTaken(added)
 	} else {
-		// Overlapping the conversion with the next request is worth a fifth of a queue's throughput.
+		// Convert in the background while the next request runs. That accounts for a fifth of a queue's throughput.
 		c.conversions.Go(func() { convertTaken(added) })
 	}
 	task.advance(takes, results)
@@ -63,13 +63,15 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 	return nil
 }
 
-// addStaged adds and returns empty rows for items, which are the last entries of a staged batch. r may be nil.
+// addStaged adds a row to b for each item, and returns those rows for convertTaken to fill in. items must be the
+// unwritten entries of the staged batch id, up to its end. If r is nil, each item's mapping is looked up by its Redis
+// key.
 func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledger.StagedID, items []rows.Item) []batch.Row {
 	if len(items) == 0 {
 		return nil
 	}
 	taken := make([]batch.Taken, len(items))
-	offset := c.checkpoints[slot]
+	offset := c.logs.checkpoints[slot]
 	b.Rows = slices.Grow(b.Rows, len(items))
 	for i := range items {
 		c.lastID++
@@ -78,9 +80,9 @@ func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledge
 		offset = next
 		c.addTaken(b, r, &items[i], &taken[i])
 	}
-	c.checkpoints[slot] = offset
-	c.newest[slot] = id
-	b.stagedBatches[slot] = id
+	c.logs.checkpoints[slot] = offset
+	c.logs.newest[slot] = id
+	b.taken.stagedBatches[slot] = id
 	return b.lastRows(len(items))
 }
 
@@ -98,11 +100,13 @@ func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, take
 	}
 	row.Taken = taken
 	b.Rows = append(b.Rows, row)
-	b.Items++
+	b.taken.Items++
 }
 
-// convertTaken fills in the rows of consumed entries, or gives them a reason to be parked. Without Route.HasPath, it
-// only writes through the rows' pointers, so another goroutine may copy the rows meanwhile.
+// convertTaken fills in the rows of consumed entries, or gives them a reason to be parked.
+//
+// Unless a mapping has Route.HasPath, it only writes to the memory that Row.Cells and Row.Taken point to. Another
+// goroutine may therefore copy the Row structs in the meantime, as happens when the batch grows.
 func convertTaken(list []batch.Row) {
 	for i := range list {
 		row := &list[i]

@@ -27,8 +27,8 @@ type stagingLogs struct {
 	open        map[int]bool                // the slots that may have staged batches
 	hasSeenAll  bool                        // every slot has been read once in this epoch
 
-	probedAt   time.Time
-	probedSlot uint16
+	probedAt   time.Time // when the staging logs were last sampled or reloaded
+	probedSlot uint16    // the slot after which the next sample starts
 
 	haltedAt         time.Time // when a mismatch that halts the job was last seen; zero if there is none
 	haltedGeneration int64
@@ -36,32 +36,32 @@ type stagingLogs struct {
 }
 
 // markOutOfSync stops consuming until synchronize has reloaded the checkpoints and staging logs.
-func (c *stagingLogs) markOutOfSync() { c.isInSync = false }
+func (l *stagingLogs) markOutOfSync() { l.isInSync = false }
 
-func (c *stagingLogs) newestOf(slot int) ledger.StagedID {
-	return cmp.Or(c.newest[slot], ledger.NoStagedBatch)
+func (l *stagingLogs) newestOf(slot int) ledger.StagedID {
+	return cmp.Or(l.newest[slot], ledger.NoStagedBatch)
 }
 
 // probeStagingLogs periodically samples the staging logs, in case an earlier worker's request arrived late or Redis was
 // restored. It ignores errors: an unresponsive server only matters to the requests that need it.
 func (c *Consumer) probeStagingLogs(ctx context.Context) {
-	if !c.isInSync || time.Since(c.probedAt) < job.ControlInterval {
+	if !c.logs.isInSync || time.Since(c.logs.probedAt) < job.ControlInterval {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
-	slots, err := sampleSlots(ctx, c.job, c.probedSlot)
+	slots, err := sampleSlots(ctx, c.job, c.logs.probedSlot)
 	if err != nil {
 		slots = []int{source.OwnSlot}
 	}
 	logs, _ := c.job.Ledger.ReadStagingLogs(ctx, slots)
 	c.compareStagingLogs(slots, logs)
-	c.probedAt = time.Now()
-	c.probedSlot = uint16(max(0, slots[len(slots)-1])) // source.OwnSlot is negative
+	c.logs.probedAt = time.Now()
+	c.logs.probedSlot = uint16(max(0, slots[len(slots)-1])) // source.OwnSlot is negative
 }
 
 func (c *Consumer) compareAllStagingLogs(ctx context.Context) error {
-	slots, logs, err := readAllStagingLogs(ctx, c.job, c.checkpoints)
+	slots, logs, err := readAllStagingLogs(ctx, c.job, c.logs.checkpoints)
 	if err != nil {
 		return err
 	}
@@ -69,14 +69,15 @@ func (c *Consumer) compareAllStagingLogs(ctx context.Context) error {
 	return nil
 }
 
-// compareStagingLogs opens the slots whose staging logs differ from the consumer's view.
+// compareStagingLogs looks for staging logs that differ from what the consumer expects. It records their slots as
+// open and marks the consumer as out of sync, so that synchronize reloads them.
 func (c *Consumer) compareStagingLogs(slots []int, logs []ledger.StagingLog) {
 	for i, log := range logs {
 		slot := slots[i]
-		hasUnexpectedBatches := log.HasBatches() && !c.open[slot]
-		if hasUnexpectedBatches || log.Newest() != c.newestOf(slot) {
-			c.open[slot] = true
-			c.markOutOfSync()
+		hasUnexpectedBatches := log.HasBatches() && !c.logs.open[slot]
+		if hasUnexpectedBatches || log.Newest() != c.logs.newestOf(slot) {
+			c.logs.open[slot] = true
+			c.logs.markOutOfSync()
 		}
 	}
 }
@@ -85,11 +86,11 @@ func (c *Consumer) compareStagingLogs(slots []int, logs []ledger.StagingLog) {
 // two mismatch, the consumer stays out of sync and may halt. No other batch with consumed entries may be in flight.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	generation := b.Control.Generation()
-	stillHalted := time.Since(c.haltedAt) < job.CheckInterval && generation == c.haltedGeneration
+	stillHalted := time.Since(c.logs.haltedAt) < job.CheckInterval && generation == c.logs.haltedGeneration
 	if stillHalted {
 		return nil
 	}
-	c.markOutOfSync()
+	c.logs.markOutOfSync()
 	slots, logs, err := c.reloadOpenStagingLogs(ctx)
 	if err != nil {
 		return err
@@ -104,9 +105,9 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	if err := errors.Join(gapErr, failoverErr); err != nil {
 		return err
 	}
-	c.haltedAt = time.Time{}
+	c.logs.haltedAt = time.Time{}
 
-	b.HasSynced = true
+	b.taken.HasSynced = true
 	hasParked, err := c.syncParked(ctx, b)
 	if err != nil {
 		return err
@@ -114,14 +115,14 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	if err := c.addLeftovers(ctx, b, slots, logs); err != nil {
 		return err
 	}
-	hasTaken := hasParked || b.Items > 0 || c.job.Routes.Takes()
+	hasTaken := hasParked || b.taken.Items > 0 || c.job.Routes.Takes()
 	if hasTaken != b.Control.HasTaken() {
 		if err := c.job.Ledger.RecordTaking(ctx, hasTaken); err != nil {
 			return err
 		}
 	}
-	c.isInSync = true
-	c.probedAt = time.Now()
+	c.logs.isInSync = true
+	c.logs.probedAt = time.Now()
 	return nil
 }
 
@@ -144,15 +145,15 @@ func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	before := c.checkpoints
-	c.open[source.OwnSlot] = true
-	c.checkpoints = make(map[int]batch.StagingOffset, len(stored))
+	before := c.logs.checkpoints
+	c.logs.open[source.OwnSlot] = true
+	c.logs.checkpoints = make(map[int]batch.StagingOffset, len(stored))
 	for slot, text := range stored {
-		c.checkpoints[slot] = batch.ParseStagingOffset(text)
+		c.logs.checkpoints[slot] = batch.ParseStagingOffset(text)
 	}
 	for slot, expected := range before {
-		if c.checkpoints[slot] != expected {
-			c.open[slot] = true
+		if c.logs.checkpoints[slot] != expected {
+			c.logs.open[slot] = true
 		}
 	}
 	return nil
@@ -160,31 +161,31 @@ func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
 
 // scanAllSlotsOnce opens the slots in which earlier workers may have left staged batches.
 func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
-	if c.hasSeenAll {
+	if c.logs.hasSeenAll {
 		return nil
 	}
-	c.newest = make(map[int]ledger.StagedID, len(c.checkpoints))
-	for slot, checkpoint := range c.checkpoints {
-		c.newest[slot] = checkpoint.StagedID
+	c.logs.newest = make(map[int]ledger.StagedID, len(c.logs.checkpoints))
+	for slot, checkpoint := range c.logs.checkpoints {
+		c.logs.newest[slot] = checkpoint.StagedID
 		if checkpoint.Left > 0 { // that staged batch is only partly written
-			c.open[slot] = true
+			c.logs.open[slot] = true
 		}
 	}
 	if err := c.compareAllStagingLogs(ctx); err != nil {
 		return err
 	}
-	c.hasSeenAll = true
+	c.logs.hasSeenAll = true
 	return nil
 }
 
 // confirmOpenLogs drops the fully written batches of the open slots. It returns their staging logs once the remaining
 // batches are replicated, so that a failover can't lose them.
 func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, logs []ledger.StagingLog, err error) {
-	slots = slices.SortedFunc(maps.Keys(c.open), compareSpread)
+	slots = slices.SortedFunc(maps.Keys(c.logs.open), compareSpread)
 	written := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
 		written[i].Slot = slot
-		if checkpoint := c.checkpoints[slot]; checkpoint.Left == 0 {
+		if checkpoint := c.logs.checkpoints[slot]; checkpoint.Left == 0 {
 			written[i].ID = checkpoint.StagedID
 		}
 	}
@@ -198,13 +199,14 @@ func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, logs []led
 // addLeftovers adds the staged entries that come after the slots' checkpoints.
 func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, slots []int, logs []ledger.StagingLog) error {
 	var leftovers []ledger.StagedRef
+	// presences says whether the database may already have a leftover. Most have no entry, which means Unwritten.
 	presences := make(map[ledger.StagedRef]flushstate.Presence)
 	for i, slot := range slots {
-		checkpoint := c.checkpoints[slot]
+		checkpoint := c.logs.checkpoints[slot]
 		ids, inLog := checkpoint.Unwritten(logs[i])
-		c.newest[slot] = logs[i].Newest()
+		c.logs.newest[slot] = logs[i].Newest()
 		if len(ids) == 0 {
-			delete(c.open, slot)
+			delete(c.logs.open, slot)
 		}
 		for _, id := range ids {
 			staged := ledger.StagedRef{Slot: slot, ID: id}
@@ -225,11 +227,11 @@ func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, slots []in
 	waitsForRow := c.retries.MappingsWith(retry.LockedRow, retry.MissingParent)
 	for _, staged := range leftovers {
 		items := itemsOf[staged]
-		if checkpoint := c.checkpoints[staged.Slot]; staged.ID == checkpoint.StagedID {
+		if checkpoint := c.logs.checkpoints[staged.Slot]; staged.ID == checkpoint.StagedID {
 			written := max(0, len(items)-checkpoint.Left)
 			items = items[written:]
 		}
-		added := c.addStaged(b, nil, staged.Slot, staged.ID, items)
+		added := c.addStaged(b, nil /* look up the mapping */, staged.Slot, staged.ID, items)
 		convertTaken(added)
 		for i := range added {
 			row := &added[i]

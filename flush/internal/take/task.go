@@ -13,13 +13,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A task first turns its Redis keys into picks. A pick is a key and, if each field or member is an entry, their names.
-// nextTakes builds requests from the first picks, and advance removes what those requests consumed.
+// A task first turns its Redis keys into picks, which say what to consume. A pick names a Redis key. If each field or
+// member of that key is a separate entry, it also lists their names. nextTakes builds Redis requests (ledger.Take) from
+// the first picks, and advance removes what those requests consumed.
 
 // A Task asks the consumer for all entries that some Redis keys of a mapping currently hold. Its methods do no I/O.
 type Task struct {
 	Route             *route.Route
-	Keys              int
+	Keys              int           // how many Redis keys the task was given
 	ChecksStagingLogs bool          // also look for leftover staged batches in every hash slot
 	IsAwaited         bool          // a command is waiting for the task
 	Done              chan struct{} // closed once the entries are written or parked
@@ -30,8 +31,8 @@ type Task struct {
 	remaining  map[string]int  // entries left to consume from each partly consumed list or stream
 	badKeys    []batch.Parking // keys that can't be consumed
 	isInBatch  bool            // an in-flight batch has the task's last entries
-	isGrouped  bool            // see groupBySlot
-	isAdmitted bool            // see Consumer.admitTask
+	isGrouped  bool            // the picks and unread keys have been sorted by hash slot
+	isAdmitted bool            // the Inspector has allowed the entries to be consumed
 
 	isWithdrawn atomic.Bool
 
@@ -51,7 +52,7 @@ func NewTask(r *route.Route, keys []string) *Task {
 		switch bad := r.Mapper.CheckKey(key); {
 		case bad != nil:
 			task.ignore(key, bad)
-		case r.Mapper.IsEach && r.Mapper.Type != rows.List:
+		case r.Mapper.IsEach && r.Mapper.Type != rows.List: // its fields or members must be listed first
 			task.unread.Keys = append(task.unread.Keys, key)
 		default:
 			task.picks = append(task.picks, ledger.Pick{Key: key})
@@ -67,6 +68,7 @@ func (task *Task) isDone() bool {
 	return len(task.picks) == 0 && len(task.unread.Keys) == 0 && !task.ChecksStagingLogs
 }
 
+// ignore counts a Redis key, field or member that doesn't match the mapping, and keeps the reason for the first one.
 func (task *Task) ignore(key string, bad *rows.BadValue) {
 	task.Ignored++
 	if task.Ignored == 1 {
@@ -167,7 +169,8 @@ func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int)
 		take.MaxItems += items
 		maxItems -= items
 	}
-	for _, take := range takes { // share out the rest, because the length of a list or stream is unknown at first
+	// Divide the unused capacity among the requests, because the length of a list or stream is unknown at first.
+	for _, take := range takes {
 		take.MaxItems += maxItems / len(takes)
 	}
 	return takes

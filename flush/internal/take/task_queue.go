@@ -31,7 +31,8 @@ func (c *Consumer) AcceptTasks() {
 // maxTasks limits the tasks that a mapping's dirty keys can create. Further keys stay dirty.
 const maxTasks = 16
 
-// submitMarked turns dirty keys into tasks. The batch can safely clear their marks, because every epoch starts with a scan.
+// submitMarked turns the batch's dirty keys into tasks. The batch may clear their marks before the tasks have run: if
+// the worker crashes, the next one finds the keys with its initial scan.
 func (c *Consumer) submitMarked(b *batchBuilder) {
 	for _, r := range c.job.Routes {
 		keys := b.MarksToTake[r]
@@ -41,7 +42,7 @@ func (c *Consumer) submitMarked(b *batchBuilder) {
 		switch {
 		case c.countTasks(r) < maxTasks:
 			c.Submit(NewTask(r, batch.KeyNames(keys)))
-		case c.isInSync && !c.isPaused(r) && !c.isHeldUp(r):
+		case c.logs.isInSync && !c.isPaused(r) && !c.isHeldUp(r): // the queue is full but moving, so try again in the next batch
 			b.Postpone(keys)
 			delete(b.MarksToTake, r)
 		default: // the tasks are stalled, so set the marks aside where they don't block other mappings
@@ -53,7 +54,7 @@ func (c *Consumer) submitMarked(b *batchBuilder) {
 		for _, key := range keys {
 			delete(c.reported, key.Key)
 		}
-		b.HasWork = true
+		b.taken.HasWork = true
 	}
 }
 
@@ -74,24 +75,24 @@ const maxTakeSteps = 32
 func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 	defer c.conversions.Wait()
 	for range maxTakeSteps {
-		if !c.isInSync || b.isFull() {
+		if !c.logs.isInSync || b.isFull() {
 			break
 		}
 		task := c.nextTask()
 		if task == nil {
 			break
 		}
-		b.HasWork = true
+		b.taken.HasWork = true
 		err := c.stepTask(ctx, b, task)
 		if source.IsRefusal(err) { // pause only this mapping
-			c.markOutOfSync()
+			c.logs.markOutOfSync()
 			c.pauseMapping(b, task.Route, fmt.Errorf("%w; take needs the commands %s", err, listCommands(task.Route.Mapper)))
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if task.isDone() && c.isInSync && !c.isPaused(task.Route) {
+		if task.isDone() && c.logs.isInSync && !c.isPaused(task.Route) {
 			c.finishTask(b, task)
 		}
 	}
@@ -123,13 +124,14 @@ func (c *Consumer) isRunnable(task *Task) bool {
 	return !task.isInBatch && !c.isPaused(task.Route) && !c.isHeldUp(task.Route)
 }
 
-// finishTask makes the batch's acknowledgment complete a task, and unpark the reported keys that it consumed.
+// finishTask records that the batch has a task's last entries, so that Ack completes the task. If the task has
+// consumed Redis keys that were parked earlier, the batch also unparks them.
 func (c *Consumer) finishTask(b *batchBuilder, task *Task) {
 	task.isInBatch = true
-	b.finished = append(b.finished, task)
+	b.taken.finished = append(b.taken.finished, task)
 	for _, key := range slices.Sorted(maps.Keys(c.reported)) {
 		if task.hasTaken(key) {
-			b.Resolved = append(b.Resolved, key)
+			b.taken.Resolved = append(b.taken.Resolved, key)
 			delete(c.reported, key)
 		}
 	}
@@ -146,7 +148,7 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 		return nil
 	}
 	if task.ChecksStagingLogs {
-		c.markOutOfSync() // so that the next batch checks the database too
+		c.logs.markOutOfSync() // so that the next batch checks the database too
 		if err := c.compareAllStagingLogs(ctx); err != nil {
 			return err
 		}
@@ -186,7 +188,7 @@ func (c *Consumer) reportBadKeys(b *batchBuilder, task *Task) {
 	for _, p := range task.badKeys {
 		if c.reported[p.Mark.Key] != thisWorker && len(c.reported) < maxReportedKeys {
 			c.reported[p.Mark.Key] = thisWorker
-			b.Reports = append(b.Reports, p)
+			b.taken.Reports = append(b.taken.Reports, p)
 		}
 	}
 }

@@ -19,8 +19,9 @@ const maxChecks = 10
 // errUnstableControl means that another check was still needed after maxChecks.
 var errUnstableControl = errors.New("flush: the job's state in Redis kept changing during the consistency check")
 
-// initialCheck is the check that follows the claim. It reviews the mappings at least once, and again if their stored
-// record or their pauses have changed in the meantime.
+// initialCheck runs the first check of a session, right after the worker has claimed the job. It compares Redis with
+// the database, and reviews the mappings for unsafe config changes. It repeats the review if the stored record of the
+// mappings or their pauses changed in the meantime.
 func (s *Session) initialCheck(ctx context.Context) error {
 	c, err := s.job.Ledger.ReadControl(ctx)
 	if err != nil {
@@ -54,15 +55,16 @@ func (s *Session) initialCheck(ctx context.Context) error {
 
 // isCheckRequired reports whether it is unsafe to write a batch without a check.
 func (s *Session) isCheckRequired(c ledger.Control) bool {
-	return s.checkedAt.IsZero() || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
+	hasFailedSinceCheck := s.checkedAt.IsZero()
+	return hasFailedSinceCheck || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
 }
 
 // isCheckDue reports whether a required or routine check should run before the next batch.
 func (s *Session) isCheckDue(c ledger.Control) bool {
 	return s.isCheckRequired(c) ||
 		time.Since(s.checkedAt) >= job.CheckInterval ||
-		c.ScanRequest() > s.checkRequest || // a drain is waiting
-		s.tracker.IsChallenged(c) // a standby is waiting
+		c.ScanRequest() > s.checkRequest || // a drain has asked for a check
+		s.tracker.IsChallenged(c) // a standby is waiting to verify that it reaches the same database
 }
 
 // check compares Redis with the database, and reviews the mappings for unsafe config changes. No batch may be in
@@ -165,14 +167,15 @@ func (s *Session) detectRecreatedTables(ctx context.Context, c ledger.Control) e
 	return nil
 }
 
-// publishAnsweredRequest reports the latest request that a check has answered. flush.Engine.AwaitScans waits for it.
+// publishAnsweredRequest publishes the latest scan request after which a check has run. flush.Engine.AwaitScans waits
+// until its own request is published.
 func (s *Session) publishAnsweredRequest(b *pendingBatch) {
 	answered := s.checkRequest
 	switch {
-	case b.stop != nil:
+	case b.stopErr != nil:
 		answered = b.Control.ScanRequest() // a stopped job runs no checks, so every request counts as answered
 	case b.Control.IsRewriteDue():
-		return // the caller has to wait for the rewrite too
+		return // the requester also has to wait until all keys are rewritten
 	}
 	if answered > s.publishedRequest {
 		s.publishedRequest = answered

@@ -30,7 +30,8 @@ type Config struct {
 	FixedBatchSize bool    // the user has set flush.Config.Batch
 }
 
-// A Sink is a flush.Sink together with the flush.Term under which the session writes to it.
+// A Sink is the database that a session writes to. It holds the methods of a flush.Sink and of its current flush.Term
+// as function values, because this package can't import package flush.
 type Sink struct {
 	Epoch func() int64
 	Write WriteFunc
@@ -46,12 +47,12 @@ type Sink struct {
 	SQL   *sink.SQL
 }
 
-// A WriteFunc writes rows in one fenced transaction, as flush.Term.Write does.
+// A WriteFunc writes rows in one fenced transaction. number is the transaction's sequence number.
 type WriteFunc func(ctx context.Context, number int64, rows []batch.Row) error
 
-// A TableError holds the fields of a flush.TableError.
+// A TableError is a write error that is attributed to one mapping. It mirrors flush.TableError.
 type TableError struct {
-	Table string
+	Table string // the name of the mapping
 	Err   error
 }
 

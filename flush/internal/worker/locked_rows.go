@@ -16,6 +16,9 @@ import (
 const starvingRowsBudget = time.Second
 
 // writeLockedRows retries previously locked rows. Each group holds the entries for one table row.
+//
+// A row that was found locked repeatedly is starving. While starvingRowsBudget lasts, each such row gets a
+// transaction of its own, which waits for the lock. All other rows are then written together.
 func (s *Session) writeLockedRows(ctx context.Context, b *pendingBatch, groups [][]batch.Row) error {
 	var starving [][]batch.Row
 	var rest []batch.Row
@@ -46,7 +49,8 @@ func (s *Session) writeLockedRows(ctx context.Context, b *pendingBatch, groups [
 	return s.writeRows(ctx, b, rest)
 }
 
-// handleLockConflict handles a transaction that failed on a lock.
+// handleLockConflict handles a transaction that failed on a lock. It repeats the transaction if a stricter lock
+// policy may help. Otherwise it splits the rows until it has isolated a locked one, which it postpones.
 func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, rows []batch.Row, failed txResult) error {
 	conflict := retry.Conflict{Policy: failed.limits.LockPolicy, Took: failed.took}
 	if tryAgain := s.waiting.NoteConflict(rows, conflict, time.Now()); tryAgain {
@@ -54,7 +58,7 @@ func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, rows 
 	}
 	if len(rows) == 1 {
 		row := &rows[0]
-		if !row.IsForTable() {
+		if !row.IsForTable() { // the row never reached its table, so postponing it wouldn't help
 			return failed.err
 		}
 		s.waiting.NoteLocked(row, conflict, time.Now())
@@ -67,12 +71,13 @@ func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, rows 
 	return s.writeHalves(ctx, b, rows)
 }
 
-// writeSingly writes each row of one mapping in its own transaction, until the whole table appears to be locked.
-func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, rows []batch.Row, table string) error {
+// writeSingly writes each row of the given mapping in its own transaction, until its whole table appears to be
+// locked. The rows of other mappings are written as usual.
+func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, rows []batch.Row, mapping string) error {
 	for r, run := range batch.ByRoute(rows) {
 		for len(run) > 0 {
 			n := len(run)
-			if r.Name == table && !s.waiting.IsTableLocked(r, time.Now()) {
+			if r.Name == mapping && !s.waiting.IsTableLocked(r, time.Now()) {
 				n = 1
 			}
 			if err := s.writeRows(ctx, b, run[:n]); err != nil {
@@ -105,11 +110,13 @@ func (s *Session) writeLater(ctx context.Context, b *pendingBatch, row *batch.Ro
 	return s.writeRows(ctx, b, []batch.Row{*row})
 }
 
+// postponeRow leaves a row for a later batch. It reports whether a transaction must first store it in
+// lockkeeper_parked.
 func (s *Session) postponeRow(b *pendingBatch, row *batch.Row) (needsTx bool) {
 	return s.waiting.Postpone(b.Batch, &b.taken.Retries, row, time.Now())
 }
 
 // hasLockedRows reports whether changes wait for rows that another transaction has locked.
 func (s *Session) hasLockedRows() bool {
-	return s.hasBusyMarks || (s.consumer != nil && s.consumer.HasLockedRows())
+	return s.hasLockedMarks || (s.consumer != nil && s.consumer.HasLockedRows())
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// adoptMappings requeues held and parked keys if the mappings have changed since the previous epoch. A key may now
-// belong to a different table, and a value that was rejected may now be valid.
+// adoptMappings handles a config change. Each worker stores a summary of its mappings in Redis. If the previous
+// worker's summary differs, a Redis key may now convert to different rows or belong to another mapping, and a
+// rejected value may now be valid. adoptMappings therefore queues the affected keys to be flushed again.
 func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsHash string) error {
 	previous := c.Mappings()
 	if previous.Config == mappingsHash {
@@ -18,8 +19,9 @@ func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsH
 	}
 	current := describeMappings(s.job.Routes, mappingsHash)
 	pauses := sortedPauses(c)
-	// Older releases don't record their mappings. Without a record, only a changed table name reveals an edit.
-	edited := previous.Config != ""
+	// Older releases store no summary, so a missing one doesn't prove that anything was edited. In that case, the only
+	// evidence is an outdated mapping name in a pause or a parked key.
+	isKnownEdit := previous.Config != ""
 
 	if err := s.markKeysOfEditedMappings(ctx, previous); err != nil {
 		return err
@@ -27,25 +29,29 @@ func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsH
 	if err := s.markMissingFixedKeys(ctx); err != nil {
 		return err
 	}
-	// Requeue before ending the pauses, because a pause may be the last record of a removed table's name.
+	// Requeue before ending the pauses, because a pause may be the last record of a removed mapping's name.
 	if err := s.requeueHeldMarks(ctx, previous, pauses); err != nil {
 		return err
 	}
 	for _, pause := range pauses {
-		removed := current.Tables[pause.Table] == ""
-		if isBreakerPause(pause) && (edited || removed) {
+		if !isAutoPause(pause) {
+			continue
+		}
+		mappingIsRemoved := current.Tables[pause.Table] == ""
+		if isKnownEdit || mappingIsRemoved { // the cause of the pause may be gone
 			if err := s.job.Ledger.EndAutoPause(ctx, c, pause.Table); err != nil {
 				return err
 			}
 		}
 	}
-	if err := s.retryParked(ctx, edited); err != nil {
+	if err := s.retryParked(ctx, isKnownEdit); err != nil {
 		return err
 	}
 	return s.job.Ledger.RecordMappings(ctx, current)
 }
 
-// describeMappings returns the record that the next worker compares its mappings with.
+// describeMappings returns the summary that the next worker compares its mappings with. Its Tables field maps each
+// mapping's name to a hash of the settings that determine its rows.
 func describeMappings(routes route.Routes, hash string) ledger.Mappings {
 	record := ledger.Mappings{Config: hash, Tables: make(map[string]string), Polls: routes.Polls()}
 	for _, r := range routes {
@@ -57,24 +63,28 @@ func describeMappings(routes route.Routes, hash string) ledger.Mappings {
 	return record
 }
 
-// isBreakerPause reports whether a worker paused a mapping because its writes failed, rather than to have a config
-// change confirmed.
-func isBreakerPause(pause ledger.Pause) bool {
-	return pause.Table != "" && pause.Auto && pause.Change == ""
+// isAutoPause reports whether a worker paused a mapping because its rows couldn't be written.
+func isAutoPause(pause ledger.Pause) bool {
+	if pause.Table == wholeJob {
+		return false
+	}
+	awaitsConfirmation := pause.Change != "" // an operator has to accept an unsafe config change
+	return pause.Auto && !awaitsConfirmation
 }
 
-// markKeysOfEditedMappings marks the keys whose values are unchanged but now convert to different rows. A scan would
-// skip them.
+// markKeysOfEditedMappings marks Redis keys as dirty if their mapping now converts them to different rows. A scan
+// would skip these keys, because their values still match the stored digests.
 func (s *Session) markKeysOfEditedMappings(ctx context.Context, previous ledger.Mappings) error {
 	for _, r := range s.job.Routes {
 		previousHash := previous.Tables[r.Name]
 		if previousHash == r.RowsHash {
 			continue
 		}
-		// A new mapping has no digests yet, unless it shares its keys with another mapping that reads them.
+		// If several mappings share their Redis keys, one of them reads the keys and keeps the digests for all.
 		reader := r.Reader()
-		if previousHash == "" && reader == r {
-			continue
+		isNew := previousHash == ""
+		if isNew && reader == r {
+			continue // it has no digests yet, so a scan skips none of its keys
 		}
 		if err := s.markKeysWithDigests(ctx, reader); err != nil {
 			return err
@@ -83,6 +93,7 @@ func (s *Session) markKeysOfEditedMappings(ctx context.Context, previous ledger.
 	return nil
 }
 
+// markKeysWithDigests marks each Redis key as dirty that has a digest under the mapping and still belongs to it.
 func (s *Session) markKeysWithDigests(ctx context.Context, r *route.Route) error {
 	belongsElsewhere := func(key string) bool {
 		owner, _ := s.job.Routes.Match(key)
@@ -94,12 +105,14 @@ func (s *Session) markKeysWithDigests(ctx context.Context, r *route.Route) error
 	})
 }
 
-// markMissingFixedKeys marks each fixed key that doesn't exist as deleted, if its mapping deletes the rows of removed
-// entries. No scan would find such a key.
+// markMissingFixedKeys handles mappings that read one fixed Redis key, such as "leaderboard", and delete the rows of
+// removed entries. If that key doesn't exist, its rows must be deleted, but no scan would find it. The key is
+// therefore marked as deleted here.
 func (s *Session) markMissingFixedKeys(ctx context.Context) error {
 	fixed := s.job.Routes.Filter(func(r *route.Route) bool { return r.DeletesEntries && r.Mapper.Keys.IsFixed() })
 	for _, r := range fixed.Readers() {
-		key := r.Mapper.Keys.Key(nil)
+		key := r.Mapper.Keys.Key(nil) // a fixed key has no placeholders to fill in
+		// MarkDeleted does nothing if the key exists.
 		if _, err := s.job.Ledger.MarkDeleted(ctx, r.Name, []string{key}); err != nil {
 			return err
 		}
@@ -107,23 +120,24 @@ func (s *Session) markMissingFixedKeys(ctx context.Context) error {
 	return nil
 }
 
-// requeueHeldMarks requeues the held marks of every previous or paused mapping.
+// requeueHeldMarks returns the marks that were set aside during a pause to the dirty set. It does so for each mapping
+// that the previous worker had, and for each one that is paused.
 func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings, pauses []ledger.Pause) error {
-	tables := slices.Sorted(maps.Keys(previous.Tables))
+	mappings := slices.Sorted(maps.Keys(previous.Tables))
 	for _, pause := range pauses {
-		tables = append(tables, pause.Table)
+		mappings = append(mappings, pause.Table)
 	}
-	for _, table := range tables {
-		if err := s.job.Ledger.RequeueMarks(ctx, s.job.Keys.Held(table)); err != nil {
+	for _, mapping := range mappings {
+		if err := s.job.Ledger.RequeueMarks(ctx, s.job.Keys.Held(mapping)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// retryParked retries the parked keys that now belong to a different table. If the mappings are known to be edited,
-// it retries every parked key that matches one.
-func (s *Session) retryParked(ctx context.Context, edited bool) error {
+// retryParked retries the parked keys that now belong to a different mapping. If isKnownEdit is set, it retries those
+// of all mappings.
+func (s *Session) retryParked(ctx context.Context, isKnownEdit bool) error {
 	return s.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		var names []string
 		for _, parked := range page {
@@ -131,7 +145,7 @@ func (s *Session) retryParked(ctx context.Context, edited bool) error {
 			if r == nil || !isSafeToRetry(r, &parked) {
 				continue
 			}
-			if edited || r.Name != parked.Table {
+			if isKnownEdit || r.Name != parked.Table {
 				names = append(names, ledger.ParkedName(parked.Key, parked.Entry))
 			}
 		}

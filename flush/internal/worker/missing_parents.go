@@ -18,7 +18,8 @@ import (
 //
 // A result named needsTx means that the row must go into another transaction, which writes, parks or drops it.
 
-// reasonParkedParent is the prefix of a parking reason that the breaker doesn't count against the row's mapping.
+// reasonParkedParent starts the reason for parking a row whose parent may itself be parked. Such a row doesn't count
+// toward pausing its mapping.
 const reasonParkedParent = "its parent row is missing, but a parked key or entry of "
 
 // handleMissingParents looks for rows with missing parents after a foreign key violation, and postpones, parks or drops
@@ -32,8 +33,9 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 	searches := make(parentSearches)
 	for i, parentTables := range s.sink.SQL.DiagnoseMissingParents(ctx, list, txErr) {
 		row := list[i]
-		table := cmp.Or(parentTables...) // the first table with a missing parent
-		if table == "" {
+		// For each table row that row writes, parentTables names the table that lacks its parent, or has "".
+		table := cmp.Or(parentTables...)
+		if table == "" { // no parent is missing
 			remaining = append(remaining, row)
 			continue
 		}
@@ -58,7 +60,8 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 	return remaining, found, nil
 }
 
-// postponeOrPark postpones a row with a missing parent, or parks it. Parking is reversible, so it needs no parentSearch.
+// postponeOrPark postpones a row with a missing parent, or parks it. Unlike a drop, parking can be undone, so there
+// is no need to find out first whether the parent is merely late.
 func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batch.Row, parentTable string, txErr error) (needsTx bool, err error) {
 	if s.waiting.AwaitsReference(row, time.Now()) {
 		return s.postponeRow(b, row), nil
@@ -73,7 +76,8 @@ func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batc
 	return s.parkOrRetry(ctx, b, row, rejection{class: dialect.BadReference, code: s.sink.Code(txErr), reason: reason})
 }
 
-// postponeOrDrop postpones a row with a missing parent, or drops it. If the parent may not really be gone, it parks the row.
+// postponeOrDrop handles a missing parent under no_row: drop. It postpones the row while the parent may still arrive,
+// and then drops it. It parks the row instead if the parent may be parked, or if the mapping looks wrong.
 func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batch.Row, parentTables []string, search *parentSearch) (needsTx bool, err error) {
 	search.addChild(ctx, row, parentTables)
 	if search.jobIsBehind {
@@ -96,7 +100,8 @@ func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batc
 		return s.parkInsteadOfDropping(ctx, b, row, reason)
 	}
 	r := row.Route
-	if !b.HasFoundRow(r) && s.dropped[r] >= ParkAllowance {
+	mappingLooksWrong := !b.HasFoundRow(r) && s.dropped[r] >= ParkAllowance
+	if mappingLooksWrong {
 		reason := fmt.Sprintf("its parent row is missing, but it was not dropped because the mapping has never written a row to table %s: check the fields mapped to foreign keys, then retry", r.Table.Name)
 		return s.parkInsteadOfDropping(ctx, b, row, reason)
 	}
@@ -117,7 +122,7 @@ func (s *Session) parkInsteadOfDropping(ctx context.Context, b *pendingBatch, ro
 	}
 	p := row.Parking(bad)
 	b.Parks = append(b.Parks, p)
-	return false, s.breaker.countParked(ctx, &p)
+	return false, s.pauser.countParked(ctx, &p)
 }
 
 // hasMissingParents reports whether consumed entries wait for their parent rows.

@@ -15,21 +15,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A parentSearch determines whether the missing parents in one table are gone or just late, because a drop is irreversible.
+// A parentSearch finds out whether the parent rows that are missing from one table may still be inserted. Dropping a
+// child row can't be undone, so the worker first rules out that its parent is merely late.
 type parentSearch struct {
 	session   *Session
 	table     string       // may be dialect.UnknownTable
 	inserters route.Routes // the job's other mappings that may insert into the table
 
-	jobIsBehind        bool // one of them has pending changes
-	hasLongTransaction bool
+	jobIsBehind        bool            // one of the inserters has pending changes
+	hasLongTransaction bool            // a long-running transaction is writing to the table
 	writers            *meaning.Makers // the cached result of describeWriters
-	parentKeys         map[string]bool // the Redis keys that the parents would have in mappings that rely on scans
+	parentKeys         map[string]bool // the Redis keys that would hold the missing parents; see markParents
 }
 
 // parentSearches holds the searches for one failed transaction.
 type parentSearches map[reference]*parentSearch
 
+// A reference is the link from a mapping's rows to the table that holds their parent rows.
 type reference struct {
 	child       *route.Route
 	parentTable string
@@ -81,7 +83,7 @@ func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
 	if hasMoreMarks && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r }) {
 		return true
 	}
-	if s.breaker.paused[r.Name] || s.waiting.MayInsertLater(r, time.Now()) {
+	if s.pauser.paused[r.Name] || s.waiting.MayInsertLater(r, time.Now()) {
 		return true
 	}
 	return s.reporter.BacklogOf(r.Name).Entries > 0
@@ -154,7 +156,9 @@ func (p *parentSearch) findParkedInserter(ctx context.Context) (mapping string, 
 	return mapping, nil
 }
 
-// addChild derives the Redis keys of a row's missing parents, for markParents.
+// addChild derives the names of the Redis keys that would hold a row's missing parents, and saves them for
+// markParents. For example, a missing user with ID 7 gives "user:7". It only considers mappings that rely on scans,
+// and whose Redis key names follow from the primary key.
 func (p *parentSearch) addChild(ctx context.Context, row *batch.Row, parentTables []string) {
 	db := p.session.sink.SQL
 	for _, r := range p.inserters {

@@ -16,14 +16,15 @@ type pendingBatch struct {
 	*batch.Batch
 	taken take.TakenBatch
 
-	// position is the Redis position after the values were read. It is empty if the batch has only consumed entries.
+	// position is a timestamp that the worker advances in Redis after reading the values, and commits with the rows.
+	// If Redis later has an older one, it has lost data. It is empty if the batch has only consumed entries.
 	position string
 
-	stop       error // why the batch must not be written, or nil
-	needsCheck bool  // the batch must be discarded, and read again after a check
-	hasNext    bool  // more changes are probably pending
-	isFull     bool  // the batch size limited the number of rows
-	isUnsized  bool  // a deferred constraint may need all rows in one transaction, however long that takes
+	stopErr      error // why the batch must not be written, or nil
+	needsCheck   bool  // the batch must be discarded, and read again after a check
+	hasNext      bool  // more changes are probably pending
+	isFull       bool  // the batch size limited the number of rows
+	ignoresSizer bool  // a deferred constraint may need all rows in one transaction, however long that takes
 }
 
 func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.HasWork }
@@ -40,7 +41,7 @@ func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
 			return nil, err
 		}
 		if !b.needsCheck {
-			if b.stop == nil {
+			if b.stopErr == nil {
 				s.lastControl = b.Control
 			}
 			s.publishAnsweredRequest(b)
@@ -67,8 +68,8 @@ func (s *Session) readAhead(ctx context.Context, inFlight []string, size int) (*
 	return b, nil
 }
 
-// readBatch reads marks and then their values, skipping the keys in inFlight. A value that is newer than its mark is
-// harmless, because its key has been marked again.
+// readBatch reads marks and then their values, skipping the keys in inFlight. If a value changes between the two
+// reads, no change is lost, because its key is marked again.
 func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, needsCheck checkPolicy) (*pendingBatch, error) {
 	if s.consumer != nil {
 		s.consumer.AcceptTasks()
@@ -88,8 +89,8 @@ func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, ne
 	b := &pendingBatch{Batch: batch.New(page, s.pager)}
 	b.Size = size
 	b.DropMarks(inFlight)
-	b.stop = stopRequest(b.Control, s.Epoch())
-	if b.stop != nil {
+	b.stopErr = stopRequest(b.Control, s.Epoch())
+	if b.stopErr != nil {
 		return b, nil
 	}
 	if err := s.fillIfSafe(ctx, b, needsCheck); err != nil {
@@ -106,13 +107,15 @@ func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, ne
 	default:
 		b.isFull = hasMoreMarks
 	}
-	// A read-ahead skips the first marks by position, and other marks may have moved into those positions.
+	// NextPage skips the in-flight marks by their number, not by name. If the order of the dirty set has changed in the
+	// meantime, it may have skipped other marks instead.
 	mayHaveMissedMarks := len(inFlight) > 0
 	b.hasNext = hasMoreMarks || mayHaveMissedMarks || b.Truncated || b.taken.HasWork
 	return b, nil
 }
 
-// stopRequest returns the reason why an operator's action stops the session with this epoch, or nil.
+// stopRequest returns an error if an operator has asked this epoch's worker to step down, started a load or paused
+// the job. Otherwise it returns nil.
 func stopRequest(c ledger.Control, epoch int64) error {
 	stepDownEpoch, requested := c.StepDown()
 	switch {
@@ -126,7 +129,7 @@ func stopRequest(c ledger.Control, epoch int64) error {
 	return nil
 }
 
-// fillIfSafe fills b with rows. It sets b.stop if the job is halted, and b.needsCheck if a check must run first.
+// fillIfSafe fills b with rows. It sets b.stopErr if the job is halted, and b.needsCheck if a check must run first.
 func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
 	// Values are valid only if Redis had the job's data both before they were read (here) and after (verifyValues).
 	control, err := s.guard.DetectLoss(ctx, b.Control, nil)
@@ -146,19 +149,19 @@ func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck ch
 		return nil
 	}
 
-	b.Control = control // with AcceptEmpty, it may have a new generation
+	b.Control = control // DetectLoss may have accepted a loss (AcceptEmpty), which affects the IDs of staged batches
 	if err := s.consumer.Fill(ctx, b.Batch, &b.taken); err != nil {
 		return s.stopIfHalted(ctx, b, control, err)
 	}
 	return nil
 }
 
-// stopIfHalted stores err in b.stop if it means that the job is halted or paused. It returns any other error.
+// stopIfHalted stores err in b.stopErr if it means that the job is halted or paused. It returns any other error.
 func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control ledger.Control, err error) error {
 	if !errors.Is(err, guard.ErrPaused) {
 		return err
 	}
-	b.stop = err
+	b.stopErr = err
 	if s.consumer != nil && control.IsRolledBack() {
 		_ = s.consumer.LookForMismatches(ctx, control) // only the status needs this, and the next pass retries
 	}

@@ -28,7 +28,7 @@ type receipt struct {
 
 	// The consumer's part of the acknowledgment.
 	taken  take.TakenBatch
-	broken map[string]bool // a copy of Session.broken
+	broken map[string]bool // mappings whose tables rejected all rows in this pass
 }
 
 // settleMarks completes a receipt after its rows are settled. It handles the marks that don't correspond to exactly
@@ -51,7 +51,8 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 		}
 	}
 	for _, key := range r.taken.Resolved {
-		r.UnparkEntry(key, "")
+		const wholeKey = ""
+		r.UnparkEntry(key, wholeKey)
 	}
 	s.settleParked(b, r)
 	s.deferWaitingMarks(b, r)
@@ -63,8 +64,8 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 
 	// A deferred key isn't fully written, so it keeps its mark and gets no digest.
 	deferred := b.DeferredKeys()
-	for table, digests := range b.Digests {
-		b.Digests[table] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return deferred[d.Key] })
+	for mapping, digests := range b.Digests {
+		b.Digests[mapping] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return deferred[d.Key] })
 	}
 	r.Digests = b.Digests
 	s.settleStreams(b, r, deferred)
@@ -78,7 +79,7 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 // settleParked adds the batch's parked keys to the receipt, and logs them.
 func (s *Session) settleParked(b *batch.Batch, r *receipt) {
 	for _, p := range b.Parks {
-		if s.breaker.paused[p.Table] { // the mapping was paused during this batch
+		if s.pauser.paused[p.Table] { // the mapping was paused during this batch
 			b.DeferMark(s.job.Keys.Held(p.Table), p.Mark)
 			continue
 		}
@@ -108,7 +109,7 @@ func (s *Session) addParked(r *receipt, p *batch.Parking) {
 // rest of its key.
 func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
 	if b.HasLockedRows {
-		s.hasBusyMarks = true
+		s.hasLockedMarks = true
 	}
 	alreadyDeferred := b.DeferredKeys() // mostly because their mappings are paused
 	r.WaitingSince = b.DateWaitingMarks()
@@ -134,7 +135,7 @@ func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
 	for _, tail := range b.Tails {
 		key := tail.Mark.Key
 		readInParts[key] = true
-		if alreadyDeferred[key] || s.breaker.paused[tail.Route.Name] {
+		if alreadyDeferred[key] || s.pauser.paused[tail.Route.Name] {
 			delete(r.WaitingSince, key)
 			continue
 		}
@@ -175,7 +176,7 @@ func (s *Session) settleStreams(b *batch.Batch, r *receipt, deferred map[string]
 
 // lastSettledEntry returns the ID up to which all entries of a stream are written or parked.
 func (s *Session) lastSettledEntry(b *batch.Batch, t *batch.Tail) string {
-	if s.breaker.paused[t.Route.Name] {
+	if s.pauser.paused[t.Route.Name] {
 		return t.Before
 	}
 	if first, waits := b.Waiting[t.Mark.Key]; waits {

@@ -14,7 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 )
 
-// handleFailure handles a transaction error that the rows or their table may have caused. It finds a bad row by bisection.
+// handleFailure handles a transaction error that the rows or their table may have caused. The database doesn't say
+// which row it rejected, so handleFailure finds that row by bisection. A schema error pauses the mapping instead.
 func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []batch.Row, txErr error) error {
 	class := s.classifyError(ctx, rows, txErr)
 	if class == dialect.BadReference {
@@ -38,10 +39,10 @@ func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []bat
 			return txErr
 		}
 		s.broken[failure.Table] = true
-		if err := s.breaker.pauseMapping(ctx, failure.Table, failure.Err.Error(), resumeAutomatically); err != nil {
+		if err := s.pauser.pauseMapping(ctx, failure.Table, failure.Err.Error(), resumeAutomatically); err != nil {
 			return err
 		}
-		return s.writeRows(ctx, b, rows)
+		return s.writeRows(ctx, b, rows) // this time, the paused mapping's rows are set aside
 	default:
 		return txErr
 	}
@@ -71,7 +72,8 @@ func (s *Session) handleRejectedRow(ctx context.Context, b *pendingBatch, row *b
 		return txErr // the row never reached its table, so it isn't the cause
 	}
 	if class == dialect.Unclear {
-		if empty := s.runTransaction(ctx, nil, sink.Limits{}, ""); empty.err != nil {
+		const noPosition = ""
+		if empty := s.runTransaction(ctx, nil, sink.Limits{}, noPosition); empty.err != nil {
 			return txErr // the database rejects even an empty transaction
 		}
 	}
@@ -97,7 +99,8 @@ type rejection struct {
 	reason string
 }
 
-// parkOrRetry parks a rejected row, or defers it if it has attempts left. It reports whether that takes a transaction.
+// parkOrRetry parks a rejected row, or defers it if it has attempts left. needsTx is true for a consumed entry, which
+// the caller must pass to another transaction to store it in lockkeeper_parked.
 func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.Row, rejected rejection) (needsTx bool, err error) {
 	reason := rejected.reason
 	lacksParent := rejected.class == dialect.BadReference && !row.IsDelete
@@ -119,7 +122,7 @@ func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.R
 		return false, nil
 	}
 	b.Parks = append(b.Parks, p)
-	return false, s.breaker.countParked(ctx, &p)
+	return false, s.pauser.countParked(ctx, &p)
 }
 
 // explainRejection describes a rejection, and identifies the offending column if it can.

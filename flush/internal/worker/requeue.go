@@ -23,14 +23,14 @@ func (s *Session) requeueMarks(ctx context.Context, page *ledger.Page) error {
 		}
 	}
 
-	resumed, err := s.breaker.beginPass(ctx, page.Control)
+	resumed, err := s.pauser.beginPass(ctx, page.Control)
 	if err != nil {
 		return err
 	}
 	var heldSets []string
-	for _, table := range page.HeldTables {
-		if !s.breaker.paused[table] {
-			heldSets = append(heldSets, s.job.Keys.Held(table))
+	for _, mapping := range page.HeldTables {
+		if !s.pauser.paused[mapping] {
+			heldSets = append(heldSets, s.job.Keys.Held(mapping))
 		}
 	}
 	if page.HasStranded || resumed || len(heldSets) > 0 {
@@ -38,7 +38,7 @@ func (s *Session) requeueMarks(ctx context.Context, page *ledger.Page) error {
 	}
 
 	if !page.HasWaiting {
-		s.hasBusyMarks = false // the marks of locked rows are among the waiting ones
+		s.hasLockedMarks = false // the marks of locked rows are among the waiting ones
 	}
 	if err := s.requeueWaiting(ctx, page); err != nil {
 		return err
@@ -46,8 +46,8 @@ func (s *Session) requeueMarks(ctx context.Context, page *ledger.Page) error {
 	return s.job.Ledger.RequeueMarks(ctx, heldSets...)
 }
 
-// requeueDuringBacklog requeues waiting marks in the middle of a pass, which may never end while its batches are full.
-// next is the batch that was read ahead, if any.
+// requeueDuringBacklog requeues waiting marks in the middle of a pass. They are normally requeued when a pass starts,
+// but under constant load a pass may never end. next is the batch that was read ahead, or nil.
 func (s *Session) requeueDuringBacklog(ctx context.Context, next *pendingBatch) error {
 	if next == nil || !next.isFull {
 		return nil

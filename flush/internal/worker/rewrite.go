@@ -15,10 +15,10 @@ func (s *Session) isRewriteDue() bool { return s.lastControl.IsRewriteDue() }
 // rewriteAll marks every key of the mappings without take as dirty, and flushes after each rewriteStep keys. The
 // caller flushes the remainder.
 func (s *Session) rewriteAll(ctx, work context.Context) error {
-	const allTables = ""
+	const allMappings = ""
 	controlAtStart := s.lastControl
 	flushed := 0
-	_, err := s.job.MarkAllKeys(work, allTables, func(progress job.MarkProgress) error {
+	_, err := s.job.MarkAllKeys(work, allMappings, func(progress job.MarkProgress) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
