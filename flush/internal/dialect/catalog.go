@@ -15,15 +15,15 @@ import (
 type tableInfo struct {
 	server     server
 	table      *Table
-	quotedName string // quoted
+	quotedName string
 
 	readAt      time.Time    // zero while the table has not been found
-	dbColumns   []columnInfo // none if there is no such table
+	dbColumns   []columnInfo // empty if there is no such table
 	isVersioned bool         // the table has VersionColumn
 	traits      map[trait][]string
 	localZone   localZone
 	limits      statementLimits
-	references  []reference // only where writes wait
+	references  []reference // the foreign keys; only loaded if server.writesWait is true
 
 	lacksSkipLocked bool // the server is a MariaDB before 10.6, which only a Go program can pass to the flush
 
@@ -38,11 +38,11 @@ type tableInfo struct {
 
 type columnInfo struct {
 	name    string
-	typ     string // as the database writes it
-	collate string // "" for no collation, or a harmless one
+	typ     string // the declared type, such as varchar(20)
+	collate string // the collation; "" if there is none, or on PostgreSQL if it is deterministic
 
 	enforced sqlType    // the type to which the database converts values
-	nearest  value.Type // as in OutlineColumn
+	nearest  value.Type // the closest mapping type, or the zero Type if the column accepts any
 	native   any        // database-specific details
 
 	isNotNull  bool // it rejects NULL, even if it has a default
@@ -85,7 +85,8 @@ type indexInfo struct {
 	columns []string
 }
 
-// A trait is something that a table does besides storing what it is sent.
+// A trait is a property of a table that affects writes, such as a trigger. Each occurrence comes with a string of
+// details, such as the trigger's source, which tableInfo.traits collects.
 type trait string
 
 // The traits, as the catalog queries name them. The comments describe the detail that is selected with each.
@@ -96,8 +97,8 @@ const (
 	idTrigger            trait = "nextval"  // the name of a BEFORE INSERT trigger that calls nextval
 	rowPolicy            trait = "policy"   // no text: policies limit the rows of this user
 	otherTrigger         trait = "trigger"  // any text: another trigger or a rule can skip or change a write
-	deleteCode           trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
-	writeCode            trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no text
+	deleteTrigger        trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
+	writeTrigger         trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no text
 	childTables          trait = "children" // no text: other tables inherit from this one, but not its unique indexes
 	inaccessibleSequence trait = "sequence" // the name of a column whose sequence this user may not use
 )
@@ -181,7 +182,8 @@ func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
 	}, text, args...)
 }
 
-// readIndexes adds the table's indexes and other problems, unless they are known.
+// readIndexes loads the table's unique indexes, and any problems that make it unusable. Only the first call queries
+// the database.
 func (info *tableInfo) readIndexes(ctx context.Context, q Queryer) error {
 	if info.indexesRead {
 		return nil
@@ -229,9 +231,14 @@ func (info *tableInfo) hasColumn(columns []Column, name string) bool {
 	return slices.ContainsFunc(columns, func(c Column) bool { return info.server.isSameColumn(c.Name, name) })
 }
 
-// hasInKey reports whether all names are those of key columns.
+// hasInKey reports whether every one of the named columns is part of the mapping's key.
 func (info *tableInfo) hasInKey(names ...string) bool {
-	return !slices.ContainsFunc(names, func(name string) bool { return !info.hasColumn(info.table.Key, name) })
+	for _, name := range names {
+		if !info.hasColumn(info.table.Key, name) {
+			return false
+		}
+	}
+	return true
 }
 
 // unmappedColumns returns the columns that are neither written by the mapping nor generated.
@@ -270,8 +277,8 @@ func (info *tableInfo) hasTriggers() bool {
 // mayReviveRows reports whether triggers appear to implement soft deletes: a delete trigger and a write trigger
 // mention the same unmapped column. Rewriting an unchanged row may then undelete it.
 func (info *tableInfo) mayReviveRows() bool {
-	deletes := strings.Join(info.traits[deleteCode], ";")
-	writes := strings.Join(info.traits[writeCode], ";")
+	deletes := strings.Join(info.traits[deleteTrigger], ";")
+	writes := strings.Join(info.traits[writeTrigger], ";")
 	if deletes == "" {
 		return false
 	}
@@ -288,5 +295,8 @@ func (info *tableInfo) followsApplication() bool { return !info.table.IsMirror()
 // usesApplicationFormat reports whether a column's values are written in the format that web frameworks use. A
 // mirror's keys are also read without the other columns, so their format must not depend on those.
 func (info *tableInfo) usesApplicationFormat(inKey bool) bool {
-	return info.followsApplication() && (!inKey || info.table.KeepsRows || !info.isVersioned)
+	if inKey && info.isVersioned && !info.table.KeepsRows {
+		return false
+	}
+	return info.followsApplication()
 }

@@ -12,7 +12,7 @@ import (
 type Checkpoint struct {
 	Commit   int64  // fence: the number of the last transaction; it keeps increasing across epochs
 	Position string // owner: the Redis position that the rows reflect
-	Proof    int64  // epoch: the last challenge that a worker has answered
+	Proof    int64  // epoch: the last number written to prove that workers share this database
 	Server   string // claimed_at: identifies the Redis server, its FLUSHDB count, and what FLUSHDB would erase; at most 32 bytes
 }
 
@@ -44,6 +44,7 @@ func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error
 	return wrapError("insert the job's checkpoint into lockkeeper_fence", db.createResource(ctx, q, checkpointResource(job)))
 }
 
+// createResource inserts an empty row for the resource into lockkeeper_fence, unless one exists.
 func (db *DB) createResource(ctx context.Context, q Queryer, resource string) error {
 	const into = "INTO lockkeeper_fence (resource, fence, owner, epoch, claimed_at) VALUES (?, 0, '', 0, '')"
 	text := fmt.Sprintf(db.server.facts().insertNewRows, into, "resource")
@@ -69,7 +70,8 @@ func (db *DB) HasOpenedFields(ctx context.Context, q Queryer, t *Table) (bool, e
 	return len(found) > 0, nil
 }
 
-// ErrCheckpointMoved means that the checkpoint lacks a commit, or already has a later one than the caller's.
+// ErrCheckpointMoved means that the stored commit number is not the expected one. Either the database has lost a
+// commit that the caller knows of, or it has already reached the number that the caller wants to store.
 var ErrCheckpointMoved = errors.New("the job's checkpoint in lockkeeper_fence is not the expected one: the database may have gone back in time")
 
 // AdvanceCheckpoint stores the nonzero fields of next. It returns ErrCheckpointMoved unless the stored commit

@@ -5,13 +5,14 @@ import (
 	"strings"
 )
 
-// keyColumns returns the names of the first key columns.
+// keyColumns returns the quoted names of the first width key columns.
 func (p *plan) keyColumns(width int) []string { return p.quotedColumns[:width] }
 
 // qualifiedColumn returns the name of column i, with its table.
 func (p *plan) qualifiedColumn(i int) string { return p.quotedName + "." + p.quotedColumns[i] }
 
-// insertedNames returns the columns of a new row.
+// insertedNames returns the quoted column list of an INSERT: the plan's columns, and VersionColumn if the table has
+// it.
 func (p *plan) insertedNames() []string {
 	if p.isVersioned {
 		return append(slices.Clip(p.quotedColumns), p.server.quote(VersionColumn))
@@ -19,7 +20,7 @@ func (p *plan) insertedNames() []string {
 	return p.quotedColumns
 }
 
-// versionArgs returns the argument for the version, if the table has its column.
+// versionArgs returns the version as an argument list, or nil if the table is unversioned.
 func (p *plan) versionArgs(version int64) []any {
 	if p.isVersioned {
 		return []any{version}
@@ -58,23 +59,27 @@ func (p *plan) whereKeyed() string {
 	return " WHERE " + strings.Join(p.keyColumns(p.table.Parent), " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
-// exceptVersion returns the condition that omits the rows of a version, or "" if except is false.
-func (p *plan) exceptVersion(except bool, parameter string) string {
-	if !except {
+// noVersion is passed as excludedVersion to read or delete rows regardless of their version.
+const noVersion = 0
+
+// exceptVersion returns a condition such as " AND t.lockkeeper_version <> ?", which protects the rows that the
+// transaction has just written. It returns "" if excludesVersion is false.
+func (p *plan) exceptVersion(excludesVersion bool, parameter string) string {
+	if !excludesVersion {
 		return ""
 	}
 	return " AND " + p.quotedName + "." + p.server.quote(VersionColumn) + " <> " + parameter
 }
 
-// appendVersion appends the argument of exceptVersion, unless the version is 0.
+// appendVersion appends the argument for the condition that exceptVersion returns, if a version is to be excluded.
 func appendVersion(args []any, version int64) []any {
-	if version == 0 {
+	if version == noVersion {
 		return args
 	}
 	return append(args, version)
 }
 
-// list joins names.
+// list joins names with commas.
 func list(names []string) string { return strings.Join(names, ", ") }
 
 // repeated returns "item, item, ..., item".

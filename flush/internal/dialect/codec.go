@@ -16,8 +16,8 @@ type columnCodec struct {
 	enforced sqlType     // a copy of column.enforced
 	native   any         // database-specific details
 
-	betterType string // the mapping type to suggest if the column accepts no value of the current one
-	loss       string // a warning for Losses that doesn't follow from the enforced type
+	suggestedType string // the mapping type to suggest if the column accepts no value of the current one
+	loss          string // a warning for Losses that doesn't follow from the enforced type
 
 	// equalSQL tests whether the column holds a wanted value. It is set if the column may round or reformat
 	// values, such as 09:30 to 09:30:00.
@@ -36,7 +36,7 @@ type columnCodec struct {
 	minBytes    int           // shorter keys are padded
 	trimsSpaces bool          // keys lose their trailing spaces
 	resolution  time.Duration // times in a key are rounded to a multiple of this
-	rounding    exactNumber
+	rounding    roundingRule
 	checkFormat func(column string, v any) string // returns why the column would misinterpret v, or ""
 }
 
@@ -47,7 +47,7 @@ type ambiguity struct {
 	converts bool   // a comparison converts the key, so that the text 7up may find the number 7
 }
 
-// ambiguousType returns ambiguity.why for a column whose type is the reason.
+// ambiguousType returns the ambiguity.reason for a column that is ambiguous because of its type.
 func ambiguousType(dbColumn *columnInfo) string {
 	return "has type " + dbColumn.typ + ", which can treat different keys as equal"
 }
@@ -98,9 +98,10 @@ func (c *columnCodec) encodeValue(v any) any {
 	return c.encode(v)
 }
 
+// hasLimits reports whether any of the valueChecks applies to the column.
 func (c *columnCodec) hasLimits() bool {
 	limitsLength := c.maxChars > 0 || c.minBytes > 0 || c.trimsSpaces
-	return limitsLength || c.resolution != 0 || c.rounding != exactNumber{} || c.checkFormat != nil
+	return limitsLength || c.resolution != 0 || c.rounding != roundingRule{} || c.checkFormat != nil
 }
 
 // valueChecks each return why a column would change a value without an error, or "".

@@ -16,8 +16,9 @@ func IsSameRow(a, b []any) bool { return slices.EqualFunc(a, b, isSameStored) }
 // isSameStored compares two values that were read, which may be Unreadable.
 func isSameStored(a, b any) bool { return value.Equal(a, b) || reflect.DeepEqual(a, b) }
 
-// IgnoreFormatDifferences replaces each value in have by its counterpart in want if the database says that they differ only in
-// formatting. want[n] and have[n] must have the same key.
+// IgnoreFormatDifferences prepares stored rows (have) for a comparison with expected rows (want). If the database
+// considers two values equal, such as 09:30:00 and 09:30, it overwrites the one in have with the one in want. want[n]
+// and have[n] must have the same key.
 func (db *DB) IgnoreFormatDifferences(ctx context.Context, q Queryer, t *Table, want, have [][]any) error {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
@@ -27,22 +28,24 @@ func (db *DB) IgnoreFormatDifferences(ctx context.Context, q Queryer, t *Table, 
 		if p.codecs[i].equalSQL == "" {
 			continue
 		}
-		var wanted, read [][]any
-		for n := range want {
-			a, b := want[n][i], have[n][i]
-			if a != nil && b != nil && !value.Equal(a, b) {
-				wanted = append(wanted, want[n])
-				read = append(read, have[n])
+		var differingWant, differingHave [][]any
+		for n, row := range want {
+			expected := row[i]
+			stored := have[n][i]
+			if expected != nil && stored != nil && !value.Equal(expected, stored) {
+				differingWant = append(differingWant, row)
+				differingHave = append(differingHave, have[n])
 			}
 		}
-		if err := db.compareColumn(ctx, q, p, i, wanted, read); err != nil {
+		if err := db.compareColumn(ctx, q, p, i, differingWant, differingHave); err != nil {
 			return fmt.Errorf("compare with column %q of table %q: %w", p.columns[i].Name, t.Name, err)
 		}
 	}
 	return nil
 }
 
-// compareColumn is IgnoreFormatDifferences for column i.
+// compareColumn asks the database which rows already store the expected value in column i, and copies those values
+// from want to have.
 func (db *DB) compareColumn(ctx context.Context, q Queryer, p *plan, i int, want, have [][]any) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -73,7 +76,7 @@ func (db *DB) compareColumn(ctx context.Context, q Queryer, p *plan, i int, want
 // left as a mismatch.
 func (db *DB) compareHalves(ctx context.Context, q Queryer, p *plan, i int, want, have [][]any) error {
 	if len(want) == 1 {
-		return query(ctx, q, ignoreRow, "SELECT 1") // fails if the value was not the cause
+		return query(ctx, q, ignoreRow, "SELECT 1") // distinguishes a rejected value from a database outage
 	}
 	half := len(want) / 2
 	if err := db.compareColumn(ctx, q, p, i, want[:half], have[:half]); err != nil {

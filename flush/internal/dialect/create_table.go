@@ -17,7 +17,7 @@ func (db *DB) CreateTable(t *Table) string {
 	var b strings.Builder
 	b.WriteString("CREATE TABLE IF NOT EXISTS " + p.quotedName + " (\n")
 	key := list(p.keyColumns(len(t.Key)))
-	if key == "" {
+	if key == "" { // an append-only mapping has no key, so the table gets an auto-increment one
 		key = db.server.quote("id")
 		if slices.ContainsFunc(t.Columns, func(c Column) bool { return strings.EqualFold(c.Name, "id") }) {
 			key = db.server.quote("lockkeeper_id")
@@ -34,7 +34,7 @@ func (db *DB) CreateTable(t *Table) string {
 	return b.String()
 }
 
-// defineColumn returns a column for CREATE TABLE and ADD COLUMN.
+// defineColumn returns a column definition for CREATE TABLE or ADD COLUMN, such as "score" bigint NOT NULL.
 func defineColumn(s server, c Column, inKey bool) string {
 	text := s.quote(c.Name) + " " + s.columnType(c.Type, inKey)
 	if inKey || c.NotNull {

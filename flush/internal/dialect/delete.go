@@ -15,12 +15,16 @@ func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
 	if len(parents) > 0 && len(parents[0]) < len(p.table.Key) {
 		return w.deleteRows(ctx, parents, math.MaxInt)
 	}
-	anyVersion := &writer{db: w.db, tx: w.tx, plan: p}
+	// Each parent is a complete key, so it has at most one row, which is deleted regardless of its version.
+	anyVersion := &writer{db: w.db, tx: w.tx, plan: p, version: noVersion}
 	return anyVersion.deleteRows(ctx, parents, len(parents))
 }
 
-// deleteSurplus deletes the rows of the replaced parents that are neither just written nor wanted. It returns the
-// keys of all rows that it considered, even with ErrSkipped.
+// deleteSurplus deletes the rows of entries that were removed from a Redis key, such as former members of a set.
+// replaced lists the parents, and wanted lists all rows that they should keep.
+//
+// The candidates for deletion are the untouched rows: those that don't have this transaction's version, or all of the
+// parents' rows in an unversioned table. deleteSurplus returns their keys, even with ErrSkipped.
 func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
 	untouched, err = readRows(ctx, w.tx, p.onlyKeys, replaced, w.version, math.MaxInt)
@@ -37,7 +41,7 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 	if p.isVersioned && len(surplus) == len(untouched) { // deleting by parent is equivalent, and faster
 		return untouched, w.deleteRows(ctx, replaced, len(surplus))
 	}
-	// A row with NULL in its key belongs to no element.
+	// A row with NULL in its key can't have come from Redis, so it is kept.
 	surplus = slices.DeleteFunc(surplus, func(key []any) bool { return slices.Contains(key, nil) })
 	return untouched, w.deleteRows(ctx, surplus, len(surplus))
 }

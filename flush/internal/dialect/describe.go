@@ -28,8 +28,8 @@ func writeStatements(p *plan) (texts []string) {
 		texts = append(texts, s.insertSQL(p, 1, expectedConflictAction(p)))
 	}
 	if t.deletesRows() {
-		exceptVersion := p.isVersioned && t.hasRowSets()
-		texts = append(texts, s.deleteSQL(p, t.Parent, 1, exceptVersion))
+		excludesVersion := p.isVersioned && t.hasRowSets()
+		texts = append(texts, s.deleteSQL(p, t.Parent, 1, excludesVersion))
 	}
 	return texts
 }

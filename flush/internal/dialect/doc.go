@@ -15,6 +15,22 @@
 // from the Redis key: all members of one Redis set, for example, are rows of the same parent. Only the code for
 // foreign keys uses "parent" in the SQL sense.
 //
+// Functions that take a column index i count the key columns too, so row[i] belongs to plan.columns[i]. A width is a
+// number of leading columns. A nil value is NULL, whereas an absent one (value.Absent) leaves its column unchanged.
+//
+// # Terms
+//
+//   - A mirror is a table whose rows are overwritten and deleted as a whole, to match Redis (Table.IsMirror).
+//   - A versioned table has VersionColumn. The version distinguishes the rows that a transaction has just written
+//     from the older rows of the same parent.
+//   - A merge combines a new value with the stored one, for example by adding them.
+//   - A key column is ambiguous if the database can treat different values as equal, such as Ann and ann.
+//   - A lookup reads, and may lock, the stored rows that have the given keys. A fast path writes without one.
+//   - A trait is a property of a table that affects writes, such as a trigger or an auto-increment column.
+//   - A position is the checkpoint of one hash slot in lockkeeper_taken. It records which consumed entries have been
+//     committed. A move changes one position.
+//   - User SQL is the list of statements in a mapping's sql setting. A binding is that SQL, rewritten for a database.
+//
 // # Transactions
 //
 // Writes run in the caller's transaction, which ends with the fencing check of package sqlfence. Upserts therefore

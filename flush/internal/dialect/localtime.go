@@ -38,6 +38,8 @@ func (p *plan) withStorableTimes(rows [][]any) [][]any {
 	})
 }
 
+// replaceTimes returns rows with each value passed through replace, along with its column's time zone. It doesn't
+// modify its input, and skips the work if no column has a time zone.
 func replaceTimes(columns []Column, rows [][]any, replace func(v any, zone *time.Location) any) [][]any {
 	if !slices.ContainsFunc(columns, func(c Column) bool { return c.StoredIn != nil }) {
 		return rows

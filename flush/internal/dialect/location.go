@@ -7,7 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// A Location is a flushstate.Location.
+// A Location identifies a database, its server and its replication history, so that a job can tell its own database
+// from a clone. The fields must match flushstate.Location, which documents them.
 type Location struct {
 	Name, ID, Schema, Server, Instance, Address, Lineage string
 	Ancestors                                            []string

@@ -15,22 +15,22 @@ import (
 
 // A foreignKey says how the parents of a table's rows are looked up.
 type foreignKey struct {
-	name      string
-	parent    *Table // keyed by the referenced columns; nil if they can't be looked up
-	positions []int  // the index of each referencing column in a row, or notMapped
+	name          string
+	parent        *Table // keyed by the referenced columns; nil if they can't be looked up
+	columnIndexes []int  // the index of each referencing column in a row, or notMapped
 }
 
-// notMapped is the position of a column that the mapping doesn't write.
+// notMapped is the index of a column that the mapping doesn't write.
 const notMapped = -1
 
-// valuesAt returns the values at the given positions of a row.
-func valuesAt(row []any, positions []int) []any {
-	return lists.Map(positions, func(i int) any { return row[i] })
+// valuesAt returns the values at the given indexes of a row.
+func valuesAt(row []any, columnIndexes []int) []any {
+	return lists.Map(columnIndexes, func(i int) any { return row[i] })
 }
 
 // isMapped reports whether the entry determines the parent row. If not, a missing parent is a problem with the
 // table, and no reason to drop the entry.
-func (k foreignKey) isMapped() bool { return !slices.Contains(k.positions, notMapped) }
+func (k foreignKey) isMapped() bool { return !slices.Contains(k.columnIndexes, notMapped) }
 
 // UnknownTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
 const UnknownTable = "?"
@@ -62,7 +62,7 @@ func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
 		return false
 	}
 	// PostgreSQL implements foreign keys as triggers.
-	return slices.ContainsFunc(p.traits[writeCode], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
+	return slices.ContainsFunc(p.traits[writeTrigger], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
 }
 
 // ExcludeStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
@@ -105,9 +105,12 @@ func (db *DB) ViolatesMappedForeignKey(ctx context.Context, q Queryer, t *Table,
 	return db.namesMappedKey(keys, rejection)
 }
 
+// namesMappedKey reports whether a violation concerns a foreign key whose columns are all mapped. If the database's
+// errors don't name the constraint, that is only certain when every foreign key is mapped.
 func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
 	if db.server.facts().namesNoConstraint {
-		return len(keys) > 0 && !slices.ContainsFunc(keys, func(k foreignKey) bool { return !k.isMapped() })
+		hasUnmapped := slices.ContainsFunc(keys, func(k foreignKey) bool { return !k.isMapped() })
+		return len(keys) > 0 && !hasUnmapped
 	}
 	return slices.ContainsFunc(keys, func(k foreignKey) bool { return k.isMapped() && errorContains(rejection, k.name) })
 }
@@ -117,7 +120,7 @@ func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
 func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
 	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no parent is known
 	for _, key := range keys {
-		if key.parent == nil || key.parent.Name != parent || len(key.positions) != len(columns) {
+		if key.parent == nil || key.parent.Name != parent || len(key.columnIndexes) != len(columns) {
 			continue
 		}
 		var values []any
@@ -125,8 +128,8 @@ func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, pare
 			i := slices.IndexFunc(key.parent.Key, func(c Column) bool {
 				return db.server.isSameColumn(c.Name, wanted.Name) && c.Type.Kind == wanted.Type.Kind
 			})
-			if i >= 0 && hasValue(row[key.positions[i]]) {
-				values = append(values, row[key.positions[i]])
+			if i >= 0 && hasValue(row[key.columnIndexes[i]]) {
+				values = append(values, row[key.columnIndexes[i]])
 			}
 		}
 		if len(values) == len(columns) {
@@ -157,13 +160,13 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 	if err != nil {
 		return false
 	}
-	if !p.exists() || p.hasTrait(rowPolicy) { // a policy hides rows that a foreign key finds
+	if !p.exists() || p.hasTrait(rowPolicy) { // a policy may hide a parent that satisfies the foreign key
 		return false
 	}
 	var wanted [][]any
 	rowsOf := make(map[string][]int)
 	for i, row := range rows {
-		values := valuesAt(row, key.positions)
+		values := valuesAt(row, key.columnIndexes)
 		if slices.ContainsFunc(values, func(v any) bool { return !hasValue(v) }) {
 			continue
 		}
@@ -239,20 +242,20 @@ func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreign
 // table references itself, since the parent may then be an earlier row of the same transaction.
 func (p *plan) foreignKeyOf(ref reference) foreignKey {
 	name := strings.TrimPrefix(ref.schema+"."+ref.parent, ".")
-	positions := p.positionsOf(ref)
-	if slices.Contains(positions, notMapped) || p.table.HasName(name) {
-		return foreignKey{name: ref.name, positions: positions}
+	columnIndexes := p.columnIndexesOf(ref)
+	if slices.Contains(columnIndexes, notMapped) || p.table.HasName(name) {
+		return foreignKey{name: ref.name, columnIndexes: columnIndexes}
 	}
-	parent := &Table{Name: name, Parent: len(positions), Write: Update, KeepsRows: true}
-	for i, position := range positions {
-		own := p.columns[position]
+	parent := &Table{Name: name, Parent: len(columnIndexes), Write: Update, KeepsRows: true}
+	for i, index := range columnIndexes {
+		own := p.columns[index]
 		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: own.Type, NotNull: true, StoredIn: own.StoredIn})
 	}
-	return foreignKey{name: ref.name, parent: parent, positions: positions}
+	return foreignKey{name: ref.name, parent: parent, columnIndexes: columnIndexes}
 }
 
-// positionsOf returns the index of each column of a foreign key in a row, or notMapped.
-func (p *plan) positionsOf(ref reference) []int {
+// columnIndexesOf returns the index of each column of a foreign key in a row, or notMapped.
+func (p *plan) columnIndexesOf(ref reference) []int {
 	return lists.Map(ref.columns, func(name string) int {
 		return slices.IndexFunc(p.columns, func(c Column) bool { return p.server.isSameColumn(c.Name, name) })
 	})

@@ -8,21 +8,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// TryRows is FindMissingParents for parents that can't be looked up. It writes one sample row for each combination of
-// parents, and rolls back. After an unrelated error, it returns what it has found so far.
+// TryRows finds the rows whose parent row is missing, when FindMissingParents can't look the parents up. It writes
+// one sample row for each combination of parents, and rolls back.
+//
+// For each row, the result is UnknownTable if a parent is missing, and otherwise "". After an unrelated error,
+// TryRows returns what it has found so far.
 func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (missingIn []string) {
-	keys, _ := db.foreignKeysOf(ctx, pool, t) // without them, no row is an orphan
-	var positions []int
+	keys, _ := db.foreignKeysOf(ctx, pool, t) // if this fails, no parent is reported as missing
+	var columnIndexes []int
 	for _, key := range keys {
 		if key.isMapped() {
-			positions = append(positions, key.positions...)
+			columnIndexes = append(columnIndexes, key.columnIndexes...)
 		}
 	}
 	var samples [][]any
 	sampleOfRow := make([]int, len(rows))
 	sampleOfParents := make(map[string]int)
 	for i, row := range rows {
-		parents := mapKey(valuesAt(row, positions))
+		parents := mapKey(valuesAt(row, columnIndexes))
 		if _, ok := sampleOfParents[parents]; !ok {
 			sampleOfParents[parents] = len(samples)
 			samples = append(samples, row)
@@ -66,7 +69,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 
 	start := time.Now()
 	chunkSize := 1
-	beforeChunk := savepoint
+	beforeChunk := savepoint // the statement that keeps or undoes the previous chunk
 	for len(missingIn) < len(rows) && time.Since(start) < maxDuration {
 		if _, err := tx.ExecContext(ctx, beforeChunk); err != nil {
 			return missingIn, err

@@ -19,7 +19,7 @@ import (
 type mysql struct {
 	valueLists
 	isMariaDB bool
-	session   mysqlSession // known only in a tableInfo
+	session   mysqlSession // zero until the session's settings have been read
 }
 
 var mysqlFacts = facts{
@@ -52,7 +52,7 @@ var mysqlFacts = facts{
 
 	privilegeCodes:    []string{"1142", "1143"},
 	busyCodes:         []string{"1205", "1213", "3572"},         // a timeout of a lock, a deadlock, NOWAIT
-	duplicateCodes:    []string{"1062", "1586", "1366", "1690"}, // the last two are also those of hitOtherKey
+	duplicateCodes:    []string{"1062", "1586", "1366", "1690"}, // upsertAssignments provokes the last two
 	timeoutCodes:      []string{"1969", "3024"},                 // max_statement_time, max_execution_time
 	unsendableMessage: "packet for query is too large",          // go-sql-driver/mysql, for a value above max_allowed_packet
 
@@ -121,13 +121,13 @@ const strictMode = "NO_AUTO_VALUE_ON_ZERO,STRICT_ALL_TABLES,NO_ZERO_IN_DATE,NO_Z
 // A mysqlSession records how a session differs from the settings that package sqlfence asks for. MySQL and MariaDB
 // have no per-transaction settings, so each statement overrides the differences.
 type mysqlSession struct {
-	mode        string // the sql_mode that statements need, or "" if the session has it
-	otherZone   bool
-	limitsRows  bool // sql_select_limit is set
-	narrowTexts bool // results are not in utf8mb4
-	maxPacket   int  // max_allowed_packet, or 0 if it is not known
-	prepares    bool // the driver uses prepared statements instead of interpolating arguments
-	version     string
+	mode          string // the sql_mode that statements need, or "" if the session has it
+	nonUTCZone    bool   // time_zone is not +00:00
+	limitsRows    bool   // sql_select_limit is set
+	narrowCharset bool   // results are not in utf8mb4
+	maxPacket     int    // max_allowed_packet, or 0 if it is not known
+	prepares      bool   // the driver uses prepared statements instead of interpolating arguments
+	version       string
 }
 
 var mariaDBBeforeSkipLocked = regexp.MustCompile(`^10\.[0-5]\.`)
@@ -169,10 +169,10 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 		}
 		names, _ := rows.Columns()                     // it fails only after the last row
 		session.prepares = slices.Contains(names, "?") // the first column is named after what the server received
-		session.otherZone = zone.String != "+00:00"
+		session.nonUTCZone = zone.String != "+00:00"
 		session.limitsRows = limit != math.MaxUint64
-		session.narrowTexts = results.String != "utf8mb4"
-		if strings.Contains(mode.String, "NO_BACKSLASH_ESCAPES") { // a driver quotes texts by the mode of the last statement
+		session.narrowCharset = results.String != "utf8mb4"
+		if strings.Contains(mode.String, "NO_BACKSLASH_ESCAPES") { // keep it: the driver escapes strings according to the last statement's mode
 			session.mode = strictMode + ",NO_BACKSLASH_ESCAPES"
 		} else if mode.String != strictMode {
 			session.mode = strictMode
@@ -199,42 +199,59 @@ func (s mysql) statementPrefix(p *plan, verb string) string {
 	return s.prefixWithLock(p, verb, updateLock)
 }
 
-// prefixWithLock is statementPrefix for a statement that takes a lock on rows, or has further settings.
+// prefixWithLock returns the start of a statement: its verb, the given settings, those that the session lacks, and
+// the timeouts for the lock that the statement takes.
 func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
-	var hints []string
 	if s.session.mode != "" {
 		settings = append(settings, "sql_mode = '"+s.session.mode+"'")
 	}
 	if p.zone.name != "" && verb != "SELECT" {
 		settings = append(settings, "time_zone = '"+p.zone.name+"'")
-	} else if s.session.otherZone && p.hasZonedColumn() {
+	} else if s.session.nonUTCZone && p.hasZonedColumn() {
 		settings = append(settings, "time_zone = '+00:00'")
 	}
 	if s.session.limitsRows {
 		settings = append(settings, "sql_select_limit = 9223372036854775807")
 	}
-	if lock != noLock && !p.readAt.IsZero() {
-		if lock == skipLockedRows { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
-			settings = append(settings, s.tableWaitSetting())
-		} else {
-			settings = append(settings, s.waitSettings(p.limits.lockWait)...)
-		}
-		if s.isMariaDB && p.limits.maxTime > 0 {
-			settings = append(settings, fmt.Sprint("max_statement_time = ", p.limits.maxTime.Seconds()))
-		}
-		if verb == "SELECT" && p.limits.lockWait > 0 {
-			hints = append(hints, maxExecutionTime(p.limits.lockWait))
-		}
-		if verb != "INSERT" { // a scan of a small table would wait for rows that the statement does not want
-			hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
-		}
+	var hints []string
+	tableFound := !p.readAt.IsZero()
+	if lock != noLock && tableFound {
+		settings = s.appendTimeouts(settings, p.limits, lock)
+		hints = s.lockHints(p, verb)
 	}
 	prefix, hint := s.formatSettings(settings, hints...)
 	return prefix + verb + hint + " "
 }
 
+// appendTimeouts appends the settings that limit how long a locking statement waits and runs.
+func (s mysql) appendTimeouts(settings []string, limits statementLimits, lock rowLock) []string {
+	if lock == skipLockedRows { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
+		settings = append(settings, s.tableWaitSetting())
+	} else {
+		settings = append(settings, s.waitSettings(limits.lockWait)...)
+	}
+	if s.isMariaDB && limits.maxTime > 0 {
+		settings = append(settings, fmt.Sprint("max_statement_time = ", limits.maxTime.Seconds()))
+	}
+	return settings
+}
+
+// lockHints returns MySQL's optimizer hints for a statement that locks rows.
+func (s mysql) lockHints(p *plan, verb string) (hints []string) {
+	if verb == "SELECT" && p.limits.lockWait > 0 {
+		hints = append(hints, maxExecutionTime(p.limits.lockWait))
+	}
+	if verb != "INSERT" { // without an index hint, the server may scan a small table and block on unrelated rows
+		hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
+	}
+	return hints
+}
+
 // formatSettings applies settings to one statement. MariaDB takes them as a prefix, and MySQL as an optimizer hint
 // after the verb. The extra hints are only used on MySQL.
+//
+//	MariaDB: SET STATEMENT time_zone = '+00:00' FOR UPDATE ...
+//	MySQL:   UPDATE /*+ SET_VAR(time_zone = '+00:00') */ ...
 func (s mysql) formatSettings(settings []string, hints ...string) (prefix, hint string) {
 	switch {
 	case s.isMariaDB && len(settings) > 0:

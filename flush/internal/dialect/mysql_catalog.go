@@ -12,7 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// catalogArgs returns the schema of a table, or nil for the session's, and its name.
+// catalogArgs returns the two arguments that identify a table in information_schema: its schema and its name. The
+// schema is nil for an unqualified name, which the queries replace with DATABASE().
 func (mysql) catalogArgs(info *tableInfo) []any {
 	if schema, name, found := strings.Cut(info.table.Name, "."); found {
 		return []any{schema, name}
@@ -46,7 +47,7 @@ func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) erro
 FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`+allRows, slices.Repeat(s.catalogArgs(info), 2)...)
 }
 
-// readIndexes also rejects tables without transactions.
+// readIndexes loads the unique indexes. It also records a problem if the table doesn't use InnoDB.
 func (s mysql) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	err := query(ctx, q, info.scanIndexed, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
@@ -75,9 +76,11 @@ WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?`, s.catalogArgs(
 	return nil
 }
 
+// readZone returns the time zone that the application presumably uses. That is the session's zone unless it is
+// +00:00, and otherwise the server's default.
 func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
 	setting := "@@global.time_zone"
-	if s.session.otherZone {
+	if s.session.nonUTCZone {
 		setting = "@@time_zone"
 	}
 	var name string
@@ -150,9 +153,10 @@ func (mysql) checkPrivileges(ctx context.Context, q Queryer, text string) error 
 	return query(ctx, q, ignoreRow, "EXPLAIN "+text, make([]any, strings.Count(text, "?"))...)
 }
 
-// readLocation finds the ancestors of a server in its GTIDs: those of MySQL begin with a server's UUID, and those of MariaDB
-// have a server's ID in the middle. The nodes of a cluster share its name.
-// https://dev.mysql.com/doc/refman/8.4/en/replication-gtids-concepts.html and https://mariadb.com/kb/en/gtid/
+// readLocation identifies the server, and finds the servers that it has replicated from in its GTIDs. A GTID has the
+// form server_uuid:1-42 on MySQL, and domain-server_id-sequence on MariaDB. All nodes of a cluster use the cluster's
+// name as their lineage. See https://dev.mysql.com/doc/refman/8.4/en/replication-gtids-concepts.html and
+// https://mariadb.com/kb/en/gtid/
 func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (location Location, err error) {
 	if err := query(ctx, q, scanInto(&location.Name), "SELECT coalesce(DATABASE(), '')"); err != nil {
 		return location, err

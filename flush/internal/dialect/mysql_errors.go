@@ -46,8 +46,8 @@ var mysqlColumnErrors = []string{
 	mysqlIncorrectValue, mysqlDataTooLong, mysqlResultOutOfRange, mysqlInvalidJSON,
 }
 
-// lacksCharacter also recognizes such a character in a WHERE argument, which the servers report as a conflict with
-// a COERCIBLE collation.
+// lacksCharacter reports whether a string was rejected because a column's character set can't represent it. For an
+// argument in a WHERE clause, the servers report this as a conflict with a COERCIBLE collation.
 func (mysql) lacksCharacter(err error) bool {
 	return errorContains(err, ",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 ")
 }
@@ -87,7 +87,7 @@ func (mysql) classify(err error, number string) Class {
 		"1317", "1969", "3024": // interrupted, or out of time
 		return Transient
 	}
-	if len(number) < 4 || number[0] == '2' { // of the system, or of the client
+	if len(number) < 4 || number[0] == '2' { // an operating system error, or a client error (2xxx)
 		return Transient
 	}
 	return Unclear // such as a number that a trigger invents
@@ -164,8 +164,8 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	return "a row with a different key has the same values in the unique index " + strings.Join(names, " or ") + ": change one of the two"
 }
 
-// findNamedColumn returns the column that an error names, or nil. A message of the server may be in any
-// language, but the name of the column comes last in quotes.
+// findNamedColumn returns the column that an error names and its index in the plan, or nil. The server's message may
+// be in any language, so it looks for the last quoted column name, as in "Data too long for column 'title' at row 1".
 func findNamedColumn(p *plan, err error, code string) (column *columnInfo, i int) {
 	var own columnError
 	if errors.As(err, &own) {

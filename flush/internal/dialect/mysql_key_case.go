@@ -9,7 +9,13 @@ import (
 // A keyCase builds a CASE expression that maps each key to a result, such as CASE id WHEN ? THEN ? ... END. Unlike
 // a join with a VALUES list, it compares keys using the type and collation of their columns.
 //
-// The server evaluates a CASE linearly for every row, so a long one is nested as a search tree.
+// The server evaluates a CASE linearly for every row, so a long one is nested as a search tree:
+//
+//	CASE WHEN id <= ? THEN CASE id WHEN ? THEN ? ... END
+//	     WHEN id <= ? THEN CASE id WHEN ? THEN ? ... END
+//	     ELSE CASE id WHEN ? THEN ? ... END END
+//
+// Unless the keys are sorted integers, each subtree is selected with id IN (?, ...) instead.
 type keyCase struct {
 	plan        *plan
 	isAscending bool               // the keys are sorted integers, so <= can select a subtree
@@ -18,7 +24,7 @@ type keyCase struct {
 	arguments   []caseArgument
 }
 
-// A caseArgument is the key of a row, or its value.
+// A caseArgument says what to bind at one place in the expression: a row's key, or its new value.
 type caseArgument struct {
 	row     int
 	isValue bool
@@ -36,6 +42,7 @@ func newKeyCase(p *plan, keys int, isAscending bool, result func(n int) string) 
 	return c
 }
 
+// writeTree writes the CASE for the keys from start up to, but not including, end.
 func (c *keyCase) writeTree(start, end int) {
 	if end-start <= maxLeafKeys || len(c.plan.table.Key) > 1 { // the server only binary-searches single-column IN lists
 		c.writeKeys(start, end)
@@ -59,7 +66,7 @@ func (c *keyCase) writeTree(start, end int) {
 func (c *keyCase) writeCondition(start, end int) {
 	if c.isAscending {
 		c.text.WriteString(" WHEN " + c.plan.quotedColumns[0] + " <= ? THEN ")
-		start = end - 1
+		start = end - 1 // only the subtree's largest key is bound
 	} else {
 		c.text.WriteString(" WHEN " + c.plan.matchParents(1, end-start) + " THEN ")
 	}

@@ -36,6 +36,7 @@ func maxExecutionTime(limit time.Duration) string {
 	return "MAX_EXECUTION_TIME(" + strconv.FormatInt(limit.Milliseconds(), 10) + ")"
 }
 
+// writesWait is true for MySQL, where an INSERT, UPDATE or DELETE can't have its own timeout for row locks.
 func (s mysql) writesWait() bool { return !s.isMariaDB }
 
 // reserveTable takes the table's metadata lock for the rest of the transaction, so that later reads can't block on
@@ -79,7 +80,7 @@ func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 		if i == 0 { // only the first lock may wait, and the shuffle gives each foreign key a turn
 			lock = s.lockClause(p, shareLock)
 		}
-		if p.table.Write == Update && p.hasInKey(ref.columns...) { // an upsert checks it even if the row exists
+		if p.table.Write == Update && p.hasInKey(ref.columns...) { // an UPDATE leaves the key alone, so it needs no such lock
 			continue
 		}
 		err := s.lockReferencedRows(ctx, tx, p, ref, rows, lock)
@@ -113,19 +114,19 @@ func (s mysql) lockReferencedRows(ctx context.Context, tx *sql.Tx, p *plan, ref 
 
 // parentKeys returns the distinct values that rows have for a foreign key, encoded for the driver.
 func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
-	positions := p.positionsOf(ref)
-	if slices.Contains(positions, notMapped) {
+	columnIndexes := p.columnIndexesOf(ref)
+	if slices.Contains(columnIndexes, notMapped) {
 		return nil
 	}
 	seen := make(map[string]bool)
 	for _, row := range rows {
 		var key []any
-		for _, i := range positions {
+		for _, i := range columnIndexes {
 			if hasValue(row[i]) {
 				key = append(key, s.encodeArgument(p.codecs[i].encodeValue(row[i])))
 			}
 		}
-		if text := mapKey(key); len(key) == len(positions) && !seen[text] {
+		if text := mapKey(key); len(key) == len(columnIndexes) && !seen[text] {
 			seen[text] = true
 			keys = append(keys, key)
 		}

@@ -16,7 +16,7 @@ import (
 func (s mysql) writeCapacity(p *plan) capacity {
 	const fewArguments = 1500
 	limit := s.session.capacity()
-	if p.hasTrait(writeCode) {
+	if p.hasTrait(writeTrigger) {
 		limit.arguments = min(limit.arguments, fewArguments)
 	}
 	return limit
@@ -54,7 +54,13 @@ func (s mysql) proposedValue(column string) string {
 }
 
 // upsertAssignments returns the list for ON DUPLICATE KEY UPDATE. That clause fires for any unique index, so it could
-// overwrite a row with a different key. One assignment is therefore built to fail unless the keys match.
+// overwrite a row with a different key. One assignment is therefore built to fail unless the keys match. In a
+// versioned table on MariaDB, for example:
+//
+//	name = VALUES(name),
+//	lockkeeper_version = IF(t.id = VALUES(id), VALUES(lockkeeper_version), 'the row of another key')
+//
+// An unversioned table gets the check on its first non-key column, or on the key if no other column is mapped.
 func (s mysql) upsertAssignments(p *plan) string {
 	keyWidth := len(p.table.Key)
 	terms := make([]string, keyWidth)
@@ -79,20 +85,20 @@ func (s mysql) upsertAssignments(p *plan) string {
 
 // overflowUnless returns SQL that evaluates to result if condition is true, and fails otherwise.
 func overflowUnless(condition, result string) string {
-	return "IF(" + largestNumber + " + ((" + condition + ") IS NOT TRUE), " + result + ", NULL)"
+	return "IF(" + maxUnsignedBigint + " + ((" + condition + ") IS NOT TRUE), " + result + ", NULL)"
 }
 
-// largestNumber is the maximum of BIGINT UNSIGNED, so adding 1 overflows.
-const largestNumber = "18446744073709551615"
+// maxUnsignedBigint is the maximum of BIGINT UNSIGNED, so adding 1 overflows.
+const maxUnsignedBigint = "18446744073709551615"
 
 // otherKey is assigned to the version column when an upsert hits a row with a different key. It is not a number,
 // so the server rejects the statement.
 const otherKey = "the row of another key"
 
-// hitOtherKey reports whether an upsert was rejected because of otherKey or largestNumber.
+// hitOtherKey reports whether an upsert was rejected because of otherKey or maxUnsignedBigint.
 func hitOtherKey(err error, code string) bool {
 	if code == mysqlResultOutOfRange {
-		return errorContains(err, largestNumber+" + ")
+		return errorContains(err, maxUnsignedBigint+" + ")
 	}
 	return code == mysqlIncorrectValue && errorContains(err, "'"+otherKey+"'") && errorContains(err, VersionColumn)
 }
@@ -117,9 +123,11 @@ func (s mysql) mergeSQL(p *plan, i int, sent string) string {
 	return s.defaults.mergeSQL(p, i, sent)
 }
 
-// adjustStrategy allows fast paths despite ambiguous keys if every column merges. Two spellings of a key are then
-// either both merged, or detected by a low count. A column without a merge needs the lookup so that the last value
-// wins.
+// adjustStrategy allows the fast paths for ambiguous keys, provided that every column has a merge.
+//
+// Suppose that a batch contains Ann and ann, which share a row. An upsert merges both into that row, which is
+// correct. An UPDATE reports fewer affected rows than were sent, so the writer falls back to a lookup. A column
+// without a merge always needs the lookup, which ensures that the last value wins.
 func (mysql) adjustStrategy(p *plan) {
 	overwrites := slices.ContainsFunc(p.table.Columns, func(c Column) bool { return c.Merge == "" })
 	if !overwrites {
@@ -132,14 +140,15 @@ func (mysql) returnsKey(p *plan) bool {
 	return len(p.table.Key) == 1 && p.columns[0].Type.Kind == value.Int64 && p.codecs[0].enforced.family == integerFamily
 }
 
-func (s mysql) maxMatched(p *plan, lock rowLock) (keys, bytes int) {
+// lookupLimits returns how many keys one lookup may contain, and their maximum total size.
+func (s mysql) lookupLimits(p *plan, lock rowLock) (keys, bytes int) {
 	limit := s.session.capacity()
 	integerKeys := s.returnsKey(p)
 	keys = s.maxKeys(p, lock, integerKeys)
 	if integerKeys {
 		return min(keys, limit.rows(1)), limit.bytes
 	}
-	const copies = 4 // of a key: three in the CASE, and one in the condition
+	const copies = 4 // each key is sent up to three times in the CASE, and once in the WHERE clause
 	return min(keys, limit.rows(copies*len(p.table.Key))), limit.bytes / copies
 }
 
@@ -163,8 +172,8 @@ func (s mysql) maxKeys(p *plan, lock rowLock, areIntegers bool) int {
 	return maxParents
 }
 
-// prefixForKeys is prefixWithLock for a statement that matches the given number of keys. It also returns the table
-// reference. On MariaDB, it forces the index and keeps a long IN list from becoming a subquery.
+// prefixForKeys returns the start of a statement that matches the given number of keys, and the table reference to
+// use in it. For a long list of keys on MariaDB, it forces the index and keeps the IN list from becoming a subquery.
 func (s mysql) prefixForKeys(p *plan, verb string, lock rowLock, keys int) (begin, table string) {
 	if !s.isMariaDB || keys <= maxParents {
 		return s.prefixWithLock(p, verb, lock), p.quotedName
@@ -182,47 +191,73 @@ func (s mysql) updateSQL(p *plan, rows int) string {
 
 func placeholder(int) string { return "?" }
 
-// updateFrom returns an UPDATE in which the expression sent picks each value.
+// updateFrom returns an UPDATE of several rows, in which the CASE expression sent picks each row's new value:
+//
+//	UPDATE t SET name = CASE id WHEN ? THEN ? WHEN ? THEN ? END WHERE id IN (?, ?)
 func (s mysql) updateFrom(p *plan, rows int, sent *keyCase) string {
 	begin, table := s.prefixForKeys(p, "UPDATE", updateLock, rows)
 	set := p.assignments("?", func(i int) string { return s.mergeSQL(p, i, sent.text.String()) })
 	return begin + table + " SET " + set + " WHERE " + p.matchParents(len(p.table.Key), rows)
 }
 
-// updateRows updates many rows per statement, using a keyCase to pick each row's values.
+// An updateLayout describes the arguments and size limits of the statement that updateFrom returns.
+type updateLayout struct {
+	caseColumns     []int // the column index for each CASE; a merge that uses the new value twice has two
+	argumentsPerRow int   // an upper bound, including the WHERE clause
+	maxRows         int
+	maxBytes        int
+}
+
+func (s mysql) layOutUpdate(p *plan, isAscending bool) updateLayout {
+	keyWidth := len(p.table.Key)
+	var caseColumns []int
+	for i := keyWidth; i < len(p.columns); i++ {
+		for range p.columns[i].Merge.CountSent() {
+			caseColumns = append(caseColumns, i)
+		}
+	}
+	cases := len(caseColumns)
+
+	// A nested CASE repeats each key on up to three levels. Sorted integers are selected by range instead, and the
+	// CASE for a composite key isn't nested.
+	keyCopies := 3
+	if isAscending || keyWidth > 1 {
+		keyCopies = 1
+	}
+	caseArguments := cases * (keyCopies*keyWidth + 1) // the copies of the key, and the new value
+	subtreeArguments := (cases + keysPerSubtree - 1) / keysPerSubtree
+	argumentsPerRow := caseArguments + subtreeArguments + keyWidth
+
+	limit := s.writeCapacity(p)
+	return updateLayout{
+		caseColumns:     caseColumns,
+		argumentsPerRow: argumentsPerRow,
+		maxRows:         min(s.maxKeys(p, updateLock, isAscending), limit.rows(argumentsPerRow)),
+		maxBytes:        limit.bytes / (cases*keyCopies + 1),
+	}
+}
+
+// updateRows updates many rows per statement. The arguments are those of each CASE, then the version, and then the
+// keys for the WHERE clause.
 func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
 	keyWidth := len(p.table.Key)
 	width := len(p.columns)
-	var cases []int // the column of each CASE
-	for i := keyWidth; i < width; i++ {
-		for range p.columns[i].Merge.CountSent() {
-			cases = append(cases, i)
-		}
-	}
 	isAscending := p.hasAscendingIntegers(rows)
-	limit := s.writeCapacity(p)
-	copies := 3 // of a key in a CASE, at most
-	if isAscending || keyWidth > 1 {
-		copies = 1
-	}
-	caseArguments := len(cases) * (copies*keyWidth + 1)
-	subtreeArguments := (len(cases) + keysPerSubtree - 1) / keysPerSubtree
-	arguments := caseArguments + subtreeArguments + keyWidth // per row, including the WHERE clause
-	maxRows := min(s.maxKeys(p, updateLock, isAscending), limit.rows(arguments))
-	maxBytes := limit.bytes / (len(cases)*copies + 1)
-	return sumGroups(rows, maxRows, maxBytes, func(rows [][]any) (sql.Result, error) {
+	layout := s.layOutUpdate(p, isAscending)
+	return sumGroups(rows, layout.maxRows, layout.maxBytes, func(rows [][]any) (sql.Result, error) {
 		sent := newKeyCase(p, len(rows), isAscending, placeholder)
 		values := make([]any, 0, len(rows)*width)
-		args := make([]any, 0, len(rows)*arguments+1)
+		args := make([]any, 0, len(rows)*layout.argumentsPerRow+1)
 		for _, row := range rows {
 			values = p.appendWritten(values, row)
 		}
-		for _, i := range cases {
+		for _, i := range layout.caseColumns {
 			args = sent.appendArguments(args, values, width, i)
 		}
 		args = append(args, p.versionArgs(version)...)
 		for n := range rows {
-			args = append(args, values[n*width:][:keyWidth]...)
+			rowStart := n * width
+			args = append(args, values[rowStart:rowStart+keyWidth]...)
 		}
 		text := s.updateFrom(p, len(rows), sent)
 		if sizeOf(rows[0]) > maxStatementBytes {
@@ -232,48 +267,52 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 	})
 }
 
-func (s mysql) deleteSQL(p *plan, width, parents int, except bool) string {
-	return s.statementPrefix(p, "DELETE") + p.fromParents(width, parents, except)
+func (s mysql) deleteSQL(p *plan, width, parents int, excludesVersion bool) string {
+	return s.statementPrefix(p, "DELETE") + p.fromParents(width, parents, excludesVersion)
 }
 
 // deleteRows first locks the rows with a SELECT if the DELETE itself would block on them.
-func (s mysql) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (int64, error) {
+func (s mysql) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (int64, error) {
 	if s.writesWait() {
 		err := forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
-			from := p.fromParents(len(parents[0]), len(parents), except != 0)
+			from := p.fromParents(len(parents[0]), len(parents), excludedVersion != noVersion)
 			text := s.prefixWithLock(p, "SELECT", updateLock) + "1 " + from + s.lockClause(p, updateLock)
-			return query(ctx, tx, ignoreRow, text, appendVersion(p.flattenArguments(parents), except)...)
+			return query(ctx, tx, ignoreRow, text, appendVersion(p.flattenArguments(parents), excludedVersion)...)
 		})
 		if err != nil {
 			return 0, err
 		}
 	}
-	return s.valueLists.deleteRows(ctx, tx, p, parents, except)
+	return s.valueLists.deleteRows(ctx, tx, p, parents, excludedVersion)
 }
 
-func (s mysql) readSQL(p *plan, width, parents int, except bool) string {
-	return s.statementPrefix(p, "SELECT") + list(s.selectedColumns(p)) + " " + p.fromParents(width, parents, except)
+func (s mysql) readSQL(p *plan, width, parents int, excludesVersion bool) string {
+	return s.statementPrefix(p, "SELECT") + list(s.selectedColumns(p)) + " " + p.fromParents(width, parents, excludesVersion)
 }
 
-// selectedColumns returns the expressions that read the columns.
+// selectedColumns returns the select list that reads the plan's columns. Adding 0 makes the server return a number
+// instead of a label or bit string. Casting to BINARY protects dates from conversion by the driver, and text from
+// conversion to the session's character set.
 func (s mysql) selectedColumns(p *plan) []string {
 	names := slices.Clone(p.quotedColumns)
 	for i := range names {
 		codec := s.codecOf(p, i)
 		kind := p.columns[i].Type.Kind
+		readAsNumber := codec.form == asNumber || (codec.byOrdinal && kind.IsNumber())
+		mayLoseCharacters := s.session.narrowCharset && (kind == value.Text || kind == value.JSON)
 		switch {
-		case codec.form == asNumber, codec.byOrdinal && kind.IsNumber():
+		case readAsNumber:
 			names[i] += " + 0"
-		case p.codecs[i].enforced.hasDay(), // a driver would change it
-			s.session.narrowTexts && (kind == value.Text || kind == value.JSON):
+		case p.codecs[i].enforced.hasDate(), mayLoseCharacters:
 			names[i] = "CAST(CONVERT(" + names[i] + " USING utf8mb4) AS BINARY)"
 		}
 	}
 	return names
 }
 
-// listParents compares column by column, because row constructors don't use the index. The server sorts an ENUM by
-// ordinal but compares it as a string, so CONCAT makes both use the string.
+// listParents reads the page of parents that follows after. It uses (a > ?) OR (a = ? AND b > ?), because (a, b) >
+// (?, ?) doesn't use the index. The server sorts an ENUM by ordinal but compares it as a string, so CONCAT makes both
+// use the string.
 func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
 	key := slices.Clone(p.keyColumns(p.table.Parent))
 	for i := range key {
@@ -301,34 +340,41 @@ func (s mysql) lookUpSQL(p *plan, keys int, lock rowLock) string {
 	return text
 }
 
-// buildLookUp builds a lookup query, and the keyCase that yields each key's index, which is nil if the query
-// returns the key itself. shareLock is needed because under REPEATABLE READ, only a locking read sees the latest
-// rows.
+// buildLookUp returns a lookup query, whose first column says which key each row has matched:
+//
+//	SELECT CASE name WHEN ? THEN 0 WHEN ? THEN 1 END, score FROM t WHERE name IN (?, ?)
+//
+// It also returns that CASE expression. An integer key is selected directly, and index is then nil.
 func (s mysql) buildLookUp(p *plan, keys int, lock rowLock) (text string, index *keyCase) {
 	keyWidth := len(p.table.Key)
-	position := p.quotedColumns[0]
+	matchedKey := p.quotedColumns[0]
 	if !s.returnsKey(p) {
 		index = newKeyCase(p, keys, false, strconv.Itoa)
-		position = index.text.String()
+		matchedKey = index.text.String()
 	}
 	begin, table := s.prefixForKeys(p, "SELECT", lock, keys)
-	columns := append([]string{position}, s.selectedColumns(p)[keyWidth:]...)
+	columns := append([]string{matchedKey}, s.selectedColumns(p)[keyWidth:]...)
 	text = begin + list(columns) + " FROM " + table + " WHERE " + p.matchParents(keyWidth, keys) + s.lockClause(p, lock)
 	return text, index
 }
 
+// lockClause returns the clause that makes a SELECT take the lock. MySQL needs NOWAIT to avoid blocking, whereas
+// MariaDB gets a timeout in the statement's prefix. shareLock is needed because under REPEATABLE READ, only a locking
+// read sees the latest rows.
 func (s mysql) lockClause(p *plan, lock rowLock) string {
-	refusesToWait := s.writesWait() && p.limits.lockWait == 0
-	switch {
-	case lock == noLock:
+	needsNoWait := s.writesWait() && p.limits.lockWait == 0
+	switch lock {
+	case noLock:
 		return ""
-	case lock == skipLockedRows:
+	case skipLockedRows:
 		return " FOR UPDATE SKIP LOCKED"
-	case lock == shareLock && refusesToWait:
-		return " FOR SHARE NOWAIT"
-	case lock == shareLock:
+	case shareLock:
+		if needsNoWait {
+			return " FOR SHARE NOWAIT"
+		}
 		return " LOCK IN SHARE MODE"
-	case refusesToWait:
+	}
+	if needsNoWait {
 		return " FOR UPDATE NOWAIT"
 	}
 	return " FOR UPDATE"
@@ -343,8 +389,8 @@ func (s mysql) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any,
 	return query(ctx, q, scan, text, args...)
 }
 
-// listKeys also partitions by whether a value survives CONVERT, which turns unsupported characters into question
-// marks.
+// listKeys groups values by the column's collation. CONVERT turns unsupported characters into question marks, so
+// values that it alters are kept apart from those that it doesn't.
 func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	var args []any
 	selects := make([]string, len(rows))
@@ -363,6 +409,7 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	}, nil
 }
 
+// compareValues selects a single row, with one boolean subquery for each row of want.
 func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	codec := &p.codecs[i]
 	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + p.matchParents(len(p.table.Key), 1) + ")"
@@ -371,7 +418,7 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 		var args []any
 		for _, row := range want {
 			v := s.encodeArgument(codec.encodeValue(row[i]))
-			if text, ok := v.(string); ok && p.codecs[i].enforced.isNumber() && !isNumeral(text) { // the server would take it for 0
+			if text, ok := v.(string); ok && p.codecs[i].enforced.isNumber() && !isNumeral(text) { // the server would convert this text to 0
 				v = nil
 			}
 			args = p.appendArguments(append(args, v), row[:len(p.table.Key)])
@@ -394,13 +441,15 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 	return same, err
 }
 
+// readPositionCapacity returns the size limits for the statements that write checkpoints to lockkeeper_taken.
 func (mysql) readPositionCapacity(ctx context.Context, q Queryer) (capacity, error) {
 	var session mysqlSession
 	err := query(ctx, q, scanInto(&session.maxPacket), "SELECT @@max_allowed_packet LIMIT 1")
 	return session.capacity(), err
 }
 
-// updatePositions finds each slot's index with INTERVAL, which uses a binary search if the slots are literals.
+// updatePositions returns an UPDATE of several checkpoints. For slots 3 and 8, it picks each row's position with
+// ELT(INTERVAL(slot,3,8), ?, ?). INTERVAL finds the slot's index, using a binary search if the slots are literals.
 func (mysql) updatePositions(moves [][]any) (text string, args []any) {
 	slots := slotList(moves)
 	bySlot := "ELT(INTERVAL(slot," + slots + "), " + repeated("?", len(moves)) + ")"

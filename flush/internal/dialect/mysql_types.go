@@ -32,7 +32,7 @@ const (
 	asText        // a number as text: JSON needs one, and a text key would be compared with rounded numbers, without its index
 )
 
-// encodeValue implements columnCodec.encode.
+// encodeValue converts a value to the form in which its column expects it.
 func (c mysqlCodec) encodeValue(v any) any {
 	if c.byOrdinal {
 		if position, err := (value.Type{Kind: value.Uint64}).Convert(value.Spell(v), value.Rules{}); err == nil {
@@ -44,7 +44,7 @@ func (c mysqlCodec) encodeValue(v any) any {
 		return value.Spell(v)
 	case asLabel:
 		parts := strings.Split(fmt.Sprint(v), ",")
-		if c.isSet { // a SET has its labels in its own order
+		if c.isSet { // a SET stores its labels in the order of their declaration
 			slices.SortStableFunc(parts, func(a, b string) int { return slices.Index(c.labels, a) - slices.Index(c.labels, b) })
 		}
 		return strings.Join(parts, ",")
@@ -74,7 +74,7 @@ func (mysql) checkTable(t *Table) error {
 	for _, c := range t.Key {
 		bytes += mysqlIndexBytes(c.Type.Kind)
 	}
-	if bytes > maxIndexBytes && !t.KeepsRows { // such a table may have shorter columns, or no index
+	if bytes > maxIndexBytes && !t.KeepsRows { // with KeepsRows, the actual columns may be shorter or unindexed
 		return fmt.Errorf("the key can take %d bytes, but an index is limited to %d: use at most three text columns", bytes, maxIndexBytes)
 	}
 	return nil
@@ -140,14 +140,14 @@ func (s mysql) columnType(t value.Type, inKey bool) string {
 	return text + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation()
 }
 
-// maxOffset is the largest offset that MariaDB takes for a zone.
+// maxOffset is the largest UTC offset that MariaDB accepts for time_zone.
 const maxOffset = 13 * time.Hour
 
 func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
 	t := c.Type
 	base, size, _ := splitType(strings.ToLower(dbColumn.typ))
-	native, betterType := s.chooseConversion(t, dbColumn, base)
-	codec := columnCodec{betterType: betterType, isZoned: base == "timestamp", trimsSpaces: inKey && base == "char"}
+	native, suggestedType := s.chooseConversion(t, dbColumn, base)
+	codec := columnCodec{suggestedType: suggestedType, isZoned: base == "timestamp", trimsSpaces: inKey && base == "char"}
 	codec.storesInstants = codec.isZoned
 	codec.needsUTC = codec.isZoned && (t.Kind != value.Timestamp || info.localZone.offset > maxOffset)
 	if base == "varchar" {
@@ -247,7 +247,7 @@ func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
 		return fmt.Sprintf("%s = CAST(? AS DECIMAL(65,%d))", column, scale)
 	case "float", "double":
 		tolerance := "0"
-		if base == "float" { // it has 24 bits
+		if base == "float" { // a FLOAT has 24 bits of precision
 			tolerance = "ABS(" + column + ") * 6e-8"
 		}
 		if size >= 0 {
@@ -266,7 +266,7 @@ func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
 
 // chooseConversion returns the form in which values are sent. If the column accepts no value, it also returns
 // the type that the mapping should have. The server itself converts most texts and numbers.
-func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (codec mysqlCodec, betterType string) {
+func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (codec mysqlCodec, suggestedType string) {
 	isTime := t.Kind == value.Timestamp || t.Kind == value.Date
 	switch base {
 	case "enum", "set":
@@ -297,14 +297,14 @@ func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (codec m
 		if isTime || t.Kind == value.UUID {
 			return mysqlCodec{}, "float64"
 		}
-		if base == "float" && t.Kind == value.Float64 { // as text it has 6 digits
+		if base == "float" && t.Kind == value.Float64 { // reading it as text would return only 6 digits
 			return mysqlCodec{form: asNumber}, ""
 		}
 	case "date", "datetime", "timestamp":
 		if t.Kind == value.Bool || t.Kind == value.UUID {
 			return mysqlCodec{}, "text"
 		}
-	case "json": // of MySQL: MariaDB's is text
+	case "json": // only on MySQL, because MariaDB reports JSON columns as longtext
 		switch {
 		case t.Kind.IsNumber():
 			return mysqlCodec{form: asText}, ""

@@ -17,9 +17,9 @@ import (
 type mysqlBinding struct {
 	mysql
 	user         *Statements
-	settings     [][]string // of each statement, without those for locks
-	texts        []string
-	waitingTexts []string // the same statements, if they may wait for a row
+	settings     [][]string // the settings for each statement, excluding lock timeouts
+	texts        []string   // the SQL of each statement, with the shortest lock timeouts
+	waitingTexts []string   // the same statements, if they may wait for a row
 }
 
 func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements, _ binding) (_ binding, err error) {
@@ -34,7 +34,8 @@ func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements,
 	return b, nil
 }
 
-// bindText returns the text of the next statement, and notes its settings.
+// bindText checks a statement, returns its SQL, and appends its settings to b.settings. It must be called for the
+// statements in order.
 func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, stmt *usersql.Statement) (text string, err error) {
 	written, _ := findTables(stmt)
 	for _, t := range written {
@@ -54,6 +55,7 @@ func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, stmt *usersql.St
 	return b.render(stmt, slices.Concat(settings, b.waitSettings(0))), nil
 }
 
+// render returns a statement's SQL with the settings applied, and with a placeholder for each :name.
 func (b *mysqlBinding) render(stmt *usersql.Statement, settings []string) string {
 	prefix, hint := b.formatSettings(settings)
 	hinted := usersql.Statement{Tokens: slices.Clone(stmt.Tokens)}
@@ -89,16 +91,16 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *user
 	if session.mode != "" {
 		settings = append(settings, "sql_mode = '"+session.mode+"'")
 	}
-	if !session.otherZone && serverZone == "+00:00" {
+	if !session.nonUTCZone && serverZone == "+00:00" {
 		return settings, nil
 	}
 	needsUTC, err := b.needsUTC(ctx, q, stmt)
 	if err != nil {
 		return nil, err
 	}
-	if needsUTC && session.otherZone {
+	if needsUTC && session.nonUTCZone {
 		settings = append(settings, "time_zone = '+00:00'")
-	} else if !needsUTC && !session.otherZone {
+	} else if !needsUTC && !session.nonUTCZone {
 		settings = append(settings, "time_zone = '"+serverZone+"'")
 	}
 	return settings, nil
@@ -113,14 +115,14 @@ func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, stmt *usersql.St
 	if !hasUTCParam {
 		return false, nil
 	}
-	reader, err := b.findZonedReader(ctx, q, stmt)
+	reader, err := b.findSessionZoneUse(ctx, q, stmt)
 	if err != nil {
 		return false, err
 	}
 	return reader != "" || stmt.At(stmt.Verb).Is("SELECT"), nil // a SELECT writes through a function
 }
 
-func (mysql) findZonedReader(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error) {
+func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error) {
 	if stmt.Has("UNIX_TIMESTAMP") {
 		return "UNIX_TIMESTAMP", nil
 	}
@@ -152,7 +154,7 @@ func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 // entry is starving. InnoDB detects deadlocks immediately, and may pick the application's transaction as the
 // victim.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
-	if len(rows) >= minBlockRows && b.supportsBlocks() {
+	if len(rows) >= minCombinedRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)
 	}
 	if !locking.MayWait {
@@ -182,10 +184,11 @@ func (b *mysqlBinding) runRowByRow(ctx context.Context, tx *sql.Tx, texts []stri
 	return r.withPrepared(ctx, texts, func() error { return r.runRowByRow(ctx, rows, r.execStatement) })
 }
 
-// maxBlockStatements limits a block. The server needs memory for each statement, and as long to prepare it as to run it.
+// maxBlockStatements limits the size of a block, which is a single request that runs the statements for many rows.
+// Each statement in it uses server memory, and takes as long to prepare as to run.
 const maxBlockStatements = 1000
 
-// runBlocks sends many rows at a time. A row that fills a block by itself is sent without one.
+// runBlocks sends the rows in as few blocks as the limits allow. A group of just one row uses the plain statements.
 func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
 	defer r.closePrepared()
@@ -273,11 +276,13 @@ func fillsAllColumns(s *usersql.Statement) bool {
 
 // findTables returns the tables that a statement may write to, and all that it names. Both lists can have
 // further names, such as aliases.
+//
+// For UPDATE a JOIN b ON ... SET x = (SELECT y FROM c), written has a and b, and named also has c.
 func findTables(s *usersql.Statement) (written, named []usersql.TableName) {
 	modifiers := []string{"LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "INTO", "FROM"}
 	verb := s.At(s.Verb)
-	inTargets := false
-	subqueryDepth := 0
+	inTargets := false // the token is in the part of the statement that lists the tables to write
+	subqueryDepth := 0 // the depth of the outermost enclosing subquery, or 0 outside subqueries
 	for i, t := range s.Tokens {
 		switch {
 		case i == s.Verb:

@@ -12,15 +12,15 @@ import (
 type Outline struct {
 	Columns []OutlineColumn
 	Primary []string   // the columns of the primary key
-	Unique  [][]string // those of the other unique indexes
+	Unique  [][]string // the columns of each of the other unique indexes
 }
 
 // An OutlineColumn is a column of an Outline.
 type OutlineColumn struct {
 	Name       string
 	Declared   string     // the type, as the database writes it
-	Type       value.Type // the nearest type of a mapping; the zero Type if the column takes any
-	IsComputed bool       // the database alone sets it
+	Type       value.Type // the closest mapping type, or the zero Type if the column accepts any
+	IsComputed bool       // it is a generated column, or GENERATED ALWAYS AS IDENTITY
 	IsRequired bool       // each new row has to set it
 	HasDefault bool       // the database fills it in a new row
 }

@@ -15,9 +15,9 @@ const (
 	parkedColumns = "job, id, part, size, waits, " + parkedTexts + ", parked_at"
 
 	maxPartBytes   = 64 << 10
-	maxParkBytes   = 256 << 10 // of one statement, which then fits a server's limit of 1 MiB
-	maxParkRows    = 50        // of one statement
-	maxListedValue = 1025
+	maxParkBytes   = 256 << 10 // per INSERT, to stay within a server limit of 1 MiB
+	maxParkRows    = 50        // per INSERT
+	maxListedValue = 1025      // the bytes of a value that ListParked returns
 )
 
 // A ParkedEntry was consumed from Redis and then rejected, so lockkeeper_parked has its only copy.
@@ -26,10 +26,10 @@ type ParkedEntry struct {
 
 	Mapping, Kind, Key, Name, Value, Column, Reason, Code string
 
-	Waits bool
+	Waits bool // the entry is waiting for an automatic retry
 }
 
-// texts returns the fields for the columns parkedTexts.
+// texts returns pointers to the entry's string fields, in the order of the columns in parkedTexts.
 func (e *ParkedEntry) texts() []*string {
 	return []*string{&e.Mapping, &e.Kind, &e.Key, &e.Name, &e.Value, &e.Column, &e.Reason, &e.Code}
 }
@@ -47,7 +47,8 @@ func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries [
 	})
 }
 
-// appendParts appends the rows of an entry, without the time.
+// appendParts splits an entry into rows of lockkeeper_parked, and appends them to parts. Each row has a value for all
+// of parkedColumns except parked_at, which the database computes.
 func appendParts(s server, parts [][]any, job string, e ParkedEntry) [][]any {
 	total := 0
 	waits := 0

@@ -9,7 +9,8 @@ import (
 	"strconv"
 )
 
-// ReadPositions returns the position of each slot of a job that has one.
+// ReadPositions returns a job's checkpoints from lockkeeper_taken, by hash slot. A slot's position records which of
+// its staged entries have been committed.
 func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int]string, error) {
 	text := db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?" + unlimited)
 	positions, err := queryMap[int, string](ctx, q, text, db.server.encodeBytes(job))
@@ -23,7 +24,7 @@ type Move struct {
 	From, To string
 }
 
-// The indexes of the values in a move.
+// A Move is passed to the server as a row, so that forEachGroup can batch it. These are the indexes of its values.
 const (
 	moveJob = iota
 	moveSlot
@@ -65,7 +66,8 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 	return wrapError("insert into lockkeeper_taken", err)
 }
 
-// capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a cluster.
+// capacityFor returns the size limits for the statements that apply moves. It only queries the database if there are
+// many moves, as with Redis Cluster.
 func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacity, error) {
 	if len(moves) <= maxIDsPerStatement {
 		return capacity{arguments: maxIDsPerStatement * moveWidth, bytes: maxStatementBytes}, nil

@@ -16,7 +16,8 @@ import (
 // but both sides hold several copies.
 const maxArrayBytes = 8 << 20
 
-// encodeArrays returns the rows' values as one array per column, in PostgreSQL's notation.
+// encodeArrays transposes rows into one PostgreSQL array literal per column. For example, the rows (1, "a") and (2,
+// nil) become {1,2} and {"a",NULL}.
 func encodeArrays(columns []Column, rows [][]any) ([]any, error) {
 	args := make([]any, len(columns), len(columns)+1)
 	b := make([]byte, 0, 64*len(rows)) // reused for each column
@@ -128,7 +129,8 @@ func execArrays(ctx context.Context, tx *sql.Tx, text string, columns []Column, 
 	})
 }
 
-// queryArrays is execArrays for a query. It sends all rows at once.
+// queryArrays runs a query whose arguments are an array for each of columns, followed by tail. Unlike execArrays, it
+// never splits the rows over several statements.
 func queryArrays(ctx context.Context, q Queryer, scan func(*sql.Rows) error, text string, columns []Column, rows [][]any, tail ...any) error {
 	args, err := encodeArrays(columns, rows)
 	if err != nil {

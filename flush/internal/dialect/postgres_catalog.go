@@ -11,7 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// readColumns reads the catalogs, which find a table along the search path.
+// readColumns loads the table's columns, resolving its name through the search path. The recursive subquery follows
+// domains down to their base type.
 func (postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
@@ -44,7 +45,7 @@ FROM pg_attribute a JOIN pg_class r ON r.oid = a.attrelid JOIN pg_type t ON t.oi
 WHERE a.attrelid = to_regclass($1::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`, info.quotedName)
 }
 
-// readIndexes finds only those that ON CONFLICT can use.
+// readIndexes loads the unique indexes that ON CONFLICT can use, which excludes invalid, deferrable and partial ones.
 func (postgres) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	return query(ctx, q, info.scanIndexed, `SELECT c.relname::text, coalesce(a.attname::text, ''), i.indisprimary
 FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
@@ -64,7 +65,8 @@ WHERE c.conrelid = to_regclass($1::text) AND c.contype = 'f'
   AND NOT EXISTS (SELECT FROM pg_constraint o WHERE o.oid = c.conparentid AND o.conrelid = c.conrelid) ORDER BY c.conname, k.n`, []any{info.quotedName}
 }
 
-// readZone needs a transaction. For set_config, NULL stands for the default.
+// readZone returns the session's default time zone. It resets the zone by setting it to NULL, which returns the
+// default, and then switches back to UTC. q must be a transaction.
 func (postgres) readZone(ctx context.Context, q Queryer) (zone localZone, err error) {
 	err = query(ctx, q, scanInto(&zone.name, new(string)), "SELECT set_config('TimeZone', NULL, true), set_config('TimeZone', 'UTC', true)")
 	return zone, err

@@ -23,7 +23,8 @@ func (s postgres) lacksCharacter(err error) bool {
 	return s.guessCode(err) == "22P05" // untranslatable_character
 }
 
-// classify uses the class of a SQLSTATE, and the whole SQLSTATE where that differs.
+// classify checks for a few specific SQLSTATEs, and otherwise decides by the first two characters, which give the
+// class.
 func (postgres) classify(err error, state string) Class {
 	switch state {
 	case "42501": // insufficient_privilege
@@ -72,7 +73,8 @@ func deniesRow(err error) bool {
 	return routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" || errorContains(err, "violates row-level security")
 }
 
-// errorField returns a field of an error of pgx or lib/pq, or "".
+// errorField returns a field of a pgx or lib/pq error, or "". It uses reflection because this package imports no
+// driver.
 func errorField(err error, name string) string {
 	for ; err != nil; err = errors.Unwrap(err) {
 		if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct && v.FieldByName(name).IsValid() {

@@ -12,8 +12,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// insertSQL unnests the arrays in the SELECT list. In FROM, the server would store all rows
-// before it inserts the first one.
+// insertSQL returns an INSERT that takes one array per column:
+//
+//	INSERT INTO t (id, name) SELECT unnest($1::bigint[]), unnest($2::text[])
+//
+// If the arrays were unnested in FROM, the server would materialize all rows before inserting the first.
 func (s postgres) insertSQL(p *plan, _ int, existing onConflict) string {
 	overriding := ""
 	if p.setsIdentity {
@@ -40,6 +43,11 @@ func (s postgres) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]
 	return execArrays(ctx, tx, s.insertSQL(p, 0, existing), p.columns, rows, p.versionArgs(version))
 }
 
+// updateSQL returns an UPDATE that joins the table to one array per column:
+//
+//	UPDATE t SET name = lockkeeper_new.c1
+//	FROM unnest($1::bigint[], $2::text[]) WITH ORDINALITY AS lockkeeper_new(c0, c1, n)
+//	WHERE t.id = lockkeeper_new.c0
 func (s postgres) updateSQL(p *plan, _ int) string {
 	from, match := s.sentRows(p, len(p.columns))
 	set := p.assignments(bigintParameter(len(p.columns)+1), func(i int) string {
@@ -52,7 +60,7 @@ func (s postgres) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]
 	return execArrays(ctx, tx, s.updateSQL(p, 0), p.columns, rows, p.versionArgs(version))
 }
 
-// mergeSQL computes with money as with a number.
+// mergeSQL returns the expression that merges sent into column i. It casts money to numeric before computing with it.
 func (s postgres) mergeSQL(p *plan, i int, sent string) string {
 	stored := p.qualifiedColumn(i)
 	merge := p.columns[i].Merge
@@ -63,20 +71,20 @@ func (s postgres) mergeSQL(p *plan, i int, sent string) string {
 	return merge.SQL(stored, sent)
 }
 
-// deleteSQL uses = ANY for one column, so the planner never reads the whole table. It may do
-// that for a join with a table without statistics.
-func (s postgres) deleteSQL(p *plan, width, _ int, except bool) string {
+// deleteSQL returns a DELETE for the rows of several parents. A single-column parent is matched with = ANY instead of
+// a join, for which the planner may scan the whole table if it has no statistics.
+func (s postgres) deleteSQL(p *plan, width, _ int, excludesVersion bool) string {
 	text := "DELETE FROM " + p.quotedName
 	if width > 1 {
 		text += " USING " + s.unnest(p, width)
 	}
-	return text + s.whereParents(p, width, except)
+	return text + s.whereParents(p, width, excludesVersion)
 }
 
-func (s postgres) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {
+func (s postgres) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (count int64, err error) {
 	width := len(parents[0])
-	text := s.deleteSQL(p, width, 0, except != 0)
-	return execArrays(ctx, tx, text, p.columns[:width], parents, appendVersion(nil, except))
+	text := s.deleteSQL(p, width, 0, excludedVersion != noVersion)
+	return execArrays(ctx, tx, text, p.columns[:width], parents, appendVersion(nil, excludedVersion))
 }
 
 // deletePolicyQuery returns the condition under which the row policies let this user delete a row, or no row if no
@@ -91,7 +99,7 @@ HAVING row_security_active(to_regclass($1::text))
 
 // findUndeletable evaluates the policies' condition, because a low row count could also come from a soft-delete
 // trigger. It ignores rows that this transaction has modified, since those did reach such a trigger.
-func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64) (row []any, err error) {
+func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64) (row []any, err error) {
 	var policy string
 	err = query(ctx, q, scanInto(&policy), deletePolicyQuery, p.quotedName)
 	if err != nil {
@@ -103,27 +111,27 @@ func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, paren
 	width := len(parents[0])
 	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName +
 		" WHERE (" + list(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.unnest(p, width) + ") AND age(xmin) > 0 AND (" + policy + ") IS NOT TRUE" +
-		p.exceptVersion(except != 0, bigintParameter(width+1)) + " LIMIT 1"
+		p.exceptVersion(excludedVersion != noVersion, bigintParameter(width+1)) + " LIMIT 1"
 	err = queryArrays(ctx, q, func(rows *sql.Rows) (err error) {
 		row, err = p.scanRow(rows, len(p.columns))
 		return err
-	}, text, p.columns[:width], parents, appendVersion(nil, except)...)
+	}, text, p.columns[:width], parents, appendVersion(nil, excludedVersion)...)
 	return row, err
 }
 
-func (s postgres) readSQL(p *plan, width, _ int, except bool) string {
+func (s postgres) readSQL(p *plan, width, _ int, excludesVersion bool) string {
 	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName
 	if width > 1 {
 		text += ", " + s.unnest(p, width)
 	}
-	return text + s.whereParents(p, width, except)
+	return text + s.whereParents(p, width, excludesVersion)
 }
 
-func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, scan func(*sql.Rows) error) error {
+func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error) error {
 	width := len(parents[0])
-	text := s.readSQL(p, width, 0, except != 0)
+	text := s.readSQL(p, width, 0, excludedVersion != noVersion)
 	return forEachGroup(parents, len(parents), maxArrayBytes, func(parents [][]any) error {
-		return queryArrays(ctx, q, scan, text, p.columns[:width], parents, appendVersion(nil, except)...)
+		return queryArrays(ctx, q, scan, text, p.columns[:width], parents, appendVersion(nil, excludedVersion)...)
 	})
 }
 
@@ -149,7 +157,7 @@ func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []a
 	return query(ctx, q, scan, text, append(args, limit)...)
 }
 
-func (postgres) maxMatched(*plan, rowLock) (keys, bytes int) {
+func (postgres) lookupLimits(*plan, rowLock) (keys, bytes int) {
 	return math.MaxInt, maxStatementBytes / 2
 }
 
@@ -209,8 +217,9 @@ func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, 
 	return queryColumn[bool](ctx, q, text, args...)
 }
 
-// whereParents returns the condition for the parents in the first arrays.
-func (s postgres) whereParents(p *plan, width int, except bool) string {
+// whereParents returns the WHERE clause that matches the parents, which are passed as the first width arrays. If
+// width is more than 1, the statement must also include the FROM item from unnest.
+func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string {
 	terms := make([]string, width)
 	for i := range terms {
 		terms[i] = p.qualifiedColumn(i) + " = u." + p.quotedColumns[i]
@@ -218,7 +227,7 @@ func (s postgres) whereParents(p *plan, width int, except bool) string {
 	if width == 1 {
 		terms[0] = p.qualifiedColumn(0) + " = ANY (" + s.arrayParameters(p, 1)[0] + ")"
 	}
-	return " WHERE " + strings.Join(terms, " AND ") + p.exceptVersion(except, bigintParameter(width+1))
+	return " WHERE " + strings.Join(terms, " AND ") + p.exceptVersion(excludesVersion, bigintParameter(width+1))
 }
 
 // sentRows returns a FROM item that unnests the first width arrays as lockkeeper_new(c0, c1, ..., n), where n is
@@ -243,7 +252,7 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 	return "unnest(" + list(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + list(names) + ", n)", strings.Join(terms, " AND ")
 }
 
-// unnest makes rows of the arrays of the first columns.
+// unnest returns a FROM item for the first width arrays, such as unnest($1::bigint[], $2::text[]) AS u(id, name).
 func (s postgres) unnest(p *plan, width int) string {
 	return "unnest(" + list(s.arrayParameters(p, width)) + ") AS u(" + list(p.quotedColumns[:width]) + ")"
 }
@@ -264,7 +273,7 @@ func (s postgres) arrayParameters(p *plan, width int) []string {
 	return params
 }
 
-// parameter returns the parameter of a column, with its type.
+// parameter returns the typed placeholder for column i, such as $1::bigint.
 func (s postgres) parameter(p *plan, i int) string {
 	return "$" + strconv.Itoa(i+1) + "::" + s.sentType(p, i)
 }
@@ -304,12 +313,12 @@ func (postgres) insertPositions(moves [][]any) (text string, args []any) {
 	return text, []any{moves[0][moveJob], positionsBySlot(moves, moveTo)}
 }
 
-// positionsBySlot returns an object of JSON with the i-th value of each move.
-func positionsBySlot(moves [][]any, i int) string {
+// positionsBySlot returns a JSON object that maps each slot to a position. field is moveFrom or moveTo.
+func positionsBySlot(moves [][]any, field int) string {
 	var b []byte
 	for _, m := range moves {
 		b = strconv.AppendInt(append(b, `,"`...), m[moveSlot].(int64), 10)
-		b = appendQuoted(append(b, `":`...), m[i].(string))
+		b = appendQuoted(append(b, `":`...), m[field].(string))
 	}
 	return "{" + string(b[1:]) + "}"
 }

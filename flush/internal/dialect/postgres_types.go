@@ -10,7 +10,7 @@ import (
 
 // A postgresType is a column's type, or the underlying type of its domain. It is stored in columnInfo.native.
 type postgresType struct {
-	full     string // with its length
+	full     string // including the length, as in character varying(20)
 	base     string // without the length, so that a cast doesn't truncate and the column rejects long values
 	category string // its typcategory
 	isCustom bool   // it is an enum, or comes from an extension
@@ -45,7 +45,7 @@ type postgresCodec struct {
 	cast        string // the type to which values are cast
 	validKeySQL string // a condition that the key v is valid for that type, or "" if every key is
 	utc         bool   // the column has no time zone
-	money       bool   // a number is read from a column of the type money, without the currency
+	money       bool   // the column has type money, and is read as a plain number
 }
 
 // convert returns SQL that converts a sent value to the column's type.
@@ -92,8 +92,8 @@ func (s postgres) sentType(p *plan, i int) string {
 	return postgresSentTypes[p.columns[i].Type.Kind]
 }
 
-// columnType sorts text keys by their bytes. This is faster, and no change of the system's
-// collation can break their index.
+// columnType returns the type for a new column. Text keys use the C collation, which is faster, and keeps their index
+// valid when the operating system's collation rules change.
 func (s postgres) columnType(t value.Type, inKey bool) string {
 	switch {
 	case t.Kind == value.Text && inKey:
@@ -108,9 +108,9 @@ func (s postgres) columnType(t value.Type, inKey bool) string {
 
 func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
 	typ := dbColumn.native.(postgresType)
-	native, betterType := s.chooseConversion(c.Type, typ, inKey)
+	native, suggestedType := s.chooseConversion(c.Type, typ, inKey)
 	codec := columnCodec{
-		betterType:     betterType,
+		suggestedType:  suggestedType,
 		equalSQL:       s.comparisonSQL(c.Type, typ, "t."+s.quote(dbColumn.name), native.convert("u.want")),
 		storesInstants: !native.utc,
 		needsUTC:       !native.utc && isConvertedInZone(c.Type.Kind, typ),
@@ -149,7 +149,7 @@ func (s postgres) comparisonSQL(t value.Type, c postgresType, column, want strin
 
 // chooseConversion returns how values are sent and read. If the column accepts no value, it also returns the
 // type that the mapping should have.
-func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (codec postgresCodec, betterType string) {
+func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (codec postgresCodec, suggestedType string) {
 	sentAsText := postgresCodec{sendAsText: true, cast: c.base, readAsText: c.needsTextCast()}
 	if inKey && c.category == enumCategory {
 		sentAsText.validKeySQL = "v = ANY (enum_range(NULL::" + c.base + ")::text[])"

@@ -20,7 +20,8 @@ type postgresBinding struct {
 	texts []string
 	casts []castChoice
 
-	// loop is the last result of buildLoop, if each parameter has a cast. Its types then do not depend on the tables.
+	// loop caches the result of buildLoop. It is only set if every parameter has a cast, because an inferred type
+	// can change when a table is altered.
 	loop atomic.Pointer[string]
 }
 
@@ -40,7 +41,7 @@ func (s postgres) bindStatements(ctx context.Context, tx preparer, user *Stateme
 	return b, nil
 }
 
-// What a plan says about the default of a serial column, and about a write through postgres_fdw.
+// These match the output of EXPLAIN for a serial column's default, and for a write through postgres_fdw.
 var (
 	plannedSequence = regexp.MustCompile(`nextval\('((?:[^']|'')+)'::regclass\)`)
 	plannedRemote   = regexp.MustCompile(`Remote SQL: (INSERT|UPDATE|DELETE) `)
@@ -74,7 +75,8 @@ func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
 	return nil
 }
 
-// readPlan returns the plan for parameters that are NULL, or "" if a domain or a function rejects that.
+// readPlan returns the output of EXPLAIN for statement i, with NULL for every parameter. It returns "" if a domain or
+// a function rejects NULL.
 func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (string, error) {
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT lockkeeper_plan"); err != nil {
 		return "", err
@@ -90,12 +92,13 @@ func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (stri
 	return "", err
 }
 
+// run executes the statements for each row. A large batch runs in a PL/pgSQL loop if possible, to save round trips.
 func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ Locking) (err error) {
 	r := &postgresRun{
 		statementRun: statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument},
 		casts:        b.casts,
 	}
-	mayLoop := len(rows) >= minBlockRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
+	mayLoop := len(rows) >= minCombinedRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
 	if loop := b.loop.Load(); loop != nil && mayLoop {
 		if err := r.runLoops(ctx, *loop, rows); err != nil {
 			b.loop.Store(nil)
@@ -170,7 +173,8 @@ func (r *postgresRun) staysInUTC() bool {
 	})
 }
 
-// execWithNumerics is execStatement, with other casts for the numbers that a bigint can't hold.
+// execWithNumerics runs statement i for one row. If the row has a number that is too large for a bigint, it prepares
+// a separate statement that casts this parameter to numeric.
 func (r *postgresRun) execWithNumerics(ctx context.Context, i int, row, args []any) error {
 	if !exceedsBigint(row) {
 		return r.execStatement(ctx, i, row, args)

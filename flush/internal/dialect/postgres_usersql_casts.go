@@ -68,8 +68,8 @@ func possibleCasts(param Column) []string {
 // A castChoice has a cast for each parameter of a statement.
 type castChoice []string
 
-// renderWithCasts returns a statement's SQL with each parameter written as prefix, number and cast. Casts are padded to
-// width.
+// renderWithCasts returns a statement's SQL with numbered parameters. With the prefix "$", for example, id = :id
+// becomes id = ($1::bigint). Each cast is padded with spaces to width, which may be 0.
 func renderWithCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
 	n := 0
 	return s.Rewrite(func(int, usersql.Token) string {
@@ -84,12 +84,12 @@ type castSearch struct {
 	tx        preparer
 	tag       tag
 	statement *usersql.Statement
-	possible  [][]string
+	possible  [][]string // the candidate casts for each parameter
 	casts     castChoice
-	seen      map[string]bool // errors, with their positions
+	seen      map[string]bool // the errors so far, identified by message and position in the SQL
 }
 
-var namedParameter = regexp.MustCompile(`\B\$\d+`)
+var parameterInError = regexp.MustCompile(`\B\$\d+`)
 
 // tryCasts leaves working casts in c.casts. If it finds none, it returns the error for the casts that it started
 // with.
@@ -108,7 +108,7 @@ func (c *castSearch) tryCasts(ctx context.Context) error {
 		return rejection
 	}
 	c.seen[identity] = true
-	named := namedParameter.FindString(rejection.Error())
+	named := parameterInError.FindString(rejection.Error())
 	for i, current := range c.casts {
 		if named != "" && named != fmt.Sprint("$", i+1) {
 			continue

@@ -15,6 +15,13 @@ import (
 // buildLoop returns a DO block that runs the statements for many rows, or "" if PL/pgSQL can't do that. Each parameter
 // becomes a variable of the same type. A block takes no arguments, so it reads them from settings of the transaction.
 // It changes the time zone and restores the settings as runRows does.
+//
+// The core of the block looks like this:
+//
+//	FOR lockkeeper_row IN SELECT unnest(current_setting('lockkeeper.v0')::text[]) AS v0 LOOP
+//	  DECLARE lockkeeper_1 bigint := lockkeeper_row.v0;
+//	  BEGIN DELETE FROM t WHERE id = (lockkeeper_1::bigint); END;
+//	END LOOP;
 func (r *postgresRun) buildLoop(ctx context.Context) (string, error) {
 	var body strings.Builder
 	for i, stmt := range r.parsed {
@@ -88,7 +95,8 @@ func (r *postgresRun) runLoops(ctx context.Context, loop string, rows [][]any) e
 	return forEachGroup(rows, len(rows), maxArrayBytes, func(rows [][]any) error { return r.runLoop(ctx, loop, rows) })
 }
 
-// runLoop binds an array of each value to its setting, and runs the block.
+// runLoop stores the values of each parameter as an array in the settings lockkeeper.v0, lockkeeper.v1 and so on, and
+// then runs the DO block that reads them.
 func (r *postgresRun) runLoop(ctx context.Context, loop string, rows [][]any) error {
 	settings := make([]string, len(r.params))
 	args := make([]any, len(r.params))

@@ -52,7 +52,8 @@ func isPrepared(ctx context.Context, tx Queryer, part string) (found bool, err e
 	return found, err
 }
 
-// namedObjects lists the columns, functions and types that a statement with some names can mean.
+// namedObjects takes an array of identifiers, and lists the functions, types and table columns that they could refer
+// to.
 const namedObjects = `WITH named AS (SELECT unnest($1::text::name[]) AS name),
   schemas AS (SELECT oid FROM pg_namespace WHERE nspname = ANY (current_schemas(true)) OR nspname IN (SELECT name FROM named))
 SELECT concat_ws(' ', attrelid, attname, atttypid) FROM named JOIN pg_class c ON relname = name JOIN pg_attribute ON attrelid = c.oid
@@ -61,7 +62,8 @@ UNION SELECT p.oid::text FROM named JOIN pg_proc p ON proname = name WHERE prona
 UNION SELECT t.oid::text FROM named JOIN pg_type t ON typname = name WHERE typnamespace IN (SELECT oid FROM schemas)
 ORDER BY 1`
 
-// readSchemaTag returns the tag for a pooler that keeps statements.
+// readSchemaTag returns a tag that changes whenever the statements' parameter types could change. It hashes the
+// schema objects that match any identifier in the statements.
 func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statement) (tag, error) {
 	names := []byte("{NULL")
 	for _, stmt := range statements {

@@ -12,8 +12,8 @@ import (
 
 // combinedRows have one row for each key, sorted by key.
 type combinedRows struct {
-	rows      [][]any
-	positions []int // for each input row, the index of its combined row
+	rows    [][]any
+	indexes []int // for each input row, the index of its combined row
 }
 
 // sortKeys returns the indexes of keys in sorted order. Equal keys stay in arrival order.
@@ -35,10 +35,11 @@ func (p *plan) compareKeys(a, b []any) int {
 	return 0
 }
 
-// combineRows merges the rows whose entries in keys are equal. It does not modify its input.
+// combineRows merges the rows that have the same key, and sorts them. keys[n] is the key by which rows[n] is grouped:
+// either the row itself, or the result of unifyKeys. It does not modify its input.
 func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
 	order := p.sortKeys(keys)
-	out := combinedRows{rows: make([][]any, 0, len(rows)), positions: make([]int, len(rows))}
+	out := combinedRows{rows: make([][]any, 0, len(rows)), indexes: make([]int, len(rows))}
 	for len(order) > 0 {
 		n := 1
 		for n < len(order) && p.compareKeys(keys[order[n-1]], keys[order[n]]) == 0 {
@@ -52,7 +53,7 @@ func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
 			return combinedRows{}, err
 		}
 		for _, i := range sameKey {
-			out.positions[i] = len(out.rows)
+			out.indexes[i] = len(out.rows)
 		}
 		out.rows = append(out.rows, row)
 	}
@@ -167,12 +168,13 @@ type rowGroup struct {
 	rows [][]any
 }
 
-// groupByColumns groups rows by the columns that they have. Rows without a key keep their order.
+// groupByColumns groups rows by which of their values are present, because all rows of one statement must set the
+// same columns. If the mapping has no key, the rows keep their order.
 func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 	if !p.hasAbsent(rows) {
 		return []rowGroup{{plan: p, rows: rows}}
 	}
-	positions := make(map[string]int)
+	groupOfMask := make(map[string]int)
 	mask := make([]byte, len(p.columns))
 	for _, row := range rows {
 		clear(mask)
@@ -183,22 +185,22 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 				values = append(values, v)
 			}
 		}
-		position, canJoin := positions[string(mask)]
+		group, canJoin := groupOfMask[string(mask)]
 		if canJoin && len(p.table.Key) == 0 {
 			// Only the last group keeps the order, and DEFAULT VALUES inserts a single row.
-			canJoin = position == len(groups)-1 && len(values) > 0
+			canJoin = group == len(groups)-1 && len(values) > 0
 		}
 		if !canJoin {
-			position = len(groups)
-			positions[string(mask)] = position
+			group = len(groups)
+			groupOfMask[string(mask)] = group
 			groups = append(groups, rowGroup{plan: p.withoutAbsent(row)})
 		}
-		groups[position].rows = append(groups[position].rows, values)
+		groups[group].rows = append(groups[group].rows, values)
 	}
 	return groups
 }
 
-// withoutKeysOf returns the rows whose keys are not those of others.
+// withoutKeysOf returns the rows whose key doesn't occur in others.
 func (p *plan) withoutKeysOf(rows, others [][]any) [][]any {
 	if len(rows) == 0 {
 		return nil

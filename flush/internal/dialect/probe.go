@@ -11,9 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// ProbeClaim returns the database's error if this user may not update the claims.
+// ProbeClaim checks that the database user may update the fencing claims in lockkeeper_fence.
 func (db *DB) ProbeClaim(ctx context.Context, q Queryer) error {
-	if db.server.facts().hasOneWriter { // it would wait for the lock of the active process
+	if db.server.facts().hasOneWriter { // the UPDATE would block on the active worker's transaction
 		return nil
 	}
 	_, err := q.ExecContext(ctx, "UPDATE lockkeeper_fence SET epoch = epoch WHERE 1 = 0")
@@ -134,7 +134,8 @@ func checkMissing(p *plan) (errs []error) {
 	return errs
 }
 
-// An ambiguousKey reports a key column that can treat different keys as equal, but that every release writes to.
+// An ambiguousKey reports a key column that can treat different keys as equal. Probe doesn't reject such a column,
+// because every release writes to it.
 type ambiguousKey struct{ error }
 
 func isAmbiguousKey(err error) bool { return errors.As(err, &ambiguousKey{}) }
@@ -156,13 +157,13 @@ func checkColumnTypes(p *plan, width int) (errs []error) {
 		case dbColumn.isIdentity && !inKey && p.table.Write != Insert:
 			errs = append(errs, fmt.Errorf("column %q of table %q is GENERATED ALWAYS AS IDENTITY and can't be updated: remove it from the mapping",
 				dbColumn.name, p.table.Name))
-		case p.codecs[i].betterType != "" && defaultsToTime && !parseType(p.server.facts().types, dbColumn.typ).hasDay():
+		case p.codecs[i].suggestedType != "" && defaultsToTime && !parseType(p.server.facts().types, dbColumn.typ).hasDate():
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which can't store a timestamp: to copy a value from Redis, map it as %s; to store the current time, compute it in a mapping with sql",
-				dbColumn.name, p.table.Name, dbColumn.typ, p.codecs[i].betterType))
-		case p.codecs[i].betterType != "":
+				dbColumn.name, p.table.Name, dbColumn.typ, p.codecs[i].suggestedType))
+		case p.codecs[i].suggestedType != "":
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which does not accept the mapping's type %s: map it as %s",
-				dbColumn.name, p.table.Name, dbColumn.typ, c.Type, p.codecs[i].betterType))
-		case inKey && !p.table.KeepsRows: // otherwise keys may share a row, which none of them deletes
+				dbColumn.name, p.table.Name, dbColumn.typ, c.Type, p.codecs[i].suggestedType))
+		case inKey && !p.table.KeepsRows: // sharing a row is only a problem if one Redis key can delete it
 			if a := p.findAmbiguity(i); a.reason != "" {
 				errs = append(errs, explainAmbiguity(p, dbColumn, a))
 			}
@@ -171,8 +172,9 @@ func checkColumnTypes(p *plan, width int) (errs []error) {
 	return errs
 }
 
-// explainAmbiguity offers to change the column only in a table that has no others. The application may rely on its
-// rules, for example to keep Ann and ann from being two users.
+// explainAmbiguity returns the error for an ambiguous key column. It only suggests altering the column if all of the
+// table's columns are mapped. Otherwise the application may rely on it, for example to keep Ann and ann from being
+// two users.
 func explainAmbiguity(p *plan, dbColumn *columnInfo, a ambiguity) error {
 	hint := dedicatedTableHint
 	if len(p.unmappedColumns()) == 0 {
@@ -210,13 +212,13 @@ func hintColumn(p *plan, c *columnInfo) string {
 	const advice = "map the column to a value in Redis"
 	typ := parseType(p.server.facts().types, c.typ)
 	name := typ.nearestType().String()
-	if strings.Contains(name, ",") { // in braces, a comma would end it
+	if strings.Contains(name, ",") { // inside YAML braces, an unquoted comma would end the value
 		name = strconv.Quote(name)
 	}
 	switch {
-	case !typ.hasDay() && p.table.Write == Insert:
+	case !typ.hasDate() && p.table.Write == Insert:
 		return advice + " or to a constant with {type: " + name + ", constant: VALUE}"
-	case !typ.hasDay():
+	case !typ.hasDate():
 		return advice + " or to a constant with {type: " + name + ", constant: VALUE, merge: first}"
 	case p.table.Write == Insert:
 		return advice + " or to the current time with {type: " + typ.kind.String() + ", default: now}"

@@ -27,7 +27,7 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, ma
 	}
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
-		out, err = readRows(ctx, q, p, parents, 0, maxBytes)
+		out, err = readRows(ctx, q, p, parents, noVersion, maxBytes)
 		return err
 	})
 	if db.server.lacksCharacter(err) {
@@ -48,13 +48,13 @@ func (db *DB) readRepresentable(ctx context.Context, q Queryer, t *Table, parent
 		return ReadHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
 	}
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
-		_, err := readRows(ctx, q, p.onlyKeys, parents, 0, maxBytes)
+		_, err := readRows(ctx, q, p.onlyKeys, parents, noVersion, maxBytes)
 		return err
 	})
 	if db.server.lacksCharacter(err) {
 		return nil, nil
 	}
-	return nil, rejection // the character is in a stored value
+	return nil, rejection // the key itself is representable, so the character is in a stored value
 }
 
 // Keys returns a page of up to limit distinct parents. Pass nil as after for the first page, and then the last
@@ -123,14 +123,15 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 	return isDefault && len(slices.Compact(values)) == 1
 }
 
-// readRows is Read for the columns of a plan, unsorted. A nonzero except excludes the rows with that version.
-func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, maxBytes int) (out [][]any, err error) {
+// readRows reads the plan's columns for all rows of the parents, in no particular order. It omits the rows that have
+// excludedVersion, unless that is noVersion.
+func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, maxBytes int) (out [][]any, err error) {
 	if len(parents) == 0 {
 		return nil, nil
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	err = p.server.readRows(ctx, q, p, parents, except, func(rows *sql.Rows) error {
+	err = p.server.readRows(ctx, q, p, parents, excludedVersion, func(rows *sql.Rows) error {
 		row, err := p.scanRow(rows, len(p.columns))
 		if err != nil {
 			return err
@@ -146,7 +147,8 @@ func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except i
 	return out, err
 }
 
-// lookUpRows is LookUp for a plan. It can lock the rows.
+// lookUpRows returns the stored row for the key of each row, or nil if there is none, and takes the given lock. With
+// updateLock, it fails if a key matches several rows.
 func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, maxBytes int) ([][]any, error) {
 	stored := make([][]any, len(rows))
 	err := matchRows(ctx, q, p.lookupPlan(), rows, lock, func(n int, row []any) error {
@@ -176,7 +178,7 @@ func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLo
 	}
 
 	offset := 0
-	maxKeys, maxBytes := p.server.maxMatched(p, lock)
+	maxKeys, maxBytes := p.server.lookupLimits(p, lock)
 	return forEachGroup(keys, maxKeys, maxBytes, func(group [][]any) error {
 		groupStart := offset
 		offset += len(group)

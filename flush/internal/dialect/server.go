@@ -17,7 +17,7 @@ type server interface {
 	// Identifiers and arguments.
 	quote(name string) string
 	isSameColumn(a, b string) bool
-	rewritePlaceholders(text string) string // from question marks
+	rewritePlaceholders(text string) string // converts each ? to the database's placeholder syntax
 	encodeArgument(v any) any
 	encodeBytes(s string) any // for a column of facts.bytesType
 
@@ -43,33 +43,35 @@ type server interface {
 	checkPrivileges(ctx context.Context, q Queryer, text string) error
 
 	// Column types.
-	checkTable(t *Table) error // against the limits of the database
+	checkTable(t *Table) error // rejects a definition that exceeds the database's limits
 	columnType(t value.Type, inKey bool) string
 	columnConstraint(c Column) string
 	buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec
 	findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity
 
 	// Writes. Each returns the number of affected rows, in which an upsert may count an updated row twice.
-	// A nonzero except excludes the rows with that version.
+	// Rows that have excludedVersion are left alone, unless it is noVersion.
 	insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error)
 	updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error)
-	deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error)
+	deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (count int64, err error)
 	// findUndeletable returns a row that deleteRows has left because of a row policy, or nil.
-	findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64) ([]any, error)
+	findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64) ([]any, error)
 	// adjustStrategy applies database-specific rules to p.strategy.
 	adjustStrategy(p *plan)
 
+	// The SQL of the writes. rows and parents say how many the statement takes, and width is the number of key
+	// columns in a parent.
 	insertSQL(p *plan, rows int, existing onConflict) string
 	updateSQL(p *plan, rows int) string
-	deleteSQL(p *plan, width, parents int, except bool) string
+	deleteSQL(p *plan, width, parents int, excludesVersion bool) string
 	mergeSQL(p *plan, i int, sent string) string // SQL that merges the expression sent into column i
 
 	// Reads and comparisons.
-	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, scan func(*sql.Rows) error) error
+	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error) error
 	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error
-	// lookUpRows looks up at most maxMatched keys. A result row has the index of its key, then the non-key columns.
+	// lookUpRows looks up at most lookupLimits keys. A result row has the index of its key, then the non-key columns.
 	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error) error
-	maxMatched(p *plan, lock rowLock) (keys, bytes int)
+	lookupLimits(p *plan, lock rowLock) (keys, bytes int)
 	// returnsKey reports whether lookUpRows returns the integer key itself instead of its index.
 	returnsKey(p *plan) bool
 	// listKeys builds a keyList from column i of rows.
@@ -77,14 +79,14 @@ type server interface {
 	// compareValues reports, for each wanted row, whether column i of the stored row has the wanted value.
 	compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error)
 
-	readSQL(p *plan, width, parents int, except bool) string
+	readSQL(p *plan, width, parents int, excludesVersion bool) string
 	lookUpSQL(p *plan, keys int, lock rowLock) string
 
 	// Statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
 	// The moves of one statement belong to one job, and are sorted by slot.
 	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
 	updatePositions(moves [][]any) (text string, args []any)
-	// insertPositions returns the part of an INSERT that facts.insertNewRows lacks.
+	// insertPositions returns an INSERT from INTO onward, to be formatted with facts.insertNewRows.
 	insertPositions(moves [][]any) (text string, args []any)
 
 	// limitWaits does the work of ApplySettings, and sets the transaction's lock timeout. 0 means as short as
@@ -113,9 +115,9 @@ type server interface {
 	// bindStatements adapts the user's statements to the schema and session. last is the previous binding, or nil.
 	bindStatements(ctx context.Context, q preparer, user *Statements, last binding) (binding, error)
 
-	// findZonedReader names a column or function in a user's statement that interprets times in the session's time
+	// findSessionZoneUse names a column or function in a user's statement that interprets times in the session's time
 	// zone, or returns "".
-	findZonedReader(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error)
+	findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error)
 }
 
 // A keyList lets the database determine which values a key column treats as equal.
@@ -128,7 +130,7 @@ type keyList struct {
 // facts are the constants of a database.
 type facts struct {
 	syntax         usersql.Syntax
-	reservedPrefix string // of the names of the database's own tables
+	reservedPrefix string // starts the names of the database's system tables
 
 	types        map[string]baseType // by the first word of a declared type
 	versionTypes []string            // prefixes of the types that can hold a version, or nil if all can
@@ -152,10 +154,10 @@ type facts struct {
 	namesNoConstraint   bool // a foreign key violation doesn't name the constraint
 	readsUncommitted    bool // a transaction can see the rows that open ones have inserted
 
-	writersQuery      string // see ListWriters
-	agesQuery         string // see ReadAges
-	otherCommitsQuery string // see CountOtherCommits
-	tablesQuery       string // for the names of the tables that a mapping can name without a schema
+	writersQuery      string // lists the open transactions that have written to a table
+	agesQuery         string // selects the age of each table in seconds
+	otherCommitsQuery string // selects a number that changes when another connection commits
+	tablesQuery       string // lists the tables that a mapping can name without a schema
 
 	privilegeCodes    []string // insufficient privilege
 	busyCodes         []string // lock timeout or deadlock
@@ -220,6 +222,6 @@ func (defaults) findRejectedColumn(context.Context, *DB, Queryer, *Table, [][]an
 	return "", ""
 }
 
-func (defaults) findZonedReader(context.Context, Queryer, *usersql.Statement) (string, error) {
+func (defaults) findSessionZoneUse(context.Context, Queryer, *usersql.Statement) (string, error) {
 	return "", nil
 }

@@ -13,7 +13,8 @@ var servers = []struct {
 	{sqlfence.SQLite, sqlite{}},
 }
 
-// ReadCode implements flush.ErrorCode. It omits MySQL, whose drivers have no method that returns the code.
+// ReadCode returns the PostgreSQL or SQLite code of an error, or "". It omits MySQL, whose drivers have no method
+// that returns the code.
 func ReadCode(err error) string {
 	if code := (postgres{}).guessCode(err); code != "" {
 		return code

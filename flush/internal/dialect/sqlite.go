@@ -38,7 +38,8 @@ var sqliteFacts = facts{
 	tablesQuery: `SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY 1`,
 }
 
-// sqliteTypes has the names of other databases too, because a column can have any. SQLite enforces none of them.
+// sqliteTypes includes the type names of other databases, because SQLite accepts any name in a column definition. It
+// enforces none of them.
 var sqliteTypes = map[string]baseType{
 	"tinyint":     {kind: value.Int64},
 	"smallint":    {kind: value.Int64},
@@ -99,7 +100,8 @@ func (sqlite) encodeArgument(v any) any {
 	return v
 }
 
-// formatDatetime formats a time as SQLite's own function does, and with a fraction if it has one. It keeps other values.
+// formatDatetime formats a time like SQLite's datetime(), adding fractional seconds if there are any. It returns
+// other values unchanged.
 func (sqlite) formatDatetime(v any) any {
 	if at, ok := v.(time.Time); ok {
 		return strings.TrimSuffix(at.UTC().Format("2006-01-02 15:04:05.000000"), ".000000")

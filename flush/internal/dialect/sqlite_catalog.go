@@ -47,10 +47,13 @@ FROM pragma_table_xinfo(?1)`, info.table.Name)
 	return nil
 }
 
+// readIndexes loads the unique indexes. It also records a problem for each column whose numeric affinity would alter
+// the mapping's values, unless those values are checked one by one when they are written.
 func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	for _, c := range slices.Concat(info.table.Key, info.table.Columns) {
 		dbColumn := info.findColumn(c.Name)
-		if dbColumn == nil || !hasNumericAffinity(dbColumn.typ) || !changesAsNumber(c.Type) || checksNumerals(info.table, c) {
+		altersValues := dbColumn != nil && hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type)
+		if !altersValues || checksNumerals(info.table, c) {
 			continue
 		}
 		info.problems = append(info.problems, fmt.Errorf("column %q of table %q has type %s, so SQLite would convert %s values to numbers: use a TEXT column, or map it as a numeric type of at most 15 digits",
@@ -61,9 +64,9 @@ func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) err
 
 // readCollatedIndexes reads the unique indexes, each of which can have collations of its own.
 func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
-	ambiguous := make(map[string]error) // why an index can treat different keys as equal
-	primary := ""
-	collations := make(map[string][]string) // of the columns of each index
+	ambiguous := make(map[string]error)     // why an index can treat different keys as equal
+	primary := ""                           // the name of the primary key's index
+	collations := make(map[string][]string) // by index name, one for each of its columns
 	err := query(ctx, q, func(rows *sql.Rows) error {
 		var index, column, collation, origin string
 		if err := rows.Scan(&index, &column, &collation, &origin); err != nil {
@@ -88,15 +91,9 @@ WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, info.tabl
 	if err != nil {
 		return err
 	}
-	if info.table.KeepsRows { // keys may share a row, and are compared as their index compares them
-		for _, index := range slices.Concat(info.unique, []indexInfo{{name: primary, columns: info.primary}}) {
-			if !info.hasInKey(index.columns...) {
-				continue
-			}
-			for i, collation := range collations[index.name] {
-				info.findColumn(index.columns[i]).collate = collation
-			}
-		}
+	if info.table.KeepsRows { // such a mapping allows different keys to share a row
+		indexes := slices.Concat(info.unique, []indexInfo{{name: primary, columns: info.primary}})
+		useIndexCollations(info, indexes, collations)
 		return nil
 	}
 	if ambiguous[primary] != nil {
@@ -105,6 +102,19 @@ WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, info.tabl
 	// ON CONFLICT needs an index that tells all keys apart.
 	info.unique = slices.DeleteFunc(info.unique, func(index indexInfo) bool { return ambiguous[index.name] != nil })
 	return nil
+}
+
+// useIndexCollations gives each key column the collation that it has in a unique index on the key, so that lookups
+// compare keys the same way as that index.
+func useIndexCollations(info *tableInfo, indexes []indexInfo, collations map[string][]string) {
+	for _, index := range indexes {
+		if !info.hasInKey(index.columns...) {
+			continue
+		}
+		for i, collation := range collations[index.name] {
+			info.findColumn(index.columns[i]).collate = collation
+		}
+	}
 }
 
 func (sqlite) traitsQuery(info *tableInfo) (string, []any) {

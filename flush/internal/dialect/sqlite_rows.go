@@ -17,7 +17,7 @@ const sqliteMaxArguments = 200
 
 var sqliteCapacity = capacity{arguments: sqliteMaxArguments, bytes: maxStatementBytes}
 
-func (sqlite) maxMatched(p *plan, _ rowLock) (keys, bytes int) {
+func (sqlite) lookupLimits(p *plan, _ rowLock) (keys, bytes int) {
 	return sqliteCapacity.rows(len(p.table.Key)), maxStatementBytes / 2
 }
 
@@ -57,7 +57,10 @@ func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.updateSQL(p, n) })
 }
 
-// updateSQL passes the version as the last column of the VALUES list.
+// updateSQL returns an UPDATE that joins the table to a VALUES list. The version, if any, is the list's last column.
+//
+//	UPDATE t SET name = +lockkeeper_new.column2
+//	FROM (VALUES (?, ?), (?, ?)) AS lockkeeper_new WHERE t.id = +lockkeeper_new.column1
 func (s sqlite) updateSQL(p *plan, rows int) string {
 	set := p.assignments(s.sentColumn(len(p.columns)), func(i int) string { return s.mergeSQL(p, i, s.sentColumn(i)) })
 	conditions := append([]string{s.matchSent(p)}, s.exactMerges(p, s.sentColumn)...)
@@ -71,7 +74,7 @@ func (s sqlite) updateSQL(p *plan, rows int) string {
 func (s sqlite) exactMerges(p *plan, sent func(i int) string) (terms []string) {
 	for i, c := range p.columns {
 		if c.Merge.Computes() {
-			terms = append(terms, "coalesce("+p.qualifiedColumn(i)+", 0) < ''") // numbers come before texts
+			terms = append(terms, "coalesce("+p.qualifiedColumn(i)+", 0) < ''") // true only for numbers, which sort before all text
 		}
 		if !c.Merge.Accumulates() {
 			continue
@@ -79,7 +82,7 @@ func (s sqlite) exactMerges(p *plan, sent func(i int) string) (terms []string) {
 		if c.Type.Kind == value.Int64 {
 			terms = append(terms, "typeof("+s.mergeSQL(p, i, sent(i))+") = 'integer'")
 		} else {
-			terms = append(terms, "abs("+s.mergeSQL(p, i, sent(i))+") < 9e999")
+			terms = append(terms, "abs("+s.mergeSQL(p, i, sent(i))+") < 9e999") // 9e999 is infinity
 		}
 	}
 	return terms
@@ -109,13 +112,13 @@ func (s sqlite) adjustStrategy(p *plan) {
 	p.withoutMerges = newPlan(p.tableInfo, columns)
 }
 
-func (sqlite) deleteSQL(p *plan, width, parents int, except bool) string {
-	return "DELETE " + p.fromParents(width, parents, except)
+func (sqlite) deleteSQL(p *plan, width, parents int, excludesVersion bool) string {
+	return "DELETE " + p.fromParents(width, parents, excludesVersion)
 }
 
 // readSQL qualifies each column, because SQLite treats an unknown quoted name as a string literal.
-func (sqlite) readSQL(p *plan, width, parents int, except bool) string {
-	return "SELECT " + p.quotedName + "." + strings.Join(p.quotedColumns, ", "+p.quotedName+".") + " " + p.fromParents(width, parents, except)
+func (sqlite) readSQL(p *plan, width, parents int, excludesVersion bool) string {
+	return "SELECT " + p.quotedName + "." + strings.Join(p.quotedColumns, ", "+p.quotedName+".") + " " + p.fromParents(width, parents, excludesVersion)
 }
 
 // listParents resumes after a timestamp in the format in which it is stored. Any other format would skip or repeat
@@ -159,7 +162,7 @@ func (s sqlite) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	return keyList{query: text, args: args, partitionBy: "k" + s.collateKey(p, i)}, nil
 }
 
-// numberedValues returns a list of rows that have width arguments, and then their number.
+// numberedValues returns a VALUES list in which each row has width placeholders and its index: VALUES (?, 0), (?, 1).
 func (sqlite) numberedValues(rows, width int) string {
 	items := make([]string, rows)
 	for n := range items {
@@ -172,7 +175,7 @@ func (sqlite) numberedValues(rows, width int) string {
 // parameter.
 func (sqlite) sentColumn(i int) string { return "+lockkeeper_new.column" + strconv.Itoa(i+1) }
 
-// matchSent joins the table with a list of VALUES.
+// matchSent returns the condition that joins the table's key to the VALUES list named lockkeeper_new.
 func (s sqlite) matchSent(p *plan) string {
 	terms := make([]string, len(p.table.Key))
 	for i := range terms {

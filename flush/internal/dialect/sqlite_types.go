@@ -47,7 +47,7 @@ func (s sqlite) columnConstraint(c Column) string {
 	return " CHECK (" + check + ")"
 }
 
-// nearestType returns the zero Type for a column that takes any.
+// nearestType returns the mapping type that best matches a declared type, or the zero Type if the column accepts any.
 func (sqlite) nearestType(declared string) value.Type {
 	typ := parseType(sqliteTypes, declared)
 	nearest := typ.nearestType()
@@ -86,7 +86,8 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 	return codec
 }
 
-// findAmbiguity finds the types of floats, which round large numbers. readCollatedIndexes checks collations.
+// findAmbiguity detects an integer key in a floating-point column, which rounds large numbers. Collations are checked
+// by readCollatedIndexes instead.
 func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
 	if t.Kind == value.Int64 && hasRealAffinity(dbColumn.typ) {
 		return ambiguity{reason: ambiguousType(dbColumn), change: "it must be INTEGER", converts: true}

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// maxStatementBytes limits the values of a statement with a parameter for each. Servers accept 16 MiB by default, and
-// arguments in the text of a statement can grow to twice their length. One row can have more.
+// maxStatementBytes limits the total size of a statement's arguments. Servers accept 16 MiB by default, and escaping
+// can double an argument that the driver interpolates. A single row may exceed this limit.
 const maxStatementBytes = 4 << 20
 
 // A capacity limits the size of one multi-row statement.
@@ -44,7 +44,8 @@ func forEachGroup(items [][]any, maxItems, maxBytes int, f func(group [][]any) e
 	return f(items[start:])
 }
 
-// sumGroups is forEachGroup for writes. It returns the total number of affected rows.
+// sumGroups splits items into groups like forEachGroup, calls exec for each, and returns the total number of affected
+// rows.
 func sumGroups(items [][]any, maxItems, maxBytes int, exec func(group [][]any) (sql.Result, error)) (count int64, err error) {
 	err = forEachGroup(items, maxItems, maxBytes, func(group [][]any) error {
 		result, err := exec(group)

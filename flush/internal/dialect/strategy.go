@@ -14,7 +14,7 @@ type strategy struct {
 	schemaErr        error // why no row may be written
 	isUnique         bool  // an index keeps a key from having several rows
 	ambiguousKeys    []int // the key columns that can treat different values as equal
-	revivesRows      bool  // see mayReviveRows
+	revivesRows      bool  // rewriting an unchanged row may undo a soft delete
 	needsLookup      bool  // no fast path is safe
 	canInsertBlindly bool  // inserting an existing row conflicts, uses no sequence value and fires no trigger
 	withoutMerges    *plan // writes merge results computed in Go, if the database can't compute them exactly
@@ -23,13 +23,14 @@ type strategy struct {
 	triggerUsesOldRow bool  // a trigger uses the old row as a whole
 	restored          []int // the columns that a trigger sets from their old values
 
-	lastBatchMixed atomic.Bool // the last batch was not all updates, or with Insert not all new rows
+	lastBatchMixed atomic.Bool // the last batch had rows that a plain UPDATE (or INSERT, if insert-only) would miss
 	fastPathWorked atomic.Bool // a fast path wrote the last batch
 	upsertFailed   atomic.Bool
-	limited        atomic.Pointer[plan] // see withLimits
+	limited        atomic.Pointer[plan] // caches the last result of withLimits
 	hotColumn      atomic.Pointer[hotColumn]
 }
 
+// chooseStrategy decides from the table's indexes, triggers and column types which write paths are safe.
 func (p *plan) chooseStrategy() {
 	t := p.table
 	if err := errors.Join(append(p.checkConversions(), p.problems...)...); err != nil {
@@ -40,10 +41,10 @@ func (p *plan) chooseStrategy() {
 	if t.IsTaken {
 		p.findRestoredColumns(p.traits[updateTrigger])
 	}
-	takesIDs := slices.ContainsFunc(p.unmappedColumns(), func(c columnInfo) bool {
+	generatesIDs := slices.ContainsFunc(p.unmappedColumns(), func(c columnInfo) bool {
 		return slices.Contains(p.traits[idColumn], c.name) || slices.Contains(p.traits[inaccessibleID], c.name)
 	})
-	p.canInsertBlindly = len(index) == len(t.Key) && !takesIDs && !p.hasTriggers() && len(p.unmappedRequiredColumns()) == 0
+	p.canInsertBlindly = len(index) == len(t.Key) && !generatesIDs && !p.hasTriggers() && len(p.unmappedRequiredColumns()) == 0
 	for i := range t.Key {
 		if p.findAmbiguity(i).reason != "" {
 			p.ambiguousKeys = append(p.ambiguousKeys, i)
@@ -115,7 +116,7 @@ func (p *plan) findMergeProblem(i int) string {
 		return ""
 	case c.Type.Kind.IsNumber() && !typ.isNumber():
 		return fmt.Sprintf("but merge: %s requires a numeric column: change its type, or use sql", c.Merge)
-	case !c.Type.Kind.IsNumber() && !typ.hasDay():
+	case !c.Type.Kind.IsNumber() && !typ.hasDate():
 		return fmt.Sprintf("but merge: %s requires a date or timestamp column: change its type, or use sql", c.Merge)
 	}
 	return ""

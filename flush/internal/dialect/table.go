@@ -25,11 +25,12 @@ type Table struct {
 
 	Write         Write
 	DeletesSingly bool // despite KeepsRows, individual rows are deleted by their full key
-	KeepsRows     bool // no row is deleted with its parent, and Parent is len(Key); with Insert, Key may be empty
+	KeepsRows     bool // deleting a Redis key deletes no rows, and Parent is len(Key); with Insert, Key may be empty
 	IsTaken       bool // entries are consumed from Redis, so each must be written exactly once
 }
 
-// A Write is a flush.Write. The zero value is an upsert.
+// A Write says whether a mapping inserts rows, updates them, or both. The zero value does both (an upsert). The
+// values must match those of the public type flush.Write.
 type Write string
 
 // The other ways to write.
@@ -128,6 +129,7 @@ func (t *Table) Predict(stored, row []any) (after []any, err error) {
 	return after, nil
 }
 
+// mergeValues combines an old value with a later one, using the column's merge rule.
 func (c *Column) mergeValues(old, later any) (merged any, err error) {
 	if u, ok := old.(Unreadable); ok && !c.Merge.KeepsStored() {
 		// The application may have stored a decimal as a float. Other unreadable values can't be merged.
@@ -165,7 +167,7 @@ func (c *Column) isChangedBy(stored, v any) bool {
 }
 
 func (c *Column) zero() any {
-	zero, _ := c.Type.Convert("0", value.Rules{}) // every type of numbers has it
+	zero, _ := c.Type.Convert("0", value.Rules{}) // this can't fail for a numeric type
 	return zero
 }
 

@@ -36,7 +36,7 @@ const (
 type baseType struct {
 	kind     value.Kind // the closest mapping type, or 0 for text
 	family   typeFamily
-	capacity int
+	capacity int // the size limit, in a unit that depends on the family
 }
 
 // Numbers of decimal digits.
@@ -63,7 +63,7 @@ func splitType(typ string) (base string, size, scale int) {
 	return base, size, scale
 }
 
-// parseType looks a declared type up in those of a database.
+// parseType parses a declared type, and looks up its base name in a database's table of types.
 func parseType(types map[string]baseType, typ string) sqlType {
 	base, size, scale := splitType(strings.ToLower(typ))
 	return sqlType{baseType: types[base], size: size, scale: scale}
@@ -75,7 +75,7 @@ func (t sqlType) isExactNumber() bool {
 
 func (t sqlType) isNumber() bool { return t.isExactNumber() || t.family == floatFamily }
 
-func (t sqlType) hasDay() bool { return t.family == dateFamily || t.family == datetimeFamily }
+func (t sqlType) hasDate() bool { return t.family == dateFamily || t.family == datetimeFamily }
 
 // nearestType returns the mapping type that best matches the SQL type.
 func (t sqlType) nearestType() value.Type {
@@ -129,21 +129,21 @@ func (t sqlType) resolution() time.Duration {
 }
 
 // fixedPoint returns the precision and scale of a fixed-point type, or the zero value for other types.
-func (t sqlType) fixedPoint() exactNumber {
+func (t sqlType) fixedPoint() roundingRule {
 	switch {
 	case t.family == integerFamily:
-		return exactNumber{precision: int64Digits}
+		return roundingRule{precision: int64Digits}
 	case t.family == currencyFamily:
-		return exactNumber{precision: int64Digits, scale: 2}
+		return roundingRule{precision: int64Digits, scale: 2}
 	case t.size > 0 && (t.family == floatFamily || t.family == decimalFamily):
-		return exactNumber{precision: t.size, scale: t.scale}
+		return roundingRule{precision: t.size, scale: t.scale}
 	}
-	return exactNumber{}
+	return roundingRule{}
 }
 
 // findRounding returns the rounding that the type would silently apply to a column's exact numbers. Floats are
 // inexact anyway, so their rounding only matters when they are added to an exact number.
-func (t sqlType) findRounding(c Column) exactNumber {
+func (t sqlType) findRounding(c Column) roundingRule {
 	n := t.fixedPoint()
 	switch c.Type.Kind {
 	case value.Float64:
@@ -152,13 +152,13 @@ func (t sqlType) findRounding(c Column) exactNumber {
 		}
 	case value.Text, value.Bytes, value.JSON, value.Decimal:
 		if t.family == floatJSONFamily {
-			return exactNumber{inJSON: true}
+			return roundingRule{inJSON: true}
 		}
 		if c.Type.Kind != value.Decimal || c.Type.Scale > n.scale {
 			return n
 		}
 	}
-	return exactNumber{}
+	return roundingRule{}
 }
 
 // mergesFloatExactly reports whether floats are merged into exact numbers, which must not pass through a float.
@@ -166,16 +166,16 @@ func (t sqlType) mergesFloatExactly(c Column) bool {
 	return c.Merge.Computes() && c.Type.Kind == value.Float64 && t.isExactNumber()
 }
 
-// An exactNumber is the type of a column that rounds numbers to scale decimal places, without an
-// error. The zero value is any other type.
-type exactNumber struct {
+// A roundingRule describes how a column silently rounds numbers: to scale decimal places, or to floats inside JSON.
+// The zero value means that no rounding applies.
+type roundingRule struct {
 	precision, scale int
 	inJSON           bool // the type is of floatJSONFamily
 }
 
 // findRounded returns the number in a value that the type would round, or "".
-func (n exactNumber) findRounded(v any) string {
-	if n == (exactNumber{}) {
+func (n roundingRule) findRounded(v any) string {
+	if n == (roundingRule{}) {
 		return ""
 	}
 	text := value.Spell(v)
@@ -192,7 +192,7 @@ func (n exactNumber) findRounded(v any) string {
 }
 
 // explainRounding returns why the type would round a value, or "".
-func (n exactNumber) explainRounding(v any, typ string) string {
+func (n roundingRule) explainRounding(v any, typ string) string {
 	number := n.findRounded(v)
 	switch {
 	case number == "":
@@ -203,6 +203,6 @@ func (n exactNumber) explainRounding(v any, typ string) string {
 	return fmt.Sprintf("%s has more decimal places than %s can store: %s", value.Show(number), typ, n.hint())
 }
 
-func (n exactNumber) hint() string {
+func (n roundingRule) hint() string {
 	return fmt.Sprintf(`increase the column's scale, or map it as "decimal(%d,%d)" with scale: round`, min(n.precision, value.MaxPrecision), n.scale)
 }

@@ -39,8 +39,8 @@ func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) 
 		}
 	}
 	outcomes := make([]Outcome, len(rows))
-	for i, position := range changes.positions {
-		outcomes[i] = combined[position]
+	for i, index := range changes.indexes {
+		outcomes[i] = combined[index]
 	}
 	return outcomes, nil
 }
@@ -68,14 +68,18 @@ func (w *writer) mayFindUnchanged(rows [][]any) bool {
 			zeros[i] = p.columns[i].zero()
 		}
 	}
-	return slices.ContainsFunc(rows, func(row []any) bool {
-		for i, zero := range zeros {
-			if zero != nil && !isAbsent(row[i]) && !value.Equal(row[i], zero) {
-				return false
-			}
+	return slices.ContainsFunc(rows, func(row []any) bool { return !hasNonzeroDelta(row, zeros) })
+}
+
+// hasNonzeroDelta reports whether a row adds anything to a sum. zeros holds the typed 0 for each column that
+// accumulates, and nil for the other columns.
+func hasNonzeroDelta(row, zeros []any) bool {
+	for i, zero := range zeros {
+		if zero != nil && !isAbsent(row[i]) && !value.Equal(row[i], zero) {
+			return true
 		}
-		return true
-	})
+	}
+	return false
 }
 
 // findUnchanged marks the rows that the table already has as Unchanged. It takes no locks: if the application
@@ -89,7 +93,7 @@ func (w *writer) findUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 	if hot == nil {
 		return w.compareWholeRows(ctx, rows, outcomes)
 	}
-	var similar [][]any
+	var similar [][]any // the rows that may be unchanged, judging by the hot column
 	var indexes []int
 	err := matchRows(ctx, w.tx, hot.plan, rows, noLock, func(n int, stored []any) error {
 		if p.compareValue(hot.index, stored[len(stored)-1], rows[n][hot.index]) != valueDiffers {
@@ -138,8 +142,8 @@ func (p *plan) chooseHotColumn(differences []int, rows int) {
 	p.hotColumn.Store(&hotColumn{index: i, plan: columnPlan})
 }
 
-// compareWholeRows is findUnchanged without the hot column. It compares in Go, and asks the database only about
-// values that may differ just in formatting.
+// compareWholeRows reads all mapped columns, and marks the rows that already have their values as Unchanged. It
+// compares in Go, and asks the database only about values that may differ just in formatting.
 func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
 	matches := make([]int, len(rows))

@@ -39,18 +39,21 @@ func UnusedValues(texts, names []string) []string {
 // available parameters.
 func CheckStatements(texts, names []string) error {
 	hasBackticks := strings.Contains(strings.Join(texts, ""), "`")
-	var mistakes error
+	var reported error
 	for _, known := range servers {
 		syntax := &known.server.facts().syntax
 		_, err := usersql.Parse(syntax, texts, names)
 		if err == nil {
 			return nil
 		}
-		if mistakes == nil && (syntax.BacktickQuotes || !hasBackticks) {
-			mistakes = err
+		if hasBackticks && !syntax.BacktickQuotes {
+			continue // the statements were probably written for another database, whose error is more useful
+		}
+		if reported == nil {
+			reported = err
 		}
 	}
-	return mistakes
+	return reported
 }
 
 // Statements are the user's own SQL of one mapping. They are safe for concurrent use.
@@ -64,16 +67,17 @@ type Statements struct {
 // A binding is the user's statements in the form that is sent to the driver, which depends on the schema and the
 // session.
 type binding interface {
-	probe(ctx context.Context, q preparer, i int) error // for the i-th statement
+	probe(ctx context.Context, q preparer, i int) error // checks statement i without running it
 	run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error
 }
 
+// A timedBinding is a cached binding. It expires after maxPlanAge, because the schema may have changed.
 type timedBinding struct {
 	binding
 	boundAt time.Time
 }
 
-// ParseStatements reads statements in which :name stands for one of params. It sends nothing.
+// ParseStatements parses statements in which :name refers to one of params. It doesn't query the database.
 func (db *DB) ParseStatements(texts []string, params []Column) (*Statements, error) {
 	parsed, err := usersql.Parse(&db.server.facts().syntax, texts, columnNames(params))
 	if err != nil {
@@ -99,7 +103,8 @@ func (s *Statements) Probe(ctx context.Context, pool *sql.DB) error {
 	})
 }
 
-// ReserveTables is DB.ReserveTable for the tables that the statements write to, where a statement would wait for them.
+// ReserveTables takes the metadata locks of the tables that the statements write to, and fails if another session has
+// locked one of those tables. It only has an effect on MySQL, where the statements themselves would block.
 func (s *Statements) ReserveTables(ctx context.Context, tx *sql.Tx) error {
 	server := s.db.server
 	for _, stmt := range s.parsed {
@@ -138,7 +143,8 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 	return b.run(ctx, tx, rows, locking)
 }
 
-// bind makes a new binding, and keeps it. q is a transaction if the database has facts.applySettings.
+// bind rewrites the statements for the current schema and session, and caches the result. On PostgreSQL, which uses
+// savepoints to do this, q must be a transaction.
 func (s *Statements) bind(ctx context.Context, q preparer) (binding, error) {
 	var last binding
 	if b := s.bound.Load(); b != nil {
@@ -153,12 +159,12 @@ func (s *Statements) bind(ctx context.Context, q preparer) (binding, error) {
 	return b, nil
 }
 
-// bindEach calls bind for each statement, and returns the resulting SQL. On failure, it discards the cached
-// binding.
-func (s *Statements) bindEach(bind func(i int, stmt *usersql.Statement) (string, error)) ([]string, error) {
+// bindEach calls rewrite for each statement, and returns the resulting SQL. On failure, it discards the cached
+// binding, so that the next Run starts from scratch.
+func (s *Statements) bindEach(rewrite func(i int, stmt *usersql.Statement) (string, error)) ([]string, error) {
 	var texts []string
 	for i, stmt := range s.parsed {
-		text, err := bind(i, stmt)
+		text, err := rewrite(i, stmt)
 		if err != nil {
 			s.bound.Store(nil)
 			return nil, usersql.InStatement(i, err)
@@ -183,22 +189,22 @@ func (t tag) appendTo(text string) string {
 	return text + " /* " + comment + " */"
 }
 
-// minBlockRows is the smallest batch that is sent as one block instead of row by row. A round trip costs several
-// times as much as a simple statement.
-const minBlockRows = 20
+// minCombinedRows is the number of rows from which their statements are combined into one request, such as a PL/pgSQL
+// loop, instead of being sent one by one. A round trip costs several times as much as a simple statement.
+const minCombinedRows = 20
 
-// A statementRun is one call of Run. It prepares the statements anew: one from a driver's cache would keep the types
-// of its parameters when a column is altered.
+// A statementRun holds the state of one call of Run. Each call prepares the statements again, because a statement
+// from the driver's cache would keep its old parameter types after a column is altered.
 type statementRun struct {
 	*Statements
 	tx       *sql.Tx
 	tag      tag
 	encode   func(v any) any // returns a value encoded for the driver
 	prepared []*sql.Stmt
-	sent     []string // the texts of prepared
+	sent     []string // the SQL of each prepared statement, including its tag
 }
 
-// withPrepared prepares a text for each statement, and calls run.
+// withPrepared prepares texts, calls run, and closes the prepared statements.
 func (r *statementRun) withPrepared(ctx context.Context, texts []string, run func() error) error {
 	defer r.closePrepared()
 	for i, text := range texts {
@@ -248,6 +254,7 @@ func (r *statementRun) execStatement(ctx context.Context, i int, _, args []any) 
 	return err
 }
 
+// appendArguments appends the row's value for each placeholder in the statement, encoded for the driver.
 func (r *statementRun) appendArguments(args []any, stmt *usersql.Statement, row []any) []any {
 	for _, param := range stmt.Params {
 		v := row[param]

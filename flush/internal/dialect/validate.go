@@ -35,7 +35,7 @@ func CheckName(what, name string) error {
 	return nil
 }
 
-// CheckTableName is CheckName for a table name, which may be qualified with a schema.
+// CheckTableName validates a table name, which may be qualified with a schema. It also rejects reserved names.
 func CheckTableName(full string) error {
 	schema, name, found := strings.Cut(full, ".")
 	if !found {
@@ -103,7 +103,7 @@ func (t *Table) checkType(c Column, inKey bool) error {
 	return fmt.Errorf("column %q: %s can't be in a key", c.Name, c.Type)
 }
 
-// checkParents checks that parents fit the key.
+// checkParents checks that all parents have the same number of values, between one and the number of key columns.
 func (t *Table) checkParents(parents [][]any) error {
 	for _, parent := range parents {
 		if len(parent) == 0 || len(parent) > len(t.Key) || len(parent) != len(parents[0]) {

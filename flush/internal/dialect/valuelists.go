@@ -20,17 +20,17 @@ func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 	return execGroups(ctx, tx, rows, limit.rows(len(p.columns)+1), limit.bytes, text, appendRow)
 }
 
-func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (int64, error) {
+func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (int64, error) {
 	width := len(parents[0])
-	text := func(n int) string { return p.server.deleteSQL(p, width, n, except != 0) }
-	return execGroups(ctx, tx, parents, maxParents, maxStatementBytes, text, p.appendArguments, appendVersion(nil, except)...)
+	text := func(n int) string { return p.server.deleteSQL(p, width, n, excludedVersion != noVersion) }
+	return execGroups(ctx, tx, parents, maxParents, maxStatementBytes, text, p.appendArguments, appendVersion(nil, excludedVersion)...)
 }
 
-func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, scan func(*sql.Rows) error) error {
+func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error) error {
 	width := len(parents[0])
 	return forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
-		text := p.server.readSQL(p, width, len(parents), except != 0)
-		return query(ctx, q, scan, text, appendVersion(p.flattenArguments(parents), except)...)
+		text := p.server.readSQL(p, width, len(parents), excludedVersion != noVersion)
+		return query(ctx, q, scan, text, appendVersion(p.flattenArguments(parents), excludedVersion)...)
 	})
 }
 
@@ -41,7 +41,7 @@ func (valueLists) insertPositions(moves [][]any) (text string, args []any) {
 	return "INTO lockkeeper_taken (job, slot, position) VALUES " + repeated("(?, ?, ?)", len(moves)), args
 }
 
-// appendArguments appends the first values of a row encoded for the driver.
+// appendArguments encodes a row, or a prefix of one, for the driver and appends it to args.
 func (p *plan) appendArguments(args, row []any) []any {
 	for i, v := range row {
 		args = append(args, p.server.encodeArgument(p.codecs[i].encodeValue(v)))
@@ -49,8 +49,8 @@ func (p *plan) appendArguments(args, row []any) []any {
 	return args
 }
 
-// appendWritten is appendArguments for a write. It shifts times for the columns that interpret them in the plan's
-// time zone.
+// appendWritten encodes a row for an INSERT or UPDATE and appends it to args. Writes run in the plan's time zone, so
+// it shifts the times of the columns that interpret them in that zone.
 func (p *plan) appendWritten(args, row []any) []any {
 	start := len(args)
 	args = p.appendArguments(args, row)
@@ -80,8 +80,8 @@ func (p *plan) valuesSQL(rows int) string {
 }
 
 // fromParents returns the FROM and WHERE clauses for the given number of parents.
-func (p *plan) fromParents(width, parents int, except bool) string {
-	return "FROM " + p.quotedName + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(except, "?")
+func (p *plan) fromParents(width, parents int, excludesVersion bool) string {
+	return "FROM " + p.quotedName + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(excludesVersion, "?")
 }
 
 // matchParents returns a condition that matches the given number of parents. It avoids (a, b) IN (...), for which
@@ -124,8 +124,10 @@ func execGroups(ctx context.Context, tx *sql.Tx, items [][]any, maxItems, maxByt
 			args = appendItem(args, item)
 		}
 		args = append(args, tail...)
+		isFull := len(group) == maxItems
+		worthPreparing := len(items) >= 2*maxItems
 		switch {
-		case len(group) == maxItems && len(items) >= 2*maxItems:
+		case isFull && worthPreparing:
 			if prepared == nil {
 				prepared, err = tx.PrepareContext(ctx, text(maxItems))
 				if err != nil {

@@ -42,6 +42,7 @@ func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, e
 	return effects, nil
 }
 
+// warnOfTraits adds warnings about unmapped columns, auto-increment values and row-level security.
 func warnOfTraits(effects *warnings, p *plan) {
 	t := p.table
 	var others []string
@@ -79,6 +80,7 @@ func warnOfTraits(effects *warnings, p *plan) {
 	}
 }
 
+// warnOfKey adds warnings if the mapping's key has no suitable index.
 func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error {
 	s := p.server
 	t := p.table
@@ -92,7 +94,8 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 	index := p.keyIndex()
 	if t.IsMirror() || (!t.KeepsRows && index != nil) {
 		isInOrder := func(index indexInfo) bool { return slices.EqualFunc(index.columns, key, s.isSameColumn) }
-		if len(index) == len(key) && !isInOrder(indexInfo{columns: p.primary}) && !slices.ContainsFunc(p.unique, isInOrder) {
+		hasOrderedIndex := isInOrder(indexInfo{columns: p.primary}) || slices.ContainsFunc(p.unique, isInOrder)
+		if len(index) == len(key) && !hasOrderedIndex {
 			effects.addf("table %q has a unique index on (%s), but the mapping's key is (%s): deletes, verify and load can be slow without an index in the key's order", t.Name, list(index), list(key))
 		}
 		return nil

@@ -101,8 +101,8 @@ func (w *writer) tryUpsert(ctx context.Context, rows [][]any) (bool, error) {
 	return done, nil
 }
 
-// tryUpdate updates the rows. The unique index allows one row per key, so a full count proves that none is
-// missing.
+// tryUpdate updates the rows. The unique index allows one row per key, so all rows existed if the number of affected
+// rows equals the number of keys.
 func (w *writer) tryUpdate(ctx context.Context, rows [][]any) (bool, error) {
 	count, _, err := w.updateRows(ctx, w.plan, rows)
 	if err != nil {

@@ -24,7 +24,7 @@ func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, err
 			return nil, err
 		}
 		split := splitByStored(rows, stored)
-		if len(split.missing) >= lastMissing {
+		if len(split.missing) >= lastMissing { // no row has appeared, so a concurrent insert didn't cause the failure
 			return nil, lastErr
 		}
 		lastMissing = len(split.missing)
@@ -99,8 +99,8 @@ func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
 	return nil
 }
 
-// insertMissing inserts rows. If the count is too low for consumed entries, it reads them back, because a trigger
-// may have either dropped them or routed them to a child table.
+// insertMissing inserts rows. If they are consumed entries and the database reports fewer inserts than were sent, it
+// reads them back, because a trigger may have either dropped them or routed them to a child table.
 func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
 	count, err := w.insertRows(ctx, rows, failOnConflict)
 	if err != nil {
@@ -141,6 +141,7 @@ func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count 
 		return count, nil
 	}
 
+	// Reading the rows back is only necessary if the number of affected rows doesn't prove that all were updated.
 	countsOnlyChanges := p.server.facts().countsOnlyChanges
 	if countsOnlyChanges && p.isUnique {
 		expected = p.countMerging(rows, before)
@@ -171,11 +172,12 @@ func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySk
 		rowSkipped := maySkipRows && IsSameRow(before[n], after[n])
 		for i := len(p.table.Key); i < len(row); i++ {
 			c := &p.columns[i]
-			kept := after[n] != nil && isSameStored(before[n][i], after[n][i]) && c.isChangedBy(before[n][i], row[i])
+			keptOldValue := after[n] != nil && isSameStored(before[n][i], after[n][i])
+			missedChange := keptOldValue && c.isChangedBy(before[n][i], row[i])
 			switch {
-			case kept && c.Merge.Accumulates():
+			case missedChange && c.Merge.Accumulates():
 				return fmt.Errorf("%w: %s was not added to the column %q of the row %s", ErrSkipped, value.Show(row[i]), c.Name, p.showKey(row))
-			case kept && (c.Merge.Computes() || rowSkipped || slices.Contains(p.restored, i)):
+			case missedChange && (c.Merge.Computes() || rowSkipped || slices.Contains(p.restored, i)):
 				want[n][i] = row[i]
 			default:
 				want[n][i] = nil // excludes the column from the comparison

@@ -57,7 +57,7 @@ func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, er
 			if param.StoredIn == nil || !slices.Contains(stmt.Params, i) {
 				continue
 			}
-			reader, err := s.db.server.findZonedReader(ctx, q, stmt)
+			reader, err := s.db.server.findSessionZoneUse(ctx, q, stmt)
 			if err != nil {
 				return nil, err
 			}
