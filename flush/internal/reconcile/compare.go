@@ -12,17 +12,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Difference is documented at flush.Difference.
+// A Difference describes one value that differs between Redis and the database. See flush.Difference for its fields.
 type Difference struct{ Key, Table, Column, Redis, Database, Entry string }
 
-// An expectation returns what a stored row should have, for the row that Redis gives.
-type expectation func(t *dialect.Table, stored, row []any) ([]any, error)
+// An expectation defines what counts as a match. Given a stored row and the corresponding row built from Redis, it
+// returns the values that the stored row must have.
+type expectation func(t *dialect.Table, stored, fromRedis []any) ([]any, error)
 
-// afterFlush expects what a flush would make of the stored row. So with merge: max, the stored value may be larger.
+// afterFlush is the expectation of plan and verify: a stored row matches if a flush would leave it unchanged. For
+// example, with merge: max, a stored 10 matches a 7 in Redis.
 var afterFlush expectation = (*dialect.Table).Predict
 
-// asInRedis expects the values of Redis, whatever a flush would keep. A missing field differs from a stored value,
-// because the application would count it from 0.
+// asInRedis is the expectation of load: a stored row matches only if it equals the values in Redis, regardless of merge
+// rules. A field that is missing in Redis matches only NULL, because the application would restart its count from 0.
 func asInRedis(_ *dialect.Table, _, row []any) ([]any, error) {
 	row = slices.Clone(row)
 	for i := range row {
@@ -33,15 +35,15 @@ func asInRedis(_ *dialect.Table, _, row []any) ([]any, error) {
 	return row, nil
 }
 
-// compareRows returns the differences between a row of a batch and what the table has for it.
-func compareRows(row *batch.Row, stored [][]any, expect expectation) (list []Difference) {
-	r := row.Route
-	wanted := row.TableRows()
+// compareRows returns the differences between one Redis key or entry and its stored rows, or nil if they match.
+func compareRows(entry *batch.Row, stored [][]any, expect expectation) (result []Difference) {
+	r := entry.Route
+	redisRows := entry.TableRows()
 	add := func(differences ...rows.Difference) {
 		for _, d := range differences {
-			list = append(list, Difference{
-				Key:      row.Mark.Key,
-				Entry:    row.ItemName(),
+			result = append(result, Difference{
+				Key:      entry.Mark.Key,
+				Entry:    entry.ItemName(),
 				Table:    r.Name,
 				Column:   d.Column,
 				Redis:    d.Redis,
@@ -49,44 +51,46 @@ func compareRows(row *batch.Row, stored [][]any, expect expectation) (list []Dif
 			})
 		}
 	}
-	pairs, surplus := r.Mapper.PairRows(wanted, stored)
-	replaced := findReplaced(r, wanted)
-	for i, cells := range wanted {
+	counterparts, surplus := r.Mapper.PairRows(redisRows, stored)
+	replaced := findReplaced(r, redisRows)
+	for i, redisRow := range redisRows {
 		if replaced[i] {
 			continue
 		}
-		if pairs[i] == nil {
+		storedRow := counterparts[i]
+		if storedRow == nil {
 			if !r.DropsNoRow {
-				add(rows.Difference{Redis: r.Mapper.DescribeRow(cells), Database: "no row"})
+				add(rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
 			}
 			continue
 		}
-		want, err := expect(r.Table, pairs[i], cells)
+		expected, err := expect(r.Table, storedRow, redisRow)
 		if err != nil {
 			add(rows.Difference{Redis: "a row", Database: err.Error()})
 			continue
 		}
-		add(r.Mapper.CompareRow(want, pairs[i])...)
+		add(r.Mapper.CompareRow(expected, storedRow)...)
 	}
-	for _, cells := range surplus {
-		add(rows.Difference{Redis: "no " + r.Mapper.ElementField, Database: r.Mapper.DescribeRow(cells)})
+	for _, storedRow := range surplus {
+		add(rows.Difference{Redis: "no " + r.Mapper.ElementField, Database: r.Mapper.DescribeRow(storedRow)})
 	}
-	return list
+	return result
 }
 
-// findReplaced returns the indexes of the elements whose row a later element sets again.
-func findReplaced(r *route.Route, wanted [][]any) map[int]bool {
+// findReplaced returns the indexes of the rows that are overwritten by a later row with the same primary key. This can
+// happen when a mapping with a path builds a row from each element of a JSON array.
+func findReplaced(r *route.Route, redisRows [][]any) map[int]bool {
 	if !r.HasPath {
 		return nil
 	}
 	replaced := make(map[int]bool)
-	last := make(map[string]int)
-	for i, cells := range wanted {
+	lastIndex := make(map[string]int)
+	for i, cells := range redisRows {
 		id := rowID(r.Table, cells)
-		if earlier, known := last[id]; known {
+		if earlier, known := lastIndex[id]; known {
 			replaced[earlier] = true
 		}
-		last[id] = i
+		lastIndex[id] = i
 	}
 	return replaced
 }
@@ -111,25 +115,35 @@ func whyNotComparable(all route.Routes, r *route.Route) string {
 	case r.Table.Write == dialect.Insert:
 		return ""
 	}
-	return whyNotSoleWriter(all, r, func(other *route.Route) bool {
-		dependsOnHistory := func(c dialect.Column) bool { return c.Merge == "" || c.Merge.Accumulates() }
-		return !slices.ContainsFunc(slices.Concat(r.Table.Columns, other.Table.Columns), dependsOnHistory)
-	})
+	return whyNotSoleWriter(all, r, func(other *route.Route) bool { return toleratesOtherWriters(r) && toleratesOtherWriters(other) })
 }
 
-// whyNotSoleWriter returns why a value in the table may come from more than one entry, or "". Mappings that are
-// harmless do not count, and r may be one of them.
-func whyNotSoleWriter(all route.Routes, r *route.Route, isHarmless func(*route.Route) bool) string {
+// toleratesOtherWriters reports whether a mapping's rows can be verified even if several entries write to the same row.
+// That is true for a merge rule such as max. If a column is overwritten or accumulated, its value depends on the
+// history of writes instead.
+func toleratesOtherWriters(r *route.Route) bool {
+	for _, c := range r.Table.Columns {
+		if c.Merge == "" || c.Merge.Accumulates() {
+			return false
+		}
+	}
+	return true
+}
+
+// whyNotSoleWriter explains why a stored value of r may have been written by more than one entry, either of r itself or
+// of another mapping. It returns "" if each value has a single source. It skips the mappings for which mayShareRows
+// returns true, including r.
+func whyNotSoleWriter(all route.Routes, r *route.Route, mayShareRows func(*route.Route) bool) string {
 	if r.IsCustom() {
 		return "the mapping runs its own statements, so the rows it writes are unknown"
 	}
-	if !isHarmless(r) {
+	if !mayShareRows(r) {
 		if err := r.Mapper.CheckOwnRows(); err != nil {
 			return err.Error()
 		}
 	}
 	for _, other := range all {
-		if column := sharedColumn(r, other); column != "" && !isHarmless(other) {
+		if column := sharedColumn(r, other); column != "" && !mayShareRows(other) {
 			return fmt.Sprintf("the mapping %s also writes the column %q", other.Name, column)
 		}
 	}
@@ -145,7 +159,8 @@ func sharedColumn(r, other *route.Route) string {
 		return ""
 	}
 	for i, c := range r.Table.Columns {
-		getsCurrentTime := r.Mapper.Column(len(r.Table.Key)+i).Now != nil
+		cellIndex := len(r.Table.Key) + i // the primary key comes first
+		getsCurrentTime := r.Mapper.Column(cellIndex).Now != nil
 		if !getsCurrentTime && columnIndex(other.Table.Columns, c.Name) >= 0 {
 			return c.Name
 		}

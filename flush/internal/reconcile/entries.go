@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// ReadEntries returns the rows of a mapping for the first entries of some keys.
+// ReadEntries samples the first entries of the given Redis keys, and returns the rows that r would build from them.
 func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
@@ -31,7 +31,8 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 	return entries, ignoreStop(err)
 }
 
-// readWithOtherFields is ReadEntries for hashes whose fields are taken. Their items also have the fields that a take would leave.
+// readWithOtherFields samples the hashes of a mapping that consumes only some of their fields. The Item of each
+// returned row also includes the fields that would stay in Redis.
 func (rc *Reconciler) readWithOtherFields(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
 	values, err := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
 	for i := range values {
@@ -48,9 +49,14 @@ func (rc *Reconciler) readWithOtherFields(ctx context.Context, r *route.Route, k
 	return entries, err
 }
 
-// IsNewColumn reports whether the table of a mapping shows that a column is new, and not a renamed one.
+// IsNewColumn reports whether the column of f appears to be newly added rather than renamed. The evidence is that a
+// sample of the existing rows has only NULL or the default value in that column.
 func (rc *Reconciler) IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	return !r.IsCustom() && rc.Sink.Tables.HasOnlyDefaults(ctx, rc.Sink.DB, r.Table, r.Mapper.Column(f.Place).Name, f.Value)
+	if r.IsCustom() {
+		return false
+	}
+	column := r.Mapper.Column(f.Place).Name
+	return rc.Sink.Tables.HasOnlyDefaults(ctx, rc.Sink.DB, r.Table, column, f.Value)
 }

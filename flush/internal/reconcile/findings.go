@@ -20,19 +20,21 @@ import (
 // how old the change is. So such a key counts as a difference only if the application doesn't write to the mapping's
 // keys during the comparison.
 
-// A finding is what is wrong with the rows of a key that has no mark.
+// A finding records the confirmed differences of a Redis key that isn't dirty.
 type finding struct {
-	differ, unreadable int
-	differences        []Difference // some of them
-	firstEntry         string       // see keyMismatch
+	differ      int          // number of keys or entries that differ from their rows
+	unreadable  int          // number of keys or entries that can't be converted to rows
+	differences []Difference // examples, up to VerifyOptions.Differences
+	firstEntry  string       // for a stream, the ID of the first missing or incorrect entry
 }
 
-// findings has the findings by their keys.
+// findings maps each Redis key to its finding.
 type findings map[string]*finding
 
 func (all findings) keys() []string { return slices.Sorted(maps.Keys(all)) }
 
-// addFinding adds differences to the finding of a key, and returns that.
+// addFinding adds example differences to a key's finding, which it creates if necessary. It returns the finding so that
+// the caller can update its counts.
 func (v *verifier) addFinding(key string, list ...Difference) *finding {
 	if v.findings[key] == nil {
 		v.findings[key] = &finding{}
@@ -64,7 +66,8 @@ func (v *verifier) compare(ctx context.Context, keys []string) error {
 	return v.repair(ctx, persistent)
 }
 
-// repair marks the keys of all findings, so that none waits for a scan. The worker parks an unreadable one with the reason.
+// repair marks every key in v.findings as dirty, so that the worker flushes it without waiting for a scan, or parks it
+// if it is unreadable. For the persistent findings, it first rewinds streams and requests a rewrite of paged keys.
 func (v *verifier) repair(ctx context.Context, persistent findings) error {
 	records := v.Job.Ledger
 	var starts []ledger.StreamCursor
@@ -113,7 +116,8 @@ func (v *verifier) findPersistent(ctx context.Context, keys []string) (findings,
 	return v.compareAgain(ctx, v.findings.keys())
 }
 
-// findWrongRows returns the findings for keys that hold their last flushed value both before and after a comparison.
+// findWrongRows returns the findings that can't be caused by an unflushed change, because the Redis key held its last
+// flushed value both before and after the comparison.
 func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, error) {
 	before, err := v.readFlushed(ctx, keys)
 	if err != nil {
@@ -134,7 +138,7 @@ func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, 
 	return wrong, nil
 }
 
-// compareAgain compares keys once more, and counts nothing.
+// compareAgain repeats the comparison with a temporary verifier, so that the keys aren't counted twice in v.result.
 func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, error) {
 	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, result: &Verified{}, findings: make(findings)}
 	if err := again.findDifferences(ctx, keys); err != nil {
@@ -147,9 +151,9 @@ func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, e
 type activity int
 
 const (
-	unwatched activity = iota
-	quiet
-	live
+	unwatched activity = iota // watchKeys hasn't run yet
+	quiet                     // no key changed during watchTime
+	live                      // a key changed
 )
 
 // A mapping is quiet if up to watchedKeys of its keys don't change for watchTime.
@@ -226,7 +230,7 @@ func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
 	return sum, ignoreStop(err)
 }
 
-// isScanned reports whether a worker will find a key of the mapping that has changed without a mark.
+// isScanned reports whether a worker detects the mapping's changes even if the application doesn't mark them.
 func (v *verifier) isScanned() bool {
 	reader := v.route.Reader()
 	return reader.IsSearched && slices.Contains(v.opts.Scanned, reader.Name)
@@ -249,7 +253,8 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 	}
 	flushed := make(map[string]string)
 	for i, sum := range stored {
-		if sum != "" && slices.Contains(strings.Split(present[i], "|"), sum) { // a sorted set has two digests
+		accepted := strings.Split(present[i], "|") // a sorted set has two digests, joined by "|"
+		if sum != "" && slices.Contains(accepted, sum) {
 			flushed[keys[i]] = sum
 		}
 	}

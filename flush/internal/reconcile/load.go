@@ -21,7 +21,7 @@ const (
 	PreferRedis    Prefer = "redis"
 )
 
-// LoadOptions are those of package flush, and what a load needs from the engine.
+// LoadOptions holds the fields of flush.LoadOptions, followed by the state and callbacks that the engine supplies.
 type LoadOptions struct {
 	Prefer   Prefer
 	Expire   time.Duration
@@ -38,7 +38,7 @@ type LoadOptions struct {
 // A LoadResult says what a load did, or in a dry run what it would do. It becomes a flush.LoadResult.
 type LoadResult struct {
 	Tables      []Loaded
-	HoldEnded   bool              // the halt has ended, as with Refill.HaltEnded; the name is that of the public field
+	HoldEnded   bool              // the load has ended the job's halt
 	Unloaded    []string          // the tables for which the job stays halted
 	LeftOut     map[string]string // the mappings that need no load, with the reasons
 	Untaken     string            // a key that keeps the job halted, see findKeyAtRiskOfReplay
@@ -52,11 +52,11 @@ type loader struct {
 	opts LoadOptions
 
 	lease         *ledger.LoadLease // nil in a dry run
-	flushAllStats string            // see ledger.ReadFlushAllStats
+	flushAllStats string            // saved by readCanaries for endHalt
 	halted        bool              // Redis has lost the job's data
 	rolledBack    bool              // Redis was restored from an older snapshot, not emptied
-	loaded        []string          // the tables that earlier loads have completed since then
-	canaries      ledger.Canaries   // while a job with remote keys is halted
+	loaded        []string          // the mappings that have been fully loaded since the loss
+	canaries      ledger.Canaries   // nil unless the job is halted and has keys in other hash slots
 }
 
 // Load fills Redis from the rows of some mappings.
@@ -135,6 +135,7 @@ func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (
 	return result, nil
 }
 
+// countMissing derives a Redis key from each parent key, and counts those that neither exist nor have a pending delete.
 func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]any, result *Refill) error {
 	var names []string
 	for _, parent := range parents {
@@ -209,10 +210,10 @@ func (l *loader) begin(ctx context.Context) error {
 	}
 	l.halted = c.IsHalted() || isLost || l.rolledBack
 	l.loaded = c.LoadedTables()
-	if !hasRemoteKeys || (!l.halted && !c.HasCanaries()) {
-		return nil
+	if hasRemoteKeys && (l.halted || c.HasCanaries()) {
+		return l.findLostSlots(ctx, c)
 	}
-	return l.findLostSlots(ctx, c)
+	return nil
 }
 
 // stopWorkers acquires the load lease, which keeps later epochs from writing. It then claims the job, so that the
@@ -263,8 +264,8 @@ func (l *loader) renewLease(ctx context.Context) error {
 	return l.lease.Renew(ctx)
 }
 
-// findLostSlots reads the canary keys of a cluster. It sets the missing ones to "lost", so that the end of the load
-// notices a second loss. Each slot has one canary key, whose absence shows that the slot has lost its data.
+// findLostSlots determines which hash slots of a Redis Cluster have lost their data, as shown by a missing canary key.
+// It recreates the missing canary keys with the value "lost", so that endHalt can detect a second loss during the load.
 func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error) {
 	j := l.Job
 	canaries, err := l.readCanaries(ctx, c)
@@ -310,7 +311,8 @@ func (l *loader) preferenceFor(key string) Prefer {
 	return l.opts.Prefer
 }
 
-// finish records the complete tables, and ends the halt if no other table is left and nothing would be taken.
+// finish records which mappings are fully loaded. It ends the halt if no mapping still needs a load, and no entry is at
+// risk of being consumed twice.
 func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 	for i := range result.Tables {
 		if t := &result.Tables[i]; t.IsComplete() && !slices.Contains(l.loaded, t.Table) {
@@ -340,6 +342,8 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 	return nil
 }
 
+// endHalt lets the job resume. It fails if Redis has lost data again during the load, or a worker uses different
+// mappings.
 func (l *loader) endHalt(ctx context.Context) error {
 	if err := l.lease.Renew(ctx); err != nil {
 		return err

@@ -10,7 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// encodePage returns the units for a page of rows. It counts those that it leaves out.
+// encodePage converts a page of stored rows to the units (Redis keys or items) that the load will write. Rows that
+// don't belong to the mapping are counted as skipped, and rows that can't be converted as unloadable.
 func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 	r := t.route
 	t.result.Rows += len(page)
@@ -19,7 +20,7 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 		u := t.firstUnit(parent, page)
 		page = page[len(u.stored):]
 		switch {
-		case u.item != nil && t.isForeign(u.stored[0]):
+		case u.isItem() && t.isForeign(u.stored[0]):
 			t.result.Skipped++
 		case slices.ContainsFunc(parent, isUnreadable): // the database may consider it equal to a readable one
 			u.key.Key = r.Mapper.Keys.Text
@@ -55,7 +56,11 @@ func (t *tableLoader) firstUnit(parent []any, page [][]any) *unit {
 // isForeign reports whether the mapping can't have written a row, or has written no value to it.
 func (t *tableLoader) isForeign(stored []any) bool {
 	m := t.route.Mapper
-	return !m.HasConstantsOf(stored) || (!m.HasValue(stored) && !t.route.DeletesEntries)
+	if !m.HasConstantsOf(stored) {
+		return true
+	}
+	representsEntry := m.HasValue(stored) || t.route.DeletesEntries
+	return !representsEntry
 }
 
 // mapsBackToRows reports whether a worker would write a key or item of this name to the unit's rows.
@@ -65,14 +70,15 @@ func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	if owner != r.Reader() {
 		return false
 	}
-	if u.item != nil {
+	if u.isItem() {
 		return r.WriterOf(u.item.Name) == r
 	}
 	parent, bad := r.Mapper.ParentKey(parts)
 	return bad == nil && rows.CompareKeys(parent, u.key.Parent) == 0
 }
 
-// encodeUnit sets the value of an exact key, and checks that flushing the unit would change no row.
+// encodeUnit builds u.value if the unit is a whole Redis key. It then checks the round trip: flushing the loaded key or
+// item must reproduce the stored rows. It returns the reason if the unit can't be loaded, and otherwise nil.
 func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	for _, row := range u.stored {
 		t.route.Mapper.NormalizeWholeHash(row)
@@ -87,7 +93,7 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	flushed.Rows = flushed.Rows[:0]
 	flushed.Parks = nil
 	flushed.SimilarFields = nil
-	if u.item != nil {
+	if u.isItem() {
 		flushed.AddItem(t.route, u.key, u.item, "")
 	} else {
 		var err error
@@ -118,7 +124,7 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 func (t *tableLoader) refuse(u *unit, column, reason string) {
 	t.result.Unloadable++
 	d := Difference{Key: u.key.Key, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason}
-	if u.item != nil {
+	if u.isItem() {
 		d.Entry = u.item.Name
 	}
 	t.addDifference(d)

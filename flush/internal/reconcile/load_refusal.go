@@ -10,7 +10,8 @@ import (
 
 // WhyUnloadable returns why the settings of a mapping rule out a load, or "". The load may find other reasons in the data.
 func WhyUnloadable(all route.Routes, r *route.Route) string {
-	if why := whyNotSoleWriter(all, r, func(*route.Route) bool { return false }); why != "" {
+	mayShareRows := func(*route.Route) bool { return false } // each stored value must come from a single entry
+	if why := whyNotSoleWriter(all, r, mayShareRows); why != "" {
 		return why
 	}
 	if refusal := r.Mapper.CheckEncoding(); refusal != nil {
@@ -35,7 +36,9 @@ func (t *tableLoader) findRefusal(ctx context.Context) error {
 	return t.checkNames(ctx)
 }
 
-// checkDottedFields refuses a field such as data.sku if a worker has resolved it as a JSON path.
+// checkDottedFields handles a mapped field such as data.sku, which is either a literal field name or a path into the
+// JSON in the field "data". It refuses the load if a worker has recorded that it read the field as a path, because the
+// hash then can't be rebuilt from its row.
 func (t *tableLoader) checkDottedFields(ctx context.Context) error {
 	refusal := t.route.Mapper.CheckCarriers()
 	if refusal == nil {
@@ -59,7 +62,7 @@ func (t *tableLoader) checkDottedFields(ctx context.Context) error {
 	return nil
 }
 
-// checkNames refuses the load if Redis spells an entry's name differently than the load would, such as 07 for 7. The
+// checkNames refuses the load if Redis formats an entry's name differently than the load would, such as 07 for 7. The
 // application wouldn't find the loaded values, and its writes would then overwrite the rows.
 func (t *tableLoader) checkNames(ctx context.Context) error {
 	r := t.route

@@ -20,7 +20,7 @@ const (
 	maxDiscarded       = 5
 )
 
-// Loaded is documented at flush.Loaded.
+// Loaded is the result of loading one mapping. See flush.Loaded for its fields.
 type Loaded struct {
 	Table, Refusal                                                   string
 	Rows, Created, Same, Differ, Replaced, Kept, Skipped, Unloadable int
@@ -28,10 +28,11 @@ type Loaded struct {
 	Differences, Discarded                                           []Difference
 }
 
-// IsComplete reports whether nothing is left to decide about the mapping.
+// IsComplete reports whether the mapping was loaded without unresolved conflicts or unloadable rows.
 func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && l.Refusal == "" }
 
-// addNumbers adds the differences between numbers to Lower and Higher.
+// addNumbers sums up how far the numbers in Redis are below (Lower) or above (Higher) their stored values. It ignores
+// differences that aren't numeric.
 func (l *Loaded) addNumbers(list []Difference) {
 	const maxDelta = 1e100 // keeps NaN and infinity out of the sums, because JSON can't represent them
 	for _, d := range list {
@@ -56,24 +57,26 @@ type tableLoader struct {
 	route    *route.Route
 	restorer *source.Restorer
 	result   Loaded
-	scratch  batch.Batch // for the rows that a flush would make of one unit
+	scratch  batch.Batch // reused by encodeUnit for its round-trip check
 
-	// These are for findPendingChanges.
-	verifier *verifier
-	pending  map[string]bool
+	verifier *verifier       // used by findPendingChanges
+	pending  map[string]bool // for each key checked so far, whether a pending change explains its difference
 }
 
 // A unit is what a load writes in one step. If the mapping has exact keys (Mapper.ExactKey), that is a whole Redis key
 // with all its rows. Otherwise it is one item.
 type unit struct {
 	key    batch.Key
-	stored [][]any    // its rows
-	value  rows.Value // of an exact key; the zero Value if its row needs no key
-	item   *rows.Item // nil for an exact key
+	stored [][]any    // the rows that the unit is built from
+	value  rows.Value // the value of a whole key; the zero Value if its row needs no Redis key
+	item   *rows.Item // nil for a whole key
 
-	isDeleted  bool        // its deletion is recorded, and not flushed
-	difference *Difference // between Redis and the rows, or nil
+	isDeleted  bool        // the key's deletion has been recorded, but not yet flushed
+	difference *Difference // the first difference between Redis and the stored rows, or nil
 }
+
+// isItem reports whether the unit is a single item rather than a whole Redis key.
+func (u *unit) isItem() bool { return u.item != nil }
 
 func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
 	t := &tableLoader{
@@ -156,7 +159,8 @@ type existingRows struct {
 // assign links a unit to the row that was just added. If the value was parked instead, that becomes the unit's
 // difference.
 func (e *existingRows) assign(u *unit) {
-	if len(e.Rows) > len(e.units) {
+	rowWasAdded := len(e.Rows) > len(e.units)
+	if rowWasAdded {
 		e.units = append(e.units, u)
 		return
 	}
@@ -164,11 +168,12 @@ func (e *existingRows) assign(u *unit) {
 	u.difference = &d
 }
 
-// compareExisting sets the difference of each unit for which Redis lacks the values of the rows, and counts the others.
-// A counter below its row differs, even if merge: max keeps the row.
+// compareExisting compares the values that Redis already has with their stored rows. It sets the difference of each
+// unit that conflicts, and counts the others as Same. A counter below its stored value is a conflict even with merge:
+// max.
 func (t *tableLoader) compareExisting(ctx context.Context, e *existingRows) error {
 	stored := lists.Map(e.units, func(u *unit) [][]any { return u.stored })
-	if err := t.reformat(ctx, t.route.Table, e.Rows, stored); err != nil {
+	if err := t.ignoreFormatting(ctx, t.route.Table, e.Rows, stored); err != nil {
 		return err
 	}
 	for i, u := range e.units {
@@ -220,7 +225,7 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 	var valueless []ledger.Digest // a scan must not mistake these keys for deleted ones
 	for _, u := range units {
 		if u.difference == nil {
-			needsNoKey := u.item == nil && !u.value.Exists()
+			needsNoKey := !u.isItem() && !u.value.Exists()
 			if needsNoKey && t.halted && t.route.DeletableShare() > 0 {
 				valueless = append(valueless, ledger.Digest{Key: u.key.Key, Sum: ledger.SumForget})
 			}
@@ -257,7 +262,7 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 	return err
 }
 
-// createKeys creates the exact keys that are missing, and reads the others.
+// createKeys creates the Redis keys that are missing, and compares the others with their rows.
 func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
 	deleted, err := t.Job.Ledger.RecordedDeletes(ctx, namesOf(units))
 	if err != nil {
@@ -344,10 +349,11 @@ func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, mode resto
 			digests = append(digests, ledger.Digest{Key: u.key.Key, Sum: t.route.Mapper.Digest(&u.value)})
 		}
 	}
-	return kept, t.Job.Ledger.RecordWritten(ctx, 0, t.route.Name, digests)
+	const anyEpoch = 0
+	return kept, t.Job.Ledger.RecordWritten(ctx, anyEpoch, t.route.Name, digests)
 }
 
-// createItems creates the items that are missing, and reads the others.
+// createItems creates the items that are missing, and compares the others with their rows.
 func (t *tableLoader) createItems(ctx context.Context, units []*unit) error {
 	mode := source.RefillMissing
 	if t.opts.DryRun {
@@ -361,7 +367,7 @@ func (t *tableLoader) createItems(ctx context.Context, units []*unit) error {
 	for i, u := range units {
 		m := t.route.Mapper
 		switch found[i].Type {
-		case "":
+		case "": // the item didn't exist
 			t.result.Created++
 		case m.Type:
 			existing.AddItem(t.route, u.key, &found[i].Item, u.item.Name)

@@ -14,47 +14,50 @@ import (
 // ReplacesNumbers reports whether a mapping could overwrite a running total with a delta.
 func ReplacesNumbers(r *route.Route) bool { return len(replacedNumbers(r)) > 0 }
 
-// replacedNumbers returns an empty tally, by column index, for each numeric column that the mapping overwrites. It
-// skips columns with an explicit merge: replace.
+// replacedNumbers finds the numeric columns that may hold running totals, and that the mapping overwrites without an
+// explicit merge: replace. It returns an empty tally for each, keyed by the column's index in a row.
 func replacedNumbers(r *route.Route) map[int]*value.Lowering {
-	if r.IsCustom() || r.Create || r.ReplacesSet || r.HasPath || r.Mapper.Type == rows.Stream || r.Table.Write == dialect.Insert {
+	onlyAppends := r.Mapper.Type == rows.Stream || r.Table.Write == dialect.Insert
+	hasRowPerElement := r.ReplacesSet || r.HasPath
+	if r.IsCustom() || r.Create || onlyAppends || hasRowPerElement {
 		return nil
 	}
-	counts := make(map[int]*value.Lowering)
+	tallies := make(map[int]*value.Lowering)
 	for n, c := range r.Table.Columns {
-		place := len(r.Table.Key) + n
-		if c.Merge == "" && value.MayBeTotal(c.Name, c.Type) && !r.Mapper.Column(place).Overwrites {
-			counts[place] = &value.Lowering{Column: c.Name}
+		cellIndex := len(r.Table.Key) + n // the primary key comes first
+		if c.Merge == "" && value.MayBeTotal(c.Name, c.Type) && !r.Mapper.Column(cellIndex).Overwrites {
+			tallies[cellIndex] = &value.Lowering{Column: c.Name}
 		}
 	}
-	return counts
+	return tallies
 }
 
-// LoweringWarning compares some entries of a mapping with their rows. It returns a warning if they would lower most
-// numbers of a column, and otherwise "". An error only ends the comparison.
+// LoweringWarning returns a warning if flushing a sample of a mapping's entries would decrease most values of a column,
+// which suggests that deltas are about to overwrite running totals. Otherwise, it returns "". If a read fails, it uses
+// the entries compared so far.
 func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route) string {
-	counts := replacedNumbers(r)
-	if len(counts) == 0 {
+	tallies := replacedNumbers(r)
+	if len(tallies) == 0 {
 		return ""
 	}
 	keys := rc.findMarkedKeys(ctx, r)
 	if r.Scan > 0 || r.IsPolled {
 		keys = rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)
 	}
-	_ = rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) {
-		for place, count := range counts {
+	_ = rc.eachSampledEntry(ctx, r, keys, func(row *batch.Row, stored []any) {
+		for cellIndex, tally := range tallies {
 			if stored != nil {
-				count.Compare(row.Mark.Key, stored[place], row.Cells[place])
+				tally.Compare(row.Mark.Key, stored[cellIndex], row.Cells[cellIndex])
 			}
 		}
 	})
-	for place := range r.Mapper.Width() {
-		if count := counts[place]; count != nil && count.IsMost() {
-			adds := "take: true in the mapping and merge: add"
+	for cellIndex := range r.Mapper.Width() {
+		if tally := tallies[cellIndex]; tally != nil && tally.IsMost() {
+			settings := "take: true in the mapping and merge: add"
 			if r.Take {
-				adds = "merge: add"
+				settings = "merge: add"
 			}
-			return fmt.Sprintf("%s; if they are increments, set %s in the column; to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning", count, adds)
+			return fmt.Sprintf("%s; if they are increments, set %s in the column; to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning", tally, settings)
 		}
 	}
 	return ""

@@ -16,11 +16,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
-// PlanOptions are those of package flush, with their defaults.
+// PlanOptions holds the fields of flush.PlanOptions, with their defaults already applied.
 type PlanOptions struct {
-	Keys, Changes int
-	Marks         int // about how many keys are marked
-	Progress      func(Progress)
+	Keys     int // limit on the keys or entries to examine; 0 means no limit
+	Changes  int // limit on the examples in each list
+	Marks    int // estimated number of dirty keys, for progress reports
+	Progress func(Progress)
 }
 
 // Plan is documented at flush.Plan.
@@ -60,7 +61,7 @@ func (t *TablePlan) addLostFields(taken []batch.Row) {
 	}
 }
 
-// These types are those of package flush.
+// These types hold a plan's examples. They are documented under the same names in package flush.
 type (
 	Staying      struct{ Key, Entry, Reason string }
 	ColumnChange struct{ Column, Old, New string }
@@ -76,12 +77,12 @@ type planner struct {
 	opts    PlanOptions
 	control ledger.Control
 	plan    *Plan
-	tables  map[string]*TablePlan
+	tables  map[string]*TablePlan // the elements of plan.Tables, by mapping name
 
-	seen         map[*route.Route]int      // entries, by the first route of their family
-	marked       map[*route.Route][]string // the marked keys whose rows may have a surplus
-	planned      map[string][]any          // see remember
-	plannedBytes int
+	seen         map[*route.Route]int      // number of entries examined, by the route that reads them
+	marked       map[*route.Route][]string // dirty keys that planSurplus checks for removed entries
+	planned      map[string][]any          // rows as the changes so far would leave them, by plannedRowID
+	plannedBytes int                       // estimated size of planned
 }
 
 // Plan says what a pass would do now, and writes nothing. After an error it may return what it has so far.
@@ -127,7 +128,7 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 	return p.plan, p.planSurplus(ctx)
 }
 
-// describeTable returns the statements for a table, and why it can't be written to.
+// describeTable starts a mapping's plan with the SQL that a worker would run, and any problem that prevents writes.
 func (p *planner) describeTable(ctx context.Context, r *route.Route) TablePlan {
 	t := TablePlan{Table: r.Name, Problem: p.Sink.ProbeTarget(ctx, r)}
 	if errors.Is(t.Problem, dialect.ErrNoTable) && r.Create {
@@ -173,7 +174,7 @@ func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
 	return nil
 }
 
-// isWalked reports whether a plan looks for the keys of a mapping itself, and needs no marks.
+// isWalked reports whether the plan finds a mapping's keys by walking the keyspace, rather than in the dirty set.
 func isWalked(r *route.Route) bool {
 	return (r.IsPolled && r.IsSearched) || r.Follow || (r.Scan > 0 && !r.IsMirror)
 }
@@ -254,6 +255,7 @@ func (p *planner) countPaused(page ledger.Page) {
 	}
 }
 
+// planPage builds batches from a page of dirty keys, as a worker would, and plans their rows.
 func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 	for len(page.Marks) > 0 {
 		// Omit the control hash, so that the batch includes the changes of paused mappings.
@@ -287,7 +289,7 @@ func (p *planner) countUnwritten(b *batch.Batch) {
 }
 
 func (p *planner) countParking(park batch.Parking) {
-	if park.Table == "" {
+	if park.Table == "" { // the key matches no mapping
 		p.plan.Unmapped++
 	} else {
 		p.tables[park.Table].Park++
@@ -297,8 +299,9 @@ func (p *planner) countParking(park batch.Parking) {
 	}
 }
 
-// planMarkedEntries leaves only the marks that planPage handles in the page. It plans the entries of the other keys,
-// unless planWalked will find them.
+// planMarkedEntries removes the keys that are planned entry by entry from a page, and leaves the rest for planPage. It
+// plans the keys of paged mappings immediately. Those of walked mappings are only counted, because planWalked finds
+// them later.
 func (p *planner) planMarkedEntries(ctx context.Context, page *ledger.Page) error {
 	paged := make([][]string, len(p.Job.Routes)) // keys, by the rank of their mapping
 	var remaining []ledger.Mark
@@ -406,7 +409,7 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 		}
 		for _, member := range r.Family {
 			list := v.rowsOf(member)
-			if p.isHeld(member) {
+			if p.isPausedOrBlocked(member) {
 				p.tables[member.Name].Held += len(list)
 			}
 			if err := p.planRows(ctx, list); err != nil {
@@ -421,7 +424,8 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 	}))
 }
 
-// admit returns how many of n more entries of a family the plan may look at, and counts them.
+// admit counts up to n more entries against PlanOptions.Keys, and returns how many are within that limit. If it cuts
+// any off, it sets HasMore for all mappings that share r's Redis keys.
 func (p *planner) admit(r *route.Route, n int) int {
 	if room := p.opts.Keys - p.seen[r]; p.opts.Keys > 0 && n > room {
 		n = room
@@ -434,6 +438,7 @@ func (p *planner) admit(r *route.Route, n int) int {
 	return n
 }
 
-func (p *planner) isHeld(r *route.Route) bool {
+// isPausedOrBlocked reports whether a mapping is paused, or has a problem that prevents writes.
+func (p *planner) isPausedOrBlocked(r *route.Route) bool {
 	return p.tables[r.Name].isBlocked() || p.control.IsTablePaused(r.Name)
 }

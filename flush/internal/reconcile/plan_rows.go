@@ -57,7 +57,8 @@ func canLookUpRows(r *route.Route) bool {
 	return !r.IsCustom() && len(r.Table.Key) > 0 && !mirrorsStream
 }
 
-// parkAmbiguous counts the entries that a worker would park because their keys have several rows, and returns the others.
+// parkAmbiguous counts the entries that a worker would park because they match several stored rows. It returns the
+// remaining entries.
 func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, list []batch.Row) (others []batch.Row, err error) {
 	if r.IsMirror || r.Table.Write == dialect.Insert || len(r.Table.Columns) == 0 { // these update no row by lookup
 		return list, nil
@@ -124,7 +125,8 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 	}
 }
 
-// plannedRowID returns a row's key in planner.planned, or "" if no later entry can change the same row.
+// plannedRowID returns the key under which remember caches a row. It returns "" if the row needn't be cached, because
+// no later entry can change it.
 func plannedRowID(row *batch.Row) string {
 	r := row.Route
 	if r.IsMirror || row.IsDelete || len(r.Table.Key) == 0 {

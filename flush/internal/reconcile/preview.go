@@ -19,10 +19,11 @@ import (
 type preview struct {
 	batch.Batch
 	ignored []batch.Parking   // keys and entries that don't match, and stay in Redis
-	cursors map[string]string // at which the page of each key began
+	cursors map[string]string // for each Redis key, the cursor at which its page was read
 }
 
-// eachPreview reads keys of a mapping and of its family, and calls f for some entries at a time. It changes nothing.
+// eachPreview reads the named Redis keys without changing them, and calls f with one preview at a time. The previews
+// include the rows of all mappings that share these keys with r.
 func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []string, f func(*preview) error) error {
 	v := &preview{}
 	var keys []batch.Key
@@ -58,6 +59,7 @@ func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []s
 	}
 }
 
+// previewValues previews keys whose values are read whole.
 func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []batch.Key, f func(*preview) error) error {
 	read := rc.Job.Readers[r.Rank].ReadForRows
 	if r.Take {
@@ -84,6 +86,7 @@ func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []
 	return nil
 }
 
+// previewPages previews keys whose fields, members or elements are read in pages.
 func (rc *Reconciler) previewPages(ctx context.Context, r *route.Route, keys []string, f func(*preview) error) error {
 	cursors := make(map[string]string)
 	return rc.Job.Redis.WalkPages(ctx, r.Mapper.Type, keys, func(pages []source.ItemPage) error {
@@ -151,7 +154,7 @@ func (rc *Reconciler) previewUntaken(ctx context.Context, r *route.Route, keys [
 			return err
 		}
 		after = untaken.Next
-		if after == "" {
+		if after == "" { // this stream has no more entries
 			keys = keys[1:]
 		}
 	}
@@ -201,6 +204,7 @@ func (rc *Reconciler) previewStream(ctx context.Context, r *route.Route, key bat
 	}
 }
 
+// addPage classifies each item of a page as a worker would: it becomes a row, is parked, or is ignored.
 func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 	m := ledger.Mark{Key: page.Key}
 	if page.Type != "" && page.Type != r.Mapper.Type {
@@ -265,7 +269,8 @@ func (v *preview) ignore(r *route.Route, it *rows.Item, bad *rows.BadValue) {
 	v.ignored = append(v.ignored, p)
 }
 
-// plannedParking is Row.parking, also for an item that would be taken.
+// plannedParking describes how a worker would park a row with a bad value. Unlike batch.Row.Parking, it also handles
+// entries of take mappings that haven't been consumed yet.
 func plannedParking(r *batch.Row, bad *rows.BadValue) batch.Parking {
 	if !r.Route.Take {
 		return r.Parking(bad)
@@ -282,7 +287,7 @@ func plannedParking(r *batch.Row, bad *rows.BadValue) batch.Parking {
 	return p
 }
 
-// rowsOf returns the rows of one mapping of the family.
+// rowsOf returns only the rows of r, leaving out those of other mappings that share its Redis keys.
 func (v *preview) rowsOf(r *route.Route) []batch.Row {
 	if len(r.Family) == 1 {
 		return v.Rows

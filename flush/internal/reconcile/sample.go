@@ -16,13 +16,14 @@ const (
 	sampleTime         = 4 * time.Second
 )
 
-// ReadSample implements meaning.Tables. Its three reads are independent: it returns whatever they found, along with
-// the first error.
+// ReadSample implements meaning.Tables. It reads some entries with their stored rows, the first rows of the table, and
+// the names of the columns that have defaults. If one of these reads fails, it still returns the results of the others,
+// along with the first error.
 func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning.Sample, err error) {
 	keys := append(rc.findMarkedKeys(ctx, r), rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)...)
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	entriesErr := rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) {
+	entriesErr := rc.eachSampledEntry(ctx, r, keys, func(row *batch.Row, stored []any) {
 		s.Entries = append(s.Entries, row.Cells)
 		s.Stored = append(s.Stored, stored)
 	})
@@ -50,7 +51,8 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning
 	return s, outlineErr
 }
 
-// findMarkedKeys returns the keys of a mapping among the oldest marks, or none after an error.
+// findMarkedKeys reads the oldest keys in the dirty set, and returns those that belong to r. It returns nil if the read
+// fails.
 func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys []string) {
 	page, _ := rc.Job.Ledger.ReadPage(ctx, rc.Job.Keys.Dirty, 0, sampleEntries)
 	for _, m := range page.Marks {
@@ -61,8 +63,9 @@ func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys 
 	return keys
 }
 
-// compareKeys calls visit with the first entries of some keys, and with the row of each or nil.
-func (rc *Reconciler) compareKeys(ctx context.Context, r *route.Route, keys []string, visit func(row *batch.Row, stored []any)) error {
+// eachSampledEntry samples the first entries of the given Redis keys, and calls visit with each entry and its stored row.
+// stored is nil if the table has no row for the entry.
+func (rc *Reconciler) eachSampledEntry(ctx context.Context, r *route.Route, keys []string, visit func(row *batch.Row, stored []any)) error {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	seen := 0

@@ -31,7 +31,7 @@ func (rc *Reconciler) eachStored(ctx context.Context, t *dialect.Table, list []b
 	if err != nil {
 		return fmt.Errorf("flush: table %s: %w", t.Name, err)
 	}
-	if err := rc.reformat(ctx, t, list, stored); err != nil {
+	if err := rc.ignoreFormatting(ctx, t, list, stored); err != nil {
 		return err
 	}
 	for i := range list {
@@ -43,32 +43,44 @@ func (rc *Reconciler) eachStored(ctx context.Context, t *dialect.Table, list []b
 // maxStoredBytes limits one read. A batch can be somewhat larger than batch.MaxBytes.
 const maxStoredBytes = 2 * batch.MaxBytes
 
-// readStored returns the table's rows for each of list. A mirror finds them only under their exact keys.
-// For other mappings the database compares the keys, as in a write.
+// readStored returns the stored rows of each entry: element i of the result holds the rows for list[i]. All entries
+// must belong to one mapping.
 func (rc *Reconciler) readStored(ctx context.Context, t *dialect.Table, list []batch.Row) ([][][]any, error) {
 	if list[0].Set != nil && list[0].Route.HasPath {
 		return rc.lookUpElements(ctx, t, list)
 	}
 	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
-	found := make([][][]any, len(list))
-	if !list[0].Route.IsMirror {
-		stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, keys, maxStoredBytes)
-		if err != nil {
-			return nil, err
-		}
-		for i := range stored {
-			if stored[i] != nil {
-				found[i] = stored[i : i+1]
-			}
-		}
-		return found, nil
+	if list[0].Route.IsMirror {
+		return rc.readExactMatches(ctx, t, keys)
 	}
+	return rc.lookUpRows(ctx, t, keys)
+}
+
+// lookUpRows returns at most one stored row for each primary key. The database compares the keys, as it does in a
+// write, so a match may be case-insensitive.
+func (rc *Reconciler) lookUpRows(ctx context.Context, t *dialect.Table, keys [][]any) ([][][]any, error) {
+	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, keys, maxStoredBytes)
+	if err != nil {
+		return nil, err
+	}
+	found := make([][][]any, len(keys))
+	for i := range stored {
+		if stored[i] != nil {
+			found[i] = stored[i : i+1]
+		}
+	}
+	return found, nil
+}
+
+// readExactMatches returns, for each key, the stored rows whose primary key starts with exactly those values.
+func (rc *Reconciler) readExactMatches(ctx context.Context, t *dialect.Table, keys [][]any) ([][][]any, error) {
 	distinct := slices.SortedFunc(slices.Values(keys), rows.CompareKeys)
 	distinct = slices.CompactFunc(distinct, func(a, b []any) bool { return rows.CompareKeys(a, b) == 0 })
 	stored, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, t, distinct, maxStoredBytes)
 	if err != nil {
 		return nil, err
 	}
+	found := make([][][]any, len(keys))
 	for i, key := range keys {
 		found[i] = rowsWithKey(stored, key)
 	}
@@ -85,30 +97,31 @@ func rowsWithKey(sorted [][]any, key []any) [][]any {
 	return sorted[first:end]
 }
 
-// lookUpElements returns for each of list the table's row for each of its elements, or nil in its place.
+// lookUpElements reads the stored rows for a mapping with a path, which builds a row from each JSON element. For each
+// entry, the result has one row per element, which is nil if the table has no such row.
 func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, list []batch.Row) ([][][]any, error) {
-	var wanted [][]any
-	places := make(map[string]int) // a database may find a row only for the first of two equal keys
+	var distinct [][]any
+	indexByID := make(map[string]int) // a database may find a row only for the first of two equal keys
 	for i := range list {
 		for _, cells := range list[i].Set {
-			if _, known := places[rowID(t, cells)]; !known {
-				places[rowID(t, cells)] = len(wanted)
-				wanted = append(wanted, cells)
+			if _, known := indexByID[rowID(t, cells)]; !known {
+				indexByID[rowID(t, cells)] = len(distinct)
+				distinct = append(distinct, cells)
 			}
 		}
 	}
 	maxBytes := maxStoredBytes
-	if len(list) == 1 {
+	if len(list) == 1 { // eachStored can't split a single entry
 		maxBytes = math.MaxInt
 	}
-	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, wanted, maxBytes)
+	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, distinct, maxBytes)
 	if err != nil {
 		return nil, err
 	}
 	found := make([][][]any, len(list))
 	for i := range list {
 		for _, cells := range list[i].Set {
-			found[i] = append(found[i], stored[places[rowID(t, cells)]])
+			found[i] = append(found[i], stored[indexByID[rowID(t, cells)]])
 		}
 	}
 	return found, nil
@@ -117,30 +130,31 @@ func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, list
 // rowID encodes a row's primary key as a map key.
 func rowID(t *dialect.Table, row []any) string { return rows.KeyID(row[:len(t.Key)]) }
 
-// reformat replaces stored values with their Redis counterparts where only the column type's formatting differs.
-func (rc *Reconciler) reformat(ctx context.Context, t *dialect.Table, list []batch.Row, stored [][][]any) error {
+// ignoreFormatting keeps formatting from being reported as a difference. If a stored value differs from its Redis counterpart
+// only in how the column's type formats it, ignoreFormatting overwrites it in stored with the Redis value.
+func (rc *Reconciler) ignoreFormatting(ctx context.Context, t *dialect.Table, list []batch.Row, stored [][][]any) error {
 	if t.Write == dialect.Insert || len(t.Columns) == 0 {
 		return nil
 	}
-	var want, have [][]any
+	var fromRedis, fromDatabase [][]any
 	for i := range list {
-		wanted := list[i].TableRows()
-		pairs, _ := list[i].Route.Mapper.PairRows(wanted, stored[i])
-		for n, row := range wanted {
-			if pairs[n] != nil {
-				want = append(want, withoutUnsetValues(t, row))
-				have = append(have, pairs[n])
+		entryRows := list[i].TableRows()
+		counterparts, _ := list[i].Route.Mapper.PairRows(entryRows, stored[i])
+		for n, row := range entryRows {
+			if counterparts[n] != nil {
+				fromRedis = append(fromRedis, withoutUnsetValues(t, row))
+				fromDatabase = append(fromDatabase, counterparts[n])
 			}
 		}
 	}
-	return rc.Sink.Tables.IgnoreFormatDifferences(ctx, rc.Sink.DB, t, want, have)
+	return rc.Sink.Tables.IgnoreFormatDifferences(ctx, rc.Sink.DB, t, fromRedis, fromDatabase)
 }
 
 // withoutUnsetValues returns a copy of a row with NULL for the values that are absent or accumulated.
 func withoutUnsetValues(t *dialect.Table, row []any) []any {
 	row = slices.Clone(row)
 	for n, c := range t.Columns {
-		i := len(t.Key) + n
+		i := len(t.Key) + n // the primary key comes first
 		if c.Merge.Accumulates() || row[i] == (value.Absent{}) {
 			row[i] = nil
 		}

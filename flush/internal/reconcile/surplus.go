@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// planSurplus plans the deletes of the rows whose entries are gone.
+// planSurplus plans the deletion of surplus rows, whose entries have been removed from Redis.
 func (p *planner) planSurplus(ctx context.Context) error {
 	for _, r := range p.Job.Routes {
 		t := p.tables[r.Name]
@@ -91,7 +91,8 @@ func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []ba
 	return surplus, err
 }
 
-// selectSettledDeletes returns the deletes that a worker should have made by now, and counts those that are marked or parked.
+// selectSettledDeletes returns the deletes that a worker should already have applied, because they are neither pending
+// nor parked. It counts the others in v.result.
 func (v *verifier) selectSettledDeletes(ctx context.Context, deletes []batch.Row) (settled []batch.Row, err error) {
 	keys := redisKeysOf(deletes)
 	names := lists.Map(deletes, func(row batch.Row) string { return row.Name() })

@@ -26,7 +26,8 @@ const (
 // growPageSize returns the page size to try after a successful read.
 func growPageSize(size int) int { return size + 1 + size/pageGrowthDivisor }
 
-// eachParentPage calls f with the parent keys of a mapping's table, some at a time.
+// eachParentPage pages through a mapping's table, and calls f with each page of parent keys. A parent key is the
+// leading part of a primary key that comes from the Redis key.
 func (rc *Reconciler) eachParentPage(ctx context.Context, r *route.Route, f func(parents [][]any) error) error {
 	var after []any
 	for {

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// VerifyOptions are those of package flush, with their defaults.
+// VerifyOptions holds the fields of flush.VerifyOptions, with their defaults already applied.
 type VerifyOptions struct {
 	Sample, Differences int
 	Repair              bool
@@ -25,7 +25,7 @@ type VerifyOptions struct {
 	Scanned []string // the mappings whose changes a worker finds by itself
 }
 
-// Verified is documented at flush.Verified.
+// Verified is the result of verifying one mapping. See flush.Verified for its fields.
 type Verified struct {
 	Table, NotCompared                                                      string
 	Keys, Rows, Same, Differ, Orphans, Pending, Parked, Unreadable, Dropped int
@@ -43,11 +43,11 @@ type verifier struct {
 	gone   []string // missing Redis keys whose rows a repair may delete
 
 	expect   expectation
-	findings findings // of the keys that are being compared
-	activity activity
+	findings findings // covers only the keys that are currently being compared
+	activity activity // cached by isBeingWritten
 
-	sampled []string // a random sample of keys, all with the same chance
-	seen    int      // keys from which the sample was taken
+	sampled []string // a uniform random sample of the mapping's keys
+	seen    int      // number of keys offered to the sample
 }
 
 // Verify compares the keys of some mappings with their rows, while both may change.
@@ -209,7 +209,10 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 		}
 		progress(min(1, float64(v.result.Keys)/float64(len(v.sampled))))
 	}
-	if v.opts.Sample > 0 || v.result.KeepsRows || v.route.Mapper.Type == rows.Stream { // trimmed entries of a stream stay in the database
+	if v.opts.Sample > 0 || v.result.KeepsRows {
+		return nil
+	}
+	if v.route.Mapper.Type == rows.Stream { // trimmed entries stay in the database
 		return nil
 	}
 	return v.findRowsWithoutKeys(ctx, progress)
@@ -220,21 +223,22 @@ func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept [
 	if !v.route.DropsMissingParents || len(list) == 0 {
 		return list
 	}
-	lacking, _ := v.Sink.FindMissingParents(ctx, list) // a row whose parent is unknown is compared
+	missingParents, _ := v.Sink.FindMissingParents(ctx, list) // a row whose parent is unknown is compared
 	for i, row := range list {
-		var complete [][]any
+		var withParent [][]any
 		for n, cells := range row.TableRows() {
-			if lacking[i] == nil || lacking[i][n] == "" {
-				complete = append(complete, cells)
+			lacksParent := missingParents[i] != nil && missingParents[i][n] != ""
+			if !lacksParent {
+				withParent = append(withParent, cells)
 			}
 		}
 		switch {
-		case len(complete) == len(row.TableRows()):
+		case len(withParent) == len(row.TableRows()):
 			kept = append(kept, row)
-		case len(complete) == 0:
+		case len(withParent) == 0:
 			v.result.Dropped++
 		default:
-			row.Set = complete
+			row.Set = withParent
 			kept = append(kept, row)
 		}
 	}

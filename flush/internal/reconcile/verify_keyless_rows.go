@@ -32,11 +32,11 @@ func (v *verifier) findRowsWithoutKeys(ctx context.Context, progress func(share 
 func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 	var rows []batch.Row
 	for _, key := range keys {
-		if !v.route.Mapper.HasConstantsOf(key) { // another mapping may have it
+		if !v.route.Mapper.HasConstantsOf(key) { // the row may belong to another mapping
 			continue
 		}
 		if slices.ContainsFunc(key, isUnreadable) {
-			v.result.Orphans++ // no key can have this row
+			v.result.Orphans++ // no Redis key can map to this primary key
 			v.addDifferences(Difference{Key: fmt.Sprint(key), Table: v.route.Name, Redis: "no key", Database: "a row"})
 			continue
 		}
@@ -50,7 +50,8 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 		name := rows[i].Mark.Key
 		v.result.Orphans++
 		v.addDifferences(Difference{Key: name, Table: v.route.Name, Redis: "no key", Database: "a row"})
-		if r, _ := v.Job.Routes.Match(name); r == v.route.Reader() { // otherwise its delete would delete another row
+		// Marking a key as deleted would delete the wrong row if its name belongs to another mapping.
+		if owner, _ := v.Job.Routes.Match(name); owner == v.route.Reader() {
 			v.gone = append(v.gone, name)
 		}
 	}
@@ -131,8 +132,8 @@ func (v *verifier) withoutPendingDeletes(ctx context.Context, keyless []batch.Ro
 	return keyless, nil
 }
 
-// deleteRowsWithoutKeys marks rows without a key as deleted, if the options allow it, and if there are
-// not too many.
+// deleteRowsWithoutKeys marks the Redis keys in v.gone as deleted, so that the worker deletes their rows. It marks none
+// if they exceed the fraction of rows that VerifyOptions.Deletes allows.
 func (v *verifier) deleteRowsWithoutKeys(ctx context.Context) error {
 	if v.opts.Deletes == 0 || len(v.gone) == 0 {
 		return nil
@@ -147,7 +148,7 @@ func (v *verifier) deleteRowsWithoutKeys(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		changed := len(chunk) - n // these have got a mark or a new value since they were compared
+		changed := len(chunk) - n // these keys were marked or recreated after the comparison
 		v.result.Orphans -= changed
 		v.result.Pending += changed
 	}

@@ -70,7 +70,8 @@ func (v *verifier) compareWholeKeys(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// reportPersistent reports the keys that have differed in the same way in two comparisons. The others have changed meanwhile.
+// reportPersistent adds a finding for each key that differed in the same way in both comparisons. The other keys
+// changed in between, so they count as pending.
 func (v *verifier) reportPersistent(before, after map[string]*keyMismatch) {
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		m := after[key]
@@ -86,7 +87,7 @@ func (v *verifier) reportPersistent(before, after map[string]*keyMismatch) {
 
 // A keyMismatch describes how a Redis key differs from its rows.
 type keyMismatch struct {
-	differences []Difference // some of them
+	differences []Difference // examples, up to VerifyOptions.Differences
 	firstEntry  string       // for a stream: the first missing or incorrect entry
 	valuesHash  uint64       // for other types: an order-independent hash of the Redis values that differ
 }
@@ -96,7 +97,7 @@ var mismatchSeed = maphash.MakeSeed()
 // add adds the differences of a row, and keeps at most limit.
 func (m *keyMismatch) add(list []Difference, limit int) {
 	m.differences = append(m.differences, lists.Head(list, limit-len(m.differences))...)
-	if m.firstEntry != "" {
+	if m.firstEntry != "" { // a stream's mismatch is identified by that entry, and needs no hash
 		return
 	}
 	for _, d := range list {

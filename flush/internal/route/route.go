@@ -17,31 +17,31 @@ import (
 
 // A Route is a compiled mapping. It is immutable, except for HasFoundRow.
 type Route struct {
-	Name      string // see flush.Names
-	Rank      int    // place in the order of the mappings
-	Hash      string // of the mapping's settings
-	RowsHash  string // of those that decide its rows
-	Patterns  string // of the keys, and of the names in them
-	OwnPrefix string // of Lockkeeper's own keys
+	Name      string // the mapping's name; see flush.Names
+	Rank      int    // the mapping's index in the job's list of mappings
+	Hash      string // hash of the mapping's settings
+	RowsHash  string // hash of only the settings that determine its rows
+	Patterns  string // the key pattern and the entry name pattern, separated by a space
+	OwnPrefix string // the prefix of Lockkeeper's own Redis keys
 
 	Mapper   *rows.Mapper
 	Table    *dialect.Table
-	KeysOnly *dialect.Table // the same table without the columns after the key
+	KeysOnly *dialect.Table // the same table with only its primary key columns
 
 	// Family lists the routes that share the same Redis keys, including this one. See Reader.
 	Family Routes
 
-	// The kind of the mapping follows from these facts, and from Mapper.ExactKey.
+	// These properties are derived from the settings. Together with Mapper.ExactKey, they define the mapping's behavior.
 	OwnsRows            bool // the rows of a key are deleted with it
 	WouldOwnRows        bool // it would own its rows if no other mapping inserted into its table
 	IsMirror            bool // it owns its rows, and a write replaces all their values
 	ReplacesSet         bool // a key is read whole, and the rows of its removed elements are deleted
-	DeletesEntries      bool // the key is not exact, and yet the rows of its removed entries are deleted
+	DeletesEntries      bool // the rows of removed entries are deleted, in a mapping without Mapper.ExactKey
 	Verbatim            bool // values are read as the first releases read them
 	IsPaged             bool // a key is read in pages, and each field, member or element gives a row of its own
 	HasPath             bool // a key, field, member or element gives a row for each element of an array or map in its JSON
 	IsPolled            bool // the worker looks for changes although the mapping has no Scan
-	IsSearched          bool // a scan goes through its keys, and not only through the set Changed
+	IsSearched          bool // scans search the keyspace for its keys, instead of only reading the Changed set
 	IgnoresOrder        bool // a value may be written after newer ones
 	DropsNoRow          bool // it only updates, and drops values whose row does not exist
 	DropsMissingParents bool // it inserts rows, and drops values whose parent row is missing
@@ -104,7 +104,12 @@ func (r *Route) Match(key string) (parts []string, matches bool) {
 	return r.matchBy((*rows.Pattern).Match, key)
 }
 
-func (r *Route) matchBy(match func(*rows.Pattern, string) ([]string, bool), key string) (parts []string, matches bool) {
+// A matchFunc is one of the methods of rows.Pattern that match a key.
+type matchFunc func(p *rows.Pattern, key string) (parts []string, matches bool)
+
+// matchBy applies match to the key, unless the key is one of Lockkeeper's own and the pattern doesn't explicitly start
+// with their prefix. That prefix may follow the opening brace of a hash tag.
+func (r *Route) matchBy(match matchFunc, key string) (parts []string, matches bool) {
 	if strings.HasPrefix(strings.TrimPrefix(key, "{"), r.OwnPrefix) {
 		own := key[:strings.Index(key, r.OwnPrefix)+len(r.OwnPrefix)]
 		if !strings.HasPrefix(r.Mapper.Keys.Literals[0], own) {
@@ -114,8 +119,9 @@ func (r *Route) matchBy(match func(*rows.Pattern, string) ([]string, bool), key 
 	return match(r.Mapper.Keys, key)
 }
 
-// TakerOf returns the first route of the family that takes a field or member with this name, and prefers a direct
-// match. If none does, it returns r and its reason.
+// TakerOf returns the route in r's family that consumes the field or member with this name. It prefers a direct match
+// to one that stretches a {name*} placeholder. If no route accepts the name, it returns r and the reason why r rejects
+// it.
 func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
 	var stretched *Route
 	for _, other := range r.Family {
@@ -135,7 +141,8 @@ func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
 	return r, r.Mapper.CheckName(name)
 }
 
-// WriterOf is TakerOf for items that stay in Redis. It returns the route that writes or parks the item, or nil.
+// WriterOf returns the route in r's family that writes or parks the field or member with this name, or nil if the name
+// is ignored. It is meant for mappings without Take.
 func (r *Route) WriterOf(name string) *Route {
 	for _, other := range r.Family {
 		if other.Mapper.MatchesNameDirectly(name) {
@@ -159,12 +166,14 @@ func IsSerialized(name string) bool {
 	return !utf8.ValidString(name) || value.DetectSerializer(name) != ""
 }
 
-// DeletableShare returns the fraction of keys whose rows one scan may delete. There is no limit with Follow and
-// DeletesMissing, where a scan catches up on missed notifications. Nor is there a default limit when entries are deleted,
-// because Redis removes a key along with its last entry.
+// DeletableShare returns the fraction of keys whose rows one scan may delete.
 func (r *Route) DeletableShare() float64 {
-	if (r.Follow && r.DeletesMissing) || (r.ScanDeletes == 0 && r.FamilyDeletesEntries()) {
-		return 1
+	const unlimited = 1
+	if r.Follow && r.DeletesMissing { // the scan catches up on missed notifications
+		return unlimited
+	}
+	if r.ScanDeletes == 0 && r.FamilyDeletesEntries() { // Redis removes a key along with its last entry
+		return unlimited
 	}
 	return r.ScanDeletes
 }
@@ -183,11 +192,14 @@ func (r *Route) WhyNoLoad() string {
 		return "new stream entries never overwrite a row"
 	case r.IsCustom(), r.DeletesEntries:
 		return ""
-	case r.Table.Write == dialect.Insert, !r.Mapper.ExactKey && !r.Mapper.HasValue(nil):
+	case r.Table.Write == dialect.Insert, r.entriesHaveNoValue():
 		return "its new entries never change an existing row"
 	}
 	return ""
 }
+
+// entriesHaveNoValue reports whether the mapping writes individual entries that carry no data besides a primary key.
+func (r *Route) entriesHaveNoValue() bool { return !r.Mapper.ExactKey && !r.Mapper.HasValue(nil) }
 
 // NeedsLoad reports whether keys that Redis has lost, or has in an older state, would harm the rows.
 func (r *Route) NeedsLoad() bool { return r.WhyNoLoad() == "" }

@@ -11,10 +11,10 @@ import (
 // Routes are in the order of their mappings.
 type Routes []*Route
 
-// Match returns the first route that matches a key directly, or else the first that matches it with a stretched part. It
-// returns the key's parts too, or nil.
+// Match returns the route that a Redis key belongs to and the values of its placeholders, or nil if there is no such
+// route. The first direct match wins. Only if there is none may a {name*} placeholder stretch across separators.
 func (all Routes) Match(key string) (*Route, []string) {
-	for _, match := range []func(*rows.Pattern, string) ([]string, bool){(*rows.Pattern).MatchDirectly, (*rows.Pattern).MatchStretched} {
+	for _, match := range []matchFunc{(*rows.Pattern).MatchDirectly, (*rows.Pattern).MatchStretched} {
 		for _, r := range all {
 			parts, matches := r.matchBy(match, key)
 			if !matches {
@@ -29,7 +29,8 @@ func (all Routes) Match(key string) (*Route, []string) {
 	return nil, nil
 }
 
-// IsSetOfChanges reports whether the application lists its changes in a key. Such a key belongs to no mapping.
+// IsSetOfChanges reports whether key is a Changed set, in which the application lists its changes. Such a key belongs
+// to no mapping, even if it matches a pattern.
 func (all Routes) IsSetOfChanges(key string) bool {
 	return slices.ContainsFunc(all, func(r *Route) bool { return r.Changed != "" && r.Changed == key })
 }
@@ -39,11 +40,11 @@ func (all Routes) Filter(isWanted func(*Route) bool) Routes {
 	return lists.Filter(all, isWanted)
 }
 
-// Named returns the routes with this name or table, or with "" all routes.
-func (all Routes) Named(table string) (Routes, error) {
-	found := all.Filter(func(r *Route) bool { return table == "" || r.Name == table || r.Table.Name == table })
-	if table != "" && len(found) == 0 {
-		return nil, NoTableError(table)
+// Named returns the routes that have this mapping name or table name. An empty name selects all routes.
+func (all Routes) Named(name string) (Routes, error) {
+	found := all.Filter(func(r *Route) bool { return name == "" || r.Name == name || r.Table.Name == name })
+	if name != "" && len(found) == 0 {
+		return nil, NoTableError(name)
 	}
 	return found, nil
 }
@@ -51,7 +52,7 @@ func (all Routes) Named(table string) (Routes, error) {
 // NoTableError returns the error for a name that no mapping has.
 func NoTableError(table string) error { return fmt.Errorf("flush: no mapping has the table %q", table) }
 
-// Readers returns the distinct readers of the routes.
+// Readers returns one route for each group of routes that share the same Redis keys. See Route.Reader.
 func (all Routes) Readers() (readers Routes) {
 	for _, r := range all {
 		if !slices.Contains(readers, r.Reader()) {
@@ -81,7 +82,8 @@ func (all Routes) Polls() bool {
 	return slices.ContainsFunc(all, func(r *Route) bool { return r.Take || r.IsPolled })
 }
 
-// ArePlainMirrors reports whether every release can work with these mappings.
+// ArePlainMirrors reports whether all mappings own their rows and read values verbatim. Every release supports such
+// mappings.
 func (all Routes) ArePlainMirrors() bool {
 	return lists.Every(all, func(r *Route) bool { return r.OwnsRows && r.Verbatim })
 }

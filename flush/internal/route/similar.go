@@ -11,7 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A SimilarKey would match a pattern without the prefix or quotes that a framework added.
+// A SimilarKey is a Redis key that would match a pattern without the prefix or quotes that a framework added. For
+// example, :1:views:7 is similar to the pattern views:{id}, and has the Prefix ":1:".
 type SimilarKey struct {
 	Key            string
 	Prefix, Suffix string
@@ -22,15 +23,16 @@ var (
 	// separator after "cache".
 	endOfPrefix = regexp.MustCompile(`(?i)(cache|[^\pL\d])$`)
 
-	// frameworkPrefix matches Django's version, the names that Laravel and Rails derive from the application, and Spring's
-	// name of a cache.
+	// frameworkPrefix matches the key prefixes of Django (":1:"), Laravel ("shop_database_"), Rails ("shop_production:")
+	// and Spring ("users::").
 	frameworkPrefix = regexp.MustCompile(`(?i)^[^:]*:\d+:|laravel|[_-]database[_-]|(^|[_:-])cache[_:-]|(development|production|staging):|^[^:]+::`)
 )
 
 // IsBehindFramework reports whether keys begin with the prefix of a framework's cache.
 func IsBehindFramework(p *rows.Pattern) bool { return frameworkPrefix.MatchString(p.Literals[0]) }
 
-// SimilarPattern returns a pattern, only for a search, that matches at least the keys that are similar to those of p.
+// SimilarPattern surrounds p with wildcards, so that a scan also returns the candidates for FindSimilar. The result is
+// suitable only for searching.
 func SimilarPattern(p *rows.Pattern) *rows.Pattern {
 	return &rows.Pattern{Literals: slices.Concat([]string{""}, p.Literals, []string{""})}
 }
@@ -63,7 +65,8 @@ func FindSimilar(p *rows.Pattern, key, ownPrefix string) (SimilarKey, bool) {
 // IsSerialized reports whether the prefix has bytes that no pattern can name.
 func (s SimilarKey) IsSerialized() bool { return !utf8.ValidString(s.Prefix) }
 
-// Wrap returns the text of a pattern with the prefix and the suffix.
+// Wrap adds the key's prefix and suffix to a pattern, so that the pattern matches the key. It escapes braces in the
+// prefix.
 func (s SimilarKey) Wrap(pattern string) string {
 	return strings.NewReplacer("{", "{{", "}", "}}").Replace(s.Prefix) + pattern + s.Suffix
 }
@@ -84,7 +87,8 @@ func (s SimilarKey) Describe(pattern string) string {
 // for other keys.
 func (r *Route) AdviseSimilar(key string) string {
 	pattern := r.Mapper.Keys.Text
-	switch s, isSimilar := FindSimilar(r.Mapper.Keys, key, r.OwnPrefix); {
+	s, isSimilar := FindSimilar(r.Mapper.Keys, key, r.OwnPrefix)
+	switch {
 	case !isSimilar:
 		return ""
 	case s.IsSerialized():

@@ -21,9 +21,9 @@ type Unmatched struct {
 // UnmatchedKeys collects the unmatched keys of several mappings during a scan. The zero value counts nothing.
 type UnmatchedKeys struct {
 	candidates Routes // sorted by key prefix, longest first
-	counted    Routes
+	counted    Routes // the candidates whose prefixes the walk searches for
 	found      map[*Route]Unmatched
-	keyless    Routes // see LookForSimilar
+	keyless    Routes // mappings without keys, for which Add looks for a similar key
 	advice     map[*Route]string
 }
 
@@ -39,12 +39,12 @@ func NewUnmatchedKeys(candidates, counted Routes) *UnmatchedKeys {
 // LookForSimilar makes the walk also look for a key that differs from those of a mapping only by a prefix or by quotes.
 func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.keyless = append(u.keyless, r) }
 
-// AdviceFor returns what AdviseSimilar says about the first such key, or "".
+// AdviceFor suggests a corrected pattern for r, based on the first similar key found. It returns "" if there was none.
 func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
 
 func (r *Route) keyPrefix() string { return r.Mapper.Keys.Literals[0] }
 
-// Patterns returns patterns for all keys that may count.
+// Patterns returns the additional patterns that a walk must search for to find unmatched and similar keys.
 func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
 	counted := lists.Map(u.counted, func(r *Route) *rows.Pattern { return &rows.Pattern{Literals: []string{r.keyPrefix(), ""}} })
 	similar := lists.Map(u.keyless, func(r *Route) *rows.Pattern { return SimilarPattern(r.Mapper.Keys) })
@@ -54,7 +54,8 @@ func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
 // Add notes a key that matches no mapping.
 func (u *UnmatchedKeys) Add(key string) {
 	for _, r := range u.keyless {
-		if strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) && u.advice[r] == "" {
+		firstLiteral := cmp.Or(r.Mapper.Keys.Literals...) // skips empty literals
+		if strings.Contains(key, firstLiteral) && u.advice[r] == "" {
 			u.advice[r] = r.AdviseSimilar(key)
 		}
 	}
@@ -71,7 +72,8 @@ func (u *UnmatchedKeys) Add(key string) {
 	u.found[u.candidates[i]] = found
 }
 
-// isOwnKey reports whether a key is Lockkeeper's. Those that begin with a hash tag have names such as lk-fence.
+// isOwnKey reports whether a Redis key belongs to Lockkeeper. Keys that start with a hash tag instead of the prefix are
+// recognized by a segment such as ":lk-fence".
 func isOwnKey(key, prefix string) bool {
 	return strings.HasPrefix(key, prefix) || strings.Contains(key, ":lk-")
 }

@@ -13,25 +13,28 @@ const maxFirstCost = 3 * time.Second
 
 // A cooldown is the time that a mapping sleeps after a scan, to limit the load on Redis.
 type cooldown struct {
-	began   time.Time
-	ownPart time.Duration // the part not caused by the walk, which another mapping can join at no cost
-	worked  time.Duration // how long the scan took, without its waits for the passes
+	began  time.Time
+	worked time.Duration // the scan's duration, excluding the time spent waiting for the database
+
+	// minSleep is the minimum sleep before the mapping may join another mapping's walk. It leaves out the cost of
+	// walking, because that walk happens anyway.
+	minSleep time.Duration
 
 	// usualCost is the lesser of worked and the cost of the previous successful scan. A large keyspace makes every scan
 	// slow. A single slow scan points to an outage or a suspended process, which is no reason to sleep longer.
 	usualCost time.Duration
-	lastCost  time.Duration // worked, as of the last successful scan; 0 before the first
+	lastCost  time.Duration // the working time of the last successful scan, or 0 if there was none
 
-	incompleteScans int // consecutive
+	incompleteScans int // number of consecutive scans that may have missed keys
 }
 
-// after returns the cooldown that follows the next scan.
-func (c cooldown) after(scan *tableScan, now time.Time) cooldown {
+// after returns the cooldown for a scan that has just ended. c is the cooldown that preceded that scan.
+func (c cooldown) after(scan *mappingScan, now time.Time) cooldown {
 	next := cooldown{began: now, worked: scan.result.Took - scan.waited, lastCost: c.lastCost}
 	next.usualCost = min(next.worked, cmp.Or(c.lastCost, maxFirstCost))
-	next.ownPart = job.PollSleepFactor * min(next.worked-scan.walked, next.usualCost)
+	next.minSleep = job.PollSleepFactor * min(next.worked-scan.walked, next.usualCost)
 	if scan.err == nil {
-		next.lastCost = max(next.worked, time.Millisecond) // a fast scan is rounded to 0
+		next.lastCost = max(next.worked, time.Millisecond) // a fast scan rounds to 0, which would mean "no scan yet"
 	}
 	if scan.incomplete {
 		next.incompleteScans = c.incompleteScans + 1

@@ -28,11 +28,12 @@ const (
 	// maxReportedBytes limits the buffer of reported key names.
 	maxReportedBytes = 8 << 20
 
-	// minDeletesScan is the shortest time between two scans for deletes that were held back. More frequent scans would
-	// let a loss of all keys pass, one share at a time.
+	// minDeletesScan is the minimum interval between scans that are triggered by held-back deletes. Each scan may delete
+	// a fraction of the rows, so frequent scans could empty the table step by step while Redis loses its keys.
 	minDeletesScan = time.Minute
 
-	// reconnectGrace is how long scans wait for a new subscription, which would make another scan necessary.
+	// reconnectGrace is how long scans are postponed after a subscription is lost. A scan that began before the new
+	// subscription would have to be repeated.
 	reconnectGrace = 5 * time.Second
 )
 
@@ -41,15 +42,15 @@ const (
 // when source.Feed.Run returns, and when the buffer exceeds maxReportedBytes. A scan every DefaultRepairScan covers
 // undetected gaps, such as notifications being turned off between two probes.
 type follower struct {
-	term   *Runner
+	runner *Runner
 	routes route.Routes
 
 	mu            sync.Mutex
-	reported      map[string]*route.Route // the keys that wait for their marks
+	reported      map[string]*route.Route // changed keys that haven't been marked as dirty yet
 	reportedBytes int
 	state         FollowState
-	gaplessSince  time.Time // no report was missed since then; zero without a subscription
-	pollsFrom     time.Time // without a subscription, scans begin then
+	gaplessSince  time.Time // start of the period without missed notifications; zero if unsubscribed
+	pollsFrom     time.Time // when to fall back to polling if there is still no subscription
 	lastScans     map[*route.Route]followedScan
 	changed       chan struct{} // closed and replaced when a scan may have become due
 }
@@ -58,8 +59,8 @@ type follower struct {
 type followedScan struct {
 	began, ended time.Time
 	cost         time.Duration // see cooldown.usualCost
-	deleted      int           // rows whose keys were reported and gone since then
-	heldBackAt   time.Time     // when more keys were gone than the follower may delete
+	deleted      int           // number of deletes that admitDeletes has allowed since this scan
+	heldBackAt   time.Time     // when admitDeletes last refused deletes
 }
 
 // newFollower returns nil if no mapping has Follow.
@@ -69,7 +70,7 @@ func newFollower(t *Runner) *follower {
 		return nil
 	}
 	f := &follower{
-		term:      t,
+		runner:    t,
 		routes:    followed,
 		reported:  make(map[string]*route.Route),
 		lastScans: make(map[*route.Route]followedScan),
@@ -113,7 +114,7 @@ func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
 
 // listen maintains the subscriptions until ctx is canceled.
 func (f *follower) listen(ctx context.Context) {
-	j := f.term.Job
+	j := f.runner.Job
 	feed := newFeed(j, f.collectKey)
 	logged := ""
 	for failures := 0; ; failures++ {
@@ -150,14 +151,14 @@ func (f *follower) update(change func()) {
 func (f *follower) publishLocked() {
 	close(f.changed)
 	f.changed = make(chan struct{})
-	f.term.Report.RecordFollow(f.state)
+	f.runner.Report.RecordFollow(f.state)
 }
 
 const expiredFieldsWarning = "expired fields of hashes wait for the next scan: add x to notify-keyspace-events"
 
 // recordSubscribed records that every primary reports changes.
 func (f *follower) recordSubscribed(c source.Coverage) {
-	log := f.term.Job.Log
+	log := f.runner.Job.Log
 	unheard := ""
 	log.Info("following the changes in Redis", "method", c.Method)
 	if c.MissesExpiredFields {
@@ -194,6 +195,7 @@ func (f *follower) recordGapLocked(cause string) {
 	f.showGapLocked(cause)
 }
 
+// showGapLocked sets the gap that the status shows, without changing gaplessSince.
 func (f *follower) showGapLocked(cause string) {
 	if f.state.Gap == "" {
 		f.state.GapSince = time.Now().UTC().Truncate(time.Millisecond)
@@ -203,9 +205,9 @@ func (f *follower) showGapLocked(cause string) {
 
 const gapFullBuffer = "Redis reported changes faster than the worker could mark the keys as dirty"
 
-// collectKey collects a reported key.
+// collectKey buffers a changed key for markReported. If the buffer is full, it drops the key and records a gap.
 func (f *follower) collectKey(key string) {
-	r, _ := f.term.Job.Routes.Match(key)
+	r, _ := f.runner.Job.Routes.Match(key)
 	if r == nil || !r.Follow {
 		return
 	}
@@ -264,9 +266,9 @@ func (f *follower) recordMarkFailure(ctx context.Context, err error) {
 }
 
 func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) error {
-	result, err := f.term.Job.Ledger.MarkReported(ctx, r.Name, keys, gonePolicy(r))
+	result, err := f.runner.Job.Ledger.MarkReported(ctx, r.Name, keys, gonePolicy(r))
 	if result.Marked > 0 {
-		f.term.Wake()
+		f.runner.Wake()
 	}
 	if err != nil {
 		return err
@@ -274,7 +276,7 @@ func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) 
 	if len(result.Gone) == 0 || !f.admitDeletes(r, len(result.Gone), result.Known) {
 		return nil
 	}
-	defer f.term.Wake()
+	defer f.runner.Wake()
 	return f.markGone(ctx, r, result.Gone)
 }
 
@@ -314,10 +316,10 @@ func (f *follower) admitDeletes(r *route.Route, n, known int) bool {
 
 // markGone marks keys as deleted, as a scan does, unless Redis has lost them.
 func (f *follower) markGone(ctx context.Context, r *route.Route, keys []string) error {
-	if _, err := f.term.Guard.CheckIntact(ctx, keys); err != nil {
+	if _, err := f.runner.Guard.CheckIntact(ctx, keys); err != nil {
 		return err
 	}
-	scan := tableScan{Finder: f.term.Finder, route: r}
+	scan := mappingScan{Finder: f.runner.Finder, route: r}
 	return scan.recordGone(ctx, goneKeys{fresh: keys})
 }
 
@@ -344,15 +346,17 @@ func (f *follower) isCaughtUpLocked() bool {
 	})
 }
 
-// nextScan returns when a mapping has to be scanned. nextPoll is the answer if Redis reports nothing.
+// nextScan returns when a mapping's next scan is due. nextPoll is the time at which it would be due without change
+// capture.
 func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	last := f.lastScans[r]
 	switch {
-	case f.gaplessSince.IsZero():
+	case f.gaplessSince.IsZero(): // there is no subscription
 		return later(nextPoll, f.pollsFrom)
-	case !last.began.After(f.gaplessSince): // with repeated gaps, scans run at most half of the time
+	case !last.began.After(f.gaplessSince):
+		// A gap is open. Sleep as long as a scan takes, so that repeated gaps keep scans running at most half of the time.
 		return later(f.gaplessSince, last.ended.Add(last.cost))
 	}
 	loadLimit := job.PollSleepFactor * last.cost

@@ -8,7 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// goneKeys are the keys of a mapping that have a digest, and should have none.
+// goneKeys lists the Redis keys for which a mapping still has a digest, although they no longer exist or no longer
+// belong to it.
 type goneKeys struct {
 	known    int      // how many keys the mapping had before
 	fresh    []string // have disappeared since the last scan
@@ -16,9 +17,11 @@ type goneKeys struct {
 	foreign  []string // belong to another mapping or to none, since the mappings were edited
 }
 
-// handleGone deals with the keys that have disappeared since the last scan, unless there are too many or Redis has
-// lost them.
-func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
+// handleGone finds the keys that have disappeared since the last scan, and records them if marksDeletes is set. Without
+// marksDeletes, it records nothing, and returns an error if rows would have to be deleted.
+//
+// No rows are deleted if Redis has lost data, too many keys have disappeared, or the walk was incomplete.
+func (s *mappingScan) handleGone(ctx context.Context, marksDeletes bool) error {
 	r := s.route
 	gone, err := s.findGone(ctx)
 	if err != nil {
@@ -28,26 +31,26 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 		return err
 	}
 	s.result.Gone = len(gone.fresh)
-	deletes := r.DeletableShare() > 0 && len(gone.fresh) > 0
+	hasRowsToDelete := r.DeletableShare() > 0 && len(gone.fresh) > 0
 	overLimit := float64(len(gone.fresh)) > r.DeletableShare()*float64(gone.known)
 	switch {
-	case deletes && overLimit:
+	case hasRowsToDelete && overLimit:
 		s.result.Refused = true
 		if !marksDeletes {
 			return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
 		}
-	case deletes && s.incomplete:
+	case hasRowsToDelete && s.incomplete:
 		s.defersDeletes = true
 	case marksDeletes:
 		return s.recordGone(ctx, gone)
-	case deletes:
+	case hasRowsToDelete:
 		return fmt.Errorf("%w: Redis keys of table %s have disappeared; only the active worker's next scan can delete their rows", ErrFailed, r.Name)
 	}
 	return nil
 }
 
-// recordGone marks missing keys as deleted if the mapping allows it. Otherwise it forgets them.
-func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
+// recordGone marks missing keys as deleted if the mapping allows deletes. Otherwise, it only removes their digests.
+func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 	j := s.Job
 	r := s.route
 	sum := ledger.SumForget
@@ -70,8 +73,8 @@ func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 	return err
 }
 
-// findGone looks at all keys that have a digest.
-func (s *tableScan) findGone(ctx context.Context) (goneKeys, error) {
+// findGone checks, for each key that has a digest, whether it still exists and belongs to the mapping.
+func (s *mappingScan) findGone(ctx context.Context) (goneKeys, error) {
 	j := s.Job
 	r := s.route
 	var gone goneKeys

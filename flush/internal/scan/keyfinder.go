@@ -12,23 +12,24 @@ import (
 
 // A keyFinder finds the keys of one scan, by a shared walk or by one of its own.
 type keyFinder struct {
-	term      *Runner
+	runner    *Runner
 	routes    route.Routes
 	requested bool        // an operator waits for the scan
-	shared    *sharedWalk // nil if the scan walks alone; it owns the fields below until it is done
+	shared    *sharedWalk // nil if the scan walks alone
 
-	buffered      [][]string // by the index of their mapping, until the scan gets them
+	// While a shared walk is running, only that walk may access the remaining fields.
+	buffered      [][]string // buffered[i] holds the undelivered keys of routes[i]
 	bufferedBytes int
-	foundBytes    int
+	foundBytes    int  // size of all keys found, including those already delivered
 	detached      bool // the shared walk had no room for this scan's keys
-	walkResult
+	walk          walkResult
 }
 
 // A walkResult says how a walk has ended.
 type walkResult struct {
 	err       error
 	took      time.Duration        // excluding the time spent in visit
-	unmatched *route.UnmatchedKeys // nil if the walk has not counted
+	unmatched *route.UnmatchedKeys // nil if no count of unmatched keys was due
 }
 
 // errIncomplete ends a walk that may have missed keys, because hash slots moved or the server changed. A resharding can
@@ -67,8 +68,8 @@ func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
 		minChunkBytes  = 64 << 10
 		chunksPerShare = 4
 	)
-	maxBytes := max(minChunkBytes, f.term.bufferShare()/chunksPerShare)
-	f.walkResult = f.term.walk(ctx, f.routes, f.requested, func(i int, keys []string, _ float64) error {
+	maxBytes := max(minChunkBytes, f.runner.bufferShare()/chunksPerShare)
+	f.walk = f.runner.walk(ctx, f.routes, f.requested, func(i int, keys []string, _ float64) error {
 		f.bufferKeys(i, keys)
 		if f.bufferedBytes < maxBytes {
 			return nil
@@ -83,7 +84,7 @@ func (f *keyFinder) finishWalk(visit job.Visit) error {
 	if err := f.deliver(visit); err != nil {
 		return err
 	}
-	return f.err
+	return f.walk.err
 }
 
 func (f *keyFinder) bufferKeys(index int, keys []string) {

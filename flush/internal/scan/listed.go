@@ -13,16 +13,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// scanListed scans a mapping with Changed. It removes the members from that set, and marks their keys as dirty.
-func (f *Finder) scanListed(ctx context.Context, r *route.Route) tableScan {
+// scanListed scans a mapping whose application lists its changes in a Redis set (Route.Changed). It removes the members
+// from that set, and marks their keys as dirty.
+func (f *Finder) scanListed(ctx context.Context, r *route.Route) mappingScan {
 	began := time.Now()
-	s := f.newTableScan(r)
+	s := f.newMappingScan(r)
 	s.err = s.markListed(ctx)
 	s.finish(began)
 	return s
 }
 
-func (s *tableScan) markListed(ctx context.Context) error {
+func (s *mappingScan) markListed(ctx context.Context) error {
 	j := s.Job
 	r := s.route
 	result := &s.result
@@ -66,7 +67,7 @@ var (
 
 // requireMatch returns errNoKey until some Redis key has matched a mapping that uses the set. Otherwise, a wrong
 // pattern would empty the set and make every listed ID look like a deleted key.
-func (s *tableScan) requireMatch(ctx context.Context, listed []string) error {
+func (s *mappingScan) requireMatch(ctx context.Context, listed []string) error {
 	if s.hasMatch {
 		return nil
 	}
@@ -93,7 +94,7 @@ func (s *tableScan) requireMatch(ctx context.Context, listed []string) error {
 }
 
 // anyKeyMatches searches the keyspace for a key of any mapping that shares the Changed set.
-func (s *tableScan) anyKeyMatches(ctx context.Context) (bool, error) {
+func (s *mappingScan) anyKeyMatches(ctx context.Context) (bool, error) {
 	stopAtFirstKey := func(int, []string, float64) error { return errKeyFound }
 	err := s.Job.WalkKeys(ctx, s.routesSharingSet().Readers(), stopAtFirstKey)
 	if errors.Is(err, errKeyFound) {
@@ -103,6 +104,6 @@ func (s *tableScan) anyKeyMatches(ctx context.Context) (bool, error) {
 }
 
 // routesSharingSet returns all mappings that use this mapping's Changed set.
-func (s *tableScan) routesSharingSet() route.Routes {
+func (s *mappingScan) routesSharingSet() route.Routes {
 	return s.Job.Routes.Filter(func(other *route.Route) bool { return other.Changed == s.route.Changed })
 }

@@ -1,3 +1,6 @@
+// scan scans the mappings that are due. These are either a single mapping with Take or Changed, or any number of other
+// mappings (see newScanners). requested is true if a command is waiting for the result. keys is nil if only a Changed
+// set has to be read.
 package scan
 
 import (
@@ -21,9 +24,9 @@ type Runner struct {
 	Report   Reporter
 	Wake     func() // ends the pause between two passes
 
-	mu       sync.Mutex // orders the reports of answered requests
+	mu       sync.Mutex // serializes reportAnswered
 	scanners []*scanner
-	counts   sync.Map // has the last unmatchedCount of each route
+	counts   sync.Map // maps each *route.Route to its latest unmatchedCount
 
 	lastRequest atomic.Int64 // the latest scan request that the dispatcher has seen
 }
@@ -66,7 +69,7 @@ func (t *Runner) Start(ctx context.Context) (stop func()) {
 		scans.Go(func() { follower.listen(ctx) })
 		scans.Go(func() { follower.markReported(ctx) })
 	}
-	d := &dispatcher{term: t, follower: follower, scanEnded: make(chan struct{}, 1)}
+	d := &dispatcher{runner: t, follower: follower, scanEnded: make(chan struct{}, 1)}
 	scans.Go(func() { pprof.Do(ctx, pprof.Labels(ProfileLabel, "dispatcher"), d.run) })
 	return func() {
 		cancel()
@@ -114,14 +117,15 @@ func (t *Runner) scan(ctx context.Context, due route.Routes, requested bool, key
 			return keys.visitKeys(ctx, visit)
 		})
 	}
-	if keys.shared != nil { // the scan has failed before the walk, which may still go on for the others
+	if keys.shared != nil {
+		// The scan failed before the shared walk delivered its keys. That walk may still be running, so don't read its result.
 		keys = &keyFinder{}
 	}
 	for i := range scans {
 		s := &scans[i]
-		s.walked = min(keys.took, s.result.Took)
+		s.walked = min(keys.walk.took, s.result.Took)
 		s.waited = min(s.waited, s.result.Took-s.walked)
-		t.addUnmatched(ctx, s, keys.unmatched, requested)
+		t.addUnmatched(ctx, s, keys.walk.unmatched, requested)
 	}
 	return scans
 }

@@ -56,26 +56,26 @@ type Result struct {
 	Advice                       string
 }
 
-// A tableScan is one scan of one mapping.
-type tableScan struct {
+// A mappingScan is one scan of one mapping.
+type mappingScan struct {
 	*Finder
 	route    *route.Route
 	result   Result
 	err      error
 	waited   time.Duration // the part of result.Took spent waiting for the database
 	walked   time.Duration // the part of result.Took spent walking the keyspace
-	hasMatch bool          // a name in one of the keys matches Each
+	hasMatch bool          // an entry name has matched the mapping or, in scanListed, a Redis key has
 
 	incomplete    bool // the walk may have missed keys
 	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
 }
 
-func (f *Finder) newTableScan(r *route.Route) tableScan {
-	return tableScan{Finder: f, route: r, result: Result{Table: r.Name}}
+func (f *Finder) newMappingScan(r *route.Route) mappingScan {
+	return mappingScan{Finder: f, route: r, result: Result{Table: r.Name}}
 }
 
 // acceptIncomplete records errIncomplete, which is not a failure, and returns any other error.
-func (s *tableScan) acceptIncomplete(err error) error {
+func (s *mappingScan) acceptIncomplete(err error) error {
 	if errors.Is(err, errIncomplete) {
 		s.incomplete = true
 		return nil
@@ -84,14 +84,14 @@ func (s *tableScan) acceptIncomplete(err error) error {
 }
 
 // sawAllKeys reports whether the scan succeeded, and its walk was complete.
-func (s *tableScan) sawAllKeys() bool {
+func (s *mappingScan) sawAllKeys() bool {
 	if s.err != nil {
 		return false
 	}
 	return !s.incomplete
 }
 
-func (s *tableScan) finish(began time.Time) {
+func (s *mappingScan) finish(began time.Time) {
 	s.result.At = time.Now().UTC().Truncate(time.Millisecond)
 	s.result.Took = time.Since(began).Round(time.Millisecond)
 }
@@ -118,8 +118,8 @@ func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes
 	return first, scans.Err()
 }
 
-// A keySource calls visit with all keys of the mappings of a scan, and restart before they come again. Instead of
-// restarting, it may return errIncomplete.
+// A keySource calls visit with all Redis keys of the scanned mappings. If it has to start over, it either calls restart
+// before it repeats the keys, or returns errIncomplete.
 type keySource func(ctx context.Context, restart func() error, visit job.Visit) error
 
 // scanRoutes scans several mappings in one walk. An error in one mapping, such as a missing permission, doesn't stop
@@ -128,7 +128,7 @@ func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, marksDelet
 	began := time.Now()
 	scans := make(Scans, len(wanted))
 	for i, r := range wanted {
-		scans[i] = f.newTableScan(r)
+		scans[i] = f.newMappingScan(r)
 	}
 	walkErr := f.markChangedKeys(ctx, scans, visitKeys)
 	for i := range scans {
@@ -170,7 +170,7 @@ func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys key
 }
 
 // afterWalk handles the keys that have disappeared, unless the scan or its walk has failed.
-func (s *tableScan) afterWalk(ctx context.Context, walkErr error, marksDeletes bool) error {
+func (s *mappingScan) afterWalk(ctx context.Context, walkErr error, marksDeletes bool) error {
 	walkErr = s.acceptIncomplete(walkErr) // a failed scan records this too
 	if s.err != nil {
 		return s.err
@@ -182,15 +182,15 @@ func (s *tableScan) afterWalk(ctx context.Context, walkErr error, marksDeletes b
 }
 
 // Scans are the scans of one walk.
-type Scans []tableScan
+type Scans []mappingScan
 
 // Err returns the errors of all scans.
 func (scans Scans) Err() error {
-	return errors.Join(lists.Map(scans, func(s tableScan) error { return s.err })...)
+	return errors.Join(lists.Map(scans, func(s mappingScan) error { return s.err })...)
 }
 
 // markChanged compares keys with their digests, and marks those that differ.
-func (s *tableScan) markChanged(ctx context.Context, keys []string) error {
+func (s *mappingScan) markChanged(ctx context.Context, keys []string) error {
 	j := s.Job
 	r := s.route
 	if r.Take {
@@ -213,7 +213,7 @@ func (s *tableScan) markChanged(ctx context.Context, keys []string) error {
 	return err
 }
 
-func (s *tableScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
+func (s *mappingScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	for len(keys) > 0 {
 		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, lists.Head(keys, source.MaxKeys))
 		if err != nil {
@@ -229,7 +229,7 @@ func (s *tableScan) digestValues(ctx context.Context, keys []string) (digests []
 	return digests, nil
 }
 
-func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
+func (s *mappingScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	mapper := s.route.Mapper
 	sums := make(map[string]rows.ItemDigest)
 	slices.Sort(keys)
@@ -252,7 +252,7 @@ func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []l
 }
 
 // checkEntryNames records whether the mapping would write or park any of the scanned fields or members.
-func (s *tableScan) checkEntryNames(items []rows.Item) {
+func (s *mappingScan) checkEntryNames(items []rows.Item) {
 	for i := 0; i < len(items) && !s.hasMatch; i++ {
 		name := items[i].Name
 		matches := func(r *route.Route) bool { return r.Mapper.MatchesName(name) }

@@ -11,14 +11,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// maxSharedBytes limits the names that a shared walk keeps for its scans.
+// maxSharedBytes limits the total size of the key names that a shared walk buffers.
 const maxSharedBytes = 4 << 20
 
 // A sharedWalk traverses the keyspace once, and buffers the keys of several scans until it is done. If the buffer
 // overflows, it detaches the scan with the most keys, which then walks alone. That way, a mapping that is paused or
 // far behind doesn't block the others.
 type sharedWalk struct {
-	term     *Runner
+	runner   *Runner
 	finders  []*keyFinder
 	hasBegun atomic.Bool
 	done     chan struct{}
@@ -43,20 +43,20 @@ func (w *sharedWalk) await(ctx context.Context) error {
 func (w *sharedWalk) run(ctx context.Context) {
 	defer close(w.done)
 	var routes route.Routes
-	var finderOf []*keyFinder // for each of the routes
+	var finderOf []*keyFinder // finderOf[i] receives the keys of routes[i]
 	for _, f := range w.finders {
 		routes = append(routes, f.routes...)
 		finderOf = append(finderOf, slices.Repeat([]*keyFinder{f}, len(f.routes))...)
 	}
 	requested := slices.ContainsFunc(w.finders, func(f *keyFinder) bool { return f.requested })
-	result := w.term.walk(ctx, routes, requested, func(i int, keys []string, _ float64) error {
+	result := w.runner.walk(ctx, routes, requested, func(i int, keys []string, _ float64) error {
 		if f := finderOf[i]; !f.detached {
 			f.bufferKeys(slices.Index(f.routes, routes[i]), keys)
 		}
 		return w.limitBytes()
 	})
 	for _, f := range w.finders {
-		f.walkResult = result
+		f.walk = result
 	}
 }
 

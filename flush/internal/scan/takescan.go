@@ -14,35 +14,35 @@ import (
 // A takeScan is the active worker's scan of a take mapping. It passes the keys that it finds to the consumer, and ends
 // when their items are written or parked. It writes no marks, so it can also drain a Redis that is out of memory.
 type takeScan struct {
-	tableScan
-	term    *Runner
+	mappingScan
+	runner  *Runner
 	tasks   []*take.Task // submitted and not yet finished
 	began   time.Time
-	shownAt time.Time
-	found   int // items that were taken, and keys that could not be
-	idle    int // counters at 0, and streams without a new entry
+	shownAt time.Time // when the backlog was last reported
+	found   int       // number of consumed items, plus keys that couldn't be consumed
+	idle    int       // number of counters at 0, and streams without a new entry
 
 	requested   bool  // an operator waits for the scan
-	lastRequest int64 // Runner.lastRequest at its beginning
+	lastRequest int64 // the latest scan request when this scan began
 }
 
 // errSuperseded ends a slow take scan when an operator asks for a new one. If the new scan had to wait for the slow one,
 // it would also cover all entries that have come meanwhile.
 var errSuperseded = errors.New("an operator has asked for a new scan")
 
-// These limits say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
-// written, and the one that is filled.
+// These limits bound how far take scans run ahead of the consumer. They allow for three batches at a time: one being
+// acknowledged, one being written and one being filled.
 const (
-	maxTasksAhead = 3      // of one scan
-	maxKeysAhead  = 15_000 // of all scans, although each may have one task
+	maxTasksAhead = 3      // per scan
+	maxKeysAhead  = 15_000 // across all scans, although each scan may always have one task
 )
 
 // scanToTake runs a take scan. If an operator requested it, it also covers retries of parked entries and all staged
 // batches.
-func (t *Runner) scanToTake(ctx context.Context, r *route.Route, requested bool, finder *keyFinder) tableScan {
+func (t *Runner) scanToTake(ctx context.Context, r *route.Route, requested bool, finder *keyFinder) mappingScan {
 	s := &takeScan{
-		tableScan:   t.newTableScan(r),
-		term:        t,
+		mappingScan: t.newMappingScan(r),
+		runner:      t,
 		began:       time.Now(),
 		shownAt:     time.Now(),
 		requested:   requested,
@@ -57,7 +57,7 @@ func (t *Runner) scanToTake(ctx context.Context, r *route.Route, requested bool,
 		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(s.found+s.idle))
 	}
 	s.finish(s.began)
-	return s.tableScan
+	return s.mappingScan
 }
 
 func (s *takeScan) run(ctx context.Context, finder *keyFinder) error {
@@ -79,7 +79,8 @@ func (s *takeScan) run(ctx context.Context, finder *keyFinder) error {
 	return s.checkPattern(ctx)
 }
 
-// joinTasks waits for all submitted tasks, even after an earlier error, which takes precedence over its own.
+// joinTasks waits for all submitted tasks, even if the scan has already failed. It returns earlier if that is non-nil,
+// and otherwise any error from waiting.
 func (s *takeScan) joinTasks(ctx context.Context, earlier error) error {
 	err := s.awaitTasks(ctx, 0)
 	if earlier != nil {
@@ -107,8 +108,8 @@ func (s *takeScan) checkPattern(ctx context.Context) error {
 func (s *takeScan) submit(ctx context.Context, task *take.Task) error {
 	task.IsAwaited = s.requested
 	s.tasks = append(s.tasks, task)
-	s.term.Consumer.Submit(task)
-	s.term.Wake()
+	s.runner.Consumer.Submit(task)
+	s.runner.Wake()
 	patterns := s.Job.Routes.Filter(func(r *route.Route) bool { return r.Take && !r.Mapper.Keys.IsFixed() })
 	tasksInShare := maxKeysAhead / max(1, len(patterns)*task.Keys)
 	return s.awaitTasks(ctx, min(max(1, tasksInShare), maxTasksAhead))
@@ -128,7 +129,7 @@ func (s *takeScan) awaitTasks(ctx context.Context, n int) error {
 			s.result.Ignored += task.Ignored
 			s.result.WhyIgnored = cmp.Or(s.result.WhyIgnored, task.WhyIgnored)
 		case <-time.After(job.ControlInterval):
-			if !s.requested && s.term.lastRequest.Load() != s.lastRequest {
+			if !s.requested && s.runner.lastRequest.Load() != s.lastRequest {
 				s.Job.Log.Info("scan begins again, because a command waits for the present entries", "table", s.route.Name)
 				s.withdrawTasks()
 				return errSuperseded
@@ -153,7 +154,7 @@ func (s *takeScan) showBacklog(ctx context.Context) {
 		return
 	}
 	s.shownAt = time.Now()
-	report := s.term.Report
+	report := s.runner.Report
 	name := s.route.Name
 	keys := 0
 	for _, task := range s.tasks {
@@ -180,7 +181,8 @@ func (s *takeScan) lastBacklog(ctx context.Context) Backlog {
 	return Backlog{Table: s.route.Name}
 }
 
-// countEntries returns the number of entries in a fixed key that loses them when they are taken, and 0 for other mappings.
+// countEntries returns the number of entries waiting in a mapping's single Redis key, such as a queue. It returns 0
+// unless the key is fixed, is read in pages, and shrinks as its entries are consumed.
 func (s *takeScan) countEntries(ctx context.Context) int {
 	r := s.route
 	if !r.Mapper.Keys.IsFixed() || !r.IsPaged || r.StaysWhenTaken() {

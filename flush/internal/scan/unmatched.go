@@ -11,11 +11,12 @@ import (
 // count.
 const countUnmatchedEvery = time.Minute
 
+// An unmatchedCount caches the diagnostics for a mapping's key pattern between scans.
 type unmatchedCount struct {
 	route.Unmatched
-	whyNoKeys string
-	at        time.Time
-	hasKeys   bool // as of the last scan
+	whyNoKeys string    // a hint for the user if the pattern matched no key
+	at        time.Time // when the keys were counted; zero before the first count
+	hasKeys   bool      // the last complete scan found keys for the mapping
 }
 
 // prepareCount returns the counter of unmatched keys for a walk, or nil if no count is due. For a pattern that had no
@@ -33,7 +34,8 @@ func (t *Runner) prepareCount(ctx context.Context, walked route.Routes, requeste
 	return unmatched
 }
 
-// withoutIdle leaves out the mappings that have taken keys before: they have none only because they are idle.
+// withoutIdle filters out the take mappings whose pattern has matched before. They have no keys because everything has
+// been consumed, not because the pattern is wrong.
 func (t *Runner) withoutIdle(ctx context.Context, keyless route.Routes) route.Routes {
 	if !keyless.Takes() {
 		return keyless
@@ -45,8 +47,9 @@ func (t *Runner) withoutIdle(ctx context.Context, keyless route.Routes) route.Ro
 	return keyless.Filter(func(r *route.Route) bool { return !r.Take || !c.HasMatched(r.Name, r.Patterns) })
 }
 
-// addUnmatched adds the count of a walk to the result of a scan, or else the last count.
-func (t *Runner) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) {
+// addUnmatched adds the number of unmatched keys to a scan's result. It uses the cached count if this walk didn't count
+// them (unmatched is nil), or didn't see all keys.
+func (t *Runner) addUnmatched(ctx context.Context, s *mappingScan, unmatched *route.UnmatchedKeys, requested bool) {
 	count := t.lastCount(s.route)
 	if s.sawAllKeys() {
 		if unmatched != nil {
@@ -64,7 +67,7 @@ func (t *Runner) addUnmatched(ctx context.Context, s *tableScan, unmatched *rout
 
 // explainNoKeys suggests a similar key if a scan found none. A fixed key needs an extra short walk for that, which
 // runs only on the first scan and on request.
-func (t *Runner) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, requested bool) string {
+func (t *Runner) explainNoKeys(ctx context.Context, s *mappingScan, unmatched *route.UnmatchedKeys, requested bool) string {
 	r := s.route
 	last := t.lastCount(s.route)
 	switch {

@@ -25,6 +25,8 @@ func routesOf(rows []batch.Row) (routes route.Routes) {
 	return routes
 }
 
+// reserveTables reserves every table that the batch writes to, before the transaction locks any rows. See
+// dialect.DB.ReserveTable.
 func (s *SQL) reserveTables(ctx context.Context, tx *sql.Tx, rows []batch.Row) error {
 	for _, r := range routesOf(rows) {
 		if err := s.reserveTablesOf(ctx, tx, r); err != nil {
@@ -63,7 +65,7 @@ func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []batch.Row, vers
 
 // applyRoute writes those of a batch's rows that belong to one mapping.
 func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []batch.Row, version int64, locking dialect.Locking) error {
-	rows := make([]*batch.Row, 0, len(all))
+	sources := make([]*batch.Row, 0, len(all)) // the source of each element of changes.Rows; empty with ReplacesSet
 	changes := dialect.Changes{Rows: make([][]any, 0, len(all))}
 	for i := range all {
 		row := &all[i]
@@ -77,10 +79,10 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 			changes.Rows = append(changes.Rows, row.Set...)
 			changes.Replaced = append(changes.Replaced, row.Cells)
 		case r.HasPath:
-			rows = append(rows, slices.Repeat([]*batch.Row{row}, len(row.Set))...)
+			sources = append(sources, slices.Repeat([]*batch.Row{row}, len(row.Set))...)
 			changes.Rows = append(changes.Rows, row.Set...)
 		default:
-			rows = append(rows, row)
+			sources = append(sources, row)
 			changes.Rows = append(changes.Rows, row.Cells)
 		}
 		if r.Mapper.WithoutClock != nil {
@@ -93,9 +95,9 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 		if err != nil {
 			return err
 		}
-		return setResults(r, rows, outcomes)
+		return setResults(r, sources, outcomes)
 	case r.Func != nil:
-		return s.callFunc(ctx, tx, r, rows, changes.Rows)
+		return s.callFunc(ctx, tx, r, sources, changes.Rows)
 	}
 	statements, err := s.statementsOf(r)
 	if err != nil {
@@ -104,11 +106,13 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 	return statements.Run(ctx, tx, changes.Rows, locking)
 }
 
-// setResults sets the result of each row. A batch row appears in rows once for each of its table rows.
-func setResults(r *route.Route, rows []*batch.Row, outcomes []dialect.Outcome) error {
+// setResults translates the database's outcomes into the Result of each batch row. outcomes has one element per table
+// row, and sources[i] is the batch row that produced table row i.
+func setResults(r *route.Route, sources []*batch.Row, outcomes []dialect.Outcome) error {
 	hasFoundRow := r.HasFoundRow.Load() || slices.ContainsFunc(outcomes, func(o dialect.Outcome) bool { return o != dialect.NoRow })
+	mayDrop := r.DropsNoRow && hasFoundRow // no_row: drop applies only once the mapping has matched some row
 	for i := 0; i < len(outcomes); {
-		row := rows[i]
+		row := sources[i]
 		tableRows := max(1, len(row.Set))
 		outcome, err := joinOutcomes(row, outcomes[i:i+tableRows])
 		if err != nil {
@@ -119,7 +123,7 @@ func setResults(r *route.Route, rows []*batch.Row, outcomes []dialect.Outcome) e
 			row.Result = batch.Unchanged
 		case outcome == dialect.Busy:
 			row.Result = batch.Waiting
-		case outcome == dialect.NoRow && row.IfMissing == batch.Parked && r.DropsNoRow && hasFoundRow:
+		case outcome == dialect.NoRow && row.IfMissing == batch.Parked && mayDrop:
 			row.Result = batch.Dropped
 		case outcome == dialect.NoRow:
 			row.Result = row.IfMissing
@@ -136,13 +140,14 @@ var errLacksRow = errors.New("the table has no row")
 // because an entry is parked or retried as a whole.
 func joinOutcomes(row *batch.Row, outcomes []dialect.Outcome) (dialect.Outcome, error) {
 	missing := slices.Index(outcomes, dialect.NoRow)
+	lacksRow := missing >= 0
 	allEqual := slices.Min(outcomes) == slices.Max(outcomes)
 	switch {
 	case allEqual:
 		return outcomes[0], nil
-	case slices.Contains(outcomes, dialect.Busy), missing >= 0 && row.IfMissing == batch.Waiting:
+	case slices.Contains(outcomes, dialect.Busy), lacksRow && row.IfMissing == batch.Waiting:
 		return 0, dialect.ErrBusy
-	case missing >= 0 && !row.Route.DropsNoRow:
+	case lacksRow && !row.Route.DropsNoRow:
 		return 0, fmt.Errorf("%w with %s: insert the row and retry, or set no_row: drop", errLacksRow, row.Route.Mapper.DescribeKey(row.Set[missing]))
 	}
 	return dialect.Written, nil
@@ -151,6 +156,8 @@ func joinOutcomes(row *batch.Row, outcomes []dialect.Outcome) (dialect.Outcome, 
 // errFuncRefuses marks an error of a WriteFunc that does not come from the database.
 var errFuncRefuses = errors.New("the mapping's function has failed")
 
+// callFunc runs a mapping's Go function. It returns database and connection errors unchanged, and wraps all others in
+// errFuncRefuses, so that Classify blames them on the rows.
 func (s *SQL) callFunc(ctx context.Context, tx *sql.Tx, r *route.Route, rows []*batch.Row, cells [][]any) error {
 	keys := lists.Map(rows, func(row *batch.Row) string { return row.Mark.Key })
 	err := script.Catch(func() error { return r.Func(ctx, tx, keys, cells) })

@@ -43,14 +43,15 @@ func describeDifference(r, sinkRoute *route.Route) string {
 			return fmt.Sprintf("the column %q is %s in Config.Mappings, and %s in what NewSQL was given", name, engineColumns[name], sinkType)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(sinkColumns)) {
+	if len(sinkColumns) > 0 { // only the columns that the engine lacks are left
+		name := slices.Min(slices.Collect(maps.Keys(sinkColumns)))
 		return fmt.Sprintf("NewSQL was given a column %q, and Config.Mappings has none", name)
 	}
 	return ""
 }
 
-// describeColumns describes the columns of the table by name. The unit of times on Redis makes no
-// difference to the table.
+// describeColumns maps each column's name to a description of its type. It omits the unit in which Redis stores times,
+// because that doesn't affect the table.
 func describeColumns(r *route.Route) map[string]string {
 	columns := make(map[string]string)
 	for _, c := range slices.Concat(r.Table.Key, r.Table.Columns) {
@@ -107,7 +108,7 @@ func (s *SQL) checkTable(ctx context.Context, r *route.Route) error {
 	return fmt.Errorf("flush: table %s does not fit its mapping: %w", r.Table.Name, err)
 }
 
-// CheckMappings combines CheckTables and CheckRights. It checks privileges only on tables that match their mappings.
+// CheckMappings combines CheckTables and CheckPrivileges. It checks privileges only on tables that match their mappings.
 func (s *SQL) CheckMappings(ctx context.Context) error {
 	var errs []error
 	for _, r := range s.Routes {
@@ -134,7 +135,7 @@ func (s *SQL) checkTablePrivileges(ctx context.Context, r *route.Route) error {
 	return nil
 }
 
-// CheckZones runs dialect.DB.CheckZones on each route's table, and joins the errors.
+// CheckZones returns an error for each column that is evidently meant to get the current local time, but would get UTC.
 func (s *SQL) CheckZones(ctx context.Context) error {
 	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.Tables.CheckZones(ctx, s.DB, r.Table) })...)
 }
@@ -200,7 +201,8 @@ func (s *SQL) CollectStatementLosses(ctx context.Context) (all []string, err err
 	return all, nil
 }
 
-// CheckDeletes refuses deletes if two keys can have the same row.
+// CheckDeletes returns an error if two Redis keys can map to the same row, so that deleting it for one would affect
+// both.
 func (s *SQL) CheckDeletes(ctx context.Context, r *route.Route) error {
 	if err := s.Tables.ProbeKeys(ctx, s.DB, r.Table); err != nil {
 		return fmt.Errorf("flush: no row of the table %s can be deleted safely: %w", r.Name, err)

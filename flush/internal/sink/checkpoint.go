@@ -13,7 +13,8 @@ func (s *SQL) ReadCheckpoint(ctx context.Context, job string) (dialect.Checkpoin
 	return s.Tables.ReadCheckpoint(ctx, s.DB, job)
 }
 
-// AdvanceCheckpoint advances the checkpoint outside a batch. If known is 0, it creates the checkpoint first.
+// AdvanceCheckpoint advances the checkpoint outside a batch. known is the commit number that the caller last saw. If it
+// is 0, the checkpoint is created first.
 func (s *SQL) AdvanceCheckpoint(ctx context.Context, job string, known int64, next dialect.Checkpoint) error {
 	if known == 0 {
 		if err := s.Tables.CreateCheckpoint(ctx, s.DB, job); err != nil {
@@ -30,7 +31,8 @@ func (s *SQL) HasIdentity(ctx context.Context) (bool, error) {
 	return row.Owner != "", err
 }
 
-// CheckConnections runs the user's guard, which notices for example that the file of the database was replaced.
+// CheckConnections calls the user's Guard function, if any. It can detect, for example, that the database file was
+// replaced.
 func (s *SQL) CheckConnections() error {
 	if s.Guard == nil {
 		return nil
@@ -38,11 +40,12 @@ func (s *SQL) CheckConnections() error {
 	return s.Guard()
 }
 
-// ReadLocation asks the database where it is. former is the job's last location.
+// ReadLocation identifies the database server, including its address and replication history. former is the location
+// that the job last recorded.
 func (s *SQL) ReadLocation(ctx context.Context, former flushstate.Location) (flushstate.Location, error) {
-	p, err := s.Tables.ReadLocation(ctx, s.DB, former.Lineage)
-	p.Address = cmp.Or(p.Address, s.Address)
-	return flushstate.Location(p), err
+	location, err := s.Tables.ReadLocation(ctx, s.DB, former.Lineage)
+	location.Address = cmp.Or(location.Address, s.Address)
+	return flushstate.Location(location), err
 }
 
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.

@@ -80,8 +80,9 @@ func (s *SQL) migrate(ctx context.Context) error {
 	return nil
 }
 
-// create creates a table. If several processes do this at the same time, all but
-// one can fail on PostgreSQL, in spite of IF NOT EXISTS.
+// create runs a CREATE TABLE statement, with retries. If several processes run it concurrently, all but one can fail on
+// PostgreSQL despite IF NOT EXISTS. A failure is therefore ignored if probe succeeds, which shows that the table
+// exists.
 func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error {
 	const (
 		maxAttempts = 10

@@ -15,14 +15,17 @@ import (
 
 // Deltas for a missing or locked row are summed in one parked entry, which keeps the first delta's ID.
 
-// A sumIndex finds the parked entry to which an increment may be added. lockkeeper_parked has no index for that. An
-// outdated ID does no harm, because the transaction reads the entry.
+// A sumIndex maps an entry's sumHash to the ID of the parked entry that accumulates its deltas. It is kept in memory
+// because lockkeeper_parked has no index for this lookup. A stale ID is safe, because the transaction reads the entry
+// before adding to it.
 type sumIndex map[uint64]int64
 
-// maxSums limits the memory of a sumIndex. Further entries get no sums.
+// maxSums limits the size of a sumIndex. Entries beyond the limit aren't indexed, so later batches park their deltas
+// separately.
 const maxSums = 500_000
 
-// errNoSumIndex ends the first transaction that needs the index, so that no row stays locked while it is read.
+// errNoSumIndex aborts the first transaction that needs the sumIndex. Write then loads the index and retries, so that
+// no row stays locked during the load.
 var errNoSumIndex = errors.New("the parked entries have to be read first")
 
 // sumHash returns an entry's key in a sumIndex. Waiting and parked entries are summed separately.
@@ -80,8 +83,8 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Ro
 	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Sorted(maps.Keys(retried)), math.MaxInt)
 	for _, e := range entries {
 		if row := retried[e.ID]; e.Value != row.Item.Text() {
-			// Copies of the row share its item and cells. Each has to keep two that belong together, because it may be
-			// written after this transaction has failed.
+			// Replace the item and cells instead of modifying them, because copies of the row share both. A copy may be
+			// written after this transaction has failed, so its cells must still match its item.
 			row.Item = batch.ItemOf(&e)
 			row.Cells = make([]any, row.Route.Mapper.Width())
 			if bad := row.Route.Mapper.Row(row.Item, nil, row.Cells); bad != nil && row.IsForTable() {
@@ -92,7 +95,9 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Ro
 	return err
 }
 
-// parkEntries parks the consumed entries that weren't written to their rows, and sets their Sum.
+// parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
+// earlier parked entry, and points Taken.Sum at the result. An entry that is already stored is updated by deleting and
+// reinserting it.
 func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, list []batch.Row) error {
 	sums, err := w.readSums(ctx, tx, list)
 	if err != nil {
@@ -151,7 +156,8 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 	return sums, err
 }
 
-// addEntry adds the entry of a row to an older one, if the two differ only in their values.
+// addEntry adds the delta of entry, which was built from row, to sum. It reports whether it did so. The two must be
+// identical except for their IDs and values, and sum must not be the newer one.
 func addEntry(row *batch.Row, sum, entry *dialect.ParkedEntry) bool {
 	alike := *entry
 	alike.ID = sum.ID

@@ -44,12 +44,12 @@ func (s *SQL) IsTooSlow(err error) bool {
 	return errors.Is(err, errTooSlow) || (errors.As(err, new(rolledBack)) && s.Tables.IsTimeout(err, s.Code))
 }
 
-// HasBadValue reports whether a column of the table does not accept a value of these rows.
-func (s *SQL) HasBadValue(ctx context.Context, rows []batch.Row, table string) bool {
+// HasBadValue reports whether any of the named mapping's rows has a value that its column rejects.
+func (s *SQL) HasBadValue(ctx context.Context, rows []batch.Row, mapping string) bool {
 	var target *route.Route
 	var values [][]any
 	for i := range rows {
-		if r := rows[i].Route; r.Name == table && !r.IsCustom() && rows[i].IsForTable() {
+		if r := rows[i].Route; r.Name == mapping && !r.IsCustom() && rows[i].IsForTable() {
 			target = r
 			values = append(values, sentRows(&rows[i])...)
 		}
@@ -88,14 +88,17 @@ func sentRows(row *batch.Row) [][]any {
 	return row.TableRows()
 }
 
-// FindMissingParents returns, for each table row of each row in list, the table in which its parent row is missing, or "".
-// It examines only new rows of mappings with DropsMissingParents, and writes nothing. For isComplete, see
-// dialect.DB.FindMissingParents.
+// FindMissingParents looks for new rows that would violate a foreign key, in mappings with DropsMissingParents. It
+// writes nothing.
+//
+// parentTables[i][n] names the table that lacks the parent of the nth table row of list[i], or is "" if no parent is
+// missing. parentTables[i] is nil if list[i] wasn't examined. isComplete is false if some foreign key couldn't be
+// checked.
 func (s *SQL) FindMissingParents(ctx context.Context, list []batch.Row) (parentTables [][]string, isComplete bool) {
 	isComplete = true
 	dropping := routesOf(list).Filter(func(r *route.Route) bool { return r.DropsMissingParents })
-	parentTables = s.findForNewRows(ctx, list, dropping, func(r *route.Route, all [][]any) []string {
-		found, isKnown := s.Tables.FindMissingParents(ctx, s.DB, r.Table, all)
+	parentTables = s.findForNewRows(ctx, list, dropping, func(r *route.Route, tableRows [][]any) []string {
+		found, isKnown := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
 		if !isKnown {
 			isComplete = false
 		}
@@ -108,9 +111,9 @@ func (s *SQL) FindMissingParents(ctx context.Context, list []batch.Row) (parentT
 // inserts rows. If lookups don't reveal the cause, a single row is assumed to be at fault, and multiple rows are
 // tested with trial writes.
 func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refusal error) [][]string {
-	return s.findForNewRows(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, all [][]any) []string {
+	return s.findForNewRows(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, tableRows [][]any) []string {
 		if r.DropsMissingParents || !s.Tables.HasWriteTrigger(ctx, s.DB, r.Table) { // a trigger may insert the parent
-			parentTables, isComplete := s.Tables.FindMissingParents(ctx, s.DB, r.Table, all)
+			parentTables, isComplete := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
 			foundAny := cmp.Or(parentTables...) != ""
 			if isComplete || foundAny {
 				return parentTables
@@ -118,28 +121,30 @@ func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refu
 		}
 		switch {
 		case !s.Tables.ViolatesMappedForeignKey(ctx, s.DB, r.Table, refusal):
-			return make([]string, len(all))
-		case len(list) == 1 && len(all) == 1 && !r.ReplacesSet: // a set also deletes rows, to which others may refer
+			return make([]string, len(tableRows)) // no row lacks a parent
+		case len(list) == 1 && len(tableRows) == 1 && !r.ReplacesSet: // a set also deletes rows, to which others may refer
 			return []string{dialect.UnknownTable}
 		}
-		return s.Tables.TryRows(ctx, s.DB, r.Table, all, s.Code)
+		return s.Tables.TryRows(ctx, s.DB, r.Table, tableRows, s.Code)
 	})
 }
 
-// findForNewRows calls find with the table rows of each of the routes, and returns its results for new rows.
-func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route.Routes, find func(r *route.Route, all [][]any) []string) [][]string {
+// findForNewRows calls find once per route, with all of that route's table rows. find returns a parent table's name, or
+// "", for each row. findForNewRows clears the results for rows that are already stored, and groups them by entry, as
+// described at FindMissingParents.
+func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route.Routes, find func(r *route.Route, tableRows [][]any) []string) [][]string {
 	results := make([][]string, len(list))
 	for _, r := range routes {
-		var all [][]any
+		var tableRows [][]any
 		var indexes []int
 		for i := range list {
 			if row := &list[i]; row.Route == r && row.IsForTable() && !row.IsDelete {
-				all = append(all, row.TableRows()...)
+				tableRows = append(tableRows, row.TableRows()...)
 				indexes = append(indexes, i)
 			}
 		}
-		found := find(r, all)
-		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, all, found)
+		found := find(r, tableRows)
+		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, tableRows, found)
 		for _, i := range indexes {
 			n := len(list[i].TableRows())
 			results[i] = found[:n]

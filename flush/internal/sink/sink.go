@@ -24,10 +24,10 @@ type SQL struct {
 
 	Address    string                              // see flush.SQL.SetAddress
 	Guard      func() error                        // see flush.SQL.Guard; may be nil
-	Code       func(error) string                  // see flush.SQL.Codes
+	Code       func(error) string                  // extracts a driver's error code; see flush.SQL.Codes
 	TableError func(table string, err error) error // adds the route to an error of Write
 
-	statements sync.Map // see statementsOf
+	statements sync.Map // caches the *dialect.Statements of each *route.Route
 }
 
 // CheckNames checks that the routes' tables and statements are valid in this dialect, without contacting the
@@ -50,7 +50,7 @@ func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 	return s.Fence.Current(ctx, resource(job))
 }
 
-// Claim gives the job to the holder.
+// Claim makes holder the job's only writer. From then on, the database rejects writes under earlier claims.
 func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*sqlfence.Claim, error) {
 	if err := s.CheckConnections(); err != nil {
 		return nil, err
@@ -100,27 +100,30 @@ func (s *SQL) statementsOf(r *route.Route) (*dialect.Statements, error) {
 	return statements, nil
 }
 
-// ReadPositions returns the stored position of each slot.
+// ReadPositions returns, for each hash slot, the position up to which its staging log has been committed.
 func (s *SQL) ReadPositions(ctx context.Context, job string) (map[int]string, error) {
 	return s.Tables.ReadPositions(ctx, s.DB, job)
 }
 
-// MovePositions moves positions in a transaction of their own, as dialect.DB.MovePositions does.
+// MovePositions updates staging log positions in a separate transaction. It returns dialect.ErrMoved unless every hash
+// slot was at its expected position.
 func (s *SQL) MovePositions(ctx context.Context, job string, moves []dialect.Move) error {
 	return dialect.InTransaction(ctx, s.DB, func(tx *sql.Tx) error { return s.Tables.MovePositions(ctx, tx, job, moves) })
 }
 
-// ListParked returns the next parked entries, with the beginnings of their values.
+// ListParked returns one page of the parked entries after afterID, with truncated values.
 func (s *SQL) ListParked(ctx context.Context, job string, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error) {
 	return s.Tables.ListParked(ctx, s.DB, job, afterID, onlyWaiting, source.MaxKeys)
 }
 
-// CountParked counts the further parked entries, as dialect.DB.CountParked does.
+// CountParked counts each mapping's parked entries after afterID, excluding those that are waiting for a retry. It also
+// returns the highest ID counted.
 func (s *SQL) CountParked(ctx context.Context, job string, afterID int64) (map[string]int, int64, error) {
 	return s.Tables.CountParked(ctx, s.DB, job, afterID)
 }
 
-// ReadParked returns whole parked entries, as dialect.DB.ReadParked does.
+// ReadParked reads the complete parked entries with the given ascending IDs, up to a size limit. It also returns how
+// many of the IDs it has processed.
 func (s *SQL) ReadParked(ctx context.Context, job string, ids []int64) ([]dialect.ParkedEntry, int, error) {
 	return s.Tables.ReadParked(ctx, s.DB, job, ids, batch.MaxBytes/4)
 }

@@ -14,9 +14,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// FindSurplus implements batch.RowFinder. A row belongs to a Redis key only if it matches the key's placeholder
-// values exactly, even in a case-insensitive column. Entries, however, are matched to rows by the database, as in a
-// write.
+// FindSurplus implements batch.RowFinder. Given the current contents of some Redis keys, it returns for each the
+// primary keys of its surplus rows: those whose entries are no longer in Redis.
+//
+// A row belongs to a Redis key only if it matches the key's placeholder values exactly, even in a case-insensitive
+// column. Entries, however, are matched to rows by the database, as in a write.
 func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][][]any, error) {
 	r := contents[0].Route
 	stored, err := s.readOwnedKeys(ctx, contents)
@@ -76,10 +78,10 @@ func isInvalidKeyValue(v any) bool {
 	return v == nil || isUnreadable
 }
 
-// readOwnedKeys returns the keys of the rows that may belong to some contents.
+// readOwnedKeys returns the primary keys of the stored rows that may belong to the Redis keys in contents.
 func (s *SQL) readOwnedKeys(ctx context.Context, contents []batch.Contents) (keys [][]any, err error) {
 	r := contents[0].Route
-	if r.Mapper.OwnerWidth == 0 {
+	if r.Mapper.OwnerWidth == 0 { // no column identifies the Redis key, so any row may belong to it
 		err = s.eachKeyPage(ctx, r, func(page [][]any) bool {
 			keys = append(keys, page...)
 			return true
@@ -107,10 +109,12 @@ func (s *SQL) readKeys(ctx context.Context, r *route.Route, parents [][]any) ([]
 			return nil, nil
 		}
 	}
+	// There are too many parents for one query, or the database has rejected one of them.
 	return dialect.ReadHalves(parents, func(half [][]any) ([][]any, error) { return s.readKeys(ctx, r, half) })
 }
 
-// CountRows implements batch.RowFinder.
+// CountRows implements batch.RowFinder. It counts the rows that the mapping may own, and stops reading once it has
+// found enough.
 func (s *SQL) CountRows(ctx context.Context, r *route.Route, enough int) (count int, err error) {
 	err = s.eachKeyPage(ctx, r, func(page [][]any) bool {
 		for _, key := range page {

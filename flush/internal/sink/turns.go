@@ -5,9 +5,9 @@ import "time"
 // turns yields a single-writer database to other writers. SQLite has no wait queue: blocked writers sleep and poll,
 // so they would rarely hit the gap between two back-to-back transactions.
 type turns struct {
-	commits     int64 // the last result of dialect.DB.CountOtherCommits
-	sharesUntil time.Time
-	nextTurn    time.Time
+	commits     int64     // the last result of dialect.DB.CountOtherCommits
+	sharesUntil time.Time // until then, the database counts as contended
+	nextTurn    time.Time // the earliest start of the next transaction
 }
 
 // begin detects contention when a transaction acquires the write lock: the transaction had to wait, and the commit
