@@ -58,18 +58,20 @@ func (e *EpochError) Error() string { return "Redis has epoch " + e.current + ",
 
 // An Ack holds the updates to make in Redis for a committed batch. Marks that changed after they were read are kept.
 type Ack struct {
-	Digests  map[string][]Digest // by table, for the keys whose marks are removed
+	Digests  map[string][]Digest // by mapping name, for the keys whose marks are removed
 	Deferred map[string][]Mark   // the marks to defer, by destination sorted set
 	Commit   int64               // see Control.LastCommit; 0 if it is unknown
 
-	WaitingSince map[string]int64 // by deferred key, optional: all changes before this time, in microseconds, are flushed
+	// WaitingSince optionally gives a deferred key's mark a later time, in microseconds. All of the key's changes before
+	// that time have been flushed.
+	WaitingSince map[string]int64
 
-	readAt  int64
+	readAt  int64    // when the marks were read, in microseconds by the Redis clock
 	marks   []string // arguments of ack.lua, three for each mark: the key, its version, and why it is parked or ""
 	cursors []string // arguments of advance.lua, three for each stream, see MoveCursor
 }
 
-// NewAck returns an empty acknowledgement for the marks of a page.
+// NewAck returns an empty acknowledgment for the marks of a page.
 func NewAck(p *Page) Ack {
 	return Ack{readAt: p.Control.now, marks: make([]string, 0, argsPerAck*len(p.Marks))}
 }
@@ -80,7 +82,8 @@ func (a *Ack) RemoveMark(m Mark) { a.marks = append(a.marks, m.Key, m.Version, "
 // UnparkEntry unparks an entry, or the whole key if entry is "".
 func (a *Ack) UnparkEntry(key, entry string) { a.RemoveMark(Mark{Key: ParkedName(key, entry)}) }
 
-// Park removes a mark and parks its key. If the cause names an entry, Park parks that, and the stream keeps its mark.
+// Park removes a mark and parks its key. If the cause names an entry, Park parks only that entry and leaves the key's
+// mark in place.
 func (a *Ack) Park(m Mark, cause Cause) {
 	if m.HasParkedDelete { // the record keeps the delete that was parked before
 		cause.Version = strings.TrimRight(m.Version, opDelete+opUpdate) + opDelete
@@ -105,8 +108,8 @@ type AckCounts struct {
 // digest. Cursors go last, because a failure there only causes entries to be written again. Even after an error, the
 // counts cover the marks that were processed.
 func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (AckCounts, error) {
-	for _, table := range l.tables {
-		if err := l.RecordWritten(ctx, epoch, table, a.Digests[table]); err != nil {
+	for _, mappingName := range l.mappingNames {
+		if err := l.RecordWritten(ctx, epoch, mappingName, a.Digests[mappingName]); err != nil {
 			return AckCounts{}, err
 		}
 	}
@@ -126,6 +129,7 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (AckCount
 	return counts, nil
 }
 
+// deferMarks moves the marks in a.Deferred from the dirty set to their deferred sets.
 func (l *Ledger) deferMarks(ctx context.Context, epoch string, a *Ack) error {
 	for _, set := range l.deferredSets {
 		var args []string
@@ -140,6 +144,7 @@ func (l *Ledger) deferMarks(ctx context.Context, epoch string, a *Ack) error {
 	return nil
 }
 
+// removeMarks applies the RemoveMark, UnparkEntry and Park calls that a has collected.
 func (l *Ledger) removeMarks(ctx context.Context, epoch, commit string, a *Ack) (AckCounts, error) {
 	k := &l.keys
 	keys := append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, l.deferredSets...)

@@ -12,11 +12,11 @@ import (
 )
 
 // On a cluster, one primary can lose its data while the others keep theirs. To detect that, a job writes a small canary
-// key to every slot: first as unconfirmed, then as kept once all of them exist. A missing canary key counts as data loss,
-// unless Redis merely evicted it.
+// key to every hash slot. A missing canary key counts as data loss, unless Redis merely evicted it (see eviction.go).
 //
-// Each confirmation of all keys stores a new random token in fieldCanaries. Accepting a loss clears the token, but leaves
-// the keys.
+// The keys are written in two steps, because a primary may also be emptied during the writing. CreateCanaries creates
+// them as canaryUnconfirmed. If all of them still exist, ConfirmCanaries changes them to canaryKept and stores a new
+// random token in the control hash (fieldCanaries). Accepting a loss clears the token, but leaves the keys.
 
 var canaryScript = loadScript("canary_key")
 
@@ -53,8 +53,9 @@ func SpreadSlots(after uint16, n int) []uint16 {
 	return slots
 }
 
-// firstCanaries is the number of SpreadSlots needed to reach every primary with a range of at least 176 slots.
-const firstCanaries = 256
+// primarySampleSize is how many slots are sampled with SpreadSlots in order to reach all primaries. The sample includes
+// every primary that has a range of at least 176 slots.
+const primarySampleSize = 256
 
 func (l *Ledger) canaryKey(slot uint16) string { return l.redis.KeyInSlot(slot, "lk-witness") }
 
@@ -81,7 +82,8 @@ func (l *Ledger) replaceCanaries(ctx context.Context, slots []uint16, from, to s
 	return script.Texts(replies), nil
 }
 
-// replaceAllCanaries is replaceCanaries for each slot, in the order of SpreadSlots. Its result marks the evicted keys.
+// replaceAllCanaries does a compare-and-set on every canary key, in the order of SpreadSlots. It returns the previous
+// values, with canaryEvicted for the keys that were only evicted.
 func (l *Ledger) replaceAllCanaries(ctx context.Context, c Control, from, to string) (Canaries, error) {
 	slots := SpreadSlots(0, script.Slots)
 	values, err := l.replaceCanaries(ctx, slots, from, to)
@@ -117,9 +119,10 @@ func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error
 	return l.replaceAllCanaries(ctx, c, canaryMissing, canaryUnconfirmed)
 }
 
-// HasEmptiedPrimary reports whether one of the canary keys that were written first is missing.
+// HasEmptiedPrimary reports whether a primary has lost its data. It reads only a sample of the canary keys: those that
+// were written first.
 func (l *Ledger) HasEmptiedPrimary(ctx context.Context, c Control) (bool, error) {
-	found, err := l.readCanaries(ctx, c, SpreadSlots(0, firstCanaries))
+	found, err := l.readCanaries(ctx, c, SpreadSlots(0, primarySampleSize))
 	if err != nil {
 		return false, err
 	}
@@ -131,7 +134,8 @@ func (l *Ledger) HasEmptiedPrimary(ctx context.Context, c Control) (bool, error)
 // ReadFlushAllStats from before the keys were read or created.
 func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (intact bool, err error) {
 	token := rand.Text()
-	c := Control{fields: map[string]string{fieldCanaries: token, fieldFlushes: flushAllStats}} // as it is about to be
+	// The checks below need the control hash as it will be after the confirmation, in order to recognize evictions.
+	c := Control{fields: map[string]string{fieldCanaries: token, fieldFlushes: flushAllStats}}
 	emptied, err := l.HasEmptiedPrimary(ctx, c)
 	if err != nil {
 		return false, err
@@ -164,7 +168,7 @@ func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, erro
 	return l.update(ctx, func(c Control) {
 		if c.hasSameCanaries(seen) {
 			c.beginHalt(haltRecord{})
-			c.fields[fieldLoaded] = "" // the tables that were loaded so far may have lost their keys again
+			c.fields[fieldLoaded] = "" // the mappings that were loaded so far may have lost their keys again
 		}
 	})
 }
@@ -214,6 +218,7 @@ func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uin
 	return seen, nil
 }
 
+// recreateAllEvicted checks every slot, and recreates the canary keys that Redis has evicted.
 func (l *Ledger) recreateAllEvicted(ctx context.Context, seen Control) error {
 	slots := SpreadSlots(0, script.Slots)
 	found, err := l.readCanaries(ctx, seen, slots)
@@ -223,8 +228,12 @@ func (l *Ledger) recreateAllEvicted(ctx context.Context, seen Control) error {
 	return l.recreateEvicted(ctx, seen, slots, found)
 }
 
+// needsCanaries reports whether the job has no canary keys and is in a state to create them.
 func (l *Ledger) needsCanaries(c Control) bool {
-	return c.Database() != "" && !c.HasCanaries() && !c.IsHalted() && !l.canariesDenied.Load()
+	if c.Database() == "" || c.IsHalted() || l.canariesDenied.Load() {
+		return false
+	}
+	return !c.HasCanaries()
 }
 
 // EnsureCanaries creates the canary keys if the job has none yet and its mappings can have keys outside the job's own
@@ -266,7 +275,8 @@ func (l *Ledger) installCanaries(ctx context.Context, c Control, log *slog.Logge
 	if err != nil {
 		return c, l.disableCanariesIfDenied(err, log)
 	}
-	// Kept keys without a token predate an accepted loss. They show which slots survived it.
+	// Confirmed keys can already exist if a loss was just accepted. They show which slots survived it, so only the other
+	// slots lose their digests.
 	if slices.Contains(before, canaryKept) {
 		if err := l.ForgetDigests(ctx, before); err != nil {
 			return c, err
@@ -295,15 +305,15 @@ func (l *Ledger) disableCanariesIfDenied(err error, log *slog.Logger) error {
 // ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as deleted. If canaries
 // is empty, it removes all digests, and the next scan marks every key as dirty.
 func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
-	for _, table := range l.tables {
-		err := l.EachDigest(ctx, table, func(keys, _ []string) error {
+	for _, mappingName := range l.mappingNames {
+		err := l.EachDigest(ctx, mappingName, func(keys, _ []string) error {
 			var lost []Digest
 			for _, key := range keys {
 				if !canaries.IsKept(key) {
 					lost = append(lost, Digest{Key: key, Sum: SumForget})
 				}
 			}
-			_, err := l.RecordScanned(ctx, table, lost)
+			_, err := l.RecordScanned(ctx, mappingName, lost)
 			return err
 		})
 		if err != nil {

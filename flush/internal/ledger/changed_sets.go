@@ -20,7 +20,8 @@ var (
 
 const stagingTokenLength = 12
 
-// stagingHash returns the name of a changed set's staging hash. The set must already have been read.
+// stagingHash returns the name of a changed set's staging hash. The set must already have been read, because that is when
+// package source detects whether Redis is a cluster.
 func (l *Ledger) stagingHash(set string) string {
 	if slot := l.redis.SlotOf(set); slot != source.OwnSlot {
 		return l.redis.KeyInSlot(uint16(slot), "lk-listed")
@@ -38,7 +39,8 @@ func (l *Ledger) MarkListed(ctx context.Context, set string, members, keys []str
 	return l.markStaged(ctx, set, keys, slices.Repeat([]string{token}, len(keys)))
 }
 
-// MarkStagedChanges marks the keys that a failed MarkListed has removed from a set, and returns their number.
+// MarkStagedChanges finishes an interrupted MarkListed. It marks the keys that were left in the set's staging hash, and
+// returns their number.
 func (l *Ledger) MarkStagedChanges(ctx context.Context, set string) (marked int, err error) {
 	err = l.scanHash(ctx, l.stagingHash(set), func(keys, tokens []string) error {
 		marked += len(keys)
@@ -80,8 +82,8 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	return err
 }
 
-// FindListed reports for each key whether it is in a changed set or its staging hash. members holds three possible
-// spellings per key, starting with the key itself.
+// FindListed reports for each key whether it is in a changed set or its staging hash. An application can list a key in
+// several forms, so members holds three consecutive candidates per key, starting with the key's full name.
 func (l *Ledger) FindListed(ctx context.Context, set string, members []string) ([]bool, error) {
 	const membersPerKey = 3
 	return l.evalBools(ctx, listedScript, []string{l.stagingHash(set), set}, []string{"find"}, members, membersPerKey, source.MaxKeys)

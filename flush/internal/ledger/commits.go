@@ -10,10 +10,12 @@ import (
 // The job numbers its transactions and records the latest number in the control hash. A database with a lower number has
 // lost commits, so the job rewrites all keys.
 
-// LastCommit returns the number of a transaction that the database has committed; see dialect.Checkpoint.
+// LastCommit returns the latest transaction number recorded in Redis. The database's own number (dialect.Checkpoint) can
+// be higher.
 func (c Control) LastCommit() int64 { return script.Number(c.fields[fieldCommit]) }
 
-// RecordCommit raises LastCommit, unless it has changed since seen was read.
+// RecordCommit records the number of a committed transaction. It does nothing if the recorded number is at least as high,
+// or has changed since seen was read.
 func (l *Ledger) RecordCommit(ctx context.Context, seen Control, commit int64) error {
 	if commit <= seen.LastCommit() {
 		return nil
@@ -25,7 +27,7 @@ func (l *Ledger) RecordCommit(ctx context.Context, seen Control, commit int64) e
 // IsRewriteDue reports whether the database has lost commits and some keys have yet to be marked as dirty again.
 func (c Control) IsRewriteDue() bool { return c.fields[fieldRewriteDue] != "" }
 
-// RecordRewriteDue sets IsRewriteDue.
+// RecordRewriteDue records that all keys must be written again, and reports the lost commits as a Loss.
 func (l *Ledger) RecordRewriteDue(ctx context.Context) error {
 	_, err := l.update(ctx, func(c Control) {
 		c.raiseField(fieldRewriteDue)
@@ -35,7 +37,7 @@ func (l *Ledger) RecordRewriteDue(ctx context.Context) error {
 	return err
 }
 
-// EndRewrite clears IsRewriteDue, unless the database has lost commits again since seen was read.
+// EndRewrite records that the rewrite is no longer due, unless the database has lost commits again since seen was read.
 func (l *Ledger) EndRewrite(ctx context.Context, seen Control) error {
 	_, err := l.swapChanged(ctx, seen, map[string]string{fieldRewriteDue: ""})
 	return err

@@ -17,49 +17,50 @@ var controlScript = loadScript("control")
 
 // The fields of the control hash. A name that ends in a colon is a prefix.
 const (
-	fieldPause      = "pause"      // the pause of the whole job
-	fieldTablePause = "pause:"     // + table: the pause of its mapping
-	fieldNow        = "now"        // changes to request an immediate pass
-	fieldStepDown   = "step-down"  // the epoch that should end
-	fieldDatabase   = "database"   // the identity of the job's database
-	fieldHalt       = "emptied"    // Redis has lost the job's data; the value has the form of a pause
-	fieldAccepted   = "accepted"   // an operator has accepted a loss before any worker noticed it
-	fieldCanaries   = "witnesses"  // a random token, set once every slot has a canary key
-	fieldEvicts     = "evicts"     // a server has evicted canary keys
-	fieldFlushes    = "flushes"    // the FLUSHALL and FLUSHDB counts from before the canary keys were written
-	fieldLoad       = "load"       // the ID of the current load, and the end of its lease
-	fieldLoadEpoch  = "load-epoch" // the epoch that the last load has claimed
-	fieldLoaded     = "loaded"     // the tables that were loaded during this halt
-	fieldScan       = "scan"       // the number of the last request for a scan
-	fieldMappings   = "mappings"   // the Mappings of the latest epoch
-	fieldDigests    = "digests:"   // + table: its keys have digests
-	fieldTakes      = "takes"      // the job may have staged batches, or entries that are parked in the database
-	fieldFits       = "fits:"      // + mapping: its patterns, once they have matched items
-	fieldFound      = "found:"     // + mapping: the hash of its settings when it found a row to update
-	fieldProved     = "proved:"    // + mapping: the hash of its settings when it wrote its rows
-	fieldEntries    = "entries"    // the EntryCount
-	fieldRestored   = "restored"   // when a worker detected that Redis or the database was restored
-	fieldGeneration = "generation" // when a loss or a restore was last accepted
-	fieldRequests   = "requests"   // changes when there are new requests for parked entries
-	fieldRewrite    = "rewrite"    // changes to make the worker forget which items it has written
+	fieldPause        = "pause"      // the pause of the whole job
+	fieldMappingPause = "pause:"     // + mapping: its pause
+	fieldPassRequest  = "now"        // changes to request an immediate pass
+	fieldStepDown     = "step-down"  // the epoch that should end
+	fieldDatabase     = "database"   // the identity of the job's database
+	fieldHalt         = "emptied"    // Redis has lost the job's data; the value has the form of a pause
+	fieldAccepted     = "accepted"   // an operator has accepted a loss before any worker noticed it
+	fieldCanaries     = "witnesses"  // a random token, set once every slot has a canary key
+	fieldEvicts       = "evicts"     // a server has evicted canary keys
+	fieldFlushes      = "flushes"    // the FLUSHALL and FLUSHDB counts from before the canary keys were written
+	fieldLoad         = "load"       // the ID of the current load, and the end of its lease
+	fieldLoadEpoch    = "load-epoch" // the epoch that the last load has claimed
+	fieldLoaded       = "loaded"     // the mappings that were loaded during this halt
+	fieldScan         = "scan"       // the number of the last request for a scan
+	fieldMappings     = "mappings"   // the Mappings of the latest epoch
+	fieldDigests      = "digests:"   // + mapping: its keys have digests
+	fieldTakes        = "takes"      // the job may have staged batches, or entries that are parked in the database
+	fieldMatched      = "fits:"      // + mapping: its patterns, once they have matched items
+	fieldFound        = "found:"     // + mapping: the hash of its settings when it found a row to update
+	fieldProved       = "proved:"    // + mapping: the hash of its settings when it wrote its rows
+	fieldEntries      = "entries"    // the EntryCount
+	fieldRestored     = "restored"   // when a worker detected that Redis or the database was restored
+	fieldGeneration   = "generation" // when a loss or a restore was last accepted
+	fieldRequests     = "requests"   // changes when there are new requests for parked entries
+	fieldRewrite      = "rewrite"    // changes to make the worker forget which items it has written
 
-	fieldPosition    = "position"    // see Position
-	fieldAnchor      = "anchor:"     // + slot: see Anchors
-	fieldAcceptedAt  = "accepted-at" // see AcceptedAt
-	fieldCommit      = "commit"      // see LastCommit
-	fieldRewriteDue  = "rewrite-due" // see IsRewriteDue
-	fieldLoss        = "loss:"       // + kind: the time and text of a Loss
-	fieldLocations   = "locations"   // see Locations
-	fieldChallenge   = "challenge"   // see Challenge
-	fieldAnswer      = "answer"
-	fieldGap         = "gap"              // see Gap
-	fieldLostEntries = "lost-entries"     // see RecordLostEntries
-	fieldMeanings    = "meanings"         // see Meanings
-	fieldAcceptance  = "accepted-change:" // + mapping: see AcceptedChange
-	fieldStranded    = "stranded"         // see StrandedJobs
+	fieldPosition    = "position"         // the position of the server that has this hash
+	fieldAnchor      = "anchor:"          // + slot: the position that the slot's anchor must have
+	fieldAcceptedAt  = "accepted-at"      // when a loss of Redis writes was last accepted
+	fieldCommit      = "commit"           // the number of a committed transaction
+	fieldRewriteDue  = "rewrite-due"      // all keys must be written again
+	fieldLoss        = "loss:"            // + kind: the time and text of a Loss
+	fieldLocations   = "locations"        // where the job's database and its copies run
+	fieldChallenge   = "challenge"        // the number that a standby wants written to the database
+	fieldAnswer      = "answer"           // the last such number that the active worker wrote
+	fieldGap         = "gap"              // the mismatch between the staging logs and the database
+	fieldLostEntries = "lost-entries"     // the total of lost entries, and the last incident
+	fieldMeanings    = "meanings"         // how the mappings interpret their keys
+	fieldAcceptance  = "accepted-change:" // + mapping: the config change that an operator has accepted
+	fieldStranded    = "stranded"         // other jobs that left consumed entries behind
 )
 
-// watchedFields must be unchanged for an update to succeed, because edits base their decisions on them.
+// watchedFields are the fields on which the edit functions passed to Ledger.update base their decisions. If another
+// process changes one of them during an update, the update starts over.
 var watchedFields = []string{
 	fieldPause, fieldDatabase, fieldHalt, fieldAccepted, fieldAcceptedAt, fieldGeneration, fieldCanaries, fieldLoad, fieldLoaded, fieldScan,
 	fieldLocations, fieldChallenge,
@@ -121,6 +122,8 @@ func swapArgs(expected, changes []string) []string {
 	return slices.Concat([]string{strconv.Itoa(len(expected))}, expected, changes)
 }
 
+// rememberControl keeps a fresh snapshot for recovery in case Redis loses the hash, and signals any new operator requests
+// in it. It returns c unchanged.
 func (l *Ledger) rememberControl(c Control) Control {
 	if c.Database() != "" {
 		l.lastControl.Store(&c)
@@ -129,7 +132,8 @@ func (l *Ledger) rememberControl(c Control) Control {
 	return c
 }
 
-// swapChanged sets fields, unless one of them has changed since seen was read.
+// swapChanged writes those of the given fields whose values differ from seen. It writes nothing and returns false if
+// another process has changed one of them since seen was read.
 func (l *Ledger) swapChanged(ctx context.Context, seen Control, fields map[string]string) (swapped bool, err error) {
 	var expected, changes []string
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
@@ -195,11 +199,11 @@ func (c Control) raiseField(field string) {
 
 // RequestPass asks the active worker for an immediate pass.
 func (l *Ledger) RequestPass(ctx context.Context) error {
-	return l.setControl(ctx, fieldNow, strconv.FormatInt(time.Now().UnixNano(), 10))
+	return l.setControl(ctx, fieldPassRequest, strconv.FormatInt(time.Now().UnixNano(), 10))
 }
 
 // LastPassRequest returns a string that changes with each RequestPass.
-func (c Control) LastPassRequest() string { return c.fields[fieldNow] }
+func (c Control) LastPassRequest() string { return c.fields[fieldPassRequest] }
 
 // RequestStepDown asks the worker with this epoch to step down.
 func (l *Ledger) RequestStepDown(ctx context.Context, epoch int64) error {
@@ -226,7 +230,7 @@ func (l *Ledger) RequestScan(ctx context.Context) (int64, error) {
 // Mappings summarizes the active worker's mappings, so that its successor can detect a config change.
 type Mappings struct {
 	Config string            `json:"config"` // a hash of all mappings
-	Tables map[string]string `json:"tables"` // for each table, a hash of the settings that decide its rows
+	Tables map[string]string `json:"tables"` // for each mapping, a hash of the settings that decide its rows
 
 	Taken []string `json:"taken,omitempty"` // the patterns of the keys that are taken
 	Polls bool     `json:"polls,omitempty"` // some mappings have take or a fixed key
@@ -243,7 +247,7 @@ func (l *Ledger) RecordMappings(ctx context.Context, m Mappings) error {
 // HasFoundRow reports whether a mapping has ever found a row to update. hash identifies its current settings.
 func (c Control) HasFoundRow(name, hash string) bool { return c.fields[fieldFound+name] == hash }
 
-// RecordFoundRow sets HasFoundRow.
+// RecordFoundRow records that a mapping has found a row to update, with the settings that hash identifies.
 func (l *Ledger) RecordFoundRow(ctx context.Context, name, hash string) error {
 	return l.setControl(ctx, fieldFound+name, hash)
 }
@@ -251,7 +255,7 @@ func (l *Ledger) RecordFoundRow(ctx context.Context, name, hash string) error {
 // IsProved reports whether a mapping has been validated by writing rows. hash identifies its current settings.
 func (c Control) IsProved(name, hash string) bool { return c.fields[fieldProved+name] == hash }
 
-// RecordProof sets IsProved.
+// RecordProof records that a mapping has written rows successfully, with the settings that hash identifies.
 func (l *Ledger) RecordProof(ctx context.Context, name, hash string) error {
 	return l.setControl(ctx, fieldProved+name, hash)
 }

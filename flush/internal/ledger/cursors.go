@@ -14,7 +14,7 @@ var (
 	newestScript = loadScript("newest")
 )
 
-// Cursors returns the cursors of the job's streams.
+// Cursors gives a source.Reader access to the job's stream cursors. A cursor is the ID of a stream's last flushed entry.
 func (l *Ledger) Cursors() source.Cursors {
 	return source.Cursors{Hash: l.keys.Cursors, Read: l.readCursor}
 }
@@ -27,7 +27,7 @@ func (l *Ledger) readCursor(ctx context.Context, stream string) (string, error) 
 	return script.Texts(ids)[0], nil
 }
 
-// A StreamCursor is an entry of a stream. The ID "" stands for the first entry.
+// A StreamCursor identifies the entry from which a stream is to be read again. An empty ID means the first entry.
 type StreamCursor struct{ Stream, ID string }
 
 // RewindStreams moves cursors back, so that the worker reads streams again from these entries on.

@@ -43,11 +43,11 @@ type Binding struct {
 	Location    *flushstate.Location    // nil if the sink does not know it
 	IsClaimed   bool                    // the database has a claim of the job
 	IsAdopted   bool                    // this database may replace the recorded one
-	Evidence    flushstate.LossEvidence // for the case that the job's keys are missing
-	HasSeenKeys bool                    // the worker has found the job's keys, so Evidence is empty
+	Evidence    flushstate.LossEvidence // why the job's keys are missing from Redis, if they are
+	HasSeenKeys bool                    // the job's keys existed when the worker looked, so it gathered no Evidence
 }
 
-// fieldAdoptedAt has AdoptedAt, in microseconds.
+// fieldAdoptedAt is the control hash field that records when the job last adopted another database, in microseconds.
 const fieldAdoptedAt = "adopted-at"
 
 // AdoptedAt returns when the job last moved to a database with a different identity, or the Unix epoch if it never has.
@@ -55,10 +55,10 @@ func (c Control) AdoptedAt() time.Time {
 	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
 }
 
-// ErrOutdated means that Redis has lost the job's keys since a Binding was made.
+// ErrOutdated means that Redis lost the job's keys after the caller built its Binding. The caller must build a new one.
 var ErrOutdated = errors.New("flush: Redis has just lost the job's keys")
 
-// ErrCopy means that BindDatabase has refused a location.
+// ErrCopy means that the database has the right identity, but its location shows that it is a copy.
 var ErrCopy = errors.New("the database is a copy")
 
 // BindDatabase records the identity and location of the job's database. It replaces a different database only if

@@ -1,13 +1,28 @@
 // Package ledger stores a flush job's own state in Redis. Its methods are typed, so raw script replies never leave the
 // package, and it contains no SQL. docs/internals/protocol.md describes the Redis keys.
 //
-// The package uses these terms:
+// # Tracking changes
 //
 //   - A mark records that a key is dirty. It has a version, so acknowledging one change doesn't discard a later one.
+//   - A deferred mark has been moved out of the dirty set, because its rows are waiting or its mapping is paused.
 //   - A digest is a hash of a key's value, which scans use to detect changes.
+//   - A stream's cursor is the ID of its last flushed entry.
+//   - A staged batch holds consumed entries until they are committed. A hash slot's staged batches form its staging log.
+//
+// # Controlling the job
+//
 //   - An epoch numbers one worker's period as the active worker.
 //   - The control hash ([Control]) holds the job's state and operator requests. A parameter named seen is the caller's
 //     latest snapshot of it.
-//   - Canary keys and positions reveal that Redis has lost data.
-//   - A new generation begins whenever a data loss is accepted.
+//   - Mappings are identified by name. Identifiers such as HeldTables and IsTablePaused refer to mappings, not SQL
+//     tables.
+//
+// # Detecting data loss
+//
+//   - The claim is the job's row in the lockkeeper_fence table. It proves that the job has run before.
+//   - A canary key is a small key in each hash slot of a cluster. If it is missing, the slot has lost its data.
+//   - A position is a timestamp that is written to both Redis and the database. If Redis has the older one, it was rolled
+//     back.
+//   - To accept a loss is to let the job continue despite it. If consumed entries may be affected, that begins a new
+//     generation, in which Redis and the database may disagree about the entries consumed earlier.
 package ledger

@@ -2,7 +2,8 @@ package ledger
 
 import "context"
 
-// An EntryCount is the worker's count of the entries in lockkeeper_parked that aren't listed in the Keys.Parked hash.
+// An EntryCount summarizes the entries in the lockkeeper_parked table. Redis lists only some of them in the Keys.Parked
+// hash, so the active worker publishes this count of the rest.
 type EntryCount struct {
 	Epoch    int64               `json:"epoch"`              // the worker's epoch; workers from early releases list every entry
 	Unlisted int                 `json:"unlisted,omitempty"` // parked entries, minus the hash fields that represent them
@@ -24,10 +25,10 @@ func (n EntryCount) Text() string {
 	return encodeRecord(n)
 }
 
-// EntryCount returns the last count of any worker.
+// EntryCount returns the count that was published last, possibly by an earlier worker.
 func (c Control) EntryCount() EntryCount { return decodeRecord[EntryCount](c.fields[fieldEntries]) }
 
-// RecordEntryCount sets EntryCount.
+// RecordEntryCount publishes a count in the control hash.
 func (l *Ledger) RecordEntryCount(ctx context.Context, n EntryCount) error {
 	return l.setControl(ctx, fieldEntries, n.Text())
 }

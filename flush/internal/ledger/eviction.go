@@ -17,11 +17,11 @@ import (
 // Surviving keys prove nothing: a worker may have written them after a loss, or they may have come from another primary.
 
 // ReadEviction returns the eviction state of a slot's server. isKnown is false if scripts can't run INFO there.
-func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e flushstate.Eviction, isKnown bool, err error) {
+func (l *Ledger) ReadEviction(ctx context.Context, slot int) (eviction flushstate.Eviction, isKnown bool, err error) {
 	return l.readEvictionAt(ctx, l.stagingLogKey(slot)) // the key is used only for routing
 }
 
-func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.Eviction, isKnown bool, err error) {
+func (l *Ledger) readEvictionAt(ctx context.Context, key string) (eviction flushstate.Eviction, isKnown bool, err error) {
 	info, err := l.redis.ReadInfo(ctx, key, "memory", "stats", "commandstats")
 	if err != nil {
 		return flushstate.Eviction{}, false, err
@@ -33,28 +33,28 @@ func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.E
 // Every pass reads that hash, so eviction is plausible only while the server is nearly full. A canary key is rarely read,
 // and may have been evicted long ago.
 func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, error) {
-	e, _, err := l.ReadEviction(ctx, source.OwnSlot)
+	eviction, _, err := l.ReadEviction(ctx, source.OwnSlot)
 	if err != nil {
 		return false, err
 	}
-	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.baselineFlushAllStats()...), nil
+	return eviction.MayLoseAnyKey() && eviction.IsNearlyFull && eviction.HasOnlyEvicted(last.baselineFlushAllStats()...), nil
 }
 
-// baselineFlushAllStats returns flushstate.Eviction.FlushAllStats of each primary, from the time when the canary keys
-// were written. While a server still shows these counts, no FLUSHALL or FLUSHDB has run there since.
+// baselineFlushAllStats returns the FLUSHALL and FLUSHDB counters that the primaries had when the canary keys were
+// written. While a server still shows these counters, neither command has run there since.
 func (c Control) baselineFlushAllStats() []string { return strings.Fields(c.fields[fieldFlushes]) }
 
 // ReadFlushAllStats returns the primaries' FLUSHALL and FLUSHDB counters, for ConfirmCanaries.
 func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	var flushes []string
-	slots := SpreadSlots(0, firstCanaries)
-	for _, group := range l.groupByPrimary(ctx, slots) {
-		e, err := l.readPrimaryEviction(ctx, slots[group[0]])
+	slots := SpreadSlots(0, primarySampleSize)
+	for _, indexes := range l.groupByPrimary(ctx, slots) {
+		eviction, err := l.readPrimaryEviction(ctx, slots[indexes[0]])
 		if err != nil {
 			return "", err
 		}
-		if e.FlushAllStats != "" && !slices.Contains(flushes, e.FlushAllStats) {
-			flushes = append(flushes, e.FlushAllStats)
+		if eviction.FlushAllStats != "" && !slices.Contains(flushes, eviction.FlushAllStats) {
+			flushes = append(flushes, eviction.FlushAllStats)
 		}
 	}
 	return strings.Join(flushes, " "), nil
@@ -62,27 +62,28 @@ func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 
 // readPrimaryEviction is like ReadEviction, but routes by the canary key, so it needs no permission for other keys.
 func (l *Ledger) readPrimaryEviction(ctx context.Context, slot uint16) (flushstate.Eviction, error) {
-	e, _, err := l.readEvictionAt(ctx, l.canaryKey(slot))
-	return e, err
+	eviction, _, err := l.readEvictionAt(ctx, l.canaryKey(slot))
+	return eviction, err
 }
 
-// markEvicted replaces the missing values of canary keys that were evicted by canaryEvicted. During and after a halt it
-// replaces none, because an emptied server may have filled up again.
+// markEvicted changes canaryMissing to canaryEvicted in values wherever eviction explains the missing key. values[i] is
+// the canary value of slots[i]. It changes nothing from the start of a halt until the canary keys are confirmed again,
+// because an emptied server may have filled up since.
 func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
 	if c.IsHalted() || !c.HasCanaries() || !slices.Contains(values, canaryMissing) {
 		return nil
 	}
-	for _, group := range l.groupByPrimary(ctx, slots) {
-		missing := slices.DeleteFunc(group, func(i int) bool { return values[i] != canaryMissing })
+	for _, indexes := range l.groupByPrimary(ctx, slots) {
+		missing := slices.DeleteFunc(indexes, func(i int) bool { return values[i] != canaryMissing })
 		if len(missing) == 0 {
 			continue
 		}
-		e, err := l.readPrimaryEviction(ctx, slots[missing[0]])
+		eviction, err := l.readPrimaryEviction(ctx, slots[missing[0]])
 		if err != nil {
 			return err
 		}
-		evictsOrDidEvict := e.MayLoseAnyKey() || c.fields[fieldEvicts] != ""
-		if evictsOrDidEvict && e.HasOnlyEvicted(c.baselineFlushAllStats()...) {
+		evictsOrDidEvict := eviction.MayLoseAnyKey() || c.fields[fieldEvicts] != ""
+		if evictsOrDidEvict && eviction.HasOnlyEvicted(c.baselineFlushAllStats()...) {
 			for _, i := range missing {
 				values[i] = canaryEvicted
 			}
@@ -109,7 +110,7 @@ func (l *Ledger) claimCanarySweep(values []string) bool {
 	return l.canariesSweptAt.CompareAndSwap(last, now)
 }
 
-// groupByPrimary returns the indexes of the slots that each primary has.
+// groupByPrimary groups slots by the primary that serves them. Each group holds indexes into slots, not slot numbers.
 func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string][]int {
 	primaries := l.redis.ReadPrimaries(ctx)
 	groups := make(map[string][]int)
@@ -120,8 +121,8 @@ func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string]
 	return groups
 }
 
-// recreateEvicted writes the evicted canary keys of these slots again. It also sets fieldEvicts. If an operator then
-// turns eviction off, the keys that are missing in other slots still count as evicted.
+// recreateEvicted writes the evicted canary keys of these slots again. It also records that Redis has evicted keys, so
+// that keys missing in other slots still count as evicted after an operator turns eviction off.
 func (l *Ledger) recreateEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
 	var evicted []uint16
 	for i, value := range values {

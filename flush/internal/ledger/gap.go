@@ -17,6 +17,7 @@ import (
 // Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.
 func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
 
+// beginGeneration accepts any mismatch between the staging logs and the database so far, and clears the recorded gap.
 func (c Control) beginGeneration() {
 	c.raiseField(fieldGeneration)
 	c.fields[fieldRestored] = ""
@@ -34,7 +35,8 @@ func (l *Ledger) AcceptRestored(ctx context.Context) error {
 	return err
 }
 
-// RestoredAt returns when a worker found that a staging log lacks the database's position, in microseconds, or 0.
+// RestoredAt returns when a worker found the current gap and halted the take mappings, in microseconds, or 0 if there is
+// no gap.
 func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
 
 // A gapRecord is a stored Gap with the time of its halt. Earlier releases end and begin halts without updating the
@@ -44,7 +46,7 @@ type gapRecord struct {
 	RestoredAt int64
 }
 
-// Gap returns what is known about the halt of RestoredAt.
+// Gap returns the details of the current gap, or the zero value if none are recorded.
 func (c Control) Gap() flushstate.Gap {
 	var record gapRecord
 	if err := json.Unmarshal([]byte(c.fields[fieldGap]), &record); err != nil {
@@ -56,8 +58,8 @@ func (c Control) Gap() flushstate.Gap {
 	return record.Gap
 }
 
-// RecordGap sets RestoredAt and Gap, or with nil clears them. It does nothing if a new generation has begun, or Redis was
-// emptied, since seen was read.
+// RecordGap records a gap and when it was first found. A nil gap clears the record. RecordGap does nothing if a new
+// generation has begun, or Redis was emptied, since seen was read.
 func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *flushstate.Gap) error {
 	var since, record string
 	if gap != nil {

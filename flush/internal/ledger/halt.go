@@ -19,12 +19,12 @@ import (
 // To begin a generation means to accept that Redis and the database may disagree about the entries taken so far.
 
 // IsLost reports whether Redis has lost the job's own keys in a way that requires a halt, and no process has handled that
-// yet. claimed means that the job has a claim in the database. e is what the caller knows about missing keys.
-func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, e flushstate.LossEvidence) (bool, error) {
+// yet. claimed means that the job has a claim in the database.
+func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, evidence flushstate.LossEvidence) (bool, error) {
 	if !c.isMissing(claimed) {
 		return false, nil
 	}
-	verdict, last, err := l.assessMissingControl(ctx, e)
+	verdict, last, err := l.assessMissingControl(ctx, evidence)
 	if err != nil {
 		return false, err
 	}
@@ -33,10 +33,11 @@ func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, e flushsta
 }
 
 // assessMissingControl returns the verdict on a missing control hash, and this process's last snapshot of it.
-func (l *Ledger) assessMissingControl(ctx context.Context, e flushstate.LossEvidence) (verdict flushstate.Verdict, last Control, err error) {
+func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.LossEvidence,
+) (verdict flushstate.Verdict, last Control, err error) {
 	var missing flushstate.MissingKeys // a copy, to leave the caller's evidence unchanged
-	if e.MissingKeys != nil {
-		missing = *e.MissingKeys
+	if evidence.MissingKeys != nil {
+		missing = *evidence.MissingKeys
 	}
 	// Recovering from eviction requires a snapshot, because the hash may have held a halt or a pause.
 	if remembered := l.lastControl.Load(); remembered != nil {
@@ -46,8 +47,8 @@ func (l *Ledger) assessMissingControl(ctx context.Context, e flushstate.LossEvid
 			return verdict, last, err
 		}
 	}
-	e.MissingKeys = &missing
-	return flushstate.JudgeLoss(e), last, nil
+	evidence.MissingKeys = &missing
+	return flushstate.JudgeLoss(evidence), last, nil
 }
 
 // isMissing reports whether the control hash is lost, and that loss is not accepted yet.
@@ -55,25 +56,27 @@ func (c Control) isMissing(claimed bool) bool {
 	return claimed && c.Database() == "" && c.fields[fieldAccepted] == ""
 }
 
-// recoverControl restores the control hash if it was evicted. Otherwise it halts the job, unless the loss is harmless.
-func (l *Ledger) recoverControl(ctx context.Context, c Control, e flushstate.LossEvidence) error {
-	verdict, last, err := l.assessMissingControl(ctx, e)
+// recoverControl rebuilds a missing control hash in c from this process's last snapshot. The verdict on the loss decides
+// which fields are restored, and whether the job halts.
+func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushstate.LossEvidence) error {
+	verdict, last, err := l.assessMissingControl(ctx, evidence)
 	if err != nil {
 		return err
 	}
 	switch verdict {
 	case flushstate.GoOn: // it was only evicted
-		c.restoreFields(last, "") // all fields
+		const anyPrefix = ""
+		c.restoreFields(last, anyPrefix)
 		c.acceptPositions()
 	case flushstate.Report: // Redis was emptied, but all mappings use take: keep the mapping records and pauses
-		c.restoreFields(last, fieldMeanings, fieldMappings, fieldTablePause, fieldFound, fieldProved, fieldFits)
+		c.restoreFields(last, fieldMeanings, fieldMappings, fieldMappingPause, fieldFound, fieldProved, fieldMatched)
 		if last.IsPaused() {
 			c.fields[fieldPause] = last.fields[fieldPause]
 		}
-		c.acceptEmptied(e.MissingKeys)
+		c.acceptEmptied(evidence.MissingKeys)
 	default:
 		c.restoreFields(last, fieldMeanings)
-		c.beginHalt(haltRecord{})
+		c.beginHalt(haltRecord{}) // an empty record means that Redis was emptied, not rolled back
 	}
 	return nil
 }
@@ -81,7 +84,8 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, e flushstate.Los
 // RemembersControl reports whether this process has read the control hash before it was lost.
 func (l *Ledger) RemembersControl() bool { return l.lastControl.Load() != nil }
 
-// RemembersRestore reports whether the lost control hash had a restore that no operator has accepted.
+// RemembersRestore reports whether this process's last snapshot of the control hash shows the take mappings as halted
+// after a restore.
 func (l *Ledger) RemembersRestore() bool {
 	last := l.lastControl.Load()
 	return last != nil && last.RestoredAt() > 0
@@ -139,8 +143,8 @@ func (c Control) beginHalt(record haltRecord) {
 	}
 }
 
-// HaltForRollback begins a halt because a server lacks a position. It does nothing if an operator has accepted a loss
-// since seen was read.
+// HaltForRollback halts the job because a Redis server was rolled back to an older position. It does nothing if an
+// operator has accepted a loss since seen was read, or if the control hash is missing.
 func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) {
 		if c.AcceptedAt() != seen.AcceptedAt() || c.Database() == "" {
@@ -189,8 +193,9 @@ func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 	return record.Lost, at
 }
 
-// AcceptLoss ends a halt and a load, and accepts a loss that no worker has noticed yet. An operator also accepts that
-// entries are written twice after a rollback.
+// AcceptLoss lets the job continue with the data that Redis has now. It ends any halt, revokes the lease of any load, and
+// also covers a loss that no worker has noticed yet. With isByOperator, it additionally accepts that consumed entries may
+// be written twice after a rollback.
 func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, error) {
 	return l.update(ctx, func(c Control) {
 		// A primary may have lost its staged batches without anyone noticing yet. acceptLoss resets the canary keys, which
@@ -203,6 +208,7 @@ func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, er
 	})
 }
 
+// acceptLoss ends the halt, revokes the lease of any load, and resets loss detection.
 func (c Control) acceptLoss() {
 	c.endHalt()
 	c.fields[fieldLoad] = ""

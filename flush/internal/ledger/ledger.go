@@ -41,35 +41,35 @@ type Keys struct {
 
 	Registry string // is shared by all jobs with the same prefix
 
-	Digests, Held func(table string) string
+	Digests, Held func(mappingName string) string
 }
 
 // A Ledger reads and writes the records of one job. It is safe for concurrent use.
 type Ledger struct {
-	redis  *source.Redis
-	keys   Keys
-	tables []string
+	redis        *source.Redis
+	keys         Keys
+	mappingNames []string
 
 	// deferredSets are the sorted sets of marks that can't be flushed yet: Keys.Waiting for rows that wait on other rows,
-	// followed by Keys.Held for each table, which is used while its mapping is paused.
+	// followed by Keys.Held for each mapping, which is used while its mapping is paused.
 	deferredSets []string
 
 	lastControl      atomic.Pointer[Control] // the latest snapshot that included a database identity
 	canariesSweptAt  atomic.Int64            // in Unix nanoseconds; see claimCanarySweep
 	canariesDenied   atomic.Bool             // the Redis user lacks permission to write canary keys
-	creatingCanaries chan struct{}           // full while a goroutine writes them
+	creatingCanaries chan struct{}           // a mutex: holds a value while a goroutine creates the canary keys
 
 	seenRequests atomic.Pointer[seenRequests]
 	newRequests  chan struct{}
 }
 
-// New returns the ledger of a job whose mappings have these tables. It sends nothing.
-func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
+// New returns the ledger of a job whose mappings have these names. It sends nothing.
+func New(redis *source.Redis, keys Keys, mappingNames []string) *Ledger {
 	return &Ledger{
 		redis:            redis,
 		keys:             keys,
-		tables:           tables,
-		deferredSets:     append([]string{keys.Waiting}, lists.Map(tables, keys.Held)...),
+		mappingNames:     mappingNames,
+		deferredSets:     append([]string{keys.Waiting}, lists.Map(mappingNames, keys.Held)...),
 		creatingCanaries: make(chan struct{}, 1),
 		newRequests:      make(chan struct{}, 1),
 	}
@@ -112,8 +112,8 @@ func (l *Ledger) evalBools(ctx context.Context, s *script.Script, keys, head, ar
 		return nil, err
 	}
 	for _, reply := range replies {
-		some, _ := script.Bools(reply, maxKeys) // the last part may be shorter
-		answers = append(answers, some...)
+		chunkAnswers, _ := script.Bools(reply, maxKeys) // the last part may be shorter
+		answers = append(answers, chunkAnswers...)
 	}
 	if argsPerKey*len(answers) != len(args) {
 		return nil, source.UnexpectedReply(replies)
@@ -146,11 +146,12 @@ func (l *Ledger) readHashPage(ctx context.Context, hash, cursor string) (fields,
 	if err != nil {
 		return nil, nil, cursor, err
 	}
-	for list := script.Texts(v[1]); len(list) >= 2; list = list[2:] {
-		fields = append(fields, list[0])
-		values = append(values, list[1])
+	next = fmt.Sprint(v[0])
+	for pairs := script.Texts(v[1]); len(pairs) >= 2; pairs = pairs[2:] {
+		fields = append(fields, pairs[0])
+		values = append(values, pairs[1])
 	}
-	return fields, values, fmt.Sprint(v[0]), nil
+	return fields, values, next, nil
 }
 
 func parseCount(reply any) int { return int(script.Number(reply)) }
@@ -167,7 +168,7 @@ func decodeRecord[T any](text string) (record T) {
 	return record
 }
 
-// getTexts is getFields for any number of fields. A missing one is "".
+// getTexts returns the values of hash fields, with "" for each missing field. It uses as many requests as necessary.
 func (l *Ledger) getTexts(ctx context.Context, hash string, fields []string) (texts []string, err error) {
 	for chunk := range slices.Chunk(fields, source.MaxKeys) {
 		values, err := l.getFields(ctx, hash, chunk...)

@@ -17,7 +17,7 @@ import (
 // loadTTL is how long workers wait for a load that has stopped renewing its lease.
 const loadTTL = 30 * time.Second
 
-// ErrLoadLost means that a load can't rely on what it has done so far.
+// ErrLoadLost means that a load has lost its lease, and must be repeated.
 var ErrLoadLost = errors.New("flush: the load was cut short: Redis has lost data again, another load or resume --accept-empty " +
 	"has taken its place, or it has stalled for " + loadTTL.String() + "; repeat it")
 
@@ -30,7 +30,7 @@ func (c Control) IsLoading() bool {
 // LoadEpoch returns the epoch that the last load has claimed. The database refuses earlier epochs.
 func (c Control) LoadEpoch() int64 { return script.Number(c.fields[fieldLoadEpoch]) }
 
-// LoadedTables returns the tables that were loaded during this halt.
+// LoadedTables returns the names of the mappings that were loaded during this halt.
 func (c Control) LoadedTables() []string { return decodeRecord[[]string](c.fields[fieldLoaded]) }
 
 // A LoadLease keeps the workers from writing while a load runs.
@@ -75,13 +75,13 @@ func (s *LoadLease) RecordEpoch(ctx context.Context, epoch int64) (Control, erro
 	return s.update(ctx, func(c Control) { c.fields[fieldLoadEpoch] = strconv.FormatInt(epoch, 10) })
 }
 
-// RecordLoaded records the tables that were loaded during the halt.
-func (s *LoadLease) RecordLoaded(ctx context.Context, tables []string) error {
-	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoaded] = encodeRecord(tables) })
+// RecordLoaded records the names of the mappings that were loaded during the halt.
+func (s *LoadLease) RecordLoaded(ctx context.Context, mappingNames []string) error {
+	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoaded] = encodeRecord(mappingNames) })
 	return err
 }
 
-// EndHalt ends the halt.
+// EndHalt ends the job's halt, provided that the load still holds its lease.
 func (s *LoadLease) EndHalt(ctx context.Context) error {
 	_, err := s.update(ctx, Control.endHalt)
 	return err

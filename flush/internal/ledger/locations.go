@@ -30,7 +30,8 @@ func (l *Ledger) KnownLocations(c Control, identity string) flushstate.Locations
 	return c.Locations()
 }
 
-// EditLocations changes Locations. It sends nothing if the edit would not change those of seen.
+// EditLocations atomically applies edit to the recorded locations. It first tries edit on the snapshot seen, and sends no
+// request if that changes nothing, so edit may be called several times.
 func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all flushstate.Locations, now time.Time) flushstate.Locations) error {
 	edited := edit(seen.Locations(), seen.ReadAt())
 	if encodeRecord(edited) == seen.fields[fieldLocations] {
@@ -75,7 +76,7 @@ func (l *Ledger) IssueChallenge(ctx context.Context) (int64, error) {
 	return asked, nil
 }
 
-// RecordAnswer records that the database has a challenge.
+// RecordAnswer tells the standbys that the active worker has written a challenge's number to its database.
 func (l *Ledger) RecordAnswer(ctx context.Context, challenge int64) error {
 	return l.setControl(ctx, fieldAnswer, strconv.FormatInt(challenge, 10))
 }

@@ -37,7 +37,7 @@ func (c Control) recordLoss(kind, text string) {
 	c.fields[fieldLoss+kind] = strconv.FormatInt(c.now, 10) + " " + text
 }
 
-// RecordLoss adds to Losses.
+// RecordLoss reports a loss in the job's status, replacing any earlier loss of the same kind.
 func (l *Ledger) RecordLoss(ctx context.Context, kind, text string) error {
 	_, err := l.update(ctx, func(c Control) { c.recordLoss(kind, text) })
 	return err
@@ -58,37 +58,40 @@ const unknownSum = "?"
 
 // RecordLostEntries records a loss of consumed entries, and appends the total from earlier incidents to text. A gap that
 // is recorded again because its repair failed is counted once.
+//
+// The total is stored with the end time and size of the last incident. For example, "150 1767225600/50" means 150 entries
+// in all, 50 of them in the last incident.
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text string) error {
 	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) {
-		earlier, last, _ := strings.Cut(c.fields[fieldLostEntries], " ") // the sum so far, and the last incident
+		earlierTotal, lastIncident, _ := strings.Cut(c.fields[fieldLostEntries], " ")
 		_, hasEarlier := c.recentLoss(LossOfEntries)
-		isRepeat := hasEarlier && last == incident
+		isRepeat := hasEarlier && lastIncident == incident
 		if isRepeat && gap.IsSizeKnown() { // gaps of unknown size can look identical without being the same
 			return
 		}
 		if !hasEarlier {
-			earlier = "0"
+			earlierTotal = "0"
 		}
 		message := text
 		if hasEarlier && !isRepeat {
-			message += describeEarlierLosses(earlier)
+			message += describeEarlierLosses(earlierTotal)
 		}
-		sum := unknownSum
-		if gap.IsSizeKnown() && earlier != unknownSum {
-			sum = strconv.FormatInt(script.Number(earlier)+gap.Entries, 10)
+		total := unknownSum
+		if gap.IsSizeKnown() && earlierTotal != unknownSum {
+			total = strconv.FormatInt(script.Number(earlierTotal)+gap.Entries, 10)
 		}
-		c.fields[fieldLostEntries] = sum + " " + incident
+		c.fields[fieldLostEntries] = total + " " + incident
 		c.recordLoss(LossOfEntries, message)
 	})
 	return err
 }
 
-func describeEarlierLosses(sum string) string {
-	if sum == unknownSum {
+func describeEarlierLosses(total string) string {
+	if total == unknownSum {
 		return "; earlier incidents of this kind have affected an unknown number more"
 	}
-	return "; earlier incidents of this kind have affected up to " + sum + " more"
+	return "; earlier incidents of this kind have affected up to " + total + " more"
 }
 
 // RecordUnwritten records that parked keys or entries disappeared from Redis. The loss's text must start with the running
@@ -100,8 +103,8 @@ func (l *Ledger) RecordUnwritten(ctx context.Context, list []Parked) error {
 	_, err := l.update(ctx, func(c Control) {
 		count := len(list)
 		if loss, ok := c.recentLoss(LossOfValues); ok {
-			earlier, _, _ := strings.Cut(loss.Text, " ")
-			count += parseCount(earlier)
+			earlierTotal, _, _ := strings.Cut(loss.Text, " ")
+			count += parseCount(earlierTotal)
 		}
 		last := &list[len(list)-1]
 		what := "parked keys or entries have left Redis, so their values were never written; the last one was"

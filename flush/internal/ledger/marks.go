@@ -21,7 +21,8 @@ var (
 	forgetScript   = loadScript("forget")
 )
 
-// The operations that a mark can record. In lower case, touch.lua marks a key whether it exists or not.
+// The operations that a mark can record. touch.lua marks an update only if the key exists, and a delete only if it
+// doesn't. Passing the letter in lowercase makes it mark the key either way.
 const (
 	opUpdate = "U"
 	opDelete = "D"
@@ -34,7 +35,8 @@ type Mark struct {
 	HasParkedDelete bool   // an earlier delete of the key is parked, see InheritParkedDeletes
 }
 
-// IsDelete reports whether the mark records a delete. That includes the combined operation "DU" from intake.lua.
+// IsDelete reports whether the mark records a delete. That includes the operation "DU", which intake.lua records for a
+// deleted key if it can't check whether the key exists again.
 func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.Version, opDelete) }
 
 // IsFromApplication reports whether the application itself has marked the key. The versions of a worker's marks begin with 0.
@@ -80,25 +82,31 @@ func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, 
 	}
 }
 
+// noMapping is the mapping name to pass to markKeys for operations that don't touch digests.
+const noMapping = ""
+
 // MarkChanged marks keys as dirty, skipping any that don't exist. It returns the number of new marks.
 func (l *Ledger) MarkChanged(ctx context.Context, keys []string) (int, error) {
-	return l.markKeys(ctx, "", keys, slices.Repeat([]string{opUpdate}, len(keys)))
+	return l.markKeys(ctx, noMapping, keys, slices.Repeat([]string{opUpdate}, len(keys)))
 }
 
-// MarkDeleted marks a table's keys as deleted, skipping any that exist. It returns the number of new marks.
-func (l *Ledger) MarkDeleted(ctx context.Context, table string, keys []string) (int, error) {
-	return l.markKeys(ctx, table, keys, slices.Repeat([]string{opDelete}, len(keys)))
+// MarkDeleted marks a mapping's keys as deleted, skipping any that exist. It returns the number of new marks.
+func (l *Ledger) MarkDeleted(ctx context.Context, mappingName string, keys []string) (int, error) {
+	return l.markKeys(ctx, mappingName, keys, slices.Repeat([]string{opDelete}, len(keys)))
 }
 
-// markKeys marks keys, each with an operation of touch.lua. Only opDelete needs the table, to remove the digest.
-func (l *Ledger) markKeys(ctx context.Context, table string, keys, ops []string) (marked int, err error) {
+// markKeys marks keys[i] with the operation ops[i], and returns the number of new marks. mappingName is needed only for
+// opDelete, which also removes the key's digest.
+func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []string) (marked int, err error) {
 	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
 		args := slices.Clone(ops[:len(local)])
 		remoteCount := len(remote) / 2 // each remote key is followed by whether it exists
 		for i := range remoteCount {
-			args = append(args, remote[2*i], remote[2*i+1], ops[i])
+			key := remote[2*i]
+			exists := remote[2*i+1]
+			args = append(args, key, exists, ops[i])
 		}
-		reply, err := l.redis.Eval(ctx, touchScript, append(l.digestKeys(table), local...), args...)
+		reply, err := l.redis.Eval(ctx, touchScript, append(l.digestKeys(mappingName), local...), args...)
 		if err != nil {
 			return err
 		}
@@ -109,7 +117,7 @@ func (l *Ledger) markKeys(ctx context.Context, table string, keys, ops []string)
 	return marked, err
 }
 
-// A GonePolicy says what MarkReported does with a key that has a digest, and does not exist.
+// A GonePolicy says what MarkReported does with a key that is gone: it has a digest, but no longer exists.
 type GonePolicy string
 
 // The policies, as reported.lua takes them.
@@ -123,20 +131,29 @@ const (
 type Reported struct {
 	Marked int
 	Gone   []string // with ReturnGone
-	Known  int      // how many keys of the table have a digest
+	Known  int      // how many keys of the mapping have a digest
 }
 
-// MarkReported gives a table's keys a new version if they exist, and applies policy to the rest.
-func (l *Ledger) MarkReported(ctx context.Context, table string, keys []string, policy GonePolicy) (result Reported, err error) {
+// The layout of the reply of reported.lua.
+const (
+	reportedMarked = iota
+	reportedKnown
+	reportedGone
+	reportedReplyLength
+)
+
+// MarkReported marks the keys that change capture has reported for a mapping. Those that exist get a new version, and
+// policy decides what happens to the rest.
+func (l *Ledger) MarkReported(ctx context.Context, mappingName string, keys []string, policy GonePolicy) (result Reported, err error) {
 	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
 		args := append([]string{string(policy)}, remote...)
-		reply, err := l.redis.EvalList(ctx, reportedScript, 3, append(l.digestKeys(table), local...), args...)
+		reply, err := l.redis.EvalList(ctx, reportedScript, reportedReplyLength, append(l.digestKeys(mappingName), local...), args...)
 		if err != nil {
 			return err
 		}
-		result.Marked += parseCount(reply[0])
-		result.Known = parseCount(reply[1])
-		result.Gone = append(result.Gone, script.Texts(reply[2])...)
+		result.Marked += parseCount(reply[reportedMarked])
+		result.Known = parseCount(reply[reportedKnown])
+		result.Gone = append(result.Gone, script.Texts(reply[reportedGone])...)
 		return nil
 	})
 	return result, err
@@ -195,13 +212,14 @@ func (l *Ledger) HasApplicationMarks(ctx context.Context) (bool, error) {
 
 // RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
 func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
-	return l.evalBools(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, nil, keys, 1, source.MaxBulkKeys)
+	const argsPerKey = 1
+	return l.evalBools(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, nil, keys, argsPerKey, source.MaxBulkKeys)
 }
 
-// ForgetChanges removes the marks, digests and reasons for parking of keys of one table.
-func (l *Ledger) ForgetChanges(ctx context.Context, table string, keys []string) error {
+// ForgetChanges removes the marks, digests and parked records of some keys of one mapping.
+func (l *Ledger) ForgetChanges(ctx context.Context, mappingName string, keys []string) error {
 	k := &l.keys
-	records := []string{k.Versions, k.Parked, k.Digests(table), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held(table)}
+	records := []string{k.Versions, k.Parked, k.Digests(mappingName), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held(mappingName)}
 	_, err := l.evalInChunks(ctx, forgetScript, records, nil, keys, source.MaxKeys)
 	return err
 }

@@ -20,7 +20,8 @@ func (c Control) AcceptedChange(name string) string { return c.fields[fieldAccep
 // StrandedJobs returns the jobs that previously handled these keys, left consumed entries behind, and have no worker.
 func (c Control) StrandedJobs() []string { return strings.Fields(c.fields[fieldStranded]) }
 
-// fieldSuccessor has the job's last epoch, and the name of the job that has taken its place.
+// fieldSuccessor is the control hash field that holds this job's last epoch and the name of the job that replaced it, as
+// in "17 orders".
 const fieldSuccessor = "successor"
 
 // Successor returns the job that took over all of this job's mappings, or "". epoch is this job's current epoch. The record
@@ -33,7 +34,7 @@ func (c Control) Successor(epoch int64) string {
 	return name
 }
 
-// RecordSuccessor sets Successor.
+// RecordSuccessor records that the named job has taken over this job's mappings. epoch is this job's last epoch.
 func (l *Ledger) RecordSuccessor(ctx context.Context, name string, epoch int64) error {
 	return l.setControl(ctx, fieldSuccessor, strconv.FormatInt(epoch, 10)+" "+name)
 }
@@ -45,7 +46,7 @@ type Review struct {
 	StrandedJobs []string
 }
 
-// After returns the control hash as it is after a review was recorded.
+// After returns a copy of the snapshot with a review applied. It writes nothing to Redis.
 func (c Control) After(r Review) Control {
 	fields := maps.Clone(c.fields)
 	maps.Copy(fields, c.changesOf(r))
@@ -53,6 +54,7 @@ func (c Control) After(r Review) Control {
 	return Control{fields: fields, now: c.now}
 }
 
+// changesOf returns the field values that record a review. The value "" removes a field.
 func (c Control) changesOf(r Review) map[string]string {
 	fields := map[string]string{fieldMeanings: r.Meanings, fieldStranded: strings.Join(r.StrandedJobs, " ")}
 	for field := range c.fields {
@@ -63,16 +65,16 @@ func (c Control) changesOf(r Review) map[string]string {
 	for name, p := range r.Pauses {
 		switch {
 		case p == nil:
-			fields[fieldTablePause+name] = ""
-		case *p != parsePause(c.fields[fieldTablePause+name]):
-			fields[fieldTablePause+name] = p.encode()
+			fields[fieldMappingPause+name] = ""
+		case *p != parsePause(c.fields[fieldMappingPause+name]):
+			fields[fieldMappingPause+name] = p.encode()
 		}
 	}
 	return fields
 }
 
-// RecordReview stores a review in one step, and forgets the acceptances that it has seen. It stores nothing if one of
-// these fields has changed since seen was read.
+// RecordReview atomically stores a review, and clears the accepted changes in seen, which the review has taken into
+// account. It stores nothing if one of the affected fields has changed since seen was read.
 func (l *Ledger) RecordReview(ctx context.Context, seen Control, r Review) (isStored bool, err error) {
 	return l.swapChanged(ctx, seen, seen.changesOf(r))
 }

@@ -14,7 +14,7 @@ import (
 //
 // The intake is the pair of plain sets, Keys.Changed and Keys.Deleted, that an application can add keys to in its own
 // transaction. Those keys get their versions here. Marks that can't be flushed yet are moved to deferred sets: one for
-// waiting rows, and one per paused table.
+// waiting rows, and one per paused mapping.
 
 var (
 	pageScript    = loadScript("page")
@@ -28,12 +28,12 @@ type Page struct {
 	Control     Control
 	HasParked   bool     // some keys are parked
 	HasWaiting  bool     // some marks are deferred because their rows are waiting on other rows
-	HeldTables  []string // the tables with marks deferred by a pause
+	HeldTables  []string // the mappings with marks deferred by a pause
 	HasStranded bool     // some marks are in none of the sets that this ledger knows
 
 	Vanished []Parked // the marked keys that are parked, and have left Redis; see InheritParkedDeletes
 
-	hasIntake bool // some keys wait for a version
+	hasIntake bool // the intake is not empty
 }
 
 // Keys returns the key of each mark.
@@ -127,7 +127,7 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 		return Page{}, source.UnexpectedReply(reply)
 	}
 	waiting := parseCount(deferred[0])
-	heldByTable := deferred[1:]
+	heldByMapping := deferred[1:]
 	p := Page{
 		Marks:      make([]Mark, len(names)),
 		Control:    l.rememberControl(parseControl(reply[pageTime], reply[pageControl])),
@@ -136,9 +136,9 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 		hasIntake:  parseCount(reply[pageIntake]) > 0,
 	}
 	stranded := parseCount(reply[pageOtherMarks]) - waiting
-	for i, table := range l.tables {
-		if held := parseCount(heldByTable[i]); held > 0 {
-			p.HeldTables = append(p.HeldTables, table)
+	for i, mappingName := range l.mappingNames {
+		if held := parseCount(heldByMapping[i]); held > 0 {
+			p.HeldTables = append(p.HeldTables, mappingName)
 			stranded -= held
 		}
 	}
@@ -203,10 +203,10 @@ func (l *Ledger) RequeueMarks(ctx context.Context, sets ...string) error {
 }
 
 // RequeueStranded requeues keys that have a version but aren't in any set that this ledger reads. Earlier releases leave
-// such marks behind when a table is removed from the mappings.
+// such marks behind when a mapping is removed from the config.
 func (l *Ledger) RequeueStranded(ctx context.Context) error {
 	anyHeldSet := &rows.Pattern{Literals: []string{l.keys.Held(""), ""}}
-	acceptAll := func(string) int { return 0 }
+	acceptAll := func(string) int { return 0 } // the index of the only pattern
 	requeue := func(_ int, sets []string, _ float64) error { return l.RequeueMarks(ctx, sets...) }
 	if err := l.redis.Walk(ctx, []*rows.Pattern{anyHeldSet}, acceptAll, requeue, nil); err != nil {
 		return err
@@ -218,7 +218,8 @@ func (l *Ledger) RequeueStranded(ctx context.Context) error {
 	if !p.HasStranded {
 		return nil
 	}
-	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error { // their set was deleted or evicted
+	// The remaining marks were in a sorted set that was deleted or evicted, so only their versions are left.
+	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error {
 		_, err := l.MarkChanged(ctx, keys)
 		return err
 	})

@@ -23,11 +23,11 @@ type Cause struct {
 	Entry   string `json:"entry,omitempty"`
 	Version string `json:"version"`
 
-	Kind  string `json:"kind,omitempty"` // of an Entry; "" for one of a stream
+	Kind  string `json:"kind,omitempty"` // ItemEntry or TakenEntry; "" for a stream entry or a whole key
 	Field string `json:"field,omitempty"`
 	Value string `json:"value,omitempty"`
 
-	Unlisted int `json:"unlisted,omitempty"` // for a summary: how many consumed entries without a copy it represents
+	Unlisted int `json:"unlisted,omitempty"` // how many entries a summary record represents; see parked_requests.go
 
 	IsInRedis    bool `json:"in_redis,omitempty"`      // removing the key or entry from Redis resolves the cause
 	HoldsDeletes bool `json:"holds_deletes,omitempty"` // the entry keeps its key from deleting rows
@@ -52,8 +52,8 @@ type Parked struct {
 	Stored      string // the whole value, as it is on Redis
 }
 
-// ParkedName returns the name of a parked key, or of a stream's parked entry with this ID. An
-// ID has no space, so the last word tells the two apart.
+// ParkedName returns the field name in the Keys.Parked hash: "orders" for a whole key (id is ""), or "orders entry 1712"
+// for one of its entries. An ID contains no space, so it is always the last word.
 func ParkedName(key, id string) string {
 	if id == "" {
 		return key
@@ -61,7 +61,10 @@ func ParkedName(key, id string) string {
 	return key + " entry " + id
 }
 
-// parseParked parses the text that ack.lua has written: "times us-first us-last JSON".
+// parseParked parses a field of the Keys.Parked hash. ack.lua writes the number of attempts, the times of the first and
+// last one in microseconds, and the Cause:
+//
+//	3 1767225600000000 1767225660000000 {"table":"players","reason":"..."}
 func parseParked(name, stored string) Parked {
 	p := Parked{Key: name, Stored: stored}
 	parts := strings.SplitN(stored, " ", 4)
@@ -123,7 +126,8 @@ func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (removed 
 		return nil, next, err
 	}
 	for i, version := range versions {
-		if version == nil || list[i].Entry != "" {
+		isDirtyKey := list[i].Entry == "" && version != nil
+		if !isDirtyKey {
 			removed = append(removed, list[i])
 		}
 	}
@@ -149,6 +153,7 @@ func (l *Ledger) selectRemoved(ctx context.Context, list []Parked) (removed []Pa
 	return removed, nil
 }
 
+// presenceCall builds the present.lua request that checks whether a parked key or entry still exists.
 func presenceCall(p Parked) source.Call {
 	if p.Entry == "" {
 		return source.Call{Keys: []string{p.Key}}
@@ -196,6 +201,8 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 	return marked, nil
 }
 
+// markParked marks parked keys as dirty with their original operation, so that the worker tries them again. It returns
+// the number of new marks.
 func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 	keys := make([]string, len(list))
 	ops := make([]string, len(list))
@@ -208,7 +215,7 @@ func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 		keys[i] = p.Key
 		ops[i] = strings.ToLower(op) // marks the key whether or not it exists
 		isStreamEntry := p.Entry != "" && p.Kind == ""
-		if isStreamEntry { // rewinding also rewrites the later entries, which is harmless
+		if isStreamEntry { // rewinding also rewrites the later entries, which is safe to repeat
 			entries = append(entries, StreamCursor{Stream: p.Key, ID: p.Entry})
 		}
 	}
@@ -220,7 +227,7 @@ func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 			return 0, err
 		}
 	}
-	return l.markKeys(ctx, "", keys, ops)
+	return l.markKeys(ctx, noMapping, keys, ops)
 }
 
 // DropParked discards up to source.MaxKeys parked keys and returns how many. It skips any that were parked again after they
@@ -230,14 +237,14 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 		return 0, err
 	}
 	args := []string{pickDropFields}
-	var holding []string
+	var keysToMark []string
 	for _, p := range list {
 		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
 		if parseParked("", p.Stored).HoldsDeletes {
-			holding = append(holding, p.Key)
+			keysToMark = append(keysToMark, p.Key)
 		}
 	}
-	if err := l.markUnconditionally(ctx, holding); err != nil {
+	if err := l.markUnconditionally(ctx, keysToMark); err != nil {
 		return 0, err
 	}
 	dropped, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Parked}, args...)
@@ -247,8 +254,8 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 	return parseCount(dropped), nil
 }
 
-// InheritParkedDeletes adds the deletes of parked keys to their marks, because the scripts that mark can't see them.
-// It also sets Vanished.
+// InheritParkedDeletes sets HasParkedDelete on each mark whose key has a parked delete. The scripts that mark keys don't
+// read the parked records, so a newer mark would otherwise hide that delete. It also fills in p.Vanished.
 func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
 	if !p.HasParked {
 		return nil

@@ -31,12 +31,14 @@ type Request struct {
 	ID     int64
 	IsDrop bool
 
-	ListedUpTo int64 // for the drop of a summary, its Version: the entries up to this ID had copies, and stay
+	// ListedUpTo is set when a summary is dropped. Entries up to this ID are listed individually, and are not dropped.
+	ListedUpTo int64
 
 	name, stored string // the field and its value
 }
 
-// storeRequests asks for an action on the taken entries among list, and returns their number.
+// storeRequests asks the worker to retry or drop the consumed entries in list, and returns their number. It ignores the
+// other elements of list.
 func (l *Ledger) storeRequests(ctx context.Context, action string, list []Parked) (int, error) {
 	stored := action + " " + rand.Text()
 	args := []string{pickSetFields}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A Pause is a flush.Pause, as it is stored.
+// A Pause is the stored form of a pause of the job or of one mapping. The public flush.Pause documents its fields.
 type Pause struct {
 	Table   string    `json:"table,omitempty"` // what was asked to pause: a mapping's name, or a table
 	Reason  string    `json:"reason"`
@@ -39,7 +39,8 @@ func (p Pause) IsOfFormerTake() bool {
 	return p.Auto && strings.HasPrefix(p.Reason, "the last worker took these keys")
 }
 
-// IsPaused reports whether an operator has paused the whole job.
+// IsPaused reports whether an operator has paused the whole job. The copy of a halt that beginHalt puts in the pause
+// field doesn't count.
 func (c Control) IsPaused() bool {
 	return c.fields[fieldPause] != "" && c.fields[fieldPause] != c.fields[fieldHalt]
 }
@@ -48,8 +49,8 @@ func (c Control) IsPaused() bool {
 func (c Control) Pauses() map[string]Pause {
 	pauses := make(map[string]Pause)
 	for field, text := range c.fields {
-		if table, ok := strings.CutPrefix(field, fieldTablePause); ok {
-			pauses[table] = parsePause(text)
+		if mappingName, ok := strings.CutPrefix(field, fieldMappingPause); ok {
+			pauses[mappingName] = parsePause(text)
 		}
 	}
 	if c.IsPaused() {
@@ -68,52 +69,53 @@ func (c Control) HasLastingPause() bool {
 	return false
 }
 
-// IsTablePaused reports whether the mapping of a table has a pause of its own.
-func (c Control) IsTablePaused(table string) bool {
-	_, paused := c.fields[fieldTablePause+table]
+// IsTablePaused reports whether a mapping is paused individually. It ignores a pause of the whole job.
+func (c Control) IsTablePaused(mappingName string) bool {
+	_, paused := c.fields[fieldMappingPause+mappingName]
 	return paused
 }
 
-// Pause pauses a table's mapping, or the whole job if table is "". A mapping's automatic pause never replaces one that only
+// Pause pauses a mapping, or the whole job if mappingName is "". A mapping's automatic pause never replaces one that only
 // an operator may end.
-func (l *Ledger) Pause(ctx context.Context, table string, p Pause) error {
-	if table == "" {
+func (l *Ledger) Pause(ctx context.Context, mappingName string, p Pause) error {
+	if mappingName == "" {
 		return l.setControl(ctx, fieldPause, p.encode())
 	}
 	if !p.Auto {
-		return l.setControl(ctx, fieldTablePause+table, p.encode())
+		return l.setControl(ctx, fieldMappingPause+mappingName, p.encode())
 	}
 	c, err := l.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
-	if c.IsTablePaused(table) && !c.Pauses()[table].Auto {
+	if c.IsTablePaused(mappingName) && !c.Pauses()[mappingName].Auto {
 		return nil
 	}
-	_, err = l.swapChanged(ctx, c, map[string]string{fieldTablePause + table: p.encode()})
+	_, err = l.swapChanged(ctx, c, map[string]string{fieldMappingPause + mappingName: p.encode()})
 	return err
 }
 
 // EndAutoPause ends the automatic pause that a mapping has in seen, unless another pause has taken its place.
 func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, name string) error {
-	_, err := l.swapChanged(ctx, seen, map[string]string{fieldTablePause + name: ""})
+	_, err := l.swapChanged(ctx, seen, map[string]string{fieldMappingPause + name: ""})
 	return err
 }
 
-// ResumeJob ends an operator's pause of the whole job. It doesn't end a halt.
+// ResumeJob ends an operator's pause of the whole job. During a halt, it puts a copy of the halt in the pause field, so
+// that older releases, which know only pauses, stay stopped.
 func (l *Ledger) ResumeJob(ctx context.Context) error {
 	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = c.fields[fieldHalt] })
 	return err
 }
 
-// ResumeTable resumes a table's mapping and accepts any change that it was paused for. Requeuing the deferred marks is left
+// ResumeTable resumes a mapping and accepts any change that it was paused for. Requeuing the deferred marks is left
 // to the worker, which may defer more before it sees the resume.
-func (l *Ledger) ResumeTable(ctx context.Context, table string) error {
+func (l *Ledger) ResumeTable(ctx context.Context, mappingName string) error {
 	_, err := l.update(ctx, func(c Control) {
-		if change := c.Pauses()[table].Change; change != "" {
-			c.fields[fieldAcceptance+table] = change
+		if change := c.Pauses()[mappingName].Change; change != "" {
+			c.fields[fieldAcceptance+mappingName] = change
 		}
-		c.fields[fieldTablePause+table] = ""
+		c.fields[fieldMappingPause+mappingName] = ""
 	})
 	return err
 }

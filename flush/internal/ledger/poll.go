@@ -13,15 +13,16 @@ import (
 
 var pollScript = loadScript("poll")
 
-// requestFields have the requests that an idle worker has to answer.
-var requestFields = []string{fieldNow, fieldStepDown, fieldScan, fieldChallenge}
+// requestFields are the control hash fields that hold requests to which even an idle worker must respond.
+var requestFields = []string{fieldPassRequest, fieldStepDown, fieldScan, fieldChallenge}
 
 // OperatorRequests returns a string that is never empty, and changes with each request that an idle worker has to answer.
 func (c Control) OperatorRequests() string {
 	return strings.Join(lists.Map(requestFields, func(name string) string { return c.fields[name] }), " ")
 }
 
-// ReadOperatorRequests returns Control.OperatorRequests without asking for the time.
+// ReadOperatorRequests reads the control hash and returns its OperatorRequests. It is cheaper than ReadControl, because
+// it doesn't read the server's time.
 func (l *Ledger) ReadOperatorRequests(ctx context.Context) (string, error) {
 	pairs, err := l.redis.Eval(ctx, pollScript, []string{l.keys.Control})
 	if err != nil {
@@ -36,6 +37,7 @@ type seenRequests struct {
 	at   time.Time
 }
 
+// signalNewRequests signals the NewRequests channel if the requests in c differ from those of the previous read.
 func (l *Ledger) signalNewRequests(c Control) {
 	current := &seenRequests{text: c.OperatorRequests(), at: time.Now()}
 	previous := l.seenRequests.Swap(current)
@@ -51,7 +53,8 @@ func (l *Ledger) signalNewRequests(c Control) {
 // NewRequests returns a channel that is signaled when any read finds a new request. It supports one receiver.
 func (l *Ledger) NewRequests() <-chan struct{} { return l.newRequests }
 
-// HasOnlyRequestsOf reports whether a read within the last maxAge has found the same requests as c has.
+// HasOnlyRequestsOf reports whether the requests in c are still current: this process has read the control hash within
+// maxAge, and found the same ones.
 func (l *Ledger) HasOnlyRequestsOf(c Control, maxAge time.Duration) bool {
 	seen := l.seenRequests.Load()
 	if c.fields == nil || seen == nil {

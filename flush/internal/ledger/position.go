@@ -48,6 +48,8 @@ func (c Control) Anchors() map[int]flushstate.RedisPosition {
 	return anchors
 }
 
+// anchorFields encodes the anchors' positions as control hash fields. A zero position becomes "", which removes its
+// field.
 func anchorFields(anchors map[int]flushstate.RedisPosition) (fieldsAndValues []string) {
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		text := ""
@@ -59,7 +61,8 @@ func anchorFields(anchors map[int]flushstate.RedisPosition) (fieldsAndValues []s
 	return fieldsAndValues
 }
 
-// RecordAnchors sets some of Anchors. The zero position removes one.
+// RecordAnchors records the positions that the anchors in these slots must have. A zero position removes an anchor's
+// record.
 func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.RedisPosition) error {
 	if len(anchors) == 0 {
 		return nil
@@ -87,47 +90,47 @@ func (l *Ledger) ReadServer(ctx context.Context, c Control, slot int) (flushstat
 
 // ReadEmptyStart is like ReadServer, but also reports whether the server started without data. On a cluster, that is false
 // if another primary may have loaded data around the same time or later, because it could hold old entries again.
-func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (s flushstate.Server, isEmptyStart bool, err error) {
+func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (server flushstate.Server, isEmptyStart bool, err error) {
 	const sameIncident = 10 * time.Minute
-	s, err = l.ReadServer(ctx, c, slot)
+	server, err = l.ReadServer(ctx, c, slot)
 	if err != nil {
-		return s, false, err
+		return server, false, err
 	}
-	if !s.HasLoadedNothing {
-		return s, false, nil
+	if !server.HasLoadedNothing {
+		return server, false, nil
 	}
 	hasRemoteKeys, err := l.redis.HasRemoteKeys(ctx)
 	if err != nil {
-		return s, false, err
+		return server, false, err
 	}
 	if !hasRemoteKeys {
-		return s, true, nil
+		return server, true, nil
 	}
-	incidentStart := s.StartedBy - sameIncident.Microseconds()
-	slots := SpreadSlots(0, firstCanaries)
-	for _, group := range l.groupByPrimary(ctx, slots) {
-		other, err := l.ReadServer(ctx, c, int(slots[group[0]]))
+	incidentStart := server.StartedBy - sameIncident.Microseconds()
+	slots := SpreadSlots(0, primarySampleSize)
+	for _, indexes := range l.groupByPrimary(ctx, slots) {
+		other, err := l.ReadServer(ctx, c, int(slots[indexes[0]]))
 		if err != nil {
-			return s, false, err
+			return server, false, err
 		}
 		mayHaveOldData := !other.HasLoadedNothing && other.MayHaveRestartedSince(incidentStart)
 		if mayHaveOldData {
-			return s, false, nil
+			return server, false, nil
 		}
 	}
-	return s, true, nil
+	return server, true, nil
 }
 
-// ErrBehind means that a server lacks the position that it should have.
+// ErrBehind means that a Redis server has an older position than expected, so it may have lost writes.
 var ErrBehind = errors.New("flush: Redis lacks its last position")
 
-// An Advance asks for the next position of a server.
+// An Advance is a request to move a Redis server's position forward.
 type Advance struct {
-	Slot     int
+	Slot     int // the slot of an anchor, or source.OwnSlot
 	Epoch    int64
-	Expected flushstate.RedisPosition
-	After    int64 // the new position is later than this time
-	IsForced bool  // the position moves although the server lacks the expected one
+	Expected flushstate.RedisPosition // the position that the server should have reached
+	After    int64                    // the new position is later than this time
+	IsForced bool                     // the position moves although the server lacks the expected one
 
 	// Stream is the replication ID that the server must have, or "" for any. A server with another one keeps its position,
 	// and only returns its ID.
@@ -144,7 +147,8 @@ const (
 	positionReplyLength
 )
 
-// AdvancePosition returns the server's resulting position and, for source.OwnSlot, the control hash.
+// AdvancePosition moves a server's position forward. It returns the resulting position and, for source.OwnSlot, the
+// control hash. It fails with ErrBehind if the server is behind a.Expected, unless the advance is forced.
 func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.RedisPosition, Control, error) {
 	required := a.Expected
 	if a.IsForced {
@@ -177,8 +181,8 @@ func (c Control) AcceptedAt() int64 {
 	return max(c.Generation(), script.Number(c.fields[fieldAcceptedAt]))
 }
 
-// acceptPositions accepts that Redis lacks any position up to now. It also covers the position that began a halt, because
-// the clock may have gone back since.
+// acceptPositions records that the loss of any write made up to now is accepted. The recorded time is also later than the
+// position that caused the current halt, in case the Redis clock has gone back since.
 func (c Control) acceptPositions() {
 	c.fields[fieldAcceptedAt] = strconv.FormatInt(max(c.now, c.AcceptedAt()+1, c.halt().Lacks+1), 10)
 }

@@ -39,7 +39,7 @@ func (id StagedID) Generation() int64 {
 	return script.Number(text)
 }
 
-// A Pick names a key to take from, and its fields or members if these are the items.
+// A Pick selects a key to consume from. If the mapping consumes individual hash fields or set members, Names lists them.
 type Pick struct {
 	Key   string
 	Names []string // without duplicates
@@ -49,13 +49,13 @@ type Pick struct {
 type Take struct {
 	Slot       int
 	After      StagedID // the newest staged batch of the slot
-	Written    StagedID // the batch that the database gets before the new one; After, unless a loss was accepted
+	Written    StagedID // the batch written to the database before the new one; equals After unless a loss was accepted
 	Generation int64
 	Now        time.Time // by the clock of Redis
 	Mapper     *rows.Mapper
 	Oldest     string // for a list: the end that has the oldest element
 	Group      string // the consumer group of a stream whose acknowledged entries are left out
-	Picks      []Pick // of different keys in the slot
+	Picks      []Pick // at most one per key; all keys must be in Slot
 	MaxItems   int
 }
 
@@ -63,11 +63,11 @@ type Take struct {
 type Taken struct {
 	IsOutdated bool // After is not the newest staged batch, so nothing was taken
 	ID         StagedID
-	Items      []rows.Item // without any, there is no new staged batch
+	Items      []rows.Item // if empty, no batch was staged
 	Bytes      int
 	Done       int           // the number of completed picks
 	Left       int           // an upper bound on the items remaining in the next pick; 0 if it wasn't started
-	Idle       int           // counters at 0, and streams without a new entry
+	Idle       int           // the number of counters at 0 and of streams without a new entry
 	Lagging    *LaggingGroup // nil if there is none
 	Misfits    []Misfit
 }
@@ -133,8 +133,8 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 	case rows.List:
 		args = append(args, t.Oldest)
 	case rows.Hash:
-		fields, finding := t.Mapper.TakenFields()
-		layout := strconv.Itoa(finding) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.EncodeLookups(fields)
+		fields, keyFieldCount := t.Mapper.TakenFields() // the fields that identify the row come first
+		layout := strconv.Itoa(keyFieldCount) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.EncodeLookups(fields)
 		args = append(args, layout)
 		args = append(args, fields...)
 	}
@@ -194,8 +194,9 @@ func (t *Taken) parse(reply any) (err error) {
 	return err
 }
 
-// carrierFlags returns a letter for each field of a hash. It is j for a carrier, which is a field that is taken only if
-// its JSON has a column's value, and a for a field that is always taken.
+// carrierFlags tells take.lua when to consume each hash field, with one letter per field: "a" means always, and "j" only
+// if the field's JSON contains a column's value. The latter kind is called a carrier: the field "data" may carry
+// "data.sku".
 func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
 	for _, field := range fields {
 		if m.IsOnlyCarrier(field) {
@@ -211,7 +212,7 @@ func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
 type Untaken struct {
 	Items  []rows.Item
 	Next   string // the ID after which more may follow, or ""
-	Misfit string // as Misfit.Reason, or ""
+	Misfit string // why the key doesn't match its mapping, or ""
 }
 
 // ReadUntaken reads stream entries after an ID, or from the first unconsumed entry if after is "". It writes nothing.
@@ -339,26 +340,26 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 	for len(stagedBatches) > 0 {
 		// The staged batches of one slot may all be large, so a pipeline has only one of each.
 		var calls []source.Call
-		var now, later []StagedRef
+		var thisRound, nextRound []StagedRef
 		for i, staged := range stagedBatches {
 			if i > 0 && staged.Slot == stagedBatches[i-1].Slot {
-				later = append(later, staged)
+				nextRound = append(nextRound, staged)
 				continue
 			}
-			now = append(now, staged)
+			thisRound = append(thisRound, staged)
 			calls = append(calls, source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{pickGetFields, string(staged.ID)}})
 		}
 		replies, err := l.redis.EvalAll(ctx, pickScript, calls)
 		if err != nil {
 			return nil, err
 		}
-		for i, staged := range now {
+		for i, staged := range thisRound {
 			items[staged], err = parseStaged(strings.Join(script.Texts(replies[i]), ""))
 			if err != nil {
 				return nil, err
 			}
 		}
-		stagedBatches = later
+		stagedBatches = nextRound
 	}
 	return items, nil
 }
@@ -366,7 +367,7 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 // HasTaken reports whether the job may have staged batches, or entries that are parked in the database.
 func (c Control) HasTaken() bool { return c.fields[fieldTakes] != "" }
 
-// RecordTaking sets HasTaken.
+// RecordTaking records whether the job may have staged batches, or entries that are parked in the database.
 func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
 	if hasTaken {
 		return l.setControl(ctx, fieldTakes, "1")
@@ -375,9 +376,11 @@ func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
 }
 
 // HasMatched reports whether these patterns of a mapping have matched items before, even if none was taken.
-func (c Control) HasMatched(name, patterns string) bool { return c.fields[fieldFits+name] == patterns }
+func (c Control) HasMatched(name, patterns string) bool {
+	return c.fields[fieldMatched+name] == patterns
+}
 
-// RecordMatch sets HasMatched.
+// RecordMatch records that these patterns of a mapping have matched items.
 func (l *Ledger) RecordMatch(ctx context.Context, name, patterns string) error {
-	return l.setControl(ctx, fieldFits+name, patterns)
+	return l.setControl(ctx, fieldMatched+name, patterns)
 }

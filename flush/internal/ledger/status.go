@@ -21,7 +21,7 @@ var (
 // A Status is a snapshot of a job's records.
 type Status struct {
 	Dirty, Waiting DirtyCount
-	Held           []DirtyCount // in the order of the tables
+	Held           []DirtyCount // in the order of the mappings
 	Intake         int          // keys that an application has put into a set, and that have no version yet
 	Versions       int          // keys that have a version, wherever their marks are
 	Parked         int
@@ -33,7 +33,7 @@ type Status struct {
 // A DirtyCount describes the marks of one sorted set.
 type DirtyCount struct {
 	Keys   int
-	Oldest time.Duration
+	Oldest time.Duration // the age of the oldest mark
 }
 
 // A Report is the state that a worker has published about itself.
@@ -101,24 +101,27 @@ func (s *Status) HasActiveWorker() bool {
 	return false
 }
 
-// ExchangeReports stores the report of a process, or removes it if text is "". It removes the reports that are older
-// than maxAge, and returns all others. With a maxAge of 0, it leaves the others alone.
+// ExchangeReports stores the report of a process, or removes it if text is "". It deletes the reports older than maxAge,
+// and returns the rest. With a maxAge of 0, it neither reads nor deletes the reports of other processes.
 func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge time.Duration) ([]Report, error) {
-	v, err := l.redis.EvalList(ctx, memberScript, 2, []string{l.keys.Members}, id, text, strconv.FormatInt(maxAge.Microseconds(), 10))
+	reply, err := l.redis.EvalList(ctx, memberScript, 2, []string{l.keys.Members}, id, text, strconv.FormatInt(maxAge.Microseconds(), 10))
 	if err != nil {
 		return nil, err
 	}
-	return parseReports(script.Number(v[0]), v[1]), nil
+	now := script.Number(reply[0])
+	return parseReports(now, reply[1]), nil
 }
 
 func parseDirtyCount(now int64, size, oldestScore any) DirtyCount {
-	b := DirtyCount{Keys: parseCount(size)}
+	count := DirtyCount{Keys: parseCount(size)}
 	if since := script.Number(oldestScore); since > 0 {
-		b.Oldest = ageAt(now, since)
+		count.Oldest = ageAt(now, since)
 	}
-	return b
+	return count
 }
 
+// parseReports parses the fields and values of the Keys.Members hash. Each value is a time in microseconds, a space and
+// the report.
 func parseReports(now int64, pairs any) []Report {
 	var reports []Report
 	for list := script.Texts(pairs); len(list) >= 2; list = list[2:] {
@@ -128,4 +131,5 @@ func parseReports(now int64, pairs any) []Report {
 	return reports
 }
 
+// ageAt returns the time between two timestamps in microseconds, or 0 if since is in the future.
 func ageAt(now, since int64) time.Duration { return max(0, time.Duration(now-since)*time.Microsecond) }
