@@ -117,7 +117,7 @@ func chunkCases(l *limits) []benchCase {
 
 // walkCases returns the cases for one step through a full table of keys.
 func walkCases(l *limits) []benchCase {
-	slots := l.of(sourceDir, "walkSlots")
+	slots := l.of(sourceDir, "walkStepKeys")
 	step := func(what, ending, glob string, pairs []string) benchCase {
 		fill := gather([]string{"MSET"}, 1<<14, func(i int) []string { return []string{dataKey(i) + ending, "x"} })
 		args := append([]string{"0", glob, strconv.Itoa(slots), strconv.Itoa(l.of(sourceDir, "walkStepBytes"))}, pairs...)

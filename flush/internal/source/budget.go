@@ -11,7 +11,7 @@ import (
 // share changes nothing and returns only the number of bytes it needs.
 
 const (
-	// maxRoundBytes is what the scripts of one pipeline share.
+	// maxRoundBytes is the byte limit that is divided among the scripts of one pipeline.
 	maxRoundBytes = 512 << 10
 
 	// firstWidth is how many scripts share a pipeline while nothing is known about the sizes of their values.
@@ -21,8 +21,8 @@ const (
 	maxWidthGrowth = 4
 )
 
-// A Budget limits the bytes that pipelines of one kind return, and learns how many scripts fit into one. The zero value
-// is ready, and is safe for concurrent use.
+// A Budget limits the bytes that a pipeline returns. From the sizes of the replies, it learns the width of the next
+// pipeline: the number of scripts to put in it. The zero value is ready, and is safe for concurrent use.
 type Budget struct{ width int32 }
 
 // Width returns how many scripts the next pipeline should have at most.
@@ -38,13 +38,13 @@ func (b *Budget) adjustWidth(n, bytes, maxWidth int) {
 
 // A Share is the part of a budget for one script.
 type Share struct {
-	Index int // among the scripts of Budget.Send
-	Bytes int // after these, the script reads no more
+	Index int // which of the n scripts of Budget.Send gets this share
+	Bytes int // the soft limit: the script stops reading once it has this many bytes
 
-	isFirst bool // its last value may have any size, so that each pipeline makes progress
+	isFirst bool // the first script has no hard limit, so that each pipeline makes progress
 }
 
-// Argument encodes the share for a script: the soft limit, then the hard limit if there is one.
+// Argument encodes the share for a script: the soft limit, then the hard limit if there is one, as in "4096 8192".
 func (s Share) Argument() string {
 	if s.isFirst {
 		return strconv.Itoa(s.Bytes)

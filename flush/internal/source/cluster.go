@@ -13,7 +13,7 @@ import (
 
 // KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
 func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
-	for _, part := range []string{"1", "2", "3"} { // one may be in the slot by chance
+	for _, part := range []string{"1", "2", "3"} { // try several, because a key may hash to ownKey's slot by chance
 		key := p.Key(slices.Repeat([]string{part}, len(p.Parts)))
 		if script.Slot(key) != script.Slot(ownKey) {
 			return key
@@ -40,7 +40,7 @@ func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
 	return tag(r.tagNumbers[slot]) + ":flush:" + r.job.Name + ":" + suffix
 }
 
-// HasRemoteKeys reports whether a mapping can have remote keys.
+// HasRemoteKeys reports whether Redis is a cluster and a mapping can have keys outside the job's own hash slot.
 func (r *Redis) HasRemoteKeys(ctx context.Context) (bool, error) {
 	if err := r.detectLayout(ctx); err != nil {
 		return false, err
@@ -52,10 +52,11 @@ func (r *Redis) isRemote(key string) bool {
 	return r.layout.Load() == layoutCluster && script.Slot(key) != r.ownSlot
 }
 
-// OwnSlot stands for the slot of the job's own keys, and on one server for all keys.
+// OwnSlot is a placeholder for the hash slot of the job's own keys. On a single server, every key counts as being in it.
 const OwnSlot = -1
 
-// SlotOf returns the slot of a remote key that was found or read, or OwnSlot.
+// SlotOf returns the hash slot of a remote key, or OwnSlot for a local one. The key must already have been scanned or
+// read, because that is when a cluster is detected.
 func (r *Redis) SlotOf(key string) int {
 	if r.isRemote(key) {
 		return int(script.Slot(key))
@@ -84,8 +85,12 @@ func (r *Redis) firstRun(keys []string) (run []string, remote bool) {
 	return keys, remote
 }
 
-// EachRun splits keys into local and remote runs for a script that also uses the job's own keys, and calls f for each run.
-// Only one argument of f is set. The script can't access remote keys, so each is followed by "1" if it exists, or "0".
+// EachRun prepares keys for a script that also uses the job's own keys. It splits them into runs of consecutive local or
+// remote keys, and calls f for each run. The script can't access remote keys, so EachRun checks whether they exist, and
+// follows each name with "1" or "0":
+//
+//	f([]string{"a", "b"}, nil)            // local keys
+//	f(nil, []string{"c", "1", "d", "0"})  // remote keys: c exists, d doesn't
 func (r *Redis) EachRun(ctx context.Context, keys []string, f func(local, remote []string) error) error {
 	if err := r.detectLayout(ctx); err != nil {
 		return err

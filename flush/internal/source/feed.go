@@ -37,8 +37,8 @@ type Feed struct {
 
 // A Coverage says how the servers report changes.
 type Coverage struct {
-	Method              string
-	MissesExpiredFields bool // of hashes
+	Method              string // Notifications, Tracking, or both joined by "and"
+	MissesExpiredFields bool   // a server doesn't report the expiration of hash fields
 }
 
 // Run listens until ctx ends, or until it may have missed a change: a connection breaks, a primary fails over, a slot
@@ -66,9 +66,9 @@ func (f *Feed) Run(ctx context.Context) error {
 	missesExpiredFields := false
 	for len(methods) < len(probeKeys) {
 		select {
-		case one := <-live:
-			methods = append(methods, one.Method)
-			if one.MissesExpiredFields {
+		case coverage := <-live:
+			methods = append(methods, coverage.Method)
+			if coverage.MissesExpiredFields {
 				missesExpiredFields = true
 			}
 		case <-ctx.Done():
@@ -113,7 +113,8 @@ func (r *Redis) readSlotRanges(ctx context.Context) ([]script.SlotRange, error) 
 	if err != nil {
 		return nil, err
 	}
-	// In a script, this command crashes Valkey 8.0.0. Any node can answer it, so its second word serves as the key.
+	// CLUSTER SLOTS is sent as a plain command, because it crashes Valkey 8.0.0 when a script calls it. The Conn routes every
+	// command by a key. Any node can answer this one, so "SLOTS" is passed in the key's place.
 	reply, err := r.tryCommand(ctx, conn, "CLUSTER", "SLOTS", nil)
 	if err != nil {
 		return nil, err
@@ -132,7 +133,8 @@ func (r *Redis) readSlotRanges(ctx context.Context) ([]script.SlotRange, error) 
 // assumedRangeSize is how many consecutive slots are assumed to share a primary when the cluster layout is unavailable.
 const assumedRangeSize = 256
 
-// ReadPrimaries names the primary of each slot.
+// ReadPrimaries returns a name for the primary of each hash slot, indexed by slot. If the layout is unavailable, it makes
+// up one name for every assumedRangeSize slots.
 func (r *Redis) ReadPrimaries(ctx context.Context) []string {
 	ranges, _ := r.readSlotRanges(ctx) // fails behind a proxy
 	primaries := make([]string, script.Slots)

@@ -66,37 +66,40 @@ func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	return f
 }
 
-// keyOfSlot returns the name of a nonexistent key that the ACL rule for canary keys covers.
+// keyOfSlot returns a key name that routes a request to a hash slot. The key never exists. Its name ends like that of a
+// canary key, so that the same ACL rule covers both.
 func (r *Redis) keyOfSlot(slot uint16) string {
 	return r.KeyInSlot(slot%script.Slots, "walk:lk-witness")
 }
 
 // importerCache holds the result of findImporters for one fingerprint.
 type importerCache struct {
-	at   *fingerprint
-	keys []string
+	fingerprint *fingerprint
+	keys        []string
 }
 
 // findImporters returns a routing key for each node that is importing its first slot. Such a node holds keys, but clients
 // don't list it as a primary. Only a redirect for a missing key reveals it, so the search probes every slot. The result
 // is cached until keys migrate again.
 func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, error) {
-	if f.ranges == nil || !slices.ContainsFunc(f.primaries, func(m flushstate.Migrations) bool { return m.HasSent }) {
+	hasMigratedKeys := slices.ContainsFunc(f.primaries, func(m flushstate.Migrations) bool { return m.HasSent })
+	if f.ranges == nil || !hasMigratedKeys {
 		return nil, nil
 	}
 	last := r.importers.Load()
-	if last != nil && last.at.isUnchanged(f) {
+	if last != nil && last.fingerprint.isUnchanged(f) {
 		return last.keys, nil
 	}
 	keys := make([]string, script.Slots)
 	for slot := range keys {
 		keys[slot] = r.keyOfSlot(uint16(slot))
 	}
+	// Ask for two missing keys in each slot. A cluster rejects such a request while the slot is migrating.
 	replies, err := r.tryEach(ctx, "EXISTS", keys, func(i int) []string { return []string{keys[i] + ":lk-witness"} })
 	if err != nil {
 		return nil, err
 	}
-	found := &importerCache{at: f}
+	found := &importerCache{fingerprint: f}
 	known := slices.Clone(f.primaries)
 	for slot, reply := range replies {
 		refusal, _ := reply.(error)

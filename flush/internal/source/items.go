@@ -11,17 +11,18 @@ import (
 
 var itemsScript = loadScript("items")
 
-// An ItemPage has some of the fields, members or elements of a key. An item that exists during all pages is in at
-// least one of them, unless it moves within its list.
+// An ItemPage holds some of the items (fields, members or elements) of a key. An item that exists from the first page to
+// the last appears in at least one of them, unless it moves within its list.
 type ItemPage struct {
 	Key   string
-	Type  string // "" if the key does not exist; if it is not the wanted one, the other fields are empty
-	Size  int    // of the whole key
+	Type  string // "" if the key does not exist; if it isn't the requested type, the fields below are empty
+	Size  int    // the number of items in the whole key
 	Items []rows.Item
 	Next  string // the cursor of the next page; "" after the last one
 }
 
-// itemCost is what an item adds to the bytes of a page in a Budget, because it becomes a row. items.lua has it too.
+// itemCost is the overhead in bytes that a Budget counts for each item, because the item becomes a row. It must match the
+// number in items.lua.
 const itemCost = 128
 
 // A PageReader reads pages of the keys of one mapping. One goroutine at a time may use it.
@@ -31,7 +32,8 @@ type PageReader struct {
 	budget Budget
 }
 
-// Read reads one page from each key in a non-empty prefix of keys. A key without a cursor is read from the start.
+// Read reads one page from each of the first few keys: at least one, and as many as its limits allow. A key without a
+// cursor is read from the start.
 func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []string, cursors map[string]string) ([]ItemPage, error) {
 	if err := r.detectLayout(ctx); err != nil {
 		return nil, err
@@ -68,7 +70,7 @@ func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []
 	return pages, nil
 }
 
-// ReadSize returns a page without items.
+// ReadSize returns a key's type and size, as a page without items.
 func (r *Redis) ReadSize(ctx context.Context, keyType, key string) (ItemPage, error) {
 	pages, err := r.readPages(ctx, keyType, []string{key}, nil, 0)
 	if err != nil {
@@ -77,10 +79,10 @@ func (r *Redis) ReadSize(ctx context.Context, keyType, key string) (ItemPage, er
 	return pages[0], nil
 }
 
-// An ItemReader goes through all pages of some keys.
+// An ItemReader reads keys page by page until the end, and keeps track of their cursors.
 type ItemReader struct {
 	Type  string
-	Keys  []string // those that have more pages
+	Keys  []string // the keys that still have unread pages
 	Pages PageReader
 
 	cursors map[string]string
@@ -123,6 +125,7 @@ func (ir *ItemReader) NextPages(ctx context.Context, r *Redis) ([]ItemPage, erro
 	return pages, err
 }
 
+// readPages reads pages with a single request, so on a cluster the keys must share a hash slot.
 func (r *Redis) readPages(ctx context.Context, keyType string, keys []string, cursors map[string]string, maxItems int) ([]ItemPage, error) {
 	reply, err := r.Eval(ctx, itemsScript, keys, pageArgs(keyType, keys, cursors, maxItems, strconv.Itoa(MaxScriptBytes))...)
 	if err != nil {
@@ -156,7 +159,7 @@ func parsePages(reply any, keys []string, cursors map[string]string, expectedIte
 	if len(replies) < 2 || len(replies) > len(keys)+1 {
 		return nil, UnexpectedReply(reply)
 	}
-	replies = replies[:len(replies)-1] // the last one is for a Budget
+	replies = replies[:len(replies)-1] // the last element is the byte count for Budget.Send
 	pages := make([]ItemPage, len(replies))
 	for i, reply := range replies {
 		v, _ := reply.([]any)
@@ -183,6 +186,8 @@ func parsePages(reply any, keys []string, cursors map[string]string, expectedIte
 	return pages, nil
 }
 
+// addItems appends the items of one SCAN or LRANGE reply. List elements are named by their index in the list, where the
+// page starts at firstPosition.
 func (p *ItemPage) addItems(texts []string, firstPosition int) {
 	kind := p.Type
 	if kind == rows.Hash {

@@ -11,10 +11,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// The values of Redis.layout, which says whether keys in different hash slots need separate requests.
 const (
 	layoutUnknown int32 = iota
 	layoutSingle
-	layoutCluster // or all keys are in one slot, so that a cluster makes no difference
+	layoutCluster // also assumed without a probe if all of the job's keys share one slot
 )
 
 // CheckCluster refuses mappings that a cluster can't flush, before anything is written.
@@ -73,7 +74,7 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 			return layoutUnknown, err
 		}
 	}
-	return layoutSingle, nil // as the client says; if it is wrong, reads fail with CROSSSLOT
+	return layoutSingle, nil // both probes were denied, so trust the client; if it is wrong, reads fail with CROSSSLOT
 }
 
 // CheckShards rejects a sharded setup even before the job has data keys to read, because its marks may be on other
@@ -100,8 +101,8 @@ func (r *Redis) refuseShards(ctx context.Context) error {
 	return nil
 }
 
-// IsCrossSlot reports whether a request was refused because its keys are in several slots: by
-// the server, or by rueidis and valkey-go, which panic.
+// IsCrossSlot reports whether a request failed because its keys are in several hash slots. The server reports that with
+// an error reply, while the rueidis and valkey-go clients panic.
 func IsCrossSlot(err error) bool {
 	if line := script.Line(err); line != "" {
 		return script.IsCrossSlot(line)

@@ -51,11 +51,11 @@ type listener struct {
 	live     chan<- Coverage // receives one value, after the first successful probe
 	isLive   bool            // that value has been sent
 
-	missesExpiredFields bool // no method reports them, so probes expect that
+	missesExpiredFields bool // no available method reports expired hash fields, so probes tolerate that
 
 	mu     sync.Mutex
-	token  string        // of the last probe of notifications
-	events []string      // for the probe key since then
+	token  string        // published at the end of the current probe; "" with tracking
+	events []string      // the notifications for the probe key since that probe began
 	heard  chan struct{} // closed when the last probe has arrived; nil afterwards
 }
 
@@ -69,7 +69,7 @@ func (l *listener) listen(ctx context.Context) error {
 		if l.isLive {
 			return err
 		}
-		if fallback != nil {
+		if fallback != nil { // with a fallback available, it doesn't matter why this method failed
 			continue
 		}
 		switch {
@@ -230,18 +230,23 @@ func (l *listener) probe(ctx context.Context, method string) error {
 			return errNotificationsOff
 		}
 	}
-	const hasExpiredAHash = 2
-	misses := script.Number(reply) == hasExpiredAHash && !slices.Contains(l.events, "expired")
+	// Valkey 9 reports expired hash fields only if "expired" events are enabled, so there the script also expires a hash.
+	const hasExpiredAHash = 2 // the script's reply in that case
+	missedExpiry := script.Number(reply) == hasExpiredAHash && !slices.Contains(l.events, "expired")
 	switch {
-	case misses == l.missesExpiredFields:
+	case missedExpiry == l.missesExpiredFields:
 		return nil
-	case misses:
+	case missedExpiry:
 		return errExpiriesOff
 	}
 	return errExpiriesOn
 }
 
 // parseMessage returns the key that a message is about. Only keyspace notifications have an event.
+//
+//	Channel                  Payload   Kind
+//	__keyspace@0__:player:7  hset      notification by key
+//	__keyevent@0__:hset      player:7  notification by event
 func (l *listener) parseMessage(channel, payload string) (key, event string) {
 	_, name, _ := strings.Cut(channel, "__:")
 	switch {

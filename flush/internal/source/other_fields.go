@@ -20,8 +20,9 @@ type sparseHash struct {
 
 func (h sparseHash) name() string { return h.key }
 
-// addOtherFields reads the unmapped fields of each sparse hash. Values are fetched only for fields that may wrap the
-// mapped ones.
+// addOtherFields sets OtherFields for each hash that lacks a mapped field, because the missing value may be there under
+// another name or format. It reads the names of the unmapped fields, but fetches a value only if it may contain the
+// mapped fields, as a field named "data" or "payload" might.
 func (r *Reader) addOtherFields(ctx context.Context, keys []string, values []rows.Value) error {
 	var sparse []sparseHash
 	for i := range values {
@@ -65,7 +66,7 @@ func (r *Reader) readRemoteOtherFields(ctx context.Context, hashes []sparseHash)
 		return nil, err
 	}
 	for i, reply := range replies {
-		if list, _ := reply.([]any); len(list) == 1 {
+		if list, _ := reply.([]any); len(list) == 1 { // the script returns one result per key, and each call had one key
 			replies[i] = list[0]
 		}
 	}

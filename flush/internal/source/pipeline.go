@@ -27,7 +27,8 @@ func (r *Redis) CommandEach(ctx context.Context, name string, keys []string) ([]
 	return replies, nil
 }
 
-// tryEach runs a command on each key. If the server refuses one, its reply is the error.
+// tryEach runs a command on each key. If Redis rejects a command, the error is returned as that key's reply, and tryEach
+// itself succeeds.
 func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf func(index int) []string) ([]any, error) {
 	head := []string{name}
 	commands := make([]lockkeeper.Command, len(keys))
@@ -64,7 +65,8 @@ func (r *Redis) tryCommand(ctx context.Context, conn lockkeeper.Commander, name,
 	return reply, nil
 }
 
-// EvalEach is EvalAll for calls with one key each.
+// EvalEach runs a script once for each key, and returns the replies. argsOf returns the arguments for keys[index]. As
+// with EvalAll, a call may be made twice.
 func (r *Redis) EvalEach(ctx context.Context, s *script.Script, keys []string, argsOf func(index int) []string) ([]any, error) {
 	calls := make([]Call, len(keys))
 	for i := range keys {
@@ -76,15 +78,16 @@ func (r *Redis) EvalEach(ctx context.Context, s *script.Script, keys []string, a
 // A Call has the keys and arguments for one run of a script. It has at least one key, and all are in one slot.
 type Call struct{ Keys, Args []string }
 
-// EvalAll makes each call of a script, in any order, and returns the replies. It may make a call twice.
+// EvalAll runs a script once for each call, and returns the replies in the order of calls. The calls may execute in any
+// order, and a call may execute twice.
 func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]any, error) {
 	pipeliner, hasPipelines := r.conn.(lockkeeper.Pipeliner)
 	if !hasPipelines || len(calls) == 1 {
 		return MapConcurrently(calls, func(c Call) (any, error) { return r.Eval(ctx, s, c.Keys, c.Args...) })
 	}
 	replies := make([]any, 0, len(calls))
-	for some := range slices.Chunk(calls, MaxBulkKeys) {
-		answers, err := r.evalInPipeline(ctx, pipeliner, s, some)
+	for chunk := range slices.Chunk(calls, MaxBulkKeys) {
+		answers, err := r.evalInPipeline(ctx, pipeliner, s, chunk)
 		if err != nil {
 			return nil, err
 		}
@@ -102,7 +105,7 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 	for i := range pending {
 		pending[i] = i
 	}
-	for singles := 1; len(pending) > 0; singles *= 4 {
+	for maxIndividual := 1; len(pending) > 0; maxIndividual *= 4 {
 		commands := make([]lockkeeper.Command, len(pending))
 		for n, i := range pending {
 			c := &calls[i]
@@ -123,29 +126,29 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 				refused = append(refused, i)
 			}
 		}
-		alone := refused[:min(singles, len(refused))]
-		answers, err = MapConcurrently(alone, func(i int) (any, error) { return r.Eval(ctx, s, calls[i].Keys, calls[i].Args...) })
+		individual := refused[:min(maxIndividual, len(refused))]
+		answers, err = MapConcurrently(individual, func(i int) (any, error) { return r.Eval(ctx, s, calls[i].Keys, calls[i].Args...) })
 		if err != nil {
 			return nil, err
 		}
-		for n, i := range alone {
+		for n, i := range individual {
 			replies[i] = answers[n]
 		}
-		pending = refused[len(alone):]
+		pending = refused[len(individual):]
 	}
 	return replies, nil
 }
 
 // runPipeline sends commands, MaxBulkKeys of them at a time.
 func (r *Redis) runPipeline(ctx context.Context, conn lockkeeper.Pipeliner, commands []lockkeeper.Command) (replies []any, err error) {
-	for some := range slices.Chunk(commands, MaxBulkKeys) {
+	for chunk := range slices.Chunk(commands, MaxBulkKeys) {
 		ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 		err := script.Catch(func() error {
-			answers, err := conn.Pipeline(ctx, some)
+			answers, err := conn.Pipeline(ctx, chunk)
 			if err != nil {
 				return err
 			}
-			if len(answers) != len(some) {
+			if len(answers) != len(chunk) {
 				return UnexpectedReply(answers)
 			}
 			replies = append(replies, answers...)

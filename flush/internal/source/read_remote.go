@@ -6,11 +6,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// readByPipeline reads remote keys: hashes and strings with plain commands. The script reads the other types, and
-// the keys that are missing or have another type. readByPipeline stops before a key with many elements.
+// readByPipeline reads remote keys in two steps. It first tries plain commands, if the mapping reads strings or selected
+// hash fields. It then runs the script on each key that has no value yet: collections, missing keys and keys of another
+// type.
+//
+// If a key has too many elements for the script, readByPipeline returns the values before it and sets nextIsLarge.
 func (r *Reader) readByPipeline(ctx context.Context, keys []string) (values []rows.Value, nextIsLarge bool, err error) {
 	replies := make([]any, len(keys))
-	if r.isOneValue() {
+	if r.isStringOrFields() {
 		name, args := r.readCommand()
 		replies, err = r.Redis.tryEach(ctx, name, keys, func(int) []string { return args })
 		if err != nil {
@@ -25,8 +28,8 @@ func (r *Reader) readByPipeline(ctx context.Context, keys []string) (values []ro
 			unread = append(unread, keys[i])
 		}
 	}
-	args := r.scriptArgs(1, maxScriptElements)
-	replies, err = r.Redis.EvalEach(ctx, readScript, unread, func(int) []string { return args })
+	args := r.scriptArgs(oneValueLimit, maxScriptElements)
+	scriptReplies, err := r.Redis.EvalEach(ctx, readScript, unread, func(int) []string { return args })
 	if err != nil {
 		return nil, false, err
 	}
@@ -34,16 +37,17 @@ func (r *Reader) readByPipeline(ctx context.Context, keys []string) (values []ro
 		if values[i].Exists() {
 			continue
 		}
-		list, _ := replies[0].([]any)
+		reply := scriptReplies[0] // there is one reply per unread key, in order
+		scriptReplies = scriptReplies[1:]
+		list, _ := reply.([]any)
 		if len(list) != 1 {
-			return nil, false, UnexpectedReply(replies[0])
+			return nil, false, UnexpectedReply(reply)
 		}
-		value, isLarge := r.parseScriptReplies(list)
+		parsed, isLarge := r.parseScriptReplies(list)
 		if isLarge {
 			return values[:i], true, nil
 		}
-		values[i] = value[0]
-		replies = replies[1:]
+		values[i] = parsed[0]
 	}
 	return values, false, nil
 }

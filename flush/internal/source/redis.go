@@ -31,20 +31,20 @@ const (
 	MaxBulkKeys    = 1000      // for pipelines and hot-path scripts, whose round trips determine throughput
 	maxLongScripts = 300       // per pipeline of scripts that consume, read pages or wait for replicas; Redis may run them back to back
 	MaxItems       = 2500      // fields, members or elements, which cost less than keys
-	maxArgs        = 2000      // an even number, which keeps scores with their members
-	MaxScriptBytes = 128 << 10 // the last value may exceed it
+	maxArgs        = 2000      // arguments when restoring keys; an even number, which keeps scores with their members
+	MaxScriptBytes = 128 << 10 // the bytes that a script reads or writes; the last value may exceed it
 )
 
 // RequestTimeout is the timeout of one request to Redis.
 const RequestTimeout = 5 * time.Second
 
-// ErrCluster is flush.ErrCluster.
+// ErrCluster means that the job's mappings or client can't work with Redis Cluster. Package flush exports it.
 var ErrCluster = errors.New("flush: not possible on a Redis Cluster")
 
 // A Job says where the keys of a job are.
 type Job struct {
 	Name       string
-	Prefix     string // of all keys of Lockkeeper
+	Prefix     string // the prefix of all of Lockkeeper's keys
 	OwnKey     string // one of the job's own keys
 	OutsideKey string // a key of the application in another slot; "" if the mappings have none
 	Log        *slog.Logger
@@ -57,8 +57,8 @@ type Redis struct {
 	job     Job
 	ownSlot uint16
 	dialect script.Dialect
-	layout  atomic.Int32
-	survey  *script.Survey
+	layout  atomic.Int32   // layoutUnknown until detectLayout has run
+	survey  *script.Survey // detects a proxy or ring client that shards the keys
 
 	replicas atomic.Pointer[replication.Replicas]
 	cantWait atomic.Pointer[error] // why the last EvalReplicated could not wait for replicas
@@ -71,18 +71,20 @@ type Redis struct {
 
 // NewRedis returns the Redis of a job. It sends nothing.
 func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
-	prefix := job.Prefix // for sample keys, which must be distributed like the job's keys
+	// The survey detects sharding with sample keys, which must be distributed across servers like the job's keys.
+	samplePrefix := job.Prefix
 	if job.OutsideKey == "" {
-		prefix = job.OwnKey + ":"
-	} else if core.HashTag(prefix) != "" {
-		prefix = job.OutsideKey + ":"
+		samplePrefix = job.OwnKey + ":"
+	} else if core.HashTag(samplePrefix) != "" {
+		samplePrefix = job.OutsideKey + ":"
 	}
-	r := &Redis{conn: conn, job: job, ownSlot: script.Slot(job.OwnKey), survey: script.NewSurvey(conn, prefix, script.Samples)}
+	r := &Redis{conn: conn, job: job, ownSlot: script.Slot(job.OwnKey), survey: script.NewSurvey(conn, samplePrefix, script.Samples)}
 	r.replicas.Store(replication.NewReplicas(conn))
 	return r
 }
 
-// UseSentinelsOf makes EvalReplicated follow the Config.Sentinel of a lock client that has the job's Conn.
+// UseSentinelsOf makes EvalReplicated find replicas the way a lock client does, including through its Config.Sentinel. It
+// does nothing unless that client uses the job's Conn.
 func (r *Redis) UseSentinelsOf(locks *lockkeeper.Client) {
 	if reflect.ValueOf(r.conn).Comparable() && r.conn == locks.Conn() {
 		r.replicas.Store(locks.Replicas())
@@ -113,8 +115,8 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 		})
 	}
 	var replies []any
-	for some := range slices.Chunk(calls, maxLongScripts) {
-		answers, err := r.EvalAll(ctx, replication.TellingServer(s), some)
+	for chunk := range slices.Chunk(calls, maxLongScripts) {
+		answers, err := r.EvalAll(ctx, replication.TellingServer(s), chunk)
 		if err != nil {
 			return nil, err
 		}

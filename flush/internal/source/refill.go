@@ -17,21 +17,22 @@ type RefillMode string
 
 // The modes.
 const (
-	RefillNone    RefillMode = "read"
-	RefillMissing RefillMode = "create"
-	RefillAll     RefillMode = "replace"
+	RefillNone    RefillMode = "read"    // only reports what Redis has
+	RefillMissing RefillMode = "create"  // writes the items that Redis lacks
+	RefillAll     RefillMode = "replace" // also overwrites existing items
 )
 
 // A Refilled is the state of an item in Redis before the refill.
 type Refilled struct {
-	Type string    // of the key; "" if nothing of the item was there
-	Item rows.Item // the item, with the values that Redis had where it had any
+	Type string    // the key's Redis type; "" if no part of the item existed
+	Item rows.Item // a copy of the item, in which each value that Redis already had replaces the given one
 }
 
 // maxRefilled is about how many fields, members or strings one request writes.
 const maxRefilled = 500
 
-// Refill writes single items, and leaves the rest of their keys alone.
+// Refill writes individual items (fields, members or strings) from the database back to Redis, and leaves the rest of
+// their keys alone. It returns what Redis had for each item before.
 func (r *Restorer) Refill(ctx context.Context, items []*rows.Item, mode RefillMode) ([]Refilled, error) {
 	if err := r.Redis.detectLayout(ctx); err != nil {
 		return nil, err
@@ -81,6 +82,7 @@ func (r *refillRequest) isFull() bool {
 	return len(r.keys) >= maxRefilled || r.bytes >= MaxScriptBytes
 }
 
+// addItem adds an item's values to the request. An item of kind rows.Hash has one value per field.
 func (r *refillRequest) addItem(result *Refilled) {
 	item := &result.Item
 	if item.Kind != rows.Hash {
@@ -91,6 +93,7 @@ func (r *refillRequest) addItem(result *Refilled) {
 	}
 }
 
+// addValue adds one value to the request. If Redis already has a value, the reply overwrites *value with it.
 func (r *refillRequest) addValue(result *Refilled, name string, value *string) {
 	r.keys = append(r.keys, result.Item.Key)
 	r.args = append(r.args, name, *value)
@@ -101,6 +104,8 @@ func (r *refillRequest) addValue(result *Refilled, name string, value *string) {
 // A refillTarget points to the parts of a Refilled that receive one reply.
 type refillTarget struct{ keyType, value *string }
 
+// store saves one result of refill.lua: {} for a missing value, {type, value} for an existing one, or {type} for a key of
+// another type.
 func (t refillTarget) store(reply []string) {
 	if len(reply) > 0 {
 		*t.keyType = reply[0]

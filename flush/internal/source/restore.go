@@ -33,7 +33,7 @@ type Restorer struct {
 // A Key is a key to restore.
 type Key struct {
 	name string
-	args []string // of the command that creates the key, after its name; without any, the key has no value
+	args []string // what follows the key name in the command that creates it; empty if the key has no value
 }
 
 // NewKey prepares a key for Restore.
@@ -78,6 +78,7 @@ func (r *Restorer) restoreEach(ctx context.Context, keys []Key, replace bool) ([
 	return slices.Concat(written...), nil
 }
 
+// restoreInSlot restores keys that one script can access together, in as many requests as needed.
 func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	written := make([]bool, 0, len(keys))
 	for len(written) < len(keys) {
@@ -86,11 +87,11 @@ func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) 
 		if r.isLarge(rest[0]) {
 			restore = r.restoreLarge
 		}
-		some, err := restore(ctx, rest, replace)
+		results, err := restore(ctx, rest, replace)
 		if err != nil {
 			return nil, err
 		}
-		written = append(written, some...)
+		written = append(written, results...)
 	}
 	return written, nil
 }
@@ -115,13 +116,13 @@ func fittingArgs(args []string) int {
 	return len(args)
 }
 
-// run runs one of the two scripts, which begin with the same arguments.
+// run runs restore.lua or stage.lua. It prepends the arguments that they share: the write command, the TTL and the mode.
 func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys, args []string) (any, error) {
 	mode := "create"
 	if replace {
 		mode = "replace"
 	} else if !r.Redis.isRemote(keys[0]) {
-		mode = "guard"
+		mode = "guard" // like "create", but also skips keys that the application has deleted
 		keys = slices.Concat(keys, r.DeleteRecords)
 	}
 	head := []string{createCommands[r.Mapper.Type], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}
@@ -132,7 +133,7 @@ func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys
 func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	args := append([]string{strconv.Itoa(len(r.Mapper.Fields))}, r.Mapper.Fields...)
 	if r.Mapper.IsWhole {
-		args = []string{"0"}
+		args = []string{"0"} // no list of mapped fields, so the whole hash is replaced
 	}
 	var names []string
 	bytes := 0
@@ -159,7 +160,8 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 	return written, nil
 }
 
-// restoreLarge builds the first key under another name, and then renames it.
+// restoreLarge restores only keys[0]. It builds the value under a temporary name in several requests, and then renames
+// it, so that the application never sees a partial value.
 func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	key := keys[0]
 	names := []string{key.name, r.Redis.KeyInSlot(script.Slot(key.name), "lk-load:"+rand.Text())}
@@ -174,7 +176,7 @@ func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) (
 		if err != nil {
 			return nil, err
 		}
-		if script.Number(reply) == 0 {
+		if script.Number(reply) == 0 { // the key exists or was deleted, and the mode doesn't allow writing it
 			return []bool{false}, nil
 		}
 		rest = rest[n:]

@@ -15,9 +15,9 @@ var entriesScript = loadScript("entries")
 // the rest.
 const MaxEntries = 1000
 
-// Cursors are the IDs up to which the entries of streams are in the database.
+// Cursors gives access to the job's stream cursors. A cursor is the ID of a stream's last flushed entry.
 type Cursors struct {
-	Hash string                                                   // the job's key that has them
+	Hash string                                                   // the name of the Redis hash that stores them
 	Read func(ctx context.Context, stream string) (string, error) // for a remote stream, whose script can't use Hash
 }
 
@@ -34,17 +34,17 @@ func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, er
 // readTails reads one request's worth of entries after the streams' cursors, then continues with the last stream that it
 // reached, up to maxBytes.
 func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, maxBytes int) ([]rows.Value, error) {
-	hash := cursors.Hash
+	cursorHash := cursors.Hash
 	var after []string
 	if r.isRemote(keys[0]) { // remote keys are passed one at a time
 		cursor, err := cursors.Read(ctx, keys[0])
 		if err != nil {
 			return nil, err
 		}
-		hash = keys[0]
+		cursorHash = keys[0] // a placeholder, because the real hash is in another slot
 		after = []string{cursor}
 	}
-	streams, err := r.readEntries(ctx, hash, keys, MaxEntries, maxBytes, after...)
+	streams, err := r.readEntries(ctx, cursorHash, keys, MaxEntries, maxBytes, after...)
 	if err != nil {
 		return nil, err
 	}
@@ -53,9 +53,9 @@ func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, m
 	if tail == nil {
 		return streams, nil
 	}
-	left := maxBytes - rows.Size(streams...)
-	for tail.HasMore && len(tail.Entries) < MaxEntries && left > 0 {
-		next, err := r.readEntries(ctx, hash, keys[last:last+1], MaxEntries-len(tail.Entries), left, tail.LastID())
+	bytesLeft := maxBytes - rows.Size(streams...)
+	for tail.HasMore && len(tail.Entries) < MaxEntries && bytesLeft > 0 {
+		next, err := r.readEntries(ctx, cursorHash, keys[last:last+1], MaxEntries-len(tail.Entries), bytesLeft, tail.LastID())
 		if err != nil {
 			return nil, err
 		}
@@ -64,16 +64,24 @@ func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, m
 		}
 		tail.Entries = append(tail.Entries, next[0].Tail.Entries...)
 		tail.HasMore = next[0].Tail.HasMore
-		left -= rows.Size(next...)
+		bytesLeft -= rows.Size(next...)
 	}
 	return streams, nil
 }
 
-// readEntries reads up to count entries of each stream with one request. With IDs in after, the script does not
-// read the hash of cursors, which can then be any key of the slot.
-func (r *Redis) readEntries(ctx context.Context, cursors string, keys []string, count, maxBytes int, after ...string) ([]rows.Value, error) {
+// The layout of one stream in the reply of entries.lua.
+const (
+	tailAfter = iota
+	tailHasMore
+	tailEntries // the first of any number of entries, each {ID, {field, value, ...}}
+)
+
+// readEntries reads up to count entries of each stream with one request. By default, each stream is read from its cursor
+// in cursorHash. If after has an ID for each stream, the script starts after those IDs and ignores cursorHash, so callers
+// can pass any key in the streams' hash slot.
+func (r *Redis) readEntries(ctx context.Context, cursorHash string, keys []string, count, maxBytes int, after ...string) ([]rows.Value, error) {
 	args := append([]string{strconv.Itoa(count), strconv.Itoa(min(maxBytes, MaxScriptBytes))}, after...)
-	replies, err := r.evalUpTo(ctx, entriesScript, len(keys), append([]string{cursors}, keys...), args...)
+	replies, err := r.evalUpTo(ctx, entriesScript, len(keys), append([]string{cursorHash}, keys...), args...)
 	if err != nil {
 		return nil, err
 	}
@@ -84,16 +92,16 @@ func (r *Redis) readEntries(ctx context.Context, cursors string, keys []string, 
 			streams[i].Type, _ = reply.(string)
 			continue
 		}
-		if len(list) < 2 {
+		if len(list) < tailEntries {
 			return nil, UnexpectedReply(list)
 		}
-		tail := &rows.Tail{After: value.Spell(list[0]), Entries: make([]rows.Entry, 0, len(list)-2)}
-		for _, entry := range list[2:] {
+		tail := &rows.Tail{After: value.Spell(list[tailAfter]), Entries: make([]rows.Entry, 0, len(list)-tailEntries)}
+		for _, entry := range list[tailEntries:] {
 			if pair, _ := entry.([]any); len(pair) == 2 {
 				tail.Entries = append(tail.Entries, rows.Entry{ID: value.Spell(pair[0]), Fields: script.Texts(pair[1])})
 			}
 		}
-		tail.HasMore = script.Number(list[1]) != 0 && len(tail.Entries) > 0
+		tail.HasMore = script.Number(list[tailHasMore]) != 0 && len(tail.Entries) > 0
 		streams[i] = rows.Value{Type: rows.Stream, Tail: tail}
 	}
 	return streams, nil

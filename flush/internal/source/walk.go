@@ -19,13 +19,13 @@ import (
 
 var walkScript = loadScript("walk")
 
-// One request looks at about walkSlots keys, or at fewer if the names that match its glob have more than walkStepBytes.
+// One request examines about walkStepKeys keys. It stops earlier once the matching key names exceed walkStepBytes.
 const (
-	walkSlots     = 4500
+	walkStepKeys  = 4500
 	walkStepBytes = 512 << 10
 )
 
-// maxWalkBytes limits the keys that a walk has found and not yet passed to its function.
+// maxWalkBytes limits the total size of the key names that a walk buffers before it visits them.
 const maxWalkBytes = 2 << 20
 
 // SkipKey is what Walk's indexOf returns for a key that should not be visited.
@@ -39,7 +39,7 @@ type walker struct {
 	indexOf func(key string) int
 	visit   func(index int, keys []string, progress float64) error
 
-	found    [][]string // by index
+	found    [][]string // by pattern index
 	bytes    int        // of the keys in found
 	progress float64
 }
@@ -104,13 +104,13 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 	if r.layout.Load() != layoutCluster {
 		return r.scanServer(ctx, nil, patterns, w)
 	}
-	read := r.readFingerprint
+	readFingerprint := r.readFingerprint
 	if r.areInOwnSlot(patterns) {
-		read = r.readOwnFingerprint
+		readFingerprint = r.readOwnFingerprint
 	}
-	before := read(ctx)
-	check := func() error {
-		if !before.isUnchanged(read(ctx)) {
+	before := readFingerprint(ctx)
+	checkNoKeysMoved := func() error {
+		if !before.isUnchanged(readFingerprint(ctx)) {
 			return errIncompleteWalk
 		}
 		return ctx.Err() // after cancellation, the fingerprints may match only because both are empty
@@ -118,7 +118,7 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 	if err := r.scanCluster(ctx, globOf(patterns), w); err != nil {
 		return err
 	}
-	if err := check(); err != nil {
+	if err := checkNoKeysMoved(); err != nil {
 		return err
 	}
 	importers, err := r.findImporters(ctx, before)
@@ -133,10 +133,11 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 			return err
 		}
 	}
-	return check()
+	return checkNoKeysMoved()
 }
 
-// globOf returns a pattern for SCAN that matches at least the keys of all the patterns.
+// globOf returns a pattern for SCAN that matches at least the keys of all the patterns. For example, it combines
+// user:*:likes and user:*:views into user:*.
 func globOf(patterns []*rows.Pattern) string {
 	literals := patterns[0].Literals
 	if len(patterns) > 1 {
@@ -154,21 +155,24 @@ func firstNonEmptyLiteral(p *rows.Pattern) string { return cmp.Or(p.Literals...)
 
 // commonPrefix returns the longest common prefix of textOf over all patterns.
 func commonPrefix(patterns []*rows.Pattern, textOf func(*rows.Pattern) string) string {
-	start := textOf(patterns[0])
+	prefix := textOf(patterns[0])
 	for _, p := range patterns[1:] {
-		for !strings.HasPrefix(textOf(p), start) {
-			start = start[:len(start)-1]
+		for !strings.HasPrefix(textOf(p), prefix) {
+			prefix = prefix[:len(prefix)-1]
 		}
 	}
-	return start
+	return prefix
 }
 
-// stepArgs returns the arguments of walk.lua after the cursor. SCAN matches only a key prefix. The cost of a full glob
-// would grow with the length of keys that the script never sees, and so can't account for.
+// stepArgs returns the arguments of walk.lua after the cursor. SCAN is given only the patterns' common prefix, because
+// the cost of a full glob would grow with the length of keys that the script never sees, and so can't account for.
+//
+// The script then filters the names, with one filter per pattern: its prefix and the longest literal after that. For
+// user:*:likes, SCAN matches user:* and the filter is {"user:", ":likes"}.
 func stepArgs(patterns []*rows.Pattern) []string {
-	start := commonPrefix(patterns, leadingLiteral)
-	args := []string{script.EscapeGlob(start) + "*", strconv.Itoa(walkSlots), strconv.Itoa(walkStepBytes)}
-	var pairs [][]string
+	prefix := commonPrefix(patterns, leadingLiteral)
+	args := []string{script.EscapeGlob(prefix) + "*", strconv.Itoa(walkStepKeys), strconv.Itoa(walkStepBytes)}
+	var filters [][]string
 	for _, p := range patterns {
 		longest := ""
 		for _, literal := range p.Literals[1:] {
@@ -176,14 +180,14 @@ func stepArgs(patterns []*rows.Pattern) []string {
 				longest = literal
 			}
 		}
-		if p.Literals[0] == start && longest == "" { // all keys that match the glob are wanted
+		if p.Literals[0] == prefix && longest == "" { // all keys that match the glob are wanted
 			return args
 		}
-		pairs = append(pairs, []string{p.Literals[0], longest})
+		filters = append(filters, []string{p.Literals[0], longest})
 	}
-	slices.SortFunc(pairs, slices.Compare)
-	pairs = slices.CompactFunc(pairs, slices.Equal)
-	return append(args, slices.Concat(pairs...)...)
+	slices.SortFunc(filters, slices.Compare)
+	filters = slices.CompactFunc(filters, slices.Equal)
+	return append(args, slices.Concat(filters...)...)
 }
 
 // addKey buffers a key, and visits the buffered keys once a limit is reached.
@@ -227,14 +231,14 @@ const (
 	walkTotalKeys
 	walkKeys
 	walkRunID
-	walkScannedSlots
+	walkExamined
 	walkReplyLength
 )
 
 // scanServer scans the cluster node that routingKeys lead to, or the only server if routingKeys is nil.
 func (r *Redis) scanServer(ctx context.Context, routingKeys []string, patterns []*rows.Pattern, w *walker) error {
 	var runID string
-	var slots int64
+	var examined int64
 	step := stepArgs(patterns)
 	cursor := "0"
 	for {
@@ -243,14 +247,14 @@ func (r *Redis) scanServer(ctx context.Context, routingKeys []string, patterns [
 			return err
 		}
 		server, _ := reply[walkRunID].(string)
-		if cursor != "0" && server != runID {
+		if cursor != "0" && server != runID { // the cursor came from another server process
 			return errIncompleteWalk
 		}
 		runID = server
 		cursor, _ = reply[walkCursor].(string)
-		slots += script.Number(reply[walkScannedSlots])
+		examined += script.Number(reply[walkExamined])
 		if routingKeys == nil {
-			w.progress = estimateProgress(cursor, slots, script.Number(reply[walkTotalKeys]))
+			w.progress = estimateProgress(cursor, examined, script.Number(reply[walkTotalKeys]))
 		}
 		for _, key := range script.Texts(reply[walkKeys]) {
 			if err := w.addKey(key); err != nil {
@@ -282,11 +286,11 @@ func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
 }
 
 // estimateProgress returns the fraction of the server's hash table that has been scanned.
-func estimateProgress(cursor string, scannedSlots, totalKeys int64) float64 {
+func estimateProgress(cursor string, examined, totalKeys int64) float64 {
 	if cursor == "0" {
 		return 1
 	}
-	return min(1, float64(scannedSlots)/float64(tableSize(totalKeys)))
+	return min(1, float64(examined)/float64(tableSize(totalKeys)))
 }
 
 // tableSize returns the minimum size of the server's hash table: the next power of two.
