@@ -17,11 +17,11 @@ import (
 // set, so are the fields above it.
 type Database struct {
 	Identity func(ctx context.Context) (string, error)
-	Current  func(ctx context.Context, job string) (sqlfence.Row, error) // the last claim
+	Current  func(ctx context.Context, job string) (sqlfence.Row, error) // reads the job's current claim
 	Store    Store
 }
 
-// A Store is a database that keeps checkpoints. sink.SQL describes the methods.
+// A Store is a database that keeps checkpoints. sink.SQL implements it, and documents the methods.
 type Store interface {
 	CheckConnections() error
 	HasIdentity(ctx context.Context) (bool, error)
@@ -59,10 +59,12 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 		return c, err
 	}
 	g.logLosses(c)
-	return c, g.Job.Ledger.ExcludeOldVersions(ctx, c, !g.Job.Routes.ArePlainMirrors())
+	needsNewVersion := !g.Job.Routes.ArePlainMirrors()
+	return c, g.Job.Ledger.ExcludeOldVersions(ctx, c, needsNewVersion)
 }
 
-// readBinding collects the input of Ledger.BindDatabase.
+// readBinding reads the database's identity, location and claim. If Redis has lost the control hash, it also gathers
+// evidence of the cause.
 func (g *Guard) readBinding(ctx context.Context, db Database, c ledger.Control) (ledger.Binding, error) {
 	binding, err := g.locate(ctx, db, c)
 	if err != nil {
@@ -170,7 +172,8 @@ func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (fl
 		const isAdopted = false
 		return all.WithCurrent(location, isAdopted, now)
 	}
-	return move(c.Locations(), c.ReadAt()), g.Job.Ledger.EditLocations(ctx, c, move)
+	updated := move(c.Locations(), c.ReadAt())
+	return updated, g.Job.Ledger.EditLocations(ctx, c, move)
 }
 
 // wasClaimed reports whether a worker has ever claimed the job in a database.
@@ -188,6 +191,7 @@ func (g *Guard) wasClaimed(ctx context.Context, db Database) (bool, error) {
 	return claim.Epoch > 0, nil
 }
 
+// ownTablesOf returns those of Lockkeeper's own tables that the job has used.
 func ownTablesOf(c ledger.Control) []string {
 	if c.HasTaken() {
 		return []string{fenceTable, takenTable, parkedTable}

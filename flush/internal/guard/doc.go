@@ -12,6 +12,8 @@
 //   - A staging log lists the batches consumed from one hash slot. lockkeeper_taken names the last one written.
 //   - On Redis Cluster, each hash slot has a canary key, and each primary keeps its position in an anchor key.
 //   - A database's identity is stored in it, so copies share it. Its location says where it runs.
+//   - A rollback means that Redis or the database has returned to an earlier state, as after restoring a backup.
+//   - A take-only job is one in which every mapping has take.
 //   - A job's setup is its recorded mappings, its pauses, and any halt after a restore.
 //
 // # Events

@@ -11,21 +11,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// Package flush exports and describes the first four errors.
+// The reasons why a guard stops a job from writing. Package flush re-exports and documents the exported ones.
 var (
 	ErrPaused        = errors.New("flush: the job is paused")
 	ErrEmptied       = fmt.Errorf("%w, because Redis has lost its data", ErrPaused)
 	ErrRestored      = fmt.Errorf("%w, because Redis or the database has gone back in time", ErrPaused)
 	ErrOtherDatabase = errors.New("flush: this is another database than the one that the job was flushed into")
 
-	errLoading  = fmt.Errorf("%w, because a load into Redis is in progress", ErrPaused)
-	errGoneBack = fmt.Errorf("%w since an earlier time", ErrEmptied)
+	errLoading    = fmt.Errorf("%w, because a load into Redis is in progress", ErrPaused)
+	errRolledBack = fmt.Errorf("%w since an earlier time", ErrEmptied)
 )
 
 // haltError returns the error for a halted job.
 func haltError(c ledger.Control) error {
 	if c.IsRolledBack() {
-		return errGoneBack
+		return errRolledBack
 	}
 	return ErrEmptied
 }
@@ -37,6 +37,7 @@ const (
 	parkedTable = "lockkeeper_parked"
 )
 
+// contentOfTables describes what is lost with each table, for the message of a DroppedError.
 var contentOfTables = map[string]string{
 	fenceTable:  "the job's claims and its checkpoint",
 	takenTable:  "the record of which consumed entries were written",
@@ -58,7 +59,8 @@ func (e *DroppedError) Error() string {
 	return fmt.Sprintf("flush: Lockkeeper's own tables (%s) %s; lost with them: %s", strings.Join(e.Tables, ", "), what, strings.Join(lost, ", "))
 }
 
-// Is matches ErrOtherDatabase if the tables exist again, and otherwise the error of a missing lockkeeper_fence.
+// Is matches ErrOtherDatabase if the tables were recreated. Otherwise it matches sqlfence.ErrNoTable if lockkeeper_fence
+// is among the dropped tables.
 func (e *DroppedError) Is(target error) bool {
 	if e.IsRemade {
 		return target == ErrOtherDatabase

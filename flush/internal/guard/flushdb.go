@@ -33,13 +33,13 @@ const (
 	shortHashLength = 5
 )
 
-func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, at flushstate.Location) flushEvidence {
+func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, location flushstate.Location) flushEvidence {
 	return flushEvidence{
 		server:    s.RunID[:min(runIDLength, len(s.RunID))],
 		flushes:   shortHash(s.FlushAllStats),
 		setup:     shortHash(meanings, strconv.FormatBool(isPaused)),
-		byServer:  shortHash(at.Name, at.Schema, at.Server),
-		byAddress: shortHash(at.Name, at.Schema, at.Address),
+		byServer:  shortHash(location.Name, location.Schema, location.Server),
+		byAddress: shortHash(location.Name, location.Schema, location.Address),
 	}
 }
 
@@ -48,6 +48,7 @@ func shortHash(texts ...string) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:shortHashLength]
 }
 
+// encode returns the five fields separated by spaces, or "" if the Redis server can't be identified.
 func (e flushEvidence) encode() string {
 	if e.server == "" {
 		return ""
@@ -55,6 +56,7 @@ func (e flushEvidence) encode() string {
 	return strings.Join([]string{e.server, e.flushes, e.setup, e.byServer, e.byAddress}, " ")
 }
 
+// parseFlushEvidence is the reverse of encode. It returns the zero value for text in any other format.
 func parseFlushEvidence(text string) flushEvidence {
 	parts := strings.Fields(text)
 	if len(parts) != 5 {
@@ -96,50 +98,50 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 // counts as known only if this process remembers it, or if the stored hash matches the current mappings with no pause.
 //
 // isCopy means that db is a copy of the database that was used with this Redis server.
-func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e flushstate.LossEvidence, isCopy bool, err error) {
-	e.OnlyTakes = g.Job.Routes.OnlyTake()
-	if db.Store == nil || !e.OnlyTakes { // other jobs store no evidence
-		return e, false, nil
+func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (loss flushstate.LossEvidence, isCopy bool, err error) {
+	loss.OnlyTakes = g.Job.Routes.OnlyTake()
+	if db.Store == nil || !loss.OnlyTakes { // other jobs store no evidence
+		return loss, false, nil
 	}
 	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
 	if err != nil {
-		return e, false, err
+		return loss, false, err
 	}
 	server, isEmptyStart, err := g.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
 	if err != nil {
-		return e, false, err
+		return loss, false, err
 	}
-	if server.FlushAllStats == "" && !isEmptyStart {
-		return e, false, nil
+	if server.FlushAllStats == "" && !isEmptyStart { // there is no sign of either cause
+		return loss, false, nil
 	}
 	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})
 	if err != nil {
-		return e, false, err
+		return loss, false, err
 	}
 
 	const isPaused = false
-	before := parseFlushEvidence(checkpoint.Server)
-	now := newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), isPaused, location)
-	if now.server == "" {
-		return e, false, nil
+	stored := parseFlushEvidence(checkpoint.Server)
+	current := newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), isPaused, location)
+	if current.server == "" {
+		return loss, false, nil
 	}
-	sameServer := now.server == before.server
-	missing := &flushstate.MissingKeys{AreFlushed: sameServer && now.flushes != before.flushes}
+	sameServer := current.server == stored.server
+	missing := &flushstate.MissingKeys{AreFlushed: sameServer && current.flushes != stored.flushes}
 	if isEmptyStart && !sameServer {
 		missing.HasStartedEmpty, err = g.hasStartedSinceClaim(ctx, db, server)
 		if err != nil {
-			return e, false, err
+			return loss, false, err
 		}
 	}
 
-	remembers := g.Job.Ledger.RemembersControl()
-	hasMoved := now.byServer != before.byServer && now.byAddress != before.byAddress
-	mayHaveTakenOver := len(location.Ancestors) > 0 // a promoted replica is not a copy
-	wouldRecordSame := !hasMoved && now.setup == before.setup
-	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembers || wouldRecordSame)
-	e.MissingKeys = missing
-	isCopy = missing.AreFlushed && !remembers && hasMoved && !mayHaveTakenOver
-	return e, isCopy, nil
+	remembersSetup := g.Job.Ledger.RemembersControl()
+	databaseMoved := current.byServer != stored.byServer && current.byAddress != stored.byAddress
+	mayBePromoted := len(location.Ancestors) > 0 // a promoted replica is not a copy
+	setupMatches := !databaseMoved && current.setup == stored.setup
+	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembersSetup || setupMatches)
+	loss.MissingKeys = missing
+	isCopy = missing.AreFlushed && !remembersSetup && databaseMoved && !mayBePromoted
+	return loss, isCopy, nil
 }
 
 // hasStartedSinceClaim distinguishes a restarted Redis server from an unrelated one, reached through a wrong URL, that

@@ -11,18 +11,20 @@ import (
 // HandleMismatches handles staging logs that don't contain their checkpoints, which means that Redis or the database was
 // rolled back. It either reports the loss or halts the take mappings.
 func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error) {
-	// A failover is dated by the control hash, and only explains batches staged before that date. If this worker stalled
-	// after reading c, another worker may have staged the lost batches since.
+	// A database failover explains only the loss of batches staged before it, and is dated with the time at which the control
+	// hash was read. That read must be fresh: if this worker stalled after reading c, another worker may have staged the lost
+	// batches since.
 	latest, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return false, err
 	}
-	locations, err := g.recordCurrentLocation(ctx, latest) // no check may have noticed a failover yet
+	locations, err := g.recordCurrentLocation(ctx, latest) // this may be the first check since a failover
 	if err != nil {
 		return false, err
 	}
 	gap := flushstate.MeasureGap(mismatches, locations.FailedOverAt)
-	if flushstate.JudgeLoss(flushstate.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored}) == flushstate.Report {
+	verdict := flushstate.JudgeLoss(flushstate.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored})
+	if verdict == flushstate.Report {
 		return false, g.Job.Ledger.RecordLostEntries(ctx, gap, describeGap(gap)+"; the job has accepted that")
 	}
 	g.Job.Log.Error("Redis or the database has gone back in time, so the job takes nothing until you decide; flush status lists the ways on",

@@ -11,10 +11,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A Guard protects one job. It is safe for concurrent use.
+// A Guard stops one job from writing after data loss, or to the wrong database. It is safe for concurrent use.
 type Guard struct {
 	Job      *job.Job
-	Database Database // of the workers
+	Database Database // the database that the job's workers write to
 
 	AdoptDatabase, AcceptEmpty, AcceptRestored bool   // see flush.Config
 	ReportSoon                                 func() // asks this process to publish its status report
@@ -22,7 +22,8 @@ type Guard struct {
 	probedSlot atomic.Uint32 // the slot whose canary key was probed last
 }
 
-// CheckIntact reads the control hash, and calls DetectLoss with it and the slots of keys that were read.
+// CheckIntact checks that Redis has lost neither the control hash nor the hash slots of keys that the caller has just
+// read. It returns the same results as DetectLoss.
 func (g *Guard) CheckIntact(ctx context.Context, keys []string) (ledger.Control, error) {
 	c, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
@@ -81,7 +82,10 @@ func (g *Guard) haltIfKeysLost(ctx context.Context, c ledger.Control, slots []ui
 // a new process does not repeat them.
 func (g *Guard) logLosses(c ledger.Control) {
 	for _, loss := range c.Losses() {
-		if c.ReadAt().Sub(loss.At) < time.Minute && loss.Kind != ledger.LossOfValues { // those are logged when they are parked
+		if loss.Kind == ledger.LossOfValues { // these keys were logged when they were parked
+			continue
+		}
+		if c.ReadAt().Sub(loss.At) < time.Minute {
 			g.Job.WarnOnce(loss.At.String(), loss.Text)
 		}
 	}
@@ -89,14 +93,15 @@ func (g *Guard) logLosses(c ledger.Control) {
 
 // RequestRewrite schedules a rewrite of all keys after a database rollback. A take-only job has nothing to rewrite.
 func (g *Guard) RequestRewrite(ctx context.Context) error {
-	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}) == flushstate.GoOn {
+	evidence := flushstate.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}
+	if flushstate.JudgeLoss(evidence) == flushstate.GoOn {
 		return nil
 	}
 	return g.Job.Ledger.RecordRewriteDue(ctx)
 }
 
-// haltIfClaimed handles a control hash that names no database. Without a claim, the job is only new. With one, the hash
-// was lost, and BindDatabase decides whether that halts the job.
+// haltIfClaimed handles a control hash that names no database. If the database has no claim either, the job has never
+// run. Otherwise Redis has lost the hash, and BindDatabase decides whether that halts the job.
 func (g *Guard) haltIfClaimed(ctx context.Context, c ledger.Control) (ledger.Control, error) {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
@@ -107,7 +112,7 @@ func (g *Guard) haltIfClaimed(ctx context.Context, c ledger.Control) (ledger.Con
 	if !claimed {
 		return c, nil
 	}
-	defer g.ReportSoon() // the report of this process is lost too, and a load looks for it
+	defer g.ReportSoon() // Redis has also lost this process's status report, which a load looks for
 	return g.BindDatabase(ctx, g.Database)
 }
 
@@ -133,10 +138,11 @@ func (g *Guard) ProbeCanaries(ctx context.Context, c ledger.Control) error {
 	return nil
 }
 
-// LogHalt logs the beginning and the end of a halt. It returns whether the job is halted after a pass with this error.
+// LogHalt logs when a halt begins or ends. err is the result of the latest pass, and wasHalted is the state before it.
+// LogHalt returns whether the job is halted now.
 func (g *Guard) LogHalt(wasHalted bool, err error) bool {
 	switch {
-	case !wasHalted && errors.Is(err, errGoneBack):
+	case !wasHalted && errors.Is(err, errRolledBack):
 		g.Job.Log.Error("Redis has gone back in time; the job changes no row until you decide; flush status lists the ways on")
 		return true
 	case !wasHalted && errors.Is(err, ErrEmptied):

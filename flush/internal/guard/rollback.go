@@ -21,9 +21,10 @@ type rollback struct {
 	verdict flushstate.Verdict
 }
 
-// findRollbacks compares each anchor with its recorded position, and then the control hash with the position that was
-// written to the database.
-func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flushstate.RedisPosition) (list []rollback, err error) {
+// findRollbacks returns the Redis servers that have lost writes, with a verdict for each. It compares each primary's
+// anchor with the position that the control hash records for it, and the control hash's own position with written, the
+// position in the database's checkpoint.
+func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flushstate.RedisPosition) (rollbacks []rollback, err error) {
 	anchors := c.Anchors()
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		found, err := g.Job.Ledger.ReadAnchor(ctx, slot)
@@ -31,14 +32,14 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 			continue // an unresponsive primary is reported by the batches that need it
 		}
 		if found.IsBehind(anchors[slot]) {
-			list = append(list, rollback{slot: slot, Rollback: flushstate.Rollback{Found: found, Expected: anchors[slot], IsOfAnchor: true}})
+			rollbacks = append(rollbacks, rollback{slot: slot, Rollback: flushstate.Rollback{Found: found, Expected: anchors[slot], IsOfAnchor: true}})
 		}
 	}
 	if c.Position().IsBehind(written) {
-		list = append(list, rollback{slot: source.OwnSlot, Rollback: flushstate.Rollback{Found: c.Position(), Expected: written}})
+		rollbacks = append(rollbacks, rollback{slot: source.OwnSlot, Rollback: flushstate.Rollback{Found: c.Position(), Expected: written}})
 	}
-	for i := range list {
-		r := &list[i]
+	for i := range rollbacks {
+		r := &rollbacks[i]
 		r.IsAccepted = c.AcceptedAt() > r.Expected.At // a loss was accepted after that position was written
 		if !r.IsOfAnchor {                            // after a loss, the control hash has no position until the next batch
 			r.Found.At = max(r.Found.At, c.AcceptedAt())
@@ -50,7 +51,7 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 		needsLoad := slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) || meaning.WouldChange(c, g.Job.Routes)
 		r.verdict = flushstate.JudgeLoss(flushstate.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
 	}
-	return list, nil
+	return rollbacks, nil
 }
 
 // describeLostWrites returns the report of a rollback that doesn't halt the whole job. The text is also a log message
@@ -65,70 +66,73 @@ func describeLostWrites(r *flushstate.Rollback) string {
 }
 
 // findHalt returns the index of the first rollback that halts the job, or -1.
-func findHalt(list []rollback) int {
-	return slices.IndexFunc(list, func(r rollback) bool { return r.verdict == flushstate.HaltJob })
+func findHalt(rollbacks []rollback) int {
+	return slices.IndexFunc(rollbacks, func(r rollback) bool { return r.verdict == flushstate.HaltJob })
 }
 
 // haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the control hash as it is afterwards.
-func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []rollback) (ledger.Control, error) {
-	first := findHalt(list)
+func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollbacks []rollback) (ledger.Control, error) {
+	first := findHalt(rollbacks)
 	if first < 0 {
 		return c, nil
 	}
-	if slot := list[first].slot; slot != source.OwnSlot && c.HasCanaries() && !c.IsHalted() {
+	slot := rollbacks[first].slot
+	hasCanary := slot != source.OwnSlot && c.HasCanaries()
+	if hasCanary && !c.IsHalted() {
 		// The primary may have lost all of its data, and not just recent writes.
 		const onlyTakes = false
-		after, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(slot)}, onlyTakes)
+		updated, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(slot)}, onlyTakes)
 		if err != nil {
-			return after, err
+			return updated, err
 		}
-		if after.IsHalted() {
-			return after, nil
+		if updated.IsHalted() {
+			return updated, nil
 		}
 	}
-	after, err := g.Job.Ledger.HaltForRollback(ctx, c, &list[first].Rollback)
+	updated, err := g.Job.Ledger.HaltForRollback(ctx, c, &rollbacks[first].Rollback)
 	if err != nil {
-		return after, err
+		return updated, err
 	}
-	if !after.IsHalted() {
-		return after, nil
+	if !updated.IsHalted() {
+		return updated, nil
 	}
 	if c.HasCanaries() {
-		if err := g.markLostPrimaries(ctx, c, list); err != nil {
-			return after, err
+		if err := g.markLostPrimaries(ctx, c, rollbacks); err != nil {
+			return updated, err
 		}
 	}
-	if isControlLost(list) {
-		return after, g.Job.Ledger.ForgetDigests(ctx, nil) // they were rolled back too, so they don't match the rows
+	if isControlLost(rollbacks) {
+		// The digests were rolled back too, so they don't match the rows. Passing no canaries removes all of them.
+		return updated, g.Job.Ledger.ForgetDigests(ctx, nil)
 	}
-	return after, nil
+	return updated, nil
 }
 
 // isControlLost reports whether the server with the control hash has a rollback that halts the job.
-func isControlLost(list []rollback) bool {
-	return slices.ContainsFunc(list, func(r rollback) bool {
+func isControlLost(rollbacks []rollback) bool {
+	return slices.ContainsFunc(rollbacks, func(r rollback) bool {
 		return r.slot == source.OwnSlot && r.verdict == flushstate.HaltJob
 	})
 }
 
 // markLostPrimaries marks the slots whose keys are older than their rows, for a later load. If the control hash was rolled
 // back, its record of the anchors is stale too, so every primary that may have restarted since then counts as lost.
-func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []rollback) error {
-	layout := g.Job.Redis.ReadPrimaries(ctx)
+func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, rollbacks []rollback) error {
+	primaryOfSlot := g.Job.Redis.ReadPrimaries(ctx)
 	isLost := make(map[string]bool) // by primary
-	for _, r := range list {
+	for _, r := range rollbacks {
 		if r.verdict != flushstate.HaltJob {
 			continue
 		}
 		if r.slot == source.OwnSlot {
-			isLost[layout[script.Slot(g.Job.Keys.Control)]] = true
+			isLost[primaryOfSlot[script.Slot(g.Job.Keys.Control)]] = true
 		} else {
-			isLost[layout[r.slot]] = true
+			isLost[primaryOfSlot[r.slot]] = true
 		}
 	}
-	controlLost := isControlLost(list)
+	controlLost := isControlLost(rollbacks)
 	var slots []uint16
-	for slot, primary := range layout {
+	for slot, primary := range primaryOfSlot {
 		if _, decided := isLost[primary]; !decided && controlLost {
 			server, err := g.Job.Ledger.ReadServer(ctx, c, slot)
 			if err != nil {
@@ -143,7 +147,8 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []
 	return g.Job.Ledger.MarkSlotsLost(ctx, slots)
 }
 
-// readRollbacks is findRollbacks with the position that the database has now. A job that has never run has none.
+// readRollbacks reads the database's checkpoint, and returns the Redis servers that have lost writes. It returns none for
+// a job that has never run.
 func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control) ([]rollback, error) {
 	if db.Store == nil || c.Database() == "" {
 		return nil, nil
@@ -168,11 +173,11 @@ func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control
 
 // HaltIfRolledBack halts the job if a Redis rollback requires it, and returns the updated control hash.
 func (g *Guard) HaltIfRolledBack(ctx context.Context, db Database, c ledger.Control) (ledger.Control, error) {
-	list, err := g.readRollbacks(ctx, db, c)
+	rollbacks, err := g.readRollbacks(ctx, db, c)
 	if err != nil {
 		return c, err
 	}
-	return g.haltForRollbacks(ctx, c, list)
+	return g.haltForRollbacks(ctx, c, rollbacks)
 }
 
 // IsRolledBack reports whether the job is halted because Redis was rolled back, or will be as soon as a worker
@@ -181,9 +186,9 @@ func (g *Guard) IsRolledBack(ctx context.Context, db Database, c ledger.Control)
 	if c.IsHalted() {
 		return c.IsRolledBack(), nil
 	}
-	list, err := g.readRollbacks(ctx, db, c)
+	rollbacks, err := g.readRollbacks(ctx, db, c)
 	if err != nil {
 		return false, err
 	}
-	return findHalt(list) >= 0, nil
+	return findHalt(rollbacks) >= 0, nil
 }

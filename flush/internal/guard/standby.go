@@ -10,8 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// CheckDatabase verifies that a standby is connected to the job's database. canWrite means that the database passed its
-// sink's check. If it didn't, it may be a replica, which can prove that now and be promoted later.
+// CheckDatabase verifies that a standby is connected to the job's database, and not to another one or a copy. canWrite
+// means that the database passed its sink's check. A database that failed it is still verified, because it may be a
+// read-only replica that is promoted later.
 func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	if g.Database.Identity == nil || g.AdoptDatabase {
 		return nil
@@ -60,7 +61,7 @@ const (
 )
 
 const (
-	challengeTimeout      = 3500 * time.Millisecond // within job.CheckInterval
+	challengeTimeout      = 3500 * time.Millisecond // must be shorter than job.CheckInterval
 	challengePollInterval = 100 * time.Millisecond
 	maxReplicaLag         = time.Second // how long the worker's answer may take to reach a replica
 )

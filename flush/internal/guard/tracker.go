@@ -29,17 +29,17 @@ type Tracker struct {
 	claim int64 // the epoch with which the worker has claimed the database
 
 	// Owned by the goroutine that reads batches.
-	epoch       int64                    // of new positions
-	position    flushstate.RedisPosition // the latest one that the database has or may get
-	isBehind    bool                     // a server was behind its expected position
-	stream      string                   // the replication ID of Redis, from before the values of the next batch were read
-	primaries   []string                 // the primary of each slot; nil unless the job has anchors
-	primariesAt time.Time
+	epoch           int64                    // the epoch to put in new positions
+	position        flushstate.RedisPosition // the latest position that is committed, or may yet be
+	isBehind        bool                     // a server was behind its expected position
+	replicationID   string                   // the replication ID of Redis, from before the values of the next batch were read
+	primaries       []string                 // the primary of each slot; nil unless the job has anchors
+	primariesReadAt time.Time
 
 	// Owned by the goroutine that writes batches.
-	commit    int64 // the last transaction that is known to be committed
-	attempted int64 // the last one that was begun
-	rollbacks int
+	commit    int64 // the number of the last transaction that is known to be committed
+	attempted int64 // the number of the last transaction that was started
+	rollbacks int   // how many database rollbacks were detected
 }
 
 // NewTracker returns the tracker for an epoch. Compare has to be called first.
@@ -71,6 +71,7 @@ func (t *Tracker) Advance(ctx context.Context, c ledger.Control, slots []uint16)
 	return t.position.String(), c, err
 }
 
+// advancePositions advances the anchors of the primaries that serve slots, and then the position in the control hash.
 func (t *Tracker) advancePositions(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
 	anchors, err := t.advanceAnchors(ctx, c, t.findAnchors(ctx, c, slots))
 	if err != nil {
@@ -82,15 +83,15 @@ func (t *Tracker) advancePositions(ctx context.Context, c ledger.Control, slots 
 		Expected: t.position,
 		After:    c.AcceptedAt(),
 		Anchors:  anchors,
-		Stream:   t.stream,
+		Stream:   t.replicationID,
 	})
 	if err != nil {
 		return c, err
 	}
 	t.position = position
-	serverChanged := position.Stream != "" && position.Stream != t.stream
+	serverChanged := position.Stream != "" && position.Stream != t.replicationID
 	if serverChanged {
-		t.stream = position.Stream
+		t.replicationID = position.Stream
 		return c, ledger.ErrBehind // the new server may not have the values that were read
 	}
 	return c, nil
@@ -101,22 +102,23 @@ func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uin
 	if len(slots) == 0 || !c.HasCanaries() {
 		return nil
 	}
-	if time.Since(t.primariesAt) > job.ControlInterval {
+	if time.Since(t.primariesReadAt) > job.ControlInterval {
 		t.primaries = t.guard.Job.Redis.ReadPrimaries(ctx)
-		t.primariesAt = time.Now()
+		t.primariesReadAt = time.Now()
 	}
-	chosen := make(map[string]int)
+	anchorByPrimary := make(map[string]int)
 	for _, slot := range slots {
-		chosen[t.primaries[slot]] = int(slot)
+		anchorByPrimary[t.primaries[slot]] = int(slot)
 	}
 	for _, slot := range slices.Sorted(maps.Keys(c.Anchors())) { // a primary that has an anchor keeps it
-		if _, isWanted := chosen[t.primaries[slot]]; isWanted {
-			chosen[t.primaries[slot]] = slot
+		if _, isWanted := anchorByPrimary[t.primaries[slot]]; isWanted {
+			anchorByPrimary[t.primaries[slot]] = slot
 		}
 	}
-	return slices.Sorted(maps.Values(chosen))
+	return slices.Sorted(maps.Values(anchorByPrimary))
 }
 
+// advanceAnchors advances the anchor in each slot, and returns the new positions by slot.
 func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []int) (map[int]flushstate.RedisPosition, error) {
 	expected := c.Anchors()
 	positions, err := source.MapConcurrently(slots, func(slot int) (flushstate.RedisPosition, error) {
@@ -135,7 +137,8 @@ func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []
 	return anchors, nil
 }
 
-// NextStep returns what the next transaction does to the checkpoint, or nil. position is a result of Advance, or "".
+// NextStep numbers the next transaction, and returns the checkpoint update that it must include. It returns nil if the
+// database keeps no checkpoints. position is the result of Advance, or "" if the caller has none.
 func (t *Tracker) NextStep(position string) *dialect.CheckpointStep {
 	if t.store == nil {
 		return nil
@@ -213,16 +216,18 @@ func (t *Tracker) identifyServer(ctx context.Context, c ledger.Control) error {
 	if err != nil {
 		return err
 	}
-	t.stream = server.Stream
+	t.replicationID = server.Stream
 	if unseen := server.Unseen(); unseen != nil {
 		t.guard.Job.WarnOnce("", "Redis hides a part of INFO from scripts, so the worker can't notice "+strings.Join(unseen, "; nor "))
 	}
 	return nil
 }
 
-// checkClaim reports whether the database still has this worker's claim. An older claim comes from a backup, and is an
-// error. A successor's claim normally isn't, because the next write fails anyway. But while IsDue is true, the worker reads
-// no batches and would never reach that write.
+// checkClaim reports whether the database still has this worker's claim. It returns sqlfence.ErrFenced in two cases:
+//
+//   - The claim is older, so the database was restored from a backup.
+//   - The claim is a successor's, and IsDue is true. Normally the worker learns of a successor when its next write fails,
+//     but in this state it reads no batches and would never reach that write.
 func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
 	if err != nil {
@@ -236,9 +241,11 @@ func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool
 	return claim.Epoch == t.claim, nil
 }
 
-// settleCheckpoint returns the checkpoint once no earlier transaction can change it. A transaction that is in doubt may
-// still commit, so it is fenced off by writing a commit number above all attempted ones. The checkpoint is also written on
-// the first call, to answer a challenge, and if it differs from what the tracker expects.
+// settleCheckpoint returns the checkpoint once no earlier transaction can change it. A transaction with an unknown
+// outcome may still commit, so settleCheckpoint blocks it by writing a commit number above all attempted ones.
+//
+// It also writes the checkpoint on the first call, to answer a standby's challenge, and if the stored checkpoint differs
+// from the expected one.
 func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirst bool) (dialect.Checkpoint, error) {
 	j := t.guard.Job
 	stored, err := t.store.ReadCheckpoint(ctx, j.Name)
@@ -258,7 +265,8 @@ func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirs
 	}
 	evidenceChanged := next.Server != "" && next.Server != stored.Server
 	isCurrent := stored.Commit == known && t.attempted == known && !evidenceChanged
-	if isFirst || next.Proof != 0 || !isCurrent {
+	answersChallenge := next.Proof != 0
+	if isFirst || answersChallenge || !isCurrent {
 		t.attempted = next.Commit
 		stored, err = t.writeCheckpoint(ctx, known, next)
 		if err != nil {
@@ -267,15 +275,15 @@ func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirs
 		t.commit = next.Commit
 	}
 	var answerErr error
-	if next.Proof != 0 {
+	if answersChallenge {
 		answerErr = j.Ledger.RecordAnswer(ctx, next.Proof)
 	}
 	commitErr := j.Ledger.RecordCommit(ctx, c, t.commit)
 	return stored, errors.Join(answerErr, commitErr)
 }
 
-// RecordSetup updates the checkpoint after the recorded mappings have changed, if all mappings have take. Compare does so
-// too.
+// RecordSetup updates the flushEvidence in a take-only job's checkpoint after the recorded mappings have changed, without
+// waiting for the next Compare. It does nothing for other jobs.
 func (t *Tracker) RecordSetup(ctx context.Context, c ledger.Control) error {
 	if t.store == nil || !t.guard.Job.Routes.OnlyTake() {
 		return nil
@@ -317,22 +325,22 @@ func (t *Tracker) writeCheckpoint(ctx context.Context, known int64, next dialect
 // compareServers handles Redis rollbacks. It either halts the job, or advances the servers past the positions they lost.
 func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 	g := t.guard
-	list, err := g.findRollbacks(ctx, c, t.position)
+	rollbacks, err := g.findRollbacks(ctx, c, t.position)
 	if err != nil {
 		return err
 	}
-	if findHalt(list) >= 0 {
-		_, err := g.haltForRollbacks(ctx, c, list)
+	if findHalt(rollbacks) >= 0 {
+		_, err := g.haltForRollbacks(ctx, c, rollbacks)
 		return err
 	}
-	if i := slices.IndexFunc(list, func(r rollback) bool { return r.verdict == flushstate.Report }); i >= 0 {
-		err := g.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, describeLostWrites(&list[i].Rollback))
+	if i := slices.IndexFunc(rollbacks, func(r rollback) bool { return r.verdict == flushstate.Report }); i >= 0 {
+		err := g.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, describeLostWrites(&rollbacks[i].Rollback))
 		if err != nil {
 			return err
 		}
 	}
 	anchors := make(map[int]flushstate.RedisPosition)
-	for _, r := range list {
+	for _, r := range rollbacks {
 		next, _, err := g.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 			Slot: r.slot, Epoch: max(t.epoch, r.Expected.Epoch), Expected: r.Expected, After: c.AcceptedAt(), IsForced: true,
 		})
@@ -347,14 +355,15 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 	return g.Job.Ledger.RecordAnchors(ctx, anchors)
 }
 
-// spreadAnchors gives each primary one anchor, also after slots have moved. It adds its changes to anchors.
+// spreadAnchors creates an anchor on each primary that has none, for example after slots have moved. It adds the new
+// anchors' positions to anchors.
 func (t *Tracker) spreadAnchors(ctx context.Context, c ledger.Control, anchors map[int]flushstate.RedisPosition) {
 	if t.guard.Job.Routes.OnlyTake() || !c.HasCanaries() {
 		return
 	}
 	known := c.Anchors()
-	wanted := t.findAnchors(ctx, c, ledger.SpreadSlots(0, script.Slots))
-	for _, slot := range wanted {
+	anchorSlots := t.findAnchors(ctx, c, ledger.SpreadSlots(0, script.Slots))
+	for _, slot := range anchorSlots {
 		if _, exists := known[slot]; !exists {
 			added, _ := t.advanceAnchors(ctx, c, []int{slot}) // an unresponsive primary gets its anchor later
 			maps.Copy(anchors, added)
