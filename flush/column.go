@@ -204,7 +204,8 @@ func (c *Column) checkMerge(t value.Type) error {
 		"merge: %s needs %s, not a %s", c.Merge, mergedTypes[c.Merge], c.Type)
 }
 
-// checkZone checks a time zone setting. A zone always applies to a date that is filled with Now.
+// checkZone checks a time zone setting, which the config file calls by one of names. suitsType says whether the setting
+// applies to the column's type. A zone always applies to a date that is filled with Now.
 func (c *Column) checkZone(zone string, suitsType bool, names ...string) error {
 	at := c.at(names...)
 	isCurrentDate := c.tableType().Kind == value.Date && c.usesClock()
@@ -249,7 +250,8 @@ func checkChoice[T ~string](at setting.Place, name string, chosen T, choices ...
 	return at.RefuseIf(chosen != "" && !slices.Contains(choices, chosen), "%s: %q is unknown: use %s", name, chosen, known)
 }
 
-// checkAsKey checks a column of an exact key.
+// checkAsKey checks a key column whose values must correspond one to one with their text in Redis. See
+// Mapping.hasExactKey.
 func (c *Column) checkAsKey() (errs []error) {
 	if c.Type.lacksCanonicalForm() {
 		errs = append(errs, c.refuseAsKey("type", string(c.Type)+" has no canonical form: use text, bytes, int64, uint64, date or uuid"))

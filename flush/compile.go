@@ -25,6 +25,8 @@ func compileMappings(mappings []Mapping) route.Routes {
 		all[i].Name = name
 		all[i].Rank = i
 	}
+	// Mappings that divide the fields or members of the same Redis keys form a family. Its first route, the reader,
+	// reads those keys for all of them.
 	for i, r := range all {
 		r.Family = all.Filter(func(other *route.Route) bool {
 			return other == r || mappings[other.Rank].sharesKeysWith(&mappings[i])
@@ -36,7 +38,8 @@ func compileMappings(mappings []Mapping) route.Routes {
 	return all
 }
 
-// compile derives the mapping's route. The rest of the engine uses only the route.
+// compile derives the mapping's route, which is all that the rest of the engine uses. sharesRows says whether another
+// mapping inserts rows that can't be distinguished from this one's.
 func (m *Mapping) compile(sharesRows bool) *route.Route {
 	key, _ := m.rowColumns()
 	each := cmp.Or(m.Each, &Each{})
@@ -232,7 +235,8 @@ func (m *Mapping) ignoresOrder() bool {
 	return true
 }
 
-// hasExactKey reports whether Redis key names and values of Mapping.Key correspond one to one.
+// hasExactKey reports whether Redis key names and values of Mapping.Key correspond one to one, so that each can be
+// derived from the other. For example, "player:{id}" with the key column id pairs player:7 with the row whose id is 7.
 func (m *Mapping) hasExactKey() bool {
 	p, err := rows.ParsePattern(m.Keys)
 	if err != nil {
@@ -243,9 +247,11 @@ func (m *Mapping) hasExactKey() bool {
 	}
 	shape, _ := rows.ShapeOf(string(m.source()))
 	overwritesRows := m.write() == Upsert && !slices.ContainsFunc(m.Columns, m.keepsValue)
-	if shape.ElementField != "" && !overwritesRows {
+	hasRowPerElement := shape.ElementField != ""
+	if hasRowPerElement && !overwritesRows {
 		return false
 	}
+	// The key columns must read every placeholder, and nothing else.
 	parts := lists.Map(m.Key, func(c Column) string { return cmp.Or(c.Field, c.Name) })
 	slices.Sort(parts)
 	slices.Sort(p.Parts)
@@ -254,10 +260,14 @@ func (m *Mapping) hasExactKey() bool {
 
 // isPlain reports whether the mapping only mirrors whole keys verbatim, which every release supports.
 func (m *Mapping) isPlain() bool {
-	return m.hasExactKey() && m.Name == "" && m.Write == "" && m.Absent == "" && !m.Quoted &&
-		!slices.ContainsFunc(m.Columns, func(c Column) bool {
-			return c.Merge != "" || c.Absent != "" || c.Zone != "" || c.StoredIn != "" || c.Constant != nil || c.usesClock()
-		})
+	usesNewerSettings := m.Name != "" || m.Write != "" || m.Absent != "" || m.Quoted
+	if usesNewerSettings || !m.hasExactKey() {
+		return false
+	}
+	altersValue := func(c Column) bool {
+		return c.Merge != "" || c.Absent != "" || c.Zone != "" || c.StoredIn != "" || c.Constant != nil || c.usesClock()
+	}
+	return !slices.ContainsFunc(m.Columns, altersValue)
 }
 
 // sharesRows reports whether another mapping inserts rows into m's table that can't be distinguished from m's.
@@ -367,11 +377,15 @@ func (m *Mapping) rowColumns() (key, others []Column) {
 // deletesEntries reports whether the mapping is configured to delete the rows of individual entries. Check decides
 // whether its key columns allow that.
 func (m *Mapping) deletesEntries() bool {
+	if m.Missing != Delete || m.write() != Upsert || m.Take || m.isCustom() {
+		return false
+	}
 	hasSeveralRows := m.hasEntries() || (m.Each != nil && m.source() != Streams)
-	return m.Missing == Delete && hasSeveralRows && !m.hasExactKey() && !m.Take && !m.isCustom() && m.write() == Upsert
+	return hasSeveralRows && !m.hasExactKey()
 }
 
-// ownerColumns returns the key columns that have the same value in all rows of one Redis key.
+// ownerColumns returns the key columns that have the same value in all rows of one Redis key: constants, and those that
+// read a placeholder of Keys. For "cart:{user_id}" with the key (user_id, product_id), it returns user_id.
 func (m *Mapping) ownerColumns() []Column {
 	return slices.DeleteFunc(slices.Clone(m.Key), func(c Column) bool { return !m.isOwnerColumn(c) })
 }

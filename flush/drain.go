@@ -19,10 +19,11 @@ type Drain struct {
 	first  Status // the status when the drain began
 	unaged int    // keys still in the application's dirty sets, because there are too many to mark immediately
 
-	// Cutoff times: a mark up to its cutoff may represent a tracked change. The last two are 0 until known.
-	began   int64
-	scanned int64 // for marks created by a worker: when its scans finished
-	reread  int64 // for the keys in paged: when all other marks had been flushed
+	// A dirty mark records the time of its key's first unflushed change. The drain waits for the marks up to a cutoff
+	// time, which depends on the key; see cutoffFor. The last two times are 0 until they are known.
+	beganAt   int64 // when the drain began; the cutoff for marks that the application creates
+	scannedAt int64 // when the worker's scans finished; the cutoff for marks that a worker creates
+	rereadAt  int64 // when all other marks had been flushed; the cutoff for the keys in paged
 
 	isWorkerMarking bool              // a worker may have marked keys of any mapping since the drain began
 	paged           map[string]bool   // keys that may have been partly read when the drain began; nil means all
@@ -46,6 +47,9 @@ func (e *Engine) BeginDrain(ctx context.Context) (*Drain, error) {
 // memory.
 const maxUnaged = 100_000
 
+// untilNow makes Ledger.ReadOldMarks use the current time as its cutoff.
+const untilNow = 0
+
 // begin timestamps the pending changes, and records the current time as the cutoff.
 func (d *Drain) begin(ctx context.Context) (err error) {
 	records := d.engine.job.Ledger
@@ -62,15 +66,16 @@ func (d *Drain) begin(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	old, err := records.ReadOldMarks(ctx, 0)
-	d.began = old.Until
+	old, err := records.ReadOldMarks(ctx, untilNow)
+	d.beganAt = old.Until
 	d.paged = d.findPaged(old)
 	return err
 }
 
 func isReadInPages(r *route.Route) bool { return r.IsPaged && !r.Take }
 
-// findPaged returns the value for Drain.paged.
+// findPaged returns the marked keys that the worker reads in several pages. If there are too many marks to list by
+// name, it returns nil, which means that any key of such a mapping may be affected.
 func (d *Drain) findPaged(old ledger.OldMarks) map[string]bool {
 	routes := d.engine.job.Routes
 	paged := make(map[string]bool)
@@ -90,7 +95,7 @@ func (d *Drain) findPaged(old ledger.OldMarks) map[string]bool {
 // Remaining returns the number of tracked changes that are still pending. Until its first success, it starts by
 // calling [Engine.AwaitScans], and returns any error from that call.
 func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
-	if d.scanned == 0 {
+	if d.scannedAt == 0 {
 		if err := d.engine.AwaitScans(ctx); err != nil {
 			return Undrained{}, err
 		}
@@ -99,19 +104,19 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 		if err := d.begin(ctx); err != nil {
 			return Undrained{}, err
 		}
-		d.scanned = d.began
+		d.scannedAt = d.beganAt
 		d.isWorkerMarking = true
 	}
 	s, err := d.engine.Status(ctx)
 	if err != nil {
 		return Undrained{}, err
 	}
-	old, err := d.engine.job.Ledger.ReadOldMarks(ctx, max(d.scanned, d.reread))
+	old, err := d.engine.job.Ledger.ReadOldMarks(ctx, max(d.scannedAt, d.rereadAt))
 	if err != nil {
 		return Undrained{}, err
 	}
-	if d.scanned == 0 {
-		d.scanned = old.Until
+	if d.scannedAt == 0 {
+		d.scannedAt = old.Until
 		d.isWorkerMarking = d.hasWorkerMarked(&s)
 	}
 	left, err := d.countTracked(ctx, old)
@@ -120,16 +125,16 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 		return left, err
 	}
 	mayHavePagedKeys := d.paged == nil || len(d.paged) > 0
-	needsReread := d.reread == 0 && mayHavePagedKeys
+	needsReread := d.rereadAt == 0 && mayHavePagedKeys
 	if left.Keys > 0 || !needsReread {
 		return left, nil
 	}
 	// A paged key's mark gets the time of its last page, although its first page may have changed earlier.
-	old, err = d.engine.job.Ledger.ReadOldMarks(ctx, 0)
+	old, err = d.engine.job.Ledger.ReadOldMarks(ctx, untilNow)
 	if err != nil {
 		return left, err
 	}
-	d.reread = old.Until
+	d.rereadAt = old.Until
 	return d.countTracked(ctx, old)
 }
 
@@ -137,7 +142,8 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 // That happens at the start of an epoch, after a database restore, and if the worker has different mappings.
 func (d *Drain) hasWorkerMarked(s *Status) bool {
 	hasOtherMappings := slices.ContainsFunc(s.Members, func(m Member) bool { return m.Config != s.Config })
-	newEpoch := d.first.judgeProgress().Worker < 0 || s.Epoch != d.first.Epoch
+	hadNoActiveWorker := d.first.judgeProgress().Worker < 0
+	newEpoch := hadNoActiveWorker || s.Epoch != d.first.Epoch
 	restored := d.first.Rewriting || !slices.Equal(s.Losses, d.first.Losses)
 	return newEpoch || restored || hasOtherMappings
 }
@@ -163,15 +169,18 @@ func (d *Drain) countTracked(ctx context.Context, old ledger.OldMarks) (Undraine
 // cutoffFor returns the latest time at which a key's mark may represent a tracked change.
 func (d *Drain) cutoffFor(key string) int64 {
 	r, _ := d.engine.job.Routes.Match(key)
-	switch {
-	case r == nil:
-		return d.scanned
-	case d.reread != 0 && isReadInPages(r) && (d.paged == nil || d.paged[key]):
-		return d.reread
-	case d.isWorkerMarking || (!r.Take && (r.Scan > 0 || r.IsPolled)): // take mappings scan without marking
-		return d.scanned
+	if r == nil {
+		return d.scannedAt
 	}
-	return d.began
+	mayBePartlyRead := isReadInPages(r) && (d.paged == nil || d.paged[key])
+	isMarkedByScan := !r.Take && (r.Scan > 0 || r.IsPolled) // take mappings scan without marking
+	switch {
+	case d.rereadAt != 0 && mayBePartlyRead:
+		return d.rereadAt
+	case d.isWorkerMarking || isMarkedByScan:
+		return d.scannedAt
+	}
+	return d.beganAt
 }
 
 // countWrittenStreams counts the streams among keys whose tracked entries are written, but that have received newer
@@ -188,9 +197,10 @@ func (d *Drain) countWrittenStreams(ctx context.Context, keys []string) (written
 	}
 	cursors, err := j.Ledger.ReadCursors(ctx, streams)
 	for i, cursor := range cursors {
-		earlier := cmp.Or(d.streamEnds[streams[i]], ends[i])
-		d.streamEnds[streams[i]] = earlier
-		if ends[i] != earlier && cursor != "" && rows.CompareIDs(cursor, earlier) >= 0 {
+		target := cmp.Or(d.streamEnds[streams[i]], ends[i]) // the stream's last ID when the drain first saw it
+		d.streamEnds[streams[i]] = target
+		hasNewerEntries := ends[i] != target
+		if hasNewerEntries && cursor != "" && rows.CompareIDs(cursor, target) >= 0 {
 			written++
 		}
 	}

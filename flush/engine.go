@@ -21,13 +21,13 @@ import (
 
 // An Engine runs one flush job. It is safe for concurrent use, but calls to [Engine.Run] must not overlap.
 type Engine struct {
-	cfg    Config
-	conn   lockkeeper.Conn
-	job    *job.Job
-	sink   resolvedSink // without a Sink for an observer
-	guard  *guard.Guard
-	finder *scan.Finder
-	self   *reporter
+	cfg      Config
+	conn     lockkeeper.Conn
+	job      *job.Job
+	sink     resolvedSink // the zero value for an observer
+	guard    *guard.Guard
+	finder   *scan.Finder
+	reporter *reporter
 
 	hasGivenBatch bool // the user has set Config.Batch
 }
@@ -82,13 +82,13 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, routes route.Ro
 		Routes:   routes,
 		Keys:     k.forLedger(),
 	}
-	place := source.Job{Name: cfg.Job, Prefix: k.prefix, OwnKey: k.Dirty, Log: j.Log}
+	sourceJob := source.Job{Name: cfg.Job, Prefix: k.prefix, OwnKey: k.Dirty, Log: j.Log}
 	for i, r := range routes[:len(cfg.Mappings)] { // the routes of an observer have no mappings
 		r.OwnPrefix = k.prefix
-		place.OutsideKey = cmp.Or(source.KeyOutsideSlot(r.Mapper.Keys, k.Dirty), place.OutsideKey)
-		place.Refusal = errors.Join(place.Refusal, k.CheckCluster(&cfg.Mappings[i]))
+		sourceJob.OutsideKey = cmp.Or(source.KeyOutsideSlot(r.Mapper.Keys, k.Dirty), sourceJob.OutsideKey)
+		sourceJob.Refusal = errors.Join(sourceJob.Refusal, k.CheckCluster(&cfg.Mappings[i]))
 	}
-	j.Redis = source.NewRedis(conn, place)
+	j.Redis = source.NewRedis(conn, sourceJob)
 	j.Ledger = ledger.New(j.Redis, j.Keys, routes.Names())
 	for _, r := range routes {
 		j.Readers = append(j.Readers, &source.Reader{Redis: j.Redis, Mapper: r.Mapper, Cursors: j.Ledger.Cursors()})
@@ -98,7 +98,7 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, routes route.Ro
 		conn: conn,
 		job:  j,
 		sink: s,
-		self: &reporter{
+		reporter: &reporter{
 			ledger:  j.Ledger,
 			scanned: routes.Scanned().Names(),
 			changed: make(chan struct{}, 1),
@@ -107,7 +107,7 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, routes route.Ro
 	e.guard = &guard.Guard{
 		Job:            j,
 		Database:       s.database,
-		ReportSoon:     e.self.reportSoon,
+		ReportSoon:     e.reporter.reportSoon,
 		AdoptDatabase:  cfg.AdoptDatabase,
 		AcceptEmpty:    cfg.AcceptEmpty,
 		AcceptRestored: cfg.AcceptRestored,
@@ -116,22 +116,29 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, routes route.Ro
 	return e
 }
 
+// newReviewer returns the reviewer that decides which mapping changes need an operator's confirmation.
 func (e *Engine) newReviewer(db resolvedSink) *meaning.Reviewer {
 	tables := meaning.Tables{Rows: db.rows}
 	if db.tables != nil {
 		tables.Samples = e.reconciler(db.tables)
 	}
-	return meaning.NewReviewer(e.job, tables, e.cfg.Label, func(name string) *job.Job {
-		cfg := e.cfg
-		cfg.Job = name
-		return newEngine(e.conn, resolvedSink{}, cfg, compileMappings(cfg.Mappings)).job
-	})
+	return meaning.NewReviewer(e.job, tables, e.cfg.Label, e.jobNamed)
 }
+
+// jobNamed returns a job that has this engine's mappings, but the Redis state of the job with the given name.
+func (e *Engine) jobNamed(name string) *job.Job {
+	cfg := e.cfg
+	cfg.Job = name
+	return newEngine(e.conn, resolvedSink{}, cfg, compileMappings(cfg.Mappings)).job
+}
+
+// isObserver reports whether the engine has no sink. See NewObserver.
+func (e *Engine) isObserver() bool { return e.sink.Sink == nil }
 
 // checkSink returns an error if the engine's sink can't flush the job. Such an engine can still monitor and control
 // it.
 func (e *Engine) checkSink() error {
-	if e.sink.Sink == nil {
+	if e.isObserver() {
 		return errObserver
 	}
 	for _, r := range e.job.Routes {

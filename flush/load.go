@@ -126,7 +126,7 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 // Workers can stay running. They suspend writes until Load returns, or for 30 seconds after the loading process
 // dies.
 func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, error) {
-	if e.sink.Sink == nil {
+	if e.isObserver() {
 		return LoadResult{}, errObserver
 	}
 	routes, err := e.job.Routes.Named(o.Table)
@@ -189,8 +189,8 @@ func (e *Engine) loadOptions(db *sink.SQL, o LoadOptions) reconcile.LoadOptions 
 	}
 }
 
-// A loadHolder claims a job with the next fence that the database accepts. It needs no lock, because it
-// writes no row.
+// A loadHolder lets a load claim the job, using the next fencing token that the database accepts. It needs no lock,
+// because a load writes no rows.
 type loadHolder struct {
 	fence lockkeeper.Fence
 	owner string

@@ -229,15 +229,23 @@ func (m *Mapping) Covers(other *Mapping) bool {
 		return false
 	}
 	if m.sharesKeysWith(other) {
-		a, _ = rows.ParseItemPattern(m.Each.Name, false)
-		b, _ := rows.ParseItemPattern(other.Each.Name, false)
-		return a == nil || (b != nil && a.Covers(b))
+		return m.coversEntryNames(other)
 	}
 	b, err := rows.ParsePattern(other.Keys)
 	if err != nil {
 		return false
 	}
 	return a.Covers(b)
+}
+
+// coversEntryNames reports whether m's Each.Name matches every field or member that other's matches.
+func (m *Mapping) coversEntryNames(other *Mapping) bool {
+	mine, _ := rows.ParseItemPattern(m.Each.Name, false)
+	theirs, _ := rows.ParseItemPattern(other.Each.Name, false)
+	if mine == nil { // without a pattern, m matches every name
+		return true
+	}
+	return theirs != nil && mine.Covers(theirs)
 }
 
 // sharesKeysWith reports whether two mappings divide the fields or members of the same keys between them.

@@ -234,8 +234,10 @@ func (m *Mapping) checkCounters(mapper *rows.Mapper) (errs []error) {
 			continue
 		}
 		hasCounter = true
+		isKeyColumn := i < len(key)
+		isAdded := c.Merge == Add || m.isCustom()
 		errs = append(errs,
-			setting.OfColumn(c.Name, "merge").RefuseIf(i < len(key) || (c.Merge != Add && !m.isCustom()),
+			setting.OfColumn(c.Name, "merge").RefuseIf(isKeyColumn || !isAdded,
 				"keep_keys leaves each value at 0, so it is only for counters: give the column merge: add, or remove it"),
 			setting.OfColumn(c.Name, "type").RefuseIf(m.isCustom() && !c.tableType().Kind.IsNumber(),
 				"keep_keys resets everything in values to 0, but this value is not a counter: move it to key"),
@@ -338,11 +340,12 @@ func (m *Mapping) hintConstant() string {
 
 func (m *Mapping) checkNumbers() []error {
 	scan := setting.Named("scan")
+	isFraction := m.ScanDeletes >= 0 && m.ScanDeletes <= 1 // false for NaN
 	return []error{
 		setting.Named("limit").RefuseIf(m.Limit < 0 || m.Limit > MaxLimit,
 			"limit of %d elements: it must be 1 to %d", m.Limit, MaxLimit),
 		scan.RefuseIf(m.Scan != 0 && m.Scan < MinScan, "scan every %s: it must be at least %s", m.Scan, MinScan),
-		scan.RefuseIf(!(m.ScanDeletes >= 0 && m.ScanDeletes <= 1),
+		scan.RefuseIf(!isFraction,
 			"scan deletes is %v: it must be a fraction from 0 to 1", m.ScanDeletes),
 		scan.RefuseIf(m.ScanDeletes > 0 && m.Scan == 0 && !m.Follow, "scan deletes need a scan"),
 	}
@@ -380,7 +383,8 @@ func (m *Mapping) checkExactKey(shape rows.Shape) (errs []error) {
 			errs = append(errs, setting.OfColumn(c.Name, "type").Errorf("the %s of a %s must have type %s", shape.ElementField, m.source(), want))
 		}
 	}
-	if shape.ElementField != "" && len(key) != len(m.Key)+1 && len(m.Columns) > 0 {
+	elementColumns := len(key) - len(m.Key)
+	if shape.ElementField != "" && elementColumns != 1 && len(m.Columns) > 0 {
 		errs = append(errs, setting.Named("columns").Errorf("columns: exactly one column must read the field %q of a %s, to distinguish the rows of one Redis key", shape.ElementField, m.source()))
 	}
 	return errs

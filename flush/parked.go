@@ -47,7 +47,7 @@ type Parked struct {
 	Unlisted int `json:"unlisted,omitempty"`
 
 	kind string // see ledger.Cause
-	raw  string // as it is on Redis
+	raw  string // the record exactly as it is stored in Redis
 }
 
 func newParked(p ledger.Parked) Parked {

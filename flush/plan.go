@@ -123,6 +123,7 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		Marks:    status.Dirty,
 		Progress: forwardProgress(o.Progress),
 	})
+	// The reconciler can return a partial plan along with an error, so err is checked again below.
 	if found == nil {
 		return nil, err
 	}
@@ -159,7 +160,7 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 
 // suggestTable names the table that a misspelt name probably means, or returns "".
 func suggestTable(ctx context.Context, s *SQL, name string) string {
-	names, _ := s.db.Tables.ListTables(ctx, s.db.DB) // without them, the problem stays as it is
+	names, _ := s.db.Tables.ListTables(ctx, s.db.DB) // on error, there is no suggestion
 	likely := setting.Similar(name, names)
 	if likely == "" || likely == name {
 		return ""

@@ -6,8 +6,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// warnOfOtherPrefix warns if the job's lock and its state have different prefixes. Such a job works, and its state has to
-// stay where it is.
+// warnOfOtherPrefix warns if the job's lock and its state have different prefixes. This isn't an error, because such a
+// job still flushes, and changing Config.Prefix would leave its existing state behind.
 func (e *Engine) warnOfOtherPrefix(locks *lockkeeper.Client) {
 	statePrefix := cmp.Or(e.cfg.Prefix, lockkeeper.DefaultPrefix)
 	lockPrefix := cmp.Or(locks.Prefix(), lockkeeper.NoPrefix)

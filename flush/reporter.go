@@ -33,16 +33,16 @@ const (
 // A reporter publishes this worker's state in Redis, and caches the other workers' latest reports.
 type reporter struct {
 	ledger  *ledger.Ledger
-	scanned []string      // the tables of the mappings with a scan
+	scanned []string      // the names of the mappings that are scanned
 	changed chan struct{} // triggers an immediate report
 
 	discards take.Discards
 
-	mu      sync.Mutex
-	me      Member
-	refused bool                 // Redis refused a request of the last term
-	scanDue map[string]time.Time // by table; empty for a standby
-	others  []Member
+	mu           sync.Mutex
+	me           Member
+	redisRefused bool                 // Redis refused a request of the last pass
+	scanDue      map[string]time.Time // when each mapping's next scan is due, by name; empty for a standby
+	others       []Member
 }
 
 // startReports reports the state of this process until stop is called.
@@ -69,7 +69,8 @@ func (r *reporter) startReports(ctx context.Context, label, config string) (stop
 		reports.Wait()
 		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_, _ = r.ledger.ExchangeReports(leave, id, "", reportTTL) // on failure, the report expires
+		// An empty report removes this worker from the list. If the request fails, its last report expires instead.
+		_, _ = r.ledger.ExchangeReports(leave, id, "", reportTTL)
 	}
 }
 
@@ -79,11 +80,11 @@ func (r *reporter) sendReport(ctx context.Context, readsOthers bool) {
 	r.mu.Lock()
 	me := r.me
 	me.ScanDelays = make(map[string]time.Duration)
-	for _, table := range r.scanned {
-		me.ScanDelays[table] = 0
+	for _, name := range r.scanned {
+		me.ScanDelays[name] = 0
 	}
-	for table, due := range r.scanDue {
-		me.ScanDelays[table] = max(0, time.Since(due))
+	for name, due := range r.scanDue {
+		me.ScanDelays[name] = max(0, time.Since(due))
 	}
 	r.mu.Unlock()
 	me.Discarded = r.discards.Fields()
@@ -125,8 +126,8 @@ func (r *reporter) setEpoch(epoch int64) {
 			me.Scans = nil
 			me.ScanRequest = 0
 			me.CheckRequest = 1 // 0 would identify an older worker
-			for _, table := range r.scanned {
-				r.scanDue[table] = time.Now()
+			for _, name := range r.scanned {
+				r.scanDue[name] = time.Now()
 			}
 		}
 	})
@@ -160,10 +161,10 @@ func (r *reporter) RecordScan(found scan.Result, err error, next time.Time) {
 }
 
 // MoveScanDue reschedules a mapping's next scan.
-func (r *reporter) MoveScanDue(table string, next time.Time) {
+func (r *reporter) MoveScanDue(name string, next time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.scanDue[table] = next
+	r.scanDue[name] = next
 }
 
 // RecordBacklog records a take mapping's backlog. Its scan isn't reported as overdue meanwhile, because the backlog
@@ -179,7 +180,7 @@ func (r *reporter) RecordBacklog(backlog scan.Backlog) {
 	}
 }
 
-// BacklogOf returns the last backlog of a mapping in this term.
+// BacklogOf returns the backlog that was last recorded for a mapping in this epoch.
 func (r *reporter) BacklogOf(name string) scan.Backlog {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -203,7 +204,7 @@ func (r *reporter) RecordPass(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.me.setTrouble(nil)
-	r.refused = false
+	r.redisRefused = false
 	if err == nil {
 		r.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
 		return
@@ -216,7 +217,7 @@ func (r *reporter) RecordPass(err error) {
 		return // the epoch ended normally
 	}
 	r.me.setTrouble(err)
-	r.refused = source.IsRefusal(err)
+	r.redisRefused = source.IsRefusal(err)
 	if fenced {
 		r.me.Refused++
 	}
@@ -233,8 +234,8 @@ func (r *reporter) recordCheck(err error) {
 	switch {
 	case err != nil:
 		r.me.setTrouble(err)
-		r.refused = false
-	case !r.refused: // a refusal by Redis is reported until a pass succeeds
+		r.redisRefused = false
+	case !r.redisRefused: // a refusal by Redis is reported until a pass succeeds
 		r.me.setTrouble(nil)
 	}
 }
@@ -247,13 +248,13 @@ func (r *reporter) StandbyIsReady() bool {
 }
 
 // ForgetScan discards a mapping's last scan result, so that the status shows only that a scan is due.
-func (r *reporter) ForgetScan(table string) {
+func (r *reporter) ForgetScan(name string) {
 	r.update(func(me *Member) {
-		me.Scans = scansExcept(me.Scans, table)
+		me.Scans = scansExcept(me.Scans, name)
 	})
 }
 
-// scansExcept returns a copy of scans without the result for table. sendReport may still be reading the original.
-func scansExcept(scans []ScanResult, table string) []ScanResult {
-	return slices.DeleteFunc(slices.Clone(scans), func(s ScanResult) bool { return s.Table == table })
+// scansExcept returns a copy of scans without the result of the named mapping. sendReport may still be reading the original.
+func scansExcept(scans []ScanResult, name string) []ScanResult {
+	return slices.DeleteFunc(slices.Clone(scans), func(s ScanResult) bool { return s.Table == name })
 }

@@ -101,8 +101,8 @@ func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) err
 	return err
 }
 
-// explainStall returns why scans will not end until an operator acts, or nil. Of all scans, only those of mappings
-// with Take wait for a pause.
+// explainStall returns an error if the scans can't finish until an operator acts. A halt blocks all scans, but a pause
+// blocks only those of Take mappings.
 func (e *Engine) explainStall(s *Status, progress flushstate.Progress) error {
 	if halt := progress.LastingHalt(e.cfg.AcceptEmpty); halt != nil {
 		return haltError(halt.Reason)
@@ -122,8 +122,10 @@ func (e *Engine) explainStall(s *Status, progress flushstate.Progress) error {
 // request. Requests have increasing sequence numbers. A worker reports the latest request that it has scanned for,
 // and the latest that it has run a check for, which compares Redis with the database.
 func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
-	var request int64                  // 0 until it is sent
-	lastBusyID := int64(math.MaxInt64) // the last entry that had to wait for its row when the scans ended
+	var request int64 // 0 until it is sent
+	// Consumed entries may still be waiting for their rows when the scans end. This records the last such entry, so that
+	// later ones don't prolong the wait.
+	lastBusyID := int64(math.MaxInt64)
 	lastActiveAt := time.Now()
 	for {
 		s, err := e.Status(ctx)
@@ -153,7 +155,7 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 			if s.Busy == 0 || s.busyEntries.FirstID > lastBusyID {
 				return worker.Scans, explainFailedScan(worker.Scans, progress)
 			}
-		case request == 0 || s.scanRequest < request: // a failover may have lost it
+		case request == 0 || s.scanRequest < request: // the request hasn't been sent, or a failover lost it
 			request, err = e.job.Ledger.RequestScan(ctx)
 			if err != nil {
 				return nil, err

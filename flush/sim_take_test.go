@@ -182,7 +182,7 @@ func (w *world) checkDrain(ctx context.Context, s *slot) {
 	var report Member
 	for waits := 0; err == nil && report.ScanRequest < request && waits < 20; waits++ {
 		err = sleep(ctx, 2*tick+time.Millisecond) // no scan ends at this moment
-		s.engine.self.update(func(me *Member) { report = *me })
+		s.engine.reporter.update(func(me *Member) { report = *me })
 	}
 	if err != nil || report.ScanRequest < request {
 		return

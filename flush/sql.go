@@ -48,7 +48,7 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	return s, nil
 }
 
-// These methods also reach a SQL that another sink embeds.
+// resolveSink looks for these methods. A custom sink that embeds *SQL inherits them, and so keeps its capabilities.
 func (s *SQL) checkpointStore() guard.Store { return s.db }
 func (s *SQL) rowFinder() batch.RowFinder   { return s.db }
 func (s *SQL) tableSink() *sink.SQL         { return s.db }
@@ -161,7 +161,7 @@ type sqlTerm struct {
 // Write implements Term for a sink that wraps this one, and may have edited the rows.
 func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
 	var edited []batch.Row
-	var origins []*batch.Row // of each edited row
+	var origins []*batch.Row // origins[i] is the engine's row that edited[i] came from
 	for i := range rows {
 		edited = rows[i].appendImported(edited)
 		for len(origins) < len(edited) {
@@ -169,6 +169,7 @@ func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
 		}
 	}
 	err := t.writer.Write(ctx, number, edited)
+	// Copy the results back. An original row may have become several rows, and it waits if any of them does.
 	for _, origin := range origins {
 		origin.Result = batch.Written
 	}

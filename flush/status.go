@@ -49,7 +49,7 @@ type Status struct {
 
 	Mappings MappingCounts // this engine's mappings; for an observer, the workers'
 
-	scanRequest int64
+	scanRequest int64           // the sequence number of the latest scan request in Redis
 	busyEntries ledger.BusyList // the IDs of the entries in Busy
 }
 
@@ -164,6 +164,7 @@ func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
 		s.Oldest = max(s.Oldest, held.Oldest)
 		marked += held.Keys
 	}
+	// Every marked key has a version. Any surplus versions belong to keys that are held for unknown mappings.
 	s.Stranded = max(0, stored.Versions-marked)
 	s.Dirty = marked + s.Unaged + s.Stranded
 }
@@ -189,6 +190,7 @@ func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
 		busy := count.Busy[table]
 		backlog := s.findOrAddBacklog(table)
 		backlog.Entries += busy.Entries
+		// An entry's ID is also a Unix time in microseconds.
 		backlog.Oldest = max(backlog.Oldest, now.Sub(time.UnixMicro(busy.FirstID)))
 
 		s.Busy += busy.Entries
@@ -212,8 +214,7 @@ func (s *Status) findOrAddBacklog(table string) *Backlog {
 // setMappings sets s.Config and s.Mappings. An observer has no mappings of its own, so it uses the workers'.
 func (e *Engine) setMappings(s *Status, recorded ledger.Mappings) {
 	s.Config = hashMappings(e.cfg.Mappings...)
-	isObserver := e.sink.Sink == nil
-	if !isObserver {
+	if !e.isObserver() {
 		s.Mappings = countMappings(e.job.Routes)
 		return
 	}
@@ -324,9 +325,9 @@ func scanFacts(scan ScanResult) flushstate.ScanFacts {
 // IsReady reports whether [Engine.Run] has reached the job's database and found Lockkeeper's tables there. Halts
 // and pauses don't affect the result. It sends no requests, so it is suitable for a readiness probe.
 func (e *Engine) IsReady() bool {
-	e.self.mu.Lock()
-	defer e.self.mu.Unlock()
-	return e.self.me.Ready
+	e.reporter.mu.Lock()
+	defer e.reporter.mu.Unlock()
+	return e.reporter.me.Ready
 }
 
 // IsEmptied reports whether the job is halted, or will halt once a worker detects that Redis lost its data or was
