@@ -14,13 +14,14 @@ import (
 type Statement struct {
 	Tokens []Token
 	Verb   int   // index of the main keyword, such as INSERT; 0 unless the statement starts with WITH
-	Params []int // for each parameter, in order, the index of its value
+	Params []int // for each parameter, in order of appearance, its index in the names passed to Parse
 }
 
-// A TableName is the name of a table without quotes. An empty schema is that of the session.
+// A TableName is an unquoted table name. Schema is empty if the statement doesn't specify one.
 type TableName struct{ Schema, Name string }
 
-// Parse parses statements whose :name parameters refer to names. It joins the errors of all statements.
+// Parse parses one statement from each of texts. names lists the values that a :name parameter may refer to. An invalid
+// statement is nil in the result, and the errors of all statements are joined.
 func Parse(syntax *Syntax, texts, names []string) ([]*Statement, error) {
 	statements := make([]*Statement, len(texts))
 	errs := make([]error, len(texts))
@@ -32,7 +33,7 @@ func Parse(syntax *Syntax, texts, names []string) ([]*Statement, error) {
 	return statements, errors.Join(errs...)
 }
 
-// InStatement adds the number of a statement to its error, if there is one.
+// InStatement prefixes err with the position of the statement at index i. It returns nil if err is nil.
 func InStatement(i int, err error) error {
 	if err == nil {
 		return nil
@@ -70,7 +71,7 @@ func parseStatement(syntax *Syntax, text string, names []string) (*Statement, er
 	return s, nil
 }
 
-// findVerb accepts only the kinds of statements that stay within a transaction.
+// findVerb sets s.Verb. It returns an error for any kind of statement that might end the worker's transaction.
 func (s *Statement) findVerb(syntax *Syntax) error {
 	isVerb := func(t Token) bool {
 		return t.Depth == 0 && t.Is("INSERT", "UPDATE", "DELETE", "REPLACE", "MERGE", "SELECT")
@@ -79,7 +80,9 @@ func (s *Statement) findVerb(syntax *Syntax) error {
 		s.Verb = max(0, slices.IndexFunc(s.Tokens, isVerb))
 	}
 	switch verb := s.At(s.Verb); {
-	case isVerb(verb), verb.Is("CALL") && syntax.SafeCalls:
+	case isVerb(verb):
+		return nil
+	case verb.Is("CALL") && syntax.SafeCalls: // the server rejects a COMMIT inside the procedure
 		return nil
 	case verb.Is("CALL") && syntax.CommittingCalls:
 		return errors.New("a procedure could commit the worker's transaction: list its statements, or make it a function and write SELECT name(...)")
@@ -90,7 +93,8 @@ func (s *Statement) findVerb(syntax *Syntax) error {
 // reservedTables are the worker's own tables.
 var reservedTables = []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}
 
-// driverPlaceholder returns the driver-style placeholder (?, $1, @name or %s) that starts at token i, or "".
+// driverPlaceholder returns the driver-style placeholder (?, $1, @name or %s) that starts at token i, or "" if there is
+// none. The same characters also occur in operators, so the neighboring tokens decide.
 func (s *Statement) driverPlaceholder(syntax *Syntax, i int, names []string) string {
 	previous := s.At(i - 1)
 	t := s.At(i)
@@ -99,45 +103,65 @@ func (s *Statement) driverPlaceholder(syntax *Syntax, i int, names []string) str
 	case t.Kind == Word && t.Text[0] == '$':
 		return t.Text
 	case t.Is("?"):
+		// The JSON operators in "data ? 'a'" and "data @? '$.a'" are not placeholders.
 		isOperator := syntax.QuestionOperators && (previous.endsOperand() || previous.Is("@"))
 		if !isOperator {
 			return t.Text
 		}
 	case t.Is("@"):
-		prefixesName := next.before == "" && !previous.Is("<", "@")
-		if prefixesName && (syntax.AtPlaceholders || slices.Contains(names, next.Text)) {
+		endsOperator := previous.Is("<", "@") // <@ or @@
+		hasSpaceAfter := next.before != ""
+		if endsOperator || hasSpaceAfter {
+			return ""
+		}
+		// Where @name can be a variable, it counts as a placeholder only if it names one of the mapping's values.
+		if syntax.AtPlaceholders || slices.Contains(names, next.Text) {
 			return t.Text + next.Text
 		}
 	case t.Is("%"):
-		if next.Is("S", "D", "(") && !previous.endsOperand() {
+		isModulo := previous.endsOperand()
+		if !isModulo && next.Is("S", "D", "(") { // %s, %d or %(name)s
 			return t.Text + next.Text
 		}
 	}
 	return ""
 }
 
+// checkToken returns an error if token i is not allowed in a user's statement.
 func (s *Statement) checkToken(syntax *Syntax, i int, names []string) error {
 	if placeholder := s.driverPlaceholder(syntax, i, names); placeholder != "" {
 		return fmt.Errorf("the placeholder %s is not supported: %s", placeholder, offerNames(names))
 	}
-	previous := s.At(i - 1)
 	t := s.At(i)
-	next := s.At(i + 1)
+	isStringLiteral := t.Text[0] == '\''
 	switch {
 	case t.Is(";"):
 		return errors.New("it has several statements: put each in its own list item")
 	case t.Kind == Param && !slices.Contains(names, t.Text[1:]):
 		return fmt.Errorf("there is no value for %s: %s", t.Text, offerNames(names))
-	case t.Is("INTO") && i > s.Verb && s.At(s.Verb).Is("SELECT") && !next.Is("@"):
+	case s.isSelectInto(i):
 		return errors.New("SELECT with INTO creates a table or a file: use INSERT INTO ... SELECT")
-	case t.Is("ROLLBACK") && previous.Is("OR") && i == s.Verb+2:
+	case s.isOrRollback(i):
 		return errors.New("OR ROLLBACK would end the worker's transaction: leave it out")
-	case t.Text[0] != '\'' && slices.Contains(reservedTables, strings.ToLower(t.Name())):
+	case !isStringLiteral && slices.Contains(reservedTables, strings.ToLower(t.Name())):
 		return fmt.Errorf("the table %s is reserved for the worker: use a table of your own", t.Name())
 	}
 	return nil
 }
 
+// isSelectInto reports whether token i is the INTO of a SELECT that writes to a table or file.
+func (s *Statement) isSelectInto(i int) bool {
+	isInSelect := s.At(s.Verb).Is("SELECT") && i > s.Verb
+	targetIsVariable := s.At(i + 1).Is("@") // SELECT ... INTO @total
+	return isInSelect && s.At(i).Is("INTO") && !targetIsVariable
+}
+
+// isOrRollback reports whether token i ends an OR ROLLBACK that directly follows the verb, as in INSERT OR ROLLBACK.
+func (s *Statement) isOrRollback(i int) bool {
+	return i == s.Verb+2 && s.At(i-1).Is("OR") && s.At(i).Is("ROLLBACK")
+}
+
+// offerNames returns the part of an error message that tells the user which parameters are available.
 func offerNames(names []string) string {
 	if len(names) == 0 {
 		return "declare it under values, and write it as :name"
@@ -145,7 +169,7 @@ func offerNames(names []string) string {
 	return "write one of :" + strings.Join(names, ", :") + ", or declare another under values"
 }
 
-// At returns the i-th token, or an empty one beyond the ends.
+// At returns token i, or the zero Token if i is out of range.
 func (s *Statement) At(i int) Token {
 	if i < 0 || i >= len(s.Tokens) {
 		return Token{}
@@ -158,7 +182,8 @@ func (s *Statement) Has(words ...string) bool {
 	return slices.ContainsFunc(s.Tokens, func(t Token) bool { return t.Is(words...) })
 }
 
-// Rewrite returns the statement with the result of format in the place of each parameter.
+// Rewrite returns the statement's text with each parameter replaced by the result of format, for example to turn "id =
+// :id" into "id = $1". format receives the parameter's token and its index in s.Tokens.
 func (s *Statement) Rewrite(format func(i int, param Token) string) string {
 	var b strings.Builder
 	for i, t := range s.Tokens {
@@ -171,7 +196,8 @@ func (s *Statement) Rewrite(format func(i int, param Token) string) string {
 	return b.String()
 }
 
-// EnclosingFunction returns the token before the parentheses that the i-th token is in.
+// EnclosingFunction returns the token before the innermost parentheses around token i. For :n in "coalesce(:n, 0)",
+// that is coalesce. It returns the zero Token if there are no such parentheses.
 func (s *Statement) EnclosingFunction(i int) Token {
 	for depth := s.At(i).Depth; i >= 0 && s.At(i).Depth >= depth; {
 		i--
@@ -179,7 +205,7 @@ func (s *Statement) EnclosingFunction(i int) Token {
 	return s.At(i - 1)
 }
 
-// QualifiedName returns the name that begins at the i-th token.
+// QualifiedName parses the "table" or "schema.table" that begins at token i.
 func (s *Statement) QualifiedName(i int) TableName {
 	if s.At(i + 1).Is(".") {
 		return TableName{s.At(i).Name(), s.At(i + 2).Name()}

@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Syntax has the rules in which databases differ.
+// A Syntax describes the parts of SQL syntax that differ between databases.
 type Syntax struct {
 	HashComments       bool     // a # begins a comment
 	DashesNeedSpace    bool     // two dashes begin a comment only before a space
@@ -28,8 +28,8 @@ type Syntax struct {
 	QuestionOperators bool // ? and @? are operators
 	AtPlaceholders    bool // @name is a placeholder, not a variable
 
-	SafeCalls       bool // there is CALL, and the server refuses a procedure's COMMIT inside a transaction
-	CommittingCalls bool // there is CALL, and a procedure can commit
+	SafeCalls       bool // CALL is supported, and the server rejects a procedure's COMMIT inside a transaction
+	CommittingCalls bool // CALL is supported, and a procedure can commit the caller's transaction
 }
 
 // A TokenKind says what a Token is.
@@ -39,9 +39,9 @@ type TokenKind int
 const (
 	blank  TokenKind = iota // a space or a comment
 	Word                    // a keyword, a name or a number
-	Quoted                  // a string or a name
+	Quoted                  // a string literal or a quoted identifier
 	Param                   // :name
-	Sign
+	Sign                    // an operator or punctuation
 )
 
 // A Token is a piece of a user's statement.
@@ -49,11 +49,11 @@ type Token struct {
 	Kind   TokenKind
 	Text   string
 	before string // the spaces and comments before it
-	Depth  int    // of parentheses
-	Param  int    // which value a Param stands for
+	Depth  int    // the number of parentheses that enclose the token
+	Param  int    // for a parameter, its index in the names passed to Parse
 }
 
-// Is reports whether the token is one of these keywords or signs.
+// Is reports whether the token is one of the given keywords or signs, which must be in upper case.
 func (t Token) Is(words ...string) bool { return slices.Contains(words, strings.ToUpper(t.Text)) }
 
 // Name returns the text without quotes.
@@ -84,7 +84,7 @@ func (syntax *Syntax) splitTokens(text string) ([]Token, error) {
 			return nil, errors.New("it has a comment that the server would run: write its content without /*! and */")
 		}
 		kind, n := syntax.measureToken(rest)
-		if n < 0 {
+		if n == unterminated {
 			return nil, fmt.Errorf("the quote or comment at %s is unterminated: close it", value.Show(rest))
 		}
 		if kind == Param && syntax.ArraySlices && isSliceColon(tokens) {
@@ -120,19 +120,24 @@ func isSliceColon(before []Token) bool {
 	return open > 0 && before[len(before)-1].endsOperand()
 }
 
-// measureToken returns the kind and length of the first token of s. The length is -1 if it has no end.
+// unterminated is the length that the measure functions return for a quote or comment that is never closed.
+const unterminated = -1
+
+// measureToken returns the kind of the first token in s, and its length in bytes or unterminated.
 func (syntax *Syntax) measureToken(s string) (TokenKind, int) {
 	switch c := s[0]; {
 	case c <= ' ':
 		return blank, 1
 	case syntax.startsLineComment(s):
-		return blank, measureRun(s, func(r rune) bool { return r != '\n' && (r != '\r' || !syntax.ReturnEndsComment) })
+		endsLine := func(r rune) bool { return r == '\n' || (r == '\r' && syntax.ReturnEndsComment) }
+		return blank, measureRun(s, func(r rune) bool { return !endsLine(r) })
 	case strings.HasPrefix(s, "/*"):
 		return blank, measureComment(s, syntax.NestedComments)
 	case c == '\'', c == '"', c == '`' && syntax.BacktickQuotes:
 		return Quoted, measureQuoted(s, 0, syntax.BackslashEscapes && c != '`')
 	case syntax.EscapeStrings && (strings.HasPrefix(s, "E'") || strings.HasPrefix(s, "e'")):
-		return Quoted, measureQuoted(s, 1, true)
+		const backslashEscapes = true
+		return Quoted, measureQuoted(s, len("E"), backslashEscapes)
 	case c == '[' && syntax.BracketQuotes:
 		return Quoted, measureEnclosed(s, "]")
 	case strings.HasPrefix(s, "::"), strings.HasPrefix(s, "||"):
@@ -143,7 +148,8 @@ func (syntax *Syntax) measureToken(s string) (TokenKind, int) {
 			return Param, n
 		}
 		if c == '$' && syntax.DollarQuotes && strings.HasPrefix(s[n:], "$") {
-			return Quoted, measureEnclosed(s, s[:n+1])
+			delimiter := s[:n+1] // $$ or $tag$
+			return Quoted, measureEnclosed(s, delimiter)
 		}
 	}
 	if n := measureRun(s, func(r rune) bool { return isNameRune(r) || r == '$' }); n > 0 {
@@ -167,32 +173,38 @@ func isNameRune(r rune) bool {
 	return r == '_' || r > unicode.MaxASCII || unicode.IsLetter(r) || unicode.IsDigit(r)
 }
 
+// measureRun returns the length of the longest prefix of s whose runes all satisfy belongs.
 func measureRun(s string, belongs func(rune) bool) int {
 	return len(s) - len(strings.TrimLeftFunc(s, belongs))
 }
 
-// measureEnclosed measures a token whose opening is as long as its closing.
+// measureEnclosed returns the length of a token such as [name] or $tag$text$tag$. Its opening delimiter must have the
+// same length as closing.
 func measureEnclosed(s, closing string) int {
 	n := strings.Index(s[len(closing):], closing)
 	if n < 0 {
-		return -1
+		return unterminated
 	}
 	return n + 2*len(closing)
 }
 
-// measureQuoted measures a token whose quote is at s[open], and is doubled inside.
+// measureQuoted returns the length of a quoted token whose opening quote is s[open].
 func measureQuoted(s string, open int, backslashEscapes bool) int {
+	quote := s[open]
 	for i := open + 1; i < len(s); i++ {
 		switch {
-		case s[i] == '\\' && backslashEscapes, s[i] == s[open] && i+1 < len(s) && s[i+1] == s[open]:
+		case s[i] == '\\' && backslashEscapes:
 			i++
-		case s[i] == s[open]:
+		case s[i] == quote && i+1 < len(s) && s[i+1] == quote: // a doubled quote doesn't end the token
+			i++
+		case s[i] == quote:
 			return i + 1
 		}
 	}
-	return -1
+	return unterminated
 }
 
+// measureComment returns the length of the block comment that s begins with.
 func measureComment(s string, nests bool) int {
 	depth := 1
 	for i := len("/*"); i+1 < len(s); i++ {
@@ -208,5 +220,5 @@ func measureComment(s string, nests bool) int {
 			i++
 		}
 	}
-	return -1
+	return unterminated
 }
