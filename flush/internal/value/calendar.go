@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// A Calendar parses local times and additional date and time formats. It is safe for concurrent use.
+// A Calendar holds a column's time zone, and enables extra input formats such as 2026/12/25 and IANA zone names. A nil
+// Calendar is valid: it uses UTC and accepts none of the extra formats. A Calendar is safe for concurrent use.
 type Calendar struct {
 	Zone  *time.Location // for times without a zone or offset; nil means UTC
 	named sync.Map       // cache of the zones that appeared in values
@@ -31,16 +32,18 @@ func errUnknownZone(name string) error {
 	return fmt.Errorf("zone %s is unknown: use an IANA name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
 }
 
-// zoneName leaves out abbreviations: CST is a zone in China, and another one in America.
+// zoneName matches a suffix such as " Europe/Berlin" or "[Europe/Berlin]". It excludes abbreviations because they are
+// ambiguous: CST is a zone in both China and America.
 var zoneName = regexp.MustCompile(`^( | ?\[)[A-Z][a-zA-Z]+(/[A-Z][\w+-]+){1,2}]?$`)
 
-// readOffset returns the offset from UTC in seconds that the text after a time of day stands for. wall is that
-// time as if it were in UTC. A nil Calendar knows only offsets.
+// readOffset parses a timestamp's zone suffix, such as "", "+01:00" or " Europe/Berlin", and returns the UTC offset in
+// seconds. A zone's offset depends on the date, so wall gives the timestamp's local time, converted to Unix seconds as
+// if it were UTC.
 func (c *Calendar) readOffset(text string, wall int64) (int64, bool) {
 	if text == "" && c != nil && c.Zone != nil {
 		return offsetIn(c.Zone, wall), true
 	}
-	if offset, ok := parseOffset(text); ok || c == nil {
+	if offset, ok := parseOffset(text); ok || c == nil { // a nil Calendar doesn't accept zone names
 		return offset, ok
 	}
 	if known, ok := c.named.Load(text); ok {
@@ -49,7 +52,7 @@ func (c *Calendar) readOffset(text string, wall int64) (int64, bool) {
 	if !zoneName.MatchString(text) {
 		return 0, false
 	}
-	text = strings.Clone(text) // it may be a piece of a large value
+	text = strings.Clone(text) // so that the cache doesn't retain the large value that text may be part of
 	named, err := LoadZone(strings.Trim(text, " []"))
 	if err != nil {
 		return 0, false
@@ -95,7 +98,7 @@ func (c *Calendar) normalize(s string) string {
 	case len(n) == 3:
 		return fmt.Sprintf("%04d-%02d-%02d", n[0], n[1], n[2])
 	case len(n) == 5, len(n) == 6, len(n) == 7 && n[6] < 1e9:
-		n = append(n, 0, 0)
+		n = append(n, 0, 0) // the second and the nanosecond are optional
 		return fmt.Sprintf("%04d-%02d-%02dT%02d:%02d:%02d.%09d", n[0], n[1], n[2], n[3], n[4], n[5], n[6])
 	}
 	return s
@@ -113,13 +116,14 @@ func addDashes(s string) string {
 	return day
 }
 
-// hourInName has only years from 2000 to 2099, because ten digits that begin with 1 are seconds since 1970.
+// hourInName matches a date and hour as they appear in Redis key names. It accepts only the years 2000 to 2099, because
+// ten digits that begin with 1 are a Unix timestamp.
 var hourInName = regexp.MustCompile(`^(20\d\d)-?(0[1-9]|1[0-2])-?([0-3]\d)[-T _:]?([01]\d|2[0-3])$`)
 
 // NormalizeHour returns an hour such as 2026010215 or 2026-01-02T15 as a timestamp, and other texts unchanged.
 func NormalizeHour(s string) string { return hourInName.ReplaceAllString(s, "${1}-${2}-${3}T${4}:00") }
 
-// FromClock returns a moment as a value of a Timestamp or Date.
+// FromClock converts the current time to a value of t, which must be a Timestamp or Date type.
 func (t Type) FromClock(now time.Time, c *Calendar) any {
 	now = now.UTC()
 	if t.Kind == Timestamp {

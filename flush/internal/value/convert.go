@@ -17,7 +17,9 @@ type Rules struct {
 
 	Calendar *Calendar // Timestamp and Date; may be nil
 
-	IsKey, IsMerged bool // restrict the hints in errors to settings and types that such a column supports
+	// IsKey marks a primary key column, and IsMerged a column with a merge setting. Errors use them to suggest only
+	// the settings and types that the column supports.
+	IsKey, IsMerged bool
 }
 
 // Convert returns the value that the column stores, or why s is not valid. An error starts
@@ -96,6 +98,8 @@ func (t Type) convert(s string, r Rules) (any, error) {
 	return nil, errInvalid(t)
 }
 
+// toText accepts valid UTF-8 without NUL bytes. If replace is set, it substitutes U+FFFD for the offending bytes,
+// unless s is a serialized Java or Python object.
 func toText(s string, replace bool) (any, error) {
 	valid := utf8.ValidString(s)
 	nul := strings.IndexByte(s, 0) >= 0
@@ -110,7 +114,7 @@ func toText(s string, replace bool) (any, error) {
 	return nil, fmt.Errorf("%s has a NUL byte", quote(s))
 }
 
-// toBool ignores the case of ASCII letters only: strings.EqualFold would accept "yeſ".
+// toBool parses a boolean, ignoring case. It folds only ASCII letters, because strings.EqualFold would accept "yeſ".
 func toBool(s string) (any, error) {
 	var small [5]byte
 	if len(s) <= len(small) {

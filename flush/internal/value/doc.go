@@ -7,8 +7,11 @@
 //	v, err := t.Convert("12.5", value.Rules{})   // "12.50"
 //	_, err = t.Convert("12.345", value.Rules{})  // "12.345" has more than 2 digits after the point
 //
-// Only a float64 passes through a float. A missing value never gets here, and becomes NULL. The
-// empty string and the text null are values like any other.
+// A [Type] is a column type as written in the config file, and its [Kind] is that type without parameters. [Rules] hold
+// the column settings that relax a conversion. A [Merge] says how a new value combines with the stored one.
+//
+// Only the type float64 is parsed with floating-point arithmetic, so other numbers keep all their digits. The caller
+// handles missing values. To this package, "" and "null" are ordinary strings.
 //
 // [Type.FromDB] converts the values that the databases' drivers return, so that they can be
 // compared with those of Convert.

@@ -112,8 +112,8 @@ func (t Type) fromUint(n uint64) (any, error) {
 	return nil, errStoredValue(t, n)
 }
 
-// fromFloat accepts a number only if the float has certainly lost none of its digits. That is so
-// for a decimal of up to 15 digits.
+// fromFloat converts a value that the database returned as a float. It accepts an integer or decimal only if it is
+// short enough that the float can't have lost any digits.
 func (t Type) fromFloat(f float64) (any, error) {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return nil, errStoredValue(t, f)
@@ -139,7 +139,8 @@ func (t Type) fromFloat(f float64) (any, error) {
 	return nil, errStoredValue(t, f)
 }
 
-// fromTime reads the date in the time's own zone, because the driver has put it there.
+// fromTime converts a value that the database returned as a time.Time. A Date is not converted to UTC first, because
+// the driver returns it as midnight in the time's own zone.
 func (t Type) fromTime(at time.Time) (any, error) {
 	switch t.Kind {
 	case Timestamp:

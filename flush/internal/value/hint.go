@@ -59,7 +59,8 @@ func (r Rules) orSet(advice, setting string) string {
 	return advice + ", or set " + setting
 }
 
-// offerType returns advice about another type, unless the column's merge would not work with that.
+// offerType returns advice that suggests another column type. For a column with a merge setting, which that type may
+// not support, it returns generic advice instead.
 func (r Rules) offerType(advice string) string {
 	if r.IsMerged && !r.IsKey {
 		return "correct it"
@@ -67,7 +68,7 @@ func (r Rules) offerType(advice string) string {
 	return advice
 }
 
-// hintJSON looks at the place where the text stops being JSON.
+// hintJSON suggests a fix for invalid JSON, based on the text at the position of the syntax error.
 func hintJSON(s string, r Rules) string {
 	var e *json.SyntaxError
 	var v json.RawMessage
@@ -93,7 +94,7 @@ func (t Type) hintNumber(s string, r Rules) string {
 	if err != nil {
 		return hintNotNumber(s, r)
 	}
-	exceedsScale := !r.Round && len(n.digits)-n.point > t.Scale
+	exceedsScale := !r.Round && n.decimalPlaces() > t.Scale
 	switch {
 	case t.Kind == Float64:
 		return r.offerType(hintAny)
@@ -119,7 +120,7 @@ func hintNotNumber(s string, r Rules) string {
 
 func (t Type) hintTimestamp(s string, r Rules) string {
 	if n, err := parseNumber(s, nil); err == nil {
-		if likely := n.likelyUnit(); likely != RFC3339 && likely != t.Unit {
+		if likely := n.likelyUnit(); likely != noUnit && likely != t.Unit {
 			return fmt.Sprintf("it looks like the type timestamp(%s)", likely)
 		}
 		return r.offerType(hintAny)

@@ -12,6 +12,9 @@ import (
 // maxNesting is far below the nesting at which a database's parser gives up or runs out of stack.
 const maxNesting = 500
 
+// escapeLen is the length of a Unicode escape sequence.
+const escapeLen = len(`\u0000`)
+
 func toJSON(s string, syntaxOnly bool) (any, error) {
 	if syntaxOnly && !tooDeep(s) && json.Valid([]byte(s)) {
 		return s, nil
@@ -32,17 +35,17 @@ func toJSON(s string, syntaxOnly bool) (any, error) {
 	return s, nil
 }
 
-// tooDeep counts the brackets outside of strings. The text need not be valid JSON.
+// tooDeep reports whether arrays and objects in s are nested deeper than maxNesting. s need not be valid JSON.
 func tooDeep(s string) bool {
 	depth := 0
-	inside := false
+	inString := false
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
-		case inside && c == '\\':
+		case inString && c == '\\':
 			i++ // skip the escaped byte, which may be a quote
 		case c == '"':
-			inside = !inside
-		case inside:
+			inString = !inString
+		case inString:
 			continue
 		case c == '[' || c == '{':
 			depth++
@@ -56,8 +59,8 @@ func tooDeep(s string) bool {
 	return false
 }
 
-// badEscape returns the kind of the first escape that PostgreSQL rejects, or "". It needs valid
-// JSON, which has backslashes in strings only, and four hexadecimal digits after each \u.
+// badEscape describes the first escape sequence in s that PostgreSQL rejects, or returns "" if there is none. s must be
+// valid JSON, so that every backslash starts a complete escape sequence.
 func badEscape(s string) string {
 	const half = "half of a surrogate pair"
 	for {
@@ -68,31 +71,31 @@ func badEscape(s string) string {
 		s = s[i:]
 		unit, ok := escapedUnit(s)
 		if !ok {
-			s = s[2:]
+			s = s[2:] // a short escape such as \n
 			continue
 		}
-		s = s[6:]
+		s = s[escapeLen:]
 		switch {
 		case unit == 0:
 			return `the escape \u0000`
-		case unit >= 0xDC00 && unit <= 0xDFFF:
+		case unit >= 0xDC00 && unit <= 0xDFFF: // a low surrogate without a high one before it
 			return half
-		case unit >= 0xD800 && unit <= 0xDBFF:
+		case unit >= 0xD800 && unit <= 0xDBFF: // a high surrogate, which a low one must follow
 			low, ok := escapedUnit(s)
 			if !ok || low < 0xDC00 || low > 0xDFFF {
 				return half
 			}
-			s = s[6:]
+			s = s[escapeLen:]
 		}
 	}
 }
 
 // escapedUnit returns the UTF-16 unit of the \u escape that s starts with.
 func escapedUnit(s string) (uint64, bool) {
-	if len(s) < 6 || s[0] != '\\' || s[1] != 'u' {
+	if len(s) < escapeLen || s[0] != '\\' || s[1] != 'u' {
 		return 0, false
 	}
-	unit, err := strconv.ParseUint(s[2:6], 16, 16)
+	unit, err := strconv.ParseUint(s[2:escapeLen], 16, 16)
 	return unit, err == nil
 }
 
@@ -122,7 +125,6 @@ func UnquoteJSON(raw string) string {
 
 // appendEscapedRune decodes the \u escape or the surrogate pair that s starts with.
 func appendEscapedRune(text []byte, s string) (longer []byte, rest string) {
-	const escapeLen = len(`\u0000`)
 	unit, _ := escapedUnit(s)
 	rest = s[escapeLen:]
 	if !utf16.IsSurrogate(rune(unit)) {
@@ -132,24 +134,24 @@ func appendEscapedRune(text []byte, s string) (longer []byte, rest string) {
 	if r := utf16.DecodeRune(rune(unit), rune(low)); r != utf8.RuneError {
 		return utf8.AppendRune(text, r), rest[escapeLen:]
 	}
-	// This is the three-byte pattern of UTF-8, which package utf8 rejects to apply to a surrogate.
+	// Package utf8 won't encode a lone surrogate, so apply the three-byte UTF-8 encoding by hand.
 	return append(text, 0xE0|byte(unit>>12), 0x80|byte(unit>>6)&0x3F, 0x80|byte(unit)&0x3F), rest
 }
 
-// RoundedInJSON returns the first number in a JSON document that is not kept by a parser that stores numbers as
-// 64-bit integers and floats, or "".
+// RoundedInJSON returns the first number in the JSON document s that would lose digits in a database that stores JSON
+// numbers as 64-bit integers or floats. It returns "" if there is none.
 func RoundedInJSON(s string) string {
-	inside := false
+	inString := false
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
-		case inside && c == '\\':
+		case inString && c == '\\':
 			i++
 		case c == '"':
-			inside = !inside
-		case !inside && (c == '-' || '0' <= c && c <= '9'):
+			inString = !inString
+		case !inString && (c == '-' || '0' <= c && c <= '9'):
 			number := s[i : len(s)-len(strings.TrimLeft(s[i:], "+-.0123456789eE"))]
 			if !keepsDigits(number) {
-				if !json.Valid([]byte(s)) { // the server refuses it
+				if !json.Valid([]byte(s)) { // the database rejects invalid JSON, so nothing is rounded
 					return ""
 				}
 				return number
@@ -180,6 +182,7 @@ func keepsDigits(number string) bool {
 	if err != nil {
 		return false
 	}
-	got, _ := parseNumber(strconv.FormatFloat(f, 'e', len(want.digits)-1, 64), nil) // without digits, it is 0
+	// Print the float with as many significant digits as the input has, and see whether they are the same.
+	got, _ := parseNumber(strconv.FormatFloat(f, 'e', len(want.digits)-1, 64), nil)
 	return string(got.digits) == string(want.digits)
 }

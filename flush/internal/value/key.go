@@ -9,22 +9,23 @@ import (
 	"unicode/utf8"
 )
 
-// The longest parts of a key. An InnoDB index holds 3072 bytes, and counts four for each
-// character of a text; with 255 a table can have three such columns in its key. Only MySQL
-// and MariaDB need the length in the column's type, and only they would reject a longer value.
+// The length limits for the value of a primary key column. An InnoDB index holds 3072 bytes and reserves four per
+// character, so a primary key can have three text columns of this length. Only MySQL and MariaDB need the limits, but
+// they are enforced for every database.
 const (
 	MaxKeyChars = 255 // of a Text, in code points
 	MaxKeyBytes = 255 // of a Bytes
 )
 
 // InKey reports whether a column of this kind can be in a primary key. Values of the other
-// kinds have several spellings, are rounded, or can't be in an index.
+// kinds have several formats, are rounded, or can't be in an index.
 func (k Kind) InKey() bool {
 	return k == Text || k == Bytes || k == Int64 || k == Uint64 || k == Date || k == UUID
 }
 
-// Key converts one part of a primary key. It accepts only the canonical format and applies no Rules, because otherwise
-// two Redis keys could map to one row.
+// Key converts s to the value of a primary key column. It applies no Rules, and accepts only the canonical format,
+// which is the one that [Type.Text] produces. For example, it rejects the integer "07", because player:07 and player:7
+// would otherwise map to the same row.
 func (t Type) Key(s string) (any, error) {
 	switch {
 	case t.Kind == Text && utf8.RuneCountInString(s) > MaxKeyChars:
@@ -41,7 +42,8 @@ func (t Type) Key(s string) (any, error) {
 	if err != nil {
 		return nil, t.explainKey(s, err)
 	}
-	if !t.IsCompact && isCanonical(v, s) { // avoids the allocation in Text
+	// This fast path avoids the allocation in t.Text. It can't check a compact date, whose converted value has dashes.
+	if !t.IsCompact && isCanonical(v, s) {
 		return v, nil
 	}
 	if canonical := t.Text(v); canonical != s {
@@ -64,7 +66,7 @@ func (t Type) explainKey(s string, cause error) error {
 	return fmt.Errorf("%w: %s", cause, hintAny)
 }
 
-// isCanonical reports whether Spell would return s for the value. It allocates nothing.
+// isCanonical reports whether formatting v, which was converted from s, gives s again. It doesn't allocate.
 func isCanonical(v any, s string) bool {
 	var buf [20]byte
 	switch v := v.(type) {
@@ -75,14 +77,15 @@ func isCanonical(v any, s string) bool {
 	case string:
 		return v == s
 	}
-	return true // bytes
+	return true // v is a []byte, which is always an exact copy of s
 }
 
-// Compare orders the values of one key column. It also orders values of different columns, so
-// that all transactions that sort by it lock rows in the same order. Texts and bytes are in the
-// order of their bytes, which for UTF-8 is that of the code points. A database may sort in
-// another way, such as a Uint64 that it stores as text. Values that can't be in a key are
-// equal, and come first.
+// Compare orders two primary key values. It also orders values of different Go types, so that all transactions that
+// sort with it lock rows in the same order. Values of types that can't be in a primary key sort first, and equal each
+// other.
+//
+// Strings and byte slices are compared bytewise. The database's own order may differ, for example if it stores a Uint64
+// as text.
 func Compare(a, b any) int {
 	switch x := a.(type) {
 	case int64:

@@ -23,7 +23,8 @@ func MayBeTotal(column string, t Type) bool {
 	return t.Kind.IsNumber() && !strings.HasSuffix(strings.ToLower(column), "_id") && !strings.HasSuffix(column, "Id")
 }
 
-// Compare counts one row. A stored zero shows nothing, because no counter can lower it.
+// Compare records how a row's stored number would change if it were replaced by sent, the value from the given Redis
+// key. It ignores rows whose stored number isn't positive, because overwriting it with a count would not lower it.
 func (l *Lowering) Compare(key string, stored, sent any) {
 	before, err := strconv.ParseFloat(Spell(stored), 64)
 	if err != nil {
@@ -53,7 +54,7 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 	}
 }
 
-// HasCompared reports whether a row had a number above zero.
+// HasCompared reports whether Compare has counted at least one row.
 func (l *Lowering) HasCompared() bool { return l.compared > 0 }
 
 // IsAny reports whether a number would be lowered. l may be nil.
@@ -62,10 +63,12 @@ func (l *Lowering) IsAny() bool { return l != nil && l.lowered > 0 }
 // IsMost reports whether more than half of the numbers would be lowered. l may be nil.
 func (l *Lowering) IsMost() bool { return l != nil && 2*l.lowered > l.compared }
 
-// AreMostEqual reports whether more than half of the new values are the stored numbers, as totals are. l may be nil.
+// AreMostEqual reports whether more than half of the new values equal the stored numbers, which suggests that Redis
+// holds running totals. l may be nil.
 func (l *Lowering) AreMostEqual() bool { return l != nil && 2*l.equal > l.compared }
 
-// CountIfAllAhead returns how many rows were compared if each new value is ahead of its stored number, and otherwise 0. l may be nil.
+// CountIfAllAhead returns the number of compared rows if every one of them would increase, and otherwise 0. l may be
+// nil.
 func (l *Lowering) CountIfAllAhead() int {
 	if l == nil || l.raised < l.compared {
 		return 0
@@ -73,7 +76,7 @@ func (l *Lowering) CountIfAllAhead() int {
 	return l.raised
 }
 
-// String gives the evidence.
+// String describes how many rows would decrease, with a few examples.
 func (l *Lowering) String() string {
 	return fmt.Sprintf("the numbers in Redis would lower the column %q in %d of %d rows that were compared: %s",
 		l.Column, l.lowered, l.compared, strings.Join(l.examples, ", "))

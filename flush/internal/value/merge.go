@@ -9,29 +9,31 @@ import (
 	"time"
 )
 
-// A Merge is a flush.Merge. With the zero value, a new value replaces the old one.
+// A Merge says how a column's new value is combined with its stored value. It is the internal form of flush.Merge. With
+// the zero Merge, the new value replaces the stored one.
 type Merge string
 
-// The other ways to merge.
+// The merges that keep the sum, the largest value and the first value.
 const (
 	Add   Merge = "add"
 	Max   Merge = "max"
 	First Merge = "first"
 )
 
-// Absent is the value of a column that stays as it is. In a new row, the column gets its default.
+// Absent is a placeholder value that means "don't write this column". An existing row keeps its value, and a new row
+// gets the column's default.
 type Absent struct{}
 
 // A mergeRule has everything that the flush knows about a kind of merge.
 type mergeRule struct {
-	accepts func(Kind) bool                           // nil for an unknown merge
-	combine func(t Type, old, later any) (any, error) // for two values that are neither nil nor Absent
-	sql     string                                    // does the same in a database; "" if it stores what it is sent
+	accepts func(Kind) bool                           // reports whether the merge supports a column kind
+	combine func(t Type, old, later any) (any, error) // merges two values in Go; neither is nil or Absent
+	sql     string                                    // the SQL template that merges them; "" if nothing is computed
 
-	accumulates, keepsStored bool // see the methods
+	accumulates, keepsStored bool // see Merge.Accumulates and Merge.KeepsStored
 }
 
-// mergeRules is the one place for a new kind of merge.
+// mergeRules defines every merge. An unknown merge yields the zero mergeRule, whose functions are nil.
 var mergeRules = map[Merge]mergeRule{
 	"": {
 		accepts: func(Kind) bool { return true },
@@ -68,16 +70,17 @@ func (m Merge) Accumulates() bool { return mergeRules[m].accumulates }
 // KeepsStored reports whether a column is written only while it is NULL.
 func (m Merge) KeepsStored() bool { return mergeRules[m].keepsStored }
 
-// SQL returns the expression for the new value of a column, from those for its stored value and the sent one.
+// SQL returns the SQL expression for a column's new value. stored and sent are the expressions for its current value
+// and for the value from Redis. For example, Add.SQL("views", "?") returns "coalesce(views, 0) + ?".
 func (m Merge) SQL(stored, sent string) string {
 	return strings.NewReplacer("{stored}", stored, "{sent}", sent).Replace(cmp.Or(mergeRules[m].sql, "{sent}"))
 }
 
-// CountSent returns how often the result of SQL has the sent value.
+// CountSent returns how many times the value from Redis appears in the expression that [Merge.SQL] returns.
 func (m Merge) CountSent() int { return strings.Count(m.SQL("", "?"), "?") }
 
-// Combine returns what a column has after two values, each of which may be Absent. An old nil counts as
-// nothing. Combine rejects a sum that the type can't hold.
+// Combine returns the value that a column has after old and then later are written to it. Either may be Absent, and a
+// nil old is treated as Absent. It returns an error if a sum overflows the type.
 func (m Merge) Combine(t Type, old, later any) (any, error) {
 	switch {
 	case later == Absent{}:

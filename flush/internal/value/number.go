@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The longest numbers that are read.
+// The limits on the input of parseNumber.
 const (
 	maxNumber   = 1000 // bytes
 	maxExponent = 1000
@@ -17,8 +17,12 @@ const (
 // exactFloatDigits is the number of significant decimal digits that a float64 always preserves.
 const exactFloatDigits = 15
 
-// A number is the value of a decimal number: 0.digits times ten to the power of point. The
-// digits have no zero at either end, and are empty for 0.
+// A number is an exact decimal number, whose absolute value is 0.<digits> * 10^point. digits has no leading or trailing
+// zeros, and is empty for 0:
+//
+//	12.5   digits "125", point 2
+//	1200   digits "12",  point 4
+//	0.005  digits "5",   point -2
 type number struct {
 	negative bool
 	digits   []byte
@@ -53,8 +57,8 @@ func parseNumber(s string, buf []byte) (number, error) {
 	return n, nil
 }
 
-// shifted returns the number without its sign, times ten to the power of places, and without the digits
-// after the point. It reports whether it has cut any, and whether the result fits into 64 bits.
+// shifted returns the integer part of |n| * 10^places. cut reports whether a fraction was discarded, and fits whether
+// the result is within the range of a uint64.
 func (n *number) shifted(places int) (whole uint64, cut, fits bool) {
 	var text [20]byte
 	end := n.point + places
@@ -75,6 +79,9 @@ func (n *number) shifted(places int) (whole uint64, cut, fits bool) {
 	whole, err := strconv.ParseUint(string(text[:end]), 10, 64)
 	return whole, len(n.digits) > end, err == nil
 }
+
+// decimalPlaces returns the number of digits after the decimal point. It is negative for an integer that ends in zeros.
+func (n *number) decimalPlaces() int { return len(n.digits) - n.point }
 
 // trim removes the zeros at both ends.
 func (n *number) trim() {
@@ -117,15 +124,15 @@ func parseExponent(s string) (int, bool) {
 	return exponent, true
 }
 
-// LosesDigits reports whether a text is a decimal number with more than scale digits after its point. Zeros
-// at the end and the noise of a float don't count. As in PostgreSQL, -3 is for whole thousands.
+// LosesDigits reports whether s is a number that would be rounded if it were stored with scale decimal places. Trailing
+// zeros and floating-point noise don't count. As in PostgreSQL, scale can be negative: -3 rounds to thousands.
 func LosesDigits(s string, scale int) bool {
 	var buf [80]byte
 	n, err := parseNumber(s, buf[:0])
 	if err != nil {
 		return false
 	}
-	return len(n.digits) > 0 && len(n.digits)-n.point > scale && !n.endsInNoise(scale)
+	return len(n.digits) > 0 && n.decimalPlaces() > scale && !n.endsInNoise(scale)
 }
 
 // endsInNoise reports whether the digits beyond scale are the error of a computation with floats, as in
@@ -133,19 +140,23 @@ func LosesDigits(s string, scale int) bool {
 // only nines from the scale until about where the precision of a float ends.
 func (n *number) endsInNoise(scale int) bool {
 	const exact = exactFloatDigits
-	const printed = 17 // digits of a printed float64; INCRBYFLOAT prints this many after the point
-	kept := n.point + scale
-	if len(n.digits) < exact || min(len(n.digits), len(n.digits)-n.point) > printed || kept > exact {
+	const printed = 17      // digits of a printed float64; INCRBYFLOAT prints this many after the point
+	kept := n.point + scale // the number of significant digits within the scale
+	looksLikeFloat := len(n.digits) >= exact && min(len(n.digits), n.decimalPlaces()) <= printed
+	if !looksLikeFloat || kept > exact {
 		return false
 	}
-	run := -kept // of zeros before the first digit
-	if kept >= 0 {
+	// run counts the consecutive zeros or nines that follow the last decimal place of the scale.
+	var run int
+	if kept < 0 {
+		run = -kept // the zeros before the first significant digit
+	} else {
 		rest := n.digits[kept:]
 		run = len(rest) - min(len(bytes.TrimLeft(rest, "0")), len(bytes.TrimLeft(rest, "9")))
 	}
-	clean := max(n.point, 0) + scale + run
+	runEnd := max(n.point, 0) + scale + run // the number of digits up to the end of the run
 	// Sums and differences have larger errors, so a long run may end earlier.
-	return (run >= 2 && clean > exact) || (run >= 4 && clean == exact) || (run >= 6 && clean >= exact-3)
+	return (run >= 2 && runEnd > exact) || (run >= 4 && runEnd == exact) || (run >= 6 && runEnd >= exact-3)
 }
 
 func toInt64(s string) (any, error) {
@@ -189,7 +200,7 @@ type rounding int
 
 const (
 	roundNothing rounding = iota
-	roundNoise
+	roundNoise            // only floating-point noise; see endsInNoise
 	roundAll
 )
 
@@ -202,7 +213,7 @@ func (t Type) toDecimal(s string, round rounding) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(n.digits)-n.point > t.Scale {
+	if n.decimalPlaces() > t.Scale {
 		if round == roundNothing || (round == roundNoise && !n.endsInNoise(t.Scale)) {
 			return nil, fmt.Errorf("%s has more than %s after the point", quote(s), digitCount(t.Scale))
 		}
@@ -254,8 +265,8 @@ func (n *number) round(scale int) {
 	n.trim()
 }
 
-// append writes the number with scale digits after the point. The number has no more digits
-// than that, and before the point no more than a type can have.
+// append appends n to b, formatted with exactly scale decimal places. The caller must already have rounded n and
+// checked its range.
 func (n *number) append(b []byte, scale int) []byte {
 	if n.negative {
 		b = append(b, '-')

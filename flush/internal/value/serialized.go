@@ -42,7 +42,7 @@ func RefuseAsText(s string) error {
 
 func isJava(s string) bool { return strings.HasPrefix(s, "\xac\xed\x00\x05") }
 
-// textPickle fits the beginning of pickle's protocols 0 and 1, which have no header: a dict, a list, an object, or
+// textPickle matches the beginning of pickle's protocols 0 and 1, which have no header: a dict, a list, an object, or
 // a whole text or number.
 var textPickle = regexp.MustCompile(`^(\([dl]p\d+\n|[}\]]q[\x00\x01]|c[\w.]+\n\w+\n[pq]|[SV].*\np\d+\n\.$|[ILF]-?[\d.]+L?\n\.$)`)
 
@@ -54,8 +54,8 @@ func isPickle(s string) bool {
 	return hasProtocolHeader || textPickle.MatchString(s)
 }
 
-// isMarshal looks for the version 4.8 and the letter of a type. The cache of Rails 7.0 puts a NUL before them, and that
-// of 7.1 has a header of 15 bytes of its own.
+// isMarshal reports whether s was written by Ruby's Marshal, whose output starts with the version bytes 4 and 8 and a
+// type character. The Rails 7.0 cache puts a NUL before them, and the Rails 7.1 cache uses its own 15-byte header.
 func isMarshal(s string) bool {
 	const types, railsHeader = `0TFi:"I[{}flocmMSuUeC/d`, 15
 	if strings.HasPrefix(s, "\x00\x11") {
@@ -74,7 +74,12 @@ var (
 // maxPHPDepth is the depth at which PHP itself stops reading.
 const maxPHPDepth = 4096
 
-// isSerializedByPHP reports whether a text is exactly one value, with all lengths and counts right.
+// isSerializedByPHP reports whether s is exactly one well-formed value in the format of PHP's serialize:
+//
+//	i:42;                          a scalar
+//	s:3:"Ann";                     a string, with its length in bytes
+//	a:1:{i:0;s:3:"Ann";}           an array, with its number of members
+//	O:4:"User":1:{s:2:"id";i:7;}   an object, with its class name and number of members
 func isSerializedByPHP(s string) bool {
 	if len(s) < 2 || (s[1] != ':' && s != "N;") {
 		return false
@@ -83,28 +88,34 @@ func isSerializedByPHP(s string) bool {
 	return ok && rest == "" && s[0] != 'r' && s[0] != 'R' // a reference needs a value before it
 }
 
+// skipPHPValue returns what follows the serialized value at the start of s. ok is false if the value is malformed.
 func skipPHPValue(s string, depth int) (rest string, ok bool) {
 	if scalar := phpScalar.FindString(s); scalar != "" {
 		return s[len(scalar):], true
 	}
 	if strings.HasPrefix(s, "a") {
-		return skipPHPBody(s[1:], false, depth)
+		const isOpaque = false
+		return skipPHPBody(s[1:], isOpaque, depth)
 	}
 	head := phpSized.FindStringSubmatch(s)
 	if head == nil {
 		return "", false
 	}
-	rest, ok = skipPHPBytes(s[len(head[0]):], head[2], `"`)
+	tag := head[1]
+	length := head[2]
+	rest, ok = skipPHPBytes(s[len(head[0]):], length, `"`)
 	switch {
 	case !ok:
 		return "", false
-	case head[1] == "s", head[1] == "E":
+	case tag == "s", tag == "E": // a string or an enum case has no body
 		return strings.CutPrefix(rest, ";")
 	}
-	return skipPHPBody(rest, head[1] == "C", depth)
+	isOpaque := tag == "C"
+	return skipPHPBody(rest, isOpaque, depth)
 }
 
-// skipPHPBody skips the members of an array or object, or the bytes of an object that serializes itself.
+// skipPHPBody skips the ":<count>:{...}" of an array or object. If isOpaque is set, the object has a custom format, and
+// the count is in bytes instead of members.
 func skipPHPBody(s string, isOpaque bool, depth int) (rest string, ok bool) {
 	head := phpBody.FindStringSubmatch(s)
 	if head == nil || depth > maxPHPDepth {
@@ -127,6 +138,7 @@ func skipPHPBody(s string, isOpaque bool, depth int) (rest string, ok bool) {
 	return strings.CutPrefix(rest, "}")
 }
 
+// skipPHPBytes skips count bytes, and then the terminator end. count is a decimal number.
 func skipPHPBytes(s, count, end string) (rest string, ok bool) {
 	n, err := strconv.Atoi(count)
 	if err != nil {

@@ -48,22 +48,22 @@ func Show(v any) string {
 	return quoteCut(fmt.Sprint(v), maxShownBytes)
 }
 
-// quote returns a value as an error shows it.
+// quote quotes and truncates s for an error message.
 func quote(s string) string { return quoteCut(s, maxQuotedBytes) }
 
-// quoteCut quotes a text and cuts it after most bytes, if possible between two characters.
-func quoteCut(s string, most int) string {
-	if len(s) <= most {
+// quoteCut quotes s, truncated to limit bytes. It cuts at a character boundary if possible.
+func quoteCut(s string, limit int) string {
+	if len(s) <= limit {
 		return strconv.Quote(s)
 	}
-	end := most
-	for end > most-utf8.UTFMax && !utf8.RuneStart(s[end]) {
+	end := limit
+	for end > limit-utf8.UTFMax && !utf8.RuneStart(s[end]) {
 		end--
 	}
 	return strconv.Quote(s[:end]) + "..."
 }
 
-// quoteBytes escapes everything but printable ASCII, because bytes are no text.
+// quoteBytes quotes and truncates binary data, escaping everything except printable ASCII.
 func quoteBytes(b []byte) string {
 	shown := b[:min(len(b), maxShownBytes)]
 	out := []byte{'"'}

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Text is the inverse of Convert. It returns "" for NULL, and for a value that Convert never returns.
+// Text formats v as it would be stored in Redis, which makes it the inverse of Convert. It returns "" for NULL, and for
+// a value that Convert never returns.
 func (t Type) Text(v any) string {
 	switch v := v.(type) {
 	case string:
@@ -28,14 +29,16 @@ func (t Type) Text(v any) string {
 		if t.Unit == RFC3339 {
 			return v.UTC().Format(time.RFC3339Nano)
 		}
-		units := big.NewRat(v.UnixMicro(), 1e6)
-		units.Mul(units, big.NewRat(int64(math.Pow10(t.Unit.fractionDigits())), 1))
+		seconds := big.NewRat(v.UnixMicro(), 1e6)
+		unitsPerSecond := big.NewRat(int64(math.Pow10(t.Unit.fractionDigits())), 1)
+		units := seconds.Mul(seconds, unitsPerSecond)
 		return strings.TrimSuffix(strings.TrimRight(units.FloatString(6), "0"), ".")
 	}
 	return Spell(v)
 }
 
-// Spell returns a text or number as it is written in a key: the text that Key has read.
+// Spell formats a string, byte slice or number as plain text, as it would appear in a Redis key. Unlike [Show], it
+// neither quotes nor truncates. It returns "" for values of other types.
 func Spell(v any) string {
 	switch v := v.(type) {
 	case string:

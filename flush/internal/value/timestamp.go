@@ -14,6 +14,9 @@ const (
 	lastSecond  = 253402300799 // 9999-12-31T23:59:59Z
 )
 
+// noUnit is the result of guessing the unit of a Unix timestamp when no unit is plausible.
+const noUnit = RFC3339
+
 func (t Type) toTimestamp(s string, c *Calendar) (any, error) {
 	switch t.Unit {
 	case RFC3339:
@@ -30,8 +33,9 @@ func (t Type) toTimestamp(s string, c *Calendar) (any, error) {
 	return nil, errInvalid(t)
 }
 
-// parseUnix reads a number of units since 1970. It accepts every whole number. It rejects a
-// fraction that probably counts in a larger unit: seconds as milliseconds would be a time in 1970.
+// parseUnix parses a Unix timestamp in the unit of t. what names that unit in errors. Integers are taken as they are. A
+// number with a fraction or exponent is rejected if its size suggests a larger unit: for example, 1700000000.5 is in
+// seconds, and would be a time in 1970 if read as milliseconds.
 func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return fromUnix(s, n, perSecond)
@@ -41,7 +45,7 @@ func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a number of %s", quote(s), what)
 	}
-	if likely := n.likelyUnit(); likely != RFC3339 && likely < t.Unit {
+	if likely := n.likelyUnit(); likely != noUnit && likely < t.Unit {
 		return nil, fmt.Errorf("%s would be about 1970 as a number of %s", quote(s), what)
 	}
 	micros, cut, fits := n.shifted(Micros.fractionDigits() - t.Unit.fractionDigits())
@@ -52,7 +56,7 @@ func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 	if n.negative {
 		at = -at
 		if cut {
-			at--
+			at-- // round toward the past
 		}
 	}
 	return fromUnix(s, at, 1e6)
@@ -62,13 +66,13 @@ func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 func (u Unit) fractionDigits() int { return 3 * int(u-Seconds) }
 
 // likelyUnit returns the unit in which a Unix timestamp is a time after February 1973 and before
-// the year 5139, or RFC3339 if there is none.
+// the year 5139, or noUnit if there is none.
 func (n *number) likelyUnit() Unit {
 	const minDigits, maxDigits = 9, 20 // 1973 in seconds, and 5138 in nanoseconds
 	if n.point < minDigits || n.point > maxDigits {
-		return RFC3339
+		return noUnit
 	}
-	return Seconds + Unit(n.point-minDigits)/3
+	return Seconds + Unit(n.point-minDigits)/3 // each smaller unit adds three digits
 }
 
 // MeantUnit guesses the application's real unit for a timestamp that was parsed as a time near 1970. It returns the unit
@@ -107,6 +111,7 @@ func newTimestamp(s string, seconds, nanos int64) (any, error) {
 // parseRFC3339 reads RFC 3339, and similar texts that programs write. Without a zone, the time is in that of the
 // calendar. It does not use the time package, whose RFC 3339 also accepts "1:02:03".
 func parseRFC3339(s string, c *Calendar) (any, error) {
+	// The first 16 bytes have the fixed layout 2006-01-02T15:04.
 	if len(s) < 16 || (s[10] != 'T' && s[10] != 't' && s[10] != ' ') || s[13] != ':' {
 		return nil, errTimestamp(s)
 	}
@@ -129,7 +134,8 @@ func errTimestamp(s string) error {
 	return fmt.Errorf("%s is not a timestamp such as 2006-01-02T15:04:05Z", quote(s))
 }
 
-// readSecond reads a colon, a second and an optional fraction, or nothing: Java leaves out a second 0.
+// readSecond parses the seconds at the start of s, such as ":05" or ":05.123". They are optional, because Java omits
+// them when they are zero.
 func readSecond(s string) (second int, nanos int64, rest string, ok bool) {
 	if s == "" || s[0] != ':' {
 		return 0, 0, s, true
@@ -193,8 +199,8 @@ func parseOffset(s string) (int64, bool) {
 	return offset, okHour && okMinute && (s[0] == '+' || s[0] == '-')
 }
 
-// toDate also accepts a day with the midnight that begins it. Programs write that for a date that they
-// hold as a time. A month such as 2006-01 means its first day. The error shows the example.
+// toDate parses a date such as 2006-01-02. It also accepts "2006-01-02 00:00:00", which programs write when they hold a
+// date as a time, and a month such as 2006-01, which means its first day. example is the format to show in the error.
 func toDate(s, example string) (any, error) {
 	day := s
 	if len(s) == len("2006-01-02 00:00:00") && (s[10:] == " 00:00:00" || s[10:] == "T00:00:00") {
@@ -230,10 +236,11 @@ func daysIn(year, month int) int {
 	return time.Date(year, time.Month(month)+1, 0, 0, 0, 0, 0, time.UTC).Day()
 }
 
-func twoDigits(s string, most int) (int, bool) {
+// twoDigits parses the first two bytes of s as a number, and reports whether they are digits and within the limit.
+func twoDigits(s string, limit int) (int, bool) {
 	if s[0] < '0' || s[0] > '9' || s[1] < '0' || s[1] > '9' {
 		return 0, false
 	}
 	n := int(s[0]-'0')*10 + int(s[1]-'0')
-	return n, n <= most
+	return n, n <= limit
 }

@@ -41,10 +41,10 @@ const (
 // its methods return errors.
 type Type struct {
 	Kind      Kind
-	Precision int  // of a Decimal: how many digits in all
-	Scale     int  // of a Decimal: how many of them after the point
-	Unit      Unit // of a Timestamp
-	IsCompact bool // of a Date: Redis has it as 20060102
+	Precision int  // for a Decimal, the total number of digits
+	Scale     int  // for a Decimal, the number of digits after the point
+	Unit      Unit // for a Timestamp, its format in Redis
+	IsCompact bool // for a Date, whether Redis stores it without dashes, as 20060102
 }
 
 const compactDate = "date(yyyymmdd)"
@@ -108,8 +108,9 @@ func (t Type) decimalFits() bool {
 		t.Scale >= 0 && t.Scale <= min(t.Precision, MaxScale)
 }
 
-// Check returns an error if Parse never returns this type, or nil.
+// Check returns an error unless t is a type that Parse can return.
 func (t Type) Check() error {
+	// Copy only the parameters that apply to the kind. If the copy differs from t, then t sets one that doesn't apply.
 	plain := Type{Kind: t.Kind, IsCompact: t.IsCompact && t.Kind == Date}
 	switch {
 	case t.Kind == Decimal && t.decimalFits():
