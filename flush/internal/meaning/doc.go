@@ -9,4 +9,13 @@
 //
 // The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason pauses the
 // mapping again. In the first two cases the message itself is hashed, so rewording it invalidates stored acceptances.
+//
+// The package uses these terms:
+//
+//   - The record lists the meanings that this job has run with. The registry lists the current meanings of all jobs.
+//   - A field's fallback is the value that its column gets when an entry lacks the field, such as NULL. The field is
+//     called erasing if a wrong field name would therefore erase a stored value or lose a consumed one.
+//   - An edit is the difference between a mapping's current and recorded erasing fields. Until Redis has entries that
+//     show whether the new fields exist, the edit is an open question.
+//   - An objection is a reason for a pause that comes from inspecting the data.
 package meaning

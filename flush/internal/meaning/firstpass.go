@@ -32,17 +32,18 @@ type Sampler interface {
 	IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool
 }
 
-// A Sample has some entries of a mapping, and some rows of its table.
+// A Sample holds some of a mapping's entries and some rows of its table. Each inner slice has one value per column.
 type Sample struct {
-	Entries  [][]any
-	Stored   [][]any  // the row of each entry, or nil
+	Entries  [][]any  // entries from Redis, converted to rows
+	Stored   [][]any  // Stored[i] is the table's current row for Entries[i], or nil if it has none
 	Rows     [][]any  // the table's first rows
 	Defaults []string // the columns that have a default
 }
 
-// An objection is a reason to pause a mapping. An operator accepts its id, which leaves out numbers that may change.
+// An objection is a reason to pause a mapping. The zero value means that there is no objection.
 type objection struct {
-	id, reason   string
+	id           string    // identifies what an operator accepts; unlike reason, it has no counts that may change
+	reason       string    // the message for the operator
 	inconclusive bool      // the rows could not be read
 	validUntil   time.Time // a slow check isn't repeated before this time
 }
@@ -74,8 +75,8 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 	}
 }
 
-// findEdit compares a mapping with the record. A take mapping that isn't recorded may be new, may come from another job,
-// or may have lost its record when Redis lost data.
+// findEdit determines which erasing fields a mapping has gained and lost since it was recorded. A take mapping that
+// isn't recorded may be new, may come from another job, or may have lost its record when Redis lost data.
 func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *Meaning) edit {
 	recorded := newEdit(r, rec.findErasing(now, rv.job.Routes))
 	inherited, isInherited := rv.registry.findErasing(now)
@@ -92,6 +93,7 @@ func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *
 	return newEdit(r, []string{}) // a new mapping: all its fields are added
 }
 
+// join combines two objections, either of which may be the zero value.
 func (o objection) join(other objection) objection {
 	if o.reason == "" || other.reason == "" {
 		return cmp.Or(o, other)
@@ -99,11 +101,11 @@ func (o objection) join(other objection) objection {
 	return objection{id: o.id + other.id, reason: o.reason + "; also, " + other.reason, inconclusive: o.inconclusive && other.inconclusive}
 }
 
-// An edit has the new fields of a mapping, whose absence would erase or lose a value.
+// An edit describes how a mapping's erasing fields have changed. The zero value means that there is nothing to check.
 type edit struct {
-	former  []string // the fields that could do so before; nil if they are unknown
-	added   []rows.Fallback
-	removed []string // those of former that the mapping no longer reads
+	former  []string        // the erasing fields before the edit; empty for a new mapping, and nil if unknown
+	added   []rows.Fallback // the erasing fields that are new
+	removed []string        // the former fields that the mapping has stopped reading
 }
 
 func newEdit(r *route.Route, former []string) edit {
@@ -114,8 +116,9 @@ func newEdit(r *route.Route, former []string) edit {
 	return edit{former: former, added: added, removed: without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))}
 }
 
-// checkEdit objects if an edit would erase a column's values or omit them from new rows. For a take mapping, it keeps the
-// fields that can't be verified yet in openEdits.
+// checkEdit objects if an edit would erase a column's values or omit them from new rows. For a take mapping, it keeps
+// the fields that can't be verified yet in openEdits. If searches is set, it searches Redis for entries instead of
+// relying only on those that the consumer has found.
 func (rv *Reviewer) checkEdit(ctx context.Context, r *route.Route, e edit, searches bool) objection {
 	delete(rv.openEdits, r)
 	if len(e.added) == 0 || rv.tables.Samples == nil {
@@ -144,7 +147,7 @@ func (rv *Reviewer) checkEdit(ctx context.Context, r *route.Route, e edit, searc
 	return rv.checkStoredRows(ctx, r, e)
 }
 
-// keepOpen updates a meaning so that the next review finds the same unverified fields.
+// keepOpen sets m.FormerErasing so that the next review sees the unverified fields in e.added as new again.
 func (e edit) keepOpen(m *Meaning) {
 	answered := slices.DeleteFunc(slices.Clone(m.Erasing), func(field string) bool {
 		return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return f.Field == field })
@@ -152,7 +155,8 @@ func (e edit) keepOpen(m *Meaning) {
 	m.FormerErasing = append(answered, e.removed...)
 }
 
-// objectToUnread objects to an edit that can't be checked, if it has replaced a field.
+// objectToUnread returns the objection for an edit whose data could not be read. An edit that only adds fields gets
+// none.
 func (e edit) objectToUnread(r *route.Route, err error) objection {
 	if len(e.removed) == 0 {
 		return objection{}
@@ -161,7 +165,7 @@ func (e edit) objectToUnread(r *route.Route, err error) objection {
 		"could not check whether the new field %s would erase values in table %s (will retry): %s", e.added[0].Field, r.Table.Name, err)}
 }
 
-// adviseField says how a column gets its values back.
+// adviseField returns advice on how to point the column at the right field.
 func (e edit) adviseField() string {
 	if len(e.removed) == 1 {
 		return "if the column was renamed, set field: " + e.removed[0]
@@ -230,7 +234,8 @@ func (s *Sample) wouldErase(f rows.Fallback, hasDefault, isReplacement bool) boo
 	return erases && !hasField
 }
 
-// checkDeletes objects if the first pass would delete more than half of the mapping's rows.
+// checkDeletes objects if the first pass would delete more than half of the mapping's rows. owned is the mapping's
+// Meaning.OwnsEntries, which ties an operator's acceptance to the current table and primary key.
 func (rv *Reviewer) checkDeletes(ctx context.Context, r *route.Route, owned string) objection {
 	deleted, stored, err := batch.CountDeletes(ctx, rv.job, rv.tables.Rows, r)
 	if err != nil {

@@ -15,20 +15,22 @@ import (
 
 // A Meaning describes how a mapping interprets its Redis keys. Redis stores it as JSON. Its methods do no I/O.
 type Meaning struct {
-	Mapping string   `json:"mapping,omitempty"` // its most recent name; "" once it is removed from the config
+	Mapping string   `json:"mapping,omitempty"` // the mapping's most recent name; "" once it is removed from the config
 	Table   string   `json:"table,omitempty"`
-	Keys    string   `json:"keys"`
-	Names   string   `json:"names,omitempty"`  // the pattern of each
-	Type    string   `json:"type,omitempty"`   // of the keys; "" if it is unknown
-	Fields  []string `json:"fields,omitempty"` // of a hash that is read whole, apart from those that find the row
+	Keys    string   `json:"keys"`             // the pattern for Redis keys
+	Names   string   `json:"names,omitempty"`  // the pattern for field or member names, from the each setting
+	Type    string   `json:"type,omitempty"`   // the Redis type of the keys; "" if it is unknown
+	Fields  []string `json:"fields,omitempty"` // if a hash maps to one row, its mapped fields outside the primary key
 
-	NameTypes []string `json:"name_types,omitempty"` // of the parts of Names, or of the whole name; "" for any
-	AlsoTaken []string `json:"also_taken,omitempty"` // the fields that take removes beside Fields, as that of a column with default: now
+	NameTypes []string `json:"name_types,omitempty"` // the column type of each part of Names, or of the whole name; "" means any
+	AlsoTaken []string `json:"also_taken,omitempty"` // other fields that take removes, such as that of a "default: now" column
 	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases or loses a value
 
-	FormerErasing []string `json:"former_erasing,omitzero"` // Erasing before an edit, while no entry has shown that the edit is right
+	// FormerErasing holds the erasing fields from before an edit, until entries in Redis have verified that edit.
+	FormerErasing []string `json:"former_erasing,omitzero"`
 
-	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
+	// OpensFields is set once a column has been read from JSON inside a hash field. Until then, a column that reads
+	// "views.today" is assumed to mean a field with that exact name, and not to consume the field "views".
 	OpensFields bool `json:"opens_fields,omitempty"`
 
 	OnlyUpdates bool          `json:"only_updates,omitempty"` // the mapping inserts no rows
@@ -36,20 +38,21 @@ type Meaning struct {
 
 	IgnoresOrder bool `json:"ignores_order,omitempty"` // see route.Route; for readers without the config file
 
-	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
+	Changed string `json:"changed,omitempty"` // the Redis set in which the application lists its changed keys
 
 	IsTaken  bool     `json:"take,omitempty"`
-	Added    []string `json:"added,omitempty"`    // the origins of the values that are increments
-	Replaced []string `json:"replaced,omitempty"` // those of the other values that a mapping with a table takes
-	OwnsRows bool     `json:"deletes,omitempty"`
-	SQL      string   `json:"sql,omitempty"` // for taken values that statements of the user write: sqlAdds or sqlOther
+	Added    []string `json:"added,omitempty"`    // with take, the sources of the "merge: add" columns, such as "field views"
+	Replaced []string `json:"replaced,omitempty"` // with take, the sources of the other columns
+	OwnsRows bool     `json:"deletes,omitempty"`  // rows are deleted when their Redis key is deleted
+	SQL      string   `json:"sql,omitempty"`      // for a take mapping with custom SQL, sqlAdds or sqlOther
 
 	OwnsEntries string `json:"deletes_entries,omitempty"` // the table and key of the rows that are deleted with their entries
 
-	Accepts []string `json:"accepts,omitempty"` // the other jobs whose meanings an operator has overruled
+	Accepts []string `json:"accepts,omitempty"` // the other jobs with which an operator has accepted a conflict
 }
 
-// Lockkeeper can't know what a statement does with a value. One without a plus sign is unlikely to add it.
+// The values of Meaning.SQL. Lockkeeper can't know what custom SQL does with a value, so it assumes that the SQL adds
+// deltas if it contains a plus sign.
 const (
 	sqlAdds  = "adds"
 	sqlOther = "other"
@@ -84,7 +87,9 @@ func Of(r *route.Route) Meaning {
 		fields, keyFieldCount := r.Mapper.TakenFields()
 		valueFields := fields[keyFieldCount:]
 		m.Fields = valueFields
-		if slices.ContainsFunc(m.Fields, isRead) { // two jobs may both have a clock, and stats.a and stats.b may be unrelated
+		// Leave out the fields that no column reads directly. Two jobs may both have a generated timestamp column, or
+		// read stats.a and stats.b, without sharing any data.
+		if slices.ContainsFunc(m.Fields, isRead) {
 			m.Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(field string) bool { return !isRead(field) })
 		}
 		if r.Take {
@@ -136,7 +141,8 @@ func (m *Meaning) hasSamePatterns(other *Meaning) bool {
 
 func areEquivalent(a, b *rows.Pattern) bool { return a.Covers(b) && b.Covers(a) }
 
-// findSharedKey returns a key whose data both meanings are about, or "".
+// findSharedKey returns an example of a Redis key from which both mappings would read the same data, or "" if it finds
+// none.
 func (m *Meaning) findSharedKey(other *Meaning) string {
 	typesDiffer := m.Type != other.Type && m.Type != "" && other.Type != ""
 	if typesDiffer {
@@ -148,7 +154,8 @@ func (m *Meaning) findSharedKey(other *Meaning) string {
 	return findSharedName(m.parseKeys(), other.parseKeys())
 }
 
-// withoutUnopened returns the meaning without the fields that take would remove only if they had JSON inside.
+// withoutUnopened returns a copy of m whose AlsoTaken omits the fields that take would remove only if they contained
+// JSON, such as "views" for a column that reads "views.today". They stay if the mapping has already found such JSON.
 func (m *Meaning) withoutUnopened() *Meaning {
 	narrow := *m
 	narrow.AlsoTaken = slices.DeleteFunc(slices.Clone(m.AlsoTaken), func(carrier string) bool {
@@ -157,7 +164,8 @@ func (m *Meaning) withoutUnopened() *Meaning {
 	return &narrow
 }
 
-// readsNameOf reports whether the mapping reads a field or member of another one, or a sample of that one's pattern.
+// readsNameOf reports whether m reads any hash field or member that other reads. If other has no fixed list of fields,
+// an example name is generated from its pattern.
 func (m *Meaning) readsNameOf(other *Meaning) bool {
 	names := slices.Concat(other.Fields, other.AlsoTaken)
 	if names == nil {
@@ -166,6 +174,7 @@ func (m *Meaning) readsNameOf(other *Meaning) bool {
 	return slices.ContainsFunc(names, m.readsName)
 }
 
+// readsName reports whether the mapping reads the hash field or member with the given name.
 func (m *Meaning) readsName(name string) bool {
 	if m.Fields != nil {
 		return slices.Contains(m.Fields, name)
@@ -189,14 +198,16 @@ func (m *Meaning) readsName(name string) bool {
 	return true
 }
 
-// samplePart stands for any part of a name.
+// samplePart is the value that sampleOf substitutes for every part of a pattern. It counts as valid for any column
+// type.
 const samplePart = "1"
 
+// sampleOf returns an example of a name that matches p, such as "player:1" for "player:{id}".
 func sampleOf(p *rows.Pattern) string {
 	return p.Key(slices.Repeat([]string{samplePart}, len(p.Parts)))
 }
 
-// anyName is the pattern of a mapping that has none for its names.
+// anyName matches every field or member name. It is the default for a mapping without a name pattern.
 var anyName, _ = rows.ParsePattern("{name*}")
 
 func (m *Meaning) parseKeys() *rows.Pattern { return parseStoredPattern(m.Keys) }
@@ -208,21 +219,25 @@ func parseStoredPattern(text string) *rows.Pattern {
 }
 
 func (m *Meaning) parseNames() *rows.Pattern {
-	p, _ := rows.ParseItemPattern(m.Names, false)
+	const isValue = false
+	p, _ := rows.ParseItemPattern(m.Names, isValue)
 	return cmp.Or(p, anyName)
 }
 
-// findSharedName tries a sample of each pattern on the other one.
+// findSharedName returns a name that matches both patterns, or "" if it finds none. It tries only one example of each.
 func findSharedName(a, b *rows.Pattern) string {
-	for _, pair := range [][2]*rows.Pattern{{a, b}, {b, a}} {
-		sample := sampleOf(pair[0])
-		if _, matches := pair[1].Match(sample); matches {
-			return sample
-		}
+	sample := sampleOf(a)
+	if _, matches := b.Match(sample); matches {
+		return sample
+	}
+	sample = sampleOf(b)
+	if _, matches := a.Match(sample); matches {
+		return sample
 	}
 	return ""
 }
 
+// findShared returns the first element of a that is also in b, or "" if there is none.
 func findShared(a, b []string) string {
 	for _, text := range a {
 		if slices.Contains(b, text) {
@@ -232,7 +247,7 @@ func findShared(a, b []string) string {
 	return ""
 }
 
-// without returns the texts of a that b lacks.
+// without returns the elements of a that are not in b.
 func without(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(text string) bool { return slices.Contains(b, text) })
 }
@@ -242,31 +257,37 @@ func without(a, b []string) []string {
 func (m *Meaning) describeChange(before *Meaning) string {
 	nowTotal := findShared(without(before.Added, m.Added), m.Replaced)
 	nowAdded := findShared(without(m.Added, before.Added), before.Replaced)
+	startsTaking := !before.IsTaken && m.IsTaken
+	onlyReplaces := m.Added == nil && m.Replaced != nil
+	hadDeltas := before.Added != nil || before.SQL == sqlAdds
 	switch {
 	case before.IsTaken && !m.IsTaken:
 		return fmt.Sprintf("the job took the keys %s before, so they have only what came since, which would replace the totals; put take: true back", m.Keys)
-	case !before.IsTaken && m.IsTaken && (m.Added != nil || m.Replaced == nil):
+	case startsTaking && !onlyReplaces:
 		return fmt.Sprintf("the keys %s held totals, which their rows have already, so take would count them twice; "+
 			"undo the edit, or first remove from the keys or from the rows what both have", m.Keys)
-	case !before.IsTaken && m.IsTaken:
+	case startsTaking:
 		return fmt.Sprintf("the keys %s stayed in Redis before, and take would remove them from the application; remove take: true", m.Keys)
 	case nowTotal != "":
 		return fmt.Sprintf("%s of the keys %s held increments, which would now replace the totals; put merge: add back", nowTotal, m.Keys)
 	case nowAdded != "":
 		return fmt.Sprintf("%s of the keys %s held totals, which merge: add would add to those in the rows; remove it", nowAdded, m.Keys)
-	case (before.Added != nil || before.SQL == sqlAdds) && m.SQL == sqlOther:
+	case hadDeltas && m.SQL == sqlOther:
 		return fmt.Sprintf("the keys %s held increments, and the new sql does not seem to add them, so they may replace the totals; check the statement", m.Keys)
-	case before.SQL == sqlAdds && m.Added == nil && m.Replaced != nil:
+	case before.SQL == sqlAdds && onlyReplaces:
 		return fmt.Sprintf("sql seemed to add the values of the keys %s, which would now replace the totals; set merge: add", m.Keys)
-	case before.OwnsRows && !m.OwnsRows && m.OwnsEntries == "":
+	case before.OwnsRows && !m.deletesRows():
 		return fmt.Sprintf("the rows of the keys %s were deleted with them, and would now stay; "+
 			"undo the edit, or give other mappings of the table write: update", m.Keys)
-	case !before.OwnsRows && before.OwnsEntries == "" && m.OwnsRows:
+	case !before.deletesRows() && m.OwnsRows:
 		return fmt.Sprintf("the rows of the keys %s stayed before, and would now be deleted with them, with all their columns; "+
 			"undo the edit, or set write: update", m.Keys)
 	}
 	return ""
 }
+
+// deletesRows reports whether the mapping deletes a row when its Redis key or its entry is gone.
+func (m *Meaning) deletesRows() bool { return m.OwnsRows || m.OwnsEntries != "" }
 
 // describeConflict explains why m conflicts with another job's meaning for the same keys, or returns "". The text is hashed
 // into Pause.Change, so it must not change.
@@ -285,10 +306,11 @@ func (m *Meaning) describeConflict(job string, other *Meaning) string {
 	return ""
 }
 
-// agreesWith reports whether a job with this meaning could take over from one with another.
+// agreesWith reports whether it is safe to replace other with m.
 func (m *Meaning) agreesWith(other *Meaning) bool { return m.describeChange(other) == "" }
 
-// copiesAllOf reports whether a mapping without take writes all that another one has written.
+// copiesAllOf reports whether m is a mapping without take that copies at least the same data as other, to the same
+// table.
 func (m *Meaning) copiesAllOf(other *Meaning) bool {
 	if m.IsTaken || !m.agreesWith(other) {
 		return false
@@ -299,7 +321,8 @@ func (m *Meaning) copiesAllOf(other *Meaning) bool {
 	return sameSource && sameTable && len(omitted) == 0
 }
 
-// erasingBefore returns the fields with which those of a later meaning have to be compared.
+// erasingBefore returns the erasing fields of the recorded meaning m, as the baseline for finding the new fields of
+// now. If an earlier edit is still unverified, the baseline is the fields from before that edit.
 func (m *Meaning) erasingBefore(now *Meaning) []string {
 	if m.FormerErasing == nil {
 		return m.Erasing
@@ -307,5 +330,6 @@ func (m *Meaning) erasingBefore(now *Meaning) []string {
 	if replaced := without(m.FormerErasing, m.Erasing); len(replaced) > 0 { // the entries may still have these
 		return m.FormerErasing
 	}
-	return append(slices.Clone(m.FormerErasing), without(m.Erasing, slices.Concat(m.FormerErasing, now.Erasing))...)
+	addedThenRemoved := without(m.Erasing, slices.Concat(m.FormerErasing, now.Erasing))
+	return append(slices.Clone(m.FormerErasing), addedThenRemoved...)
 }

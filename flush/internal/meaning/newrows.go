@@ -20,20 +20,21 @@ import (
 // in Reviewer.openEdits, until the consumer finds entries that answer it. The next review checks those entries, and pauses
 // the mapping if they would lose values.
 
-// An evidence has the entries that may answer a question, or their keys.
+// evidence is the data that the consumer has found for the next review of an edited mapping.
 type evidence struct {
-	keys      []string
-	taken     []sampledEntry // that have left their keys
+	keys      []string       // Redis keys whose entries the review should read
+	taken     []sampledEntry // entries that were already consumed, and so can't be read from their keys
 	isPending bool           // no review has checked them yet
 }
 
-// searchedKeys is how many keys a reviewer looks for.
+// searchedKeys is the number of Redis keys that a reviewer samples when it searches for entries itself.
 const searchedKeys = 500
 
-// HasQuestion implements take.Inspector.
+// HasQuestion reports whether the mapping has new fields that no entry has verified yet. It implements take.Inspector.
 func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.openEdits[r].added) > 0 }
 
-// AdmitsKeys implements take.Inspector. It asks for a review if the entries of the keys answer the question.
+// AdmitsKeys reports whether the consumer may consume the given Redis keys now. If their entries would verify a new
+// field or may lose a value, it requests a review first and returns false. It implements take.Inspector.
 func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool {
 	if rv.evidence[r].isPending {
 		return false
@@ -56,8 +57,8 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	return true
 }
 
-// AdmitsTaken implements take.Inspector. It asks for a review if the entries answer the question, and holds them back if one may
-// lose a value.
+// AdmitsTaken reports whether consumed entries may be written, which is the case unless one of them may lose a value.
+// It requests a review if one may, or if the entries verify a new field. It implements take.Inspector.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
 	e := rv.openEdits[r]
 	entries := listEntries(r, taken)
@@ -76,7 +77,7 @@ func (rv *Reviewer) requestReview(r *route.Route, collected evidence) {
 	rv.seen = "" // IsDue compares the job's state with this
 }
 
-// A sampledEntry is a row that an entry would get.
+// A sampledEntry is an entry from Redis, converted to a row.
 type sampledEntry struct {
 	cells    []any
 	unmapped []string // the fields and paths of the entry that no column takes
@@ -122,22 +123,21 @@ func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, searche
 	return slices.Concat(collected.taken, listEntries(r, found)), nil
 }
 
-// A finding is what some entries say about a new field. For the new field amount, replaced could be total, which the mapping
-// read before, and meant could be amuont.
+// A finding is the result of looking for a new field, such as "amount", in a sample of entries.
 type finding struct {
-	hasField bool   // one of them has it
-	replaced string // one lacks it, and has this field, which the edit has removed
-	meant    string // none has it, but one has this field, whose name is nearly the same or that of the column
+	hasField bool   // at least one entry has the new field
+	replaced string // a field that the edit removed, such as "total", found in an entry without the new field
+	meant    string // if no entry has the new field, the one that the user probably meant, such as "amuont"
 }
 
 func (f finding) hasOtherName() bool { return f.replaced != "" || f.meant != "" }
 
-// mayLoseValues reports whether one of some entries may lose a value.
+// mayLoseValues reports whether any entry seems to hold a new field's value under another name.
 func (e edit) mayLoseValues(r *route.Route, entries []sampledEntry) bool {
 	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).hasOtherName() })
 }
 
-// examine returns what some entries say about the new field f.
+// examine looks for the new field f in the entries, and for other names that its value may have.
 func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
 	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return entry.has(f) })
 	found.hasField = len(lacking) < len(entries)
@@ -159,14 +159,15 @@ func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
 	return replaced
 }
 
-// findMeant returns a field of the entries that is spelt nearly like f, or exactly like its column, or "".
+// findMeant returns the field that the user probably meant by f: an unmapped field whose name differs by a typo, or
+// equals the column's name. It returns "" if there is none.
 func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
 	column := r.Mapper.Column(f.Place).Name
 	isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column has no setting "field" to misspell
 	if isOnlyAdded {
 		return ""
 	}
-	if isHarmlessIfMissing(r, f) {
+	if losesNothingIfMissing(r, f) {
 		// Only a typo in an explicit "field" setting counts. A hash often holds a total next to its delta, such as
 		// likes and new_likes or _likes.
 		return findUnmapped(entries, func(name string) bool {
@@ -178,8 +179,8 @@ func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry)
 	})
 }
 
-// isHarmlessIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the column is unchanged.
-func isHarmlessIfMissing(r *route.Route, f rows.Fallback) bool {
+// losesNothingIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the column is unchanged.
+func losesNothingIfMissing(r *route.Route, f rows.Fallback) bool {
 	return keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.Place)
 }
 
@@ -188,18 +189,18 @@ func (e edit) isAnsweredBy(r *route.Route, entries []sampledEntry) bool {
 	return len(e.findUnanswered(r, entries)) < len(e.added)
 }
 
-// findUnanswered returns the new fields about which some entries say nothing.
+// findUnanswered returns the new fields that the entries neither confirm nor show to be wrong.
 func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fallback {
 	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return e.isFieldAnswered(r, f, entries) })
 }
 
 // isFieldAnswered reports whether some entries are enough to verify the new field f.
 func (e edit) isFieldAnswered(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
-	isSpellingTrusted := f.Field == r.Mapper.Column(f.Place).Name
+	isNamedLikeColumn := f.Field == r.Mapper.Column(f.Place).Name
 	switch {
 	case len(entries) == 0:
 		return false
-	case len(e.removed) == 0 && isSpellingTrusted: // it is neither renamed nor misspelt, so any entry will do
+	case len(e.removed) == 0 && isNamedLikeColumn: // it is neither renamed nor misspelt, so any entry will do
 		return true
 	case r.Mapper.LeavesUnmapped(f.Place): // even with a wrong name, the value would stay in Redis
 		return true

@@ -8,9 +8,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A WriteOrder says for which Redis keys the order in which consumed entries are written affects the rows.
+// A WriteOrder tells whether the entries consumed from a Redis key must be written in order. Order matters if a later
+// value replaces an earlier one, but not if the values are added up, for example.
 type WriteOrder struct {
-	ordered, unordered []*rows.Pattern
+	ordered, unordered []*rows.Pattern // the key patterns of the take mappings for which order does and doesn't matter
 }
 
 // WriteOrderOf returns the WriteOrder of some mappings.
@@ -21,7 +22,7 @@ func RecordedWriteOrder(c ledger.Control) WriteOrder { return newWriteOrder(read
 
 func newWriteOrder(rec record) (o WriteOrder) {
 	for _, m := range rec {
-		if m.Mapping == "" || !m.IsTaken {
+		if m.isRemoved() || !m.IsTaken {
 			continue
 		}
 		if m.IgnoresOrder {

@@ -19,9 +19,12 @@ type record []Meaning
 // maxFormer is how many meanings of removed mappings a record keeps.
 const maxFormer = 50
 
-// formerEntries is the OwnsEntries of a removed mapping. Its keys and rows may drift apart, so it has a first pass again
-// if it returns.
+// formerEntries replaces Meaning.OwnsEntries when a mapping is removed. Redis and the table may then drift apart.
+// Because this value matches no real one, the mapping's deletions are checked again if it is added back.
 const formerEntries = "former"
+
+// isRemoved reports whether the mapping of a recorded meaning has been removed from the config.
+func (m *Meaning) isRemoved() bool { return m.Mapping == "" }
 
 func (rec record) encode() string {
 	text, _ := json.Marshal(rec) // texts can always be encoded
@@ -50,13 +53,15 @@ func WouldChange(c ledger.Control, routes route.Routes) bool {
 	return slices.ContainsFunc(routes, func(r *route.Route) bool { return rec.describeChange(r, routes) != "" })
 }
 
-// DescribeRecorded returns a text for the meanings that the job works with.
+// DescribeRecorded returns a fingerprint of the meanings that the job last ran with, for comparison with
+// DescribeWanted.
 func DescribeRecorded(c ledger.Control) string { return readRecord(c, nil).describeActive() }
 
-// DescribeWanted returns what DescribeRecorded does once the job works with these mappings.
+// DescribeWanted returns the fingerprint that DescribeRecorded will return once the job runs with the given mappings.
 func DescribeWanted(routes route.Routes) string { return newRecord(routes).describeActive() }
 
-// RestoreRecord records the meanings of the mappings of a load, if the job is halted and Redis has lost its record.
+// RestoreRecord records the meanings of the given mappings during a load. It does nothing unless the job is halted and
+// Redis has lost its record.
 func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Routes) error {
 	c, err := records.ReadControl(ctx)
 	if err != nil {
@@ -81,7 +86,7 @@ func newRecord(routes route.Routes) (rec record) {
 func (rec record) describeActive() string {
 	var texts []string
 	for _, m := range rec {
-		if m.Mapping == "" {
+		if m.isRemoved() {
 			continue
 		}
 		m.Mapping = ""
@@ -199,7 +204,8 @@ func (rec record) describeChange(r *route.Route, routes route.Routes) string {
 	return ""
 }
 
-// isOfFamily reports whether another mapping that shares the keys of r still has this meaning.
+// isOfFamily reports whether m still describes another mapping in r's family, which is the group of mappings that read
+// the same Redis keys. If so, r was added alongside that mapping and doesn't replace it.
 func (m *Meaning) isOfFamily(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(other *route.Route) bool {
 		now := Of(other)
@@ -215,13 +221,13 @@ func (rec record) with(now Meaning) record {
 		return rec
 	}
 	superseded := func(m Meaning) bool {
-		removed := m.Mapping == ""
-		return removed && now.parseKeys().Covers(m.parseKeys()) && now.Names == m.Names && now.findSharedKey(&m) != ""
+		return m.isRemoved() && now.parseKeys().Covers(m.parseKeys()) && now.Names == m.Names && now.findSharedKey(&m) != ""
 	}
 	return append(slices.DeleteFunc(rec, superseded), now)
 }
 
-// trimmed returns the record with the present names, and without the oldest meanings of removed mappings.
+// trimmed returns a copy of the record in which each meaning has its mapping's current name, or is marked as removed.
+// It drops the oldest removed meanings beyond maxFormer.
 func (rec record) trimmed(routes route.Routes) (kept record) {
 	names := make(map[int]string)
 	for _, r := range routes {
@@ -231,11 +237,11 @@ func (rec record) trimmed(routes route.Routes) (kept record) {
 	surplus := len(rec) - len(routes) - maxFormer
 	for i, m := range rec {
 		m.Mapping = names[i]
-		if m.Mapping == "" && surplus > 0 {
+		if m.isRemoved() && surplus > 0 {
 			surplus--
 			continue
 		}
-		if m.Mapping == "" && m.OwnsEntries != "" {
+		if m.isRemoved() && m.OwnsEntries != "" {
 			m.OwnsEntries = formerEntries
 		}
 		kept = append(kept, m)
@@ -243,21 +249,23 @@ func (rec record) trimmed(routes route.Routes) (kept record) {
 	return kept
 }
 
-// movePauses returns the changes that make operators' pauses follow their mappings and tables when mappings are added or
-// renamed.
+// movePauses returns the changes that make operators' pauses follow their mappings and tables when mappings are added
+// or renamed. The result is keyed by mapping name, and a nil value removes that mapping's pause.
 func (rec record) movePauses(c ledger.Control, routes route.Routes) map[string]*ledger.Pause {
 	pauses := c.Pauses()
 	moves := make(map[string]*ledger.Pause)
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
 		p := pauses[name]
-		if name == "" || p.Auto || p.Change != "" { // the pause of the whole job, or not an operator's
+		isOfWholeJob := name == ""
+		isByOperator := !p.Auto && p.Change == ""
+		if isOfWholeJob || !isByOperator {
 			continue
 		}
 		// The heirs are the mappings that have this pause after the edit.
 		heirs := routes.Filter(func(r *route.Route) bool {
 			now := Of(r)
 			i := rec.find(&now)
-			isNew := i < 0 || rec[i].Mapping == ""
+			isNew := i < 0 || rec[i].isRemoved()
 			isNameGone := !slices.Contains(routes.Names(), name)
 			isOfTable := strings.EqualFold(r.Table.Name, p.Table) || r.Table.Name == name
 			hadTheName := !isNew && rec[i].Mapping == name

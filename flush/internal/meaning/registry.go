@@ -20,19 +20,20 @@ import (
 // This file detects jobs that share Redis keys, for example when one consumes what another mirrors, or when a job was
 // renamed. Throughout, now is a meaning of this job, and theirs is a meaning of another job.
 
-// A registry is one job's view of the hash in which all jobs with the same prefix list the meanings that they work with.
+// A registry is one job's view of a Redis hash in which all jobs with the same key prefix publish their current
+// meanings.
 type registry struct {
 	job     *job.Job
 	openJob func(name string) *job.Job
-	jobs    map[string]*job.Job
+	jobs    map[string]*job.Job // caches the results of openJob
 
-	texts  map[string]string // as they were read, by job; nil before the first read
-	others []otherJob        // that have keys of this job's mappings
+	texts  map[string]string // each job's entry as JSON, by job name; nil before the first successful read
+	others []otherJob        // the jobs that share Redis keys with this one
 }
 
 // An entry is what a job has registered.
 type entry struct {
-	Database string    `json:"database"` // its identity
+	Database string    `json:"database"` // the identity of the job's SQL database
 	Meanings []Meaning `json:"meanings"`
 }
 
@@ -144,12 +145,12 @@ func isRemoved(s *ledger.Status) bool {
 // Makers describes the mappings that insert rows into a table. A worker asks before it drops a row whose parent is
 // missing in that table, because they may still write the parent.
 type Makers struct {
-	AreBehind bool          // one is stopped, paused, halted or late
-	ParkedBy  string        // names one that may have parked such a row, or is ""
-	ScanDelay time.Duration // the longest one
+	AreBehind bool          // at least one of them is stopped, paused, halted or lagging
+	ParkedBy  string        // describes a job or mapping that may have parked the parent row; "" if there is none
+	ScanDelay time.Duration // the longest scan delay among them
 }
 
-// describeMakers looks at the other jobs of this database.
+// describeMakers summarizes the state of the other jobs that insert rows into the given table of this job's database.
 func (reg *registry) describeMakers(ctx context.Context, c ledger.Control, table string) (all Makers) {
 	const late = 5 * time.Second
 	for name, text := range reg.texts {
@@ -163,9 +164,7 @@ func (reg *registry) describeMakers(ctx context.Context, c ledger.Control, table
 		if other.Database != c.Database() {
 			continue
 		}
-		makers := slices.DeleteFunc(other.Meanings, func(m Meaning) bool {
-			return m.OnlyUpdates || (table != dialect.UnknownTable && !(&dialect.Table{Name: m.Table}).HasName(table))
-		})
+		makers := slices.DeleteFunc(other.Meanings, func(m Meaning) bool { return !m.mayInsertInto(table) })
 		if len(makers) == 0 {
 			continue
 		}
@@ -191,8 +190,17 @@ func (reg *registry) describeMakers(ctx context.Context, c ledger.Control, table
 	return all
 }
 
-// findErasing looks for a job that has taken the keys of a new mapping until now. It returns the fields whose absence has
-// erased a value there (Meaning.Erasing), so that the mapping is treated as an edit of that job's.
+// mayInsertInto reports whether the mapping may insert rows into table, which can be dialect.UnknownTable.
+func (m *Meaning) mayInsertInto(table string) bool {
+	if m.OnlyUpdates {
+		return false
+	}
+	own := dialect.Table{Name: m.Table}
+	return table == dialect.UnknownTable || own.HasName(table)
+}
+
+// findErasing looks for another job that has been consuming the Redis keys of a new mapping. It returns that job's
+// erasing fields, so that the new mapping can be checked as an edit of the old one.
 func (reg *registry) findErasing(now *Meaning) (erasing []string, isInherited bool) {
 	for _, other := range reg.others {
 		for _, theirs := range other.Meanings {
@@ -225,8 +233,8 @@ func (reg *registry) inspect(ctx context.Context, other *otherJob) error {
 // hasRetired reports whether the job is stopped and has no staged or parked entries.
 func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasLeftEntries }
 
-// yields reports whether a meaning of this job may replace one of the other job without an operator. In the same
-// database, even a removed job has left rows with its meaning.
+// yields reports whether this job may take over the other job's Redis keys without asking an operator. If both use the
+// same database, the meanings must be compatible even if the other job was removed, because its rows remain.
 func (o *otherJob) yields(now, theirs *Meaning) bool {
 	if !o.hasRetired() {
 		return false
@@ -240,7 +248,7 @@ func (o *otherJob) yields(now, theirs *Meaning) bool {
 	return o.isRemoved
 }
 
-// isReplacedBy reports whether a meaning that this job works with has taken the place of one of the other job.
+// isReplacedBy reports whether this job's meaning supersedes the other job's, which can then be unregistered.
 func (o *otherJob) isReplacedBy(now, theirs *Meaning) bool {
 	if now.conflictsWith(*theirs) {
 		return o.yields(now, theirs)
@@ -272,7 +280,8 @@ func (reg *registry) findHalted(now *Meaning) (reasons []string) {
 	return reasons
 }
 
-// findStranded returns the overruled jobs that have left taken entries, and that no process runs.
+// findStranded returns the stopped jobs that still have staged or parked entries, among those with which an operator
+// has accepted a conflict.
 func (reg *registry) findStranded(now *Meaning) (names []string) {
 	for _, other := range reg.others {
 		if slices.Contains(now.Accepts, other.name) && other.hasLeftEntries {
@@ -282,8 +291,8 @@ func (reg *registry) findStranded(now *Meaning) (names []string) {
 	return names
 }
 
-// findPaused returns the registered meanings of this job whose keys belong to a paused mapping. They stay, because the job
-// may still have entries of them.
+// findPaused returns this job's registered meanings for Redis keys whose mapping is now paused. They must stay
+// registered, because the job may still hold entries that it consumed from those keys.
 func (reg *registry) findPaused(active []Meaning) []Meaning {
 	var own entry
 	_ = json.Unmarshal([]byte(reg.texts[reg.job.Name]), &own) // an unreadable entry counts as none
@@ -293,8 +302,7 @@ func (reg *registry) findPaused(active []Meaning) []Meaning {
 	})
 }
 
-// write registers the meanings that the job works with, and removes those that they have replaced. A job that has none
-// left gets this one as its successor, so that no monitor misses its workers.
+// write registers this job's active meanings, and unregisters the meanings of retired jobs that they supersede.
 func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
 	if reg.texts == nil { // the registry could never be read
 		return
@@ -314,7 +322,8 @@ func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meani
 	}
 }
 
-// retire registers the meanings that are left to a retired job.
+// retire registers the remaining meanings of a retired job. If none remain, it records this job as the successor, so
+// that monitoring doesn't report the retired job's workers as missing.
 func (reg *registry) retire(ctx context.Context, other *otherJob) error {
 	if len(other.Meanings) == 0 && other.hasOurDatabase && !other.isRemoved {
 		if err := reg.jobs[other.name].Ledger.RecordSuccessor(ctx, reg.job.Name, other.epoch); err != nil {

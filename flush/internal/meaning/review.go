@@ -14,22 +14,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A Reviewer compares the mappings of one epoch with the meanings of their keys. Only one goroutine at a time may use it.
+// A Reviewer decides which mappings must be paused because of an unsafe config change. The active worker uses one for
+// the duration of its epoch. It is not safe for concurrent use.
 type Reviewer struct {
 	job      *job.Job
 	label    string
 	registry registry
 
 	tables     Tables
-	objections map[*route.Route]objection
-	openEdits  map[*route.Route]edit // each with the added fields about which no entry has said anything yet
+	objections map[*route.Route]objection // the latest results of checkFirstPasses
+	openEdits  map[*route.Route]edit      // the edits of take mappings, reduced to the new fields that are still unverified
 	evidence   map[*route.Route]evidence
-	isSampled  map[*route.Route]bool // AdmitsKeys has seen entries
+	isSampled  map[*route.Route]bool // AdmitsKeys has already read some of the mapping's entries
 
-	seen string // the meanings and the pauses after the last review
+	seen string // the result of describeState after the last review
 }
 
-// NewReviewer returns the reviewer of a process with this label. openJob returns another job on the same Redis.
+// NewReviewer returns a Reviewer for j. label identifies this process in the pauses that it sets. openJob opens another
+// job on the same Redis by name.
 func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name string) *job.Job) *Reviewer {
 	return &Reviewer{
 		job:        j,
@@ -43,7 +45,8 @@ func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name stri
 	}
 }
 
-// describeState returns a text that changes with the recorded meanings, and with the pauses of mappings other than Auto ones.
+// describeState returns a fingerprint of the state that a review depends on: the recorded meanings and the pauses of
+// mappings. It ignores automatic pauses and the pause of the whole job, whose name is "".
 func describeState(c ledger.Control) string {
 	pauses := c.Pauses()
 	state := c.Meanings()
@@ -89,7 +92,8 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	return hasResumed, nil
 }
 
-// DescribeMakers describes the mappings of other jobs for a table. It may run concurrently with the methods of take.Inspector.
+// DescribeMakers summarizes the state of other jobs that insert rows into table. It may run concurrently with the
+// methods of take.Inspector.
 func (rv *Reviewer) DescribeMakers(ctx context.Context, c ledger.Control, table string) Makers {
 	return rv.registry.describeMakers(ctx, c, table)
 }
@@ -112,7 +116,7 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 	return pauses, nil
 }
 
-// decide returns what to store, and the meanings of the mappings that may run.
+// decide returns the updated record and pauses to store in Redis, and the meanings of the mappings that may run.
 func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Meaning) {
 	routes := rv.job.Routes
 	before := readRecord(c, routes)
@@ -154,7 +158,8 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 	return review, active
 }
 
-// reviewMapping returns the meaning of a mapping, and the pause that it needs, or nil.
+// reviewMapping returns a mapping's current meaning and the pause that it needs. The pause is nil if the mapping is
+// safe, or if an operator has accepted exactly these reasons.
 func (rv *Reviewer) reviewMapping(c ledger.Control, rec record, r *route.Route) (Meaning, *ledger.Pause) {
 	now := Of(r)
 	recorded := rec.find(&now)

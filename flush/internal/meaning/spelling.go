@@ -5,9 +5,9 @@ import (
 	"unicode"
 )
 
-// IsMisspelt reports whether two names differ by a typo in one word: two letters are swapped, or one is missing or
-// wrong, or a long word lacks two inner ones. Numbers, short words and first letters differ that little on purpose, as in
-// user_id and user_ip.
+// IsMisspelt reports whether two names differ by a typo in one word: two letters are swapped, one is missing or wrong,
+// or a long word lacks two inner letters. A different digit, first letter or very short word doesn't count, because
+// such differences are usually intended, as in user_id and user_ip.
 func IsMisspelt(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a
