@@ -55,7 +55,7 @@ func (m *Mapper) addCarriers() {
 
 // IsOnlyCarrier reports whether a field is read only because its JSON may have the value of a column.
 func (m *Mapper) IsOnlyCarrier(field string) bool {
-	return slices.Index(m.Fields, field) >= m.carriersStart
+	return m.isOnlyCarrier(slices.Index(m.Fields, field))
 }
 
 // beginsContainer reports whether text starts like a JSON object or array, possibly encoded in a JSON string. It must
@@ -80,9 +80,12 @@ func (m *Mapper) findCarrier(it *Item, c *placedColumn) (*carrier, string) {
 	return nil, ""
 }
 
+// isOnlyCarrier reports whether Fields[i] is read only as a carrier, and isn't also a column's own field.
+func (m *Mapper) isOnlyCarrier(i int) bool { return i >= m.carriersStart }
+
 // hasNamedField reports whether the item has the field Fields[i], under its plain or quoted name.
 func (m *Mapper) hasNamedField(it *Item, i int) bool {
-	for ; i < m.carriersStart; i += len(m.fieldColumns) {
+	for ; i < m.carriersStart; i += len(m.fieldColumns) { // the plain name, then the quoted one
 		if _, exists := m.fieldOf(it, i); exists {
 			return true
 		}
@@ -124,26 +127,32 @@ func (m *Mapper) usesCarrier(it *Item) bool {
 // missing, so that the value gets parked.
 func (m *Mapper) isArrayColumn(column int) bool { return m.Path != "" && column == m.Width() }
 
-// EncodeLookups encodes, for parseLookups in carriers.lua, the positions in fields where each column that has carriers
-// may find its value. Positions are 1-based, and 0 means that the field is not consumed.
+// EncodeLookups tells carriers.lua where to look for each column that has carriers. fields lists the hash fields that
+// the script consumes. Each column is encoded as:
+//
+//	<own field>,...:<carrier>@<start of path>,...;
+//
+// For example, with the fields "data.sku" and "data", the result is "1:2@6;". The column reads field 1 if it exists,
+// and otherwise the JSON in field 2, at the path that starts at byte 6 of "data.sku". Positions are 1-based, and 0
+// means that the field is not consumed.
 func (m *Mapper) EncodeLookups(fields []string) (text string) {
-	place := func(field int) int { return 1 + slices.Index(fields, m.Fields[field]) }
+	luaIndex := func(field int) int { return 1 + slices.Index(fields, m.Fields[field]) }
 	for i, column := range m.fieldColumns {
 		c := &m.columns[column]
 		var named, carriers []string
 		for n := i; n < m.carriersStart; n += len(m.fieldColumns) { // the plain name, then the quoted one
-			named = append(named, strconv.Itoa(place(n)))
+			named = append(named, strconv.Itoa(luaIndex(n)))
 		}
 		for _, from := range c.carriers {
-			start := len(c.Field) + 1
+			start := len(c.Field) + 1 // past the end, which gives an empty path
 			if !m.isArrayColumn(column) {
 				start -= len(from.path)
 			}
-			if place(from.field) > 0 {
-				carriers = append(carriers, fmt.Sprintf("%d@%d", place(from.field), start))
+			if luaIndex(from.field) > 0 {
+				carriers = append(carriers, fmt.Sprintf("%d@%d", luaIndex(from.field), start))
 			}
 		}
-		if carriers != nil && place(i) > 0 {
+		if carriers != nil && luaIndex(i) > 0 {
 			text += strings.Join(named, ",") + ":" + strings.Join(carriers, ",") + ";"
 		}
 	}
@@ -199,13 +208,15 @@ func (c *carrier) find(text string, q Quoting) (raw string, err error) {
 		return "", err
 	}
 	reached := make([]string, len(c.steps.steps))
-	c.steps.follow(skipSpace(text), max(q, Evident), reached)
+	c.steps.follow(skipSpace(text), max(q, Evident), reached) // inside a carrier, even a Verbatim mapping unwraps
 	raw = reached[c.steps.ends[0]]
 	if raw != "" {
 		return raw, nil
 	}
 	last, rest := c.steps.lastReached(c.path, reached)
-	return "", checkMissingPath(q.openObject(q.openString(last)), c.path, rest, []string{c.path}, false)
+	parent := q.openObject(q.openString(last))
+	const noneFound = false
+	return "", checkMissingPath(parent, c.path, rest, []string{c.path}, noneFound)
 }
 
 // convertCarried converts a value inside the JSON of a field.
@@ -231,7 +242,7 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 		return nil
 	}
 	var bad *BadValue
-	var anyFound, isHidden bool
+	var anyFound, isInSerialized bool
 	for i := range m.fieldColumns {
 		if m.hasFieldOrCarrier(it, i) {
 			anyFound = true
@@ -240,20 +251,20 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 		c := &m.columns[m.fieldColumns[i]]
 		for _, from := range c.carriers {
 			text, _ := m.fieldOf(it, from.field)
-			if text == "" || from.field < m.carriersStart || isJSON(text) {
+			if text == "" || !m.isOnlyCarrier(from.field) || isJSON(text) {
 				continue
 			}
 			cause := value.RefuseSerialized(text)
 			if cause == nil {
 				cause = checkJSON(text)
 			} else if m.Path != "" || hasName(text, from.firstMember()) {
-				isHidden = true
+				isInSerialized = true
 			}
 			bad = c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", value.Show(m.Fields[from.field]), cause))
 		}
 	}
 	if bad != nil {
-		bad.IsWarning = (anyFound || m.quoting == Verbatim) && !isHidden
+		bad.IsWarning = (anyFound || m.quoting == Verbatim) && !isInSerialized
 	}
 	return bad
 }
@@ -262,7 +273,8 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 func (m *Mapper) CheckCarriers() error {
 	for _, i := range m.fieldColumns {
 		c := &m.columns[i]
-		if c.carriers != nil && !slices.ContainsFunc(c.carriers, func(from carrier) bool { return from.field < m.carriersStart }) {
+		storesCarrier := slices.ContainsFunc(c.carriers, func(from carrier) bool { return !m.isOnlyCarrier(from.field) })
+		if c.carriers != nil && !storesCarrier {
 			outermost, _, _ := strings.Cut(c.Field, ".")
 			return errors.New("the table has only the part " + c.Field + " of the JSON: no column stores the whole field " + outermost)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Column is a flush.Column with its type parsed.
+// A Column holds the settings for converting one column's values. It is the parsed form of flush.Column.
 type Column struct {
 	Name    string
 	Field   string // the field or key part that the column reads
@@ -18,7 +18,7 @@ type Column struct {
 	Rules   value.Rules
 	Quoting Quoting // how a serializer has wrapped the values; the same for all columns of a mapping
 
-	IsParent   bool // it is one of flush.Mapping.Key
+	IsParent   bool // the column is listed in flush.Mapping.Key
 	Required   bool
 	Default    *string
 	Nulls      []string // values that mean NULL
@@ -36,8 +36,8 @@ type Column struct {
 
 	omitsClock bool // use value.Absent instead of calling Now
 
-	// A mapping that makes a row of each element of a JSON array has two mappers, each with a copy of the column: the outer
-	// one reads the whole value, and the inner one an element. isFilledByOther marks the copy that is not used.
+	// A mapping that writes one row per JSON array element has two mappers (see elements.go), each with its own copy of
+	// every column. isFilledByOther is set on the copy in the mapper that doesn't fill the column.
 	isFilledByOther bool
 	isExplicit      bool // Field is written as a path into the value, so it can't mean a part of the key
 }
@@ -188,6 +188,8 @@ func (c *Column) acceptsTimeArray() bool {
 
 func (c *Column) isInteger() bool { return c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64 }
 
+// convertNull returns the column's value for a null or missing field, or an error if it needs a value. why starts that
+// error's message.
 func (c *Column) convertNull(why string) (any, error) {
 	switch {
 	case c.Rules.IsKey:

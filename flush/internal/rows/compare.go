@@ -21,7 +21,7 @@ func CompareKeys(a, b []any) int {
 	return 0
 }
 
-// A Difference is a flush.Difference without its key and table.
+// A Difference is a column whose value in Redis differs from the stored one. Both values are formatted for display.
 type Difference struct{ Column, Redis, Database string }
 
 // CompareRow returns the differences between the expected row and the stored row. It skips columns that default to the
@@ -33,7 +33,7 @@ func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
 			continue
 		}
 		d := Difference{Column: c.Name, Redis: value.Show(want[i]), Database: value.Show(stored[i])}
-		if m.elementColumn >= 0 || m.Path != "" {
+		if m.hasElementColumn() || m.Path != "" {
 			d.Column += " of " + m.DescribeRow(want)
 		}
 		if stored[i] == (value.Absent{}) { // the row was inserted by a plan
@@ -77,7 +77,7 @@ func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
 	if m.Path != "" && stored != nil { // each row was looked up by its own key
 		return stored, nil
 	}
-	if m.elementColumn < 0 && len(stored) > 0 {
+	if !m.hasElementColumn() && len(stored) > 0 { // the Redis key has only one row
 		return stored[:1], nil
 	}
 	byElement := make(map[string][]any, len(stored))
@@ -95,18 +95,19 @@ func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
 
 // elementID identifies a row among the rows of one Redis key.
 func (m *Mapper) elementID(row []any) string {
-	if m.elementColumn < 0 {
+	if !m.hasElementColumn() {
 		return ""
 	}
 	return value.Show(row[m.elementColumn]) + value.Spell(row[m.elementColumn])
 }
 
-// DescribeRow describes a row by its element, if its key has several.
+// DescribeRow returns a phrase for messages, such as `member "ann"`, that distinguishes a row from the other rows of
+// its Redis key.
 func (m *Mapper) DescribeRow(row []any) string {
 	if m.Path != "" && m.keyWidth > 0 {
 		return "the row " + m.DescribeKey(row)
 	}
-	if m.elementColumn < 0 {
+	if !m.hasElementColumn() {
 		return "a row"
 	}
 	return m.ElementField + " " + value.Show(row[m.elementColumn])

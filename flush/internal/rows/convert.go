@@ -10,8 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// ParentKey converts the parts of an exact key, and returns nil without ExactKey. Parts must be in canonical format.
-// Otherwise player:7 and player:07 would share a row, and deleting one key would delete the other's row.
+// ParentKey converts the parts of a Redis key to the values of the leading primary key columns. It returns nil unless
+// ExactKey is set. Parts must be in canonical format. Otherwise player:7 and player:07 would share a row, and deleting
+// one key would delete the other's row.
 func (m *Mapper) ParentKey(parts []string) ([]any, *BadValue) {
 	if !m.ExactKey {
 		return nil, nil
@@ -72,8 +73,8 @@ func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue
 	return rows, nil
 }
 
-// Row fills a row with the values of the key columns, and then those of the others. parent is the result of ParentKey.
-// The row is valid unless the result is a rejection.
+// Row converts an item, and stores one value per column in row. parent is the result of ParentKey. The row is valid if
+// the result is nil or only a warning; see [BadValue.IsRejected].
 func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	if it.Kind != m.Kind() {
 		return &BadValue{Reason: fmt.Sprintf("it was consumed as a %s, but the mapping now expects a %s", it.Kind, m.Kind())}
@@ -93,7 +94,7 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 		warning = bad
 	}
 	if bad := m.convertValue(it, payload, row); bad != nil {
-		if m.elementColumn >= 0 {
+		if m.hasElementColumn() {
 			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
 		}
 		return bad
@@ -111,7 +112,7 @@ func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadV
 		return cmp.Or(badKey, badName, badValue)
 	}
 	copy(row, parent)
-	if m.elementColumn < 0 {
+	if !m.hasElementColumn() {
 		return nil
 	}
 	c := &m.columns[m.elementColumn]
@@ -153,7 +154,8 @@ func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *Bad
 	return warning
 }
 
-// splitText returns the parts of a text, by a direct match if there is one.
+// splitText matches text against p and returns its parts. Like Pattern.Match, it tries a direct match first. from says
+// whether text is a Redis key, an item's name or a value. A nil pattern matches everything.
 func splitText(from origin, p *Pattern, text string) (parts []string, matches bool) {
 	parts, matches = splitBy((*Pattern).MatchDirectly, from, p, text)
 	if matches {
@@ -189,6 +191,8 @@ func (m *Mapper) convertName(name string, row []any) *BadValue {
 	return cmp.Or(badPart, badName)
 }
 
+// convertParts splits text with the pattern p, and fills the columns that read its parts. If row is nil, it only
+// validates the parts.
 func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *BadValue {
 	if p == nil {
 		return nil
@@ -204,6 +208,8 @@ func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *
 	return m.convertTexts(from, parts, mayBeWrapped, row)
 }
 
+// convertTexts fills each column whose origin is from with its element of texts. If row is nil, it only validates them.
+// mayBeWrapped means that the text is a complete name or value, which a serializer may have quoted.
 func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, row []any) *BadValue {
 	for i := range m.columns {
 		c := &m.columns[i]
@@ -255,7 +261,8 @@ func (m *Mapper) MatchesName(name string) bool {
 	return matches
 }
 
-// MatchesNameDirectly is MatchesName for Pattern.MatchDirectly.
+// MatchesNameDirectly reports whether an item's name matches the name pattern without backtracking. See
+// [Pattern.MatchDirectly].
 func (m *Mapper) MatchesNameDirectly(name string) bool {
 	_, matches := splitBy((*Pattern).MatchDirectly, fromNamePart, m.Name, name)
 	return matches

@@ -9,7 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file implements Layout.KeepsKeys. Its rules must match those in take.lua.
+// With keep_keys (Layout.KeepsKeys), consuming a counter resets it to 0 instead of deleting it. This file determines
+// which values are such counters. Its rules must match those in take.lua.
 
 // HasPlainValues reports whether the items' values can be Redis counters.
 func (m *Mapper) HasPlainValues() bool {
@@ -32,21 +33,28 @@ func (m *Mapper) IsCounter(i int) bool {
 	return false
 }
 
-// counterFields implements TakenFields for KeepsKeys. fields[:others] are left unchanged, and the rest are counters.
-func (m *Mapper) counterFields() (fields []string, others int) {
-	isCounter := func(n int) bool { return n < m.carriersStart && m.IsCounter(m.fieldColumns[n%len(m.fieldColumns)]) }
+// counterFields returns the distinct mapped fields of a hash, with the counters last. fields[firstCounter:] are reset
+// when the hash is consumed, and the fields before them are left unchanged.
+func (m *Mapper) counterFields() (fields []string, firstCounter int) {
+	isCounter := func(n int) bool {
+		if m.isOnlyCarrier(n) {
+			return false
+		}
+		plain := n % len(m.fieldColumns) // maps the index of a quoted name to that of its plain name
+		return m.IsCounter(m.fieldColumns[plain])
+	}
 	for n, field := range m.Fields {
 		if !isCounter(n) && !slices.Contains(fields, field) {
 			fields = append(fields, field)
 		}
 	}
-	others = len(fields)
+	firstCounter = len(fields)
 	for n, field := range m.Fields {
 		if isCounter(n) && !slices.Contains(fields, field) {
 			fields = append(fields, field)
 		}
 	}
-	return fields, others
+	return fields, firstCounter
 }
 
 const maxCounterBytes = 64
@@ -57,12 +65,12 @@ func isCounterValue(text string) bool {
 
 // HasCounted reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
 func (m *Mapper) HasCounted(it *Item) (hasCounted bool, bad *BadValue) {
-	counters := []string{it.Name, it.Value}
+	counters := []string{it.Name, it.Value} // alternating names and values
 	if it.Kind == Hash {
-		fields, others := m.counterFields()
+		fields, firstCounter := m.counterFields()
 		counters = nil
 		for pair := range slices.Chunk(it.Fields, 2) {
-			if slices.Contains(fields[others:], pair[0]) {
+			if slices.Contains(fields[firstCounter:], pair[0]) {
 				counters = append(counters, pair...)
 			}
 		}

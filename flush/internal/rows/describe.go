@@ -24,7 +24,8 @@ func (s *Shape) describeField(field string) string {
 	return field + " of the " + s.Source
 }
 
-// DescribeOrigins says where the value of each column comes from.
+// DescribeOrigins returns a description of each column's source, such as "key part {id}" or "field score", keyed by
+// column name.
 func (m *Mapper) DescribeOrigins() map[string]string {
 	origins := make(map[string]string)
 	for i := range m.Width() {
@@ -74,10 +75,12 @@ func (m *Mapper) ReadFields() (fields []string) {
 	return fields
 }
 
-// NameTypes returns the type of each part of an item's name, or of the whole name without a pattern. "" stands for any.
+// NameTypes returns the column type for each part of an item's name. Without a name pattern, the whole name counts as
+// one part. A part that no column reads is "" or omitted, and accepts any value.
 func (m *Mapper) NameTypes() (types []string) {
 	for _, c := range m.columns {
-		if c.origin == fromNamePart || (c.origin == fromName && m.Name == nil && m.IsEach) {
+		readsWholeName := c.origin == fromName && m.Name == nil && m.IsEach
+		if c.origin == fromNamePart || readsWholeName {
 			for len(types) <= c.index {
 				types = append(types, "")
 			}
@@ -89,9 +92,9 @@ func (m *Mapper) NameTypes() (types []string) {
 
 // A Fallback is the value that overwrites a column when its field is missing.
 type Fallback struct {
-	Place int // of the column in a row
+	Place int // the column's index in a row
 	Field string
-	Value any // NULL or the default; for a taken item also value.Absent
+	Value any // nil for NULL, or the default; in a take mapping, it can also be value.Absent
 }
 
 // Fallbacks returns the columns' fallbacks. It omits columns that default to the current time. In a mapping without
@@ -123,8 +126,8 @@ func (m *Mapper) DescribeTaken() string {
 	case !m.IsTaken:
 		return ""
 	case m.KeepsKeys && kind == Hash:
-		fields, others := m.counterFields()
-		return "the amounts of the fields " + strings.Join(fields[others:], ", ") + ", which stay at 0 with their TTLs"
+		fields, firstCounter := m.counterFields()
+		return "the amounts of the fields " + strings.Join(fields[firstCounter:], ", ") + ", which stay at 0 with their TTLs"
 	case m.KeepsKeys:
 		return "the amount of each counter, which stays at 0 with its TTL"
 	case kind == Stream:

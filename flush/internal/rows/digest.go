@@ -20,23 +20,27 @@ func (m *Mapper) Digest(v *Value) string {
 	case v.Count > m.Limit:
 		return fmt.Sprint("too many: ", v.Count)
 	case m.IsWhole && m.Source == Hash:
-		return hashTexts(&Value{Texts: sortFields(v.Texts)}, nil)
+		return hashTexts(&Value{Texts: sortFields(v.Texts)})
 	case m.carriersStart < len(m.Fields) && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
 		// Omit unused carriers, to match the digests stored by releases that don't read carriers.
-		return hashTexts(&Value{Texts: v.Texts[:m.carriersStart], Missing: v.Missing}, nil)
+		return hashTexts(&Value{Texts: v.Texts[:m.carriersStart], Missing: v.Missing})
 	case m.Source == Set: // a set has no order
 		sorted := Value{Texts: slices.Clone(v.Texts)}
 		slices.Sort(sorted.Texts)
-		return hashTexts(&sorted, nil)
+		return hashTexts(&sorted)
 	case m.Source == SortedSet:
-		// The score format depends on the Redis version, so the script picks one of the two.
-		return hashTexts(v, shortScore) + "|" + hashTexts(v, longScore)
+		// The score format depends on the Redis version. Return a digest for each format, and let the Lua script choose.
+		return hashWithScores(v, shortScore) + "|" + hashWithScores(v, longScore)
 	}
-	return hashTexts(v, nil)
+	return hashTexts(v)
 }
 
-// hashTexts hashes v.Texts. If formatScore is set, they are member-score pairs, and it formats each score.
-func hashTexts(v *Value, formatScore func(text string) string) string {
+// hashTexts hashes v.Texts as they are.
+func hashTexts(v *Value) string { return hashWithScores(v, nil) }
+
+// hashWithScores hashes v.Texts. If formatScore is not nil, the texts are member-score pairs, and each score is
+// reformatted before it is hashed.
+func hashWithScores(v *Value, formatScore func(text string) string) string {
 	all := make([]byte, 0, 256)
 	for i, text := range v.Texts {
 		if !v.Has(i) {

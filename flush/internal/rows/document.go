@@ -9,15 +9,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A pathTree is a trie of the columns' JSON paths, so that each object or array is parsed only once.
+// A pathTree is a trie of the columns' JSON paths, so that each object or array is parsed only once. For the paths
+// "user.id" and "user.name", steps holds the root, "user", "id" and "name", and ends is [2, 3].
 type pathTree struct {
 	steps []pathStep // steps[0] is the document root; parents precede their children
-	ends  []int      // the last step of each path
+	ends  []int      // for each path, the index in steps of its last segment
 }
 
 type pathStep struct {
 	name     string
-	children []int
+	children []int // indexes into pathTree.steps
 }
 
 func newPathTree(paths []string) pathTree {
@@ -39,6 +40,7 @@ func newPathTree(paths []string) pathTree {
 	return t
 }
 
+// findChild returns the index of the parent step's child with the given name, or -1.
 func (t *pathTree) findChild(parent int, name string) int {
 	for _, child := range t.steps[parent].children {
 		if t.steps[child].name == name {
@@ -57,7 +59,8 @@ func (t *pathTree) follow(document string, q Quoting, reached []string) {
 			continue
 		}
 		raw := q.openString(reached[i])
-		if inner := q.openObject(raw); len(inner) < len(raw) { // both n and 1.n lead into [class, object]
+		// In Jackson's ["com.example.User", {"id": 7}], both the paths "id" and "1.id" lead to the member.
+		if inner := q.openObject(raw); len(inner) < len(raw) {
 			t.readChildren(i, inner, reached)
 		}
 		t.readChildren(i, raw, reached)
@@ -96,12 +99,17 @@ func (q Quoting) openObject(raw string) string {
 // convertDocument converts the columns that read a path into a JSON document. Numbers keep their digits.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	bad := m.convertPaths(it, m.quoting, row)
-	if bad.IsRejected() && m.quoting == Verbatim && m.convertPaths(it, Quoted, row) == nil {
+	if !bad.IsRejected() || m.quoting != Verbatim {
+		return bad
+	}
+	worksIfQuoted := m.convertPaths(it, Quoted, row) == nil
+	if worksIfQuoted {
 		bad.Reason += hintQuoted
 	}
 	return bad
 }
 
+// convertPaths parses the item's payload as JSON with the quoting q, and fills the columns that read a path in it.
 func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	payload, err := q.readJSON(it.payload())
 	if err != nil {

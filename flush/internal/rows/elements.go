@@ -10,9 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// With Layout.Path, an item gives a row for each element of an array or map in its JSON. Two mappers share the columns.
-// The outer one fills those that all rows of the item have in common, and has one more column for the array itself. The
-// inner one reads each element as if it were a field of a hash with JSON in it.
+// With Layout.Path, an item produces one row per element of an array or map in its JSON. For example, the path "lines"
+// turns this value into two rows:
+//
+//	{"customer": 7, "lines": [{"sku": "a"}, {"sku": "b"}]}
+//
+// Two mappers share the work. The outer mapper fills the columns that are the same in every row, such as "$.customer",
+// and extracts the array into an extra last column. The inner mapper fills the rest, such as "sku". It treats each
+// element as a hash field that contains JSON.
 
 const (
 	OuterPrefix = "$."    // marks a path into the enclosing value instead of the element
@@ -25,32 +30,33 @@ type element struct {
 	isInMap bool
 }
 
+// newPathMapper returns the outer mapper for a layout with a Path. Its elements field is the inner mapper.
 func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	inner := Layout{Keys: &Pattern{Literals: []string{""}}, IsEach: true, Name: l.ElementName, IsJSON: true, IsTaken: l.IsTaken}
 	inner.Shape, _ = ShapeOf(Hash)
-	ofOuter := slices.Concat(key, columns)
-	ofInner := slices.Clone(ofOuter)
-	for i, c := range ofOuter {
+	outerColumns := slices.Concat(key, columns)
+	innerColumns := slices.Clone(outerColumns)
+	for i, c := range outerColumns {
 		field := cmp.Or(c.Field, c.Name)
 		_, _, isOuter := l.findOrigin(field)
 		switch path, hasPrefix := strings.CutPrefix(field, OuterPrefix); {
 		case hasPrefix:
-			ofOuter[i].Field = cmp.Or(path, WholeField)
-			ofOuter[i].isExplicit = true
+			outerColumns[i].Field = cmp.Or(path, WholeField)
+			outerColumns[i].isExplicit = true
 			isOuter = true
-		case len(field) > 1 && field[0] == '.':
-			ofInner[i].Field = field[1:]
-			ofInner[i].isExplicit = true
+		case len(field) > 1 && field[0] == '.': // ".sku" always refers to the element
+			innerColumns[i].Field = field[1:]
+			innerColumns[i].isExplicit = true
 		}
-		ofOuter[i].isFilledByOther = !isOuter
-		ofInner[i].isFilledByOther = isOuter
+		outerColumns[i].isFilledByOther = !isOuter
+		innerColumns[i].isFilledByOther = isOuter
 	}
 	array := Column{Field: l.Path, Type: value.Type{Kind: value.JSON}, Rules: value.Rules{SyntaxOnly: true}, KeepsAbsent: true, isExplicit: true}
-	if len(ofOuter) > 0 {
-		array.Quoting = ofOuter[0].Quoting
+	if len(outerColumns) > 0 {
+		array.Quoting = outerColumns[0].Quoting
 	}
-	m, outerErr := newMapper(l, ofOuter[:len(key)], append(ofOuter[len(key):], array))
-	elements, innerErr := newMapper(inner, ofInner[:len(key)], ofInner[len(key):])
+	m, outerErr := newMapper(l, outerColumns[:len(key)], append(outerColumns[len(key):], array))
+	elements, innerErr := newMapper(inner, innerColumns[:len(key)], innerColumns[len(key):])
 	m.elements = elements
 	if m.WithoutClock != nil {
 		m.WithoutClock.elements = elements.WithoutClock
@@ -86,7 +92,8 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 	return all, nil
 }
 
-// openArray returns the array or map in the last column of the outer mapper. null has no elements.
+// openArray returns the JSON array or map in cell, which is the outer mapper's extra column. A JSON null counts as an
+// empty array, but a missing path is an error.
 func (m *Mapper) openArray(cell any) (string, *BadValue) {
 	text, isFound := cell.(string)
 	switch {

@@ -13,16 +13,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// findColumn returns the index of the first column that reads a piece of the item, or -1.
+// This file converts stored rows back to Redis data for a load, and checks whether a mapping allows that.
+
+// findColumn returns the index of the first column with the given origin, or noColumn. index selects a pattern part or
+// field, and is 0 for the other origins.
 func (m *Mapper) findColumn(from origin, index int) int {
 	return slices.IndexFunc(m.columns, func(c placedColumn) bool { return c.origin == from && c.index == index })
 }
+
+// scoreColumn returns the index of the column that reads a sorted set score, or noColumn.
+func (m *Mapper) scoreColumn() int { return m.findColumn(fromScore, 0) }
 
 // CheckOwnRows returns an error if several items can map to the same row.
 func (m *Mapper) CheckOwnRows() error {
 	isInKey := func(from origin, index int) bool {
 		i := m.findColumn(from, index)
-		return i >= 0 && i < m.keyWidth
+		return i != noColumn && i < m.keyWidth
 	}
 	checkParts := func(from origin) error {
 		for i, part := range m.patterns()[from].Parts {
@@ -59,14 +65,14 @@ func (m *Mapper) Constant(i int) any {
 	return v
 }
 
-// wholeJSON returns the index of the column with the whole JSON, or -1.
+// wholeJSON returns the index of the column with the whole JSON, or noColumn.
 func (m *Mapper) wholeJSON() int {
 	return slices.IndexFunc(m.columns, func(c placedColumn) bool {
 		return c.origin == fromField && c.Field == WholeField && (c.Type.Kind == value.JSON || m.takesAllFields(&c))
 	})
 }
 
-// wholeValueColumn returns the index of the column that holds the item's entire value, or -1.
+// wholeValueColumn returns the index of the column that holds the item's entire value, or noColumn.
 func (m *Mapper) wholeValueColumn() int {
 	return max(m.findColumn(fromPayload, 0), m.wholeJSON())
 }
@@ -95,9 +101,9 @@ func (m *Mapper) CheckEncoding() error {
 		return errors.New("lists can only be loaded if the mapping does not use each, and its key columns are exactly the parts of the key pattern")
 	case (m.Type == List || m.Type == Set) && !m.ExactKey && !m.OwnsEntries:
 		return fmt.Errorf("the rows of removed elements stay in the table, so the current contents of the %s are unknown", m.Type)
-	case m.Type == SortedSet && m.findColumn(fromScore, 0) < 0:
+	case m.Type == SortedSet && m.scoreColumn() == noColumn:
 		return errors.New("no column stores the score")
-	case m.Type == SortedSet, m.Type == Set, m.Kind() == Hash, m.wholeValueColumn() >= 0:
+	case m.Type == SortedSet, m.Type == Set, m.Kind() == Hash, m.wholeValueColumn() != noColumn:
 		return nil
 	case m.IsJSON:
 		return errors.New(`the table has only parts of the JSON: no json column stores the field "."`)
@@ -105,20 +111,22 @@ func (m *Mapper) CheckEncoding() error {
 		return errors.New("no column stores the value")
 	}
 	for i, part := range m.Value.Parts {
-		if m.findColumn(fromValuePart, i) < 0 {
+		if m.findColumn(fromValuePart, i) == noColumn {
 			return fmt.Errorf("no column stores the part {%s} of the value", part)
 		}
 	}
 	return nil
 }
 
-// KeyName returns the name of the key for a row, or for its parent key.
-func (m *Mapper) KeyName(row []any) string { return m.composeText(row, -1, fromKeyPart) }
+// KeyName returns the Redis key that a row belongs to. row may be just the parent key.
+func (m *Mapper) KeyName(row []any) string { return m.composeText(row, noColumn, fromKeyPart) }
 
-// composeText formats the column at index whole. If whole is -1, it fills in the origin's pattern from the row instead.
+// composeText rebuilds a Redis key, an item's name or a value from a row. whole is the index of the column that stores
+// the entire text. If it is noColumn, the text is assembled from the parts of the pattern that from selects.
 func (m *Mapper) composeText(row []any, whole int, from origin) string {
 	p := m.patterns()[from]
-	if whole >= 0 || p.Literals == nil {
+	hasPattern := p.Literals != nil
+	if whole != noColumn || !hasPattern {
 		return m.formatCell(row, whole)
 	}
 	parts := make([]string, len(p.Parts))
@@ -128,8 +136,9 @@ func (m *Mapper) composeText(row []any, whole int, from origin) string {
 	return p.Key(parts)
 }
 
+// formatCell formats row[i] for Redis. It returns "" if i is noColumn.
 func (m *Mapper) formatCell(row []any, i int) string {
-	if i < 0 {
+	if i == noColumn {
 		return ""
 	}
 	return m.columns[i].format(row[i])
@@ -156,9 +165,9 @@ func (m *Mapper) Encode(row []any) *Item {
 	}
 	switch it.Kind {
 	case SortedSet:
-		it.Name = cmp.Or(it.Name, it.Value)
-		it.Value = ""
-		if score, isExact := parseScore(m.formatCell(row, m.findColumn(fromScore, 0))); isExact {
+		it.Name = cmp.Or(it.Name, it.Value) // columns can read the member as either the name or the payload
+		it.Value = ""                       // stays empty if the score can't be represented
+		if score, isExact := parseScore(m.formatCell(row, m.scoreColumn())); isExact {
 			it.Value = formatLongScore(score)
 		}
 	case Hash:
@@ -187,16 +196,16 @@ func (m *Mapper) encodeHash(row []any, it *Item) {
 	}
 }
 
-// EncodeValue returns the whole value of an exact key for its rows, which are sorted by their keys. A row that has
-// only NULL needs no key, and gets the zero Value.
+// EncodeValue rebuilds a Redis key's entire value from its rows, which must be sorted by primary key. It requires
+// ExactKey. If a string or hash would have no data because its columns are NULL, it returns the zero Value.
 func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
-	if m.elementColumn < 0 && !m.HasValue(stored[0]) {
+	if !m.hasElementColumn() && !m.HasValue(stored[0]) {
 		return Value{}, nil
 	}
 	items := make([]*Item, len(stored))
 	for i, row := range stored {
 		items[i] = m.Encode(row)
-		if score := m.findColumn(fromScore, 0); score >= 0 && items[i].Value == "" {
+		if score := m.scoreColumn(); score != noColumn && items[i].Value == "" {
 			return Value{}, fmt.Errorf("the member %s has %s, which can't be represented as a Redis score", value.Show(row[m.elementColumn]), value.Show(row[score]))
 		}
 	}
@@ -257,7 +266,7 @@ func (c *Column) format(v any) string {
 	return c.Type.Text(v)
 }
 
-// parseScore returns a number as a float, and whether the text of that float is the same number.
+// parseScore parses a sorted set score. isExact reports whether the number survives the round trip through a float64.
 func parseScore(text string) (score float64, isExact bool) {
 	score, err := strconv.ParseFloat(text, 64)
 	if err != nil {

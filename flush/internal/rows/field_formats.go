@@ -15,13 +15,13 @@ import (
 // The checks in this file detect such near misses, so that the key is parked or gets a warning (see
 // Mapper.findNearMiss). If a key has none of the mapped fields, weaker evidence is enough.
 
-// envelopes are the usual names of a field that wraps the other fields of the same object. The script others
-// of package source returns their values.
+// envelopes are common names for a field that wraps an object's real fields, as in {"data": {"name": "Ann"}}. Package
+// source reads their values with its "others" script.
 var envelopes = [...]string{"attributes", "data", "fields", "payload"}
 
-// checkMissingField returns an error if a hash or an entry of a stream has a missing field in another
-// spelling or wrapping. others are its fields that are not mapped: name, value, name, value. noneFound says
-// that it has no mapped field at all.
+// checkMissingField returns an error if a field that is missing from a hash or stream entry seems to exist with a
+// different spelling, or inside another field. others holds the unmapped fields, as alternating names and values.
+// noneFound means that all mapped fields are missing.
 func checkMissingField(field string, others []string, noneFound bool) error {
 	for pair := range slices.Chunk(others, 2) {
 		name := pair[0]
@@ -43,8 +43,11 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 	return nil
 }
 
-// checkMissingPath is checkMissingField for a path that leads to no value in a valid JSON text. raw is the last
-// value on its way, and rest is what is left of the path there. mapped are the paths of all columns.
+// checkMissingPath returns an error if a path that is missing from a JSON document seems to exist with a different
+// spelling or nesting. raw is the deepest value that exists along the path, and rest is the remainder of the path. For
+// "user.name" in {"user": {"Name": "Ann"}}, raw is {"Name": "Ann"} and rest is "name".
+//
+// mapped lists the paths of all columns, and noneFound means that all of them are missing.
 func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) error {
 	parent := strings.TrimSuffix(path, rest)
 	name, _, _ := strings.Cut(rest, ".")
@@ -103,8 +106,8 @@ func isVariantOf(field, name string, weak bool) bool {
 
 func isQuoteOrUnprintable(r rune) bool { return r == '"' || r == '\'' || !unicode.IsPrint(r) }
 
-// normalizeName returns a name in lower case and without the separators before its inner letters, so that user_name,
-// userName and User-Name are the same. _name and 1_2 keep theirs.
+// normalizeName converts a name to lower case and removes the separators between words, so that user_name, userName and
+// User-Name are equal. It keeps separators at either end and between digits, as in _name and 1_2.
 func normalizeName(name string) string {
 	name = strings.ToLower(strings.TrimSpace(name))
 	if !strings.ContainsAny(name, "_- ") {
@@ -154,7 +157,8 @@ func hasMember(text, name string) bool {
 		if at == nil {
 			return false
 		}
-		if normalizeName(text[at[2]:at[3]]) == name {
+		member := text[at[2]:at[3]] // the capture group
+		if normalizeName(member) == name {
 			return true
 		}
 		text = text[at[1]:]

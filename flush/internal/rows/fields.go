@@ -19,6 +19,7 @@ func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
 // convertField finds and converts a column's field in a hash or stream entry.
 func (m *Mapper) convertField(it *Item, c *placedColumn) (any, error) {
 	text, exists := m.fieldOf(it, c.index)
+	// With "quoted: true", Fields also lists each name in quotes, and the item may use either form.
 	if quotedIndex := len(m.fieldColumns) + c.index; quotedIndex < m.carriersStart {
 		quoted, hasQuoted := m.fieldOf(it, quotedIndex)
 		if hasQuoted && exists {
@@ -50,12 +51,12 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 	switch {
 	case m.IsJSON || !m.hasFields():
 		return nil
-	case it.Value != "" || len(it.Fields)%2 != 0:
+	case it.Value != "" || len(it.Fields)%2 != 0: // the fields of a parked item could not be decoded; see Item.SetText
 		return &BadValue{Reason: "the value is not a list of fields and values in double quotes"}
 	case m.IsWhole:
 		return nil
 	}
-	var others []string
+	var others []string // the unmapped fields, as alternating names and values
 	if it.read != nil {
 		others = it.read.OtherFields
 	}
@@ -83,7 +84,8 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
 func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
-	if len(others) < len(it.Fields) || m.allGenerated(m.fieldColumns) {
+	hasMappedField := len(others) < len(it.Fields)
+	if hasMappedField || m.allGenerated(m.fieldColumns) {
 		return nil
 	}
 	return &BadValue{Reason: fmt.Sprintf("it has none of the mapped fields, only others such as %s: add them to the mapping, then retry", value.Show(others[0]))}

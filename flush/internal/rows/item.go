@@ -24,7 +24,8 @@ type Item struct {
 	element *element // set if the item is an element within another item's JSON
 }
 
-// payload returns the text that a pattern for values or a path applies to.
+// payload returns the text to which a value pattern or JSON path applies: the member of a set or sorted set, and
+// otherwise the item's value.
 func (it *Item) payload() string {
 	if it.Kind == Set || it.Kind == SortedSet {
 		return it.Name
@@ -92,12 +93,13 @@ func cutLengthPrefixed(s string) (text, rest string, ok bool) {
 	return after[:size], after[size:], true
 }
 
-// Text returns Value, or Fields in quotes.
+// Text encodes the item's data as one string. For a hash or stream entry, that is its quoted names and values, such as
+// `"name" "Ann" "score" "12"`. For other items, it is Value.
 func (it *Item) Text() string {
 	return cmp.Or(strings.Join(lists.Map(it.Fields, strconv.Quote), " "), it.Value)
 }
 
-// SetText is the inverse of Text, for an item that has its Kind.
+// SetText restores the item's data from the result of Text. Kind must already be set.
 func (it *Item) SetText(text string) {
 	if it.Kind == Stream && it.Name == "" {
 		it.fillEntry(text)
@@ -127,12 +129,13 @@ const (
 )
 
 // Hashes returns a hash of the item's key and name, and one that also covers its value. Both are stable across processes.
-func (it *Item) Hashes() (place, content uint64) {
-	place = hashText(hashText(fnvOffsetBasis, it.Key), it.Name)
-	return place, hashText(place, it.Value)
+func (it *Item) Hashes() (identity, content uint64) {
+	identity = hashText(hashText(fnvOffsetBasis, it.Key), it.Name)
+	return identity, hashText(identity, it.Value)
 }
 
-// hashText continues an FNV-1a hash, and mixes its bits, so that sums of hashes differ too.
+// hashText adds text to the FNV-1a hash sum. It then mixes the bits further, because ItemDigest adds hashes together,
+// and those sums must not collide either.
 func hashText(sum uint64, text string) uint64 {
 	for i := range len(text) {
 		sum = (sum ^ uint64(text[i])) * fnvPrime

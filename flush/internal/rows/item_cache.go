@@ -4,11 +4,15 @@ import (
 	"slices"
 )
 
-// An ItemCache remembers the last written or parked value of up to two million items, in 8 bytes each. Eviction is
-// harmless: the item is treated as changed, and written again.
+// An ItemCache remembers the last written or parked value of up to two million items. An evicted item is simply treated
+// as changed, and written again. Each item is stored as a 64-bit stamp, built from [Item.Hashes]:
+//
+//	bits 44-63  from the identity hash, to find the item within its bucket
+//	bits 1-43   from the content hash plus the Redis key's salt, to detect a changed value
+//	bit 0       parkedBit
 type ItemCache struct {
-	buckets [][]uint64 // each element has the high bits of an item's place, the low bits of its content, and parkedBit
-	salts   [1024]uint64
+	buckets [][]uint64   // the stamps, grouped by the low bits of the identity hash
+	salts   [1024]uint64 // indexed by a hash of the Redis key; see ForgetKey
 }
 
 // A Memory is what an ItemCache knows about the present value of an item.
@@ -26,6 +30,7 @@ const (
 	maxBucketItems = 32
 	contentMask    = 1<<44 - 1
 	parkedBit      = 1
+	saltStep       = parkedBit << 1 // the lowest content bit of a stamp
 )
 
 // Recall reports whether the item's current value was written or parked. If the value has changed, the old one is
@@ -70,20 +75,21 @@ func (c *ItemCache) Forget(it *Item) {
 }
 
 // ForgetKey invalidates all items of a key by changing its salt. Keys that share the salt are invalidated too.
-func (c *ItemCache) ForgetKey(key string) { *c.saltOf(key) += 2 * parkedBit }
+func (c *ItemCache) ForgetKey(key string) { *c.saltOf(key) += saltStep }
 
 func (c *ItemCache) saltOf(key string) *uint64 {
 	return &c.salts[hashText(0, key)%uint64(len(c.salts))]
 }
 
+// find returns the item's bucket, its index in that bucket or -1, and the stamp for its current value.
 func (c *ItemCache) find(it *Item) (bucket *[]uint64, index int, stamp uint64) {
 	if c.buckets == nil {
 		c.buckets = make([][]uint64, cacheBuckets)
 	}
-	place, content := it.Hashes()
-	bucket = &c.buckets[place%cacheBuckets]
-	placeBits := place &^ contentMask
+	identity, content := it.Hashes()
+	bucket = &c.buckets[identity%cacheBuckets]
+	identityBits := identity &^ contentMask
 	contentBits := (content + *c.saltOf(it.Key)) & contentMask &^ parkedBit
-	index = slices.IndexFunc(*bucket, func(other uint64) bool { return other&^contentMask == placeBits })
-	return bucket, index, placeBits | contentBits
+	index = slices.IndexFunc(*bucket, func(other uint64) bool { return other&^contentMask == identityBits })
+	return bucket, index, identityBits | contentBits
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A memberReader goes through the members of an object, or the elements of an array, in valid JSON. It copies nothing.
+// A memberReader iterates over the members of a JSON object or the elements of an array. The JSON must be valid.
 type memberReader struct {
 	name, value string // of the current member; an element has its index as its name
 	isObject    bool
@@ -15,6 +15,7 @@ type memberReader struct {
 	count int
 }
 
+// readMembers returns a reader for the object or array in raw. For any other JSON value, the reader is empty.
 func readMembers(raw string) memberReader {
 	if raw = skipSpace(raw); !isContainer(raw) {
 		return memberReader{}
@@ -22,6 +23,7 @@ func readMembers(raw string) memberReader {
 	return memberReader{rest: raw, isObject: raw[0] == '{'}
 }
 
+// next advances to the next member, and reports whether there is one.
 func (r *memberReader) next() bool {
 	if r.rest == "" || r.rest[0] == '}' || r.rest[0] == ']' {
 		return false

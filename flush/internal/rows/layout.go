@@ -10,7 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// A Shape describes one of the sources of package flush.
+// A Shape describes one kind of source, such as a hash or a JSON string: its Redis type, and the fields that it offers
+// to columns.
 type Shape struct {
 	Source       string   // its name, such as "json"
 	Type         string   // the type of its keys on Redis
@@ -62,13 +63,13 @@ type Layout struct {
 	Shape
 	Keys    *Pattern
 	IsEach  bool     // each field, member or element is an item, and the key is read in pages
-	Name    *Pattern // for the name of a field, or a member; may be nil
-	Value   *Pattern // for the value of a field, a member or an element; may be nil
+	Name    *Pattern // the pattern for hash field names or members; may be nil
+	Value   *Pattern // the pattern for each item's payload; may be nil
 	IsJSON  bool     // the value is JSON
-	IsTaken bool
+	IsTaken bool     // the mapping consumes its items (take: true)
 
-	Path        string   // of an array or map whose elements give the rows of an item; "" if an item has one row
-	ElementName *Pattern // for the names in that map; may be nil
+	Path        string   // the JSON path of an array or map with one row per element; "" if an item has one row
+	ElementName *Pattern // the pattern for the keys of that map; may be nil
 
 	// KeepsKeys says that the taken values are counters, which stay in Redis at 0.
 	KeepsKeys bool
@@ -93,23 +94,24 @@ func (l *Layout) Kind() string {
 // An origin is the piece of an item that a column reads.
 type origin int
 
+// The first three origins are also indexes into the result of Layout.patterns.
 const (
-	fromKeyPart origin = iota
-	fromNamePart
-	fromValuePart
-	fromName
-	fromPayload
-	fromScore
-	fromField       // a field of a hash or a stream's entry, or a path into JSON
-	fromDefault     // the column has the same value in each row
-	fromOtherMapper // another mapper fills the column
+	fromKeyPart     origin = iota // a part of Layout.Keys
+	fromNamePart                  // a part of Layout.Name
+	fromValuePart                 // a part of Layout.Value
+	fromName                      // the whole Item.Name
+	fromPayload                   // the item's whole payload
+	fromScore                     // the score of a sorted set member
+	fromField                     // a field of a hash or a stream's entry, or a path into JSON
+	fromDefault                   // the column has the same value in each row
+	fromOtherMapper               // another mapper fills the column
 )
 
 // A placedColumn is a column with its origin.
 type placedColumn struct {
 	Column
 	origin origin
-	index  int // among the parts of a pattern, or the fields inside the value
+	index  int // index into the pattern's parts, or for fromField, into Mapper.Fields
 
 	isGuessed bool // the column sets no field, and its name matches no part
 	carriers  []carrier
@@ -117,7 +119,7 @@ type placedColumn struct {
 
 // placeColumns decides which piece of an item each column reads. This is the only place that resolves their names.
 func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, error) {
-	guess := -1
+	guess := noColumn
 	if !l.ExactKey {
 		var err error
 		guess, err = l.guessValueColumn(columns, keyWidth)
@@ -135,10 +137,12 @@ func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, e
 		if c.Rules.IsKey {
 			c.Required = true
 		}
+		isArrayColumn := c.Name == "" // the extra column that newPathMapper adds
+		namesStreamID := l.Type == Stream && c.Field == l.ElementField
 		switch {
 		case c.isFilledByOther:
 			c.origin = fromOtherMapper
-		case c.isExplicit && c.Name != "" && l.Type == Stream && c.Field == l.ElementField: // $.id, and not the path of each
+		case c.isExplicit && namesStreamID && !isArrayColumn: // "$.id"
 			c.origin = fromName
 		case c.isExplicit:
 			c.origin = fromField
@@ -154,7 +158,8 @@ func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, e
 	return placed, errors.Join(errs...)
 }
 
-// placeAnywhere lets a column read a part of a pattern, or else a piece of the value.
+// placeAnywhere sets the origin of a column that may read any piece of the item. A pattern part takes precedence over a
+// field with the same name.
 func (l *Layout) placeAnywhere(c *placedColumn) error {
 	isNamed := c.Field != ""
 	if c.isGuessed {
@@ -182,8 +187,8 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 	return nil
 }
 
-// placeInValue lets a column read a piece of the value, even if a part has the same name. Each column of a string
-// takes the whole string. valueColumns is the number of columns after the key.
+// placeInValue sets the origin of a column that must read from the value, even if a pattern part has the same name. For
+// a string source, the default is the whole string. valueColumns is the number of columns outside the primary key.
 func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
 	ambiguousDefault := false
 	switch {
@@ -208,20 +213,20 @@ func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
 	return nil
 }
 
-// guessValueColumn returns the column that implicitly reads the value or score, or -1. It must be the only non-key
+// guessValueColumn returns the column that implicitly reads the value or score, or noColumn. It must be the only non-key
 // column without another source. An ambiguous column is an error.
 func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 	if l.hasFields() || l.Value != nil {
-		return -1, nil
+		return noColumn, nil
 	}
-	var bare, withDefault []int
+	var bare, withDefault []int // the candidate columns, without and with a default
 	unused := slices.Concat(l.Keys.Parts, l.patterns()[fromNamePart].Parts)
 	for i, c := range columns {
 		field := cmp.Or(c.Field, c.Name)
 		unused = slices.DeleteFunc(unused, func(part string) bool { return part == field })
 		from, _, isKnown := l.findOrigin(field)
 		if isKnown && l.isOfValue(from) {
-			return -1, nil
+			return noColumn, nil
 		}
 		if isKnown || i < keyWidth || c.Field != "" || c.IsGenerated {
 			continue
@@ -234,16 +239,16 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 	}
 	if len(bare) == 0 && len(withDefault) > 0 {
 		c := &columns[withDefault[0]]
-		return -1, refuseDefault(c.Name, *c.Default)
+		return noColumn, refuseDefault(c.Name, *c.Default)
 	}
 	if len(bare) != 1 {
-		return -1, nil
+		return noColumn, nil
 	}
 	name := columns[bare[0]].Name
 	for _, part := range unused {
 		isAlike := hasWord(name, part) || hasWord(part, name) || normalizeName(name) == normalizeName(part) // post_id and {id}
 		if len(withDefault) > 0 || (keyWidth == 0 && isAlike) {
-			return -1, setting.OfColumn(name).Errorf("it could refer to a pattern part or to the value: set field to %s or value", strings.Join(unused, " or "))
+			return noColumn, setting.OfColumn(name).Errorf("it could refer to a pattern part or to the value: set field to %s or value", strings.Join(unused, " or "))
 		}
 	}
 	return bare[0], nil
@@ -254,7 +259,8 @@ func refuseDefault(column, text string) error {
 	return setting.OfColumn(column, "default").Errorf("default is ambiguous here: use constant: %q for a fixed value, or field: value to read the value from Redis", text)
 }
 
-// isOfValue reports whether an origin is the item's value or score, or a piece of it. A set has only its members.
+// isOfValue reports whether an origin is the item's value or score, or a piece of it. In a set, the member counts as
+// the value.
 func (l *Layout) isOfValue(from origin) bool {
 	switch from {
 	case fromKeyPart, fromDefault:
@@ -267,11 +273,13 @@ func (l *Layout) isOfValue(from origin) bool {
 
 func (l *Layout) hasFields() bool { return l.IsJSON || l.Kind() == Hash || l.Kind() == Stream }
 
-// patterns returns the patterns in the order of their origins.
+// patterns returns the key, name and value patterns, indexed by fromKeyPart, fromNamePart and fromValuePart. An unset
+// name or value pattern is returned as an empty one.
 func (l *Layout) patterns() []*Pattern {
 	return []*Pattern{l.Keys, cmp.Or(l.Name, &Pattern{}), cmp.Or(l.Value, &Pattern{})}
 }
 
+// checkParts returns an error if two patterns use the same part name.
 func (l *Layout) checkParts() error {
 	var seen []string
 	for _, p := range append(l.patterns(), cmp.Or(l.ElementName, &Pattern{})) {
@@ -295,13 +303,18 @@ func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool)
 	return l.findInValue(field)
 }
 
+// findInValue resolves a built-in field name, such as "score" or "value". isKnown is false for any other name.
 func (l *Layout) findInValue(field string) (from origin, index int, isKnown bool) {
-	switch kind := l.Kind(); {
-	case field == NoField && !(l.ExactKey && l.hasFields()): // the stored digests of such keys count it as a missing field
+	// With an exact key, NoField is read like an ordinary field, because the stored digests count it as a missing one.
+	readsNoField := l.ExactKey && l.hasFields()
+	kind := l.Kind()
+	isConsumedList := kind == List && l.IsTaken // its elements have no position
+	switch {
+	case field == NoField && !readsNoField:
 		return fromDefault, 0, true
 	case kind == SortedSet && field == "score":
 		return fromScore, 0, true
-	case field == l.ElementField && (kind != List || !l.IsTaken):
+	case field == l.ElementField && !isConsumedList:
 		return fromName, 0, true
 	case l.hasFields(): // "name" and "value" are ordinary fields here
 		return 0, 0, false

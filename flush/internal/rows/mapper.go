@@ -31,7 +31,7 @@ type Mapper struct {
 	keyWidth      int            // number of primary key columns
 	fieldColumns  []int          // for each field in the first section of Fields, the index of its column
 	keyFields     int            // number of leading Fields that belong to the primary key
-	elementColumn int            // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise -1
+	elementColumn int            // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise noColumn
 	quoting       Quoting
 	paths         pathTree // Fields, parsed as JSON paths
 	carriersStart int      // index of the third section of Fields
@@ -40,6 +40,9 @@ type Mapper struct {
 
 	hasOpenedField *atomic.Bool
 }
+
+// noColumn is the index of a column that doesn't exist. It equals what slices.IndexFunc returns if nothing matches.
+const noColumn = -1
 
 // NewMapper resolves the origin of each column. A column with an empty Field is looked up by its name. On error, it
 // also returns the incomplete mapper.
@@ -60,7 +63,7 @@ func NewMapper(l Layout, key, columns []Column) (*Mapper, error) {
 }
 
 func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
-	m := &Mapper{Layout: l, keyWidth: len(key), elementColumn: -1, hasOpenedField: new(atomic.Bool)}
+	m := &Mapper{Layout: l, keyWidth: len(key), elementColumn: noColumn, hasOpenedField: new(atomic.Bool)}
 	var err error
 	m.columns, err = l.placeColumns(slices.Concat(key, columns), len(key))
 	if m.columns == nil && err != nil {
@@ -112,6 +115,9 @@ func (m *Mapper) cloneWithoutClock() *Mapper {
 	return &clone
 }
 
+// hasElementColumn reports whether an exact key has one row per element, which elementColumn identifies.
+func (m *Mapper) hasElementColumn() bool { return m.elementColumn != noColumn }
+
 // allGenerated reports whether the worker generates the values of all the given columns.
 func (m *Mapper) allGenerated(columns []int) bool {
 	return lists.Every(columns, func(i int) bool { return m.columns[i].IsGenerated })
@@ -130,7 +136,7 @@ func (m *Mapper) HasOnlyClock() bool {
 // Width returns the number of values in a row.
 func (m *Mapper) Width() int {
 	if m.Path != "" {
-		return len(m.columns) - 1
+		return len(m.columns) - 1 // the last column holds the array at Path, and isn't part of the row
 	}
 	return len(m.columns)
 }

@@ -12,7 +12,8 @@ import (
 // With Layout.OwnsEntries, the leading primary key columns identify the Redis key that owns a row. Each is a key part
 // or a constant. The remaining primary key columns distinguish the rows of that Redis key.
 
-// OwnerKey returns the values that all rows of a key begin with. Like ParentKey, it rejects a part in an unusual format.
+// OwnerKey converts the parts of a Redis key to the primary key prefix that all its rows share. It rejects a part that
+// is not in canonical format, such as 07 for an integer.
 func (m *Mapper) OwnerKey(parts []string) ([]any, *BadValue) {
 	owner := make([]any, m.OwnerWidth)
 	for i := range owner {
@@ -41,8 +42,8 @@ func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	key := make([]any, m.keyWidth)
 	if keysOnly.readsValue() {
 		if bad := keysOnly.Row(it, nil, key); bad.IsRejected() {
-			isOfMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.findColumn(fromScore, 0) < 0)
-			return nil, isOfMember && !mayHideRow(it.Name, bad)
+			keyIsMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.scoreColumn() == noColumn)
+			return nil, keyIsMember && !mayHideRow(it.Name, bad)
 		}
 		return [][]any{key}, true
 	}
@@ -75,13 +76,15 @@ func mayHideRow(name string, bad *BadValue) bool {
 var (
 	placeholder       = regexp.MustCompile(`^[\pL_-]*$`)
 	plainNumber       = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
-	textWithoutDigits = regexp.MustCompile(`^[ -/:-~]*$`)
+	textWithoutDigits = regexp.MustCompile(`^[ -/:-~]*$`) // printable ASCII except 0-9
 )
 
-// MayOwn reports whether a row can belong to one of the mapping's keys.
+// MayOwn reports whether a stored row can belong to one of the mapping's Redis keys, judging by the constants in its
+// primary key prefix.
 func (m *Mapper) MayOwn(row []any) bool { return m.HasConstantsOf(row[:m.OwnerWidth]) }
 
-// EntryOf returns the name of the field or member that the key of a row stands for, or else a description of that key.
+// EntryOf returns the name of the hash field or member that produces the given primary key. If the name can't be
+// derived, it returns a description of the primary key.
 func (m *Mapper) EntryOf(key []any) string {
 	if m.Path != "" || m.CheckOwnRows() != nil {
 		return m.DescribeKey(key)
@@ -90,7 +93,8 @@ func (m *Mapper) EntryOf(key []any) string {
 	return cmp.Or(m.composeText(row, m.findColumn(fromName, 0), fromNamePart), m.DescribeKey(key))
 }
 
-// HasConstantsOf reports whether a row has the constants of the mapping's key.
+// HasConstantsOf reports whether row has the expected value in every primary key column that the mapping sets to a
+// constant. row may be a prefix of the primary key.
 func (m *Mapper) HasConstantsOf(row []any) bool {
 	for i := range min(len(row), m.keyWidth) {
 		if constant := m.Constant(i); constant != nil && !value.Equal(constant, row[i]) {

@@ -10,11 +10,12 @@ import (
 
 var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}$`)
 
-// A Pattern matches the names of keys: literal, part, literal, part, ..., literal.
+// A Pattern matches Redis keys, item names or values. It alternates between literal text and named placeholders, called
+// parts. For example, "user:{id}:likes" has the literals "user:" and ":likes", and the part "id".
 type Pattern struct {
-	Text     string   // as it was written
-	Literals []string // one more than Parts
-	Parts    []string // their names
+	Text     string   // the pattern as written in the config
+	Literals []string // the text around the parts; it has one more element than Parts
+	Parts    []string // the names of the parts
 	colons   []bool   // for each part, whether it may contain colons
 	stars    []bool   // for each part, whether it was written as {name*}
 }
@@ -58,7 +59,8 @@ func parsePattern(word, text string) (*Pattern, error) {
 	return p, nil
 }
 
-// ParseItemPattern parses flush.Each.Name, or with isValue flush.Each.Value. It returns nil for "".
+// ParseItemPattern parses a pattern for item names, or for values if isValue is set. It returns nil if text is empty.
+// All parts may contain colons, except in a name pattern that has a colon itself.
 func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
 	if text == "" {
 		return nil, nil
@@ -123,8 +125,8 @@ func (p *Pattern) Match(key string) ([]string, bool) {
 	return p.MatchStretched(key)
 }
 
-// MatchDirectly ends each part at the first occurrence of the literal that follows it. Among several patterns, such a
-// match comes before one of MatchStretched.
+// MatchDirectly matches without backtracking: each part except the last ends at the first occurrence of the literal
+// that follows it. If several patterns match a key, a direct match takes precedence over one from MatchStretched.
 func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 	rest, ok := strings.CutPrefix(key, p.Literals[0])
 	if !ok {
@@ -151,8 +153,11 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 	return parts, rest == ""
 }
 
-// MatchStretched extends a {name*} part to later occurrences of the following literal until the rest matches. It only
-// backtracks to the most recent such part, and every search moves forward, so it runs in time linear in the key's length.
+// MatchStretched extends a {name*} part to later occurrences of the following literal until the rest matches. For
+// example, "{url*}:{day}" splits "a:b:7" into "a:b" and "7", where MatchDirectly fails.
+//
+// It backtracks only to the most recent such part, and every search moves forward, so it runs in time linear in the
+// key's length.
 func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	last := len(p.Parts) - 1
 	if last < 1 || !slices.Contains(p.stars[:last], true) {
@@ -206,8 +211,8 @@ func indexFrom(text, literal string, from int) int {
 	return from + i
 }
 
-// Covers reports whether p matches every key that other matches. It recognizes the simple
-// cases of flush.Mapping.Covers.
+// Covers reports whether p matches every key that other matches. It recognizes only simple cases: other must be a fixed
+// key, or have the same literals as p.
 func (p *Pattern) Covers(other *Pattern) bool {
 	if other.IsFixed() {
 		_, matches := p.MatchDirectly(other.Literals[0])

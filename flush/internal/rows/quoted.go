@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Quoting says whether names and values are read as the JSON serializers of Spring and Redisson write them: "5"
-// in quotes, Jackson's ["java.lang.Long",5], or Fastjson's 5L.
+// A Quoting says when to remove the wrapping that the JSON serializers of Spring and Redisson add to names and values.
+// They may store 5 as "5" in quotes, as ["java.lang.Long",5] (Jackson), or as 5L (Fastjson).
 type Quoting int
 
 // The quotings.
@@ -22,13 +22,15 @@ const (
 
 const hintQuoted = "; set quoted: true in the mapping to accept this format"
 
-// javaNumber leaves out Fastjson's 12B and 12D, which may be hexadecimal.
+// javaNumber matches a number with Fastjson's type suffix, such as 5L or 1.5D. It excludes 12B and 12D, which could be
+// hexadecimal.
 var javaNumber = regexp.MustCompile(`^-?(\d+L|\d+\.\d+(E-?\d+)?[DF])$`)
 
 // Unwrap removes a serializer's wrapping from text, if it is unambiguous.
 func Unwrap(text string) string { return Evident.unwrap(text) }
 
-// ReadQuoted returns a text as a column of a mapping with quoted: true reads it, or else unchanged. NULL becomes "".
+// ReadQuoted returns the value that a column of the given kind would get from text with "quoted: true". NULL becomes
+// "". If the column would reject text, it is returned unchanged.
 func ReadQuoted(kind value.Kind, text string) string {
 	c := Column{Type: value.Type{Kind: kind}, Quoting: Quoted}
 	v, err := c.convertField(text)
@@ -38,7 +40,7 @@ func ReadQuoted(kind value.Kind, text string) string {
 	return value.Spell(v)
 }
 
-// unwrap returns the text or number that a serializer was given, and other texts unchanged.
+// unwrap removes a serializer's quotes, class name or type suffix from text. Text without them is returned unchanged.
 func (q Quoting) unwrap(text string) string {
 	if q == Verbatim || len(text) < 2 {
 		return text
@@ -51,7 +53,7 @@ func (q Quoting) unwrap(text string) string {
 		if text = removeClass(text); text[0] == '"' {
 			return value.UnquoteJSON(text)
 		}
-	case 'L', 'D', 'F', 'S', 'B':
+	case 'L', 'D', 'F', 'S', 'B': // Fastjson's suffixes for long, double, float, short and byte
 		const maxIntegerLen = len("-9223372036854775808")
 		if javaNumber.MatchString(text) {
 			return text[:last]
@@ -77,7 +79,8 @@ func isStorableJSON(text string) bool {
 	return err == nil
 }
 
-// readJSON returns a text as valid JSON.
+// readJSON returns text as standard JSON, or an error if it is invalid. Unless q is Verbatim, it accepts and removes
+// Fastjson's extensions.
 func (q Quoting) readJSON(text string) (string, error) {
 	if q == Verbatim {
 		return text, checkJSON(text)
@@ -137,8 +140,9 @@ func (q Quoting) openString(raw string) string {
 	return raw
 }
 
-// storableForm returns opened, the result of openString for raw, unless a json column would reject it. An escape such as
-// \u0000 is harmless while the document stays inside its string.
+// storableForm chooses what to store for a JSON document that was encoded inside the JSON string raw. It prefers
+// opened, the decoded document. If a json column would reject that, for example because it contains \u0000, it returns
+// raw, where the backslash is itself escaped.
 func storableForm(raw, opened string) string {
 	if opened == raw || isStorableJSON(opened) {
 		return opened

@@ -18,7 +18,7 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	}
 	it := &Item{Kind: Hash, Key: key}
 	for i, field := range m.Fields {
-		if v.Has(i) && (i < m.carriersStart || m.takesCarrier(&Item{read: v}, i)) {
+		if v.Has(i) && (!m.isOnlyCarrier(i) || m.takesCarrier(&Item{read: v}, i)) {
 			it.Fields = append(it.Fields, field, v.Texts[i])
 		}
 	}
@@ -34,8 +34,8 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	if m.IsWhole {
 		return nil, 0
 	}
-	var all []string
-	ofKey := 0
+	var all []string // every field that a column may read, including duplicates
+	ofKey := 0       // the number of leading elements of all that primary key columns read
 	for i, column := range m.fieldColumns {
 		for n := i; n < m.carriersStart; n += len(m.fieldColumns) { // the plain name, then the quoted one
 			all = append(all, m.Fields[n])
@@ -47,6 +47,7 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 			ofKey = len(all)
 		}
 	}
+	// Keep the last of any duplicates, so that a field counts as a value if a non-key column reads it too.
 	for n, field := range all {
 		if !slices.Contains(all[n+1:], field) {
 			fields = append(fields, field)
@@ -62,8 +63,13 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	return fields, keyCount
 }
 
-// ExplainMismatch explains why a key can't be consumed. found is the report from take.lua: either the key's actual type,
-// or a category followed by a space and details.
+// ExplainMismatch explains why a key can't be consumed. found is the report from take.lua, in one of these formats:
+//
+//	<type>                            the key has the wrong Redis type
+//	number <length>:<field><value>    a counter is not a plain number
+//	carrier <length>:<field><value>   a carrier does not contain JSON
+//	group <name>                      the stream lacks the consumer group
+//	<other category> <field>          a field's name is quoted or serialized
 func (m *Mapper) ExplainMismatch(found string) *BadValue {
 	what, name, hasName := strings.Cut(found, " ")
 	switch {
@@ -100,7 +106,8 @@ func (m *Mapper) SetText(it *Item, i int, text string) {
 	}
 }
 
-// CopyText is SetText with the text that another item has for the column.
+// CopyText copies the data that column i reads from one consumed item to another. from is the source, and it is the
+// destination.
 func (m *Mapper) CopyText(it, from *Item, i int) {
 	if from.Kind != Hash {
 		m.SetText(it, i, from.Value)

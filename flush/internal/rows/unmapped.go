@@ -29,7 +29,7 @@ func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 	return names
 }
 
-// listUnmappedOfDocument is ListUnmapped for a JSON document.
+// listUnmappedOfDocument returns the paths in a JSON document that no column reads.
 func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 	switch {
 	case m.Path == WholeField:
@@ -48,18 +48,20 @@ func takesDocument(c placedColumn) bool {
 	return c.origin == fromField && (c.Field == WholeField || c.Field == "value" && c.Type.Kind == value.JSON)
 }
 
-// listUnmappedAt returns a path if no column reads anything of it, and otherwise the paths inside it that none reads.
+// listUnmappedAt returns the unmapped paths at or below path, whose value is text. For the path "user" and the value
+// {"id": 7, "name": "Ann"}, it returns "user.name" if a column reads "user.id", and "user" if no column reads any of
+// it.
 func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
 	switch {
-	case m.Path != "" && path == m.Path:
+	case m.Path != "" && path == m.Path: // the array whose elements become rows
 		for r := m.readContainer(text); r.next(); {
 			for _, name := range m.elements.listUnmappedOfDocument(r.value) {
-				names = append(names, strings.TrimPrefix(path+"."+name, ".."))
+				names = append(names, strings.TrimPrefix(path+"."+name, "..")) // the root path "." adds no prefix
 			}
 		}
-	case slices.Contains(m.Fields[:m.carriersStart], path):
+	case slices.Contains(m.Fields[:m.carriersStart], path): // a column reads all of it
 		return nil
-	case slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, path+".") }):
+	case slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, path+".") }): // a column reads part of it
 		for r := m.readContainer(text); r.next(); {
 			names = append(names, m.listUnmappedAt(path+"."+r.name, r.value)...)
 		}

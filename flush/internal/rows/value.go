@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// A Value is what was read of one key. The zero Value stands for a key that does not exist.
+// A Value holds the data that was read from one Redis key. The zero Value means that the key does not exist.
 type Value struct {
-	Type string // as the command TYPE names it; if the mapping has another type, the other fields are empty
+	Type string // the reply of TYPE; if it isn't the type that the mapping expects, the other fields are empty
 
 	// Texts depends on the type:
 	//   - hash: the values of Mapper.Fields, or all names and values with Mapper.IsWhole
@@ -18,17 +18,17 @@ type Value struct {
 	//   - sorted set: alternating members and scores
 	//   - stream, during a scan: its last ID and its length
 	Texts   []string
-	Missing []bool // for each mapped field of a hash; nil means that none is missing
-	Count   int    // the number of elements, also of a key that has too many to read them
+	Missing []bool // for a hash, whether each field in Texts is missing; nil if none is
+	Count   int    // the number of elements, which is set even if there were too many to read
 
-	OtherFields []string // of a hash that lacks a mapped field: name, value, name, value
-	Tail        *Tail    // of a stream
+	OtherFields []string // if a hash lacks a mapped field, its unmapped fields as alternating names and values
+	Tail        *Tail    // for a stream, the entries that were read
 }
 
 // Exists reports whether Redis has the key.
 func (v *Value) Exists() bool { return v.Type != "" }
 
-// Has reports whether the i-th of Texts exists.
+// Has reports whether Texts[i] holds a value, as opposed to standing in for a missing hash field.
 func (v *Value) Has(i int) bool { return v.Missing == nil || !v.Missing[i] }
 
 // textOverhead is the estimated memory cost of a string, in addition to its bytes.
@@ -53,7 +53,7 @@ func Size(values ...Value) int {
 	return size
 }
 
-// TextSize is Size for texts.
+// TextSize estimates the memory used by strings, in bytes.
 func TextSize(texts ...string) int {
 	size := 0
 	for _, text := range texts {
@@ -64,7 +64,7 @@ func TextSize(texts ...string) int {
 
 // A Tail has the entries of a stream that follow an ID.
 type Tail struct {
-	After   string // "" if the entries are the first ones
+	After   string // the ID after which reading began; "" for the start of the stream
 	Entries []Entry
 	HasMore bool // more entries probably follow
 }

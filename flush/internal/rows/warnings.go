@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Warnings returns likely mistakes in the mapping. replaced lists the columns in which the last write wins.
+// Warnings returns likely mistakes in the mapping. replaced lists the columns in which the last write wins. isSQL means
+// that the mapping uses custom SQL, so its columns are statement parameters.
 func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 	if m.ExactKey {
 		return nil
@@ -78,7 +79,7 @@ func (m *Mapper) parameterWarnings() (warnings []string) {
 // unusedParts lists the parts of keys and names that none of the columns reads.
 func (m *Mapper) unusedParts(columns []placedColumn) string {
 	var unused []string
-	for i, p := range m.patterns()[:fromValuePart] {
+	for i, p := range m.patterns()[:fromValuePart] { // the key pattern and the name pattern
 		for _, part := range p.Parts {
 			readsPart := func(c placedColumn) bool {
 				return c.Field == part || (origin(i) == fromNamePart && c.origin == fromName)

@@ -16,7 +16,8 @@ func (m *Mapper) takesAllFields(c *placedColumn) bool {
 	return c.origin == fromField && !m.IsJSON && c.Field == WholeField && (c.Type.Kind == value.JSON || c.Type.Kind == value.Text)
 }
 
-// sortFields returns a list of names and values in the order of the names, which is the same on every server.
+// sortFields sorts alternating names and values by name, so that the result doesn't depend on the order in which Redis
+// returned them.
 func sortFields(fields []string) []string {
 	pairs := slices.SortedStableFunc(slices.Chunk(fields, 2), func(a, b []string) int { return strings.Compare(a[0], b[0]) })
 	return slices.Concat(pairs...)
@@ -61,7 +62,8 @@ func (c *Column) checkMember(text string) error {
 	return nil
 }
 
-// decodeFields is the inverse of encodeFields. It returns nil for all but an object of strings.
+// decodeFields converts a stored JSON object back to alternating names and values. It returns nil unless stored is an
+// object whose values are all strings.
 func decodeFields(stored any) (fields []string) {
 	text, _ := stored.(string)
 	if !isStorableJSON(text) {
