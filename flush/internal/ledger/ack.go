@@ -14,8 +14,9 @@ import (
 // After a batch is committed, the worker acknowledges it in Redis: it stores digests, removes marks and advances cursors.
 
 const (
-	argsPerAck = 3                 // script arguments per mark or cursor
-	maxAckArgs = 1000 * argsPerAck // per request
+	argsPerAck  = 3    // script arguments per mark or cursor
+	maxAckMarks = 1000 // marks or cursors per request
+	maxAckArgs  = maxAckMarks * argsPerAck
 )
 
 // The layout of the reply of ack.lua.
