@@ -63,9 +63,9 @@ func resolve[T any](c choice[T]) line[T] {
 	switch {
 	case hasEvidence && len(best) == 1 && best[0].doubt == "":
 		return line[T]{choice[T]{options: best}, active}
-	case c.question == "" && len(c.options) == 0:
-		return line[T]{}
-	case c.question == "":
+	case c.isOptional() && len(c.options) == 0:
+		return line[T]{verdict: omitted}
+	case c.isOptional():
 		return line[T]{c, suggested}
 	case hasEvidence && best[0].doubt != "":
 		c.question += " Note that " + best[0].doubt + "."
@@ -77,7 +77,9 @@ func resolve[T any](c choice[T]) line[T] {
 }
 
 // isWritten reports whether the line appears uncommented, possibly with FILL_IN.
-func (l line[T]) isWritten() bool { return l.verdict > suggested }
+func (l line[T]) isWritten() bool { return l.verdict == active || l.verdict.isQuestion() }
+
+func (c choice[T]) isOptional() bool { return c.question == "" }
 
 func (v verdict) isQuestion() bool { return v == asked || v == askedForName }
 

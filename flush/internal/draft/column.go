@@ -4,26 +4,40 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A column pairs a table column with the source of its value, which is usually a piece.
+// A column is one entry under "key" or "columns" in the generated file, such as
+//
+//	view_count: {type: int64, field: views, merge: add}
+//
+// Its value comes from a piece in Redis, a constant or the worker's clock.
 type column struct {
 	name  string
 	typ   value.Type
-	from  *piece // nil if the worker or the database fills it
 	merge value.Merge
 	isKey bool // the column is part of the row key, so it can't be NULL
 
-	fallback string // the column's "default" setting, or ""
-	constant string // the column's "constant" setting, or ""
-	needsSQL bool   // only custom SQL can generate the value
+	from         *piece // the source in Redis, if any
+	constant     string // the "constant" setting, if any
+	defaultValue string // the "default" setting, if any
+	needsSQL     bool   // there is no source, because only custom SQL can generate the value
 }
 
-func (c column) isFromField() bool { return c.from != nil && c.from.isField() }
+// defaultNow is the "default" setting that writes the time of the flush.
+const defaultNow = "now"
 
-func (c column) isFromKeyName() bool { return c.from != nil && c.from.origin == partOfKeyName }
+func (c column) isFromRedis() bool { return c.from != nil }
+
+func (c column) isConstant() bool { return c.constant != "" }
+
+func (c column) isFromClock() bool { return c.defaultValue == defaultNow }
+
+func (c column) isFromPartOfName() bool { return c.isFromRedis() && c.from.isPartOfName() }
+
+func (c column) isFromField() bool { return c.isFromRedis() && c.from.isField() }
+
+func (c column) isFromKeyName() bool { return c.isFromRedis() && c.from.origin == partOfKeyName }
 
 func (c column) convertsUnixTimes() bool {
 	return c.typ.Kind == value.Timestamp && c.typ.Unit != value.RFC3339
@@ -37,29 +51,25 @@ func usesPiece(columns []column, p *piece) bool {
 	return slices.ContainsFunc(columns, func(c column) bool { return c.from == p })
 }
 
-// assumedColumns returns the columns of the lines that are enabled or awaiting an answer.
-func assumedColumns(lines []line[column]) []column {
-	return lists.Map(lists.Filter(lines, line[column].isWritten), line[column].assumed)
-}
-
 // truncatesID reports whether a text column would receive only the end of an ID, such as the 01 of device-01.
 func (c column) truncatesID() bool {
-	return c.from != nil && c.typ.Kind == value.Text && len(words(c.from.prefix)) > 0 && !c.from.isCalendar()
+	return c.isFromRedis() && c.typ.Kind == value.Text && c.from.hasWordPrefix() && !c.from.isCalendar()
 }
 
 // hasTextIDs reports whether the IDs are neither numbers nor dates, and so are unlikely to match a row by chance.
 func (c column) hasTextIDs() bool {
-	return c.from != nil && !c.from.allMatch(digitsOnly) && !c.from.isCalendar()
+	return c.isFromRedis() && !c.from.allMatch(digitsOnly) && !c.from.isCalendar()
 }
 
 // isNumericPart reports whether the source is a part that holds plain numbers.
 func (c column) isNumericPart() bool {
-	return c.from != nil && c.from.isPart() && !c.hasTextIDs() && !c.from.isCalendar()
+	return c.isFromRedis() && c.from.isPart() && c.from.allMatch(digitsOnly) && !c.from.isCalendar()
 }
 
 // holdsTimes reports whether the column receives timestamps, including numeric Unix times.
 func (c column) holdsTimes() bool {
-	return c.typ.Kind == value.Timestamp || c.typ.Kind.IsNumber() && c.from != nil && c.from.areTimes()
+	holdsUnixTimes := c.typ.Kind.IsNumber() && c.isFromRedis() && c.from.areTimes()
+	return c.typ.Kind == value.Timestamp || holdsUnixTimes
 }
 
 // hasAmounts reports whether the column receives numbers other than IDs and times.
@@ -67,10 +77,11 @@ func (c column) hasAmounts() bool {
 	if !value.MayBeTotal(c.name, c.typ) {
 		return false
 	}
-	if c.from == nil {
+	if !c.isFromRedis() { // such as the constant 1 that counts entries
 		return true
 	}
-	return !c.from.isPartOfName() && c.from.origin != elementID && !c.from.areTimes()
+	isID := c.from.isPartOfName() || c.from.origin == elementID
+	return !isID && !c.from.areTimes()
 }
 
 // neverDecreases reports whether the column is named like a counter that only increases, or a last-seen time. The column
@@ -88,14 +99,14 @@ func (c column) withMerge(merge value.Merge, when string) option[column] {
 	return option[column]{value: c, when: when}
 }
 
-// needsDateCast reports whether a timestamp column would receive days or months, which requires custom SQL.
-func (c column) needsDateCast() bool {
-	return c.typ.Kind == value.Timestamp && c.from != nil && c.from.allMatch(dayOrMonth)
+// needsDateConversion reports whether a timestamp column would receive days or months, which requires custom SQL.
+func (c column) needsDateConversion() bool {
+	return c.typ.Kind == value.Timestamp && c.isFromRedis() && c.from.allMatch(dayOrMonth)
 }
 
 // isNamedByUser reports whether the user has named a part after its column.
 func (c column) isNamedByUser() bool {
-	return c.from != nil && c.from.isNamedByUser && foldName(c.from.name) == foldName(c.name)
+	return c.isFromRedis() && c.from.isNamedByUser && foldName(c.from.name) == foldName(c.name)
 }
 
 // isNamedInRedis reports whether a name in Redis points to the column. For a field, that is the field's name. For a part,
@@ -106,10 +117,10 @@ func isNamedInRedis(f facts, c column) bool {
 		return false
 	}
 	if !p.isPart() {
-		return p.isField() && isSameName(p.plainName(), c.name)
+		return p.isField() && areEquivalentNames(p.plainName(), c.name)
 	}
 	if p.isCalendar() { // day:2026-01-02 for day
-		return isSameName(p.wordBefore, c.name) && hasAny(periods, stems(c.name))
+		return areEquivalentNames(p.wordBefore, c.name) && hasAny(periods, stems(c.name))
 	}
 	entity := singular(p.wordBefore)
 	if f.table.isOwnID(c.name) { // post:7 for posts.id, but the 7 in views:7 isn't the ID of a view
@@ -118,16 +129,12 @@ func isNamedInRedis(f facts, c column) bool {
 	if p.wordBefore != "" && ownerOf(c.name) == entity { // user:7 for user_id
 		return true
 	}
-	return f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) >= otherStyle // slug:hello for a unique slug
+	isColumnName := compareNames(p.wordBefore, c.name) >= otherStyle
+	return isColumnName && f.table.isInIndex(c.name) // slug:hello for a unique slug
 }
 
 // isNamed reports whether the user or a name in Redis pairs the column with its piece.
 func (f facts) isNamed(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) }
 
-func (c column) isFromRedis() bool { return c.from != nil }
-
 // isPeriod reports whether a column with a name such as "month" receives dates. The column must have a piece.
 func (c column) isPeriod() bool { return c.from.isCalendar() && hasAny(periods, stems(c.name)) }
-
-// isReference reports whether a column is named like a foreign key.
-func isReference(column string) bool { return ownerOf(column) != "" }

@@ -91,7 +91,7 @@ func listValues(f facts, key rowKey) []*piece {
 		}
 	}
 	all = append(all, f.fields...)
-	if f.whole != nil && f.As != Increments && f.Column != "" {
+	if f.whole != nil && f.As != Increments && f.mapsWholeValue() {
 		all = append(all, f.whole)
 	}
 	return lists.Filter(all, func(p *piece) bool {
@@ -119,7 +119,7 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	isValue := p.origin == wholeValue || p == f.whole
 	mayBeCountedID := f.source == rows.List && f.As == Increments // see proposeCount
 	switch {
-	case isValue && f.Column != "":
+	case isValue && f.mapsWholeValue():
 		return f.table.named(f.Column), evidence{isFromUser: true}
 	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
 		return f.table.named(p.name), evidence{isFromUser: true}
@@ -148,7 +148,7 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 
 // findAgreeingColumns returns the columns that equal the piece in every matched row.
 func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
-	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.from != nil && slices.Equal(c.from.values, p.values) })
+	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.isFromRedis() && slices.Equal(c.from.values, p.values) })
 	tooFew := key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance
 	if tooFew || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
 		return nil, e

@@ -26,6 +26,9 @@ func (f facts) losesFields() bool {
 	return f.As.takes() && (f.source != rows.Hash || f.names.isSet())
 }
 
+// queuesEvents reports whether a list or stream is consumed as a queue, whose entries usually become new rows.
+func (f facts) queuesEvents() bool { return f.As == Queue && f.isSequence() }
+
 // namedColumns returns the columns that the patterns name for the value.
 func (f facts) namedColumns() []tableColumn {
 	if f.column != "" {
@@ -40,13 +43,15 @@ type mapping struct {
 	key     line[rowKey]
 	columns []line[column]
 
+	// These lines are the settings of the same names.
 	write, missing, changed, oldest, group, keepKeys, take line[string]
-	ignored                                                line[string] // asks whether unmapped data is safe to ignore; it is not a setting
 
-	canMapValue bool     // the value is mapped, or has a candidate column
-	refusal     *refusal // a question that another command answers, or why the layout needs custom SQL
-	evident     []*piece // the pieces that were mapped by evidence
-	notes       []string
+	ignored line[string] // asks whether unmapped data is safe to ignore
+
+	canMapValue   bool     // the value is mapped, or has a candidate column
+	refusal       *refusal // a question that another command answers, or why the layout needs custom SQL
+	matchedPieces []*piece // the pieces that were mapped by evidence
+	notes         []string
 }
 
 // Propose returns the "mappings" section of a config file. db may be nil. If the user must answer a question, it
@@ -94,7 +99,7 @@ func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databa
 	if err != nil {
 		return nil, err
 	}
-	if all.isSequence() && r.As == "" && t != nil {
+	if all.isSequence() && r.As == unspecified && t != nil {
 		return nil, askForSequenceMeaning(ctx, r, s, db, all)
 	}
 	for _, share := range splitByColumns(all, r, t) {
@@ -148,8 +153,10 @@ func chooseLayout(ctx context.Context, r *Request, s selection, t *table, change
 		answered.Column = name
 		best = buildMapping(ctx, facts{&answered, best.reading, t}, changedSets)
 	}
-	best.namePartsAfterColumns()
-	best.noteLosses(ctx)
+	if best.refusal == nil { // a refused mapping is never printed
+		best.namePartsAfterColumns()
+		best.noteLosses(ctx)
+	}
 	return best, nil
 }
 
@@ -176,14 +183,7 @@ func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mappi
 	m.canMapValue = valueRefusal == nil || len(valueRefusal.offers) > 0
 
 	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
-	for i, source := range m.columns {
-		if source.verdict == active {
-			m.columns[i] = resolve(askAboutNulls(f, key, proposeMerge(f, key, source.options[0], stored)))
-			m.evident = append(m.evident, source.assumed().from)
-		} else {
-			m.columns[i].options = withMerges(f, key, source.options, stored)
-		}
-	}
+	m.resolveMerges(key, stored)
 	if keyRefusal != nil {
 		m.refusal = keyRefusal
 		return m
@@ -213,20 +213,43 @@ func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mappi
 	return m
 }
 
+// resolveMerges adds merge rules to the columns. That can turn an enabled line into a question, so it also records
+// which pieces had evidence.
+func (m *mapping) resolveMerges(key rowKey, stored storedValues) {
+	for i, source := range m.columns {
+		if source.verdict == active {
+			m.columns[i] = resolve(askAboutNulls(m.facts, key, proposeMerge(m.facts, key, source.options[0], stored)))
+			m.matchedPieces = append(m.matchedPieces, source.assumed().from)
+		} else {
+			m.columns[i].options = withMerges(m.facts, key, source.options, stored)
+		}
+	}
+}
+
+// assumedColumns returns the columns of the lines that are enabled or awaiting an answer.
+func assumedColumns(lines []line[column]) []column {
+	return lists.Map(lists.Filter(lines, line[column].isWritten), line[column].assumed)
+}
+
+// allColumns returns the assumed key columns, followed by the others.
+func (m *mapping) allColumns() []column {
+	return slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
+}
+
 // rowKey returns the key that the other lines assume.
 func (m *mapping) rowKey() rowKey { return m.key.assumed() }
 
 // findOnlyColumn answers the question for --column, if just one column suits the value and no stored value is at risk.
 // Otherwise it returns "".
 func (m *mapping) findOnlyColumn(ctx context.Context) string {
-	if m.refusal == nil || len(m.refusal.offers) != 1 || m.Column != "" || !m.hasOneValue() {
+	if m.refusal == nil || len(m.refusal.offers) != 1 || m.mapsWholeValue() || !m.hasOneValue() {
 		return ""
 	}
 	if !m.rowKey().appends() && !m.table.isEmpty(ctx) {
 		return ""
 	}
 	for _, c := range m.table.named(m.refusal.offers[0].Column) {
-		if m.payload().suits(c) && isOnlyValue(m.facts, m.rowKey(), c) {
+		if m.soleValue().suits(c) && isOnlyValue(m.facts, m.rowKey(), c) {
 			return c.Name
 		}
 	}
@@ -239,38 +262,37 @@ func (m *mapping) rankLayout() []int {
 	hasKey := len(m.key.options) > 0
 	appendsNames := key.appends() && m.names.isSet()
 	placed := lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool {
-		return slices.Contains(m.evident, p) || usesPiece(key.columns, p)
+		return slices.Contains(m.matchedPieces, p) || usesPiece(key.columns, p)
 	})
 	var guessed []column
 	if m.values.isSet() || m.isJSON {
-		guessed = lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
+		guessed = lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.isFromRedis() && c.merge != value.First })
 	}
 	return []int{
 		oneIf(hasKey && m.canMapValue),
 		oneIf(hasKey && !appendsNames),
 		oneIf(key.found > 0),
-		oneIf(len(m.evident) > 0),
+		oneIf(len(m.matchedPieces) > 0),
 		len(placed),
 		oneIf(!key.truncatesID()),
 		len(guessed),
 	}
 }
 
-// isReady reports whether the user has no question to answer.
+// isReady reports whether the printed mapping has no question to answer.
 func (m *mapping) isReady() bool {
 	verdicts := append(lists.Map(m.columns, func(l line[column]) verdict { return l.verdict }),
 		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.take.verdict, m.ignored.verdict)
-	return m.refusal == nil && !slices.ContainsFunc(verdicts, verdict.isQuestion)
+	return !slices.ContainsFunc(verdicts, verdict.isQuestion)
 }
 
 // noteLosses adds the warnings that migrate would print to a file that still has questions. A complete file gets them
 // from its dry run instead.
 func (m *mapping) noteLosses(ctx context.Context) {
-	if m.isReady() || m.refusal != nil {
+	if m.isReady() {
 		return
 	}
-	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
-	losses, _ := m.table.db.Tables.Losses(ctx, m.table.db.Pool, m.table.describe(nil, columns)) // the table was just read
+	losses, _ := m.table.db.Tables.Losses(ctx, m.table.db.Pool, m.table.toDialect(nil, m.allColumns())) // the table was just read
 	for _, loss := range losses {
 		m.notes = append(m.notes, "WARNING: "+text.Line(loss)+".")
 	}
@@ -278,14 +300,14 @@ func (m *mapping) noteLosses(ctx context.Context) {
 
 // namePartsAfterColumns names the pattern's placeholders.
 func (m *mapping) namePartsAfterColumns() {
-	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
+	columns := m.allColumns()
 	used := lists.Filter(m.fields, func(p *piece) bool {
 		mayBeChosen := !m.isReady() && foldName(p.name) != "id"
 		return mayBeChosen || usesPiece(columns, p)
 	})
 	m.nameParts(used, func(p *piece) []string {
 		i := slices.IndexFunc(columns, func(c column) bool { return c.from == p })
-		if i >= 0 && (columns[i].isKey || slices.Contains(m.evident, p)) {
+		if i >= 0 && (columns[i].isKey || slices.Contains(m.matchedPieces, p)) {
 			return []string{columns[i].name}
 		}
 		return nil

@@ -17,7 +17,7 @@ import (
 // matchStoredFormat checks that an option writes values in the format that the column already holds. If it doesn't, the
 // function tries leaving Unix times unconverted. If the formats still differ, it adds a doubt to the option.
 func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column]) option[column] {
-	doubt := compareFormats(ctx, f, key, o.value)
+	doubt := explainFormatMismatch(ctx, f, key, o.value)
 	if doubt == "" {
 		return o
 	}
@@ -27,7 +27,7 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 		if declared := f.table.declared(o.value).Type; declared.Kind == value.Text {
 			unconverted.value.typ = declared
 		}
-		if compareFormats(ctx, f, key, unconverted.value) == "" {
+		if explainFormatMismatch(ctx, f, key, unconverted.value) == "" {
 			return unconverted
 		}
 	}
@@ -37,8 +37,8 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 	return o
 }
 
-// compareFormats describes how the formats in Redis and in the column differ, or returns "".
-func compareFormats(ctx context.Context, f facts, key rowKey, c column) string {
+// explainFormatMismatch describes how the formats in Redis and in the column differ, or returns "".
+func explainFormatMismatch(ctx context.Context, f facts, key rowKey, c column) string {
 	isSet := func(row comparison) bool { return row.hasStored() && row.stored != "0" }
 	compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, c), isSet)
 	if len(compared) == 0 && c.from.areUnixTimes() { // new rows need the format of the others

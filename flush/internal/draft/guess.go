@@ -198,10 +198,10 @@ func rankKey(f facts, k rowKey, isEmpty bool) []int {
 // scoreKeyName rates how strongly the names in Redis point to one column of a key.
 func scoreKeyName(f facts, k rowKey, c column) int {
 	const none, weak, strong = 0, 1, 2
-	if c.from == nil && c.constant == "" { // the date of the flush
+	if c.isFromClock() {
 		return weak
 	}
-	if c.from == nil {
+	if c.isConstant() {
 		return strong * oneIf(hasAny(f.keyWords(), stems(c.constant)))
 	}
 	lastWord := lastOf(words(strings.Join(f.keys.Literals, " ")))
@@ -231,11 +231,11 @@ func mayMissRow(f facts, k rowKey) bool {
 		if isPeriod && len(ignored) > 0 {
 			return true
 		}
-		if k.isOwnID(f.table) && isReference(c.Name) && slices.Contains(f.keyWords(), stems(c.Name)[0]) {
+		if k.hasOwnID(f.table) && isReference(c.Name) && slices.Contains(f.keyWords(), stems(c.Name)[0]) {
 			return true
 		}
 	}
-	if lists.Every(k.columns, func(c column) bool { return c.from == nil || f.isNamed(c) || c.from.isField() }) {
+	if lists.Every(k.columns, func(c column) bool { return !c.isFromRedis() || f.isNamed(c) || c.from.isField() }) {
 		return false
 	}
 	return slices.ContainsFunc(ignored, func(p *piece) bool {

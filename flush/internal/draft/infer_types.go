@@ -49,7 +49,7 @@ func convert(t value.Type, v string) (any, error) {
 		return t.Convert(v, calendarRules)
 	}
 	v = value.NormalizeHour(v)
-	if dayOrMonth.MatchString(v) { // see needsDateCast
+	if dayOrMonth.MatchString(v) { // see needsDateConversion
 		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil {
 			v = value.Spell(day) + "T00:00"
 		}
@@ -127,7 +127,7 @@ func (p *piece) inferType(check typeCheck) value.Type {
 	}
 	for _, e := range recognizableTypes {
 		t := value.Type{Kind: e.kind}
-		if p.isText && !slices.Contains([]value.Kind{value.UUID, value.Date, value.Timestamp, value.Text}, e.kind) {
+		if p.isJSONString && !slices.Contains([]value.Kind{value.UUID, value.Date, value.Timestamp, value.Text}, e.kind) {
 			continue
 		}
 		if lists.Every(values, func(v string) bool { return e.format.MatchString(v) && check(t, v) }) {
@@ -153,7 +153,7 @@ func (p *piece) into(c tableColumn) column {
 // intoKey maps the piece to a key column.
 func (p *piece) intoKey(c tableColumn) column {
 	t := typeFor(p, c, acceptsCanonical)
-	if t == c.Type && (t.Kind == value.Decimal || t.Kind == value.Float64) {
+	if t == c.Type && (t.Kind == value.Decimal || t.Kind == value.Float64) { // such as an ID declared as NUMERIC
 		t = value.Type{Kind: value.Int64}
 	}
 	return column{name: c.Name, typ: t, from: p, isKey: true}

@@ -59,7 +59,7 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 			field.hasNull = true
 		case json.Unmarshal(raw, &text) == nil:
 			field.add(entry, text)
-			field.isText = true
+			field.isJSONString = true
 		default:
 			field.add(entry, string(raw))
 			if bytes.HasPrefix(raw, []byte("{")) && depth > 1 {

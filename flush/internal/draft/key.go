@@ -38,8 +38,8 @@ func (k rowKey) quoteNames() string {
 	return quoteAll(lists.Map(k.columns, func(c column) string { return c.name }))
 }
 
-// isOwnID reports whether the key has the table's own ID.
-func (k rowKey) isOwnID(t *table) bool {
+// hasOwnID reports whether the key has the table's own ID.
+func (k rowKey) hasOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
 }
 
@@ -50,11 +50,11 @@ func (k rowKey) ignoredParts(parts []*piece) []*piece {
 
 // withBlanks replaces the guessed names with FILL_IN: the constants if there are any, and otherwise the columns.
 func (k rowKey) withBlanks() rowKey {
-	hasConstant := slices.ContainsFunc(k.columns, func(c column) bool { return c.constant != "" })
+	hasConstant := slices.ContainsFunc(k.columns, column.isConstant)
 	return rowKey{columns: lists.Map(k.columns, func(c column) column {
-		if c.constant != "" {
+		if c.isConstant() {
 			c.constant = blank
-		} else if !hasConstant && c.from != nil && !c.isNamedByUser() {
+		} else if !hasConstant && c.isFromRedis() && !c.isNamedByUser() {
 			c.name = blank
 		}
 		return c
@@ -75,9 +75,9 @@ func (k rowKey) describe(parts []*piece) string {
 
 func describeKeyColumn(c column) string {
 	switch {
-	case c.constant != "":
+	case c.isConstant():
 		return quote(c.name) + " = " + quote(c.constant)
-	case c.from == nil:
+	case !c.isFromRedis():
 		return quote(c.name) + " = the UTC date of the flush"
 	}
 	return quote(c.name) + " = " + quote(c.from.values[0])
@@ -107,7 +107,7 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	}
 	if best := lists.Best(c.options, func(o option[rowKey]) []int { return likelihood(o.value) }); len(best) == 1 {
 		first := &c.options[0] // the options are sorted, so this is the best one
-		first.hasClue = !mayMissRow(f, first.value) && findOtherOwner(ctx, f, first.value) == ""
+		first.hasClue = !mayMissRow(f, first.value) && explainOtherOwner(ctx, f, first.value) == ""
 	}
 	if isEmpty {
 		acceptOnlyUniqueKey(ctx, f, c.options)
@@ -120,14 +120,14 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 
 // acceptOnlyUniqueKey settles the key of an empty table, if there is only one sensible way to fill a unique index.
 func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey]) {
-	if f.As == Queue && f.isSequence() { // inserting every entry makes sense too
+	if f.queuesEvents() { // inserting every entry makes sense too
 		return
 	}
 	var complete []*option[rowKey]
 	for i, o := range options {
 		k := o.value
 		isFromRedis := lists.Every(k.columns, column.isFromRedis)
-		mayBeSurrogate := k.isOwnID(f.table) && len(options) > 1
+		mayBeSurrogate := k.hasOwnID(f.table) && len(options) > 1
 		if f.table.hasExactIndex(k.columns) && isFromRedis && !mayBeSurrogate && len(k.ignoredParts(f.parts)) == 0 {
 			complete = append(complete, &options[i])
 		}
@@ -144,7 +144,7 @@ func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey])
 			return // such as user:7 for tenant_id
 		}
 	}
-	if findTypeColumn(f.table, o.value) == "" && findOtherOwner(ctx, f, o.value) == "" {
+	if findTypeColumn(f.table, o.value) == "" && explainOtherOwner(ctx, f, o.value) == "" {
 		o.isOnlyAnswer = true
 		o.doubt = ""
 	}
@@ -161,7 +161,7 @@ func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []opti
 	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
 	e := evidence{hasClue: true, isFromUser: len(options) == 0 && !mayBePairOfIDs}
 	options = append(options, option[rowKey]{evidence: e, when: "insert each entry as a new row"})
-	if first := options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
+	if first := options[0].value; f.isSequence() && first.hasOwnID(f.table) && !isReference(first.columns[0].from.name) {
 		slices.Reverse(options) // the ID of an entry is seldom that of a row
 	}
 	return options
@@ -169,9 +169,11 @@ func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []opti
 
 // canChooseWithFlags reports whether the user can choose a key by naming parts, as in --keys 'views:{post_id}'.
 func canChooseWithFlags(f facts, k rowKey) bool {
-	getsPart := func(c column) bool { return c.from != nil && c.from.isPartOfName() }
-	return slices.ContainsFunc(k.columns, getsPart) && lists.Every(k.columns, func(c column) bool {
-		return getsPart(c) && plainName.MatchString(c.name) || c.isFromField() && isNamedInRedis(f, c)
+	return slices.ContainsFunc(k.columns, column.isFromPartOfName) && lists.Every(k.columns, func(c column) bool {
+		if c.isFromPartOfName() {
+			return plainName.MatchString(c.name) // the column's name must be a valid placeholder
+		}
+		return c.isFromField() && isNamedInRedis(f, c)
 	})
 }
 
@@ -194,7 +196,8 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 			cause.suggest(f.Options, o.when, namingParts(f, o.value.columns))
 		}
 	}
-	if len(options) == 0 && f.As == "" && slices.ContainsFunc(f.parts, (*piece).isCalendar) { // the increments of several days can share a row
+	mayBeDailyDeltas := f.As == unspecified && slices.ContainsFunc(f.parts, (*piece).isCalendar)
+	if len(options) == 0 && mayBeDailyDeltas { // the increments of several days can share a row
 		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, differsInNames: true}
 		cause.suggestAnswers(f.Options, resolve(meaning), func(o *Options, as string) { o.As = Meaning(as) })
 	}

@@ -38,7 +38,7 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 // findRivalColumn returns a column of a competing key, or "". A key competes if it matches more rows than k. If k isn't
 // named in Redis, or is the table's own ID, any key that may hold the same IDs competes.
 func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
-	isWeak := k.isOwnID(f.table) || !isNamedKey
+	isWeak := k.hasOwnID(f.table) || !isNamedKey
 	for _, other := range all {
 		if len(other.ignoredParts(f.parts)) > len(k.ignoredParts(f.parts)) {
 			continue
@@ -63,7 +63,7 @@ func mayHoldSameIDs(ctx context.Context, f facts, k rowKey, isNamedKey bool, oth
 	first := k.columns[0]
 	isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInIndex(c.name))
 	switch {
-	case !k.isOwnID(f.table) || !isColumnOfIDs:
+	case !k.hasOwnID(f.table) || !isColumnOfIDs:
 		return false
 	case k.found <= equalByChance:
 		return true
@@ -79,19 +79,26 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 		return "column " + quote(rival) + " could also match"
 	}
 	first := k.columns[0]
-	isOwnID := k.isOwnID(f.table)
 	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
-	expectsRows := (isOwnID && first.from != nil && first.from.isPartOfName()) || (len(k.columns) > 1 && !mayBeNew)
+	expectsRows := (k.hasOwnID(f.table) && first.isFromPartOfName()) || (len(k.columns) > 1 && !mayBeNew)
 	switch {
 	case !f.table.isUnique(k.columns):
 		return "no unique index covers the likeliest columns"
 	case findTypeColumn(f.table, k) != "":
 		return "column " + quote(findTypeColumn(f.table, k)) + " may determine what the ID refers to"
-	case f.As == Queue && f.isSequence() && f.table.isAutoIncrement(first.name):
+	case f.queuesEvents() && f.table.isAutoIncrement(first.name):
 		return "column " + quote(first.name) + " is auto-incremented, so the entries' IDs may match rows by coincidence"
 	case expectsRows && k.found < k.missing && !f.table.isEmpty(ctx):
 		return "most of the IDs have no row, so they may refer to something else"
 	}
+	if doubt := doubtKeyNames(f, k); doubt != "" {
+		return doubt
+	}
+	return explainOtherOwner(ctx, f, k)
+}
+
+// doubtKeyNames objects to a numeric ID whose name in Redis suggests another entity than its column, or returns "".
+func doubtKeyNames(f facts, k rowKey) string {
 	for _, c := range k.columns {
 		if !c.isNumericPart() || f.isNamed(c) {
 			continue
@@ -107,7 +114,7 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 			return "field " + quote(c.from.name) + " may not hold the same kind of ID as " + quote(c.name)
 		}
 	}
-	return findOtherOwner(ctx, f, k)
+	return ""
 }
 
 // namesOtherOwner reports whether a piece's name has words that its column doesn't explain, as with parent_id for
@@ -118,9 +125,9 @@ func namesOtherOwner(t *table, c column) bool {
 	return len(without(stems(c.from.plainName()), expected)) > 0
 }
 
-// findOtherOwner explains why a numeric part may refer to a different entity than its column does, or returns "".
+// explainOtherOwner explains why a numeric part may refer to a different entity than its column does, or returns "".
 // Matching rows can't rule that out, because two tables that count from 1 share many IDs.
-func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
+func explainOtherOwner(ctx context.Context, f facts, k rowKey) string {
 	tables, _ := f.table.db.listTables(ctx) // on error, only the names are checked
 	for _, c := range k.columns {
 		if !c.isNumericPart() || c.isNamedByUser() {

@@ -20,7 +20,7 @@ import (
 func listKeys(f facts) (keys []rowKey) {
 	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != partOfValue || !f.names.isSet() })
 	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the IDs
-		ids = append(slices.Clip(ids), f.payload())
+		ids = append(slices.Clip(ids), f.soleValue())
 	}
 	var candidates [][]column
 	for _, index := range f.table.indexes {
@@ -123,7 +123,7 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 		case field != nil:
 			key = append(key, field.intoKey(c))
 		case f.As == Increments && isDay(c):
-			key = append(key, column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now"})
+			key = append(key, column{name: c.Name, typ: value.Type{Kind: value.Date}, defaultValue: defaultNow})
 		default:
 			return nil
 		}
@@ -159,7 +159,7 @@ func findKeyField(f facts, key []column, c tableColumn) *piece {
 // latest wins, and for values that contain their own IDs.
 func canIgnorePart(f facts, k rowKey, p *piece) bool {
 	switch {
-	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.allMatch(sample.Digits):
+	case slices.ContainsFunc(k.columns, column.isFromClock) && p.allMatch(sample.Digits):
 		return false // the part may be the day, in a spelling that init does not know
 	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
 		return f.As == Queue && p.origin == partOfKeyName && f.table.isUnique(k.columns)
@@ -169,7 +169,7 @@ func canIgnorePart(f facts, k rowKey, p *piece) bool {
 		otherPartsSuffice := f.names.countParts() > 1 && f.table.isUnique(k.columns)
 		return p.origin == partOfKeyName || p.isNamedByUser || p.isCalendar() || otherPartsSuffice
 	}
-	return p.isCalendar() && f.hasOneValue() && f.payload().areTimes()
+	return p.isCalendar() && f.hasOneValue() && f.soleValue().areTimes()
 }
 
 // findTypeColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
@@ -239,24 +239,24 @@ func hasSimilarTotals(ctx context.Context, f facts, k rowKey) bool {
 func isPlausibleKey(f facts, k rowKey) bool {
 	isUnnamedKeyPart := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
 	isID := func(c column) bool {
-		return c.from == nil || f.isNamed(c) || f.table.isInIndex(c.name) || isReference(c.name) || c.isPeriod()
+		return !c.isFromRedis() || f.isNamed(c) || f.table.isInIndex(c.name) || isReference(c.name) || c.isPeriod()
 	}
 	isUnique := f.table.isUnique(k.columns)
 	switch {
-	case f.As == Queue && f.isSequence() && !isUnique:
+	case f.queuesEvents() && !isUnique:
 		return false
 	case lists.Every(k.columns, column.isNamedByUser):
 		return true
-	case len(k.columns) > 1 && k.isOwnID(f.table): // the ID finds the row alone
+	case len(k.columns) > 1 && k.hasOwnID(f.table): // the ID finds the row alone
 		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) })
 	case k.found > 0:
 		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
-	case f.As == Queue && len(f.entries) > len(f.chosen) && lists.Every(k.columns, isUnnamedKeyPart):
-		return false // the entries of a key would overwrite each other
-	case f.As == Queue && f.table.isAutoIncrement(k.columns[0].name):
-		return false
-	case f.As == Queue && !isUnique && !f.names.isSet():
-		return false
+	case f.As == Queue: // no row matches, so the entries are probably new rows
+		entriesShareRow := len(f.entries) > len(f.chosen) && lists.Every(k.columns, isUnnamedKeyPart)
+		identifiesEntry := isUnique || f.names.isSet()
+		if entriesShareRow || f.table.isAutoIncrement(k.columns[0].name) || !identifiesEntry {
+			return false
+		}
 	}
 	return lists.Every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
 }

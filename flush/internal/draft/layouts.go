@@ -13,6 +13,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file lists the ways to turn the sampled Redis keys into rows:
+//
+//  1. selectKeys keeps the keys of one Redis type.
+//  2. splitByColumns divides them among several mappings if their names refer to different columns.
+//  3. listLayouts lists what a row could be for each mapping: a whole key, a field, a member or a JSON object.
+
 // A selection holds the sampled Redis keys for one mapping.
 type selection struct {
 	keys           pattern      // matches the names of the Redis keys
@@ -41,7 +47,6 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 	}
 	s.chosen, s.isQuoted = sample.RemoveQuotes(s.chosen)
 	example := quote(s.chosen[0].Name)
-	groups := listGroups(s.chosen)
 	_, isKnown := rows.ShapeOf(s.source)
 	switch owner := sample.FindLibrary(s.chosen); {
 	case !isKnown:
@@ -50,26 +55,37 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		return s, refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them", example, owner)
 	case s.chosen[0].IsHyperLogLog():
 		limit := example + " is a HyperLogLog, which a flush job can't count: store the result of PFCOUNT in a separate Redis key"
-		copies := r.As == "" || r.As == Copy
 		canStoreBytes := t == nil || slices.ContainsFunc(t.columns, func(c tableColumn) bool { return c.Type.Kind == value.Bytes })
-		if !copies || !canStoreBytes {
+		if !r.As.copies() || !canStoreBytes {
 			return s, refuse("%s", limit)
 		}
 		s.notes = append(s.notes, limit+". This mapping copies the raw bytes.")
-	case s.each.isSet() && (s.isSequence() || s.source == rows.String):
-		return s, refuse("--each applies only to hashes, sets and sorted sets, but %s is a %s", example, s.source).
-			suggest(r.Options, "", func(o *Options) { o.Each = "" })
-	case s.isSequence() && r.As == Totals:
-		return s, refuse("--as totals doesn't apply to %s, which is a %s: use --as queue if your old job removes the entries that it writes, or --as copy if it leaves them", example, s.source)
-	case s.source == rows.Set && (r.As == Totals || r.As == Increments):
-		return s, refuse("--as %s doesn't apply to %s, which is a set: use --as queue if your old job removes the members that it writes, or --as copy if it leaves them\n"+
-			"A mapping can't write the size of a set. For that, store the result of SCARD in a separate Redis key.", r.As, example)
-	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
-		return s, refuse("--group applies only to a stream with --as queue or --as increments").suggest(r.Options, "", func(o *Options) { o.Group = "" })
-	case r.Group != "" && r.Group != noGroup && !slices.Contains(groups, r.Group):
-		return s, refuse("%s has no consumer group %s", example, quote(r.Group)).suggest(r.Options, "", func(o *Options) { o.Group = "" })
+		return s, nil
+	}
+	if err := checkFlags(r, s); err != nil {
+		return s, err
 	}
 	return s, nil
+}
+
+// checkFlags rejects flags that don't apply to the selected Redis keys.
+func checkFlags(r *Request, s selection) error {
+	example := quote(s.chosen[0].Name)
+	switch {
+	case s.each.isSet() && (s.isSequence() || s.source == rows.String):
+		return refuse("--each applies only to hashes, sets and sorted sets, but %s is a %s", example, s.source).
+			suggest(r.Options, "", func(o *Options) { o.Each = "" })
+	case s.isSequence() && r.As == Totals:
+		return refuse("--as totals doesn't apply to %s, which is a %s: use --as queue if your old job removes the entries that it writes, or --as copy if it leaves them", example, s.source)
+	case s.source == rows.Set && r.As.counts():
+		return refuse("--as %s doesn't apply to %s, which is a set: use --as queue if your old job removes the members that it writes, or --as copy if it leaves them\n"+
+			"A mapping can't write the size of a set. For that, store the result of SCARD in a separate Redis key.", r.As, example)
+	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
+		return refuse("--group applies only to a stream with --as queue or --as increments").suggest(r.Options, "", func(o *Options) { o.Group = "" })
+	case r.Group != "" && r.Group != noGroup && !slices.Contains(listGroups(s.chosen), r.Group):
+		return refuse("%s has no consumer group %s", example, quote(r.Group)).suggest(r.Options, "", func(o *Options) { o.Group = "" })
+	}
+	return nil
 }
 
 func (s selection) isSequence() bool { return s.chosen[0].IsSequence() }
@@ -91,34 +107,55 @@ type layout struct {
 // listLayouts returns the ways to read a selection, the most likely first. A new table takes the first.
 func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
 	for _, names := range listNamePatterns(s, r.As, t) {
-		var payloads []string
-		isEach := names.isSet()
-		switch {
-		case s.hasMembers() && isEach:
-			payloads = sample.ListNames(s.chosen)
-		case s.source == rows.String, s.source == rows.List && (r.As.takes() || t != nil), s.source == rows.Hash && isEach:
-			payloads = sample.ListValues(s.chosen)
-		}
-		if areObjects(payloads) && (r.Column == "" || t != nil) {
-			asJSON := layout{isJSON: true}
-			if !s.hasMembers() {
-				asJSON.names = names
-			}
-			layouts = append(layouts, asJSON)
-		}
-		if t != nil && r.Column == "" && (s.source == rows.String || s.source == rows.List) {
-			for _, path := range listArrays(payloads) {
-				layouts = append(layouts, layout{isJSON: true, path: path})
-			}
-		}
+		payloads := listPayloads(s, names, r.As, t)
+		layouts = append(layouts, listJSONLayouts(s, names, payloads, r, t)...)
 		layouts = append(layouts, layout{names: names})
-		canSplit := (s.source == rows.List || s.source == rows.Hash && isEach) && !areObjects(payloads) && r.Column == ""
-		if literals := sample.LiteralsBetweenParts(payloads); literals != nil && canSplit && hasNumberPart(payloads[0], literals[1]) {
+
+		hasElements := s.source == rows.List || (s.source == rows.Hash && names.isSet())
+		if !hasElements || areObjects(payloads) || r.mapsWholeValue() {
+			continue
+		}
+		if literals := sample.LiteralsBetweenParts(payloads); literals != nil && hasNumberPart(payloads[0], literals[1]) {
 			layouts = append(layouts, layout{names: names, values: valuePattern(literals)})
 		}
 	}
 	if t == nil {
 		return layouts[:1]
+	}
+	return layouts
+}
+
+// listPayloads returns the strings that may hold several values, as in {"id":7,"views":42} or 7|42.
+func listPayloads(s selection, names pattern, as Meaning, t *table) []string {
+	copiesToNewTable := !as.takes() && t == nil
+	switch {
+	case s.hasMembers() && names.isSet():
+		return sample.ListNames(s.chosen)
+	case s.source == rows.String,
+		s.source == rows.List && !copiesToNewTable,
+		s.source == rows.Hash && names.isSet():
+		return sample.ListValues(s.chosen)
+	}
+	return nil
+}
+
+// listJSONLayouts returns the layouts with one row per JSON object, or per element of an array in the payloads.
+func listJSONLayouts(s selection, names pattern, payloads []string, r *Request, t *table) (layouts []layout) {
+	if t == nil && r.mapsWholeValue() {
+		return nil
+	}
+	if areObjects(payloads) {
+		asJSON := layout{isJSON: true}
+		if !s.hasMembers() { // a member is the JSON itself, and has no other name
+			asJSON.names = names
+		}
+		layouts = append(layouts, asJSON)
+	}
+	supportsPath := s.source == rows.String || s.source == rows.List
+	if t != nil && supportsPath && !r.mapsWholeValue() {
+		for _, path := range listArrays(payloads) {
+			layouts = append(layouts, layout{isJSON: true, path: path})
+		}
 	}
 	return layouts
 }
@@ -131,12 +168,13 @@ func hasNumberPart(text, separator string) bool {
 func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 	var wholeKey pattern
 	isLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
+	canMirrorSet := s.hasMembers() && t == nil && !s.keys.IsFixed() && !isLarge && as.copies()
 	switch {
 	case s.each.isSet():
 		return []pattern{s.each}
 	case s.source != rows.Hash && !s.hasMembers():
 		return []pattern{wholeKey}
-	case s.hasMembers() && t == nil && !s.keys.IsFixed() && !isLarge && (as == "" || as == Copy):
+	case canMirrorSet:
 		return []pattern{wholeKey}
 	}
 	names := sample.ListNames(s.chosen)
@@ -164,7 +202,7 @@ func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 // splitByColumns returns one selection per column that the names refer to, as with article:7:views and article:7:likes,
 // or the fields 7:views and 7:likes. Otherwise it returns just s.
 func splitByColumns(s selection, r *Request, t *table) []selection {
-	if t == nil || r.Column != "" {
+	if t == nil || r.mapsWholeValue() {
 		return []selection{s}
 	}
 	for _, byName := range listSplits(s) {
@@ -172,7 +210,7 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 		var taken, others []string
 		for _, name := range slices.Sorted(maps.Keys(byName)) {
 			named := lists.Filter(namedByPattern([]string{name}, t), isPlainNumber)
-			isState := s.keepsKeys(r.As) && hasAny(states, stems(name)) && !isCountName(name) // keep_keys allows only counters
+			isState := s.keepsKeys(r.As) && isStateName(name) // keep_keys allows only counters
 			if len(named) != 1 || isState || slices.Contains(taken, named[0].Name) {
 				others = append(others, name)
 			} else {

@@ -37,7 +37,7 @@ type storedValues struct {
 
 func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column) storedValues {
 	s := storedValues{make(map[string][]comparison), make(map[string]*value.Lowering)}
-	for _, c := range lists.Filter(columns, func(c column) bool { return f.table != nil && c.from != nil }) {
+	for _, c := range lists.Filter(columns, func(c column) bool { return f.table != nil && c.isFromRedis() }) {
 		s.rows[c.name] = f.table.compare(ctx, f.entries, key.columns, c)
 		if c.hasAmounts() {
 			s.numbers[c.name] = &value.Lowering{Column: c.name}
@@ -49,9 +49,13 @@ func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column)
 	return s
 }
 
+func (s storedValues) countEqual(c column) int {
+	return len(lists.Filter(s.rows[c.name], comparison.isEqual))
+}
+
 // mayBeCached reports whether a field equals most of its rows, and so may be a cached copy of them.
 func (s storedValues) mayBeCached(c column) bool {
-	equal := len(lists.Filter(s.rows[c.name], comparison.isEqual))
+	equal := s.countEqual(c)
 	return equal > 1 && isMajority(equal, len(s.rows[c.name])) && c.from.isField()
 }
 
@@ -73,7 +77,7 @@ func (s storedValues) countNeverResetKeys() (count int) {
 // askForMeaning returns a refusal if --as is missing and the rows don't show what the numbers mean.
 func askForMeaning(f facts, columns []column, s storedValues) *refusal {
 	const question = "Use --as to say what the numbers mean. (Subtracting them or computing other columns requires custom SQL.)"
-	if f.As != "" {
+	if f.As != unspecified {
 		return nil
 	}
 	hasOnlyNumbers := f.whole != nil && lists.Every(f.fields, func(p *piece) bool { return p.kind().IsNumber() })
@@ -84,22 +88,26 @@ func askForMeaning(f facts, columns []column, s storedValues) *refusal {
 	}
 	looksLikeDelta := func(row comparison) bool { return row.ratio() < deltaRatio || row.stored == "0" }
 	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
-		switch lowering := s.numbers[name]; {
-		case lowering.HasCompared() && f.hasOneValue() && !isCountName(name) && lists.Every(s.rows[name], comparison.isBoolean):
+		lowering := s.numbers[name]
+		mayBeFlag := lowering.HasCompared() && f.hasOneValue() && !isCountName(name) && lists.Every(s.rows[name], comparison.isBoolean)
+		isFarBelowRows := len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], looksLikeDelta)
+		mayBeCounter := f.hasOneValue() || isCountName(name)
+		switch {
+		case mayBeFlag:
 			return refuse("%s is always 0 or 1 in the sample, so it may be a flag or a count\n%s", quote(name), question).suggestMeanings(f.Options, Copy, Queue, Increments)
-		case len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], looksLikeDelta):
+		case isFarBelowRows:
 			return refuse("%s\n%s", lowering, question).suggestMeanings(f.Options, Increments, Totals, Copy)
 		case lowering.IsAny():
 			return refuse("%s\n%s", lowering, question).suggestMeanings(f.Options, Totals, Increments, Copy)
-		case (f.hasOneValue() || isCountName(name)) && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
+		case mayBeCounter && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
 			return refuse("does Redis hold running totals or deltas for column %s?\n%s", quote(name), question).suggestMeanings(f.Options, Totals, Increments, Copy)
 		}
 	}
 	return nil
 }
 
-// proposeMerge lists the merge rules for a column. A running total has no safe default: max ignores decreases, and
-// without it a recreated Redis key resets the row.
+// proposeMerge lists the merge rules for a column. It asks about times and cached copies that could overwrite newer
+// data, and passes amounts on to proposeTakeMerge or proposeTotalMerge.
 func proposeMerge(f facts, key rowKey, source option[column], s storedValues) choice[column] {
 	unmerged := choice[column]{options: []option[column]{source}}
 	if key.appends() { // a new row has no stored value
@@ -107,51 +115,69 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 	}
 
 	c := source.value
-	lowering := s.numbers[source.value.name]
-	replace := c.withMerge(mergeReplace, "it can decrease: OVERWRITES the stored value, even if a lost Redis key restarts from zero")
-	larger := c.withMerge(value.Max, "it only increases: smaller values are ignored")
+	larger := offerMax(c)
 	keeping := c.withMerge(value.First, "it changes in SQL, or never: keeps an existing value")
 	overwriting := c.withMerge("", "it changes only in Redis: OVERWRITES the stored value, including edits made in SQL")
-	isLastTime := c.holdsTimes() && c.neverDecreases() && f.As != "" && f.As != Copy
-	differing := len(s.rows[c.name]) - len(lists.Filter(s.rows[c.name], comparison.isEqual))
-	isLive := f.As != "" && c.hasAmounts() && differing > equalByChance && !f.expires()
-	isCounter := f.As != Copy && c.hasAmounts() && (isCountName(c.name) || isLive)
-	looksCached := !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1)
+	isLastTime := c.holdsTimes() && c.neverDecreases() && !f.As.copies()
 	keysShareRow := !key.isUnknown && len(key.ignoredParts(f.parts)) > 0
+	isFieldAmongCounters := !c.hasAmounts() && f.table != nil && c.isFromField() && f.As.counts()
+
+	// A field that equals most rows may be a cache. But a counter equals its row too, until it next changes.
+	looksCached := !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1)
+	differing := len(s.rows[c.name]) - s.countEqual(c)
+	changesInRedis := f.As != unspecified && c.hasAmounts() && differing > equalByChance && !f.expires()
+	isCounter := f.As != Copy && c.hasAmounts() && (isCountName(c.name) || changesInRedis)
 
 	switch {
 	case isLastTime, c.holdsTimes() && keysShareRow:
 		larger.isFromName = isLastTime
 		return either(larger, c.withMerge("", "any of the times is acceptable: OVERWRITES the stored value"),
 			"should column "+quote(c.name)+" keep the latest time? Several Redis keys update the same row, and an older one may be written last.")
-	case !c.hasAmounts() && f.table != nil && c.from.isField() && (f.As == Increments || f.As == Totals):
+	case isFieldAmongCounters:
 		if len(s.numbers) == 0 {
 			return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? The value isn't a counter.")
 		}
 		return only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
 	case looksCached && !isCounter:
 		return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? Most rows already match, so Redis may just be a cache.").
-			reversedIf(isLive)
-	case c.holdsTimes() && f.As == "" && slices.ContainsFunc(s.rows[c.name], comparison.isBehind):
+			reversedIf(changesInRedis)
+	case c.holdsTimes() && f.As == unspecified && slices.ContainsFunc(s.rows[c.name], comparison.isBehind):
 		return either(larger, overwriting, "should column "+quote(c.name)+" keep the latest time? At least one row is newer than Redis.")
 	case !c.hasAmounts(): // any other string, ID or time overwrites the stored one
 		return unmerged
 	case f.As.takes():
-		return proposeTakeMerge(f, key, c, lowering)
-	case lowering.IsMost():
+		return proposeTakeMerge(f, key, c, s.numbers[c.name])
+	}
+	return proposeTotalMerge(f, key, source, s)
+}
+
+func offerMax(c column) option[column] {
+	return c.withMerge(value.Max, "it only increases: smaller values are ignored")
+}
+
+// proposeTotalMerge lists the merge rules for a number that stays in Redis. A running total has no safe default: max
+// ignores decreases, and without it a recreated Redis key resets the row.
+func proposeTotalMerge(f facts, key rowKey, source option[column], s storedValues) choice[column] {
+	c := source.value
+	lowering := s.numbers[c.name]
+	larger := offerMax(c)
+	replace := c.withMerge(mergeReplace, "it can decrease: OVERWRITES the stored value, even if a lost Redis key restarts from zero")
+	if lowering.IsMost() {
 		return either(larger, replace, lowering.String()+"; "+loweringHint).
 			reversedIf(f.As == Copy && !isCountName(c.name))
-	case f.As == Totals, f.As == "" && key.found > 0 && (isCountName(c.name) || f.expires()):
-		larger.isFromName = c.neverDecreases()
-		// Likes can decrease, which max would ignore. Replacing is safe if another counter shows that no key was reset.
-		if isSameName(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 {
-			replace.agreeing = s.countNeverResetKeys()
-			replace.byChance = 1
-		}
-		return either(larger, replace, "can the total in "+quote(c.name)+" decrease?").
-			reversedIf(!f.expires() && s.showsDecrease(c))
 	}
-	return unmerged
+	looksLikeTotal := f.As == unspecified && key.found > 0 && (isCountName(c.name) || f.expires())
+	if f.As != Totals && !looksLikeTotal {
+		return only(c, source.evidence, source.when)
+	}
+	larger.isFromName = c.neverDecreases()
+	// Likes can decrease, which max would ignore. Replacing is safe if another counter shows that no key was reset.
+	if areEquivalentNames(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 {
+		replace.agreeing = s.countNeverResetKeys()
+		replace.byChance = 1
+	}
+	return either(larger, replace, "can the total in "+quote(c.name)+" decrease?").
+		reversedIf(!f.expires() && s.showsDecrease(c))
 }
 
 // proposeTakeMerge decides whether a consumed number is added. --as increments implies that, unless an entry has
@@ -159,17 +185,18 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) choice[column] {
 	add := c.withMerge(value.Add, "a delta: added to the stored value")
 	replace := c.withMerge(mergeReplace, "a current value: the last one OVERWRITES the stored value")
-	isOnlyNumber := !f.isOneOfSeveral && (c.from == nil || c.from.origin == wholeValue)
+	isOnlyNumber := !f.isOneOfSeveral && (!c.isFromRedis() || c.from.origin == wholeValue)
 	add.isFromUser = f.As == Increments && (isOnlyNumber || isCountName(c.name))
 	replace.isFromUser = f.As == Queue
-	if !hasAny(states, stems(c.name)) || isCountName(c.name) {
+	if !isStateName(c.name) {
 		replace.doubt = "they may be deltas"
 	}
 	if lowering.AreMostEqual() {
 		add.doubt = "most sampled rows already equal Redis, so adding may double them; for running totals, use --as totals"
 	}
-	mayAddUp := f.As == Increments || lowering.IsMost() || key.found == 0 && f.isSequence() && len(key.columns) > 1
-	prefersReplace := !mayAddUp || replace.doubt == "" || add.doubt != ""
+	mayAggregateEvents := key.found == 0 && f.isSequence() && len(key.columns) > 1
+	mayAddUp := f.As == Increments || lowering.IsMost() || mayAggregateEvents
+	prefersReplace := !mayAddUp || isStateName(c.name) || lowering.AreMostEqual()
 	merges := either(add, replace, "should the numbers be added to column "+quote(c.name)+"?").reversedIf(prefersReplace)
 	larger := c.withMerge(value.Max, "keeps the larger value")
 	if hasAny(peaks, stems(c.name)) {
@@ -186,7 +213,7 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 // askAboutNulls asks before a JSON null clears a stored value, because it may just mean "no value".
 func askAboutNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 	c := resolve(merges).assumed()
-	hasNull := c.from != nil && c.from.hasNull
+	hasNull := c.isFromRedis() && c.from.hasNull
 	ignoresNull := c.merge == value.Add || c.merge == value.Max || c.merge == value.First
 	if f.table == nil || key.appends() || !hasNull || ignoresNull {
 		return merges

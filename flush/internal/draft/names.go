@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file infers meaning from English names: that views matches view_count, that user_id refers to a user, or that
+// created_at holds a time.
+
 // The words in these two lists can be evidence.
 var (
 	plainSuffixes     = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
@@ -74,7 +77,7 @@ func compareNames(a, b string) int {
 		return otherName
 	case strings.Join(short, "") == strings.Join(long, ""):
 		return otherStyle
-	case len(short) > 1 && bothCounts && slices.Equal(short[:len(short)-1], long[:len(long)-1]):
+	case len(short) > 1 && bothCounts && slices.Equal(short[:len(short)-1], long[:len(long)-1]): // view_count and view_cnt
 		return withSuffix
 	case slices.Contains(plainSuffixes, lastOf(long)) && !isState && strings.Join(short, "") == strings.Join(long[:len(long)-1], ""):
 		return withSuffix
@@ -82,12 +85,12 @@ func compareNames(a, b string) int {
 	return otherName
 }
 
-// isSameName reports whether two names differ at most in spelling and a plain suffix.
-func isSameName(a, b string) bool { return compareNames(a, b) != otherName }
+// areEquivalentNames reports whether two names differ at most in spelling and a plain suffix.
+func areEquivalentNames(a, b string) bool { return compareNames(a, b) != otherName }
 
 // closestTo returns the columns that best match a name, ignoring naming style and simple suffixes.
 func closestTo(name string, columns []tableColumn) []tableColumn {
-	named := lists.Filter(columns, func(c tableColumn) bool { return isSameName(name, c.Name) })
+	named := lists.Filter(columns, func(c tableColumn) bool { return areEquivalentNames(name, c.Name) })
 	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
 }
 
@@ -125,6 +128,9 @@ func isCountName(name string) bool {
 	return !hasAny(states, all) && !hasAny(peaks, all)
 }
 
+// isStateName reports whether a name suggests a number that can't be added up, such as a price or a rating.
+func isStateName(name string) bool { return hasAny(states, stems(name)) && !isCountName(name) }
+
 // ownerOf returns the entity that a foreign key column refers to, such as "user" for user_id, or "" for other columns.
 func ownerOf(column string) string {
 	s := stems(column)
@@ -136,6 +142,9 @@ func ownerOf(column string) string {
 	}
 	return ""
 }
+
+// isReference reports whether a column is named like a foreign key.
+func isReference(column string) bool { return ownerOf(column) != "" }
 
 // isPlainNumber reports whether a column has numbers that are neither IDs nor times.
 func isPlainNumber(c tableColumn) bool {

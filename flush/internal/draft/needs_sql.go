@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 const sqlGuide = "docs/guides/flush.md#custom-sql"
@@ -27,13 +26,13 @@ See ` + sqlGuide
 // checkTableMapping returns a refusal if only custom SQL can write the rows.
 func checkTableMapping(f facts, key rowKey, columns []column, write string) *refusal {
 	for _, c := range slices.Concat(key.columns, columns) {
-		isDateInKeyName := c.from != nil && c.from.isCalendar() && needsCanonicalForm(f, c.from)
+		isDateInKeyName := c.isFromRedis() && c.from.isCalendar() && needsCanonicalForm(f, c.from)
 		switch {
 		case c.needsSQL:
 			return refuse("inserted rows need a generated value for %s, and the column has no default", quote(c.name)).suggestSQL()
-		case f.table.needsArrayCast(c):
+		case f.table.needsArrayConversion(c):
 			return refuse("column %s is an array, but Redis holds JSON", quote(c.name)).suggestSQL()
-		case c.needsDateCast(), isDateInKeyName && !c.from.convertsTo(c.typ, acceptsCanonical):
+		case c.needsDateConversion(), isDateInKeyName && !c.from.convertsTo(c.typ, acceptsCanonical):
 			return refuse("dates such as %s must be converted for column %s", quote(c.from.values[0]), quote(c.name)).suggestSQL()
 		}
 	}
@@ -51,6 +50,5 @@ func checkTableMapping(f facts, key rowKey, columns []column, write string) *ref
 
 // upsertsAsMirror reports whether "write: upsert" would make the mapping a mirror, which needs a unique index.
 func upsertsAsMirror(f facts, key rowKey) bool {
-	hasEach := f.names.isSet() || f.path != "" || f.source == rows.List
-	return !f.As.takes() && !hasEach && lists.Every(key.columns, column.isFromKeyName)
+	return !f.As.takes() && !f.hasRowPerElement() && lists.Every(key.columns, column.isFromKeyName)
 }

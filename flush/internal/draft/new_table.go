@@ -22,7 +22,7 @@ func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	var k rowKey
 	for _, p := range f.parts {
 		c := newColumn(p.name, p.typeOfNewPart(), p)
-		if f.As == Queue && f.isSequence() {
+		if f.queuesEvents() {
 			columns = append(columns, only(c, named, ""))
 		} else {
 			k.columns = append(k.columns, c)

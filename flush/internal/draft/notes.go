@@ -25,7 +25,7 @@ func listNotes(m *mapping) []string {
 		notes = append(notes, "Stop your old job before the first run, or both may write the same values. "+
 			`If it does more than this mapping, such as subtracting or updating another column, use "sql".`)
 	}
-	if m.As == "" {
+	if m.As == unspecified {
 		notes = append(notes, "This mapping copies values and leaves them in Redis. If they are deltas or a queue, run init again with --as.")
 	}
 	return notes

@@ -62,8 +62,8 @@ type piece struct {
 	isNamedByUser bool   // the user named the placeholder
 
 	// These are set only for JSON paths.
-	hasNull bool // the value is null in some entry
-	isText  bool // the value is a JSON string in some entry
+	hasNull      bool // the value is null in some entry
+	isJSONString bool // the value is a JSON string in some entry
 
 	inferred value.Kind // caches the result of the kind method
 }
@@ -73,6 +73,9 @@ func (p *piece) isField() bool { return p.origin == namedField }
 func (p *piece) isPartOfName() bool { return p.origin == partOfKeyName || p.origin == partOfEntryName }
 
 func (p *piece) isPart() bool { return p.isPartOfName() || p.origin == partOfValue }
+
+// hasWordPrefix reports whether a part shares its segment with a word, as in device-{id}.
+func (p *piece) hasWordPrefix() bool { return len(words(p.prefix)) > 0 }
 
 func (p *piece) add(entry int, value string) {
 	p.entries = append(p.entries, entry)
@@ -104,7 +107,7 @@ func (p *piece) describe() string {
 		return fmt.Sprintf("field %s, such as %s", quote(p.name), quote(p.values[0]))
 	case p.origin == elementID && p.name == "id":
 		return "the stream entry ID, such as " + quote(p.values[0])
-	case len(words(p.prefix)) > 0:
+	case p.hasWordPrefix():
 		return fmt.Sprintf("values such as %s, without the prefix %s", quote(p.values[0]), quote(p.prefix))
 	}
 	return "values such as " + quote(p.values[0])
@@ -124,7 +127,7 @@ type reading struct {
 func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) {
 	d := &reading{selection: s, layout: l}
 	example := quote(s.chosen[0].Name)
-	d.findEntries()
+	d.addEntries()
 	if len(d.entries) == 0 && d.names.isSet() {
 		return nil, refuse("no field or member of %s matches --each %s: their names look like %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
 			suggest(r.Options, "", func(o *Options) { o.Each = "" })
@@ -135,19 +138,24 @@ func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) 
 	if d.isJSON && d.source == rows.String {
 		d.source = rows.JSON
 	}
-	d.addFields(r.As, t == nil)
-	if t != nil && (d.isJSON || d.hasFields()) {
+	isForNewTable := t == nil
+	d.addBuiltInFields(r.As)
+	d.addNamedFields(isForNewTable)
+	if !isForNewTable && (d.isJSON || d.hasFields()) {
 		d.whole = &piece{name: rows.WholeField, origin: namedField}
 		for n, e := range d.entries {
 			d.whole.add(n, d.encodeEntry(e))
 		}
 	}
+	isString := d.source == rows.String || d.source == rows.JSON
+	needsID := isForNewTable && r.As != Queue && (isString || r.As == Increments)
+	hasDataInParts := d.source == rows.Set || d.values.isSet()
 	switch {
-	case len(d.parts) == 0 && r.As != Queue && t == nil && (d.source == rows.String || d.source == rows.JSON || r.As == Increments):
+	case needsID && len(d.parts) == 0:
 		return nil, refuse("%s has no ID to identify a row: put a * in place of the ID in --keys", example)
-	case len(d.entries) == 0, len(d.fields) == 0 && d.source != rows.Set && !d.values.isSet():
+	case len(d.entries) == 0, len(d.fields) == 0 && !hasDataInParts:
 		return nil, refuse("%s has no fields that can be mapped: run init again after the application has written some data", example)
-	case r.Column != "" && !d.hasOneValue() && d.whole == nil:
+	case r.mapsWholeValue() && !d.hasOneValue() && d.whole == nil:
 		return nil, refuse("--column applies only to entries with a single value or score, but %s is a %s", example, d.source).
 			suggest(r.Options, "", func(o *Options) { o.Column = "" })
 	}
@@ -165,8 +173,9 @@ func (d *reading) literals() []string {
 // keyWords returns the words in the literals, in the singular.
 func (d *reading) keyWords() []string { return stems(strings.Join(d.literals(), " ")) }
 
-// findEntries splits the Redis keys into entries, skipping names that don't match the layout's pattern.
-func (d *reading) findEntries() {
+// addEntries splits the Redis keys into entries, skipping names that don't match the layout's pattern.
+func (d *reading) addEntries() {
+	maxPerKey := max(maxEntries/len(d.chosen), 1)
 	for _, k := range d.chosen {
 		first := len(d.entries)
 		for pair := range slices.Chunk(k.Pairs, 2) {
@@ -186,7 +195,7 @@ func (d *reading) findEntries() {
 			case d.names.isSet() && !d.names.matches(e.name):
 				continue
 			}
-			if len(d.entries)-first < max(maxEntries/len(d.chosen), 1) || d.source == rows.Stream {
+			if len(d.entries)-first < maxPerKey || d.source == rows.Stream {
 				d.entries = append(d.entries, expand(e, d.path)...)
 			}
 		}
@@ -204,13 +213,18 @@ func (d *reading) hasOneValue() bool {
 	return d.source == rows.String || d.source == rows.SortedSet || d.source == rows.List
 }
 
+// hasRowPerElement reports whether each field, member, list element or JSON array element becomes a row.
+func (d *reading) hasRowPerElement() bool {
+	return d.names.isSet() || d.source == rows.List || d.path != ""
+}
+
 // hasFields reports whether each entry is a list of fields: a stream entry, or a whole hash.
 func (d *reading) hasFields() bool {
 	return d.source == rows.Stream || (d.source == rows.Hash && !d.names.isSet())
 }
 
-// payload returns the value or score of a reading that has one value.
-func (d *reading) payload() *piece { return d.fields[len(d.fields)-1] }
+// soleValue returns the value or score of a reading that has one value.
+func (d *reading) soleValue() *piece { return d.fields[len(d.fields)-1] }
 
 func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 	for i := range p.countParts() {
@@ -234,7 +248,8 @@ func (d *reading) addField(name string, from origin, textOf func(entry) string) 
 	d.fields = append(d.fields, field)
 }
 
-func (d *reading) addFields(as Meaning, isForNewTable bool) {
+// addBuiltInFields adds the pieces that the config file has fixed names for, such as "score".
+func (d *reading) addBuiltInFields(as Meaning) {
 	nameOf := func(e entry) string { return e.name }
 	valueOf := func(e entry) string { return e.value }
 	switch {
@@ -250,15 +265,20 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 	} else if d.hasOneValue() {
 		d.addField("value", wholeValue, valueOf)
 	}
+}
+
+// addNamedFields adds the application's own fields and JSON paths, and notes those that can't be mapped.
+func (d *reading) addNamedFields(isForNewTable bool) {
 	fields := d.collectFields(isForNewTable)
 	var leftOut []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamedByUser || !p.isPart()) })
 		isNameless := name == "" || len(name) > sample.MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
+		isTableFull := isForNewTable && len(d.fields) >= maxFields
 		if name == "id" && d.source == rows.Stream {
 			d.notes = append(slices.Clip(d.notes), `The entries' own field "id" can't be mapped, because that name refers to the stream entry ID. `+
 				"To keep it, rename the field in your application.")
-		} else if isTaken || isNameless || len(d.fields) >= maxFields && isForNewTable {
+		} else if isTaken || isNameless || isTableFull {
 			leftOut = append(leftOut, strings.TrimSuffix(name, unreachable))
 		} else {
 			d.fields = append(d.fields, fields[name])

@@ -110,7 +110,7 @@ func (p *yamlWriter) writeSetting(indent, name string, l line[string]) {
 
 // formatLine formats a line's options, and drops those for which format returns "".
 func formatLine[T any](l line[T], format func(T) string) line[string] {
-	formatted := choice[string]{question: l.question, differsInNames: l.differsInNames}
+	formatted := choice[string]{question: l.question}
 	for _, o := range l.options {
 		if text := format(o.value); text != "" {
 			formatted.options = append(formatted.options, option[string]{text, o.evidence, o.when})
@@ -146,6 +146,8 @@ func printMapping(p *yamlWriter, m *mapping) {
 		p.ask(mappingIndent, "", m.ignored)
 	}
 	printTable(p, m)
+	printKey(p, m)
+	printColumns(p, m)
 	for _, note := range slices.Concat(m.notes, listNotes(m)) {
 		p.writeComment(mappingIndent, note)
 	}
@@ -178,7 +180,7 @@ func printEach(p *yamlWriter, m *mapping, names []string) {
 	p.writeSetting(columnIndent, "oldest", oldest)
 }
 
-// printTable prints the table, write mode, key and columns.
+// printTable prints the table and the settings for writing to it.
 func printTable(p *yamlWriter, m *mapping) {
 	p.writeLine("    table: "+scalar(m.TableName), "")
 	if m.table == nil {
@@ -188,11 +190,9 @@ func printTable(p *yamlWriter, m *mapping) {
 			p.writeLine("    # scan: {deletes: 5%}", "enable to delete the rows of deleted or expired Redis keys")
 		}
 	}
-	write := m.write.assumed()
 	p.writeSetting(mappingIndent, "write", m.write)
-	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
-	hasParent := slices.ContainsFunc(columns, func(c column) bool { return isReference(c.name) })
-	if write == update {
+	hasParent := slices.ContainsFunc(m.allColumns(), func(c column) bool { return isReference(c.name) })
+	if m.write.assumed() == update {
 		p.writeLine("    # no_row: drop", "enable to discard those values instead, such as views of a deleted post")
 	} else if m.table != nil && hasParent {
 		p.writeLine("    # no_row: drop", "enable to discard entries with a missing parent row instead of parking them")
@@ -200,12 +200,24 @@ func printTable(p *yamlWriter, m *mapping) {
 	if m.table != nil && slices.ContainsFunc(assumedColumns(m.columns), column.isFromField) {
 		p.writeLine("    absent: keep", "a missing field leaves its column unchanged")
 	}
+}
+
+func printKey(p *yamlWriter, m *mapping) {
 	if m.key.verdict.isQuestion() {
 		p.writeLine("    key: {"+blank+"}", "")
-		p.ask(mappingIndent, "{"+blank+"}", formatKey(m.key, write))
-	} else {
-		printKey(p, m.key.assumed().columns)
+		p.ask(mappingIndent, "{"+blank+"}", formatKey(m.key, m.write.assumed()))
+		return
 	}
+	columns := m.rowKey().columns
+	if len(columns) > 0 {
+		p.writeLine("    key:", "")
+	}
+	for _, c := range columns {
+		p.writeLine(columnIndent+scalar(c.name)+": "+formatColumn(c), "")
+	}
+}
+
+func printColumns(p *yamlWriter, m *mapping) {
 	if slices.ContainsFunc(m.columns, line[column].isWritten) {
 		p.writeLine("    columns:", "")
 	} else if len(m.columns) > 0 {
@@ -220,15 +232,15 @@ func printTable(p *yamlWriter, m *mapping) {
 // formatValueColumn returns the settings of a non-key column, or "" if it needs custom SQL.
 func (m *mapping) formatValueColumn(c column) string {
 	write := m.write.assumed()
-	isRequired := m.table != nil && c.from != nil && m.table.declared(c).IsRequired
+	isRequired := m.table != nil && c.isFromRedis() && m.table.declared(c).IsRequired
 	switch {
 	case c.needsSQL:
 		return ""
 	case isRequired && write == insert: // so that plan can predict what the database would reject
 		return formatColumn(c, "required: true")
 	case isRequired && write == upsert && c.merge == value.Add && c.from.isField():
-		c.fallback = "0"
-	case c.from != nil && c.from.origin == wholeValue && m.source == rows.String:
+		c.defaultValue = "0"
+	case c.isFromRedis() && c.from.origin == wholeValue && m.source == rows.String:
 		c.from = &piece{name: c.name, values: c.from.values} // a string has only one value
 	}
 	return formatColumn(c)
@@ -252,30 +264,21 @@ func formatKey(key line[rowKey], write string) line[string] {
 	})
 }
 
-func printKey(p *yamlWriter, columns []column) {
-	if len(columns) > 0 {
-		p.writeLine("    key:", "")
-	}
-	for _, c := range columns {
-		p.writeLine(columnIndent+scalar(c.name)+": "+formatColumn(c), "")
-	}
-}
-
 // formatColumn returns the settings of a column, such as {type: int64, field: views, merge: add}. If the type is the only
 // setting, it returns the short form, int64.
 func formatColumn(c column, more ...string) string {
 	settings := []string{"type: " + scalar(c.typ.String())}
-	if c.from != nil && c.from.name != c.name {
+	if c.isFromRedis() && c.from.name != c.name {
 		settings = append(settings, "field: "+scalar(c.from.name))
 	}
 	storesEmpty := c.typ.Kind == value.Text || c.typ.Kind == value.Bytes
-	if c.from != nil && !c.isKey && !storesEmpty && slices.Contains(c.from.values, "") {
+	if c.isFromRedis() && !c.isKey && !storesEmpty && slices.Contains(c.from.values, "") {
 		settings = append(settings, `empty: "null"`)
 	}
-	if c.constant != "" && c.constant != blank && !c.typ.Kind.IsNumber() {
+	if c.isConstant() && c.constant != blank && !c.typ.Kind.IsNumber() {
 		c.constant = strconv.Quote(c.constant)
 	}
-	for _, setting := range []struct{ name, value string }{{"constant", c.constant}, {"default", c.fallback}, {"merge", string(c.merge)}} {
+	for _, setting := range []struct{ name, value string }{{"constant", c.constant}, {"default", c.defaultValue}, {"merge", string(c.merge)}} {
 		if setting.value != "" {
 			settings = append(settings, setting.name+": "+setting.value)
 		}

@@ -15,8 +15,10 @@ import (
 // A Meaning says what the values in Redis are. With the zero value, a mapping only copies them, and deletes nothing.
 type Meaning string
 
-// The meanings.
+// The values of --as.
 const (
+	unspecified Meaning = ""
+
 	Increments Meaning = "increments" // deltas to add to the table
 	Totals     Meaning = "totals"     // running totals, which stay in Redis
 	Queue      Meaning = "queue"      // entries that wait to become rows
@@ -26,6 +28,12 @@ const (
 // takes reports whether flushed values are removed from Redis.
 func (as Meaning) takes() bool { return as == Increments || as == Queue }
 
+// counts reports whether the values are counters.
+func (as Meaning) counts() bool { return as == Increments || as == Totals }
+
+// copies reports whether the values are copied as they are, which is the default.
+func (as Meaning) copies() bool { return as == unspecified || as == Copy }
+
 // Options are the flags of flush init.
 type Options struct {
 	Keys, Each, Table, Column, Group string
@@ -33,6 +41,9 @@ type Options struct {
 
 	Command string // the beginning of each suggested command; "lockkeeper flush init" by default
 }
+
+// mapsWholeValue reports whether --column sends each entry's whole value to one column.
+func (o Options) mapsWholeValue() bool { return o.Column != "" }
 
 // commandLine returns the command that has these options.
 func (o Options) commandLine() string {
@@ -59,7 +70,7 @@ type Request struct {
 
 // NewRequest checks the options.
 func NewRequest(o Options) (*Request, error) {
-	if !slices.Contains([]Meaning{"", Increments, Totals, Queue, Copy}, o.As) {
+	if !slices.Contains([]Meaning{unspecified, Increments, Totals, Queue, Copy}, o.As) {
 		return nil, refuse("invalid --as %s: use increments, totals, queue or copy", quote(string(o.As)))
 	}
 	if !utf8.ValidString(o.Keys + o.Each) {

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
@@ -26,9 +25,9 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	case f.table == nil:
 		return choice[string]{}
 	}
-	isOwnID := key.isOwnID(f.table)
+	isOwnID := key.hasOwnID(f.table)
 	free := f.table.freeColumns(key.columns, columns)
-	isCombination := len(key.columns) > 1 || slices.ContainsFunc(key.columns, func(c column) bool { return c.from == nil || c.from.isCalendar() })
+	isCombination := len(key.columns) > 1 || slices.ContainsFunc(key.columns, func(c column) bool { return !c.isFromRedis() || c.from.isCalendar() })
 	// Redis can supply a whole row if the unmapped columns are only times, numbers or, with take, the table's own ID.
 	isWholeRow := lists.Every(free, func(c tableColumn) bool {
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
@@ -63,8 +62,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 // proposeDeletes proposes deleting the rows of removed entries, for a copy where Redis clearly holds all the data.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
 	canDelete := write == upsert
-	isCollection := f.names.isSet() || f.source == rows.List || f.path != ""
-	if !isCollection || f.As != Copy || f.isOneOfSeveral {
+	if !f.hasRowPerElement() || f.As != Copy || f.isOneOfSeveral {
 		return choice[string]{}
 	}
 	if len(key.columns) == 1 && !canDelete {
@@ -72,7 +70,6 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 	}
 	keeping := option[string]{value: "keep", when: "rows are kept when entries are removed from Redis"}
 	deleting := option[string]{"delete", evidence{isFromUser: true}, "Redis holds every entry: a row is DELETED when its entry is removed or expires"}
-	const question = "should a row be deleted when its entry is removed from Redis?"
 	others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isRowTimestamp(c) })
 	switch {
 	case !canDelete || len(key.ignoredParts(f.parts)) > 0:
@@ -84,7 +81,7 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 	case f.table.hasMoreRows(ctx, key.columns, key.found):
 		deleting.doubt = "some rows have no entry in the sample"
 	}
-	return either(keeping, deleting, question)
+	return either(keeping, deleting, "should a row be deleted when its entry is removed from Redis?")
 }
 
 // proposeChangedSet asks about the application's own dirty set, because the worker would remove IDs from it.

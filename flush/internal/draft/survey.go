@@ -50,7 +50,7 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	limited, cancel := context.WithTimeout(ctx, maxGuessTime)
 	defer cancel()
 	findings := lists.Map(survey.Groups, func(g sample.Group) finding { return chooseCommand(limited, g, o, db) })
-	return listFindings(findings, o.As, survey, db != nil), ctx.Err()
+	return formatSurvey(findings, o.As, survey, db != nil), ctx.Err()
 }
 
 // chooseCommand suggests --table and --keys for a group of Redis keys.
@@ -174,8 +174,8 @@ func scoreTable(t *table, patternWords, fields []string) int {
 	return score
 }
 
-// listFindings formats the survey. Patterns with a table come first.
-func listFindings(findings []finding, given Meaning, survey *sample.Survey, hasDatabase bool) string {
+// formatSurvey formats the survey. Patterns with a table come first.
+func formatSurvey(findings []finding, given Meaning, survey *sample.Survey, hasDatabase bool) string {
 	if survey.Seen == 0 {
 		return "No application keys found. Check the Redis URL, including its database number.\n"
 	}

@@ -105,8 +105,8 @@ func (t *table) named(name string) []tableColumn {
 // declared returns the definition of a column, which must exist.
 func (t *table) declared(c column) tableColumn { return t.named(c.name)[0] }
 
-// needsArrayCast reports whether a PostgreSQL array column would receive JSON, which requires custom SQL.
-func (t *table) needsArrayCast(c column) bool {
+// needsArrayConversion reports whether a PostgreSQL array column would receive JSON, which requires custom SQL.
+func (t *table) needsArrayConversion(c column) bool {
 	return c.typ.Kind == value.JSON && strings.HasSuffix(t.declared(c).Declared, "[]")
 }
 
@@ -151,9 +151,9 @@ func (t *table) isUnique(key []column) bool {
 	})
 }
 
-// describe converts a candidate row key and some other columns into the dialect.Table that queries need. The result is
+// toDialect converts a candidate row key and some other columns into the dialect.Table that queries need. The result is
 // only suitable for reading.
-func (t *table) describe(key, others []column) *dialect.Table {
+func (t *table) toDialect(key, others []column) *dialect.Table {
 	d := &dialect.Table{
 		Name:      t.name,
 		Parent:    len(key), // rows are looked up by all of the key's columns
@@ -165,7 +165,7 @@ func (t *table) describe(key, others []column) *dialect.Table {
 		d.Key = append(d.Key, dialect.Column{Name: c.name, Type: c.typ, NotNull: true})
 	}
 	for _, c := range others {
-		d.Columns = append(d.Columns, dialect.Column{Name: c.name, Type: c.typ, AssumesUTC: c.from != nil && c.typ.Unit == value.RFC3339})
+		d.Columns = append(d.Columns, dialect.Column{Name: c.name, Type: c.typ, AssumesUTC: c.isFromRedis() && c.typ.Unit == value.RFC3339})
 	}
 	if len(key) == 0 || len(others) == 0 {
 		d.Write = dialect.Insert
@@ -183,14 +183,14 @@ type sampleRow struct {
 // cellsByEntry returns the value that each entry would write to the column, or nil where an entry has none.
 func (c column) cellsByEntry(entryCount int) []any {
 	cells := make([]any, entryCount)
-	if c.from != nil {
+	if c.isFromRedis() {
 		for i, entryIndex := range c.from.entries {
 			cells[entryIndex], _ = convert(c.typ, c.from.values[i]) // an invalid value counts as missing
 		}
 		return cells
 	}
 	for i := range cells {
-		if c.constant != "" {
+		if c.isConstant() {
 			cells[i] = c.constant
 		} else {
 			cells[i] = c.typ.FromClock(time.Now(), nil)
@@ -231,7 +231,7 @@ func (t *table) lookUp(ctx context.Context, entries []entry, key []column, other
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	stored, err := t.db.Tables.LookUp(ctx, t.db.Pool, t.describe(key, others), cellsOf(list), maxCompareBytes)
+	stored, err := t.db.Tables.LookUp(ctx, t.db.Pool, t.toDialect(key, others), cellsOf(list), maxCompareBytes)
 	if err != nil {
 		if ctx.Err() != nil {
 			t.isSlow = true
@@ -248,7 +248,7 @@ func (t *table) lookUp(ctx context.Context, entries []entry, key []column, other
 func (t *table) listStored(ctx context.Context, key []column, most int) [][]any {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, most)
+	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.toDialect(key, nil), nil, most)
 	return lists.Filter(stored, func(row []any) bool { return !slices.Contains(row, nil) })
 }
 
@@ -257,7 +257,7 @@ func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column
 	keys := slices.Concat(cellsOf(listRows(entries, key)), t.listStored(ctx, key, maxCompared))
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	reasons, _ := t.db.Tables.FindDuplicateRows(ctx, t.db.Pool, t.describe(key, nil), keys) // the dry run reports an error
+	reasons, _ := t.db.Tables.FindDuplicateRows(ctx, t.db.Pool, t.toDialect(key, nil), keys) // the dry run reports an error
 	return errors.Join(reasons...) != nil
 }
 
@@ -284,7 +284,7 @@ func (t *table) compareWithAnyRows(ctx context.Context, c column) []comparison {
 func (t *table) hasMoreRows(ctx context.Context, key []column, n int) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	stored, err := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, n+1)
+	stored, err := t.db.Tables.Keys(ctx, t.db.Pool, t.toDialect(key, nil), nil, n+1)
 	return err != nil || len(stored) > n
 }
 

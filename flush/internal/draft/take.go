@@ -23,7 +23,7 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 	if !f.As.takes() {
 		return choice[string]{}
 	}
-	if sign := findSignOfReaders(ctx, f, key, assumedColumns(columns)); sign != "" {
+	if sign := explainLikelyReaders(ctx, f, key, assumedColumns(columns)); sign != "" {
 		return choice[string]{question: "does the application read these entries back? It may, because " + sign +
 			". If it does, use --as copy. If it never does, set take: true, which REMOVES entries from Redis as they are flushed."}
 	}
@@ -39,21 +39,22 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 	return only("true", evidence{isFromUser: true}, "removes flushed values from Redis")
 }
 
-// findSignOfReaders says why the entries of a queue look like something that the application reads back, or returns "".
-func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []column) string {
+// explainLikelyReaders says why the entries of a queue look like something that the application reads back, or returns "".
+func explainLikelyReaders(ctx context.Context, f facts, key rowKey, columns []column) string {
+	areNamedRecords := !f.isSequence() && !f.hasMembers() && (!f.names.isSet() || f.isJSON)
 	switch {
 	case f.As != Queue || f.source == rows.Stream:
 		return ""
-	case !f.isSequence() && !f.hasMembers() && (!f.names.isSet() || f.isJSON):
+	case areNamedRecords:
 		return "each entry can be read and updated by name"
 	case f.expires():
 		return "the Redis keys have a TTL, like a cache"
 	}
-	texts := lists.Filter(columns, func(c column) bool { return c.from != nil && !c.from.isPartOfName() && c.typ.Kind == value.Text })
+	texts := lists.Filter(columns, func(c column) bool { return c.isFromRedis() && !c.from.isPartOfName() && c.typ.Kind == value.Text })
 	if f.table == nil || len(texts) == 0 {
 		return ""
 	}
-	ids := lists.Filter(columns, func(c column) bool { return c.from != nil && c.typ.Kind.IsNumber() && isReference(c.name) })
+	ids := lists.Filter(columns, func(c column) bool { return c.isFromRedis() && c.typ.Kind.IsNumber() && isReference(c.name) })
 	// Look for rows that equal the entries, by treating their IDs and strings as one row key.
 	same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
 	if same.found > max(1, same.missing) && isMajority(same.found, min(len(f.entries), maxCompared)) {
@@ -69,7 +70,20 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 		return c
 	}
 	const clearMajority = 4 // one direction must be over this many times as common, so that unordered times don't count
-	var rising, falling int
+	rising, falling := countTimeSteps(f)
+	c.options = []option[string]{
+		{"left", evidence{agreeing: rising, byChance: clearMajority * falling}, "for RPUSH; with LPUSH, use oldest: right"},
+		{"right", evidence{agreeing: falling, byChance: clearMajority * rising}, "for LPUSH"},
+	}
+	overwrites := func(c column) bool { return c.isFromRedis() && (c.merge == "" || c.merge == mergeReplace) }
+	if len(key.columns) > 0 && slices.ContainsFunc(columns, overwrites) {
+		c.question = "does the application use RPUSH or LPUSH? The last entry written to a row wins."
+	}
+	return c
+}
+
+// countTimeSteps counts how often a time increases or decreases from one element of a list to the next.
+func countTimeSteps(f facts) (rising, falling int) {
 	for _, p := range slices.Concat(f.fields, f.parts) {
 		if p.origin == partOfKeyName || !p.areTimes() {
 			continue
@@ -82,15 +96,7 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 			}
 		}
 	}
-	c.options = []option[string]{
-		{"left", evidence{agreeing: rising, byChance: clearMajority * falling}, "for RPUSH; with LPUSH, use oldest: right"},
-		{"right", evidence{agreeing: falling, byChance: clearMajority * rising}, "for LPUSH"},
-	}
-	overwrites := func(c column) bool { return c.from != nil && (c.merge == "" || c.merge == mergeReplace) }
-	if len(key.columns) > 0 && slices.ContainsFunc(columns, overwrites) {
-		c.question = "does the application use RPUSH or LPUSH? The last entry written to a row wins."
-	}
-	return c
+	return rising, falling
 }
 
 func proposeKeepKeys(f facts) choice[string] {

@@ -19,57 +19,67 @@ const renamedFieldHint = `If only the names differ, write the mapping by hand an
 // listUnusedPieces returns the pieces that aren't mapped, even in part.
 func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 	return lists.Filter(listValues(f, key), func(p *piece) bool {
-		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.from != nil && c.from.overlaps(p) })
+		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.isFromRedis() && c.from.overlaps(p) })
 		return !isTaken && p != f.whole && p.origin != elementID && p.name != rows.OuterPrefix+f.path
 	})
 }
 
-// askForValue returns a refusal that lists candidate columns if an entry's value is unmapped.
+// askForValue returns a refusal that lists candidate columns if an entry's value is unmapped. If the row key alone
+// makes a complete row, askAboutIgnored handles the value instead.
 func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
 	free := f.table.freeColumns(key.columns, columns)
 	example := quote(f.chosen[0].Name)
-	p := f.whole
-	if f.hasOneValue() {
-		p = f.payload()
-	}
-	isKeyOnlyRow := len(key.columns) > 1 || len(key.columns) == 1 && len(free) == 0 // such as a like
 	lacksDelta := f.As == Increments && !f.isOneOfSeveral && !slices.ContainsFunc(columns, column.hasAmounts)
-	switch {
-	case lacksDelta && (!f.hasOneValue() || len(columns) > 0):
+	needsOnlyColumn := f.hasOneValue() && len(columns) == 0 // --column can supply the delta
+	if lacksDelta && !needsOnlyColumn {
 		return refuse("--as increments found no number in %[2]s to add to a column of table %[1]s\n"+
 			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy.\n"+
 			renamedFieldHint+"\nOtherwise:", quote(f.table.name), example).suggestSQL()
-	case p == nil && len(columns) == 0 && !isKeyOnlyRow:
-		return refuse("no column of table %s matches the data in %s", quote(f.table.name), example).suggestSQL()
-	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
-		return nil
 	}
-	if f.Column == "" {
-		fieldsSuffice := p == f.whole && (len(columns) > 0 || (isKeyOnlyRow && len(listUnusedPieces(f, key, nil)) == 0))
-		keySuffices := p != f.whole && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes() // see askAboutIgnored
-		if fieldsSuffice || keySuffices {
+	isKeyOnlyRow := len(key.columns) > 1 || (len(key.columns) == 1 && len(free) == 0) // such as a like
+	hasColumns := len(columns) > 0
+	isMapped := func(p *piece) bool { return hasColumns && usesPiece(slices.Concat(columns, key.columns), p) }
+	switch {
+	case f.hasOneValue():
+		p := f.soleValue()
+		keySuffices := !f.mapsWholeValue() && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes()
+		if isMapped(p) || keySuffices {
 			return nil
 		}
-	}
-
-	cause := explainMissingColumn(f, p)
-	// Offer the columns that can store the value, preferring those that are intended for such values.
-	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
-	candidates := lists.Filter(free, func(c tableColumn) bool { return canStore(p, c) && (!isCounted || isPlainNumber(c)) })
-	if natural := lists.Filter(candidates, p.suits); len(natural) > 0 || p == f.whole {
-		candidates = natural
-	}
-	if p == f.whole && isKeyOnlyRow && f.Column == "" && len(candidates) == 0 { // see askAboutIgnored
-		return nil
-	}
-	which := resolve(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, candidates), question: cause.reason, differsInNames: true})
-	cause.suggestAnswers(f.Options, which, func(o *Options, name string) { o.Column = name })
-	if p == f.whole {
+		cause := askForColumn(ctx, f, key, p, listColumnsForValue(f, p, free))
+		cause.suggestsSQL = len(cause.offers) == 0
+		return cause
+	case f.whole != nil: // the fields could go into one column as JSON
+		candidates := listColumnsForValue(f, f.whole, free)
+		keySuffices := isKeyOnlyRow && (len(candidates) == 0 || len(listUnusedPieces(f, key, nil)) == 0)
+		needsColumn := f.mapsWholeValue() || (!hasColumns && !keySuffices)
+		if isMapped(f.whole) || !needsColumn {
+			return nil
+		}
+		cause := askForColumn(ctx, f, key, f.whole, candidates)
 		cause.reason += "\n" + renamedFieldHint
-	} else if len(cause.offers) == 0 {
-		cause.suggestsSQL = true
+		return cause
+	case !hasColumns && !isKeyOnlyRow:
+		return refuse("no column of table %s matches the data in %s", quote(f.table.name), example).suggestSQL()
 	}
-	return cause
+	return nil
+}
+
+// listColumnsForValue returns the columns that can store a value, preferring those that are intended for such values.
+func listColumnsForValue(f facts, p *piece, free []tableColumn) []tableColumn {
+	isCounted := f.As == Increments || (f.As == Totals && !p.areTimes())
+	candidates := lists.Filter(free, func(c tableColumn) bool { return canStore(p, c) && (!isCounted || isPlainNumber(c)) })
+	if suited := lists.Filter(candidates, p.suits); len(suited) > 0 || p == f.whole {
+		return suited
+	}
+	return candidates
+}
+
+// askForColumn offers the candidates as values of --column.
+func askForColumn(ctx context.Context, f facts, key rowKey, p *piece, candidates []tableColumn) *refusal {
+	cause := explainMissingColumn(f, p)
+	which := resolve(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, candidates), question: cause.reason, differsInNames: true})
+	return cause.suggestAnswers(f.Options, which, func(o *Options, name string) { o.Column = name })
 }
 
 // explainMissingColumn explains why a value is unmapped.
@@ -80,7 +90,7 @@ func explainMissingColumn(f facts, p *piece) *refusal {
 		return refuse("the value %v", serialized)
 	case len(named) > 0 && !canStore(p, named[0]):
 		return refuse("column %s has type %s, which can't store %s", quote(named[0].Name), quote(named[0].Declared), p.describe())
-	case f.Column != "":
+	case f.mapsWholeValue():
 		return refuse("table %s has no writable non-key column %s", quote(f.table.name), quote(f.Column))
 	case p == f.whole:
 		return refuse("no field of %s matches a column of table %s by name and type", quote(f.chosen[0].Name), quote(f.table.name))
@@ -100,7 +110,7 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 			ignored = append(ignored, p)
 		}
 	}
-	hasOnlyIDs := lists.Every(columns, func(c column) bool { return c.from == nil || c.holdsTimes() || isReference(c.name) })
+	hasOnlyIDs := lists.Every(columns, func(c column) bool { return !c.isFromRedis() || c.holdsTimes() || isReference(c.name) })
 	ignored = lists.Filter(ignored, func(p *piece) bool { return f.mayBeAction(p, hasOnlyIDs) })
 	texts := lists.Map(ignored, func(p *piece) string {
 		return quote(p.name) + " with " + quoteAll(lists.Head(lists.Distinct(p.values), maxOffers))
@@ -156,16 +166,25 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 			filler.isOnlyAnswer = isNeeded && len(next.options) == 0 && hasObviousFiller(ctx, f, key, c)
 			next.options = append(next.options, filler)
 		}
-		for i, o := range next.options {
-			tracksUpdates := o.value.fallback == "now" && isUpdateTime(c)
-			if !key.appends() && !tracksUpdates {
-				next.options[i].value.merge = value.First
-				next.options[i].when += "; keeps an existing value"
-			}
+		if !key.appends() {
+			keepStoredValues(next.options, c)
 		}
-		choices = append(choices, next)
+		if len(next.options) > 0 {
+			choices = append(choices, next)
+		}
 	}
-	return lists.Filter(choices, func(c choice[column]) bool { return len(c.options) > 0 })
+	return choices
+}
+
+// keepStoredValues stops guesses and fillers from overwriting existing values, except the current time in updated_at.
+func keepStoredValues(options []option[column], c tableColumn) {
+	for i, o := range options {
+		if o.value.isFromClock() && isUpdateTime(c) {
+			continue
+		}
+		options[i].value.merge = value.First
+		options[i].when += "; keeps an existing value"
+	}
 }
 
 // isWorthSaving reports whether consuming a queue would discard a piece that the column might hold.
@@ -185,8 +204,7 @@ func hasObviousFiller(ctx context.Context, f facts, key rowKey, c tableColumn) b
 	if isRowTimestamp(c) {
 		return !isUpdateTime(c) || key.appends() || f.table.isEmpty(ctx)
 	}
-	flushesCounters := f.As == Increments || f.As == Totals
-	return flushesCounters && c.Type.Kind.IsNumber() && isPlainNumber(c) && isCountName(c.Name)
+	return f.As.counts() && c.Type.Kind.IsNumber() && isPlainNumber(c) && isCountName(c.Name)
 }
 
 // offerFiller proposes a filler: a constant or the current time, for a column that has no source in Redis.
@@ -198,11 +216,11 @@ func offerFiller(f facts, c tableColumn) option[column] {
 		filled.needsSQL = true
 	case isDay(c):
 		filled.typ = value.Type{Kind: value.Date}
-		filled.fallback = "now"
+		filled.defaultValue = defaultNow
 		when = "the date of the flush"
 	case isTime(c):
 		filled.typ = value.Type{Kind: value.Timestamp}
-		filled.fallback = "now"
+		filled.defaultValue = defaultNow
 		when = "the time of the flush"
 	case kind == value.Bool:
 		filled.constant = "false"

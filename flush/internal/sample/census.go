@@ -10,6 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
+// This file groups key names in two steps. During the scan, census.add counts each name under its form, which only
+// recognizes IDs such as numbers. Afterward, joinWords finds the IDs that are words, and merges user:ann and user:bob
+// into user:*.
+
 // The limits of a census.
 const (
 	maxExamples = 5       // how many key names are kept for each group
@@ -28,8 +32,8 @@ type Group struct {
 	Sample   []Key    // the examples, once they are read
 }
 
-// plus merges two groups into one with the given form.
-func (g Group) plus(form string, other Group) Group {
+// mergedWith merges two groups into one with the given form.
+func (g Group) mergedWith(form string, other Group) Group {
 	return Group{
 		Form:     form,
 		Count:    g.Count + other.Count,
@@ -67,7 +71,7 @@ func (c census) add(key string) {
 	for _, segment := range splitForm(FormOfKey(key)) {
 		form = c.extend(form, segment)
 	}
-	c.groups[form] = c.groups[form].plus(form, Group{Count: 1, examples: []string{key}})
+	c.groups[form] = c.groups[form].mergedWith(form, Group{Count: 1, examples: []string{key}})
 }
 
 // extend appends a segment to a prefix, or a wildcard if too many different segments follow that prefix.
@@ -137,7 +141,7 @@ func joinWords(groups []Group, isID func(g Group, alike []Group, before, after s
 				if wider.segment != "" && isID(g, alike, wider.before, wider.after) {
 					g.Form = wider.before + wider.segment + wider.after
 				}
-				joined[g.Form] = joined[g.Form].plus(g.Form, g)
+				joined[g.Form] = joined[g.Form].mergedWith(g.Form, g)
 			}
 		}
 		groups = slices.SortedFunc(maps.Values(joined), bySize)

@@ -68,7 +68,7 @@ func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 		}
 	}
 	s := &Sample{}
-	names, err := s.findKeys(ctx, redis, q.Pattern)
+	names, err := s.scanKeys(ctx, redis, q.Pattern)
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +85,8 @@ func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 	return s, nil
 }
 
-// findKeys returns the names of matching keys, and records near misses from the same scan.
-func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) ([]string, error) {
+// scanKeys returns the names of matching keys, and records near misses from the same scan.
+func (s *Sample) scanKeys(ctx context.Context, redis *reader, p *rows.Pattern) ([]string, error) {
 	glob := lists.Map(route.SimilarPattern(p).Literals, script.EscapeGlob)
 	names := make(map[string]bool)
 	timedOut, err := redis.search(ctx, strings.Join(glob, "*"), MaxSearch, func(name string) bool {
