@@ -19,6 +19,9 @@ const (
 
 	// maxWidthGrowth is the largest factor by which one round can widen the pipeline.
 	maxWidthGrowth = 4
+
+	// hardLimitFactor is the ratio of a share's hard limit to its soft limit.
+	hardLimitFactor = 2
 )
 
 // A Budget limits the bytes that a pipeline returns. From the sizes of the replies, it learns the width of the next
@@ -49,7 +52,7 @@ func (s Share) Argument() string {
 	if s.isFirst {
 		return strconv.Itoa(s.Bytes)
 	}
-	return strconv.Itoa(s.Bytes) + " " + strconv.Itoa(2*s.Bytes)
+	return strconv.Itoa(s.Bytes) + " " + strconv.Itoa(hardLimitFactor*s.Bytes)
 }
 
 // IsOverShare reports whether a script has done nothing, because it needs more than its share.
@@ -78,22 +81,12 @@ func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var retries []Share
 	total := 0
-	remaining := maxRoundBytes
-	for i, reply := range replies {
-		needed := bytesNeeded(reply)
-		total += needed
-		if !IsOverShare(reply) {
-			continue
-		}
-		isFirst := len(retries) == 0
-		if isFirst || needed <= min(remaining, 2*MaxScriptBytes) {
-			retries = append(retries, Share{Index: i, Bytes: min(MaxScriptBytes, needed), isFirst: isFirst})
-			remaining -= needed
-		}
+	for _, reply := range replies {
+		total += bytesNeeded(reply)
 	}
 	b.adjustWidth(n, total, maxLongScripts)
+	retries := retryShares(replies)
 	if len(retries) == 0 {
 		return replies, nil
 	}
@@ -105,4 +98,24 @@ func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
 		replies[retries[i].Index] = reply
 	}
 	return replies, nil
+}
+
+// retryShares returns larger shares for the scripts that exceeded theirs. The first such script is always retried, and the
+// others only if they fit in the same pipeline.
+func retryShares(replies []any) []Share {
+	var retries []Share
+	remaining := maxRoundBytes
+	for i, reply := range replies {
+		if !IsOverShare(reply) {
+			continue
+		}
+		needed := bytesNeeded(reply)
+		isFirst := len(retries) == 0
+		fits := needed <= min(remaining, hardLimitFactor*MaxScriptBytes)
+		if isFirst || fits {
+			retries = append(retries, Share{Index: i, Bytes: min(MaxScriptBytes, needed), isFirst: isFirst})
+			remaining -= needed
+		}
+	}
+	return retries
 }

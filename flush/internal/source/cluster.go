@@ -11,6 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// On a cluster, a request can only use keys from one hash slot. This file separates local keys, which share the slot of
+// the job's own keys, from remote keys, which need requests of their own. On a single server, all keys are local.
+
 // KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
 func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
 	for _, part := range []string{"1", "2", "3"} { // try several, because a key may hash to ownKey's slot by chance
@@ -26,18 +29,23 @@ func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
 // the smallest number that hashes to the slot. A lock client's ACL permissions cover such keys.
 func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
 	prefix := strings.ReplaceAll(strings.ReplaceAll(r.job.Prefix, "{", ""), "}", "")
-	tag := func(n int32) string { return "{" + prefix + strconv.Itoa(int(n)) + "}" }
-	r.tagsOnce.Do(func() {
-		r.tagNumbers = make([]int32, script.Slots)
-		found := 0
-		for n := int32(1); found < script.Slots; n++ {
-			if slot := script.Slot(tag(n)); r.tagNumbers[slot] == 0 {
-				r.tagNumbers[slot] = n
-				found++
-			}
+	r.tagsOnce.Do(func() { r.tagNumbers = findTagNumbers(prefix) })
+	return numberedTag(prefix, r.tagNumbers[slot]) + ":flush:" + r.job.Name + ":" + suffix
+}
+
+func numberedTag(prefix string, n int32) string { return "{" + prefix + strconv.Itoa(int(n)) + "}" }
+
+// findTagNumbers returns, for each slot, the smallest positive number whose numberedTag hashes to that slot.
+func findTagNumbers(prefix string) []int32 {
+	numbers := make([]int32, script.Slots)
+	found := 0
+	for n := int32(1); found < script.Slots; n++ {
+		if slot := script.Slot(numberedTag(prefix, n)); numbers[slot] == 0 {
+			numbers[slot] = n
+			found++
 		}
-	})
-	return tag(r.tagNumbers[slot]) + ":flush:" + r.job.Name + ":" + suffix
+	}
+	return numbers
 }
 
 // HasRemoteKeys reports whether Redis is a cluster and a mapping can have keys outside the job's own hash slot.
@@ -45,7 +53,7 @@ func (r *Redis) HasRemoteKeys(ctx context.Context) (bool, error) {
 	if err := r.detectLayout(ctx); err != nil {
 		return false, err
 	}
-	return r.layout.Load() == layoutCluster && r.job.OutsideKey != "", nil
+	return r.layout.Load() == layoutCluster && !r.job.usesOneSlot(), nil
 }
 
 func (r *Redis) isRemote(key string) bool {

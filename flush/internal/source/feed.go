@@ -62,9 +62,20 @@ func (f *Feed) Run(ctx context.Context) error {
 		l := &listener{feed: f, watcher: watcher, probeKey: key, live: live}
 		listeners.Go(func() { cancel(l.listen(ctx)) })
 	}
+	coverage, err := awaitCoverage(ctx, live, len(probeKeys))
+	if err != nil {
+		return err
+	}
+	f.OnLive(coverage)
+	cancel(f.watchSlotRanges(ctx, ranges))
+	return context.Cause(ctx) // a listener may have failed first
+}
+
+// awaitCoverage waits until every listener is live, and returns their combined coverage.
+func awaitCoverage(ctx context.Context, live <-chan Coverage, listenerCount int) (Coverage, error) {
 	var methods []string
 	missesExpiredFields := false
-	for len(methods) < len(probeKeys) {
+	for range listenerCount {
 		select {
 		case coverage := <-live:
 			methods = append(methods, coverage.Method)
@@ -72,13 +83,11 @@ func (f *Feed) Run(ctx context.Context) error {
 				missesExpiredFields = true
 			}
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return Coverage{}, context.Cause(ctx)
 		}
 	}
 	slices.Sort(methods)
-	f.OnLive(Coverage{Method: strings.Join(slices.Compact(methods), " and "), MissesExpiredFields: missesExpiredFields})
-	cancel(f.watchSlotRanges(ctx, ranges))
-	return context.Cause(ctx) // a listener may have failed first
+	return Coverage{Method: strings.Join(slices.Compact(methods), " and "), MissesExpiredFields: missesExpiredFields}, nil
 }
 
 // watchSlotRanges polls the cluster layout until it differs from initial, a request fails or ctx is canceled.

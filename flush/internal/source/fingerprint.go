@@ -31,7 +31,7 @@ func (f *fingerprint) isUnchanged(later *fingerprint) bool {
 
 // areInOwnSlot reports whether all keys of the patterns are in the slot of the job's own keys.
 func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
-	if r.job.OutsideKey == "" {
+	if r.job.usesOneSlot() {
 		return true
 	}
 	for _, p := range patterns {
@@ -90,32 +90,51 @@ func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, er
 	if last != nil && last.fingerprint.isUnchanged(f) {
 		return last.keys, nil
 	}
+	keys, err := r.probeImporters(ctx, f.primaries)
+	if err != nil {
+		return nil, err
+	}
+	r.importers.Store(&importerCache{fingerprint: f, keys: keys})
+	return keys, nil
+}
+
+// probeImporters returns a routing key for each node that is importing a slot and is not one of the primaries.
+func (r *Redis) probeImporters(ctx context.Context, primaries []flushstate.Migrations) ([]string, error) {
+	migrating, err := r.probeMigratingSlots(ctx)
+	if err != nil {
+		return nil, err
+	}
+	knownRunIDs := lists.Map(primaries, func(m flushstate.Migrations) string { return m.RunID })
+	var importers []string
+	for _, key := range migrating {
+		info, err := r.ReadInfo(ctx, key, "server") // the key is missing, so this is redirected to the importing node
+		if err != nil {
+			return nil, err
+		}
+		if runID := flushstate.ParseMigrations(info).RunID; !slices.Contains(knownRunIDs, runID) {
+			knownRunIDs = append(knownRunIDs, runID)
+			importers = append(importers, key)
+		}
+	}
+	return importers, nil
+}
+
+// probeMigratingSlots returns a routing key for each migrating slot. It asks for two missing keys in every slot, which a
+// cluster rejects during a migration.
+func (r *Redis) probeMigratingSlots(ctx context.Context) ([]string, error) {
 	keys := make([]string, script.Slots)
 	for slot := range keys {
 		keys[slot] = r.keyOfSlot(uint16(slot))
 	}
-	// Ask for two missing keys in each slot. A cluster rejects such a request while the slot is migrating.
 	replies, err := r.tryEach(ctx, "EXISTS", keys, func(i int) []string { return []string{keys[i] + ":lk-witness"} })
 	if err != nil {
 		return nil, err
 	}
-	found := &importerCache{fingerprint: f}
-	known := slices.Clone(f.primaries)
+	var migrating []string
 	for slot, reply := range replies {
-		refusal, _ := reply.(error)
-		if !script.IsSlotMoving(refusal) {
-			continue
-		}
-		info, err := r.ReadInfo(ctx, keys[slot], "server")
-		if err != nil {
-			return nil, err
-		}
-		importer := flushstate.ParseMigrations(info)
-		if !slices.ContainsFunc(known, func(m flushstate.Migrations) bool { return m.RunID == importer.RunID }) {
-			known = append(known, importer)
-			found.keys = append(found.keys, keys[slot])
+		if refusal, _ := reply.(error); script.IsSlotMoving(refusal) {
+			migrating = append(migrating, keys[slot])
 		}
 	}
-	r.importers.Store(found)
-	return found.keys, nil
+	return migrating, nil
 }

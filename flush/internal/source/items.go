@@ -9,6 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A collection may be too large for one request, so its items are read in pages. There are three layers:
+//
+//   - PageReader reads one round of pages, from cursors that its caller keeps.
+//   - ItemReader keeps the cursors, and returns the next round on each call.
+//   - Redis.WalkPages runs an ItemReader to the end.
+
 var itemsScript = loadScript("items")
 
 // An ItemPage holds some of the items (fields, members or elements) of a key. An item that exists from the first page to
@@ -43,6 +49,12 @@ func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []
 	if !remote || len(keys) == 1 {
 		return r.readPages(ctx, keyType, keys, cursors, maxItems)
 	}
+	return p.readRemote(ctx, r, keyType, keys, cursors, maxItems)
+}
+
+// readRemote pipelines one script per key. It returns the pages before the first one that exceeds the budget.
+func (p *PageReader) readRemote(ctx context.Context, r *Redis, keyType string, keys []string, cursors map[string]string, maxItems int,
+) ([]ItemPage, error) {
 	keys = keys[:min(len(keys), p.budget.Width())]
 	replies, err := p.budget.Send(len(keys), func(shares []Share) ([]any, error) {
 		calls := make([]Call, len(shares))
@@ -106,7 +118,12 @@ func (r *Redis) WalkPages(ctx context.Context, keyType string, keys []string, vi
 // NextPages reads the next pages. Keys must not be empty. After an error it can be called again.
 func (ir *ItemReader) NextPages(ctx context.Context, r *Redis) ([]ItemPage, error) {
 	pages, err := ir.Pages.Read(ctx, r, ir.Type, ir.Keys, ir.cursors)
-	// A failed read may still return pages, so advance past them before returning its error.
+	ir.advance(pages) // even a failed read may return pages
+	return pages, err
+}
+
+// advance moves the cursors past pages. Keys that have more pages stay at the front of ir.Keys.
+func (ir *ItemReader) advance(pages []ItemPage) {
 	if ir.cursors == nil {
 		ir.cursors = make(map[string]string)
 	}
@@ -119,10 +136,9 @@ func (ir *ItemReader) NextPages(ctx context.Context, r *Redis) ([]ItemPage, erro
 		}
 	}
 	ir.Keys = ir.Keys[len(pages):]
-	if unfinished != nil {
+	if len(unfinished) > 0 {
 		ir.Keys = append(unfinished, ir.Keys...)
 	}
-	return pages, err
 }
 
 // readPages reads pages with a single request, so on a cluster the keys must share a hash slot.

@@ -11,6 +11,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Before its first request with application keys, a job probes how Redis distributes them, by sending one script with keys
+// from two hash slots:
+//
+//   - A cluster rejects the script. The job then sends separate requests for keys in different slots.
+//   - A single server runs it.
+//   - A sharding proxy or ring client may also run it, but on only one of its servers. refuseShards detects that.
+
 // The values of Redis.layout, which says whether keys in different hash slots need separate requests.
 const (
 	layoutUnknown int32 = iota
@@ -53,7 +60,7 @@ var slotsScript = loadScript("slots")
 
 // probeSlots detects a cluster by using keys from two slots in one request.
 func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
-	if r.job.OutsideKey == "" && !r.hasOneAddress() {
+	if r.job.usesOneSlot() && !r.hasOneAddress() {
 		return layoutCluster, nil
 	}
 	// The Redis user may lack permission for a made-up key, so there are two candidates.

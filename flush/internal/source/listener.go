@@ -53,28 +53,21 @@ type listener struct {
 
 	missesExpiredFields bool // no available method reports expired hash fields, so probes tolerate that
 
-	mu     sync.Mutex
-	token  string        // published at the end of the current probe; "" with tracking
-	events []string      // the notifications for the probe key since that probe began
-	heard  chan struct{} // closed when the last probe has arrived; nil afterwards
+	probeState probeState
 }
 
 // listen subscribes using the first method that the server supports, and returns the error that ends the subscription.
 // Notifications that omit expired hash fields are the last resort.
 func (l *listener) listen(ctx context.Context) error {
 	var notificationsErr, trackingErr error
-	var fallback *lockkeeper.Watch
-	for _, w := range l.watches() {
+	watches := l.watches()
+	for i, w := range watches {
 		err := l.listenBy(ctx, w)
-		if l.isLive {
-			return err
-		}
-		if fallback != nil { // with a fallback available, it doesn't matter why this method failed
-			continue
-		}
 		switch {
+		case l.isLive: // the method worked until now
+			return err
 		case err == errExpiriesOff:
-			fallback = &w
+			return l.listenWithFallback(ctx, watches[i+1:], w)
 		case !isUnsupported(err):
 			return err
 		case methodOf(w) == Tracking:
@@ -83,11 +76,20 @@ func (l *listener) listen(ctx context.Context) error {
 			notificationsErr = err
 		}
 	}
-	if fallback != nil {
-		l.missesExpiredFields = true
-		return l.listenBy(ctx, *fallback)
-	}
 	return fmt.Errorf("%v; CLIENT TRACKING failed: %v", notificationsErr, trackingErr)
+}
+
+// listenWithFallback uses the first of the preferred subscriptions that works. If all fail, for whatever reason, it settles
+// for fallback, which omits expired hash fields.
+func (l *listener) listenWithFallback(ctx context.Context, preferred []lockkeeper.Watch, fallback lockkeeper.Watch) error {
+	for _, w := range preferred {
+		err := l.listenBy(ctx, w)
+		if l.isLive {
+			return err
+		}
+	}
+	l.missesExpiredFields = true
+	return l.listenBy(ctx, fallback)
 }
 
 func methodOf(w lockkeeper.Watch) string {
@@ -119,18 +121,23 @@ func (l *listener) watches() []lockkeeper.Watch {
 		byKey = append(byKey, keyspaceChannels+"*__:"+globOf([]*rows.Pattern{m.Keys}))
 		prefixes = append(prefixes, m.Keys.Literals[0])
 	}
+	return []lockkeeper.Watch{
+		{Key: l.probeKey, Patterns: byKey},
+		{Key: l.probeKey, Patterns: []string{probe, keyeventChannels + "*"}},
+		{Key: l.probeKey, Prefixes: dropOverlapping(prefixes)},
+	}
+}
+
+// dropOverlapping removes, in place, each prefix that begins with another one, because CLIENT TRACKING rejects those.
+func dropOverlapping(prefixes []string) []string {
 	slices.Sort(prefixes)
-	distinct := prefixes[:1] // the server refuses a prefix that begins with another one
+	distinct := prefixes[:1]
 	for _, prefix := range prefixes {
 		if !strings.HasPrefix(prefix, distinct[len(distinct)-1]) {
 			distinct = append(distinct, prefix)
 		}
 	}
-	return []lockkeeper.Watch{
-		{Key: l.probeKey, Patterns: byKey},
-		{Key: l.probeKey, Patterns: []string{probe, keyeventChannels + "*"}},
-		{Key: l.probeKey, Prefixes: distinct},
-	}
+	return distinct
 }
 
 // listenBy subscribes, and probes the subscription until something fails.
@@ -192,54 +199,101 @@ func await(ctx context.Context, done <-chan struct{}, timeoutMessage string) err
 	}
 }
 
-// probe writes the probe key and checks that the subscription reports it. Notifications can be enabled per type, so their
-// probe writes each mapped type, and then publishes a token to mark the end of its events.
+// probe writes the probe key and checks that the subscription reports it.
 func (l *listener) probe(ctx context.Context, method string) error {
-	var token string
-	var commands []string
 	if method == Tracking {
-		commands = []string{"set"}
-	} else {
-		token = rand.Text()
-		for _, m := range l.feed.Mappers {
-			if command := probeCommands[m.Type]; !slices.Contains(commands, command) {
-				commands = append(commands, command)
-			}
+		_, err := l.sendProbe(ctx, noToken, []string{"set"})
+		return err
+	}
+	return l.probeNotifications(ctx)
+}
+
+// probeNotifications writes the probe key once per mapped key type, because notifications can be enabled per type.
+func (l *listener) probeNotifications(ctx context.Context) error {
+	var commands []string
+	for _, m := range l.feed.Mappers {
+		if command := probeCommands[m.Type]; !slices.Contains(commands, command) {
+			commands = append(commands, command)
 		}
 	}
-	heard := make(chan struct{})
-	l.mu.Lock()
-	l.token = token
-	l.events = nil
-	l.heard = heard
-	l.mu.Unlock()
-	reply, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, append([]string{token}, commands...)...)
+	reply, err := l.sendProbe(ctx, rand.Text(), commands)
 	if err != nil {
 		return err
 	}
-	if err := await(ctx, heard, "the server did not report a test write"); err != nil {
-		return err
-	}
-	if method == Tracking {
-		return nil
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	for _, event := range append(commands, "del") {
-		if !slices.Contains(l.events, event) {
+		if !l.probeState.hasEvent(event) {
 			return errNotificationsOff
 		}
 	}
 	// Valkey 9 reports expired hash fields only if "expired" events are enabled, so there the script also expires a hash.
 	const hasExpiredAHash = 2 // the script's reply in that case
-	missedExpiry := script.Number(reply) == hasExpiredAHash && !slices.Contains(l.events, "expired")
-	switch {
-	case missedExpiry == l.missesExpiredFields:
-		return nil
-	case missedExpiry:
+	missedExpiry := script.Number(reply) == hasExpiredAHash && !l.probeState.hasEvent("expired")
+	if missedExpiry && !l.missesExpiredFields {
 		return errExpiriesOff
 	}
-	return errExpiriesOn
+	if !missedExpiry && l.missesExpiredFields { // the reported Coverage is out of date
+		return errExpiriesOn
+	}
+	return nil
+}
+
+// sendProbe runs the commands on the probe key, waits for the probe's last message, and returns the script's reply.
+func (l *listener) sendProbe(ctx context.Context, token string, commands []string) (any, error) {
+	done := l.probeState.begin(token)
+	reply, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, append([]string{token}, commands...)...)
+	if err != nil {
+		return nil, err
+	}
+	if err := await(ctx, done, "the server did not report a test write"); err != nil {
+		return nil, err
+	}
+	return reply, nil
+}
+
+// noToken is the token of a tracking probe, which ends at the first invalidation.
+const noToken = ""
+
+// A probeState collects the messages of a listener's latest probe. It is safe for concurrent use.
+type probeState struct {
+	mu        sync.Mutex
+	isPending bool     // the probe's last message has not arrived yet
+	token     string   // the payload of that message, or noToken
+	events    []string // the notifications received for the probe key
+	done      chan struct{}
+}
+
+// begin starts a new probe. The returned channel is closed when its last message arrives.
+func (p *probeState) begin(token string) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isPending = true
+	p.token = token
+	p.events = nil
+	p.done = make(chan struct{})
+	return p.done
+}
+
+// record handles a message about the probe key. event is "" for a token or an invalidation.
+func (p *probeState) record(event, payload string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.isPending { // another worker's probe
+		return
+	}
+	if event != "" {
+		p.events = append(p.events, event)
+		return
+	}
+	if p.token == noToken || p.token == payload {
+		p.isPending = false
+		close(p.done)
+	}
+}
+
+func (p *probeState) hasEvent(event string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Contains(p.events, event)
 }
 
 // parseMessage returns the key that a message is about. Only keyspace notifications have an event.
@@ -268,16 +322,5 @@ func (l *listener) receive(channel, payload string) {
 		l.feed.OnKey(key)
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.heard == nil { // another worker's probe
-		return
-	}
-	switch {
-	case event != "":
-		l.events = append(l.events, event)
-	case l.token == "" || l.token == payload:
-		close(l.heard)
-		l.heard = nil
-	}
+	l.probeState.record(event, payload)
 }

@@ -108,12 +108,7 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 	for maxIndividual := 1; len(pending) > 0; maxIndividual *= 4 {
 		commands := make([]lockkeeper.Command, len(pending))
 		for n, i := range pending {
-			c := &calls[i]
-			commands[n] = lockkeeper.Command{
-				Head: []string{"EVALSHA", s.SHA(&r.dialect), strconv.Itoa(len(c.Keys))},
-				Key:  c.Keys[0],
-				Tail: slices.Concat(c.Keys[1:], c.Args),
-			}
+			commands[n] = r.evalCommand(s, calls[i])
 		}
 		answers, err := r.runPipeline(ctx, conn, commands)
 		if err != nil {
@@ -137,6 +132,14 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 		pending = refused[len(individual):]
 	}
 	return replies, nil
+}
+
+func (r *Redis) evalCommand(s *script.Script, c Call) lockkeeper.Command {
+	return lockkeeper.Command{
+		Head: []string{"EVALSHA", s.SHA(&r.dialect), strconv.Itoa(len(c.Keys))},
+		Key:  c.Keys[0],
+		Tail: slices.Concat(c.Keys[1:], c.Args),
+	}
 }
 
 // runPipeline sends commands, MaxBulkKeys of them at a time.

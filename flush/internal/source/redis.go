@@ -51,6 +51,22 @@ type Job struct {
 	Refusal    error // why the mappings can't be used on a cluster, or nil
 }
 
+// usesOneSlot reports whether all mapped keys are in the hash slot of the job's own keys.
+func (j *Job) usesOneSlot() bool { return j.OutsideKey == "" }
+
+// samplePrefix returns the prefix of the sample keys that detect sharding. They must be distributed across servers like
+// the job's keys.
+func (j *Job) samplePrefix() string {
+	switch {
+	case j.usesOneSlot():
+		return j.OwnKey + ":"
+	case core.HashTag(j.Prefix) != "": // the tag would put all samples on one server
+		return j.OutsideKey + ":"
+	default:
+		return j.Prefix
+	}
+}
+
 // Redis sends the requests of one job. Its errors name the job. It is safe for concurrent use.
 type Redis struct {
 	conn    lockkeeper.Conn
@@ -71,14 +87,7 @@ type Redis struct {
 
 // NewRedis returns the Redis of a job. It sends nothing.
 func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
-	// The survey detects sharding with sample keys, which must be distributed across servers like the job's keys.
-	samplePrefix := job.Prefix
-	if job.OutsideKey == "" {
-		samplePrefix = job.OwnKey + ":"
-	} else if core.HashTag(samplePrefix) != "" {
-		samplePrefix = job.OutsideKey + ":"
-	}
-	r := &Redis{conn: conn, job: job, ownSlot: script.Slot(job.OwnKey), survey: script.NewSurvey(conn, samplePrefix, script.Samples)}
+	r := &Redis{conn: conn, job: job, ownSlot: script.Slot(job.OwnKey), survey: script.NewSurvey(conn, job.samplePrefix(), script.Samples)}
 	r.replicas.Store(replication.NewReplicas(conn))
 	return r
 }

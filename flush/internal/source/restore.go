@@ -11,6 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A load recreates Redis keys from rows. Small keys are written several to a request (restoreSmall). A key that is too large
+// for one request is built under a temporary name and then renamed (restoreLarge).
+
 var (
 	restoreScript = loadScript("restore")
 	stageScript   = loadScript("stage")
@@ -83,11 +86,15 @@ func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) 
 	written := make([]bool, 0, len(keys))
 	for len(written) < len(keys) {
 		rest := keys[len(written):]
-		restore := r.restoreSmall
 		if r.isLarge(rest[0]) {
-			restore = r.restoreLarge
+			isWritten, err := r.restoreLarge(ctx, rest[0], replace)
+			if err != nil {
+				return nil, err
+			}
+			written = append(written, isWritten)
+			continue
 		}
-		results, err := restore(ctx, rest, replace)
+		results, err := r.restoreSmall(ctx, rest, replace)
 		if err != nil {
 			return nil, err
 		}
@@ -160,10 +167,9 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 	return written, nil
 }
 
-// restoreLarge restores only keys[0]. It builds the value under a temporary name in several requests, and then renames
+// restoreLarge restores one key. It builds the value under a temporary name in several requests, and then renames
 // it, so that the application never sees a partial value.
-func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
-	key := keys[0]
+func (r *Restorer) restoreLarge(ctx context.Context, key Key, replace bool) (isWritten bool, err error) {
 	names := []string{key.name, r.Redis.KeyInSlot(script.Slot(key.name), "lk-load:"+rand.Text())}
 	step := "first"
 	rest := key.args
@@ -174,13 +180,13 @@ func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) (
 		}
 		reply, err := r.run(ctx, stageScript, replace, names, append([]string{step}, rest[:n]...))
 		if err != nil {
-			return nil, err
+			return false, err
 		}
 		if script.Number(reply) == 0 { // the key exists or was deleted, and the mode doesn't allow writing it
-			return []bool{false}, nil
+			return false, nil
 		}
 		rest = rest[n:]
 		step = "next"
 	}
-	return []bool{true}, nil
+	return true, nil
 }

@@ -24,7 +24,8 @@ type Cursors struct {
 // ReadTail reads one request's worth of stream entries after an ID, or from the start if after is "". It returns nil if
 // the key is not a stream.
 func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, error) {
-	streams, err := r.readEntries(ctx, key, []string{key}, MaxEntries, MaxScriptBytes, after)
+	request := entriesRequest{streams: []string{key}, after: []string{after}, cursorHash: key, maxEntries: MaxEntries, maxBytes: MaxScriptBytes}
+	streams, err := r.readEntries(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -34,28 +35,33 @@ func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, er
 // readTails reads one request's worth of entries after the streams' cursors, then continues with the last stream that it
 // reached, up to maxBytes.
 func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, maxBytes int) ([]rows.Value, error) {
-	cursorHash := cursors.Hash
-	var after []string
+	request := entriesRequest{streams: keys, cursorHash: cursors.Hash, maxEntries: MaxEntries, maxBytes: maxBytes}
 	if r.isRemote(keys[0]) { // remote keys are passed one at a time
 		cursor, err := cursors.Read(ctx, keys[0])
 		if err != nil {
 			return nil, err
 		}
-		cursorHash = keys[0] // a placeholder, because the real hash is in another slot
-		after = []string{cursor}
+		request.cursorHash = keys[0] // a placeholder, because the real hash is in another slot
+		request.after = []string{cursor}
 	}
-	streams, err := r.readEntries(ctx, cursorHash, keys, MaxEntries, maxBytes, after...)
+	streams, err := r.readEntries(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	last := len(streams) - 1
 	tail := streams[last].Tail
-	if tail == nil {
+	if tail == nil { // the key is missing or is not a stream
 		return streams, nil
 	}
 	bytesLeft := maxBytes - rows.Size(streams...)
 	for tail.HasMore && len(tail.Entries) < MaxEntries && bytesLeft > 0 {
-		next, err := r.readEntries(ctx, cursorHash, keys[last:last+1], MaxEntries-len(tail.Entries), bytesLeft, tail.LastID())
+		next, err := r.readEntries(ctx, entriesRequest{
+			streams:    keys[last : last+1],
+			after:      []string{tail.LastID()},
+			cursorHash: request.cursorHash,
+			maxEntries: MaxEntries - len(tail.Entries),
+			maxBytes:   bytesLeft,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -76,12 +82,23 @@ const (
 	tailEntries // the first of any number of entries, each {ID, {field, value, ...}}
 )
 
-// readEntries reads up to count entries of each stream with one request. By default, each stream is read from its cursor
-// in cursorHash. If after has an ID for each stream, the script starts after those IDs and ignores cursorHash, so callers
-// can pass any key in the streams' hash slot.
-func (r *Redis) readEntries(ctx context.Context, cursorHash string, keys []string, count, maxBytes int, after ...string) ([]rows.Value, error) {
-	args := append([]string{strconv.Itoa(count), strconv.Itoa(min(maxBytes, MaxScriptBytes))}, after...)
-	replies, err := r.evalUpTo(ctx, entriesScript, len(keys), append([]string{cursorHash}, keys...), args...)
+// An entriesRequest is one call of entries.lua.
+type entriesRequest struct {
+	streams    []string
+	maxEntries int // per stream
+	maxBytes   int
+
+	// By default, each stream is read from its cursor in cursorHash. If after has an ID for each stream, the script starts
+	// after those IDs instead, and cursorHash can be any key in the streams' hash slot.
+	cursorHash string
+	after      []string
+}
+
+// readEntries returns the tails of the first few streams of a request, and always at least one value.
+func (r *Redis) readEntries(ctx context.Context, request entriesRequest) ([]rows.Value, error) {
+	keys := append([]string{request.cursorHash}, request.streams...)
+	args := append([]string{strconv.Itoa(request.maxEntries), strconv.Itoa(min(request.maxBytes, MaxScriptBytes))}, request.after...)
+	replies, err := r.evalUpTo(ctx, entriesScript, len(request.streams), keys, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -95,14 +112,19 @@ func (r *Redis) readEntries(ctx context.Context, cursorHash string, keys []strin
 		if len(list) < tailEntries {
 			return nil, UnexpectedReply(list)
 		}
-		tail := &rows.Tail{After: value.Spell(list[tailAfter]), Entries: make([]rows.Entry, 0, len(list)-tailEntries)}
-		for _, entry := range list[tailEntries:] {
-			if pair, _ := entry.([]any); len(pair) == 2 {
-				tail.Entries = append(tail.Entries, rows.Entry{ID: value.Spell(pair[0]), Fields: script.Texts(pair[1])})
-			}
-		}
-		tail.HasMore = script.Number(list[tailHasMore]) != 0 && len(tail.Entries) > 0
-		streams[i] = rows.Value{Type: rows.Stream, Tail: tail}
+		streams[i] = rows.Value{Type: rows.Stream, Tail: parseTail(list)}
 	}
 	return streams, nil
+}
+
+// parseTail parses one stream in the reply of entries.lua.
+func parseTail(list []any) *rows.Tail {
+	tail := &rows.Tail{After: value.Spell(list[tailAfter]), Entries: make([]rows.Entry, 0, len(list)-tailEntries)}
+	for _, entry := range list[tailEntries:] {
+		if pair, _ := entry.([]any); len(pair) == 2 {
+			tail.Entries = append(tail.Entries, rows.Entry{ID: value.Spell(pair[0]), Fields: script.Texts(pair[1])})
+		}
+	}
+	tail.HasMore = script.Number(list[tailHasMore]) != 0 && len(tail.Entries) > 0
+	return tail
 }

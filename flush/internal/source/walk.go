@@ -17,6 +17,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A walk finds the keys that match a set of patterns. walkOnce scans each server and passes the names to a walker, which
+// delivers them in chunks. If keys may have moved between servers meanwhile (see fingerprint.go), Walk starts over.
+
 var walkScript = loadScript("walk")
 
 // One request examines about walkStepKeys keys. It stops earlier once the matching key names exceed walkStepBytes.
@@ -104,6 +107,12 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 	if r.layout.Load() != layoutCluster {
 		return r.scanServer(ctx, nil, patterns, w)
 	}
+	return r.walkCluster(ctx, patterns, w)
+}
+
+// walkCluster scans the primaries, and then any nodes that are importing their first slot, which clients don't list yet.
+// After each step, it checks that no keys have moved since the start.
+func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
 	readFingerprint := r.readFingerprint
 	if r.areInOwnSlot(patterns) {
 		readFingerprint = r.readOwnFingerprint
