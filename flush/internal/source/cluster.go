@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -125,29 +124,6 @@ func (r *Redis) EachRun(ctx context.Context, keys []string, f func(local, remote
 		}
 	}
 	return nil
-}
-
-// MaxInFlight is how many remote keys are requested at the same time without a pipeline.
-const MaxInFlight = 32
-
-// MapConcurrently calls ask for each key, up to MaxInFlight concurrently, and returns the results in order.
-func MapConcurrently[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
-	answers := make([]T, len(keys))
-	errs := make([]error, len(keys))
-	for first := 0; first < len(keys); first += MaxInFlight {
-		var requests sync.WaitGroup
-		last := min(first+MaxInFlight, len(keys))
-		for i := first; i < last; i++ {
-			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
-		}
-		requests.Wait()
-		for _, err := range errs[first:last] {
-			if err != nil {
-				return nil, err
-			}
-		}
-	}
-	return answers, nil
 }
 
 // askBySlot passes items with local keys to askLocal and the rest to askRemote. Each returns one result per item, and

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -163,4 +164,27 @@ func (r *Redis) runPipeline(ctx context.Context, conn lockkeeper.Pipeliner, comm
 		}
 	}
 	return replies, nil
+}
+
+// MaxInFlight is how many remote keys are requested at the same time without a pipeline.
+const MaxInFlight = 32
+
+// MapConcurrently calls ask for each key, up to MaxInFlight concurrently, and returns the results in order.
+func MapConcurrently[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
+	answers := make([]T, len(keys))
+	errs := make([]error, len(keys))
+	for first := 0; first < len(keys); first += MaxInFlight {
+		var requests sync.WaitGroup
+		last := min(first+MaxInFlight, len(keys))
+		for i := first; i < last; i++ {
+			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
+		}
+		requests.Wait()
+		for _, err := range errs[first:last] {
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return answers, nil
 }

@@ -1,0 +1,97 @@
+package source
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// readCommands maps each key type to the command that reads a whole value, followed by its arguments after the key.
+var readCommands = map[string][]string{
+	rows.Hash:      {"HMGET"},
+	rows.String:    {"GET"},
+	rows.Set:       {"SMEMBERS"},
+	rows.List:      {"LRANGE", "0", "-1"},
+	rows.SortedSet: {"ZRANGE", "0", "-1", "WITHSCORES"},
+}
+
+// readCommand returns the plain command that reads a value, and its arguments after the key.
+func (r *Reader) readCommand() (name string, args []string) {
+	words := readCommands[r.Mapper.Type]
+	if r.Mapper.Source == rows.Hash {
+		return words[0], r.Mapper.Fields
+	}
+	return words[0], words[1:]
+}
+
+// readByCommand reads one key with a plain command. If the key is missing or has another type, the script finds
+// that out.
+func (r *Reader) readByCommand(ctx context.Context, conn lockkeeper.Commander, key string) ([]rows.Value, error) {
+	if !r.isWholeHash() {
+		name, args := r.readCommand()
+		reply, err := r.Redis.tryCommand(ctx, conn, name, key, args)
+		if err != nil {
+			return nil, err
+		}
+		if v := r.parseCommandReply(reply); v.Exists() {
+			return []rows.Value{v}, nil
+		}
+	}
+	values, _, err := r.readByScript(ctx, []string{key}, oneValueLimit, math.MaxInt32)
+	return values, err
+}
+
+// parseCommandReply parses the reply to readCommand. An error or an empty reply gives a value that does not exist.
+func (r *Reader) parseCommandReply(reply any) rows.Value {
+	var list []any
+	switch reply := reply.(type) {
+	case []any:
+		list = reply
+	case string:
+		list = []any{reply}
+	}
+	hasValue := slices.ContainsFunc(list, func(item any) bool { return item != nil })
+	switch {
+	case !hasValue:
+		return rows.Value{}
+	case r.Mapper.IsCollection():
+		return parseElements(r.Mapper.Type, list)
+	}
+	return parseFields(r.Mapper.Type, list)
+}
+
+// parseFields parses a list of texts and numbers, in which nil is a missing field.
+func parseFields(keyType string, list []any) rows.Value {
+	v := rows.Value{Type: keyType, Texts: make([]string, len(list))}
+	for i, item := range list {
+		if item == nil {
+			if v.Missing == nil {
+				v.Missing = make([]bool, len(list))
+			}
+			v.Missing[i] = true
+		}
+		v.Texts[i] = value.Spell(item)
+	}
+	return v
+}
+
+// parseElements parses the reply of the plain command for a collection.
+func parseElements(keyType string, list []any) rows.Value {
+	v := rows.Value{Type: keyType, Texts: make([]string, 0, len(list))}
+	for _, item := range list {
+		if pair, ok := item.([]any); ok && len(pair) == 2 { // RESP3 returns a member and its score as a pair
+			v.Texts = append(v.Texts, value.Spell(pair[0]), value.Spell(pair[1]))
+		} else {
+			v.Texts = append(v.Texts, value.Spell(item))
+		}
+	}
+	v.Count = len(v.Texts)
+	if keyType == rows.SortedSet {
+		v.Count /= 2
+	}
+	return v
+}

@@ -1,0 +1,83 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Redis replicates asynchronously, so a failover can bring back entries that were already consumed. Scripts that consume
+// entries therefore wait for the replicas.
+
+// replicatedTimeout is the timeout of a request together with the wait for replicas.
+const replicatedTimeout = 3 * RequestTimeout
+
+// EvalReplicated is like EvalAll, but also waits until the writes reach every replica that could be promoted. To do so, it
+// may run touch with a call's first key and no arguments. touch must always perform a write that leaves the data unchanged.
+func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, calls []Call) ([]any, error) {
+	replicas := r.replicas.Load()
+	if len(calls) <= 1 || !r.canWaitForPipelines(ctx) {
+		return MapConcurrently(calls, func(c Call) (any, error) {
+			ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
+			defer cancel()
+			reply, err := replicas.Run(ctx, s, c.Keys, c.Args)
+			return reply, r.handleWaitError(err)
+		})
+	}
+	var replies []any
+	for chunk := range slices.Chunk(calls, maxLongScripts) {
+		answers, err := r.EvalAll(ctx, replication.TellingServer(s), chunk)
+		if err != nil {
+			return nil, err
+		}
+		replies = append(replies, answers...)
+	}
+	keys := lists.Map(calls, func(c Call) string { return c.Keys[0] })
+	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
+	defer cancel()
+	replies, err := replicas.AwaitAll(ctx, touch, keys, replies)
+	return replies, r.handleWaitError(err)
+}
+
+func (r *Redis) canWaitForPipelines(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	return r.replicas.Load().CanTellServersApart(ctx, r.job.OwnKey)
+}
+
+// handleWaitError returns the error from waiting for replicas. If waiting is merely unavailable, it warns instead.
+func (r *Redis) handleWaitError(err error) error {
+	if err == nil {
+		r.cantWait.Store(nil)
+		return nil
+	}
+	if !errors.Is(err, replication.ErrCantWait) {
+		return r.wrapError(err)
+	}
+	if previous := r.cantWait.Swap(&err); previous == nil {
+		r.job.Log.Warn("a failover can bring back entries that are written; then the job halts", "error", err)
+	}
+	return nil
+}
+
+// MissingWaitPermission returns the permission error that kept the last EvalReplicated from waiting for replicas, or nil.
+func (r *Redis) MissingWaitPermission() error {
+	if reason := r.cantWait.Load(); reason != nil && errors.Is(*reason, replication.ErrNoWaitRight) {
+		return *reason
+	}
+	return nil
+}
+
+// UseSentinelsOf makes EvalReplicated find replicas the way a lock client does, including through its Config.Sentinel. It
+// does nothing unless that client uses the job's Conn.
+func (r *Redis) UseSentinelsOf(locks *lockkeeper.Client) {
+	if reflect.ValueOf(r.conn).Comparable() && r.conn == locks.Conn() {
+		r.replicas.Store(locks.Replicas())
+	}
+}
