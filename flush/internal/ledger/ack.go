@@ -77,11 +77,19 @@ func NewAck(p *Page) Ack {
 	return Ack{readAt: p.Control.now, marks: make([]string, 0, argsPerAck*len(p.Marks))}
 }
 
+// Special values of the arguments of ack.lua.
+const (
+	noVersion = "" // for an entry, which has no mark of its own
+	noCause   = "" // unparks the key or entry
+)
+
 // RemoveMark removes a mark and unparks its key.
-func (a *Ack) RemoveMark(m Mark) { a.marks = append(a.marks, m.Key, m.Version, "") }
+func (a *Ack) RemoveMark(m Mark) { a.marks = append(a.marks, m.Key, m.Version, noCause) }
 
 // UnparkEntry unparks an entry, or the whole key if entry is "".
-func (a *Ack) UnparkEntry(key, entry string) { a.RemoveMark(Mark{Key: ParkedName(key, entry)}) }
+func (a *Ack) UnparkEntry(key, entry string) {
+	a.marks = append(a.marks, ParkedName(key, entry), noVersion, noCause)
+}
 
 // Park removes a mark and parks its key. If the cause names an entry, Park parks only that entry and leaves the key's
 // mark in place.
@@ -89,8 +97,8 @@ func (a *Ack) Park(m Mark, cause Cause) {
 	if m.HasParkedDelete { // the record keeps the delete that was parked before
 		cause.Version = strings.TrimRight(m.Version, opDelete+opUpdate) + opDelete
 	}
-	if cause.Entry != "" {
-		m.Version = ""
+	if !cause.isWholeKey() {
+		m.Version = noVersion
 	}
 	a.marks = append(a.marks, ParkedName(m.Key, cause.Entry), m.Version, encodeRecord(cause))
 }

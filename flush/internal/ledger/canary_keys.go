@@ -157,6 +157,9 @@ func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (int
 // HasCanaries reports whether every slot was given a canary key.
 func (c Control) HasCanaries() bool { return c.fields[fieldCanaries] != "" }
 
+// resetCanaries makes the worker create and confirm all canary keys again.
+func (c Control) resetCanaries() { c.fields[fieldCanaries] = "" }
+
 // hasSameCanaries reports whether no loss was accepted, and no keys were confirmed, since seen was read.
 func (c Control) hasSameCanaries(seen Control) bool {
 	return c.fields[fieldCanaries] == seen.fields[fieldCanaries]
@@ -167,7 +170,7 @@ func (c Control) hasSameCanaries(seen Control) bool {
 func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, error) {
 	return l.update(ctx, func(c Control) {
 		if c.hasSameCanaries(seen) {
-			c.beginHalt(haltRecord{})
+			c.haltAsEmptied()
 			c.fields[fieldLoaded] = "" // the mappings that were loaded so far may have lost their keys again
 		}
 	})
@@ -212,7 +215,10 @@ func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uin
 	if err := l.recreateEvicted(ctx, seen, slots, found); err != nil {
 		return seen, err
 	}
-	if l.claimCanarySweep(found) { // if these keys were evicted, those of other slots probably were too
+	if !slices.Contains(found, canaryEvicted) {
+		return seen, nil
+	}
+	if l.claimCanarySweep() { // the keys of other slots were probably evicted too
 		_ = l.recreateAllEvicted(ctx, seen) // the caller's slots are intact, and a later call tries again
 	}
 	return seen, nil
@@ -230,7 +236,7 @@ func (l *Ledger) recreateAllEvicted(ctx context.Context, seen Control) error {
 
 // needsCanaries reports whether the job has no canary keys and is in a state to create them.
 func (l *Ledger) needsCanaries(c Control) bool {
-	if c.Database() == "" || c.IsHalted() || l.canariesDenied.Load() {
+	if !c.hasDatabase() || c.IsHalted() || l.canariesDenied.Load() {
 		return false
 	}
 	return !c.HasCanaries()

@@ -75,6 +75,9 @@ type Control struct {
 // ReadAt returns when the hash was read, by the server's clock.
 func (c Control) ReadAt() time.Time { return time.UnixMicro(c.now).UTC() }
 
+// hasDatabase reports whether a worker has recorded its database. If not, the job has never run or Redis has lost the hash.
+func (c Control) hasDatabase() bool { return c.Database() != "" }
+
 // parseControl reads the replies of TIME and HGETALL, as the scripts return them.
 func parseControl(now, pairs any) Control {
 	list, _ := pairs.([]any)
@@ -125,7 +128,7 @@ func swapArgs(expected, changes []string) []string {
 // rememberControl keeps a fresh snapshot for recovery in case Redis loses the hash, and signals any new operator requests
 // in it. It returns c unchanged.
 func (l *Ledger) rememberControl(c Control) Control {
-	if c.Database() != "" {
+	if c.hasDatabase() {
 		l.lastControl.Store(&c)
 	}
 	l.signalNewRequests(c)
@@ -135,17 +138,11 @@ func (l *Ledger) rememberControl(c Control) Control {
 // swapChanged writes those of the given fields whose values differ from seen. It writes nothing and returns false if
 // another process has changed one of them since seen was read.
 func (l *Ledger) swapChanged(ctx context.Context, seen Control, fields map[string]string) (swapped bool, err error) {
-	var expected, changes []string
-	for _, field := range slices.Sorted(maps.Keys(fields)) {
-		if fields[field] != seen.fields[field] {
-			expected = append(expected, field, seen.fields[field])
-			changes = append(changes, field, fields[field])
-		}
-	}
-	if changes == nil {
+	changed := seen.differingFields(fields)
+	if len(changed) == 0 {
 		return true, nil
 	}
-	_, swapped, err = l.swapFields(ctx, expected, changes)
+	_, swapped, err = l.swapFields(ctx, fieldPairs(changed, seen.fields), fieldPairs(changed, fields))
 	return swapped, err
 }
 
@@ -169,19 +166,11 @@ func (l *Ledger) tryUpdate(ctx context.Context, edit func(Control) error) (Contr
 		if err := edit(next); err != nil {
 			return c, err
 		}
-		var expected, changes []string
-		for _, field := range slices.Sorted(maps.Keys(next.fields)) {
-			if next.fields[field] != c.fields[field] {
-				changes = append(changes, field, next.fields[field])
-			}
-		}
-		if changes == nil {
+		changed := c.differingFields(next.fields)
+		if len(changed) == 0 {
 			return c, nil
 		}
-		for _, field := range watchedFields {
-			expected = append(expected, field, c.fields[field])
-		}
-		latest, swapped, err := l.swapFields(ctx, expected, changes)
+		latest, swapped, err := l.swapFields(ctx, fieldPairs(watchedFields, c.fields), fieldPairs(changed, next.fields))
 		if err != nil {
 			return Control{}, err
 		}
@@ -190,6 +179,21 @@ func (l *Ledger) tryUpdate(ctx context.Context, edit func(Control) error) (Contr
 		}
 		c = latest
 	}
+}
+
+// differingFields returns the sorted names of the given fields that have another value in c.
+func (c Control) differingFields(fields map[string]string) []string {
+	names := slices.Sorted(maps.Keys(fields))
+	return slices.DeleteFunc(names, func(name string) bool { return fields[name] == c.fields[name] })
+}
+
+// fieldPairs returns each name followed by its value, for swapFields.
+func fieldPairs(names []string, values map[string]string) []string {
+	pairs := make([]string, 0, 2*len(names))
+	for _, name := range names {
+		pairs = append(pairs, name, values[name])
+	}
+	return pairs
 }
 
 // raiseField increases a numeric field. It uses the server's clock, so the value grows even if Redis lost the last one.

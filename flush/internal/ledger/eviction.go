@@ -47,9 +47,8 @@ func (c Control) baselineFlushAllStats() []string { return strings.Fields(c.fiel
 // ReadFlushAllStats returns the primaries' FLUSHALL and FLUSHDB counters, for ConfirmCanaries.
 func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	var flushes []string
-	slots := SpreadSlots(0, primarySampleSize)
-	for _, indexes := range l.groupByPrimary(ctx, slots) {
-		eviction, err := l.readPrimaryEviction(ctx, slots[indexes[0]])
+	for _, slot := range l.oneSlotPerPrimary(ctx) {
+		eviction, err := l.readPrimaryEviction(ctx, slot)
 		if err != nil {
 			return "", err
 		}
@@ -82,8 +81,7 @@ func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, val
 		if err != nil {
 			return err
 		}
-		evictsOrDidEvict := eviction.MayLoseAnyKey() || c.fields[fieldEvicts] != ""
-		if evictsOrDidEvict && eviction.HasOnlyEvicted(c.baselineFlushAllStats()...) {
+		if c.isExplainedByEviction(eviction) {
 			for _, i := range missing {
 				values[i] = canaryEvicted
 			}
@@ -92,16 +90,23 @@ func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, val
 	return nil
 }
 
+// isExplainedByEviction reports whether a server's missing canary keys count as evicted. Its policy must allow that, now
+// or earlier, and its counters must show evictions but no new FLUSHALL or FLUSHDB.
+func (c Control) isExplainedByEviction(server flushstate.Eviction) bool {
+	mayHaveEvicted := server.MayLoseAnyKey() || c.hasSeenEvictions()
+	return mayHaveEvicted && server.HasOnlyEvicted(c.baselineFlushAllStats()...)
+}
+
+// hasSeenEvictions reports whether a canary key was found evicted since the keys were last confirmed.
+func (c Control) hasSeenEvictions() bool { return c.fields[fieldEvicts] != "" }
+
 // canarySweepInterval is how often a process checks all canary keys while Redis is evicting them.
 const canarySweepInterval = 5 * time.Second
 
 // claimCanarySweep reports whether the caller should recreate the evicted canary keys in all slots, and if so starts a new
 // canarySweepInterval. They must not stay missing: a restart or failover resets the eviction counter, which would make them
 // look lost.
-func (l *Ledger) claimCanarySweep(values []string) bool {
-	if !slices.Contains(values, canaryEvicted) {
-		return false
-	}
+func (l *Ledger) claimCanarySweep() bool {
 	last := l.canariesSweptAt.Load()
 	now := time.Now().UnixNano()
 	if time.Duration(now-last) <= canarySweepInterval {
@@ -121,6 +126,16 @@ func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string]
 	return groups
 }
 
+// oneSlotPerPrimary returns a slot for routing requests to each primary that the sample reaches.
+func (l *Ledger) oneSlotPerPrimary(ctx context.Context) []uint16 {
+	sample := SpreadSlots(0, primarySampleSize)
+	var slots []uint16
+	for _, indexes := range l.groupByPrimary(ctx, sample) {
+		slots = append(slots, sample[indexes[0]])
+	}
+	return slots
+}
+
 // recreateEvicted writes the evicted canary keys of these slots again. It also records that Redis has evicted keys, so
 // that keys missing in other slots still count as evicted after an operator turns eviction off.
 func (l *Ledger) recreateEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
@@ -130,10 +145,10 @@ func (l *Ledger) recreateEvicted(ctx context.Context, c Control, slots []uint16,
 			evicted = append(evicted, slots[i])
 		}
 	}
-	if evicted == nil {
+	if len(evicted) == 0 {
 		return nil
 	}
-	if c.fields[fieldEvicts] == "" {
+	if !c.hasSeenEvictions() {
 		if err := l.setControl(ctx, fieldEvicts, "1"); err != nil {
 			return err
 		}

@@ -53,7 +53,7 @@ func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.L
 
 // isMissing reports whether the control hash is lost, and that loss is not accepted yet.
 func (c Control) isMissing(claimed bool) bool {
-	return claimed && c.Database() == "" && c.fields[fieldAccepted] == ""
+	return claimed && !c.hasDatabase() && c.fields[fieldAccepted] == ""
 }
 
 // recoverControl rebuilds a missing control hash in c from this process's last snapshot. The verdict on the loss decides
@@ -76,7 +76,7 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushst
 		c.acceptEmptied(evidence.MissingKeys)
 	default:
 		c.restoreFields(last, fieldMeanings)
-		c.beginHalt(haltRecord{}) // an empty record means that Redis was emptied, not rolled back
+		c.haltAsEmptied()
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (c Control) acceptEmptied(missing *flushstate.MissingKeys) {
 		cause = "FLUSHDB or FLUSHALL has emptied Redis"
 	}
 	c.beginGeneration()
-	c.fields[fieldCanaries] = "" // the worker sets all canary keys again
+	c.resetCanaries()
 	c.recordLoss(LossOfKeys, cause+", so the entries that were not written then are lost, "+
 		"as is a pause that no worker had seen; the job goes on, because it only takes")
 }
@@ -121,9 +121,9 @@ type haltRecord struct {
 	Since  time.Time `json:"since"`
 
 	// These are set if Redis was restored from an older snapshot.
-	Lacks  int64         `json:"lacks,omitempty"`   // the time of the last write that the database knows of and Redis lacks
-	Lost   time.Duration `json:"lost,omitempty"`    // see flushstate.Rollback.Lost
-	LostAt int64         `json:"lost_at,omitempty"` // roughly when Redis started accepting writes again
+	MissingWriteAt int64         `json:"lacks,omitempty"`   // the last write that the database knows of and Redis lacks
+	LostPeriod     time.Duration `json:"lost,omitempty"`    // an upper bound on the period whose writes are lost
+	ResumedAt      int64         `json:"lost_at,omitempty"` // roughly when Redis started accepting writes again
 }
 
 const haltReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
@@ -143,18 +143,21 @@ func (c Control) beginHalt(record haltRecord) {
 	}
 }
 
+// haltAsEmptied halts the job because Redis has no data, as opposed to older data.
+func (c Control) haltAsEmptied() { c.beginHalt(haltRecord{}) }
+
 // HaltForRollback halts the job because a Redis server was rolled back to an older position. It does nothing if an
 // operator has accepted a loss since seen was read, or if the control hash is missing.
 func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		if c.AcceptedAt() != seen.AcceptedAt() || c.Database() == "" {
+		if c.AcceptedAt() != seen.AcceptedAt() || !c.hasDatabase() {
 			return
 		}
 		resumedAt := max(r.Expected.At, r.Server.StartedBy)
 		c.beginHalt(haltRecord{
-			Lacks:  max(1, r.Expected.At), // 0 would mean that Redis was emptied
-			Lost:   r.Lost(),
-			LostAt: min(c.now, resumedAt),
+			MissingWriteAt: max(1, r.Expected.At), // 0 would mean that Redis was emptied
+			LostPeriod:     r.Lost(),
+			ResumedAt:      min(c.now, resumedAt),
 		})
 	})
 }
@@ -162,8 +165,7 @@ func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstat
 // endHalt ends the halt of the whole job. After a rollback, the mappings with take can still halt by themselves, because
 // only an operator may decide to write entries twice.
 func (c Control) endHalt() {
-	wasEmptied := (c.IsHalted() && !c.IsRolledBack()) || c.Database() == ""
-	if wasEmptied {
+	if c.wasEmptied() {
 		c.beginGeneration() // the staged batches are lost too
 	}
 	c.acceptPositions()
@@ -174,11 +176,17 @@ func (c Control) endHalt() {
 	c.fields[fieldLoaded] = ""
 }
 
+// wasEmptied reports whether Redis was emptied, whether or not a worker has halted the job for that yet.
+func (c Control) wasEmptied() bool {
+	isHaltedAsEmptied := c.IsHalted() && !c.IsRolledBack()
+	return isHaltedAsEmptied || !c.hasDatabase()
+}
+
 // IsHalted reports whether a process has noticed that Redis lost the job's data, and no operator has decided yet.
 func (c Control) IsHalted() bool { return c.fields[fieldHalt] != "" }
 
 // IsRolledBack reports whether the job is halted because Redis has older data than the rows, as opposed to no data.
-func (c Control) IsRolledBack() bool { return c.IsHalted() && c.halt().Lacks != 0 }
+func (c Control) IsRolledBack() bool { return c.IsHalted() && c.halt().MissingWriteAt != 0 }
 
 // HaltedSince returns when the halt began.
 func (c Control) HaltedSince() time.Time { return c.halt().Since }
@@ -187,10 +195,10 @@ func (c Control) HaltedSince() time.Time { return c.halt().Since }
 // they are unknown, or if Redis was not rolled back.
 func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 	record := c.halt()
-	if record.LostAt > 0 {
-		at = time.UnixMicro(record.LostAt).UTC()
+	if record.ResumedAt > 0 {
+		at = time.UnixMicro(record.ResumedAt).UTC()
 	}
-	return record.Lost, at
+	return record.LostPeriod, at
 }
 
 // AcceptLoss lets the job continue with the data that Redis has now. It ends any halt, revokes the lease of any load, and
@@ -212,8 +220,8 @@ func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, er
 func (c Control) acceptLoss() {
 	c.endHalt()
 	c.fields[fieldLoad] = ""
-	c.fields[fieldCanaries] = "" // makes the worker recreate all canary keys
-	if c.Database() == "" {
+	c.resetCanaries()
+	if !c.hasDatabase() {
 		c.fields[fieldAccepted] = "1" // keeps the next worker from treating the missing identity as a new loss
 	}
 }

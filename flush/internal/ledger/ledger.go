@@ -31,17 +31,25 @@ const (
 	pickDropFields = "drop"
 )
 
-// Keys are the names of the job's keys. flush.Keys describes them.
+// Keys are the names of the job's Redis keys.
 type Keys struct {
-	Dirty, Versions, Clock    string
-	Changed, Deleted, Listed  string
-	Parked, Waiting, Requests string
-	Cursors, StagingLog       string
-	Epoch, Control, Members   string
+	Dirty            string // sorted set: dirty keys, scored by when they became dirty
+	Versions         string // hash: the version of each dirty key's mark
+	Clock            string // the most recently assigned version
+	Changed, Deleted string // sets: keys that the application has marked in its own transactions
+	Listed           string
+	Waiting          string // sorted set: dirty keys whose rows are waiting on other rows
+	Parked           string // hash: the record of each parked key or entry
+	Requests         string // hash: operator requests to retry or drop parked entries
+	Cursors          string // hash: the ID of each stream's last flushed entry
+	StagingLog       string // hash: the staged batches in the job's own slot
+	Epoch            string // the epoch that may acknowledge batches
+	Control          string // hash: the job's state
+	Members          string // hash: each worker's status report
+	Registry         string // hash: the mappings of all jobs with the same prefix
 
-	Registry string // is shared by all jobs with the same prefix
-
-	Digests, Held func(mappingName string) string
+	Digests func(mappingName string) string // hash: the digest of each key
+	Held    func(mappingName string) string // sorted set: the dirty keys of a paused mapping
 }
 
 // A Ledger reads and writes the records of one job. It is safe for concurrent use.

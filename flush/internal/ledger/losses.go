@@ -64,27 +64,31 @@ const unknownSum = "?"
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text string) error {
 	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) {
-		earlierTotal, lastIncident, _ := strings.Cut(c.fields[fieldLostEntries], " ")
-		_, hasEarlier := c.recentLoss(LossOfEntries)
-		isRepeat := hasEarlier && lastIncident == incident
-		if isRepeat && gap.IsSizeKnown() { // gaps of unknown size can look identical without being the same
-			return
-		}
-		if !hasEarlier {
-			earlierTotal = "0"
-		}
+		earlierTotal := "0"
 		message := text
-		if hasEarlier && !isRepeat {
-			message += describeEarlierLosses(earlierTotal)
+		if _, hasEarlier := c.recentLoss(LossOfEntries); hasEarlier {
+			storedTotal, lastIncident, _ := strings.Cut(c.fields[fieldLostEntries], " ")
+			isRepeat := lastIncident == incident
+			if isRepeat && gap.IsSizeKnown() { // gaps of unknown size can look identical without being the same
+				return
+			}
+			earlierTotal = storedTotal
+			if !isRepeat {
+				message += describeEarlierLosses(earlierTotal)
+			}
 		}
-		total := unknownSum
-		if gap.IsSizeKnown() && earlierTotal != unknownSum {
-			total = strconv.FormatInt(script.Number(earlierTotal)+gap.Entries, 10)
-		}
-		c.fields[fieldLostEntries] = total + " " + incident
+		c.fields[fieldLostEntries] = addLostEntries(earlierTotal, gap) + " " + incident
 		c.recordLoss(LossOfEntries, message)
 	})
 	return err
+}
+
+// addLostEntries adds the size of a gap to a stored total, which is a number or unknownSum.
+func addLostEntries(total string, gap flushstate.Gap) string {
+	if total == unknownSum || !gap.IsSizeKnown() {
+		return unknownSum
+	}
+	return strconv.FormatInt(script.Number(total)+gap.Entries, 10)
 }
 
 func describeEarlierLosses(total string) string {

@@ -120,6 +120,16 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 	if err != nil {
 		return Page{}, err
 	}
+	p, err := l.parsePage(reply)
+	if err != nil {
+		return Page{}, err
+	}
+	l.rememberControl(p.Control)
+	return p, nil
+}
+
+// parsePage parses a reply of page.lua.
+func (l *Ledger) parsePage(reply []any) (Page, error) {
 	deferred, _ := reply[pageDeferred].([]any)
 	names, _ := reply[pageKeys].([]any)
 	versions, _ := reply[pageVersions].([]any)
@@ -130,11 +140,12 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 	heldByMapping := deferred[1:]
 	p := Page{
 		Marks:      make([]Mark, len(names)),
-		Control:    l.rememberControl(parseControl(reply[pageTime], reply[pageControl])),
+		Control:    parseControl(reply[pageTime], reply[pageControl]),
 		HasParked:  parseCount(reply[pageParked]) > 0,
 		HasWaiting: waiting > 0,
 		hasIntake:  parseCount(reply[pageIntake]) > 0,
 	}
+	// A mark is stranded if it is neither in the set that was read nor in a deferred set.
 	stranded := parseCount(reply[pageOtherMarks]) - waiting
 	for i, mappingName := range l.mappingNames {
 		if held := parseCount(heldByMapping[i]); held > 0 {

@@ -14,13 +14,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Parked keys and entries are the job's dead-letter queue. Each has a record in the Keys.Parked hash, which Ack.Park writes.
+// This file reads those records, and retries or drops them.
+
 // A Cause says why a key, or an entry of a stream, is parked. Redis keeps it as JSON.
 type Cause struct {
-	Table   string `json:"table,omitempty"`
+	Table   string `json:"table,omitempty"` // the name of the mapping
 	Column  string `json:"column,omitempty"`
 	Reason  string `json:"reason"`
 	Code    string `json:"code,omitempty"`
-	Entry   string `json:"entry,omitempty"`
+	Entry   string `json:"entry,omitempty"` // the ID or escaped name of the entry; "" for a whole key
 	Version string `json:"version"`
 
 	Kind  string `json:"kind,omitempty"` // ItemEntry or TakenEntry; "" for a stream entry or a whole key
@@ -33,6 +36,10 @@ type Cause struct {
 	HoldsDeletes bool `json:"holds_deletes,omitempty"` // the entry keeps its key from deleting rows
 }
 
+func (c *Cause) isWholeKey() bool { return c.Entry == "" }
+
+func (c *Cause) isStreamEntry() bool { return !c.isWholeKey() && c.Kind == "" }
+
 // The values of Cause.Kind. Stream entries have none.
 const (
 	ItemEntry  = "item"  // a field, member or element that is still in its key
@@ -43,13 +50,13 @@ const (
 // recognize such entries by it, so it is part of the format and must not change.
 const ReasonRestored = "it was on its way when Redis or the database went back in time, and may be written already: retry or drop it"
 
-// A Parked is one field of the Keys.Parked hash. flush.Parked describes its fields.
+// A Parked is one field of the Keys.Parked hash.
 type Parked struct {
 	Cause
 	Key         string
 	Attempts    int
-	First, Last time.Time
-	Stored      string // the whole value, as it is on Redis
+	First, Last time.Time // the times of the first and the latest attempt
+	Stored      string    // the whole value, as it is on Redis
 }
 
 // ParkedName returns the field name in the Keys.Parked hash: "orders" for a whole key (id is ""), or "orders entry 1712"
@@ -78,7 +85,7 @@ func parseParked(name, stored string) Parked {
 	if err := json.Unmarshal([]byte(text), &p.Cause); err != nil {
 		p.Reason = text // another program wrote the text
 	}
-	if p.Entry != "" {
+	if !p.isWholeKey() {
 		p.Key = strings.TrimSuffix(name, ParkedName("", p.Entry))
 	}
 	return p
@@ -126,7 +133,7 @@ func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (removed 
 		return nil, next, err
 	}
 	for i, version := range versions {
-		isDirtyKey := list[i].Entry == "" && version != nil
+		isDirtyKey := list[i].isWholeKey() && version != nil
 		if !isDirtyKey {
 			removed = append(removed, list[i])
 		}
@@ -155,7 +162,7 @@ func (l *Ledger) selectRemoved(ctx context.Context, list []Parked) (removed []Pa
 
 // presenceCall builds the present.lua request that checks whether a parked key or entry still exists.
 func presenceCall(p Parked) source.Call {
-	if p.Entry == "" {
+	if p.isWholeKey() {
 		return source.Call{Keys: []string{p.Key}}
 	}
 	return source.Call{Keys: []string{p.Key}, Args: []string{p.EntryName()}}
@@ -192,6 +199,9 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 			return marked, err
 		}
 		inRedis := slices.DeleteFunc(list, func(p Parked) bool { return p.Kind == TakenEntry })
+		if err := l.resetEntryProgress(ctx, inRedis); err != nil {
+			return marked, err
+		}
 		n, err := l.markParked(ctx, inRedis)
 		marked += n
 		if err != nil {
@@ -201,12 +211,29 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 	return marked, nil
 }
 
-// markParked marks parked keys as dirty with their original operation, so that the worker tries them again. It returns
-// the number of new marks.
+// resetEntryProgress makes the worker read the parked entries in list again. Marking their keys is not enough, because the
+// worker skips entries that it has already handled.
+func (l *Ledger) resetEntryProgress(ctx context.Context, list []Parked) error {
+	var entries []StreamCursor
+	for _, p := range list {
+		if p.isStreamEntry() { // rewinding also rewrites the later entries, which is safe to repeat
+			entries = append(entries, StreamCursor{Stream: p.Key, ID: p.Entry})
+		}
+	}
+	if err := l.RewindStreams(ctx, entries...); err != nil {
+		return err
+	}
+	hasEntries := slices.ContainsFunc(list, func(p Parked) bool { return !p.isWholeKey() })
+	if !hasEntries {
+		return nil
+	}
+	return l.RequestRewrite(ctx)
+}
+
+// markParked marks parked keys as dirty with their original operation, and returns the number of new marks.
 func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 	keys := make([]string, len(list))
 	ops := make([]string, len(list))
-	var entries []StreamCursor
 	for i, p := range list {
 		op := opUpdate
 		if (Mark{Version: p.Version}).IsDelete() {
@@ -214,18 +241,6 @@ func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 		}
 		keys[i] = p.Key
 		ops[i] = strings.ToLower(op) // marks the key whether or not it exists
-		isStreamEntry := p.Entry != "" && p.Kind == ""
-		if isStreamEntry { // rewinding also rewrites the later entries, which is safe to repeat
-			entries = append(entries, StreamCursor{Stream: p.Key, ID: p.Entry})
-		}
-	}
-	if err := l.RewindStreams(ctx, entries...); err != nil {
-		return 0, err
-	}
-	if slices.ContainsFunc(list, func(p Parked) bool { return p.Entry != "" }) {
-		if err := l.RequestRewrite(ctx); err != nil {
-			return 0, err
-		}
 	}
 	return l.markKeys(ctx, noMapping, keys, ops)
 }
@@ -254,8 +269,8 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 	return parseCount(dropped), nil
 }
 
-// InheritParkedDeletes sets HasParkedDelete on each mark whose key has a parked delete. The scripts that mark keys don't
-// read the parked records, so a newer mark would otherwise hide that delete. It also fills in p.Vanished.
+// InheritParkedDeletes adds what the parked records say about a page's keys: Mark.HasParkedDelete and Page.Vanished. The
+// scripts that mark keys don't read those records, so a newer mark would otherwise hide a parked delete.
 func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
 	if !p.HasParked {
 		return nil

@@ -7,14 +7,20 @@ import (
 	"time"
 )
 
-// A Pause is the stored form of a pause of the job or of one mapping. The public flush.Pause documents its fields.
+// An operator can pause the whole job or one mapping, and a worker can pause a mapping automatically. Each pause is a JSON
+// field of the control hash.
+
+// wholeJob takes the place of a mapping's name for a pause of the whole job.
+const wholeJob = ""
+
+// A Pause is the stored form of a pause of the job or of one mapping.
 type Pause struct {
 	Table   string    `json:"table,omitempty"` // what was asked to pause: a mapping's name, or a table
 	Reason  string    `json:"reason"`
 	By      string    `json:"by,omitempty"`
 	Since   time.Time `json:"since"`
-	Auto    bool      `json:"auto,omitempty"`
-	Retries bool      `json:"retries,omitempty"`
+	Auto    bool      `json:"auto,omitempty"`    // a worker set the pause
+	Retries bool      `json:"retries,omitempty"` // the worker periodically retries the mapping
 
 	// Change identifies the change of meaning that an operator must accept. Such a pause doesn't set Auto, because earlier
 	// releases end automatic pauses on any config change.
@@ -54,7 +60,7 @@ func (c Control) Pauses() map[string]Pause {
 		}
 	}
 	if c.IsPaused() {
-		pauses[""] = parsePause(c.fields[fieldPause])
+		pauses[wholeJob] = parsePause(c.fields[fieldPause])
 	}
 	return pauses
 }
@@ -78,7 +84,7 @@ func (c Control) IsTablePaused(mappingName string) bool {
 // Pause pauses a mapping, or the whole job if mappingName is "". A mapping's automatic pause never replaces one that only
 // an operator may end.
 func (l *Ledger) Pause(ctx context.Context, mappingName string, p Pause) error {
-	if mappingName == "" {
+	if mappingName == wholeJob {
 		return l.setControl(ctx, fieldPause, p.encode())
 	}
 	if !p.Auto {
@@ -88,7 +94,8 @@ func (l *Ledger) Pause(ctx context.Context, mappingName string, p Pause) error {
 	if err != nil {
 		return err
 	}
-	if c.IsTablePaused(mappingName) && !c.Pauses()[mappingName].Auto {
+	awaitsOperator := c.IsTablePaused(mappingName) && !c.Pauses()[mappingName].Auto
+	if awaitsOperator {
 		return nil
 	}
 	_, err = l.swapChanged(ctx, c, map[string]string{fieldMappingPause + mappingName: p.encode()})

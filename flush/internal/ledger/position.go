@@ -107,9 +107,8 @@ func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (serve
 		return server, true, nil
 	}
 	incidentStart := server.StartedBy - sameIncident.Microseconds()
-	slots := SpreadSlots(0, primarySampleSize)
-	for _, indexes := range l.groupByPrimary(ctx, slots) {
-		other, err := l.ReadServer(ctx, c, int(slots[indexes[0]]))
+	for _, otherSlot := range l.oneSlotPerPrimary(ctx) {
+		other, err := l.ReadServer(ctx, c, int(otherSlot))
 		if err != nil {
 			return server, false, err
 		}
@@ -139,17 +138,8 @@ type Advance struct {
 	Anchors map[int]flushstate.RedisPosition // to record in the same step; only for source.OwnSlot
 }
 
-// The layout of the reply of position.lua.
-const (
-	positionStream = iota
-	positionTime
-	positionFields
-	positionReplyLength
-)
-
-// AdvancePosition moves a server's position forward. It returns the resulting position and, for source.OwnSlot, the
-// control hash. It fails with ErrBehind if the server is behind a.Expected, unless the advance is forced.
-func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.RedisPosition, Control, error) {
+// scriptArgs returns the arguments for position.lua.
+func (a *Advance) scriptArgs() []string {
 	required := a.Expected
 	if a.IsForced {
 		required = flushstate.RedisPosition{} // no position is behind this one
@@ -161,8 +151,21 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Red
 		strconv.FormatInt(max(a.After, a.Expected.At), 10), // the new position must be later than this
 		a.Stream,
 	}
-	args = append(args, anchorFields(a.Anchors)...)
-	reply, err := l.redis.EvalList(ctx, positionScript, positionReplyLength, []string{l.positionKey(a.Slot)}, args...)
+	return append(args, anchorFields(a.Anchors)...)
+}
+
+// The layout of the reply of position.lua.
+const (
+	positionStream = iota
+	positionTime
+	positionFields
+	positionReplyLength
+)
+
+// AdvancePosition moves a server's position forward. It returns the resulting position and, for source.OwnSlot, the
+// control hash. It fails with ErrBehind if the server is behind a.Expected, unless the advance is forced.
+func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.RedisPosition, Control, error) {
+	reply, err := l.redis.EvalList(ctx, positionScript, positionReplyLength, []string{l.positionKey(a.Slot)}, a.scriptArgs()...)
 	if err != nil {
 		return a.Expected, Control{}, err
 	}
@@ -184,5 +187,5 @@ func (c Control) AcceptedAt() int64 {
 // acceptPositions records that the loss of any write made up to now is accepted. The recorded time is also later than the
 // position that caused the current halt, in case the Redis clock has gone back since.
 func (c Control) acceptPositions() {
-	c.fields[fieldAcceptedAt] = strconv.FormatInt(max(c.now, c.AcceptedAt()+1, c.halt().Lacks+1), 10)
+	c.fields[fieldAcceptedAt] = strconv.FormatInt(max(c.now, c.AcceptedAt()+1, c.halt().MissingWriteAt+1), 10)
 }

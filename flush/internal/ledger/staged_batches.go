@@ -338,18 +338,8 @@ func (l *Ledger) dropCall(staged StagedRef) source.Call {
 func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map[StagedRef][]rows.Item, error) {
 	items := make(map[StagedRef][]rows.Item, len(stagedBatches))
 	for len(stagedBatches) > 0 {
-		// The staged batches of one slot may all be large, so a pipeline has only one of each.
-		var calls []source.Call
-		var thisRound, nextRound []StagedRef
-		for i, staged := range stagedBatches {
-			if i > 0 && staged.Slot == stagedBatches[i-1].Slot {
-				nextRound = append(nextRound, staged)
-				continue
-			}
-			thisRound = append(thisRound, staged)
-			calls = append(calls, source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{pickGetFields, string(staged.ID)}})
-		}
-		replies, err := l.redis.EvalAll(ctx, pickScript, calls)
+		thisRound, nextRound := splitFirstPerSlot(stagedBatches)
+		replies, err := l.redis.EvalAll(ctx, pickScript, lists.Map(thisRound, l.readCall))
 		if err != nil {
 			return nil, err
 		}
@@ -362,6 +352,23 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 		stagedBatches = nextRound
 	}
 	return items, nil
+}
+
+// splitFirstPerSlot separates the first batch of each slot from the rest. batches must be grouped by slot. A slot's batches
+// may all be large, so a pipeline reads only one of them.
+func splitFirstPerSlot(batches []StagedRef) (first, rest []StagedRef) {
+	for i, staged := range batches {
+		if i > 0 && staged.Slot == batches[i-1].Slot {
+			rest = append(rest, staged)
+		} else {
+			first = append(first, staged)
+		}
+	}
+	return first, rest
+}
+
+func (l *Ledger) readCall(staged StagedRef) source.Call {
+	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{pickGetFields, string(staged.ID)}}
 }
 
 // HasTaken reports whether the job may have staged batches, or entries that are parked in the database.
