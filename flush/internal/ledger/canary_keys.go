@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -38,24 +37,6 @@ func (c Canaries) HasMissing() bool { return slices.Contains(c, canaryMissing) }
 func (c Canaries) IsKept(key string) bool { return len(c) > 0 && isIntact(c[script.Slot(key)]) }
 
 func isIntact(canary string) bool { return canary == canaryKept || canary == canaryEvicted }
-
-// SpreadStep is a stride through the 16,384 slots. It is 0.618 of them, the golden ratio, so a few steps reach each
-// primary. It is odd, so the steps eventually visit every slot.
-const SpreadStep = 10125
-
-// SpreadSlots returns the next n slots after the given one, in steps of SpreadStep.
-func SpreadSlots(after uint16, n int) []uint16 {
-	slots := make([]uint16, n)
-	for i := range slots {
-		after = (after + SpreadStep) % script.Slots
-		slots[i] = after
-	}
-	return slots
-}
-
-// primarySampleSize is how many slots are sampled with SpreadSlots in order to reach all primaries. The sample includes
-// every primary that has a range of at least 176 slots.
-const primarySampleSize = 256
 
 func (l *Ledger) canaryKey(slot uint16) string { return l.redis.KeyInSlot(slot, "lk-witness") }
 
@@ -165,75 +146,6 @@ func (c Control) hasSameCanaries(seen Control) bool {
 	return c.fields[fieldCanaries] == seen.fields[fieldCanaries]
 }
 
-// HaltForCanary begins a halt because a canary key was found missing after seen was read. It does nothing if
-// an operator has ended a halt since then.
-func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, error) {
-	return l.update(ctx, func(c Control) {
-		if c.hasSameCanaries(seen) {
-			c.haltAsEmptied()
-			c.fields[fieldLoaded] = "" // the mappings that were loaded so far may have lost their keys again
-		}
-	})
-}
-
-// MarkSlotsLost resets the canary keys of slots to unconfirmed, after their primary was restored from an older snapshot.
-func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
-	_, err := l.replaceCanaries(ctx, slots, canaryKept, canaryUnconfirmed)
-	return err
-}
-
-// handleLostSlot halts the job, or only reports the loss if flushstate.JudgeLoss allows the job to continue.
-func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, onlyTakes bool) (Control, error) {
-	server, isEmptyStart, err := l.ReadEmptyStart(ctx, seen, int(slot))
-	if err != nil {
-		return seen, err
-	}
-	wasFlushedSince := server.FlushAllStats != "" && !slices.Contains(seen.baselineFlushAllStats(), server.FlushAllStats)
-	missing := flushstate.MissingKeys{AreFlushed: wasFlushedSince, HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
-	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == flushstate.HaltJob {
-		return l.HaltForCanary(ctx, seen)
-	}
-	return l.update(ctx, func(c Control) {
-		if c.hasSameCanaries(seen) {
-			c.acceptEmptied(&missing)
-		}
-	})
-}
-
-// HaltIfSlotIsLost halts the job, or reports the loss, if one of the slots has lost its data. It writes evicted canary
-// keys again. onlyTakes means that all mappings have take.
-func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uint16, onlyTakes bool) (Control, error) {
-	found, err := l.readCanaries(ctx, seen, slots)
-	if err != nil {
-		return seen, err
-	}
-	for i, canary := range found {
-		if !isIntact(canary) {
-			return l.handleLostSlot(ctx, seen, slots[i], onlyTakes)
-		}
-	}
-	if err := l.recreateEvicted(ctx, seen, slots, found); err != nil {
-		return seen, err
-	}
-	if !slices.Contains(found, canaryEvicted) {
-		return seen, nil
-	}
-	if l.claimCanarySweep() { // the keys of other slots were probably evicted too
-		_ = l.recreateAllEvicted(ctx, seen) // the caller's slots are intact, and a later call tries again
-	}
-	return seen, nil
-}
-
-// recreateAllEvicted checks every slot, and recreates the canary keys that Redis has evicted.
-func (l *Ledger) recreateAllEvicted(ctx context.Context, seen Control) error {
-	slots := SpreadSlots(0, script.Slots)
-	found, err := l.readCanaries(ctx, seen, slots)
-	if err != nil {
-		return err
-	}
-	return l.recreateEvicted(ctx, seen, slots, found)
-}
-
 // needsCanaries reports whether the job has no canary keys and is in a state to create them.
 func (l *Ledger) needsCanaries(c Control) bool {
 	if !c.hasDatabase() || c.IsHalted() || l.canariesDenied.Load() {
@@ -305,26 +217,5 @@ func (l *Ledger) disableCanariesIfDenied(err error, log *slog.Logger) error {
 	}
 	l.canariesDenied.Store(true)
 	log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness", "error", err)
-	return nil
-}
-
-// ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as deleted. If canaries
-// is empty, it removes all digests, and the next scan marks every key as dirty.
-func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
-	for _, mappingName := range l.mappingNames {
-		err := l.EachDigest(ctx, mappingName, func(keys, _ []string) error {
-			var lost []Digest
-			for _, key := range keys {
-				if !canaries.IsKept(key) {
-					lost = append(lost, Digest{Key: key, Sum: SumForget})
-				}
-			}
-			_, err := l.RecordScanned(ctx, mappingName, lost)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
 	return nil
 }

@@ -115,27 +115,6 @@ func (l *Ledger) claimCanarySweep() bool {
 	return l.canariesSweptAt.CompareAndSwap(last, now)
 }
 
-// groupByPrimary groups slots by the primary that serves them. Each group holds indexes into slots, not slot numbers.
-func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string][]int {
-	primaries := l.redis.ReadPrimaries(ctx)
-	groups := make(map[string][]int)
-	for i, slot := range slots {
-		primary := primaries[slot]
-		groups[primary] = append(groups[primary], i)
-	}
-	return groups
-}
-
-// oneSlotPerPrimary returns a slot for routing requests to each primary that the sample reaches.
-func (l *Ledger) oneSlotPerPrimary(ctx context.Context) []uint16 {
-	sample := SpreadSlots(0, primarySampleSize)
-	var slots []uint16
-	for _, indexes := range l.groupByPrimary(ctx, sample) {
-		slots = append(slots, sample[indexes[0]])
-	}
-	return slots
-}
-
 // recreateEvicted writes the evicted canary keys of these slots again. It also records that Redis has evicted keys, so
 // that keys missing in other slots still count as evicted after an operator turns eviction off.
 func (l *Ledger) recreateEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {

@@ -3,13 +3,10 @@ package ledger
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -41,46 +38,6 @@ func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.V
 
 // IsFromApplication reports whether the application itself has marked the key. The versions of a worker's marks begin with 0.
 func (m Mark) IsFromApplication() bool { return m.Version != "" && m.Version[0] != '0' }
-
-// A Marker atomically modifies application keys and marks them as dirty. It is safe for concurrent use.
-type Marker struct {
-	Conn    script.Runner
-	Script  *script.Script // mark.lua, which is in package flush because applications use it too
-	dialect script.Dialect
-}
-
-// The retry policy for writes to a migrating slot. The delay grows in proportion to the time already waited.
-const (
-	minMoveDelay = 5 * time.Millisecond
-	maxMoveDelay = 250 * time.Millisecond
-	maxMoveWait  = time.Minute // in total, if the context has no deadline
-)
-
-// RunCommand runs a write command and returns its reply. keys are the script's KEYS. It retries requests that Redis
-// rejects because the slot is migrating.
-func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, args []string) (any, error) {
-	op := opUpdate
-	switch strings.ToUpper(command) {
-	case "DEL", "UNLINK", "GETDEL":
-		op = opDelete
-	}
-	args = append([]string{op, command}, args...)
-	began := time.Now()
-	for {
-		reply, err := m.Script.Run(ctx, m.Conn, &m.dialect, keys, args)
-		if !script.IsSlotMoving(err) {
-			return reply, err
-		}
-		waited := time.Since(began)
-		if _, hasDeadline := ctx.Deadline(); !hasDeadline && waited >= maxMoveWait {
-			return nil, err
-		}
-		delay := min(minMoveDelay+waited/4, maxMoveDelay)
-		if cause := backoff.Sleep(ctx, delay, nil); cause != nil {
-			return nil, fmt.Errorf("%w: %w", cause, err)
-		}
-	}
-}
 
 // noMapping is the mapping name to pass to markKeys for operations that don't touch digests.
 const noMapping = ""

@@ -1,0 +1,161 @@
+package ledger
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Consumed entries stay in Redis as staged batches until they are committed (see staged_batches.go). This file lists a
+// slot's batches, reads them back, and drops the committed ones.
+
+// A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first.
+type StagingLog []StagedID
+
+// HasBatches reports whether Redis still has a staged batch of the slot.
+func (c StagingLog) HasBatches() bool { return len(c) > 1 }
+
+// Newest returns the last ID.
+func (c StagingLog) Newest() StagedID { return c[len(c)-1] }
+
+func parseStagingLog(reply any) StagingLog {
+	text, _ := reply.(string)
+	if text == "" {
+		return StagingLog{NoStagedBatch}
+	}
+	return lists.Map(strings.Split(text, " "), func(id string) StagedID { return StagedID(id) })
+}
+
+// ReadStagingLogs returns the staging log of each slot. It writes nothing.
+func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
+	keys := lists.Map(slots, l.stagingLogKey)
+	replies, err := l.redis.EvalEach(ctx, pickScript, keys, func(int) []string { return []string{pickGetFields, "ids"} })
+	if err != nil {
+		return nil, err
+	}
+	stagingLogs := make([]StagingLog, len(replies))
+	for i, reply := range replies {
+		ids, _ := reply.([]any)
+		if len(ids) != 1 {
+			return nil, source.UnexpectedReply(reply)
+		}
+		stagingLogs[i] = parseStagingLog(ids[0])
+	}
+	return stagingLogs, nil
+}
+
+// A StagedRef names a staged batch in its slot.
+type StagedRef struct {
+	Slot int
+	ID   StagedID
+}
+
+// DropStaged drops committed batches, one per slot, along with all earlier ones. It returns the resulting staging logs.
+func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
+	replies, err := l.redis.EvalAll(ctx, stagingLogScript, lists.Map(written, l.dropCall))
+	if err != nil {
+		return nil, err
+	}
+	return lists.Map(replies, parseStagingLog), nil
+}
+
+// ConfirmStagingLogs is like DropStaged, but also waits until the remaining batches would survive a failover. An empty ID
+// drops nothing.
+func (l *Ledger) ConfirmStagingLogs(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
+	replies, err := l.redis.EvalReplicated(ctx, stagingLogScript, stagingLogScript, lists.Map(written, l.dropCall))
+	if err != nil {
+		return nil, err
+	}
+	return lists.Map(replies, parseStagingLog), nil
+}
+
+func (l *Ledger) dropCall(staged StagedRef) source.Call {
+	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{string(staged.ID)}}
+}
+
+// ReadStaged returns the items of staged batches.
+func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map[StagedRef][]rows.Item, error) {
+	items := make(map[StagedRef][]rows.Item, len(stagedBatches))
+	for len(stagedBatches) > 0 {
+		thisRound, nextRound := splitFirstPerSlot(stagedBatches)
+		replies, err := l.redis.EvalAll(ctx, pickScript, lists.Map(thisRound, l.readCall))
+		if err != nil {
+			return nil, err
+		}
+		for i, staged := range thisRound {
+			items[staged], err = parseStaged(strings.Join(script.Texts(replies[i]), ""))
+			if err != nil {
+				return nil, err
+			}
+		}
+		stagedBatches = nextRound
+	}
+	return items, nil
+}
+
+// splitFirstPerSlot separates the first batch of each slot from the rest. batches must be grouped by slot. A slot's batches
+// may all be large, so a pipeline reads only one of them.
+func splitFirstPerSlot(batches []StagedRef) (first, rest []StagedRef) {
+	for i, staged := range batches {
+		if i > 0 && staged.Slot == batches[i-1].Slot {
+			rest = append(rest, staged)
+		} else {
+			first = append(first, staged)
+		}
+	}
+	return first, rest
+}
+
+func (l *Ledger) readCall(staged StagedRef) source.Call {
+	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{pickGetFields, string(staged.ID)}}
+}
+
+// parseStaged decodes a staged batch. The first line gives the kind of key, then the length of each string in the body. A
+// negative number, -1-length, denotes a key name, and the strings after it belong to that key. For example,
+// "list -5 1 2\njobsabb" is the key "jobs" with the elements "a" and "bb".
+func parseStaged(staged string) ([]rows.Item, error) {
+	head, body, _ := strings.Cut(staged, "\n")
+	kind, sizes, _ := strings.Cut(head, " ")
+	count := strings.Count(sizes, " ")
+	expected := max(count-strings.Count(sizes, " -"), 1) // excludes key names
+	if kind == rows.Field || kind == rows.SortedSet {
+		expected /= 2 // such an item has two texts: its name and its value
+	}
+	items := make([]rows.Item, 0, min(expected, source.MaxItems))
+	texts := make([]string, 0, count) // of the current key
+	key := ""
+	for word := range strings.SplitSeq(sizes, " ") {
+		size, err := strconv.Atoi(word)
+		if err != nil {
+			return nil, damagedBatchError(staged)
+		}
+		isKey := size < 0
+		if isKey {
+			size = -1 - size
+		}
+		if size > len(body) {
+			return nil, damagedBatchError(staged)
+		}
+		text := body[:size]
+		body = body[size:]
+		if !isKey {
+			texts = append(texts, text)
+			continue
+		}
+		items = rows.AppendItems(items, kind, key, slices.Clip(texts))
+		key = text
+		texts = texts[len(texts):] // not [:0], because items may refer to the earlier elements
+	}
+	return rows.AppendItems(items, kind, key, texts), nil
+}
+
+func damagedBatchError(staged string) error {
+	return fmt.Errorf("flush: a staged batch in Redis is missing or corrupt: %.40q", staged)
+}
