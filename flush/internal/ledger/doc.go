@@ -14,8 +14,7 @@
 //   - An epoch numbers one worker's period as the active worker.
 //   - The control hash ([Control]) holds the job's state and operator requests. A parameter named seen is the caller's
 //     latest snapshot of it.
-//   - Mappings are identified by name. Identifiers such as HeldTables and IsTablePaused refer to mappings, not SQL
-//     tables.
+//   - Mappings are identified by name. The Table field of a stored record normally holds that name.
 //
 // # Detecting data loss
 //

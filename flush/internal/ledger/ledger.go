@@ -37,7 +37,7 @@ type Keys struct {
 	Versions         string // hash: the version of each dirty key's mark
 	Clock            string // the most recently assigned version
 	Changed, Deleted string // sets: keys that the application has marked in its own transactions
-	Listed           string
+	Listed           string // hash: members staged from the changed sets in the job's own slot
 	Waiting          string // sorted set: dirty keys whose rows are waiting on other rows
 	Parked           string // hash: the record of each parked key or entry
 	Requests         string // hash: operator requests to retry or drop parked entries

@@ -29,7 +29,7 @@ const (
 type Mark struct {
 	Key             string
 	Version         string // includes opUpdate or opDelete; "" for a key marked without a version, which counts as an update
-	HasParkedDelete bool   // an earlier delete of the key is parked, see InheritParkedDeletes
+	HasParkedDelete bool   // an earlier delete of the key is parked, see AddParkedState
 }
 
 // IsDelete reports whether the mark records a delete. That includes the operation "DU", which intake.lua records for a

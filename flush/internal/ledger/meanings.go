@@ -46,7 +46,7 @@ type Review struct {
 	StrandedJobs []string
 }
 
-// After returns a copy of the snapshot with a review applied. It writes nothing to Redis.
+// WithReview returns a copy of the snapshot with a review applied. It writes nothing to Redis.
 func (c Control) After(r Review) Control {
 	fields := maps.Clone(c.fields)
 	maps.Copy(fields, c.changesOf(r))

@@ -31,7 +31,7 @@ type Page struct {
 	HeldTables  []string // the mappings with marks deferred by a pause
 	HasStranded bool     // some marks are in none of the sets that this ledger knows
 
-	Vanished []Parked // the marked keys that are parked, and have left Redis; see InheritParkedDeletes
+	Vanished []Parked // the marked keys that are parked, and have left Redis; see AddParkedState
 
 	hasIntake bool // the intake is not empty
 }

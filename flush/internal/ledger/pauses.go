@@ -39,7 +39,7 @@ func parsePause(text string) (p Pause) {
 	return p
 }
 
-// IsOfFormerTake reports whether a release 0.3 worker set the pause because take was removed from the mapping.
+// IsForRemovedTake reports whether a release 0.3 worker set the pause because take was removed from the mapping.
 // That release stores only this text.
 func (p Pause) IsOfFormerTake() bool {
 	return p.Auto && strings.HasPrefix(p.Reason, "the last worker took these keys")
@@ -75,7 +75,7 @@ func (c Control) HasLastingPause() bool {
 	return false
 }
 
-// IsTablePaused reports whether a mapping is paused individually. It ignores a pause of the whole job.
+// IsMappingPaused reports whether a mapping is paused individually. It ignores a pause of the whole job.
 func (c Control) IsTablePaused(mappingName string) bool {
 	_, paused := c.fields[fieldMappingPause+mappingName]
 	return paused
@@ -115,7 +115,7 @@ func (l *Ledger) ResumeJob(ctx context.Context) error {
 	return err
 }
 
-// ResumeTable resumes a mapping and accepts any change that it was paused for. Requeuing the deferred marks is left
+// ResumeMapping resumes a mapping and accepts any change that it was paused for. Requeuing the deferred marks is left
 // to the worker, which may defer more before it sees the resume.
 func (l *Ledger) ResumeTable(ctx context.Context, mappingName string) error {
 	_, err := l.update(ctx, func(c Control) {

@@ -56,7 +56,7 @@ type Take struct {
 	MaxItems   int
 }
 
-// Taken is the result of a Take.
+// A TakeResult is the result of a Take.
 type Taken struct {
 	IsOutdated bool // After is not the newest staged batch, so nothing was taken
 	ID         StagedID
@@ -72,7 +72,7 @@ type Taken struct {
 // A LaggingGroup is a consumer group for which a stream keeps many entries.
 type LaggingGroup struct{ Stream, Group string }
 
-// A Misfit is a key that is left in Redis because it doesn't match what its mapping expects.
+// A Mismatch is a key that is left in Redis because it doesn't match what its mapping expects.
 type Misfit struct {
 	Key    string
 	Reason string // for rows.Mapper.ExplainMismatch
@@ -151,7 +151,7 @@ const (
 	takeBatch = iota
 	takeDone
 	takeLeft
-	takeMisfits
+	takeMismatches
 	takeIdle
 	takeLagging
 	takeID
@@ -178,7 +178,7 @@ func (t *Taken) parse(reply any) (err error) {
 		Left:  parseCount(v[takeLeft]),
 		Idle:  parseCount(v[takeIdle]),
 	}
-	for pairs := script.Texts(v[takeMisfits]); len(pairs) >= 2; pairs = pairs[2:] {
+	for pairs := script.Texts(v[takeMismatches]); len(pairs) >= 2; pairs = pairs[2:] {
 		t.Misfits = append(t.Misfits, Misfit{Key: pairs[0], Reason: pairs[1]})
 	}
 	if names := script.Texts(v[takeLagging]); len(names) == 2 {
@@ -218,8 +218,8 @@ func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Unt
 	if err != nil {
 		return Untaken{}, err
 	}
-	misfit, _ := v[0].(string)
+	mismatch, _ := v[0].(string)
 	next, _ := v[1].(string)
 	items := rows.AppendItems(nil, rows.Stream, key, script.Texts(v[2]))
-	return Untaken{Items: items, Next: next, Misfit: misfit}, nil
+	return Untaken{Items: items, Next: next, Misfit: mismatch}, nil
 }
