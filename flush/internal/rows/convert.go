@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -249,10 +248,22 @@ func (c *placedColumn) convertPart(text string, mayBeWrapped bool) (any, error) 
 		return nil, err
 	}
 	// In a name, 12e3 may be a hexadecimal ID rather than 12000.
-	if c.isInteger() && c.origin != fromValuePart && strings.ContainsAny(text, ".eE") {
+	if c.isInteger() && c.origin != fromValuePart && hasPointOrExponent(text) {
 		return nil, fmt.Errorf("%s is not a plain integer", value.Show(text))
 	}
 	return v, nil
+}
+
+// hasPointOrExponent reports whether a number is written like 12.0 or 12e3. It runs for every entry, so it avoids
+// strings.ContainsAny, which is slow for short strings.
+func hasPointOrExponent(number string) bool {
+	for i := range len(number) {
+		switch number[i] {
+		case '.', 'e', 'E':
+			return true
+		}
+	}
+	return false
 }
 
 // MatchesName reports whether the name of an item matches the pattern for names, whatever the types of its parts.
