@@ -16,6 +16,8 @@ type Calendar struct {
 	named sync.Map       // cache of the zones that appeared in values
 }
 
+func (c *Calendar) hasZone() bool { return c != nil && c.Zone != nil }
+
 // LoadZone loads an IANA time zone. It rejects the host's local zone, which may differ between workers.
 func LoadZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
@@ -40,7 +42,7 @@ var zoneName = regexp.MustCompile(`^( | ?\[)[A-Z][a-zA-Z]+(/[A-Z][\w+-]+){1,2}]?
 // seconds. A zone's offset depends on the date, so wall gives the timestamp's local time, converted to Unix seconds as
 // if it were UTC.
 func (c *Calendar) readOffset(text string, wall int64) (int64, bool) {
-	if text == "" && c != nil && c.Zone != nil {
+	if text == "" && c.hasZone() {
 		return offsetIn(c.Zone, wall), true
 	}
 	if offset, ok := parseOffset(text); ok || c == nil { // a nil Calendar doesn't accept zone names
@@ -71,7 +73,8 @@ func offsetIn(zone *time.Location, wall int64) int64 {
 	const day = 24 * 60 * 60
 	before := offsetAt(wall - day)
 	after := offsetAt(wall + day)
-	if before != after && offsetAt(wall-before) != before && offsetAt(wall-after) == after {
+	isValid := func(offset int64) bool { return offsetAt(wall-offset) == offset }
+	if before != after && !isValid(before) && isValid(after) {
 		return after
 	}
 	return before
@@ -84,9 +87,14 @@ func (c *Calendar) normalize(s string) string {
 		return s
 	case s[4] == '/' && s[7] == '/':
 		return strings.Replace(s, "/", "-", 2)
-	case s[0] != '[':
-		return addDashes(s)
+	case s[0] == '[':
+		return normalizeTimeArray(s)
 	}
+	return addDashes(s)
+}
+
+// normalizeTimeArray converts a date or time in Jackson's array format to ISO format. Other input is unchanged.
+func normalizeTimeArray(s string) string {
 	var n []uint32 // year, month, day, hour, minute, second, nanosecond
 	if err := json.Unmarshal([]byte(s), &n); err != nil {
 		return s
@@ -129,7 +137,7 @@ func (t Type) FromClock(now time.Time, c *Calendar) any {
 	if t.Kind == Timestamp {
 		return now.Truncate(time.Microsecond)
 	}
-	if c != nil && c.Zone != nil {
+	if c.hasZone() {
 		now = now.In(c.Zone)
 	}
 	return now.Format(time.DateOnly)

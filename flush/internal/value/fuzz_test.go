@@ -81,7 +81,7 @@ func checkForm(t *testing.T, typ Type, v any) {
 	}
 }
 
-// checkKeySpelling checks that Key accepts only the text that Spell returns for its value.
+// checkKeySpelling checks that Key accepts only the text that PlainText returns for its value.
 func checkKeySpelling(t *testing.T, typ Type, s string) {
 	t.Helper()
 	v, err := typ.Key(s)

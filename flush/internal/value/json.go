@@ -15,6 +15,8 @@ const maxNesting = 500
 // escapeLen is the length of a Unicode escape sequence.
 const escapeLen = len(`\u0000`)
 
+// toJSON validates a document and returns it unchanged. Unless syntaxOnly is set, it also rejects the strings that
+// PostgreSQL can't store, so that all databases accept the same documents.
 func toJSON(s string, syntaxOnly bool) (any, error) {
 	if syntaxOnly && !tooDeep(s) && json.Valid([]byte(s)) {
 		return s, nil
@@ -29,7 +31,7 @@ func toJSON(s string, syntaxOnly bool) (any, error) {
 	if !json.Valid([]byte(s)) {
 		return nil, fmt.Errorf("%s is not JSON", quote(s))
 	}
-	if what := badEscape(s); what != "" {
+	if what := describeBadEscape(s); what != "" {
 		return nil, fmt.Errorf("%s has %s in JSON", quote(s), what)
 	}
 	return s, nil
@@ -59,9 +61,9 @@ func tooDeep(s string) bool {
 	return false
 }
 
-// badEscape describes the first escape sequence in s that PostgreSQL rejects, or returns "" if there is none. s must be
-// valid JSON, so that every backslash starts a complete escape sequence.
-func badEscape(s string) string {
+// describeBadEscape describes the first escape sequence in s that PostgreSQL rejects, or returns "" if there is none.
+// s must be valid JSON, so that every backslash starts a complete escape sequence.
+func describeBadEscape(s string) string {
 	const half = "half of a surrogate pair"
 	for {
 		i := strings.IndexByte(s, '\\')
@@ -78,17 +80,21 @@ func badEscape(s string) string {
 		switch {
 		case unit == 0:
 			return `the escape \u0000`
-		case unit >= 0xDC00 && unit <= 0xDFFF: // a low surrogate without a high one before it
+		case isLowSurrogate(unit): // without a high one before it
 			return half
-		case unit >= 0xD800 && unit <= 0xDBFF: // a high surrogate, which a low one must follow
+		case isHighSurrogate(unit):
 			low, ok := escapedUnit(s)
-			if !ok || low < 0xDC00 || low > 0xDFFF {
+			if !ok || !isLowSurrogate(low) {
 				return half
 			}
 			s = s[escapeLen:]
 		}
 	}
 }
+
+// UTF-16 encodes a character above U+FFFF as a high surrogate followed by a low one.
+func isHighSurrogate(unit uint64) bool { return 0xD800 <= unit && unit <= 0xDBFF }
+func isLowSurrogate(unit uint64) bool  { return 0xDC00 <= unit && unit <= 0xDFFF }
 
 // escapedUnit returns the UTF-16 unit of the \u escape that s starts with.
 func escapedUnit(s string) (uint64, bool) {

@@ -17,7 +17,7 @@ const (
 	MaxKeyBytes = 255 // of a Bytes
 )
 
-// InKey reports whether a column of this kind can be in a primary key. Values of the other
+// CanBeKey reports whether a column of this kind can be in a primary key. Values of the other
 // kinds have several formats, are rounded, or can't be in an index.
 func (k Kind) InKey() bool {
 	return k == Text || k == Bytes || k == Int64 || k == Uint64 || k == Date || k == UUID

@@ -30,7 +30,8 @@ type mergeRule struct {
 	combine func(t Type, old, later any) (any, error) // merges two values in Go; neither is nil or Absent
 	sql     string                                    // the SQL template that merges them; "" if nothing is computed
 
-	accumulates, keepsStored bool // see Merge.Accumulates and Merge.KeepsStored
+	accumulates bool // the values are deltas, so writes are not idempotent
+	keepsStored bool // the column is written only while it is NULL
 }
 
 // mergeRules defines every merge. An unknown merge yields the zero mergeRule, whose functions are nil.

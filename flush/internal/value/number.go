@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// A float64 can't hold every integer or decimal, so this file works on decimal digits. parseNumber reads any notation
+// into a number, and toInt64, toUint64 and toDecimal then check that the column's type can hold it.
+
 // The limits on the input of parseNumber.
 const (
 	maxNumber   = 1000 // bytes
@@ -146,17 +149,22 @@ func (n *number) endsInNoise(scale int) bool {
 	if !looksLikeFloat || kept > exact {
 		return false
 	}
-	// run counts the consecutive zeros or nines that follow the last decimal place of the scale.
-	var run int
-	if kept < 0 {
-		run = -kept // the zeros before the first significant digit
-	} else {
-		rest := n.digits[kept:]
-		run = len(rest) - min(len(bytes.TrimLeft(rest, "0")), len(bytes.TrimLeft(rest, "9")))
-	}
+	run := n.countZerosOrNines(kept)
 	runEnd := max(n.point, 0) + scale + run // the number of digits up to the end of the run
 	// Sums and differences have larger errors, so a long run may end earlier.
 	return (run >= 2 && runEnd > exact) || (run >= 4 && runEnd == exact) || (run >= 6 && runEnd >= exact-3)
+}
+
+// countZerosOrNines returns the length of the run of zeros or of nines that begins at digits[start]. A negative start
+// refers to the zeros before the first significant digit.
+func (n *number) countZerosOrNines(start int) int {
+	if start < 0 {
+		return -start
+	}
+	rest := n.digits[start:]
+	zeros := len(rest) - len(bytes.TrimLeft(rest, "0"))
+	nines := len(rest) - len(bytes.TrimLeft(rest, "9"))
+	return max(zeros, nines)
 }
 
 func toInt64(s string) (any, error) {
@@ -205,7 +213,7 @@ const (
 )
 
 func (t Type) toDecimal(s string, round rounding) (any, error) {
-	if !t.decimalFits() {
+	if !t.hasValidPrecision() {
 		return nil, errInvalid(t)
 	}
 	var buf [80]byte
@@ -214,7 +222,8 @@ func (t Type) toDecimal(s string, round rounding) (any, error) {
 		return nil, err
 	}
 	if n.decimalPlaces() > t.Scale {
-		if round == roundNothing || (round == roundNoise && !n.endsInNoise(t.Scale)) {
+		mayRound := round == roundAll || (round == roundNoise && n.endsInNoise(t.Scale))
+		if !mayRound {
 			return nil, fmt.Errorf("%s has more than %s after the point", quote(s), digitCount(t.Scale))
 		}
 		n.round(t.Scale)

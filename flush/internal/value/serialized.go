@@ -7,6 +7,9 @@ import (
 	"strings"
 )
 
+// Cache libraries often store values in their language's own format: PHP writes "Ann" as s:3:"Ann";. This file
+// recognizes such formats without decoding them, so that an error can name the real cause.
+
 // DetectSerializer returns the name of the format of a serialized value, and "" for any other text.
 func DetectSerializer(s string) string {
 	switch {
@@ -34,11 +37,14 @@ func RefuseSerialized(s string) error {
 // RefuseAsText rejects serialized values that a text column would mistake for plain text. PHP arrays and objects are
 // allowed, because applications store them in text columns on purpose.
 func RefuseAsText(s string) error {
-	if isMarshal(s) || (isSerializedByPHP(s) && strings.IndexByte("aOCE", s[0]) < 0) {
+	if isMarshal(s) || (isSerializedByPHP(s) && !isPHPArrayOrObject(s)) {
 		return fmt.Errorf("%w, or in a text column with serialized: keep", RefuseSerialized(s))
 	}
 	return nil
 }
+
+// isPHPArrayOrObject reports whether a serialized PHP value is an array (a), an object (O or C) or an enum case (E).
+func isPHPArrayOrObject(s string) bool { return strings.IndexByte("aOCE", s[0]) >= 0 }
 
 func isJava(s string) bool { return strings.HasPrefix(s, "\xac\xed\x00\x05") }
 

@@ -37,7 +37,7 @@ func (t Type) Text(v any) string {
 	return Spell(v)
 }
 
-// Spell formats a string, byte slice or number as plain text, as it would appear in a Redis key. Unlike [Show], it
+// PlainText formats a string, byte slice or number as plain text, as it would appear in a Redis key. Unlike [Show], it
 // neither quotes nor truncates. It returns "" for values of other types.
 func Spell(v any) string {
 	switch v := v.(type) {

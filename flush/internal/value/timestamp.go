@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// A timestamp arrives either as a Unix time such as 1700000000 (parseUnix), or as text such as 2023-11-14T22:13:20Z
+// (parseRFC3339). The column's Unit selects the parser. Both end in newTimestamp, which checks the range.
+
 // The first and the last second of a Timestamp.
 const (
 	firstSecond = -62135596800 // 0001-01-01T00:00:00Z
@@ -45,7 +48,7 @@ func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a number of %s", quote(s), what)
 	}
-	if likely := n.likelyUnit(); likely != noUnit && likely < t.Unit {
+	if likely := n.likelyUnit(); likely != noUnit && likely.isCoarserThan(t.Unit) {
 		return nil, fmt.Errorf("%s would be about 1970 as a number of %s", quote(s), what)
 	}
 	micros, cut, fits := n.shifted(Micros.fractionDigits() - t.Unit.fractionDigits())
@@ -62,6 +65,9 @@ func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 	return fromUnix(s, at, 1e6)
 }
 
+// isCoarserThan compares two units of Unix time. For example, Seconds is coarser than Millis.
+func (u Unit) isCoarserThan(other Unit) bool { return u < other }
+
 // fractionDigits returns the unit's resolution in decimal places of a second, such as 3 for Millis.
 func (u Unit) fractionDigits() int { return 3 * int(u-Seconds) }
 
@@ -75,7 +81,7 @@ func (n *number) likelyUnit() Unit {
 	return Seconds + Unit(n.point-minDigits)/3 // each smaller unit adds three digits
 }
 
-// MeantUnit guesses the application's real unit for a timestamp that was parsed as a time near 1970. It returns the unit
+// GuessUnit guesses the application's real unit for a timestamp that was parsed as a time near 1970. It returns the unit
 // that places it within the last 50 years, or RFC3339 if there is none.
 func (t Type) MeantUnit(at, now time.Time) Unit {
 	for unit := Seconds; unit < t.Unit; unit++ {
@@ -222,12 +228,12 @@ func parseDay(s string) (year, month, day int, ok bool) {
 	if len(s) != 10 || s[4] != '-' || s[7] != '-' {
 		return 0, 0, 0, false
 	}
-	century, ok1 := twoDigits(s[0:2], 99)
-	rest, ok2 := twoDigits(s[2:4], 99)
-	month, ok3 := twoDigits(s[5:7], 12)
-	day, ok4 := twoDigits(s[8:10], 31)
+	century, okCentury := twoDigits(s[0:2], 99)
+	rest, okYear := twoDigits(s[2:4], 99)
+	month, okMonth := twoDigits(s[5:7], 12)
+	day, okDay := twoDigits(s[8:10], 31)
 	year = 100*century + rest
-	ok = ok1 && ok2 && ok3 && ok4 && month >= 1 && day >= 1 && day <= daysIn(year, month)
+	ok = okCentury && okYear && okMonth && okDay && month >= 1 && day >= 1 && day <= daysIn(year, month)
 	return year, month, day, ok
 }
 

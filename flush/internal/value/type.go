@@ -95,36 +95,38 @@ func parseDecimal(text, inside string) (Type, error) {
 	precision, err1 := strconv.ParseUint(strings.Trim(p, " "), 10, 8)
 	scale, err2 := strconv.ParseUint(strings.Trim(s, " "), 10, 8)
 	t := Type{Kind: Decimal, Precision: int(precision), Scale: int(scale)}
-	if err1 != nil || err2 != nil || !t.decimalFits() {
+	if err1 != nil || err2 != nil || !t.hasValidPrecision() {
 		return Type{}, fmt.Errorf("type %s: decimal(p,s) with 1 to %d digits in all (p), and 0 to %d of them after the point (s)",
 			quote(text), MaxPrecision, MaxScale)
 	}
 	return t, nil
 }
 
-// decimalFits reports whether all databases can store numbers of this precision and scale.
-func (t Type) decimalFits() bool {
+// hasValidPrecision reports whether all databases can store numbers of this precision and scale.
+func (t Type) hasValidPrecision() bool {
 	return t.Precision >= 1 && t.Precision <= MaxPrecision &&
 		t.Scale >= 0 && t.Scale <= min(t.Precision, MaxScale)
 }
 
 // Check returns an error unless t is a type that Parse can return.
 func (t Type) Check() error {
-	// Copy only the parameters that apply to the kind. If the copy differs from t, then t sets one that doesn't apply.
-	plain := Type{Kind: t.Kind, IsCompact: t.IsCompact && t.Kind == Date}
-	switch {
-	case t.Kind == Decimal && t.decimalFits():
-		plain.Precision = t.Precision
-		plain.Scale = t.Scale
-	case t.Kind == Timestamp && t.Unit >= RFC3339 && t.Unit <= Nanos:
-		plain.Unit = t.Unit
-	case t.Kind == Decimal, t.Kind < Text, t.Kind > JSON:
-		return errInvalid(t)
-	}
-	if t != plain {
+	if !t.isValid() {
 		return errInvalid(t)
 	}
 	return nil
+}
+
+// isValid reports whether the kind exists, its parameters are within range, and no other parameter is set.
+func (t Type) isValid() bool {
+	switch t.Kind {
+	case Decimal:
+		return t.hasValidPrecision() && t == Type{Kind: Decimal, Precision: t.Precision, Scale: t.Scale}
+	case Timestamp:
+		return RFC3339 <= t.Unit && t.Unit <= Nanos && t == Type{Kind: Timestamp, Unit: t.Unit}
+	case Date:
+		return t == Type{Kind: Date, IsCompact: t.IsCompact}
+	}
+	return Text <= t.Kind && t.Kind <= JSON && t == Type{Kind: t.Kind}
 }
 
 // Names lists the types, for messages.
