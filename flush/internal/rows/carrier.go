@@ -37,7 +37,7 @@ func (m *Mapper) addCarriers() {
 			names := []string{c.Field[:dot]}
 			path := c.Field[dot+1:]
 			if m.quoting == Quoted {
-				names = append(names, quoteName(names[0]))
+				names = append(names, quoteJSON(names[0]))
 			}
 			for _, name := range names {
 				if !slices.Contains(m.Fields, name) {
@@ -66,14 +66,14 @@ func beginsContainer(text string) bool {
 
 // findCarrier returns the carrier from which to read a column, and the carrier's value. It returns nil if there is none.
 // Invalid JSON only qualifies if it mentions the path's first segment, so "[Draft] Hello" remains an ordinary value.
-func (m *Mapper) findCarrier(it *Item, c *placedColumn) (*carrier, string) {
+func (m *Mapper) findCarrier(it *Item, c *resolvedColumn) (*carrier, string) {
 	for i := range c.carriers {
 		from := &c.carriers[i]
 		text, _ := m.fieldOf(it, from.field)
 		if !beginsContainer(text) {
 			continue
 		}
-		if m.Path != "" || strings.Contains(text, `"`+from.firstMember()+`"`) || isJSON(removeJavaTypes(text)) {
+		if m.expandsArray() || strings.Contains(text, `"`+from.firstMember()+`"`) || isJSON(removeJavaTypes(text)) {
 			return from, text
 		}
 	}
@@ -85,12 +85,11 @@ func (m *Mapper) isOnlyCarrier(i int) bool { return i >= m.carriersStart }
 
 // hasNamedField reports whether the item has the field Fields[i], under its plain or quoted name.
 func (m *Mapper) hasNamedField(it *Item, i int) bool {
-	for ; i < m.carriersStart; i += len(m.fieldColumns) { // the plain name, then the quoted one
-		if _, exists := m.fieldOf(it, i); exists {
-			return true
-		}
+	_, exists := m.fieldOf(it, i)
+	if quoted, ok := m.quotedField(i); ok && !exists {
+		_, exists = m.fieldOf(it, quoted)
 	}
-	return false
+	return exists
 }
 
 // hasFieldOrCarrier reports whether the item has the field Fields[i] or a carrier for it.
@@ -125,7 +124,7 @@ func (m *Mapper) usesCarrier(it *Item) bool {
 
 // isArrayColumn reports whether the column holds the array at Path. Its carrier is consumed even if the path is
 // missing, so that the value gets parked.
-func (m *Mapper) isArrayColumn(column int) bool { return m.Path != "" && column == m.Width() }
+func (m *Mapper) isArrayColumn(column int) bool { return m.expandsArray() && column == m.Width() }
 
 // EncodeLookups tells carriers.lua where to look for each column that has carriers. fields lists the hash fields that
 // the script consumes. Each column is encoded as:
@@ -137,22 +136,24 @@ func (m *Mapper) isArrayColumn(column int) bool { return m.Path != "" && column 
 // means that the field is not consumed.
 func (m *Mapper) EncodeLookups(fields []string) (text string) {
 	luaIndex := func(field int) int { return 1 + slices.Index(fields, m.Fields[field]) }
+	isConsumed := func(field int) bool { return luaIndex(field) > 0 }
 	for i, column := range m.fieldColumns {
 		c := &m.columns[column]
-		var named, carriers []string
-		for n := i; n < m.carriersStart; n += len(m.fieldColumns) { // the plain name, then the quoted one
-			named = append(named, strconv.Itoa(luaIndex(n)))
+		named := []string{strconv.Itoa(luaIndex(i))}
+		if quoted, ok := m.quotedField(i); ok {
+			named = append(named, strconv.Itoa(luaIndex(quoted)))
 		}
+		var carriers []string
 		for _, from := range c.carriers {
 			start := len(c.Field) + 1 // past the end, which gives an empty path
 			if !m.isArrayColumn(column) {
 				start -= len(from.path)
 			}
-			if luaIndex(from.field) > 0 {
+			if isConsumed(from.field) {
 				carriers = append(carriers, fmt.Sprintf("%d@%d", luaIndex(from.field), start))
 			}
 		}
-		if carriers != nil && luaIndex(i) > 0 {
+		if len(carriers) > 0 && isConsumed(i) {
 			text += strings.Join(named, ",") + ":" + strings.Join(carriers, ",") + ";"
 		}
 	}
@@ -161,32 +162,36 @@ func (m *Mapper) EncodeLookups(fields []string) (text string) {
 
 // takesCarrier predicts, for a plan, whether carriers.lua would consume or report the field.
 func (m *Mapper) takesCarrier(it *Item, field int) bool {
-	text, _ := m.fieldOf(it, field)
 	for i, column := range m.fieldColumns {
-		c := &m.columns[column]
-		n := slices.IndexFunc(c.carriers, func(from carrier) bool { return from.field == field })
+		carriers := m.columns[column].carriers
+		n := slices.IndexFunc(carriers, func(from carrier) bool { return from.field == field })
 		if n < 0 || m.hasNamedField(it, i) {
 			continue
 		}
-		member := c.carriers[n].firstMember()
-		found, _ := m.findCarrier(it, c)
-		switch {
-		case found == nil:
-			serialized := value.DetectSerializer(text) != ""
-			if serialized && (m.isArrayColumn(column) || hasName(text, member)) {
-				return true
-			}
-		case found.field == field:
-			raw, _ := found.find(text, m.quoting)
-			if raw != "" || m.isArrayColumn(column) {
-				return true
-			}
-			if !isJSON(text) && strings.Contains(text, quoteName(member)) {
-				return true
-			}
+		if m.needsCarrier(it, column, &carriers[n]) {
+			return true
 		}
 	}
 	return false
+}
+
+// needsCarrier reports whether candidate holds the column's value, or seems to hold it in an unreadable format.
+func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
+	text, _ := m.fieldOf(it, candidate.field)
+	member := candidate.firstMember()
+	chosen, _ := m.findCarrier(it, &m.columns[column])
+	if chosen == nil { // none of the column's carriers looks like JSON
+		isSerialized := value.DetectSerializer(text) != ""
+		return isSerialized && (m.isArrayColumn(column) || hasName(text, member))
+	}
+	if chosen.field != candidate.field {
+		return false
+	}
+	if raw, _ := chosen.find(text, m.quoting); raw != "" || m.isArrayColumn(column) {
+		return true
+	}
+	isInInvalidJSON := !isJSON(text) && strings.Contains(text, quoteJSON(member))
+	return isInInvalidJSON
 }
 
 // hasName reports whether a serialized object contains name. A match that continues a word or sentence is ignored.
@@ -220,8 +225,8 @@ func (c *carrier) find(text string, q Quoting) (raw string, err error) {
 }
 
 // convertCarried converts a value inside the JSON of a field.
-func (m *Mapper) convertCarried(c *placedColumn, from *carrier, text string) (any, error) {
-	m.hasOpenedField.Store(true)
+func (m *Mapper) convertCarried(c *resolvedColumn, from *carrier, text string) (any, error) {
+	m.hasReadCarrier.Store(true)
 	raw, err := from.find(text, m.quoting)
 	if err != nil {
 		return nil, err
@@ -229,16 +234,16 @@ func (m *Mapper) convertCarried(c *placedColumn, from *carrier, text string) (an
 	return c.convertJSON(raw, m.quoting)
 }
 
-// HasOpenedField reports whether the mapper has ever looked for a column inside the JSON of a field.
-func (m *Mapper) HasOpenedField() bool { return m.hasOpenedField.Load() }
+// HasReadCarrier reports whether the mapper has ever looked for a column inside the JSON of a field.
+func (m *Mapper) HasOpenedField() bool { return m.hasReadCarrier.Load() }
 
-// checkCarriers reports a missing field whose carrier exists but does not contain JSON.
+// checkCarriersAreJSON reports a missing field whose carrier exists but does not contain JSON.
 //
 // The carrier may be unrelated: a hash can have both "status" and an optional "status.reason". The result is therefore
 // only a warning if the mapping is verbatim or other columns have values, unless the value is clearly serialized inside
 // the carrier.
-func (m *Mapper) checkCarriers(it *Item) *BadValue {
-	if m.carriersStart == len(m.Fields) {
+func (m *Mapper) checkCarriersAreJSON(it *Item) *BadValue {
+	if !m.hasCarrierOnlyFields() {
 		return nil
 	}
 	var bad *BadValue
@@ -257,7 +262,7 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 			cause := value.RefuseSerialized(text)
 			if cause == nil {
 				cause = checkJSON(text)
-			} else if m.Path != "" || hasName(text, from.firstMember()) {
+			} else if m.expandsArray() || hasName(text, from.firstMember()) {
 				isInSerialized = true
 			}
 			bad = c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", value.Show(m.Fields[from.field]), cause))
@@ -269,7 +274,7 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 	return bad
 }
 
-// CheckCarriers returns an error if a hash whose columns were read from carriers can't be rebuilt from its row.
+// CheckCarriersStored returns an error if a hash whose columns were read from carriers can't be rebuilt from its row.
 func (m *Mapper) CheckCarriers() error {
 	for _, i := range m.fieldColumns {
 		c := &m.columns[i]

@@ -18,13 +18,15 @@ type Column struct {
 	Rules   value.Rules
 	Quoting Quoting // how a serializer has wrapped the values; the same for all columns of a mapping
 
-	IsParent   bool // the column is listed in flush.Mapping.Key
+	IsParent bool // the column is listed in the mapping's key setting
+
+	// Missing, null and empty values.
 	Required   bool
 	Default    *string
 	Nulls      []string // values that mean NULL
 	ParksEmpty bool     // an empty string is an error, which parks the key
-	Overwrites bool     // the user intends to replace a number that looks like a running total
 
+	Overwrites      bool           // the user intends to replace a number that looks like a running total
 	KeepsSerialized bool           // a text column accepts values serialized by PHP or Ruby
 	StoredIn        *time.Location // time zone of the stored timestamps, or nil
 
@@ -67,17 +69,10 @@ func (c *Column) Refuse(cause error) *BadValue {
 
 // unwrap removes a serializer's wrapping from a complete name or value.
 func (c *Column) unwrap(text string) string {
-	kind := c.Type.Kind
-	if c.Quoting == Verbatim || kind == value.Bytes {
+	if !c.removesWrapping() || slices.Contains(c.Nulls, text) {
 		return text
 	}
-	if kind == value.Text && c.Quoting != Quoted {
-		return text
-	}
-	if slices.Contains(c.Nulls, text) {
-		return text
-	}
-	if kind != value.JSON {
+	if c.Type.Kind != value.JSON {
 		return c.Quoting.unwrap(text)
 	}
 	standard, err := c.Quoting.readJSON(text)
@@ -88,6 +83,18 @@ func (c *Column) unwrap(text string) string {
 		return storableForm(standard, c.Quoting.openString(standard))
 	}
 	return standard
+}
+
+// removesWrapping reports whether the column unwraps its values. In a text column, quotes may be part of the data, so
+// they are only removed with "quoted: true".
+func (c *Column) removesWrapping() bool {
+	switch c.Type.Kind {
+	case value.Bytes:
+		return false
+	case value.Text:
+		return c.Quoting == Quoted
+	}
+	return c.Quoting != Verbatim
 }
 
 // suggestQuoted adds a hint to cause if the column would accept text with "quoted: true".

@@ -28,12 +28,12 @@ type Difference struct{ Column, Redis, Database string }
 // current time.
 func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
 	for i := range stored {
-		c := m.placed(i)
+		c := m.resolved(i)
 		if c.Now != nil || c.equal(want[i], stored[i]) {
 			continue
 		}
 		d := Difference{Column: c.Name, Redis: value.Show(want[i]), Database: value.Show(stored[i])}
-		if m.hasElementColumn() || m.Path != "" {
+		if m.hasElementColumn() || m.expandsArray() {
 			d.Column += " of " + m.DescribeRow(want)
 		}
 		if stored[i] == (value.Absent{}) { // the row was inserted by a plan
@@ -45,7 +45,7 @@ func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
 }
 
 // equal reports whether two values of the column are equivalent.
-func (c *placedColumn) equal(want, stored any) bool {
+func (c *resolvedColumn) equal(want, stored any) bool {
 	if value.Equal(value.ToWallClock(want, c.StoredIn), value.ToWallClock(stored, c.StoredIn)) {
 		return true
 	}
@@ -74,7 +74,7 @@ func isSameScore(want, stored any) bool {
 // PairRows matches the expected rows of a Redis key with its stored rows. pairs[i] is the stored row for want[i], or
 // nil. surplus holds the stored rows without a match.
 func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
-	if m.Path != "" && stored != nil { // each row was looked up by its own key
+	if m.expandsArray() && stored != nil { // each row was looked up by its own key
 		return stored, nil
 	}
 	if !m.hasElementColumn() && len(stored) > 0 { // the Redis key has only one row
@@ -104,7 +104,7 @@ func (m *Mapper) elementID(row []any) string {
 // DescribeRow returns a phrase for messages, such as `member "ann"`, that distinguishes a row from the other rows of
 // its Redis key.
 func (m *Mapper) DescribeRow(row []any) string {
-	if m.Path != "" && m.keyWidth > 0 {
+	if m.expandsArray() && m.keyWidth > 0 {
 		return "the row " + m.DescribeKey(row)
 	}
 	if !m.hasElementColumn() {

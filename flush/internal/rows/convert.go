@@ -9,6 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// Mapper.Row converts an item in three steps:
+//
+//  1. convertNames fills the columns that read the item's name or a pattern part, such as 7 in player:7.
+//  2. checkUnmappedFields and checkCarriersAreJSON look for signs that the mapping doesn't match the data.
+//  3. convertValue fills the columns that read a field, a JSON path, the value or the score.
+
 // ParentKey converts the parts of a Redis key to the values of the leading primary key columns. It returns nil unless
 // ExactKey is set. Parts must be in canonical format. Otherwise player:7 and player:07 would share a row, and deleting
 // one key would delete the other's row.
@@ -44,7 +50,7 @@ func (m *Mapper) ValueItem(key string, v *Value) (Item, *BadValue) {
 	return it, nil
 }
 
-// SetRows returns the rows of a whole set, list or sorted set, sorted by their keys.
+// CollectionRows returns the rows of a whole set, list or sorted set, sorted by their keys.
 func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue) {
 	if v.Count > m.Limit {
 		return nil, &BadValue{Reason: fmt.Sprintf("it has %d elements, and the limit is %d", v.Count, m.Limit)}
@@ -64,12 +70,21 @@ func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue
 		rows = append(rows, cells[:width:width])
 	}
 	slices.SortFunc(rows, func(a, b []any) int { return value.Compare(a[m.elementColumn], b[m.elementColumn]) })
-	for i := 1; i < len(rows); i++ {
-		if id := rows[i][m.elementColumn]; value.Compare(rows[i-1][m.elementColumn], id) == 0 {
-			return nil, &BadValue{Column: m.columns[m.elementColumn].Name, Reason: fmt.Sprintf("%s appears twice", value.Show(id))}
-		}
+	if bad := m.checkDistinctElements(rows); bad != nil {
+		return nil, bad
 	}
 	return rows, nil
+}
+
+// checkDistinctElements rejects sorted rows in which two elements have the same primary key, as 7 and "7" do once the
+// quotes are removed.
+func (m *Mapper) checkDistinctElements(rows [][]any) *BadValue {
+	for i := 1; i < len(rows); i++ {
+		if id := rows[i][m.elementColumn]; value.Compare(rows[i-1][m.elementColumn], id) == 0 {
+			return &BadValue{Column: m.columns[m.elementColumn].Name, Reason: fmt.Sprintf("%s appears twice", value.Show(id))}
+		}
+	}
+	return nil
 }
 
 // Row converts an item, and stores one value per column in row. parent is the result of ParentKey. The row is valid if
@@ -86,7 +101,7 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	if warning.IsRejected() {
 		return warning
 	}
-	if bad := m.checkCarriers(it); bad != nil {
+	if bad := m.checkCarriersAreJSON(it); bad != nil {
 		if bad.IsRejected() {
 			return bad
 		}
@@ -114,6 +129,11 @@ func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadV
 	if !m.hasElementColumn() {
 		return nil
 	}
+	return m.convertElementID(it, row)
+}
+
+// convertElementID fills the primary key column that holds the item's member, list index or stream entry ID.
+func (m *Mapper) convertElementID(it *Item, row []any) *BadValue {
 	c := &m.columns[m.elementColumn]
 	if err := c.checkSerialized(it.Name); err != nil {
 		return c.Refuse(c.suggestQuoted(it.Name, err))
@@ -219,7 +239,9 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 		if mayBeWrapped {
 			text = c.unwrap(text)
 		}
-		if from != fromValuePart && c.Type == (value.Type{Kind: value.Timestamp}) {
+		// Hourly counters have names such as views:2026010215.
+		isTimeInName := from != fromValuePart && c.Type == value.Type{Kind: value.Timestamp}
+		if isTimeInName {
 			text = value.NormalizeHour(text)
 		}
 		v, err := c.convertPart(text, mayBeWrapped)
@@ -237,7 +259,7 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 }
 
 // convertPart converts an entry name, or one part of a pattern.
-func (c *placedColumn) convertPart(text string, mayBeWrapped bool) (any, error) {
+func (c *resolvedColumn) convertPart(text string, mayBeWrapped bool) (any, error) {
 	if mayBeWrapped {
 		if err := c.checkSerialized(text); err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ import (
 
 // HasPlainValues reports whether the items' values can be Redis counters.
 func (m *Mapper) HasPlainValues() bool {
-	if m.IsJSON || m.IsWhole || m.Path != "" || m.Value != nil {
+	if m.IsJSON || m.IsWhole || m.expandsArray() || m.Value != nil {
 		return false
 	}
 	return m.Type == String || m.Type == Hash || m.Type == SortedSet
@@ -63,7 +63,7 @@ func isCounterValue(text string) bool {
 	return len(text) <= maxCounterBytes && plainNumber.MatchString(text)
 }
 
-// HasCounted reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
+// HasNonzeroCounter reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
 func (m *Mapper) HasCounted(it *Item) (hasCounted bool, bad *BadValue) {
 	counters := []string{it.Name, it.Value} // alternating names and values
 	if it.Kind == Hash {

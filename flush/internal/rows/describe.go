@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file describes a mapping without reading any data: where each column comes from, what it gets when its field is
+// missing, and what a take mapping removes from Redis.
+
 func (s *Shape) describeField(field string) string {
 	if field == NoField {
 		return "nothing in Redis"
@@ -33,7 +36,7 @@ func (m *Mapper) DescribeOrigins() map[string]string {
 		origins[c.Name] = m.describeOrigin(c)
 		switch {
 		case c.isFilledByOther:
-			origins[c.Name] = m.elements.describeOrigin(m.placed(i)) + " of each element of " + m.Path
+			origins[c.Name] = m.elements.describeOrigin(m.resolved(i)) + " of each element of " + m.Path
 		case c.origin == fromField && slices.Contains(m.Keys.Parts, c.Field):
 			origins[c.Name] += ", not the key part {" + c.Field + "}"
 		case c.origin == fromKeyPart && i >= m.keyWidth && m.hasFields():
@@ -43,9 +46,9 @@ func (m *Mapper) DescribeOrigins() map[string]string {
 	return origins
 }
 
-func (m *Mapper) describeOrigin(c *placedColumn) string {
+func (m *Mapper) describeOrigin(c *resolvedColumn) string {
 	switch {
-	case m.takesAllFields(c):
+	case m.isAllFieldsColumn(c):
 		return "all fields as JSON"
 	case c.origin == fromKeyPart:
 		return "key part {" + c.Field + "}"
@@ -68,7 +71,7 @@ func (m *Mapper) describeOrigin(c *placedColumn) string {
 // ReadFields returns the fields and paths that the columns look for.
 func (m *Mapper) ReadFields() (fields []string) {
 	for i := range m.Width() {
-		if c := m.placed(i); c.origin == fromField && !c.IsGenerated {
+		if c := m.resolved(i); c.origin == fromField && !c.IsGenerated {
 			fields = append(fields, c.Field)
 		}
 	}
@@ -101,14 +104,14 @@ type Fallback struct {
 // take, it also omits columns that keep their stored value.
 func (m *Mapper) Fallbacks() (all []Fallback) {
 	for i := m.keyWidth; i < m.Width(); i++ {
-		c := m.placed(i)
+		c := m.resolved(i)
 		v, err := c.convertMissing()
 		if err != nil {
 			continue // a missing field parks the item
 		}
 		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
 		readsField := c.origin == fromField && c.Now == nil && !c.IsGenerated
-		if losesValue && readsField && !m.takesAllFields(c) {
+		if losesValue && readsField && !m.isAllFieldsColumn(c) {
 			all = append(all, Fallback{Place: i, Field: c.Field, Value: v})
 		}
 	}
@@ -116,8 +119,10 @@ func (m *Mapper) Fallbacks() (all []Fallback) {
 }
 
 // LeavesUnmapped reports whether a take mapping leaves the data in Redis if this column names the wrong field.
-func (m *Mapper) LeavesUnmapped(place int) bool {
-	return m.IsTaken && m.Kind() == Hash && m.Path == "" && m.placed(place).carriers == nil
+func (m *Mapper) LeavesUnmapped(column int) bool {
+	// Only the mapped fields of a hash are consumed. A carrier is consumed whole, including its unmapped JSON members.
+	consumesByField := m.IsTaken && m.Kind() == Hash && !m.expandsArray()
+	return consumesByField && len(m.resolved(column).carriers) == 0
 }
 
 // DescribeTaken describes what a take mapping removes from Redis. It returns "" for other mappings.

@@ -21,7 +21,7 @@ func (m *Mapper) Digest(v *Value) string {
 		return fmt.Sprint("too many: ", v.Count)
 	case m.IsWhole && m.Source == Hash:
 		return hashTexts(&Value{Texts: sortFields(v.Texts)})
-	case m.carriersStart < len(m.Fields) && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
+	case m.hasCarrierOnlyFields() && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
 		// Omit unused carriers, to match the digests stored by releases that don't read carriers.
 		return hashTexts(&Value{Texts: v.Texts[:m.carriersStart], Missing: v.Missing})
 	case m.Source == Set: // a set has no order

@@ -10,7 +10,7 @@
 //   - An [Item] is the unit of conversion, which the manual calls an entry: a whole string or hash, or one field,
 //     member or element. Its payload is its value, or the member itself in a set or sorted set.
 //   - A part is a placeholder in a [Pattern], such as {id}, or the text that it matches.
-//   - A column's origin is the piece of the item that it reads, such as a key part or a hash field. To place a column
+//   - A column's origin is the piece of the item that it reads, such as a key part or a hash field. To resolve a column
 //     is to determine its origin.
 //   - The parent key consists of the primary key columns that come from the Redis key's name. A mapping has an exact
 //     key if Redis keys and parent keys correspond one to one (Layout.ExactKey).

@@ -52,8 +52,8 @@ func (t *pathTree) findChild(parent int, name string) int {
 
 // follow walks a valid JSON document, and stores the raw value of step i in reached[i]. If an object has duplicate
 // names, the last one wins.
-func (t *pathTree) follow(document string, q Quoting, reached []string) {
-	reached[0] = document
+func (t *pathTree) follow(root string, q Quoting, reached []string) {
+	reached[0] = root
 	for i := range t.steps {
 		if reached[i] == "" || t.steps[i].children == nil {
 			continue
@@ -96,7 +96,15 @@ func (q Quoting) openObject(raw string) string {
 	return raw
 }
 
-// convertDocument converts the columns that read a path into a JSON document. Numbers keep their digits.
+// A document is an item's payload, validated as JSON. Some serializers encode a document twice, so that {"id":7} is
+// stored as the JSON string "{\"id\":7}". Otherwise, the two fields are equal.
+type document struct {
+	stored  string // the payload as standard JSON
+	decoded string // the same without the second encoding
+}
+
+// convertDocument converts the columns that read a path into a JSON document. Numbers keep their digits. If a verbatim
+// mapping rejects the item, it tries again with Quoted, only to suggest that setting.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	bad := m.convertPaths(it, m.quoting, row)
 	if !bad.IsRejected() || m.quoting != Verbatim {
@@ -115,32 +123,19 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	if err != nil {
 		return &BadValue{Reason: err.Error()}
 	}
-	text := q.openString(payload)
+	doc := document{stored: payload, decoded: q.openString(payload)}
 	var stackBuf [32]string // avoids an allocation for most mappings
 	reached := slices.Grow(stackBuf[:0], len(m.paths.steps))[:len(m.paths.steps)]
-	m.paths.follow(text, q, reached)
+	m.paths.follow(doc.decoded, q, reached)
 
 	// valueOf returns the raw JSON for Fields[i], or "" if it is missing.
 	valueOf := func(i int) string {
-		c := &m.columns[m.fieldColumns[i]]
-		raw := reached[m.paths.ends[i]]
-		meansWholeValue := raw == "" && !m.ExactKey && c.Field == "value"
-		if c.Type.Kind == value.JSON && (meansWholeValue || c.Field == WholeField) {
-			return storableForm(payload, text)
-		}
-		if meansWholeValue && !isContainer(removeClass(skipSpace(text))) {
-			return text
-		}
-		if raw == "" {
-			return it.nameAsValue(c)
-		}
-		return raw
+		return m.selectJSON(it, &m.columns[m.fieldColumns[i]], doc, reached[m.paths.ends[i]])
 	}
 	exists := func(i int) bool { return valueOf(i) != "" }
-	checkMissing := func(c *placedColumn, noneFound bool) error {
-		isScalarElement := it.element != nil && !isContainer(text) && text != "null"
-		if isScalarElement && !c.isExplicit && c.Default == nil {
-			return errors.New("the element has no members: use field: value for the element itself, or field: name for its map key")
+	checkMissing := func(c *resolvedColumn, noneFound bool) error {
+		if err := it.checkScalarElement(c, doc.decoded); err != nil {
+			return err
 		}
 		raw, rest := m.paths.lastReached(c.Field, reached)
 		parent := q.openObject(q.openString(raw))
@@ -165,8 +160,35 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 			hasValue = true
 		}
 	}
-	if !m.ExactKey && !hasValue && m.Path == "" {
-		return &BadValue{Reason: fmt.Sprintf("%s has none of the paths %s: correct the fields in the mapping", value.Show(text), strings.Join(m.Fields, ", "))}
+	allowsAllMissing := m.ExactKey || m.expandsArray() // Rows reports a missing array itself
+	if !hasValue && !allowsAllMissing {
+		return &BadValue{Reason: fmt.Sprintf("%s has none of the paths %s: correct the fields in the mapping", value.Show(doc.decoded), strings.Join(m.Fields, ", "))}
 	}
 	return nearMiss
+}
+
+// selectJSON returns the raw JSON that a column reads, or "" if it is missing. That is normally atPath, the value at
+// the column's path. If there is none, the field "value" can mean the whole document, and "name" or "position" can
+// mean an element's map key or array index.
+func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc document, atPath string) string {
+	isMissing := atPath == ""
+	meansWholeValue := isMissing && !m.ExactKey && c.Field == "value"
+	switch {
+	case c.Type.Kind == value.JSON && (meansWholeValue || c.Field == WholeField):
+		return storableForm(doc.stored, doc.decoded)
+	case meansWholeValue && !isContainer(removeClass(skipSpace(doc.decoded))):
+		return doc.decoded
+	case isMissing:
+		return it.nameAsValue(c)
+	}
+	return atPath
+}
+
+// checkScalarElement returns an error if a column expects a member in an array element such as 7 or "a".
+func (it *Item) checkScalarElement(c *resolvedColumn, text string) error {
+	isScalarElement := it.isArrayElement() && !isContainer(text) && text != "null"
+	if isScalarElement && !c.isExplicit && c.Default == nil {
+		return errors.New("the element has no members: use field: value for the element itself, or field: name for its map key")
+	}
+	return nil
 }

@@ -34,24 +34,14 @@ type element struct {
 func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	inner := Layout{Keys: &Pattern{Literals: []string{""}}, IsEach: true, Name: l.ElementName, IsJSON: true, IsTaken: l.IsTaken}
 	inner.Shape, _ = ShapeOf(Hash)
-	outerColumns := slices.Concat(key, columns)
-	innerColumns := slices.Clone(outerColumns)
-	for i, c := range outerColumns {
-		field := cmp.Or(c.Field, c.Name)
-		_, _, isOuter := l.findOrigin(field)
-		switch path, hasPrefix := strings.CutPrefix(field, OuterPrefix); {
-		case hasPrefix:
-			outerColumns[i].Field = cmp.Or(path, WholeField)
-			outerColumns[i].isExplicit = true
-			isOuter = true
-		case len(field) > 1 && field[0] == '.': // ".sku" always refers to the element
-			innerColumns[i].Field = field[1:]
-			innerColumns[i].isExplicit = true
-		}
-		outerColumns[i].isFilledByOther = !isOuter
-		innerColumns[i].isFilledByOther = isOuter
+	outerColumns, innerColumns := l.divideColumns(slices.Concat(key, columns))
+	array := Column{
+		Field:       l.Path,
+		Type:        value.Type{Kind: value.JSON},
+		Rules:       value.Rules{SyntaxOnly: true},
+		KeepsAbsent: true, // lets openArray distinguish a missing path from null
+		isExplicit:  true,
 	}
-	array := Column{Field: l.Path, Type: value.Type{Kind: value.JSON}, Rules: value.Rules{SyntaxOnly: true}, KeepsAbsent: true, isExplicit: true}
 	if len(outerColumns) > 0 {
 		array.Quoting = outerColumns[0].Quoting
 	}
@@ -62,6 +52,28 @@ func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 		m.WithoutClock.elements = elements.WithoutClock
 	}
 	return m, errors.Join(outerErr, innerErr)
+}
+
+// divideColumns returns a copy of the columns for each mapper, in which those that the other mapper fills are marked.
+func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
+	outer = slices.Clone(columns)
+	inner = slices.Clone(columns)
+	for i, c := range columns {
+		field := cmp.Or(c.Field, c.Name)
+		_, _, isOuter := l.findOrigin(field)
+		switch path, hasPrefix := strings.CutPrefix(field, OuterPrefix); {
+		case hasPrefix:
+			outer[i].Field = cmp.Or(path, WholeField)
+			outer[i].isExplicit = true
+			isOuter = true
+		case len(field) > 1 && field[0] == '.': // ".sku" always refers to the element
+			inner[i].Field = field[1:]
+			inner[i].isExplicit = true
+		}
+		outer[i].isFilledByOther = !isOuter
+		inner[i].isFilledByOther = isOuter
+	}
+	return outer, inner
 }
 
 // Rows returns one row per element at Path, in order. The slice is nil only if the item is rejected. One invalid element
@@ -116,8 +128,8 @@ func (m *Mapper) openArray(cell any) (string, *BadValue) {
 
 // nameAsValue returns the element's map key or array index as JSON if the column refers to it, and otherwise "". It is
 // called when the element has no member for the column.
-func (it *Item) nameAsValue(c *placedColumn) string {
-	if it.element == nil || c.isExplicit {
+func (it *Item) nameAsValue(c *resolvedColumn) string {
+	if !it.isArrayElement() || c.isExplicit {
 		return ""
 	}
 	var meansName bool
@@ -133,12 +145,12 @@ func (it *Item) nameAsValue(c *placedColumn) string {
 	if !meansName {
 		return ""
 	}
-	return quoteName(it.Name)
+	return quoteJSON(it.Name)
 }
 
 // checkOuter returns an error if a column's field is missing from the element but present in the enclosing value.
-func (it *Item) checkOuter(c *placedColumn) error {
-	if it.element == nil || c.isExplicit {
+func (it *Item) checkOuter(c *resolvedColumn) error {
+	if !it.isArrayElement() || c.isExplicit {
 		return nil
 	}
 	outer := &it.element.outer

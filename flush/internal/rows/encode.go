@@ -13,12 +13,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file converts stored rows back to Redis data for a load, and checks whether a mapping allows that.
+// A load reverses a flush: it turns the row (7, "Ann") back into player:7 = {name: "Ann"}. That is only possible if each
+// item has its own row (CheckOwnRows), and the row stores the whole item (CheckEncoding). Encode then rebuilds one item,
+// and EncodeValue an entire Redis key.
 
 // findColumn returns the index of the first column with the given origin, or noColumn. index selects a pattern part or
 // field, and is 0 for the other origins.
 func (m *Mapper) findColumn(from origin, index int) int {
-	return slices.IndexFunc(m.columns, func(c placedColumn) bool { return c.origin == from && c.index == index })
+	return slices.IndexFunc(m.columns, func(c resolvedColumn) bool { return c.origin == from && c.index == index })
 }
 
 // scoreColumn returns the index of the column that reads a sorted set score, or noColumn.
@@ -65,23 +67,42 @@ func (m *Mapper) Constant(i int) any {
 	return v
 }
 
-// wholeJSON returns the index of the column with the whole JSON, or noColumn.
-func (m *Mapper) wholeJSON() int {
-	return slices.IndexFunc(m.columns, func(c placedColumn) bool {
-		return c.origin == fromField && c.Field == WholeField && (c.Type.Kind == value.JSON || m.takesAllFields(&c))
+// wholeJSONColumn returns the index of the column with the whole JSON, or noColumn.
+func (m *Mapper) wholeJSONColumn() int {
+	return slices.IndexFunc(m.columns, func(c resolvedColumn) bool {
+		return c.origin == fromField && c.Field == WholeField && (c.Type.Kind == value.JSON || m.isAllFieldsColumn(&c))
 	})
 }
 
 // wholeValueColumn returns the index of the column that holds the item's entire value, or noColumn.
 func (m *Mapper) wholeValueColumn() int {
-	return max(m.findColumn(fromPayload, 0), m.wholeJSON())
+	return max(m.findColumn(fromPayload, 0), m.wholeJSONColumn())
 }
 
 // CheckEncoding returns an error if items can't be rebuilt from their rows. The mapper must pass CheckOwnRows.
 func (m *Mapper) CheckEncoding() error {
-	if m.Path != "" {
+	if m.expandsArray() {
 		return fmt.Errorf("the table has only the elements of %s, not the enclosing JSON document", m.Path)
 	}
+	if err := m.checkKeyReversible(); err != nil {
+		return err
+	}
+	keepsRemovedRows := !m.ExactKey && !m.OwnsEntries
+	switch {
+	case m.quoting == Quoted:
+		return errors.New("with quoted: true, the table does not record which quotes and class names the application expects")
+	case m.IsWhole && !m.ExactKey:
+		return errors.New("whole hashes can only be loaded if the key columns are exactly the parts of the key pattern")
+	case m.Type == List && m.OwnsEntries:
+		return errors.New("lists can only be loaded if the mapping does not use each, and its key columns are exactly the parts of the key pattern")
+	case (m.Type == List || m.Type == Set) && keepsRemovedRows:
+		return fmt.Errorf("the rows of removed elements stay in the table, so the current contents of the %s are unknown", m.Type)
+	}
+	return m.checkValueStored()
+}
+
+// checkKeyReversible returns an error unless a row's primary key leads back to exactly one item, which has no other row.
+func (m *Mapper) checkKeyReversible() error {
 	for _, c := range m.columns[:m.keyWidth] {
 		isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName
 		isInMember := m.Type == SortedSet && c.origin != fromScore
@@ -92,15 +113,12 @@ func (m *Mapper) CheckEncoding() error {
 			return fmt.Errorf("one entry may have produced several rows, because the key column %q comes from its value", c.Name)
 		}
 	}
+	return nil
+}
+
+// checkValueStored returns an error unless the columns store enough to rebuild an item's value or score.
+func (m *Mapper) checkValueStored() error {
 	switch {
-	case m.quoting == Quoted:
-		return errors.New("with quoted: true, the table does not record which quotes and class names the application expects")
-	case m.IsWhole && !m.ExactKey:
-		return errors.New("whole hashes can only be loaded if the key columns are exactly the parts of the key pattern")
-	case m.Type == List && m.OwnsEntries:
-		return errors.New("lists can only be loaded if the mapping does not use each, and its key columns are exactly the parts of the key pattern")
-	case (m.Type == List || m.Type == Set) && !m.ExactKey && !m.OwnsEntries:
-		return fmt.Errorf("the rows of removed elements stay in the table, so the current contents of the %s are unknown", m.Type)
 	case m.Type == SortedSet && m.scoreColumn() == noColumn:
 		return errors.New("no column stores the score")
 	case m.Type == SortedSet, m.Type == Set, m.Kind() == Hash, m.wholeValueColumn() != noColumn:
@@ -180,7 +198,7 @@ func (m *Mapper) Encode(row []any) *Item {
 // encodeHash sets the item's fields from a row. It omits fields that are contained in another field's JSON.
 func (m *Mapper) encodeHash(row []any, it *Item) {
 	if m.IsWhole {
-		it.Fields = decodeFields(row[m.wholeJSON()])
+		it.Fields = decodeFields(row[m.wholeJSONColumn()])
 		return
 	}
 	outermostFirst := func(a, b int) int { return len(m.columns[a].carriers) - len(m.columns[b].carriers) }
@@ -209,34 +227,52 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 			return Value{}, fmt.Errorf("the member %s has %s, which can't be represented as a Redis score", value.Show(row[m.elementColumn]), value.Show(row[score]))
 		}
 	}
-	v := Value{Type: m.Type}
-	if m.IsWhole {
-		v.Texts = items[0].Fields
-		v.Count = len(v.Texts) / 2
-		if v.Count == 0 {
-			return v, errors.New("the column that stores the whole hash is not a JSON object of strings, so the fields can't be restored")
-		}
-		return v, nil
+	switch {
+	case m.IsWhole:
+		return m.wholeHashValue(items[0])
+	case m.Type == Hash:
+		return m.hashValue(items[0]), nil
+	case m.Type == String:
+		return m.stringValue(items[0], stored[0])
 	}
-	switch m.Type {
-	case Hash:
-		for _, field := range m.Fields {
-			text, exists := lookupField(items[0].Fields, field)
-			v.Texts = append(v.Texts, text)
-			v.Missing = append(v.Missing, !exists)
-		}
-		return v, nil
-	case String:
-		whole := m.wholeValueColumn()
-		if stored[0][whole] == nil && len(m.columns[whole].Nulls) == 0 {
-			return v, errors.New("the column with the whole value is NULL, but other columns are not")
-		}
-		v.Texts = []string{items[0].Value}
-		return v, nil
-	case SortedSet:
+	return m.collectionValue(items), nil
+}
+
+// wholeHashValue returns the Value of a hash whose fields are all stored in one column.
+func (m *Mapper) wholeHashValue(it *Item) (Value, error) {
+	v := Value{Type: m.Type, Texts: it.Fields, Count: len(it.Fields) / 2}
+	if v.Count == 0 {
+		return v, errors.New("the column that stores the whole hash is not a JSON object of strings, so the fields can't be restored")
+	}
+	return v, nil
+}
+
+// hashValue returns the Value of a hash, with one text for each of m.Fields.
+func (m *Mapper) hashValue(it *Item) Value {
+	v := Value{Type: Hash}
+	for _, field := range m.Fields {
+		text, exists := lookupField(it.Fields, field)
+		v.Texts = append(v.Texts, text)
+		v.Missing = append(v.Missing, !exists)
+	}
+	return v
+}
+
+// stringValue returns the Value of a string. NULL can only be loaded if the column defines a text for it.
+func (m *Mapper) stringValue(it *Item, row []any) (Value, error) {
+	whole := m.wholeValueColumn()
+	if row[whole] == nil && len(m.columns[whole].Nulls) == 0 {
+		return Value{Type: String}, errors.New("the column with the whole value is NULL, but other columns are not")
+	}
+	return Value{Type: String, Texts: []string{it.Value}}, nil
+}
+
+// collectionValue returns the Value of a set, list or sorted set. It may reorder items.
+func (m *Mapper) collectionValue(items []*Item) Value {
+	if m.Type == SortedSet {
 		slices.SortFunc(items, compareScores)
 	}
-	v.Count = len(items)
+	v := Value{Type: m.Type, Count: len(items)}
 	for _, it := range items {
 		if m.Type != List {
 			v.Texts = append(v.Texts, it.Name)
@@ -245,7 +281,7 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 			v.Texts = append(v.Texts, it.Value)
 		}
 	}
-	return v, nil
+	return v
 }
 
 // compareScores orders members as their sorted set does.

@@ -29,7 +29,7 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 		if err := value.RefuseSerialized(name); err != nil && (isSame || noneFound) {
 			return fmt.Errorf("it is missing, and the name of the field %w", err)
 		}
-		if isSame && name == quoteName(field) {
+		if isSame && name == quoteJSON(field) {
 			return fmt.Errorf("it is missing, but there is a field %s: set quoted: true in the mapping", value.Show(name))
 		}
 		if isSame {
@@ -80,8 +80,8 @@ func leadsThrough(path, parent, member string) bool {
 }
 
 // isVariantOf reports whether name is the field in another case, with other separators, or inside the quotes or
-// bytes of a serializer. With weak, any prefix or suffix that is set apart counts, as in "user.name" or "_name".
-func isVariantOf(field, name string, weak bool) bool {
+// bytes of a serializer. With allowAffixes, it may also have a separate prefix or suffix, as in "user.name" or "_name".
+func isVariantOf(field, name string, allowAffixes bool) bool {
 	field = normalizeName(field)
 	if field == "" {
 		return false
@@ -97,7 +97,7 @@ func isVariantOf(field, name string, weak bool) bool {
 	if normalizeName(name) == field || normalizeName(strings.ReplaceAll(name, ".", "_")) == field {
 		return true
 	}
-	if !isWrapped && !weak {
+	if !isWrapped && !allowAffixes {
 		return false
 	}
 	fromUTF16 := strings.ReplaceAll(name, "\x00", "")

@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file reads columns from the fields of a hash or stream entry. It also inspects the fields that no column reads:
+// if "user_name" is missing but "userName" exists, the mapping is probably wrong, and writing NULL would lose data.
+
 // fieldOf returns the value of Fields[i] in a hash or stream entry.
 func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
 	if it.read != nil {
@@ -17,10 +20,10 @@ func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
 }
 
 // convertField finds and converts a column's field in a hash or stream entry.
-func (m *Mapper) convertField(it *Item, c *placedColumn) (any, error) {
+func (m *Mapper) convertField(it *Item, c *resolvedColumn) (any, error) {
 	text, exists := m.fieldOf(it, c.index)
 	// With "quoted: true", Fields also lists each name in quotes, and the item may use either form.
-	if quotedIndex := len(m.fieldColumns) + c.index; quotedIndex < m.carriersStart {
+	if quotedIndex, ok := m.quotedField(c.index); ok {
 		quoted, hasQuoted := m.fieldOf(it, quotedIndex)
 		if hasQuoted && exists {
 			return nil, errors.New("it exists both with and without quotes: delete one of the two fields")
@@ -33,7 +36,7 @@ func (m *Mapper) convertField(it *Item, c *placedColumn) (any, error) {
 	if exists && c.Field != NoField {
 		return c.convertField(text)
 	}
-	if m.takesAllFields(c) {
+	if m.isAllFieldsColumn(c) {
 		object, err := c.encodeFields(it.Fields)
 		if err != nil {
 			return nil, err
@@ -56,20 +59,12 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 	case m.IsWhole:
 		return nil
 	}
-	var others []string // the unmapped fields, as alternating names and values
-	if it.read != nil {
-		others = it.read.OtherFields
-	}
-	for i := 0; i < len(it.Fields); i += 2 {
-		if !slices.Contains(m.Fields, it.Fields[i]) {
-			others = append(others, it.Fields[i], it.Fields[i+1])
-		}
-	}
+	others := m.unmappedFields(it)
 	if len(others) == 0 {
 		return nil
 	}
 	exists := func(i int) bool { return m.hasFieldOrCarrier(it, i) }
-	checkMissing := func(c *placedColumn, noneFound bool) error { return checkMissingField(c.Field, others, noneFound) }
+	checkMissing := func(c *resolvedColumn, noneFound bool) error { return checkMissingField(c.Field, others, noneFound) }
 	if bad := m.findNearMiss(exists, checkMissing); bad != nil {
 		return bad
 	}
@@ -80,6 +75,19 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 		return m.checkEntryHasField(it, others)
 	}
 	return &BadValue{Reason: fmt.Sprintf("it was consumed with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))}
+}
+
+// unmappedFields returns the fields that the mapper doesn't read, as alternating names and values.
+func (m *Mapper) unmappedFields(it *Item) (others []string) {
+	if it.read != nil {
+		others = it.read.OtherFields
+	}
+	for i := 0; i < len(it.Fields); i += 2 {
+		if !slices.Contains(m.Fields, it.Fields[i]) {
+			others = append(others, it.Fields[i], it.Fields[i+1])
+		}
+	}
+	return others
 }
 
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
@@ -94,9 +102,9 @@ func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
 // findNearMiss calls check for each column whose field is missing, and returns the first error. noneFound tells check
 // that all fields are missing, not counting WholeField. If a verbatim mapping found any field, the result is only a
 // warning, because the missing field may be optional.
-func (m *Mapper) findNearMiss(exists func(i int) bool, check func(c *placedColumn, noneFound bool) error) *BadValue {
+func (m *Mapper) findNearMiss(exists func(i int) bool, check func(c *resolvedColumn, noneFound bool) error) *BadValue {
 	noneFound := true
-	anyFound := false
+	anyFound := false // unlike noneFound, this counts WholeField
 	for i, field := range m.Fields[:len(m.fieldColumns)] {
 		if !exists(i) {
 			continue

@@ -33,6 +33,9 @@ func (it *Item) payload() string {
 	return it.Value
 }
 
+// isArrayElement reports whether the item is an element of the array or map at Layout.Path.
+func (it *Item) isArrayElement() bool { return it.element != nil }
+
 // AppendItems appends the items of one key. texts are its values, its members, or pairs of a name and a value.
 func AppendItems(items []Item, kind, key string, texts []string) []Item {
 	for len(texts) > 0 {
@@ -67,13 +70,16 @@ func (it *Item) fill(texts []string) (rest []string) {
 // that can't consume streams parks entries in this encoding. Malformed input is kept in Value.
 func (it *Item) fillEntry(text string) {
 	var texts []string
-	for rest := text; rest != "" || texts == nil; {
+	for rest := text; ; {
 		next, after, ok := cutLengthPrefixed(rest)
 		if !ok {
 			it.Value = text
 			return
 		}
 		texts = append(texts, next)
+		if after == "" {
+			break
+		}
 		rest = after
 	}
 	it.Name = texts[0]
@@ -101,7 +107,8 @@ func (it *Item) Text() string {
 
 // SetText restores the item's data from the result of Text. Kind must already be set.
 func (it *Item) SetText(text string) {
-	if it.Kind == Stream && it.Name == "" {
+	isUndecodedEntry := it.Kind == Stream && it.Name == "" // parked in the encoding of a staged batch
+	if isUndecodedEntry {
 		it.fillEntry(text)
 		return
 	}

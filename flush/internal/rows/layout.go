@@ -58,6 +58,11 @@ func (s *Shape) RefuseType(found string) *BadValue {
 	return &BadValue{Reason: fmt.Sprintf("the key is a %s, not a %s", found, s.Type)}
 }
 
+// offersField reports whether a column can read a field with this name.
+func (s *Shape) offersField(field string) bool {
+	return s.KnownFields == nil || slices.Contains(s.KnownFields, field)
+}
+
 // A Layout describes how a mapping's data is arranged in Redis.
 type Layout struct {
 	Shape
@@ -91,6 +96,20 @@ func (l *Layout) Kind() string {
 	return l.Type
 }
 
+// expandsArray reports whether an item produces one row per element of the JSON array or map at Path.
+func (l *Layout) expandsArray() bool { return l.Path != "" }
+
+// This file resolves each column's origin, once per mapping. For a sorted set with the key pattern "rank:{game}", the
+// column game reads a key part, member reads the item's name, and a single remaining column reads the score.
+//
+// Unless the layout has an exact key (see resolveInValue), the first rule that applies wins:
+//
+//  1. The column names a pattern part.
+//  2. It names a built-in field, such as "member" or "score".
+//  3. The items have fields, so it reads the one that it names.
+//  4. It is the only column left to read the value.
+//  5. It has a default, which every row gets.
+
 // An origin is the piece of an item that a column reads.
 type origin int
 
@@ -107,8 +126,8 @@ const (
 	fromOtherMapper               // another mapper fills the column
 )
 
-// A placedColumn is a column with its origin.
-type placedColumn struct {
+// A resolvedColumn is a column with its origin.
+type resolvedColumn struct {
 	Column
 	origin origin
 	index  int // index into the pattern's parts, or for fromField, into Mapper.Fields
@@ -117,20 +136,16 @@ type placedColumn struct {
 	carriers  []carrier
 }
 
-// placeColumns decides which piece of an item each column reads. This is the only place that resolves their names.
-func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, error) {
-	guess := noColumn
-	if !l.ExactKey {
-		var err error
-		guess, err = l.guessValueColumn(columns, keyWidth)
-		if err != nil {
-			return nil, err
-		}
+// resolveColumns decides which piece of an item each column reads. This is the only place that resolves their names.
+func (l *Layout) resolveColumns(columns []Column, keyWidth int) ([]resolvedColumn, error) {
+	guess, err := l.guessValueColumn(columns, keyWidth)
+	if err != nil {
+		return nil, err
 	}
 	errs := []error{l.checkParts()}
-	placed := make([]placedColumn, len(columns))
-	for i := range placed {
-		c := &placed[i]
+	resolved := make([]resolvedColumn, len(columns))
+	for i := range resolved {
+		c := &resolved[i]
 		c.Column = columns[i]
 		c.isGuessed = i == guess
 		c.Rules.IsKey = i < keyWidth
@@ -147,21 +162,21 @@ func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, e
 		case c.isExplicit:
 			c.origin = fromField
 		case l.ExactKey && !c.IsParent:
-			errs = append(errs, l.placeInValue(c, len(columns)-keyWidth))
+			errs = append(errs, l.resolveInValue(c, len(columns)-keyWidth))
 		default:
-			errs = append(errs, l.placeAnywhere(c))
+			errs = append(errs, l.resolveAnywhere(c))
 		}
 		if c.origin != fromField {
 			c.IsGenerated = c.origin == fromDefault
 		}
 	}
-	return placed, errors.Join(errs...)
+	return resolved, errors.Join(errs...)
 }
 
-// placeAnywhere sets the origin of a column that may read any piece of the item. A pattern part takes precedence over a
+// resolveAnywhere sets the origin of a column that may read any piece of the item. A pattern part takes precedence over a
 // field with the same name.
-func (l *Layout) placeAnywhere(c *placedColumn) error {
-	isNamed := c.Field != ""
+func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
+	setsField := c.Field != ""
 	if c.isGuessed {
 		c.Field = "value"
 	}
@@ -171,13 +186,13 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 	if isKnown {
 		return nil
 	}
-	if !isNamed && !c.IsGenerated {
+	if !setsField && !c.IsGenerated {
 		c.isGuessed = true
 	}
 	switch {
 	case l.hasFields():
 		c.origin = fromField
-	case !isNamed && c.Default != nil:
+	case !setsField && c.Default != nil:
 		c.origin = fromDefault
 	case l.Keys != nil && l.Keys.AdviseOnStar() != "":
 		return setting.Named("keys").Errorf("%s", l.Keys.AdviseOnStar())
@@ -187,23 +202,25 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 	return nil
 }
 
-// placeInValue sets the origin of a column that must read from the value, even if a pattern part has the same name. For
+// resolveInValue sets the origin of a column that must read from the value, even if a pattern part has the same name. For
 // a string source, the default is the whole string. valueColumns is the number of columns outside the primary key.
-func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
+func (l *Layout) resolveInValue(c *resolvedColumn, valueColumns int) error {
 	ambiguousDefault := false
 	switch {
-	case c.IsGenerated && l.KnownFields != nil && !slices.Contains(l.KnownFields, c.Name):
+	case c.IsGenerated && !l.offersField(c.Name):
 		c.Field = NoField
 	case l.Source == String && c.Field == "":
 		c.Field = "value"
-		ambiguousDefault = c.Default != nil && !c.IsGenerated && valueColumns > 1 && c.Quoting != Verbatim
+		// If another column can hold the string, this default may be meant as a constant.
+		hasUserDefault := c.Default != nil && !c.IsGenerated
+		ambiguousDefault = hasUserDefault && valueColumns > 1 && c.Quoting != Verbatim
 	}
 	c.Field = cmp.Or(c.Field, c.Name)
-	if l.KnownFields != nil && c.Field != NoField && !slices.Contains(l.KnownFields, c.Field) {
+	if c.Field != NoField && !l.offersField(c.Field) {
 		return setting.OfColumn(c.Name, "field").Errorf("a %s has no %q: %s", l.Source, c.Field, strings.Join(l.KnownFields, " or "))
 	}
 	var isKnown bool
-	c.origin, c.index, isKnown = l.findInValue(c.Field)
+	c.origin, c.index, isKnown = l.findBuiltinField(c.Field)
 	if !isKnown {
 		c.origin = fromField
 	}
@@ -214,12 +231,12 @@ func (l *Layout) placeInValue(c *placedColumn, valueColumns int) error {
 }
 
 // guessValueColumn returns the column that implicitly reads the value or score, or noColumn. It must be the only non-key
-// column without another source. An ambiguous column is an error.
+// column without another source. An ambiguous column is an error. With ExactKey, resolveInValue decides instead.
 func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
-	if l.hasFields() || l.Value != nil {
+	if l.ExactKey || l.hasFields() || l.Value != nil {
 		return noColumn, nil
 	}
-	var bare, withDefault []int // the candidate columns, without and with a default
+	var withoutDefault, withDefault []int // the candidate columns
 	unused := slices.Concat(l.Keys.Parts, l.patterns()[fromNamePart].Parts)
 	for i, c := range columns {
 		field := cmp.Or(c.Field, c.Name)
@@ -228,30 +245,37 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 		if isKnown && l.isOfValue(from) {
 			return noColumn, nil
 		}
-		if isKnown || i < keyWidth || c.Field != "" || c.IsGenerated {
+		hasOtherSource := isKnown || c.Field != "" || c.IsGenerated
+		if hasOtherSource || i < keyWidth {
 			continue
 		}
 		if c.Default == nil {
-			bare = append(bare, i)
+			withoutDefault = append(withoutDefault, i)
 		} else {
 			withDefault = append(withDefault, i)
 		}
 	}
-	if len(bare) == 0 && len(withDefault) > 0 {
+	if len(withoutDefault) == 0 && len(withDefault) > 0 {
 		c := &columns[withDefault[0]]
 		return noColumn, refuseDefault(c.Name, *c.Default)
 	}
-	if len(bare) != 1 {
+	if len(withoutDefault) != 1 {
 		return noColumn, nil
 	}
-	name := columns[bare[0]].Name
+	name := columns[withoutDefault[0]].Name
+	// The column may be meant for an unused part if another column could read the value, or if the names are similar.
+	hasOtherCandidate := len(withDefault) > 0
 	for _, part := range unused {
-		isAlike := hasWord(name, part) || hasWord(part, name) || normalizeName(name) == normalizeName(part) // post_id and {id}
-		if len(withDefault) > 0 || (keyWidth == 0 && isAlike) {
+		if hasOtherCandidate || (keyWidth == 0 && resemblesPart(name, part)) {
 			return noColumn, setting.OfColumn(name).Errorf("it could refer to a pattern part or to the value: set field to %s or value", strings.Join(unused, " or "))
 		}
 	}
-	return bare[0], nil
+	return withoutDefault[0], nil
+}
+
+// resemblesPart reports whether a column and a pattern part have similar names, such as post_id and {id}.
+func resemblesPart(column, part string) bool {
+	return hasWord(column, part) || hasWord(part, column) || normalizeName(column) == normalizeName(part)
 }
 
 // refuseDefault returns the error for a column that may take the value, or may always get its default.
@@ -271,6 +295,7 @@ func (l *Layout) isOfValue(from origin) bool {
 	return true
 }
 
+// hasFields reports whether the items have fields or JSON members that the application names.
 func (l *Layout) hasFields() bool { return l.IsJSON || l.Kind() == Hash || l.Kind() == Stream }
 
 // patterns returns the key, name and value patterns, indexed by fromKeyPart, fromNamePart and fromValuePart. An unset
@@ -300,11 +325,11 @@ func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool)
 			return origin(i), index, true
 		}
 	}
-	return l.findInValue(field)
+	return l.findBuiltinField(field)
 }
 
-// findInValue resolves a built-in field name, such as "score" or "value". isKnown is false for any other name.
-func (l *Layout) findInValue(field string) (from origin, index int, isKnown bool) {
+// findBuiltinField resolves a built-in field name, such as "score" or "value". isKnown is false for any other name.
+func (l *Layout) findBuiltinField(field string) (from origin, index int, isKnown bool) {
 	// With an exact key, NoField is read like an ordinary field, because the stored digests count it as a missing one.
 	readsNoField := l.ExactKey && l.hasFields()
 	kind := l.Kind()

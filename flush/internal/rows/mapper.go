@@ -20,25 +20,30 @@ type Mapper struct {
 	//  3. The fields that are only read as carriers.
 	Fields []string
 
-	// IsWhole says that a column reads all fields of a hash or of a stream entry, whatever their names.
+	// ReadsAllFields says that a column reads all fields of a hash or of a stream entry, whatever their names.
 	IsWhole bool
 
 	// WithoutClock builds the same rows, but with value.Absent instead of the current time in non-key columns. It is nil
 	// if there is no such column, and for take mappings.
 	WithoutClock *Mapper
 
-	columns       []placedColumn // the primary key columns come first
-	keyWidth      int            // number of primary key columns
-	fieldColumns  []int          // for each field in the first section of Fields, the index of its column
-	keyFields     int            // number of leading Fields that belong to the primary key
-	elementColumn int            // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise noColumn
+	// The columns of a row.
+	columns       []resolvedColumn // the primary key columns come first
+	keyWidth      int              // number of primary key columns
+	elementColumn int              // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise noColumn
 	quoting       Quoting
-	paths         pathTree // Fields, parsed as JSON paths
-	carriersStart int      // index of the third section of Fields
-	elements      *Mapper  // fills the columns that read the elements at Path
-	keysOnly      *Mapper  // with OwnsEntries, builds only the primary keys
 
-	hasOpenedField *atomic.Bool
+	// The structure of Fields.
+	fieldColumns  []int    // for each field in the first section, the index of its column
+	keyFieldCount int      // number of leading fields that belong to the primary key
+	carriersStart int      // index of the third section
+	paths         pathTree // with IsJSON, the fields parsed as JSON paths
+
+	// Mappers that build part of a row.
+	elements *Mapper // with Path, fills the columns that read the array's elements
+	keysOnly *Mapper // with OwnsEntries, builds only the primary keys
+
+	hasReadCarrier *atomic.Bool // a column was looked up in a carrier; shared with WithoutClock
 }
 
 // noColumn is the index of a column that doesn't exist. It equals what slices.IndexFunc returns if nothing matches.
@@ -48,7 +53,7 @@ const noColumn = -1
 // also returns the incomplete mapper.
 func NewMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	build := newMapper
-	if l.Path != "" {
+	if l.expandsArray() {
 		build = newPathMapper
 	}
 	m, err := build(l, key, columns)
@@ -63,38 +68,26 @@ func NewMapper(l Layout, key, columns []Column) (*Mapper, error) {
 }
 
 func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
-	m := &Mapper{Layout: l, keyWidth: len(key), elementColumn: noColumn, hasOpenedField: new(atomic.Bool)}
+	m := &Mapper{Layout: l, keyWidth: len(key), elementColumn: noColumn, hasReadCarrier: new(atomic.Bool)}
 	var err error
-	m.columns, err = l.placeColumns(slices.Concat(key, columns), len(key))
+	m.columns, err = l.resolveColumns(slices.Concat(key, columns), len(key))
 	if m.columns == nil && err != nil {
 		return m, err
 	}
-	for i := range m.columns {
-		c := &m.columns[i]
-		m.quoting = c.Quoting
+	for i, c := range m.columns {
+		m.quoting = c.Quoting // the same for all columns
 		if c.origin == fromName && l.ExactKey {
 			m.elementColumn = i
 		}
-		if c.origin != fromField {
-			continue
-		}
-		c.index = len(m.fieldColumns)
-		if m.takesAllFields(c) {
-			m.IsWhole = true
-		}
-		m.fieldColumns = append(m.fieldColumns, i)
-		m.Fields = append(m.Fields, c.Field)
-		if i < m.keyWidth {
-			m.keyFields++
-		}
 	}
-	if l.IsJSON {
-		m.paths = newPathTree(m.Fields)
-	} else if m.quoting == Quoted { // Redisson quotes the names, and Spring often only the values
-		m.Fields = append(m.Fields, lists.Map(m.Fields, quoteName)...)
+	m.addColumnFields()
+	if m.quoting == Quoted && !l.IsJSON { // Redisson quotes the names, and Spring often only the values
+		m.Fields = append(m.Fields, lists.Map(m.Fields, quoteJSON)...)
 	}
 	m.carriersStart = len(m.Fields)
-	if !l.IsJSON {
+	if l.IsJSON {
+		m.paths = newPathTree(m.Fields)
+	} else {
 		m.addCarriers()
 	}
 	if l.Kind() == Hash && len(m.Fields) == 0 && !l.ExactKey {
@@ -105,6 +98,35 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	}
 	return m, err
 }
+
+// addColumnFields builds the first section of Fields, and links each field with its column.
+func (m *Mapper) addColumnFields() {
+	for i := range m.columns {
+		c := &m.columns[i]
+		if c.origin != fromField {
+			continue
+		}
+		c.index = len(m.fieldColumns)
+		if m.isAllFieldsColumn(c) {
+			m.IsWhole = true
+		}
+		m.fieldColumns = append(m.fieldColumns, i)
+		m.Fields = append(m.Fields, c.Field)
+		if i < m.keyWidth {
+			m.keyFieldCount++
+		}
+	}
+}
+
+// quotedField returns the index in Fields of the quoted form of Fields[i], which must be in the first section. ok is
+// false if the mapper doesn't read quoted names.
+func (m *Mapper) quotedField(i int) (index int, ok bool) {
+	index = len(m.fieldColumns) + i
+	return index, index < m.carriersStart
+}
+
+// hasCarrierOnlyFields reports whether any field is read only as a carrier.
+func (m *Mapper) hasCarrierOnlyFields() bool { return m.carriersStart < len(m.Fields) }
 
 func (m *Mapper) cloneWithoutClock() *Mapper {
 	clone := *m
@@ -125,27 +147,27 @@ func (m *Mapper) allGenerated(columns []int) bool {
 
 // readsValue reports whether any column reads the item's value or score.
 func (m *Mapper) readsValue() bool {
-	return slices.ContainsFunc(m.columns, func(c placedColumn) bool { return m.isOfValue(c.origin) })
+	return slices.ContainsFunc(m.columns, func(c resolvedColumn) bool { return m.isOfValue(c.origin) })
 }
 
 // HasOnlyClock reports whether there are non-key columns, and all of them default to the current time.
 func (m *Mapper) HasOnlyClock() bool {
-	return m.WithoutClock != nil && !slices.ContainsFunc(m.columns[m.keyWidth:], func(c placedColumn) bool { return c.Now == nil })
+	return m.WithoutClock != nil && !slices.ContainsFunc(m.columns[m.keyWidth:], func(c resolvedColumn) bool { return c.Now == nil })
 }
 
 // Width returns the number of values in a row.
 func (m *Mapper) Width() int {
-	if m.Path != "" {
+	if m.expandsArray() {
 		return len(m.columns) - 1 // the last column holds the array at Path, and isn't part of the row
 	}
 	return len(m.columns)
 }
 
 // Column returns the i-th column of a row.
-func (m *Mapper) Column(i int) *Column { return &m.placed(i).Column }
+func (m *Mapper) Column(i int) *Column { return &m.resolved(i).Column }
 
-// placed returns the i-th column from the mapper that fills it.
-func (m *Mapper) placed(i int) *placedColumn {
+// resolved returns the i-th column from the mapper that fills it.
+func (m *Mapper) resolved(i int) *resolvedColumn {
 	if m.columns[i].isFilledByOther {
 		return &m.elements.columns[i]
 	}

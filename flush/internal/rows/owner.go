@@ -35,33 +35,39 @@ func (m *Mapper) OwnerKey(parts []string) ([]any, *BadValue) {
 // item may have stored rows whose primary keys can't be derived from it.
 func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	keysOnly := m.keysOnly
-	if m.Path != "" {
+	if m.expandsArray() {
 		keys, bad := keysOnly.Rows(it)
 		return keys, bad == nil
 	}
 	key := make([]any, m.keyWidth)
 	if keysOnly.readsValue() {
 		if bad := keysOnly.Row(it, nil, key); bad.IsRejected() {
+			// A value or score may have been valid earlier, and produced a row. A member never changes.
 			keyIsMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.scoreColumn() == noColumn)
-			return nil, keyIsMember && !mayHideRow(it.Name, bad)
+			return nil, keyIsMember && !mayBeReformattedID(it.Name, bad)
 		}
 		return [][]any{key}, true
 	}
-	for i := range key {
-		key[i] = m.Constant(i)
-	}
-	if bad := keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, key); bad != nil {
-		return nil, !mayHideRow(it.Name, bad)
-	}
-	if bad := keysOnly.convertName(it.Name, key); bad != nil {
-		return nil, !mayHideRow(it.Name, bad)
+	if bad := m.convertKeyFromNames(it, key); bad != nil {
+		return nil, !mayBeReformattedID(it.Name, bad)
 	}
 	return [][]any{key}, true
 }
 
-// mayHideRow reports whether a rejected name could be a new format for an existing row's ID, such as user-7 for 7. That
-// is only ruled out for a placeholder such as __empty__, and for a value that can't represent an integer ID.
-func mayHideRow(name string, bad *BadValue) bool {
+// convertKeyFromNames fills a primary key that depends only on constants, the Redis key and the item's name.
+func (m *Mapper) convertKeyFromNames(it *Item, key []any) *BadValue {
+	for i := range key {
+		key[i] = m.Constant(i)
+	}
+	if bad := m.keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, key); bad != nil {
+		return bad
+	}
+	return m.keysOnly.convertName(it.Name, key)
+}
+
+// mayBeReformattedID reports whether a rejected name could be a new format for an existing row's ID, such as user-7 for 7.
+// That is only ruled out for a placeholder such as __empty__, and for a value that can't represent an integer ID.
+func mayBeReformattedID(name string, bad *BadValue) bool {
 	if c := bad.column; c != nil && c.isInteger() {
 		if textWithoutDigits.MatchString(bad.text) {
 			return false
@@ -86,7 +92,7 @@ func (m *Mapper) MayOwn(row []any) bool { return m.HasConstantsOf(row[:m.OwnerWi
 // EntryOf returns the name of the hash field or member that produces the given primary key. If the name can't be
 // derived, it returns a description of the primary key.
 func (m *Mapper) EntryOf(key []any) string {
-	if m.Path != "" || m.CheckOwnRows() != nil {
+	if m.expandsArray() || m.CheckOwnRows() != nil {
 		return m.DescribeKey(key)
 	}
 	row := slices.Concat(key, make([]any, m.Width()-len(key)))

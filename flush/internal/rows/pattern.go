@@ -13,11 +13,11 @@ var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}$`)
 // A Pattern matches Redis keys, item names or values. It alternates between literal text and named placeholders, called
 // parts. For example, "user:{id}:likes" has the literals "user:" and ":likes", and the part "id".
 type Pattern struct {
-	Text     string   // the pattern as written in the config
-	Literals []string // the text around the parts; it has one more element than Parts
-	Parts    []string // the names of the parts
-	colons   []bool   // for each part, whether it may contain colons
-	stars    []bool   // for each part, whether it was written as {name*}
+	Text        string   // the pattern as written in the config
+	Literals    []string // the text around the parts; it has one more element than Parts
+	Parts       []string // the names of the parts
+	allowsColon []bool   // for each part, whether it may contain colons
+	hasStar     []bool   // for each part, whether it was written as {name*}
 }
 
 // ParsePattern parses a pattern as flush.Mapping.Keys describes it.
@@ -37,7 +37,7 @@ func parsePattern(word, text string) (*Pattern, error) {
 			break
 		}
 		name, tail, closed := strings.Cut(after[1:], "}")
-		name, colons := strings.CutSuffix(name, "*")
+		name, hasStar := strings.CutSuffix(name, "*")
 		switch {
 		case !closed:
 			return nil, fmt.Errorf("%s pattern %q: unmatched {", word, text)
@@ -49,8 +49,8 @@ func parsePattern(word, text string) (*Pattern, error) {
 			return nil, fmt.Errorf("%s pattern %q: two parts need a separator between them", word, text)
 		}
 		p.Parts = append(p.Parts, name)
-		p.colons = append(p.colons, colons)
-		p.stars = append(p.stars, colons)
+		p.allowsColon = append(p.allowsColon, hasStar)
+		p.hasStar = append(p.hasStar, hasStar)
 		rest = tail
 	}
 	if text == "" {
@@ -70,8 +70,8 @@ func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
 		return nil, err
 	}
 	if isValue || !strings.Contains(text, ":") {
-		for i := range p.colons {
-			p.colons[i] = true
+		for i := range p.allowsColon {
+			p.allowsColon[i] = true
 		}
 	}
 	return p, nil
@@ -80,7 +80,7 @@ func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
 // IsFixed reports whether the pattern is the name of one key.
 func (p *Pattern) IsFixed() bool { return len(p.Parts) == 0 }
 
-// AdviseOnStar returns a hint if a fixed key contains a *, which was probably meant as a wildcard. Otherwise it
+// WildcardHint returns a hint if a fixed key contains a *, which was probably meant as a wildcard. Otherwise it
 // returns "".
 func (p *Pattern) AdviseOnStar() string {
 	if !p.IsFixed() || !strings.Contains(p.Text, "*") {
@@ -135,16 +135,19 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 	parts := make([]string, len(p.Parts))
 	for i := range p.Parts {
 		literal := p.Literals[i+1]
-		end := len(rest)
-		switch {
-		case i+1 < len(p.Parts):
+		var end int
+		switch isLast := i == len(p.Parts)-1; {
+		case !isLast:
 			end = strings.Index(rest, literal)
-		case !strings.HasSuffix(rest, literal):
-			return nil, false
+		case strings.HasSuffix(rest, literal):
+			end = len(rest) - len(literal)
 		default:
-			end -= len(literal)
+			return nil, false
 		}
-		if end <= 0 || (!p.colons[i] && strings.Contains(rest[:end], ":")) {
+		if end <= 0 { // the literal is missing, or the part is empty
+			return nil, false
+		}
+		if !p.allowsColon[i] && strings.Contains(rest[:end], ":") {
 			return nil, false
 		}
 		parts[i] = rest[:end]
@@ -160,7 +163,7 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 // key's length.
 func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	last := len(p.Parts) - 1
-	if last < 1 || !slices.Contains(p.stars[:last], true) {
+	if last < 1 || !slices.Contains(p.hasStar[:last], true) {
 		return nil, false
 	}
 	text, hasPrefix := strings.CutPrefix(key, p.Literals[0])
@@ -170,33 +173,35 @@ func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	}
 	parts := make([]string, last+1)
 	starts := make([]int, last+2)
-	ends := slices.Repeat([]int{-1}, last+1)   // for each part, the next occurrence of its closing literal
-	colons := slices.Repeat([]int{-1}, last+1) // for each part, the next colon
-	star := -1                                 // the part to backtrack to
+	ends := slices.Repeat([]int{-1}, last+1)      // for each part, the next occurrence of its closing literal
+	nextColon := slices.Repeat([]int{-1}, last+1) // for each part, the next colon
+	lastStar := -1                                // the part to backtrack to
 	for i := 0; i <= last; {
 		start := starts[i]
 		switch {
 		case i == last:
 			ends[i] = len(text)
-		case p.stars[i]:
-			star = i
+		case p.hasStar[i]: // each visit extends the part to the next occurrence
+			lastStar = i
 			ends[i] = indexFrom(text, p.Literals[i+1], max(start, ends[i])+1)
-		case ends[i] < start:
+		case ends[i] < start: // otherwise, the result of the previous search is still valid
 			ends[i] = indexFrom(text, p.Literals[i+1], start)
 		}
-		if colons[i] < start {
-			colons[i] = indexFrom(text, ":", start)
+		if nextColon[i] < start {
+			nextColon[i] = indexFrom(text, ":", start)
 		}
-		matches := ends[i] > start && (p.colons[i] || colons[i] >= ends[i])
+		matches := ends[i] > start && (p.allowsColon[i] || nextColon[i] >= ends[i])
+		lacksLiteral := ends[i] > len(text)
+		canBacktrack := lastStar >= 0
 		switch {
-		case ends[i] > len(text), !matches && star < 0:
+		case lacksLiteral, !matches && !canBacktrack:
 			return nil, false
 		case matches:
 			parts[i] = text[start:ends[i]]
 			starts[i+1] = ends[i] + len(p.Literals[i+1])
 			i++
 		default:
-			i = star
+			i = lastStar
 		}
 	}
 	return parts, true
@@ -221,8 +226,8 @@ func (p *Pattern) Covers(other *Pattern) bool {
 	if !slices.Equal(p.Literals, other.Literals) {
 		return false
 	}
-	for i := range p.colons {
-		if other.colons[i] && !p.colons[i] {
+	for i := range p.allowsColon {
+		if other.allowsColon[i] && !p.allowsColon[i] {
 			return false
 		}
 	}

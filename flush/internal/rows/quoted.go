@@ -54,15 +54,17 @@ func (q Quoting) unwrap(text string) string {
 			return value.UnquoteJSON(text)
 		}
 	case 'L', 'D', 'F', 'S', 'B': // Fastjson's suffixes for long, double, float, short and byte
-		const maxIntegerLen = len("-9223372036854775808")
-		if javaNumber.MatchString(text) {
-			return text[:last]
-		}
-		if q == Quoted && last <= maxIntegerLen && strings.Trim(text[:last], "-0123456789") == "" {
+		if javaNumber.MatchString(text) || (q == Quoted && looksLikeInteger(text[:last])) {
 			return text[:last]
 		}
 	}
 	return text
+}
+
+// looksLikeInteger reports whether text has only digits and minus signs, and is no longer than a Java long.
+func looksLikeInteger(text string) bool {
+	const maxIntegerLen = len("-9223372036854775808")
+	return len(text) <= maxIntegerLen && strings.Trim(text, "-0123456789") == ""
 }
 
 // checkJSON returns why a text is not JSON. The contents of a string are checked by the column that receives it.
@@ -103,11 +105,7 @@ func removeJavaTypes(text string) string {
 		case '"':
 			i += endOfString(text[i:]) - 1
 		case 'L', 'D', 'F', 'S', 'B', 'T':
-			if rest := text[i:]; strings.HasPrefix(rest, "Set[") || strings.HasPrefix(rest, "TreeSet[") {
-				skip = strings.IndexByte(rest, '[')
-			} else if rest[0] != 'T' && isNumberSuffix(text, i) {
-				skip = 1
-			}
+			skip = javaTypeLength(text, i)
 		}
 		if skip > 0 {
 			standard.WriteString(text[copied:i])
@@ -119,6 +117,18 @@ func removeJavaTypes(text string) string {
 		return text
 	}
 	return standard.String() + text[copied:]
+}
+
+// javaTypeLength returns the length of the collection name or number suffix that starts with the letter text[i], or 0.
+func javaTypeLength(text string, i int) int {
+	rest := text[i:]
+	switch {
+	case strings.HasPrefix(rest, "Set["), strings.HasPrefix(rest, "TreeSet["):
+		return strings.IndexByte(rest, '[')
+	case rest[0] != 'T' && isNumberSuffix(text, i):
+		return 1
+	}
+	return 0
 }
 
 // isNumberSuffix reports whether text[i] follows a digit and is the last byte of its value.
@@ -156,9 +166,7 @@ func removeClass(raw string) string {
 	if r.isObject || !r.next() || r.value[0] != '"' {
 		return raw
 	}
-	point := strings.LastIndexByte(r.value, '.')
-	isClass := point > 1 && r.value[point+1] >= 'A' && r.value[point+1] <= 'Z' && !strings.ContainsAny(r.value, " /:@-")
-	if !isClass {
+	if !isJavaClassName(r.value) {
 		return raw
 	}
 	if !r.next() { // no value
@@ -170,8 +178,19 @@ func removeClass(raw string) string {
 	return r.value
 }
 
-// quoteName returns the name of a field as a JSON string.
-func quoteName(name string) string {
+// isJavaClassName reports whether a JSON string, including its quotes, has a package followed by a capitalized name.
+// It excludes the characters that suggest a sentence, URL or email address.
+func isJavaClassName(quoted string) bool {
+	lastDot := strings.LastIndexByte(quoted, '.')
+	if hasPackage := lastDot > 1; !hasPackage {
+		return false
+	}
+	initial := quoted[lastDot+1]
+	return 'A' <= initial && initial <= 'Z' && !strings.ContainsAny(quoted, " /:@-")
+}
+
+// quoteJSON encodes a name or value as a JSON string.
+func quoteJSON(name string) string {
 	if !utf8.ValidString(name) { // the encoder would hide the invalid bytes from the column that checks them
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(name) + `"`
 	}

@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// A take mapping consumes its items with a Lua script. This file lists the hash fields for that script, predicts its
+// result, explains why it rejected a key, and edits items that were already consumed.
+
 // ItemOf returns the item that consuming a string or hash would produce.
 func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	if v.Type == String {
@@ -25,7 +28,7 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	return it
 }
 
-// TakenFields returns the distinct mapped fields of a hash. fields[:keyCount] only identify the row. With IsWhole, it
+// TakenFields returns the distinct mapped fields of a hash. fields[:keyCount] only identify the row. With ReadsAllFields, it
 // returns none.
 func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	if m.KeepsKeys {
@@ -34,33 +37,39 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	if m.IsWhole {
 		return nil, 0
 	}
-	var all []string // every field that a column may read, including duplicates
-	ofKey := 0       // the number of leading elements of all that primary key columns read
-	for i, column := range m.fieldColumns {
-		for n := i; n < m.carriersStart; n += len(m.fieldColumns) { // the plain name, then the quoted one
-			all = append(all, m.Fields[n])
-		}
-		for _, from := range m.columns[column].carriers {
-			all = append(all, m.Fields[from.field])
-		}
-		if i < m.keyFields {
-			ofKey = len(all)
-		}
-	}
+	all, keyEnd := m.fieldsByColumn()
 	// Keep the last of any duplicates, so that a field counts as a value if a non-key column reads it too.
 	for n, field := range all {
 		if !slices.Contains(all[n+1:], field) {
 			fields = append(fields, field)
 		}
-		if n < ofKey {
+		if n < keyEnd {
 			keyCount = len(fields)
 		}
 	}
-	hasOnlyKey := keyCount == len(fields) || m.allGenerated(m.fieldColumns[m.keyFields:])
+	hasOnlyKey := keyCount == len(fields) || m.allGenerated(m.fieldColumns[m.keyFieldCount:])
 	if hasOnlyKey {
 		return fields, 0
 	}
 	return fields, keyCount
+}
+
+// fieldsByColumn lists every field that each column may read, including duplicates. all[:keyEnd] are those of the
+// primary key columns.
+func (m *Mapper) fieldsByColumn() (all []string, keyEnd int) {
+	for i, column := range m.fieldColumns {
+		all = append(all, m.Fields[i])
+		if quoted, ok := m.quotedField(i); ok {
+			all = append(all, m.Fields[quoted])
+		}
+		for _, from := range m.columns[column].carriers {
+			all = append(all, m.Fields[from.field])
+		}
+		if i < m.keyFieldCount {
+			keyEnd = len(all)
+		}
+	}
+	return all, keyEnd
 }
 
 // ExplainMismatch explains why a key can't be consumed. found is the report from take.lua, in one of these formats:
@@ -106,20 +115,19 @@ func (m *Mapper) SetText(it *Item, i int, text string) {
 	}
 }
 
-// CopyText copies the data that column i reads from one consumed item to another. from is the source, and it is the
-// destination.
-func (m *Mapper) CopyText(it, from *Item, i int) {
-	if from.Kind != Hash {
-		m.SetText(it, i, from.Value)
-	} else if n := m.findField(from, &m.columns[i]); n >= 0 {
-		m.SetText(it, i, from.Fields[n+1])
+// CopyText copies the data that column i reads from one consumed item to another.
+func (m *Mapper) CopyText(dst, src *Item, i int) {
+	if src.Kind != Hash {
+		m.SetText(dst, i, src.Value)
+	} else if n := m.findField(src, &m.columns[i]); n >= 0 {
+		m.SetText(dst, i, src.Fields[n+1])
 	}
 }
 
 // findField returns the index of the column's field name in it.Fields, or -1.
-func (m *Mapper) findField(it *Item, c *placedColumn) int {
+func (m *Mapper) findField(it *Item, c *resolvedColumn) int {
 	for n := 0; n+1 < len(it.Fields); n += 2 {
-		if it.Fields[n] == c.Field || (m.quoting == Quoted && it.Fields[n] == quoteName(c.Field)) {
+		if it.Fields[n] == c.Field || (m.quoting == Quoted && it.Fields[n] == quoteJSON(c.Field)) {
 			return n
 		}
 	}

@@ -10,11 +10,11 @@ import (
 // ListUnmapped returns the fields, paths and parts of an item's value that no column reads.
 func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 	for _, part := range m.patterns()[fromValuePart].Parts {
-		if !slices.ContainsFunc(m.columns, func(c placedColumn) bool { return c.Field == part || c.origin == fromPayload }) {
+		if !slices.ContainsFunc(m.columns, func(c resolvedColumn) bool { return c.Field == part || c.origin == fromPayload }) {
 			names = append(names, part)
 		}
 	}
-	if m.Type == SortedSet && !slices.ContainsFunc(m.columns, func(c placedColumn) bool { return c.origin == fromScore }) {
+	if m.Type == SortedSet && !slices.ContainsFunc(m.columns, func(c resolvedColumn) bool { return c.origin == fromScore }) {
 		names = append(names, "score")
 	}
 	if m.IsWhole {
@@ -34,7 +34,7 @@ func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 	switch {
 	case m.Path == WholeField:
 		return m.listUnmappedAt(WholeField, text)
-	case slices.ContainsFunc(m.columns, takesDocument):
+	case slices.ContainsFunc(m.columns, readsDocument):
 		return nil
 	}
 	for r := m.readContainer(text); r.next(); {
@@ -43,8 +43,8 @@ func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 	return names
 }
 
-// takesDocument reports whether a column gets a whole JSON text.
-func takesDocument(c placedColumn) bool {
+// readsDocument reports whether a column gets a whole JSON text.
+func readsDocument(c resolvedColumn) bool {
 	return c.origin == fromField && (c.Field == WholeField || c.Field == "value" && c.Type.Kind == value.JSON)
 }
 
@@ -53,7 +53,7 @@ func takesDocument(c placedColumn) bool {
 // it.
 func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
 	switch {
-	case m.Path != "" && path == m.Path: // the array whose elements become rows
+	case m.expandsArray() && path == m.Path: // the array whose elements become rows
 		for r := m.readContainer(text); r.next(); {
 			for _, name := range m.elements.listUnmappedOfDocument(r.value) {
 				names = append(names, strings.TrimPrefix(path+"."+name, "..")) // the root path "." adds no prefix

@@ -12,7 +12,7 @@ type Value struct {
 	Type string // the reply of TYPE; if it isn't the type that the mapping expects, the other fields are empty
 
 	// Texts depends on the type:
-	//   - hash: the values of Mapper.Fields, or all names and values with Mapper.IsWhole
+	//   - hash: the values of Mapper.Fields, or all names and values with Mapper.ReadsAllFields
 	//   - string: its value
 	//   - set or list: its elements
 	//   - sorted set: alternating members and scores

@@ -70,18 +70,18 @@ func (m *Mapper) parameterWarnings() (warnings []string) {
 	if unused := m.unusedParts(m.columns); unused != "" && guessed != nil {
 		warnings = append(warnings, fmt.Sprintf("the worker looks for %s in the value, and %s is unused: set field to choose between them", strings.Join(guessed, ", "), unused))
 	}
-	if m.IsTaken && m.Kind() == Hash && optional != nil && len(m.fieldColumns)-m.keyFields > 1 {
+	if m.IsTaken && m.Kind() == Hash && optional != nil && len(m.fieldColumns)-m.keyFieldCount > 1 {
 		warnings = append(warnings, fmt.Sprintf("a hash contains only the fields written since it was last consumed, so %s can be NULL, which makes a sum NULL: set default: 0, or required: true", strings.Join(optional, ", ")))
 	}
 	return warnings
 }
 
 // unusedParts lists the parts of keys and names that none of the columns reads.
-func (m *Mapper) unusedParts(columns []placedColumn) string {
+func (m *Mapper) unusedParts(columns []resolvedColumn) string {
 	var unused []string
 	for i, p := range m.patterns()[:fromValuePart] { // the key pattern and the name pattern
 		for _, part := range p.Parts {
-			readsPart := func(c placedColumn) bool {
+			readsPart := func(c resolvedColumn) bool {
 				return c.Field == part || (origin(i) == fromNamePart && c.origin == fromName)
 			}
 			if !slices.ContainsFunc(columns, readsPart) {

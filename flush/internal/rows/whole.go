@@ -11,8 +11,8 @@ import (
 // WholeField is the field of a column that reads a whole JSON text, hash or entry of a stream.
 const WholeField = "."
 
-// takesAllFields reports whether a column gets all fields of a hash or of a stream entry as a JSON object.
-func (m *Mapper) takesAllFields(c *placedColumn) bool {
+// isAllFieldsColumn reports whether a column gets all fields of a hash or of a stream entry as a JSON object.
+func (m *Mapper) isAllFieldsColumn(c *resolvedColumn) bool {
 	return c.origin == fromField && !m.IsJSON && c.Field == WholeField && (c.Type.Kind == value.JSON || c.Type.Kind == value.Text)
 }
 
@@ -34,14 +34,14 @@ func (c *Column) encodeFields(fields []string) (string, error) {
 				return "", fmt.Errorf("in the field %s, %w", value.Show(name), err)
 			}
 		}
-		encoded := quoteName(text)
+		encoded := quoteJSON(text)
 		if q := c.Quoting; q == Quoted {
 			name = q.unwrap(name)
 			if standard := removeJavaTypes(text); isStorableJSON(standard) {
 				encoded = standard
 			}
 		}
-		members = append(members, quoteName(name)+":"+encoded)
+		members = append(members, quoteJSON(name)+":"+encoded)
 	}
 	return "{" + strings.Join(members, ",") + "}", nil
 }
@@ -81,7 +81,7 @@ func decodeFields(stored any) (fields []string) {
 // NormalizeWholeHash re-encodes a stored whole-hash column as a flush would write it, because the database may reformat JSON.
 func (m *Mapper) NormalizeWholeHash(stored []any) {
 	for i := range stored {
-		if !m.takesAllFields(&m.columns[i]) {
+		if !m.isAllFieldsColumn(&m.columns[i]) {
 			continue
 		}
 		fields := decodeFields(stored[i])
