@@ -37,9 +37,9 @@ type tableInfo struct {
 }
 
 type columnInfo struct {
-	name    string
-	typ     string // the declared type, such as varchar(20)
-	collate string // the collation; "" if there is none, or on PostgreSQL if it is deterministic
+	name      string
+	typ       string // the declared type, such as varchar(20)
+	collation string // the collation; "" if there is none, or on PostgreSQL if it is deterministic
 
 	enforced sqlType    // the type to which the database converts values
 	nearest  value.Type // the closest mapping type, or the zero Type if the column accepts any
@@ -109,6 +109,8 @@ type localZone struct {
 	name   string
 	offset time.Duration // the current UTC offset; only read where columnCodec.isZoned can be set
 }
+
+func (z localZone) isUTC() bool { return z.name == "" }
 
 func newTableInfo(s server, t *Table) *tableInfo {
 	info := &tableInfo{server: s, table: t, quotedName: s.quote(t.Name)}
@@ -192,19 +194,19 @@ func (info *tableInfo) readIndexes(ctx context.Context, q Queryer) error {
 	return info.server.readIndexes(ctx, q, info)
 }
 
-// scanIndexed scans a row of (index name, column, is primary key).
-func (info *tableInfo) scanIndexed(rows *sql.Rows) error {
+// scanIndexColumn scans a row of (index name, column, is primary key).
+func (info *tableInfo) scanIndexColumn(rows *sql.Rows) error {
 	var index, column string
 	var primary bool
 	if err := rows.Scan(&index, &column, &primary); err != nil {
 		return err
 	}
-	info.addIndexed(index, column, primary)
+	info.addIndexColumn(index, column, primary)
 	return nil
 }
 
-// addIndexed notes one column of a unique index. The columns come index by index, in order.
-func (info *tableInfo) addIndexed(index, column string, primary bool) {
+// addIndexColumn notes one column of a unique index. The columns come index by index, in order.
+func (info *tableInfo) addIndexColumn(index, column string, primary bool) {
 	if primary {
 		info.primary = append(info.primary, column)
 		return
@@ -257,14 +259,22 @@ func (info *tableInfo) unmappedRequiredColumns() []columnInfo {
 	return slices.DeleteFunc(info.unmappedColumns(), func(c columnInfo) bool { return !c.isNotNull || c.hasDefault })
 }
 
-// keyIndex returns the columns of the longest unique index that has only columns of the key, or nil.
-func (info *tableInfo) keyIndex() (columns []string) {
+// keyIndexColumns returns the columns of the longest unique index that has only columns of the key, or nil.
+func (info *tableInfo) keyIndexColumns() (columns []string) {
 	for _, index := range slices.Concat([]indexInfo{{columns: info.primary}}, info.unique) {
 		if len(index.columns) > len(columns) && info.hasInKey(index.columns...) {
 			columns = index.columns
 		}
 	}
 	return columns
+}
+
+// hasKeyIndex reports whether a unique index consists only of key columns.
+func (info *tableInfo) hasKeyIndex() bool { return info.keyIndexColumns() != nil }
+
+// isAutoIncrement reports whether each insert consumes a generated value for the column.
+func (info *tableInfo) isAutoIncrement(c columnInfo) bool {
+	return slices.Contains(info.traits[idColumn], c.name) || slices.Contains(info.traits[inaccessibleID], c.name)
 }
 
 func (info *tableInfo) hasTrait(name trait) bool { return len(info.traits[name]) > 0 }
@@ -295,7 +305,8 @@ func (info *tableInfo) followsApplication() bool { return !info.table.IsMirror()
 // usesApplicationFormat reports whether a column's values are written in the format that web frameworks use. A
 // mirror's keys are also read without the other columns, so their format must not depend on those.
 func (info *tableInfo) usesApplicationFormat(inKey bool) bool {
-	if inKey && info.isVersioned && !info.table.KeepsRows {
+	mayBeVersionedMirror := info.isVersioned && !info.table.KeepsRows
+	if inKey && mayBeVersionedMirror {
 		return false
 	}
 	return info.followsApplication()

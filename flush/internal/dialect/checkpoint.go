@@ -18,8 +18,8 @@ type Checkpoint struct {
 
 // A CheckpointStep has the arguments of AdvanceCheckpoint for one transaction, and its outcome.
 type CheckpointStep struct {
-	Known       int64
-	Next        Checkpoint
+	Known       int64      // the last commit number that the caller knows of
+	Next        Checkpoint // the checkpoint to store
 	IsCommitted bool
 }
 
@@ -47,27 +47,9 @@ func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error
 // createResource inserts an empty row for the resource into lockkeeper_fence, unless one exists.
 func (db *DB) createResource(ctx context.Context, q Queryer, resource string) error {
 	const into = "INTO lockkeeper_fence (resource, fence, owner, epoch, claimed_at) VALUES (?, 0, '', 0, '')"
-	text := fmt.Sprintf(db.server.facts().insertNewRows, into, "resource")
+	text := fmt.Sprintf(db.server.facts().insertNewFormat, into, "resource")
 	_, err := q.ExecContext(ctx, db.server.rewritePlaceholders(text), resource)
 	return err
-}
-
-func openedFieldsResource(t *Table) string { return "flush-json-fields:" + t.Name }
-
-// RecordOpenedFields records that a table's values came from JSON nested in a field. The mapping doesn't show
-// whether data.sku is a path or a field name, and neither does an empty Redis.
-func (db *DB) RecordOpenedFields(ctx context.Context, q Queryer, t *Table) error {
-	return db.createResource(ctx, q, openedFieldsResource(t))
-}
-
-// HasOpenedFields reports whether RecordOpenedFields was called for a table.
-func (db *DB) HasOpenedFields(ctx context.Context, q Queryer, t *Table) (bool, error) {
-	text := db.server.rewritePlaceholders("SELECT resource FROM lockkeeper_fence WHERE resource = ?")
-	found, err := queryColumn[string](ctx, q, text, openedFieldsResource(t))
-	if err != nil {
-		return false, err
-	}
-	return len(found) > 0, nil
 }
 
 // ErrCheckpointMoved means that the stored commit number is not the expected one. Either the database has lost a

@@ -47,6 +47,8 @@ type ambiguity struct {
 	converts bool   // a comparison converts the key, so that the text 7up may find the number 7
 }
 
+func (a ambiguity) exists() bool { return a.reason != "" }
+
 // ambiguousType returns the ambiguity.reason for a column that is ambiguous because of its type.
 func ambiguousType(dbColumn *columnInfo) string {
 	return "has type " + dbColumn.typ + ", which can treat different keys as equal"
@@ -100,9 +102,10 @@ func (c *columnCodec) encodeValue(v any) any {
 
 // hasLimits reports whether any of the valueChecks applies to the column.
 func (c *columnCodec) hasLimits() bool {
-	limitsLength := c.maxChars > 0 || c.minBytes > 0 || c.trimsSpaces
-	return limitsLength || c.resolution != 0 || c.rounding != roundingRule{} || c.checkFormat != nil
+	return c.limitsLength() || c.resolution != 0 || c.rounding.applies() || c.checkFormat != nil
 }
+
+func (c *columnCodec) limitsLength() bool { return c.maxChars > 0 || c.minBytes > 0 || c.trimsSpaces }
 
 // valueChecks each return why a column would change a value without an error, or "".
 var valueChecks = []func(codec *columnCodec, column string, v any) string{
@@ -115,7 +118,7 @@ var valueChecks = []func(codec *columnCodec, column string, v any) string{
 // checkLength detects strings that would lose trailing spaces, and keys that would be padded. Such a key would
 // collide with another one, or be read back as another one.
 func (c *columnCodec) checkLength(column string, v any) string {
-	if c.maxChars <= 0 && c.minBytes <= 0 && !c.trimsSpaces {
+	if !c.limitsLength() {
 		return ""
 	}
 	text := value.Spell(v)

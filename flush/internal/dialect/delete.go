@@ -7,12 +7,17 @@ import (
 	"slices"
 )
 
+// Rows are deleted for two reasons. If the set tags:7 is deleted in Redis, deleteParents removes all rows of parent 7.
+// If the set only loses members, deleteSurplus removes the rows of those members. The difficulty is that a column or
+// trigger can reformat a key, which makes a wanted row look like surplus.
+
 // deleteParents deletes all rows of the parents, except rows that were just written for another parent.
 func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
 	p := w.plan
 	// A key that its column would alter has no row, and could match the row of another key.
 	parents = slices.DeleteFunc(slices.Clone(parents), func(key []any) bool { return p.checkValues([][]any{key}) != nil })
-	if len(parents) > 0 && len(parents[0]) < len(p.table.Key) {
+	areKeyPrefixes := len(parents) > 0 && len(parents[0]) < len(p.table.Key)
+	if areKeyPrefixes {
 		return w.deleteRows(ctx, parents, math.MaxInt)
 	}
 	// Each parent is a complete key, so it has at most one row, which is deleted regardless of its version.
@@ -27,7 +32,7 @@ func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
 // parents' rows in an unversioned table. deleteSurplus returns their keys, even with ErrSkipped.
 func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
-	untouched, err = readRows(ctx, w.tx, p.onlyKeys, replaced, w.version, math.MaxInt)
+	untouched, err = readRows(ctx, w.tx, p.keyPlan, replaced, w.version, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
@@ -55,13 +60,14 @@ func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([]
 		return nil, nil
 	}
 	if p.isVersioned {
+		// If every wanted row got the new version, the version alone identifies the surplus.
 		allRewritten := !p.hasTriggers() && !w.hasUnchangedRows && len(candidates) == len(untouched)
 		if allRewritten {
 			return untouched, nil
 		}
 		return w.findVersionedSurplus(ctx, untouched, wanted)
 	}
-	reformatted, err := w.findRows(ctx, p.onlyKeys, p.withoutKeysOf(wanted, untouched))
+	reformatted, err := w.findRows(ctx, p.keyPlan, p.withoutKeysOf(wanted, untouched))
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +79,7 @@ func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([]
 // a trigger skipped its update.
 func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
 	p := w.plan
-	stored, err := w.findRows(ctx, p.withVersion, wanted)
+	stored, err := w.findRows(ctx, p.versionPlan, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -82,10 +88,11 @@ func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][
 	surplus := p.withoutKeysOf(untouched, oldButWanted)
 
 	triggerMaySkip := p.hasTriggers() && (w.hasSkippedRows || p.hasTrait(updateTrigger))
-	if len(surplus) == 0 || len(notFound) == 0 || !triggerMaySkip {
-		return surplus, nil
+	mayBeSameRows := len(surplus) > 0 && len(notFound) > 0 // a wanted row may be stored under a normalized key
+	if mayBeSameRows && triggerMaySkip {
+		return w.withoutNormalizedRows(ctx, surplus, notFound)
 	}
-	return w.withoutNormalizedRows(ctx, surplus, notFound)
+	return surplus, nil
 }
 
 // withoutNormalizedRows removes wanted rows that only look like surplus: one trigger normalized their keys, and
@@ -104,7 +111,7 @@ func (w *writer) withoutNormalizedRows(ctx context.Context, surplus, notFound []
 	if _, err := w.upsertKeepingIDs(ctx, notFound); err != nil {
 		return nil, err
 	}
-	reappeared, err := w.findRows(ctx, p.withVersion, surplus)
+	reappeared, err := w.findRows(ctx, p.versionPlan, surplus)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +135,7 @@ func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) e
 	if count >= int64(maxRows) {
 		return nil
 	}
-	left, err := w.plan.server.findUndeletable(ctx, w.tx, w.plan.onlyKeys, parents, w.version)
+	left, err := w.plan.server.findUndeletable(ctx, w.tx, w.plan.keyPlan, parents, w.version)
 	if err != nil {
 		return err
 	}

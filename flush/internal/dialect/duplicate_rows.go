@@ -33,7 +33,7 @@ func (db *DB) FindDuplicateRows(ctx context.Context, q Queryer, t *Table, keys [
 
 // markDuplicateRows sets reasons[i] if keys[i] matches several rows.
 func markDuplicateRows(ctx context.Context, q Queryer, p *plan, keys [][]any, reasons []error) error {
-	if p.keyIndex() != nil {
+	if p.keyIndexColumns() != nil {
 		return nil
 	}
 	var distinct [][]any // a lookup may match only the first of two equal keys

@@ -38,6 +38,31 @@ func explainsItself(err error) bool {
 	return errors.Is(err, ErrSkipped) || errors.Is(err, errMerge) || errors.Is(err, errSeveralRows)
 }
 
+// IsBusy reports whether a statement has failed because of another transaction's lock.
+func (db *DB) IsBusy(err error, code func(error) string) bool {
+	return errors.Is(err, ErrBusy) || hasCode(db.server, err, code, db.server.facts().busyCodes)
+}
+
+// IsDuplicate reports whether the database has rejected a value that another row has in a unique index.
+func (db *DB) IsDuplicate(err error, code func(error) string) bool {
+	return hasCode(db.server, err, code, db.server.facts().duplicateCodes)
+}
+
+// IsTimeout reports whether the database has ended a statement because it took too long.
+func (db *DB) IsTimeout(err error, code func(error) string) bool {
+	return hasCode(db.server, err, code, db.server.facts().timeoutCodes)
+}
+
+// hasCode reports whether any error in the chain has one of the codes, according to either code or guessCode.
+func hasCode(s server, err error, code func(error) string, codes []string) bool {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if slices.Contains(codes, code(err)) || slices.Contains(codes, s.guessCode(err)) {
+			return true
+		}
+	}
+	return false
+}
+
 // LacksPrivilege reports whether the code of an error says that the user lacks a privilege.
 func (db *DB) LacksPrivilege(code string) bool {
 	return slices.Contains(db.server.facts().privilegeCodes, code)

@@ -32,6 +32,9 @@ func valuesAt(row []any, columnIndexes []int) []any {
 // table, and no reason to drop the entry.
 func (k foreignKey) isMapped() bool { return !slices.Contains(k.columnIndexes, notMapped) }
 
+// canLookUp reports whether the parent rows can be found by reading their table.
+func (k foreignKey) canLookUp() bool { return k.parent != nil }
+
 // UnknownTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
 const UnknownTable = "?"
 
@@ -48,7 +51,7 @@ func (db *DB) FindMissingParents(ctx context.Context, pool *sql.DB, t *Table, ro
 		if !key.isMapped() {
 			continue
 		}
-		if checked := db.lookUpParents(ctx, pool, key, rows, missingIn); !checked {
+		if checked := db.markMissingParents(ctx, pool, key, rows, missingIn); !checked {
 			complete = false
 		}
 	}
@@ -120,7 +123,7 @@ func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
 func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
 	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no parent is known
 	for _, key := range keys {
-		if key.parent == nil || key.parent.Name != parent || len(key.columnIndexes) != len(columns) {
+		if !key.canLookUp() || key.parent.Name != parent || len(key.columnIndexes) != len(columns) {
 			continue
 		}
 		var values []any
@@ -150,10 +153,10 @@ func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string
 	return writers
 }
 
-// lookUpParents fills in missingIn for one foreign key, and reports whether it could check it. A key that contains
+// markMissingParents fills in missingIn for one foreign key, and reports whether it could check it. A key that contains
 // NULL needs no parent.
-func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, missingIn []string) bool {
-	if key.parent == nil {
+func (db *DB) markMissingParents(ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, missingIn []string) bool {
+	if !key.canLookUp() {
 		return false
 	}
 	p, err := db.currentPlan(ctx, pool, key.parent)
@@ -163,19 +166,7 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 	if !p.exists() || p.hasTrait(rowPolicy) { // a policy may hide a parent that satisfies the foreign key
 		return false
 	}
-	var wanted [][]any
-	rowsOf := make(map[string][]int)
-	for i, row := range rows {
-		values := valuesAt(row, key.columnIndexes)
-		if slices.ContainsFunc(values, func(v any) bool { return !hasValue(v) }) {
-			continue
-		}
-		id := p.encodeKey(values)
-		if rowsOf[id] == nil {
-			wanted = append(wanted, values)
-		}
-		rowsOf[id] = append(rowsOf[id], i)
-	}
+	wanted, rowsOf := groupByParent(p, key, rows)
 	missing, err := db.findMissing(ctx, pool, key.parent, wanted)
 	if err != nil {
 		return false
@@ -192,6 +183,24 @@ func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, r
 		}
 	}
 	return true
+}
+
+// groupByParent returns the distinct parent keys that rows reference, and the indexes of the rows for each encoded
+// key. p is the plan of the parent table.
+func groupByParent(p *plan, key foreignKey, rows [][]any) (wanted [][]any, rowsOf map[string][]int) {
+	rowsOf = make(map[string][]int)
+	for i, row := range rows {
+		values := valuesAt(row, key.columnIndexes)
+		if slices.ContainsFunc(values, func(v any) bool { return !hasValue(v) }) {
+			continue
+		}
+		id := p.encodeKey(values)
+		if rowsOf[id] == nil {
+			wanted = append(wanted, values)
+		}
+		rowsOf[id] = append(rowsOf[id], i)
+	}
+	return wanted, rowsOf
 }
 
 // findMissing returns the keys that have no row.

@@ -15,23 +15,7 @@ import (
 // TryRows returns what it has found so far.
 func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (missingIn []string) {
 	keys, _ := db.foreignKeysOf(ctx, pool, t) // if this fails, no parent is reported as missing
-	var columnIndexes []int
-	for _, key := range keys {
-		if key.isMapped() {
-			columnIndexes = append(columnIndexes, key.columnIndexes...)
-		}
-	}
-	var samples [][]any
-	sampleOfRow := make([]int, len(rows))
-	sampleOfParents := make(map[string]int)
-	for i, row := range rows {
-		parents := mapKey(valuesAt(row, columnIndexes))
-		if _, ok := sampleOfParents[parents]; !ok {
-			sampleOfParents[parents] = len(samples)
-			samples = append(samples, row)
-		}
-		sampleOfRow[i] = sampleOfParents[parents]
-	}
+	samples, sampleOfRow := sampleByParents(keys, rows)
 	results := make([]string, len(samples))
 	for done := 0; done < len(samples); {
 		partial, err := db.trySomeRows(ctx, pool, t, keys, samples[done:], code)
@@ -41,6 +25,28 @@ func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any,
 		}
 	}
 	return lists.Map(sampleOfRow, func(n int) string { return results[n] })
+}
+
+// sampleByParents picks one row for each combination of foreign key values. rows[i] has the same parents as
+// samples[sampleOfRow[i]].
+func sampleByParents(keys []foreignKey, rows [][]any) (samples [][]any, sampleOfRow []int) {
+	var columnIndexes []int
+	for _, key := range keys {
+		if key.isMapped() {
+			columnIndexes = append(columnIndexes, key.columnIndexes...)
+		}
+	}
+	sampleOfRow = make([]int, len(rows))
+	sampleOfParents := make(map[string]int)
+	for i, row := range rows {
+		parents := mapKey(valuesAt(row, columnIndexes))
+		if _, ok := sampleOfParents[parents]; !ok {
+			sampleOfParents[parents] = len(samples)
+			samples = append(samples, row)
+		}
+		sampleOfRow[i] = sampleOfParents[parents]
+	}
+	return samples, sampleOfRow
 }
 
 // trySomeRows tries as many leading rows as fit into one short transaction. It doubles the chunk size after a
@@ -55,16 +61,8 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback() }() // a connection that fails here is closed, which undoes the rows too
-	if err := db.LimitWaits(ctx, tx, false); err != nil {
+	if err := db.setUpTrial(ctx, tx, t); err != nil {
 		return nil, err
-	}
-	if err := db.ReserveTable(ctx, tx, t); err != nil {
-		return nil, err
-	}
-	if text := db.server.facts().immediateConstraints; text != "" {
-		if _, err := tx.ExecContext(ctx, text); err != nil {
-			return nil, err
-		}
 	}
 
 	start := time.Now()
@@ -98,4 +96,21 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 		}
 	}
 	return missingIn, nil
+}
+
+// setUpTrial keeps a transaction from waiting for locks. It also makes deferred foreign keys immediate, because the
+// trial never commits.
+func (db *DB) setUpTrial(ctx context.Context, tx *sql.Tx, t *Table) error {
+	if err := db.LimitWaits(ctx, tx, false); err != nil {
+		return err
+	}
+	if err := db.ReserveTable(ctx, tx, t); err != nil {
+		return err
+	}
+	if text := db.server.facts().immediateConstraintsSQL; text != "" {
+		if _, err := tx.ExecContext(ctx, text); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -28,7 +28,7 @@ const whereTableName = " WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()
 func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
-		if err := rows.Scan(&c.name, &c.typ, &c.collate, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault); err != nil {
+		if err := rows.Scan(&c.name, &c.typ, &c.collation, &c.isNotNull, &c.isComputed, &c.isView, &c.hasDefault); err != nil {
 			return err
 		}
 		c.enforced = parseType(mysqlTypes, c.typ)
@@ -44,24 +44,29 @@ func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) erro
   coalesce(GENERATION_EXPRESSION, '') <> '',
   EXISTS (SELECT 1 FROM information_schema.VIEWS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?),
   COLUMN_DEFAULT IS NOT NULL AND (IS_NULLABLE = 'NO' OR COLUMN_DEFAULT <> 'NULL')
-FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`+allRows, slices.Repeat(s.catalogArgs(info), 2)...)
+FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`+highRowLimit, slices.Repeat(s.catalogArgs(info), 2)...)
 }
 
 // readIndexes loads the unique indexes. It also records a problem if the table doesn't use InnoDB.
 func (s mysql) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
-	err := query(ctx, q, info.scanIndexed, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
+	err := query(ctx, q, info.scanIndexColumn, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
-ORDER BY INDEX_NAME, SEQ_IN_INDEX`+allRows, s.catalogArgs(info)...)
+ORDER BY INDEX_NAME, SEQ_IN_INDEX`+highRowLimit, s.catalogArgs(info)...)
 	if err != nil {
 		return err
 	}
 	if s.isMariaDB { // a long unique column gets a hash index, which the server can't search
 		info.searchable, err = queryColumn[string](ctx, q, `SELECT INDEX_NAME FROM information_schema.STATISTICS
-WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND INDEX_TYPE = 'BTREE' /*M!100600 AND IGNORED = 'NO' */`+allRows, s.catalogArgs(info)...)
+WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND INDEX_TYPE = 'BTREE' /*M!100600 AND IGNORED = 'NO' */`+highRowLimit, s.catalogArgs(info)...)
 		if err != nil {
 			return err
 		}
 	}
+	return s.readStorageEngine(ctx, q, info)
+}
+
+// readStorageEngine adds to info.problems if the table doesn't use InnoDB.
+func (s mysql) readStorageEngine(ctx context.Context, q Queryer, info *tableInfo) error {
 	engines, err := queryColumn[string](ctx, q, `SELECT coalesce(ENGINE, '') FROM information_schema.TABLES
 WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?`, s.catalogArgs(info)...)
 	if err != nil {
@@ -105,19 +110,19 @@ WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND (EXTRA LIKE 
 UNION ALL SELECT IF(EVENT_MANIPULATION = 'UPDATE', 'update', 'trigger'), CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
 WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION <> 'DELETE' AND ACTION_TIMING = 'BEFORE'`
 	if s.isMariaDB {
-		return text + allRows, slices.Repeat(s.catalogArgs(info), 2)
+		return text + highRowLimit, slices.Repeat(s.catalogArgs(info), 2)
 	}
 	text += `
 UNION ALL SELECT 'writes', '' FROM information_schema.TRIGGERS
 WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION <> 'DELETE'`
 	if !info.table.IsTaken {
-		return text + allRows, slices.Repeat(s.catalogArgs(info), 3)
+		return text + highRowLimit, slices.Repeat(s.catalogArgs(info), 3)
 	}
 	return text + `
 UNION ALL SELECT 'trigger', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM (SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
   UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.TABLE_PRIVILEGES WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?
   UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.SCHEMA_PRIVILEGES WHERE TABLE_SCHEMA = coalesce(?, DATABASE())) AS granted
-  WHERE PRIVILEGE_TYPE = 'TRIGGER' AND HEX(REPLACE(GRANTEE, CHAR(39 USING ascii), '')) = HEX(CURRENT_USER()))` + allRows,
+  WHERE PRIVILEGE_TYPE = 'TRIGGER' AND HEX(REPLACE(GRANTEE, CHAR(39 USING ascii), '')) = HEX(CURRENT_USER()))` + highRowLimit,
 		append(slices.Repeat(s.catalogArgs(info), 4), s.catalogArgs(info)[0])
 }
 
@@ -125,7 +130,7 @@ func (s mysql) warningQueries(info *tableInfo) (cascades, indexed string, args [
 	cascades = `SELECT DISTINCT TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
 WHERE CONSTRAINT_SCHEMA = coalesce(?, DATABASE()) AND REFERENCED_TABLE_NAME = ? AND DELETE_RULE = 'CASCADE' ORDER BY 1`
 	indexed = `SELECT coalesce(COLUMN_NAME, '') FROM information_schema.STATISTICS
-WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND SEQ_IN_INDEX = 1 AND INDEX_TYPE = 'BTREE'` + allRows
+WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND SEQ_IN_INDEX = 1 AND INDEX_TYPE = 'BTREE'` + highRowLimit
 	return cascades, indexed, s.catalogArgs(info)
 }
 
@@ -194,5 +199,5 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (location Lo
 func (s mysql) referencesQuery(info *tableInfo) (string, []any) {
 	return `SELECT CONSTRAINT_NAME, COLUMN_NAME, coalesce(nullif(REFERENCED_TABLE_SCHEMA, DATABASE()), ''), REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME
 FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND REFERENCED_TABLE_NAME IS NOT NULL
-ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION` + allRows, s.catalogArgs(info)
+ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION` + highRowLimit, s.catalogArgs(info)
 }

@@ -116,6 +116,7 @@ func isReadOnly(ctx context.Context, q Queryer) (readOnly bool) {
 	return readOnly
 }
 
+// explainRejection identifies the column that caused an error, and explains why it rejected its value.
 func (s mysql) explainRejection(ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string) (column, reason string) {
 	if hitOtherKey(rejection, code) {
 		return "", s.explainOtherKey(ctx, q, p)
@@ -139,7 +140,8 @@ func (s mysql) explainRejection(ctx context.Context, q Queryer, p *plan, rows []
 		}
 		shown = value.Show(rows[0][i])
 	}
-	if set := characterSet(dbColumn); set != "utf8mb4" && (code == mysqlIncorrectValue || code == mysqlImpossibleConversion) {
+	mayBeCharsetError := code == mysqlIncorrectValue || code == mysqlImpossibleConversion
+	if set := characterSet(dbColumn); mayBeCharsetError && set != "utf8mb4" {
 		return p.columns[i].Name, fmt.Sprintf("%s contains a character that %s can't store: convert the column to utf8mb4", shown, set)
 	}
 	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: fix the value", shown, dbColumn.typ)
@@ -233,7 +235,7 @@ func hasRuneAbove(rows [][]any, i int, limit rune) bool {
 // characterSet returns a column's character set. Non-text columns count as utf8mb4, since they restrict no
 // characters.
 func characterSet(c *columnInfo) string {
-	set, _, _ := strings.Cut(c.collate, "_")
+	set, _, _ := strings.Cut(c.collation, "_")
 	if set == "utf8" {
 		return "utf8mb3"
 	}

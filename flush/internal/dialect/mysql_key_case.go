@@ -68,7 +68,7 @@ func (c *keyCase) writeCondition(start, end int) {
 		c.text.WriteString(" WHEN " + c.plan.quotedColumns[0] + " <= ? THEN ")
 		start = end - 1 // only the subtree's largest key is bound
 	} else {
-		c.text.WriteString(" WHEN " + c.plan.matchParents(1, end-start) + " THEN ")
+		c.text.WriteString(" WHEN " + c.plan.parentsCondition(1, end-start) + " THEN ")
 	}
 	for n := start; n < end; n++ {
 		c.arguments = append(c.arguments, caseArgument{row: n})

@@ -106,7 +106,7 @@ func (s mysql) lockReferencedRows(ctx context.Context, tx *sql.Tx, p *plan, ref 
 	return forEachGroup(s.parentKeys(p, ref, rows), maxParents, maxStatementBytes, func(keys [][]any) error {
 		timeout := max(p.limits.lockWait, time.Second)
 		_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
-		condition := matchAnyKey(lists.Map(ref.parentColumns, s.quoteEscaped), len(keys))
+		condition := anyKeyCondition(lists.Map(ref.parentColumns, s.quoteEscaped), len(keys))
 		text := "SELECT" + hint + " 1 FROM " + parent + " AS parent WHERE " + condition + lock
 		return query(ctx, tx, ignoreRow, text, slices.Concat(keys...)...)
 	})
@@ -126,7 +126,10 @@ func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
 				key = append(key, s.encodeArgument(p.codecs[i].encodeValue(row[i])))
 			}
 		}
-		if text := mapKey(key); len(key) == len(columnIndexes) && !seen[text] {
+		if len(key) < len(columnIndexes) { // a NULL or absent value references no parent
+			continue
+		}
+		if text := mapKey(key); !seen[text] {
 			seen[text] = true
 			keys = append(keys, key)
 		}

@@ -22,87 +22,6 @@ func (s mysql) writeCapacity(p *plan) capacity {
 	return limit
 }
 
-// insertRows sends shorter statements if the driver prepares them, because preparing one for all rows would double
-// the server's time.
-func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error) {
-	const preparedArguments = 7200
-	limit := s.writeCapacity(p)
-	if s.session.prepares {
-		limit.arguments = min(limit.arguments, preparedArguments)
-	}
-	return s.sendRows(ctx, tx, p, rows, version, limit, func(n int) string { return s.insertSQL(p, n, existing) })
-}
-
-func (s mysql) insertSQL(p *plan, rows int, existing onConflict) string {
-	text := s.statementPrefix(p, "INSERT") + "INTO " + p.quotedName + " (" + list(p.insertedNames()) + ") " + p.valuesSQL(rows)
-	if existing != updateOnConflict {
-		return text
-	}
-	if !s.isMariaDB {
-		text += " AS lockkeeper_new"
-	}
-	return text + " ON DUPLICATE KEY UPDATE " + s.upsertAssignments(p)
-}
-
-// proposedValue refers to a column of the row being inserted. MySQL has deprecated VALUES(), and MariaDB has no row
-// aliases.
-func (s mysql) proposedValue(column string) string {
-	if s.isMariaDB {
-		return "VALUES(" + column + ")"
-	}
-	return "lockkeeper_new." + column
-}
-
-// upsertAssignments returns the list for ON DUPLICATE KEY UPDATE. That clause fires for any unique index, so it could
-// overwrite a row with a different key. One assignment is therefore built to fail unless the keys match. In a
-// versioned table on MariaDB, for example:
-//
-//	name = VALUES(name),
-//	lockkeeper_version = IF(t.id = VALUES(id), VALUES(lockkeeper_version), 'the row of another key')
-//
-// An unversioned table gets the check on its first non-key column, or on the key if no other column is mapped.
-func (s mysql) upsertAssignments(p *plan) string {
-	keyWidth := len(p.table.Key)
-	terms := make([]string, keyWidth)
-	for i := range terms {
-		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.quotedColumns[i])
-	}
-	sameKey := strings.Join(terms, " AND ")
-
-	version := "IF(" + sameKey + ", " + s.proposedValue(s.quote(VersionColumn)) + ", '" + otherKey + "')"
-	set := p.assignments(version, func(i int) string {
-		merged := s.mergeSQL(p, i, s.proposedValue(p.quotedColumns[i]))
-		if !p.isVersioned && i == keyWidth {
-			return overflowUnless(sameKey, merged)
-		}
-		return merged
-	})
-	if set == "" {
-		return p.quotedColumns[0] + " = " + overflowUnless(sameKey, p.qualifiedColumn(0))
-	}
-	return set
-}
-
-// overflowUnless returns SQL that evaluates to result if condition is true, and fails otherwise.
-func overflowUnless(condition, result string) string {
-	return "IF(" + maxUnsignedBigint + " + ((" + condition + ") IS NOT TRUE), " + result + ", NULL)"
-}
-
-// maxUnsignedBigint is the maximum of BIGINT UNSIGNED, so adding 1 overflows.
-const maxUnsignedBigint = "18446744073709551615"
-
-// otherKey is assigned to the version column when an upsert hits a row with a different key. It is not a number,
-// so the server rejects the statement.
-const otherKey = "the row of another key"
-
-// hitOtherKey reports whether an upsert was rejected because of otherKey or maxUnsignedBigint.
-func hitOtherKey(err error, code string) bool {
-	if code == mysqlResultOutOfRange {
-		return errorContains(err, maxUnsignedBigint+" + ")
-	}
-	return code == mysqlIncorrectValue && errorContains(err, "'"+otherKey+"'") && errorContains(err, VersionColumn)
-}
-
 // mergeSQL casts values that are sent as strings, which the server would otherwise add as floats and compare as
 // strings.
 func (s mysql) mergeSQL(p *plan, i int, sent string) string {
@@ -129,7 +48,7 @@ func (s mysql) mergeSQL(p *plan, i int, sent string) string {
 // correct. An UPDATE reports fewer affected rows than were sent, so the writer falls back to a lookup. A column
 // without a merge always needs the lookup, which ensures that the last value wins.
 func (mysql) adjustStrategy(p *plan) {
-	overwrites := slices.ContainsFunc(p.table.Columns, func(c Column) bool { return c.Merge == "" })
+	overwrites := slices.ContainsFunc(p.table.Columns, func(c Column) bool { return !c.hasMerge() })
 	if !overwrites {
 		p.needsLookup = false
 	}
@@ -183,88 +102,6 @@ func (s mysql) prefixForKeys(p *plan, verb string, lock rowLock, keys int) (begi
 		table += " FORCE INDEX (" + s.quoteEscaped(index) + ")"
 	}
 	return s.prefixWithLock(p, verb, lock, "in_predicate_conversion_threshold = 0"), table
-}
-
-func (s mysql) updateSQL(p *plan, rows int) string {
-	return s.updateFrom(p, rows, newKeyCase(p, rows, false, placeholder))
-}
-
-func placeholder(int) string { return "?" }
-
-// updateFrom returns an UPDATE of several rows, in which the CASE expression sent picks each row's new value:
-//
-//	UPDATE t SET name = CASE id WHEN ? THEN ? WHEN ? THEN ? END WHERE id IN (?, ?)
-func (s mysql) updateFrom(p *plan, rows int, sent *keyCase) string {
-	begin, table := s.prefixForKeys(p, "UPDATE", updateLock, rows)
-	set := p.assignments("?", func(i int) string { return s.mergeSQL(p, i, sent.text.String()) })
-	return begin + table + " SET " + set + " WHERE " + p.matchParents(len(p.table.Key), rows)
-}
-
-// An updateLayout describes the arguments and size limits of the statement that updateFrom returns.
-type updateLayout struct {
-	caseColumns     []int // the column index for each CASE; a merge that uses the new value twice has two
-	argumentsPerRow int   // an upper bound, including the WHERE clause
-	maxRows         int
-	maxBytes        int
-}
-
-func (s mysql) layOutUpdate(p *plan, isAscending bool) updateLayout {
-	keyWidth := len(p.table.Key)
-	var caseColumns []int
-	for i := keyWidth; i < len(p.columns); i++ {
-		for range p.columns[i].Merge.CountSent() {
-			caseColumns = append(caseColumns, i)
-		}
-	}
-	cases := len(caseColumns)
-
-	// A nested CASE repeats each key on up to three levels. Sorted integers are selected by range instead, and the
-	// CASE for a composite key isn't nested.
-	keyCopies := 3
-	if isAscending || keyWidth > 1 {
-		keyCopies = 1
-	}
-	caseArguments := cases * (keyCopies*keyWidth + 1) // the copies of the key, and the new value
-	subtreeArguments := (cases + keysPerSubtree - 1) / keysPerSubtree
-	argumentsPerRow := caseArguments + subtreeArguments + keyWidth
-
-	limit := s.writeCapacity(p)
-	return updateLayout{
-		caseColumns:     caseColumns,
-		argumentsPerRow: argumentsPerRow,
-		maxRows:         min(s.maxKeys(p, updateLock, isAscending), limit.rows(argumentsPerRow)),
-		maxBytes:        limit.bytes / (cases*keyCopies + 1),
-	}
-}
-
-// updateRows updates many rows per statement. The arguments are those of each CASE, then the version, and then the
-// keys for the WHERE clause.
-func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	keyWidth := len(p.table.Key)
-	width := len(p.columns)
-	isAscending := p.hasAscendingIntegers(rows)
-	layout := s.layOutUpdate(p, isAscending)
-	return sumGroups(rows, layout.maxRows, layout.maxBytes, func(rows [][]any) (sql.Result, error) {
-		sent := newKeyCase(p, len(rows), isAscending, placeholder)
-		values := make([]any, 0, len(rows)*width)
-		args := make([]any, 0, len(rows)*layout.argumentsPerRow+1)
-		for _, row := range rows {
-			values = p.appendWritten(values, row)
-		}
-		for _, i := range layout.caseColumns {
-			args = sent.appendArguments(args, values, width, i)
-		}
-		args = append(args, p.versionArgs(version)...)
-		for n := range rows {
-			rowStart := n * width
-			args = append(args, values[rowStart:rowStart+keyWidth]...)
-		}
-		text := s.updateFrom(p, len(rows), sent)
-		if sizeOf(rows[0]) > maxStatementBytes {
-			return execPrepared(ctx, tx, text, args)
-		}
-		return tx.ExecContext(ctx, text, args...)
-	})
 }
 
 func (s mysql) deleteSQL(p *plan, width, parents int, excludesVersion bool) string {
@@ -354,7 +191,7 @@ func (s mysql) buildLookUp(p *plan, keys int, lock rowLock) (text string, index 
 	}
 	begin, table := s.prefixForKeys(p, "SELECT", lock, keys)
 	columns := append([]string{matchedKey}, s.selectedColumns(p)[keyWidth:]...)
-	text = begin + list(columns) + " FROM " + table + " WHERE " + p.matchParents(keyWidth, keys) + s.lockClause(p, lock)
+	text = begin + list(columns) + " FROM " + table + " WHERE " + p.parentsCondition(keyWidth, keys) + s.lockClause(p, lock)
 	return text, index
 }
 
@@ -398,7 +235,7 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 		selects[n] = "SELECT " + strconv.Itoa(n) + " AS n, ? AS k"
 		args = append(args, row[i])
 	}
-	collation := p.codecs[i].column.collate
+	collation := p.codecs[i].column.collation
 	charset, _, _ := strings.Cut(collation, "_")
 	converted := "CONVERT(k USING " + charset + ")"
 	lossless := "HEX(CONVERT(" + converted + " USING utf8mb4)) = HEX(k)"
@@ -412,7 +249,7 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 // compareValues selects a single row, with one boolean subquery for each row of want.
 func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	codec := &p.codecs[i]
-	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + p.matchParents(len(p.table.Key), 1) + ")"
+	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + p.parentsCondition(len(p.table.Key), 1) + ")"
 	same := make([]bool, 0, len(want))
 	err := forEachGroup(want, maxParents, maxStatementBytes, func(want [][]any) error {
 		var args []any

@@ -149,23 +149,15 @@ func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey
 	native, suggestedType := s.chooseConversion(t, dbColumn, base)
 	codec := columnCodec{suggestedType: suggestedType, isZoned: base == "timestamp", trimsSpaces: inKey && base == "char"}
 	codec.storesInstants = codec.isZoned
-	codec.needsUTC = codec.isZoned && (t.Kind != value.Timestamp || info.localZone.offset > maxOffset)
+	canShiftToLocalZone := t.Kind == value.Timestamp && info.localZone.offset <= maxOffset
+	codec.needsUTC = codec.isZoned && !canShiftToLocalZone
 	if base == "varchar" {
 		codec.maxChars = size
 	}
 	if inKey && base == "binary" {
 		codec.minBytes = max(size, 1)
 	}
-	if inKey && t.Kind.IsNumber() && (base == "char" || base == "varchar") {
-		native.form = asText
-	}
-	if base == "enum" || base == "set" {
-		// Ordinals would be confused with numeric labels. In a text key, an ordinal and its label would share a row.
-		numericLabels := slices.ContainsFunc(parseLabels(dbColumn.typ), isNumeral)
-		textKey := inKey && !t.Kind.IsNumber()
-		native.byOrdinal = !numericLabels && !textKey
-	}
-	native.isSet = base == "set"
+	native = native.adaptToColumn(t, dbColumn, base, inKey)
 	codec.equalSQL = s.comparisonSQL(t, dbColumn)
 	codec.native = native
 	if native.form != asIs || native.byOrdinal {
@@ -180,6 +172,22 @@ func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey
 		codec.useHexIfDeclared(t, dbColumn)
 	}
 	return codec
+}
+
+// adaptToColumn adds the rules for numbers in text keys, and for ENUM and SET columns. base is the column's type
+// without its size.
+func (c mysqlCodec) adaptToColumn(t value.Type, dbColumn *columnInfo, base string, inKey bool) mysqlCodec {
+	if inKey && t.Kind.IsNumber() && (base == "char" || base == "varchar") {
+		c.form = asText
+	}
+	if base == "enum" || base == "set" {
+		// Ordinals would be confused with numeric labels. In a text key, an ordinal and its label would share a row.
+		numericLabels := slices.ContainsFunc(parseLabels(dbColumn.typ), isNumeral)
+		textKey := inKey && !t.Kind.IsNumber()
+		c.byOrdinal = !numericLabels && !textKey
+	}
+	c.isSet = base == "set"
+	return c
 }
 
 // checkLabel rejects unknown ENUM or SET labels that the server would accept: digits, which it reads as an
@@ -211,10 +219,10 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 	switch {
 	case isAmbiguous:
 		change := alter + s.columnType(t, true) + " NOT NULL"
-		return ambiguity{reason: ambiguousType(c), change: change, converts: t.Kind != value.Text || c.collate == ""}
-	case isText && !comparesBytes(c.collate):
+		return ambiguity{reason: ambiguousType(c), change: change, converts: t.Kind != value.Text || c.collation == ""}
+	case isText && !comparesBytes(c.collation):
 		return ambiguity{
-			reason:   fmt.Sprintf("has collation %s, which can treat keys that differ in case or trailing spaces as equal", c.collate),
+			reason:   fmt.Sprintf("has collation %s, which can treat keys that differ in case or trailing spaces as equal", c.collation),
 			change:   alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
 			converts: t.Kind == value.Bytes,
 		}

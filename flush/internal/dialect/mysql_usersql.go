@@ -24,7 +24,14 @@ type mysqlBinding struct {
 
 func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements, _ binding) (_ binding, err error) {
 	b := &mysqlBinding{mysql: s, user: user}
-	b.texts, err = user.bindEach(func(_ int, stmt *usersql.Statement) (string, error) { return b.bindText(ctx, q, stmt) })
+	b.texts, err = user.bindEach(func(_ int, stmt *usersql.Statement) (string, error) {
+		settings, err := b.inspectStatement(ctx, q, stmt)
+		if err != nil {
+			return "", err
+		}
+		b.settings = append(b.settings, settings)
+		return b.render(stmt, slices.Concat(settings, b.waitSettings(0))), nil
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -34,25 +41,20 @@ func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements,
 	return b, nil
 }
 
-// bindText checks a statement, returns its SQL, and appends its settings to b.settings. It must be called for the
-// statements in order.
-func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, stmt *usersql.Statement) (text string, err error) {
+// inspectStatement rejects a statement that can't run safely, and returns the settings that it needs. It also refreshes
+// b.session.
+func (b *mysqlBinding) inspectStatement(ctx context.Context, q Queryer, stmt *usersql.Statement) (settings []string, err error) {
 	written, _ := findTables(stmt)
 	for _, t := range written {
 		if err := b.checkTransactional(ctx, q, t); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
 	b.session, err = readMySQLSession(ctx, q)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	settings, err := b.chooseSettings(ctx, q, stmt)
-	if err != nil {
-		return "", err
-	}
-	b.settings = append(b.settings, settings)
-	return b.render(stmt, slices.Concat(settings, b.waitSettings(0))), nil
+	return b.chooseSettings(ctx, q, stmt)
 }
 
 // render returns a statement's SQL with the settings applied, and with a placeholder for each :name.
@@ -88,10 +90,11 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *user
 	if lacksANSIQuotes && slices.ContainsFunc(stmt.Tokens, hasDoubleQuotes) {
 		return nil, fmt.Errorf("double quotes %w, because the worker's session lacks the server's ANSI_QUOTES: put names in backticks", errUnusable)
 	}
-	if session.mode != "" {
-		settings = append(settings, "sql_mode = '"+session.mode+"'")
+	if session.needsMode() {
+		settings = append(settings, "sql_mode = '"+session.modeOverride+"'")
 	}
-	if !session.nonUTCZone && serverZone == "+00:00" {
+	bothUseUTC := !session.nonUTCZone && serverZone == "+00:00"
+	if bothUseUTC {
 		return settings, nil
 	}
 	needsUTC, err := b.needsUTC(ctx, q, stmt)
@@ -115,11 +118,11 @@ func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, stmt *usersql.St
 	if !hasUTCParam {
 		return false, nil
 	}
-	reader, err := b.findSessionZoneUse(ctx, q, stmt)
+	zoneUse, err := b.findSessionZoneUse(ctx, q, stmt)
 	if err != nil {
 		return false, err
 	}
-	return reader != "" || stmt.At(stmt.Verb).Is("SELECT"), nil // a SELECT writes through a function
+	return zoneUse != "" || stmt.At(stmt.Verb).Is("SELECT"), nil // a SELECT writes through a function
 }
 
 func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error) {
@@ -145,7 +148,7 @@ func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.St
 
 // probe prepares statement i, which makes the server check privileges. EXPLAIN could call functions and lock rows.
 func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
-	return tryPrepare(ctx, q, tag("").appendTo(b.texts[i]))
+	return tryPrepare(ctx, q, randomTag.appendTo(b.texts[i]))
 }
 
 // run runs the statements for each row.
@@ -241,72 +244,4 @@ func (b *mysqlBinding) buildBlock(ctx context.Context, rows int) string {
 	}
 	prefix, _ := b.formatSettings(settings)
 	return prefix + "BEGIN NOT ATOMIC " + strings.Repeat(row, rows) + "END"
-}
-
-// repeatValues turns a single-row INSERT into one with n rows. It returns nil if a parameter is outside that row,
-// or if the statement could depend on the results of earlier ones.
-func repeatValues(s *usersql.Statement, n int) *usersql.Statement {
-	open := 1 + slices.IndexFunc(s.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("VALUES") })
-	if !s.At(0).Is("INSERT") || !s.At(open).Is("(") {
-		return nil
-	}
-	if s.Has("SELECT", "TABLE", "SET", "VALUE", "@", "LAST_INSERT_ID", "ROW_COUNT") {
-		return nil
-	}
-	insideParens := slices.IndexFunc(s.Tokens[open+1:], func(t usersql.Token) bool { return t.Depth == 0 })
-	closing := open + 1 + insideParens
-	end := closing + 1
-	if s.At(end).Is(",") || slices.ContainsFunc(s.Tokens[end:], func(t usersql.Token) bool { return t.Kind == usersql.Param }) {
-		return nil
-	}
-	next := append([]usersql.Token{{Kind: usersql.Sign, Text: ","}}, s.Tokens[open:end]...)
-	return &usersql.Statement{
-		Tokens: slices.Concat(s.Tokens[:end], slices.Repeat(next, n-1), s.Tokens[end:]),
-		Params: slices.Repeat(s.Params, n),
-	}
-}
-
-// fillsAllColumns reports whether the statement inserts rows without naming their columns.
-func fillsAllColumns(s *usersql.Statement) bool {
-	source := slices.IndexFunc(s.Tokens, func(t usersql.Token) bool {
-		return t.Is("SELECT") || (t.Depth == 0 && t.Is("VALUES", "VALUE", "SET"))
-	})
-	return s.At(s.Verb).Is("INSERT", "REPLACE") && !s.At(source).Is("SET") && !s.At(source-1).Is(")")
-}
-
-// findTables returns the tables that a statement may write to, and all that it names. Both lists can have
-// further names, such as aliases.
-//
-// For UPDATE a JOIN b ON ... SET x = (SELECT y FROM c), written has a and b, and named also has c.
-func findTables(s *usersql.Statement) (written, named []usersql.TableName) {
-	modifiers := []string{"LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "INTO", "FROM"}
-	verb := s.At(s.Verb)
-	inTargets := false // the token is in the part of the statement that lists the tables to write
-	subqueryDepth := 0 // the depth of the outermost enclosing subquery, or 0 outside subqueries
-	for i, t := range s.Tokens {
-		switch {
-		case i == s.Verb:
-			inTargets = !verb.Is("SELECT")
-			continue
-		case t.Depth == 0 && t.Is("SET", "WHERE", "ORDER", "RETURNING"):
-			inTargets = false
-		case t.Is("SELECT") && subqueryDepth == 0:
-			subqueryDepth = t.Depth
-		case t.Depth < subqueryDepth:
-			subqueryDepth = 0
-		}
-		if (t.Kind != usersql.Word && t.Kind != usersql.Quoted) || t.Is(modifiers...) {
-			continue
-		}
-		previous := s.At(i - 1)
-		isJoined := previous.Is("FROM", "JOIN", "STRAIGHT_JOIN", "USING")
-		startsTable := isJoined || i == s.Verb+1 || previous.Is(modifiers...) || previous.Is(",", "(")
-		if inTargets && subqueryDepth == 0 && startsTable {
-			written = append(written, s.QualifiedName(i))
-			inTargets = verb.Is("UPDATE", "DELETE")
-		} else if isJoined {
-			named = append(named, s.QualifiedName(i))
-		}
-	}
-	return written, append(named, written...)
 }

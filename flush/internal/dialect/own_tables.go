@@ -24,7 +24,7 @@ func (db *DB) CreateTaken() []string {
 		return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n  %s,\n  PRIMARY KEY (%s)\n)%s;\n", table, definitions, key, f.tableOptions)
 	}
 	parked := []string{"job " + f.jobType, "id BIGINT", "part INTEGER", "size BIGINT", "waits SMALLINT"}
-	for name := range strings.SplitSeq(parkedTexts, ", ") {
+	for name := range strings.SplitSeq(parkedTextColumns, ", ") {
 		parked = append(parked, name+" "+f.bytesType)
 	}
 	return []string{
@@ -121,7 +121,7 @@ func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
 		key := ownKeys[name]
 		if db.lacksUniqueKey(ctx, q, name, key) {
 			errs = append(errs, fmt.Errorf("table %[1]s has no primary key: if a restore is running, wait for it to finish; otherwise keep only one row for each (%[2]s), "+
-				"and run %[3]s", name, list(key), fmt.Sprintf(db.server.facts().addKey, name, list(key))))
+				"and run %[3]s", name, list(key), fmt.Sprintf(db.server.facts().addKeyFormat, name, list(key))))
 		}
 	}
 	return errors.Join(errs...)
@@ -141,7 +141,7 @@ func (db *DB) lacksUniqueKey(ctx context.Context, q Queryer, table string, key [
 	if err := info.readIndexes(ctx, q); err != nil {
 		return false
 	}
-	return len(info.keyIndex()) < len(key)
+	return len(info.keyIndexColumns()) < len(key)
 }
 
 // execExpectingRows runs a statement, and returns ErrMoved unless it affected exactly the given number of rows.

@@ -11,8 +11,8 @@ import (
 // A parked entry is normally one row with part = 0. A field longer than maxPartBytes continues in the same column
 // of further parts. size is the total length of the entry's fields.
 const (
-	parkedTexts   = "mapping, kind, redis_key, name, value, column_name, reason, code"
-	parkedColumns = "job, id, part, size, waits, " + parkedTexts + ", parked_at"
+	parkedTextColumns = "mapping, kind, redis_key, name, value, column_name, reason, code"
+	parkedColumns     = "job, id, part, size, waits, " + parkedTextColumns + ", parked_at"
 
 	maxPartBytes   = 64 << 10
 	maxParkBytes   = 256 << 10 // per INSERT, to stay within a server limit of 1 MiB
@@ -29,7 +29,7 @@ type ParkedEntry struct {
 	Waits bool // the entry is waiting for an automatic retry
 }
 
-// texts returns pointers to the entry's string fields, in the order of the columns in parkedTexts.
+// texts returns pointers to the entry's string fields, in the order of the columns in parkedTextColumns.
 func (e *ParkedEntry) texts() []*string {
 	return []*string{&e.Mapping, &e.Kind, &e.Key, &e.Name, &e.Value, &e.Column, &e.Reason, &e.Code}
 }
@@ -41,7 +41,7 @@ func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries [
 		parts = appendParts(db.server, parts, job, e)
 	}
 	return forEachGroup(parts, maxParkRows, maxParkBytes, func(parts [][]any) error {
-		row := "(" + repeated("?", len(parts[0])) + ", " + db.server.facts().now + ")"
+		row := "(" + repeated("?", len(parts[0])) + ", " + db.server.facts().nowSQL + ")"
 		text := "INSERT INTO lockkeeper_parked (" + parkedColumns + ") VALUES " + repeated(row, len(parts))
 		return wrapError("insert into lockkeeper_parked", execExpectingRows(ctx, db.server, tx, len(parts), text, slices.Concat(parts...)))
 	})
@@ -123,13 +123,13 @@ func (db *DB) CountParked(ctx context.Context, q Queryer, job string, afterID in
 		counts[mapping] += count
 		lastID = max(lastID, id)
 		return nil
-	}, db.server.rewritePlaceholders(text+allRows), db.server.encodeBytes(job), afterID)
+	}, db.server.rewritePlaceholders(text+highRowLimit), db.server.encodeBytes(job), afterID)
 	return counts, lastID, err
 }
 
 // ListParked returns the first entries after an ID, with at most 1025 bytes of each value.
 func (db *DB) ListParked(ctx context.Context, q Queryer, job string, afterID int64, onlyWaiting bool, limit int) ([]ParkedEntry, error) {
-	columns := strings.Replace(parkedTexts, "value", fmt.Sprintf("CASE WHEN part = 0 THEN substr(value, 1, %d) END", maxListedValue), 1)
+	columns := strings.Replace(parkedTextColumns, "value", fmt.Sprintf("CASE WHEN part = 0 THEN substr(value, 1, %d) END", maxListedValue), 1)
 	from := " FROM lockkeeper_parked WHERE job = ? AND id > ?"
 	if onlyWaiting {
 		from += " AND waits = 1"
@@ -137,7 +137,7 @@ func (db *DB) ListParked(ctx context.Context, q Queryer, job string, afterID int
 	lastID := "(SELECT max(id) FROM (SELECT id" + from + " AND part = 0 ORDER BY id LIMIT ?) AS listed)"
 	name := db.server.encodeBytes(job)
 	args := []any{name, afterID, name, afterID, max(limit, 0)}
-	entries, err := joinParts(ctx, db.server, q, columns+from+" AND id <= "+lastID, args)
+	entries, err := queryParked(ctx, db.server, q, columns+from+" AND id <= "+lastID, args)
 	for i, e := range entries {
 		entries[i].Value = e.Value[:min(len(e.Value), maxListedValue)] // substr may count characters
 	}
@@ -147,24 +147,17 @@ func (db *DB) ListParked(ctx context.Context, q Queryer, job string, afterID int
 // ReadParked reads complete entries for as many of the ascending ids as fit into maxBytes, and for at least one.
 // done is the number of ids processed, including those that have no entry.
 func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64, maxBytes int) (entries []ParkedEntry, done int, err error) {
+	budget := readBudget{bytesLeft: maxBytes}
 	for group := range slices.Chunk(ids, maxIDsPerStatement) {
 		from, args := fromParked(db.server, job, group)
 		sizes, err := queryMap[int64, int](ctx, q, db.server.rewritePlaceholders("SELECT id, size"+from+" AND part = 0"+unlimited), args...)
 		if err != nil {
 			return nil, 0, fmt.Errorf("read lockkeeper_parked: %w", err)
 		}
-		n := 0
-		for _, id := range group {
-			first := done+n == 0
-			if !first && sizes[id] > maxBytes {
-				break
-			}
-			maxBytes -= sizes[id]
-			n++
-		}
+		n := budget.spend(group, sizes)
 		if n > 0 {
 			from, args := fromParked(db.server, job, group[:n])
-			more, err := joinParts(ctx, db.server, q, parkedTexts+from, args)
+			more, err := queryParked(ctx, db.server, q, parkedTextColumns+from, args)
 			if err != nil {
 				return nil, 0, err
 			}
@@ -178,9 +171,27 @@ func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64
 	return entries, done, nil
 }
 
-// joinParts reads entries and reassembles their parts. selection is the select list for parkedTexts, followed by
+// A readBudget limits the total size of the entries that ReadParked returns.
+type readBudget struct {
+	bytesLeft int
+	hasEntry  bool // the first entry is accepted regardless of its size
+}
+
+// spend deducts the sizes of as many leading ids as fit, and returns their number.
+func (b *readBudget) spend(ids []int64, sizes map[int64]int) int {
+	for n, id := range ids {
+		if b.hasEntry && sizes[id] > b.bytesLeft {
+			return n
+		}
+		b.bytesLeft -= sizes[id]
+		b.hasEntry = true
+	}
+	return len(ids)
+}
+
+// queryParked reads entries and reassembles their parts. selection is the select list for parkedTextColumns, followed by
 // the FROM and WHERE clauses.
-func joinParts(ctx context.Context, s server, q Queryer, selection string, args []any) ([]ParkedEntry, error) {
+func queryParked(ctx context.Context, s server, q Queryer, selection string, args []any) ([]ParkedEntry, error) {
 	var entries []ParkedEntry
 	var head ParkedEntry
 	pieces := make([]sql.RawBytes, len(head.texts()))
@@ -193,7 +204,8 @@ func joinParts(ctx context.Context, s server, q Queryer, selection string, args 
 		if err := rows.Scan(dest...); err != nil {
 			return err
 		}
-		if len(entries) == 0 || entries[len(entries)-1].ID != head.ID {
+		startsEntry := len(entries) == 0 || entries[len(entries)-1].ID != head.ID
+		if startsEntry {
 			entries = append(entries, head)
 			clear(joined)
 		}

@@ -61,7 +61,7 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 	}
 	err = forEachGroup(inserts, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
 		into, args := s.insertPositions(group)
-		return execExpectingRows(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into, "job, slot"), args)
+		return execExpectingRows(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewFormat, into, "job, slot"), args)
 	})
 	return wrapError("insert into lockkeeper_taken", err)
 }

@@ -17,7 +17,7 @@ func (postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
 		var t postgresType
-		err := rows.Scan(&c.name, &c.typ, &c.collate, &c.isNotNull, &c.isComputed, &c.isIdentity, &c.isView,
+		err := rows.Scan(&c.name, &c.typ, &c.collation, &c.isNotNull, &c.isComputed, &c.isIdentity, &c.isView,
 			&t.full, &t.base, &t.category, &t.isCustom, &c.hasDefault)
 		if err != nil {
 			return err
@@ -47,7 +47,7 @@ WHERE a.attrelid = to_regclass($1::text) AND a.attnum > 0 AND NOT a.attisdropped
 
 // readIndexes loads the unique indexes that ON CONFLICT can use, which excludes invalid, deferrable and partial ones.
 func (postgres) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
-	return query(ctx, q, info.scanIndexed, `SELECT c.relname::text, coalesce(a.attname::text, ''), i.indisprimary
+	return query(ctx, q, info.scanIndexColumn, `SELECT c.relname::text, coalesce(a.attname::text, ''), i.indisprimary
 FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
   CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY AS k(attnum, n)
   LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
@@ -157,13 +157,19 @@ func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (location
 	if err != nil {
 		return location, ctx.Err() // the timeline is optional, so only cancellation is an error
 	}
+	location.Lineage, location.Ancestors = timelineLineage(system, walFile)
+	location.Server = location.Lineage + ":" + port
+	return location, nil
+}
+
+// timelineLineage names the timeline of a WAL file, and the most recent timelines that precede it.
+func timelineLineage(system, walFile string) (lineage string, ancestors []string) {
 	const timelineDigits = 8 // at the start of a WAL file's name
 	timeline, _ := strconv.ParseInt(walFile[:min(timelineDigits, len(walFile))], 16, 64)
-	location.Lineage = fmt.Sprint(system, "/", timeline)
-	location.Server = location.Lineage + ":" + port
+	lineage = fmt.Sprint(system, "/", timeline)
 	const longestChain = 16
 	for earlier := max(1, timeline-longestChain); earlier < timeline; earlier++ {
-		location.Ancestors = append(location.Ancestors, fmt.Sprint(system, "/", earlier))
+		ancestors = append(ancestors, fmt.Sprint(system, "/", earlier))
 	}
-	return location, nil
+	return lineage, ancestors
 }

@@ -237,7 +237,7 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 	var names, terms []string
 	for i := range width {
 		names = append(names, "c"+strconv.Itoa(i))
-		if i < len(p.table.Key) {
+		if p.isKeyColumn(i) {
 			terms = append(terms, p.qualifiedColumn(i)+" = "+s.codecOf(p, i).dropZone("lockkeeper_new."+names[i]))
 		} else {
 			arrays = append(arrays, s.parameter(p, i)+"[]")

@@ -156,8 +156,9 @@ func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (code
 	}
 	natural := c.naturalKind()
 	_, size, _ := splitType(c.full)
+	storesHexUUIDs := t.Kind == value.UUID && c.category == stringCategory && size == uuidHexDigits
 	switch {
-	case inKey && t.Kind == value.UUID && c.category == stringCategory && size == uuidHexDigits: // with its dashes, a UUID would find no row
+	case inKey && storesHexUUIDs: // with its dashes, a UUID would find no row
 		return sentAsText, "text"
 	case c.category == stringCategory && t.Kind != value.Bytes: // a text column accepts everything
 		if t.Kind == value.Text && c.isPlainText() {
@@ -177,6 +178,13 @@ func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (code
 	case c.isCustom:
 		return sentAsText, ""
 	}
+	return chooseBuiltinConversion(t, c, inKey, sentAsText)
+}
+
+// chooseBuiltinConversion handles the cases that depend on PostgreSQL's casts between built-in types, such as a bool in
+// an integer column. sentAsText is the codec that sends the column's values as text.
+func chooseBuiltinConversion(t value.Type, c postgresType, inKey bool, sentAsText postgresCodec) (codec postgresCodec, suggestedType string) {
+	natural := c.naturalKind()
 	switch t.Kind {
 	case value.Bool:
 		if natural == value.Int64 || c.base == "numeric" {
@@ -237,8 +245,8 @@ func (s postgres) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnI
 			alter += " USING abbrev(" + column + ")"
 		}
 		return ambiguity{reason: ambiguousType(dbColumn), change: alter, converts: !isText}
-	case isText && dbColumn.collate != "":
-		return ambiguity{reason: fmt.Sprintf("has collation %q, which can treat different keys as equal", dbColumn.collate), change: alter + dbColumn.typ + ` COLLATE "C"`}
+	case isText && dbColumn.collation != "":
+		return ambiguity{reason: fmt.Sprintf("has collation %q, which can treat different keys as equal", dbColumn.collation), change: alter + dbColumn.typ + ` COLLATE "C"`}
 	}
 	return ambiguity{}
 }

@@ -12,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
+// User SQL runs on PostgreSQL in two stages. bindStatements finds a cast for each parameter with which the server
+// accepts the statements. run then sends them row by row, or wraps them in a PL/pgSQL loop for a large batch.
+
 // A postgresBinding has the user's statements with a cast for each parameter.
 type postgresBinding struct {
 	postgres
@@ -34,7 +37,7 @@ func (s postgres) bindStatements(ctx context.Context, tx preparer, user *Stateme
 	if err != nil {
 		return nil, err
 	}
-	b.texts, err = user.bindEach(func(i int, _ *usersql.Statement) (string, error) { return b.findCasts(ctx, tx, i) })
+	b.texts, err = user.bindEach(func(i int, _ *usersql.Statement) (string, error) { return b.bindCasts(ctx, tx, i) })
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +109,7 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 		}
 		return nil
 	}
-	if b.tag != "" { // the schema may have changed since the statements were bound
+	if b.tag != randomTag { // the schema may have changed since the statements were bound
 		r.tag, err = readSchemaTag(ctx, tx, r.parsed)
 		if err != nil {
 			return err
@@ -123,17 +126,17 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 // runNewLoop builds a PL/pgSQL loop from the prepared statements, runs it, and caches it if possible. If the
 // statements can't run in a loop, it sends them row by row.
 func (b *postgresBinding) runNewLoop(ctx context.Context, r *postgresRun, rows [][]any) error {
-	loop, err := r.buildLoop(ctx)
+	loop, ok, err := r.buildLoop(ctx)
 	if err != nil {
 		return err
 	}
-	if loop == "" {
+	if !ok {
 		return r.runRows(ctx, rows)
 	}
 	if err := r.runLoops(ctx, loop, rows); err != nil {
 		return err
 	}
-	hasInferredType := slices.Contains(slices.Concat(b.casts...), "")
+	hasInferredType := slices.Contains(slices.Concat(b.casts...), noCast)
 	if !hasInferredType {
 		b.loop.Store(&loop)
 	}
@@ -148,7 +151,7 @@ type postgresRun struct {
 // runRows sends each statement by itself. They run in the database's own time zone, as the application's do.
 func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 	if !r.staysInUTC() {
-		if _, err := r.tx.ExecContext(ctx, postgresFacts.useLocalZone); err != nil {
+		if _, err := r.tx.ExecContext(ctx, postgresFacts.localZoneSQL); err != nil {
 			return err
 		}
 	}

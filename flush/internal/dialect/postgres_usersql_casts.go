@@ -10,9 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// findCasts searches for parameter casts with which statement i can be prepared, and returns its SQL. It starts
-// from the previous choice, because the server logs every failed attempt.
-func (b *postgresBinding) findCasts(ctx context.Context, tx preparer, i int) (string, error) {
+// bindCasts searches for parameter casts with which statement i can be prepared, stores them in b.casts, and returns
+// the statement's SQL. It starts from the previous choice, because the server logs every failed attempt.
+func (b *postgresBinding) bindCasts(ctx context.Context, tx preparer, i int) (string, error) {
 	stmt := b.user.parsed[i]
 	search := castSearch{tx: tx, tag: b.tag, statement: stmt, seen: make(map[string]bool)}
 	for n, param := range stmt.Params {
@@ -33,6 +33,9 @@ func (b *postgresBinding) findCasts(ctx context.Context, tx preparer, i int) (st
 	return renderWithCasts(stmt, "$", search.casts, 0), nil
 }
 
+// noCast lets the server infer the type of a parameter.
+const noCast = ""
+
 // possibleCasts returns the candidate casts for a parameter, best first. PostgreSQL needs one type per parameter,
 // and none suits every statement: an integer can be added to a date, for example, but a bigint can't.
 //
@@ -43,12 +46,12 @@ func possibleCasts(param Column) []string {
 	own := "::" + postgresSentTypes[param.Type.Kind]
 	switch param.Type.Kind {
 	case value.Text:
-		return []string{"", own}
+		return []string{noCast, own}
 	case value.Timestamp:
 		if param.StoredIn != nil {
-			return []string{"", "::timestamp", own}
+			return []string{noCast, "::timestamp", own}
 		}
-		return []string{"", own, "::timestamp"}
+		return []string{noCast, own, "::timestamp"}
 	case value.Int64, value.Uint64: // a numeric can't use an index on integers
 		return []string{"::bigint", "::integer", "::smallint", "::text"}
 	case value.Float64:

@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// buildLoop returns a DO block that runs the statements for many rows, or "" if PL/pgSQL can't do that. Each parameter
+// buildLoop returns a DO block that runs the statements for many rows, if PL/pgSQL can do that. Each parameter
 // becomes a variable of the same type. A block takes no arguments, so it reads them from settings of the transaction.
 // It changes the time zone and restores the settings as runRows does.
 //
@@ -22,15 +22,15 @@ import (
 //	  DECLARE lockkeeper_1 bigint := lockkeeper_row.v0;
 //	  BEGIN DELETE FROM t WHERE id = (lockkeeper_1::bigint); END;
 //	END LOOP;
-func (r *postgresRun) buildLoop(ctx context.Context) (string, error) {
+func (r *postgresRun) buildLoop(ctx context.Context) (loop string, ok bool, err error) {
 	var body strings.Builder
 	for i, stmt := range r.parsed {
 		types, canLoop, err := r.readParameterTypes(ctx, i)
 		if err != nil {
-			return "", err
+			return "", false, err
 		}
 		if !canLoop || stmt.Has("LOOP") {
-			return "", nil
+			return "", false, nil
 		}
 		body.WriteString("DECLARE ")
 		for n, param := range stmt.Params {
@@ -42,26 +42,31 @@ func (r *postgresRun) buildLoop(ctx context.Context) (string, error) {
 		}
 		body.WriteString("BEGIN " + text + "; END;\n")
 	}
+	return r.wrapInLoop(body.String()), true, nil
+}
+
+// wrapInLoop returns a DO block that runs body once for each row.
+func (r *postgresRun) wrapInLoop(body string) string {
 	columns := make([]string, len(r.params))
 	for i := range columns {
 		columns[i] = fmt.Sprintf("unnest(current_setting('lockkeeper.v%d')::text[]) AS v%[1]d", i)
 	}
 	quote := "$loop$"
-	if strings.Contains(body.String(), quote) {
+	if strings.Contains(body, quote) {
 		quote = "$loop" + rand.Text() + "$"
 	}
 	zone := ""
 	if !r.staysInUTC() {
-		zone = postgresFacts.useLocalZone + ";\n"
+		zone = postgresFacts.localZoneSQL + ";\n"
 	}
 	block := "\n#variable_conflict use_column\n" +
 		"DECLARE lockkeeper_row record; lockkeeper_result record;\n" +
 		"BEGIN " + zone +
 		"FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" +
-		body.String() +
+		body +
 		"END LOOP;\n" +
 		"PERFORM" + strings.TrimPrefix(postgresSettings, "SELECT") + "; END "
-	return "DO " + quote + block + quote, nil
+	return "DO " + quote + block + quote
 }
 
 func returnsRows(stmt *usersql.Statement) bool {

@@ -24,7 +24,7 @@ func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement
 		return "", err
 	}
 	if !kept {
-		return "", nil
+		return randomTag, nil
 	}
 	return readSchemaTag(ctx, tx, statements)
 }
@@ -90,14 +90,14 @@ func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statem
 // checkSchema fails if the schema changed while the statements ran, for example because they waited for a
 // migration. The error has no code, so it is classified as transient.
 func (r *postgresRun) checkSchema(ctx context.Context) error {
-	if r.tag == "" {
+	if r.tag == randomTag {
 		return nil
 	}
-	now, err := readSchemaTag(ctx, r.tx, r.parsed)
+	current, err := readSchemaTag(ctx, r.tx, r.parsed)
 	if err != nil {
 		return err
 	}
-	if now != r.tag {
+	if current != r.tag {
 		return errors.New("a table, function or type was altered while the sql statements were running")
 	}
 	return nil

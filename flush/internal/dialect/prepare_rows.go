@@ -86,7 +86,7 @@ func (p *plan) mergeStored(rows, stored [][]any) (merged [][]any, err error) {
 		merged[n] = slices.Clone(row)
 		for i := range p.columns {
 			c := &p.columns[i]
-			if c.Merge == "" || isAbsent(row[i]) {
+			if !c.hasMerge() || isAbsent(row[i]) {
 				continue
 			}
 			merged[n][i], err = c.mergeValues(stored[n][i], row[i])
@@ -104,7 +104,7 @@ func (p *plan) mergeStored(rows, stored [][]any) (merged [][]any, err error) {
 // omitFilled implements merge: first, by making a value absent if the locked row already has one. Using coalesce
 // in SQL instead would convert the stored value to a common type, which may not even exist.
 func (p *plan) omitFilled(rows, stored [][]any) [][]any {
-	if !p.table.keepsStored() {
+	if !p.table.hasMergeFirst() {
 		return rows
 	}
 	rest := make([][]any, len(rows))
@@ -119,11 +119,11 @@ func (p *plan) omitFilled(rows, stored [][]any) [][]any {
 	return rest
 }
 
-// countMerging returns how many of the stored rows a merge has to change.
-func (p *plan) countMerging(rows, stored [][]any) (count int64) {
+// countChangedByMerge returns how many of the stored rows a merge has to change.
+func (p *plan) countChangedByMerge(rows, stored [][]any) (count int64) {
 	for n, row := range rows {
 		for i := range p.columns {
-			if c := &p.columns[i]; c.Merge != "" && c.isChangedBy(stored[n][i], row[i]) {
+			if c := &p.columns[i]; c.hasMerge() && c.isChangedBy(stored[n][i], row[i]) {
 				count++
 				break
 			}

@@ -49,7 +49,7 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 		return fmt.Errorf("inspect table %q: %w", t.Name, err)
 	}
 	typeErrs := slices.DeleteFunc(checkColumnTypes(p, len(p.columns)), isAmbiguousKey) // Losses reports these
-	errs := slices.Concat(checkMissing(p), typeErrs, p.problems, checkRequiredColumns(p), p.checkConversions())
+	errs := slices.Concat(checkMissingColumns(p), typeErrs, p.problems, checkRequiredColumns(p), p.checkConversions())
 	errs = append(errs, checkVersion(p), checkIndexes(p))
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -113,8 +113,8 @@ func probeRead(ctx context.Context, q Queryer, p *plan) error {
 	return wrapError(fmt.Sprintf("read the table %q", p.table.Name), err)
 }
 
-// checkMissing returns an error for each column that the table lacks.
-func checkMissing(p *plan) (errs []error) {
+// checkMissingColumns returns an error for each column that the table lacks.
+func checkMissingColumns(p *plan) (errs []error) {
 	for i, c := range p.columns {
 		if p.codecs[i].column != nil {
 			continue
@@ -124,7 +124,7 @@ func checkMissing(p *plan) (errs []error) {
 		case alike >= 0:
 			errs = append(errs, fmt.Errorf("table %q has no column %q: did you mean %q? Names are case-sensitive",
 				p.table.Name, c.Name, p.dbColumns[alike].name))
-		case i < len(p.table.Key):
+		case p.isKeyColumn(i):
 			errs = append(errs, fmt.Errorf("table %q has no column %q, which is in the mapping's key", p.table.Name, c.Name))
 		default:
 			c.NotNull = false // the table may have rows
@@ -148,23 +148,25 @@ func checkColumnTypes(p *plan, width int) (errs []error) {
 		if dbColumn == nil {
 			continue
 		}
-		inKey := i < len(p.table.Key)
+		inKey := p.isKeyColumn(i)
+		rejectsType := p.codecs[i].suggestedType != ""
+		isUpdated := !inKey && p.table.Write != Insert
 		defaultsToTime := c.HasDefault && c.Type.Kind == value.Timestamp
 		switch {
 		case dbColumn.isComputed:
 			errs = append(errs, fmt.Errorf("column %q of table %q is a generated column and can't be written: remove it from the mapping",
 				dbColumn.name, p.table.Name))
-		case dbColumn.isIdentity && !inKey && p.table.Write != Insert:
+		case dbColumn.isIdentity && isUpdated:
 			errs = append(errs, fmt.Errorf("column %q of table %q is GENERATED ALWAYS AS IDENTITY and can't be updated: remove it from the mapping",
 				dbColumn.name, p.table.Name))
-		case p.codecs[i].suggestedType != "" && defaultsToTime && !parseType(p.server.facts().types, dbColumn.typ).hasDate():
+		case rejectsType && defaultsToTime && !parseType(p.server.facts().types, dbColumn.typ).hasDate():
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which can't store a timestamp: to copy a value from Redis, map it as %s; to store the current time, compute it in a mapping with sql",
 				dbColumn.name, p.table.Name, dbColumn.typ, p.codecs[i].suggestedType))
-		case p.codecs[i].suggestedType != "":
+		case rejectsType:
 			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, which does not accept the mapping's type %s: map it as %s",
 				dbColumn.name, p.table.Name, dbColumn.typ, c.Type, p.codecs[i].suggestedType))
 		case inKey && !p.table.KeepsRows: // sharing a row is only a problem if one Redis key can delete it
-			if a := p.findAmbiguity(i); a.reason != "" {
+			if a := p.findAmbiguity(i); a.exists() {
 				errs = append(errs, explainAmbiguity(p, dbColumn, a))
 			}
 		}
@@ -230,10 +232,10 @@ func hintColumn(p *plan, c *columnInfo) string {
 func checkIndexes(p *plan) error {
 	t := p.table
 	key := columnNames(p.table.Key)
-	if t.KeepsRows || len(p.keyIndex()) == len(key) {
+	if t.KeepsRows || len(p.keyIndexColumns()) == len(key) {
 		return nil
 	}
-	if p.keyIndex() == nil && !t.IsMirror() { // the worker looks up each row, and SideEffects warns
+	if !p.hasKeyIndex() && !t.IsMirror() { // the worker looks up each row, and SideEffects warns
 		return nil
 	}
 	primary := "no primary key"

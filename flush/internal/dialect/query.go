@@ -19,8 +19,8 @@ type preparer interface {
 
 // These suffixes override a session's row limit, such as MySQL's sql_select_limit.
 const (
-	allRows   = " LIMIT 1000000"
-	unlimited = " LIMIT 9223372036854775807"
+	highRowLimit = " LIMIT 1000000"
+	unlimited    = " LIMIT 9223372036854775807"
 )
 
 // query runs a query, and calls scan for each row.

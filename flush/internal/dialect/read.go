@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
+
+// Rows are read in two ways. A read (readRows) takes parents, and returns all of their rows with the keys as stored. A
+// lookup (matchRows) takes complete keys, and has the database say which key each row matched. Only a lookup can
+// tell that the stored row ann belongs to the key Ann.
 
 // Read returns the rows of the given parents, which must be distinct and of equal length. The rows are sorted by
 // key with value.Compare. Each holds its key and column values, as returned by value.Type.FromDB or as an
@@ -48,7 +51,7 @@ func (db *DB) readRepresentable(ctx context.Context, q Queryer, t *Table, parent
 		return ReadHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
 	}
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
-		_, err := readRows(ctx, q, p.onlyKeys, parents, noVersion, maxBytes)
+		_, err := readRows(ctx, q, p.keyPlan, parents, noVersion, maxBytes)
 		return err
 	})
 	if db.server.lacksCharacter(err) {
@@ -152,7 +155,8 @@ func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excluded
 func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, maxBytes int) ([][]any, error) {
 	stored := make([][]any, len(rows))
 	err := matchRows(ctx, q, p.lookupPlan(), rows, lock, func(n int, row []any) error {
-		if stored[n] != nil && lock == updateLock {
+		matchedBefore := stored[n] != nil
+		if matchedBefore && lock == updateLock {
 			return severalRowsError(p, row)
 		}
 		stored[n] = slices.Clone(row)
@@ -183,7 +187,8 @@ func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLo
 		groupStart := offset
 		offset += len(group)
 		var indexOfKey map[int64]int
-		if p.server.returnsKey(p) {
+		matchIsKey := p.server.returnsKey(p)
+		if matchIsKey {
 			indexOfKey = indexIntegerKeys(group)
 		}
 		return p.server.lookUpRows(ctx, q, p, group, lock, func(result *sql.Rows) error {
@@ -191,7 +196,7 @@ func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLo
 				return err
 			}
 			n := int(match)
-			if indexOfKey != nil {
+			if matchIsKey {
 				n = indexOfKey[match]
 			}
 			copy(stored, group[n])
@@ -212,60 +217,4 @@ func indexIntegerKeys(keys [][]any) map[int64]int {
 		}
 	}
 	return indexes
-}
-
-// scanRow returns the values of a row that has the first width columns.
-func (p *plan) scanRow(rows *sql.Rows, width int) ([]any, error) {
-	row := make([]any, width)
-	dest := make([]any, width)
-	for i := range row {
-		dest[i] = &row[i]
-	}
-	if err := rows.Scan(dest...); err != nil {
-		return nil, err
-	}
-	for i, v := range row {
-		row[i] = p.decodeValue(i, v)
-	}
-	return row, nil
-}
-
-// decodeValue converts what the driver has returned for column i to the mapping's type, or to an Unreadable.
-func (p *plan) decodeValue(i int, v any) any {
-	t := p.columns[i].Type
-	codec := &p.codecs[i]
-	raw := v
-	if b, ok := v.([]byte); ok && t.Kind != value.Bytes {
-		raw = string(b)
-	}
-	decoded, err := t.FromDB(v)
-	if err != nil {
-		return Unreadable{Text: value.Show(raw), raw: raw}
-	}
-	if i < len(p.table.Key) {
-		if wall, ok := decoded.(time.Time); ok && inDSTGap(wall, codec.storedIn) { // it would convert to another row's key
-			return Unreadable{Text: value.Show(raw), raw: p.server.encodeArgument(localTime{wall})}
-		}
-		if !codec.isCanonicalKey(t.Kind, raw, decoded) {
-			return Unreadable{Text: value.Show(raw), raw: raw}
-		}
-	}
-	return value.FromWallClock(decoded, codec.storedIn)
-}
-
-// isCanonicalKey reports whether a stored key has the format that the flush writes. A key stored as text in any
-// other format, such as 07 for 7, would not be found again by its decoded value.
-func (c *columnCodec) isCanonicalKey(kind value.Kind, raw, decoded any) bool {
-	text, ok := raw.(string)
-	if !ok {
-		return true
-	}
-	binaryUUID := kind == value.UUID && len(text) == uuidBytes
-	if kind == value.Timestamp || kind == value.Bool || binaryUUID {
-		return true // these are never stored in their Redis format
-	}
-	if c.isHex {
-		decoded = c.encodeValue(decoded)
-	}
-	return text == value.Spell(decoded)
 }

@@ -86,7 +86,7 @@ type server interface {
 	// The moves of one statement belong to one job, and are sorted by slot.
 	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
 	updatePositions(moves [][]any) (text string, args []any)
-	// insertPositions returns an INSERT from INTO onward, to be formatted with facts.insertNewRows.
+	// insertPositions returns an INSERT from INTO onward, to be formatted with facts.insertNewFormat.
 	insertPositions(moves [][]any) (text string, args []any)
 
 	// limitWaits does the work of ApplySettings, and sets the transaction's lock timeout. 0 means as short as
@@ -139,14 +139,14 @@ type facts struct {
 
 	// These are for lockkeeper_taken and lockkeeper_parked.
 	jobType, positionType, bytesType, timeType string
-	now                                        string // the expression for the present time
-	insertNewRows                              string // format of an INSERT that skips existing keys; takes the INTO clause and the key columns
-	addKey                                     string // format of a statement that adds a unique key; takes the table and the columns
+	nowSQL                                     string // the expression for the present time
+	insertNewFormat                            string // format of an INSERT that skips existing keys; takes the INTO clause and the key columns
+	addKeyFormat                               string // format of a statement that adds a unique key; takes the table and the columns
 
 	// Statements whose effect lasts until the transaction ends, or "" if the database has none.
-	applySettings        string // keeps the defaults of a session from changing values
-	useLocalZone         string // switches to the database's own time zone
-	immediateConstraints string // makes deferred constraints immediate
+	settingsSQL             string // keeps the defaults of a session from changing values
+	localZoneSQL            string // switches to the database's own time zone
+	immediateConstraintsSQL string // makes deferred constraints immediate
 
 	countsOnlyChanges   bool // unchanged rows don't count as affected
 	cannotSkipConflicts bool // an insert with skipOnConflict fails if a row exists

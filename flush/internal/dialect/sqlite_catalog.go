@@ -47,25 +47,31 @@ FROM pragma_table_xinfo(?1)`, info.table.Name)
 	return nil
 }
 
-// readIndexes loads the unique indexes. It also records a problem for each column whose numeric affinity would alter
-// the mapping's values, unless those values are checked one by one when they are written.
+// readIndexes loads the unique indexes, and records the problems that make the table unusable.
 func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
+	info.problems = append(info.problems, checkAffinities(info)...)
+	return s.readCollatedIndexes(ctx, q, info)
+}
+
+// checkAffinities returns an error for each column whose numeric affinity would alter the mapping's values, unless
+// those values are checked one by one when they are written.
+func checkAffinities(info *tableInfo) (errs []error) {
 	for _, c := range slices.Concat(info.table.Key, info.table.Columns) {
 		dbColumn := info.findColumn(c.Name)
 		altersValues := dbColumn != nil && hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type)
 		if !altersValues || checksNumerals(info.table, c) {
 			continue
 		}
-		info.problems = append(info.problems, fmt.Errorf("column %q of table %q has type %s, so SQLite would convert %s values to numbers: use a TEXT column, or map it as a numeric type of at most 15 digits",
+		errs = append(errs, fmt.Errorf("column %q of table %q has type %s, so SQLite would convert %s values to numbers: use a TEXT column, or map it as a numeric type of at most 15 digits",
 			c.Name, info.table.Name, dbColumn.typ, c.Type))
 	}
-	return s.readCollatedIndexes(ctx, q, info)
+	return errs
 }
 
 // readCollatedIndexes reads the unique indexes, each of which can have collations of its own.
 func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	ambiguous := make(map[string]error)     // why an index can treat different keys as equal
-	primary := ""                           // the name of the primary key's index
+	primaryIndex := ""                      // the name of the primary key's index
 	collations := make(map[string][]string) // by index name, one for each of its columns
 	err := query(ctx, q, func(rows *sql.Rows) error {
 		var index, column, collation, origin string
@@ -81,10 +87,10 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 		}
 		collations[index] = append(collations[index], collation)
 		if origin == "pk" {
-			primary = index
+			primaryIndex = index
 			return nil
 		}
-		info.addIndexed(index, column, false)
+		info.addIndexColumn(index, column, false)
 		return nil
 	}, `SELECT l.name, coalesce(x.name, ''), x.coll, l.origin FROM pragma_index_list(?) AS l, pragma_index_xinfo(l.name) AS x
 WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, info.table.Name)
@@ -92,12 +98,12 @@ WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, info.tabl
 		return err
 	}
 	if info.table.KeepsRows { // such a mapping allows different keys to share a row
-		indexes := slices.Concat(info.unique, []indexInfo{{name: primary, columns: info.primary}})
+		indexes := slices.Concat(info.unique, []indexInfo{{name: primaryIndex, columns: info.primary}})
 		useIndexCollations(info, indexes, collations)
 		return nil
 	}
-	if ambiguous[primary] != nil {
-		info.ambiguousIndexes = append(info.ambiguousIndexes, ambiguous[primary])
+	if ambiguous[primaryIndex] != nil {
+		info.ambiguousIndexes = append(info.ambiguousIndexes, ambiguous[primaryIndex])
 	}
 	// ON CONFLICT needs an index that tells all keys apart.
 	info.unique = slices.DeleteFunc(info.unique, func(index indexInfo) bool { return ambiguous[index.name] != nil })
@@ -112,7 +118,7 @@ func useIndexCollations(info *tableInfo, indexes []indexInfo, collations map[str
 			continue
 		}
 		for i, collation := range collations[index.name] {
-			info.findColumn(index.columns[i]).collate = collation
+			info.findColumn(index.columns[i]).collation = collation
 		}
 	}
 }

@@ -63,7 +63,7 @@ func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 //	FROM (VALUES (?, ?), (?, ?)) AS lockkeeper_new WHERE t.id = +lockkeeper_new.column1
 func (s sqlite) updateSQL(p *plan, rows int) string {
 	set := p.assignments(s.sentColumn(len(p.columns)), func(i int) string { return s.mergeSQL(p, i, s.sentColumn(i)) })
-	conditions := append([]string{s.matchSent(p)}, s.exactMerges(p, s.sentColumn)...)
+	conditions := append([]string{s.joinCondition(p)}, s.exactMerges(p, s.sentColumn)...)
 	return s.statementPrefix(p, "UPDATE") + p.quotedName + " SET " + set +
 		" FROM (" + p.valuesSQL(rows) + ") AS lockkeeper_new" +
 		" WHERE " + strings.Join(conditions, " AND ")
@@ -100,16 +100,26 @@ func (s sqlite) adjustStrategy(p *plan) {
 			p.isUnique = false // the index allows one row for each format of a key
 		}
 	}
-	p.needsLookup = len(p.ambiguousKeys) > 0
-	columns := slices.Clone(p.table.Columns)
-	for i, c := range columns {
-		nativeNumber := c.Type.Kind == value.Int64 || c.Type.Kind == value.Float64
-		if c.Merge != "" && !nativeNumber {
-			p.needsLookup = true
-		}
-		columns[i].Merge = ""
+	p.needsLookup = p.hasAmbiguousKey()
+	if slices.ContainsFunc(p.table.Columns, s.cannotMerge) {
+		p.needsLookup = true
 	}
-	p.withoutMerges = newPlan(p.tableInfo, columns)
+	p.withoutMerges = newPlan(p.tableInfo, removeMerges(p.table.Columns))
+}
+
+// cannotMerge reports whether a column merges values other than SQLite's native integers and floats.
+func (sqlite) cannotMerge(c Column) bool {
+	nativeNumber := c.Type.Kind == value.Int64 || c.Type.Kind == value.Float64
+	return c.hasMerge() && !nativeNumber
+}
+
+// removeMerges returns a copy of columns in which each one overwrites its stored value.
+func removeMerges(columns []Column) []Column {
+	plain := slices.Clone(columns)
+	for i := range plain {
+		plain[i].Merge = ""
+	}
+	return plain
 }
 
 func (sqlite) deleteSQL(p *plan, width, parents int, excludesVersion bool) string {
@@ -147,7 +157,7 @@ func (s sqlite) lookUpSQL(p *plan, keys int, _ rowLock) string {
 	for i := keyWidth; i < len(p.columns); i++ {
 		text += ", " + p.qualifiedColumn(i)
 	}
-	return text + " FROM (" + s.numberedValues(keys, keyWidth) + ") AS lockkeeper_new JOIN " + p.quotedName + " ON " + s.matchSent(p)
+	return text + " FROM (" + s.numberedValues(keys, keyWidth) + ") AS lockkeeper_new JOIN " + p.quotedName + " ON " + s.joinCondition(p)
 }
 
 func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, _ rowLock, scan func(*sql.Rows) error) error {
@@ -175,8 +185,8 @@ func (sqlite) numberedValues(rows, width int) string {
 // parameter.
 func (sqlite) sentColumn(i int) string { return "+lockkeeper_new.column" + strconv.Itoa(i+1) }
 
-// matchSent returns the condition that joins the table's key to the VALUES list named lockkeeper_new.
-func (s sqlite) matchSent(p *plan) string {
+// joinCondition returns the condition that joins the table's key to the VALUES list named lockkeeper_new.
+func (s sqlite) joinCondition(p *plan) string {
 	terms := make([]string, len(p.table.Key))
 	for i := range terms {
 		sent := s.sentColumn(i)
@@ -191,10 +201,10 @@ func (s sqlite) matchSent(p *plan) string {
 // collateKey returns the clause with which a key column is compared as in its unique index, or "".
 func (s sqlite) collateKey(p *plan, i int) string {
 	dbColumn := p.codecs[i].column
-	if dbColumn == nil || dbColumn.collate == "" {
+	if dbColumn == nil || dbColumn.collation == "" {
 		return ""
 	}
-	return " COLLATE " + s.quote(dbColumn.collate)
+	return " COLLATE " + s.quote(dbColumn.collation)
 }
 
 // storedFormats returns an expression for each format in which column i may store a value, or nil if there is only

@@ -51,10 +51,12 @@ func (s sqlite) columnConstraint(c Column) string {
 func (sqlite) nearestType(declared string) value.Type {
 	typ := parseType(sqliteTypes, declared)
 	nearest := typ.nearestType()
+	unknownName := typ.kind == 0
+	untyped := declared == "" || strings.EqualFold(declared, "any")
 	switch {
 	case typ.kind == value.Decimal && changesAsNumber(nearest):
 		return value.Type{Kind: value.Float64}
-	case typ.kind == 0 && (declared == "" || strings.EqualFold(declared, "any") || hasNumericAffinity(declared)):
+	case unknownName && (untyped || hasNumericAffinity(declared)):
 		return value.Type{}
 	}
 	return nearest

@@ -2,59 +2,83 @@ package dialect
 
 import (
 	"errors"
-	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 	"sync/atomic"
 )
 
-// A strategy records which write paths are safe for a table, and which have recently failed.
+// There are two ways to write to a table that isn't a mirror. A fast path sends the rows without reading the table,
+// and relies on the number of affected rows. The slow path looks the rows up first. The strategy says which paths are
+// safe, and the writeHistory predicts which will succeed.
+
+// A strategy describes which write paths the table's schema allows. It doesn't change once the plan is built.
 type strategy struct {
 	schemaErr        error // why no row may be written
 	isUnique         bool  // an index keeps a key from having several rows
-	ambiguousKeys    []int // the key columns that can treat different values as equal
+	ambiguousKeys    []int // the indexes of the key columns that can treat different values as equal
 	revivesRows      bool  // rewriting an unchanged row may undo a soft delete
 	needsLookup      bool  // no fast path is safe
-	canInsertBlindly bool  // inserting an existing row conflicts, uses no sequence value and fires no trigger
+	canInsertBlindly bool  // an INSERT may include rows that already exist
 	withoutMerges    *plan // writes merge results computed in Go, if the database can't compute them exactly
 
-	// Set only for take mappings.
-	triggerUsesOldRow bool  // a trigger uses the old row as a whole
-	restored          []int // the columns that a trigger sets from their old values
-
-	lastBatchMixed atomic.Bool // the last batch had rows that a plain UPDATE (or INSERT, if insert-only) would miss
-	fastPathWorked atomic.Bool // a fast path wrote the last batch
-	upsertFailed   atomic.Bool
-	limited        atomic.Pointer[plan] // caches the last result of withLimits
-	hotColumn      atomic.Pointer[hotColumn]
+	triggers triggerEffects // only analyzed for take mappings
 }
 
-// chooseStrategy decides from the table's indexes, triggers and column types which write paths are safe.
-func (p *plan) chooseStrategy() {
+// mergesInGo reports whether the slow path computes merges itself, and writes the results with withoutMerges.
+func (s *strategy) mergesInGo() bool { return s.withoutMerges != nil }
+
+// hasAmbiguousKey reports whether different keys, such as Ann and ann, can share a row.
+func (s *strategy) hasAmbiguousKey() bool { return len(s.ambiguousKeys) > 0 }
+
+// A writeHistory records how a table's recent batches went, because the next batch is likely to be similar.
+type writeHistory struct {
+	lastBatchMixed atomic.Bool // the last batch had rows that a plain UPDATE (or INSERT, if insert-only) would miss
+	fastPathWorked atomic.Bool // a fast path wrote the last batch
+	upsertFailed   atomic.Bool // an upsert was rejected or skipped rows, so it isn't tried again
+
+	hotColumn atomic.Pointer[hotColumn] // the column that usually changes, if there is one
+}
+
+// initStrategy sets p.strategy from the table's indexes, triggers and column types.
+func (p *plan) initStrategy() {
 	t := p.table
-	if err := errors.Join(append(p.checkConversions(), p.problems...)...); err != nil {
+	problems := append(p.checkConversions(), p.problems...)
+	if err := errors.Join(problems...); err != nil {
 		p.schemaErr = schemaError{err}
 	}
-	index := p.keyIndex()
-	p.isUnique = index != nil && !p.hasTrait(childTables)
+	p.isUnique = p.hasKeyIndex() && !p.hasTrait(childTables) // an index doesn't cover the rows of child tables
 	if t.IsTaken {
-		p.findRestoredColumns(p.traits[updateTrigger])
+		p.triggers = analyzeUpdateTriggers(t, p.traits[updateTrigger])
 	}
-	generatesIDs := slices.ContainsFunc(p.unmappedColumns(), func(c columnInfo) bool {
-		return slices.Contains(p.traits[idColumn], c.name) || slices.Contains(p.traits[inaccessibleID], c.name)
-	})
-	p.canInsertBlindly = len(index) == len(t.Key) && !generatesIDs && !p.hasTriggers() && len(p.unmappedRequiredColumns()) == 0
+	p.canInsertBlindly = p.toleratesDuplicateInserts()
 	for i := range t.Key {
-		if p.findAmbiguity(i).reason != "" {
+		if p.findAmbiguity(i).exists() {
 			p.ambiguousKeys = append(p.ambiguousKeys, i)
 		}
 	}
-	p.needsLookup = len(p.ambiguousKeys) > 0
+
+	// A database may waive the lookup for ambiguous keys, but not for the other reasons.
+	p.needsLookup = p.hasAmbiguousKey()
 	p.server.adjustStrategy(p)
-	if !p.isUnique || p.triggerMayDiscardValues() || t.keepsStored() {
+	if p.alwaysNeedsLookup() {
 		p.needsLookup = true
 	}
+}
+
+// toleratesDuplicateInserts reports whether inserting an existing row causes a key conflict, and has no other effect.
+func (p *plan) toleratesDuplicateInserts() bool {
+	conflictsOnKey := len(p.keyIndexColumns()) == len(p.table.Key)
+	wastesIDs := slices.ContainsFunc(p.unmappedColumns(), p.isAutoIncrement)
+	violatesNotNull := len(p.unmappedRequiredColumns()) > 0
+	return conflictsOnKey && !wastesIDs && !violatesNotNull && !p.hasTriggers()
+}
+
+// alwaysNeedsLookup reports whether the fast paths are unsafe on every database.
+func (p *plan) alwaysNeedsLookup() bool {
+	if p.table.hasMergeFirst() { // merge: first depends on the stored value
+		return true
+	}
+	rowCountProvesWrite := p.isUnique && !p.triggers.mayDiscardValues()
+	return !rowCountProvesWrite
 }
 
 // findAmbiguity returns why key column i can treat different values as equal.
@@ -68,90 +92,9 @@ func (p *plan) findAmbiguity(i int) ambiguity {
 // hasAmbiguousParent reports whether the database can treat different parents as equal.
 func (p *plan) hasAmbiguousParent() bool {
 	for i := range p.table.Parent {
-		if p.findAmbiguity(i).reason != "" {
+		if p.findAmbiguity(i).exists() {
 			return true
 		}
 	}
 	return false
 }
-
-// checkConversions returns an error for each column whose type would make merges inexact or keys collide.
-func (p *plan) checkConversions() (errs []error) {
-	for i, c := range p.columns {
-		dbColumn := p.codecs[i].column
-		if dbColumn == nil {
-			continue
-		}
-		var problem string
-		switch {
-		case i < len(p.table.Key) && !p.table.IsMirror():
-			problem = p.findKeyProblem(i)
-		case c.Merge.Computes():
-			problem = p.findMergeProblem(i)
-		}
-		if problem != "" {
-			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, %s", dbColumn.name, p.table.Name, dbColumn.typ, problem))
-		}
-	}
-	return errs
-}
-
-func (p *plan) findKeyProblem(i int) string {
-	switch {
-	case !p.findAmbiguity(i).converts:
-		return ""
-	case p.codecs[i].enforced.family == integerFamily:
-		return "so a text key could match the wrong row: map the key as int64"
-	}
-	return fmt.Sprintf("so a key of type %s could match the wrong row: use the column's type in the mapping", p.columns[i].Type)
-}
-
-func (p *plan) findMergeProblem(i int) string {
-	c := p.columns[i]
-	typ := p.codecs[i].enforced
-	switch {
-	case p.codecs[i].roundsSums && c.Merge.Accumulates():
-		return fmt.Sprintf("which would round the sums of merge: %s; change it to an exact type, or map it as float64 to accept rounding", c.Merge)
-	case typ.family == unenforcedFamily:
-		return ""
-	case c.Type.Kind.IsNumber() && !typ.isNumber():
-		return fmt.Sprintf("but merge: %s requires a numeric column: change its type, or use sql", c.Merge)
-	case !c.Type.Kind.IsNumber() && !typ.hasDate():
-		return fmt.Sprintf("but merge: %s requires a date or timestamp column: change its type, or use sql", c.Merge)
-	}
-	return ""
-}
-
-// findRestoredColumns scans the source of BEFORE UPDATE triggers for code that restores old values. A trigger
-// whose source is hidden is assumed to restore the whole row.
-func (p *plan) findRestoredColumns(sources []string) {
-	source := strings.Join(sources, ";")
-	p.triggerUsesOldRow = slices.Contains(sources, "") || wholeOldRow.MatchString(source)
-	for i, c := range p.table.Columns {
-		if restoresColumn(source, c.Name) {
-			p.restored = append(p.restored, len(p.table.Key)+i)
-		}
-	}
-}
-
-// wholeOldRow matches the source of a trigger that uses the old row as a whole, as RETURN OLD does.
-var wholeOldRow = regexp.MustCompile(`(?i)\bOLD[^.\w]`)
-
-// restoresColumn reports whether a trigger assigns a column from its old value. Reading the row back can't show
-// this, because a value also stays the same if a trigger merely normalizes it, for example to lowercase.
-func restoresColumn(source, column string) bool {
-	if source == "" {
-		return false
-	}
-	const (
-		optionalQuote  = "[\"`]?"
-		statementStart = `(\b(SET|THEN|ELSE|BEGIN)\b|[;,\n])\s*`
-	)
-	name := optionalQuote + regexp.QuoteMeta(column)
-	assignment := `(NEW\.)?` + name + optionalQuote + `\s*:?=`
-	usesOldValue := `[^;]*\bOLD\.` + name + `(\W|$)`
-	return regexp.MustCompile(`(?i)` + statementStart + assignment + usesOldValue).MatchString(source)
-}
-
-// triggerMayDiscardValues reports whether a trigger can discard a consumed value although its row counts as affected.
-func (p *plan) triggerMayDiscardValues() bool { return p.triggerUsesOldRow || len(p.restored) > 0 }

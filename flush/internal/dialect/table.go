@@ -19,13 +19,13 @@ type Table struct {
 	Key     []Column // the columns that identify a row
 	Columns []Column // the other columns to set
 
-	// Parent is the number of leading Key columns that come from the Redis key. Rows with the same parent are
+	// ParentWidth is the number of leading Key columns that come from the Redis key. Rows with the same parent are
 	// replaced together. It is len(Key) if each Redis key has one row.
 	Parent int
 
 	Write         Write
 	DeletesSingly bool // despite KeepsRows, individual rows are deleted by their full key
-	KeepsRows     bool // deleting a Redis key deletes no rows, and Parent is len(Key); with Insert, Key may be empty
+	KeepsRows     bool // deleting a Redis key deletes no rows, and ParentWidth is len(Key); with Insert, Key may be empty
 	IsTaken       bool // entries are consumed from Redis, so each must be written exactly once
 }
 
@@ -33,8 +33,9 @@ type Table struct {
 // values must match those of the public type flush.Write.
 type Write string
 
-// The other ways to write.
+// The write modes.
 const (
+	upsert Write = ""
 	Update Write = "update"
 	Insert Write = "insert"
 )
@@ -55,6 +56,9 @@ type Column struct {
 	IdleZone        string         // the mapping's zone setting, if the column is only meant to get the current time
 }
 
+// hasMerge reports whether new values are combined with the stored one, instead of overwriting it.
+func (c *Column) hasMerge() bool { return c.Merge != "" }
+
 // HasName reports whether a name, with or without a schema, may be that of the table.
 func (t *Table) HasName(name string) bool {
 	return strings.EqualFold(withoutSchema(t.Name), withoutSchema(name))
@@ -72,16 +76,16 @@ func (t *Table) hasRowSets() bool { return t.Parent < len(t.Key) }
 
 // IsMirror reports whether each write sets or deletes whole rows, whatever they had before.
 func (t *Table) IsMirror() bool {
-	if t.KeepsRows || t.Write != "" {
+	if t.KeepsRows || t.Write != upsert {
 		return false
 	}
-	return !slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge != "" || c.MayBeAbsent })
+	return !slices.ContainsFunc(t.Columns, func(c Column) bool { return c.hasMerge() || c.MayBeAbsent })
 }
 
 func (t *Table) deletesRows() bool { return !t.KeepsRows || t.DeletesSingly }
 
-// keepsStored reports whether any column keeps its first value.
-func (t *Table) keepsStored() bool {
+// hasMergeFirst reports whether any column keeps its first value.
+func (t *Table) hasMergeFirst() bool {
 	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge.KeepsStored() })
 }
 
@@ -89,6 +93,10 @@ func (t *Table) keepsStored() bool {
 func (t *Table) onlyInserts() bool {
 	return t.Write == Insert || (t.Write != Update && len(t.Columns) == 0)
 }
+
+// neverUpdates reports whether no statement for the table is an update or upsert. The database user may then lack the
+// UPDATE privilege, which is also needed to lock rows.
+func (t *Table) neverUpdates() bool { return t.onlyInserts() && !t.IsMirror() }
 
 func (t *Table) requiredPrivileges() (privileges []string) {
 	if len(t.Key) > 0 {
@@ -117,7 +125,7 @@ func (t *Table) Predict(stored, row []any) (after []any, err error) {
 			continue
 		}
 		c := &t.Columns[i-len(t.Key)]
-		if c.Merge == "" {
+		if !c.hasMerge() {
 			after[i] = row[i]
 			continue
 		}
@@ -157,7 +165,7 @@ func (c *Column) isChangedBy(stored, v any) bool {
 		if c.Merge.Accumulates() {
 			return !value.Equal(v, c.zero())
 		}
-		return c.Merge == ""
+		return !c.hasMerge()
 	}
 	merged, err := c.mergeValues(stored, v)
 	if err != nil {

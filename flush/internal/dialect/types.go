@@ -69,6 +69,9 @@ func parseType(types map[string]baseType, typ string) sqlType {
 	return sqlType{baseType: types[base], size: size, scale: scale}
 }
 
+// hasSize reports whether the declaration includes a size, as varchar(20) does.
+func (t sqlType) hasSize() bool { return t.size >= 0 }
+
 func (t sqlType) isExactNumber() bool {
 	return t.family == integerFamily || t.family == decimalFamily || t.family == currencyFamily
 }
@@ -98,14 +101,14 @@ func (t sqlType) hasRoomFor(v any) bool {
 	whole, _, _ := strings.Cut(strings.TrimPrefix(text, "-"), ".")
 	switch t.family {
 	case characterFamily:
-		return t.size < 0 || utf8.RuneCountInString(text) <= t.size
+		return !t.hasSize() || utf8.RuneCountInString(text) <= t.size
 	case bitFamily:
 		bits, _ := v.(string)
-		return t.size < 0 || len(bits) <= t.size
+		return !t.hasSize() || len(bits) <= t.size
 	case byteFamily:
 		return len(text) <= max(t.size, t.capacity)
 	case decimalFamily:
-		return t.size < 0 || len(strings.TrimLeft(whole, "0")) <= t.size-t.scale
+		return !t.hasSize() || len(strings.TrimLeft(whole, "0")) <= t.size-t.scale
 	case integerFamily:
 		if t.isUnsigned {
 			_, err := strconv.ParseUint(whole, 10, t.capacity)
@@ -122,7 +125,7 @@ func (t sqlType) resolution() time.Duration {
 	switch {
 	case t.family == dateFamily:
 		return 24 * time.Hour
-	case t.family == datetimeFamily && t.size >= 0:
+	case t.family == datetimeFamily && t.hasSize():
 		return time.Duration(math.Pow10(nanosecondDigits - t.size))
 	}
 	return 0
@@ -144,18 +147,18 @@ func (t sqlType) fixedPoint() roundingRule {
 // findRounding returns the rounding that the type would silently apply to a column's exact numbers. Floats are
 // inexact anyway, so their rounding only matters when they are added to an exact number.
 func (t sqlType) findRounding(c Column) roundingRule {
-	n := t.fixedPoint()
+	rule := t.fixedPoint()
 	switch c.Type.Kind {
 	case value.Float64:
 		if c.Merge.Accumulates() && t.isExactNumber() {
-			return n
+			return rule
 		}
 	case value.Text, value.Bytes, value.JSON, value.Decimal:
 		if t.family == floatJSONFamily {
 			return roundingRule{inJSON: true}
 		}
-		if c.Type.Kind != value.Decimal || c.Type.Scale > n.scale {
-			return n
+		if c.Type.Kind != value.Decimal || c.Type.Scale > rule.scale {
+			return rule
 		}
 	}
 	return roundingRule{}
@@ -173,18 +176,22 @@ type roundingRule struct {
 	inJSON           bool // the type is of floatJSONFamily
 }
 
+func (rule roundingRule) applies() bool { return rule != roundingRule{} }
+
+func (rule roundingRule) isFixedPoint() bool { return rule.precision > 0 }
+
 // findRounded returns the number in a value that the type would round, or "".
-func (n roundingRule) findRounded(v any) string {
-	if n == (roundingRule{}) {
+func (rule roundingRule) findRounded(v any) string {
+	if !rule.applies() {
 		return ""
 	}
 	text := value.Spell(v)
-	if n.inJSON {
+	if rule.inJSON {
 		return value.RoundedInJSON(text)
 	}
 	isArraySyntax := func(r rune) bool { return strings.ContainsRune(`{,}" `, r) }
 	for part := range strings.FieldsFuncSeq(text, isArraySyntax) {
-		if value.LosesDigits(part, n.scale) {
+		if value.LosesDigits(part, rule.scale) {
 			return part
 		}
 	}
@@ -192,17 +199,17 @@ func (n roundingRule) findRounded(v any) string {
 }
 
 // explainRounding returns why the type would round a value, or "".
-func (n roundingRule) explainRounding(v any, typ string) string {
-	number := n.findRounded(v)
+func (rule roundingRule) explainRounding(v any, typ string) string {
+	number := rule.findRounded(v)
 	switch {
 	case number == "":
 		return ""
-	case n.inJSON:
+	case rule.inJSON:
 		return fmt.Sprintf("%s has more digits than %s can store: quote the number as a JSON string", value.Show(number), typ)
 	}
-	return fmt.Sprintf("%s has more decimal places than %s can store: %s", value.Show(number), typ, n.hint())
+	return fmt.Sprintf("%s has more decimal places than %s can store: %s", value.Show(number), typ, rule.hint())
 }
 
-func (n roundingRule) hint() string {
-	return fmt.Sprintf(`increase the column's scale, or map it as "decimal(%d,%d)" with scale: round`, min(n.precision, value.MaxPrecision), n.scale)
+func (rule roundingRule) hint() string {
+	return fmt.Sprintf(`increase the column's scale, or map it as "decimal(%d,%d)" with scale: round`, min(rule.precision, value.MaxPrecision), rule.scale)
 }

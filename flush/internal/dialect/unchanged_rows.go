@@ -7,16 +7,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// findSkippableRows returns an outcome for each row, marking those to skip as Unchanged or Busy. compared is
-// Changes.Compared for these rows. It returns nil if neither check applies.
-func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
+// Before a write, the writer sets aside two kinds of rows: those that already have their values (Unchanged), and those
+// that another transaction has locked (Busy). Every outcome starts as Written, which here means "still to be written".
+
+// screenRows marks the rows to skip as Unchanged or Busy, and locks the others if the writer locks ahead. compared is
+// Changes.Compared for these rows. It returns an outcome for each row, or nil if neither check applies.
+func (w *writer) screenRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
 	p := w.plan
 	compares := !w.rewritesAll && w.mayFindUnchanged(compared)
 	if !compares && !w.locksAhead {
 		return nil, nil
 	}
 	keys := rows
-	if p.needsLookup && len(p.ambiguousKeys) > 0 && len(rows) > 1 {
+	mayShareRows := p.hasAmbiguousKey() && len(rows) > 1
+	if p.needsLookup && mayShareRows {
 		var err error
 		keys, err = w.unifyKeys(ctx, rows)
 		if err != nil {
@@ -29,7 +33,7 @@ func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) 
 	}
 	combined := make([]Outcome, len(changes.rows))
 	if compares {
-		if err := w.findUnchanged(ctx, changes.rows, combined); err != nil {
+		if err := w.markUnchanged(ctx, changes.rows, combined); err != nil {
 			return nil, err
 		}
 	}
@@ -48,7 +52,7 @@ func (w *writer) findSkippableRows(ctx context.Context, rows, compared [][]any) 
 // lockBeforeWrite takes the locks that the rows with the outcome Written need.
 func (w *writer) lockBeforeWrite(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
-	if p.table.onlyInserts() && !p.table.IsMirror() { // the user may lack the privilege to lock this table's rows
+	if p.table.neverUpdates() { // the user may lack the privilege to lock this table's rows
 		missing, _ := filterByOutcome(rows, outcomes, Written)
 		return p.server.lockParents(ctx, w.tx, p, missing)
 	}
@@ -82,16 +86,16 @@ func hasNonzeroDelta(row, zeros []any) bool {
 	return false
 }
 
-// findUnchanged marks the rows that the table already has as Unchanged. It takes no locks: if the application
+// markUnchanged marks the rows that the table already has as Unchanged. It takes no locks: if the application
 // changes a row afterwards, its change simply counts as the later one.
 //
 // Reading whole rows costs a third as much as writing them. Most changes affect the same column, so that column is
 // checked first.
-func (w *writer) findUnchanged(ctx context.Context, rows [][]any, outcomes []Outcome) error {
+func (w *writer) markUnchanged(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
 	hot := w.plan.hotColumn.Load()
 	if hot == nil {
-		return w.compareWholeRows(ctx, rows, outcomes)
+		return w.markEqualRows(ctx, rows, outcomes)
 	}
 	var similar [][]any // the rows that may be unchanged, judging by the hot column
 	var indexes []int
@@ -112,7 +116,7 @@ func (w *writer) findUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 		p.hotColumn.Store(nil) // it ruled out fewer than half of the rows
 	}
 	found := make([]Outcome, len(similar))
-	if err := w.compareWholeRows(ctx, similar, found); err != nil {
+	if err := w.markEqualRows(ctx, similar, found); err != nil {
 		return err
 	}
 	for i, n := range indexes {
@@ -127,8 +131,8 @@ type hotColumn struct {
 	plan  *plan
 }
 
-// chooseHotColumn picks the column that differed most often, if it differed in at least half of the rows.
-func (p *plan) chooseHotColumn(differences []int, rows int) {
+// updateHotColumn picks the column that differed most often, if it differed in at least half of the rows.
+func (p *plan) updateHotColumn(differences []int, rows int) {
 	const minRows = 100 // smaller batches aren't worth a second query
 	if rows < minRows || len(p.table.Columns) < 2 || p.hotColumn.Load() != nil {
 		return
@@ -142,14 +146,13 @@ func (p *plan) chooseHotColumn(differences []int, rows int) {
 	p.hotColumn.Store(&hotColumn{index: i, plan: columnPlan})
 }
 
-// compareWholeRows reads all mapped columns, and marks the rows that already have their values as Unchanged. It
-// compares in Go, and asks the database only about values that may differ just in formatting.
-func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []Outcome) error {
+// markEqualRows reads all mapped columns, and marks the rows that already have their values as Unchanged. It compares
+// in Go, and asks the database only about values that may differ just in formatting. It also updates the hot column.
+func (w *writer) markEqualRows(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
 	matches := make([]int, len(rows))
 	differences := make([]int, len(p.columns))
-	var undecided []int
-	var want, have [][]any
+	var undecided undecidedRows
 	err := matchRows(ctx, w.tx, p.lookupPlan(), rows, noLock, func(n int, stored []any) error {
 		matches[n]++
 		worst := valueEqual
@@ -165,30 +168,43 @@ func (w *writer) compareWholeRows(ctx context.Context, rows [][]any, outcomes []
 			outcomes[n] = Unchanged
 		case valueMaybeEqual:
 			after, _ := p.table.Predict(stored, rows[n]) // compareValue has made the same merges
-			undecided = append(undecided, n)
-			want = append(want, after)
-			have = append(have, slices.Clone(stored))
+			undecided.indexes = append(undecided.indexes, n)
+			undecided.want = append(undecided.want, after)
+			undecided.have = append(undecided.have, slices.Clone(stored))
 		}
 		return nil
 	})
-	p.chooseHotColumn(differences, len(rows))
+	p.updateHotColumn(differences, len(rows))
 	if err != nil {
 		return err
 	}
+	hasDuplicates := false
 	for n, count := range matches {
 		if count > 1 { // the write decides what becomes of a key with several rows
 			outcomes[n] = Written
-			undecided = nil
+			hasDuplicates = true
 		}
 	}
-	if len(undecided) == 0 {
+	if hasDuplicates || len(undecided.indexes) == 0 {
 		return nil
 	}
-	if err := w.db.IgnoreFormatDifferences(ctx, w.tx, p.table, want, have); err != nil {
+	return w.markEquivalentRows(ctx, undecided, outcomes)
+}
+
+// undecidedRows may differ from their stored rows only in formatting, such as 09:30 and 09:30:00.
+type undecidedRows struct {
+	indexes []int   // the index of each row's outcome
+	want    [][]any // the rows as the write would leave them
+	have    [][]any // the stored rows
+}
+
+// markEquivalentRows has the database compare the rows, and marks those that are equal as Unchanged.
+func (w *writer) markEquivalentRows(ctx context.Context, rows undecidedRows, outcomes []Outcome) error {
+	if err := w.db.IgnoreFormatDifferences(ctx, w.tx, w.plan.table, rows.want, rows.have); err != nil {
 		return err
 	}
-	for i, n := range undecided {
-		if IsSameRow(want[i], have[i]) {
+	for i, n := range rows.indexes {
+		if IsSameRow(rows.want[i], rows.have[i]) {
 			outcomes[n] = Unchanged
 		}
 	}
@@ -209,7 +225,7 @@ func (p *plan) compareValue(i int, stored, sent any) comparison {
 	if isAbsent(sent) || (c.Merge.KeepsStored() && stored != nil) {
 		return valueEqual
 	}
-	if c.Merge != "" {
+	if c.hasMerge() {
 		var err error
 		sent, err = c.mergeValues(stored, sent)
 		if err != nil {

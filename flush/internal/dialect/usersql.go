@@ -14,6 +14,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
+// The statements in a mapping's sql setting go through three stages:
+//
+//  1. ParseStatements finds their :name parameters, without querying the database.
+//  2. bind rewrites them for the current schema and session. The resulting binding is cached.
+//  3. Run prepares and executes them for the rows of one transaction, using a statementRun.
+
 // UnusedValues returns the names that the statements don't use in any database's syntax. It returns nil if there
 // are no statements.
 func UnusedValues(texts, names []string) []string {
@@ -176,14 +182,15 @@ func (s *Statements) bindEach(rewrite func(i int, stmt *usersql.Statement) (stri
 
 // A tag is a comment appended to a prepared statement, which controls whether caches treat it as the same
 // statement.
-//
-// The zero tag is random each time. Some drivers name statements by their text, so behind a pooler, one left over
-// from a canceled transaction would conflict with all later ones.
 type tag string
+
+// randomTag produces a different comment each time. Some drivers name statements by their text, so behind a pooler,
+// one left over from a canceled transaction would conflict with all later ones.
+const randomTag tag = ""
 
 func (t tag) appendTo(text string) string {
 	comment := string(t)
-	if comment == "" {
+	if t == randomTag {
 		comment = rand.Text()
 	}
 	return text + " /* " + comment + " */"

@@ -81,20 +81,20 @@ func (p *plan) valuesSQL(rows int) string {
 
 // fromParents returns the FROM and WHERE clauses for the given number of parents.
 func (p *plan) fromParents(width, parents int, excludesVersion bool) string {
-	return "FROM " + p.quotedName + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(excludesVersion, "?")
+	return "FROM " + p.quotedName + " WHERE " + p.parentsCondition(width, parents) + p.exceptVersion(excludesVersion, "?")
 }
 
-// matchParents returns a condition that matches the given number of parents. It avoids (a, b) IN (...), for which
+// parentsCondition returns a condition that matches the given number of parents. It avoids (a, b) IN (...), for which
 // these databases don't use the index.
-func (p *plan) matchParents(width, parents int) string {
+func (p *plan) parentsCondition(width, parents int) string {
 	if width == 1 {
 		return p.quotedColumns[0] + " IN (" + repeated("?", parents) + ")"
 	}
-	return "(" + matchAnyKey(p.keyColumns(width), parents) + ")"
+	return "(" + anyKeyCondition(p.keyColumns(width), parents) + ")"
 }
 
-// matchAnyKey returns "(a = ? AND b = ?) OR ..." with n alternatives.
-func matchAnyKey(columns []string, n int) string {
+// anyKeyCondition returns "(a = ? AND b = ?) OR ..." with n alternatives.
+func anyKeyCondition(columns []string, n int) string {
 	match := "(" + strings.Join(columns, " = ? AND ") + " = ?)"
 	return strings.Repeat(match+" OR ", n-1) + match
 }

@@ -2,6 +2,9 @@ package dialect
 
 import "context"
 
+// Looking rows up before writing them costs a query, so the writer first tries a plain INSERT, upsert or UPDATE. If
+// that fails or misses a row, it rolls back to a savepoint and takes the slow path, lookUpAndWrite.
+
 // A fastPath writes rows with distinct keys without looking them up. It reports whether the database's response
 // proves that each row was written exactly once.
 type fastPath func(ctx context.Context, rows [][]any) (done bool, err error)
@@ -10,7 +13,10 @@ type fastPath func(ctx context.Context, rows [][]any) (done bool, err error)
 func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err error) {
 	write := w.chooseFastPath(rows)
 	workedLastTime := w.plan.fastPathWorked.Swap(false)
-	if write != nil && workedLastTime && w.alone {
+	hasFastPath := write != nil
+	// Without a savepoint, a failure repeats the transaction. Risk that only if it is unlikely, and affects one table.
+	canOmitSavepoint := workedLastTime && w.alone
+	if hasFastPath && canOmitSavepoint {
 		if err := w.writeWithoutSavepoint(ctx, write, rows); err != nil {
 			return false, err
 		}
@@ -21,7 +27,7 @@ func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err 
 	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
 		return false, err
 	}
-	if write == nil {
+	if !hasFastPath {
 		return false, nil
 	}
 	done, err = write(ctx, rows)
@@ -40,7 +46,7 @@ func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err 
 func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows [][]any) error {
 	done, err := write(ctx, rows)
 	if err != nil {
-		if w.isFinal(err) || ctx.Err() != nil {
+		if w.isUnretryable(err) || ctx.Err() != nil {
 			return err
 		}
 		return w.requestRepeat()
@@ -96,6 +102,7 @@ func (w *writer) tryUpsert(ctx context.Context, rows [][]any) (bool, error) {
 		w.plan.upsertFailed.Store(true)
 		return false, err
 	}
+	// If only changed rows count as affected, a different count doesn't indicate a skipped row.
 	done := count == int64(len(rows)) || w.plan.server.facts().countsOnlyChanges
 	w.plan.upsertFailed.Store(!done)
 	return done, nil

@@ -126,32 +126,39 @@ func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count 
 	rows = p.omitFilled(rows, before)
 	updatePlan := p
 	values := rows
-	if p.withoutMerges != nil {
+	if p.mergesInGo() {
 		updatePlan = p.withoutMerges
 		values, err = p.mergeStored(rows, before)
 		if err != nil {
 			return 0, err
 		}
 	}
-	count, expected, err := w.updateRows(ctx, updatePlan, values)
+	count, sent, err := w.updateRows(ctx, updatePlan, values)
 	if err != nil {
 		return 0, err
 	}
 	if !p.table.IsTaken {
 		return count, nil
 	}
+	return count, w.verifyUpdateCount(ctx, rows, before, count, sent)
+}
 
-	// Reading the rows back is only necessary if the number of affected rows doesn't prove that all were updated.
+// verifyUpdateCount checks that no update was lost, given that count rows were affected out of those sent. It only
+// reads the rows back if the count doesn't prove that all were updated.
+func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, count, sent int64) error {
+	p := w.plan
+	expected := sent
 	countsOnlyChanges := p.server.facts().countsOnlyChanges
 	if countsOnlyChanges && p.isUnique {
-		expected = p.countMerging(rows, before)
+		expected = p.countChangedByMerge(rows, before)
 	}
+	// Without a unique index, a higher count could come from duplicates, and hide a skipped row.
 	allCounted := count == expected || (count > expected && p.isUnique)
-	if allCounted && !p.triggerMayDiscardValues() {
-		return count, nil
+	if allCounted && !p.triggers.mayDiscardValues() {
+		return nil
 	}
-	maySkipRows := p.triggerUsesOldRow || (count < expected && !countsOnlyChanges)
-	return count, w.confirmUpdates(ctx, rows, before, maySkipRows)
+	maySkipRows := p.triggers.usesOldRow || (count < expected && !countsOnlyChanges)
+	return w.confirmUpdates(ctx, rows, before, maySkipRows)
 }
 
 // confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not.
@@ -174,10 +181,11 @@ func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySk
 			c := &p.columns[i]
 			keptOldValue := after[n] != nil && isSameStored(before[n][i], after[n][i])
 			missedChange := keptOldValue && c.isChangedBy(before[n][i], row[i])
+			mustChange := c.Merge.Computes() || rowSkipped || slices.Contains(p.triggers.restoredColumns, i)
 			switch {
 			case missedChange && c.Merge.Accumulates():
 				return fmt.Errorf("%w: %s was not added to the column %q of the row %s", ErrSkipped, value.Show(row[i]), c.Name, p.showKey(row))
-			case missedChange && (c.Merge.Computes() || rowSkipped || slices.Contains(p.restored, i)):
+			case missedChange && mustChange:
 				want[n][i] = row[i]
 			default:
 				want[n][i] = nil // excludes the column from the comparison

@@ -21,7 +21,7 @@ func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 	if p.server.facts().countsOnlyChanges && !p.isVersioned {
 		return nil // the uncounted rows may simply be unchanged
 	}
-	stored, err := w.findRows(ctx, p.onlyKeys, rows)
+	stored, err := w.findRows(ctx, p.keyPlan, rows)
 	if err != nil {
 		return err
 	}
@@ -35,10 +35,10 @@ func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 // for an existing row, which would waste sequence values, so existing rows are sent with their stored IDs.
 func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
 	p := w.plan
-	if p.withIDs == nil {
+	if p.planWithIDs == nil {
 		return p.server.insertRows(ctx, w.tx, p, rows, w.version, updateOnConflict)
 	}
-	ids, err := w.findRows(ctx, p.onlyIDs, rows)
+	ids, err := w.findRows(ctx, p.idPlan, rows)
 	if err != nil {
 		return 0, err
 	}
@@ -50,7 +50,7 @@ func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, err
 			existing = append(existing, slices.Concat(row, ids[i][len(p.table.Key):]))
 		}
 	}
-	updated, err := p.server.insertRows(ctx, w.tx, p.withIDs, existing, w.version, updateOnConflict)
+	updated, err := p.server.insertRows(ctx, w.tx, p.planWithIDs, existing, w.version, updateOnConflict)
 	if err != nil {
 		return 0, err
 	}

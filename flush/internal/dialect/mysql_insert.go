@@ -1,0 +1,88 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"strings"
+)
+
+// insertRows sends shorter statements if the driver prepares them, because preparing one for all rows would double
+// the server's time.
+func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error) {
+	const preparedArguments = 7200
+	limit := s.writeCapacity(p)
+	if s.session.prepares {
+		limit.arguments = min(limit.arguments, preparedArguments)
+	}
+	return s.sendRows(ctx, tx, p, rows, version, limit, func(n int) string { return s.insertSQL(p, n, existing) })
+}
+
+func (s mysql) insertSQL(p *plan, rows int, existing onConflict) string {
+	text := s.statementPrefix(p, "INSERT") + "INTO " + p.quotedName + " (" + list(p.insertedNames()) + ") " + p.valuesSQL(rows)
+	if existing != updateOnConflict {
+		return text
+	}
+	if !s.isMariaDB {
+		text += " AS lockkeeper_new"
+	}
+	return text + " ON DUPLICATE KEY UPDATE " + s.upsertAssignments(p)
+}
+
+// proposedValue refers to a column of the row being inserted. MySQL has deprecated VALUES(), and MariaDB has no row
+// aliases.
+func (s mysql) proposedValue(column string) string {
+	if s.isMariaDB {
+		return "VALUES(" + column + ")"
+	}
+	return "lockkeeper_new." + column
+}
+
+// upsertAssignments returns the list for ON DUPLICATE KEY UPDATE. That clause fires for any unique index, so it could
+// overwrite a row with a different key. One assignment is therefore built to fail unless the keys match. In a
+// versioned table on MariaDB, for example:
+//
+//	name = VALUES(name),
+//	lockkeeper_version = IF(t.id = VALUES(id), VALUES(lockkeeper_version), 'the row of another key')
+//
+// An unversioned table gets the check on its first non-key column, or on the key if no other column is mapped.
+func (s mysql) upsertAssignments(p *plan) string {
+	keyWidth := len(p.table.Key)
+	terms := make([]string, keyWidth)
+	for i := range terms {
+		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.quotedColumns[i])
+	}
+	sameKey := strings.Join(terms, " AND ")
+
+	version := "IF(" + sameKey + ", " + s.proposedValue(s.quote(VersionColumn)) + ", '" + otherKey + "')"
+	set := p.assignments(version, func(i int) string {
+		merged := s.mergeSQL(p, i, s.proposedValue(p.quotedColumns[i]))
+		if !p.isVersioned && i == keyWidth {
+			return overflowUnless(sameKey, merged)
+		}
+		return merged
+	})
+	if set == "" {
+		return p.quotedColumns[0] + " = " + overflowUnless(sameKey, p.qualifiedColumn(0))
+	}
+	return set
+}
+
+// overflowUnless returns SQL that evaluates to result if condition is true, and fails otherwise.
+func overflowUnless(condition, result string) string {
+	return "IF(" + maxUnsignedBigint + " + ((" + condition + ") IS NOT TRUE), " + result + ", NULL)"
+}
+
+// maxUnsignedBigint is the maximum of BIGINT UNSIGNED, so adding 1 overflows.
+const maxUnsignedBigint = "18446744073709551615"
+
+// otherKey is assigned to the version column when an upsert hits a row with a different key. It is not a number,
+// so the server rejects the statement.
+const otherKey = "the row of another key"
+
+// hitOtherKey reports whether an upsert was rejected because of otherKey or maxUnsignedBigint.
+func hitOtherKey(err error, code string) bool {
+	if code == mysqlResultOutOfRange {
+		return errorContains(err, maxUnsignedBigint+" + ")
+	}
+	return code == mysqlIncorrectValue && errorContains(err, "'"+otherKey+"'") && errorContains(err, VersionColumn)
+}

@@ -1,0 +1,171 @@
+package dialect
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// strictMode makes MySQL and MariaDB reject values instead of altering them, and store a 0 in an AUTO_INCREMENT
+// column as is. The modes are in the order in which the servers report them.
+const strictMode = "NO_AUTO_VALUE_ON_ZERO,STRICT_ALL_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION"
+
+// A mysqlSession records how a session differs from the settings that package sqlfence asks for. MySQL and MariaDB
+// have no per-transaction settings, so each statement overrides the differences.
+type mysqlSession struct {
+	modeOverride  string // the sql_mode that statements need, or "" if the session has it
+	nonUTCZone    bool   // time_zone is not +00:00
+	limitsRows    bool   // sql_select_limit is set
+	narrowCharset bool   // results are not in utf8mb4
+	maxPacket     int    // max_allowed_packet, or 0 if it is not known
+	prepares      bool   // the driver uses prepared statements instead of interpolating arguments
+	version       string
+}
+
+// needsMode reports whether statements must override the session's sql_mode.
+func (s mysqlSession) needsMode() bool { return s.modeOverride != "" }
+
+var mariaDBBeforeSkipLocked = regexp.MustCompile(`^10\.[0-5]\.`)
+
+// capacity returns limits that keep a statement within max_allowed_packet, even if the driver interpolates
+// arguments.
+func (s mysqlSession) capacity() capacity {
+	const (
+		assumedPacket    = 1 << 20
+		bytesPerArgument = 128     // an interpolated argument and its keywords can take 40 bytes
+		escapingMargin   = 4       // escaping can double a value
+		maxArguments     = 65000   // the servers accept 65,535
+		maxBytes         = 1 << 20 // larger statements cost memory and save little time
+	)
+	packet := cmp.Or(s.maxPacket, assumedPacket)
+	return capacity{
+		arguments: min(packet/bytesPerArgument, maxArguments),
+		bytes:     min(packet/escapingMargin, maxBytes),
+	}
+}
+
+func (s mysql) readSession(ctx context.Context, q Queryer, info *tableInfo) (err error) {
+	s.session, err = readMySQLSession(ctx, q)
+	if err != nil {
+		return err
+	}
+	info.server = s
+	info.lacksSkipLocked = mariaDBBeforeSkipLocked.MatchString(s.session.version)
+	return nil
+}
+
+// readMySQLSession reads the session's settings. It fails if one is harmful and can't be overridden per statement.
+func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err error) {
+	err = query(ctx, q, func(rows *sql.Rows) error {
+		var mode, zone, client, connection, results sql.NullString
+		var limit uint64
+		if err := rows.Scan(new(any), &session.version, &mode, &zone, &limit, &session.maxPacket, &client, &connection, &results); err != nil {
+			return err
+		}
+		names, _ := rows.Columns()                     // it fails only after the last row
+		session.prepares = slices.Contains(names, "?") // the first column is named after what the server received
+		session.nonUTCZone = zone.String != "+00:00"
+		session.limitsRows = limit != math.MaxUint64
+		session.narrowCharset = results.String != "utf8mb4"
+		if strings.Contains(mode.String, "NO_BACKSLASH_ESCAPES") { // keep it: the driver escapes strings according to the last statement's mode
+			session.modeOverride = strictMode + ",NO_BACKSLASH_ESCAPES"
+		} else if mode.String != strictMode {
+			session.modeOverride = strictMode
+		}
+		return checkTextSettings(mode.String, client, connection, results)
+	}, "SELECT ?, @@version, @@sql_mode, @@time_zone, @@sql_select_limit, @@max_allowed_packet, "+
+		"@@character_set_client, @@character_set_connection, @@character_set_results LIMIT 1", 0)
+	return session, err
+}
+
+// checkTextSettings rejects an sql_mode or character set that would alter strings.
+func checkTextSettings(mode string, charsets ...sql.NullString) error {
+	for _, set := range charsets {
+		if set.Valid && !strings.HasPrefix(set.String, "utf8") {
+			return fmt.Errorf("the connection uses character set %s, which would corrupt text: connect with charset=utf8mb4", set.String)
+		}
+	}
+	if strings.Contains(mode, "EMPTY_STRING_IS_NULL") {
+		return fmt.Errorf("the connection uses sql_mode EMPTY_STRING_IS_NULL, which would store empty strings as NULL: connect with sql_mode='%s'", strictMode)
+	}
+	return nil
+}
+
+// statementPrefix returns the start of a statement: its verb, with the settings that the session lacks.
+func (s mysql) statementPrefix(p *plan, verb string) string {
+	if verb == "SELECT" {
+		return s.prefixWithLock(p, verb, noLock)
+	}
+	return s.prefixWithLock(p, verb, updateLock)
+}
+
+// prefixWithLock returns the start of a statement: its verb, the given settings, those that the session lacks, and
+// the timeouts for the lock that the statement takes.
+func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
+	if s.session.needsMode() {
+		settings = append(settings, "sql_mode = '"+s.session.modeOverride+"'")
+	}
+	if !p.zone.isUTC() && verb != "SELECT" {
+		settings = append(settings, "time_zone = '"+p.zone.name+"'")
+	} else if s.session.nonUTCZone && p.hasZonedColumn() {
+		settings = append(settings, "time_zone = '+00:00'")
+	}
+	if s.session.limitsRows {
+		settings = append(settings, "sql_select_limit = 9223372036854775807")
+	}
+	var hints []string
+	tableFound := !p.readAt.IsZero()
+	if lock != noLock && tableFound {
+		settings = s.appendTimeouts(settings, p.limits, lock)
+		hints = s.lockHints(p, verb)
+	}
+	prefix, hint := s.formatSettings(settings, hints...)
+	return prefix + verb + hint + " "
+}
+
+// appendTimeouts appends the settings that limit how long a locking statement waits and runs.
+func (s mysql) appendTimeouts(settings []string, limits statementLimits, lock rowLock) []string {
+	if lock == skipLockedRows { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
+		settings = append(settings, s.tableWaitSetting())
+	} else {
+		settings = append(settings, s.waitSettings(limits.lockWait)...)
+	}
+	if s.isMariaDB && limits.maxTime > 0 {
+		settings = append(settings, fmt.Sprint("max_statement_time = ", limits.maxTime.Seconds()))
+	}
+	return settings
+}
+
+// lockHints returns MySQL's optimizer hints for a statement that locks rows.
+func (s mysql) lockHints(p *plan, verb string) (hints []string) {
+	if verb == "SELECT" && p.limits.lockWait > 0 {
+		hints = append(hints, maxExecutionTime(p.limits.lockWait))
+	}
+	if verb != "INSERT" { // without an index hint, the server may scan a small table and block on unrelated rows
+		hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
+	}
+	return hints
+}
+
+// formatSettings applies settings to one statement. MariaDB takes them as a prefix, and MySQL as an optimizer hint
+// after the verb. The extra hints are only used on MySQL.
+//
+//	MariaDB: SET STATEMENT time_zone = '+00:00' FOR UPDATE ...
+//	MySQL:   UPDATE /*+ SET_VAR(time_zone = '+00:00') */ ...
+func (s mysql) formatSettings(settings []string, hints ...string) (prefix, hint string) {
+	switch {
+	case s.isMariaDB && len(settings) > 0:
+		return "SET STATEMENT " + list(settings) + " FOR ", ""
+	case s.isMariaDB || len(settings)+len(hints) == 0:
+		return "", ""
+	}
+	for _, setting := range settings {
+		hints = append(hints, "SET_VAR("+setting+")")
+	}
+	return "", " /*+ " + strings.Join(hints, " ") + " */"
+}
