@@ -1,9 +1,7 @@
 package reconcile
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -12,8 +10,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Difference describes one value that differs between Redis and the database. See flush.Difference for its fields.
-type Difference struct{ Key, Table, Column, Redis, Database, Entry string }
+// A Difference describes one value that differs between Redis and the database.
+type Difference struct {
+	Key      string // the Redis key
+	Table    string // the mapping's name
+	Column   string // empty if the whole row differs
+	Redis    string // the expected value, or a description such as "no key"
+	Database string // the stored value, or a description such as "no row"
+	Entry    string // the field, member or position, if any
+}
 
 // An expectation defines what counts as a match. Given a stored row and the corresponding row built from Redis, it
 // returns the values that the stored row must have.
@@ -105,85 +110,4 @@ func describeParking(p *batch.Parking) Difference {
 		Redis:    "no value for a row: " + p.Reason,
 		Database: "not compared",
 	}
-}
-
-// whyNotComparable returns why a mapping's rows can't be derived from Redis, or "".
-func whyNotComparable(all route.Routes, r *route.Route) string {
-	switch {
-	case r.Take:
-		return "a take mapping removes entries from Redis, so there is nothing to compare"
-	case r.Table.Write == dialect.Insert:
-		return ""
-	}
-	return whyNotSoleWriter(all, r, func(other *route.Route) bool { return toleratesOtherWriters(r) && toleratesOtherWriters(other) })
-}
-
-// toleratesOtherWriters reports whether a mapping's rows can be verified even if several entries write to the same row.
-// That is true for a merge rule such as max. If a column is overwritten or accumulated, its value depends on the
-// history of writes instead.
-func toleratesOtherWriters(r *route.Route) bool {
-	for _, c := range r.Table.Columns {
-		if c.Merge == "" || c.Merge.Accumulates() {
-			return false
-		}
-	}
-	return true
-}
-
-// whyNotSoleWriter explains why a stored value of r may have been written by more than one entry, either of r itself or
-// of another mapping. It returns "" if each value has a single source. It skips the mappings for which mayShareRows
-// returns true, including r.
-func whyNotSoleWriter(all route.Routes, r *route.Route, mayShareRows func(*route.Route) bool) string {
-	if r.IsCustom() {
-		return "the mapping runs its own statements, so the rows it writes are unknown"
-	}
-	if !mayShareRows(r) {
-		if err := r.Mapper.CheckOwnRows(); err != nil {
-			return err.Error()
-		}
-	}
-	for _, other := range all {
-		if column := sharedColumn(r, other); column != "" && !mayShareRows(other) {
-			return fmt.Sprintf("the mapping %s also writes the column %q", other.Name, column)
-		}
-	}
-	return ""
-}
-
-// sharedColumn returns a column of r that another mapping can change in the same row, or "".
-func sharedColumn(r, other *route.Route) string {
-	if other == r || other.IsCustom() || other.Table.Write == dialect.Insert {
-		return ""
-	}
-	if !strings.EqualFold(other.Table.Name, r.Table.Name) || haveDisjointRows(r, other) {
-		return ""
-	}
-	for i, c := range r.Table.Columns {
-		cellIndex := len(r.Table.Key) + i // the primary key comes first
-		getsCurrentTime := r.Mapper.Column(cellIndex).Now != nil
-		if !getsCurrentTime && columnIndex(other.Table.Columns, c.Name) >= 0 {
-			return c.Name
-		}
-	}
-	return ""
-}
-
-// haveDisjointRows reports whether two mappings set a primary key column to different constants.
-func haveDisjointRows(r, other *route.Route) bool {
-	for i, c := range r.Table.Key {
-		otherIndex := columnIndex(other.Table.Key, c.Name)
-		if otherIndex < 0 {
-			continue
-		}
-		ours := r.Mapper.Constant(i)
-		theirs := other.Mapper.Constant(otherIndex)
-		if ours != nil && theirs != nil && !value.Equal(ours, theirs) {
-			return true
-		}
-	}
-	return false
-}
-
-func columnIndex(columns []dialect.Column, name string) int {
-	return slices.IndexFunc(columns, func(c dialect.Column) bool { return strings.EqualFold(c.Name, name) })
 }

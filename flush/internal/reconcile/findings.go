@@ -2,17 +2,13 @@ package reconcile
 
 import (
 	"context"
-	"hash/maphash"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // With scans or change capture, a changed key isn't dirty until the worker notices the change. Until then, it differs
@@ -44,9 +40,9 @@ func (v *verifier) addFinding(key string, list ...Difference) *finding {
 	return f
 }
 
-// compare compares keys with their rows, counts the results, and repairs what differs.
-func (v *verifier) compare(ctx context.Context, keys []string) error {
-	persistent, err := v.findPersistent(ctx, keys)
+// verifyKeys compares keys with their rows, counts the results, and repairs what differs.
+func (v *verifier) verifyKeys(ctx context.Context, keys []string) error {
+	persistent, err := v.refreshFindings(ctx, keys)
 	if err != nil {
 		return err
 	}
@@ -89,10 +85,10 @@ func (v *verifier) repair(ctx context.Context, persistent findings) error {
 	return err
 }
 
-// findPersistent sets v.findings for the keys, and returns the findings that pending changes don't explain.
-func (v *verifier) findPersistent(ctx context.Context, keys []string) (findings, error) {
+// refreshFindings sets v.findings for the keys, and returns the findings that pending changes don't explain.
+func (v *verifier) refreshFindings(ctx context.Context, keys []string) (findings, error) {
 	v.findings = make(findings)
-	if err := v.findDifferences(ctx, keys); err != nil {
+	if err := v.recordFindings(ctx, keys); err != nil {
 		return nil, err
 	}
 	if len(v.findings) == 0 || !v.isScanned() {
@@ -141,93 +137,10 @@ func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, 
 // compareAgain repeats the comparison with a temporary verifier, so that the keys aren't counted twice in v.result.
 func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, error) {
 	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, result: &Verified{}, findings: make(findings)}
-	if err := again.findDifferences(ctx, keys); err != nil {
+	if err := again.recordFindings(ctx, keys); err != nil {
 		return nil, err
 	}
 	return again.findings, nil
-}
-
-// An activity says whether the application writes the keys of a mapping.
-type activity int
-
-const (
-	unwatched activity = iota // watchKeys hasn't run yet
-	quiet                     // no key changed during watchTime
-	live                      // a key changed
-)
-
-// A mapping is quiet if up to watchedKeys of its keys don't change for watchTime.
-const (
-	watchedKeys   = 100_000
-	watchTime     = 2 * time.Second
-	watchInterval = 100 * time.Millisecond
-)
-
-// isBeingWritten reports whether an unflushed change may be newer than the start of the comparison. With Follow, the
-// worker learns of changes immediately, so that is always true. Otherwise, the first call watches the keys.
-func (v *verifier) isBeingWritten(ctx context.Context) (bool, error) {
-	if v.route.Reader().Follow {
-		return true, nil
-	}
-	if v.activity == unwatched {
-		observed, err := v.watchKeys(ctx)
-		if err != nil {
-			return false, err
-		}
-		v.activity = observed
-	}
-	return v.activity == live, nil
-}
-
-// watchKeys polls the mapping's keys until one changes or watchTime has passed.
-func (v *verifier) watchKeys(ctx context.Context) (activity, error) {
-	first, err := v.checksumKeys(ctx)
-	if err != nil {
-		return unwatched, err
-	}
-	began := time.Now()
-	for time.Since(began) < watchTime {
-		select {
-		case <-ctx.Done():
-			return unwatched, context.Cause(ctx)
-		case <-time.After(watchInterval):
-		}
-		current, err := v.checksumKeys(ctx)
-		if err != nil {
-			return unwatched, err
-		}
-		if current != first {
-			return live, nil
-		}
-	}
-	return quiet, nil
-}
-
-// checksumKeys returns a checksum over the keys in v.findings and the mapping's other keys, up to watchedKeys.
-func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
-	seen := 0
-	add := func(keys []string) error {
-		keys = lists.Distinct(keys)
-		digests, err := v.computeDigests(ctx, keys)
-		if err != nil {
-			return err
-		}
-		for i, digest := range digests {
-			sum += maphash.Comparable(mismatchSeed, [2]string{keys[i], digest})
-		}
-		seen += len(keys)
-		if seen >= watchedKeys {
-			return errStopWalk
-		}
-		return nil
-	}
-	if err := add(v.findings.keys()); err != nil {
-		return sum, ignoreStop(err)
-	}
-	err = v.Job.WalkKeys(ctx, route.Routes{v.route.Reader()}, func(_ int, keys []string, _ float64) error {
-		return add(keys)
-	})
-	return sum, ignoreStop(err)
 }
 
 // isScanned reports whether a worker detects the mapping's changes even if the application doesn't mark them.
@@ -259,51 +172,4 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 		}
 	}
 	return flushed, nil
-}
-
-// computeDigests returns the digest that a scan would give each key, or for a stream its last ID. It is "" for a missing key.
-func (v *verifier) computeDigests(ctx context.Context, keys []string) (digests []string, err error) {
-	r := v.route.Reader()
-	if r.Mapper.Type == rows.Stream {
-		return v.Job.Ledger.ReadStreamEnds(ctx, keys)
-	}
-	if r.IsPaged {
-		return v.computePagedDigests(ctx, keys)
-	}
-	for len(digests) < len(keys) {
-		unread := keys[len(digests):]
-		values, err := v.Job.Readers[r.Rank].ReadForScan(ctx, lists.Head(unread, source.MaxKeys))
-		if err != nil {
-			return nil, err
-		}
-		for i := range values {
-			digest := ""
-			if values[i].Exists() {
-				digest = r.Mapper.Digest(&values[i])
-			}
-			digests = append(digests, digest)
-		}
-	}
-	return digests, nil
-}
-
-func (v *verifier) computePagedDigests(ctx context.Context, keys []string) ([]string, error) {
-	mapper := v.route.Mapper
-	sums := make(map[string]rows.ItemDigest)
-	digests := make(map[string]string)
-	err := v.Job.Redis.WalkPages(ctx, mapper.Type, keys, func(pages []source.ItemPage) error {
-		for _, p := range pages {
-			sums[p.Key] = sums[p.Key].Add(p.Items)
-			if p.Type == mapper.Type {
-				digests[p.Key] = sums[p.Key].String()
-			} else if p.Type != "" {
-				digests[p.Key] = mapper.Digest(&rows.Value{Type: p.Type})
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return lists.Map(keys, func(key string) string { return digests[key] }), nil
 }

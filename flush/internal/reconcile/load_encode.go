@@ -77,8 +77,8 @@ func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	return bad == nil && rows.CompareKeys(parent, u.key.Parent) == 0
 }
 
-// encodeUnit builds u.value if the unit is a whole Redis key. It then checks the round trip: flushing the loaded key or
-// item must reproduce the stored rows. It returns the reason if the unit can't be loaded, and otherwise nil.
+// encodeUnit builds u.value if the unit is a whole Redis key, and checks the round trip. It returns the reason if the
+// unit can't be loaded, and otherwise nil.
 func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	for _, row := range u.stored {
 		t.route.Mapper.NormalizeWholeHash(row)
@@ -88,23 +88,32 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 					"fix the row, or change the mapped type to match the column"}
 		}
 	}
+	if u.isItem() {
+		return t.checkRoundTrip(u)
+	}
+	var err error
+	u.value, err = t.route.Mapper.EncodeValue(u.stored)
+	if err != nil {
+		return &rows.BadValue{Reason: err.Error()}
+	}
+	if u.needsNoKey() {
+		return nil
+	}
+	return t.checkRoundTrip(u)
+}
+
+// checkRoundTrip simulates a flush of an encoded unit, which must reproduce the stored rows. Otherwise, loading the
+// unit would let the next flush corrupt them.
+func (t *tableLoader) checkRoundTrip(u *unit) *rows.BadValue {
 	flushed := &t.scratch
-	noun := "entry"
 	flushed.Rows = flushed.Rows[:0]
 	flushed.Parks = nil
 	flushed.SimilarFields = nil
+	noun := "key"
 	if u.isItem() {
+		noun = "entry"
 		flushed.AddItem(t.route, u.key, u.item, "")
 	} else {
-		var err error
-		u.value, err = t.route.Mapper.EncodeValue(u.stored)
-		if err != nil {
-			return &rows.BadValue{Reason: err.Error()}
-		}
-		if !u.value.Exists() {
-			return nil
-		}
-		noun = "key"
 		flushed.AddValue(t.route, u.key, &u.value)
 	}
 	if len(flushed.Parks) > 0 {

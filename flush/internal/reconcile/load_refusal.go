@@ -20,18 +20,20 @@ func WhyUnloadable(all route.Routes, r *route.Route) string {
 	return ""
 }
 
-// findRefusal sets result.Refusal if the mapping's Redis keys can't be derived from its rows.
-func (t *tableLoader) findRefusal(ctx context.Context) error {
-	r := t.route
-	t.result.Refusal = WhyUnloadable(t.Job.Routes, r)
-	if t.result.Refusal != "" {
-		return nil
+// findRefusal returns why the mapping's Redis keys can't be derived from its rows, or "" if they can.
+func (t *tableLoader) findRefusal(ctx context.Context) (string, error) {
+	if why := WhyUnloadable(t.Job.Routes, t.route); why != "" {
+		return why, nil
 	}
-	if err := t.checkDottedFields(ctx); err != nil {
-		return err
+	why, err := t.checkDottedFields(ctx)
+	if err != nil {
+		return "", err
 	}
-	if t.result.Refusal != "" || r.Mapper.ExactKey {
-		return nil
+	if why != "" {
+		return why, nil
+	}
+	if t.route.Mapper.ExactKey { // each primary key has only one possible name
+		return "", nil
 	}
 	return t.checkNames(ctx)
 }
@@ -39,38 +41,37 @@ func (t *tableLoader) findRefusal(ctx context.Context) error {
 // checkDottedFields handles a mapped field such as data.sku, which is either a literal field name or a path into the
 // JSON in the field "data". It refuses the load if a worker has recorded that it read the field as a path, because the
 // hash then can't be rebuilt from its row.
-func (t *tableLoader) checkDottedFields(ctx context.Context) error {
+func (t *tableLoader) checkDottedFields(ctx context.Context) (why string, err error) {
 	refusal := t.route.Mapper.CheckCarriers()
 	if refusal == nil {
-		return nil
+		return "", nil
 	}
 	isPath, err := t.Sink.Tables.HasOpenedFields(ctx, t.Sink.DB, t.route.Table)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if isPath {
-		t.result.Refusal = refusal.Error()
-		return nil
+		return refusal.Error(), nil
 	}
 	checkpoint, err := t.Sink.Tables.ReadCheckpoint(ctx, t.Sink.DB, t.Job.Name)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if checkpoint.Commit == 0 { // earlier releases have no JSON paths, and their jobs must still load
 		t.Job.WarnOnce(t.route.Name, "the load takes a field with a point for a name of its own, and not for a path into JSON", "table", t.route.Name)
 	}
-	return nil
+	return "", nil
 }
 
 // checkNames refuses the load if Redis formats an entry's name differently than the load would, such as 07 for 7. The
 // application wouldn't find the loaded values, and its writes would then overwrite the rows.
-func (t *tableLoader) checkNames(ctx context.Context) error {
+func (t *tableLoader) checkNames(ctx context.Context) (why string, err error) {
 	r := t.route
 	check := func(v *preview) error {
 		for _, row := range v.rowsOf(r) {
 			it := r.Mapper.Encode(row.Cells)
 			if it.Key != row.Mark.Key || it.Name != row.ItemName() {
-				t.result.Refusal = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
+				why = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
 					ledger.ParkedName(row.Mark.Key, row.ItemName()), ledger.ParkedName(it.Key, it.Name))
 				return errStopWalk
 			}
@@ -78,8 +79,8 @@ func (t *tableLoader) checkNames(ctx context.Context) error {
 		return t.renewLease(ctx)
 	}
 	reader := r.Reader()
-	err := t.Job.WalkKeys(ctx, route.Routes{reader}, func(_ int, keys []string, _ float64) error {
+	err = t.Job.WalkKeys(ctx, route.Routes{reader}, func(_ int, keys []string, _ float64) error {
 		return t.eachPreview(ctx, reader, keys, check)
 	})
-	return ignoreStop(err)
+	return why, ignoreStop(err)
 }

@@ -3,18 +3,24 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
+
+// A plan is a dry run of a pass. It has four steps:
+//
+//  1. Check that each mapping can write to its table (this file).
+//  2. Plan the keys that are already known to be dirty (plan_dirty.go).
+//  3. Plan the keys that a worker would find by scanning (plan_walk.go).
+//  4. Plan the deletion of rows whose entries were removed (surplus.go).
+//
+// Steps 2 and 3 convert their keys to rows, which planRows compares with the database (plan_rows.go).
 
 // PlanOptions holds the fields of flush.PlanOptions, with their defaults already applied.
 type PlanOptions struct {
@@ -24,24 +30,42 @@ type PlanOptions struct {
 	Progress func(Progress)
 }
 
-// Plan is documented at flush.Plan.
+func (o *PlanOptions) hasKeyLimit() bool { return o.Keys > 0 }
+
+// A Plan describes what a pass would do now.
 type Plan struct {
-	Keys, Unmapped, Entries int
-	Tables                  []TablePlan
-	Parked                  []batch.Parking
+	Keys     int             // dirty keys examined
+	Unmapped int             // dirty keys that match no mapping
+	Entries  int             // keys and entries examined that weren't individually marked
+	Tables   []TablePlan     // one for each mapping
+	Parked   []batch.Parking // examples of what would be parked
 }
 
-// TablePlan is documented at flush.TablePlan.
+// A TablePlan is one mapping's part of a Plan. Its counts are Redis keys or entries.
 type TablePlan struct {
-	Table, SQL, DDL                                   string
-	Insert, Update, Same, Delete, Missing, Park, Held int
-	Run, NoRow, Drop, Take, Stay                      int
-	Changes                                           []Change
-	Staying                                           []Staying
-	Lost                                              []string // the fields that would leave Redis, and that no column takes
-	Unmatched                                         route.Unmatched
-	HasMore                                           bool
-	Problem                                           error
+	Table string // the mapping's name
+	SQL   string // the statements that a pass would run
+	DDL   string // the statement that would create a missing table
+
+	Insert  int // have no row yet
+	Update  int // differ from their row
+	Same    int // match their row
+	Delete  int // their rows would be deleted
+	Missing int // no longer exist, but keep their rows
+	Park    int // would be parked
+	Held    int // held back because the mapping is paused or blocked
+	Run     int // would be passed to the user's SQL or function
+	NoRow   int // counted in Park or Drop because an update finds no row
+	Drop    int // would be discarded
+	Take    int // would be consumed, including parked and dropped ones
+	Stay    int // don't match the mapping, and stay in Redis
+
+	Changes   []Change  // examples of the writes
+	Staying   []Staying // examples of Stay
+	Lost      []string  // fields that would be consumed although no column stores them
+	Unmatched route.Unmatched
+	HasMore   bool  // PlanOptions.Keys left some entries unexamined
+	Problem   error // why the mapping can't write
 }
 
 // isBlocked reports whether the mapping has a problem that a migration does not solve.
@@ -61,15 +85,20 @@ func (t *TablePlan) addLostFields(taken []batch.Row) {
 	}
 }
 
-// These types hold a plan's examples. They are documented under the same names in package flush.
-type (
-	Staying      struct{ Key, Entry, Reason string }
-	ColumnChange struct{ Column, Old, New string }
-	Change       struct {
-		Key, Do, Entry, Row string
-		Columns             []ColumnChange
-	}
-)
+// Staying describes a Redis key or entry that a worker would ignore.
+type Staying struct{ Key, Entry, Reason string }
+
+// A Change describes what a pass would do with one Redis key or entry.
+type Change struct {
+	Key     string // the Redis key
+	Do      string // "insert", "update", "delete", "drop" or "run"
+	Entry   string // the entry's name, if any
+	Row     string // the primary key of an existing row
+	Columns []ColumnChange
+}
+
+// A ColumnChange holds a column's value before and after a Change, formatted for display.
+type ColumnChange struct{ Column, Old, New string }
 
 // A planner makes a Plan.
 type planner struct {
@@ -79,10 +108,10 @@ type planner struct {
 	plan    *Plan
 	tables  map[string]*TablePlan // the elements of plan.Tables, by mapping name
 
-	seen         map[*route.Route]int      // number of entries examined, by the route that reads them
-	marked       map[*route.Route][]string // dirty keys that planSurplus checks for removed entries
-	planned      map[string][]any          // rows as the changes so far would leave them, by plannedRowID
-	plannedBytes int                       // estimated size of planned
+	seen              map[*route.Route]int      // number of entries examined, by the route that reads them
+	surplusCandidates map[*route.Route][]string // dirty keys that planSurplus checks for removed entries
+	planned           map[string][]any          // rows as the changes so far would leave them, by plannedRowID
+	plannedBytes      int                       // estimated size of planned
 }
 
 // Plan says what a pass would do now, and writes nothing. After an error it may return what it has so far.
@@ -93,34 +122,24 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 		return nil, err
 	}
 	p := &planner{
-		Reconciler: rc,
-		opts:       opts,
-		control:    control,
-		plan:       &Plan{Tables: make([]TablePlan, len(j.Routes))},
-		tables:     make(map[string]*TablePlan),
-		seen:       make(map[*route.Route]int),
-		marked:     make(map[*route.Route][]string),
-		planned:    make(map[string][]any),
+		Reconciler:        rc,
+		opts:              opts,
+		control:           control,
+		plan:              &Plan{Tables: make([]TablePlan, len(j.Routes))},
+		tables:            make(map[string]*TablePlan),
+		seen:              make(map[*route.Route]int),
+		surplusCandidates: make(map[*route.Route][]string),
+		planned:           make(map[string][]any),
 	}
 	for i, r := range j.Routes {
 		p.plan.Tables[i] = p.describeTable(ctx, r)
 		p.tables[r.Name] = &p.plan.Tables[i]
-		if err := p.checkTake(ctx, r); err != nil {
+		if err := p.recordTakeProblem(ctx, r); err != nil {
 			return nil, err
 		}
 	}
-	for _, set := range []string{j.Keys.Dirty, j.Keys.Waiting} {
-		if err := p.planSet(ctx, set, nil); err != nil {
-			return p.plan, err
-		}
-	}
-	for _, r := range j.Routes {
-		if err := p.planSet(ctx, j.Keys.Held(r.Name), p.tables[r.Name]); err != nil {
-			return p.plan, err
-		}
-		if err := p.planListed(ctx, r); err != nil {
-			return p.plan, err
-		}
+	if err := p.planDirty(ctx); err != nil {
+		return p.plan, err
 	}
 	if err := p.planWalked(ctx); err != nil {
 		return p.plan, err
@@ -146,8 +165,8 @@ func (p *planner) describeTable(ctx context.Context, r *route.Route) TablePlan {
 	return t
 }
 
-// checkTake records any problem, other than the table itself, that would keep a worker from consuming entries.
-func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
+// recordTakeProblem records any problem, other than the table itself, that would keep a worker from consuming entries.
+func (p *planner) recordTakeProblem(ctx context.Context, r *route.Route) error {
 	t := p.tables[r.Name]
 	if !r.Take || t.isBlocked() {
 		return nil
@@ -170,105 +189,6 @@ func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
 	}
 	if problem != nil {
 		t.Problem = problem
-	}
-	return nil
-}
-
-// isWalked reports whether the plan finds a mapping's keys by walking the keyspace, rather than in the dirty set.
-func isWalked(r *route.Route) bool {
-	return (r.IsPolled && r.IsSearched) || r.Follow || (r.Scan > 0 && !r.IsMirror)
-}
-
-// planListed plans the keys that the application has listed for a mapping, as if they were marked.
-func (p *planner) planListed(ctx context.Context, r *route.Route) error {
-	if r.Changed == "" || isWalked(r) {
-		return nil
-	}
-	err := p.Job.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
-		states, err := p.Job.Ledger.KeyStates(ctx, listed.Keys)
-		if err != nil {
-			return err
-		}
-		page := ledger.Page{Control: p.control}
-		for i, key := range listed.Keys {
-			if owner, _ := p.Job.Routes.Match(key); owner == r && !states[i].Marked {
-				page.Marks = append(page.Marks, ledger.Mark{Key: key})
-			}
-		}
-		if p.opts.Keys > 0 && p.plan.Keys >= p.opts.Keys {
-			return errStopWalk
-		}
-		page.Marks = p.limitMarks(page.Marks)
-		if err := p.planMarkedEntries(ctx, &page); err != nil {
-			return err
-		}
-		return p.planPage(ctx, page)
-	})
-	return ignoreStop(err)
-}
-
-// planSet plans the dirty keys in one sorted set. If the set holds the keys of a paused mapping, held is that
-// mapping's plan. Otherwise it is nil.
-func (p *planner) planSet(ctx context.Context, set string, held *TablePlan) error {
-	skip := 0
-	for {
-		page, err := p.Job.Ledger.ReadPage(ctx, set, skip, p.Job.Batch)
-		if err != nil {
-			return err
-		}
-		page.Marks = p.limitMarks(page.Marks)
-		if len(page.Marks) == 0 {
-			return nil
-		}
-		skip += len(page.Marks)
-		if err := p.planMarkedEntries(ctx, &page); err != nil {
-			return err
-		}
-		if held != nil {
-			held.Held += len(page.Marks)
-		} else {
-			p.countPaused(page)
-		}
-		if err := p.planPage(ctx, page); err != nil {
-			return err
-		}
-		share := float64(p.plan.Keys) / float64(max(1, p.opts.Marks))
-		p.opts.Progress(Progress{Done: p.plan.Keys, Share: min(1, share)})
-	}
-}
-
-// limitMarks drops the marks that would exceed PlanOptions.Keys.
-func (p *planner) limitMarks(marks []ledger.Mark) []ledger.Mark {
-	if p.opts.Keys > 0 {
-		return lists.Head(marks, p.opts.Keys-p.plan.Keys)
-	}
-	return marks
-}
-
-// countPaused counts the dirty keys that a worker would set aside because their mapping is paused.
-func (p *planner) countPaused(page ledger.Page) {
-	for _, m := range page.Marks {
-		r, _ := p.Job.Routes.Match(m.Key)
-		if r != nil && page.Control.IsTablePaused(r.Name) {
-			p.tables[r.Name].Held++
-		}
-	}
-}
-
-// planPage builds batches from a page of dirty keys, as a worker would, and plans their rows.
-func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
-	for len(page.Marks) > 0 {
-		// Omit the control hash, so that the batch includes the changes of paused mappings.
-		b := batch.New(ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked}, batch.NewPager(page.Control))
-		if err := batch.Fill(ctx, p.Job, b); err != nil {
-			return err
-		}
-		p.plan.Keys += len(b.Marks)
-		p.countUnwritten(b)
-		if err := p.planRows(ctx, b.Rows); err != nil {
-			return err
-		}
-		page.DropMarks(b.Keys())
 	}
 	return nil
 }
@@ -297,148 +217,4 @@ func (p *planner) countParking(park batch.Parking) {
 	if len(p.plan.Parked) < p.opts.Changes {
 		p.plan.Parked = append(p.plan.Parked, park)
 	}
-}
-
-// planMarkedEntries removes the keys that are planned entry by entry from a page, and leaves the rest for planPage. It
-// plans the keys of paged mappings immediately. Those of walked mappings are only counted, because planWalked finds
-// them later.
-func (p *planner) planMarkedEntries(ctx context.Context, page *ledger.Page) error {
-	paged := make([][]string, len(p.Job.Routes)) // keys, by the rank of their mapping
-	var remaining []ledger.Mark
-	for _, m := range page.Marks {
-		r, _ := p.Job.Routes.Match(m.Key)
-		if r != nil && r.FamilyDeletesEntries() {
-			p.marked[r] = append(p.marked[r], m.Key)
-		}
-		switch {
-		case r == nil, m.IsDelete() && r.OwnsRows:
-			remaining = append(remaining, m)
-		case isWalked(r): // planWalked finds its entries
-			p.plan.Keys++
-		case r.IsPaged:
-			p.plan.Keys++
-			paged[r.Rank] = append(paged[r.Rank], m.Key)
-		default:
-			remaining = append(remaining, m)
-		}
-	}
-	page.Marks = remaining
-	for rank, keys := range paged {
-		if keys == nil {
-			continue
-		}
-		if err := p.planKeys(ctx, p.Job.Routes[rank], keys); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// planWalked plans all keys of the mappings that need no marks, and counts the keys that match no mapping.
-func (p *planner) planWalked(ctx context.Context) error {
-	all := p.Job.Routes
-	unmatched := route.NewUnmatchedKeys(all, all)
-	err := p.walkKeys(ctx, all.Filter(isWalked).Readers(), unmatched)
-	for _, r := range all { // also after a walk that ended early
-		p.tables[r.Name].Unmatched = unmatched.Of(r)
-	}
-	return ignoreStop(err)
-}
-
-// walkKeys plans the keys of the given mappings. It returns errStopWalk once all have reached PlanOptions.Keys.
-func (p *planner) walkKeys(ctx context.Context, walked route.Routes, unmatched *route.UnmatchedKeys) error {
-	reachedLimit := func(r *route.Route) bool { return p.tables[r.Name].HasMore }
-	visit := func(i int, keys []string, _ float64) error {
-		if err := p.planKeys(ctx, walked[i], keys); err != nil {
-			return err
-		}
-		if lists.Every(walked, reachedLimit) {
-			return errStopWalk
-		}
-		return nil
-	}
-	onlyFixedKeys := lists.Every(walked, func(r *route.Route) bool { return r.Mapper.Keys.IsFixed() })
-	if !onlyFixedKeys {
-		return p.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: p.snapshot(), Unmatched: unmatched}, visit)
-	}
-
-	if err := p.Job.WalkKeys(ctx, walked, visit); err != nil {
-		return err
-	}
-	if p.opts.Keys != 0 {
-		return nil
-	}
-	// This walk only counts unmatched keys. It may fail, because such a job doesn't need the SCAN permission.
-	_ = p.Job.WalkKeysWith(ctx, nil, job.WalkOptions{Unmatched: unmatched}, nil)
-	return ctx.Err()
-}
-
-// snapshot returns a function that restores the plan to its current state.
-func (p *planner) snapshot() func() error {
-	plan := *p.plan
-	tables := slices.Clone(p.plan.Tables)
-	seen := maps.Clone(p.seen)
-	planned := maps.Clone(p.planned)
-	plannedBytes := p.plannedBytes
-	return func() error {
-		*p.plan = plan
-		copy(p.plan.Tables, tables)
-		p.seen = maps.Clone(seen)
-		p.planned = maps.Clone(planned)
-		p.plannedBytes = plannedBytes
-		return nil
-	}
-}
-
-// planKeys plans the entries of some keys, as far as PlanOptions.Keys allows.
-func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) error {
-	if p.tables[r.Name].HasMore {
-		return nil
-	}
-	return ignoreStop(p.eachPreview(ctx, r, keys, func(v *preview) error {
-		v.Rows = v.Rows[:p.admit(r, len(v.Rows))]
-		v.Parks = v.Parks[:p.admit(r, len(v.Parks))]
-		v.ignored = v.ignored[:p.admit(r, len(v.ignored))]
-		p.countUnwritten(&v.Batch)
-		for _, it := range v.ignored {
-			t := p.tables[it.Table]
-			t.Stay++
-			if len(t.Staying) < p.opts.Changes {
-				t.Staying = append(t.Staying, Staying{Key: it.Mark.Key, Entry: it.Field, Reason: it.Reason})
-			}
-		}
-		for _, member := range r.Family {
-			list := v.rowsOf(member)
-			if p.isPausedOrBlocked(member) {
-				p.tables[member.Name].Held += len(list)
-			}
-			if err := p.planRows(ctx, list); err != nil {
-				return err
-			}
-		}
-		p.opts.Progress(Progress{Done: p.plan.Keys + p.plan.Entries, Share: unknownShare})
-		if p.tables[r.Name].HasMore {
-			return errStopWalk
-		}
-		return nil
-	}))
-}
-
-// admit counts up to n more entries against PlanOptions.Keys, and returns how many are within that limit. If it cuts
-// any off, it sets HasMore for all mappings that share r's Redis keys.
-func (p *planner) admit(r *route.Route, n int) int {
-	if room := p.opts.Keys - p.seen[r]; p.opts.Keys > 0 && n > room {
-		n = room
-		for _, member := range r.Family {
-			p.tables[member.Name].HasMore = true
-		}
-	}
-	p.seen[r] += n
-	p.plan.Entries += n
-	return n
-}
-
-// isPausedOrBlocked reports whether a mapping is paused, or has a problem that prevents writes.
-func (p *planner) isPausedOrBlocked(r *route.Route) bool {
-	return p.tables[r.Name].isBlocked() || p.control.IsTablePaused(r.Name)
 }

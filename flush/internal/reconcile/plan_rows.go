@@ -14,6 +14,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// Each entry is classified by comparing it with its stored row. Several entries can change the same row: two deltas for
+// a new counter are an insert followed by an update. A plan writes nothing, so it caches the row that each entry would
+// leave behind, and compares the next entry with that.
+
 // planRows compares rows with those of the database.
 func (p *planner) planRows(ctx context.Context, list []batch.Row) error {
 	for r, run := range batch.ByRoute(list) {
@@ -60,7 +64,8 @@ func canLookUpRows(r *route.Route) bool {
 // parkAmbiguous counts the entries that a worker would park because they match several stored rows. It returns the
 // remaining entries.
 func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, list []batch.Row) (others []batch.Row, err error) {
-	if r.IsMirror || r.Table.Write == dialect.Insert || len(r.Table.Columns) == 0 { // these update no row by lookup
+	updatesColumns := r.Table.Write != dialect.Insert && len(r.Table.Columns) > 0
+	if r.IsMirror || !updatesColumns { // only an update by lookup can hit several rows
 		return list, nil
 	}
 	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
@@ -101,9 +106,12 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 		return
 	}
 
-	id := plannedRowID(row)
-	if planned := p.planned[id]; planned != nil {
-		stored = [][]any{planned}
+	var id string
+	if needsCaching(row) {
+		id = plannedRowID(row)
+		if planned := p.planned[id]; planned != nil {
+			stored = [][]any{planned}
+		}
 	}
 	exists := len(stored) > 0
 	switch {
@@ -119,21 +127,20 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 	default:
 		t.Insert++
 		p.addChange(row, "insert", nil)
-		if id != "" {
+		if needsCaching(row) {
 			p.remember(id, slices.Clone(row.Cells))
 		}
 	}
 }
 
-// plannedRowID returns the key under which remember caches a row. It returns "" if the row needn't be cached, because
-// no later entry can change it.
-func plannedRowID(row *batch.Row) string {
-	r := row.Route
-	if r.IsMirror || row.IsDelete || len(r.Table.Key) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%d %#v", r.Rank, row.Key())
+// needsCaching reports whether a later entry may change the same table row, and must see this entry's result.
+func needsCaching(row *batch.Row) bool {
+	hasPrimaryKey := len(row.Route.Table.Key) > 0
+	return hasPrimaryKey && !row.Route.IsMirror && !row.IsDelete
 }
+
+// plannedRowID returns a row's key in planner.planned.
+func plannedRowID(row *batch.Row) string { return fmt.Sprintf("%d %#v", row.Route.Rank, row.Key()) }
 
 // planMissingRow plans an entry of an update-only mapping whose row doesn't exist.
 func (p *planner) planMissingRow(row *batch.Row) {
@@ -147,11 +154,11 @@ func (p *planner) planMissingRow(row *batch.Row) {
 	p.addChange(row, "drop", nil)
 }
 
-// planUpdate plans an entry whose row exists. id is its plannedRowID.
+// planUpdate plans an entry whose row exists. id is its plannedRowID, if it needs caching.
 func (p *planner) planUpdate(row *batch.Row, id string, stored [][]any) {
 	t := p.tables[row.Route.Name]
 	changed := compareRows(row, stored, afterFlush) != nil
-	if id != "" {
+	if needsCaching(row) {
 		after, err := row.Route.Table.Predict(stored[0], row.Cells)
 		if err != nil {
 			p.countParking(plannedParking(row, &rows.BadValue{Reason: err.Error()}))

@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -202,89 +201,6 @@ func (rc *Reconciler) previewStream(ctx context.Context, r *route.Route, key bat
 		}
 		after = tail.LastID()
 	}
-}
-
-// addPage classifies each item of a page as a worker would: it becomes a row, is parked, or is ignored.
-func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
-	m := ledger.Mark{Key: page.Key}
-	if page.Type != "" && page.Type != r.Mapper.Type {
-		v.Parks = append(v.Parks, batch.NewParking(r.Name, m, "", r.Mapper.RefuseType(page.Type)))
-	}
-	for i := range page.Items {
-		it := &page.Items[i]
-		if !r.Take {
-			if writer := r.WriterOf(it.Name); writer != nil {
-				v.AddItem(writer, batch.Key{Mark: m}, it, batch.EntryName(it))
-				continue
-			}
-		}
-		taker, bad := r.TakerOf(it.Name)
-		switch {
-		case bad == nil:
-			v.addTaken(taker, it)
-		case route.IsSerialized(it.Name):
-			v.Parks = append(v.Parks, batch.NewParking(r.Name, m, batch.EntryName(it), bad))
-		default:
-			v.ignore(r, it, bad)
-		}
-	}
-}
-
-// addTaken adds an item that a worker would take, unless it is a hash without a field to take, or a counter at 0.
-func (v *preview) addTaken(r *route.Route, it *rows.Item) {
-	if it.Kind == rows.Hash && !r.Mapper.IsWhole && !hasTakenField(r, it) {
-		v.ignore(r, it, &rows.BadValue{Reason: "the hash has none of the fields that the mapping consumes"})
-		return
-	}
-	if r.Mapper.KeepsKeys {
-		hasCounted, bad := r.Mapper.HasCounted(it)
-		if bad != nil {
-			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: it.Key}, "", bad))
-		}
-		if !hasCounted {
-			return
-		}
-	}
-	row := v.EmptyRow(r, ledger.Mark{Key: it.Key}, it)
-	if bad := row.Convert(it, nil); bad != nil {
-		v.Parks = append(v.Parks, plannedParking(&row, bad))
-	} else {
-		v.Rows = append(v.Rows, row)
-	}
-}
-
-func hasTakenField(r *route.Route, it *rows.Item) bool {
-	fields, keyFields := r.Mapper.TakenFields() // the first keyFields only identify the row
-	for pair := range slices.Chunk(it.Fields, 2) {
-		if slices.Contains(fields[keyFields:], pair[0]) {
-			return true
-		}
-	}
-	return false
-}
-
-func (v *preview) ignore(r *route.Route, it *rows.Item, bad *rows.BadValue) {
-	p := batch.NewParking(r.Name, ledger.Mark{Key: it.Key}, "", bad)
-	p.Field = it.Name
-	v.ignored = append(v.ignored, p)
-}
-
-// plannedParking describes how a worker would park a row with a bad value. Unlike batch.Row.Parking, it also handles
-// entries of take mappings that haven't been consumed yet.
-func plannedParking(r *batch.Row, bad *rows.BadValue) batch.Parking {
-	if !r.Route.Take {
-		return r.Parking(bad)
-	}
-	p := batch.ParkingOf(&dialect.ParkedEntry{
-		Mapping: r.Route.Name,
-		Key:     r.Item.Key,
-		Name:    r.Item.Name,
-		Value:   r.Item.Text(),
-		Column:  bad.Column,
-		Reason:  bad.Reason,
-	})
-	p.Entry = "" // it gets its ID when it is taken
-	return p
 }
 
 // rowsOf returns only the rows of r, leaving out those of other mappings that share its Redis keys.

@@ -6,9 +6,13 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
+
+// When a member is removed from a Redis set, nothing in Redis points to its row anymore. Plan and verify find such
+// surplus rows by starting from the table.
 
 // planSurplus plans the deletion of surplus rows, whose entries have been removed from Redis.
 func (p *planner) planSurplus(ctx context.Context) error {
@@ -17,40 +21,47 @@ func (p *planner) planSurplus(ctx context.Context) error {
 		if !r.DeletesEntries || t.Problem != nil {
 			continue
 		}
-		keys := p.marked[r.Reader()]
-		if isWalked(r) {
-			known, err := batch.KnownKeys(ctx, p.Job, r)
-			if err != nil {
-				return err
-			}
-			keys = slices.Concat(keys, known)
-		}
-		keys = lists.Distinct(keys)
-		if p.opts.Keys > 0 && len(keys) > p.opts.Keys {
-			keys = keys[:p.opts.Keys]
-			t.HasMore = true
-		}
-		shown := 0
-		err := batch.EachSurplus(ctx, p.Job, p.Sink, r, keys, func(deletes []batch.Row) {
-			t.Delete += len(deletes)
-			// Deletes matter more than other changes, so list them first.
-			for _, row := range lists.Head(deletes, p.opts.Changes-shown) {
-				change := Change{Key: row.Mark.Key, Entry: row.ItemName(), Do: "delete", Row: row.DescribeKey()}
-				t.Changes = slices.Insert(t.Changes, shown, change)
-				shown++
-			}
-		})
-		if err != nil {
+		if err := p.planSurplusOf(ctx, r, t); err != nil {
 			return err
 		}
-		t.Changes = lists.Head(t.Changes, p.opts.Changes)
 	}
 	return nil
 }
 
-// compareSurplus reports surplus rows, whose entries were removed from Redis. A row counts only if it is seen both
+func (p *planner) planSurplusOf(ctx context.Context, r *route.Route, t *TablePlan) error {
+	keys := p.surplusCandidates[r.Reader()]
+	if isWalked(r) {
+		known, err := batch.KnownKeys(ctx, p.Job, r)
+		if err != nil {
+			return err
+		}
+		keys = slices.Concat(keys, known)
+	}
+	keys = lists.Distinct(keys)
+	if p.opts.hasKeyLimit() && len(keys) > p.opts.Keys {
+		keys = keys[:p.opts.Keys]
+		t.HasMore = true
+	}
+	shown := 0
+	err := batch.EachSurplus(ctx, p.Job, p.Sink, r, keys, func(deletes []batch.Row) {
+		t.Delete += len(deletes)
+		// Deletes matter more than other changes, so list them first.
+		for _, row := range lists.Head(deletes, p.opts.Changes-shown) {
+			change := Change{Key: row.Mark.Key, Entry: row.ItemName(), Do: "delete", Row: row.DescribeKey()}
+			t.Changes = slices.Insert(t.Changes, shown, change)
+			shown++
+		}
+	})
+	if err != nil {
+		return err
+	}
+	t.Changes = lists.Head(t.Changes, p.opts.Changes)
+	return nil
+}
+
+// verifySurplus reports surplus rows, whose entries were removed from Redis. A row counts only if it is seen both
 // before and after a moment at which its key isn't dirty.
-func (v *verifier) compareSurplus(ctx context.Context, keys []string) error {
+func (v *verifier) verifySurplus(ctx context.Context, keys []string) error {
 	before, err := v.findSurplus(ctx, keys)
 	if err != nil {
 		return err
@@ -61,7 +72,7 @@ func (v *verifier) compareSurplus(ctx context.Context, keys []string) error {
 	isSettled := make(map[string]bool)
 	keys = nil
 	for chunk := range slices.Chunk(before, source.MaxKeys) {
-		settled, err := v.selectSettledDeletes(ctx, chunk)
+		settled, err := v.tallyDeletes(ctx, chunk)
 		if err != nil {
 			return err
 		}
@@ -91,9 +102,9 @@ func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []ba
 	return surplus, err
 }
 
-// selectSettledDeletes returns the deletes that a worker should already have applied, because they are neither pending
+// tallyDeletes returns the deletes that a worker should already have applied, because they are neither pending
 // nor parked. It counts the others in v.result.
-func (v *verifier) selectSettledDeletes(ctx context.Context, deletes []batch.Row) (settled []batch.Row, err error) {
+func (v *verifier) tallyDeletes(ctx context.Context, deletes []batch.Row) (settled []batch.Row, err error) {
 	keys := redisKeysOf(deletes)
 	names := lists.Map(deletes, func(row batch.Row) string { return row.Name() })
 	states, err := v.Job.Ledger.KeyStates(ctx, keys)

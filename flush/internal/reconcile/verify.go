@@ -15,23 +15,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
+// Verify runs while the application and the worker keep writing, so it must confirm each mismatch before reporting it:
+//
+//  1. Walk the keyspace, and compare whole keys (verify_keys.go) or entries (verify_entries.go) with their rows.
+//  2. Count the findings that no pending change explains, and repair them on request (findings.go).
+//  3. Page through the table to find rows without a Redis key (verify_keyless_rows.go).
+
 // VerifyOptions holds the fields of flush.VerifyOptions, with their defaults already applied.
 type VerifyOptions struct {
-	Sample, Differences int
-	Repair              bool
-	Deletes             float64
-	Progress            func(Progress)
+	Sample      int     // number of random keys to compare per mapping; 0 means all
+	Differences int     // limit on the examples per mapping
+	Repair      bool    // mark the keys that differ as dirty
+	Deletes     float64 // the fraction of a table's rows that a repair may delete
+	Progress    func(Progress)
 
 	Scanned []string // the mappings whose changes a worker finds by itself
 }
 
-// Verified is the result of verifying one mapping. See flush.Verified for its fields.
+// Verified is the result of verifying one mapping.
 type Verified struct {
-	Table, NotCompared                                                      string
-	Keys, Rows, Same, Differ, Orphans, Pending, Parked, Unreadable, Dropped int
-	Repaired, Deleted                                                       int
-	TooMany, KeepsRows                                                      bool
-	Differences                                                             []Difference
+	Table       string // the mapping's name
+	NotCompared string // why the mapping can't be verified
+
+	Keys       int // Redis keys or entries compared
+	Rows       int // rows checked for a Redis key
+	Same       int // keys that match their rows
+	Differ     int // keys that don't match their rows
+	Orphans    int // rows without a Redis key
+	Pending    int // keys with unflushed changes
+	Parked     int // keys in the dead-letter queue
+	Unreadable int // keys that can't be converted to rows, but aren't parked
+	Dropped    int // keys that the mapping discards because a row is missing
+
+	Repaired  int  // keys marked as dirty
+	Deleted   int  // keys marked as deleted
+	TooMany   bool // the orphans exceed VerifyOptions.Deletes, so none are deleted
+	KeepsRows bool // the mapping never deletes rows, so orphans weren't looked for
+
+	Differences []Difference // examples
 }
 
 // A verifier verifies one mapping.
@@ -115,7 +136,7 @@ func (rc *Reconciler) runVerifiers(ctx context.Context, verifiers []*verifier) e
 				continue
 			}
 			v.progress(share / 2)
-			if err := v.compare(ctx, keys); err != nil {
+			if err := v.verifyKeys(ctx, keys); err != nil {
 				return err
 			}
 		}
@@ -156,7 +177,7 @@ func (v *verifier) addDifferences(list ...Difference) {
 
 // keyStates returns the state of each key. A key in the mapping's Changed set counts as dirty.
 func (v *verifier) keyStates(ctx context.Context, keys []string) ([]ledger.KeyState, error) {
-	if v.route.Changed == "" {
+	if !v.route.HasChangedSet() {
 		return v.Job.Ledger.KeyStates(ctx, keys)
 	}
 	// Keys move from the Changed set to the dirty set, so reading in that order can't miss one.
@@ -204,7 +225,7 @@ func (v *verifier) sample(keys []string) {
 // finish does the work after the walk: it compares the sample, or looks for rows without a key.
 func (v *verifier) finish(ctx context.Context, progress func(share float64)) error {
 	for chunk := range slices.Chunk(v.sampled, source.MaxKeys) {
-		if err := v.compare(ctx, chunk); err != nil {
+		if err := v.verifyKeys(ctx, chunk); err != nil {
 			return err
 		}
 		progress(min(1, float64(v.result.Keys)/float64(len(v.sampled))))
@@ -215,11 +236,11 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 	if v.route.Mapper.Type == rows.Stream { // trimmed entries stay in the database
 		return nil
 	}
-	return v.findRowsWithoutKeys(ctx, progress)
+	return v.verifyOrphans(ctx, progress)
 }
 
-// withoutDropped filters out and counts the rows that a worker drops because of a missing parent row.
-func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept []batch.Row) {
+// tallyDropped filters out and counts the rows that a worker drops because of a missing parent row.
+func (v *verifier) tallyDropped(ctx context.Context, list []batch.Row) (kept []batch.Row) {
 	if !v.route.DropsMissingParents || len(list) == 0 {
 		return list
 	}

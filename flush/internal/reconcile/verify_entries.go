@@ -10,6 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
+// A paged key is verified one page at a time. Entries that match their rows are counted immediately. The others may
+// just have been changed or flushed, so recheckMismatches reads both sides again before it records a finding.
+
 // An entryMismatch is a field, member or element that appears to differ from its row, or can't be converted to one.
 type entryMismatch struct {
 	key, parkedName string
@@ -17,22 +20,24 @@ type entryMismatch struct {
 	differences     []Difference
 }
 
-// comparePages compares the fields, members or elements of keys with their rows.
-func (v *verifier) comparePages(ctx context.Context, keys []string) error {
+func (m *entryMismatch) isUnreadable() bool { return m.row == nil }
+
+// verifyPages compares the fields, members or elements of keys with their rows.
+func (v *verifier) verifyPages(ctx context.Context, keys []string) error {
 	err := v.eachPreview(ctx, v.route.Reader(), keys, func(page *preview) error {
-		return v.comparePage(ctx, page)
+		return v.verifyPage(ctx, page)
 	})
 	return ignoreStop(err)
 }
 
-// comparePage compares one page of entries. It returns errStopWalk once the sample is complete.
-func (v *verifier) comparePage(ctx context.Context, page *preview) error {
+// verifyPage compares one page of entries. It returns errStopWalk once the sample is complete.
+func (v *verifier) verifyPage(ctx context.Context, page *preview) error {
 	list := page.rowsOf(v.route)
 	if v.opts.Sample > 0 {
 		list = lists.Head(list, max(0, v.opts.Sample-v.result.Keys))
 	}
 	v.result.Keys += len(list)
-	mismatches, err := v.findEntryMismatches(ctx, list)
+	mismatches, err := v.tallyEntries(ctx, list)
 	if err != nil {
 		return err
 	}
@@ -56,9 +61,9 @@ func (v *verifier) comparePage(ctx context.Context, page *preview) error {
 	return nil
 }
 
-// findEntryMismatches returns the entries that differ from their rows, and counts the others.
-func (v *verifier) findEntryMismatches(ctx context.Context, list []batch.Row) (mismatches []entryMismatch, err error) {
-	err = v.eachStored(ctx, v.route.Table, v.withoutDropped(ctx, list), func(row *batch.Row, stored [][]any) {
+// tallyEntries returns the entries that differ from their rows, and counts the others.
+func (v *verifier) tallyEntries(ctx context.Context, list []batch.Row) (mismatches []entryMismatch, err error) {
+	err = v.eachStored(ctx, v.route.Table, v.tallyDropped(ctx, list), func(row *batch.Row, stored [][]any) {
 		differences := compareRows(row, stored, v.expect)
 		if differences == nil {
 			v.countSame(stored)
@@ -74,13 +79,13 @@ func (v *verifier) stillMismatched(ctx context.Context, mismatches []entryMismat
 	var list []batch.Row
 	var unreadable []entryMismatch
 	for _, m := range mismatches {
-		if m.row == nil {
+		if m.isUnreadable() {
 			unreadable = append(unreadable, m)
 		} else {
 			list = append(list, *m.row)
 		}
 	}
-	differing, err := v.findEntryMismatches(ctx, list)
+	differing, err := v.tallyEntries(ctx, list)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +124,7 @@ func (v *verifier) recheckMismatches(ctx context.Context, mismatches []entryMism
 			v.result.Parked++
 		case states[keyIndex].Marked:
 			v.result.Pending++
-		case m.row == nil:
+		case m.isUnreadable():
 			f := v.addFinding(m.key, m.differences...)
 			f.unreadable++
 		case current.hasChanged(m.row.Item):

@@ -11,15 +11,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// findRowsWithoutKeys looks for rows whose key no longer exists.
-func (v *verifier) findRowsWithoutKeys(ctx context.Context, progress func(share float64)) error {
+// verifyOrphans counts the rows whose Redis key no longer exists, and has them deleted if the options allow it.
+func (v *verifier) verifyOrphans(ctx context.Context, progress func(share float64)) error {
 	err := v.eachParentPage(ctx, v.route, func(keys [][]any) error {
 		v.result.Rows += len(keys)
 		// The row count is unknown, so estimate it by the key count, and stay below 100% until the end.
 		const maxEstimate = 0.99
 		share := min(maxEstimate, float64(v.result.Rows)/float64(max(1, v.result.Keys)))
 		defer progress((1 + share) / 2)
-		return v.checkRows(ctx, keys)
+		return v.recordOrphans(ctx, keys)
 	})
 	if err != nil {
 		return err
@@ -28,8 +28,8 @@ func (v *verifier) findRowsWithoutKeys(ctx context.Context, progress func(share 
 	return v.deleteRowsWithoutKeys(ctx)
 }
 
-// checkRows reports the rows with these primary keys that have no Redis key.
-func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
+// recordOrphans reports the rows with these primary keys that have no Redis key.
+func (v *verifier) recordOrphans(ctx context.Context, keys [][]any) error {
 	var rows []batch.Row
 	for _, key := range keys {
 		if !v.route.Mapper.HasConstantsOf(key) { // the row may belong to another mapping

@@ -16,30 +16,30 @@ import (
 // between the Redis read and the database read appears to differ once.
 const firstComparisons = 2
 
-// findDifferences compares keys with their rows, and adds to v.findings. It counts entries if the mapping is read in
+// recordFindings compares keys with their rows, and adds to v.findings. It counts entries if the mapping is read in
 // pages, and otherwise keys.
-func (v *verifier) findDifferences(ctx context.Context, keys []string) error {
+func (v *verifier) recordFindings(ctx context.Context, keys []string) error {
 	if v.route.DeletesEntries {
-		if err := v.compareSurplus(ctx, keys); err != nil {
+		if err := v.verifySurplus(ctx, keys); err != nil {
 			return err
 		}
 	}
 	if v.route.IsPaged {
-		return v.comparePages(ctx, keys)
+		return v.verifyPages(ctx, keys)
 	}
-	return v.compareWholeKeys(ctx, keys)
+	return v.verifyWholeKeys(ctx, keys)
 }
 
-// compareWholeKeys compares keys that aren't read in pages.
+// verifyWholeKeys compares keys that aren't read in pages.
 //
 // A single comparison may see a change that the worker is about to write. So a difference counts only if it is seen
 // both before and after a moment at which its key isn't dirty.
-func (v *verifier) compareWholeKeys(ctx context.Context, keys []string) error {
+func (v *verifier) verifyWholeKeys(ctx context.Context, keys []string) error {
 	v.result.Keys += len(keys)
 	var before map[string]*keyMismatch
 	for range firstComparisons {
 		var err error
-		before, err = v.compareOnce(ctx, keys)
+		before, err = v.verifyRound(ctx, keys)
 		if err != nil {
 			return err
 		}
@@ -62,7 +62,7 @@ func (v *verifier) compareWholeKeys(ctx context.Context, keys []string) error {
 	if len(unmarked) == 0 {
 		return nil
 	}
-	after, err := v.compareOnce(ctx, unmarked)
+	after, err := v.verifyRound(ctx, unmarked)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (v *verifier) compareWholeKeys(ctx context.Context, keys []string) error {
 func (v *verifier) reportPersistent(before, after map[string]*keyMismatch) {
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		m := after[key]
-		if m.firstEntry != before[key].firstEntry || m.valuesHash != before[key].valuesHash {
+		if !m.isSameAs(before[key]) {
 			v.result.Pending++
 			continue
 		}
@@ -92,6 +92,11 @@ type keyMismatch struct {
 	valuesHash  uint64       // for other types: an order-independent hash of the Redis values that differ
 }
 
+// isSameAs reports whether two comparisons saw the same mismatch.
+func (m *keyMismatch) isSameAs(other *keyMismatch) bool {
+	return m.firstEntry == other.firstEntry && m.valuesHash == other.valuesHash
+}
+
 var mismatchSeed = maphash.MakeSeed()
 
 // add adds the differences of a row, and keeps at most limit.
@@ -105,16 +110,17 @@ func (m *keyMismatch) add(list []Difference, limit int) {
 	}
 }
 
-// compareOnce compares keys with their rows, and returns the mismatches by key.
-func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]*keyMismatch, error) {
+// verifyRound compares keys with their rows, and returns the mismatches by key. It records the outcome of all other
+// keys, so the caller must pass only the mismatches to a later round.
+func (v *verifier) verifyRound(ctx context.Context, names []string) (map[string]*keyMismatch, error) {
 	parsed := &batch.Batch{} // its Parks collect the keys that can't be converted to rows
-	keys, err := v.selectSettled(ctx, names, parsed)
+	keys, err := v.tallyKeyStates(ctx, names, parsed)
 	if err != nil {
 		return nil, err
 	}
 	mismatches := make(map[string]*keyMismatch)
 	if v.route.Mapper.Type == rows.Stream {
-		err = v.compareStreams(ctx, keys, mismatches)
+		err = v.verifyStreams(ctx, keys, mismatches)
 	} else {
 		err = v.previewValues(ctx, v.route, keys, func(read *preview) error {
 			parsed.Parks = append(parsed.Parks, read.Parks...)
@@ -130,9 +136,9 @@ func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]
 	return mismatches, nil
 }
 
-// compareStreams checks that the table has every entry of the streams. Extra rows are expected, because trimming a
+// verifyStreams checks that the table has every entry of the streams. Extra rows are expected, because trimming a
 // stream doesn't delete rows.
-func (v *verifier) compareStreams(ctx context.Context, keys []batch.Key, mismatches map[string]*keyMismatch) error {
+func (v *verifier) verifyStreams(ctx context.Context, keys []batch.Key, mismatches map[string]*keyMismatch) error {
 	for _, key := range keys {
 		err := v.previewStream(ctx, v.route, key, func(read *preview) error {
 			return v.collectMismatches(ctx, read.Rows, mismatches)
@@ -149,7 +155,7 @@ func (v *verifier) compareStreams(ctx context.Context, keys []batch.Key, mismatc
 
 // collectMismatches adds the rows that differ from the table to mismatches, and counts the others.
 func (v *verifier) collectMismatches(ctx context.Context, list []batch.Row, mismatches map[string]*keyMismatch) error {
-	list = v.withoutDropped(ctx, list)
+	list = v.tallyDropped(ctx, list)
 	return v.eachStored(ctx, v.route.Table, list, func(row *batch.Row, stored [][]any) {
 		differences := compareRows(row, stored, v.expect)
 		if differences == nil {
@@ -166,9 +172,9 @@ func (v *verifier) collectMismatches(ctx context.Context, list []batch.Row, mism
 	})
 }
 
-// selectSettled returns the keys whose rows should be up to date, and counts the dirty and parked ones. Streams are
+// tallyKeyStates returns the keys whose rows should be up to date, and counts the dirty and parked ones. Streams are
 // always compared, because most of their entries predate the mark.
-func (v *verifier) selectSettled(ctx context.Context, names []string, parsed *batch.Batch) (keys []batch.Key, err error) {
+func (v *verifier) tallyKeyStates(ctx context.Context, names []string, parsed *batch.Batch) (keys []batch.Key, err error) {
 	states, err := v.keyStates(ctx, names)
 	if err != nil {
 		return nil, err

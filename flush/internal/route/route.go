@@ -4,15 +4,12 @@ import (
 	"context"
 	"database/sql"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A Route is a compiled mapping. It is immutable, except for HasFoundRow.
@@ -46,15 +43,25 @@ type Route struct {
 	DropsNoRow          bool // it only updates, and drops values whose row does not exist
 	DropsMissingParents bool // it inserts rows, and drops values whose parent row is missing
 
-	// These are settings of flush.Mapping.
-	Take, Follow, Create         bool
-	DeletesMissing, ParksMissing bool
-	TakesFromRight               bool
-	Changed, Group               string
-	Scan                         time.Duration
-	ScanDeletes                  float64
-	SQL                          []string
-	Func                         func(ctx context.Context, tx *sql.Tx, keys []string, rows [][]any) error
+	// These settings say how changes are detected.
+	Follow  bool          // capture Redis change notifications
+	Changed string        // the Redis set in which the application lists its changes; see HasChangedSet
+	Scan    time.Duration // the time between scans, or 0 if none is configured
+
+	// These settings say how entries are consumed.
+	Take           bool   // remove entries from Redis instead of copying them
+	TakesFromRight bool   // the oldest element of a list is on the right
+	Group          string // the consumer group of a stream
+
+	// These settings say what happens when a Redis key no longer exists.
+	DeletesMissing bool    // a missing dirty key deletes its rows
+	ParksMissing   bool    // a missing dirty key is parked
+	ScanDeletes    float64 // the fraction of keys whose rows one scan may delete; see DeletableShare
+
+	// These settings say how rows are written. SQL and Func replace the worker's own statements.
+	Create bool // a migration creates the table
+	SQL    []string
+	Func   func(ctx context.Context, tx *sql.Tx, keys []string, rows [][]any) error
 
 	HasFoundRow atomic.Bool // a worker has written a row of the mapping, as far as this process knows
 }
@@ -71,6 +78,9 @@ func (r *Route) InsertsRows() bool { return !r.IsCustom() && r.Table.Write != di
 // IsCustom reports whether the user's own code writes the rows.
 func (r *Route) IsCustom() bool { return len(r.SQL) > 0 || r.Func != nil }
 
+// HasChangedSet reports whether the application lists the keys that it changes in a Redis set.
+func (r *Route) HasChangedSet() bool { return r.Changed != "" }
+
 // FamilyDeletesEntries reports whether one of the mappings that share the keys has DeletesEntries.
 func (r *Route) FamilyDeletesEntries() bool {
 	return slices.ContainsFunc(r.Family, func(member *Route) bool { return member.DeletesEntries })
@@ -84,12 +94,13 @@ func (r *Route) HasDigests(c ledger.Control) bool {
 	if r.Mapper.Type == rows.Stream {
 		return false
 	}
-	return r.Scan > 0 || (r.IsPolled && r.Changed == "") || c.HasDigests(r.Name)
+	pollsByComparing := r.IsPolled && !r.HasChangedSet()
+	return r.Scan > 0 || pollsByComparing || c.HasDigests(r.Name)
 }
 
 // ScanDelay returns how long an unmarked change can wait for the next scan, or 0 if the worker is notified or polls.
 func (r *Route) ScanDelay() time.Duration {
-	if r.Follow || r.Changed != "" {
+	if r.Follow || r.HasChangedSet() {
 		return 0
 	}
 	return r.Scan
@@ -97,74 +108,6 @@ func (r *Route) ScanDelay() time.Duration {
 
 // StaysWhenTaken reports whether a key is still there when all its items are taken.
 func (r *Route) StaysWhenTaken() bool { return r.Mapper.KeepsKeys || r.Mapper.Type == rows.Stream }
-
-// Match returns the parts of a key that matches the mapping's pattern. Lockkeeper's own keys match only a pattern that
-// begins with their prefix.
-func (r *Route) Match(key string) (parts []string, matches bool) {
-	return r.matchBy((*rows.Pattern).Match, key)
-}
-
-// A matchFunc is one of the methods of rows.Pattern that match a key.
-type matchFunc func(p *rows.Pattern, key string) (parts []string, matches bool)
-
-// matchBy applies match to the key, unless the key is one of Lockkeeper's own and the pattern doesn't explicitly start
-// with their prefix. That prefix may follow the opening brace of a hash tag.
-func (r *Route) matchBy(match matchFunc, key string) (parts []string, matches bool) {
-	if strings.HasPrefix(strings.TrimPrefix(key, "{"), r.OwnPrefix) {
-		own := key[:strings.Index(key, r.OwnPrefix)+len(r.OwnPrefix)]
-		if !strings.HasPrefix(r.Mapper.Keys.Literals[0], own) {
-			return nil, false
-		}
-	}
-	return match(r.Mapper.Keys, key)
-}
-
-// TakerOf returns the route in r's family that consumes the field or member with this name. It prefers a direct match
-// to one that stretches a {name*} placeholder. If no route accepts the name, it returns r and the reason why r rejects
-// it.
-func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
-	var stretched *Route
-	for _, other := range r.Family {
-		if other.Mapper.CheckName(name) != nil {
-			continue
-		}
-		if len(r.Family) == 1 || other.Mapper.MatchesNameDirectly(name) {
-			return other, nil
-		}
-		if stretched == nil {
-			stretched = other
-		}
-	}
-	if stretched != nil {
-		return stretched, nil
-	}
-	return r, r.Mapper.CheckName(name)
-}
-
-// WriterOf returns the route in r's family that writes or parks the field or member with this name, or nil if the name
-// is ignored. It is meant for mappings without Take.
-func (r *Route) WriterOf(name string) *Route {
-	for _, other := range r.Family {
-		if other.Mapper.MatchesNameDirectly(name) {
-			return other
-		}
-	}
-	for _, other := range r.Family {
-		if other.Mapper.MatchesName(name) {
-			return other
-		}
-	}
-	if IsSerialized(name) {
-		return r.Reader()
-	}
-	return nil
-}
-
-// IsSerialized reports whether name is binary or serialized. Such a name must be reported even if it matches no pattern,
-// because its decoded form might.
-func IsSerialized(name string) bool {
-	return !utf8.ValidString(name) || value.DetectSerializer(name) != ""
-}
 
 // DeletableShare returns the fraction of keys whose rows one scan may delete.
 func (r *Route) DeletableShare() float64 {
@@ -180,7 +123,11 @@ func (r *Route) DeletableShare() float64 {
 
 // DeletesRowsOf reports whether the rows of a marked key are deleted if the key does not exist.
 func (r *Route) DeletesRowsOf(m ledger.Mark) bool {
-	return (r.OwnsRows && (m.IsDelete() || r.DeletesMissing)) || r.FamilyDeletesEntries()
+	countsAsDeleted := m.IsDelete() || r.DeletesMissing
+	if r.OwnsRows && countsAsDeleted {
+		return true
+	}
+	return r.FamilyDeletesEntries() // a missing key has lost all its entries
 }
 
 // WhyNoLoad explains why the mapping is safe without a load after Redis was emptied. It returns "" if it needs one.

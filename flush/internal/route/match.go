@@ -1,0 +1,80 @@
+package route
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// Data finds its route in two steps. The Redis key selects a family (Match), and the name of a field or member then
+// selects one route of that family (TakerOf or WriterOf).
+
+// Match returns the parts of a key that matches the mapping's pattern. Lockkeeper's own keys match only a pattern that
+// begins with their prefix.
+func (r *Route) Match(key string) (parts []string, matches bool) {
+	return r.matchBy((*rows.Pattern).Match, key)
+}
+
+// A matchFunc is one of the methods of rows.Pattern that match a key.
+type matchFunc func(p *rows.Pattern, key string) (parts []string, matches bool)
+
+// matchBy applies match to the key, unless the key is one of Lockkeeper's own and the pattern doesn't explicitly start
+// with their prefix. That prefix may follow the opening brace of a hash tag.
+func (r *Route) matchBy(match matchFunc, key string) (parts []string, matches bool) {
+	if strings.HasPrefix(strings.TrimPrefix(key, "{"), r.OwnPrefix) {
+		own := key[:strings.Index(key, r.OwnPrefix)+len(r.OwnPrefix)]
+		if !strings.HasPrefix(r.Mapper.Keys.Literals[0], own) {
+			return nil, false
+		}
+	}
+	return match(r.Mapper.Keys, key)
+}
+
+// TakerOf returns the route in r's family that consumes the field or member with this name. It prefers a direct match
+// to one that stretches a {name*} placeholder. If no route accepts the name, it returns r and the reason why r rejects
+// it.
+func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
+	var stretched *Route
+	for _, other := range r.Family {
+		if other.Mapper.CheckName(name) != nil {
+			continue
+		}
+		if len(r.Family) == 1 || other.Mapper.MatchesNameDirectly(name) {
+			return other, nil
+		}
+		if stretched == nil {
+			stretched = other
+		}
+	}
+	if stretched != nil {
+		return stretched, nil
+	}
+	return r, r.Mapper.CheckName(name)
+}
+
+// WriterOf returns the route in r's family that writes or parks the field or member with this name, or nil if the name
+// is ignored. It is meant for mappings without Take.
+func (r *Route) WriterOf(name string) *Route {
+	for _, other := range r.Family {
+		if other.Mapper.MatchesNameDirectly(name) {
+			return other
+		}
+	}
+	for _, other := range r.Family {
+		if other.Mapper.MatchesName(name) {
+			return other
+		}
+	}
+	if IsSerialized(name) {
+		return r.Reader()
+	}
+	return nil
+}
+
+// IsSerialized reports whether name is binary or serialized. Such a name must be reported even if it matches no pattern,
+// because its decoded form might.
+func IsSerialized(name string) bool {
+	return !utf8.ValidString(name) || value.DetectSerializer(name) != ""
+}
