@@ -47,7 +47,7 @@ func (c cooldown) after(scan *mappingScan, now time.Time) cooldown {
 func (c cooldown) length(mapping *route.Route, interval, waited time.Duration) time.Duration {
 	loadLimit := job.PollSleepFactor*c.usualCost - waited
 	pause := mapping.Scan
-	if mapping.IsPolled || mapping.Follow {
+	if needsPromptScans(mapping) {
 		pause = max(interval, loadLimit)
 	}
 	if mapping.Scan > 0 {
@@ -58,3 +58,7 @@ func (c cooldown) length(mapping *route.Route, interval, waited time.Duration) t
 	}
 	return pause
 }
+
+// needsPromptScans reports whether a mapping's changes should be found within about one flush interval, rather than
+// once per Scan period. With Follow, scans have to achieve that while there are no notifications.
+func needsPromptScans(r *route.Route) bool { return r.IsPolled || r.Follow }

@@ -8,11 +8,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
+// A walk returns only the keys that exist. To detect deletions, a scan also goes through the stored digests, and checks
+// which of their keys are missing.
+
 // goneKeys lists the Redis keys for which a mapping still has a digest, although they no longer exist or no longer
 // belong to it.
 type goneKeys struct {
 	known    int      // how many keys the mapping had before
-	fresh    []string // have disappeared since the last scan
+	vanished []string // have disappeared since the last scan
 	deleting []string // an earlier scan has marked them as deleted
 	foreign  []string // belong to another mapping or to none, since the mappings were edited
 }
@@ -27,23 +30,27 @@ func (s *mappingScan) handleGone(ctx context.Context, marksDeletes bool) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.Guard.CheckIntact(ctx, gone.fresh); err != nil {
+	if _, err := s.Guard.CheckIntact(ctx, gone.vanished); err != nil {
 		return err
 	}
-	s.result.Gone = len(gone.fresh)
-	hasRowsToDelete := r.DeletableShare() > 0 && len(gone.fresh) > 0
-	overLimit := float64(len(gone.fresh)) > r.DeletableShare()*float64(gone.known)
-	switch {
-	case hasRowsToDelete && overLimit:
+	s.result.Gone = len(gone.vanished)
+	hasRowsToDelete := r.DeletableShare() > 0 && len(gone.vanished) > 0
+	overLimit := float64(len(gone.vanished)) > r.DeletableShare()*float64(gone.known)
+	if hasRowsToDelete && overLimit {
 		s.result.Refused = true
-		if !marksDeletes {
-			return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
+		if marksDeletes { // the caller finds the refusal in the result
+			return nil
 		}
-	case hasRowsToDelete && s.incomplete:
+		return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
+	}
+	if hasRowsToDelete && s.incomplete {
 		s.defersDeletes = true
-	case marksDeletes:
+		return nil
+	}
+	if marksDeletes {
 		return s.recordGone(ctx, gone)
-	case hasRowsToDelete:
+	}
+	if hasRowsToDelete {
 		return fmt.Errorf("%w: Redis keys of table %s have disappeared; only the active worker's next scan can delete their rows", ErrFailed, r.Name)
 	}
 	return nil
@@ -57,13 +64,13 @@ func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) (err error)
 	if r.DeletableShare() > 0 {
 		sum = ledger.SumGone
 	}
-	if r.DeletableShare() > 0 && len(gone.fresh) > 0 {
+	if r.DeletableShare() > 0 && len(gone.vanished) > 0 {
 		if err := s.CheckDeletes(ctx, r); err != nil {
 			return err
 		}
 	}
 	var digests []ledger.Digest
-	for _, key := range slices.Concat(gone.fresh, gone.deleting) {
+	for _, key := range slices.Concat(gone.vanished, gone.deleting) {
 		digests = append(digests, ledger.Digest{Key: key, Sum: sum})
 	}
 	for _, key := range gone.foreign {
@@ -101,7 +108,7 @@ func (s *mappingScan) findGone(ctx context.Context) (goneKeys, error) {
 				gone.deleting = append(gone.deleting, names[i])
 			case !seen[names[i]]:
 				gone.known++
-				gone.fresh = append(gone.fresh, names[i])
+				gone.vanished = append(gone.vanished, names[i])
 				seen[names[i]] = true
 			}
 		}

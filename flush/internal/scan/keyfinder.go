@@ -15,7 +15,7 @@ type keyFinder struct {
 	runner    *Runner
 	routes    route.Routes
 	requested bool        // an operator waits for the scan
-	shared    *sharedWalk // nil if the scan walks alone
+	shared    *sharedWalk // see awaitsSharedWalk
 
 	// While a shared walk is running, only that walk may access the remaining fields.
 	buffered      [][]string // buffered[i] holds the undelivered keys of routes[i]
@@ -24,6 +24,9 @@ type keyFinder struct {
 	detached      bool // the shared walk had no room for this scan's keys
 	walk          walkResult
 }
+
+// awaitsSharedWalk reports whether the scan belongs to a shared walk whose keys it hasn't received yet.
+func (f *keyFinder) awaitsSharedWalk() bool { return f.shared != nil }
 
 // A walkResult says how a walk has ended.
 type walkResult struct {
@@ -54,7 +57,7 @@ func (t *Runner) walk(ctx context.Context, routes route.Routes, requested bool, 
 
 // visitKeys calls visit with the keys of one walk, even if that walk fails or ends with errIncomplete.
 func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
-	if f.shared != nil {
+	if f.awaitsSharedWalk() {
 		if err := f.shared.await(ctx); err != nil {
 			return err
 		}
@@ -63,6 +66,11 @@ func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
 			return f.finishWalk(visit)
 		}
 	}
+	return f.walkAlone(ctx, visit)
+}
+
+// walkAlone runs a walk for this scan only, and delivers the keys while it runs.
+func (f *keyFinder) walkAlone(ctx context.Context, visit job.Visit) error {
 	// Deliver keys in chunks, so that on a cluster one script can handle several keys of a hash slot.
 	const (
 		minChunkBytes  = 64 << 10

@@ -38,18 +38,7 @@ func (s *mappingScan) markListed(ctx context.Context) error {
 	}
 	s.hasMatch = c.HasMatched(r.Name, r.Patterns)
 	err = j.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
-		if result.Ignored == 0 && listed.Unknown != nil {
-			result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.Changed)
-		}
-		result.Ignored += len(listed.Unknown)
-		if listed.Members == nil {
-			return nil
-		}
-		if err := s.requireMatch(ctx, listed.Keys); err != nil {
-			return err
-		}
-		result.Keys += len(listed.Keys)
-		return j.Ledger.MarkListed(ctx, r.Changed, listed.Members, listed.Keys)
+		return s.markListedPage(ctx, listed)
 	})
 	if err != nil && !errors.Is(err, errNoKey) {
 		return err
@@ -58,6 +47,24 @@ func (s *mappingScan) markListed(ctx context.Context) error {
 	result.Changed = result.Keys + left
 	result.NothingFits = !s.hasMatch && result.Ignored > 0
 	return err
+}
+
+// markListedPage marks the keys for one page of the Changed set, and counts the members that resolve to no key.
+func (s *mappingScan) markListedPage(ctx context.Context, listed job.Listed) error {
+	r := s.route
+	result := &s.result
+	if result.Ignored == 0 && listed.Unknown != nil {
+		result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.Changed)
+	}
+	result.Ignored += len(listed.Unknown)
+	if listed.Members == nil {
+		return nil
+	}
+	if err := s.requireMatch(ctx, listed.Keys); err != nil {
+		return err
+	}
+	result.Keys += len(listed.Keys)
+	return s.Job.Ledger.MarkListed(ctx, r.Changed, listed.Members, listed.Keys)
 }
 
 var (

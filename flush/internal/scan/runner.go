@@ -1,6 +1,3 @@
-// scan scans the mappings that are due. These are either a single mapping with Take or Changed, or any number of other
-// mappings (see newScanners). requested is true if a command is waiting for the result. keys is nil if only a Changed
-// set has to be read.
 package scan
 
 import (
@@ -42,18 +39,19 @@ type Reporter interface {
 	RecordFollow(FollowState)
 }
 
-// Backlog is documented at flush.Backlog.
+// A Backlog estimates what a take mapping still has to consume.
 type Backlog struct {
-	Table   string
-	Entries int
-	Oldest  time.Duration
+	Table   string        // the mapping's name
+	Entries int           // the size of a fixed key; for a pattern, a lower bound on the number of keys
+	Oldest  time.Duration // time since the worker first saw them
 }
 
-// FollowState is documented at flush.FollowState.
+// A FollowState is the status of change capture.
 type FollowState struct {
-	Method, Gap string
-	GapSince    time.Time
-	Unheard     string
+	Method   string    // how Redis reports changes, or FollowsByScan
+	Gap      string    // the cause of the open gap, if any
+	GapSince time.Time // when that gap opened
+	Unheard  string    // a warning about changes that this method doesn't report
 }
 
 // Start starts the scans of the mappings, and the follower. The first scan of each begins at once, because
@@ -89,16 +87,17 @@ func (t *Runner) needsKeys(r *route.Route, requested bool) bool {
 	if !r.IsSearched {
 		return false
 	}
-	if r.Changed == "" || requested {
+	if !r.HasChangedSet() || requested {
 		return true
 	}
 	return time.Since(t.lastCount(r).at) >= DefaultRepairScan
 }
 
-// scan scans one mapping with Take or Changed, or several others. requested says that an operator waits for it. keys is
-// nil unless the scan needs keys.
+// scan scans the mappings that are due. These are either a single mapping with Take or a Changed set, or any number of
+// other mappings (see newScanners). requested is true if a command is waiting for the result. keys is nil if only a
+// Changed set has to be read.
 func (t *Runner) scan(ctx context.Context, due route.Routes, requested bool, keys *keyFinder) Scans {
-	if due[0].Changed != "" {
+	if due[0].HasChangedSet() {
 		listed := t.scanListed(ctx, due[0])
 		if listed.err != nil {
 			return Scans{listed}
@@ -108,6 +107,11 @@ func (t *Runner) scan(ctx context.Context, due route.Routes, requested bool, key
 		}
 		t.Wake()
 	}
+	return t.scanKeyspace(ctx, due, requested, keys)
+}
+
+// scanKeyspace scans the keys that a walk finds, and adds the walk's statistics to each result.
+func (t *Runner) scanKeyspace(ctx context.Context, due route.Routes, requested bool, keys *keyFinder) Scans {
 	var scans Scans
 	if due[0].Take {
 		scans = Scans{t.scanToTake(ctx, due[0], requested, keys)}
@@ -117,15 +121,16 @@ func (t *Runner) scan(ctx context.Context, due route.Routes, requested bool, key
 			return keys.visitKeys(ctx, visit)
 		})
 	}
-	if keys.shared != nil {
-		// The scan failed before the shared walk delivered its keys. That walk may still be running, so don't read its result.
-		keys = &keyFinder{}
+	// If the scan failed before a shared walk delivered its keys, that walk may still be writing its result.
+	var walk walkResult
+	if !keys.awaitsSharedWalk() {
+		walk = keys.walk
 	}
 	for i := range scans {
 		s := &scans[i]
-		s.walked = min(keys.walk.took, s.result.Took)
+		s.walked = min(walk.took, s.result.Took)
 		s.waited = min(s.waited, s.result.Took-s.walked)
-		t.addUnmatched(ctx, s, keys.walk.unmatched, requested)
+		t.addUnmatched(ctx, s, walk.unmatched, requested)
 	}
 	return scans
 }

@@ -4,19 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// ErrFailed is documented at flush.ErrScanFailed.
+// A scan detects changes by comparing each Redis key with its stored digest:
+//
+//  1. markChangedKeys walks the keyspace, and marks the keys whose digest differs as dirty (digests.go).
+//  2. afterWalk handles the keys that have a digest but no longer exist (gone_keys.go).
+
+// ErrFailed means that a scan couldn't finish, so some changes may not be marked.
 var ErrFailed = errors.New("flush: a scan has failed")
 
 // A RefusedError reports that a scan refused to delete rows because too many Redis keys disappeared. It is exported
@@ -39,21 +40,28 @@ type Finder struct {
 	CheckDeletes func(ctx context.Context, r *route.Route) error // refuses deletes if two keys can have the same row
 }
 
-// Result is documented at flush.ScanResult.
+// A Result describes one scan of one mapping.
 type Result struct {
-	Table                        string
-	At                           time.Time
-	Took                         time.Duration
-	Keys, Changed, Gone, Deleted int
-	Refused                      bool
-	Trouble, TroubleSource       string
-	Ignored                      int
-	WhyIgnored                   string
-	NothingFits                  bool
-	Unmatched                    int
-	UnmatchedExample             string
-	WhyNoKeys                    string
-	Advice                       string
+	Table string    // the mapping's name
+	At    time.Time // when the scan finished
+	Took  time.Duration
+
+	Keys    int  // keys found
+	Changed int  // keys marked as dirty
+	Gone    int  // keys that disappeared since the previous scan
+	Deleted int  // keys marked as deleted
+	Refused bool // too many keys are gone, so no row is deleted
+
+	Trouble, TroubleSource string // the error of a failed scan, and where it came from
+
+	// The remaining fields help to diagnose a misconfigured mapping.
+	Ignored          int    // keys, entries or members that were left in Redis
+	WhyIgnored       string // the reason for one of them
+	NothingFits      bool   // the scan found data, but none of it matches the mapping
+	Unmatched        int    // keys that have the mapping's prefix, but match no mapping
+	UnmatchedExample string
+	WhyNoKeys        string // the likely reason why no key matches
+	Advice           string // see adviseFollow
 }
 
 // A mappingScan is one scan of one mapping.
@@ -102,13 +110,14 @@ func (s *mappingScan) finish(began time.Time) {
 func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes bool) (first Result, err error) {
 	var scans Scans
 	walked := wanted.Filter(func(r *route.Route) bool { return r.IsSearched })
-	if len(walked) > 0 || len(wanted) == 0 {
+	onlyChangedSets := len(wanted) > 0 && len(walked) == 0
+	if !onlyChangedSets {
 		scans = f.scanRoutes(ctx, walked, marksDeletes, func(ctx context.Context, restart func() error, visit job.Visit) error {
 			return f.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: restart}, visit)
 		})
 	}
 	for _, r := range wanted {
-		if r.Changed != "" {
+		if r.HasChangedSet() {
 			scans = append(scans, f.scanListed(ctx, r))
 		}
 	}
@@ -187,76 +196,4 @@ type Scans []mappingScan
 // Err returns the errors of all scans.
 func (scans Scans) Err() error {
 	return errors.Join(lists.Map(scans, func(s mappingScan) error { return s.err })...)
-}
-
-// markChanged compares keys with their digests, and marks those that differ.
-func (s *mappingScan) markChanged(ctx context.Context, keys []string) error {
-	j := s.Job
-	r := s.route
-	if r.Take {
-		changed, err := j.Ledger.MarkChanged(ctx, keys)
-		s.result.Keys += len(keys)
-		s.result.Changed += changed
-		return err
-	}
-	readDigests := s.digestValues
-	if r.IsPaged {
-		readDigests = s.digestPages
-	}
-	digests, err := readDigests(ctx, keys)
-	if err != nil {
-		return err
-	}
-	s.result.Keys += len(digests)
-	changed, err := j.Ledger.RecordScanned(ctx, r.Name, digests)
-	s.result.Changed += changed
-	return err
-}
-
-func (s *mappingScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
-	for len(keys) > 0 {
-		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, lists.Head(keys, source.MaxKeys))
-		if err != nil {
-			return nil, err
-		}
-		for i := range values {
-			if v := &values[i]; v.Exists() {
-				digests = append(digests, ledger.Digest{Key: keys[i], Sum: s.route.Mapper.Digest(v)})
-			}
-		}
-		keys = keys[len(values):]
-	}
-	return digests, nil
-}
-
-func (s *mappingScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
-	mapper := s.route.Mapper
-	sums := make(map[string]rows.ItemDigest)
-	slices.Sort(keys)
-	err = s.Job.Redis.WalkPages(ctx, mapper.Type, slices.Compact(keys), func(pages []source.ItemPage) error {
-		for _, p := range pages {
-			s.checkEntryNames(p.Items)
-			sums[p.Key] = sums[p.Key].Add(p.Items)
-			if p.Type == "" || p.Next != "" { // the key is missing, or has more pages
-				continue
-			}
-			sum := sums[p.Key].String()
-			if p.Type != mapper.Type {
-				sum = mapper.Digest(&rows.Value{Type: p.Type})
-			}
-			digests = append(digests, ledger.Digest{Key: p.Key, Sum: sum})
-		}
-		return nil
-	})
-	return digests, err
-}
-
-// checkEntryNames records whether the mapping would write or park any of the scanned fields or members.
-func (s *mappingScan) checkEntryNames(items []rows.Item) {
-	for i := 0; i < len(items) && !s.hasMatch; i++ {
-		name := items[i].Name
-		matches := func(r *route.Route) bool { return r.Mapper.MatchesName(name) }
-		s.hasMatch = route.IsSerialized(name) || slices.ContainsFunc(s.route.Family, matches)
-		s.result.NothingFits = !s.hasMatch
-	}
 }

@@ -15,12 +15,12 @@ import (
 // when their items are written or parked. It writes no marks, so it can also drain a Redis that is out of memory.
 type takeScan struct {
 	mappingScan
-	runner  *Runner
-	tasks   []*take.Task // submitted and not yet finished
-	began   time.Time
-	shownAt time.Time // when the backlog was last reported
-	found   int       // number of consumed items, plus keys that couldn't be consumed
-	idle    int       // number of counters at 0, and streams without a new entry
+	runner     *Runner
+	tasks      []*take.Task // submitted and not yet finished
+	began      time.Time
+	reportedAt time.Time // when the backlog was last reported
+	found      int       // number of consumed items, plus keys that couldn't be consumed
+	idle       int       // number of counters at 0, and streams without a new entry
 
 	requested   bool  // an operator waits for the scan
 	lastRequest int64 // the latest scan request when this scan began
@@ -44,7 +44,7 @@ func (t *Runner) scanToTake(ctx context.Context, r *route.Route, requested bool,
 		mappingScan: t.newMappingScan(r),
 		runner:      t,
 		began:       time.Now(),
-		shownAt:     time.Now(),
+		reportedAt:  time.Now(),
 		requested:   requested,
 		lastRequest: t.lastRequest.Load(),
 	}
@@ -76,7 +76,7 @@ func (s *takeScan) run(ctx context.Context, finder *keyFinder) error {
 			return err
 		}
 	}
-	return s.checkPattern(ctx)
+	return s.flagWrongPattern(ctx)
 }
 
 // joinTasks waits for all submitted tasks, even if the scan has already failed. It returns earlier if that is non-nil,
@@ -89,9 +89,9 @@ func (s *takeScan) joinTasks(ctx context.Context, earlier error) error {
 	return err
 }
 
-// checkPattern flags a scan that found keys but no matching items. That suggests a wrong pattern, unless the pattern
+// flagWrongPattern flags a scan that found keys but no matching items. That suggests a wrong pattern, unless the pattern
 // has matched before and everything has been consumed.
-func (s *takeScan) checkPattern(ctx context.Context) error {
+func (s *takeScan) flagWrongPattern(ctx context.Context) error {
 	if s.result.Keys == 0 || s.found+s.idle > 0 {
 		return nil
 	}
@@ -119,17 +119,14 @@ func (s *takeScan) submit(ctx context.Context, task *take.Task) error {
 func (s *takeScan) awaitTasks(ctx context.Context, n int) error {
 	defer func(began time.Time) { s.waited += time.Since(began) }(time.Now())
 	for len(s.tasks) > n {
-		s.showBacklog(ctx)
+		s.reportBacklog(ctx)
 		task := s.tasks[0]
 		select {
 		case <-task.Done:
 			s.tasks = s.tasks[1:]
-			s.found += task.Found
-			s.idle += task.Idle
-			s.result.Ignored += task.Ignored
-			s.result.WhyIgnored = cmp.Or(s.result.WhyIgnored, task.WhyIgnored)
+			s.countTask(task)
 		case <-time.After(job.ControlInterval):
-			if !s.requested && s.runner.lastRequest.Load() != s.lastRequest {
+			if s.isSuperseded() {
 				s.Job.Log.Info("scan begins again, because a command waits for the present entries", "table", s.route.Name)
 				s.withdrawTasks()
 				return errSuperseded
@@ -141,53 +138,21 @@ func (s *takeScan) awaitTasks(ctx context.Context, n int) error {
 	return nil
 }
 
+// isSuperseded reports whether a scan request has arrived during a scan that no command is waiting for.
+func (s *takeScan) isSuperseded() bool {
+	return !s.requested && s.runner.lastRequest.Load() != s.lastRequest
+}
+
+func (s *takeScan) countTask(task *take.Task) {
+	s.found += task.Found
+	s.idle += task.Idle
+	s.result.Ignored += task.Ignored
+	s.result.WhyIgnored = cmp.Or(s.result.WhyIgnored, task.WhyIgnored)
+}
+
 func (s *takeScan) withdrawTasks() {
 	for _, task := range s.tasks {
 		task.Withdraw()
 	}
 	s.tasks = nil
-}
-
-// showBacklog reports what a long take scan has left to do.
-func (s *takeScan) showBacklog(ctx context.Context) {
-	if time.Since(s.shownAt) < job.ControlInterval {
-		return
-	}
-	s.shownAt = time.Now()
-	report := s.runner.Report
-	name := s.route.Name
-	keys := 0
-	for _, task := range s.tasks {
-		keys += task.Keys
-	}
-	backlog := Backlog{
-		Table:   name,
-		Entries: max(keys, s.countEntries(ctx)),
-		Oldest:  max(time.Since(s.began), report.BacklogOf(name).Oldest),
-	}
-	report.RecordBacklog(backlog)
-}
-
-// lastBacklog returns what a take scan leaves for the next one. A key that refilled during a long scan still counts as
-// behind. Otherwise, a growing queue would look healthy at the start of every scan.
-func (s *takeScan) lastBacklog(ctx context.Context) Backlog {
-	if time.Since(s.began) >= job.ControlInterval {
-		left := s.countEntries(ctx) - s.result.Ignored
-		hasFilledUp := 2*left > max(s.found, s.Job.Batch) // more than half of what the scan took, and of a batch
-		if hasFilledUp {
-			return Backlog{Table: s.route.Name, Entries: left, Oldest: time.Since(s.began)}
-		}
-	}
-	return Backlog{Table: s.route.Name}
-}
-
-// countEntries returns the number of entries waiting in a mapping's single Redis key, such as a queue. It returns 0
-// unless the key is fixed, is read in pages, and shrinks as its entries are consumed.
-func (s *takeScan) countEntries(ctx context.Context) int {
-	r := s.route
-	if !r.Mapper.Keys.IsFixed() || !r.IsPaged || r.StaysWhenTaken() {
-		return 0
-	}
-	page, _ := s.Job.Redis.ReadSize(ctx, r.Mapper.Type, r.Mapper.Keys.Key(nil)) // the passes report trouble with Redis
-	return page.Size
 }
