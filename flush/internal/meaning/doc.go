@@ -5,7 +5,7 @@
 //
 //   - Its meaning is incompatible with the one that the job has recorded in Redis (record.go).
 //   - It conflicts with another job's mapping (registry.go).
-//   - The data shows that its first pass would delete most rows or lose values (firstpass.go, newrows.go).
+//   - The data shows that its first pass would delete most rows or lose values (firstpass.go).
 //
 // The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason pauses the
 // mapping again. In the first two cases the message itself is hashed, so rewording it invalidates stored acceptances.

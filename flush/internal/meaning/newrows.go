@@ -15,67 +15,6 @@ import (
 
 // This file verifies that the entries in Redis have the fields that an edited mapping reads. If the column total is renamed
 // to amount while the entries still have total, new rows get NULL, and a take mapping loses the value.
-//
-// A queue is often empty when its worker starts. Whether the entries have the new fields then remains an open question, kept
-// in Reviewer.openEdits, until the consumer finds entries that answer it. The next review checks those entries, and pauses
-// the mapping if they would lose values.
-
-// evidence is the data that the consumer has found for the next review of an edited mapping.
-type evidence struct {
-	keys      []string       // Redis keys whose entries the review should read
-	taken     []sampledEntry // entries that were already consumed, and so can't be read from their keys
-	isPending bool           // no review has checked them yet
-}
-
-// searchedKeys is the number of Redis keys that a reviewer samples when it searches for entries itself.
-const searchedKeys = 500
-
-// HasQuestion reports whether the mapping has new fields that no entry has verified yet. It implements take.Inspector.
-func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.openEdits[r].added) > 0 }
-
-// AdmitsKeys reports whether the consumer may consume the given Redis keys now. If their entries would verify a new
-// field or may lose a value, it requests a review first and returns false. It implements take.Inspector.
-func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool {
-	if rv.evidence[r].isPending {
-		return false
-	}
-	if rv.isSampled[r] { // AdmitsTaken checks the later entries, so that the worker reads no key twice
-		return true
-	}
-	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
-	if err != nil {
-		rv.requestReview(r, evidence{keys: keys}) // the review reads them again
-		return false
-	}
-	e := rv.openEdits[r]
-	entries := listEntries(r, found)
-	if e.isAnsweredBy(r, entries) || e.mayLoseValues(r, entries) {
-		rv.requestReview(r, evidence{keys: keys})
-		return false
-	}
-	rv.isSampled[r] = len(entries) > 0
-	return true
-}
-
-// AdmitsTaken reports whether consumed entries may be written, which is the case unless one of them may lose a value.
-// It requests a review if one may, or if the entries verify a new field. It implements take.Inspector.
-func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
-	e := rv.openEdits[r]
-	entries := listEntries(r, taken)
-	atRisk := e.mayLoseValues(r, entries)
-	isAnswer := !rv.evidence[r].isPending && e.isAnsweredBy(r, entries)
-	if atRisk || isAnswer {
-		rv.requestReview(r, evidence{taken: entries})
-	}
-	return !atRisk
-}
-
-// requestReview keeps evidence for the next review, and makes that review due.
-func (rv *Reviewer) requestReview(r *route.Route, collected evidence) {
-	collected.isPending = true
-	rv.evidence[r] = collected
-	rv.seen = "" // IsDue compares the job's state with this
-}
 
 // A sampledEntry is an entry from Redis, converted to a row.
 type sampledEntry struct {
@@ -101,26 +40,6 @@ func listEntries(r *route.Route, list []batch.Row) (entries []sampledEntry) {
 		}
 	}
 	return entries
-}
-
-// consumeEvidence returns the entries that the consumer has found, plus others from Redis if searches is set. Afterwards,
-// the consumer may request another review.
-func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, searches bool) ([]sampledEntry, error) {
-	collected := rv.evidence[r]
-	collected.isPending = false
-	rv.evidence[r] = collected
-	keys := collected.keys
-	if searches {
-		keys = slices.Concat(keys, rv.job.FindSomeKeys(ctx, r.Reader(), searchedKeys))
-	}
-	if len(keys) == 0 {
-		return collected.taken, nil
-	}
-	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
-	if err != nil {
-		return nil, err
-	}
-	return slices.Concat(collected.taken, listEntries(r, found)), nil
 }
 
 // A finding is the result of looking for a new field, such as "amount", in a sample of entries.
@@ -163,15 +82,16 @@ func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
 // equals the column's name. It returns "" if there is none.
 func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
 	column := r.Mapper.Column(f.Place).Name
-	isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column has no setting "field" to misspell
-	if isOnlyAdded {
+	hasFieldSetting := f.Field != column
+	onlyAddsColumns := e.hadFields && !e.removesFields()
+	if onlyAddsColumns && !hasFieldSetting { // nothing was renamed, and there is no setting to misspell
 		return ""
 	}
 	if losesNothingIfMissing(r, f) {
 		// Only a typo in an explicit "field" setting counts. A hash often holds a total next to its delta, such as
 		// likes and new_likes or _likes.
 		return findUnmapped(entries, func(name string) bool {
-			return f.Field != column && IsMisspelt(f.Field, name) && !strings.Contains(f.Field, name)
+			return hasFieldSetting && IsMisspelt(f.Field, name) && !strings.Contains(f.Field, name)
 		})
 	}
 	return findUnmapped(entries, func(name string) bool {
@@ -182,31 +102,6 @@ func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry)
 // losesNothingIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the column is unchanged.
 func losesNothingIfMissing(r *route.Route, f rows.Fallback) bool {
 	return keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.Place)
-}
-
-// isAnsweredBy reports whether some entries answer the question for at least one new field.
-func (e edit) isAnsweredBy(r *route.Route, entries []sampledEntry) bool {
-	return len(e.findUnanswered(r, entries)) < len(e.added)
-}
-
-// findUnanswered returns the new fields that the entries neither confirm nor show to be wrong.
-func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fallback {
-	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return e.isFieldAnswered(r, f, entries) })
-}
-
-// isFieldAnswered reports whether some entries are enough to verify the new field f.
-func (e edit) isFieldAnswered(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
-	isNamedLikeColumn := f.Field == r.Mapper.Column(f.Place).Name
-	switch {
-	case len(entries) == 0:
-		return false
-	case len(e.removed) == 0 && isNamedLikeColumn: // it is neither renamed nor misspelt, so any entry will do
-		return true
-	case r.Mapper.LeavesUnmapped(f.Place): // even with a wrong name, the value would stay in Redis
-		return true
-	}
-	found := e.examine(r, f, entries)
-	return found.hasField || found.hasOtherName()
 }
 
 // checkNewRows objects to each new field whose column would miss values of the entries.
@@ -231,7 +126,7 @@ func (rv *Reviewer) losesValue(ctx context.Context, r *route.Route, e edit, f ro
 	}
 	// A mapping without take can't leave the question open. If its edit has also removed a field, that counts as a rename
 	// unless an entry has the new field.
-	isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
+	isUnproved := !r.Take && e.removesFields() && !found.hasField
 	seemsRenamed := found.replaced != "" || isUnproved
 	return seemsRenamed && !rv.tables.Samples.IsNewColumn(ctx, r, f) // asks the database
 }

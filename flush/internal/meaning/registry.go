@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -18,7 +16,11 @@ import (
 )
 
 // This file detects jobs that share Redis keys, for example when one consumes what another mirrors, or when a job was
-// renamed. Throughout, now is a meaning of this job, and theirs is a meaning of another job.
+// renamed. Each review uses the registry in three steps:
+//
+//  1. read loads the meanings and the state of the jobs that share Redis keys with this one.
+//  2. findConflicts and findHalted give the reasons to pause a mapping.
+//  3. write publishes the meanings of the mappings that may run, and unregisters the ones that they supersede.
 
 // A registry is one job's view of a Redis hash in which all jobs with the same key prefix publish their current
 // meanings.
@@ -30,6 +32,9 @@ type registry struct {
 	texts  map[string]string // each job's entry as JSON, by job name; nil before the first successful read
 	others []otherJob        // the jobs that share Redis keys with this one
 }
+
+// wasRead reports whether any read of the registry has succeeded.
+func (reg *registry) wasRead() bool { return reg.texts != nil }
 
 // An entry is what a job has registered.
 type entry struct {
@@ -48,13 +53,13 @@ func (e entry) encode() string {
 // An otherJob is the entry of another job, with its state.
 type otherJob struct {
 	entry
-	name           string
-	epoch          int64
-	isRunning      bool
-	hasLeftEntries bool // it has taken entries that are not written, or are parked
-	hasOurDatabase bool
-	isHalted       bool // Redis has lost its data, or was rolled back
-	isRemoved      bool // an operator has deleted its keys
+	name                string
+	epoch               int64
+	isRunning           bool
+	hasUnwrittenEntries bool // it has taken entries that are not written, or are parked
+	hasOurDatabase      bool
+	isHalted            bool // Redis has lost its data, or was rolled back
+	isRemoved           bool // an operator has deleted its keys
 }
 
 // read finds the other jobs. Only the first read has to succeed, because the hash may be on a primary that the job does
@@ -76,7 +81,7 @@ func (reg *registry) handleReadError(err error) error {
 		reg.job.WarnOnce("", "the job can't notice it if another one has the same keys: give the user of Redis the right to all keys of Lockkeeper", "error", err)
 		return nil
 	}
-	if reg.texts == nil {
+	if !reg.wasRead() {
 		return err
 	}
 	return nil
@@ -98,7 +103,7 @@ func (reg *registry) inspectOthers(ctx context.Context, c ledger.Control, texts 
 			continue
 		}
 		other.hasOurDatabase = c.Database() == "" || c.Database() == other.Database
-		errs = append(errs, reg.inspect(ctx, &other))
+		errs = append(errs, reg.loadState(ctx, &other))
 		others = append(others, other)
 	}
 	return others, errors.Join(errs...)
@@ -106,8 +111,8 @@ func (reg *registry) inspectOthers(ctx context.Context, c ledger.Control, texts 
 
 func (reg *registry) sharesKeysWith(e entry) bool {
 	return slices.ContainsFunc(reg.job.Routes, func(r *route.Route) bool {
-		now := Of(r)
-		return slices.ContainsFunc(e.Meanings, now.sharesKeysWith) || slices.ContainsFunc(e.Meanings, now.sharesSetWith)
+		ours := Of(r)
+		return slices.ContainsFunc(e.Meanings, ours.sharesKeysWith) || slices.ContainsFunc(e.Meanings, ours.sharesSetWith)
 	})
 }
 
@@ -115,7 +120,7 @@ func (m *Meaning) sharesKeysWith(other Meaning) bool { return m.findSharedKey(&o
 
 // sharesSetWith reports whether both mappings use the same set of changed keys.
 func (m *Meaning) sharesSetWith(other Meaning) bool {
-	return m.Changed != "" && m.Changed == other.Changed
+	return m.ChangedSet != "" && m.ChangedSet == other.ChangedSet
 }
 
 // conflictsWith reports whether one mapping would remove what the other needs: the members of a set of changed keys, or
@@ -142,78 +147,24 @@ func isRemoved(s *ledger.Status) bool {
 	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
 }
 
-// Makers describes the mappings that insert rows into a table. A worker asks before it drops a row whose parent is
-// missing in that table, because they may still write the parent.
-type Makers struct {
-	AreBehind bool          // at least one of them is stopped, paused, halted or lagging
-	ParkedBy  string        // describes a job or mapping that may have parked the parent row; "" if there is none
-	ScanDelay time.Duration // the longest scan delay among them
-}
-
-// describeMakers summarizes the state of the other jobs that insert rows into the given table of this job's database.
-func (reg *registry) describeMakers(ctx context.Context, c ledger.Control, table string) (all Makers) {
-	const late = 5 * time.Second
-	for name, text := range reg.texts {
-		if name == reg.job.Name {
-			continue
-		}
-		var other entry
-		if err := json.Unmarshal([]byte(text), &other); err != nil {
-			continue
-		}
-		if other.Database != c.Database() {
-			continue
-		}
-		makers := slices.DeleteFunc(other.Meanings, func(m Meaning) bool { return !m.mayInsertInto(table) })
-		if len(makers) == 0 {
-			continue
-		}
-		s, err := reg.open(name).Ledger.ReadStatus(ctx)
-		if err != nil {
-			all.AreBehind = true // its state is unknown, but its scan delay still applies
-		} else if isRemoved(&s) {
-			continue
-		}
-		isPaused := s.Control.IsPaused() || slices.ContainsFunc(makers, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
-		isHalted := s.Control.IsHalted() || s.Control.RestoredAt() > 0
-		isLate := max(s.Dirty.Oldest, s.Waiting.Oldest) > late
-		if !s.HasActiveWorker() || isPaused || isHalted || isLate {
-			all.AreBehind = true
-		}
-		if s.Parked > 0 {
-			all.ParkedBy = "the job " + name
-		}
-		for _, m := range makers {
-			all.ScanDelay = max(all.ScanDelay, m.ScanDelay)
-		}
-	}
-	return all
-}
-
-// mayInsertInto reports whether the mapping may insert rows into table, which can be dialect.UnknownTable.
-func (m *Meaning) mayInsertInto(table string) bool {
-	if m.OnlyUpdates {
-		return false
-	}
-	own := dialect.Table{Name: m.Table}
-	return table == dialect.UnknownTable || own.HasName(table)
-}
-
-// findErasing looks for another job that has been consuming the Redis keys of a new mapping. It returns that job's
-// erasing fields, so that the new mapping can be checked as an edit of the old one.
-func (reg *registry) findErasing(now *Meaning) (erasing []string, isInherited bool) {
+// findPredecessor looks for another job that has been consuming the Redis keys of a new mapping. It returns that job's
+// meaning, so that the new mapping can be checked as an edit of the old one.
+func (reg *registry) findPredecessor(ours *Meaning) (predecessor Meaning, found bool) {
 	for _, other := range reg.others {
+		if !other.hasOurDatabase {
+			continue
+		}
 		for _, theirs := range other.Meanings {
-			if other.hasOurDatabase && theirs.IsTaken && now.hasSamePatterns(&theirs) && now.sharesKeysWith(theirs) {
-				return theirs.erasingBefore(now), true
+			if theirs.IsTaken && ours.hasSamePatterns(&theirs) && ours.sharesKeysWith(theirs) {
+				return theirs, true
 			}
 		}
 	}
-	return nil, false
+	return Meaning{}, false
 }
 
-// inspect fills in the state of another job.
-func (reg *registry) inspect(ctx context.Context, other *otherJob) error {
+// loadState fills in the state of another job.
+func (reg *registry) loadState(ctx context.Context, other *otherJob) error {
 	j := reg.open(other.name)
 	status, err := j.Ledger.ReadStatus(ctx)
 	if err != nil {
@@ -226,43 +177,43 @@ func (reg *registry) inspect(ctx context.Context, other *otherJob) error {
 	if other.isRunning {
 		return nil
 	}
-	other.hasLeftEntries, err = take.HasEntries(ctx, j, status.Control)
+	other.hasUnwrittenEntries, err = take.HasEntries(ctx, j, status.Control)
 	return err
 }
 
 // hasRetired reports whether the job is stopped and has no staged or parked entries.
-func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasLeftEntries }
+func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasUnwrittenEntries }
 
-// yields reports whether this job may take over the other job's Redis keys without asking an operator. If both use the
+// allowsTakeover reports whether this job may take over the other job's Redis keys without asking an operator. If both use the
 // same database, the meanings must be compatible even if the other job was removed, because its rows remain.
-func (o *otherJob) yields(now, theirs *Meaning) bool {
+func (o *otherJob) allowsTakeover(ours, theirs *Meaning) bool {
 	if !o.hasRetired() {
 		return false
 	}
-	if slices.Contains(now.Accepts, o.name) {
+	if slices.Contains(ours.Accepts, o.name) {
 		return true
 	}
 	if o.hasOurDatabase {
-		return now.agreesWith(theirs)
+		return ours.agreesWith(theirs)
 	}
 	return o.isRemoved
 }
 
 // isReplacedBy reports whether this job's meaning supersedes the other job's, which can then be unregistered.
-func (o *otherJob) isReplacedBy(now, theirs *Meaning) bool {
-	if now.conflictsWith(*theirs) {
-		return o.yields(now, theirs)
+func (o *otherJob) isReplacedBy(ours, theirs *Meaning) bool {
+	if ours.conflictsWith(*theirs) {
+		return o.allowsTakeover(ours, theirs)
 	}
-	return o.hasRetired() && o.hasOurDatabase && !o.isHalted && now.copiesAllOf(theirs)
+	return o.hasRetired() && o.hasOurDatabase && !o.isHalted && ours.copiesAllOf(theirs)
 }
 
 // findConflicts returns the other jobs that conflict with a meaning, and the reasons.
-func (reg *registry) findConflicts(now *Meaning) (names, reasons []string) {
+func (reg *registry) findConflicts(ours *Meaning) (names, reasons []string) {
 	for _, other := range reg.others {
-		i := slices.IndexFunc(other.Meanings, func(theirs Meaning) bool { return now.conflictsWith(theirs) && !other.yields(now, &theirs) })
-		if i >= 0 && !slices.Contains(now.Accepts, other.name) {
+		i := slices.IndexFunc(other.Meanings, func(theirs Meaning) bool { return ours.conflictsWith(theirs) && !other.allowsTakeover(ours, &theirs) })
+		if i >= 0 && !slices.Contains(ours.Accepts, other.name) {
 			names = append(names, other.name)
-			reasons = append(reasons, now.describeConflict(other.name, &other.Meanings[i]))
+			reasons = append(reasons, ours.describeConflict(other.name, &other.Meanings[i]))
 		}
 	}
 	return names, reasons
@@ -270,11 +221,11 @@ func (reg *registry) findConflicts(now *Meaning) (names, reasons []string) {
 
 // findHalted returns a reason for each halted job that shares keys with a new mapping, so that renaming a job doesn't bypass
 // its halt. The text is hashed into Pause.Change, so it must not change.
-func (reg *registry) findHalted(now *Meaning) (reasons []string) {
+func (reg *registry) findHalted(ours *Meaning) (reasons []string) {
 	for _, other := range reg.others {
-		if other.isHalted && other.hasOurDatabase && slices.ContainsFunc(other.Meanings, now.sharesKeysWith) {
+		if other.isHalted && other.hasOurDatabase && slices.ContainsFunc(other.Meanings, ours.sharesKeysWith) {
 			reasons = append(reasons, fmt.Sprintf("the job %s has the keys %s too, and is halted because Redis has lost data, so they may be "+
-				"older than their rows; run flush load or flush resume --accept-empty for that job, and this one goes on", other.name, now.Keys))
+				"older than their rows; run flush load or flush resume --accept-empty for that job, and this one goes on", other.name, ours.Keys))
 		}
 	}
 	return reasons
@@ -282,9 +233,9 @@ func (reg *registry) findHalted(now *Meaning) (reasons []string) {
 
 // findStranded returns the stopped jobs that still have staged or parked entries, among those with which an operator
 // has accepted a conflict.
-func (reg *registry) findStranded(now *Meaning) (names []string) {
+func (reg *registry) findStranded(ours *Meaning) (names []string) {
 	for _, other := range reg.others {
-		if slices.Contains(now.Accepts, other.name) && other.hasLeftEntries {
+		if slices.Contains(ours.Accepts, other.name) && other.hasUnwrittenEntries {
 			names = append(names, other.name)
 		}
 	}
@@ -304,14 +255,14 @@ func (reg *registry) findPaused(active []Meaning) []Meaning {
 
 // write registers this job's active meanings, and unregisters the meanings of retired jobs that they supersede.
 func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
-	if reg.texts == nil { // the registry could never be read
+	if !reg.wasRead() {
 		return
 	}
 	own := entry{Database: c.Database(), Meanings: slices.Concat(active, reg.findPaused(active))}
 	err := reg.job.Ledger.Register(ctx, reg.job.Name, reg.texts[reg.job.Name], own.encode())
 	for _, other := range reg.others {
 		other.Meanings = slices.DeleteFunc(slices.Clone(other.Meanings), func(theirs Meaning) bool {
-			return slices.ContainsFunc(active, func(now Meaning) bool { return other.isReplacedBy(&now, &theirs) })
+			return slices.ContainsFunc(active, func(ours Meaning) bool { return other.isReplacedBy(&ours, &theirs) })
 		})
 		if other.hasRetired() {
 			err = errors.Join(err, reg.retire(ctx, &other))
@@ -325,7 +276,8 @@ func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meani
 // retire registers the remaining meanings of a retired job. If none remain, it records this job as the successor, so
 // that monitoring doesn't report the retired job's workers as missing.
 func (reg *registry) retire(ctx context.Context, other *otherJob) error {
-	if len(other.Meanings) == 0 && other.hasOurDatabase && !other.isRemoved {
+	isFullyReplaced := len(other.Meanings) == 0 && other.hasOurDatabase
+	if isFullyReplaced && !other.isRemoved {
 		if err := reg.jobs[other.name].Ledger.RecordSuccessor(ctx, reg.job.Name, other.epoch); err != nil {
 			return err
 		}

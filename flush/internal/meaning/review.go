@@ -22,12 +22,12 @@ type Reviewer struct {
 	registry registry
 
 	tables     Tables
-	objections map[*route.Route]objection // the latest results of checkFirstPasses
+	objections map[*route.Route]objection // the latest results of updateObjections
 	openEdits  map[*route.Route]edit      // the edits of take mappings, reduced to the new fields that are still unverified
 	evidence   map[*route.Route]evidence
 	isSampled  map[*route.Route]bool // AdmitsKeys has already read some of the mapping's entries
 
-	seen string // the result of describeState after the last review
+	reviewedState string // the result of stateFingerprint after the last review
 }
 
 // NewReviewer returns a Reviewer for j. label identifies this process in the pauses that it sets. openJob opens another
@@ -45,13 +45,13 @@ func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name stri
 	}
 }
 
-// describeState returns a fingerprint of the state that a review depends on: the recorded meanings and the pauses of
-// mappings. It ignores automatic pauses and the pause of the whole job, whose name is "".
-func describeState(c ledger.Control) string {
+// stateFingerprint returns a fingerprint of the state that a review depends on: the recorded meanings and the pauses of
+// mappings. It ignores automatic pauses and the pause of the whole job.
+func stateFingerprint(c ledger.Control) string {
 	pauses := c.Pauses()
 	state := c.Meanings()
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
-		if p := pauses[name]; name != "" && !p.Auto {
+		if p := pauses[name]; name != wholeJob && !p.Auto {
 			state += "\n" + name + " " + p.Change
 		}
 	}
@@ -59,7 +59,10 @@ func describeState(c ledger.Control) string {
 }
 
 // IsDue reports whether Review must be called before the next batch, given a fresh snapshot of the control hash.
-func (rv *Reviewer) IsDue(c ledger.Control) bool { return describeState(c) != rv.seen }
+func (rv *Reviewer) IsDue(c ledger.Control) bool { return stateFingerprint(c) != rv.reviewedState }
+
+// forgetReviewedState makes the next review due, even if the recorded meanings and the pauses stay the same.
+func (rv *Reviewer) forgetReviewedState() { rv.reviewedState = "" }
 
 // Review pauses the mappings with unsafe changes, and records the meanings of the others. Call it again until IsDue is false
 // for a fresh snapshot of the control hash. It reports whether it ended a pause.
@@ -67,9 +70,8 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	if err := rv.registry.read(ctx, c); err != nil {
 		return false, err
 	}
-	const isPreview = false
-	rv.checkFirstPasses(ctx, c, readRecord(c, rv.job.Routes), isPreview)
-	review, active := rv.decide(c)
+	rv.updateObjections(ctx, c, readRecord(c, rv.job.Routes), consumerOnly)
+	review, active := rv.concludeReview(c)
 	isStored, err := rv.job.Ledger.RecordReview(ctx, c, review)
 	if err != nil {
 		return false, err
@@ -83,19 +85,19 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 			hasResumed = true
 			continue
 		}
-		if p.Change != "" && p.Change != before[name].Change {
+		if isReviewPause(*p) && p.Change != before[name].Change {
 			rv.job.Log.Error("mapping paused, because it would change what its keys mean", "table", name, "reason", p.Reason)
 		}
 	}
-	rv.seen = describeState(c.After(review))
+	rv.reviewedState = stateFingerprint(c.After(review))
 	rv.registry.write(ctx, c, active)
 	return hasResumed, nil
 }
 
-// DescribeMakers summarizes the state of other jobs that insert rows into table. It may run concurrently with the
+// ReadParentWriters summarizes the state of other jobs that insert rows into table. It may run concurrently with the
 // methods of take.Inspector.
 func (rv *Reviewer) DescribeMakers(ctx context.Context, c ledger.Control, table string) Makers {
-	return rv.registry.describeMakers(ctx, c, table)
+	return rv.registry.readParentWriters(ctx, c, table)
 }
 
 // Preview returns the pauses that Review would set, by the names of their mappings. It writes nothing.
@@ -104,8 +106,7 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 		return nil, err
 	}
 	rec := readRecord(c, rv.job.Routes)
-	const isPreview = true
-	rv.checkFirstPasses(ctx, c, rec, isPreview)
+	rv.updateObjections(ctx, c, rec, searchRedis)
 	maps.DeleteFunc(rv.objections, func(_ *route.Route, o objection) bool { return o.inconclusive }) // the table may not exist yet
 	pauses := make(map[string]ledger.Pause)
 	for _, r := range rv.job.Routes {
@@ -116,8 +117,9 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 	return pauses, nil
 }
 
-// decide returns the updated record and pauses to store in Redis, and the meanings of the mappings that may run.
-func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Meaning) {
+// concludeReview returns the updated record and pauses to store in Redis, and the meanings of the mappings that may run. It
+// discards the objections and evidence of those mappings.
+func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, active []Meaning) {
 	routes := rv.job.Routes
 	before := readRecord(c, routes)
 	pauses := c.Pauses()
@@ -125,22 +127,22 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 	// In review.Pauses, nil ends a pause, and a missing name leaves it as it is. The pauses of earlier reviews end, unless
 	// the second loop finds that they are still needed.
 	for name, p := range pauses {
-		if _, isMoved := review.Pauses[name]; !isMoved && p.Change != "" {
+		if _, isMoved := review.Pauses[name]; !isMoved && isReviewPause(p) {
 			review.Pauses[name] = nil
 		}
 	}
 	after := before.trimmed(routes)
 	for _, r := range routes {
-		now, needed := rv.reviewMapping(c, before, r)
+		current, needed := rv.reviewMapping(c, before, r)
 		if needed == nil {
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
 			if rv.HasQuestion(r) {
-				rv.openEdits[r].keepOpen(&now)
+				rv.openEdits[r].keepOpen(&current)
 			}
-			after = after.with(now)
-			active = append(active, now)
-			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)
+			after = after.with(current)
+			active = append(active, current)
+			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&current)...)
 			continue
 		}
 		if review.Pauses[r.Name] != nil { // an operator's pause takes precedence
@@ -161,35 +163,46 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 // reviewMapping returns a mapping's current meaning and the pause that it needs. The pause is nil if the mapping is
 // safe, or if an operator has accepted exactly these reasons.
 func (rv *Reviewer) reviewMapping(c ledger.Control, rec record, r *route.Route) (Meaning, *ledger.Pause) {
-	now := Of(r)
-	recorded := rec.find(&now)
-	if recorded >= 0 && now.agreesWith(&rec[recorded]) {
-		now.Accepts = rec[recorded].Accepts
-		if now.AlsoTaken != nil && rec[recorded].OpensFields {
-			now.OpensFields = true
-		}
+	current := Of(r)
+	recorded, isRecorded := rec.lookup(&current)
+	if isRecorded && current.agreesWith(recorded) {
+		current.inheritFrom(recorded)
 	}
-	conflictingJobs, reasons := rv.registry.findConflicts(&now)
-	if recorded < 0 {
-		reasons = append(reasons, rv.registry.findHalted(&now)...)
+	conflictingJobs, reasons := rv.registry.findConflicts(&current)
+	if !isRecorded {
+		reasons = append(reasons, rv.registry.findHalted(&current)...)
 	}
 	if change := rec.describeChange(r, rv.job.Routes); change != "" {
 		reasons = slices.Insert(reasons, 0, change)
 	}
 	id := strings.Join(reasons, "; also, ")
-	if o := rv.objections[r]; o.reason != "" {
+	if o := rv.objections[r]; o.exists() {
 		id += o.id
 		reasons = append(reasons, o.reason)
 	}
-	if reasons == nil {
-		return now, nil
+	if len(reasons) == 0 {
+		return current, nil
 	}
 	reason := strings.Join(reasons, "; also, ")
-	sum := sha256.Sum256([]byte(id))
-	change := hex.EncodeToString(sum[:6])
+	change := hashChange(id)
 	if c.AcceptedChange(r.Name) == change {
-		now.Accepts = slices.Concat(now.Accepts, conflictingJobs)
-		return now, nil
+		current.Accepts = slices.Concat(current.Accepts, conflictingJobs)
+		return current, nil
 	}
-	return now, &ledger.Pause{Table: r.Name, Reason: reason, By: rv.label, Since: time.Now(), Change: change}
+	return current, &ledger.Pause{Table: r.Name, Reason: reason, By: rv.label, Since: time.Now(), Change: change}
+}
+
+// inheritFrom copies the parts of a recorded meaning that don't come from the config: the conflicts that an operator
+// has accepted, and whether JSON was found inside a field.
+func (m *Meaning) inheritFrom(recorded *Meaning) {
+	m.Accepts = recorded.Accepts
+	if m.AlsoTaken != nil && recorded.OpensFields {
+		m.OpensFields = true
+	}
+}
+
+// hashChange returns the short hash by which an operator accepts the reasons for a pause.
+func hashChange(id string) string {
+	sum := sha256.Sum256([]byte(id))
+	return hex.EncodeToString(sum[:6])
 }

@@ -1,0 +1,118 @@
+package meaning
+
+import (
+	"context"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// This file collects the entries against which the new fields of a take mapping are verified.
+//
+// A queue is often empty when its worker starts. Whether the entries have the new fields then remains an open question, kept
+// in Reviewer.openEdits, until the consumer finds entries that answer it. The next review checks those entries, and pauses
+// the mapping if they would lose values.
+
+// evidence is the data that the consumer has found for the next review of an edited mapping.
+type evidence struct {
+	keys      []string       // Redis keys whose entries the review should read
+	taken     []sampledEntry // entries that were already consumed, and so can't be read from their keys
+	isPending bool           // no review has checked them yet
+}
+
+// searchedKeys is the number of Redis keys that a reviewer samples when it searches for entries itself.
+const searchedKeys = 500
+
+// HasQuestion reports whether the mapping has new fields that no entry has verified yet. It implements take.Inspector.
+func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.openEdits[r].added) > 0 }
+
+// AdmitsKeys reports whether the consumer may consume the given Redis keys now. If their entries would verify a new
+// field or may lose a value, it requests a review first and returns false. It implements take.Inspector.
+func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool {
+	if rv.evidence[r].isPending {
+		return false
+	}
+	if rv.isSampled[r] { // AdmitsTaken checks the later entries, so that the worker reads no key twice
+		return true
+	}
+	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
+	if err != nil {
+		rv.requestReview(r, evidence{keys: keys}) // the review reads them again
+		return false
+	}
+	e := rv.openEdits[r]
+	entries := listEntries(r, found)
+	if e.canVerifyAnyField(r, entries) || e.mayLoseValues(r, entries) {
+		rv.requestReview(r, evidence{keys: keys})
+		return false
+	}
+	rv.isSampled[r] = len(entries) > 0
+	return true
+}
+
+// AdmitsTaken reports whether consumed entries may be written, which is the case unless one of them may lose a value.
+// It requests a review if one may, or if the entries verify a new field. It implements take.Inspector.
+func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
+	e := rv.openEdits[r]
+	entries := listEntries(r, taken)
+	atRisk := e.mayLoseValues(r, entries)
+	isAnswer := !rv.evidence[r].isPending && e.canVerifyAnyField(r, entries)
+	if atRisk || isAnswer {
+		rv.requestReview(r, evidence{taken: entries})
+	}
+	return !atRisk
+}
+
+// requestReview keeps evidence for the next review, and makes that review due.
+func (rv *Reviewer) requestReview(r *route.Route, collected evidence) {
+	collected.isPending = true
+	rv.evidence[r] = collected
+	rv.forgetReviewedState()
+}
+
+// consumeEvidence returns the entries that the consumer has found, plus others from Redis with searchRedis. Afterwards,
+// the consumer may request another review.
+func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, from entrySource) ([]sampledEntry, error) {
+	collected := rv.evidence[r]
+	collected.isPending = false
+	rv.evidence[r] = collected
+	keys := collected.keys
+	if from == searchRedis {
+		keys = slices.Concat(keys, rv.job.FindSomeKeys(ctx, r.Reader(), searchedKeys))
+	}
+	if len(keys) == 0 {
+		return collected.taken, nil
+	}
+	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(collected.taken, listEntries(r, found)), nil
+}
+
+// canVerifyAnyField reports whether some entries are enough to verify at least one new field.
+func (e edit) canVerifyAnyField(r *route.Route, entries []sampledEntry) bool {
+	return len(e.findUnverified(r, entries)) < len(e.added)
+}
+
+// findUnverified returns the new fields that the entries neither confirm nor show to be wrong.
+func (e edit) findUnverified(r *route.Route, entries []sampledEntry) []rows.Fallback {
+	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return e.canVerifyField(r, f, entries) })
+}
+
+// canVerifyField reports whether some entries are enough to verify the new field f.
+func (e edit) canVerifyField(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
+	isNamedLikeColumn := f.Field == r.Mapper.Column(f.Place).Name
+	switch {
+	case len(entries) == 0:
+		return false
+	case !e.removesFields() && isNamedLikeColumn: // it is neither renamed nor misspelt, so any entry will do
+		return true
+	case r.Mapper.LeavesUnmapped(f.Place): // even with a wrong name, the value would stay in Redis
+		return true
+	}
+	found := e.examine(r, f, entries)
+	return found.hasField || found.hasOtherName()
+}
