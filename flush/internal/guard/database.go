@@ -13,6 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// This file keeps a job on one database. Redis records the database's identity, which tells unrelated databases apart,
+// and its location, which tells the original from a copy. BindDatabase reads both, and compares them with that record.
+
 // A Database gives a guard access to the job's database. A field is nil if the sink doesn't support it. If a field is
 // set, so are the fields above it.
 type Database struct {
@@ -21,7 +24,11 @@ type Database struct {
 	Store    Store
 }
 
-// A Store is a database that keeps checkpoints. sink.SQL implements it, and documents the methods.
+func (db Database) supportsIdentity() bool { return db.Identity != nil }
+func (db Database) keepsClaims() bool      { return db.Current != nil }
+func (db Database) keepsCheckpoints() bool { return db.Store != nil }
+
+// A Store is a database that keeps checkpoints. sink.SQL implements it.
 type Store interface {
 	CheckConnections() error
 	HasIdentity(ctx context.Context) (bool, error)
@@ -31,6 +38,9 @@ type Store interface {
 	FindMissingTables(ctx context.Context, tables []string) ([]string, error)
 }
 
+// isBound reports whether Redis names the job's database. If not, the job has never run, or Redis has lost its control hash.
+func isBound(c ledger.Control) bool { return c.Database() != "" }
+
 // BindDatabase binds the job to a single database. Otherwise, workers with different databases would take turns, and each
 // database would miss changes. It may halt the job if the database has a claim for it but Redis has no record of it.
 func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, error) {
@@ -38,7 +48,7 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 	if err != nil {
 		return c, err
 	}
-	if db.Identity == nil {
+	if !db.supportsIdentity() {
 		return c, nil
 	}
 	binding, err := g.readBinding(ctx, db, c)
@@ -71,7 +81,7 @@ func (g *Guard) readBinding(ctx context.Context, db Database, c ledger.Control) 
 		return ledger.Binding{}, err
 	}
 	binding.IsAdopted = g.AdoptDatabase
-	binding.HasSeenKeys = c.Database() != ""
+	binding.HasSeenKeys = isBound(c)
 	if binding.Identity == noIdentity {
 		return binding, checkIdentity(c, binding)
 	}
@@ -100,7 +110,7 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (ledg
 	if err != nil {
 		return ledger.Binding{}, err
 	}
-	if db.Store == nil {
+	if !db.keepsCheckpoints() {
 		return ledger.Binding{Identity: identity}, nil
 	}
 	current := g.Job.Ledger.KnownLocations(c, identity).Current
@@ -110,16 +120,25 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (ledg
 	}
 	seemsPromoted := !location.IsSameInstance(current) && slices.Contains(location.Ancestors, current.Lineage)
 	if seemsPromoted {
-		checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
+		isCopy, err := g.isOldCopy(ctx, db, c)
 		if err != nil {
 			return ledger.Binding{}, err
 		}
-		missingCommits := c.LastCommit() - checkpoint.Commit
-		if flushstate.IsOldCopy(flushstate.ParsePosition(checkpoint.Position), c.Position(), missingCommits) {
+		if isCopy {
 			location.Ancestors = nil // so that it isn't mistaken for a promoted replica
 		}
 	}
 	return ledger.Binding{Identity: identity, Location: &location}, nil
+}
+
+// isOldCopy reports whether a database's checkpoint is too far behind the job for it to be a promoted replica.
+func (g *Guard) isOldCopy(ctx context.Context, db Database, c ledger.Control) (bool, error) {
+	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
+	if err != nil {
+		return false, err
+	}
+	missingCommits := c.LastCommit() - checkpoint.Commit
+	return flushstate.IsOldCopy(flushstate.ParsePosition(checkpoint.Position), c.Position(), missingCommits), nil
 }
 
 // noIdentity is the placeholder for a missing identity. It appears in the error of checkIdentity.
@@ -128,8 +147,8 @@ const noIdentity = "none"
 // readIdentity returns the database's identity, and creates one only if the job may be bound to that database. Any other
 // database may be in the middle of a restore from a dump, which would fail on a row that we inserted.
 func (g *Guard) readIdentity(ctx context.Context, db Database, c ledger.Control) (string, error) {
-	mayBind := c.Database() == "" || g.AdoptDatabase
-	if mayBind || db.Store == nil {
+	mayBind := !isBound(c) || g.AdoptDatabase
+	if mayBind || !db.keepsCheckpoints() {
 		return db.Identity(ctx)
 	}
 	hasIdentity, err := db.Store.HasIdentity(ctx)
@@ -161,7 +180,7 @@ func copyError(locations flushstate.Locations, ours flushstate.Location) error {
 
 // recordCurrentLocation updates the location of the active worker's database, which a restart or failover changes.
 func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (flushstate.Locations, error) {
-	if g.Database.Store == nil {
+	if !g.Database.keepsCheckpoints() {
 		return flushstate.Locations{}, nil
 	}
 	location, err := g.Database.Store.ReadLocation(ctx, c.Locations().Current)
@@ -178,7 +197,7 @@ func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (fl
 
 // wasClaimed reports whether a worker has ever claimed the job in a database.
 func (g *Guard) wasClaimed(ctx context.Context, db Database) (bool, error) {
-	if db.Current == nil {
+	if !db.keepsClaims() {
 		return false, nil
 	}
 	claim, err := db.Current(ctx, g.Job.Name)

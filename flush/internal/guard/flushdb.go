@@ -23,8 +23,8 @@ type flushEvidence struct {
 	flushes string // a hash of the FLUSHDB and FLUSHALL statistics
 	setup   string // a hash of the state that those commands erase: meanings, pauses and a halt after a restore
 
-	// Two hashes of the database's location. A restart or a new URL changes one of them, while a copy differs in both.
-	byServer, byAddress string
+	databaseByServer  string // a hash of the database's name, schema and server
+	databaseByAddress string // a hash of the database's name, schema and address
 }
 
 // With these lengths, the encoded evidence fits in its column.
@@ -35,11 +35,11 @@ const (
 
 func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, location flushstate.Location) flushEvidence {
 	return flushEvidence{
-		server:    s.RunID[:min(runIDLength, len(s.RunID))],
-		flushes:   shortHash(s.FlushAllStats),
-		setup:     shortHash(meanings, strconv.FormatBool(isPaused)),
-		byServer:  shortHash(location.Name, location.Schema, location.Server),
-		byAddress: shortHash(location.Name, location.Schema, location.Address),
+		server:            s.RunID[:min(runIDLength, len(s.RunID))],
+		flushes:           shortHash(s.FlushAllStats),
+		setup:             shortHash(meanings, strconv.FormatBool(isPaused)),
+		databaseByServer:  shortHash(location.Name, location.Schema, location.Server),
+		databaseByAddress: shortHash(location.Name, location.Schema, location.Address),
 	}
 }
 
@@ -48,12 +48,20 @@ func shortHash(texts ...string) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:shortHashLength]
 }
 
+func (e flushEvidence) identifiesServer() bool { return e.server != "" }
+
+// hasSameDatabase reports whether both were gathered with the same database. A restart or a new URL changes one of the
+// two hashes, while a copy differs in both.
+func (e flushEvidence) hasSameDatabase(other flushEvidence) bool {
+	return e.databaseByServer == other.databaseByServer || e.databaseByAddress == other.databaseByAddress
+}
+
 // encode returns the five fields separated by spaces, or "" if the Redis server can't be identified.
 func (e flushEvidence) encode() string {
-	if e.server == "" {
+	if !e.identifiesServer() {
 		return ""
 	}
-	return strings.Join([]string{e.server, e.flushes, e.setup, e.byServer, e.byAddress}, " ")
+	return strings.Join([]string{e.server, e.flushes, e.setup, e.databaseByServer, e.databaseByAddress}, " ")
 }
 
 // parseFlushEvidence is the reverse of encode. It returns the zero value for text in any other format.
@@ -62,7 +70,7 @@ func parseFlushEvidence(text string) flushEvidence {
 	if len(parts) != 5 {
 		return flushEvidence{}
 	}
-	return flushEvidence{server: parts[0], flushes: parts[1], setup: parts[2], byServer: parts[3], byAddress: parts[4]}
+	return flushEvidence{server: parts[0], flushes: parts[1], setup: parts[2], databaseByServer: parts[3], databaseByAddress: parts[4]}
 }
 
 // currentFlushEvidence returns the evidence for the setup that the control hash records.
@@ -85,7 +93,7 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 	if err != nil {
 		return "", err
 	}
-	if c.Database() == "" {
+	if !isBound(c) {
 		return "", nil
 	}
 	return currentFlushEvidence(server, c).encode(), nil
@@ -100,7 +108,7 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 // isCopy means that db is a copy of the database that was used with this Redis server.
 func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (loss flushstate.LossEvidence, isCopy bool, err error) {
 	loss.OnlyTakes = g.Job.Routes.OnlyTake()
-	if db.Store == nil || !loss.OnlyTakes { // other jobs store no evidence
+	if !db.keepsCheckpoints() || !loss.OnlyTakes { // other jobs store no evidence
 		return loss, false, nil
 	}
 	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
@@ -122,7 +130,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 	const isPaused = false
 	stored := parseFlushEvidence(checkpoint.Server)
 	current := newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), isPaused, location)
-	if current.server == "" {
+	if !current.identifiesServer() {
 		return loss, false, nil
 	}
 	sameServer := current.server == stored.server
@@ -135,12 +143,14 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 	}
 
 	remembersSetup := g.Job.Ledger.RemembersControl()
-	databaseMoved := current.byServer != stored.byServer && current.byAddress != stored.byAddress
-	mayBePromoted := len(location.Ancestors) > 0 // a promoted replica is not a copy
-	setupMatches := !databaseMoved && current.setup == stored.setup
+	setupMatches := current.hasSameDatabase(stored) && current.setup == stored.setup
 	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembersSetup || setupMatches)
 	loss.MissingKeys = missing
-	isCopy = missing.AreFlushed && !remembersSetup && databaseMoved && !mayBePromoted
+
+	// The checkpoint names this Redis server, but another database location. Only a copy or a promoted replica has such a checkpoint.
+	databaseMoved := missing.AreFlushed && !current.hasSameDatabase(stored)
+	mayBePromoted := len(location.Ancestors) > 0
+	isCopy = databaseMoved && !mayBePromoted && !remembersSetup
 	return loss, isCopy, nil
 }
 

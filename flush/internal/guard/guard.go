@@ -16,8 +16,11 @@ type Guard struct {
 	Job      *job.Job
 	Database Database // the database that the job's workers write to
 
-	AdoptDatabase, AcceptEmpty, AcceptRestored bool   // see flush.Config
-	ReportSoon                                 func() // asks this process to publish its status report
+	AdoptDatabase  bool // move the job to a different database instead of refusing it
+	AcceptEmpty    bool // continue after Redis has lost its data or was rolled back
+	AcceptRestored bool // continue take mappings after a restore, even if entries are written twice
+
+	ReportSoon func() // asks this process to publish its status report
 
 	probedSlot atomic.Uint32 // the slot whose canary key was probed last
 }
@@ -55,10 +58,15 @@ func (g *Guard) DetectLoss(ctx context.Context, c ledger.Control, slots []uint16
 			return c, err
 		}
 	}
-	if g.Database.Current == nil { // a sink without claims gets no canary keys
+	return g.ensureCanaries(ctx, c)
+}
+
+// ensureCanaries creates the job's canary keys if necessary, and fails if the job is halted afterwards.
+func (g *Guard) ensureCanaries(ctx context.Context, c ledger.Control) (ledger.Control, error) {
+	if !g.Database.keepsClaims() {
 		return c, nil
 	}
-	c, err = g.Job.Ledger.EnsureCanaries(ctx, c, g.Job.Log)
+	c, err := g.Job.Ledger.EnsureCanaries(ctx, c, g.Job.Log)
 	if err != nil {
 		return c, err
 	}
@@ -69,7 +77,7 @@ func (g *Guard) DetectLoss(ctx context.Context, c ledger.Control, slots []uint16
 }
 
 func (g *Guard) haltIfKeysLost(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
-	if c.Database() == "" {
+	if !isBound(c) {
 		return g.haltIfClaimed(ctx, c)
 	}
 	if !c.HasCanaries() || c.IsHalted() {
@@ -156,64 +164,4 @@ func (g *Guard) LogHalt(wasHalted bool, err error) bool {
 		g.Job.Log.Info("the halt has ended")
 	}
 	return false
-}
-
-// IsEmptied reports whether the job is halted, or will be as soon as a worker notices that Redis has lost its data.
-// It writes nothing.
-func (g *Guard) IsEmptied(ctx context.Context, db Database) (bool, error) {
-	if g.AcceptEmpty {
-		return false, nil
-	}
-	c, err := g.Job.Ledger.ReadControl(ctx)
-	if err != nil {
-		return false, err
-	}
-	if c.IsHalted() {
-		return true, nil
-	}
-	if c.Database() == "" {
-		return g.IsLost(ctx, db, c)
-	}
-	rolledBack, err := g.IsRolledBack(ctx, db, c)
-	if err != nil {
-		return false, err
-	}
-	if rolledBack {
-		return true, nil
-	}
-	if !c.HasCanaries() {
-		return false, nil
-	}
-	remote, err := g.Job.Redis.HasRemoteKeys(ctx)
-	if err != nil {
-		return false, err
-	}
-	if !remote {
-		return false, nil
-	}
-	return g.Job.Ledger.HasEmptiedPrimary(ctx, c)
-}
-
-// IsLost reports whether Redis has lost the job's own keys, and no process has dealt with that yet.
-func (g *Guard) IsLost(ctx context.Context, db Database, c ledger.Control) (bool, error) {
-	claimed, err := g.wasClaimed(ctx, db)
-	if err != nil {
-		return false, err
-	}
-	if !claimed || c.Database() != "" {
-		return false, nil
-	}
-	// The job's first worker may have begun since c was read. It writes to Redis before it claims the job.
-	c, err = g.Job.Ledger.ReadControl(ctx)
-	if err != nil {
-		return false, err
-	}
-	if c.Database() != "" {
-		return c.IsHalted(), nil
-	}
-	evidence, _, err := g.gatherFlushEvidence(ctx, db, c)
-	if err != nil {
-		return false, err
-	}
-	return g.Job.Ledger.IsLost(ctx, c, claimed, evidence)
 }

@@ -14,12 +14,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file detects Redis servers that have returned to an earlier state, as after loading an old snapshot. Their keys
+// may then be older than their rows. Each server stores a position that only increases, and a copy is kept elsewhere: a
+// primary's anchor is copied to the control hash, and the control hash's position to the database. A server that is
+// behind its copy was rolled back.
+
 // A rollback describes a Redis server that is behind its expected position.
 type rollback struct {
 	flushstate.Rollback
 	slot    int // the slot of its anchor, or source.OwnSlot for the server that has the control hash
 	verdict flushstate.Verdict
 }
+
+func (r rollback) haltsJob() bool { return r.verdict == flushstate.HaltJob }
+
+func (r rollback) needsReport() bool { return r.verdict == flushstate.Report }
+
+// affectsControl reports whether the control hash was rolled back, as opposed to an anchor.
+func (r rollback) affectsControl() bool { return r.slot == source.OwnSlot }
 
 // findRollbacks returns the Redis servers that have lost writes, with a verdict for each. It compares each primary's
 // anchor with the position that the control hash records for it, and the control hash's own position with written, the
@@ -39,19 +51,28 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 		rollbacks = append(rollbacks, rollback{slot: source.OwnSlot, Rollback: flushstate.Rollback{Found: c.Position(), Expected: written}})
 	}
 	for i := range rollbacks {
-		r := &rollbacks[i]
-		r.IsAccepted = c.AcceptedAt() > r.Expected.At // a loss was accepted after that position was written
-		if !r.IsOfAnchor {                            // after a loss, the control hash has no position until the next batch
-			r.Found.At = max(r.Found.At, c.AcceptedAt())
-		}
-		r.Server, err = g.Job.Ledger.ReadServer(ctx, c, r.slot)
-		if err != nil {
+		if err := g.setVerdict(ctx, c, &rollbacks[i]); err != nil {
 			return nil, err
 		}
-		needsLoad := slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) || meaning.WouldChange(c, g.Job.Routes)
-		r.verdict = flushstate.JudgeLoss(flushstate.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
 	}
 	return rollbacks, nil
+}
+
+// setVerdict completes the evidence in r with the state of its server, and decides whether it halts the job.
+func (g *Guard) setVerdict(ctx context.Context, c ledger.Control, r *rollback) error {
+	r.IsAccepted = c.AcceptedAt() > r.Expected.At // a loss was accepted after that position was written
+	if !r.IsOfAnchor {
+		// After a loss, the control hash has no position until the next batch.
+		r.Found.At = max(r.Found.At, c.AcceptedAt())
+	}
+	server, err := g.Job.Ledger.ReadServer(ctx, c, r.slot)
+	if err != nil {
+		return err
+	}
+	r.Server = server
+	needsLoad := slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) || meaning.WouldChange(c, g.Job.Routes)
+	r.verdict = flushstate.JudgeLoss(flushstate.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
+	return nil
 }
 
 // describeLostWrites returns the report of a rollback that doesn't halt the whole job. The text is also a log message
@@ -65,23 +86,18 @@ func describeLostWrites(r *flushstate.Rollback) string {
 		flushstate.JobContinuesClause + "some rows are newer than their keys until these change"
 }
 
-// findHalt returns the index of the first rollback that halts the job, or -1.
-func findHalt(rollbacks []rollback) int {
-	return slices.IndexFunc(rollbacks, func(r rollback) bool { return r.verdict == flushstate.HaltJob })
-}
-
 // haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the control hash as it is afterwards.
 func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollbacks []rollback) (ledger.Control, error) {
-	first := findHalt(rollbacks)
+	first := slices.IndexFunc(rollbacks, rollback.haltsJob)
 	if first < 0 {
 		return c, nil
 	}
-	slot := rollbacks[first].slot
-	hasCanary := slot != source.OwnSlot && c.HasCanaries()
+	cause := &rollbacks[first]
+	hasCanary := !cause.affectsControl() && c.HasCanaries()
 	if hasCanary && !c.IsHalted() {
 		// The primary may have lost all of its data, and not just recent writes.
 		const onlyTakes = false
-		updated, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(slot)}, onlyTakes)
+		updated, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(cause.slot)}, onlyTakes)
 		if err != nil {
 			return updated, err
 		}
@@ -89,29 +105,34 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollback
 			return updated, nil
 		}
 	}
-	updated, err := g.Job.Ledger.HaltForRollback(ctx, c, &rollbacks[first].Rollback)
+	updated, err := g.Job.Ledger.HaltForRollback(ctx, c, &cause.Rollback)
 	if err != nil {
 		return updated, err
 	}
 	if !updated.IsHalted() {
 		return updated, nil
 	}
+	return updated, g.invalidateRolledBack(ctx, c, rollbacks)
+}
+
+// invalidateRolledBack marks the hash slots that a load must repair, and removes digests that can't be trusted.
+func (g *Guard) invalidateRolledBack(ctx context.Context, c ledger.Control, rollbacks []rollback) error {
 	if c.HasCanaries() {
 		if err := g.markLostPrimaries(ctx, c, rollbacks); err != nil {
-			return updated, err
+			return err
 		}
 	}
-	if isControlLost(rollbacks) {
-		// The digests were rolled back too, so they don't match the rows. Passing no canaries removes all of them.
-		return updated, g.Job.Ledger.ForgetDigests(ctx, nil)
+	if !isControlLost(rollbacks) {
+		return nil
 	}
-	return updated, nil
+	// The digests were rolled back too, so they don't match the rows. Passing no canaries removes all of them.
+	return g.Job.Ledger.ForgetDigests(ctx, nil)
 }
 
 // isControlLost reports whether the server with the control hash has a rollback that halts the job.
 func isControlLost(rollbacks []rollback) bool {
 	return slices.ContainsFunc(rollbacks, func(r rollback) bool {
-		return r.slot == source.OwnSlot && r.verdict == flushstate.HaltJob
+		return r.affectsControl() && r.haltsJob()
 	})
 }
 
@@ -121,10 +142,10 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, rollbac
 	primaryOfSlot := g.Job.Redis.ReadPrimaries(ctx)
 	isLost := make(map[string]bool) // by primary
 	for _, r := range rollbacks {
-		if r.verdict != flushstate.HaltJob {
+		if !r.haltsJob() {
 			continue
 		}
-		if r.slot == source.OwnSlot {
+		if r.affectsControl() {
 			isLost[primaryOfSlot[script.Slot(g.Job.Keys.Control)]] = true
 		} else {
 			isLost[primaryOfSlot[r.slot]] = true
@@ -150,7 +171,7 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, rollbac
 // readRollbacks reads the database's checkpoint, and returns the Redis servers that have lost writes. It returns none for
 // a job that has never run.
 func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control) ([]rollback, error) {
-	if db.Store == nil || c.Database() == "" {
+	if !db.keepsCheckpoints() || !isBound(c) {
 		return nil, nil
 	}
 	claimed, err := g.wasClaimed(ctx, db)
@@ -190,5 +211,5 @@ func (g *Guard) IsRolledBack(ctx context.Context, db Database, c ledger.Control)
 	if err != nil {
 		return false, err
 	}
-	return findHalt(rollbacks) >= 0, nil
+	return slices.ContainsFunc(rollbacks, rollback.haltsJob), nil
 }

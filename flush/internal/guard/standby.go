@@ -14,7 +14,7 @@ import (
 // means that the database passed its sink's check. A database that failed it is still verified, because it may be a
 // read-only replica that is promoted later.
 func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
-	if g.Database.Identity == nil || g.AdoptDatabase {
+	if !g.Database.supportsIdentity() || g.AdoptDatabase {
 		return nil
 	}
 	c, err := g.Job.Ledger.ReadControl(ctx)
@@ -36,7 +36,12 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	if known.IsEmpty() {
 		return nil
 	}
+	return g.proveLocation(ctx, c, known, location, canWrite)
+}
 
+// proveLocation fails if the database at location is a copy, and records the result in Redis. A copy has the job's
+// identity too, so the proof is a challenge. If no worker answers it, the known locations decide.
+func (g *Guard) proveLocation(ctx context.Context, c ledger.Control, known flushstate.Locations, location flushstate.Location, canWrite bool) error {
 	result := challengePassed // the active worker's own instance needs no proof
 	if !location.IsSameInstance(known.Current) {
 		result = g.challenge(ctx)
@@ -82,6 +87,12 @@ func (g *Guard) challenge(ctx context.Context) challengeResult {
 	if err != nil {
 		return challengeUnanswered
 	}
+	return g.awaitProof(ctx, ours)
+}
+
+// awaitProof polls our database for the challenge number ours. Once the worker reports in Redis that it has written the
+// number, a replica has maxReplicaLag to receive it.
+func (g *Guard) awaitProof(ctx context.Context, ours int64) challengeResult {
 	var answeredAt time.Time
 	for {
 		if err := backoff.Sleep(ctx, challengePollInterval, nil); err != nil {
