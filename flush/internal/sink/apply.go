@@ -15,6 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file writes a batch to the application's tables. A mapping writes in one of three ways: with generated statements,
+// with the user's Go function, or with the user's SQL. Only generated statements report an outcome for each row.
+
 // routesOf returns the routes that have rows to write, in order of first appearance.
 func routesOf(rows []batch.Row) (routes route.Routes) {
 	for r, run := range batch.ByRoute(rows) {
@@ -65,30 +68,7 @@ func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []batch.Row, vers
 
 // applyRoute writes those of a batch's rows that belong to one mapping.
 func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []batch.Row, version int64, locking dialect.Locking) error {
-	sources := make([]*batch.Row, 0, len(all)) // the source of each element of changes.Rows; empty with ReplacesSet
-	changes := dialect.Changes{Rows: make([][]any, 0, len(all))}
-	for i := range all {
-		row := &all[i]
-		switch {
-		case row.Route != r || !row.IsForTable():
-			continue
-		case row.IsDelete:
-			changes.Deleted = append(changes.Deleted, row.Cells)
-			continue
-		case r.ReplacesSet:
-			changes.Rows = append(changes.Rows, row.Set...)
-			changes.Replaced = append(changes.Replaced, row.Cells)
-		case r.HasPath:
-			sources = append(sources, slices.Repeat([]*batch.Row{row}, len(row.Set))...)
-			changes.Rows = append(changes.Rows, row.Set...)
-		default:
-			sources = append(sources, row)
-			changes.Rows = append(changes.Rows, row.Cells)
-		}
-		if r.Mapper.WithoutClock != nil {
-			changes.Compared = row.AppendCompared(changes.Compared)
-		}
-	}
+	changes, sources := collectChanges(r, all)
 	switch {
 	case !r.IsCustom():
 		outcomes, err := s.Tables.Apply(ctx, tx, r.Table, changes, version, locking)
@@ -104,6 +84,36 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 		return err
 	}
 	return statements.Run(ctx, tx, changes.Rows, locking)
+}
+
+// collectChanges expands a mapping's batch rows into table rows. sources[i] is the batch row that produced
+// changes.Rows[i]. A mapping that replaces whole sets of rows has no sources.
+func collectChanges(r *route.Route, all []batch.Row) (changes dialect.Changes, sources []*batch.Row) {
+	sources = make([]*batch.Row, 0, len(all))
+	changes.Rows = make([][]any, 0, len(all))
+	for i := range all {
+		row := &all[i]
+		switch {
+		case row.Route != r || !row.IsForTable():
+			continue
+		case row.IsDelete:
+			changes.Deleted = append(changes.Deleted, row.Cells)
+			continue
+		case r.ReplacesSet: // Set replaces all the table rows that Cells identifies
+			changes.Rows = append(changes.Rows, row.Set...)
+			changes.Replaced = append(changes.Replaced, row.Cells)
+		case r.HasPath: // one table row for each element of the entry
+			sources = append(sources, slices.Repeat([]*batch.Row{row}, len(row.Set))...)
+			changes.Rows = append(changes.Rows, row.Set...)
+		default:
+			sources = append(sources, row)
+			changes.Rows = append(changes.Rows, row.Cells)
+		}
+		if r.Mapper.WithoutClock != nil {
+			changes.Compared = row.AppendCompared(changes.Compared)
+		}
+	}
+	return changes, sources
 }
 
 // setResults translates the database's outcomes into the Result of each batch row. outcomes has one element per table
@@ -141,11 +151,12 @@ var errLacksRow = errors.New("the table has no row")
 func joinOutcomes(row *batch.Row, outcomes []dialect.Outcome) (dialect.Outcome, error) {
 	missing := slices.Index(outcomes, dialect.NoRow)
 	lacksRow := missing >= 0
+	waitsForRow := lacksRow && row.IfMissing == batch.Waiting
 	allEqual := slices.Min(outcomes) == slices.Max(outcomes)
 	switch {
 	case allEqual:
 		return outcomes[0], nil
-	case slices.Contains(outcomes, dialect.Busy), lacksRow && row.IfMissing == batch.Waiting:
+	case slices.Contains(outcomes, dialect.Busy), waitsForRow:
 		return 0, dialect.ErrBusy
 	case lacksRow && !row.Route.DropsNoRow:
 		return 0, fmt.Errorf("%w with %s: insert the row and retry, or set no_row: drop", errLacksRow, row.Route.Mapper.DescribeKey(row.Set[missing]))
@@ -167,8 +178,14 @@ func (s *SQL) callFunc(ctx context.Context, tx *sql.Tx, r *route.Route, rows []*
 	if s.Code(err) != "" || errors.Is(err, driver.ErrBadConn) {
 		return err
 	}
-	if _, pingErr := tx.ExecContext(ctx, "SELECT 1"); pingErr != nil && s.Code(pingErr) == "" { // the connection is lost
+	if s.isConnectionLost(ctx, tx) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", errFuncRefuses, err)
+}
+
+// isConnectionLost pings the database. An error with a code is a response, so it shows that the connection works.
+func (s *SQL) isConnectionLost(ctx context.Context, tx *sql.Tx) bool {
+	_, err := tx.ExecContext(ctx, "SELECT 1")
+	return err != nil && s.Code(err) == ""
 }

@@ -50,8 +50,15 @@ func (s *SQL) CreateTable(r *route.Route) string {
 // Migrate creates the missing tables of Lockkeeper, and those of the routes with Create.
 func (s *SQL) Migrate(ctx context.Context) error { return s.explain(ctx, s.migrate(ctx)) }
 
+// migrate probes each table before it creates it, because a user who can write may lack the CREATE privilege.
 func (s *SQL) migrate(ctx context.Context) error {
-	// Existing tables are not created again: a user who can write may lack the CREATE privilege.
+	if err := s.createOwnTables(ctx); err != nil {
+		return err
+	}
+	return s.createMappedTables(ctx)
+}
+
+func (s *SQL) createOwnTables(ctx context.Context) error {
 	if _, err := s.Fence.Current(ctx, "check"); err != nil {
 		if err := s.Fence.Migrate(ctx); err != nil {
 			return err
@@ -68,6 +75,10 @@ func (s *SQL) migrate(ctx context.Context) error {
 	if err := s.Tables.CheckOwnKeys(ctx, s.DB); err != nil {
 		return fmt.Errorf("flush: %w", err)
 	}
+	return nil
+}
+
+func (s *SQL) createMappedTables(ctx context.Context) error {
 	for _, r := range s.Routes {
 		probe := func() error { return s.Tables.Probe(ctx, s.DB, r.Table) }
 		if !r.Create || probe() == nil {

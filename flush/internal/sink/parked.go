@@ -13,12 +13,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// Deltas for a missing or locked row are summed in one parked entry, which keeps the first delta's ID.
+// This file parks the consumed entries that a transaction couldn't write. A counter whose row is missing or locked would
+// add a parked entry in every pass, so its deltas are summed instead: +2 and then +3 become one entry of +5, which keeps
+// the first delta's ID. parkEntries does this inside the transaction, and updateSumIndex notes the sums after the commit.
 
 // A sumIndex maps an entry's sumHash to the ID of the parked entry that accumulates its deltas. It is kept in memory
 // because lockkeeper_parked has no index for this lookup. A stale ID is safe, because the transaction reads the entry
 // before adding to it.
 type sumIndex map[uint64]int64
+
+func (index sumIndex) isLoaded() bool { return index != nil }
 
 // maxSums limits the size of a sumIndex. Entries beyond the limit aren't indexed, so later batches park their deltas
 // separately.
@@ -37,7 +41,7 @@ func sumHash(key, name string, waits bool) uint64 {
 	return hash
 }
 
-func (w *Writer) readSumIndex(ctx context.Context) error {
+func (w *Writer) loadSumIndex(ctx context.Context) error {
 	index := make(sumIndex)
 	err := w.SQL.Tables.EachParkedName(ctx, w.SQL.DB, w.Job, maxSums, func(id int64, key, name string, waits bool) {
 		hash := sumHash(key, name, waits)
@@ -52,7 +56,7 @@ func (w *Writer) readSumIndex(ctx context.Context) error {
 
 // updateSumIndex notes what a committed transaction has parked and unparked.
 func (w *Writer) updateSumIndex(list []batch.Row) {
-	if w.sums == nil {
+	if !w.sums.isLoaded() {
 		return
 	}
 	for i := range list {
@@ -76,7 +80,9 @@ func (w *Writer) updateSumIndex(list []batch.Row) {
 func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Row) error {
 	retried := make(map[int64]*batch.Row)
 	for i := range list {
-		if row := &list[i]; row.Taken != nil && row.Taken.Retry != nil && batch.AddsUp(row.Route) {
+		row := &list[i]
+		isRetry := row.Taken != nil && row.Taken.Retry != nil
+		if isRetry && batch.AddsUp(row.Route) {
 			retried[row.Taken.ID] = row
 		}
 	}
@@ -96,18 +102,28 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Ro
 }
 
 // parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
-// earlier parked entry, and points Taken.Sum at the result. An entry that is already stored is updated by deleting and
-// reinserting it.
+// earlier parked entry. An entry that is already stored is updated by deleting and reinserting it.
 func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, list []batch.Row) error {
 	sums, err := w.readSums(ctx, tx, list)
 	if err != nil {
 		return err
 	}
-	var replaced []int64
-	isStored := make(map[*dialect.ParkedEntry]bool, len(sums))
-	for _, sum := range sums {
-		isStored[sum] = true
+	outdatedIDs := addToSums(list, sums)
+	if err := w.SQL.Tables.UnparkEntries(ctx, tx, w.Job, outdatedIDs); err != nil {
+		return err
 	}
+	return w.SQL.Tables.ParkEntries(ctx, tx, w.Job, batch.ParkedEntries(list))
+}
+
+// A runningSum is a parked entry to which a transaction can add deltas.
+type runningSum struct {
+	entry    *dialect.ParkedEntry
+	isStored bool // the database has the entry with exactly this value
+}
+
+// addToSums adds each unwritten delta to its sum, or starts a new sum with it, and links the row to that sum. It returns
+// the IDs of the stored entries that it has changed.
+func addToSums(list []batch.Row, sums map[uint64]runningSum) (outdatedIDs []int64) {
 	for i := range list {
 		row := &list[i]
 		if !row.MayAddUp() {
@@ -115,32 +131,30 @@ func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, list []batch.Row) 
 		}
 		entry, _ := row.ParkedEntry()
 		hash := sumHash(entry.Key, entry.Name, entry.Waits)
-		sum := sums[hash]
-		if sum == nil || !addEntry(row, sum, &entry) {
-			sum = &entry
-			sums[hash] = sum
+		sum, exists := sums[hash]
+		isAdded := exists && addEntry(row, sum.entry, &entry)
+		if !isAdded {
+			sum = runningSum{entry: &entry}
 		}
-		if isStored[sum] {
-			replaced = append(replaced, sum.ID)
-			delete(isStored, sum)
+		if sum.isStored {
+			outdatedIDs = append(outdatedIDs, sum.entry.ID)
+			sum.isStored = false
 		}
-		row.Taken.Sum = sum
+		sums[hash] = sum
+		row.Taken.Sum = sum.entry
 	}
-	if err := w.SQL.Tables.UnparkEntries(ctx, tx, w.Job, replaced); err != nil {
-		return err
-	}
-	return w.SQL.Tables.ParkEntries(ctx, tx, w.Job, batch.ParkedEntries(list))
+	return outdatedIDs
 }
 
 // readSums returns the parked entries that the deltas in list can be added to, keyed by sumHash.
-func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (map[uint64]*dialect.ParkedEntry, error) {
+func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (map[uint64]runningSum, error) {
 	var ids []int64
 	for i := range list {
 		row := &list[i]
 		if !row.MayAddUp() {
 			continue
 		}
-		if w.sums == nil {
+		if !w.sums.isLoaded() {
 			return nil, errNoSumIndex
 		}
 		if id, isKnown := w.sums[sumHash(row.Item.Key, row.Item.Name, row.Outcome() == batch.Waiting)]; isKnown {
@@ -149,9 +163,9 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 	}
 	slices.Sort(ids)
 	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Compact(ids), math.MaxInt)
-	sums := make(map[uint64]*dialect.ParkedEntry, len(entries))
+	sums := make(map[uint64]runningSum, len(entries))
 	for i, e := range entries {
-		sums[sumHash(e.Key, e.Name, e.Waits)] = &entries[i]
+		sums[sumHash(e.Key, e.Name, e.Waits)] = runningSum{entry: &entries[i], isStored: true}
 	}
 	return sums, err
 }

@@ -22,9 +22,9 @@ type SQL struct {
 	Tables *dialect.DB
 	Routes route.Routes
 
-	Address    string                              // see flush.SQL.SetAddress
-	Guard      func() error                        // see flush.SQL.Guard; may be nil
-	Code       func(error) string                  // extracts a driver's error code; see flush.SQL.Codes
+	Address    string                              // the server's address, which helps to tell the database from a copy
+	Guard      func() error                        // the user's check that the connections are still valid; may be nil
+	Code       func(error) string                  // extracts a driver's error code
 	TableError func(table string, err error) error // adds the route to an error of Write
 
 	statements sync.Map // caches the *dialect.Statements of each *route.Route

@@ -14,6 +14,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
+// This file finds the rows that "missing: delete" removes. If the hash cart:7 has the fields a and b, and the table has the
+// rows (7, a), (7, b) and (7, c), then (7, c) is surplus. The leading columns that identify the Redis key are its owner.
+
 // FindSurplus implements batch.RowFinder. Given the current contents of some Redis keys, it returns for each the
 // primary keys of its surplus rows: those whose entries are no longer in Redis.
 //
@@ -25,14 +28,29 @@ func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][][
 	if err != nil {
 		return nil, err
 	}
-	ownerIndex := make(map[string]int)
-	isSurplus := make(map[string]bool) // true for a stored row until an entry matches it
+	isSurplus, unmatched := matchExactly(stored, contents)
+	candidates := slices.DeleteFunc(stored, func(key []any) bool {
+		return !isSurplus[rows.KeyID(key)] || slices.ContainsFunc(key, isInvalidKeyValue)
+	})
+	if len(candidates) == 0 {
+		return make([][][]any, len(contents)), nil
+	}
+	// An unmatched entry is either new, or stored in an equivalent form, such as another case. Only the database can tell.
+	matchedByDatabase, err := s.readKeys(ctx, r, unmatched)
+	for _, key := range matchedByDatabase {
+		isSurplus[rows.KeyID(key)] = false
+	}
+	return groupByOwner(candidates, isSurplus, contents), err
+}
+
+// matchExactly compares the primary keys of stored rows with those of the entries in Redis. isSurplus, which is keyed by
+// rows.KeyID, is true for the rows without an entry. unmatched lists the entries without a row.
+func matchExactly(stored [][]any, contents []batch.Contents) (isSurplus map[string]bool, unmatched [][]any) {
+	isSurplus = make(map[string]bool)
 	for _, key := range stored {
 		isSurplus[rows.KeyID(key)] = true
 	}
-	var unmatched [][]any // new, or stored in a different but equivalent form
-	for i, c := range contents {
-		ownerIndex[rows.KeyID(c.Owner)] = i
+	for _, c := range contents {
 		for _, key := range c.Keys {
 			id := rows.KeyID(key)
 			if _, isKnown := isSurplus[id]; !isKnown {
@@ -41,27 +59,27 @@ func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][][
 			isSurplus[id] = false
 		}
 	}
-	stored = slices.DeleteFunc(stored, func(key []any) bool {
-		return !isSurplus[rows.KeyID(key)] || slices.ContainsFunc(key, isInvalidKeyValue)
-	})
+	return isSurplus, unmatched
+}
+
+// groupByOwner returns the surplus primary keys that belong to each element of contents. It clears them in isSurplus, so
+// that a primary key is listed once even if a table without a unique index has it twice.
+func groupByOwner(candidates [][]any, isSurplus map[string]bool, contents []batch.Contents) [][][]any {
+	ownerWidth := contents[0].Route.Mapper.OwnerWidth
+	ownerIndex := make(map[string]int)
+	for i, c := range contents {
+		ownerIndex[rows.KeyID(c.Owner)] = i
+	}
 	surplus := make([][][]any, len(contents))
-	if len(stored) == 0 {
-		return surplus, nil
-	}
-	matchedByDatabase, err := s.readKeys(ctx, r, unmatched)
-	for _, key := range matchedByDatabase {
-		isSurplus[rows.KeyID(key)] = false
-	}
-	for _, key := range stored {
+	for _, key := range candidates {
 		id := rows.KeyID(key)
-		owner := key[:r.Mapper.OwnerWidth]
-		i, isOwned := ownerIndex[rows.KeyID(owner)]
+		i, isOwned := ownerIndex[rows.KeyID(key[:ownerWidth])]
 		if isOwned && isSurplus[id] {
 			surplus[i] = append(surplus[i], key)
-			isSurplus[id] = false // without a unique index, a key may be there twice
+			isSurplus[id] = false
 		}
 	}
-	return surplus, err
+	return surplus
 }
 
 // IsLocked reports whether another session has locked the whole table of a mapping. FindSurplus reports other errors.
@@ -92,25 +110,25 @@ func (s *SQL) readOwnedKeys(ctx context.Context, contents []batch.Contents) (key
 	return s.readKeys(ctx, r, owners)
 }
 
-// readKeys returns the primary keys that start with one of parents, which must be distinct. A parent that is invalid
+// readKeys returns the primary keys that start with one of prefixes, which must be distinct. A prefix that is invalid
 // for its column matches no rows.
-func (s *SQL) readKeys(ctx context.Context, r *route.Route, parents [][]any) ([][]any, error) {
-	if len(parents) <= source.MaxKeys {
+func (s *SQL) readKeys(ctx context.Context, r *route.Route, prefixes [][]any) ([][]any, error) {
+	if len(prefixes) <= source.MaxKeys {
 		limited, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 		defer cancel()
-		keys, err := s.Tables.Read(limited, s.DB, r.KeysOnly, parents, math.MaxInt)
+		keys, err := s.Tables.Read(limited, s.DB, r.KeysOnly, prefixes, math.MaxInt)
 		if err == nil {
 			return keys, nil
 		}
 		if s.Classify(err) != dialect.BadRow {
 			return keys, err
 		}
-		if len(parents) == 1 {
+		if len(prefixes) == 1 {
 			return nil, nil
 		}
 	}
-	// There are too many parents for one query, or the database has rejected one of them.
-	return dialect.ReadHalves(parents, func(half [][]any) ([][]any, error) { return s.readKeys(ctx, r, half) })
+	// There are too many prefixes for one query, or the database has rejected one of them.
+	return dialect.ReadHalves(prefixes, func(half [][]any) ([][]any, error) { return s.readKeys(ctx, r, half) })
 }
 
 // CountRows implements batch.RowFinder. It counts the rows that the mapping may own, and stops reading once it has

@@ -1,0 +1,89 @@
+package sink
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// This file finds the rows whose parent row is missing, such as an order whose user isn't in the database yet. One such
+// row fails the whole batch with a foreign key violation, so the worker needs to know which rows to leave out.
+
+// FindMissingParents looks for new rows that would violate a foreign key, in mappings with DropsMissingParents. It
+// writes nothing.
+//
+// parentTables[i][n] names the table that lacks the parent of the nth table row of list[i], or is "" if no parent is
+// missing. parentTables[i] is nil if list[i] wasn't examined. isComplete is false if some foreign key couldn't be
+// checked.
+func (s *SQL) FindMissingParents(ctx context.Context, list []batch.Row) (parentTables [][]string, isComplete bool) {
+	isComplete = true
+	dropping := routesOf(list).Filter(func(r *route.Route) bool { return r.DropsMissingParents })
+	parentTables = s.findForNewRows(ctx, list, dropping, func(r *route.Route, tableRows [][]any) []string {
+		found, isKnown := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
+		if !isKnown {
+			isComplete = false
+		}
+		return found
+	})
+	return parentTables, isComplete
+}
+
+// DiagnoseMissingParents is like FindMissingParents, but runs after a foreign key violation and covers every mapping that
+// inserts rows. If lookups don't reveal the cause, a single row is assumed to be at fault, and multiple rows are
+// tested with trial writes.
+func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refusal error) [][]string {
+	return s.findForNewRows(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, tableRows [][]any) []string {
+		if parentTables, isConclusive := s.lookUpParents(ctx, r, tableRows); isConclusive {
+			return parentTables
+		}
+		if !s.Tables.ViolatesMappedForeignKey(ctx, s.DB, r.Table, refusal) {
+			return make([]string, len(tableRows)) // no row lacks a parent
+		}
+		// Replacing a set also deletes rows, which can violate a foreign key too.
+		isOnlyPossibleCause := len(list) == 1 && len(tableRows) == 1 && !r.ReplacesSet
+		if isOnlyPossibleCause {
+			return []string{dialect.UnknownTable}
+		}
+		return s.Tables.TryRows(ctx, s.DB, r.Table, tableRows, s.Code)
+	})
+}
+
+// lookUpParents queries the parent tables of some rows. The result is conclusive if a parent is missing, or if every
+// foreign key could be checked.
+func (s *SQL) lookUpParents(ctx context.Context, r *route.Route, tableRows [][]any) (parentTables []string, isConclusive bool) {
+	triggerMayInsertParent := !r.DropsMissingParents && s.Tables.HasWriteTrigger(ctx, s.DB, r.Table)
+	if triggerMayInsertParent {
+		return nil, false
+	}
+	parentTables, isComplete := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
+	foundAny := cmp.Or(parentTables...) != ""
+	return parentTables, isComplete || foundAny
+}
+
+// findForNewRows calls find once per route, with all of that route's table rows. find returns a parent table's name, or
+// "", for each row. findForNewRows clears the results for rows that are already stored, and groups them by entry, as
+// described at FindMissingParents.
+func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route.Routes, find func(r *route.Route, tableRows [][]any) []string) [][]string {
+	results := make([][]string, len(list))
+	for _, r := range routes {
+		var tableRows [][]any
+		var indexes []int
+		for i := range list {
+			if row := &list[i]; row.Route == r && row.IsForTable() && !row.IsDelete {
+				tableRows = append(tableRows, row.TableRows()...)
+				indexes = append(indexes, i)
+			}
+		}
+		found := find(r, tableRows)
+		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, tableRows, found)
+		for _, i := range indexes {
+			n := len(list[i].TableRows())
+			results[i] = found[:n]
+			found = found[n:]
+		}
+	}
+	return results
+}
