@@ -43,6 +43,9 @@ type KeyPage struct {
 	times   WaitTimes
 }
 
+// IsLast reports whether the page reaches the end of its Redis key.
+func (page *KeyPage) IsLast() bool { return page.Next == "" }
+
 // NewPager returns a pager with an empty cache.
 func NewPager(c ledger.Control) *Pager {
 	return &Pager{
@@ -92,7 +95,7 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 // digest.
 func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, read *source.ItemPage) {
 	page := p.last[m.Key]
-	if page.Next == "" { // start again from the first page
+	if !p.hasMorePages(m.Key) { // start again from the first page
 		unchanged := page.Mark.Version == m.Version
 		page = KeyPage{Mark: m, isRetry: page.Waits && unchanged, times: page.times}
 	}
@@ -106,7 +109,7 @@ func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, read *source.It
 		}
 	}
 	b.Pages = append(b.Pages, page)
-	if page.Next != "" {
+	if !page.IsLast() {
 		b.Truncated = true
 		return
 	}
@@ -157,12 +160,11 @@ func (p *Pager) Advance(pages []KeyPage, written, parked []*rows.Item) {
 		p.cache.Remember(it, isParked)
 	}
 	for _, page := range pages {
-		isLastPage := page.Next == ""
-		if isLastPage {
+		if page.IsLast() {
 			page.seen = nil
 		}
 		p.last[page.Mark.Key] = page
-		if isLastPage && !page.Waits {
+		if page.IsLast() && !page.Waits {
 			delete(p.last, page.Mark.Key)
 		}
 	}

@@ -37,6 +37,25 @@ func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue)
 	}
 }
 
+// Parking returns the record that parks a row whose value is still in its Redis key.
+func (r *Row) Parking(bad *rows.BadValue) Parking {
+	p := NewParking(r.Route.Name, r.Mark, r.Entry, bad)
+	p.IsInRedis = !r.IsDelete
+	writesWholeKey := r.Entry == wholeKey && !r.IsDelete
+	deletesSurplusRows := r.Route.ReplacesSet || r.Route.DeletesEntries
+	if writesWholeKey && deletesSurplusRows {
+		p.noteBlockedDeletes()
+	}
+	isCollectionItem := r.Item != nil && (r.Route.IsPaged || r.IsDelete)
+	if isCollectionItem { // show operators which field, member or element is at fault
+		p.Kind = ledger.ItemEntry
+		p.Item = r.Item
+		p.Field = preview(r.Item.Name)
+		p.Value = preview(r.Item.Value)
+	}
+	return p
+}
+
 // Name returns the name under which the key or entry is parked.
 func (p *Parking) Name() string { return ledger.ParkedName(p.Mark.Key, p.Entry) }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A Row is the change to write for one Redis key, or for one of its fields, members, elements or stream entries.
@@ -39,6 +38,12 @@ type Row struct {
 	IfMissing Outcome // the outcome if an update finds no row: Waiting, Parked or Dropped
 	Result    Outcome // the result of the last write to the table; Row.Outcome also covers rows that weren't sent
 }
+
+// IsTaken reports whether a take mapping has consumed the row's entry. Otherwise, the value is still in its Redis key.
+func (r *Row) IsTaken() bool { return r.Taken != nil }
+
+// hasSet reports whether the table rows are in Set, which may be empty, rather than in Cells.
+func (r *Row) hasSet() bool { return r.Set != nil }
 
 // Convert fills in the row's values from an item. parent holds the primary key values that were already parsed from
 // the Redis key's name (Key.Parent), and may be nil.
@@ -78,31 +83,10 @@ func (r *Row) Key() []any { return r.Cells[:min(len(r.Cells), len(r.Route.Table.
 
 // TableRows returns the rows to write to the table.
 func (r *Row) TableRows() [][]any {
-	if r.Set != nil || r.IsDelete {
+	if r.hasSet() || r.IsDelete {
 		return r.Set
 	}
 	return [][]any{r.Cells}
-}
-
-// AppendCompared appends the table rows in the form used to detect changes, which omits the current time.
-func (r *Row) AppendCompared(compared [][]any) [][]any {
-	tableRows := r.Set
-	if !r.Route.ReplacesSet && r.Set == nil {
-		tableRows = [][]any{r.Cells}
-	}
-	if len(r.WithoutClock) != len(tableRows) { // there is nothing to omit, or a flush.Term has edited the set
-		return append(compared, tableRows...)
-	}
-	for n, cells := range tableRows {
-		cells = slices.Clone(cells)
-		for i, v := range r.WithoutClock[n] {
-			if _, absent := v.(value.Absent); absent && i < len(cells) {
-				cells[i] = v
-			}
-		}
-		compared = append(compared, cells)
-	}
-	return compared
 }
 
 // DescribeKey formats the row's primary key for a message.

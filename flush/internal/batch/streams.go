@@ -47,17 +47,11 @@ type streamProgress struct {
 	times       WaitTimes
 }
 
-// A hold is the effect of a deferred entry on later entries for the same table row. Larger values are stricter.
-type hold int
-
-const (
-	noHold     hold = iota
-	writeAgain      // the deferred entry may never succeed, so later ones are written now and again after it
-	waitBehind      // later entries are deferred too
-)
-
 // maxWaitingEntries is the number of deferred entries at which a round ends early.
 const maxWaitingEntries = 50_000
+
+// isMidRound reports whether the next read continues a round, rather than starting at the stored cursor. s may be nil.
+func (s *streamProgress) isMidRound() bool { return s != nil && s.resumeAfter != "" }
 
 // isDone reports whether an entry was written or parked in this epoch. s may be nil.
 func (s *streamProgress) isDone(id string) bool {
@@ -73,9 +67,10 @@ func (s *streamProgress) withRemoved(read *rows.Tail) []rows.Entry {
 	byID := func(a, b rows.Entry) int { return rows.CompareIDs(a.ID, b.ID) }
 	all := slices.Clone(read.Entries)
 	for id, fields := range s.waiting {
-		inEarlierRead := s.resumeAfter != "" && rows.CompareIDs(id, read.After) <= 0
+		inEarlierRead := s.isMidRound() && rows.CompareIDs(id, read.After) <= 0
 		inLaterRead := read.HasMore && rows.CompareIDs(id, read.LastID()) >= 0
-		if inEarlierRead || inLaterRead || fields == nil {
+		fieldsDiscarded := fields == nil // to stay within MaxBytes
+		if inEarlierRead || inLaterRead || fieldsDiscarded {
 			continue
 		}
 		entry := rows.Entry{ID: id, Fields: fields}
@@ -100,22 +95,14 @@ func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 	if b.Pager != nil {
 		tail.progress = b.Pager.streams[key.Key]
 	}
-	all := entries.Entries
+	pending := entries.Entries
+	if tail.progress != nil {
+		pending = tail.resume(entries)
+	}
 	if tail.IsAhead() {
-		maps.Copy(tail.holds, tail.progress.holds)
 		b.hasHolds = true
 	}
-	if tail.progress != nil {
-		tail.times = tail.progress.times
-		all = tail.progress.withRemoved(entries)
-	}
-	for _, e := range all {
-		if tail.progress.isDone(e.ID) {
-			continue
-		}
-		if tail.progress != nil {
-			tail.tried = append(tail.tried, e.ID)
-		}
+	for _, e := range pending {
 		b.AddItem(r, key, &rows.Item{Kind: rows.Stream, Key: key.Key, Name: e.ID, Fields: e.Fields}, e.ID)
 	}
 	b.Tails = append(b.Tails, tail)
@@ -124,8 +111,22 @@ func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 	}
 }
 
+// resume continues from the progress of earlier batches, and returns the entries that still have to be written.
+func (t *Tail) resume(read *rows.Tail) (pending []rows.Entry) {
+	if t.IsAhead() {
+		maps.Copy(t.holds, t.progress.holds)
+	}
+	t.times = t.progress.times
+	all := t.progress.withRemoved(read)
+	pending = slices.DeleteFunc(all, func(e rows.Entry) bool { return t.progress.isDone(e.ID) })
+	for _, e := range pending {
+		t.tried = append(t.tried, e.ID)
+	}
+	return pending
+}
+
 // IsAhead reports whether the read started beyond a deferred entry, in which case Before isn't the stored cursor.
-func (t *Tail) IsAhead() bool { return t.progress != nil && t.progress.resumeAfter != "" }
+func (t *Tail) IsAhead() bool { return t.progress.isMidRound() }
 
 // ContinuesRound reports whether the next batch continues after this tail even though an entry is deferred.
 func (t *Tail) ContinuesRound() bool {
@@ -153,51 +154,6 @@ func (t *Tail) isCaughtUp() bool {
 	return t.progress == nil || !t.HasMore || rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
 }
 
-// tailOf returns the tail that a row comes from, or nil.
-func (b *Batch) tailOf(row *Row) *Tail {
-	if row.Item == nil || row.Item.Kind != rows.Stream {
-		return nil
-	}
-	if b.tailsByKey == nil {
-		b.tailsByKey = make(map[string]*Tail, len(b.Tails))
-		for i := range b.Tails {
-			b.tailsByKey[b.Tails[i].Mark.Key] = &b.Tails[i]
-		}
-	}
-	return b.tailsByKey[row.Mark.Key]
-}
-
-// holdEntry records a deferred row in its stream's tail. It ignores rows from other sources.
-func (b *Batch) holdEntry(row *Row, effect hold) {
-	tail := b.tailOf(row)
-	if tail == nil {
-		return
-	}
-	tail.waiting = append(tail.waiting, rows.Entry{ID: row.Entry, Fields: row.Item.Fields})
-	b.hasHolds = true
-	if effect != noHold {
-		target := row.Target()
-		tail.holds[target] = max(tail.holds[target], effect)
-	}
-}
-
-// HasDeferredStreamEntries reports whether a stream in the batch has a deferred entry in its current round.
-func (b *Batch) HasDeferredStreamEntries() bool { return b.hasHolds }
-
-// IsBehindLockedEntry reports whether an earlier entry of the row's stream is waiting for the same locked row.
-func (b *Batch) IsBehindLockedEntry(row *Row) bool { return b.holdOn(row) == waitBehind }
-
-// holdOn returns the hold that an earlier entry of the same stream has placed on a row.
-func (b *Batch) holdOn(row *Row) hold {
-	if !b.hasHolds {
-		return noHold
-	}
-	if tail := b.tailOf(row); tail != nil && len(tail.holds) > 0 {
-		return tail.holds[row.Target()]
-	}
-	return noHold
-}
-
 // readAhead adds the next entries of the streams that are in the middle of a round, and returns the other keys.
 func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []Key) (others []Key, err error) {
 	if p == nil || len(p.streams) == 0 {
@@ -205,7 +161,7 @@ func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r 
 	}
 	for _, key := range keys {
 		progress := p.streams[key.Key]
-		if progress == nil || progress.resumeAfter == "" {
+		if !progress.isMidRound() {
 			others = append(others, key)
 			continue
 		}

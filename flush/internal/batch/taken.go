@@ -69,10 +69,12 @@ type Taken struct {
 	Cause     *ledger.Cause // why the entry is parked instead of written, or nil
 	MayRepeat bool          // the cause may be temporary, and the entry may be written out of order
 
-	// Sum is the parked record that includes this entry, if the mapping's entries can be merged (AddsUp). For example,
-	// the increments 2 and 3 of one counter share a record with the value 5.
+	// MergedRecord is the parked record that includes this entry, if the mapping's entries can be merged (AddsUp). For
+	// example, the increments 2 and 3 of one counter share a record with the value 5.
 	Sum *dialect.ParkedEntry
 }
+
+func (t *Taken) isMerged() bool { return t.Sum != nil }
 
 // ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
 const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"

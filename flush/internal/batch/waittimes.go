@@ -59,7 +59,7 @@ func (b *Batch) DateWaitingMarks() map[string]int64 {
 	for i := range b.Pages {
 		page := &b.Pages[i]
 		page.times.NotePart(readAt, b.waitingEntries[page.Mark.Key])
-		if page.Next == "" { // the last page of its key
+		if page.IsLast() {
 			const sawAllEntries = true
 			times[page.Mark.Key] = page.times.EndRound(sawAllEntries)
 		}

@@ -14,19 +14,19 @@ import (
 // Changes to other rows overtake a waiting change, and can fail for that reason alone: a parent row or the row to update
 // doesn't exist yet, or a unique value is still in use. Such a change is dependent, and waits for the earlier ones.
 
-// AwaitsReference reports whether a waiting change may resolve a row's foreign key violation, by inserting or deleting
-// another row. If so, it adds the row to the list.
-func (l *WaitList) AwaitsReference(row *batch.Row, now time.Time) bool {
+// TryWaitForReference adds a row to the list if a waiting change may resolve its foreign key violation, by inserting
+// or deleting another row. It reports whether the row now waits.
+func (l *WaitList) TryWaitForReference(row *batch.Row, now time.Time) bool {
 	if !row.Route.IsCustom() && len(row.Route.Table.Key) == 0 {
 		return false // without a primary key, all later entries would wait behind it, so parking is better
 	}
-	cause := oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool { return !w.dependent })
+	cause := l.oldestFailed(now, func(w *waitingRow) bool { return !w.dependent })
 	return l.waitFor(cause, row, now)
 }
 
-// AwaitsUniqueValue reports whether a waiting change to the same table may resolve a row's unique constraint
-// violation, by freeing the value. If so, it adds the row to the list.
-func (l *WaitList) AwaitsUniqueValue(row *batch.Row, now time.Time) bool {
+// TryWaitForUniqueValue adds a row to the list if a waiting change to the same table may resolve its unique constraint
+// violation, by freeing the value. It reports whether the row now waits.
+func (l *WaitList) TryWaitForUniqueValue(row *batch.Row, now time.Time) bool {
 	cause := oldest(maps.Values(l.rows), now, func(w *waitingRow) bool {
 		return !w.dependent && mayWriteTo(w.route, row.Route.Table.Name)
 	})
@@ -60,7 +60,7 @@ func (l *WaitList) NoteRejectedCommit(rows []batch.Row, now time.Time) {
 	l.hasDeferredConstraint = true
 	for i := range rows {
 		row := &rows[i]
-		wasLocked := row.Result == batch.Waiting && row.IfMissing != batch.Waiting
+		wasLocked := row.Result == batch.Waiting && !awaitsInsert(row)
 		if wasLocked {
 			const noDelayPerRow = 0
 			l.countConflict(row, noDelayPerRow, now)
@@ -73,7 +73,7 @@ func (l *WaitList) HasLinkedRows(now time.Time) bool {
 	if !l.hasDeferredConstraint {
 		return false
 	}
-	return oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool { return w.dependent }) != nil
+	return l.oldestFailed(now, func(w *waitingRow) bool { return w.dependent }) != nil
 }
 
 // MayInsertLater reports whether a mapping has a change that waits for a lock and may insert a row.
@@ -81,7 +81,7 @@ func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
 	if l.IsTableLocked(r, now) {
 		return true
 	}
-	return oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool { return w.route == r }) != nil
+	return l.oldestFailed(now, func(w *waitingRow) bool { return w.route == r }) != nil
 }
 
 // An insertCache saves repeated searches in followsWaitingInsert. It maps a mapping to the oldest waiting change that
@@ -96,7 +96,7 @@ func (l *WaitList) followsWaitingInsert(row *batch.Row, cache insertCache, now t
 	}
 	insert, cached := cache[row.Route]
 	if !cached {
-		insert = oldest(maps.Keys(l.failed), now, func(w *waitingRow) bool {
+		insert = l.oldestFailed(now, func(w *waitingRow) bool {
 			return w.route.Table.Write != dialect.Update && mayWriteTo(w.route, table.Name)
 		})
 		cache[row.Route] = insert
@@ -104,17 +104,24 @@ func (l *WaitList) followsWaitingInsert(row *batch.Row, cache insertCache, now t
 	return l.precedes(insert, row)
 }
 
+// awaitsInsert reports whether Admit found that an earlier change may yet insert the table row that row updates.
+func awaitsInsert(row *batch.Row) bool { return row.IfMissing == batch.Waiting }
+
 // mayWriteTo reports whether a mapping may write to a table. User code can write to any table.
 func mayWriteTo(r *route.Route, table string) bool {
 	return r.IsCustom() || strings.EqualFold(r.Table.Name, table)
+}
+
+// oldestFailed is like oldest, for the rows whose write failed and which may therefore not exist yet.
+func (l *WaitList) oldestFailed(now time.Time, matches func(*waitingRow) bool) *waitingRow {
+	return oldest(maps.Keys(l.failed), now, matches)
 }
 
 // oldest returns the matching row with the earliest conflict, or nil.
 func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow) bool) *waitingRow {
 	var found *waitingRow
 	for w := range rows {
-		abandoned := len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay // its dirty key is long overdue for a retry
-		if w.since.IsZero() || abandoned || !matches(w) {
+		if !w.hasConflicted() || w.isAbandoned(now) || !matches(w) {
 			continue
 		}
 		if found == nil || w.since.Before(found.since) {
@@ -133,7 +140,7 @@ func (l *WaitList) precedes(cause *waitingRow, row *batch.Row) bool {
 	if own == cause {
 		return false
 	}
-	if own == nil || own.since.IsZero() { // row hasn't had a conflict yet
+	if own == nil || !own.hasConflicted() {
 		return true
 	}
 	return !cause.since.After(own.since)

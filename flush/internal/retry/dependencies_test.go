@@ -12,13 +12,13 @@ func TestRejectedRowWaitsOnlyForEarlierChanges(t *testing.T) {
 	f := newFixture()
 	parent := f.dirtyRow(1)
 	child := f.dirtyRow(2)
-	check(t, "nothing is locked", f.list.AwaitsReference(child, f.now), false)
+	check(t, "nothing is locked", f.list.TryWaitForReference(child, f.now), false)
 
 	f.list.NoteLocked(parent, retry.Conflict{}, f.now)
-	check(t, "an earlier change is locked", f.list.AwaitsReference(child, f.now), true)
+	check(t, "an earlier change is locked", f.list.TryWaitForReference(child, f.now), true)
 
 	f.now = f.now.Add(time.Second)
 	f.list.NoteCommitted([]batch.Row{*parent}, f.now)
 	f.list.NoteLocked(f.dirtyRow(3), retry.Conflict{}, f.now)
-	check(t, "only a later change is locked", f.list.AwaitsReference(child, f.now), false)
+	check(t, "only a later change is locked", f.list.TryWaitForReference(child, f.now), false)
 }

@@ -6,6 +6,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 )
 
+// A child can reach the database before its parent, for example an order before its user. The worker first asks whether
+// the child may keep waiting: WaitsBeforeDropping under no_row: drop, and WaitsBeforeParking otherwise. If so,
+// PostponeForParent schedules the next attempt.
+
 // A ParentState is what the worker knows about a missing parent row.
 type ParentState int
 
@@ -49,7 +53,7 @@ func (p *Plan) WaitsBeforeParking(row *batch.Row) bool {
 // WaitsBeforeDropping reports whether a row with a missing parent gets another attempt under no_row: drop. For a dirty
 // key, it also counts the attempt.
 func (l *WaitList) WaitsBeforeDropping(plan *Plan, row *batch.Row, now, redisNow time.Time) bool {
-	if row.Taken == nil {
+	if !row.IsTaken() {
 		return l.NoteRejected(row, now)
 	}
 	entry := plan.entryOf(row)
@@ -64,7 +68,7 @@ func (l *WaitList) WaitsBeforeDropping(plan *Plan, row *batch.Row, now, redisNow
 
 // AwaitsScan reports whether an entry was consumed so recently that the next scan may still find its parent's Redis key.
 func AwaitsScan(row *batch.Row, scanInterval time.Duration, redisNow time.Time) bool {
-	if row.Taken == nil || scanInterval <= 0 {
+	if !row.IsTaken() || scanInterval <= 0 {
 		return false
 	}
 	wait := ParentWait + min(scanInterval, maxScanWait)
@@ -75,7 +79,7 @@ func AwaitsScan(row *batch.Row, scanInterval time.Duration, redisNow time.Time) 
 // PostponeForParent leaves a row with a missing parent for a later batch. It reports whether a transaction must first
 // store the row in lockkeeper_parked.
 func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, row *batch.Row, parent ParentState) (needsTx bool) {
-	if row.Taken == nil {
+	if !row.IsTaken() {
 		b.DeferRow(row)
 		return false
 	}

@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
+// For each batch, Due lists the entries to retry, and Start moves the chosen ones into the batch's Plan. The write adds
+// to that plan the entries that need another attempt, and Settle puts those back into the queue.
+
 // maxBacklog is how many of a mapping's entries may wait in the database before newer ones are left in Redis.
 const maxBacklog = 50_000
 

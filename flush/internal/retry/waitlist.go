@@ -44,6 +44,14 @@ type waitingRow struct {
 	soloRejections  int // rejections while it was tried without the rows that depend on it
 }
 
+// hasConflicted reports whether an attempt has found the row locked or dependent.
+func (w *waitingRow) hasConflicted() bool { return !w.since.IsZero() }
+
+// isAbandoned reports whether only a dirty key waits for the row, and that key is long overdue for a retry.
+func (w *waitingRow) isAbandoned(now time.Time) bool {
+	return len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay
+}
+
 // NewWaitList returns an empty list.
 func NewWaitList() *WaitList {
 	return &WaitList{
@@ -73,84 +81,6 @@ func (l *WaitList) findOrAdd(row *batch.Row) *waitingRow {
 	return l.rows[target]
 }
 
-// Admit postpones the rows that must wait, and returns those that the next transaction has to write or park.
-func (l *WaitList) Admit(b *batch.Batch, plan *Plan, rows []batch.Row, now time.Time) []batch.Row {
-	if !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries() {
-		return rows
-	}
-	admitted := make([]batch.Row, 0, len(rows))
-	dequeued := make(map[*waitingRow]int) // how many of each row's waiting entries this transaction resolves
-	inserts := make(insertCache)
-	for i := range rows {
-		row := &rows[i]
-		row.IfMissing = b.MissingRowOutcome(row.Route)
-		if l.mustWait(b, row, dequeued, now) {
-			if needsTx := l.Postpone(b, plan, row, now); !needsTx {
-				continue
-			}
-		}
-		keepsWaiting := !row.IsForTable() && row.Outcome() == batch.Waiting
-		if row.Taken != nil && !keepsWaiting {
-			if waiting := l.byEntry[row.Taken.ID]; waiting != nil {
-				dequeued[waiting]++
-			}
-		}
-		if l.followsWaitingInsert(row, inserts, now) {
-			row.IfMissing = batch.Waiting
-		}
-		admitted = append(admitted, *row)
-	}
-	return admitted
-}
-
-// mustWait reports whether a row must stay out of the next transaction, because its retry isn't due or it would
-// overtake an older entry. dequeued counts the waiting entries of each table row that are already in that
-// transaction.
-func (l *WaitList) mustWait(b *batch.Batch, row *batch.Row, dequeued map[*waitingRow]int, now time.Time) bool {
-	if !row.IsForTable() {
-		return false
-	}
-	if b.IsBehindLockedEntry(row) || l.IsTableLocked(row.Route, now) {
-		return true
-	}
-	waiting := l.find(row)
-	if row.Taken != nil { // the Queue times its retries, so only the order matters here
-		return waiting != nil && waiting.hasEntryBefore(row.Taken.ID, dequeued[waiting])
-	}
-	if waiting != nil && now.Before(waiting.notBefore) && !l.hasDeferredConstraint {
-		return true
-	}
-	rejected := l.rejected[row.Name()]
-	return rejected != nil && now.Before(rejected.notBefore)
-}
-
-// hasEntryBefore reports whether an entry older than id waits for the row, not counting the first skip entries.
-func (w *waitingRow) hasEntryBefore(id int64, skip int) bool {
-	return skip < len(w.entries) && w.entries[skip] < id
-}
-
-// Postpone leaves a row for a later batch without counting an attempt. It reports whether a transaction must first store
-// the row in lockkeeper_parked.
-func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, row *batch.Row, now time.Time) (needsTx bool) {
-	if row.Taken == nil { // the value is still in Redis, so its key just stays dirty
-		if l.find(row) != nil || l.IsTableLocked(row.Route, now) {
-			b.DeferLockedRow(row)
-		} else {
-			b.DeferRow(row)
-		}
-		return false
-	}
-	entry := plan.entryOf(row)
-	if !entry.Reason.IsBacklog() { // the entry isn't stored as backlog yet
-		row.AwaitRow()
-		return true
-	}
-	row.Taken.Sum = nil // may be left over from a failed transaction
-	l.enqueue(row)
-	l.schedule(plan, row, entry, now)
-	return false
-}
-
 // NoteCommitted updates the list after a transaction has committed.
 func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
 	for i := range rows {
@@ -158,10 +88,10 @@ func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
 		if row.Result == batch.Waiting { // the transaction skipped it
 			l.skipLockedUntil = now.Add(conflictMemory)
 			waiting := l.countConflict(row, delayPerSkippedRow, now)
-			waiting.dependent = row.IfMissing == batch.Waiting
+			waiting.dependent = awaitsInsert(row)
 		}
 		if row.Outcome() == batch.Waiting {
-			if row.Taken != nil && !row.AwaitsParent() { // PostponeForParent enqueues those if necessary
+			if row.IsTaken() && !row.AwaitsParent() { // PostponeForParent enqueues those if necessary
 				l.enqueue(row)
 			}
 			continue
@@ -206,7 +136,7 @@ func (l *WaitList) dequeue(id int64) {
 
 // forgetRow discards the retry state of a row that has stopped waiting.
 func (l *WaitList) forgetRow(row *batch.Row) {
-	if row.Taken != nil {
+	if row.IsTaken() {
 		l.dequeue(row.Taken.ID)
 	} else {
 		delete(l.rejected, row.Name())

@@ -35,9 +35,6 @@ const (
 	// cost the round trips of another transaction.
 	manyRows = 1000
 	maxFill  = 1.2
-
-	// maxBatchTime limits how long one batch delays the rows of other mappings.
-	maxBatchTime = time.Second
 )
 
 // NewSizer returns a sizer whose batches start at defaultBatch and, unless fixed is set, can grow to maxBatch.
@@ -51,43 +48,10 @@ func NewSizer(defaultBatch, maxBatch int, fixed bool) *Sizer {
 	}
 }
 
-// BatchSize returns the next batch's limit for dirty keys and, separately, for consumed entries.
-func (s *Sizer) BatchSize() int { return s.batchSize }
-
-// NoteBatch adjusts the batch size after a batch was written. size is the limit with which the batch was read, and
-// full reports whether the batch reached that limit.
-func (s *Sizer) NoteBatch(size int, full bool, took time.Duration) {
-	if s.fixed {
-		return
-	}
-	const transactionsPerBatch = 4 // the time limit allows for the fixed cost of this many transactions
-	limit := maxBatchTime + transactionsPerBatch*s.overhead.estimate
-	if took > limit {
-		target := int(float64(size) * ratio(limit/2, took))
-		s.batchSize = max(FirstRows, min(s.batchSize, target))
-		return
-	}
-	if took > limit/4 {
-		return // close enough to the target
-	}
-	veryFast := took < limit/10
-	switch {
-	case full && veryFast:
-		s.batchSize = min(4*s.batchSize, s.maxBatch)
-	case full || s.batchSize < s.defaultBatch:
-		s.batchSize = min(2*s.batchSize, s.maxBatch)
-	default:
-		s.batchSize = max(s.batchSize/2, s.defaultBatch)
-	}
-}
-
-// NoteFailedPass undoes any growth of the batch size, because large requests may have caused the failure.
-func (s *Sizer) NoteFailedPass() { s.batchSize = min(s.batchSize, s.defaultBatch) }
-
-// Fit returns how many leading rows fit into one transaction. The first row always fits.
-func (s *Sizer) Fit(rows []batch.Row) int {
+// CountFitting returns how many leading rows fit into one transaction. The first row always fits.
+func (s *Sizer) CountFitting(rows []batch.Row) int {
 	if len(rows) >= manyRows {
-		if _, fill := s.weigh(rows); fill <= maxFill {
+		if _, fill := s.measure(rows); fill <= maxFill {
 			return len(rows)
 		}
 	}
@@ -96,7 +60,7 @@ func (s *Sizer) Fit(rows []batch.Row) int {
 	for r, run := range batch.ByRoute(rows) {
 		share := 1 / s.limitOf(r)
 		for i := range run {
-			fill += share * float64(weightOf(&run[i]))
+			fill += share * float64(tableRowCount(&run[i]))
 			if n > 0 && fill > 1+share/2 { // round the limit to the nearest row
 				return n
 			}
@@ -112,7 +76,7 @@ func (s *Sizer) Deadline(rows []batch.Row) time.Duration {
 		return 0
 	}
 	const tolerance = 5
-	return tolerance * (maxLockTime + s.overhead.estimate)
+	return tolerance * s.ceiling()
 }
 
 // NoteTransaction adjusts the row limits after a commit.
@@ -124,29 +88,29 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 		minScale    = 0.25 // a partly filled transaction is weak evidence, so it can only shrink the limits this far
 		jitter      = 20 * time.Millisecond
 	)
-	weights, fill := s.weigh(rows)
+	rowCounts, fill := s.measure(rows)
 	s.overhead.observe(len(rows), took)
 	if s.fixed { // only a timeout can have lowered the limits, so let them recover to well below its duration
 		target := s.lastTimeout / 4
-		s.raiseLimits(weights, ratio(target, took))
+		s.raiseLimits(rowCounts, ratio(target, took))
 		return
 	}
 
-	ceiling := maxLockTime + s.overhead.estimate
+	ceiling := s.ceiling()
 	toTarget := ratio(ceiling/2, took) // the factor on the row count that would have met the target duration
 	fast := took-s.overhead.estimate < maxLockTime/4
 	switch {
 	case took > ceiling:
-		s.scaleLimits(weights, fill*toTarget)
+		s.scaleLimits(rowCounts, fill*toTarget)
 	case fill > nearlyFull && fast:
-		s.raiseLimits(weights, max(toTarget, fastGrowth))
+		s.raiseLimits(rowCounts, max(toTarget, fastGrowth))
 	case fill > nearlyFull:
-		s.raiseLimits(weights, max(toTarget, probeGrowth))
+		s.raiseLimits(rowCounts, max(toTarget, probeGrowth))
 	default: // a few slow rows can show that a full transaction would take too long
 		fillAtCeiling := fill * ratio(ceiling, took-jitter)
 		scale := max(fillAtCeiling, fill, minScale)
-		s.scaleLimits(weights, min(1, scale))
-		s.raiseLimits(weights, toTarget)
+		s.scaleLimits(rowCounts, min(1, scale))
+		s.raiseLimits(rowCounts, toTarget)
 	}
 }
 
@@ -155,13 +119,16 @@ func (s *Sizer) NoteTimeout(rows []batch.Row, took time.Duration) {
 	s.lastTimeout = took
 	share := 0.5
 	if !s.fixed {
-		share = min(share, ratio((maxLockTime+s.overhead.estimate)/2, took))
+		share = min(share, ratio(s.ceiling()/2, took))
 	}
-	weights, _ := s.weigh(rows)
-	for r, weight := range weights {
-		s.limits[r] = max(1, min(s.limitOf(r), weight*share))
+	rowCounts, _ := s.measure(rows)
+	for r, count := range rowCounts {
+		s.limits[r] = max(1, min(s.limitOf(r), count*share))
 	}
 }
+
+// ceiling returns the longest acceptable transaction, allowing for the fixed cost that fewer rows wouldn't reduce.
+func (s *Sizer) ceiling() time.Duration { return maxLockTime + s.overhead.estimate }
 
 // limitOf returns how many of a mapping's table rows fill a transaction.
 func (s *Sizer) limitOf(r *route.Route) float64 {
@@ -174,71 +141,36 @@ func (s *Sizer) limitOf(r *route.Route) float64 {
 	return FirstRows
 }
 
-// weigh returns the number of table rows per mapping, and the fill of a transaction that writes them.
-func (s *Sizer) weigh(rows []batch.Row) (weights map[*route.Route]float64, fill float64) {
-	weights = make(map[*route.Route]float64)
+// measure returns the number of table rows per mapping, and the fill of a transaction that writes them.
+func (s *Sizer) measure(rows []batch.Row) (rowCounts map[*route.Route]float64, fill float64) {
+	rowCounts = make(map[*route.Route]float64)
 	for r, run := range batch.ByRoute(rows) {
-		weight := 0
+		count := 0
 		for i := range run {
-			weight += weightOf(&run[i])
+			count += tableRowCount(&run[i])
 		}
-		weights[r] += float64(weight)
-		fill += float64(weight) / s.limitOf(r)
+		rowCounts[r] += float64(count)
+		fill += float64(count) / s.limitOf(r)
 	}
-	return weights, fill
+	return rowCounts, fill
 }
 
-// scaleLimits multiplies the row limit of each mapping in weights by factor.
-func (s *Sizer) scaleLimits(weights map[*route.Route]float64, factor float64) {
-	for r := range weights {
+// scaleLimits multiplies the row limit of each mapping in rowCounts by factor.
+func (s *Sizer) scaleLimits(rowCounts map[*route.Route]float64, factor float64) {
+	for r := range rowCounts {
 		s.limits[r] = max(1, s.limitOf(r)*factor)
 	}
 }
 
 // raiseLimits lets each mapping write at least growth times as many rows as it just did.
-func (s *Sizer) raiseLimits(weights map[*route.Route]float64, growth float64) {
-	for r, weight := range weights {
-		s.limits[r] = max(s.limitOf(r), math.Ceil(weight*growth))
+func (s *Sizer) raiseLimits(rowCounts map[*route.Route]float64, growth float64) {
+	for r, count := range rowCounts {
+		s.limits[r] = max(s.limitOf(r), math.Ceil(count*growth))
 	}
 }
 
-// overhead estimates the fixed cost of a transaction, such as network latency or a statement-level trigger. Its samples
-// are slow single-row transactions. Timing varies widely, so it takes two samples to raise the estimate, and several
-// fast transactions to reset it.
-type overhead struct {
-	estimate   time.Duration
-	lastSample time.Duration
-	sampleAge  int // transactions since lastSample
-	fastStreak int // consecutive transactions that were much faster than the estimate
-}
-
-func (o *overhead) observe(rows int, took time.Duration) {
-	const ( // in transactions
-		maxSampleGap  = 10
-		maxSampleAge  = 200
-		maxFastStreak = 5
-	)
-	o.sampleAge++
-	if took <= o.estimate/4 {
-		o.fastStreak++
-	} else {
-		o.fastStreak = 0
-	}
-	if rows == 1 && took > maxLockTime {
-		if o.sampleAge <= maxSampleGap {
-			o.estimate = max(o.estimate, min(took, o.lastSample))
-		}
-		o.lastSample = took
-		o.sampleAge = 0
-		return
-	}
-	if o.sampleAge > maxSampleAge || o.fastStreak > maxFastStreak {
-		o.estimate = 0
-	}
-}
-
-// weightOf returns how many table rows a change writes, and at least 1.
-func weightOf(row *batch.Row) int { return max(1, len(row.Set)) }
+// tableRowCount returns how many table rows a change writes, and at least 1.
+func tableRowCount(row *batch.Row) int { return max(1, len(row.Set)) }
 
 // ratio returns a/b, treating b as at least one millisecond.
 func ratio(a, b time.Duration) float64 { return float64(a) / float64(max(b, time.Millisecond)) }

@@ -30,7 +30,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 		}
 		n := 0
 		for i := range 60 {
-			n = z.Fit(backlog)
+			n = z.CountFitting(backlog)
 			took := c.fixed + time.Duration(n)*c.perRow
 			if i > 0 && took > c.longest {
 				t.Errorf("%s: transaction %d takes %s", name, i, took)
@@ -50,7 +50,7 @@ func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
 	}
 	rng, written := rand.New(rand.NewPCG(1, 2)), 0
 	for range 1000 {
-		n := z.Fit(backlog)
+		n := z.CountFitting(backlog)
 		z.NoteTransaction(backlog[:n], time.Duration(50+rng.IntN(400))*time.Millisecond)
 		written += n
 	}
@@ -66,12 +66,12 @@ func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
 		mixed = append(mixed, batch.Row{Route: fast})
 	}
 	for range 50 {
-		z.NoteTransaction(mixed[:z.Fit(mixed)], 71*time.Millisecond)
+		z.NoteTransaction(mixed[:z.CountFitting(mixed)], 71*time.Millisecond)
 	}
 	for i := range mixed {
 		mixed[i].Route = slow
 	}
-	if n := z.Fit(mixed); n > sizing.FirstRows {
+	if n := z.CountFitting(mixed); n > sizing.FirstRows {
 		t.Errorf("a transaction gets %d rows of 70 ms", n)
 	}
 }
@@ -83,7 +83,7 @@ func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
 	}
 	want := func(when string, n int) {
 		t.Helper()
-		if got := z.Fit(rows); got != n || z.BatchSize() != 100 {
+		if got := z.CountFitting(rows); got != n || z.BatchSize() != 100 {
 			t.Errorf("%s: %d rows in a transaction and %d in a batch, want %d and 100", when, got, z.BatchSize(), n)
 		}
 	}
@@ -103,7 +103,7 @@ func TestSmallRestJoinsALargeTransaction(t *testing.T) {
 	rows := slices.Repeat([]batch.Row{{Route: &route.Route{}}}, 5000)
 	z.NoteTransaction(rows[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
 	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {
-		if got := z.Fit(rows[:sent]); got != want {
+		if got := z.CountFitting(rows[:sent]); got != want {
 			t.Errorf("%d of %d rows fit, want %d", got, sent, want)
 		}
 	}

@@ -11,7 +11,7 @@
 //  3. Ack completes the task once the batch with its last entries is written.
 //
 // The consumer only stages entries while it is in sync, meaning that it knows the checkpoints and staging logs. After
-// anything that puts this in doubt, Fill reloads both (staging_logs.go).
+// anything that puts this in doubt, Fill reloads both (synchronize.go).
 //
 // # Terms
 //
@@ -22,5 +22,5 @@
 //   - A fault is a problem that pauses one mapping, whereas an error fails the pass (checks.go).
 //   - A Redis key that can't be consumed, for example because of its type, is reported: it is listed as parked, and
 //     its value stays in Redis.
-//   - A sweep retries or drops many parked entries at an operator's request (retries.go).
+//   - A sweep retries or drops many parked entries at an operator's request (sweeps.go).
 package take

@@ -20,6 +20,30 @@ import (
 // A MismatchHandler decides whether mismatches between staging logs and checkpoints halt the job.
 type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error)
 
+// A haltState tracks whether a mismatch has halted the job.
+type haltState struct {
+	isActive    bool
+	generation  int64     // the generation in which the mismatch was found
+	confirmedAt time.Time // when the mismatch was last seen
+	examined    time.Time // the start of the last halt that LookForMismatches examined
+}
+
+func (h *haltState) confirm(generation int64) {
+	h.isActive = true
+	h.generation = generation
+	h.confirmedAt = time.Now()
+}
+
+func (h *haltState) end() { h.isActive = false }
+
+// appliesTo reports whether the job is halted in a generation. Accepting the loss starts a new one.
+func (h *haltState) appliesTo(generation int64) bool { return h.isActive && h.generation == generation }
+
+// isRecentlyConfirmed reports whether it is too early to look for the mismatch again.
+func (h *haltState) isRecentlyConfirmed(generation int64) bool {
+	return h.appliesTo(generation) && time.Since(h.confirmedAt) < job.CheckInterval
+}
+
 // findMismatches returns the mismatches that haven't been accepted, and the checkpoint moves that would resolve them.
 func (c *Consumer) findMismatches(slots []int, logs []ledger.StagingLog, generation int64) (mismatches []flushstate.Mismatch, repairs []dialect.Move) {
 	for i, log := range logs {
@@ -43,7 +67,7 @@ func (c *Consumer) findMismatches(slots []int, logs []ledger.StagingLog, generat
 // LookForMismatches examines a job that is halted because Redis was restored. The status can then say whether consumed
 // entries have reappeared too, so that the operator only has to decide once.
 func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
-	if c.inFlight > 0 || c.logs.examinedHalt.Equal(control.HaltedSince()) { // once per halt, and only between batches
+	if c.inFlight > 0 || c.halt.examined.Equal(control.HaltedSince()) { // once per halt, and only between batches
 		return nil
 	}
 	c.logs.markOutOfSync()
@@ -53,7 +77,7 @@ func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control
 	if err := c.handleMismatches(ctx, control); err != nil {
 		return err
 	}
-	c.logs.examinedHalt = control.HaltedSince()
+	c.halt.examined = control.HaltedSince()
 	return nil
 }
 
@@ -86,9 +110,9 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slo
 // If the job continues, it moves the checkpoints to match the staging logs. It doesn't start a new generation,
 // because that would hide a second loss until the next batch is written.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
-	isSameHalt := c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.logs.haltedGeneration
+	isSameHalt := c.halt.appliesTo(control.Generation()) && control.RestoredAt() > 0
 	if isSameHalt {
-		c.logs.haltedAt = time.Now()
+		c.halt.confirm(control.Generation())
 		return nil
 	}
 	slots, logs, err := readAllStagingLogs(ctx, c.job, c.logs.checkpoints)
@@ -96,29 +120,24 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		return err
 	}
 	mismatches, repairs := c.findMismatches(slots, logs, control.Generation())
-	if mismatches == nil {
+	if len(mismatches) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	// A worker that has been replaced also sees mismatches, because its successor advances the logs. That isn't data loss.
-	claim, err := c.db.Current(ctx, c.job.Name)
-	if err != nil {
+	if err := c.verifyClaim(ctx); err != nil {
 		return err
-	}
-	if claim.Epoch != c.epoch {
-		return fmt.Errorf("%w: the database has epoch %d, but this worker has epoch %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
 	}
 	halted, err := c.onMismatch(ctx, control, mismatches)
 	if err != nil {
 		return err
 	}
 	if halted {
-		c.logs.haltedAt = time.Now()
-		c.logs.haltedGeneration = control.Generation()
+		c.halt.confirm(control.Generation())
 		return nil
 	}
-	c.logs.haltedAt = time.Time{}
+	c.halt.end()
 	if control.IsRolledBack() { // an operator may still bring back the newer Redis, which matches the current checkpoints
 		return nil
 	}
@@ -126,4 +145,16 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		c.logs.open[move.Slot] = true
 	}
 	return c.db.MovePositions(ctx, c.job.Name, repairs)
+}
+
+// verifyClaim returns sqlfence.ErrFenced if another worker has claimed the job.
+func (c *Consumer) verifyClaim(ctx context.Context) error {
+	claim, err := c.db.Current(ctx, c.job.Name)
+	if err != nil {
+		return err
+	}
+	if claim.Epoch != c.epoch {
+		return fmt.Errorf("%w: the database has epoch %d, but this worker has epoch %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
+	}
+	return nil
 }

@@ -50,7 +50,14 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 				"key", result.Lagging.Stream, "group", result.Lagging.Group)
 		}
 	}
-	added := b.Rows[first:]
+	c.startConversion(r, b.Rows[first:])
+	task.advance(takes, results)
+	countDown(c.tasks, results)
+	return nil
+}
+
+// startConversion fills in the rows that were just added for r's Redis keys. runTasks waits for it to finish.
+func (c *Consumer) startConversion(r *route.Route, added []batch.Row) {
 	hasPath := slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.HasPath })
 	if hasPath { // the conversion modifies the Row structs, so it can't run in the background
 		convertTaken(added)
@@ -58,9 +65,6 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 		// Convert in the background while the next request runs. That accounts for a fifth of a queue's throughput.
 		c.conversions.Go(func() { convertTaken(added) })
 	}
-	task.advance(takes, results)
-	countDown(c.tasks, results)
-	return nil
 }
 
 // addStaged adds a row to b for each item, and returns those rows for convertTaken to fill in. items must be the

@@ -3,13 +3,15 @@ package take
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
+
+// Scans and dirty keys submit tasks to an inbox. Before each batch, AcceptTasks moves them to the queue. runTasks then
+// gives each task one step in turn, so that a long list doesn't delay the other mappings.
 
 // Submit adds a task to the inbox. It is safe for concurrent use.
 func (c *Consumer) Submit(task *Task) {
@@ -42,7 +44,7 @@ func (c *Consumer) submitMarked(b *batchBuilder) {
 		switch {
 		case c.countTasks(r) < maxTasks:
 			c.Submit(NewTask(r, batch.KeyNames(keys)))
-		case c.logs.isInSync && !c.isPaused(r) && !c.isHeldUp(r): // the queue is full but moving, so try again in the next batch
+		case c.isConsuming(r): // the queue is full but moving, so try again in the next batch
 			b.Postpone(keys)
 			delete(b.MarksToTake, r)
 		default: // the tasks are stalled, so set the marks aside where they don't block other mappings
@@ -56,6 +58,11 @@ func (c *Consumer) submitMarked(b *batchBuilder) {
 		}
 		b.taken.HasWork = true
 	}
+}
+
+// isConsuming reports whether a mapping's tasks can currently make progress.
+func (c *Consumer) isConsuming(r *route.Route) bool {
+	return c.logs.isInSync && !c.isPaused(r) && !c.isHeldUp(r)
 }
 
 func (c *Consumer) countTasks(r *route.Route) int {
@@ -129,18 +136,13 @@ func (c *Consumer) isRunnable(task *Task) bool {
 func (c *Consumer) finishTask(b *batchBuilder, task *Task) {
 	task.isInBatch = true
 	b.taken.finished = append(b.taken.finished, task)
-	for _, key := range slices.Sorted(maps.Keys(c.reported)) {
-		if task.hasTaken(key) {
-			b.taken.Resolved = append(b.taken.Resolved, key)
-			delete(c.reported, key)
-		}
-	}
+	c.resolveReports(b, task)
 }
 
 // stepTask advances a task by one round of requests.
 func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) error {
 	r := task.Route
-	ready, err := c.checkReady(ctx, b, r)
+	ready, err := c.ensureReady(ctx, b, r)
 	if err != nil {
 		return err
 	}
@@ -149,7 +151,7 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 	}
 	if task.ChecksStagingLogs {
 		c.logs.markOutOfSync() // so that the next batch checks the database too
-		if err := c.compareAllStagingLogs(ctx); err != nil {
+		if err := c.openAllChangedSlots(ctx); err != nil {
 			return err
 		}
 		task.ChecksStagingLogs = false
@@ -159,14 +161,8 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 		return nil
 	}
 
-	task.groupBySlot(c.job.Redis.SlotOf)
-	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {
-		task.unread.Pages.MaxItems = b.Size
-		pages, err := task.unread.NextPages(ctx, c.job.Redis)
-		if err != nil {
-			return err
-		}
-		task.pickNames(pages)
+	if err := c.preparePicks(ctx, task, b.Size); err != nil {
+		return err
 	}
 	defer c.reportBadKeys(b, task)
 	if err := c.stagePicks(ctx, b, task); err != nil {
@@ -174,31 +170,23 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 	}
 
 	// Record that the patterns have matched, so that finding no keys later isn't mistaken for a wrong pattern.
-	if task.Found+task.Idle > 0 && !b.Control.HasMatched(r.Name, r.Patterns) {
+	hasMatched := task.Found > 0 || task.Idle > 0
+	if hasMatched && !b.Control.HasMatched(r.Name, r.Patterns) {
 		_ = c.job.Ledger.RecordMatch(ctx, r.Name, r.Patterns) // on failure, the next step tries again
 	}
 	return nil
 }
 
-// maxReportedKeys limits how many Redis keys are parked because they can't be consumed.
-const maxReportedKeys = 1000
-
-// reportBadKeys makes the batch park the Redis keys that a task can't consume.
-func (c *Consumer) reportBadKeys(b *batchBuilder, task *Task) {
-	for _, p := range task.badKeys {
-		if c.reported[p.Mark.Key] != thisWorker && len(c.reported) < maxReportedKeys {
-			c.reported[p.Mark.Key] = thisWorker
-			b.taken.Reports = append(b.taken.Reports, p)
+// preparePicks sorts a task's keys by hash slot. If it has run out of picks, it lists more fields or members.
+func (c *Consumer) preparePicks(ctx context.Context, task *Task, maxItems int) error {
+	task.groupBySlot(c.job.Redis.SlotOf)
+	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {
+		task.unread.Pages.MaxItems = maxItems
+		pages, err := task.unread.NextPages(ctx, c.job.Redis)
+		if err != nil {
+			return err
 		}
+		task.pickNames(pages)
 	}
-}
-
-// inheritReport tracks a Redis key that an earlier worker parked, so that it is unparked once it can be consumed.
-func (c *Consumer) inheritReport(key string) {
-	if _, known := c.reported[key]; known || len(c.reported) >= maxReportedKeys {
-		return
-	}
-	if r, _ := c.job.Routes.Match(key); r != nil && r.Take {
-		c.reported[key] = earlierWorker
-	}
+	return nil
 }

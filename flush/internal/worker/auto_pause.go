@@ -2,10 +2,8 @@ package worker
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -43,15 +41,6 @@ type autoPauser struct {
 	delays     map[string]time.Duration // the length of its latest pause
 	proven     map[string]bool
 	netWritten map[string]int // written rows minus parked ones, until the mapping is proven
-}
-
-// A tally counts the keys of one mapping in a pass.
-type tally struct {
-	keys   int
-	parked int
-
-	unchecked []string  // keys counted in parked that may have been parked before this pass
-	since     time.Time // when the pass read the mapping's first key, by the Redis clock
 }
 
 func newAutoPauser(j *job.Job, maxParked float64, label string) *autoPauser {
@@ -104,9 +93,9 @@ func (ap *autoPauser) notePauses(c ledger.Control) {
 	}
 }
 
-// countBatch counts a batch's keys before it is written, including those parked for invalid values. It also pauses
-// the mappings named in faults.
-func (ap *autoPauser) countBatch(ctx context.Context, b *batch.Batch, faults map[string]error) error {
+// beginBatch updates the pauses before a batch is written. It adopts those in the control hash, pauses the mappings
+// named in faults, and applies the limit on parked keys.
+func (ap *autoPauser) beginBatch(ctx context.Context, b *batch.Batch, faults map[string]error) error {
 	ap.notePauses(b.Control)
 	for _, r := range ap.job.Routes {
 		if b.Control.IsProved(r.Name, r.Hash) {
@@ -119,93 +108,7 @@ func (ap *autoPauser) countBatch(ctx context.Context, b *batch.Batch, faults map
 		}
 	}
 
-	// Count all keys first, so that the parked ones are compared with the whole batch.
-	for r, rows := range batch.ByRoute(b.Rows) {
-		ap.countKeys(b.Control, r.Name, len(rows))
-	}
-	for i := range b.Parks {
-		ap.countKeys(b.Control, b.Parks[i].Table, 1)
-	}
-	for i := range b.Parks {
-		p := &b.Parks[i]
-		if p.Table == "" { // the key matches no mapping
-			continue
-		}
-		if err := ap.countParked(ctx, p); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (ap *autoPauser) countKeys(c ledger.Control, mapping string, n int) {
-	if ap.tallies[mapping] == nil {
-		ap.tallies[mapping] = &tally{since: c.ReadAt()}
-	}
-	ap.tallies[mapping].keys += n
-}
-
-// countParked counts a parked key, and pauses its mapping if there are too many.
-func (ap *autoPauser) countParked(ctx context.Context, p *batch.Parking) error {
-	if ap.proven[p.Table] || strings.HasPrefix(p.Reason, reasonParkedParent) {
-		return nil
-	}
-	ap.netWritten[p.Table]--
-	t := ap.tallies[p.Table]
-	t.parked++
-	t.unchecked = append(t.unchecked, p.Name())
-	if ap.paused[p.Table] || !ap.exceedsLimit(t) {
-		return nil
-	}
-
-	if err := ap.discountAlreadyParked(ctx, t); err != nil {
-		return err
-	}
-	if !ap.exceedsLimit(t) {
-		return nil
-	}
-	reason := fmt.Sprintf("%d of %d keys can't be written, such as %s; is the mapping right?", t.parked, t.keys, p.Describe())
-	return ap.pauseMapping(ctx, p.Table, reason, resumeManually)
-}
-
-func (ap *autoPauser) exceedsLimit(t *tally) bool {
-	return t.parked > ParkAllowance && float64(t.parked) > ap.maxParked*float64(t.keys)
-}
-
-// discountAlreadyParked subtracts the keys that were parked before this pass, which say nothing about the mapping.
-func (ap *autoPauser) discountAlreadyParked(ctx context.Context, t *tally) error {
-	names := t.unchecked
-	t.unchecked = nil
-	records, err := ap.job.Ledger.GetParked(ctx, names)
-	if err != nil {
-		return err
-	}
-	for _, record := range records {
-		if record.First.Before(t.since) {
-			t.parked--
-		}
-	}
-	return nil
-}
-
-// countWritten counts a written row toward proving its mapping.
-func (ap *autoPauser) countWritten(mapping string) {
-	if !ap.proven[mapping] {
-		ap.netWritten[mapping]++
-	}
-}
-
-// recordProofs stores the newly proven mappings in Redis, for later workers.
-func (ap *autoPauser) recordProofs(ctx context.Context) {
-	for _, r := range ap.job.Routes {
-		if ap.proven[r.Name] || ap.paused[r.Name] || ap.netWritten[r.Name] <= ParkAllowance {
-			continue
-		}
-		if err := ap.job.Ledger.RecordProof(ctx, r.Name, r.Hash); err != nil {
-			continue // the next batch retries
-		}
-		ap.proven[r.Name] = true
-	}
+	return ap.limitInvalidValues(ctx, b)
 }
 
 // Values for the retries parameter of pauseMapping.

@@ -7,11 +7,14 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
+
+// A check keeps the worker from writing after Redis or the database was restored, or after an unsafe config change.
+// It runs when a session begins, and later between batches:
+//
+//   - A required check follows a failed pass or a relevant change of the control hash, and must succeed.
+//   - A routine check runs periodically or on request, and tolerates an unresponsive database.
 
 // maxChecks limits how often a check is repeated because other processes keep changing the control hash.
 const maxChecks = 10
@@ -55,8 +58,7 @@ func (s *Session) initialCheck(ctx context.Context) error {
 
 // isCheckRequired reports whether it is unsafe to write a batch without a check.
 func (s *Session) isCheckRequired(c ledger.Control) bool {
-	hasFailedSinceCheck := s.checkedAt.IsZero()
-	return hasFailedSinceCheck || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
+	return s.failedSinceCheck || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
 }
 
 // isCheckDue reports whether a required or routine check should run before the next batch.
@@ -78,6 +80,7 @@ func (s *Session) check(ctx context.Context, c ledger.Control) error {
 		return err
 	}
 	s.checkedAt = time.Now()
+	s.failedSinceCheck = false
 	s.checkRequest = max(s.checkRequest, c.ScanRequest())
 	if resumed {
 		s.passIsDue = true
@@ -114,7 +117,7 @@ func (s *Session) checkDatabase(ctx context.Context, c ledger.Control) error {
 			return compareErr
 		}
 	}
-	return s.detectRecreatedTables(ctx, c)
+	return s.handleRecreatedTables(ctx, c)
 }
 
 // mayReachOtherDatabase reports whether the next request may reach a different database, for example because the
@@ -125,46 +128,6 @@ func (s *Session) mayReachOtherDatabase() bool {
 		return false
 	}
 	return store.CheckConnections() != nil
-}
-
-// tableAgePrecision is the precision with which the database reports the age of a table.
-const tableAgePrecision = time.Second
-
-// detectRecreatedTables looks for tables that were recreated after the job had already handled a restore. This happens
-// when a MariaDB dump restores Lockkeeper's own tables long before the application's. The job then rewrites all keys
-// again, or reports that consumed entries were lost.
-func (s *Session) detectRecreatedTables(ctx context.Context, c ledger.Control) error {
-	db := s.sink.SQL
-	if db == nil || c.IsRewriteDue() {
-		return nil
-	}
-	rewrittenAt, acceptedAt := c.RestoreTimes()
-	if rewrittenAt.IsZero() && acceptedAt.IsZero() {
-		return nil
-	}
-
-	routes := s.job.Routes.Filter(func(r *route.Route) bool { return !r.IsCustom() })
-	tables := lists.Map(routes, func(r *route.Route) string { return r.Table.Name })
-	ages, _ := db.Tables.ReadAges(ctx, db.DB, tables) // the next check retries
-	for _, r := range routes {
-		seconds, known := ages[r.Table.Name]
-		if !known {
-			continue
-		}
-		createdAt := c.ReadAt().Add(-time.Duration(seconds) * time.Second)
-
-		possiblyAfterRewrite := !rewrittenAt.IsZero() && createdAt.Add(tableAgePrecision).After(rewrittenAt)
-		if !r.Take && possiblyAfterRewrite {
-			return s.guard.RequestRewrite(ctx)
-		}
-		certainlyAfterAccept := !acceptedAt.IsZero() && createdAt.Add(-tableAgePrecision).After(acceptedAt)
-		if r.Take && certainlyAfterAccept {
-			reason := "the table " + r.Table.Name + " was altered or made anew after the job had accepted a loss; " +
-				"if a dump has replaced it, the taken entries that were written meanwhile are lost too"
-			return s.job.Ledger.RecordLostEntries(ctx, flushstate.Gap{}, reason)
-		}
-	}
-	return nil
 }
 
 // publishAnsweredRequest publishes the latest scan request after which a check has run. flush.Engine.AwaitScans waits

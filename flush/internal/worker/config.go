@@ -26,7 +26,7 @@ type Config struct {
 
 	Label          string  // identifies this worker in the pauses that it sets
 	MappingsHash   string  // changes whenever the mappings are edited
-	MaxParked      float64 // see flush.Config.MaxParked
+	MaxParked      float64 // the largest fraction of a mapping's keys that a pass may park
 	FixedBatchSize bool    // the user has set flush.Config.Batch
 }
 

@@ -89,15 +89,16 @@ func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, rows []batch
 	return nil
 }
 
-// dependsOnLockedRow reports whether the database may have rejected a row only because it overtook a waiting change.
-func (s *Session) dependsOnLockedRow(row *batch.Row, class dialect.Class, txErr error) bool {
+// tryWaitForDependency adds a row to the wait list if the database may have rejected it only because it overtook a
+// waiting change. It reports whether the row now waits.
+func (s *Session) tryWaitForDependency(row *batch.Row, class dialect.Class, txErr error) bool {
 	if class == dialect.BadReference {
-		return s.waiting.AwaitsReference(row, time.Now())
+		return s.waiting.TryWaitForReference(row, time.Now())
 	}
 	db := s.sink.SQL
 	isDuplicate := class == dialect.BadRow && db != nil && db.Tables.IsDuplicate(txErr, db.Code)
 	if isDuplicate {
-		return s.waiting.AwaitsUniqueValue(row, time.Now())
+		return s.waiting.TryWaitForUniqueValue(row, time.Now())
 	}
 	return false
 }

@@ -18,7 +18,6 @@ func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsH
 		return nil
 	}
 	current := describeMappings(s.job.Routes, mappingsHash)
-	pauses := sortedPauses(c)
 	// Older releases store no summary, so a missing one doesn't prove that anything was edited. In that case, the only
 	// evidence is an outdated mapping name in a pause or a parked key.
 	isKnownEdit := previous.Config != ""
@@ -30,10 +29,21 @@ func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsH
 		return err
 	}
 	// Requeue before ending the pauses, because a pause may be the last record of a removed mapping's name.
-	if err := s.requeueHeldMarks(ctx, previous, pauses); err != nil {
+	if err := s.requeueHeldMarks(ctx, previous, sortedPauses(c)); err != nil {
 		return err
 	}
-	for _, pause := range pauses {
+	if err := s.endAutoPauses(ctx, c, current, isKnownEdit); err != nil {
+		return err
+	}
+	if err := s.retryParked(ctx, isKnownEdit); err != nil {
+		return err
+	}
+	return s.job.Ledger.RecordMappings(ctx, current)
+}
+
+// endAutoPauses ends the automatic pauses of removed mappings. If isKnownEdit is set, it ends those of all mappings.
+func (s *Session) endAutoPauses(ctx context.Context, c ledger.Control, current ledger.Mappings, isKnownEdit bool) error {
+	for _, pause := range sortedPauses(c) {
 		if !isAutoPause(pause) {
 			continue
 		}
@@ -44,10 +54,7 @@ func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsH
 			}
 		}
 	}
-	if err := s.retryParked(ctx, isKnownEdit); err != nil {
-		return err
-	}
-	return s.job.Ledger.RecordMappings(ctx, current)
+	return nil
 }
 
 // describeMappings returns the summary that the next worker compares its mappings with. Its Tables field maps each

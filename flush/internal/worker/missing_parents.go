@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -33,9 +32,8 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 	searches := make(parentSearches)
 	for i, parentTables := range s.sink.SQL.DiagnoseMissingParents(ctx, list, txErr) {
 		row := list[i]
-		// For each table row that row writes, parentTables names the table that lacks its parent, or has "".
-		table := cmp.Or(parentTables...)
-		if table == "" { // no parent is missing
+		table, lacksParent := batch.MissingParents(parentTables).FirstTable()
+		if !lacksParent {
 			remaining = append(remaining, row)
 			continue
 		}
@@ -63,10 +61,10 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 // postponeOrPark postpones a row with a missing parent, or parks it. Unlike a drop, parking can be undone, so there
 // is no need to find out first whether the parent is merely late.
 func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batch.Row, parentTable string, txErr error) (needsTx bool, err error) {
-	if s.waiting.AwaitsReference(row, time.Now()) {
+	if s.waiting.TryWaitForReference(row, time.Now()) {
 		return s.postponeRow(b, row), nil
 	}
-	if row.Taken != nil && b.taken.Retries.WaitsBeforeParking(row) { // parkOrRetry handles a dirty key's attempts
+	if row.IsTaken() && b.taken.Retries.WaitsBeforeParking(row) { // parkOrRetry handles a dirty key's attempts
 		return s.postponeForParent(b, row, retry.ParentUnknown), nil
 	}
 	reason := "its foreign key refers to a missing row"
@@ -78,8 +76,8 @@ func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batc
 
 // postponeOrDrop handles a missing parent under no_row: drop. It postpones the row while the parent may still arrive,
 // and then drops it. It parks the row instead if the parent may be parked, or if the mapping looks wrong.
-func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batch.Row, parentTables []string, search *parentSearch) (needsTx bool, err error) {
-	search.addChild(ctx, row, parentTables)
+func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batch.Row, parentTables batch.MissingParents, search *parentSearch) (needsTx bool, err error) {
+	search.collectParentKeys(ctx, row, parentTables)
 	if search.jobIsBehind {
 		return s.postponeForParent(b, row, retry.ParentExpected), nil
 	}
@@ -99,6 +97,12 @@ func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batc
 		reason := reasonParkedParent + writers.ParkedBy + " may insert that row, so it was not dropped: resolve those first, then retry"
 		return s.parkInsteadOfDropping(ctx, b, row, reason)
 	}
+	return s.dropUnlessMisconfigured(ctx, b, row, parentTables)
+}
+
+// dropUnlessMisconfigured drops a row whose parent isn't coming. If the mapping has dropped many rows and never written
+// one, its foreign key is probably mapped to the wrong field, so the row is parked instead.
+func (s *Session) dropUnlessMisconfigured(ctx context.Context, b *pendingBatch, row *batch.Row, parentTables batch.MissingParents) (needsTx bool, err error) {
 	r := row.Route
 	mappingLooksWrong := !b.HasFoundRow(r) && s.dropped[r] >= ParkAllowance
 	if mappingLooksWrong {
@@ -116,13 +120,13 @@ func (s *Session) postponeForParent(b *pendingBatch, row *batch.Row, parent retr
 
 func (s *Session) parkInsteadOfDropping(ctx context.Context, b *pendingBatch, row *batch.Row, reason string) (needsTx bool, err error) {
 	bad := &rows.BadValue{Reason: reason}
-	if row.Taken != nil {
+	if row.IsTaken() {
 		row.Refuse(bad)
 		return true, nil
 	}
 	p := row.Parking(bad)
 	b.Parks = append(b.Parks, p)
-	return false, s.pauser.countParked(ctx, &p)
+	return false, s.pauser.applyParkLimit(ctx, &p)
 }
 
 // hasMissingParents reports whether consumed entries wait for their parent rows.

@@ -11,9 +11,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
-	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
+
+// Suppose that an order refers to user 7, who has no row, and its mapping has no_row: drop. The search has these steps:
+//
+//  1. startParentSearch finds the mappings that insert users, and whether they are behind.
+//  2. collectParentKeys derives the Redis key "user:7", which markParents later marks as dirty.
+//  3. Once the order has used up its attempts, describeWriters also considers other jobs and parked users.
 
 // A parentSearch finds out whether the parent rows that are missing from one table may still be inserted. Dropping a
 // child row can't be undone, so the worker first rules out that its parent is merely late.
@@ -40,9 +45,13 @@ type reference struct {
 // get returns the search for a mapping's parents in a table, and starts it if necessary.
 func (searches parentSearches) get(ctx context.Context, s *Session, b *pendingBatch, child *route.Route, table string) *parentSearch {
 	ref := reference{child: child, parentTable: table}
-	if search := searches[ref]; search != nil {
-		return search
+	if searches[ref] == nil {
+		searches[ref] = s.startParentSearch(ctx, b, child, table)
 	}
+	return searches[ref]
+}
+
+func (s *Session) startParentSearch(ctx context.Context, b *pendingBatch, child *route.Route, table string) *parentSearch {
 	search := &parentSearch{session: s, table: table, parentKeys: make(map[string]bool)}
 	for _, r := range s.job.Routes {
 		if r == child || !mayInsertInto(r, table) {
@@ -53,8 +62,9 @@ func (searches parentSearches) get(ctx context.Context, s *Session, b *pendingBa
 			search.jobIsBehind = true
 		}
 	}
-	search.hasLongTransaction = s.trackOpenTransactions(ctx, table)
-	searches[ref] = search
+	open := s.sink.SQL.Tables.ListWriters(ctx, s.sink.SQL.DB, table)
+	s.parentWriters[table] = s.parentWriters[table].updated(open)
+	search.hasLongTransaction = s.parentWriters[table].hasLongRunning()
 	return search
 }
 
@@ -77,6 +87,9 @@ func mayInsertInto(r *route.Route, table string) bool {
 	return table == dialect.UnknownTable || r.IsCustom() || r.Table.HasName(table)
 }
 
+// canDeriveRedisKey reports whether the name of a mapping's Redis key follows from the primary key of its row.
+func canDeriveRedisKey(r *route.Route) bool { return r.Mapper.ExactKey }
+
 // hasPendingChanges reports whether a mapping probably has unwritten changes beyond the current batch.
 func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
 	hasMoreMarks := len(b.Marks) >= min(b.Size, MaxBatch)
@@ -87,25 +100,6 @@ func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
 		return true
 	}
 	return s.reporter.BacklogOf(r.Name).Entries > 0
-}
-
-// trackOpenTransactions records the transactions that are writing to a table. It reports whether one has been open for
-// most of the time that a row waits for its parent.
-func (s *Session) trackOpenTransactions(ctx context.Context, table string) (hasLong bool) {
-	const longTransaction = retry.ParentWait / 2
-	firstSeen := make(map[string]time.Time)
-	for _, writer := range s.sink.SQL.Tables.ListWriters(ctx, s.sink.SQL.DB, table) {
-		since, known := s.parentWriters[table][writer]
-		if !known {
-			since = time.Now()
-		}
-		firstSeen[writer] = since
-		if time.Since(since) >= longTransaction {
-			hasLong = true
-		}
-	}
-	s.parentWriters[table] = firstSeen
-	return hasLong
 }
 
 // describeWriters summarizes everything that may still insert the parents: this job, other jobs and open transactions.
@@ -119,7 +113,7 @@ func (p *parentSearch) describeWriters(ctx context.Context, control ledger.Contr
 		writers.AreBehind = true
 	}
 	for _, r := range p.inserters {
-		if !r.Mapper.ExactKey { // otherwise markParents makes the scan unnecessary
+		if !canDeriveRedisKey(r) { // only a scan can find the parent
 			writers.ScanDelay = max(writers.ScanDelay, r.ScanDelay())
 		}
 	}
@@ -156,18 +150,19 @@ func (p *parentSearch) findParkedInserter(ctx context.Context) (mapping string, 
 	return mapping, nil
 }
 
-// addChild derives the names of the Redis keys that would hold a row's missing parents, and saves them for
+// collectParentKeys derives the names of the Redis keys that would hold a row's missing parents, and saves them for
 // markParents. For example, a missing user with ID 7 gives "user:7". It only considers mappings that rely on scans,
 // and whose Redis key names follow from the primary key.
-func (p *parentSearch) addChild(ctx context.Context, row *batch.Row, parentTables []string) {
+func (p *parentSearch) collectParentKeys(ctx context.Context, row *batch.Row, missing batch.MissingParents) {
 	db := p.session.sink.SQL
 	for _, r := range p.inserters {
-		if r.ScanDelay() <= 0 || !r.Mapper.ExactKey {
+		reliesOnScans := r.ScanDelay() > 0
+		if !reliesOnScans || !canDeriveRedisKey(r) {
 			continue
 		}
 		keyColumns := r.Table.Key[:r.Table.Parent]
 		for i, cells := range row.TableRows() {
-			if parentTables[i] != p.table {
+			if missing[i] != p.table {
 				continue
 			}
 			if parent := db.Tables.ParentOf(ctx, db.DB, row.Route.Table, cells, p.table, keyColumns); parent != nil {

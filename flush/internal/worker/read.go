@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"errors"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
@@ -98,20 +97,24 @@ func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, ne
 	}
 
 	hasMoreMarks := len(page.Marks) == maxMarks
-	switch {
-	case b.taken.Items >= size:
-		b.isFull = true
-	case b.Truncated:
-		// A batch that is less than half full was cut short by large values, not by its size.
-		b.isFull = 2*len(b.Rows) >= min(size, source.MaxItems)
-	default:
-		b.isFull = hasMoreMarks
-	}
+	b.isFull = b.reachedSize(size, hasMoreMarks)
 	// NextPage skips the in-flight marks by their number, not by name. If the order of the dirty set has changed in the
 	// meantime, it may have skipped other marks instead.
 	mayHaveMissedMarks := len(inFlight) > 0
 	b.hasNext = hasMoreMarks || mayHaveMissedMarks || b.Truncated || b.taken.HasWork
 	return b, nil
+}
+
+// reachedSize reports whether a larger batch size would have yielded more rows.
+func (b *pendingBatch) reachedSize(size int, hasMoreMarks bool) bool {
+	if b.taken.Items >= size {
+		return true
+	}
+	if b.Truncated {
+		// A batch that is less than half full was cut short by large values, not by its size.
+		return 2*len(b.Rows) >= min(size, source.MaxItems)
+	}
+	return hasMoreMarks
 }
 
 // stopRequest returns an error if an operator has asked this epoch's worker to step down, started a load or paused
@@ -126,90 +129,5 @@ func stopRequest(c ledger.Control, epoch int64) error {
 	case c.IsPaused():
 		return guard.ErrPaused
 	}
-	return nil
-}
-
-// fillIfSafe fills b with rows. It sets b.stopErr if the job is halted, and b.needsCheck if a check must run first.
-func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
-	// Values are valid only if Redis had the job's data both before they were read (here) and after (verifyValues).
-	control, err := s.guard.DetectLoss(ctx, b.Control, nil)
-	if err != nil {
-		return s.stopIfHalted(ctx, b, control, err)
-	}
-	if needsCheck(control) {
-		b.Control = control
-		b.needsCheck = true
-		return nil
-	}
-
-	if err := s.readDirtyKeys(ctx, b, control); err != nil {
-		return s.stopIfHalted(ctx, b, control, err)
-	}
-	if b.needsCheck || s.consumer == nil {
-		return nil
-	}
-
-	b.Control = control // DetectLoss may have accepted a loss (AcceptEmpty), which affects the IDs of staged batches
-	if err := s.consumer.Fill(ctx, b.Batch, &b.taken); err != nil {
-		return s.stopIfHalted(ctx, b, control, err)
-	}
-	return nil
-}
-
-// stopIfHalted stores err in b.stopErr if it means that the job is halted or paused. It returns any other error.
-func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control ledger.Control, err error) error {
-	if !errors.Is(err, guard.ErrPaused) {
-		return err
-	}
-	b.stopErr = err
-	if s.consumer != nil && control.IsRolledBack() {
-		_ = s.consumer.LookForMismatches(ctx, control) // only the status needs this, and the next pass retries
-	}
-	return nil
-}
-
-// readDirtyKeys reads the values of b's marks and converts them to rows. Without marks, it only probes for data loss.
-func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control ledger.Control) error {
-	if len(b.Marks) == 0 {
-		return s.guard.ProbeCanaries(ctx, control)
-	}
-	if err := batch.Fill(ctx, s.job, b.Batch); err != nil {
-		return err
-	}
-	return s.verifyValues(ctx, b)
-}
-
-// verifyValues confirms that Redis lost no data while b was read, and sets b.position. If Redis turns out to be behind
-// the position that the session last saw, it sets b.needsCheck.
-func (s *Session) verifyValues(ctx context.Context, b *pendingBatch) error {
-	if len(b.Rows) == 0 && len(b.Contents) == 0 {
-		_, err := s.guard.CheckIntact(ctx, b.Keys())
-		return err
-	}
-	slots := s.job.Redis.RemoteSlots(b.Keys())
-	position, control, err := s.tracker.Advance(ctx, b.Control, slots)
-	if errors.Is(err, ledger.ErrBehind) {
-		return s.handleRedisBehind(ctx, b, slots)
-	}
-	if err != nil {
-		return err
-	}
-	b.position = position
-	_, err = s.guard.DetectLoss(ctx, control, slots)
-	return err
-}
-
-// handleRedisBehind halts the job if Redis is behind because it was emptied. Otherwise, it asks for a check.
-func (s *Session) handleRedisBehind(ctx context.Context, b *pendingBatch, slots []uint16) error {
-	control, err := s.job.Ledger.ReadControl(ctx)
-	if err != nil {
-		return err
-	}
-	control, err = s.guard.DetectLoss(ctx, control, slots)
-	if err != nil {
-		return err
-	}
-	b.Control = control
-	b.needsCheck = true
 	return nil
 }

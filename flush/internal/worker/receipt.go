@@ -42,14 +42,7 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 	r.Commit = s.tracker.LastCommit()
 	r.unwritten = s.findUnwritten(b)
 
-	for _, mark := range b.Skips {
-		r.RemoveMark(mark)
-	}
-	for _, mapping := range s.job.Routes {
-		for _, key := range b.MarksToTake[mapping] {
-			r.RemoveMark(key.Mark)
-		}
-	}
+	s.removeMarksWithoutRows(b, r)
 	for _, key := range r.taken.Resolved {
 		const wholeKey = ""
 		r.UnparkEntry(key, wholeKey)
@@ -70,8 +63,20 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 	r.Digests = b.Digests
 	s.settleStreams(b, r, deferred)
 	for _, page := range b.Pages {
-		if isLastPage(&page) && !deferred[page.Mark.Key] {
+		if page.IsLast() && !deferred[page.Mark.Key] {
 			r.RemoveMark(page.Mark)
+		}
+	}
+}
+
+// removeMarksWithoutRows removes the marks of missing keys whose rows are kept, and of keys passed to the consumer.
+func (s *Session) removeMarksWithoutRows(b *batch.Batch, r *receipt) {
+	for _, mark := range b.Skips {
+		r.RemoveMark(mark)
+	}
+	for _, mapping := range s.job.Routes {
+		for _, key := range b.MarksToTake[mapping] {
+			r.RemoveMark(key.Mark)
 		}
 	}
 }
@@ -102,58 +107,6 @@ func (s *Session) addParked(r *receipt, p *batch.Parking) {
 		r.parkedItems = append(r.parkedItems, p.Item)
 	}
 	s.parkLog.add(s.job.Log, p)
-}
-
-// deferWaitingMarks moves the marks of keys with waiting rows to the waiting set, and records how far each paged key
-// and stream was read. Those keys are deferred only after their last part, so that a waiting row doesn't delay the
-// rest of its key.
-func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
-	if b.HasLockedRows {
-		s.hasLockedMarks = true
-	}
-	alreadyDeferred := b.DeferredKeys() // mostly because their mappings are paused
-	r.WaitingSince = b.DateWaitingMarks()
-	waitingSet := s.job.Keys.Waiting
-	readInParts := make(map[string]bool)
-
-	for _, page := range b.Pages {
-		key := page.Mark.Key
-		readInParts[key] = true
-		if alreadyDeferred[key] {
-			delete(r.WaitingSince, key)
-			continue
-		}
-		if hasWaitingRows(b, key) {
-			page.Waits = true
-		}
-		r.pages = append(r.pages, page)
-		if page.Waits && isLastPage(&page) {
-			b.DeferMark(waitingSet, page.Mark)
-		}
-	}
-
-	for _, tail := range b.Tails {
-		key := tail.Mark.Key
-		readInParts[key] = true
-		if alreadyDeferred[key] || s.pauser.paused[tail.Route.Name] {
-			delete(r.WaitingSince, key)
-			continue
-		}
-		r.tails = append(r.tails, tail)
-		waits := hasWaitingRows(b, key) || tail.IsAhead()
-		if waits && !tail.ContinuesRound() {
-			b.DeferMark(waitingSet, tail.Mark)
-		}
-	}
-
-	if len(b.Waiting) > 0 {
-		for _, mark := range b.Marks {
-			if hasWaitingRows(b, mark.Key) && !readInParts[mark.Key] {
-				b.DeferMark(waitingSet, mark)
-			}
-		}
-	}
-	s.waitingMarks += len(b.Deferred[waitingSet])
 }
 
 // settleStreams advances the cursors of the batch's streams, and removes the marks of those that are fully written.
@@ -189,5 +142,3 @@ func hasWaitingRows(b *batch.Batch, key string) bool {
 	_, waits := b.Waiting[key]
 	return waits
 }
-
-func isLastPage(page *batch.KeyPage) bool { return page.Next == "" }

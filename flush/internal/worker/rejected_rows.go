@@ -77,7 +77,7 @@ func (s *Session) handleRejectedRow(ctx context.Context, b *pendingBatch, row *b
 			return txErr // the database rejects even an empty transaction
 		}
 	}
-	if s.dependsOnLockedRow(row, class, txErr) {
+	if s.tryWaitForDependency(row, class, txErr) {
 		return s.writeLater(ctx, b, row)
 	}
 	rejected := s.explainRejection(ctx, row, class, txErr)
@@ -99,18 +99,25 @@ type rejection struct {
 	reason string
 }
 
+// parkingFor returns the record that parks a rejected row. It suggests no_row: drop where that would apply.
+func (r rejection) parkingFor(row *batch.Row) batch.Parking {
+	reason := r.reason
+	lacksParent := r.class == dialect.BadReference && !row.IsDelete
+	couldEnableDrops := row.Route.InsertsRows() && !row.Route.DropsMissingParents
+	if lacksParent && couldEnableDrops {
+		reason += "; if the row that it refers to is gone for good, set no_row: drop"
+	}
+	p := row.Parking(&rows.BadValue{Column: r.column, Reason: "the database refuses it: " + reason})
+	p.Code = r.code
+	return p
+}
+
 // parkOrRetry parks a rejected row, or defers it if it has attempts left. needsTx is true for a consumed entry, which
 // the caller must pass to another transaction to store it in lockkeeper_parked.
 func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.Row, rejected rejection) (needsTx bool, err error) {
-	reason := rejected.reason
-	lacksParent := rejected.class == dialect.BadReference && !row.IsDelete
-	if lacksParent && row.Route.InsertsRows() && !row.Route.DropsMissingParents {
-		reason += "; if the row that it refers to is gone for good, set no_row: drop"
-	}
-	p := row.Parking(&rows.BadValue{Column: rejected.column, Reason: "the database refuses it: " + reason})
-	p.Code = rejected.code
+	p := rejected.parkingFor(row)
 	maySucceedLater := rejected.class != dialect.BadRow
-	if row.Taken != nil {
+	if row.IsTaken() {
 		row.Taken.Cause = &p.Cause
 		if maySucceedLater {
 			retry.AllowWhileParked(row)
@@ -122,7 +129,7 @@ func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.R
 		return false, nil
 	}
 	b.Parks = append(b.Parks, p)
-	return false, s.pauser.countParked(ctx, &p)
+	return false, s.pauser.applyParkLimit(ctx, &p)
 }
 
 // explainRejection describes a rejection, and identifies the offending column if it can.

@@ -1,0 +1,89 @@
+package batch
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// Work can be left for a later batch in three ways:
+//
+//   - Postpone: the batch had no room to read the Redis key, so its mark stays in the dirty set.
+//   - DeferMark: the mark moves to another sorted set, for example while its mapping is paused.
+//   - DeferRow and DeferLockedRow: one row can't be written yet, but the other rows of its Redis key may be.
+
+// Postpone leaves unread keys for the next batch.
+func (b *Batch) Postpone(unread []Key) {
+	if len(unread) > 0 {
+		b.Truncated = true
+		b.DropMarks(KeyNames(unread))
+	}
+}
+
+// DeferMark sets a mark aside in the given sorted set.
+func (b *Batch) DeferMark(set string, m ledger.Mark) { b.Deferred[set] = append(b.Deferred[set], m) }
+
+// DeferredKeys returns the Redis keys whose marks are set aside.
+func (b *Batch) DeferredKeys() map[string]bool {
+	keys := make(map[string]bool)
+	for _, marks := range b.Deferred {
+		for _, m := range marks {
+			keys[m.Key] = true
+		}
+	}
+	return keys
+}
+
+// NoteCommitted adds the rows of a transaction to Committed, and defers those that must be written later or again.
+func (b *Batch) NoteCommitted(list []Row) {
+	for i := range list {
+		row := &list[i]
+		if row.IsTaken() {
+			continue
+		}
+		if row.Result == Waiting {
+			b.DeferLockedRow(row)
+		} else if b.holdOn(row) == writeAgain {
+			b.DeferRow(row)
+		}
+	}
+	if b.Committed == nil {
+		b.Committed = slices.Clip(list) // most batches have one transaction, so avoid the copy
+	} else {
+		b.Committed = append(b.Committed, list...)
+	}
+}
+
+// DeferRow leaves a row for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
+func (b *Batch) DeferRow(row *Row) {
+	r := row.Route
+	orderMatters := !r.IsCustom() && !r.IgnoresOrder && len(r.Table.Key) > 0
+	if orderMatters {
+		b.holdEntry(row, writeAgain)
+	} else {
+		b.holdEntry(row, noHold)
+	}
+	b.keepDirty(row)
+}
+
+// DeferLockedRow is like DeferRow, but later stream entries for the same table row wait behind this one.
+func (b *Batch) DeferLockedRow(row *Row) {
+	b.HasLockedRows = true
+	b.holdEntry(row, waitBehind)
+	b.keepDirty(row)
+}
+
+// keepDirty records that a row is deferred, so that the acknowledgment doesn't clear the mark of its Redis key.
+func (b *Batch) keepDirty(row *Row) {
+	key := row.Mark.Key
+	b.waitingEntries[key] = append(b.waitingEntries[key], row.Entry)
+	if row.IsRepeated {
+		b.Forgotten = append(b.Forgotten, row.Item)
+	}
+	first, alreadyWaiting := b.Waiting[key]
+	isEarlierEntry := alreadyWaiting && row.Entry != wholeKey && rows.CompareIDs(row.Entry, first) < 0
+	if !alreadyWaiting || isEarlierEntry { // a stream's cursor must stay before its earliest deferred entry
+		b.Waiting[key] = row.Entry
+	}
+}

@@ -1,0 +1,164 @@
+package batch
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// A dirty key becomes rows in two steps. ParseKey converts the placeholders in its name, such as 7 in "player:7", and
+// AddValue converts its value. Either step parks what it can't convert.
+
+// ParseKey converts the placeholder values in a Redis key's name. If one is invalid, it parks the key and returns false.
+func (b *Batch) ParseKey(r *route.Route, m ledger.Mark, parts []string) (key Key, ok bool) {
+	parent, bad := r.Mapper.ParentKey(parts)
+	key = Key{Mark: m, Parent: parent}
+	if bad == nil {
+		bad = checkOwnerKeys(r, parts)
+	}
+	if bad != nil {
+		b.Parks = append(b.Parks, NewParking(r.Name, m, wholeKey, bad))
+		return key, false
+	}
+	return key, true
+}
+
+// checkOwnerKeys validates the placeholder values for each mapping that uses them to find rows to delete.
+func checkOwnerKeys(r *route.Route, parts []string) *rows.BadValue {
+	for _, member := range r.Family {
+		if !member.DeletesEntries {
+			continue
+		}
+		if _, bad := member.Mapper.OwnerKey(parts); bad != nil {
+			return bad
+		}
+	}
+	return nil
+}
+
+// addValues builds rows for the first len(values) keys, and leaves the rest for the next batch.
+func (b *Batch) addValues(r *route.Route, keys []Key, values []rows.Value) {
+	hasDigests := r.HasDigests(b.Control)
+	b.Rows = slices.Grow(b.Rows, len(values))
+	for i := range values {
+		b.AddValue(r, keys[i], &values[i])
+		if hasDigests {
+			b.addDigest(r, keys[i].Mark, &values[i])
+		}
+	}
+	b.Postpone(keys[len(values):])
+}
+
+// AddValue builds the rows for one Redis key, or parks or skips the key.
+func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
+	switch {
+	case v.Tail != nil:
+		b.addTail(r, key, v.Tail)
+	case v.Type == r.Mapper.Type && r.ReplacesSet:
+		b.addSet(r, key, v)
+	case v.Type == r.Mapper.Type:
+		b.addWholeValue(r, key, v)
+	case v.Exists(): // the Redis key has the wrong type; it has no entries, so it doesn't block deletes
+		b.Parks = append(b.Parks, NewParking(r.Name, key.Mark, wholeKey, r.Mapper.RefuseType(v.Type)))
+	default:
+		b.addMissingKey(r, key)
+	}
+}
+
+// addSet adds a Row that replaces all table rows of a Redis key.
+func (b *Batch) addSet(r *route.Route, key Key, v *rows.Value) {
+	set, bad := r.Mapper.SetRows(key.Key, v, key.Parent)
+	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent, Set: set}
+	if ignoresClock(&row) {
+		row.WithoutClock, _ = r.Mapper.WithoutClock.SetRows(key.Key, v, key.Parent) // both mappers reject the same values
+	}
+	b.addOrPark(&row, bad)
+}
+
+// addWholeValue adds the Row for a Redis key whose value is a single item.
+func (b *Batch) addWholeValue(r *route.Route, key Key, v *rows.Value) {
+	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent}
+	item, bad := r.Mapper.ValueItem(key.Key, v)
+	if bad != nil {
+		b.addOrPark(&row, bad)
+		return
+	}
+	row.Cells = newCells(r)
+	bad = convertItem(&row, &item, key.Parent)
+	if bad == nil && r.DeletesEntries {
+		b.addContents(r, key.Mark, appendPage(nil, r, []rows.Item{item}))
+	}
+	b.addOrPark(&row, bad)
+}
+
+// addMissingKey handles a dirty key that doesn't exist in Redis.
+func (b *Batch) addMissingKey(r *route.Route, key Key) {
+	switch {
+	case r.Mapper.Type == rows.Stream: // keep the rows, and remove only the cursor
+		b.addTail(r, key, &rows.Tail{})
+	case r.FamilyDeletesEntries():
+		b.addContents(r, key.Mark, nil)
+		b.Pages = append(b.Pages, KeyPage{Mark: key.Mark})
+	case r.DeletesRowsOf(key.Mark):
+		b.Rows = append(b.Rows, Row{Route: r, Mark: key.Mark, Cells: key.Parent, IsDelete: true})
+	case r.ParksMissing && !key.IsDelete():
+		b.parkMark(r.Name, key.Mark, "the key is gone, and its deletion was not recorded")
+	default:
+		b.Skips = append(b.Skips, key.Mark)
+	}
+}
+
+// parkMark parks a Redis key for a reason that applies whether or not the key exists.
+func (b *Batch) parkMark(mapping string, m ledger.Mark, reason string) {
+	b.Parks = append(b.Parks, Parking{Mark: m, Cause: ledger.Cause{Table: mapping, Reason: reason, Version: m.Version}})
+}
+
+// AddItem builds the row for an item that stays in Redis, or parks the item under the name entry.
+func (b *Batch) AddItem(r *route.Route, key Key, it *rows.Item, entry string) {
+	row := b.EmptyRow(r, key.Mark, it)
+	row.Entry = entry
+	b.addItemRow(&row, key.Parent)
+}
+
+func (b *Batch) addItemRow(row *Row, parent []any) {
+	b.addOrPark(row, convertItem(row, row.Item, parent))
+}
+
+// convertItem fills in a row from an item that stays in Redis.
+func convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValue {
+	if ignoresClock(row) {
+		row.WithoutClock = convertWithoutClock(row.Route, it, parent)
+	}
+	return row.Convert(it, parent)
+}
+
+// EmptyRow returns a row for an item, with cells that Row.Convert has yet to fill in.
+func (b *Batch) EmptyRow(r *route.Route, m ledger.Mark, it *rows.Item) Row {
+	return Row{Route: r, Mark: m, Cells: newCells(r), Item: it}
+}
+
+func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
+
+// addOrPark parks a row if bad rejects it. Otherwise it adds the row, and keeps a non-nil bad as a warning.
+func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
+	if bad.IsRejected() {
+		b.Parks = append(b.Parks, row.Parking(bad))
+		return
+	}
+	b.Rows = append(b.Rows, *row)
+	if bad != nil {
+		b.SimilarFields = append(b.SimilarFields, row.Parking(bad))
+	}
+}
+
+func (b *Batch) addDigest(r *route.Route, m ledger.Mark, v *rows.Value) {
+	d := ledger.Digest{Key: m.Key, Version: m.Version, Sum: ledger.SumKept}
+	if v.Exists() {
+		d.Sum = r.Mapper.Digest(v)
+	} else if r.DeletesRowsOf(m) {
+		d.Sum = ledger.SumGone
+	}
+	b.Digests[r.Name] = append(b.Digests[r.Name], d)
+}

@@ -1,0 +1,105 @@
+package take
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+)
+
+// A TakenBatch holds the consumer's bookkeeping for one batch, from Fill until Ack. The rows are in the batch.Batch.
+type TakenBatch struct {
+	HasWork   bool             // the consumer made progress or has more to do
+	HasSynced bool             // all waiting entries will be retried before any newer entry
+	Items     int              // how many of the batch's last rows are consumed entries
+	Requests  []ledger.Request // the retries and drops that the batch carries out
+	Retries   retry.Plan
+	Parks     []batch.Parking  // the entries that the batch parked, except those that count as backlog
+	Faults    map[string]error // mappings to pause, with the reasons
+	Reports   []batch.Parking  // Redis keys that can't be consumed
+	Resolved  []string         // previously reported keys that can now be consumed
+
+	bytes         int
+	stagedBatches map[int]ledger.StagedID // the newest staged batch in each hash slot
+	finished      []*Task                 // the tasks that Ack completes
+}
+
+// A batchBuilder is a batch that the consumer is filling.
+type batchBuilder struct {
+	*batch.Batch
+	taken    *TakenBatch
+	sweeping bool // a sweep is in progress
+
+	// unready has the mappings whose check timed out. They are skipped for the rest of the batch, so that no
+	// entry overtakes an older one.
+	unready map[string]bool
+}
+
+func (b *batchBuilder) isFull() bool {
+	const maxStagedBytes = batch.MaxBytes / 4
+	return b.taken.Items >= b.Size || b.taken.bytes >= maxStagedBytes
+}
+
+func (b *batchBuilder) lastRows(n int) []batch.Row { return b.Rows[len(b.Rows)-n:] }
+
+// Fill adds consumed entries to a batch. It uses the first of these sources that has any: leftover staged batches,
+// parked entries that are due for a retry, and new entries.
+func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch) error {
+	b := &batchBuilder{Batch: to, taken: taken, unready: make(map[string]bool)}
+	b.taken.stagedBatches = make(map[int]ledger.StagedID)
+	b.taken.Faults = make(map[string]error)
+	for name := range b.Control.Pauses() {
+		c.notePaused(name)
+	}
+	c.lastID = max(c.lastID, b.Control.ReadAt().UnixMicro())
+	c.submitMarked(b)
+	c.probeStagingLogs(ctx)
+
+	defer c.finishFill(b) // entries may have been added before an error
+	if err := c.addEntries(ctx, b); err != nil {
+		c.logs.markOutOfSync()
+		return err
+	}
+	return nil
+}
+
+func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
+	if c.needsSync(b.Control) {
+		if c.inFlight > 0 { // wait, because that batch is about to move the checkpoints
+			b.taken.HasWork = true
+			return nil
+		}
+		if err := c.synchronize(ctx, b); err != nil {
+			return err
+		}
+	}
+	hasLeftovers := b.taken.Items > 0
+	if !c.logs.isInSync || hasLeftovers {
+		return nil
+	}
+	if err := c.addRetries(ctx, b); err != nil {
+		return err
+	}
+	hasRetries := len(b.taken.Requests) > 0 || b.sweeping
+	if hasRetries {
+		return nil
+	}
+	return c.runTasks(ctx, b)
+}
+
+func (c *Consumer) needsSync(control ledger.Control) bool {
+	hasNewRequests := c.lastRequest != control.LastRequest()
+	return !c.logs.isInSync || hasNewRequests || !time.Now().Before(c.nextSync)
+}
+
+// finishFill shows a batch's consumed entries to the inspector, and counts the batch until Ack.
+func (c *Consumer) finishFill(b *batchBuilder) {
+	if b.taken.Items == 0 {
+		return
+	}
+	c.admitTaken(b.lastRows(b.taken.Items))
+	c.inFlight++
+	b.taken.HasWork = true
+}

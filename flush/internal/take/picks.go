@@ -1,0 +1,155 @@
+package take
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+)
+
+// A task first turns its Redis keys into picks, which say what to consume. A pick names a Redis key. If each field or
+// member of that key is a separate entry, it also lists their names. nextTakes builds Redis requests (ledger.Take) from
+// the first picks, and advance removes what those requests consumed.
+
+// pickNames picks the fields or members that match the mapping.
+func (task *Task) pickNames(pages []source.ItemPage) {
+	r := task.Route
+	for _, page := range pages {
+		exists := page.Type != ""
+		if exists && page.Type != r.Mapper.Type {
+			task.report(page.Key, r.Mapper.RefuseType(page.Type))
+		}
+		names := make([]string, 0, len(page.Items))
+		for i := range page.Items {
+			name := page.Items[i].Name
+			_, bad := r.TakerOf(name)
+			isResetCounter := r.Mapper.KeepsKeys && page.Items[i].Value == "0"
+			switch {
+			case bad == nil && isResetCounter:
+				task.Idle++
+			case bad == nil:
+				names = append(names, name)
+			case route.IsSerialized(name): // a serializer may hide a name that would match
+				task.report(page.Key, bad)
+			default:
+				task.ignore(page.Key, bad)
+			}
+		}
+		slices.Sort(names)
+		if len(names) > 0 {
+			task.picks = append(task.picks, ledger.Pick{Key: page.Key, Names: slices.Compact(names)}) // HSCAN can repeat a name
+		}
+	}
+}
+
+// groupBySlot sorts the task's keys by hash slot, once. On Redis Cluster, most of the cost is per slot, not per key.
+func (task *Task) groupBySlot(slotOf func(key string) int) {
+	if task.isGrouped {
+		return
+	}
+	task.isGrouped = true
+	bySlot := func(a, b string) int { return compareSpread(slotOf(a), slotOf(b)) }
+	slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
+	slices.SortFunc(task.unread.Keys, bySlot)
+}
+
+// nextTakes builds one request per hash slot from the first picks, up to maxSlots requests and maxItems entries in total.
+func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int) (takes []*ledger.Take) {
+	r := task.Route
+	oldest := "left"
+	if r.TakesFromRight {
+		oldest = "right"
+	}
+	bySlot := make(map[int]*ledger.Take)
+	for _, pick := range task.picks[:min(len(task.picks), source.MaxBulkKeys)] {
+		slot := slotOf(pick.Key)
+		take := bySlot[slot]
+		exceedsSlots := take == nil && len(takes) == maxSlots
+		if maxItems == 0 || exceedsSlots {
+			break
+		}
+		if take == nil {
+			take = &ledger.Take{Slot: slot, Mapper: r.Mapper, Oldest: oldest, Group: r.Group}
+			bySlot[slot] = take
+			takes = append(takes, take)
+		}
+		expected := max(1, len(pick.Names), task.remaining[pick.Key])
+		items := min(expected, maxItems)
+		take.Picks = append(take.Picks, pick)
+		take.MaxItems += items
+		maxItems -= items
+	}
+	// Divide the unused capacity among the requests, because the length of a list or stream is unknown at first.
+	for _, take := range takes {
+		take.MaxItems += maxItems / len(takes)
+	}
+	return takes
+}
+
+// advance removes the consumed entries from the picks.
+func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
+	var unfinished []ledger.Pick
+	sent := 0
+	for i, result := range results {
+		picks := takes[i].Picks
+		sent += len(picks)
+		task.Found += len(result.Items)
+		task.Idle += result.Idle
+		for _, bad := range result.Misfits {
+			task.report(bad.Key, task.Route.Mapper.ExplainMismatch(bad.Reason))
+		}
+		for _, pick := range picks[:result.Done] {
+			delete(task.remaining, pick.Key)
+		}
+		if result.Left != 0 {
+			task.keepRemainder(&picks[result.Done], result)
+		}
+		unfinished = append(unfinished, picks[result.Done:]...)
+	}
+	// Replace the picks that were sent with the unfinished ones, without moving the rest.
+	task.picks = task.picks[sent-len(unfinished):]
+	copy(task.picks, unfinished)
+}
+
+// keepRemainder records what is left of a partly consumed pick. The length of a list or stream is recorded only once,
+// so that the task finishes no matter how fast new entries arrive.
+func (task *Task) keepRemainder(pick *ledger.Pick, result ledger.Taken) {
+	if listsNames := pick.Names != nil; listsNames {
+		pick.Names = pick.Names[len(pick.Names)-result.Left:]
+		return
+	}
+	if task.remaining[pick.Key] == 0 {
+		consumed := countItems(result)[pick.Key] // countDown subtracts these again
+		task.remaining[pick.Key] = consumed + result.Left
+	}
+}
+
+// countDown subtracts consumed entries from the remaining counts of all tasks. Tasks that share a list or stream would
+// otherwise each consume its full length.
+func countDown(tasks []*Task, results []ledger.Taken) {
+	var counts map[string]int // computed on first use
+	for _, task := range tasks {
+		for key := range task.remaining {
+			if counts == nil {
+				counts = countItems(results...)
+			}
+			task.remaining[key] -= counts[key]
+			if task.remaining[key] <= 0 {
+				delete(task.remaining, key)
+				task.picks = slices.DeleteFunc(task.picks, func(pick ledger.Pick) bool { return pick.Key == key })
+			}
+		}
+	}
+}
+
+// countItems returns how many entries were consumed from each key.
+func countItems(results ...ledger.Taken) map[string]int {
+	counts := make(map[string]int)
+	for _, taken := range results {
+		for i := range taken.Items {
+			counts[taken.Items[i].Key]++
+		}
+	}
+	return counts
+}

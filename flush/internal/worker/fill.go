@@ -1,0 +1,98 @@
+package worker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+)
+
+// If Redis has lost data, its values could overwrite correct rows. Filling a batch therefore ends in one of three ways:
+// the batch is ready to write, the job is halted (stopErr), or a check has to decide first (needsCheck).
+
+// fillIfSafe fills b with rows. It sets b.stopErr if the job is halted, and b.needsCheck if a check must run first.
+func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
+	// Values are valid only if Redis had the job's data both before they were read (here) and after (advancePosition).
+	control, err := s.guard.DetectLoss(ctx, b.Control, nil)
+	if err != nil {
+		return s.stopIfHalted(ctx, b, control, err)
+	}
+	if needsCheck(control) {
+		b.Control = control
+		b.needsCheck = true
+		return nil
+	}
+
+	if err := s.readDirtyKeys(ctx, b, control); err != nil {
+		return s.stopIfHalted(ctx, b, control, err)
+	}
+	if b.needsCheck || s.consumer == nil {
+		return nil
+	}
+
+	b.Control = control // DetectLoss may have accepted a loss (AcceptEmpty), which affects the IDs of staged batches
+	if err := s.consumer.Fill(ctx, b.Batch, &b.taken); err != nil {
+		return s.stopIfHalted(ctx, b, control, err)
+	}
+	return nil
+}
+
+// stopIfHalted stores err in b.stopErr if it means that the job is halted or paused. It returns any other error.
+func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control ledger.Control, err error) error {
+	if !errors.Is(err, guard.ErrPaused) {
+		return err
+	}
+	b.stopErr = err
+	if s.consumer != nil && control.IsRolledBack() {
+		_ = s.consumer.LookForMismatches(ctx, control) // only the status needs this, and the next pass retries
+	}
+	return nil
+}
+
+// readDirtyKeys reads the values of b's marks and converts them to rows. Without marks, it only probes for data loss.
+func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control ledger.Control) error {
+	if len(b.Marks) == 0 {
+		return s.guard.ProbeCanaries(ctx, control)
+	}
+	if err := batch.Fill(ctx, s.job, b.Batch); err != nil {
+		return err
+	}
+	return s.advancePosition(ctx, b)
+}
+
+// advancePosition sets b.position, and confirms that Redis lost no data while b was read. If Redis turns out to be
+// behind the position that the session last saw, it sets b.needsCheck.
+func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
+	if len(b.Rows) == 0 && len(b.Contents) == 0 {
+		_, err := s.guard.CheckIntact(ctx, b.Keys())
+		return err
+	}
+	slots := s.job.Redis.RemoteSlots(b.Keys())
+	position, control, err := s.tracker.Advance(ctx, b.Control, slots)
+	if errors.Is(err, ledger.ErrBehind) {
+		return s.handleRedisBehind(ctx, b, slots)
+	}
+	if err != nil {
+		return err
+	}
+	b.position = position
+	_, err = s.guard.DetectLoss(ctx, control, slots)
+	return err
+}
+
+// handleRedisBehind halts the job if Redis is behind because it was emptied. Otherwise, it asks for a check.
+func (s *Session) handleRedisBehind(ctx context.Context, b *pendingBatch, slots []uint16) error {
+	control, err := s.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return err
+	}
+	control, err = s.guard.DetectLoss(ctx, control, slots)
+	if err != nil {
+		return err
+	}
+	b.Control = control
+	b.needsCheck = true
+	return nil
+}
