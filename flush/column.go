@@ -271,7 +271,7 @@ func (t Type) lacksCanonicalForm() bool {
 	if err != nil {
 		return false // Column.check reports it
 	}
-	return !parsed.Kind.InKey()
+	return !parsed.Kind.CanBeKey()
 }
 
 func (c *Column) refuseAsKey(name, reason string) error {

@@ -55,7 +55,7 @@ func (m *Mapping) compile(sharesRows bool) *route.Route {
 		IgnoresOrder:        m.ignoresOrder(),
 		Take:                m.Take,
 		Follow:              m.Follow,
-		Changed:             m.Changed,
+		ChangedSet:          m.Changed,
 		Group:               m.Group,
 		Create:              m.Create,
 		Scan:                m.Scan,
@@ -108,13 +108,13 @@ func (m *Mapping) compileTable(r *route.Route, exactKey bool) *dialect.Table {
 	key, others := m.rowColumns()
 	table := &dialect.Table{
 		Name:          m.Table,
-		Parent:        len(key),
+		ParentWidth:   len(key),
 		KeepsRows:     !r.OwnsRows,
 		DeletesSingly: r.DeletesEntries,
 		IsTaken:       m.Take,
 	}
 	if exactKey {
-		table.Parent = len(m.Key)
+		table.ParentWidth = len(m.Key)
 	}
 	if m.write() != Upsert {
 		table.Write = dialect.Write(m.write())
@@ -308,7 +308,7 @@ func haveDifferentConstants(a, b Column) bool {
 
 func (c *Column) normalizedConstant() string {
 	converted, _ := c.tableType().Convert(*c.Constant, value.Rules{})
-	return strings.TrimSpace(value.Spell(converted))
+	return strings.TrimSpace(value.PlainText(converted))
 }
 
 // layout describes how the mapping's data is stored in Redis.

@@ -98,13 +98,13 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 		if err != nil {
 			return err
 		}
-		if !control.IsTablePaused(table) {
+		if !control.IsMappingPaused(table) {
 			return unknownErr
 		}
 	}
 	var errs []error
 	for _, name := range slices.Compact(append(routes.Names(), table)) {
-		errs = append(errs, e.job.Ledger.ResumeTable(ctx, name))
+		errs = append(errs, e.job.Ledger.ResumeMapping(ctx, name))
 	}
 	return errors.Join(errs...)
 }

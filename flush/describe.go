@@ -36,7 +36,7 @@ func Describe(mappings []Mapping) ([]Description, error) {
 			Name:      r.Name,
 			Absent:    cmp.Or(m.absent(), AbsentNull),
 			KeepsRows: !r.OwnsRows && !r.DeletesEntries,
-			IsPolled:  r.IsPolled && !r.Follow && r.Changed == "",
+			IsPolled:  r.IsPolled && !r.Follow && r.ChangedSet == "",
 			Origins:   r.Mapper.DescribeOrigins(),
 			Removes:   r.Mapper.DescribeTaken(),
 			Warnings:  r.Mapper.Warnings(m.replacedColumns(), len(r.SQL) > 0),

@@ -181,7 +181,7 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 		return
 	}
 	for _, r := range overwriting {
-		if c.Mappings().Tables[r.Name] == r.RowsHash {
+		if c.Mappings().SettingsHashes[r.Name] == r.RowsHash {
 			continue // the mapping has run before
 		}
 		if warning := e.reconciler(e.sink.tables).LoweringWarning(ctx, r); warning != "" {

@@ -26,7 +26,7 @@ func FurtherCommands(mappings []Mapping) (commands []string) {
 		case r.Mapper.KeepsKeys && r.Mapper.Type == rows.Hash:
 			commands = append(commands, "hincrbyfloat")
 		}
-		if r.Changed != "" {
+		if r.ChangedSet != "" {
 			commands = append(commands, "sscan")
 		}
 		if r.Take {

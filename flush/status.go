@@ -219,9 +219,9 @@ func (e *Engine) setMappings(s *Status, recorded ledger.Mappings) {
 		return
 	}
 	s.Mappings = MappingCounts{
-		All:      len(recorded.Tables),
-		Taking:   len(recorded.Taken),
-		NeedLoad: len(recorded.Tables) - len(recorded.Taken),
+		All:      len(recorded.SettingsHashes),
+		Taking:   len(recorded.TakePatterns),
+		NeedLoad: len(recorded.SettingsHashes) - len(recorded.TakePatterns),
 	}
 	if len(s.Members) == 0 {
 		return

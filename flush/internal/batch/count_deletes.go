@@ -88,15 +88,15 @@ func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string,
 			}
 		}
 	}
-	if reader.Changed != "" {
-		err := j.WalkListed(ctx, reader.Changed, func(listed job.Listed) error {
+	if reader.ChangedSet != "" {
+		err := j.WalkListed(ctx, reader.ChangedSet, func(listed job.Listed) error {
 			add(listed.Keys)
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		if err := j.Ledger.EachStagedChange(ctx, reader.Changed, add); err != nil {
+		if err := j.Ledger.EachStagedChange(ctx, reader.ChangedSet, add); err != nil {
 			return nil, err
 		}
 	}

@@ -18,7 +18,7 @@ func readBudget(size int) int {
 
 // Fill reads the values of a batch's dirty keys, up to a byte limit, and builds their rows.
 func Fill(ctx context.Context, j *job.Job, b *Batch) error {
-	if err := j.Ledger.InheritParkedDeletes(ctx, &b.Page); err != nil {
+	if err := j.Ledger.AddParkedState(ctx, &b.Page); err != nil {
 		return err
 	}
 	bytesLeft := readBudget(j.Batch)

@@ -69,6 +69,6 @@ func (r *Row) LacksRow() bool {
 func (r *Row) ClearResult() {
 	r.Result = Written
 	if r.IsTaken() {
-		r.Taken.Sum = nil
+		r.Taken.MergedRecord = nil
 	}
 }

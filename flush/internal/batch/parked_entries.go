@@ -57,8 +57,8 @@ func (r *Row) parkingCause() *ledger.Cause {
 	return nil
 }
 
-// MayAddUp reports whether the transaction parks the row and may merge it into an entry parked for the same reason.
-func (r *Row) MayAddUp() bool {
+// MayMerge reports whether the transaction parks the row and may merge it into an entry parked for the same reason.
+func (r *Row) MayMerge() bool {
 	if !r.IsTaken() {
 		return false
 	}
@@ -77,7 +77,7 @@ func (r *Row) MayAddUp() bool {
 // ParkedEntry returns the lockkeeper_parked record for a consumed entry, or false if the entry isn't parked.
 func (r *Row) ParkedEntry() (dialect.ParkedEntry, bool) {
 	if r.Taken.isMerged() {
-		return *r.Taken.Sum, true
+		return *r.Taken.MergedRecord, true
 	}
 	cause := r.parkingCause()
 	if cause == nil {
@@ -106,10 +106,10 @@ func ParkedEntries(list []Row) (entries []dialect.ParkedEntry) {
 			continue
 		}
 		if row.Taken.isMerged() {
-			if added[row.Taken.Sum] {
+			if added[row.Taken.MergedRecord] {
 				continue
 			}
-			added[row.Taken.Sum] = true
+			added[row.Taken.MergedRecord] = true
 		}
 		if entry, ok := row.ParkedEntry(); ok {
 			entries = append(entries, entry)

@@ -96,7 +96,7 @@ func (r *Row) DescribeKey() string { return r.Route.Mapper.DescribeKey(r.Cells) 
 // of one stream can tie, and they stay in stream order.
 func sortRows(list []Row) {
 	slices.SortFunc(list, func(a, b Row) int {
-		order := rows.CompareKeys(a.Cells[:a.Route.Table.Parent], b.Cells)
+		order := rows.CompareKeys(a.Cells[:a.Route.Table.ParentWidth], b.Cells)
 		if order != 0 || a.Entry == wholeKey {
 			return order
 		}

@@ -52,7 +52,7 @@ func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
 		if IsSameCell(merged[i], olderCells[i]) {
 			mapper.CopyText(&sum, older, i)
 		} else {
-			mapper.SetText(&sum, i, value.Spell(merged[i]))
+			mapper.SetText(&sum, i, value.PlainText(merged[i]))
 		}
 	}
 	if !convertsTo(mapper, &sum, merged) {

@@ -66,15 +66,15 @@ type Taken struct {
 
 	Retry *Retry // set if the entry comes from lockkeeper_parked rather than a staged batch
 
-	Cause     *ledger.Cause // why the entry is parked instead of written, or nil
-	MayRepeat bool          // the cause may be temporary, and the entry may be written out of order
+	Cause              *ledger.Cause // why the entry is parked instead of written, or nil
+	RetriesWhileParked bool          // the cause may be temporary, and the entry may be written out of order
 
 	// MergedRecord is the parked record that includes this entry, if the mapping's entries can be merged (AddsUp). For
 	// example, the increments 2 and 3 of one counter share a record with the value 5.
-	Sum *dialect.ParkedEntry
+	MergedRecord *dialect.ParkedEntry
 }
 
-func (t *Taken) isMerged() bool { return t.Sum != nil }
+func (t *Taken) isMerged() bool { return t.MergedRecord != nil }
 
 // ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
 const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"

@@ -19,7 +19,7 @@ func (r *Row) Target() string {
 		return strings.Join(parts, "\x00")
 	}
 	for _, v := range r.Key() {
-		parts = append(parts, FoldKey(value.Spell(v)))
+		parts = append(parts, FoldKey(value.PlainText(v)))
 	}
 	return strings.Join(parts, "\x00")
 }

@@ -69,10 +69,10 @@ func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 
 // addSet adds a Row that replaces all table rows of a Redis key.
 func (b *Batch) addSet(r *route.Route, key Key, v *rows.Value) {
-	set, bad := r.Mapper.SetRows(key.Key, v, key.Parent)
+	set, bad := r.Mapper.CollectionRows(key.Key, v, key.Parent)
 	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent, Set: set}
 	if ignoresClock(&row) {
-		row.WithoutClock, _ = r.Mapper.WithoutClock.SetRows(key.Key, v, key.Parent) // both mappers reject the same values
+		row.WithoutClock, _ = r.Mapper.WithoutClock.CollectionRows(key.Key, v, key.Parent) // both mappers reject the same values
 	}
 	b.addOrPark(&row, bad)
 }

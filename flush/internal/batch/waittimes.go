@@ -52,8 +52,8 @@ func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
 	return slices.Min(slices.Collect(maps.Values(ended.pendingSince)))
 }
 
-// DateWaitingMarks returns new mark times for the keys whose round ends with this batch. Call it once, after the write.
-func (b *Batch) DateWaitingMarks() map[string]int64 {
+// AdvanceWaitTimes returns new mark times for the keys whose round ends with this batch. Call it once, after the write.
+func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 	times := make(map[string]int64)
 	readAt := b.Control.ReadAt().UnixMicro()
 	for i := range b.Pages {

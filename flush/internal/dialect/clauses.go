@@ -56,7 +56,7 @@ func (p *plan) conflictSQL(existing onConflict, excluded string) string {
 // whereKeyed excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis key, and
 // would break keyset pagination.
 func (p *plan) whereKeyed() string {
-	return " WHERE " + strings.Join(p.keyColumns(p.table.Parent), " IS NOT NULL AND ") + " IS NOT NULL"
+	return " WHERE " + strings.Join(p.keyColumns(p.table.ParentWidth), " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
 // noVersion is passed as excludedVersion to read or delete rows regardless of their version.

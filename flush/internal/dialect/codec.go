@@ -82,7 +82,7 @@ func (c *columnCodec) useHexIfDeclared(t value.Type, dbColumn *columnInfo) {
 	base, size, _ := splitType(strings.ToLower(dbColumn.typ))
 	if t.Kind == value.UUID && size == uuidHexDigits && strings.HasSuffix(base, "char") {
 		c.isHex = true
-		c.encode = func(v any) any { return strings.ReplaceAll(value.Spell(v), "-", "") }
+		c.encode = func(v any) any { return strings.ReplaceAll(value.PlainText(v), "-", "") }
 	}
 }
 
@@ -121,7 +121,7 @@ func (c *columnCodec) checkLength(column string, v any) string {
 	if !c.limitsLength() {
 		return ""
 	}
-	text := value.Spell(v)
+	text := value.PlainText(v)
 	if strings.HasSuffix(text, " ") && c.dropsTrailingSpaces(text) {
 		return fmt.Sprintf("%s has trailing spaces, which column %q would remove", value.Show(v), column)
 	}

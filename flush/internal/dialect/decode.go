@@ -60,5 +60,5 @@ func (c *columnCodec) isCanonicalKey(kind value.Kind, raw, decoded any) bool {
 	if c.isHex {
 		decoded = c.encodeValue(decoded)
 	}
-	return text == value.Spell(decoded)
+	return text == value.PlainText(decoded)
 }

@@ -29,7 +29,7 @@ func writeStatements(p *plan) (texts []string) {
 	}
 	if t.deletesRows() {
 		excludesVersion := p.isVersioned && t.hasRowSets()
-		texts = append(texts, s.deleteSQL(p, t.Parent, 1, excludesVersion))
+		texts = append(texts, s.deleteSQL(p, t.ParentWidth, 1, excludesVersion))
 	}
 	return texts
 }

@@ -173,7 +173,7 @@ func column(t *testing.T, name, typ string) dialect.Column {
 // mark is NOT NULL.
 func table(t *testing.T, name string, key, parent int, columns ...string) *dialect.Table {
 	t.Helper()
-	out := &dialect.Table{Name: name, Parent: parent}
+	out := &dialect.Table{Name: name, ParentWidth: parent}
 	for i, c := range columns {
 		name, typ, _ := strings.Cut(c, " ")
 		if i < key {

@@ -103,7 +103,7 @@ func TestKeptIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 3 * maxPlans {
-		table := &Table{Name: fmt.Sprint("t", i), Key: []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}, Parent: 1}
+		table := &Table{Name: fmt.Sprint("t", i), Key: []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}, ParentWidth: 1}
 		if db.CreateTable(table) == "" {
 			t.Fatal("no statement")
 		}

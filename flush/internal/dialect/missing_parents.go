@@ -255,7 +255,7 @@ func (p *plan) foreignKeyOf(ref reference) foreignKey {
 	if slices.Contains(columnIndexes, notMapped) || p.table.HasName(name) {
 		return foreignKey{name: ref.name, columnIndexes: columnIndexes}
 	}
-	parent := &Table{Name: name, Parent: len(columnIndexes), Write: Update, KeepsRows: true}
+	parent := &Table{Name: name, ParentWidth: len(columnIndexes), Write: Update, KeepsRows: true}
 	for i, index := range columnIndexes {
 		own := p.columns[index]
 		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: own.Type, NotNull: true, StoredIn: own.StoredIn})

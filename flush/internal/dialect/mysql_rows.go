@@ -151,7 +151,7 @@ func (s mysql) selectedColumns(p *plan) []string {
 // (?, ?) doesn't use the index. The server sorts an ENUM by ordinal but compares it as a string, so CONCAT makes both
 // use the string.
 func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
-	key := slices.Clone(p.keyColumns(p.table.Parent))
+	key := slices.Clone(p.keyColumns(p.table.ParentWidth))
 	for i := range key {
 		if s.codecOf(p, i).byOrdinal {
 			key[i] += " + 0"

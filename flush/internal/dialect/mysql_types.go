@@ -35,13 +35,13 @@ const (
 // encodeValue converts a value to the form in which its column expects it.
 func (c mysqlCodec) encodeValue(v any) any {
 	if c.byOrdinal {
-		if position, err := (value.Type{Kind: value.Uint64}).Convert(value.Spell(v), value.Rules{}); err == nil {
+		if position, err := (value.Type{Kind: value.Uint64}).Convert(value.PlainText(v), value.Rules{}); err == nil {
 			return position
 		}
 	}
 	switch c.form {
 	case asText:
-		return value.Spell(v)
+		return value.PlainText(v)
 	case asLabel:
 		parts := strings.Split(fmt.Sprint(v), ",")
 		if c.isSet { // a SET stores its labels in the order of their declaration

@@ -13,7 +13,7 @@ import (
 func TestUpdateOfManyIntegerKeysGivesEachRowItsValue(t *testing.T) {
 	storetest.On(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Place) {
 		db, whole := openLive(t, p), value.Type{Kind: value.Int64}
-		table := &dialect.Table{Name: "t", Key: []dialect.Column{{Name: "id", Type: whole}}, Parent: 1, Write: dialect.Update, KeepsRows: true, IsTaken: true,
+		table := &dialect.Table{Name: "t", Key: []dialect.Column{{Name: "id", Type: whole}}, ParentWidth: 1, Write: dialect.Update, KeepsRows: true, IsTaken: true,
 			Columns: []dialect.Column{{Name: "total", Type: whole, Merge: value.Add}, {Name: "best", Type: whole, Merge: value.Max}}}
 		insert := "INSERT INTO t (id) VALUES (-1000)"
 		var rows [][]any

@@ -126,5 +126,5 @@ func (postgres) encodeArgument(v any) any {
 	case bool:
 		return strconv.FormatBool(typed)
 	}
-	return value.Spell(v)
+	return value.PlainText(v)
 }

@@ -148,8 +148,8 @@ func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []a
 		values = append(values, s.codecOf(p, i).convert(s.parameter(p, i)))
 		args = append(args, string(b))
 	}
-	key := p.quotedName + "." + strings.Join(p.keyColumns(p.table.Parent), ", "+p.quotedName+".")
-	text := "SELECT " + list(s.selectedColumns(p, p.table.Parent)) + " FROM " + p.quotedName + p.whereKeyed()
+	key := p.quotedName + "." + strings.Join(p.keyColumns(p.table.ParentWidth), ", "+p.quotedName+".")
+	text := "SELECT " + list(s.selectedColumns(p, p.table.ParentWidth)) + " FROM " + p.quotedName + p.whereKeyed()
 	if len(after) > 0 {
 		text += " AND (" + key + ") > (" + list(values) + ")"
 	}

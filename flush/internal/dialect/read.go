@@ -64,15 +64,15 @@ func (db *DB) readRepresentable(ctx context.Context, q Queryer, t *Table, parent
 // parent of the previous page. The order is the database's, which may differ from value.Compare.
 func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit int) ([][]any, error) {
 	switch {
-	case len(after) != 0 && len(after) != t.Parent:
-		return nil, fmt.Errorf("flush: table %q: start key has %d values, expected %d", t.Name, len(after), t.Parent)
+	case len(after) != 0 && len(after) != t.ParentWidth:
+		return nil, fmt.Errorf("flush: table %q: start key has %d values, expected %d", t.Name, len(after), t.ParentWidth)
 	case limit < 1:
 		return nil, errors.New("flush: limit must be at least 1")
 	}
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read the keys of", func(q Queryer, p *plan) error {
 		return p.server.listParents(ctx, q, p, after, limit, func(rows *sql.Rows) error {
-			row, err := p.scanRow(rows, t.Parent)
+			row, err := p.scanRow(rows, t.ParentWidth)
 			if err != nil {
 				return err
 			}
@@ -122,7 +122,7 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 		some, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.quotedName+" LIMIT 1")
 		return len(some) > 0
 	}
-	isDefault := dbColumn.hasDefault || (hasValue(mappingDefault) && values[0] == value.Spell(mappingDefault))
+	isDefault := dbColumn.hasDefault || (hasValue(mappingDefault) && values[0] == value.PlainText(mappingDefault))
 	return isDefault && len(slices.Compact(values)) == 1
 }
 

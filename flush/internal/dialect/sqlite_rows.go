@@ -134,7 +134,7 @@ func (sqlite) readSQL(p *plan, width, parents int, excludesVersion bool) string 
 // listParents resumes after a timestamp in the format in which it is stored. Any other format would skip or repeat
 // rows.
 func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
-	key := list(p.keyColumns(p.table.Parent))
+	key := list(p.keyColumns(p.table.ParentWidth))
 	text := "SELECT DISTINCT " + key + " FROM " + p.quotedName + p.whereKeyed()
 	if len(after) > 0 {
 		last := make([]string, len(after))

@@ -108,7 +108,7 @@ var numeral = regexp.MustCompile(`^[[:space:]]*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\
 
 // checkNumeral rejects text that SQLite would alter by converting it to a number, such as 007.
 func checkNumeral(column string, v any) string {
-	text := value.Spell(v)
+	text := value.PlainText(v)
 	if !numeral.MatchString(text) {
 		return ""
 	}

@@ -91,7 +91,7 @@ func (p *plan) findAmbiguity(i int) ambiguity {
 
 // hasAmbiguousParent reports whether the database can treat different parents as equal.
 func (p *plan) hasAmbiguousParent() bool {
-	for i := range p.table.Parent {
+	for i := range p.table.ParentWidth {
 		if p.findAmbiguity(i).exists() {
 			return true
 		}

@@ -21,7 +21,7 @@ type Table struct {
 
 	// ParentWidth is the number of leading Key columns that come from the Redis key. Rows with the same parent are
 	// replaced together. It is len(Key) if each Redis key has one row.
-	Parent int
+	ParentWidth int
 
 	Write         Write
 	DeletesSingly bool // despite KeepsRows, individual rows are deleted by their full key
@@ -72,7 +72,7 @@ func withoutSchema(name string) string {
 }
 
 // hasRowSets reports whether one Redis key can have several rows.
-func (t *Table) hasRowSets() bool { return t.Parent < len(t.Key) }
+func (t *Table) hasRowSets() bool { return t.ParentWidth < len(t.Key) }
 
 // IsMirror reports whether each write sets or deletes whole rows, whatever they had before.
 func (t *Table) IsMirror() bool {
@@ -144,7 +144,7 @@ func (c *Column) mergeValues(old, later any) (merged any, err error) {
 		if _, isFloat := u.raw.(float64); !isFloat || c.Type.Kind != value.Decimal {
 			return nil, fmt.Errorf("%w: column %q contains %s, which is not a valid %s", errMerge, c.Name, u.Text, c.Type)
 		}
-		old, err = c.Type.Convert(value.Spell(u.raw), value.Rules{})
+		old, err = c.Type.Convert(value.PlainText(u.raw), value.Rules{})
 		if err != nil {
 			return nil, fmt.Errorf("%w: column %q: %w", errMerge, c.Name, err)
 		}

@@ -42,13 +42,13 @@ func TestCheck(t *testing.T) {
 		"twice":           {func(t *dialect.Table) { t.Columns[0].Name = "K" }, "twice"},
 		"no key":          {func(t *dialect.Table) { t.Key = nil }, "0 key columns"},
 		"long key":        {func(t *dialect.Table) { t.Key = make([]dialect.Column, 17) }, "17 key columns"},
-		"no parent":       {func(t *dialect.Table) { t.Parent = 0 }, "0 of 2"},
-		"long parent":     {func(t *dialect.Table) { t.Parent = 3 }, "3 of 2"},
+		"no parent":       {func(t *dialect.Table) { t.ParentWidth = 0 }, "0 of 2"},
+		"long parent":     {func(t *dialect.Table) { t.ParentWidth = 3 }, "3 of 2"},
 		"no type":         {func(t *dialect.Table) { t.Columns[0].Type = value.Type{} }, `"v"`},
 		"half a type":     {func(t *dialect.Table) { t.Columns[0].Type = value.Type{Kind: value.Decimal} }, `"v"`},
 		"decimal key":     {func(t *dialect.Table) { t.Key[0] = column2(value.Type{Kind: value.Decimal, Precision: 3}) }, "can't be in a key"},
 		"timestamp key":   {func(t *dialect.Table) { t.Key[0] = column2(value.Type{Kind: value.Timestamp}) }, "can't be in a key"},
-		"all of it shown": {func(t *dialect.Table) { t.Name, t.Parent = "", 0 }, "0 of 2"},
+		"all of it shown": {func(t *dialect.Table) { t.Name, t.ParentWidth = "", 0 }, "0 of 2"},
 	} {
 		tab := good()
 		c.change(tab)

@@ -185,7 +185,7 @@ func (rule roundingRule) findRounded(v any) string {
 	if !rule.applies() {
 		return ""
 	}
-	text := value.Spell(v)
+	text := value.PlainText(v)
 	if rule.inJSON {
 		return value.RoundedInJSON(text)
 	}

@@ -160,7 +160,7 @@ func TestStatementsRunRowByRowInOrder(t *testing.T) {
 			rows, want = append(rows, []any{n}), want*10%1000003+n
 		}
 		db.must(db.runStatements(rows, "UPDATE t SET found = found * 10 % 1000003;", "SELECT :n", "UPDATE t SET found = found + :n"))
-		db.expect("SELECT found FROM t", value.Spell(want))
+		db.expect("SELECT found FROM t", value.PlainText(want))
 
 		const insert = "INSERT INTO u (n, s) VALUES (:n, :s)"
 		bad := []any{nil, "long"}

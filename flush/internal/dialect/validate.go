@@ -67,8 +67,8 @@ func (db *DB) Check(t *Table) error {
 	if (len(t.Key) == 0 && !appendOnly) || len(t.Key) > maxKeyColumns {
 		errs = append(errs, fmt.Errorf("%d key columns: there must be 1 to %d", len(t.Key), maxKeyColumns))
 	}
-	if (t.Parent < 1 && !appendOnly) || t.Parent > len(t.Key) {
-		errs = append(errs, fmt.Errorf("%d of %d key columns come from the Redis key: there must be at least 1", t.Parent, len(t.Key)))
+	if (t.ParentWidth < 1 && !appendOnly) || t.ParentWidth > len(t.Key) {
+		errs = append(errs, fmt.Errorf("%d of %d key columns come from the Redis key: there must be at least 1", t.ParentWidth, len(t.Key)))
 	}
 	seen := map[string]bool{VersionColumn: true}
 	for i, c := range slices.Concat(t.Key, t.Columns) {
@@ -94,7 +94,7 @@ func (t *Table) checkType(c Column, inKey bool) error {
 	if !c.Merge.Accepts(kind) {
 		return fmt.Errorf("column %q: merge: %s does not work with %s", c.Name, c.Merge, c.Type)
 	}
-	if !inKey || kind.InKey() {
+	if !inKey || kind.CanBeKey() {
 		return nil
 	}
 	if t.KeepsRows && (kind == value.Timestamp || kind == value.Bool) {

@@ -71,7 +71,7 @@ func (a *app) create(columns string, then ...string) {
 
 // mapTable maps columns "name type", or "name type merge". The first key ones are the key.
 func (a *app) mapTable(write dialect.Write, key int, columns ...string) {
-	a.table = &dialect.Table{Name: "t", Parent: key, Write: write, KeepsRows: true, IsTaken: true}
+	a.table = &dialect.Table{Name: "t", ParentWidth: key, Write: write, KeepsRows: true, IsTaken: true}
 	for i, text := range columns {
 		words := strings.Split(text+" ", " ")
 		c := column(a.t, words[0], words[1])

@@ -61,7 +61,7 @@ func countDistinct(compared []comparison) int {
 
 func isMajority(count, total int) bool { return 2*count > total }
 
-// formatCell returns the text of a cell. It adds times and booleans to the types that value.Spell knows.
+// formatCell returns the text of a cell. It adds times and booleans to the types that value.PlainText knows.
 func formatCell(cell any) string {
 	switch cell := cell.(type) {
 	case time.Time:
@@ -69,5 +69,5 @@ func formatCell(cell any) string {
 	case bool:
 		return strconv.FormatBool(cell)
 	}
-	return value.Spell(cell)
+	return value.PlainText(cell)
 }

@@ -51,7 +51,7 @@ func convert(t value.Type, v string) (any, error) {
 	v = value.NormalizeHour(v)
 	if dayOrMonth.MatchString(v) { // see needsDateConversion
 		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil {
-			v = value.Spell(day) + "T00:00"
+			v = value.PlainText(day) + "T00:00"
 		}
 	}
 	return t.Convert(v, calendarRules)

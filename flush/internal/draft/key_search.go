@@ -190,7 +190,7 @@ func addOwnerTypes(ctx context.Context, f facts, keys []rowKey) []rowKey {
 	for _, k := range lists.Filter(keys, func(k rowKey) bool { return findTypeColumn(f.table, k) != "" }) {
 		kind := column{name: findTypeColumn(f.table, k), typ: value.Type{Kind: value.Text}}
 		for _, row := range f.table.listStored(ctx, []column{kind}, maxOffers) {
-			kind.constant = value.Spell(row[0])
+			kind.constant = value.PlainText(row[0])
 			if kind.constant != "" && utf8.ValidString(kind.constant) {
 				keys = append(keys, rowKey{columns: append(slices.Clip(k.columns), kind)})
 			}

@@ -155,10 +155,10 @@ func (t *table) isUnique(key []column) bool {
 // only suitable for reading.
 func (t *table) toDialect(key, others []column) *dialect.Table {
 	d := &dialect.Table{
-		Name:      t.name,
-		Parent:    len(key), // rows are looked up by all of the key's columns
-		KeepsRows: true,
-		Write:     dialect.Update,
+		Name:        t.name,
+		ParentWidth: len(key), // rows are looked up by all of the key's columns
+		KeepsRows:   true,
+		Write:       dialect.Update,
 	}
 	for _, c := range key {
 		c.typ.IsCompact = false

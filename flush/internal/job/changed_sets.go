@@ -51,7 +51,7 @@ func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]
 			member := r.MembersOf(key)[form]
 			members = append(members, key, member, strconv.Quote(member))
 		}
-		found, err := j.Ledger.FindListed(ctx, r.Changed, members)
+		found, err := j.Ledger.FindListed(ctx, r.ChangedSet, members)
 		if err != nil {
 			return nil, err
 		}

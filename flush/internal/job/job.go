@@ -98,7 +98,7 @@ func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOp
 	// Redis.Walk groups the keys by their index in withPlaceholders, which visitWalked converts to an index in wanted.
 	indexOf := func(key string) int {
 		r, _ := j.Routes.Match(key)
-		if r == nil && opts.Unmatched != nil && !j.Routes.IsSetOfChanges(key) {
+		if r == nil && opts.Unmatched != nil && !j.Routes.IsChangedSet(key) {
 			opts.Unmatched.Add(key)
 		}
 		return slices.Index(withPlaceholders, r)

@@ -8,11 +8,11 @@ import (
 
 // Mappings summarizes the active worker's mappings, so that its successor can detect a config change.
 type Mappings struct {
-	Config string            `json:"config"` // a hash of all mappings
-	Tables map[string]string `json:"tables"` // for each mapping, a hash of the settings that decide its rows
+	ConfigHash     string            `json:"config"` // a hash of all mappings
+	SettingsHashes map[string]string `json:"tables"` // for each mapping, a hash of the settings that decide its rows
 
-	Taken []string `json:"taken,omitempty"` // the patterns of the keys that are taken
-	Polls bool     `json:"polls,omitempty"` // some mappings have take or a fixed key
+	TakePatterns []string `json:"taken,omitempty"` // the patterns of the keys that are taken
+	Polls        bool     `json:"polls,omitempty"` // some mappings have take or a fixed key
 }
 
 // Mappings returns the last recorded mappings, or the zero value if there are none.

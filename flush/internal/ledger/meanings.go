@@ -47,7 +47,7 @@ type Review struct {
 }
 
 // WithReview returns a copy of the snapshot with a review applied. It writes nothing to Redis.
-func (c Control) After(r Review) Control {
+func (c Control) WithReview(r Review) Control {
 	fields := maps.Clone(c.fields)
 	maps.Copy(fields, c.changesOf(r))
 	maps.DeleteFunc(fields, func(_, value string) bool { return value == "" })

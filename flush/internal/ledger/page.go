@@ -24,12 +24,12 @@ var (
 
 // A Page is a range of marks, along with the job's state when they were read.
 type Page struct {
-	Marks       []Mark
-	Control     Control
-	HasParked   bool     // some keys are parked
-	HasWaiting  bool     // some marks are deferred because their rows are waiting on other rows
-	HeldTables  []string // the mappings with marks deferred by a pause
-	HasStranded bool     // some marks are in none of the sets that this ledger knows
+	Marks        []Mark
+	Control      Control
+	HasParked    bool     // some keys are parked
+	HasWaiting   bool     // some marks are deferred because their rows are waiting on other rows
+	HeldMappings []string // the mappings with marks deferred by a pause
+	HasStranded  bool     // some marks are in none of the sets that this ledger knows
 
 	Vanished []Parked // the marked keys that are parked, and have left Redis; see AddParkedState
 
@@ -149,7 +149,7 @@ func (l *Ledger) parsePage(reply []any) (Page, error) {
 	stranded := parseCount(reply[pageOtherMarks]) - waiting
 	for i, mappingName := range l.mappingNames {
 		if held := parseCount(heldByMapping[i]); held > 0 {
-			p.HeldTables = append(p.HeldTables, mappingName)
+			p.HeldMappings = append(p.HeldMappings, mappingName)
 			stranded -= held
 		}
 	}

@@ -213,7 +213,7 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 
 // AddParkedState adds what the parked records say about a page's keys: Mark.HasParkedDelete and Page.Vanished. The
 // scripts that mark keys don't read those records, so a newer mark would otherwise hide a parked delete.
-func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
+func (l *Ledger) AddParkedState(ctx context.Context, p *Page) error {
 	if !p.HasParked {
 		return nil
 	}

@@ -41,7 +41,7 @@ func parsePause(text string) (p Pause) {
 
 // IsForRemovedTake reports whether a release 0.3 worker set the pause because take was removed from the mapping.
 // That release stores only this text.
-func (p Pause) IsOfFormerTake() bool {
+func (p Pause) IsForRemovedTake() bool {
 	return p.Auto && strings.HasPrefix(p.Reason, "the last worker took these keys")
 }
 
@@ -76,7 +76,7 @@ func (c Control) HasLastingPause() bool {
 }
 
 // IsMappingPaused reports whether a mapping is paused individually. It ignores a pause of the whole job.
-func (c Control) IsTablePaused(mappingName string) bool {
+func (c Control) IsMappingPaused(mappingName string) bool {
 	_, paused := c.fields[fieldMappingPause+mappingName]
 	return paused
 }
@@ -94,7 +94,7 @@ func (l *Ledger) Pause(ctx context.Context, mappingName string, p Pause) error {
 	if err != nil {
 		return err
 	}
-	awaitsOperator := c.IsTablePaused(mappingName) && !c.Pauses()[mappingName].Auto
+	awaitsOperator := c.IsMappingPaused(mappingName) && !c.Pauses()[mappingName].Auto
 	if awaitsOperator {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (l *Ledger) ResumeJob(ctx context.Context) error {
 
 // ResumeMapping resumes a mapping and accepts any change that it was paused for. Requeuing the deferred marks is left
 // to the worker, which may defer more before it sees the resume.
-func (l *Ledger) ResumeTable(ctx context.Context, mappingName string) error {
+func (l *Ledger) ResumeMapping(ctx context.Context, mappingName string) error {
 	_, err := l.update(ctx, func(c Control) {
 		if change := c.Pauses()[mappingName].Change; change != "" {
 			c.fields[fieldAcceptance+mappingName] = change

@@ -25,6 +25,6 @@ func TestWorkerNeitherReplacesNorEndsAnOperatorsPause(t *testing.T) {
 	wantReason("a migration")
 	l.must(l.Pause(t.Context(), "player", automatic))
 	wantReason("a migration")
-	l.must(l.ResumeTable(t.Context(), "player"))
+	l.must(l.ResumeMapping(t.Context(), "player"))
 	wantReason("")
 }

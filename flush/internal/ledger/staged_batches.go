@@ -50,30 +50,30 @@ type Take struct {
 	Generation int64
 	Now        time.Time // by the clock of Redis
 	Mapper     *rows.Mapper
-	Oldest     string // for a list: the end that has the oldest element
+	OldestEnd  string // for a list: the end that has the oldest element
 	Group      string // the consumer group of a stream whose acknowledged entries are left out
 	Picks      []Pick // at most one per key; all keys must be in Slot
 	MaxItems   int
 }
 
 // A TakeResult is the result of a Take.
-type Taken struct {
+type TakeResult struct {
 	IsOutdated bool // After is not the newest staged batch, so nothing was taken
 	ID         StagedID
 	Items      []rows.Item // if empty, no batch was staged
 	Bytes      int
-	Done       int           // the number of completed picks
-	Left       int           // an upper bound on the items remaining in the next pick; 0 if it wasn't started
+	PicksDone  int           // the number of completed picks
+	ItemsLeft  int           // an upper bound on the items remaining in the next pick; 0 if it wasn't started
 	Idle       int           // the number of counters at 0 and of streams without a new entry
 	Lagging    *LaggingGroup // nil if there is none
-	Misfits    []Misfit
+	Mismatches []Mismatch
 }
 
 // A LaggingGroup is a consumer group for which a stream keeps many entries.
 type LaggingGroup struct{ Stream, Group string }
 
 // A Mismatch is a key that is left in Redis because it doesn't match what its mapping expects.
-type Misfit struct {
+type Mismatch struct {
 	Key    string
 	Reason string // for rows.Mapper.ExplainMismatch
 }
@@ -95,8 +95,8 @@ func (t *Take) newID() StagedID {
 
 // StageBatches moves items into new staged batches, one per slot, and returns once a failover can't bring them
 // back into their keys. A take whose values exceed the budget does nothing. After an error, the staged batches may exist.
-func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source.Budget) ([]Taken, error) {
-	results := make([]Taken, len(takes))
+func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source.Budget) ([]TakeResult, error) {
+	results := make([]TakeResult, len(takes))
 	replies, err := budget.Send(len(takes), func(shares []source.Share) ([]any, error) {
 		calls := make([]source.Call, len(shares))
 		for i, share := range shares {
@@ -128,7 +128,7 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 	case rows.Stream:
 		args = append(args, t.Group)
 	case rows.List:
-		args = append(args, t.Oldest)
+		args = append(args, t.OldestEnd)
 	case rows.Hash:
 		fields, keyFieldCount := t.Mapper.TakenFields() // the fields that identify the row come first
 		layout := strconv.Itoa(keyFieldCount) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.EncodeLookups(fields)
@@ -160,7 +160,7 @@ const (
 )
 
 // parse reads a reply of take.lua.
-func (t *Taken) parse(reply any) (err error) {
+func (t *TakeResult) parse(reply any) (err error) {
 	t.IsOutdated = reply == nil
 	if t.IsOutdated || source.IsOverShare(reply) { // the script has taken nothing
 		return nil
@@ -171,15 +171,15 @@ func (t *Taken) parse(reply any) (err error) {
 	}
 	staged, _ := v[takeBatch].(string)
 	id, _ := v[takeID].(string)
-	*t = Taken{
-		ID:    StagedID(id),
-		Bytes: len(staged),
-		Done:  parseCount(v[takeDone]),
-		Left:  parseCount(v[takeLeft]),
-		Idle:  parseCount(v[takeIdle]),
+	*t = TakeResult{
+		ID:        StagedID(id),
+		Bytes:     len(staged),
+		PicksDone: parseCount(v[takeDone]),
+		ItemsLeft: parseCount(v[takeLeft]),
+		Idle:      parseCount(v[takeIdle]),
 	}
 	for pairs := script.Texts(v[takeMismatches]); len(pairs) >= 2; pairs = pairs[2:] {
-		t.Misfits = append(t.Misfits, Misfit{Key: pairs[0], Reason: pairs[1]})
+		t.Mismatches = append(t.Mismatches, Mismatch{Key: pairs[0], Reason: pairs[1]})
 	}
 	if names := script.Texts(v[takeLagging]); len(names) == 2 {
 		t.Lagging = &LaggingGroup{Stream: names[0], Group: names[1]}
@@ -207,9 +207,9 @@ func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
 
 // Untaken are entries of a stream that a take would move into staged batches.
 type Untaken struct {
-	Items  []rows.Item
-	Next   string // the ID after which more may follow, or ""
-	Misfit string // why the key doesn't match its mapping, or ""
+	Items          []rows.Item
+	Next           string // the ID after which more may follow, or ""
+	MismatchReason string // why the key doesn't match its mapping, or ""
 }
 
 // ReadUntaken reads stream entries after an ID, or from the first unconsumed entry if after is "". It writes nothing.
@@ -221,5 +221,5 @@ func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Unt
 	mismatch, _ := v[0].(string)
 	next, _ := v[1].(string)
 	items := rows.AppendItems(nil, rows.Stream, key, script.Texts(v[2]))
-	return Untaken{Items: items, Next: next, Misfit: mismatch}, nil
+	return Untaken{Items: items, Next: next, MismatchReason: mismatch}, nil
 }

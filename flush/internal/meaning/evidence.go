@@ -104,13 +104,13 @@ func (e edit) findUnverified(r *route.Route, entries []sampledEntry) []rows.Fall
 
 // canVerifyField reports whether some entries are enough to verify the new field f.
 func (e edit) canVerifyField(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
-	isNamedLikeColumn := f.Field == r.Mapper.Column(f.Place).Name
+	isNamedLikeColumn := f.Field == r.Mapper.Column(f.ColumnIndex).Name
 	switch {
 	case len(entries) == 0:
 		return false
 	case !e.removesFields() && isNamedLikeColumn: // it is neither renamed nor misspelt, so any entry will do
 		return true
-	case r.Mapper.LeavesUnmapped(f.Place): // even with a wrong name, the value would stay in Redis
+	case r.Mapper.LeavesUnmapped(f.ColumnIndex): // even with a wrong name, the value would stay in Redis
 		return true
 	}
 	found := e.examine(r, f, entries)

@@ -12,10 +12,10 @@ import (
 // that it consumed (before.Taken) and a hash of each mapping (before.Tables).
 func guessFormer(r *route.Route, routes route.Routes, before ledger.Mappings, pause ledger.Pause) (m Meaning, isKnown bool) {
 	m = Of(r)
-	wasTaken := pause.IsOfFormerTake() || coversFormerTake(r, routes, before.Taken)
-	wasMirrored := !mayBeEditedTake(r, routes, before.Taken) && before.Tables[r.Name] != ""
+	wasTaken := pause.IsForRemovedTake() || coversFormerTake(r, routes, before.TakePatterns)
+	wasMirrored := !mayBeEditedTake(r, routes, before.TakePatterns) && before.SettingsHashes[r.Name] != ""
 	sharesRowsNow := r.WouldOwnRows && !r.OwnsRows && r.Mapper.Type != rows.Stream
-	hadTableAlone := r.Name != r.Table.Name && before.Tables[r.Table.Name] == r.RowsHash
+	hadTableAlone := r.Name != r.Table.Name && before.SettingsHashes[r.Table.Name] == r.RowsHash
 	switch {
 	case wasTaken && !r.Take:
 		m.IsTaken = true

@@ -67,7 +67,7 @@ func Of(r *route.Route) Meaning {
 		OnlyUpdates:  r.Table.Write == dialect.Update,
 		ScanDelay:    r.ScanDelay(),
 		IgnoresOrder: r.IgnoresOrder,
-		ChangedSet:   r.Changed,
+		ChangedSet:   r.ChangedSet,
 		IsTaken:      r.Take,
 		OwnsRows:     r.OwnsRows && r.Mapper.Type != rows.Stream,
 	}
@@ -109,7 +109,7 @@ func (m *Meaning) setHashFields(r *route.Route) {
 	}
 	if r.Take {
 		m.AlsoTaken = without(valueFields, m.Fields)
-		m.OpensFields = r.Mapper.HasOpenedField()
+		m.OpensFields = r.Mapper.HasReadCarrier()
 	}
 }
 

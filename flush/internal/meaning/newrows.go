@@ -24,7 +24,7 @@ type sampledEntry struct {
 
 // has reports whether the entry has a field, which is assumed if its cell differs from the fallback value.
 func (entry sampledEntry) has(f rows.Fallback) bool {
-	return !batch.IsSameCell(entry.cells[f.Place], f.Value)
+	return !batch.IsSameCell(entry.cells[f.ColumnIndex], f.Value)
 }
 
 func listEntries(r *route.Route, list []batch.Row) (entries []sampledEntry) {
@@ -81,7 +81,7 @@ func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
 // findMeant returns the field that the user probably meant by f: an unmapped field whose name differs by a typo, or
 // equals the column's name. It returns "" if there is none.
 func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
-	column := r.Mapper.Column(f.Place).Name
+	column := r.Mapper.Column(f.ColumnIndex).Name
 	hasFieldSetting := f.Field != column
 	onlyAddsColumns := e.hadFields && !e.removesFields()
 	if onlyAddsColumns && !hasFieldSetting { // nothing was renamed, and there is no setting to misspell
@@ -101,7 +101,7 @@ func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry)
 
 // losesNothingIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the column is unchanged.
 func losesNothingIfMissing(r *route.Route, f rows.Fallback) bool {
-	return keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.Place)
+	return keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.ColumnIndex)
 }
 
 // checkNewRows objects to each new field whose column would miss values of the entries.
@@ -112,7 +112,7 @@ func (rv *Reviewer) checkNewRows(ctx context.Context, r *route.Route, e edit, en
 			continue
 		}
 		all = all.join(objection{
-			id:     "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field,
+			id:     "loses " + r.Mapper.Column(f.ColumnIndex).Name + " " + f.Field,
 			reason: describeLostValues(r, f, e.remedyFor(found)),
 		})
 	}
@@ -143,9 +143,9 @@ func (e edit) remedyFor(found finding) string {
 }
 
 func describeLostValues(r *route.Route, f rows.Fallback, remedy string) string {
-	receiver := fmt.Sprintf("column %s of table %s", r.Mapper.Column(f.Place).Name, r.Table.Name)
+	receiver := fmt.Sprintf("column %s of table %s", r.Mapper.Column(f.ColumnIndex).Name, r.Table.Name)
 	if r.IsCustom() {
-		receiver = ":" + r.Mapper.Column(f.Place).Name + " in the mapping's SQL"
+		receiver = ":" + r.Mapper.Column(f.ColumnIndex).Name + " in the mapping's SQL"
 	}
 	return fmt.Sprintf("entries in %s have no field %s, so %s would not receive their values; %s", r.Mapper.Keys.Text, f.Field, receiver, remedy)
 }

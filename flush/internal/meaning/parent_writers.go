@@ -12,14 +12,14 @@ import (
 
 // ParentWriters describes the mappings that insert rows into a table. A worker asks before it drops a row whose parent is
 // missing in that table, because they may still write the parent.
-type Makers struct {
+type ParentWriters struct {
 	AreBehind bool          // at least one of them is stopped, paused, halted or lagging
 	ParkedBy  string        // describes a job or mapping that may have parked the parent row; "" if there is none
 	ScanDelay time.Duration // the longest scan delay among them
 }
 
 // readParentWriters summarizes the state of the other jobs that insert rows into the given table of this job's database.
-func (reg *registry) readParentWriters(ctx context.Context, c ledger.Control, table string) (all Makers) {
+func (reg *registry) readParentWriters(ctx context.Context, c ledger.Control, table string) (all ParentWriters) {
 	for name, text := range reg.texts {
 		if name == reg.job.Name {
 			continue
@@ -57,7 +57,7 @@ func (reg *registry) readParentWriters(ctx context.Context, c ledger.Control, ta
 // isBehind reports whether any of the given mappings of a job is stopped, paused, halted or lagging.
 func isBehind(s *ledger.Status, mappings []Meaning) bool {
 	const maxLag = 5 * time.Second
-	isPaused := s.Control.IsPaused() || slices.ContainsFunc(mappings, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
+	isPaused := s.Control.IsPaused() || slices.ContainsFunc(mappings, func(m Meaning) bool { return s.Control.IsMappingPaused(m.Mapping) })
 	isHalted := s.Control.IsHalted() || s.Control.RestoredAt() > 0
 	isLagging := max(s.Dirty.Oldest, s.Waiting.Oldest) > maxLag
 	return !s.HasActiveWorker() || isPaused || isHalted || isLagging

@@ -89,14 +89,14 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 			rv.job.Log.Error("mapping paused, because it would change what its keys mean", "table", name, "reason", p.Reason)
 		}
 	}
-	rv.reviewedState = stateFingerprint(c.After(review))
+	rv.reviewedState = stateFingerprint(c.WithReview(review))
 	rv.registry.write(ctx, c, active)
 	return hasResumed, nil
 }
 
 // ReadParentWriters summarizes the state of other jobs that insert rows into table. It may run concurrently with the
 // methods of take.Inspector.
-func (rv *Reviewer) DescribeMakers(ctx context.Context, c ledger.Control, table string) Makers {
+func (rv *Reviewer) ReadParentWriters(ctx context.Context, c ledger.Control, table string) ParentWriters {
 	return rv.registry.readParentWriters(ctx, c, table)
 }
 

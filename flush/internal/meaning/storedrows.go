@@ -35,7 +35,7 @@ func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit)
 		return objection{}
 	}
 	for _, f := range added {
-		column := r.Mapper.Column(f.Place).Name
+		column := r.Mapper.Column(f.ColumnIndex).Name
 		hasDefault := slices.Contains(sample.Defaults, column)
 		if !sample.hasValuesToLose(f, hasDefault) || !sample.wouldErase(f, e) {
 			continue
@@ -50,7 +50,7 @@ func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit)
 
 // keepsColumnIfMissing reports whether a column keeps its stored value when its field is missing.
 func keepsColumnIfMissing(r *route.Route, f rows.Fallback) bool {
-	return f.Value == value.Absent{} || r.Mapper.Column(f.Place).IsMerged
+	return f.Value == value.Absent{} || r.Mapper.Column(f.ColumnIndex).IsMerged
 }
 
 // hasValuesToLose reports whether the column of f holds any data. If the column has a default and all its values are
@@ -59,7 +59,7 @@ func (s *Sample) hasValuesToLose(f rows.Fallback, hasDefault bool) bool {
 	var values []any
 	for _, row := range slices.Concat(s.Stored, s.Rows) {
 		if holdsValue(row, f) {
-			values = append(values, row[f.Place])
+			values = append(values, row[f.ColumnIndex])
 		}
 	}
 	if hasDefault {
@@ -73,7 +73,7 @@ func (s *Sample) hasValuesToLose(f rows.Fallback, hasDefault bool) bool {
 func (s *Sample) wouldErase(f rows.Fallback, e edit) bool {
 	var anyHasField, anyErases bool
 	for i, entry := range s.Entries {
-		if !value.Equal(entry[f.Place], f.Value) {
+		if !value.Equal(entry[f.ColumnIndex], f.Value) {
 			anyHasField = true
 		} else if holdsValue(s.Stored[i], f) {
 			anyErases = true
@@ -87,5 +87,5 @@ func (s *Sample) wouldErase(f rows.Fallback, e edit) bool {
 
 // holdsValue reports whether a stored row exists, and has a value other than NULL or the fallback in the column of f.
 func holdsValue(row []any, f rows.Fallback) bool {
-	return row != nil && row[f.Place] != nil && !value.Equal(row[f.Place], f.Value)
+	return row != nil && row[f.ColumnIndex] != nil && !value.Equal(row[f.ColumnIndex], f.Value)
 }

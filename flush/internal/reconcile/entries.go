@@ -15,7 +15,7 @@ import (
 func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	takesSomeFields := r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.IsWhole
+	takesSomeFields := r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.ReadsAllFields
 	if takesSomeFields {
 		return rc.readWithOtherFields(ctx, r, lists.Head(keys, sampleEntries))
 	}
@@ -57,6 +57,6 @@ func (rc *Reconciler) IsNewColumn(ctx context.Context, r *route.Route, f rows.Fa
 	if r.IsCustom() {
 		return false
 	}
-	column := r.Mapper.Column(f.Place).Name
+	column := r.Mapper.Column(f.ColumnIndex).Name
 	return rc.Sink.Tables.HasOnlyDefaults(ctx, rc.Sink.DB, r.Table, column, f.Value)
 }

@@ -16,7 +16,7 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 	r := t.route
 	t.result.Rows += len(page)
 	for len(page) > 0 {
-		parent := page[0][:r.Table.Parent]
+		parent := page[0][:r.Table.ParentWidth]
 		u := t.firstUnit(parent, page)
 		page = page[len(u.stored):]
 		switch {

@@ -42,7 +42,7 @@ func (t *tableLoader) findRefusal(ctx context.Context) (string, error) {
 // JSON in the field "data". It refuses the load if a worker has recorded that it read the field as a path, because the
 // hash then can't be rebuilt from its row.
 func (t *tableLoader) checkDottedFields(ctx context.Context) (why string, err error) {
-	refusal := t.route.Mapper.CheckCarriers()
+	refusal := t.route.Mapper.CheckCarriersStored()
 	if refusal == nil {
 		return "", nil
 	}

@@ -65,7 +65,7 @@ func (p *planner) planListed(ctx context.Context, r *route.Route) error {
 	if !r.HasChangedSet() || isWalked(r) {
 		return nil
 	}
-	err := p.Job.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
+	err := p.Job.WalkListed(ctx, r.ChangedSet, func(listed job.Listed) error {
 		states, err := p.Job.Ledger.KeyStates(ctx, listed.Keys)
 		if err != nil {
 			return err
@@ -101,7 +101,7 @@ func (p *planner) limitMarks(marks []ledger.Mark) []ledger.Mark {
 func (p *planner) countPaused(page ledger.Page) {
 	for _, m := range page.Marks {
 		r, _ := p.Job.Routes.Match(m.Key)
-		if r != nil && page.Control.IsTablePaused(r.Name) {
+		if r != nil && page.Control.IsMappingPaused(r.Name) {
 			p.tables[r.Name].Held++
 		}
 	}

@@ -210,7 +210,7 @@ func plannedSize(id string, row []any) int {
 	const cellOverhead = 48
 	size := 0
 	for _, cell := range row {
-		size += cellOverhead + len(id) + len(value.Spell(cell))
+		size += cellOverhead + len(id) + len(value.PlainText(cell))
 	}
 	return size
 }
@@ -241,11 +241,11 @@ func describeNewValues(row *batch.Row) (columns []ColumnChange) {
 	first := 0
 	last := r.Mapper.Width()
 	switch {
-	case r.Table.Parent < len(r.Table.Key): // one row per element: show only the elements
-		first = r.Table.Parent
+	case r.Table.ParentWidth < len(r.Table.Key): // one row per element: show only the elements
+		first = r.Table.ParentWidth
 		last = len(r.Table.Key)
 	case r.IsMirror: // the Redis key already shows the primary key
-		first = r.Table.Parent
+		first = r.Table.ParentWidth
 	}
 	for _, cells := range lists.Head(row.TableRows(), maxRows) {
 		for i := first; i < last; i++ {

@@ -140,5 +140,5 @@ func (p *planner) admit(r *route.Route, n int) int {
 
 // isPausedOrBlocked reports whether a mapping is paused, or has a problem that prevents writes.
 func (p *planner) isPausedOrBlocked(r *route.Route) bool {
-	return p.tables[r.Name].isBlocked() || p.control.IsTablePaused(r.Name)
+	return p.tables[r.Name].isBlocked() || p.control.IsMappingPaused(r.Name)
 }

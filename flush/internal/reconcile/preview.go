@@ -143,8 +143,8 @@ func (rc *Reconciler) previewUntaken(ctx context.Context, r *route.Route, keys [
 			return err
 		}
 		v := &preview{}
-		if untaken.Misfit != "" {
-			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: keys[0]}, "", r.Mapper.ExplainMismatch(untaken.Misfit)))
+		if untaken.MismatchReason != "" {
+			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: keys[0]}, "", r.Mapper.ExplainMismatch(untaken.MismatchReason)))
 		}
 		for i := range untaken.Items {
 			v.addTaken(r, &untaken.Items[i])

@@ -42,12 +42,12 @@ func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 
 // addTaken adds an item that a worker would take, unless it is a hash without a field to take, or a counter at 0.
 func (v *preview) addTaken(r *route.Route, it *rows.Item) {
-	if it.Kind == rows.Hash && !r.Mapper.IsWhole && !hasTakenField(r, it) {
+	if it.Kind == rows.Hash && !r.Mapper.ReadsAllFields && !hasTakenField(r, it) {
 		v.ignore(r, it, &rows.BadValue{Reason: "the hash has none of the fields that the mapping consumes"})
 		return
 	}
 	if r.Mapper.KeepsKeys {
-		hasCounted, bad := r.Mapper.HasCounted(it)
+		hasCounted, bad := r.Mapper.HasNonzeroCounter(it)
 		if bad != nil {
 			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: it.Key}, "", bad))
 		}

@@ -87,7 +87,7 @@ func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, row *batch.Row, now time
 		row.AwaitRow()
 		return true
 	}
-	row.Taken.Sum = nil // may be left over from a failed transaction
+	row.Taken.MergedRecord = nil // may be left over from a failed transaction
 	l.enqueue(row)
 	l.schedule(plan, row, entry, now)
 	return false

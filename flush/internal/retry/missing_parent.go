@@ -83,7 +83,7 @@ func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, row *batch.Row,
 		b.DeferRow(row)
 		return false
 	}
-	row.Taken.Sum = nil // left over from the failed transaction
+	row.Taken.MergedRecord = nil // left over from the failed transaction
 	if row.Route.IgnoresOrder {
 		l.forgetRow(row)
 	} else {

@@ -41,7 +41,7 @@ func (p *Plan) nextRetry(row *batch.Row, record *dialect.ParkedEntry) Entry {
 	if record.Waits {
 		return waitingEntry(record)
 	}
-	if !row.Taken.MayRepeat {
+	if !row.Taken.RetriesWhileParked {
 		return Entry{}
 	}
 	entry := Entry{

@@ -39,7 +39,7 @@ func (l *WaitList) NoteRejected(row *batch.Row, now time.Time) (tryAgain bool) {
 // AllowWhileParked allows automatic retries of a consumed entry that is being parked for a cause that may be
 // temporary. Newer entries overtake a parked one, so it only allows them if the mapping's entries can be written in
 // any order.
-func AllowWhileParked(row *batch.Row) { row.Taken.MayRepeat = row.Route.IgnoresOrder }
+func AllowWhileParked(row *batch.Row) { row.Taken.RetriesWhileParked = row.Route.IgnoresOrder }
 
 // ChooseRetries returns the names of the rejected rows that a batch retries, and delays those that exceed the quota.
 func (l *WaitList) ChooseRetries(rows []batch.Row, now time.Time) (names []string) {

@@ -108,7 +108,7 @@ func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
 // enqueue makes later entries for the same table row wait behind a consumed entry.
 func (l *WaitList) enqueue(row *batch.Row) {
 	id := row.Taken.ID
-	if sum := row.Taken.Sum; sum != nil && sum.ID != id { // it was merged into an older record
+	if sum := row.Taken.MergedRecord; sum != nil && sum.ID != id { // it was merged into an older record
 		l.dequeue(id)
 		id = sum.ID
 	}

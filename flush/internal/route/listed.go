@@ -16,11 +16,11 @@ import (
 // An ID resolves to one key for each mapping that uses the set.
 func (all Routes) KeysOfMember(set, member string) (keys []string) {
 	member = rows.Unwrap(member)
-	if r, _ := all.Match(member); r != nil && r.Changed == set {
+	if r, _ := all.Match(member); r != nil && r.ChangedSet == set {
 		return []string{member}
 	}
 	for _, r := range all {
-		if r.Changed != set {
+		if r.ChangedSet != set {
 			continue
 		}
 		prefix, suffix := r.keyEnds()

@@ -7,7 +7,7 @@ import (
 
 func TestMemberOfASetOfChangesStandsForKeys(t *testing.T) {
 	all := routesOf(t, "app:user:{id}", "app:user:{id}:bio", "app:post:{id}")
-	all[0].Changed, all[1].Changed = "dirty", "dirty"
+	all[0].ChangedSet, all[1].ChangedSet = "dirty", "dirty"
 	for member, want := range map[string][]string{
 		"7":              {"app:user:7", "app:user:7:bio"},
 		`"7"`:            {"app:user:7", "app:user:7:bio"},

@@ -44,9 +44,9 @@ type Route struct {
 	DropsMissingParents bool // it inserts rows, and drops values whose parent row is missing
 
 	// These settings say how changes are detected.
-	Follow  bool          // capture Redis change notifications
-	Changed string        // the Redis set in which the application lists its changes; see HasChangedSet
-	Scan    time.Duration // the time between scans, or 0 if none is configured
+	Follow     bool          // capture Redis change notifications
+	ChangedSet string        // the Redis set in which the application lists its changes; see HasChangedSet
+	Scan       time.Duration // the time between scans, or 0 if none is configured
 
 	// These settings say how entries are consumed.
 	Take           bool   // remove entries from Redis instead of copying them
@@ -79,7 +79,7 @@ func (r *Route) InsertsRows() bool { return !r.IsCustom() && r.Table.Write != di
 func (r *Route) IsCustom() bool { return len(r.SQL) > 0 || r.Func != nil }
 
 // HasChangedSet reports whether the application lists the keys that it changes in a Redis set.
-func (r *Route) HasChangedSet() bool { return r.Changed != "" }
+func (r *Route) HasChangedSet() bool { return r.ChangedSet != "" }
 
 // FamilyDeletesEntries reports whether one of the mappings that share the keys has DeletesEntries.
 func (r *Route) FamilyDeletesEntries() bool {

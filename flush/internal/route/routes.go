@@ -20,7 +20,7 @@ func (all Routes) Match(key string) (*Route, []string) {
 			if !matches {
 				continue
 			}
-			if all.IsSetOfChanges(key) {
+			if all.IsChangedSet(key) {
 				return nil, nil
 			}
 			return r, parts
@@ -29,10 +29,10 @@ func (all Routes) Match(key string) (*Route, []string) {
 	return nil, nil
 }
 
-// IsSetOfChanges reports whether key is a Changed set, in which the application lists its changes. Such a key belongs
+// IsChangedSet reports whether key is a Changed set, in which the application lists its changes. Such a key belongs
 // to no mapping, even if it matches a pattern.
-func (all Routes) IsSetOfChanges(key string) bool {
-	return slices.ContainsFunc(all, func(r *Route) bool { return r.Changed != "" && r.Changed == key })
+func (all Routes) IsChangedSet(key string) bool {
+	return slices.ContainsFunc(all, func(r *Route) bool { return r.ChangedSet != "" && r.ChangedSet == key })
 }
 
 // Filter returns the wanted routes.

@@ -23,7 +23,7 @@ func routesOf(t *testing.T, patterns ...string) (all route.Routes) {
 
 func TestKeyBelongsToTheFirstRouteThatFits(t *testing.T) {
 	all := routesOf(t, "user:{id}", "user:{id}:{day}", "{rest*}")
-	all[0].Changed = "user:dirty"
+	all[0].ChangedSet = "user:dirty"
 	for key, want := range map[string]string{
 		"user:7":                       "user:{id} 7",
 		"user:7:monday":                "user:{id}:{day} 7 monday",

@@ -235,7 +235,7 @@ func (m *Mapper) convertCarried(c *resolvedColumn, from *carrier, text string) (
 }
 
 // HasReadCarrier reports whether the mapper has ever looked for a column inside the JSON of a field.
-func (m *Mapper) HasOpenedField() bool { return m.hasReadCarrier.Load() }
+func (m *Mapper) HasReadCarrier() bool { return m.hasReadCarrier.Load() }
 
 // checkCarriersAreJSON reports a missing field whose carrier exists but does not contain JSON.
 //
@@ -275,7 +275,7 @@ func (m *Mapper) checkCarriersAreJSON(it *Item) *BadValue {
 }
 
 // CheckCarriersStored returns an error if a hash whose columns were read from carriers can't be rebuilt from its row.
-func (m *Mapper) CheckCarriers() error {
+func (m *Mapper) CheckCarriersStored() error {
 	for _, i := range m.fieldColumns {
 		c := &m.columns[i]
 		storesCarrier := slices.ContainsFunc(c.carriers, func(from carrier) bool { return !m.isOnlyCarrier(from.field) })

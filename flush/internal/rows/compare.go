@@ -98,7 +98,7 @@ func (m *Mapper) elementID(row []any) string {
 	if !m.hasElementColumn() {
 		return ""
 	}
-	return value.Show(row[m.elementColumn]) + value.Spell(row[m.elementColumn])
+	return value.Show(row[m.elementColumn]) + value.PlainText(row[m.elementColumn])
 }
 
 // DescribeRow returns a phrase for messages, such as `member "ann"`, that distinguishes a row from the other rows of
@@ -126,7 +126,7 @@ func (m *Mapper) DescribeKey(row []any) string {
 func KeyID(key []any) string {
 	id := make([]byte, 0, 64)
 	for _, v := range key {
-		text := value.Spell(v)
+		text := value.PlainText(v)
 		if text == "" { // a time, or a bool
 			text = value.Show(v)
 		}

@@ -40,7 +40,7 @@ func (m *Mapper) ValueItem(key string, v *Value) (Item, *BadValue) {
 	switch {
 	case v.Count > m.Limit:
 		return it, &BadValue{Reason: fmt.Sprintf("it has %d fields: raise the limit of the mapping, which is %d", v.Count, m.Limit)}
-	case m.IsWhole:
+	case m.ReadsAllFields:
 		it.Fields = v.Texts
 	case v.Type == Hash:
 		it.read = v
@@ -51,7 +51,7 @@ func (m *Mapper) ValueItem(key string, v *Value) (Item, *BadValue) {
 }
 
 // CollectionRows returns the rows of a whole set, list or sorted set, sorted by their keys.
-func (m *Mapper) SetRows(key string, v *Value, parent []any) ([][]any, *BadValue) {
+func (m *Mapper) CollectionRows(key string, v *Value, parent []any) ([][]any, *BadValue) {
 	if v.Count > m.Limit {
 		return nil, &BadValue{Reason: fmt.Sprintf("it has %d elements, and the limit is %d", v.Count, m.Limit)}
 	}

@@ -14,7 +14,7 @@ import (
 
 // HasPlainValues reports whether the items' values can be Redis counters.
 func (m *Mapper) HasPlainValues() bool {
-	if m.IsJSON || m.IsWhole || m.expandsArray() || m.Value != nil {
+	if m.IsJSON || m.ReadsAllFields || m.expandsArray() || m.Value != nil {
 		return false
 	}
 	return m.Type == String || m.Type == Hash || m.Type == SortedSet
@@ -64,7 +64,7 @@ func isCounterValue(text string) bool {
 }
 
 // HasNonzeroCounter reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
-func (m *Mapper) HasCounted(it *Item) (hasCounted bool, bad *BadValue) {
+func (m *Mapper) HasNonzeroCounter(it *Item) (hasCounted bool, bad *BadValue) {
 	counters := []string{it.Name, it.Value} // alternating names and values
 	if it.Kind == Hash {
 		fields, firstCounter := m.counterFields()

@@ -95,9 +95,9 @@ func (m *Mapper) NameTypes() (types []string) {
 
 // A Fallback is the value that overwrites a column when its field is missing.
 type Fallback struct {
-	Place int // the column's index in a row
-	Field string
-	Value any // nil for NULL, or the default; in a take mapping, it can also be value.Absent
+	ColumnIndex int // the column's index in a row
+	Field       string
+	Value       any // nil for NULL, or the default; in a take mapping, it can also be value.Absent
 }
 
 // Fallbacks returns the columns' fallbacks. It omits columns that default to the current time. In a mapping without
@@ -112,7 +112,7 @@ func (m *Mapper) Fallbacks() (all []Fallback) {
 		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
 		readsField := c.origin == fromField && c.Now == nil && !c.IsGenerated
 		if losesValue && readsField && !m.isAllFieldsColumn(c) {
-			all = append(all, Fallback{Place: i, Field: c.Field, Value: v})
+			all = append(all, Fallback{ColumnIndex: i, Field: c.Field, Value: v})
 		}
 	}
 	return all
@@ -137,7 +137,7 @@ func (m *Mapper) DescribeTaken() string {
 		return "the amount of each counter, which stays at 0 with its TTL"
 	case kind == Stream:
 		return "each entry, as soon as no other consumer group needs it"
-	case kind == String, kind == Hash && m.IsWhole:
+	case kind == String, kind == Hash && m.ReadsAllFields:
 		return "each key"
 	case kind == List:
 		return "each element"

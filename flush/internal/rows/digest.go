@@ -19,7 +19,7 @@ func (m *Mapper) Digest(v *Value) string {
 		return "a " + v.Type
 	case v.Count > m.Limit:
 		return fmt.Sprint("too many: ", v.Count)
-	case m.IsWhole && m.Source == Hash:
+	case m.ReadsAllFields && m.Source == Hash:
 		return hashTexts(&Value{Texts: sortFields(v.Texts)})
 	case m.hasCarrierOnlyFields() && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
 		// Omit unused carriers, to match the digests stored by releases that don't read carriers.

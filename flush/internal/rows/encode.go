@@ -108,7 +108,7 @@ func (m *Mapper) Encode(row []any) *Item {
 
 // encodeHash sets the item's fields from a row. It omits fields that are contained in another field's JSON.
 func (m *Mapper) encodeHash(row []any, it *Item) {
-	if m.IsWhole {
+	if m.ReadsAllFields {
 		it.Fields = decodeFields(row[m.wholeJSONColumn()])
 		return
 	}
@@ -139,7 +139,7 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 		}
 	}
 	switch {
-	case m.IsWhole:
+	case m.ReadsAllFields:
 		return m.wholeHashValue(items[0])
 	case m.Type == Hash:
 		return m.hashValue(items[0]), nil

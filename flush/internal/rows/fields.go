@@ -56,7 +56,7 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 		return nil
 	case it.Value != "" || len(it.Fields)%2 != 0: // the fields of a parked item could not be decoded; see Item.SetText
 		return &BadValue{Reason: "the value is not a list of fields and values in double quotes"}
-	case m.IsWhole:
+	case m.ReadsAllFields:
 		return nil
 	}
 	others := m.unmappedFields(it)

@@ -21,7 +21,7 @@ type Mapper struct {
 	Fields []string
 
 	// ReadsAllFields says that a column reads all fields of a hash or of a stream entry, whatever their names.
-	IsWhole bool
+	ReadsAllFields bool
 
 	// WithoutClock builds the same rows, but with value.Absent instead of the current time in non-key columns. It is nil
 	// if there is no such column, and for take mappings.
@@ -108,7 +108,7 @@ func (m *Mapper) addColumnFields() {
 		}
 		c.index = len(m.fieldColumns)
 		if m.isAllFieldsColumn(c) {
-			m.IsWhole = true
+			m.ReadsAllFields = true
 		}
 		m.fieldColumns = append(m.fieldColumns, i)
 		m.Fields = append(m.Fields, c.Field)

@@ -104,8 +104,8 @@ func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
 		c.origin = fromField
 	case !setsField && c.Default != nil:
 		c.origin = fromDefault
-	case l.Keys != nil && l.Keys.AdviseOnStar() != "":
-		return setting.Named("keys").Errorf("%s", l.Keys.AdviseOnStar())
+	case l.Keys != nil && l.Keys.WildcardHint() != "":
+		return setting.Named("keys").Errorf("%s", l.Keys.WildcardHint())
 	default:
 		return setting.OfColumn(c.Name, "field").Errorf("there is no part or field %q: set field to %s", c.Field, strings.Join(l.knownFields(), " or "))
 	}

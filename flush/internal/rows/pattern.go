@@ -82,7 +82,7 @@ func (p *Pattern) IsFixed() bool { return len(p.Parts) == 0 }
 
 // WildcardHint returns a hint if a fixed key contains a *, which was probably meant as a wildcard. Otherwise it
 // returns "".
-func (p *Pattern) AdviseOnStar() string {
+func (p *Pattern) WildcardHint() string {
 	if !p.IsFixed() || !strings.Contains(p.Text, "*") {
 		return ""
 	}

@@ -37,7 +37,7 @@ func ReadQuoted(kind value.Kind, text string) string {
 	if err != nil {
 		return text
 	}
-	return value.Spell(v)
+	return value.PlainText(v)
 }
 
 // unwrap removes a serializer's quotes, class name or type suffix from text. Text without them is returned unchanged.

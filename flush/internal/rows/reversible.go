@@ -52,7 +52,7 @@ func (m *Mapper) CheckEncoding() error {
 	switch {
 	case m.quoting == Quoted:
 		return errors.New("with quoted: true, the table does not record which quotes and class names the application expects")
-	case m.IsWhole && !m.ExactKey:
+	case m.ReadsAllFields && !m.ExactKey:
 		return errors.New("whole hashes can only be loaded if the key columns are exactly the parts of the key pattern")
 	case m.Type == List && m.OwnsEntries:
 		return errors.New("lists can only be loaded if the mapping does not use each, and its key columns are exactly the parts of the key pattern")
@@ -68,7 +68,7 @@ func (m *Mapper) checkKeyReversible() error {
 		isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName
 		isInMember := m.Type == SortedSet && c.origin != fromScore
 		switch {
-		case !c.Type.Kind.InKey():
+		case !c.Type.Kind.CanBeKey():
 			return fmt.Errorf("the key column %q is a %s, which the application can write in several formats", c.Name, c.Type)
 		case !isInName && !isInMember && c.origin != fromDefault:
 			return fmt.Errorf("one entry may have produced several rows, because the key column %q comes from its value", c.Name)

@@ -16,7 +16,7 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	if v.Type == String {
 		return &Item{Kind: String, Key: key, Value: v.Texts[0]}
 	}
-	if m.IsWhole {
+	if m.ReadsAllFields {
 		return &Item{Kind: Hash, Key: key, Fields: v.Texts}
 	}
 	it := &Item{Kind: Hash, Key: key}
@@ -34,7 +34,7 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	if m.KeepsKeys {
 		return m.counterFields()
 	}
-	if m.IsWhole {
+	if m.ReadsAllFields {
 		return nil, 0
 	}
 	all, keyEnd := m.fieldsByColumn()

@@ -17,7 +17,7 @@ func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 	if m.Type == SortedSet && !slices.ContainsFunc(m.columns, func(c resolvedColumn) bool { return c.origin == fromScore }) {
 		names = append(names, "score")
 	}
-	if m.IsWhole {
+	if m.ReadsAllFields {
 		return names
 	}
 	if m.IsJSON {

@@ -13,7 +13,7 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 		return nil
 	}
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
-	if advice := m.Keys.AdviseOnStar(); advice != "" {
+	if advice := m.Keys.WildcardHint(); advice != "" {
 		warn("%s", advice)
 	}
 	key := m.columns[:m.keyWidth]

@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// scanListed scans a mapping whose application lists its changes in a Redis set (Route.Changed). It removes the members
+// scanListed scans a mapping whose application lists its changes in a Redis set (Route.ChangedSet). It removes the members
 // from that set, and marks their keys as dirty.
 func (f *Finder) scanListed(ctx context.Context, r *route.Route) mappingScan {
 	began := time.Now()
@@ -34,16 +34,16 @@ func (s *mappingScan) markListed(ctx context.Context) error {
 	pauses := c.Pauses()
 	paused := func(other *route.Route) bool { return pauses[other.Name].Change != "" }
 	if lists.Every(s.routesSharingSet(), paused) {
-		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s", r.Changed, pauses[r.Name].Reason)
+		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s", r.ChangedSet, pauses[r.Name].Reason)
 	}
 	s.hasMatch = c.HasMatched(r.Name, r.Patterns)
-	err = j.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
+	err = j.WalkListed(ctx, r.ChangedSet, func(listed job.Listed) error {
 		return s.markListedPage(ctx, listed)
 	})
 	if err != nil && !errors.Is(err, errNoKey) {
 		return err
 	}
-	left, err := j.Ledger.MarkStagedChanges(ctx, r.Changed)
+	left, err := j.Ledger.MarkStagedChanges(ctx, r.ChangedSet)
 	result.Changed = result.Keys + left
 	result.NothingFits = !s.hasMatch && result.Ignored > 0
 	return err
@@ -54,7 +54,7 @@ func (s *mappingScan) markListedPage(ctx context.Context, listed job.Listed) err
 	r := s.route
 	result := &s.result
 	if result.Ignored == 0 && listed.Unknown != nil {
-		result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.Changed)
+		result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.ChangedSet)
 	}
 	result.Ignored += len(listed.Unknown)
 	if listed.Members == nil {
@@ -64,7 +64,7 @@ func (s *mappingScan) markListedPage(ctx context.Context, listed job.Listed) err
 		return err
 	}
 	result.Keys += len(listed.Keys)
-	return s.Job.Ledger.MarkListed(ctx, r.Changed, listed.Members, listed.Keys)
+	return s.Job.Ledger.MarkListed(ctx, r.ChangedSet, listed.Members, listed.Keys)
 }
 
 var (
@@ -93,7 +93,7 @@ func (s *mappingScan) requireMatch(ctx context.Context, listed []string) error {
 	}
 	if !exists {
 		s.result.Ignored += len(listed)
-		s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q", r.Changed, listed[0], r.Mapper.Keys.Text)
+		s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q", r.ChangedSet, listed[0], r.Mapper.Keys.Text)
 		return errNoKey
 	}
 	s.hasMatch = true
@@ -112,5 +112,5 @@ func (s *mappingScan) anyKeyMatches(ctx context.Context) (bool, error) {
 
 // routesSharingSet returns all mappings that use this mapping's Changed set.
 func (s *mappingScan) routesSharingSet() route.Routes {
-	return s.Job.Routes.Filter(func(other *route.Route) bool { return other.Changed == s.route.Changed })
+	return s.Job.Routes.Filter(func(other *route.Route) bool { return other.ChangedSet == s.route.ChangedSet })
 }

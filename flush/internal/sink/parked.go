@@ -69,8 +69,8 @@ func (w *Writer) updateSumIndex(list []batch.Row) {
 				delete(w.sums, hash)
 			}
 		}
-		if t.Sum != nil && len(w.sums) < maxSums {
-			w.sums[sumHash(t.Sum.Key, t.Sum.Name, t.Sum.Waits)] = t.Sum.ID
+		if t.MergedRecord != nil && len(w.sums) < maxSums {
+			w.sums[sumHash(t.MergedRecord.Key, t.MergedRecord.Name, t.MergedRecord.Waits)] = t.MergedRecord.ID
 		}
 	}
 }
@@ -126,7 +126,7 @@ type runningSum struct {
 func addToSums(list []batch.Row, sums map[uint64]runningSum) (outdatedIDs []int64) {
 	for i := range list {
 		row := &list[i]
-		if !row.MayAddUp() {
+		if !row.MayMerge() {
 			continue
 		}
 		entry, _ := row.ParkedEntry()
@@ -141,7 +141,7 @@ func addToSums(list []batch.Row, sums map[uint64]runningSum) (outdatedIDs []int6
 			sum.isStored = false
 		}
 		sums[hash] = sum
-		row.Taken.Sum = sum.entry
+		row.Taken.MergedRecord = sum.entry
 	}
 	return outdatedIDs
 }
@@ -151,7 +151,7 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 	var ids []int64
 	for i := range list {
 		row := &list[i]
-		if !row.MayAddUp() {
+		if !row.MayMerge() {
 			continue
 		}
 		if !w.sums.isLoaded() {

@@ -74,7 +74,7 @@ func parseFields(keyType string, list []any) rows.Value {
 			}
 			v.Missing[i] = true
 		}
-		v.Texts[i] = value.Spell(item)
+		v.Texts[i] = value.PlainText(item)
 	}
 	return v
 }
@@ -84,9 +84,9 @@ func parseElements(keyType string, list []any) rows.Value {
 	v := rows.Value{Type: keyType, Texts: make([]string, 0, len(list))}
 	for _, item := range list {
 		if pair, ok := item.([]any); ok && len(pair) == 2 { // RESP3 returns a member and its score as a pair
-			v.Texts = append(v.Texts, value.Spell(pair[0]), value.Spell(pair[1]))
+			v.Texts = append(v.Texts, value.PlainText(pair[0]), value.PlainText(pair[1]))
 		} else {
-			v.Texts = append(v.Texts, value.Spell(item))
+			v.Texts = append(v.Texts, value.PlainText(item))
 		}
 	}
 	v.Count = len(v.Texts)

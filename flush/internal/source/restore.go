@@ -43,7 +43,7 @@ type Key struct {
 func (r *Restorer) NewKey(name string, v *rows.Value) Key {
 	args := v.Texts
 	switch {
-	case v.Type == rows.Hash && !r.Mapper.IsWhole:
+	case v.Type == rows.Hash && !r.Mapper.ReadsAllFields:
 		args = make([]string, 0, 2*len(v.Texts))
 		for i, field := range r.Mapper.Fields {
 			if v.Has(i) && !slices.Contains(r.Mapper.Fields[:i], field) {
@@ -105,7 +105,7 @@ func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) 
 
 // isLarge reports whether a key has too many elements for one request.
 func (r *Restorer) isLarge(key Key) bool {
-	if r.Mapper.Type == rows.Hash && !r.Mapper.IsWhole {
+	if r.Mapper.Type == rows.Hash && !r.Mapper.ReadsAllFields {
 		return false
 	}
 	return fittingArgs(key.args) < len(key.args)
@@ -139,7 +139,7 @@ func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys
 // restoreSmall restores as many of the first keys as fit into one request.
 func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	args := append([]string{strconv.Itoa(len(r.Mapper.Fields))}, r.Mapper.Fields...)
-	if r.Mapper.IsWhole {
+	if r.Mapper.ReadsAllFields {
 		args = []string{"0"} // no list of mapped fields, so the whole hash is replaced
 	}
 	var names []string

@@ -119,10 +119,10 @@ func (r *Redis) readEntries(ctx context.Context, request entriesRequest) ([]rows
 
 // parseTail parses one stream in the reply of entries.lua.
 func parseTail(list []any) *rows.Tail {
-	tail := &rows.Tail{After: value.Spell(list[tailAfter]), Entries: make([]rows.Entry, 0, len(list)-tailEntries)}
+	tail := &rows.Tail{After: value.PlainText(list[tailAfter]), Entries: make([]rows.Entry, 0, len(list)-tailEntries)}
 	for _, entry := range list[tailEntries:] {
 		if pair, _ := entry.([]any); len(pair) == 2 {
-			tail.Entries = append(tail.Entries, rows.Entry{ID: value.Spell(pair[0]), Fields: script.Texts(pair[1])})
+			tail.Entries = append(tail.Entries, rows.Entry{ID: value.PlainText(pair[0]), Fields: script.Texts(pair[1])})
 		}
 	}
 	tail.HasMore = script.Number(list[tailHasMore]) != 0 && len(tail.Entries) > 0

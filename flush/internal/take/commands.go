@@ -27,7 +27,7 @@ var subtractCommands = map[string][]string{
 
 // listCommands lists the Redis commands that a take mapping needs, for the error message when Redis rejects one.
 func listCommands(m *rows.Mapper) string {
-	if m.IsWhole && m.Type == rows.Hash {
+	if m.ReadsAllFields && m.Type == rows.Hash {
 		return "HGETALL, DEL"
 	}
 	if m.KeepsKeys {

@@ -70,7 +70,7 @@ func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int)
 			break
 		}
 		if take == nil {
-			take = &ledger.Take{Slot: slot, Mapper: r.Mapper, Oldest: oldest, Group: r.Group}
+			take = &ledger.Take{Slot: slot, Mapper: r.Mapper, OldestEnd: oldest, Group: r.Group}
 			bySlot[slot] = take
 			takes = append(takes, take)
 		}
@@ -88,7 +88,7 @@ func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int)
 }
 
 // advance removes the consumed entries from the picks.
-func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
+func (task *Task) advance(takes []*ledger.Take, results []ledger.TakeResult) {
 	var unfinished []ledger.Pick
 	sent := 0
 	for i, result := range results {
@@ -96,16 +96,16 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 		sent += len(picks)
 		task.Found += len(result.Items)
 		task.Idle += result.Idle
-		for _, bad := range result.Misfits {
+		for _, bad := range result.Mismatches {
 			task.report(bad.Key, task.Route.Mapper.ExplainMismatch(bad.Reason))
 		}
-		for _, pick := range picks[:result.Done] {
+		for _, pick := range picks[:result.PicksDone] {
 			delete(task.remaining, pick.Key)
 		}
-		if result.Left != 0 {
-			task.keepRemainder(&picks[result.Done], result)
+		if result.ItemsLeft != 0 {
+			task.keepRemainder(&picks[result.PicksDone], result)
 		}
-		unfinished = append(unfinished, picks[result.Done:]...)
+		unfinished = append(unfinished, picks[result.PicksDone:]...)
 	}
 	// Replace the picks that were sent with the unfinished ones, without moving the rest.
 	task.picks = task.picks[sent-len(unfinished):]
@@ -114,20 +114,20 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 
 // keepRemainder records what is left of a partly consumed pick. The length of a list or stream is recorded only once,
 // so that the task finishes no matter how fast new entries arrive.
-func (task *Task) keepRemainder(pick *ledger.Pick, result ledger.Taken) {
+func (task *Task) keepRemainder(pick *ledger.Pick, result ledger.TakeResult) {
 	if listsNames := pick.Names != nil; listsNames {
-		pick.Names = pick.Names[len(pick.Names)-result.Left:]
+		pick.Names = pick.Names[len(pick.Names)-result.ItemsLeft:]
 		return
 	}
 	if task.remaining[pick.Key] == 0 {
 		consumed := countItems(result)[pick.Key] // countDown subtracts these again
-		task.remaining[pick.Key] = consumed + result.Left
+		task.remaining[pick.Key] = consumed + result.ItemsLeft
 	}
 }
 
 // countDown subtracts consumed entries from the remaining counts of all tasks. Tasks that share a list or stream would
 // otherwise each consume its full length.
-func countDown(tasks []*Task, results []ledger.Taken) {
+func countDown(tasks []*Task, results []ledger.TakeResult) {
 	var counts map[string]int // computed on first use
 	for _, task := range tasks {
 		for key := range task.remaining {
@@ -144,7 +144,7 @@ func countDown(tasks []*Task, results []ledger.Taken) {
 }
 
 // countItems returns how many entries were consumed from each key.
-func countItems(results ...ledger.Taken) map[string]int {
+func countItems(results ...ledger.TakeResult) map[string]int {
 	counts := make(map[string]int)
 	for _, taken := range results {
 		for i := range taken.Items {

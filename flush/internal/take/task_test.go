@@ -18,7 +18,7 @@ func TestTasksOfOneQueueShareTheirProgress(t *testing.T) {
 	taken := 0
 	for turn := 0; !tasks[0].isDone() && taken <= length; turn++ {
 		task := tasks[turn%len(tasks)]
-		results := []ledger.Taken{{Items: slices.Repeat([]rows.Item{{Key: "queue"}}, step), Left: length - step}}
+		results := []ledger.TakeResult{{Items: slices.Repeat([]rows.Item{{Key: "queue"}}, step), ItemsLeft: length - step}}
 		task.advance([]*ledger.Take{{Picks: slices.Clone(task.picks)}}, results)
 		countDown(tasks, results)
 		taken += step

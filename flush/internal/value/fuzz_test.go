@@ -87,9 +87,9 @@ func checkKeySpelling(t *testing.T, typ Type, s string) {
 	v, err := typ.Key(s)
 	switch {
 	case err != nil:
-	case !typ.Kind.InKey():
+	case !typ.Kind.CanBeKey():
 		t.Errorf("%v can't be in a key, but Key returned %s for %q", typ, Show(v), s)
-	case Spell(v) != s:
+	case PlainText(v) != s:
 		t.Errorf("%v makes the key %s of %q: there are two spellings", typ, Show(v), s)
 	}
 }

@@ -19,7 +19,7 @@ const (
 
 // CanBeKey reports whether a column of this kind can be in a primary key. Values of the other
 // kinds have several formats, are rounded, or can't be in an index.
-func (k Kind) InKey() bool {
+func (k Kind) CanBeKey() bool {
 	return k == Text || k == Bytes || k == Int64 || k == Uint64 || k == Date || k == UUID
 }
 
@@ -32,7 +32,7 @@ func (t Type) Key(s string) (any, error) {
 		return nil, fmt.Errorf("%s exceeds the key length limit of %d characters: shorten it", quote(s), MaxKeyChars)
 	case t.Kind == Bytes && len(s) > MaxKeyBytes:
 		return nil, fmt.Errorf("%s exceeds the key length limit of %d bytes: shorten it", quote(s), MaxKeyBytes)
-	case !t.Kind.InKey():
+	case !t.Kind.CanBeKey():
 		if err := t.Check(); err != nil {
 			return nil, err
 		}

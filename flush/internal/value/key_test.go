@@ -69,8 +69,8 @@ func TestKey(t *testing.T) {
 		if err != nil || !Equal(got, test.want) {
 			t.Errorf("%s of %q: %#v, %v; want %#v", test.typ, test.in, got, err, test.want)
 		}
-		if Spell(got) != test.in {
-			t.Errorf("%s of %q: Spell writes %q", test.typ, test.in, Spell(got))
+		if PlainText(got) != test.in {
+			t.Errorf("%s of %q: PlainText writes %q", test.typ, test.in, PlainText(got))
 		}
 	}
 }
@@ -80,8 +80,8 @@ func TestInKeyIsWhatKeyTakes(t *testing.T) {
 	for _, name := range allTypes {
 		typ := parse(t, name)
 		taken := slices.ContainsFunc(some, func(s string) bool { _, err := typ.Key(s); return err == nil })
-		if taken != typ.Kind.InKey() {
-			t.Errorf("%s: Key takes it: %v, InKey: %v", name, taken, typ.Kind.InKey())
+		if taken != typ.Kind.CanBeKey() {
+			t.Errorf("%s: Key takes it: %v, CanBeKey: %v", name, taken, typ.Kind.CanBeKey())
 		}
 	}
 }

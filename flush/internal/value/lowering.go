@@ -26,11 +26,11 @@ func MayBeTotal(column string, t Type) bool {
 // Compare records how a row's stored number would change if it were replaced by sent, the value from the given Redis
 // key. It ignores rows whose stored number isn't positive, because overwriting it with a count would not lower it.
 func (l *Lowering) Compare(key string, stored, sent any) {
-	before, err := strconv.ParseFloat(Spell(stored), 64)
+	before, err := strconv.ParseFloat(PlainText(stored), 64)
 	if err != nil {
 		return
 	}
-	after, err := strconv.ParseFloat(Spell(sent), 64)
+	after, err := strconv.ParseFloat(PlainText(sent), 64)
 	if err != nil {
 		return
 	}
@@ -50,7 +50,7 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 	}
 	l.lowered++
 	if len(l.examples) < maxLoweringExamples {
-		l.examples = append(l.examples, fmt.Sprintf("%s -> %s for %s", Spell(stored), Spell(sent), quote(key)))
+		l.examples = append(l.examples, fmt.Sprintf("%s -> %s for %s", PlainText(stored), PlainText(sent), quote(key)))
 	}
 }
 

@@ -130,8 +130,8 @@ func (t Type) addNumbers(a, b any) (sum any, fits bool) {
 }
 
 func parseDecimals(a, b any) (x, y *big.Rat, ok bool) {
-	x, okX := new(big.Rat).SetString(Spell(a))
-	y, okY := new(big.Rat).SetString(Spell(b))
+	x, okX := new(big.Rat).SetString(PlainText(a))
+	y, okY := new(big.Rat).SetString(PlainText(b))
 	return x, y, okX && okY
 }
 

@@ -34,12 +34,12 @@ func (t Type) Text(v any) string {
 		units := seconds.Mul(seconds, unitsPerSecond)
 		return strings.TrimSuffix(strings.TrimRight(units.FloatString(6), "0"), ".")
 	}
-	return Spell(v)
+	return PlainText(v)
 }
 
 // PlainText formats a string, byte slice or number as plain text, as it would appear in a Redis key. Unlike [Show], it
 // neither quotes nor truncates. It returns "" for values of other types.
-func Spell(v any) string {
+func PlainText(v any) string {
 	switch v := v.(type) {
 	case string:
 		return v

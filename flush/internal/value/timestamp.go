@@ -83,7 +83,7 @@ func (n *number) likelyUnit() Unit {
 
 // GuessUnit guesses the application's real unit for a timestamp that was parsed as a time near 1970. It returns the unit
 // that places it within the last 50 years, or RFC3339 if there is none.
-func (t Type) MeantUnit(at, now time.Time) Unit {
+func (t Type) GuessUnit(at, now time.Time) Unit {
 	for unit := Seconds; unit < t.Unit; unit++ {
 		seconds := float64(at.UnixMicro()) / 1e6 * math.Pow10(t.Unit.fractionDigits()-unit.fractionDigits())
 		if seconds >= float64(now.AddDate(-50, 0, 0).Unix()) && seconds <= float64(now.Unix()) {

@@ -131,7 +131,7 @@ func TestInvalidTypes(t *testing.T) {
 			t.Errorf("%#v passes Check", typ)
 		}
 	}
-	if _, err := Parse(Kind(0).String()); err == nil || Kind(0).InKey() {
+	if _, err := Parse(Kind(0).String()); err == nil || Kind(0).CanBeKey() {
 		t.Error("the zero Kind is valid")
 	}
 }

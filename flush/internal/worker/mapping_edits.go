@@ -14,13 +14,13 @@ import (
 // rejected value may now be valid. adoptMappings therefore queues the affected keys to be flushed again.
 func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsHash string) error {
 	previous := c.Mappings()
-	if previous.Config == mappingsHash {
+	if previous.ConfigHash == mappingsHash {
 		return nil
 	}
 	current := describeMappings(s.job.Routes, mappingsHash)
 	// Older releases store no summary, so a missing one doesn't prove that anything was edited. In that case, the only
 	// evidence is an outdated mapping name in a pause or a parked key.
-	isKnownEdit := previous.Config != ""
+	isKnownEdit := previous.ConfigHash != ""
 
 	if err := s.markKeysOfEditedMappings(ctx, previous); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (s *Session) endAutoPauses(ctx context.Context, c ledger.Control, current l
 		if !isAutoPause(pause) {
 			continue
 		}
-		mappingIsRemoved := current.Tables[pause.Table] == ""
+		mappingIsRemoved := current.SettingsHashes[pause.Table] == ""
 		if isKnownEdit || mappingIsRemoved { // the cause of the pause may be gone
 			if err := s.job.Ledger.EndAutoPause(ctx, c, pause.Table); err != nil {
 				return err
@@ -60,11 +60,11 @@ func (s *Session) endAutoPauses(ctx context.Context, c ledger.Control, current l
 // describeMappings returns the summary that the next worker compares its mappings with. Its Tables field maps each
 // mapping's name to a hash of the settings that determine its rows.
 func describeMappings(routes route.Routes, hash string) ledger.Mappings {
-	record := ledger.Mappings{Config: hash, Tables: make(map[string]string), Polls: routes.Polls()}
+	record := ledger.Mappings{ConfigHash: hash, SettingsHashes: make(map[string]string), Polls: routes.Polls()}
 	for _, r := range routes {
-		record.Tables[r.Name] = r.RowsHash
+		record.SettingsHashes[r.Name] = r.RowsHash
 		if r.Take {
-			record.Taken = append(record.Taken, r.Mapper.Keys.Text)
+			record.TakePatterns = append(record.TakePatterns, r.Mapper.Keys.Text)
 		}
 	}
 	return record
@@ -83,7 +83,7 @@ func isAutoPause(pause ledger.Pause) bool {
 // would skip these keys, because their values still match the stored digests.
 func (s *Session) markKeysOfEditedMappings(ctx context.Context, previous ledger.Mappings) error {
 	for _, r := range s.job.Routes {
-		previousHash := previous.Tables[r.Name]
+		previousHash := previous.SettingsHashes[r.Name]
 		if previousHash == r.RowsHash {
 			continue
 		}
@@ -130,7 +130,7 @@ func (s *Session) markMissingFixedKeys(ctx context.Context) error {
 // requeueHeldMarks returns the marks that were set aside during a pause to the dirty set. It does so for each mapping
 // that the previous worker had, and for each one that is paused.
 func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings, pauses []ledger.Pause) error {
-	mappings := slices.Sorted(maps.Keys(previous.Tables))
+	mappings := slices.Sorted(maps.Keys(previous.SettingsHashes))
 	for _, pause := range pauses {
 		mappings = append(mappings, pause.Table)
 	}

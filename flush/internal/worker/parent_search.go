@@ -27,10 +27,10 @@ type parentSearch struct {
 	table     string       // may be dialect.UnknownTable
 	inserters route.Routes // the job's other mappings that may insert into the table
 
-	jobIsBehind        bool            // one of the inserters has pending changes
-	hasLongTransaction bool            // a long-running transaction is writing to the table
-	writers            *meaning.Makers // the cached result of describeWriters
-	parentKeys         map[string]bool // the Redis keys that would hold the missing parents; see markParents
+	jobIsBehind        bool                   // one of the inserters has pending changes
+	hasLongTransaction bool                   // a long-running transaction is writing to the table
+	writers            *meaning.ParentWriters // the cached result of describeWriters
+	parentKeys         map[string]bool        // the Redis keys that would hold the missing parents; see markParents
 }
 
 // parentSearches holds the searches for one failed transaction.
@@ -104,11 +104,11 @@ func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
 
 // describeWriters summarizes everything that may still insert the parents: this job, other jobs and open transactions.
 // That takes requests, so it is only called for rows that have used up their attempts.
-func (p *parentSearch) describeWriters(ctx context.Context, control ledger.Control) (*meaning.Makers, error) {
+func (p *parentSearch) describeWriters(ctx context.Context, control ledger.Control) (*meaning.ParentWriters, error) {
 	if p.writers != nil {
 		return p.writers, nil
 	}
-	writers := p.session.reviewer.DescribeMakers(ctx, control, p.table)
+	writers := p.session.reviewer.ReadParentWriters(ctx, control, p.table)
 	if p.hasLongTransaction {
 		writers.AreBehind = true
 	}
@@ -160,7 +160,7 @@ func (p *parentSearch) collectParentKeys(ctx context.Context, row *batch.Row, mi
 		if !reliesOnScans || !canDeriveRedisKey(r) {
 			continue
 		}
-		keyColumns := r.Table.Key[:r.Table.Parent]
+		keyColumns := r.Table.Key[:r.Table.ParentWidth]
 		for i, cells := range row.TableRows() {
 			if missing[i] != p.table {
 				continue

@@ -28,7 +28,7 @@ func (s *Session) requeueMarks(ctx context.Context, page *ledger.Page) error {
 		return err
 	}
 	var heldSets []string
-	for _, mapping := range page.HeldTables {
+	for _, mapping := range page.HeldMappings {
 		if !s.pauser.paused[mapping] {
 			heldSets = append(heldSets, s.job.Keys.Held(mapping))
 		}

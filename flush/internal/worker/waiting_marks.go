@@ -12,7 +12,7 @@ func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
 		s.hasLockedMarks = true
 	}
 	alreadyDeferred := b.DeferredKeys() // mostly because their mappings are paused
-	r.WaitingSince = b.DateWaitingMarks()
+	r.WaitingSince = b.AdvanceWaitTimes()
 
 	s.recordPages(b, r, alreadyDeferred)
 	s.recordTails(b, r, alreadyDeferred)

@@ -24,7 +24,7 @@ func (s *Session) warnOfUnits(row *batch.Row) {
 		if !isTime || c.Type.Unit <= value.Seconds {
 			continue
 		}
-		if meant := c.Type.MeantUnit(at, time.Now()); meant != value.RFC3339 {
+		if meant := c.Type.GuessUnit(at, time.Now()); meant != value.RFC3339 {
 			s.job.WarnOnce(r.Name+" "+c.Name, message,
 				"table", r.Name, "column", c.Name, "key", row.Mark.Key, "type", c.Type.String(), "likely", "timestamp("+meant.String()+")")
 		}
