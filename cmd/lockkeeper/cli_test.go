@@ -143,7 +143,7 @@ func TestErrorsInJSON(t *testing.T) {
 	}{
 		"run --max-hold 100ms x -- sleep 600": {cli.ExitLost, "the command was terminated"},
 		"run --wait 0 held -- true":           {cli.ExitTimeout, "is held by"},
-		"run x":                               {cli.ExitUsage, "no command"},
+		"run x":                               {cli.ExitUsage, "missing command"},
 		"flush check -f " + bad:               {cli.ExitUsage, "unknown key"},
 	} {
 		r := clitest.Run(t, append([]string{"--log-format", "json", "--redis", server.URL()}, strings.Fields(args)...)...)

@@ -167,7 +167,7 @@ func TestRenamedJobRaisesNoAlarm(t *testing.T) {
 	start("new")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	s.File = oldFile
-	s.Flush("status", "--check", "--max-age=1ms").Want(t, cli.ExitOK, "REPLACED: the job new ", "")
+	s.Flush("status", "--check", "--max-age=1ms").Want(t, cli.ExitOK, "REPLACED: job new ", "")
 }
 
 func TestStepDownRaisesNoAlarm(t *testing.T) {

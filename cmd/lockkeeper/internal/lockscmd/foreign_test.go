@@ -257,7 +257,7 @@ func TestRightsToForeignLocks(t *testing.T) {
 	s.lists("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
 
 	s.url = clitest.AsUser(t, server, "~*", "+@all", "-get", "-getrange")
-	s.run("ls --foreign").Want(t, cli.ExitUnavailable, "", "refuses")
+	s.run("ls --foreign").Want(t, cli.ExitUnavailable, "", "rejected the request")
 }
 
 // ElastiCache Serverless refuses a script without a key: https://github.com/django/channels_redis/issues/379

@@ -134,7 +134,7 @@ func TestRunUnreachable(t *testing.T) {
 	t.Parallel()
 	r := clitest.Run(t, "run", "--wait", "0", "--conflict-exit-code", "0", "x", "--", "echo", "ran")
 	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: Redis gives no usable answer; not waiting for it (redis")
-	r.Want(t, cli.ExitUnavailable, "", "dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running")
+	r.Want(t, cli.ExitUnavailable, "", "dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running")
 	clitest.Run(t, "run", "-q", "--wait", "100ms", "--conflict-exit-code", "0", "x", "--", "echo", "ran").
 		Want(t, cli.ExitUnavailable, "", "no answer from Redis at "+clitest.ClosedAddr())
 	clitest.Start(t, nil, "run", "--wait", "1h", "x", "--", "true").Says("waiting for it, for at most 1h0m0s (redis")
