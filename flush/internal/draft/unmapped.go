@@ -161,8 +161,8 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 			next.question = "what should inserted rows have in the required column " + quote(c.Name) + "?"
 		}
 		wantsClock := isRowTimestamp(c) && (isUpdateTime(c) || (inserts && !c.HasDefault))
-		if isNeeded || wantsClock {
-			filler := offerFiller(f, c)
+		filler := offerFiller(f, c)
+		if isNeeded || (wantsClock && !filler.value.needsSQL) {
 			filler.isOnlyAnswer = isNeeded && len(next.options) == 0 && hasObviousFiller(ctx, f, key, c)
 			next.options = append(next.options, filler)
 		}

@@ -76,3 +76,14 @@ func TestInitNamesTheMeaningThatApplies(t *testing.T) {
 		u.runInit(strings.Fields("--table articles --keys "+args)...).Want(t, cli.ExitUsage, "", want)
 	}
 }
+
+func TestInitSuggestsNoTimeForAnOptionalUniqueColumn(t *testing.T) {
+	t.Parallel()
+	const table = "CREATE TABLE stats (user_id integer PRIMARY KEY, wins integer, updated_at timestamp UNIQUE); INSERT INTO stats VALUES (1, 50, NULL)"
+	u := application{tables: table, keys: "SET wins:1 2"}.install(t, onSQLite(t))
+	r := u.runInit("--keys", "wins:{user_id}", "--table", "stats", "--as", "increments")
+	r.Want(t, cli.ExitOK, "merge: add", "")
+	if strings.Contains(r.Stdout, "updated_at:") {
+		t.Errorf("want no setting for updated_at:\n%s", r.Stdout)
+	}
+}
