@@ -101,8 +101,8 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	}
 	if f.DB != nil {
 		defer func() { _ = f.DB.Close() }() // nothing was written
-	} else if target.Kind() != 0 && suggestDatabase(target) != "" {
-		a.Log.Warn(suggestDatabase(target))
+	} else if err := checkMissingDatabase(a, target); err != nil {
+		return err
 	}
 	server, err := a.Connect()
 	if err != nil {
@@ -142,6 +142,23 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 		return printIncompleteFile(a, yaml, cli.Usagef("the generated config failed its dry run: %v", err))
 	}
 	return printFile(a, yaml)
+}
+
+// checkMissingDatabase warns about a SQLite path that looks wrong. It returns an error if the URL's form is wrong and
+// the intended file exists, because the generated config would create a second database.
+func checkMissingDatabase(a *cli.App, target store.Database) error {
+	if target.Kind() == 0 {
+		return nil
+	}
+	wrongForm := target.PathAdvice()
+	similarFile := suggestDatabase(target)
+	if wrongForm != "" && similarFile != "" {
+		return cli.Usagef("the SQLite file does not exist: %s", wrongForm)
+	}
+	if advice := cmp.Or(wrongForm, similarFile); advice != "" {
+		a.Log.Warn(advice)
+	}
+	return nil
 }
 
 // printIncompleteFile prints a file that no command accepts until it is edited, and returns the reason.

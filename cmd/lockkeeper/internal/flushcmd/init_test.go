@@ -133,6 +133,16 @@ func TestInitWritesNothing(t *testing.T) {
 	}
 }
 
+func TestInitCorrectsRelativeSQLiteURL(t *testing.T) {
+	server := redistest.Start(t)
+	server.Do(t, "SET", "views:7", "3")
+	t.Chdir(filepath.Dir(clitest.WriteFile(t, "existing.db", "")))
+	for name, code := range map[string]int{"existing.db": cli.ExitUsage, "new.sqlite3": cli.ExitOK} {
+		clitest.Run(t, "flush", "init", "--redis", server.URL(), "--database", "sqlite:///./"+name).
+			Want(t, code, "", "for a relative path, use sqlite:./"+name)
+	}
+}
+
 func TestInitLeavesOutThePassword(t *testing.T) {
 	for _, plain := range []string{"postgres://u@h:1/d?pooler=true&sslmode=require", "mysql://u@h:1/d?tls=true"} {
 		u, _ := url.Parse(plain)
