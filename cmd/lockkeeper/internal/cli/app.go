@@ -197,6 +197,7 @@ func (a *App) setUp(c *cobra.Command, _ []string) error {
 	if err := a.takeEnvironment(c); err != nil {
 		return err
 	}
+	a.inheritPassword()
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(a.logLevel)); err != nil || strings.ContainsAny(a.logLevel, "+-") {
 		return Usagef("invalid log level %q: use debug, info, warn or error", a.logLevel)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -13,24 +14,33 @@ const urlPlaceholder = "URL"
 // CommandLine is shorthand for a.Commands().Line(args...).
 func (a *App) CommandLine(args ...string) string { return a.Commands().Line(args...) }
 
-// Commands returns the builder for commands that will be pasted into the shell that started this process. It omits
-// a Redis URL or prefix that the environment already supplies.
+// Commands returns the builder for commands that will be pasted into the shell that started this process. They
+// repeat a Redis URL or prefix from the environment, because a variable may have been set for one command only.
 func (a *App) Commands() text.CommandBuilder {
-	inheritedPrefix, ok := a.Env[envPrefix]
-	if !ok {
-		inheritedPrefix = lockkeeper.DefaultPrefix
+	b := a.StandaloneCommands()
+	i := slices.Index(b.PasswordVariables, envPassword)
+	if i >= 0 && a.Env[envPassword] == "" && a.redis.urls[0] == a.Env[envRedis] {
+		b.PasswordVariables[i] = envRedis // see inheritPassword
 	}
-	return a.commandBuilder(a.RedisFlag, inheritedPrefix)
+	return b
+}
+
+// inheritPassword uses the URL in LOCKKEEPER_REDIS if --redis is the same URL without its password, as it is in a
+// suggested command.
+func (a *App) inheritPassword() {
+	if len(a.redis.urls) != 1 || a.Env[envPassword] != "" || a.redis.passwordFile != "" {
+		return
+	}
+	inherited := a.Env[envRedis]
+	if inherited != "" && a.redis.urls[0] == stripCredentials(inherited, true) {
+		a.redis.urls[0] = inherited
+	}
 }
 
 // StandaloneCommands returns the builder for readers who don't share this process's environment, such as dashboard users.
 func (a *App) StandaloneCommands() text.CommandBuilder {
-	return a.commandBuilder(len(a.redis.urls) > 0, lockkeeper.DefaultPrefix)
-}
-
-func (a *App) commandBuilder(includeURL bool, inheritedPrefix string) text.CommandBuilder {
 	var b text.CommandBuilder
-	if includeURL {
+	if len(a.redis.urls) > 0 {
 		b.RedisURL, b.PasswordVariables = a.printableURL()
 	}
 	for _, flag := range a.redis.besidesURL() {
@@ -38,7 +48,7 @@ func (a *App) commandBuilder(includeURL bool, inheritedPrefix string) text.Comma
 			b.Flags = append(b.Flags, "--"+flag.name, flag.value)
 		}
 	}
-	if a.Prefix != inheritedPrefix {
+	if _, isSet := a.Env[envPrefix]; isSet || a.Prefix != lockkeeper.DefaultPrefix {
 		b.Flags = append(b.Flags, "--prefix", a.Prefix)
 	}
 	return b

@@ -21,7 +21,10 @@ func appWithFlags(t *testing.T, env, flags string) *App {
 
 func TestCommandLineKeepsConnectionAndOmitsPassword(t *testing.T) {
 	for _, tt := range []struct{ env, flags, want string }{
-		{"LOCKKEEPER_REDIS=redis://:secret@db LOCKKEEPER_PREFIX=x:", "", "lockkeeper ls"},
+		{"", "", "lockkeeper ls"},
+		{"LOCKKEEPER_REDIS=redis://db LOCKKEEPER_PREFIX=x:", "", "lockkeeper ls --redis redis://db --prefix x:"},
+		{"LOCKKEEPER_REDIS=redis://:secret@db", "", "LOCKKEEPER_REDIS=${LOCKKEEPER_REDIS:?} lockkeeper ls --redis redis://db"},
+		{"LOCKKEEPER_REDIS=redis://db LOCKKEEPER_REDIS_PASSWORD=secret", "", requirePassword + "lockkeeper ls --redis redis://db"},
 		{"LOCKKEEPER_PREFIX=x:", "--prefix lockkeeper:", "lockkeeper ls --prefix lockkeeper:"},
 		{"", "--redis redis://db:1/2 --prefix=", "lockkeeper ls --redis redis://db:1/2 --prefix ''"},
 		{"", "--redis rediss://db?protocol=2 --redis-ca-file ca.pem", "lockkeeper ls --redis 'rediss://db?protocol=2' --redis-ca-file ca.pem"},
@@ -36,6 +39,22 @@ func TestCommandLineKeepsConnectionAndOmitsPassword(t *testing.T) {
 	} {
 		if got := appWithFlags(t, tt.env, tt.flags).CommandLine("ls"); got != tt.want {
 			t.Errorf("%s %s: got %s, want %s", tt.env, tt.flags, got, tt.want)
+		}
+	}
+}
+
+func TestPasswordIsInheritedOnlyForTheSameURL(t *testing.T) {
+	const inherited = "rediss://me:secret@db"
+	for _, tt := range []struct{ env, url, want string }{
+		{"", "rediss://me@db", inherited},
+		{"", "rediss://me@other", "rediss://me@other"},
+		{"", "rediss://you@db", "rediss://you@db"},
+		{"", "redis://me@db", "redis://me@db"},
+		{"LOCKKEEPER_REDIS_PASSWORD=new", "rediss://me@db", "rediss://me@db"},
+	} {
+		a := appWithFlags(t, "LOCKKEEPER_REDIS="+inherited+" "+tt.env, "--redis "+tt.url)
+		if got := a.redis.urls[0]; got != tt.want {
+			t.Errorf("%s --redis %s: got %s, want %s", tt.env, tt.url, got, tt.want)
 		}
 	}
 }

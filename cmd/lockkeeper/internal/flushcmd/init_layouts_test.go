@@ -234,7 +234,7 @@ func (u *newUser) firstCommand(app application) []string {
 		return args
 	}
 	list := u.runInit()
-	list.Want(u.t, cli.ExitOK, "lockkeeper flush init --keys", "")
+	list.Want(u.t, cli.ExitOK, "lockkeeper flush init --redis "+u.redis.URL()+" --keys", "")
 	u.t.Log(list.Stdout)
 	return append(commandsIn(list.Stdout)[0], args...)
 }
