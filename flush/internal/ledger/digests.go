@@ -44,10 +44,10 @@ func (l *Ledger) AnnounceDigests(ctx context.Context, mappingName string) error 
 }
 
 // RecordScanned compares what a scan has seen with the stored digests, and marks the keys that differ.
-func (l *Ledger) RecordScanned(ctx context.Context, mappingName string, seen []Digest) (marked int, err error) {
+func (l *Ledger) RecordScanned(ctx context.Context, mappingName string, scanned []Digest) (marked int, err error) {
 	const argsPerKey = 2
-	args := make([]string, 0, argsPerKey*len(seen))
-	for _, d := range seen {
+	args := make([]string, 0, argsPerKey*len(scanned))
+	for _, d := range scanned {
 		args = append(args, d.Key, d.Sum)
 	}
 	keys := l.digestKeys(mappingName)
@@ -65,7 +65,8 @@ func (l *Ledger) RecordScanned(ctx context.Context, mappingName string, seen []D
 // epoch 0, which is always accepted.
 func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, mappingName string, written []Digest) error {
 	for chunk := range slices.Chunk(written, source.MaxBulkKeys) {
-		args := make([]string, 0, 1+3*len(chunk))
+		const argsPerKey = 3
+		args := make([]string, 0, 1+argsPerKey*len(chunk))
 		args = append(args, strconv.FormatInt(epoch, 10))
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Version, d.Sum)

@@ -14,7 +14,10 @@ import (
 // evict these keys, which is no reason to halt. This file distinguishes the two cases using the server's eviction and
 // FLUSHALL counters, and recreates evicted canary keys.
 //
-// Surviving keys prove nothing: a worker may have written them after a loss, or they may have come from another primary.
+// Finding other keys on the server doesn't rule out a loss: a worker may have written them afterward, or they may have come
+// from another primary.
+//
+// The canary keys are called confirmed once the control hash records that every slot has one.
 
 // ReadEviction returns the eviction state of a slot's server. isKnown is false if scripts can't run INFO there.
 func (l *Ledger) ReadEviction(ctx context.Context, slot int) (eviction flushstate.Eviction, isKnown bool, err error) {
@@ -30,8 +33,8 @@ func (l *Ledger) readEvictionAt(ctx context.Context, key string) (eviction flush
 }
 
 // isControlEvicted reports whether the control hash is missing only because it was evicted. last is its last known state.
-// Every pass reads that hash, so eviction is plausible only while the server is nearly full. A canary key is rarely read,
-// and may have been evicted long ago.
+// Every pass reads that hash, so it can only just have disappeared, and a server that evicted it must still be nearly
+// full. That condition doesn't apply to canary keys, which are rarely read and may have been evicted long ago.
 func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, error) {
 	eviction, _, err := l.ReadEviction(ctx, source.OwnSlot)
 	if err != nil {
@@ -59,7 +62,8 @@ func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	return strings.Join(flushes, " "), nil
 }
 
-// readPrimaryEviction is like ReadEviction, but routes by the canary key, so it needs no permission for other keys.
+// readPrimaryEviction is like ReadEviction, but routes by the canary key, so the Redis user needs no permission
+// for the staging log.
 func (l *Ledger) readPrimaryEviction(ctx context.Context, slot uint16) (flushstate.Eviction, error) {
 	eviction, _, err := l.readEvictionAt(ctx, l.canaryKey(slot))
 	return eviction, err

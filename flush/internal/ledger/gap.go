@@ -39,8 +39,8 @@ func (l *Ledger) AcceptRestored(ctx context.Context) error {
 // no gap.
 func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
 
-// A gapRecord is a stored Gap with the time of its halt. Earlier releases end and begin halts without updating the
-// record, so one with another time is outdated.
+// A gapRecord is a stored Gap with the time at which it was found. Earlier releases clear and set fieldRestored without
+// updating the record, so a record whose time differs from that field describes an earlier gap.
 type gapRecord struct {
 	flushstate.Gap
 	RestoredAt int64
@@ -63,7 +63,7 @@ func (c Control) Gap() flushstate.Gap {
 func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *flushstate.Gap) error {
 	var since, record string
 	if gap != nil {
-		at := cmp.Or(seen.RestoredAt(), seen.now)
+		at := cmp.Or(seen.RestoredAt(), seen.now) // a gap that is already recorded keeps its time
 		since = strconv.FormatInt(at, 10)
 		record = encodeRecord(gapRecord{Gap: *gap, RestoredAt: at})
 	}

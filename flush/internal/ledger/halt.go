@@ -24,6 +24,7 @@ type haltRecord struct {
 	ResumedAt      int64         `json:"lost_at,omitempty"` // roughly when Redis started accepting writes again
 }
 
+// haltReason is addressed to operators of older releases, which show the halt as a pause.
 const haltReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
 
 func (c Control) halt() haltRecord { return decodeRecord[haltRecord](c.fields[fieldHalt]) }
@@ -51,6 +52,8 @@ func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstat
 		if c.AcceptedAt() != seen.AcceptedAt() || !c.hasDatabase() {
 			return
 		}
+		// Redis resumed after the write that it lacks, and after its latest restart. StartedBy is rounded up to a whole
+		// second, so the estimate is capped at the current time.
 		resumedAt := max(r.Expected.At, r.Server.StartedBy)
 		c.beginHalt(haltRecord{
 			MissingWriteAt: max(1, r.Expected.At), // 0 would mean that Redis was emptied
@@ -106,7 +109,8 @@ func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, er
 	return l.update(ctx, func(c Control) {
 		// A primary may have lost its staged batches without anyone noticing yet. acceptLoss resets the canary keys, which
 		// would have shown that, so this loss is accepted now too.
-		mayLackStaged := c.HasCanaries() && c.fields[fieldRestored] == ""
+		hasKnownGap := c.fields[fieldRestored] != ""
+		mayLackStaged := c.HasCanaries() && !hasKnownGap
 		if isByOperator && (c.IsRolledBack() || mayLackStaged) {
 			c.beginGeneration()
 		}
@@ -120,6 +124,6 @@ func (c Control) acceptLoss() {
 	c.fields[fieldLoad] = ""
 	c.resetCanaries()
 	if !c.hasDatabase() {
-		c.fields[fieldAccepted] = "1" // keeps the next worker from treating the missing identity as a new loss
+		c.fields[fieldAccepted] = "1" // keeps the next worker from treating the missing database identity as a new loss
 	}
 }

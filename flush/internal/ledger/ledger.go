@@ -28,7 +28,7 @@ var (
 const (
 	pickGetFields  = "get"
 	pickSetFields  = "set"
-	pickDropFields = "drop"
+	pickDropFields = "drop" // takes fields and values, and deletes each field that still has that value
 )
 
 // Keys are the names of the job's Redis keys.
@@ -67,8 +67,8 @@ type Ledger struct {
 	canariesDenied   atomic.Bool             // the Redis user lacks permission to write canary keys
 	creatingCanaries chan struct{}           // a mutex: holds a value while a goroutine creates the canary keys
 
-	seenRequests atomic.Pointer[seenRequests]
-	newRequests  chan struct{}
+	seenRequests atomic.Pointer[seenRequests] // the operator requests at the last read of the control hash
+	newRequests  chan struct{}                // signaled when those requests change
 }
 
 // New returns the ledger of a job whose mappings have these names. It sends nothing.
@@ -95,7 +95,7 @@ func (l *Ledger) evalChunk(ctx context.Context, s *script.Script, keys, head, ch
 	if err != nil {
 		return nil, err
 	}
-	if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" {
+	if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" { // followed by the epoch that Redis has
 		return nil, &EpochError{current: fmt.Sprint(v[1]), ours: head[0]}
 	}
 	return reply, nil
@@ -120,7 +120,7 @@ func (l *Ledger) evalBools(ctx context.Context, s *script.Script, keys, head, ar
 		return nil, err
 	}
 	for _, reply := range replies {
-		chunkAnswers, _ := script.Bools(reply, maxKeys) // the last part may be shorter
+		chunkAnswers, _ := script.Bools(reply, maxKeys) // the last chunk may be shorter, so only the total is checked
 		answers = append(answers, chunkAnswers...)
 	}
 	if argsPerKey*len(answers) != len(args) {
@@ -150,7 +150,8 @@ func (l *Ledger) scanHash(ctx context.Context, hash string, f func(fields, value
 
 // readHashPage returns some fields of a hash with their values, and the next cursor.
 func (l *Ledger) readHashPage(ctx context.Context, hash, cursor string) (fields, values []string, next string, err error) {
-	v, err := l.redis.EvalList(ctx, fieldsScript, 2, []string{hash}, cursor, strconv.Itoa(source.MaxKeys))
+	const replyLength = 2 // as for HSCAN: the next cursor, then alternating fields and values
+	v, err := l.redis.EvalList(ctx, fieldsScript, replyLength, []string{hash}, cursor, strconv.Itoa(source.MaxKeys))
 	if err != nil {
 		return nil, nil, cursor, err
 	}

@@ -46,6 +46,7 @@ func (l *Ledger) BeginLoad(ctx context.Context) (*LoadLease, error) {
 	return lease, err
 }
 
+// extend sets the lease field to "ID EXPIRY", where the expiry is loadTTL from now, in Unix microseconds.
 func (s *LoadLease) extend(c Control) {
 	c.fields[fieldLoad] = s.id + " " + strconv.FormatInt(c.now+loadTTL.Microseconds(), 10)
 }

@@ -21,7 +21,7 @@ func (c Control) Locations() flushstate.Locations {
 // KnownLocations returns the Locations of the database with this identity. If Redis has lost them, it falls back to this
 // process's last snapshot, so that a copy can't take over the job.
 func (l *Ledger) KnownLocations(c Control, identity string) flushstate.Locations {
-	if c.Database() != "" {
+	if c.hasDatabase() {
 		return c.Locations()
 	}
 	if last := l.lastControl.Load(); last != nil && last.Database() == identity {
@@ -38,7 +38,7 @@ func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all 
 		return nil
 	}
 	_, err := l.update(ctx, func(c Control) {
-		if c.Database() != "" {
+		if c.hasDatabase() { // without an identity, there is no database for the locations to describe
 			c.fields[fieldLocations] = encodeRecord(edit(c.Locations(), c.ReadAt()))
 		}
 	})
@@ -53,7 +53,7 @@ func (l *Ledger) EndFailover(ctx context.Context, seen Control) error {
 		return nil
 	}
 	return l.EditLocations(ctx, seen, func(all flushstate.Locations, _ time.Time) flushstate.Locations {
-		if all.FailedOverAt == at {
+		if all.FailedOverAt == at { // a newer failover stays recorded
 			all.FailedOverAt = 0
 		}
 		return all

@@ -33,6 +33,7 @@ type Loss struct {
 // lossShownFor is how long Losses returns a loss.
 const lossShownFor = 24 * time.Hour
 
+// recordLoss stores a loss as "TIME TEXT", with the time in Unix microseconds.
 func (c Control) recordLoss(kind, text string) {
 	c.fields[fieldLoss+kind] = strconv.FormatInt(c.now, 10) + " " + text
 }

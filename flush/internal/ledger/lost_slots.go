@@ -8,8 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A worker checks the canary keys (see canary_keys.go) of the slots that it uses. An evicted key is simply written again. Any
-// other missing or unconfirmed key means that the slot has lost data, which either halts the job or is reported.
+// A worker checks the canary keys (see canary_keys.go) of the slots that it uses. An evicted key is simply written again. A
+// slot counts as lost if its key is missing for another reason, or is unconfirmed: it exists, but its value doesn't yet
+// declare the slot intact. A lost slot either halts the job or is reported.
 
 // HaltIfSlotIsLost halts the job, or reports the loss, if one of the slots has lost its data. It writes evicted canary
 // keys again. onlyTakes means that all mappings have take.
@@ -68,13 +69,17 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	if err != nil {
 		return seen, err
 	}
-	wasFlushedSince := server.FlushAllStats != "" && !slices.Contains(seen.baselineFlushAllStats(), server.FlushAllStats)
-	missing := flushstate.MissingKeys{AreFlushed: wasFlushedSince, HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
+	hasRunFlushAll := server.FlushAllStats != "" && !slices.Contains(seen.baselineFlushAllStats(), server.FlushAllStats)
+	missing := flushstate.MissingKeys{
+		AreFlushed:      hasRunFlushAll,
+		HasStartedEmpty: isEmptyStart,
+		IsSetupKnown:    true, // the recorded mappings and pauses are in the control hash, which the caller has read
+	}
 	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == flushstate.HaltJob {
 		return l.HaltForCanary(ctx, seen)
 	}
 	return l.update(ctx, func(c Control) {
-		if c.hasSameCanaries(seen) {
+		if c.hasSameCanaries(seen) { // otherwise the canary keys were reset or confirmed since, so the finding is outdated
 			c.acceptEmptied(&missing)
 		}
 	})

@@ -56,6 +56,8 @@ func (l *Ledger) MarkDeleted(ctx context.Context, mappingName string, keys []str
 // opDelete, which also removes the key's digest.
 func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []string) (marked int, err error) {
 	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
+		// Each call has either local keys, which the script can access, or remote keys, which are elsewhere in a cluster.
+		// It never has both, so their operations start at ops[0] in either case.
 		args := slices.Clone(ops[:len(local)])
 		remoteCount := len(remote) / 2 // each remote key is followed by whether it exists
 		for i := range remoteCount {
@@ -135,8 +137,9 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 	k := &l.keys
 	states := make([]KeyState, 0, len(keys))
 	err := l.redis.EachRun(ctx, keys, func(local, remote []string) error {
-		keys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, local...)
-		replies, err := l.redis.EvalList(ctx, markedScript, len(local)+len(remote)/2, keys, remote...)
+		scriptKeys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, local...)
+		keyCount := len(local) + len(remote)/2 // each remote key is followed by whether it exists
+		replies, err := l.redis.EvalList(ctx, markedScript, keyCount, scriptKeys, remote...)
 		if err != nil {
 			return err
 		}

@@ -54,7 +54,8 @@ func (c Control) WithReview(r Review) Control {
 	return Control{fields: fields, now: c.now}
 }
 
-// changesOf returns the field values that record a review. The value "" removes a field.
+// changesOf returns the field values that record a review. The value "" removes a field. All accepted changes are
+// removed, because the review has taken them into account.
 func (c Control) changesOf(r Review) map[string]string {
 	fields := map[string]string{fieldMeanings: r.Meanings, fieldStranded: strings.Join(r.StrandedJobs, " ")}
 	for field := range c.fields {
@@ -96,6 +97,7 @@ func (l *Ledger) Register(ctx context.Context, job, former, text string) error {
 	if text == former {
 		return nil
 	}
+	// controlScript is a compare-and-set that works on any hash.
 	args := swapArgs([]string{job, former}, []string{job, text})
 	_, err := l.redis.Eval(ctx, controlScript, []string{l.keys.Registry}, args...)
 	return err

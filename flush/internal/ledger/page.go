@@ -14,7 +14,7 @@ import (
 //
 // The intake is the pair of plain sets, Keys.Changed and Keys.Deleted, that an application can add keys to in its own
 // transaction. Those keys get their versions here. Marks that can't be flushed yet are moved to deferred sets: one for
-// waiting rows, and one per paused mapping.
+// waiting rows, and one per paused mapping, called its held set.
 
 var (
 	pageScript    = loadScript("page")
@@ -91,7 +91,7 @@ func (l *Ledger) NextPage(ctx context.Context, skip, count int) (Page, error) {
 		if err != nil {
 			return p, err
 		}
-		if marked < maxIntakeKeys {
+		if marked < maxIntakeKeys { // the intake is empty
 			break
 		}
 		missing -= marked
@@ -104,7 +104,7 @@ const (
 	pageTime = iota
 	pageIntake
 	pageParked
-	pageDeferred // the size of each of Ledger.deferredSets
+	pageDeferred // the size of each deferred set: first Keys.Waiting, then Keys.Held for each mapping
 	pageControl
 	pageKeys
 	pageVersions
@@ -183,6 +183,7 @@ func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) erro
 			break
 		}
 	}
+	// Deferred keys have left the dirty set, but still have their versions.
 	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error {
 		visit(keys)
 		return nil
@@ -216,8 +217,8 @@ func (l *Ledger) RequeueMarks(ctx context.Context, sets ...string) error {
 // RequeueStranded requeues keys that have a version but aren't in any set that this ledger reads. Earlier releases leave
 // such marks behind when a mapping is removed from the config.
 func (l *Ledger) RequeueStranded(ctx context.Context) error {
-	anyHeldSet := &rows.Pattern{Literals: []string{l.keys.Held(""), ""}}
-	acceptAll := func(string) int { return 0 } // the index of the only pattern
+	anyHeldSet := &rows.Pattern{Literals: []string{l.keys.Held(""), ""}} // the prefix of the held sets, then any mapping name
+	acceptAll := func(string) int { return 0 }                           // the index of the only pattern
 	requeue := func(_ int, sets []string, _ float64) error { return l.RequeueMarks(ctx, sets...) }
 	if err := l.redis.Walk(ctx, []*rows.Pattern{anyHeldSet}, acceptAll, requeue, nil); err != nil {
 		return err

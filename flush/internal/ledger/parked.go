@@ -74,7 +74,8 @@ func parseParked(name, stored string) Parked {
 	p := Parked{Key: name, Stored: stored}
 	parts := strings.SplitN(stored, " ", 4)
 	text := stored
-	if len(parts) == 4 && !strings.HasPrefix(stored, "{") {
+	isBareJSON := strings.HasPrefix(stored, "{") // a Cause without the three numbers may contain spaces too
+	if len(parts) == 4 && !isBareJSON {
 		p.Attempts = parseCount(parts[0])
 		p.First = time.UnixMicro(script.Number(parts[1])).UTC()
 		p.Last = time.UnixMicro(script.Number(parts[2])).UTC()
@@ -84,7 +85,7 @@ func parseParked(name, stored string) Parked {
 		p.Reason = text // another program wrote the text
 	}
 	if !p.isWholeKey() {
-		p.Key = strings.TrimSuffix(name, ParkedName("", p.Entry))
+		p.Key = strings.TrimSuffix(name, ParkedName("", p.Entry)) // "orders entry 1712" becomes "orders"
 	}
 	return p
 }
@@ -106,7 +107,7 @@ func (l *Ledger) EachParked(ctx context.Context, f func([]Parked) error) error {
 
 // EntryName returns the field, member, position or ID of a parked entry that is not taken, or "" for a whole key.
 func (p *Parked) EntryName() string {
-	name, _ := url.PathUnescape(p.Entry) // it fails only for %, which stands for the empty name
+	name, _ := url.PathUnescape(p.Entry) // an empty name is stored as "%", which fails to unescape and so yields ""
 	return name
 }
 
@@ -182,7 +183,7 @@ func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 			op = opDelete
 		}
 		keys[i] = p.Key
-		ops[i] = strings.ToLower(op) // marks the key whether or not it exists
+		ops[i] = strings.ToLower(op) // in lowercase, the operation marks the key whether or not it exists
 	}
 	return l.markKeys(ctx, noMapping, keys, ops)
 }
@@ -197,7 +198,7 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 	var keysToMark []string
 	for _, p := range list {
 		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
-		if parseParked("", p.Stored).HoldsDeletes {
+		if parseParked("", p.Stored).HoldsDeletes { // the caller fills in only part of p.Cause
 			keysToMark = append(keysToMark, p.Key)
 		}
 	}

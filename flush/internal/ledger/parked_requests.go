@@ -55,6 +55,7 @@ func (l *Ledger) storeRequests(ctx context.Context, action string, list []Parked
 	if _, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Requests}, args...); err != nil {
 		return 0, err
 	}
+	// Changing this field tells the worker that there are requests to read.
 	return count, l.setControl(ctx, fieldRequests, stored)
 }
 
@@ -76,7 +77,7 @@ func (l *Ledger) ReadRequests(ctx context.Context) (requests []Request, err erro
 func parseRequest(name, stored string) Request {
 	key, id := splitParkedName(name)
 	request := Request{Key: key, ID: script.Number(id), IsDrop: strings.HasPrefix(stored, actionDrop), name: name, stored: stored}
-	if words := strings.Fields(stored); request.IsDrop && len(words) == 3 {
+	if words := strings.Fields(stored); request.IsDrop && len(words) == 3 { // as in "drop TOKEN 1950"
 		request.ListedUpTo = script.Number(words[2])
 	}
 	return request
@@ -97,7 +98,8 @@ func (l *Ledger) RemoveRequests(ctx context.Context, done []Request) error {
 			args = append(args, r.name, r.stored)
 		}
 	}
-	_, err := l.evalInChunks(ctx, pickScript, []string{l.keys.Requests}, []string{pickDropFields}, args, 2*source.MaxKeys)
+	const argsPerRequest = 2
+	_, err := l.evalInChunks(ctx, pickScript, []string{l.keys.Requests}, []string{pickDropFields}, args, argsPerRequest*source.MaxKeys)
 	return err
 }
 

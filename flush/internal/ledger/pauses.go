@@ -98,6 +98,7 @@ func (l *Ledger) Pause(ctx context.Context, mappingName string, p Pause) error {
 	if awaitsOperator {
 		return nil
 	}
+	// The compare-and-set leaves alone a pause that an operator has set since the read.
 	_, err = l.swapChanged(ctx, c, map[string]string{fieldMappingPause + mappingName: p.encode()})
 	return err
 }

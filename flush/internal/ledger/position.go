@@ -15,7 +15,7 @@ import (
 
 // A position is an increasing timestamp that the worker writes to Redis and commits with its rows. If Redis later has an
 // older position than the database, Redis has lost writes. A position also includes the worker's epoch and a prefix of the
-// server's replication ID, called its stream.
+// server's replication ID, called its stream (the replication stream, not the Redis data type).
 //
 // The job's control hash in Redis has the position of its own server. On a cluster, each primary also has an anchor: a
 // hash in one of its slots, with that primary's position. The control hash records which position each anchor must have.
@@ -114,9 +114,9 @@ func (a *Advance) scriptArgs() []string {
 
 // The layout of the reply of position.lua.
 const (
-	positionStream = iota
-	positionTime
-	positionFields
+	positionStream = iota // the server's full replication ID
+	positionTime          // the server's clock
+	positionFields        // the control hash or the anchor, after the update
 	positionReplyLength
 )
 
@@ -134,6 +134,7 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Red
 	}
 	stream, _ := reply[positionStream].(string)
 	found.Stream = stream[:min(len(stream), flushstate.StreamLength)]
+	// Then returns found, plus the times of earlier positions (Floor and NextFloor) that it derives from a.Expected.
 	return a.Expected.Then(found), c, nil
 }
 

@@ -97,12 +97,14 @@ func (t *Take) newID() StagedID {
 // back into their keys. A take whose values exceed the budget does nothing. After an error, the staged batches may exist.
 func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source.Budget) ([]TakeResult, error) {
 	results := make([]TakeResult, len(takes))
+	// The budget gives each take a share, which limits how many bytes its script may read.
 	replies, err := budget.Send(len(takes), func(shares []source.Share) ([]any, error) {
 		calls := make([]source.Call, len(shares))
 		for i, share := range shares {
 			t := takes[share.Index]
 			calls[i] = l.takeCall(t, t.newID(), share)
 		}
+		// WAIT needs a preceding write. stagingLogScript provides a harmless one when it is run without arguments.
 		return l.redis.EvalReplicated(ctx, takeScript, stagingLogScript, calls)
 	})
 	if err != nil {
@@ -121,7 +123,7 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 	kind := t.Mapper.Kind()
 	mode := kind
 	if t.Mapper.KeepsKeys {
-		mode += " keep"
+		mode += " keep" // counters are reset to 0 instead of being deleted
 	}
 	args := []string{string(t.After), string(id), mode, strconv.Itoa(t.MaxItems), share.Argument()}
 	switch kind {
@@ -131,6 +133,7 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 		args = append(args, t.OldestEnd)
 	case rows.Hash:
 		fields, keyFieldCount := t.Mapper.TakenFields() // the fields that identify the row come first
+		// The lookups tell the script which fields, or which JSON paths inside them, may hold each column's value.
 		layout := strconv.Itoa(keyFieldCount) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.EncodeLookups(fields)
 		args = append(args, layout)
 		args = append(args, fields...)
@@ -214,7 +217,8 @@ type Untaken struct {
 
 // ReadUntaken reads stream entries after an ID, or from the first unconsumed entry if after is "". It writes nothing.
 func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Untaken, error) {
-	v, err := l.redis.EvalList(ctx, untakenScript, 3, []string{key}, group, after, strconv.Itoa(source.MaxKeys), strconv.Itoa(source.MaxScriptBytes))
+	const replyLength = 3 // the mismatch reason, the next ID and the entries
+	v, err := l.redis.EvalList(ctx, untakenScript, replyLength, []string{key}, group, after, strconv.Itoa(source.MaxKeys), strconv.Itoa(source.MaxScriptBytes))
 	if err != nil {
 		return Untaken{}, err
 	}

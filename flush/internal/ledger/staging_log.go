@@ -15,6 +15,9 @@ import (
 
 // Consumed entries stay in Redis as staged batches until they are committed (see staged_batches.go). This file lists a
 // slot's batches, reads them back, and drops the committed ones.
+//
+// Each slot has one hash. Its field "ids" holds the StagingLog, separated by spaces, and each batch is in the field named
+// after its ID.
 
 // A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first.
 type StagingLog []StagedID
@@ -69,6 +72,7 @@ func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]Staging
 // ConfirmStagingLogs is like DropStaged, but also waits until the remaining batches would survive a failover. An empty ID
 // drops nothing.
 func (l *Ledger) ConfirmStagingLogs(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
+	// The script is passed twice: to drop the batches, and as the harmless write that WAIT needs before it.
 	replies, err := l.redis.EvalReplicated(ctx, stagingLogScript, stagingLogScript, lists.Map(written, l.dropCall))
 	if err != nil {
 		return nil, err
@@ -90,7 +94,8 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 			return nil, err
 		}
 		for i, staged := range thisRound {
-			items[staged], err = parseStaged(strings.Join(script.Texts(replies[i]), ""))
+			encoded := strings.Join(script.Texts(replies[i]), "") // the reply is a list with the one requested field
+			items[staged], err = parseStaged(encoded)
 			if err != nil {
 				return nil, err
 			}
@@ -123,6 +128,7 @@ func (l *Ledger) readCall(staged StagedRef) source.Call {
 func parseStaged(staged string) ([]rows.Item, error) {
 	head, body, _ := strings.Cut(staged, "\n")
 	kind, sizes, _ := strings.Cut(head, " ")
+	// These counts are only capacity hints.
 	count := strings.Count(sizes, " ")
 	expected := max(count-strings.Count(sizes, " -"), 1) // excludes key names
 	if kind == rows.Field || kind == rows.SortedSet {
@@ -149,6 +155,7 @@ func parseStaged(staged string) ([]rows.Item, error) {
 			texts = append(texts, text)
 			continue
 		}
+		// A key name ends the strings of the previous key.
 		items = rows.AppendItems(items, kind, key, slices.Clip(texts))
 		key = text
 		texts = texts[len(texts):] // not [:0], because items may refer to the earlier elements

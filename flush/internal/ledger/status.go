@@ -52,7 +52,7 @@ const (
 	statusIntake
 	statusControl
 	statusReports
-	statusDeferred // the size and the oldest score of each of Ledger.deferredSets
+	statusDeferred // the size and the oldest score of each deferred set: first Keys.Waiting, then Keys.Held for each mapping
 	statusVersions
 	statusReplyLength
 )
@@ -93,7 +93,7 @@ func (s *Status) HasActiveWorker() bool {
 		if err := json.Unmarshal([]byte(report.Text), &member); err != nil {
 			continue
 		}
-		hasCurrentEpoch := member.Epoch > 0 && member.Epoch >= s.Epoch
+		hasCurrentEpoch := member.Epoch > 0 && member.Epoch >= s.Epoch // a standby has no epoch
 		if hasCurrentEpoch && report.Age < flushstate.MemberTimeout {
 			return true
 		}
@@ -104,7 +104,8 @@ func (s *Status) HasActiveWorker() bool {
 // ExchangeReports stores the report of a process, or removes it if text is "". It deletes the reports older than maxAge,
 // and returns the rest. With a maxAge of 0, it neither reads nor deletes the reports of other processes.
 func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge time.Duration) ([]Report, error) {
-	reply, err := l.redis.EvalList(ctx, memberScript, 2, []string{l.keys.Members}, id, text, strconv.FormatInt(maxAge.Microseconds(), 10))
+	const replyLength = 2 // the server's time and the reports
+	reply, err := l.redis.EvalList(ctx, memberScript, replyLength, []string{l.keys.Members}, id, text, strconv.FormatInt(maxAge.Microseconds(), 10))
 	if err != nil {
 		return nil, err
 	}
@@ -112,6 +113,7 @@ func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge ti
 	return parseReports(now, reply[1]), nil
 }
 
+// parseDirtyCount describes a sorted set of marks. A score is the time at which the key became dirty, in microseconds.
 func parseDirtyCount(now int64, size, oldestScore any) DirtyCount {
 	count := DirtyCount{Keys: parseCount(size)}
 	if since := script.Number(oldestScore); since > 0 {

@@ -11,10 +11,11 @@ import (
 // describeChange explains why it is unsafe to replace an earlier meaning with m, or returns "". The text is hashed into
 // Pause.Change, so it must not change.
 func (m *Meaning) describeChange(before *Meaning) string {
+	// Added lists the values that a take mapping adds to their columns (deltas), and Replaced its other values (totals).
 	deltaTurnedTotal := findShared(without(before.Added, m.Added), m.Replaced)
 	totalTurnedDelta := findShared(without(m.Added, before.Added), before.Replaced)
 	startsTaking := !before.IsTaken && m.IsTaken
-	onlyReplaces := m.Added == nil && m.Replaced != nil
+	onlyReplaces := m.Added == nil && m.Replaced != nil // both are nil with custom SQL, whose effect is unknown
 	hadDeltas := before.Added != nil || before.SQL == sqlAdds
 	switch {
 	case before.IsTaken && !m.IsTaken:
@@ -72,7 +73,7 @@ func (m *Meaning) copiesAllOf(other *Meaning) bool {
 		return false
 	}
 	sameSource := m.hasSamePatterns(other) && m.Type == other.Type
-	sameTable := other.Table == "" || m.Table == other.Table
+	sameTable := other.Table == "" || m.Table == other.Table // a record without a table matches any
 	omitted := without(slices.Concat(other.Fields, other.Erasing), slices.Concat(m.Fields, m.Erasing))
 	return sameSource && sameTable && len(omitted) == 0
 }

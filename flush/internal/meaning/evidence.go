@@ -13,7 +13,7 @@ import (
 //
 // A queue is often empty when its worker starts. Whether the entries have the new fields then remains an open question, kept
 // in Reviewer.openEdits, until the consumer finds entries that answer it. The next review checks those entries, and pauses
-// the mapping if they would lose values.
+// the mapping if they would lose values. The consumer is the part of the worker that runs take mappings (package take).
 
 // evidence is the data that the consumer has found for the next review of an edited mapping.
 type evidence struct {
@@ -34,7 +34,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	if rv.evidence[r].isPending {
 		return false
 	}
-	if rv.isSampled[r] { // AdmitsTaken checks the later entries, so that the worker reads no key twice
+	if rv.isSampled[r] { // one sample is enough: AdmitsTaken checks later entries without an extra read of their keys
 		return true
 	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
@@ -72,8 +72,8 @@ func (rv *Reviewer) requestReview(r *route.Route, collected evidence) {
 	rv.forgetReviewedState()
 }
 
-// consumeEvidence returns the entries that the consumer has found, plus others from Redis with searchRedis. Afterwards,
-// the consumer may request another review.
+// consumeEvidence returns the entries that the consumer has found, plus a sample from Redis if from is searchRedis.
+// Afterward, the consumer may request another review.
 func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, from entrySource) ([]sampledEntry, error) {
 	collected := rv.evidence[r]
 	collected.isPending = false
@@ -114,5 +114,5 @@ func (e edit) canVerifyField(r *route.Route, f rows.Fallback, entries []sampledE
 		return true
 	}
 	found := e.examine(r, f, entries)
-	return found.hasField || found.hasOtherName()
+	return found.hasField || found.hasOtherName() // the name is confirmed, or shown to be wrong
 }

@@ -68,7 +68,8 @@ const (
 )
 
 // recheckFactor multiplies the duration of a check, in whole seconds, to give the time for which its objection is cached.
-// A check that takes less than a second runs at every review.
+// For example, the objection from a 3.5 s check is reused for 30 s, so slow checks use only a small share of the worker's
+// time. A check that takes less than a second runs at every review.
 const recheckFactor = 10
 
 // updateObjections checks the first pass of each mapping, and stores the results in rv.objections.
@@ -88,6 +89,8 @@ func (rv *Reviewer) updateObjections(ctx context.Context, c ledger.Control, rec 
 
 // reviewFirstPass reviews a mapping's new fields, and its deletions if it hasn't deleted from these rows before.
 func (rv *Reviewer) reviewFirstPass(ctx context.Context, c ledger.Control, rec record, r *route.Route, from entrySource) objection {
+	// A running take mapping supplies entries as it consumes them. One that a review has paused consumes nothing, so its
+	// entries must be searched for, like those of a mapping without take.
 	hasConsumer := r.Take && !isReviewPause(c.Pauses()[r.Name])
 	if !hasConsumer {
 		from = searchRedis
@@ -137,21 +140,22 @@ func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, 
 	if o := rv.checkNewRows(ctx, r, e, entries); o.exists() {
 		return o
 	}
-	mayEraseStored := updatesStoredRows(r) && e.hadFields && len(entries) > 0
+	isExistingMapping := e.hadFields
+	mayEraseStored := updatesStoredRows(r) && isExistingMapping && len(entries) > 0
 	if !mayEraseStored {
 		return objection{}
 	}
 	return rv.checkStoredRows(ctx, r, e)
 }
 
-// updatesStoredRows reports whether a mapping is known to overwrite existing rows. That takes a primary key, and
+// updatesStoredRows reports whether a mapping is known to overwrite existing rows. That requires a primary key, and
 // statements that Lockkeeper generates.
 func updatesStoredRows(r *route.Route) bool {
 	return !r.IsCustom() && len(r.Table.Key) > 0 && r.Table.Write != dialect.Insert
 }
 
 // objectToUnread returns the objection for an edit whose data could not be read. An edit that only adds fields gets
-// none.
+// none, because no new field can be the misnamed replacement of a former one.
 func (e edit) objectToUnread(r *route.Route, err error) objection {
 	if !e.removesFields() {
 		return objection{}

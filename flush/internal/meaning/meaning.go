@@ -97,7 +97,7 @@ func Of(r *route.Route) Meaning {
 func (m *Meaning) setHashFields(r *route.Route) {
 	read := r.Mapper.ReadFields()
 	isRead := func(field string) bool {
-		return slices.Contains(read, field) || slices.Contains(read, rows.Unwrap(field))
+		return slices.Contains(read, field) || slices.Contains(read, rows.Unwrap(field)) // without a serializer's quotes
 	}
 	fields, keyFieldCount := r.Mapper.TakenFields()
 	valueFields := fields[keyFieldCount:]
@@ -109,7 +109,7 @@ func (m *Meaning) setHashFields(r *route.Route) {
 	}
 	if r.Take {
 		m.AlsoTaken = without(valueFields, m.Fields)
-		m.OpensFields = r.Mapper.HasReadCarrier()
+		m.OpensFields = r.Mapper.HasReadCarrier() // a carrier is a hash field whose JSON holds a column's value
 	}
 }
 
@@ -164,6 +164,8 @@ func (m *Meaning) erasingBefore(current *Meaning) []string {
 	if replaced := without(m.FormerErasing, m.Erasing); len(replaced) > 0 { // the entries may still have these
 		return m.FormerErasing
 	}
+	// The unverified edit only added fields. Those that current has dropped again join the baseline, so that they count
+	// as removed, and a new field is checked as their possible replacement.
 	addedThenRemoved := without(m.Erasing, slices.Concat(m.FormerErasing, current.Erasing))
 	return append(slices.Clone(m.FormerErasing), addedThenRemoved...)
 }
