@@ -19,8 +19,8 @@ type Contents struct {
 	HasPages bool    // reading the Redis key took several requests
 }
 
-// A seenPage holds the primary keys from one page of a Redis key. Pages form an immutable list, because the next page
-// may have to be read again.
+// A seenPage holds the primary keys from one page of a Redis key. Pages form an immutable list, so that a failed batch
+// leaves the earlier pages intact, and its own page can be read again.
 type seenPage struct {
 	previous   *seenPage
 	keys       map[*route.Route][][]any
@@ -42,12 +42,14 @@ func appendPage(previous *seenPage, r *route.Route, items []rows.Item) *seenPage
 	for i := range items {
 		name := items[i].Name
 		writer := r.WriterOf(name)
-		if writer == nil {
+		if writer == nil { // all mappings ignore this entry
 			continue
 		}
+		// A binary or serialized name might match the pattern of any mapping once it is decoded, so none of them can be
+		// sure that it has seen all of its entries.
 		if route.IsSerialized(name) && writer.Mapper.CheckName(name) != nil {
 			page.unreadable[name] = true
-			for _, member := range r.Family { // the entry could belong to any of them
+			for _, member := range r.Family {
 				page.incomplete[member] = true
 			}
 		}
@@ -90,7 +92,7 @@ func (b *Batch) addContents(r *route.Route, m ledger.Mark, last *seenPage) {
 		if !ok {
 			continue
 		}
-		parts, _ := r.Match(m.Key)
+		parts, _ := r.Match(m.Key)                // the key was routed to r, so it matches
 		owner, _ := member.Mapper.OwnerKey(parts) // validated by ParseKey
 		b.Contents = append(b.Contents, Contents{Route: member, Mark: m, Owner: owner, Keys: keys, HasPages: hasPages})
 	}

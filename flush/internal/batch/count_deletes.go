@@ -40,6 +40,7 @@ func CountDeletes(ctx context.Context, j *job.Job, db RowFinder, r *route.Route)
 	if deleted == 0 {
 		return 0, stored, nil
 	}
+	// Counting to twice the deletes is enough to tell whether more than half of the rows would be deleted.
 	stored, err = db.CountRows(ctx, r, 2*deleted)
 	if err != nil {
 		return 0, 0, err
@@ -73,8 +74,9 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 	return slices.Compact(keys), nil
 }
 
-// findPendingKeys returns a mapping's Redis keys that are dirty or in its Changed set, whether or not they exist. It
-// visits the sets in the order that a key moves through them, so it misses none but may return duplicates.
+// findPendingKeys returns a mapping's Redis keys that have pending changes, whether or not they exist. The application
+// may list such a key in Route.ChangedSet, from where it moves to a staging hash and then to the dirty set. Visiting
+// the three in that order misses no key that moves meanwhile, but may return duplicates.
 func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
 	reader := r.Reader()
 	if reader.Mapper.Keys.IsFixed() {

@@ -12,6 +12,9 @@ import (
 //   - Postpone: the batch had no room to read the Redis key, so its mark stays in the dirty set.
 //   - DeferMark: the mark moves to another sorted set, for example while its mapping is paused.
 //   - DeferRow and DeferLockedRow: one row can't be written yet, but the other rows of its Redis key may be.
+//
+// Stream entries for the same table row must take effect in order, so a deferred entry places a hold on that row.
+// Later entries are then either deferred too (waitBehind), or written now and once more after it (writeAgain).
 
 // Postpone leaves unread keys for the next batch.
 func (b *Batch) Postpone(unread []Key) {
@@ -39,7 +42,7 @@ func (b *Batch) DeferredKeys() map[string]bool {
 func (b *Batch) NoteCommitted(list []Row) {
 	for i := range list {
 		row := &list[i]
-		if row.IsTaken() {
+		if row.IsTaken() { // a consumed entry waits in lockkeeper_parked, not in its Redis key
 			continue
 		}
 		if row.Result == Waiting {
@@ -58,6 +61,8 @@ func (b *Batch) NoteCommitted(list []Row) {
 // DeferRow leaves a row for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
 func (b *Batch) DeferRow(row *Row) {
 	r := row.Route
+	// User code receives all entries after a deferred one again anyway. Without a primary key, every entry inserts its
+	// own row, so none can overwrite another.
 	orderMatters := !r.IsCustom() && !r.IgnoresOrder && len(r.Table.Key) > 0
 	if orderMatters {
 		b.holdEntry(row, writeAgain)
@@ -78,6 +83,7 @@ func (b *Batch) DeferLockedRow(row *Row) {
 func (b *Batch) keepDirty(row *Row) {
 	key := row.Mark.Key
 	b.waitingEntries[key] = append(b.waitingEntries[key], row.Entry)
+	// The pager has cached a repeated item as written, and would skip it in the retry unless it is evicted.
 	if row.IsRepeated {
 		b.Forgotten = append(b.Forgotten, row.Item)
 	}

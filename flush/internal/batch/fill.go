@@ -9,11 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// readBudget returns how many bytes of values a batch of the given size may read. A worker needs about ten times as much
+// readBudget returns how many bytes of values a batch of maxKeys keys may read. A worker needs about ten times as much
 // memory: two batches are in flight, the driver copies one, and the garbage collector lets the heap double.
-func readBudget(size int) int {
+func readBudget(maxKeys int) int {
 	const bytesPerKey = 1536
-	return min(max(size, source.MaxBulkKeys)*bytesPerKey, MaxBytes)
+	// Even a small batch gets the budget of one full bulk request, which is about 1.5 MB.
+	return min(max(maxKeys, source.MaxBulkKeys)*bytesPerKey, MaxBytes)
 }
 
 // Fill reads the values of a batch's dirty keys, up to a byte limit, and builds their rows.
@@ -48,6 +49,7 @@ func Fill(ctx context.Context, j *job.Job, b *Batch) error {
 // readValues reads the Redis keys of a mapping that reads whole values or streams, and adds their rows to the batch.
 // Keys beyond maxBytes are left for the next batch.
 func readValues(ctx context.Context, j *job.Job, b *Batch, r *route.Route, keys []Key, maxBytes int) (bytesRead int, err error) {
+	// The pager reads the streams that continue beyond a deferred entry, because only it knows where they left off.
 	unread, err := b.Pager.readAhead(ctx, j.Redis, b, r, keys)
 	if err != nil {
 		return 0, err
@@ -59,6 +61,7 @@ func readValues(ctx context.Context, j *job.Job, b *Batch, r *route.Route, keys 
 	bytesRead = rows.Size(values...)
 	first := len(b.Rows)
 	b.addValues(r, unread, values)
+	// If the names of the Redis keys identify the rows, sort by them, so that transactions lock rows in the same order.
 	if r.Mapper.ExactKey {
 		sortRows(b.Rows[first:])
 	}

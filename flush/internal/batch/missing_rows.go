@@ -19,6 +19,7 @@ func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
 	counts := make(map[*route.Route]int)
 	b.mayDrop = make(map[*route.Route]bool)
 	for r, run := range ByRoute(b.Rows) {
+		// A mapping can have several runs of rows. Its last run sees the total, and overwrites the earlier decisions.
 		counts[r] += len(run)
 		if r.DropsNoRow {
 			b.mayDrop[r] = b.HasFoundRow(r) || counts[r] <= allowance(r)
@@ -77,7 +78,9 @@ func (m MissingParents) affectsRow(i int) bool { return i < len(m) && m[i] != no
 
 // DropMissingParents drops the table rows whose parent rows are missing.
 func (r *Row) DropMissingParents(missing MissingParents) {
-	writesEmptySet := r.Route.ReplacesSet // to delete the rows of removed elements
+	// A Row that replaces all table rows of its Redis key is written even if it ends up empty, because that write also
+	// deletes the rows of removed elements.
+	writesEmptySet := r.Route.ReplacesSet
 	if missing.affectsAllRows() && !writesEmptySet {
 		r.LacksParent = true
 		return
@@ -88,7 +91,7 @@ func (r *Row) DropMissingParents(missing MissingParents) {
 }
 
 func rowsWithParents(all [][]any, missing MissingParents) [][]any {
-	kept := [][]any{} // not nil, because the Row still has a set (hasSet)
+	kept := [][]any{} // not nil, because a Row with a nil Set writes its Cells instead
 	for i, cells := range all {
 		if !missing.affectsRow(i) {
 			kept = append(kept, cells)

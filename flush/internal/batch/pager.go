@@ -40,7 +40,7 @@ type KeyPage struct {
 	isRetry bool            // the key is unchanged, and is read only to retry deferred rows
 	digest  rows.ItemDigest // covers the items of all pages so far
 	seen    *seenPage       // the primary keys of all pages so far, for finding surplus rows
-	times   WaitTimes
+	times   WaitTimes       // since when the deferred rows have been waiting
 }
 
 // IsLast reports whether the page reaches the end of its Redis key.
@@ -87,6 +87,7 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 		p.cache.ForgetKey(keys[i].Key)
 		b.addValues(r, keys[i:i+1], []rows.Value{{Type: pages[i].Type}})
 	}
+	// The reader returns pages in the order of keys, and stops when the batch is full.
 	b.Postpone(keys[len(pages):])
 	return nil
 }
@@ -124,6 +125,8 @@ func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, read *source.It
 func (p *Pager) addItem(b *Batch, writer *route.Route, m ledger.Mark, page *KeyPage, it *rows.Item) {
 	cached := p.cache.Recall(it)
 	blocksDeletes := page.seen.blocksDeletes(it)
+	// An item that was already written is compared with its table row again, except in a retry of deferred rows. User
+	// code has no row to compare with, and would receive the item twice.
 	compareWithRow := cached == rows.WasWritten && !page.isRetry && !writer.IsCustom()
 	needsRow := cached == rows.IsNew || blocksDeletes || compareWithRow
 	if !needsRow {
@@ -161,7 +164,7 @@ func (p *Pager) Advance(pages []KeyPage, written, parked []*rows.Item) {
 	}
 	for _, page := range pages {
 		if page.IsLast() {
-			page.seen = nil
+			page.seen = nil // free the primary keys, which the next read collects again
 		}
 		p.last[page.Mark.Key] = page
 		if page.IsLast() && !page.Waits {

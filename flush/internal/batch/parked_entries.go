@@ -47,11 +47,11 @@ func (r *Row) AwaitsParent() bool {
 // parkingCause returns why a consumed entry is stored in lockkeeper_parked, or nil if it isn't.
 func (r *Row) parkingCause() *ledger.Cause {
 	switch {
-	case !r.IsForTable():
+	case !r.IsForTable(): // parked before the write, or dropped
 		return r.Taken.Cause
-	case r.Result == Waiting:
+	case r.Result == Waiting: // the write left the entry for a retry
 		return &busyCause
-	case r.Result == Parked:
+	case r.Result == Parked: // the update found no row
 		return &ledger.Cause{Reason: r.NoRowReason().Reason}
 	}
 	return nil
@@ -69,8 +69,8 @@ func (r *Row) MayMerge() bool {
 	if r.AwaitsParent() {
 		return false // it would inherit the attempt count of the older entry
 	}
-	rejectedOrLocked := cause.Code != ""
-	parkedByWrite := r.IsForTable() // the write found no row to update, or skipped a locked one
+	rejectedOrLocked := cause.Code != "" // the code is the database's error code, or CodeBusy
+	parkedByWrite := r.IsForTable()      // the write found no row to update, or skipped a locked one
 	return (parkedByWrite || rejectedOrLocked) && AddsUp(r.Route)
 }
 

@@ -41,13 +41,14 @@ func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue)
 func (r *Row) Parking(bad *rows.BadValue) Parking {
 	p := NewParking(r.Route.Name, r.Mark, r.Entry, bad)
 	p.IsInRedis = !r.IsDelete
+	// If the whole value is parked, it is unknown which rows the Redis key should keep, so none can be deleted.
 	writesWholeKey := r.Entry == wholeKey && !r.IsDelete
 	deletesSurplusRows := r.Route.ReplacesSet || r.Route.DeletesEntries
 	if writesWholeKey && deletesSurplusRows {
 		p.noteBlockedDeletes()
 	}
-	isCollectionItem := r.Item != nil && (r.Route.IsPaged || r.IsDelete)
-	if isCollectionItem { // show operators which field, member or element is at fault
+	isCollectionItem := r.Item != nil && (r.Route.IsPaged || r.IsDelete) // a delete has an item if its row is surplus
+	if isCollectionItem {                                                // show operators which field, member or element is at fault
 		p.Kind = ledger.ItemEntry
 		p.Item = r.Item
 		p.Field = preview(r.Item.Name)
@@ -94,6 +95,7 @@ func preview(text string) string {
 	ellipsis := ""
 	if len(text) > maxPreviewBytes {
 		end := maxPreviewBytes
+		// Back up to the start of a character. Binary data may have none, so go back at most one character's length.
 		for end > maxPreviewBytes-utf8.UTFMax && !utf8.RuneStart(text[end]) {
 			end--
 		}

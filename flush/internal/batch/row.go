@@ -48,7 +48,7 @@ func (r *Row) hasSet() bool { return r.Set != nil }
 // Convert fills in the row's values from an item. parent holds the primary key values that were already parsed from
 // the Redis key's name (Key.Parent), and may be nil.
 func (r *Row) Convert(it *rows.Item, parent []any) (bad *rows.BadValue) {
-	if !r.Route.HasPath {
+	if !r.Route.HasPath { // with a path, an item yields a row for each element of a JSON array or object
 		return r.Route.Mapper.Row(it, parent, r.Cells)
 	}
 	r.Set, bad = r.Route.Mapper.Rows(it)
@@ -72,6 +72,7 @@ func (r *Row) ItemName() string {
 	if r.Item == nil {
 		return ""
 	}
+	// A consumed entry that matches no current mapping has the route Unmapped, which has no Mapper.
 	if r.Route != route.Unmapped && r.Route.Mapper.ExactKey {
 		return ""
 	}
@@ -84,7 +85,7 @@ func (r *Row) Key() []any { return r.Cells[:min(len(r.Cells), len(r.Route.Table.
 // TableRows returns the rows to write to the table.
 func (r *Row) TableRows() [][]any {
 	if r.hasSet() || r.IsDelete {
-		return r.Set
+		return r.Set // nil for a delete, which writes no rows
 	}
 	return [][]any{r.Cells}
 }
@@ -92,8 +93,8 @@ func (r *Row) TableRows() [][]any {
 // DescribeKey formats the row's primary key for a message.
 func (r *Row) DescribeKey() string { return r.Route.Mapper.DescribeKey(r.Cells) }
 
-// sortRows sorts rows by Key.Parent, so that all transactions acquire their locks in the same order. Only the entries
-// of one stream can tie, and they stay in stream order.
+// sortRows sorts rows by their first ParentWidth cells, which come from the Redis key's name, so that all transactions
+// acquire their locks in the same order. Only the entries of one stream can tie, and they stay in stream order.
 func sortRows(list []Row) {
 	slices.SortFunc(list, func(a, b Row) int {
 		order := rows.CompareKeys(a.Cells[:a.Route.Table.ParentWidth], b.Cells)
@@ -131,7 +132,7 @@ func TakenSources(list []Row) (moves []dialect.Move, unparked []int64) {
 		if taken == nil {
 			continue
 		}
-		if taken.Retry != nil {
+		if taken.Retry != nil { // the checkpoint already moved past this entry when it was parked
 			unparked = append(unparked, taken.ID)
 			continue
 		}

@@ -17,6 +17,9 @@ import (
 //
 // For example, if entry 2 of entries 1 to 5 is deferred, the first round writes 1, 3, 4 and 5, and the stored cursor
 // stays before 2. The next round retries 2 and skips 3 to 5. Once 2 is written, the cursor moves to 5.
+//
+// Entries that change the same table row, their target, must take effect in order. A deferred entry therefore places a
+// hold on its target for the rest of the round, which makes later entries wait for it or be written again after it.
 
 // A Tail is the part of a stream that a batch has read. Each entry becomes a Row, and they all share one mark.
 type Tail struct {
@@ -26,7 +29,7 @@ type Tail struct {
 	Last    string // the last ID that was read; "" if the stream is gone
 	HasMore bool   // there are probably more entries
 
-	times    WaitTimes
+	times    WaitTimes       // since when the deferred entries have been waiting
 	progress *streamProgress // nil unless an earlier batch deferred an entry
 	tried    []string        // IDs of the entries in this batch; only tracked if progress is set
 	waiting  []rows.Entry    // the entries that this batch deferred
@@ -100,7 +103,7 @@ func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 		pending = tail.resume(entries)
 	}
 	if tail.IsAhead() {
-		b.hasHolds = true
+		b.hasHolds = true // an earlier batch of this round has deferred an entry
 	}
 	for _, e := range pending {
 		b.AddItem(r, key, &rows.Item{Kind: rows.Stream, Key: key.Key, Name: e.ID, Fields: e.Fields}, e.ID)
@@ -138,6 +141,8 @@ func (t *Tail) ContinuesRound() bool {
 	}
 	waiting := len(t.waiting)
 	if t.progress != nil {
+		// Add the entries that earlier batches deferred, less those that this batch has tried. The sum is a lower
+		// bound, because tried also includes new entries.
 		waiting += len(t.progress.waiting) - len(t.tried)
 	}
 	return waiting < maxWaitingEntries
@@ -165,7 +170,7 @@ func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r 
 			others = append(others, key)
 			continue
 		}
-		if b.Truncated { // the batch is large enough
+		if b.Truncated { // an earlier read has already reached a size limit
 			b.Postpone([]Key{key})
 			continue
 		}

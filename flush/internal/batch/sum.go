@@ -15,7 +15,7 @@ func AddsUp(r *route.Route) bool {
 		return false
 	}
 	switch r.Mapper.Type {
-	case rows.List, rows.Set, rows.Stream:
+	case rows.List, rows.Set, rows.Stream: // these entries aren't named counters
 		return false
 	}
 	return slices.ContainsFunc(r.Table.Columns, func(c dialect.Column) bool { return c.Merge.Accumulates() })
@@ -37,6 +37,7 @@ func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
 	if !slices.EqualFunc(olderCells[:keyWidth], newerCells[:keyWidth], value.Equal) {
 		return nil, false
 	}
+	// Compute the row that would result if the table stored older, and newer were written to it.
 	merged, err := r.Table.Predict(olderCells, newerCells)
 	if err != nil {
 		return nil, false
@@ -55,6 +56,8 @@ func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
 			mapper.SetText(&sum, i, value.PlainText(merged[i]))
 		}
 	}
+	// The edited text may not produce the merged row, for example if two columns read the same field but merge it
+	// differently.
 	if !convertsTo(mapper, &sum, merged) {
 		return nil, false
 	}

@@ -33,6 +33,8 @@ func EachSurplus(ctx context.Context, j *job.Job, db RowFinder, r *route.Route, 
 		for _, key := range chunk {
 			unread.Marks = append(unread.Marks, ledger.Mark{Key: key})
 		}
+		// A batch reads at most one page of each key, and drops the keys that it has no room for. Repeat until every
+		// key has been read to its end.
 		for len(unread.Marks) > 0 {
 			b := New(ledger.Page{Marks: slices.Clone(unread.Marks)}, pager)
 			if err := Fill(ctx, j, b); err != nil {
@@ -91,6 +93,7 @@ func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *rout
 			return err
 		}
 	}
+	// Evict the deleted entries from the pager's cache, so that they count as new if they are added again.
 	for i := range deletes {
 		b.Forgotten = append(b.Forgotten, deletes[i].Item)
 	}
@@ -119,7 +122,8 @@ func (b *Batch) confirmDeletes(ctx context.Context, j *job.Job, db RowFinder, c 
 	kept := slices.DeleteFunc(deletes, func(row Row) bool {
 		return belongsToKey(row) && !confirmed[rows.KeyID(row.Cells)]
 	})
-	// This comes before the error check, because the batch is still acknowledged after a schema error.
+	// An unconfirmed delete may still be needed, so the next scan must revisit the key. That also applies if the second
+	// read failed, because the batch is still acknowledged, with its digests, after a schema error.
 	if len(kept) < len(deletes) {
 		b.invalidateDigest(c)
 	}

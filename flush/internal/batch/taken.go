@@ -25,7 +25,7 @@ type StagingOffset struct {
 // ParseStagingOffset is the inverse of StagingOffset.String.
 func ParseStagingOffset(text string) StagingOffset {
 	id, left, _ := strings.Cut(text, " ")
-	n, _ := strconv.Atoi(left) // a complete staged batch has no number
+	n, _ := strconv.Atoi(left) // a fully written batch has no number, which gives 0
 	return StagingOffset{StagedID: ledger.StagedID(id), Left: n}
 }
 
@@ -44,7 +44,8 @@ func (o StagingOffset) BatchID() ledger.StagedID { return cmp.Or(o.StagedID, led
 // Unwritten returns the staged batches that have entries after the offset. If the log doesn't contain the offset, Redis
 // or the database was restored from an older snapshot, and Unwritten returns all staged batches and false.
 func (o StagingOffset) Unwritten(log ledger.StagingLog) (staged []ledger.StagedID, inLog bool) {
-	// log[0] is the last dropped batch, whose entries are gone from Redis.
+	// The log lists batch IDs from oldest to newest. log[0] is the batch that was last deleted from Redis, so only
+	// log[1:] still have their entries.
 	i := slices.Index(log, o.BatchID())
 	if i >= 0 && o.Left == 0 { // the offset's own batch is fully written
 		return log[i+1:], true
@@ -61,7 +62,7 @@ type Taken struct {
 	// order of entries and roughly when each was consumed.
 	ID int64
 
-	Slot     int
+	Slot     int           // the hash slot whose staging log has the entry
 	From, To StagingOffset // the checkpoint before and after this entry
 
 	Retry *Retry // set if the entry comes from lockkeeper_parked rather than a staged batch

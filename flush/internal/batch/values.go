@@ -54,7 +54,7 @@ func (b *Batch) addValues(r *route.Route, keys []Key, values []rows.Value) {
 // AddValue builds the rows for one Redis key, or parks or skips the key.
 func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 	switch {
-	case v.Tail != nil:
+	case v.Tail != nil: // a stream
 		b.addTail(r, key, v.Tail)
 	case v.Type == r.Mapper.Type && r.ReplacesSet:
 		b.addSet(r, key, v)
@@ -71,6 +71,7 @@ func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 func (b *Batch) addSet(r *route.Route, key Key, v *rows.Value) {
 	set, bad := r.Mapper.CollectionRows(key.Key, v, key.Parent)
 	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent, Set: set}
+	// Keep a copy without the current time, so that a column such as updated_at doesn't make the rows look changed.
 	if ignoresClock(&row) {
 		row.WithoutClock, _ = r.Mapper.WithoutClock.CollectionRows(key.Key, v, key.Parent) // both mappers reject the same values
 	}
@@ -88,6 +89,7 @@ func (b *Batch) addWholeValue(r *route.Route, key Key, v *rows.Value) {
 	row.Cells = newCells(r)
 	bad = convertItem(&row, &item, key.Parent)
 	if bad == nil && r.DeletesEntries {
+		// Treat the value as a single page, so that any stored rows that it does not yield are found to be surplus.
 		b.addContents(r, key.Mark, appendPage(nil, r, []rows.Item{item}))
 	}
 	b.addOrPark(&row, bad)
@@ -99,6 +101,7 @@ func (b *Batch) addMissingKey(r *route.Route, key Key) {
 	case r.Mapper.Type == rows.Stream: // keep the rows, and remove only the cursor
 		b.addTail(r, key, &rows.Tail{})
 	case r.FamilyDeletesEntries():
+		// Treat the key as an empty collection whose last page has been read, which makes all of its rows surplus.
 		b.addContents(r, key.Mark, nil)
 		b.Pages = append(b.Pages, KeyPage{Mark: key.Mark})
 	case r.DeletesRowsOf(key.Mark):
@@ -141,7 +144,8 @@ func (b *Batch) EmptyRow(r *route.Route, m ledger.Mark, it *rows.Item) Row {
 
 func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
 
-// addOrPark parks a row if bad rejects it. Otherwise it adds the row, and keeps a non-nil bad as a warning.
+// addOrPark parks a row if bad rejects it, and otherwise adds it to the batch. A non-nil bad that doesn't reject the
+// row is a warning that a missing field may exist under a similar name.
 func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 	if bad.IsRejected() {
 		b.Parks = append(b.Parks, row.Parking(bad))
@@ -153,6 +157,8 @@ func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 	}
 }
 
+// addDigest records the digest with which later scans compare a Redis key. A missing key has no value to hash, so it
+// gets a marker that says whether its rows are kept (SumKept) or deleted (SumGone).
 func (b *Batch) addDigest(r *route.Route, m ledger.Mark, v *rows.Value) {
 	d := ledger.Digest{Key: m.Key, Version: m.Version, Sum: ledger.SumKept}
 	if v.Exists() {

@@ -23,9 +23,9 @@ type tableInfo struct {
 	traits      map[trait][]string
 	localZone   localZone
 	limits      statementLimits
-	references  []reference // the foreign keys; only loaded if server.writesWait is true
+	references  []reference // the foreign keys; only loaded if the flush must lock their parent rows itself
 
-	lacksSkipLocked bool // the server is a MariaDB before 10.6, which only a Go program can pass to the flush
+	lacksSkipLocked bool // the server is a MariaDB before 10.6, which has no SKIP LOCKED
 
 	// These are known after readIndexes.
 	indexesRead      bool
@@ -62,6 +62,7 @@ type reference struct {
 
 // readReferences returns the foreign keys of the table.
 func (info *tableInfo) readReferences(ctx context.Context, q Queryer) (found []reference, err error) {
+	// The query returns one row for each column of a foreign key, and the rows of one foreign key are consecutive.
 	text, args := info.server.referencesQuery(info)
 	err = query(ctx, q, func(rows *sql.Rows) error {
 		var ref reference
@@ -95,11 +96,11 @@ const (
 	inaccessibleID       trait = "closed"   // the name of such a column that this user may not read or insert
 	updateTrigger        trait = "update"   // the source of a trigger that can change an update
 	idTrigger            trait = "nextval"  // the name of a BEFORE INSERT trigger that calls nextval
-	rowPolicy            trait = "policy"   // no text: policies limit the rows of this user
-	otherTrigger         trait = "trigger"  // any text: another trigger or a rule can skip or change a write
+	rowPolicy            trait = "policy"   // no detail: policies limit the rows of this user
+	otherTrigger         trait = "trigger"  // any detail: another trigger or a rule can skip or change a write
 	deleteTrigger        trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
-	writeTrigger         trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no text
-	childTables          trait = "children" // no text: other tables inherit from this one, but not its unique indexes
+	writeTrigger         trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no detail
+	childTables          trait = "children" // no detail: other tables inherit from this one, but not its unique indexes
 	inaccessibleSequence trait = "sequence" // the name of a column whose sequence this user may not use
 )
 
@@ -107,7 +108,7 @@ const (
 // defaults and triggers read the same clock for both. The zero value is UTC.
 type localZone struct {
 	name   string
-	offset time.Duration // the current UTC offset; only read where columnCodec.isZoned can be set
+	offset time.Duration // the current UTC offset; only read if columns can interpret times in the session's zone
 }
 
 func (z localZone) isUTC() bool { return z.name == "" }
@@ -143,11 +144,14 @@ func (info *tableInfo) readCatalog(ctx context.Context, q Queryer) error {
 	if err := info.readTraits(ctx, q); err != nil {
 		return err
 	}
+	// The indexes determine the write strategy. A mirror has none to choose, because it always uses an upsert.
 	if !info.table.IsMirror() {
 		if err := info.readIndexes(ctx, q); err != nil {
 			return err
 		}
 	}
+	// If writes always wait for locks, the rows that they need are first locked with a SELECT. That includes the parent
+	// rows of foreign keys.
 	if info.server.writesWait() {
 		references, err := info.readReferences(ctx, q)
 		if err != nil {
@@ -175,11 +179,11 @@ func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
 	text, args := info.server.traitsQuery(info)
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var name trait
-		var text string
-		if err := rows.Scan(&name, &text); err != nil {
+		var detail string
+		if err := rows.Scan(&name, &detail); err != nil {
 			return err
 		}
-		info.traits[name] = append(info.traits[name], text)
+		info.traits[name] = append(info.traits[name], detail)
 		return nil
 	}, text, args...)
 }
@@ -253,7 +257,7 @@ func (info *tableInfo) unmappedColumns() []columnInfo {
 
 // unmappedRequiredColumns returns the columns that every new row has to set, but that are not mapped.
 func (info *tableInfo) unmappedRequiredColumns() []columnInfo {
-	if info.table.Write == Update {
+	if info.table.Write == Update { // the mapping never inserts rows
 		return nil
 	}
 	return slices.DeleteFunc(info.unmappedColumns(), func(c columnInfo) bool { return !c.isNotNull || c.hasDefault })

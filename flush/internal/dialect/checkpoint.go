@@ -30,6 +30,7 @@ func (s *CheckpointStep) NoteCommitted() {
 	}
 }
 
+// checkpointResource returns the primary key of a job's checkpoint row in lockkeeper_fence.
 func checkpointResource(job string) string { return "flush-checkpoint:" + job }
 
 // ReadCheckpoint returns the checkpoint of a job, or the zero value if it has none.
@@ -47,7 +48,8 @@ func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error
 // createResource inserts an empty row for the resource into lockkeeper_fence, unless one exists.
 func (db *DB) createResource(ctx context.Context, q Queryer, resource string) error {
 	const into = "INTO lockkeeper_fence (resource, fence, owner, epoch, claimed_at) VALUES (?, 0, '', 0, '')"
-	text := fmt.Sprintf(db.server.facts().insertNewFormat, into, "resource")
+	const keyColumn = "resource"
+	text := fmt.Sprintf(db.server.facts().insertNewFormat, into, keyColumn)
 	_, err := q.ExecContext(ctx, db.server.rewritePlaceholders(text), resource)
 	return err
 }
@@ -59,23 +61,23 @@ var ErrCheckpointMoved = errors.New("the job's checkpoint in lockkeeper_fence is
 // AdvanceCheckpoint stores the nonzero fields of next. It returns ErrCheckpointMoved unless the stored commit
 // number is at least known and less than next.Commit.
 func (db *DB) AdvanceCheckpoint(ctx context.Context, q Queryer, job string, known int64, next Checkpoint) error {
-	columns := []string{"fence = ?"}
+	assignments := []string{"fence = ?"}
 	args := []any{next.Commit}
 	if next.Position != "" {
-		columns = append(columns, "owner = ?")
+		assignments = append(assignments, "owner = ?")
 		args = append(args, next.Position)
 	}
 	if next.Proof != 0 {
-		columns = append(columns, "epoch = ?")
+		assignments = append(assignments, "epoch = ?")
 		args = append(args, next.Proof)
 	}
 	if next.Server != "" {
-		columns = append(columns, "claimed_at = ?")
+		assignments = append(assignments, "claimed_at = ?")
 		args = append(args, next.Server)
 	}
-	text := "UPDATE lockkeeper_fence SET " + strings.Join(columns, ", ") + " WHERE resource = ? AND fence >= ? AND fence < ?"
+	text := "UPDATE lockkeeper_fence SET " + strings.Join(assignments, ", ") + " WHERE resource = ? AND fence >= ? AND fence < ?"
 	err := execExpectingRows(ctx, db.server, q, 1, text, append(args, checkpointResource(job), known, next.Commit))
-	if errors.Is(err, ErrMoved) {
+	if errors.Is(err, ErrMoved) { // the UPDATE matched no row
 		return ErrCheckpointMoved
 	}
 	return wrapError("update the job's checkpoint in lockkeeper_fence", err)

@@ -32,7 +32,10 @@ func (p *plan) versionArgs(version int64) []any {
 func (p *plan) assignments(version string, set func(i int) string) string {
 	var terms []string
 	keyWidth := len(p.table.Key)
-	for i := keyWidth; i < min(len(p.columns), keyWidth+len(p.table.Columns)); i++ {
+	// A plan may omit mapped columns whose values are absent. It may also end with unmapped auto-increment columns,
+	// which must not be assigned.
+	mappedWidth := min(len(p.columns), keyWidth+len(p.table.Columns))
+	for i := keyWidth; i < mappedWidth; i++ {
 		terms = append(terms, p.quotedColumns[i]+" = "+set(i))
 	}
 	if p.isVersioned {
@@ -41,7 +44,8 @@ func (p *plan) assignments(version string, set func(i int) string) string {
 	return list(terms)
 }
 
-// conflictSQL returns an ON CONFLICT clause. excluded is the qualifier for the columns of the proposed row.
+// conflictSQL returns an ON CONFLICT clause that skips or updates an existing row. excluded is the prefix for the
+// columns of the proposed row, including the dot, such as "EXCLUDED.".
 func (p *plan) conflictSQL(existing onConflict, excluded string) string {
 	text := "ON CONFLICT (" + list(p.keyColumns(len(p.table.Key))) + ") DO "
 	set := p.assignments(excluded+p.server.quote(VersionColumn), func(i int) string {
@@ -59,7 +63,7 @@ func (p *plan) whereKeyed() string {
 	return " WHERE " + strings.Join(p.keyColumns(p.table.ParentWidth), " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
-// noVersion is passed as excludedVersion to read or delete rows regardless of their version.
+// noVersion makes a read or delete cover all rows. Any other version excludes the rows that have it.
 const noVersion = 0
 
 // exceptVersion returns a condition such as " AND t.lockkeeper_version <> ?", which protects the rows that the

@@ -32,11 +32,11 @@ type columnCodec struct {
 	roundsSums     bool            // the column stores the mapping's exact numbers as floats
 
 	// The database would silently alter values outside these limits.
-	maxChars    int           // trailing spaces beyond this length are truncated
-	minBytes    int           // shorter keys are padded
-	trimsSpaces bool          // keys lose their trailing spaces
-	resolution  time.Duration // times in a key are rounded to a multiple of this
-	rounding    roundingRule
+	maxChars    int                               // trailing spaces beyond this length are truncated
+	minBytes    int                               // shorter keys are padded
+	trimsSpaces bool                              // keys lose their trailing spaces
+	resolution  time.Duration                     // times in a key are rounded to a multiple of this
+	rounding    roundingRule                      // which numbers lose digits
 	checkFormat func(column string, v any) string // returns why the column would misinterpret v, or ""
 }
 
@@ -67,6 +67,7 @@ func newCodec(info *tableInfo, c Column, inKey bool) columnCodec {
 	if dbColumn.enforced.family == floatFamily && c.Type.Kind != value.Float64 {
 		codec.roundsSums = true
 	}
+	// The mapping's time zone only applies to a column of wall-clock times, because an instant is the same in any zone.
 	if c.StoredIn != nil && !codec.storesInstants {
 		codec.storedIn = c.StoredIn
 		codec.encode = func(v any) any { return toLocal(v, c.StoredIn) }
@@ -77,7 +78,8 @@ func newCodec(info *tableInfo, c Column, inKey bool) columnCodec {
 	return codec
 }
 
-// useHexIfDeclared omits the dashes of UUIDs in a column of 32 characters, as frameworks do.
+// useHexIfDeclared omits the dashes of UUIDs if the column is declared as char(32) or varchar(32), which only has room
+// for the hex digits. Web frameworks store UUIDs in such columns the same way.
 func (c *columnCodec) useHexIfDeclared(t value.Type, dbColumn *columnInfo) {
 	base, size, _ := splitType(strings.ToLower(dbColumn.typ))
 	if t.Kind == value.UUID && size == uuidHexDigits && strings.HasSuffix(base, "char") {
@@ -94,7 +96,8 @@ const (
 
 // encodeValue returns a value in the format that its column needs.
 func (c *columnCodec) encodeValue(v any) any {
-	if _, isUnreadable := v.(Unreadable); c.encode == nil || isUnreadable || v == nil {
+	_, isUnreadable := v.(Unreadable) // such a value came from the column, so it already has the column's format
+	if c.encode == nil || isUnreadable || v == nil {
 		return v
 	}
 	return c.encode(v)
@@ -110,7 +113,7 @@ func (c *columnCodec) limitsLength() bool { return c.maxChars > 0 || c.minBytes 
 // valueChecks each return why a column would change a value without an error, or "".
 var valueChecks = []func(codec *columnCodec, column string, v any) string{
 	(*columnCodec).checkLength,
-	(*columnCodec).checkEncoding,
+	(*columnCodec).checkInterpretation,
 	(*columnCodec).checkTime,
 	(*columnCodec).checkDigits,
 }
@@ -135,7 +138,7 @@ func (c *columnCodec) dropsTrailingSpaces(text string) bool {
 	return c.trimsSpaces || (c.maxChars > 0 && utf8.RuneCountInString(text) > c.maxChars)
 }
 
-func (c *columnCodec) checkEncoding(column string, v any) string {
+func (c *columnCodec) checkInterpretation(column string, v any) string {
 	if c.checkFormat == nil {
 		return ""
 	}

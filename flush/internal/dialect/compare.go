@@ -13,7 +13,8 @@ import (
 // IsSameRow reports whether two rows that were read or predicted have the same values.
 func IsSameRow(a, b []any) bool { return slices.EqualFunc(a, b, isSameStored) }
 
-// isSameStored compares two values that were read, which may be Unreadable.
+// isSameStored compares two values that were read. A value that doesn't convert to the mapping's type is read as an
+// Unreadable, which needs reflect.DeepEqual because package value doesn't know that type.
 func isSameStored(a, b any) bool { return value.Equal(a, b) || reflect.DeepEqual(a, b) }
 
 // IgnoreFormatDifferences prepares stored rows (have) for a comparison with expected rows (want). If the database
@@ -25,7 +26,7 @@ func (db *DB) IgnoreFormatDifferences(ctx context.Context, q Queryer, t *Table, 
 		return err
 	}
 	for i := len(t.Key); i < len(p.columns); i++ {
-		if p.codecs[i].equalSQL == "" {
+		if p.codecs[i].equalSQL == "" { // the column doesn't reformat values, so comparing them in Go is enough
 			continue
 		}
 		var differingWant, differingHave [][]any
@@ -60,7 +61,7 @@ func (db *DB) compareColumn(ctx context.Context, q Queryer, p *plan, i int, want
 	})
 	if err != nil {
 		if _, inTx := q.(*sql.Tx); inTx {
-			return err // it may have aborted the transaction
+			return err // the error may have aborted the transaction, so no retry is possible
 		}
 		return db.compareHalves(ctx, q, p, i, want, have)
 	}

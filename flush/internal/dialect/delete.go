@@ -11,7 +11,8 @@ import (
 // If the set only loses members, deleteSurplus removes the rows of those members. The difficulty is that a column or
 // trigger can reformat a key, which makes a wanted row look like surplus.
 
-// deleteParents deletes all rows of the parents, except rows that were just written for another parent.
+// deleteParents deletes all rows of the parents, except rows that were just written for another parent that the
+// database treats as equal, such as Ann and ann.
 func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
 	p := w.plan
 	// A key that its column would alter has no row, and could match the row of another key.
@@ -29,7 +30,8 @@ func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
 // replaced lists the parents, and wanted lists all rows that they should keep.
 //
 // The candidates for deletion are the untouched rows: those that don't have this transaction's version, or all of the
-// parents' rows in an unversioned table. deleteSurplus returns their keys, even with ErrSkipped.
+// parents' rows in an unversioned table. deleteSurplus returns their keys, even if a row-level security policy
+// protects one of them (ErrSkipped).
 func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
 	untouched, err = readRows(ctx, w.tx, p.keyPlan, replaced, w.version, math.MaxInt)
@@ -67,6 +69,8 @@ func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([]
 		}
 		return w.findVersionedSurplus(ctx, untouched, wanted)
 	}
+	// A wanted key that wasn't among those read may be stored in another format. Look it up to get the stored key,
+	// which must not be deleted. findRows returns nil for a key that has no row.
 	reformatted, err := w.findRows(ctx, p.keyPlan, p.withoutKeysOf(wanted, untouched))
 	if err != nil {
 		return nil, err
@@ -87,6 +91,8 @@ func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][
 	oldButWanted := slices.DeleteFunc(stored, func(row []any) bool { return row == nil || w.hasVersion(row) })
 	surplus := p.withoutKeysOf(untouched, oldButWanted)
 
+	// A wanted row can have kept its old version if a write was seen to be skipped, or if an update trigger may have
+	// undone it.
 	triggerMaySkip := p.hasTriggers() && (w.hasSkippedRows || p.hasTrait(updateTrigger))
 	mayBeSameRows := len(surplus) > 0 && len(notFound) > 0 // a wanted row may be stored under a normalized key
 	if mayBeSameRows && triggerMaySkip {

@@ -27,7 +27,8 @@ func (db *DB) Classify(err error, code func(error) string) Class {
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errors.As(err, &network):
 		return Transient
-	case errorContains(err, "sql: converting argument", db.server.facts().unsendableMessage): // the argument would fail again
+	case errorContains(err, "sql: converting argument", db.server.facts().unsendableMessage):
+		// database/sql or the driver refused to send a value, and would refuse it again in a retry.
 		return BadRow
 	}
 	return Transient
@@ -53,7 +54,8 @@ func (db *DB) IsTimeout(err error, code func(error) string) bool {
 	return hasCode(db.server, err, code, db.server.facts().timeoutCodes)
 }
 
-// hasCode reports whether any error in the chain has one of the codes, according to either code or guessCode.
+// hasCode reports whether any error in the chain has one of the codes. It extracts each error's code both with the
+// caller's function and with guessCode, which knows the errors of the common drivers.
 func hasCode(s server, err error, code func(error) string, codes []string) bool {
 	for ; err != nil; err = errors.Unwrap(err) {
 		if slices.Contains(codes, code(err)) || slices.Contains(codes, s.guessCode(err)) {
@@ -103,15 +105,16 @@ func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, co
 func findInvalidValue(p *plan, rows [][]any) (column, reason string) {
 	for i, c := range p.columns {
 		codec := &p.codecs[i]
-		if codec.column == nil {
+		if codec.column == nil { // the table has no such column
 			continue
 		}
 		for _, row := range rows {
-			if i >= len(row) || isAbsent(row[i]) {
+			if i >= len(row) || isAbsent(row[i]) { // the row of a delete has only key values
 				continue
 			}
 			// Deltas and UUIDs that lose their dashes aren't stored as they are, so their size proves nothing.
-			storedAsIs := !c.Merge.Accumulates() && (!codec.isHex || row[i] == nil)
+			losesDashes := codec.isHex && row[i] != nil
+			storedAsIs := !c.Merge.Accumulates() && !losesDashes
 			if storedAsIs {
 				if reason := explainInvalidValue(&c, codec.column, row[i]); reason != "" {
 					return c.Name, reason
@@ -160,7 +163,7 @@ func explainSum(p *plan, rows [][]any, named *columnInfo) (column, reason string
 		return "", ""
 	}
 	if len(sums) > 1 {
-		column = ""
+		column = "" // any of these columns may have overflowed
 	}
 	return column, strings.Join(sums, ", or ") + ": fix the row or widen the column"
 }

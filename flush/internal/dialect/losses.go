@@ -21,10 +21,10 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	var losses warnings
 	for i, c := range p.columns {
 		codec := &p.codecs[i]
-		if codec.column == nil || codec.isHex {
+		if codec.column == nil || codec.isHex { // the column is missing, or only omits the dashes of UUIDs
 			continue
 		}
-		needsFractions := p.isKeyColumn(i) || !t.KeepsRows
+		needsFractions := p.isKeyColumn(i) || !t.KeepsRows // fractional seconds; see describeLoss
 		problems := []string{describeLoss(c.Type, codec, needsFractions), p.describeZone(i)}
 		if !p.isKeyColumn(i) && c.Type.Kind == value.Text {
 			problems = append(problems, describeMisreading(codec.enforced))
@@ -59,7 +59,7 @@ func describeLoss(t value.Type, codec *columnCodec, needsFractions bool) string 
 	hasSeconds := typ.family == datetimeFamily || typ.family == timeOfDayFamily
 	dropsFractions := hasSeconds && typ.hasSize() && typ.size < microsecondDigits
 	switch {
-	case codec.resolution > time.Microsecond:
+	case codec.resolution > time.Microsecond: // only set for timestamps in a key
 		return fmt.Sprintf("stores times with a resolution of %s: a key with a more precise time is parked", codec.resolution)
 	case t.Kind == value.Timestamp && typ.family == dateFamily:
 		return "drops the time of day: change it to a timestamp type"
@@ -89,7 +89,8 @@ func describeMisreading(typ sqlType) string {
 	return ""
 }
 
-// maxDigits returns how many digits of a number the type keeps, and 0 for other types.
+// maxDigits returns how many significant digits a number of the mapping type can have, or 0 if the type holds no
+// numbers. Text may contain a number, and is treated like a 64-bit integer.
 func maxDigits(t value.Type) int {
 	switch t.Kind {
 	case value.Decimal:
