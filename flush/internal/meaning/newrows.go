@@ -19,7 +19,7 @@ import (
 // A sampledEntry is an entry from Redis, converted to a row.
 type sampledEntry struct {
 	cells    []any
-	unmapped []string // the fields and paths of the entry that no column takes
+	unmapped []string // the fields and paths of the entry that no column reads
 }
 
 // has reports whether the entry has a field, which is assumed if its cell differs from the fallback value.
@@ -27,6 +27,8 @@ func (entry sampledEntry) has(f rows.Fallback) bool {
 	return !batch.IsSameCell(entry.cells[f.ColumnIndex], f.Value)
 }
 
+// listEntries returns a sampledEntry for each table row. A mapping with a path builds a row from each element of a JSON
+// array, so its unmapped names are made relative to that path: "items.sku" becomes "sku".
 func listEntries(r *route.Route, list []batch.Row) (entries []sampledEntry) {
 	for i := range list {
 		var unmapped []string
@@ -70,6 +72,7 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 // findReplaced returns the first field that the edit has removed and that an entry still has, or "".
 func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
 	for _, removed := range e.removed {
+		// An unmapped object "user" counts as having "user.id". The dots keep it from matching "username".
 		isItOrItsParent := func(name string) bool { return strings.HasPrefix(removed+".", name+".") }
 		if findUnmapped(entries, isItOrItsParent) != "" {
 			replaced = cmp.Or(replaced, removed)
@@ -88,8 +91,8 @@ func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry)
 		return ""
 	}
 	if losesNothingIfMissing(r, f) {
-		// Only a typo in an explicit "field" setting counts. A hash often holds a total next to its delta, such as
-		// likes and new_likes or _likes.
+		// Only a typo in an explicit "field" setting counts. A name that is part of the field's name isn't a typo, because
+		// a hash often holds a total, such as likes, next to its delta, such as new_likes or _likes.
 		return findUnmapped(entries, func(name string) bool {
 			return hasFieldSetting && IsMisspelt(f.Field, name) && !strings.Contains(f.Field, name)
 		})
@@ -124,11 +127,12 @@ func (rv *Reviewer) losesValue(ctx context.Context, r *route.Route, e edit, f ro
 	if found.meant != "" {
 		return true
 	}
-	// A mapping without take can't leave the question open. If its edit has also removed a field, that counts as a rename
-	// unless an entry has the new field.
-	isUnproved := !r.Take && e.removesFields() && !found.hasField
-	seemsRenamed := found.replaced != "" || isUnproved
-	return seemsRenamed && !rv.tables.Samples.IsNewColumn(ctx, r, f) // asks the database
+	// Only a take mapping can wait for later entries to verify a new field. For other mappings, an edit that also
+	// removes a field counts as a rename unless an entry has the new field.
+	isPresumedRename := !r.Take && e.removesFields() && !found.hasField
+	seemsRenamed := found.replaced != "" || isPresumedRename
+	// A column that holds only NULL or its default in the database was probably added, not renamed.
+	return seemsRenamed && !rv.tables.Samples.IsNewColumn(ctx, r, f)
 }
 
 // remedyFor tells the operator how the column gets its values.

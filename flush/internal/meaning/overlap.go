@@ -12,7 +12,8 @@ import (
 // This file determines whether two mappings read the same data. It works with examples: "player:{id}" yields "player:1",
 // and overlaps any pattern that matches that name. Mappings that read different fields of the same hash don't overlap.
 
-// hasSamePatterns reports whether two meanings have the same patterns, whatever the names of their parts.
+// hasSamePatterns reports whether two meanings match the same Redis keys and entry names. The names of the placeholders,
+// which are called parts, don't matter: "player:{id}" equals "player:{n}".
 func (m *Meaning) hasSamePatterns(other *Meaning) bool {
 	return areEquivalent(m.parseKeys(), other.parseKeys()) && areEquivalent(m.parseNames(), other.parseNames())
 }
@@ -32,8 +33,9 @@ func (m *Meaning) findSharedKey(other *Meaning) string {
 	return findSharedName(m.parseKeys(), other.parseKeys())
 }
 
-// withoutUnopened returns a copy of m whose AlsoTaken omits the fields that take would remove only if they contained
-// JSON, such as "views" for a column that reads "views.today". They stay if the mapping has already found such JSON.
+// withoutUnopened returns a copy of m that doesn't claim fields that it may never consume. A column that reads
+// "views.today" means either a field of that name, or a path into JSON in the field "views", which is called its
+// carrier. The copy omits the carriers from AlsoTaken, unless the mapping has already read (opened) such JSON.
 func (m *Meaning) withoutUnopened() *Meaning {
 	narrow := *m
 	if m.OpensFields {
@@ -55,7 +57,8 @@ func (m *Meaning) readsNameOf(other *Meaning) bool {
 	return slices.ContainsFunc(names, m.readsName)
 }
 
-// readsName reports whether the mapping reads the hash field or member with the given name.
+// readsName reports whether the mapping reads the hash field or member with the given name. Each part of the name must
+// be valid for its column: if id is an integer, the pattern "{id}" reads the field "7" but not "total".
 func (m *Meaning) readsName(name string) bool {
 	if m.Fields != nil {
 		return slices.Contains(m.Fields, name)
@@ -99,6 +102,7 @@ func parseStoredPattern(text string) *rows.Pattern {
 	return cmp.Or(p, &rows.Pattern{Literals: []string{""}})
 }
 
+// parseNames parses the pattern for field or member names. If it is missing or corrupt, the result matches every name.
 func (m *Meaning) parseNames() *rows.Pattern {
 	const isValue = false
 	p, _ := rows.ParseItemPattern(m.Names, isValue)

@@ -25,7 +25,7 @@ const removedScope = "former"
 func (m *Meaning) isRemoved() bool { return m.Mapping == "" }
 
 func (rec record) encode() string {
-	text, _ := json.Marshal(rec) // texts can always be encoded
+	text, _ := json.Marshal(rec) // a Meaning has no field that can fail to encode
 	return string(text)
 }
 
@@ -104,12 +104,13 @@ func (rec record) fingerprint() string {
 	return strings.Join(texts, "")
 }
 
-// index returns the index of the meaning with the same patterns as a mapping's, or -1.
+// index returns the index of the meaning that has the same patterns as current and reads some of the same data, or -1.
+// The patterns alone aren't enough, because two mappings can read different fields of one hash.
 func (rec record) index(current *Meaning) int {
 	return slices.IndexFunc(rec, func(m Meaning) bool { return m.hasSamePatterns(current) && m.findSharedKey(current) != "" })
 }
 
-// lookup returns the recorded meaning with the same patterns as a mapping's.
+// lookup is like index, but returns the recorded meaning itself.
 func (rec record) lookup(current *Meaning) (recorded *Meaning, found bool) {
 	i := rec.index(current)
 	if i < 0 {
@@ -156,6 +157,8 @@ func (rec record) describeChange(r *route.Route, routes route.Routes) string {
 		return current.describeChange(recorded)
 	}
 	for _, before := range slices.Backward(rec) {
+		// Overlapping patterns aren't enough: the job must also route the shared Redis key to r's family, which is the
+		// group of mappings that read the same keys.
 		owner, _ := routes.Match(current.findSharedKey(&before))
 		readsItsKeys := owner != nil && slices.Contains(owner.Family, r)
 		if readsItsKeys && !before.isOfFamily(r) {
@@ -174,7 +177,8 @@ func (m *Meaning) isOfFamily(r *route.Route) bool {
 	})
 }
 
-// with returns a copy of the record in which current is added or updated.
+// with returns a copy of the record in which current is added or updated. Adding it drops the meanings of removed
+// mappings whose Redis keys it takes over completely.
 func (rec record) with(current Meaning) record {
 	rec = slices.Clone(rec)
 	if i := rec.index(&current); i >= 0 {
@@ -190,12 +194,13 @@ func (rec record) with(current Meaning) record {
 // trimmed returns a copy of the record in which each meaning has its mapping's current name, or is marked as removed.
 // It drops the oldest removed meanings beyond maxFormer.
 func (rec record) trimmed(routes route.Routes) (kept record) {
-	names := make(map[int]string)
+	names := make(map[int]string) // current mapping names, by index in rec
 	for _, r := range routes {
 		current := Of(r)
 		names[rec.index(&current)] = r.Name
 	}
-	surplus := len(rec) - len(routes) - maxFormer
+	removedCount := len(rec) - len(routes) // too low while some mappings aren't recorded yet
+	surplus := removedCount - maxFormer
 	for i, m := range rec {
 		m.Mapping = names[i]
 		if m.isRemoved() && surplus > 0 {

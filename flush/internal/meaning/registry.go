@@ -42,11 +42,12 @@ type entry struct {
 	Meanings []Meaning `json:"meanings"`
 }
 
+// encode returns the entry as JSON. Without meanings it returns "", which unregisters the job.
 func (e entry) encode() string {
 	if len(e.Meanings) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal(e) // texts can always be encoded
+	text, _ := json.Marshal(e) // an entry has no field that can fail to encode
 	return string(text)
 }
 
@@ -56,17 +57,17 @@ type otherJob struct {
 	name                string
 	epoch               int64
 	isRunning           bool
-	hasUnwrittenEntries bool // it has taken entries that are not written, or are parked
-	hasOurDatabase      bool
+	hasUnwrittenEntries bool // it is stopped, and has consumed data that is still staged or parked
+	hasOurDatabase      bool // also true while this job has no recorded database
 	isHalted            bool // Redis has lost its data, or was rolled back
-	isRemoved           bool // an operator has deleted its keys
+	isRemoved           bool // an operator has deleted the job's own state from Redis
 }
 
 // read finds the other jobs. Only the first read has to succeed, because the hash may be on a primary that the job does
 // not need otherwise.
 func (reg *registry) read(ctx context.Context, c ledger.Control) error {
 	texts, readErr := reg.job.Ledger.ReadRegistry(ctx)
-	others, inspectErr := reg.inspectOthers(ctx, c, texts)
+	others, inspectErr := reg.inspectOthers(ctx, c, texts) // discarded below if either step failed
 	if err := errors.Join(readErr, inspectErr); err != nil {
 		return reg.handleReadError(err)
 	}
@@ -97,7 +98,7 @@ func (reg *registry) inspectOthers(ctx context.Context, c ledger.Control, texts 
 		}
 		other := otherJob{name: name}
 		if err := json.Unmarshal([]byte(texts[name]), &other.entry); err != nil {
-			continue
+			continue // an unreadable entry counts as none
 		}
 		if !reg.sharesKeysWith(other.entry) {
 			continue
@@ -118,7 +119,7 @@ func (reg *registry) sharesKeysWith(e entry) bool {
 
 func (m *Meaning) sharesKeysWith(other Meaning) bool { return m.findSharedKey(&other) != "" }
 
-// sharesSetWith reports whether both mappings use the same set of changed keys.
+// sharesSetWith reports whether both mappings consume the same Redis set in which the application lists its changes.
 func (m *Meaning) sharesSetWith(other Meaning) bool {
 	return m.ChangedSet != "" && m.ChangedSet == other.ChangedSet
 }
@@ -142,7 +143,8 @@ func (reg *registry) open(name string) *job.Job {
 	return reg.jobs[name]
 }
 
-// isRemoved reports whether an operator has deleted the keys of a job.
+// isRemoved reports whether an operator has deleted a job's own state from Redis. A registered job has run before, so
+// it would otherwise have an epoch, a database or worker reports.
 func isRemoved(s *ledger.Status) bool {
 	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
 }
@@ -204,6 +206,7 @@ func (o *otherJob) isReplacedBy(ours, theirs *Meaning) bool {
 	if ours.conflictsWith(*theirs) {
 		return o.allowsTakeover(ours, theirs)
 	}
+	// Jobs that only copy the same Redis keys can coexist. A halted one must stay registered, so that findHalted sees it.
 	return o.hasRetired() && o.hasOurDatabase && !o.isHalted && ours.copiesAllOf(theirs)
 }
 

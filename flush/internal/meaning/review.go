@@ -24,8 +24,8 @@ type Reviewer struct {
 	tables     Tables
 	objections map[*route.Route]objection // the latest results of updateObjections
 	openEdits  map[*route.Route]edit      // the edits of take mappings, reduced to the new fields that are still unverified
-	evidence   map[*route.Route]evidence
-	isSampled  map[*route.Route]bool // AdmitsKeys has already read some of the mapping's entries
+	evidence   map[*route.Route]evidence  // the keys and entries that the consumer has found for the next review
+	isSampled  map[*route.Route]bool      // AdmitsKeys has already read some of the mapping's entries
 
 	reviewedState string // the result of stateFingerprint after the last review
 }
@@ -76,12 +76,12 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	if err != nil {
 		return false, err
 	}
-	if !isStored {
+	if !isStored { // the control hash has changed since c was read, so the caller must try again
 		return false, nil
 	}
 	before := c.Pauses()
 	for name, p := range review.Pauses {
-		if p == nil {
+		if p == nil { // the review has ended this pause
 			hasResumed = true
 			continue
 		}
@@ -123,7 +123,7 @@ func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, acti
 	routes := rv.job.Routes
 	before := readRecord(c, routes)
 	pauses := c.Pauses()
-	review.Pauses = before.movePauses(c, routes)
+	review.Pauses = before.movePauses(c, routes) // an operator's pause follows a renamed mapping
 	// In review.Pauses, nil ends a pause, and a missing name leaves it as it is. The pauses of earlier reviews end, unless
 	// the second loop finds that they are still needed.
 	for name, p := range pauses {
@@ -137,7 +137,7 @@ func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, acti
 		if needed == nil {
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
-			if rv.HasQuestion(r) {
+			if rv.HasQuestion(r) { // no entry has verified the new fields yet, so later reviews must still see the edit
 				rv.openEdits[r].keepOpen(&current)
 			}
 			after = after.with(current)
@@ -175,6 +175,8 @@ func (rv *Reviewer) reviewMapping(c ledger.Control, rec record, r *route.Route) 
 	if change := rec.describeChange(r, rv.job.Routes); change != "" {
 		reasons = slices.Insert(reasons, 0, change)
 	}
+	// id is the text that gets hashed. It uses an objection's id instead of its message, whose counts may change and
+	// would then invalidate the operator's acceptance.
 	id := strings.Join(reasons, "; also, ")
 	if o := rv.objections[r]; o.exists() {
 		id += o.id
@@ -203,6 +205,7 @@ func (m *Meaning) inheritFrom(recorded *Meaning) {
 
 // hashChange returns the short hash by which an operator accepts the reasons for a pause.
 func hashChange(id string) string {
+	const hashBytes = 6
 	sum := sha256.Sum256([]byte(id))
-	return hex.EncodeToString(sum[:6])
+	return hex.EncodeToString(sum[:hashBytes])
 }

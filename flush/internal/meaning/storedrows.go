@@ -31,7 +31,7 @@ func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit)
 	if err != nil {
 		return e.objectToUnread(r, err)
 	}
-	if r.Take && len(sample.Entries) == 0 {
+	if r.Take && len(sample.Entries) == 0 { // consumed entries leave Redis, so an empty sample proves nothing
 		return objection{}
 	}
 	for _, f := range added {
@@ -48,7 +48,8 @@ func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit)
 	return all
 }
 
-// keepsColumnIfMissing reports whether a column keeps its stored value when its field is missing.
+// keepsColumnIfMissing reports whether a column keeps its stored value when its field is missing, as it does with
+// "absent: keep" or a merge rule.
 func keepsColumnIfMissing(r *route.Route, f rows.Fallback) bool {
 	return f.Value == value.Absent{} || r.Mapper.Column(f.ColumnIndex).IsMerged
 }
@@ -68,12 +69,13 @@ func (s *Sample) hasValuesToLose(f rows.Fallback, hasDefault bool) bool {
 	return len(values) > 0
 }
 
-// wouldErase reports whether the new field f would erase stored values. A field that replaces another must not erase any.
-// Other fields may be optional, so they count only if no entry has them.
+// wouldErase reports whether the new field f would erase stored values. If the edit also removes a field, f may be its
+// replacement, so one erased value is enough, and so is a sample in which no entry has f. Otherwise f may be optional,
+// so an erased value counts only if no entry has f.
 func (s *Sample) wouldErase(f rows.Fallback, e edit) bool {
 	var anyHasField, anyErases bool
 	for i, entry := range s.Entries {
-		if !value.Equal(entry[f.ColumnIndex], f.Value) {
+		if hasField := !value.Equal(entry[f.ColumnIndex], f.Value); hasField { // a missing field yields the fallback
 			anyHasField = true
 		} else if holdsValue(s.Stored[i], f) {
 			anyErases = true

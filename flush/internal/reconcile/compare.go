@@ -56,7 +56,7 @@ func compareRows(entry *batch.Row, stored [][]any, expect expectation) (result [
 			})
 		}
 	}
-	counterparts, surplus := r.Mapper.PairRows(redisRows, stored)
+	counterparts, surplus := r.Mapper.PairRows(redisRows, stored) // counterparts[i] is the stored row for redisRows[i]
 	replaced := findReplaced(r, redisRows)
 	for i, redisRow := range redisRows {
 		if replaced[i] {
@@ -64,7 +64,8 @@ func compareRows(entry *batch.Row, stored [][]any, expect expectation) (result [
 		}
 		storedRow := counterparts[i]
 		if storedRow == nil {
-			if !r.DropsNoRow {
+			toleratesMissingRow := r.DropsNoRow // the mapping only updates, and discards values that have no row
+			if !toleratesMissingRow {
 				add(rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
 			}
 			continue

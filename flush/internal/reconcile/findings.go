@@ -63,7 +63,9 @@ func (v *verifier) verifyKeys(ctx context.Context, keys []string) error {
 }
 
 // repair marks every key in v.findings as dirty, so that the worker flushes it without waiting for a scan, or parks it
-// if it is unreadable. For the persistent findings, it first rewinds streams and requests a rewrite of paged keys.
+// if it is unreadable. A mark isn't enough for streams and for keys that are read in pages, because the worker skips
+// the entries that it has already written. So for the persistent findings, which no pending change explains, repair
+// first rewinds the streams and makes the worker forget those entries.
 func (v *verifier) repair(ctx context.Context, persistent findings) error {
 	records := v.Job.Ledger
 	var starts []ledger.StreamCursor
@@ -109,6 +111,7 @@ func (v *verifier) refreshFindings(ctx context.Context, keys []string) (findings
 	if writing {
 		return wrong, nil
 	}
+	// The application isn't writing, so whatever still differs counts as a difference.
 	return v.compareAgain(ctx, v.findings.keys())
 }
 
@@ -166,7 +169,8 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 	}
 	flushed := make(map[string]string)
 	for i, sum := range stored {
-		accepted := strings.Split(present[i], "|") // a sorted set has two digests, joined by "|"
+		// The format of scores depends on the Redis version, so a sorted set has a digest for each format, joined by "|".
+		accepted := strings.Split(present[i], "|")
 		if sum != "" && slices.Contains(accepted, sum) {
 			flushed[keys[i]] = sum
 		}

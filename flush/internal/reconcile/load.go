@@ -58,11 +58,11 @@ type loader struct {
 	opts LoadOptions
 
 	lease         *ledger.LoadLease // nil in a dry run
-	flushAllStats string            // saved by readCanaries for endHalt
-	halted        bool              // Redis has lost the job's data
+	flushAllStats string            // the FLUSHALL statistics from before the canary keys were read; endHalt checks them
+	halted        bool              // the job is halted, or must be because Redis has lost its data
 	rolledBack    bool              // Redis was restored from an older snapshot, not emptied
 	loaded        []string          // the mappings that have been fully loaded since the loss
-	canaries      ledger.Canaries   // nil unless the job is halted and has keys in other hash slots
+	canaries      ledger.Canaries   // which hash slots kept their data; nil unless the job is halted and spans several
 }
 
 // Load fills Redis from the rows of some mappings.
@@ -105,7 +105,7 @@ func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOp
 // findKeyAtRiskOfReplay returns a key of a mapping with take that has entries although Redis has lost its data, or "".
 // Such entries may come from a snapshot and be in the database already. If the halt ended, a worker would write them again.
 func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (key string, err error) {
-	if !l.halted || l.rolledBack { // after a rollback, the consumer knows whether entries are back
+	if !l.halted || l.rolledBack { // after a known rollback, the worker detects restored entries itself
 		return "", nil
 	}
 	c, err := l.Job.Ledger.ReadControl(ctx)
@@ -144,7 +144,7 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 		return nil
 	}
 	if !l.halted {
-		return l.lease.Renew(ctx)
+		return l.lease.Renew(ctx) // fails if the load has lost the lease that kept the workers from writing
 	}
 	if !endsHalt {
 		return l.lease.RecordLoaded(ctx, l.loaded)

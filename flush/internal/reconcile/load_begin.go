@@ -18,6 +18,7 @@ func (l *loader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Both functions return the control hash, which holds the job's state in Redis.
 	readControl := l.stopWorkers
 	if l.opts.DryRun {
 		readControl = j.Ledger.ReadControl
@@ -106,7 +107,7 @@ func (l *loader) recordLostSlots(ctx context.Context, c ledger.Control) (err err
 	isNewLoss := canaries.HasMissing()
 	if isNewLoss {
 		l.halted = true
-		l.loaded = nil
+		l.loaded = nil // the new loss may have erased what earlier loads restored
 	}
 	if l.halted {
 		l.canaries = canaries

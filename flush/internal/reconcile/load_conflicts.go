@@ -30,12 +30,14 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 	if err := t.replace(ctx, toReplace); err != nil {
 		return err
 	}
+	// Several entries can belong to one Redis key, so toFlush may repeat it.
 	_, err := t.Job.Ledger.MarkChanged(ctx, slices.Compact(toFlush))
 	return err
 }
 
 // recordPendingChanges records the keys that differ only because the application just changed them. They aren't
-// conflicts as long as Redis has lost no data and a worker is flushing.
+// conflicts as long as Redis has lost no data and a worker is flushing. If the operator prefers a side, the check is
+// skipped, because that side wins either way.
 func (t *tableLoader) recordPendingChanges(ctx context.Context, units []*unit) error {
 	workerWillFlush := t.opts.IsFlushing && !t.halted
 	if !workerWillFlush || t.opts.Prefer != noPreference {
@@ -149,7 +151,8 @@ func (t *tableLoader) recordConflicts(ctx context.Context, e *existingRows) erro
 			continue
 		}
 		u.difference = &differences[0]
-		// The totals help the operator choose a side, so they omit the keys for which that choice is overridden.
+		// The totals help the operator choose a side, so they omit the keys for which that choice is overridden: Redis
+		// always wins in a hash slot that kept its data.
 		followsOperator := t.preferenceFor(u.key.Key) == t.opts.Prefer
 		if followsOperator {
 			t.result.addNumbers(differences)

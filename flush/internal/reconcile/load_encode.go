@@ -22,8 +22,10 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 		switch {
 		case u.isItem() && t.isForeign(u.stored[0]):
 			t.result.Skipped++
-		case slices.ContainsFunc(parent, isUnreadable): // the database may consider it equal to a readable one
-			u.key.Key = r.Mapper.Keys.Text
+		case slices.ContainsFunc(parent, isUnreadable):
+			// The primary key can't be converted to its mapped type. Skipping the row isn't safe, because the database may
+			// consider that key equal to one that a worker writes.
+			u.key.Key = r.Mapper.Keys.Text // there is no valid Redis key to report, so show the pattern
 			t.refuse(u, "", fmt.Sprintf("primary key %v does not match the mapping's types or formats: map it as text", parent))
 		case !t.mapsBackToRows(u):
 			t.result.Skipped++
@@ -38,7 +40,8 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 	return units
 }
 
-// firstUnit returns the unit that starts at the first row of a page. parent is that row's parent key.
+// firstUnit returns the unit that starts at the first row of a page. parent is that row's parent key. An item has just
+// that row, while a whole Redis key also has the following rows with the same parent key.
 func (t *tableLoader) firstUnit(parent []any, page [][]any) *unit {
 	mapper := t.route.Mapper
 	key := batch.Key{Mark: ledger.Mark{Key: mapper.KeyName(parent)}}
@@ -56,9 +59,10 @@ func (t *tableLoader) firstUnit(parent []any, page [][]any) *unit {
 // isForeign reports whether the mapping can't have written a row, or has written no value to it.
 func (t *tableLoader) isForeign(stored []any) bool {
 	m := t.route.Mapper
-	if !m.HasConstantsOf(stored) {
+	if !m.HasConstantsOf(stored) { // the mapping sets a primary key column to a constant, and the row has another value
 		return true
 	}
+	// If rows are deleted with their entries, even a row without values shows that its entry exists.
 	representsEntry := m.HasValue(stored) || t.route.DeletesEntries
 	return !representsEntry
 }
@@ -67,7 +71,7 @@ func (t *tableLoader) isForeign(stored []any) bool {
 func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	r := t.route
 	owner, parts := t.Job.Routes.Match(u.key.Key)
-	if owner != r.Reader() {
+	if owner != r.Reader() { // the job routes this Redis key to an unrelated mapping, or to none
 		return false
 	}
 	if u.isItem() {
@@ -81,7 +85,7 @@ func (t *tableLoader) mapsBackToRows(u *unit) bool {
 // unit can't be loaded, and otherwise nil.
 func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	for _, row := range u.stored {
-		t.route.Mapper.NormalizeWholeHash(row)
+		t.route.Mapper.NormalizeWholeHash(row) // the database may have reformatted a hash that is stored as JSON
 		if i := slices.IndexFunc(row, isUnreadable); i >= 0 {
 			return &rows.BadValue{Column: t.route.Mapper.Column(i).Name,
 				Reason: "the value " + row[i].(dialect.Unreadable).Text + " is invalid for the mapped type: " +

@@ -42,6 +42,7 @@ func (t *tableLoader) findRefusal(ctx context.Context) (string, error) {
 // JSON in the field "data". It refuses the load if a worker has recorded that it read the field as a path, because the
 // hash then can't be rebuilt from its row.
 func (t *tableLoader) checkDottedFields(ctx context.Context) (why string, err error) {
+	// If another column stores the whole field "data" (the carrier), the hash can be rebuilt either way.
 	refusal := t.route.Mapper.CheckCarriersStored()
 	if refusal == nil {
 		return "", nil
@@ -57,7 +58,9 @@ func (t *tableLoader) checkDottedFields(ctx context.Context) (why string, err er
 	if err != nil {
 		return "", err
 	}
-	if checkpoint.Commit == 0 { // earlier releases have no JSON paths, and their jobs must still load
+	// Without a checkpoint, no worker may have recorded how it reads the field. That is only a warning, because the job
+	// may come from an earlier release, which has no JSON paths, and must still load.
+	if hasCheckpoint := checkpoint.Commit != 0; !hasCheckpoint {
 		t.Job.WarnOnce(t.route.Name, "the load takes a field with a point for a name of its own, and not for a path into JSON", "table", t.route.Name)
 	}
 	return "", nil

@@ -72,14 +72,14 @@ type tableLoader struct {
 	route    *route.Route
 	restorer *source.Restorer
 	result   Loaded
-	scratch  batch.Batch // reused by encodeUnit for its round-trip check
+	scratch  batch.Batch // reused by checkRoundTrip
 
 	verifier *verifier       // used by recordPendingChanges
 	pending  map[string]bool // for each key checked so far, whether a pending change explains its difference
 }
 
 // A unit is what a load writes in one step. If the mapping has exact keys (Mapper.ExactKey), that is a whole Redis key
-// with all its rows. Otherwise it is one item.
+// with all its rows. Otherwise it is one item: the entry behind a single row, such as a hash field or a set member.
 type unit struct {
 	key    batch.Key
 	stored [][]any    // the rows that the unit is built from
@@ -108,7 +108,7 @@ func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
 			Redis:         l.Job.Redis,
 			Mapper:        r.Mapper,
 			TTL:           l.opts.Expire,
-			DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
+			DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted}, // checked so that a just-deleted key isn't recreated
 		},
 		verifier: &verifier{
 			Reconciler: l.Reconciler,

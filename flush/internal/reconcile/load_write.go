@@ -66,7 +66,7 @@ func (t *tableLoader) recordKeyConflicts(ctx context.Context, unread []*unit) er
 				t.recordAbsentKey(u)
 			}
 		}
-		unread = unread[len(values):]
+		unread = unread[len(values):] // a read stops early at its byte limit
 		if err := t.recordConflicts(ctx, existing); err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (t *tableLoader) recordAbsentKey(u *unit) {
 		t.result.Skipped++
 	case t.opts.DryRun: // a real load would have created it
 		t.result.Created++
-	default: // it still existed when the load tried to create it
+	default: // it existed when the load tried to create it, so it has been deleted since
 		t.recordDeleteConflict(u)
 	}
 }
@@ -127,7 +127,7 @@ func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, mode resto
 			digests = append(digests, ledger.Digest{Key: u.key.Key, Sum: t.route.Mapper.Digest(&u.value)})
 		}
 	}
-	const anyEpoch = 0
+	const anyEpoch = 0 // skips the check that the caller is the active worker
 	return kept, t.Job.Ledger.RecordWritten(ctx, anyEpoch, t.route.Name, digests)
 }
 
@@ -149,7 +149,7 @@ func (t *tableLoader) createItems(ctx context.Context, units []*unit) error {
 			t.result.Created++
 		case m.Type:
 			existing.addEntry(t.route, u, &found[i].Item)
-		default:
+		default: // the Redis key exists with another type
 			t.refuse(u, "", m.RefuseType(found[i].Type).Reason+": delete or rename it")
 		}
 	}

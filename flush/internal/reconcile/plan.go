@@ -68,10 +68,11 @@ type TablePlan struct {
 	Problem   error // why the mapping can't write
 }
 
-// isBlocked reports whether the mapping has a problem that a migration does not solve.
+// isBlocked reports whether the mapping has a problem that a migration does not solve. DDL is set only if the problem
+// is a missing table that a migration would create.
 func (t *TablePlan) isBlocked() bool { return t.Problem != nil && t.DDL == "" }
 
-// maxLost limits TablePlan.Lost, because the names of fields may be ids.
+// maxLost limits TablePlan.Lost. If field names contain IDs, the list would otherwise grow with every entry.
 const maxLost = 200
 
 // addLostFields adds the unmapped fields of some taken entries.
@@ -160,7 +161,7 @@ func (p *planner) describeTable(ctx context.Context, r *route.Route) TablePlan {
 		t.SQL += strings.TrimRight(statement, "; \n") + ";\n"
 	}
 	if !r.IsCustom() {
-		t.SQL = p.Sink.Tables.Describe(r.Table) // the probe has read the columns
+		t.SQL = p.Sink.Tables.Describe(r.Table) // uses the columns that ProbeTarget has read above
 	}
 	return t
 }
@@ -181,7 +182,8 @@ func (p *planner) recordTakeProblem(ctx context.Context, r *route.Route) error {
 	if err != nil {
 		return err
 	}
-	// Any error other than a missing privilege means that the migration hasn't created Lockkeeper's tables yet.
+	// Sink.Check fails without Lockkeeper's own tables, but a plan must work before the migration. This read, which names
+	// no job, only tests whether they exist. Any error other than a missing privilege is assumed to mean that they don't.
 	_, readErr := p.Sink.ReadPositions(ctx, "")
 	migrated := readErr == nil || p.Sink.Tables.LacksPrivilege(p.Sink.Code(readErr))
 	if problem == nil && migrated {
@@ -193,7 +195,8 @@ func (p *planner) recordTakeProblem(ctx context.Context, r *route.Route) error {
 	return nil
 }
 
-// countUnwritten counts the keys without a row to write.
+// countUnwritten counts the parts of a batch that yield no row: the keys and entries that would be parked, and the
+// missing Redis keys whose rows are kept (b.Skips).
 func (p *planner) countUnwritten(b *batch.Batch) {
 	for _, park := range b.Parks {
 		p.countParking(park)

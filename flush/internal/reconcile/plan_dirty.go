@@ -11,8 +11,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// Dirty keys wait in the job's sorted sets, in the held set of a paused mapping, or in the application's Changed set.
-// A plan reads each of these in pages, without removing anything.
+// Dirty keys wait in four places, which a plan reads in pages without removing anything:
+//
+//   - The job's dirty set.
+//   - Its waiting set, for keys whose rows are waiting on other rows.
+//   - A mapping's held set, for keys that were set aside while it was paused.
+//   - A mapping's Changed set, in which the application lists the keys that it has changed.
 
 // planDirty plans the job's dirty keys, and then each mapping's held keys and Changed set.
 func (p *planner) planDirty(ctx context.Context) error {
@@ -60,7 +64,8 @@ func (p *planner) planSet(ctx context.Context, set string, countHeld func(ledger
 	}
 }
 
-// planListed plans the keys that the application has listed for a mapping, as if they were marked.
+// planListed plans the keys in a mapping's Changed set, as if they were marked. To count no key twice, it skips those
+// that really are marked, and the mappings that planWalked covers.
 func (p *planner) planListed(ctx context.Context, r *route.Route) error {
 	if !r.HasChangedSet() || isWalked(r) {
 		return nil
@@ -109,7 +114,7 @@ func (p *planner) countPaused(page ledger.Page) {
 
 // planEntryMarks handles the dirty keys that are planned entry by entry, and returns the other marks for planPage.
 func (p *planner) planEntryMarks(ctx context.Context, marks []ledger.Mark) (wholeKeys []ledger.Mark, err error) {
-	pagedByRank := make([][]string, len(p.Job.Routes))
+	pagedByRank := make([][]string, len(p.Job.Routes)) // keys that are read in pages, by their mapping's index in Routes
 	for _, m := range marks {
 		r, _ := p.Job.Routes.Match(m.Key)
 		if r == nil { // planPage counts it as unmapped
@@ -156,7 +161,7 @@ func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 		if err := p.planRows(ctx, b.Rows); err != nil {
 			return err
 		}
-		page.DropMarks(b.Keys())
+		page.DropMarks(b.Keys()) // a batch may have room for only part of the page
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (p *planner) planMappingRows(ctx context.Context, r *route.Route, list []ba
 	if r.HasPath {
 		list = splitElements(list)
 	}
-	if t.Problem != nil || !canLookUpRows(r) {
+	if t.Problem != nil || !canLookUpRows(r) { // with nothing to compare, plan as if the table were empty
 		for i := range list {
 			p.planRow(&list[i], nil)
 		}
@@ -55,7 +55,9 @@ func (p *planner) planMappingRows(ctx context.Context, r *route.Route, list []ba
 	return p.eachStored(ctx, r.Table, unique, p.planRow)
 }
 
-// canLookUpRows reports whether a mapping's pending entries can have stored rows to compare with.
+// canLookUpRows reports whether a mapping's pending entries can have stored rows to compare with. The rows of custom
+// SQL are unknown, and a lookup needs a primary key. A mirrored stream yields only the entries after its cursor, which
+// count as new.
 func canLookUpRows(r *route.Route) bool {
 	mirrorsStream := r.IsMirror && r.Mapper.Type == rows.Stream
 	return !r.IsCustom() && len(r.Table.Key) > 0 && !mirrorsStream
@@ -89,7 +91,7 @@ func splitElements(entries []batch.Row) (elements []batch.Row) {
 		for _, cells := range entry.TableRows() {
 			element := entry
 			element.Cells = cells
-			element.Set = nil
+			element.Set = nil // Set holds the rows of all elements
 			elements = append(elements, element)
 		}
 	}
@@ -120,7 +122,7 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 	case row.IsDelete && exists:
 		t.Delete++
 		p.addChange(row, "delete", stored)
-	case row.IsDelete:
+	case row.IsDelete: // the row is already gone
 		t.Same++
 	case exists:
 		p.planUpdate(row, id, stored)
@@ -133,7 +135,8 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 	}
 }
 
-// needsCaching reports whether a later entry may change the same table row, and must see this entry's result.
+// needsCaching reports whether a later entry may change the same table row, and must see this entry's result. That
+// can't happen in a mirror, where each row belongs to one Redis key.
 func needsCaching(row *batch.Row) bool {
 	hasPrimaryKey := len(row.Route.Table.Key) > 0
 	return hasPrimaryKey && !row.Route.IsMirror && !row.IsDelete
@@ -205,7 +208,8 @@ func (p *planner) remember(id string, row []any) {
 	p.plannedBytes += size
 }
 
-// plannedSize estimates the bytes that a row occupies in planner.planned.
+// plannedSize roughly estimates the bytes that a row occupies in planner.planned. It is 0 for a nil row, which remember
+// relies on when the row isn't cached yet.
 func plannedSize(id string, row []any) int {
 	const cellOverhead = 48
 	size := 0
@@ -238,6 +242,7 @@ func describeChange(row *batch.Row, action string, stored [][]any) Change {
 func describeNewValues(row *batch.Row) (columns []ColumnChange) {
 	const maxRows = 10
 	r := row.Route
+	// The cells are the parent key, the rest of the primary key, and then the other columns. cells[first:last] is shown.
 	first := 0
 	last := r.Mapper.Width()
 	switch {

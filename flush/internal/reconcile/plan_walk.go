@@ -54,10 +54,11 @@ func (p *planner) walkKeys(ctx context.Context, walked route.Routes, unmatched *
 		return p.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: p.snapshot(), Unmatched: unmatched}, visit)
 	}
 
+	// Patterns without placeholders name their Redis keys directly, so this needs no SCAN.
 	if err := p.Job.WalkKeys(ctx, walked, visit); err != nil {
 		return err
 	}
-	if p.opts.Keys != 0 {
+	if isExhaustive := p.opts.Keys == 0; !isExhaustive {
 		return nil
 	}
 	// This walk only counts unmatched keys. It may fail, because such a job doesn't need the SCAN permission.
@@ -65,7 +66,8 @@ func (p *planner) walkKeys(ctx context.Context, walked route.Routes, unmatched *
 	return ctx.Err()
 }
 
-// snapshot returns a function that restores the plan to its current state.
+// snapshot returns a function that restores the plan to its current state, so that a walk that has to start over
+// counts no key twice.
 func (p *planner) snapshot() func() error {
 	plan := *p.plan
 	tables := slices.Clone(p.plan.Tables)
@@ -101,9 +103,12 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 
 // planPreview truncates a preview to PlanOptions.Keys, and adds what remains to the plans of r's family.
 func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) error {
-	v.Rows = v.Rows[:p.admit(r, len(v.Rows))]
-	v.Parks = v.Parks[:p.admit(r, len(v.Parks))]
-	v.ignored = v.ignored[:p.admit(r, len(v.ignored))]
+	rowCount := p.admit(r, len(v.Rows))
+	parkCount := p.admit(r, len(v.Parks))
+	ignoredCount := p.admit(r, len(v.ignored))
+	v.Rows = v.Rows[:rowCount]
+	v.Parks = v.Parks[:parkCount]
+	v.ignored = v.ignored[:ignoredCount]
 	p.countUnwritten(&v.Batch)
 	for _, it := range v.ignored {
 		t := p.tables[it.Table]

@@ -27,7 +27,7 @@ func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []s
 	v := &preview{}
 	var keys []batch.Key
 	for _, name := range lists.Distinct(names) {
-		if r.Take {
+		if r.Take { // a worker leaves a Redis key alone if its name is invalid for the column types
 			if bad := r.Mapper.CheckKey(name); bad != nil {
 				v.ignore(r, &rows.Item{Key: name}, bad)
 				continue
@@ -60,6 +60,7 @@ func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []s
 
 // previewValues previews keys whose values are read whole.
 func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []batch.Key, f func(*preview) error) error {
+	// ReadValues reads only the mapped fields. ReadForRows adds the other fields of a hash that lacks a mapped one.
 	read := rc.Job.Readers[r.Rank].ReadForRows
 	if r.Take {
 		read = rc.Job.Readers[r.Rank].ReadValues
@@ -80,7 +81,7 @@ func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []
 		if err := f(v); err != nil {
 			return err
 		}
-		keys = keys[len(values):]
+		keys = keys[len(values):] // a read stops early at its byte limit
 	}
 	return nil
 }
@@ -105,7 +106,7 @@ func (rc *Reconciler) previewFromRight(ctx context.Context, r *route.Route, key 
 	if err != nil {
 		return err
 	}
-	end := max(1, whole.Size)
+	end := max(1, whole.Size) // read at least one page, which reveals a Redis key of the wrong type
 	pageSize := source.MaxKeys
 	for end > 0 {
 		start := max(0, end-pageSize)
@@ -117,7 +118,7 @@ func (rc *Reconciler) previewFromRight(ctx context.Context, r *route.Route, key 
 		}
 		page := &pages[0]
 		truncated := page.Next != "" && len(page.Items) < end-start
-		if truncated {
+		if truncated { // the page lacks its rightmost elements, which must come first
 			pageSize = max(1, len(page.Items))
 			continue
 		}
