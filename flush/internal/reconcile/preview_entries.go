@@ -17,7 +17,8 @@ import (
 // addPage classifies each item of a page as a worker would: it becomes a row, is parked, or is ignored.
 func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 	m := ledger.Mark{Key: page.Key}
-	if page.Type != "" && page.Type != r.Mapper.Type {
+	keyExists := page.Type != ""
+	if keyExists && page.Type != r.Mapper.Type {
 		v.Parks = append(v.Parks, batch.NewParking(r.Name, m, "", r.Mapper.RefuseType(page.Type)))
 	}
 	for i := range page.Items {
@@ -28,11 +29,12 @@ func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 				continue
 			}
 		}
+		// Without Take, only a name that no route writes gets here, and TakerOf supplies the reason for ignoring it.
 		taker, bad := r.TakerOf(it.Name)
 		switch {
 		case bad == nil:
 			v.addTaken(taker, it)
-		case route.IsSerialized(it.Name):
+		case route.IsSerialized(it.Name): // its decoded form might match, so it must be reported
 			v.Parks = append(v.Parks, batch.NewParking(r.Name, m, batch.EntryName(it), bad))
 		default:
 			v.ignore(r, it, bad)
@@ -46,12 +48,12 @@ func (v *preview) addTaken(r *route.Route, it *rows.Item) {
 		v.ignore(r, it, &rows.BadValue{Reason: "the hash has none of the fields that the mapping consumes"})
 		return
 	}
-	if r.Mapper.KeepsKeys {
-		hasCounted, bad := r.Mapper.HasNonzeroCounter(it)
+	if r.Mapper.KeepsKeys { // consumed counters stay in Redis at 0
+		isNonzero, bad := r.Mapper.HasNonzeroCounter(it)
 		if bad != nil {
 			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: it.Key}, "", bad))
 		}
-		if !hasCounted {
+		if !isNonzero {
 			return
 		}
 	}
@@ -64,8 +66,8 @@ func (v *preview) addTaken(r *route.Route, it *rows.Item) {
 }
 
 func hasTakenField(r *route.Route, it *rows.Item) bool {
-	fields, keyFields := r.Mapper.TakenFields() // the first keyFields only identify the row
-	for pair := range slices.Chunk(it.Fields, 2) {
+	fields, keyFields := r.Mapper.TakenFields()    // the first keyFields only identify the row
+	for pair := range slices.Chunk(it.Fields, 2) { // names and values alternate
 		if slices.Contains(fields[keyFields:], pair[0]) {
 			return true
 		}

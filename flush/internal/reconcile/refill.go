@@ -34,6 +34,7 @@ func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (
 			if err := l.countMissing(ctx, r, parents, &result); err != nil {
 				return err
 			}
+			// The lease that begin acquired keeps the workers stopped, so it must outlast the check.
 			return l.renewLease(ctx)
 		})
 		if err != nil {
@@ -54,11 +55,11 @@ func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (
 func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]any, result *Refill) error {
 	var names []string
 	for _, parent := range parents {
-		if slices.ContainsFunc(parent, isUnreadable) {
+		if slices.ContainsFunc(parent, isUnreadable) { // no Redis key can map to this row
 			continue
 		}
 		name := r.Mapper.KeyName(parent)
-		if owner, _ := l.Job.Routes.Match(name); owner == r {
+		if owner, _ := l.Job.Routes.Match(name); owner == r { // another mapping's pattern may take precedence
 			names = append(names, name)
 		}
 	}

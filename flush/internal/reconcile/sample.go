@@ -11,7 +11,7 @@ import (
 
 // The limits of a sample.
 const (
-	sampleEntries      = 500
+	sampleEntries      = 500                // applies separately to Redis keys, entries and stored rows
 	maxExaminedEntries = 10 * sampleEntries // including entries that yield no row for the mapping
 	sampleTime         = 4 * time.Second
 )
@@ -74,7 +74,7 @@ func (rc *Reconciler) eachSampledEntry(ctx context.Context, r *route.Route, keys
 			return errStopWalk
 		}
 		list := v.rowsOf(r)
-		if r.HasPath {
+		if r.HasPath { // each JSON element has its own table row, so it is sampled as an entry
 			list = splitElements(list)
 		}
 		seen += len(list)

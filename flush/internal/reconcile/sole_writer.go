@@ -18,7 +18,7 @@ func whyNotComparable(all route.Routes, r *route.Route) string {
 	switch {
 	case r.Take:
 		return "a take mapping removes entries from Redis, so there is nothing to compare"
-	case r.Table.Write == dialect.Insert:
+	case r.Table.Write == dialect.Insert: // it never overwrites a row
 		return ""
 	}
 	return whyNotSoleWriter(all, r, func(other *route.Route) bool { return toleratesOtherWriters(r) && toleratesOtherWriters(other) })
@@ -29,7 +29,8 @@ func whyNotComparable(all route.Routes, r *route.Route) string {
 // history of writes instead.
 func toleratesOtherWriters(r *route.Route) bool {
 	for _, c := range r.Table.Columns {
-		if c.Merge == "" || c.Merge.Accumulates() {
+		isOverwritten := c.Merge == ""
+		if isOverwritten || c.Merge.Accumulates() {
 			return false
 		}
 	}
@@ -58,6 +59,7 @@ func whyNotSoleWriter(all route.Routes, r *route.Route, mayShareRows func(*route
 
 // sharedColumn returns a column of r that another mapping can change in the same row, or "".
 func sharedColumn(r, other *route.Route) string {
+	// The columns that user code writes are unknown, and a mapping that only inserts changes no existing row.
 	if other == r || other.IsCustom() || other.Table.Write == dialect.Insert {
 		return ""
 	}
@@ -65,8 +67,8 @@ func sharedColumn(r, other *route.Route) string {
 		return ""
 	}
 	for i, c := range r.Table.Columns {
-		cellIndex := len(r.Table.Key) + i // the primary key comes first
-		getsCurrentTime := r.Mapper.Column(cellIndex).Now != nil
+		cellIndex := len(r.Table.Key) + i                        // the primary key comes first
+		getsCurrentTime := r.Mapper.Column(cellIndex).Now != nil // comparisons skip such a column
 		if !getsCurrentTime && columnIndex(other.Table.Columns, c.Name) >= 0 {
 			return c.Name
 		}

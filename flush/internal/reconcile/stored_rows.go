@@ -46,11 +46,12 @@ const maxStoredBytes = 2 * batch.MaxBytes
 // readStored returns the stored rows of each entry: element i of the result holds the rows for list[i]. All entries
 // must belong to one mapping.
 func (rc *Reconciler) readStored(ctx context.Context, t *dialect.Table, list []batch.Row) ([][][]any, error) {
-	if list[0].Set != nil && list[0].Route.HasPath {
+	hasRowPerElement := list[0].Set != nil && list[0].Route.HasPath
+	if hasRowPerElement {
 		return rc.lookUpElements(ctx, t, list)
 	}
 	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
-	if list[0].Route.IsMirror {
+	if list[0].Route.IsMirror { // a Redis key owns all rows under its parent key, so there may be several
 		return rc.readExactMatches(ctx, t, keys)
 	}
 	return rc.lookUpRows(ctx, t, keys)
@@ -89,6 +90,7 @@ func (rc *Reconciler) readExactMatches(ctx context.Context, t *dialect.Table, ke
 
 // rowsWithKey returns the rows that start with key, from rows sorted by primary key.
 func rowsWithKey(sorted [][]any, key []any) [][]any {
+	// CompareKeys needs the shorter argument first, so swap the arguments and negate the result.
 	first, _ := slices.BinarySearchFunc(sorted, key, func(row, key []any) int { return -rows.CompareKeys(key, row) })
 	end := first
 	for end < len(sorted) && rows.CompareKeys(key, sorted[end]) == 0 {
@@ -142,7 +144,7 @@ func (rc *Reconciler) ignoreFormatting(ctx context.Context, t *dialect.Table, li
 		counterparts, _ := list[i].Route.Mapper.PairRows(entryRows, stored[i])
 		for n, row := range entryRows {
 			if counterparts[n] != nil {
-				fromRedis = append(fromRedis, withoutUnsetValues(t, row))
+				fromRedis = append(fromRedis, withOnlyComparableValues(t, row))
 				fromDatabase = append(fromDatabase, counterparts[n])
 			}
 		}
@@ -150,8 +152,9 @@ func (rc *Reconciler) ignoreFormatting(ctx context.Context, t *dialect.Table, li
 	return rc.Sink.Tables.IgnoreFormatDifferences(ctx, rc.Sink.DB, t, fromRedis, fromDatabase)
 }
 
-// withoutUnsetValues returns a copy of a row with NULL for the values that are absent or accumulated.
-func withoutUnsetValues(t *dialect.Table, row []any) []any {
+// withOnlyComparableValues returns a copy of a row with NULL for the values that are absent or accumulated.
+// Those don't say what the table should hold, and IgnoreFormatDifferences skips NULLs.
+func withOnlyComparableValues(t *dialect.Table, row []any) []any {
 	row = slices.Clone(row)
 	for n, c := range t.Columns {
 		i := len(t.Key) + n // the primary key comes first
@@ -162,6 +165,7 @@ func withoutUnsetValues(t *dialect.Table, row []any) []any {
 	return row
 }
 
+// isUnreadable reports whether a stored value couldn't be converted to the type of its mapped column.
 func isUnreadable(v any) bool {
 	_, ok := v.(dialect.Unreadable)
 	return ok

@@ -29,8 +29,9 @@ func (p *planner) planSurplus(ctx context.Context) error {
 }
 
 func (p *planner) planSurplusOf(ctx context.Context, r *route.Route, t *TablePlan) error {
-	keys := p.surplusCandidates[r.Reader()]
+	keys := p.surplusCandidates[r.Reader()] // the dirty keys that the plan has seen
 	if isWalked(r) {
+		// The worker detects this mapping's changes by itself, so keys that aren't dirty may have lost entries too.
 		known, err := batch.KnownKeys(ctx, p.Job, r)
 		if err != nil {
 			return err
@@ -69,24 +70,24 @@ func (v *verifier) verifySurplus(ctx context.Context, keys []string) error {
 	if len(before) == 0 {
 		return nil
 	}
-	isSettled := make(map[string]bool)
-	keys = nil
+	isOverdue := make(map[string]bool)
+	var overdueKeys []string
 	for chunk := range slices.Chunk(before, source.MaxKeys) {
-		settled, err := v.tallyDeletes(ctx, chunk)
+		overdue, err := v.tallyDeletes(ctx, chunk)
 		if err != nil {
 			return err
 		}
-		for _, row := range settled {
-			isSettled[rows.KeyID(row.Cells)] = true
-			keys = append(keys, row.Mark.Key)
+		for _, row := range overdue {
+			isOverdue[rows.KeyID(row.Cells)] = true
+			overdueKeys = append(overdueKeys, row.Mark.Key)
 		}
 	}
-	after, err := v.findSurplus(ctx, keys)
+	after, err := v.findSurplus(ctx, overdueKeys)
 	if err != nil {
 		return err
 	}
 	for _, row := range after {
-		if isSettled[rows.KeyID(row.Cells)] {
+		if isOverdue[rows.KeyID(row.Cells)] {
 			d := Difference{Key: row.Mark.Key, Entry: row.ItemName(), Table: v.route.Name, Redis: "no entry", Database: "a row"}
 			f := v.addFinding(row.Mark.Key, d)
 			f.differ++
@@ -104,7 +105,7 @@ func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []ba
 
 // tallyDeletes returns the deletes that a worker should already have applied, because they are neither pending
 // nor parked. It counts the others in v.result.
-func (v *verifier) tallyDeletes(ctx context.Context, deletes []batch.Row) (settled []batch.Row, err error) {
+func (v *verifier) tallyDeletes(ctx context.Context, deletes []batch.Row) (overdue []batch.Row, err error) {
 	keys := redisKeysOf(deletes)
 	names := lists.Map(deletes, func(row batch.Row) string { return row.Name() })
 	states, err := v.Job.Ledger.KeyStates(ctx, keys)
@@ -122,8 +123,8 @@ func (v *verifier) tallyDeletes(ctx context.Context, deletes []batch.Row) (settl
 		case states[i].Marked:
 			v.result.Pending++
 		default:
-			settled = append(settled, deletes[i])
+			overdue = append(overdue, deletes[i])
 		}
 	}
-	return settled, nil
+	return overdue, nil
 }

@@ -63,9 +63,9 @@ type verifier struct {
 	result *Verified
 	gone   []string // missing Redis keys whose rows a repair may delete
 
-	expect   expectation
-	findings findings // covers only the keys that are currently being compared
-	activity activity // cached by isBeingWritten
+	expect   expectation // what compareRows accepts as a match
+	findings findings    // covers only the keys that are currently being compared
+	activity activity    // cached by isBeingWritten
 
 	sampled []string // a uniform random sample of the mapping's keys
 	seen    int      // number of keys offered to the sample
@@ -95,6 +95,7 @@ func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, opts Veri
 
 // checkRepair refuses a repair that could destroy good rows.
 func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, opts VerifyOptions) error {
+	// If Redis has lost its data, a repair would overwrite or delete rows that are the only remaining copy.
 	emptied, err := rc.Guard.IsEmptied(ctx, rc.Database())
 	if emptied { // conclusive even if part of the check failed
 		return guard.ErrEmptied
@@ -126,9 +127,9 @@ func (rc *Reconciler) runVerifiers(ctx context.Context, verifiers []*verifier) e
 		}
 		return nil
 	}
-	visit := func(i int, keys []string, share float64) error {
+	visit := func(readerIndex int, keys []string, share float64) error {
 		for _, v := range verifiers {
-			if v.route.Reader() != readers[i] {
+			if v.route.Reader() != readers[readerIndex] {
 				continue
 			}
 			if v.opts.Sample > 0 {
@@ -244,7 +245,9 @@ func (v *verifier) tallyDropped(ctx context.Context, list []batch.Row) (kept []b
 	if !v.route.DropsMissingParents || len(list) == 0 {
 		return list
 	}
-	missingParents, _ := v.Sink.FindMissingParents(ctx, list) // a row whose parent is unknown is compared
+	// missingParents[i][n] names the table that lacks the parent of the nth table row of list[i]. If a foreign key can't
+	// be checked, the parent is assumed to exist, so the row is compared.
+	missingParents, _ := v.Sink.FindMissingParents(ctx, list)
 	for i, row := range list {
 		var withParent [][]any
 		for n, cells := range row.TableRows() {
@@ -258,7 +261,7 @@ func (v *verifier) tallyDropped(ctx context.Context, list []batch.Row) (kept []b
 			kept = append(kept, row)
 		case len(withParent) == 0:
 			v.result.Dropped++
-		default:
+		default: // compare only those of the entry's table rows that have a parent
 			row.Set = withParent
 			kept = append(kept, row)
 		}
@@ -266,7 +269,8 @@ func (v *verifier) tallyDropped(ctx context.Context, list []batch.Row) (kept []b
 	return kept
 }
 
-// countSame counts a key or entry that has no difference.
+// countSame counts a key or entry that has no difference. If it has no stored row, and its mapping discards updates to
+// missing rows, it counts as dropped instead.
 func (v *verifier) countSame(stored [][]any) {
 	if len(stored) == 0 && v.route.DropsNoRow {
 		v.result.Dropped++

@@ -23,7 +23,7 @@ const (
 	live                      // a key changed
 )
 
-// A mapping is quiet if up to watchedKeys of its keys don't change for watchTime.
+// A mapping is quiet if none of its keys changes for watchTime. In a large mapping, only about watchedKeys are watched.
 const (
 	watchedKeys   = 100_000
 	watchTime     = 2 * time.Second
@@ -80,6 +80,7 @@ func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
 			return err
 		}
 		for i, digest := range digests {
+			// Addition makes the checksum independent of the order in which the walk returns the keys.
 			sum += maphash.Comparable(mismatchSeed, [2]string{keys[i], digest})
 		}
 		seen += len(keys)
@@ -106,7 +107,7 @@ func (v *verifier) computeDigests(ctx context.Context, keys []string) (digests [
 	if r.IsPaged {
 		return v.computePagedDigests(ctx, keys)
 	}
-	for len(digests) < len(keys) {
+	for len(digests) < len(keys) { // a read has a byte limit, so it may cover only the first keys
 		unread := keys[len(digests):]
 		values, err := v.Job.Readers[r.Rank].ReadForScan(ctx, lists.Head(unread, source.MaxKeys))
 		if err != nil {
@@ -132,7 +133,7 @@ func (v *verifier) computePagedDigests(ctx context.Context, keys []string) ([]st
 			sums[p.Key] = sums[p.Key].Add(p.Items)
 			if p.Type == mapper.Type {
 				digests[p.Key] = sums[p.Key].String()
-			} else if p.Type != "" {
+			} else if p.Type != "" { // the key exists with the wrong type, so its digest covers only that type
 				digests[p.Key] = mapper.Digest(&rows.Value{Type: p.Type})
 			}
 		}

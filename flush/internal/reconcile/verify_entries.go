@@ -15,9 +15,10 @@ import (
 
 // An entryMismatch is a field, member or element that appears to differ from its row, or can't be converted to one.
 type entryMismatch struct {
-	key, parkedName string
-	row             *batch.Row // nil if the entry can't be converted
-	differences     []Difference
+	key         string     // the Redis key
+	parkedName  string     // the name under which the entry would be parked
+	row         *batch.Row // nil if the entry can't be converted
+	differences []Difference
 }
 
 func (m *entryMismatch) isUnreadable() bool { return m.row == nil }
@@ -118,7 +119,7 @@ func (v *verifier) recheckMismatches(ctx context.Context, mismatches []entryMism
 		return err
 	}
 	for _, m := range mismatches {
-		keyIndex, _ := slices.BinarySearch(keys, m.key)
+		keyIndex, _ := slices.BinarySearch(keys, m.key) // lists.Distinct has sorted the keys
 		switch {
 		case parked[m.parkedName]:
 			v.result.Parked++
@@ -139,7 +140,7 @@ func (v *verifier) recheckMismatches(ctx context.Context, mismatches []entryMism
 
 // rereadPages reads one page of each key at its cursor, and hashes the items.
 func (v *verifier) rereadPages(ctx context.Context, keys []string, cursors map[string]string) (itemHashes, error) {
-	contents := make(itemHashes)
+	hashes := make(itemHashes)
 	var reader source.PageReader
 	for len(keys) > 0 {
 		pages, err := reader.Read(ctx, v.Job.Redis, v.route.Mapper.Type, keys, cursors)
@@ -148,13 +149,13 @@ func (v *verifier) rereadPages(ctx context.Context, keys []string, cursors map[s
 		}
 		for _, page := range pages {
 			for i := range page.Items {
-				place, content := page.Items[i].Hashes()
-				contents[place] = content
+				location, valueHash := page.Items[i].Hashes()
+				hashes[location] = valueHash
 			}
 		}
-		keys = keys[len(pages):]
+		keys = keys[len(pages):] // a read has a byte limit, so it may cover only the first keys
 	}
-	return contents, nil
+	return hashes, nil
 }
 
 // itemHashes maps the hash of an item's location to the hash of its value.
@@ -162,7 +163,7 @@ type itemHashes map[uint64]uint64
 
 // hasChanged reports whether the item is present with a different value.
 func (h itemHashes) hasChanged(it *rows.Item) bool {
-	place, content := it.Hashes()
-	current, found := h[place]
-	return found && current != content
+	location, valueHash := it.Hashes()
+	current, found := h[location]
+	return found && current != valueHash
 }

@@ -11,38 +11,39 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// verifyOrphans counts the rows whose Redis key no longer exists, and has them deleted if the options allow it.
+// verifyOrphans counts the orphans, which are rows whose Redis key no longer exists, and has them deleted if the
+// options allow it.
 func (v *verifier) verifyOrphans(ctx context.Context, progress func(share float64)) error {
-	err := v.eachParentPage(ctx, v.route, func(keys [][]any) error {
-		v.result.Rows += len(keys)
+	err := v.eachParentPage(ctx, v.route, func(parentKeys [][]any) error {
+		v.result.Rows += len(parentKeys)
 		// The row count is unknown, so estimate it by the key count, and stay below 100% until the end.
 		const maxEstimate = 0.99
 		share := min(maxEstimate, float64(v.result.Rows)/float64(max(1, v.result.Keys)))
-		defer progress((1 + share) / 2)
-		return v.recordOrphans(ctx, keys)
+		defer progress((1 + share) / 2) // reported after the page, on a scale from 50% to 100%
+		return v.recordOrphans(ctx, parentKeys)
 	})
 	if err != nil {
 		return err
 	}
 	progress(1)
-	return v.deleteRowsWithoutKeys(ctx)
+	return v.deleteOrphans(ctx)
 }
 
-// recordOrphans reports the rows with these primary keys that have no Redis key.
-func (v *verifier) recordOrphans(ctx context.Context, keys [][]any) error {
+// recordOrphans reports the rows with these parent keys that have no Redis key.
+func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error {
 	var rows []batch.Row
-	for _, key := range keys {
-		if !v.route.Mapper.HasConstantsOf(key) { // the row may belong to another mapping
+	for _, parentKey := range parentKeys {
+		if !v.route.Mapper.HasConstantsOf(parentKey) { // the row may belong to another mapping
 			continue
 		}
-		if slices.ContainsFunc(key, isUnreadable) {
+		if slices.ContainsFunc(parentKey, isUnreadable) {
 			v.result.Orphans++ // no Redis key can map to this primary key
-			v.addDifferences(Difference{Key: fmt.Sprint(key), Table: v.route.Name, Redis: "no key", Database: "a row"})
+			v.addDifferences(Difference{Key: fmt.Sprint(parentKey), Table: v.route.Name, Redis: "no key", Database: "a row"})
 			continue
 		}
-		rows = append(rows, batch.Row{Route: v.route, Cells: key, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(key)}})
+		rows = append(rows, batch.Row{Route: v.route, Cells: parentKey, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(parentKey)}})
 	}
-	rows, err := v.confirmKeyless(ctx, rows)
+	rows, err := v.confirmOrphans(ctx, rows)
 	if err != nil {
 		return err
 	}
@@ -58,10 +59,10 @@ func (v *verifier) recordOrphans(ctx context.Context, keys [][]any) error {
 	return nil
 }
 
-// confirmKeyless returns the rows that have no Redis key and that no worker is about to delete. It checks twice,
+// confirmOrphans returns the rows that have no Redis key and that no worker is about to delete. It checks twice,
 // because the application may delete a key after its row was read, and the worker then deletes the row too.
-func (v *verifier) confirmKeyless(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
-	rows, err := v.selectKeyless(ctx, rows)
+func (v *verifier) confirmOrphans(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
+	rows, err := v.selectOrphans(ctx, rows)
 	if err != nil {
 		return nil, err
 	}
@@ -69,11 +70,11 @@ func (v *verifier) confirmKeyless(ctx context.Context, rows []batch.Row) ([]batc
 	if err != nil {
 		return nil, err
 	}
-	return v.selectKeyless(ctx, rows)
+	return v.selectOrphans(ctx, rows)
 }
 
-// selectKeyless returns the rows that are still in the table although their Redis key is missing and isn't dirty.
-func (v *verifier) selectKeyless(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
+// selectOrphans returns the rows that are still in the table although their Redis key is missing and isn't dirty.
+func (v *verifier) selectOrphans(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
 	states, err := v.keyStates(ctx, redisKeysOf(rows))
 	if err != nil {
 		return nil, err
@@ -104,23 +105,23 @@ func (v *verifier) selectStored(ctx context.Context, rows []batch.Row) ([]batch.
 
 // withoutPendingDeletes filters out the rows that the next scan will delete, provided that the application is writing.
 // It keeps them if the operator asked for deletes, so that those don't wait for the scan.
-func (v *verifier) withoutPendingDeletes(ctx context.Context, keyless []batch.Row) ([]batch.Row, error) {
+func (v *verifier) withoutPendingDeletes(ctx context.Context, orphans []batch.Row) ([]batch.Row, error) {
 	workerDeletes := v.isScanned() && v.route.DeletableShare() > 0
-	if len(keyless) == 0 || !workerDeletes || v.opts.Deletes > 0 {
-		return keyless, nil
+	if len(orphans) == 0 || !workerDeletes || v.opts.Deletes > 0 {
+		return orphans, nil
 	}
-	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, redisKeysOf(keyless))
+	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, redisKeysOf(orphans))
 	if err != nil {
 		return nil, err
 	}
 	var untracked []batch.Row // a scan only notices the deletion of a key that has a digest
 	for i, digest := range digests {
 		if digest == "" {
-			untracked = append(untracked, keyless[i])
+			untracked = append(untracked, orphans[i])
 		}
 	}
-	if len(untracked) == len(keyless) {
-		return keyless, nil
+	if len(untracked) == len(orphans) {
+		return orphans, nil
 	}
 	writing, err := v.isBeingWritten(ctx)
 	if err != nil {
@@ -129,12 +130,12 @@ func (v *verifier) withoutPendingDeletes(ctx context.Context, keyless []batch.Ro
 	if writing {
 		return untracked, nil
 	}
-	return keyless, nil
+	return orphans, nil
 }
 
-// deleteRowsWithoutKeys marks the Redis keys in v.gone as deleted, so that the worker deletes their rows. It marks none
+// deleteOrphans marks the Redis keys in v.gone as deleted, so that the worker deletes their rows. It marks none
 // if they exceed the fraction of rows that VerifyOptions.Deletes allows.
-func (v *verifier) deleteRowsWithoutKeys(ctx context.Context) error {
+func (v *verifier) deleteOrphans(ctx context.Context) error {
 	if v.opts.Deletes == 0 || len(v.gone) == 0 {
 		return nil
 	}

@@ -97,6 +97,7 @@ func (m *keyMismatch) isSameAs(other *keyMismatch) bool {
 	return m.firstEntry == other.firstEntry && m.valuesHash == other.valuesHash
 }
 
+// mismatchSeed is shared by all comparisons, so that equal values always have equal hashes.
 var mismatchSeed = maphash.MakeSeed()
 
 // add adds the differences of a row, and keeps at most limit.
@@ -173,7 +174,8 @@ func (v *verifier) collectMismatches(ctx context.Context, list []batch.Row, mism
 }
 
 // tallyKeyStates returns the keys whose rows should be up to date, and counts the dirty and parked ones. Streams are
-// always compared, because most of their entries predate the mark.
+// always compared, because most of their entries predate the mark. A key whose name can't be converted to column values
+// is added to parsed.Parks instead.
 func (v *verifier) tallyKeyStates(ctx context.Context, names []string, parsed *batch.Batch) (keys []batch.Key, err error) {
 	states, err := v.keyStates(ctx, names)
 	if err != nil {
@@ -187,8 +189,9 @@ func (v *verifier) tallyKeyStates(ctx context.Context, names []string, parsed *b
 		case state.Parked && !isStream:
 			v.result.Parked++
 		case state.Exists: // it may have been deleted since the walk
-			parts, _ := v.route.Match(names[i])
-			if key, ok := parsed.ParseKey(v.route, ledger.Mark{Key: names[i]}, parts); ok {
+			parts, _ := v.route.Match(names[i]) // the walk only returns keys that match
+			key, ok := parsed.ParseKey(v.route, ledger.Mark{Key: names[i]}, parts)
+			if ok {
 				keys = append(keys, key)
 			}
 		}

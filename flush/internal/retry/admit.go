@@ -11,7 +11,8 @@ import (
 
 // Admit postpones the rows that must wait, and returns those that the next transaction has to write or park.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, rows []batch.Row, now time.Time) []batch.Row {
-	if !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries() {
+	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries()
+	if nothingWaits {
 		return rows
 	}
 	admitted := make([]batch.Row, 0, len(rows))
@@ -21,7 +22,8 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, rows []batch.Row, now time.
 		row := &rows[i]
 		row.IfMissing = b.MissingRowOutcome(row.Route)
 		if l.mustWait(b, row, dequeued, now) {
-			if needsTx := l.Postpone(b, plan, row, now); !needsTx {
+			needsTx := l.Postpone(b, plan, row, now)
+			if !needsTx {
 				continue
 			}
 		}
@@ -49,7 +51,7 @@ func (l *WaitList) rowLeftBy(row *batch.Row) *waitingRow {
 // overtake an older entry. dequeued counts the waiting entries of each table row that are already in that
 // transaction.
 func (l *WaitList) mustWait(b *batch.Batch, row *batch.Row, dequeued map[*waitingRow]int, now time.Time) bool {
-	if !row.IsForTable() {
+	if !row.IsForTable() { // it goes to lockkeeper_parked or is dropped, so it can't overtake a write
 		return false
 	}
 	if b.IsBehindLockedEntry(row) || l.IsTableLocked(row.Route, now) {
@@ -59,6 +61,7 @@ func (l *WaitList) mustWait(b *batch.Batch, row *batch.Row, dequeued map[*waitin
 	if row.IsTaken() { // the Queue times its retries, so only the order matters here
 		return waiting != nil && waiting.hasEntryBefore(row.Taken.ID, dequeued[waiting])
 	}
+	// A deferred constraint may only accept the waiting rows together, so their individual delays are then ignored.
 	if waiting != nil && now.Before(waiting.notBefore) && !l.hasDeferredConstraint {
 		return true
 	}
@@ -87,7 +90,8 @@ func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, row *batch.Row, now time
 		row.AwaitRow()
 		return true
 	}
-	row.Taken.MergedRecord = nil // may be left over from a failed transaction
+	// A failed transaction may have merged the entry's increment with another record, but that was rolled back.
+	row.Taken.MergedRecord = nil
 	l.enqueue(row)
 	l.schedule(plan, row, entry, now)
 	return false

@@ -36,7 +36,7 @@ func (l *WaitList) TryWaitForUniqueValue(row *batch.Row, now time.Time) bool {
 // waitFor decides whether a rejected row should wait instead of being parked. cause is the oldest waiting row that
 // could explain the rejection, or nil. If cause started waiting first, the rejected row is recorded as dependent.
 func (l *WaitList) waitFor(cause *waitingRow, row *batch.Row, now time.Time) bool {
-	const maxSoloRejections = 2
+	const maxSoloRejections = 2 // extra attempts for a row that was rejected without its dependent rows
 	own := l.find(row)
 	wasLocked := own != nil && !own.dependent
 	if wasLocked && own.soloRejections < maxSoloRejections && l.HasLinkedRows(now) {
@@ -51,7 +51,7 @@ func (l *WaitList) waitFor(cause *waitingRow, row *batch.Row, now time.Time) boo
 	}
 	waiting := l.countConflict(row, delayPerDependentRow, now)
 	waiting.dependent = true
-	l.failed[waiting] = true
+	l.failed[waiting] = true // its table row may not exist yet, so later updates to it may have to wait
 	return true
 }
 
@@ -60,6 +60,7 @@ func (l *WaitList) NoteRejectedCommit(rows []batch.Row, now time.Time) {
 	l.hasDeferredConstraint = true
 	for i := range rows {
 		row := &rows[i]
+		// A transaction leaves a row waiting either because it is locked or because it hasn't been inserted yet.
 		wasLocked := row.Result == batch.Waiting && !awaitsInsert(row)
 		if wasLocked {
 			const noDelayPerRow = 0
@@ -117,7 +118,8 @@ func (l *WaitList) oldestFailed(now time.Time, matches func(*waitingRow) bool) *
 	return oldest(maps.Keys(l.failed), now, matches)
 }
 
-// oldest returns the matching row with the earliest conflict, or nil.
+// oldest returns the matching row with the earliest conflict, or nil. It skips abandoned rows, whose dirty keys are
+// long overdue for a retry and may never be written.
 func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow) bool) *waitingRow {
 	var found *waitingRow
 	for w := range rows {

@@ -14,10 +14,10 @@ import (
 // worker's time. The amount reflects what it cost to find the conflict.
 const (
 	minLockedDelay       = MinDelay / 2
-	delayPerSkippedRow   = 200 * time.Microsecond
-	delayPerDependentRow = 2 * time.Millisecond
-	delayPerFailedRow    = 20 * time.Millisecond
-	delayPerTimeSpent    = 4 // multiplies the time that a conflict took, if it was measured
+	delayPerSkippedRow   = 200 * time.Microsecond // the transaction skipped the row, and committed the others
+	delayPerDependentRow = 2 * time.Millisecond   // a constraint rejected the row
+	delayPerFailedRow    = 20 * time.Millisecond  // the row's own transaction failed on a lock
+	delayPerTimeSpent    = 4                      // for a slow failure, the amount is this multiple of its duration
 )
 
 // NoteLocked records that a row failed on a lock in a transaction of its own. Its table is presumed locked after several
@@ -99,5 +99,6 @@ func canSplitOff(row *batch.Row) bool {
 		return true
 	}
 	// Entries from a staged batch advance a checkpoint, so they must commit in order.
-	return row.Taken.Retry != nil && row.IsForTable()
+	isFromStagedBatch := row.Taken.Retry == nil
+	return !isFromStagedBatch && row.IsForTable()
 }

@@ -73,7 +73,7 @@ func (l *WaitList) LockPolicyFor(rows []batch.Row, now time.Time) LockPolicy {
 	first := &rows[0]
 	last := &rows[len(rows)-1]
 	switch {
-	case l.IsStarving(first, now) && first.Target() == last.Target(): // step 3: the row has its own transaction
+	case l.IsStarving(first, now) && first.Target() == last.Target(): // step 3: all entries change that table row
 		policy.FirstWait = l.lockWaitFor(first, now)
 		policy.IsStarving = true
 	case now.Before(l.waitFirstUntil) && l.find(first) == nil: // step 2, unless the row is already waiting
@@ -85,7 +85,7 @@ func (l *WaitList) LockPolicyFor(rows []batch.Row, now time.Time) LockPolicy {
 // NoteConflict escalates the lock policy, and reports whether the same transaction is worth repeating under it.
 func (l *WaitList) NoteConflict(rows []batch.Row, conflict Conflict, now time.Time) (tryAgain bool) {
 	l.skipLockedUntil = now.Add(conflictMemory)
-	if conflict.Policy.SkipsBusy {
+	if conflict.Policy.SkipsBusy { // step 1 wasn't enough, so enable step 2
 		l.waitFirstUntil = now.Add(conflictMemory)
 	}
 	if conflict.Policy.allowsWait() {
@@ -95,7 +95,7 @@ func (l *WaitList) NoteConflict(rows []batch.Row, conflict Conflict, now time.Ti
 	if conflict.IsSlow() {
 		return false
 	}
-	if !conflict.Policy.SkipsBusy {
+	if !conflict.Policy.SkipsBusy { // step 1 hasn't been tried yet
 		return true
 	}
 	return l.LockPolicyFor(rows, now).allowsWait() // skipping wasn't enough, so only a wait can help
@@ -106,7 +106,7 @@ func (l *WaitList) NoteConflict(rows []batch.Row, conflict Conflict, now time.Ti
 func (l *WaitList) noteFailedLockWait(row *batch.Row, took time.Duration, now time.Time) {
 	const (
 		negligibleWait    = 300 * time.Millisecond
-		rowCooldownFactor = 9 // one row gets at most a tenth of the time
+		rowCooldownFactor = 9 // a pause of 9 times the wait limits one row to a tenth of the time
 	)
 	if took <= negligibleWait {
 		return

@@ -37,11 +37,13 @@ const (
 func (p *Plan) WaitsBeforeParking(row *batch.Row) bool {
 	entry := p.entryOf(row)
 	switch entry.Reason {
-	case None: // the parent may be in the same batch, where no lookup finds it
+	case None: // this is its first attempt, and the parent may be in the same batch, where no lookup finds it
 		return true
 	case Rejected, Requested: // it is already parked, and stays visible to operators
 		return false
 	}
+	// Further waiting is pointless if order doesn't matter, because the entry is then retried after it is parked. It is
+	// costly if the entry's table row is unknown, because the rest of its list or stream then waits behind it.
 	retriedWhileParked := row.Route.IgnoresOrder
 	blocksLaterEntries := !row.Route.NamesOneRow()
 	if retriedWhileParked || blocksLaterEntries {
@@ -83,8 +85,9 @@ func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, row *batch.Row,
 		b.DeferRow(row)
 		return false
 	}
-	row.Taken.MergedRecord = nil // left over from the failed transaction
-	if row.Route.IgnoresOrder {
+	// The failed transaction may have merged the entry's increment with another record, but that was rolled back.
+	row.Taken.MergedRecord = nil
+	if row.Route.IgnoresOrder { // later entries for the same table row may overtake this one
 		l.forgetRow(row)
 	} else {
 		l.enqueue(row)
@@ -100,7 +103,7 @@ func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, row *batch.Row,
 		entry.attempts.fail()
 	}
 	entry.Reason = MissingParent
-	entry.blocksMapping = false
+	entry.blocksMapping = false // only a lock sets this flag, which keeps the mapping's newer entries in Redis
 	plan.next = append(plan.next, entry)
 	return false
 }

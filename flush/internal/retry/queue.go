@@ -10,6 +10,9 @@ import (
 
 // For each batch, Due lists the entries to retry, and Start moves the chosen ones into the batch's Plan. The write adds
 // to that plan the entries that need another attempt, and Settle puts those back into the queue.
+//
+// A record is "stored as waiting" if lockkeeper_parked says that it waits for a locked row, a missing parent or a
+// paused mapping, rather than that it was rejected.
 
 // maxBacklog is how many of a mapping's entries may wait in the database before newer ones are left in Redis.
 const maxBacklog = 50_000
@@ -19,7 +22,7 @@ type Queue struct {
 	entries  map[int64]Entry // by ID
 	inFlight map[int64]bool  // entries in an unacknowledged batch
 	blocked  map[string]bool // mappings whose new entries should stay in Redis
-	throttle throttle
+	throttle throttle        // sets the quota of each plan
 }
 
 // NewQueue returns an empty queue.
@@ -70,7 +73,7 @@ func (q *Queue) AddWaiting(record *dialect.ParkedEntry, mapping string) {
 	entry.mapping = mapping
 	if known := q.entries[record.ID]; known.Reason == MissingParent {
 		entry.attempts = known.attempts
-		if entry.Reason.IsBacklog() {
+		if entry.Reason.IsBacklog() { // the record doesn't distinguish a missing parent from a locked row
 			entry.Reason = MissingParent
 		}
 	}
@@ -127,6 +130,7 @@ func (q *Queue) Settle(plan *Plan, parked int, now time.Time) {
 	failed := parked > 0
 	waiting := len(q.entries) + len(plan.next)
 	for _, entry := range plan.next {
+		// A LockedRow entry already has its retry time, which the WaitList has set.
 		switch entry.Reason {
 		case MissingParent:
 			failed = true

@@ -11,10 +11,10 @@ import (
 // A WaitList tracks the table rows that can't be written yet. It decides which rows a transaction may write, and keeps
 // the entries for each row in order.
 type WaitList struct {
-	rows    map[string]*waitingRow // by batch.Row.Target
-	byEntry map[int64]*waitingRow  // by the ID of each consumed entry that waits for the row
-	failed  map[*waitingRow]bool   // rows whose write failed rather than being skipped, so they may not exist yet
-	tables  map[*route.Route]*tableLock
+	rows    map[string]*waitingRow      // by batch.Row.Target
+	byEntry map[int64]*waitingRow       // by the ID of each consumed entry that waits for the row
+	failed  map[*waitingRow]bool        // rows whose write failed rather than being skipped, so they may not exist yet
+	tables  map[*route.Route]*tableLock // mappings whose conflicts may mean that the whole table is locked
 
 	rejected map[string]*rejectedRow // by batch.Row.Name
 	throttle throttle
@@ -30,18 +30,18 @@ type WaitList struct {
 
 // A waitingRow is a table row that is locked, depends on a locked row, or has consumed entries waiting for it.
 type waitingRow struct {
-	target    string
+	target    string // its key in WaitList.rows
 	route     *route.Route
 	entries   []int64 // sorted IDs of the consumed entries that wait for the row
 	dependent bool    // the row isn't locked itself, and only waits for other rows
 
 	since     time.Time // the first conflict, or zero
 	conflicts int       // attempts that found the row locked or dependent
-	notBefore time.Time
+	notBefore time.Time // the earliest time of the next attempt
 
-	failedLockWaits int
-	nextLockWait    time.Time
-	soloRejections  int // rejections while it was tried without the rows that depend on it
+	failedLockWaits int       // transactions that waited for the row's lock in vain
+	nextLockWait    time.Time // until then, no transaction waits for this row's lock
+	soloRejections  int       // rejections while it was tried without the rows that depend on it
 }
 
 // hasConflicted reports whether an attempt has found the row locked or dependent.
@@ -90,6 +90,7 @@ func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
 			waiting := l.countConflict(row, delayPerSkippedRow, now)
 			waiting.dependent = awaitsInsert(row)
 		}
+		// Unlike Result, Outcome also covers entries that went to lockkeeper_parked without being tried.
 		if row.Outcome() == batch.Waiting {
 			if row.IsTaken() && !row.AwaitsParent() { // PostponeForParent enqueues those if necessary
 				l.enqueue(row)
@@ -97,7 +98,7 @@ func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
 			continue
 		}
 		if row.IsForTable() {
-			delete(l.tables, row.Route)
+			delete(l.tables, row.Route) // the statement got through, so the table as a whole isn't locked
 		}
 		if l.hasRows() {
 			l.forgetRow(row)
@@ -108,9 +109,9 @@ func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
 // enqueue makes later entries for the same table row wait behind a consumed entry.
 func (l *WaitList) enqueue(row *batch.Row) {
 	id := row.Taken.ID
-	if sum := row.Taken.MergedRecord; sum != nil && sum.ID != id { // it was merged into an older record
+	if merged := row.Taken.MergedRecord; merged != nil && merged.ID != id { // it was merged into an older record
 		l.dequeue(id)
-		id = sum.ID
+		id = merged.ID
 	}
 	waiting := l.findOrAdd(row)
 	if i, found := slices.BinarySearch(waiting.entries, id); !found {

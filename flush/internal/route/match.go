@@ -24,8 +24,9 @@ type matchFunc func(p *rows.Pattern, key string) (parts []string, matches bool)
 // with their prefix. That prefix may follow the opening brace of a hash tag.
 func (r *Route) matchBy(match matchFunc, key string) (parts []string, matches bool) {
 	if strings.HasPrefix(strings.TrimPrefix(key, "{"), r.OwnPrefix) {
-		own := key[:strings.Index(key, r.OwnPrefix)+len(r.OwnPrefix)]
-		if !strings.HasPrefix(r.Mapper.Keys.Literals[0], own) {
+		keyPrefix := key[:strings.Index(key, r.OwnPrefix)+len(r.OwnPrefix)] // includes the brace, if any
+		patternPrefix := r.Mapper.Keys.Literals[0]
+		if !strings.HasPrefix(patternPrefix, keyPrefix) {
 			return nil, false
 		}
 	}
@@ -37,15 +38,15 @@ func (r *Route) matchBy(match matchFunc, key string) (parts []string, matches bo
 // it.
 func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
 	var stretched *Route
-	for _, other := range r.Family {
-		if other.Mapper.CheckName(name) != nil {
+	for _, candidate := range r.Family {
+		if candidate.Mapper.CheckName(name) != nil {
 			continue
 		}
-		if len(r.Family) == 1 || other.Mapper.MatchesNameDirectly(name) {
-			return other, nil
+		if len(r.Family) == 1 || candidate.Mapper.MatchesNameDirectly(name) {
+			return candidate, nil
 		}
 		if stretched == nil {
-			stretched = other
+			stretched = candidate
 		}
 	}
 	if stretched != nil {
@@ -57,18 +58,18 @@ func (r *Route) TakerOf(name string) (*Route, *rows.BadValue) {
 // WriterOf returns the route in r's family that writes or parks the field or member with this name, or nil if the name
 // is ignored. It is meant for mappings without Take.
 func (r *Route) WriterOf(name string) *Route {
-	for _, other := range r.Family {
-		if other.Mapper.MatchesNameDirectly(name) {
-			return other
+	for _, candidate := range r.Family {
+		if candidate.Mapper.MatchesNameDirectly(name) {
+			return candidate
 		}
 	}
-	for _, other := range r.Family {
-		if other.Mapper.MatchesName(name) {
-			return other
+	for _, candidate := range r.Family {
+		if candidate.Mapper.MatchesName(name) {
+			return candidate
 		}
 	}
 	if IsSerialized(name) {
-		return r.Reader()
+		return r.Reader() // it parks the entry on behalf of the family
 	}
 	return nil
 }

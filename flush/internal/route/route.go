@@ -91,10 +91,11 @@ func (r *Route) NamesOneRow() bool { return !r.IsCustom() && !r.HasPath && len(r
 
 // HasDigests reports whether Redis keeps a digest of each key.
 func (r *Route) HasDigests(c ledger.Control) bool {
-	if r.Mapper.Type == rows.Stream {
+	if r.Mapper.Type == rows.Stream { // a cursor records how far a stream has been flushed
 		return false
 	}
 	pollsByComparing := r.IsPolled && !r.HasChangedSet()
+	// Once any process has scanned the mapping, c tells all workers to maintain its digests, whatever their config.
 	return r.Scan > 0 || pollsByComparing || c.HasDigests(r.Name)
 }
 
@@ -137,7 +138,7 @@ func (r *Route) WhyNoLoad() string {
 		return "its entries are consumed, so loaded entries would be written twice"
 	case r.Mapper.Type == rows.Stream:
 		return "new stream entries never overwrite a row"
-	case r.IsCustom(), r.DeletesEntries:
+	case r.IsCustom(), r.DeletesEntries: // user code may change any row, and lost entries would delete theirs
 		return ""
 	case r.Table.Write == dialect.Insert, r.entriesHaveNoValue():
 		return "its new entries never change an existing row"

@@ -14,6 +14,7 @@ type Routes []*Route
 // Match returns the route that a Redis key belongs to and the values of its placeholders, or nil if there is no such
 // route. The first direct match wins. Only if there is none may a {name*} placeholder stretch across separators.
 func (all Routes) Match(key string) (*Route, []string) {
+	// Try every route with the first method before any route with the second.
 	for _, match := range []matchFunc{(*rows.Pattern).MatchDirectly, (*rows.Pattern).MatchStretched} {
 		for _, r := range all {
 			parts, matches := r.matchBy(match, key)
@@ -32,7 +33,7 @@ func (all Routes) Match(key string) (*Route, []string) {
 // IsChangedSet reports whether key is a Changed set, in which the application lists its changes. Such a key belongs
 // to no mapping, even if it matches a pattern.
 func (all Routes) IsChangedSet(key string) bool {
-	return slices.ContainsFunc(all, func(r *Route) bool { return r.ChangedSet != "" && r.ChangedSet == key })
+	return slices.ContainsFunc(all, func(r *Route) bool { return r.HasChangedSet() && r.ChangedSet == key })
 }
 
 // Filter returns the wanted routes.

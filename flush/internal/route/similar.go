@@ -34,6 +34,7 @@ func IsBehindFramework(p *rows.Pattern) bool { return frameworkPrefix.MatchStrin
 // SimilarPattern surrounds p with wildcards, so that a scan also returns the candidates for FindSimilar. The result is
 // suitable only for searching.
 func SimilarPattern(p *rows.Pattern) *rows.Pattern {
+	// A scan puts a wildcard between consecutive literals, so an empty literal at each end allows any prefix and suffix.
 	return &rows.Pattern{Literals: slices.Concat([]string{""}, p.Literals, []string{""})}
 }
 
@@ -43,6 +44,7 @@ func FindSimilar(p *rows.Pattern, key, ownPrefix string) (SimilarKey, bool) {
 	if matches || len(key) > maxExampleBytes || isOwnKey(strings.TrimPrefix(key, "{"), ownPrefix) {
 		return SimilarKey{}, false
 	}
+	// Try each nonempty prefix, shortest first, until the rest of the key matches the pattern.
 	for start := 1; start < len(key); start++ {
 		found := SimilarKey{Key: key, Prefix: key[:start]}
 		if !strings.HasPrefix(key[start:], p.Literals[0]) {
@@ -51,7 +53,7 @@ func FindSimilar(p *rows.Pattern, key, ownPrefix string) (SimilarKey, bool) {
 		if !endOfPrefix.MatchString(found.Prefix) && !found.IsSerialized() {
 			continue
 		}
-		if strings.Count(found.Prefix, `"`) == 1 {
+		if strings.Count(found.Prefix, `"`) == 1 { // the prefix opens a quote, which the end of the key must close
 			found.Suffix = `"`
 		}
 		inner, hasSuffix := strings.CutSuffix(key[start:], found.Suffix)

@@ -30,6 +30,7 @@ type UnmatchedKeys struct {
 // NewUnmatchedKeys returns a collector for counted, a subset of candidates. Each key is attributed to the candidate with
 // the longest matching prefix, so that separate scans don't count it twice.
 func NewUnmatchedKeys(candidates, counted Routes) *UnmatchedKeys {
+	// A fixed key has no prefix to search for, and an empty prefix would claim every key in Redis.
 	candidates = candidates.Filter(func(r *Route) bool { return !r.Mapper.Keys.IsFixed() && r.keyPrefix() != "" })
 	slices.SortStableFunc(candidates, func(a, b *Route) int { return len(b.keyPrefix()) - len(a.keyPrefix()) })
 	counted = candidates.Filter(func(r *Route) bool { return slices.Contains(counted, r) })
@@ -42,11 +43,18 @@ func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.keyless = append(u.keyless,
 // AdviceFor suggests a corrected pattern for r, based on the first similar key found. It returns "" if there was none.
 func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
 
+// keyPrefix returns the text before the first placeholder, such as "user:" for user:{id}:likes.
 func (r *Route) keyPrefix() string { return r.Mapper.Keys.Literals[0] }
+
+// prefixPattern returns a search pattern for all keys with r's key prefix, such as user:*. The wildcard lies between
+// the two literals.
+func (r *Route) prefixPattern() *rows.Pattern {
+	return &rows.Pattern{Literals: []string{r.keyPrefix(), ""}}
+}
 
 // Patterns returns the additional patterns that a walk must search for to find unmatched and similar keys.
 func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
-	counted := lists.Map(u.counted, func(r *Route) *rows.Pattern { return &rows.Pattern{Literals: []string{r.keyPrefix(), ""}} })
+	counted := lists.Map(u.counted, (*Route).prefixPattern)
 	similar := lists.Map(u.keyless, func(r *Route) *rows.Pattern { return SimilarPattern(r.Mapper.Keys) })
 	return slices.Concat(counted, similar)
 }

@@ -15,9 +15,9 @@ import (
 // A carrier is a hash or stream field whose JSON may contain a column's value. For example, the field "data" is a
 // carrier for a column that reads "data.sku". It is only used if there is no field literally named "data.sku".
 type carrier struct {
-	field int    // index into Mapper.Fields
-	path  string // path within the field's JSON, such as "sku"
-	steps pathTree
+	field int      // index into Mapper.Fields
+	path  string   // path within the field's JSON, such as "sku"
+	steps pathTree // path, parsed for lookups
 }
 
 // firstMember returns the first segment of the carrier's path.
@@ -30,13 +30,13 @@ func (c *carrier) firstMember() string {
 func (m *Mapper) addCarriers() {
 	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
-		if strings.HasSuffix(c.Field, ".") {
+		if strings.HasSuffix(c.Field, ".") { // the path would end in an empty segment
 			continue
 		}
 		for dot := strings.LastIndexByte(c.Field, '.'); dot > 0; dot = strings.LastIndexByte(c.Field[:dot], '.') {
 			names := []string{c.Field[:dot]}
 			path := c.Field[dot+1:]
-			if m.quoting == Quoted {
+			if m.quoting == Quoted { // a serializer may have quoted the field names too
 				names = append(names, quoteJSON(names[0]))
 			}
 			for _, name := range names {
@@ -66,6 +66,7 @@ func beginsContainer(text string) bool {
 
 // findCarrier returns the carrier from which to read a column, and the carrier's value. It returns nil if there is none.
 // Invalid JSON only qualifies if it mentions the path's first segment, so "[Draft] Hello" remains an ordinary value.
+// A mapping that expands an array makes no such exception.
 func (m *Mapper) findCarrier(it *Item, c *resolvedColumn) (*carrier, string) {
 	for i := range c.carriers {
 		from := &c.carriers[i]
@@ -80,7 +81,8 @@ func (m *Mapper) findCarrier(it *Item, c *resolvedColumn) (*carrier, string) {
 	return nil, ""
 }
 
-// isOnlyCarrier reports whether Fields[i] is read only as a carrier, and isn't also a column's own field.
+// isOnlyCarrier reports whether Fields[i] is read only as a carrier, and isn't also a column's own field. Such
+// fields come last in Fields.
 func (m *Mapper) isOnlyCarrier(i int) bool { return i >= m.carriersStart }
 
 // hasNamedField reports whether the item has the field Fields[i], under its plain or quoted name.
@@ -100,7 +102,7 @@ func (m *Mapper) hasFieldOrCarrier(it *Item, i int) bool {
 
 // LacksField reports whether the hash has neither a field nor a carrier for some column.
 func (m *Mapper) LacksField(hash *Value) bool {
-	if hash.Missing == nil {
+	if hash.Missing == nil { // every field that was read exists
 		return false
 	}
 	it := Item{read: hash}
@@ -123,7 +125,7 @@ func (m *Mapper) usesCarrier(it *Item) bool {
 }
 
 // isArrayColumn reports whether the column holds the array at Path. Its carrier is consumed even if the path is
-// missing, so that the value gets parked.
+// missing, so that the value gets parked. It is an extra column, which follows the Width columns of the row.
 func (m *Mapper) isArrayColumn(column int) bool { return m.expandsArray() && column == m.Width() }
 
 // EncodeLookups tells carriers.lua where to look for each column that has carriers. fields lists the hash fields that
@@ -212,15 +214,15 @@ func (c *carrier) find(text string, q Quoting) (raw string, err error) {
 	if err != nil {
 		return "", err
 	}
-	reached := make([]string, len(c.steps.steps))
+	reached := make([]string, len(c.steps.steps))             // follow stores the JSON value at each step of the path here
 	c.steps.follow(skipSpace(text), max(q, Evident), reached) // inside a carrier, even a Verbatim mapping unwraps
-	raw = reached[c.steps.ends[0]]
+	raw = reached[c.steps.ends[0]]                            // the last step of the tree's only path
 	if raw != "" {
 		return raw, nil
 	}
 	last, rest := c.steps.lastReached(c.path, reached)
 	parent := q.openObject(q.openString(last))
-	const noneFound = false
+	const noneFound = false // only this column was looked up, so the others may have values
 	return "", checkMissingPath(parent, c.path, rest, []string{c.path}, noneFound)
 }
 
