@@ -25,8 +25,9 @@ func forEachGroup(items [][]any, maxItems, maxBytes int, f func(group [][]any) e
 	if len(items) == 0 {
 		return nil
 	}
-	// MariaDB uses no index for a list with keys on both sides of 2^63. Keys are sorted, so one more group avoids that.
-	firstLarge := slices.IndexFunc(items, func(item []any) bool { return exceedsBigint(item[:min(1, len(item))]) })
+	// MariaDB uses no index for a list with keys on both sides of 2^63. Items are sorted by key, so starting a new
+	// group at the first such large key keeps the two sides apart.
+	firstLarge := slices.IndexFunc(items, startsAboveBigint)
 	start := 0
 	total := 0
 	for i, item := range items {
@@ -52,7 +53,8 @@ func sumGroups(items [][]any, maxItems, maxBytes int, exec func(group [][]any) (
 		if err != nil {
 			return err
 		}
-		n, _ := result.RowsAffected() // without a count, the rows are read back
+		// If the driver can't count the rows, n is 0, and callers treat the write as unconfirmed.
+		n, _ := result.RowsAffected()
 		count += n
 		return nil
 	})
@@ -91,6 +93,10 @@ func sizeOf(values []any) int {
 	return n
 }
 
+// startsAboveBigint reports whether an item's first value is too large for a signed BIGINT.
+func startsAboveBigint(item []any) bool { return len(item) > 0 && exceedsBigint(item[:1]) }
+
+// exceedsBigint reports whether any of the values is too large for a signed BIGINT.
 func exceedsBigint(values []any) bool {
 	return slices.ContainsFunc(values, func(v any) bool {
 		n, _ := v.(uint64)

@@ -15,12 +15,12 @@ type strategy struct {
 	schemaErr        error // why no row may be written
 	isUnique         bool  // an index keeps a key from having several rows
 	ambiguousKeys    []int // the indexes of the key columns that can treat different values as equal
-	revivesRows      bool  // rewriting an unchanged row may undo a soft delete
+	revivesRows      bool  // unchanged rows must be written too, so that a trigger can undo a soft delete
 	needsLookup      bool  // no fast path is safe
 	canInsertBlindly bool  // an INSERT may include rows that already exist
 	withoutMerges    *plan // writes merge results computed in Go, if the database can't compute them exactly
 
-	triggers triggerEffects // only analyzed for take mappings
+	triggers triggerEffects // how triggers can undo an update; only set for take mappings
 }
 
 // mergesInGo reports whether the slow path computes merges itself, and writes the results with withoutMerges.
@@ -56,7 +56,8 @@ func (p *plan) initStrategy() {
 		}
 	}
 
-	// A database may waive the lookup for ambiguous keys, but not for the other reasons.
+	// The order matters: adjustStrategy may clear needsLookup if the database's fast paths handle ambiguous keys
+	// correctly, but it must not override alwaysNeedsLookup.
 	p.needsLookup = p.hasAmbiguousKey()
 	p.server.adjustStrategy(p)
 	if p.alwaysNeedsLookup() {
@@ -66,6 +67,8 @@ func (p *plan) initStrategy() {
 
 // toleratesDuplicateInserts reports whether inserting an existing row causes a key conflict, and has no other effect.
 func (p *plan) toleratesDuplicateInserts() bool {
+	// The database builds the new row before it detects the conflict. By then, it may have generated an ID, checked
+	// NOT NULL constraints and fired triggers.
 	conflictsOnKey := len(p.keyIndexColumns()) == len(p.table.Key)
 	wastesIDs := slices.ContainsFunc(p.unmappedColumns(), p.isAutoIncrement)
 	violatesNotNull := len(p.unmappedRequiredColumns()) > 0
@@ -77,13 +80,15 @@ func (p *plan) alwaysNeedsLookup() bool {
 	if p.table.hasMergeFirst() { // merge: first depends on the stored value
 		return true
 	}
+	// A fast path trusts the number of affected rows. That number is misleading if a key can match several rows, or if
+	// a trigger can restore old values in a row that still counts.
 	rowCountProvesWrite := p.isUnique && !p.triggers.mayDiscardValues()
 	return !rowCountProvesWrite
 }
 
 // findAmbiguity returns why key column i can treat different values as equal.
 func (p *plan) findAmbiguity(i int) ambiguity {
-	if p.codecs[i].column == nil {
+	if p.codecs[i].column == nil { // the column doesn't exist, or the catalog hasn't been read
 		return ambiguity{}
 	}
 	return p.server.findAmbiguity(p.tableInfo, p.columns[i].Type, p.codecs[i].column)

@@ -89,17 +89,21 @@ func (t *Table) hasMergeFirst() bool {
 	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge.KeepsStored() })
 }
 
-// onlyInserts reports whether Apply leaves existing rows alone.
+// onlyInserts reports whether Apply leaves existing rows alone. That includes an upsert of only key columns, which has
+// nothing to update.
 func (t *Table) onlyInserts() bool {
 	return t.Write == Insert || (t.Write != Update && len(t.Columns) == 0)
 }
 
 // neverUpdates reports whether no statement for the table is an update or upsert. The database user may then lack the
 // UPDATE privilege, which is also needed to lock rows.
+//
+// A mirror is always written with an upsert, even if it has only key columns.
 func (t *Table) neverUpdates() bool { return t.onlyInserts() && !t.IsMirror() }
 
+// requiredPrivileges returns the SQL privileges that the database user needs on the table.
 func (t *Table) requiredPrivileges() (privileges []string) {
-	if len(t.Key) > 0 {
+	if len(t.Key) > 0 { // rows without a key are only appended, and never looked up
 		privileges = append(privileges, "SELECT")
 	}
 	if t.Write != Update {
@@ -159,6 +163,7 @@ func (c *Column) mergeValues(old, later any) (merged any, err error) {
 // isChangedBy reports whether writing v should change the stored value.
 func (c *Column) isChangedBy(stored, v any) bool {
 	if _, ok := stored.(Unreadable); ok {
+		// The result of a merge is unknown, so only a nonzero delta or a plain overwrite is sure to be a change.
 		if isAbsent(v) {
 			return false
 		}
@@ -174,6 +179,7 @@ func (c *Column) isChangedBy(stored, v any) bool {
 	return !value.Equal(merged, stored)
 }
 
+// zero returns 0 in the Go type of a numeric column's values.
 func (c *Column) zero() any {
 	zero, _ := c.Type.Convert("0", value.Rules{}) // this can't fail for a numeric type
 	return zero

@@ -41,10 +41,10 @@ type baseType struct {
 
 // Numbers of decimal digits.
 const (
-	int64Digits       = 19
-	float64Digits     = 15
-	microsecondDigits = 6
-	nanosecondDigits  = 9
+	int64Digits       = 19 // in the largest int64
+	float64Digits     = 15 // that a float64 always preserves
+	microsecondDigits = 6  // in the fraction of a second
+	nanosecondDigits  = 9  // in the fraction of a second
 )
 
 // A sqlType is a declared type.
@@ -86,7 +86,7 @@ func (t sqlType) nearestType() value.Type {
 		return value.Type{Kind: cmp.Or(t.kind, value.Text)}
 	}
 	exact := value.Type{Kind: value.Decimal, Precision: min(t.size, value.MaxPrecision), Scale: t.scale}
-	if exact.Check() != nil {
+	if exact.Check() != nil { // for example, numeric without a precision
 		return value.Type{Kind: value.Float64}
 	}
 	return exact
@@ -106,13 +106,15 @@ func (t sqlType) hasRoomFor(v any) bool {
 		bits, _ := v.(string)
 		return !t.hasSize() || len(bits) <= t.size
 	case byteFamily:
+		// The limit is either declared, as in varbinary(16), or implied by the type, as in tinyblob.
 		return len(text) <= max(t.size, t.capacity)
 	case decimalFamily:
 		return !t.hasSize() || len(strings.TrimLeft(whole, "0")) <= t.size-t.scale
 	case integerFamily:
 		if t.isUnsigned {
 			_, err := strconv.ParseUint(whole, 10, t.capacity)
-			return text == whole && err == nil
+			hasSignOrFraction := text != whole
+			return !hasSignOrFraction && err == nil
 		}
 		_, err := strconv.ParseInt(text, 10, t.capacity)
 		return !errors.Is(err, strconv.ErrRange)
@@ -126,6 +128,7 @@ func (t sqlType) resolution() time.Duration {
 	case t.family == dateFamily:
 		return 24 * time.Hour
 	case t.family == datetimeFamily && t.hasSize():
+		// The size counts fractional digits, so datetime(3) has a step of 10^6 ns, or one millisecond.
 		return time.Duration(math.Pow10(nanosecondDigits - t.size))
 	}
 	return 0
@@ -157,6 +160,7 @@ func (t sqlType) findRounding(c Column) roundingRule {
 		if t.family == floatJSONFamily {
 			return roundingRule{inJSON: true}
 		}
+		// A decimal has at most the mapping's scale, but a string can hold any number of decimal places.
 		if c.Type.Kind != value.Decimal || c.Type.Scale > rule.scale {
 			return rule
 		}
@@ -189,6 +193,7 @@ func (rule roundingRule) findRounded(v any) string {
 	if rule.inJSON {
 		return value.RoundedInJSON(text)
 	}
+	// The value may be a PostgreSQL array such as {1.25,"2.5"}, whose elements are rounded individually.
 	isArraySyntax := func(r rune) bool { return strings.ContainsRune(`{,}" `, r) }
 	for part := range strings.FieldsFuncSeq(text, isArraySyntax) {
 		if value.LosesDigits(part, rule.scale) {

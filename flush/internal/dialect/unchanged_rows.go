@@ -10,14 +10,17 @@ import (
 // Before a write, the writer sets aside two kinds of rows: those that already have their values (Unchanged), and those
 // that another transaction has locked (Busy). Every outcome starts as Written, which here means "still to be written".
 
-// screenRows marks the rows to skip as Unchanged or Busy, and locks the others if the writer locks ahead. compared is
-// Changes.Compared for these rows. It returns an outcome for each row, or nil if neither check applies.
+// screenRows marks the rows to skip as Unchanged or Busy, and locks the others if w.locksAhead is set. It returns an
+// outcome for each row, or nil if neither check applies.
+//
+// compared holds the same rows, with value.Absent for each value that must not cause an update by itself.
 func (w *writer) screenRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
 	p := w.plan
-	compares := !w.rewritesAll && w.mayFindUnchanged(compared)
-	if !compares && !w.locksAhead {
+	skipsUnchanged := !w.rewritesAll && w.mayFindUnchanged(compared)
+	if !skipsUnchanged && !w.locksAhead {
 		return nil, nil
 	}
+	// Changes to the same stored row are combined, so that they all get the same outcome.
 	keys := rows
 	mayShareRows := p.hasAmbiguousKey() && len(rows) > 1
 	if p.needsLookup && mayShareRows {
@@ -32,7 +35,7 @@ func (w *writer) screenRows(ctx context.Context, rows, compared [][]any) ([]Outc
 		return nil, err
 	}
 	combined := make([]Outcome, len(changes.rows))
-	if compares {
+	if skipsUnchanged {
 		if err := w.markUnchanged(ctx, changes.rows, combined); err != nil {
 			return nil, err
 		}
@@ -53,17 +56,19 @@ func (w *writer) screenRows(ctx context.Context, rows, compared [][]any) ([]Outc
 func (w *writer) lockBeforeWrite(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
 	if p.table.neverUpdates() { // the user may lack the privilege to lock this table's rows
-		missing, _ := filterByOutcome(rows, outcomes, Written)
-		return p.server.lockParents(ctx, w.tx, p, missing)
+		toInsert, _ := filterByOutcome(rows, outcomes, Written)
+		return p.server.lockParents(ctx, w.tx, p, toInsert) // locks the rows that their foreign keys refer to
 	}
 	return w.lockFreeRows(ctx, rows, outcomes)
 }
 
-// mayFindUnchanged reports whether reading the table first could avoid a write. A nonzero delta always changes its
-// row. An insert skips existing rows by itself, but may block on their locks.
+// mayFindUnchanged reports whether reading the table first could avoid a write. It can't if every row has a nonzero
+// delta, which always changes the stored value.
 func (w *writer) mayFindUnchanged(rows [][]any) bool {
 	p := w.plan
 	if p.table.onlyInserts() {
+		// An insert skips existing rows by itself. The read only helps a mirror, which upserts instead, or a writer
+		// that must not block on the locks of those rows.
 		return p.table.IsMirror() || w.locksAhead
 	}
 	zeros := make([]any, len(p.columns))
@@ -100,7 +105,8 @@ func (w *writer) markUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 	var similar [][]any // the rows that may be unchanged, judging by the hot column
 	var indexes []int
 	err := matchRows(ctx, w.tx, hot.plan, rows, noLock, func(n int, stored []any) error {
-		if p.compareValue(hot.index, stored[len(stored)-1], rows[n][hot.index]) != valueDiffers {
+		storedValue := stored[len(stored)-1] // hot.plan has the key columns, and then only the hot column
+		if p.compareValue(hot.index, storedValue, rows[n][hot.index]) != valueDiffers {
 			similar = append(similar, rows[n])
 			indexes = append(indexes, n)
 		}
@@ -132,6 +138,7 @@ type hotColumn struct {
 }
 
 // updateHotColumn picks the column that differed most often, if it differed in at least half of the rows.
+// differences[i] is the number of rows that differed in column i. A hot column that is already set is kept.
 func (p *plan) updateHotColumn(differences []int, rows int) {
 	const minRows = 100 // smaller batches aren't worth a second query
 	if rows < minRows || len(p.table.Columns) < 2 || p.hotColumn.Load() != nil {
@@ -167,14 +174,14 @@ func (w *writer) markEqualRows(ctx context.Context, rows [][]any, outcomes []Out
 		case valueEqual:
 			outcomes[n] = Unchanged
 		case valueMaybeEqual:
-			after, _ := p.table.Predict(stored, rows[n]) // compareValue has made the same merges
+			after, _ := p.table.Predict(stored, rows[n]) // can't fail: the same merges succeeded in compareValue
 			undecided.indexes = append(undecided.indexes, n)
 			undecided.want = append(undecided.want, after)
 			undecided.have = append(undecided.have, slices.Clone(stored))
 		}
 		return nil
 	})
-	p.updateHotColumn(differences, len(rows))
+	p.updateHotColumn(differences, len(rows)) // only a hint, so partial counts after an error are harmless
 	if err != nil {
 		return err
 	}
@@ -220,6 +227,7 @@ const (
 	valueDiffers
 )
 
+// compareValue determines whether writing sent to column i would change the stored value.
 func (p *plan) compareValue(i int, stored, sent any) comparison {
 	c := &p.columns[i]
 	if isAbsent(sent) || (c.Merge.KeepsStored() && stored != nil) {
@@ -236,6 +244,8 @@ func (p *plan) compareValue(i int, stored, sent any) comparison {
 	case value.Equal(sent, stored):
 		return valueEqual
 	case p.codecs[i].equalSQL == "" || c.Merge.Accumulates():
+		// The comparison in Go is final: the column has no SQL expression for comparing values, or a delta has changed
+		// its sum.
 		return valueDiffers
 	}
 	return valueMaybeEqual

@@ -138,7 +138,7 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 			return fmt.Errorf("flush: sql: row has %d values, expected %d", len(row), len(s.params))
 		}
 	}
-	rows = replaceTimes(s.params, rows, toLocal)
+	rows = replaceTimes(s.params, rows, toLocal) // converts times to each parameter's stored_in zone
 	if b := s.bound.Load(); b != nil && time.Since(b.boundAt) <= maxPlanAge {
 		return b.run(ctx, tx, rows, locking)
 	}
@@ -184,8 +184,9 @@ func (s *Statements) bindEach(rewrite func(i int, stmt *usersql.Statement) (stri
 // statement.
 type tag string
 
-// randomTag produces a different comment each time. Some drivers name statements by their text, so behind a pooler,
-// one left over from a canceled transaction would conflict with all later ones.
+// randomTag produces a different comment each time. Some drivers derive a prepared statement's name from its text.
+// Behind a connection pooler, a canceled transaction can leave its statement on the server connection, and preparing
+// the same text there again would fail because the name is in use.
 const randomTag tag = ""
 
 func (t tag) appendTo(text string) string {
@@ -241,7 +242,8 @@ func (r *statementRun) prepare(ctx context.Context, text string) error {
 	return nil
 }
 
-// runRowByRow calls exec for each row and statement.
+// runRowByRow calls exec for each row and statement. i is the statement's index, and args are the row's values for its
+// placeholders. exec must not retain args.
 func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec func(ctx context.Context, i int, row, args []any) error) error {
 	var args []any
 	for _, row := range rows {
@@ -255,7 +257,7 @@ func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec func(
 	return nil
 }
 
-// execStatement runs the i-th prepared statement.
+// execStatement runs the i-th prepared statement. The unused row parameter lets it serve as runRowByRow's exec.
 func (r *statementRun) execStatement(ctx context.Context, i int, _, args []any) error {
 	_, err := r.prepared[i].ExecContext(ctx, args...)
 	return err
@@ -266,7 +268,9 @@ func (r *statementRun) appendArguments(args []any, stmt *usersql.Statement, row 
 	for _, param := range stmt.Params {
 		v := row[param]
 		if n, ok := v.(uint64); ok && n <= math.MaxInt64 {
-			v = int64(n) // a uint64 might be sent as text, or make a negative difference an error
+			// A uint64 might be sent as text. It can also make the arithmetic unsigned, so that stock - :n fails if
+			// the result is negative.
+			v = int64(n)
 		}
 		args = append(args, r.encode(v))
 	}

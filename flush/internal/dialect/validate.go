@@ -39,7 +39,7 @@ func CheckName(what, name string) error {
 func CheckTableName(full string) error {
 	schema, name, found := strings.Cut(full, ".")
 	if !found {
-		schema = "public"
+		schema = "public" // any valid name will do, because it is only passed to CheckName
 		name = full
 	}
 	if isReservedTable(name) {
@@ -48,6 +48,8 @@ func CheckTableName(full string) error {
 	return errors.Join(CheckName("schema", schema), CheckName("table", name))
 }
 
+// isReservedTable reports whether a name has the prefix of Lockkeeper's own tables, or of any database's system
+// tables.
 func isReservedTable(name string) bool {
 	name = strings.ToLower(name)
 	for _, known := range servers {
@@ -86,6 +88,7 @@ func (db *DB) Check(t *Table) error {
 	return wrapError(fmt.Sprintf("flush: table %q", t.Name), errors.Join(errs...))
 }
 
+// checkType checks that a column's type is valid, supports its merge rule, and is allowed in a key if inKey is set.
 func (t *Table) checkType(c Column, inKey bool) error {
 	if err := c.Type.Check(); err != nil {
 		return fmt.Errorf("column %q: %w", c.Name, err)
@@ -97,6 +100,8 @@ func (t *Table) checkType(c Column, inKey bool) error {
 	if !inKey || kind.CanBeKey() {
 		return nil
 	}
+	// Timestamps and booleans have several formats, so different Redis keys could refer to the same row. That is only
+	// allowed if deleting a Redis key deletes no rows.
 	if t.KeepsRows && (kind == value.Timestamp || kind == value.Bool) {
 		return nil
 	}

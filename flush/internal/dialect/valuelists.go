@@ -15,17 +15,20 @@ const maxParents = 100
 
 // sendRows runs a statement that contains plan.valuesSQL, with as many rows at a time as the limit allows.
 func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, text func(rows int) string) (int64, error) {
-	stamp := p.versionArgs(version)
-	appendRow := func(args, row []any) []any { return append(p.appendWritten(args, row), stamp...) }
-	return execGroups(ctx, tx, rows, limit.rows(len(p.columns)+1), limit.bytes, text, appendRow)
+	versionArgs := p.versionArgs(version)
+	appendRow := func(args, row []any) []any { return append(p.appendWritten(args, row), versionArgs...) }
+	argsPerRow := len(p.columns) + 1 // the columns, and possibly the version
+	return execGroups(ctx, tx, rows, limit.rows(argsPerRow), limit.bytes, text, appendRow)
 }
 
+// deleteRows deletes the rows of the parents, except those that have excludedVersion. noVersion excludes none.
 func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (int64, error) {
 	width := len(parents[0])
 	text := func(n int) string { return p.server.deleteSQL(p, width, n, excludedVersion != noVersion) }
 	return execGroups(ctx, tx, parents, maxParents, maxStatementBytes, text, p.appendArguments, appendVersion(nil, excludedVersion)...)
 }
 
+// readRows calls scan for each row of the parents, except those that have excludedVersion. noVersion excludes none.
 func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error) error {
 	width := len(parents[0])
 	return forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
@@ -34,6 +37,8 @@ func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]
 	})
 }
 
+// insertPositions returns an INSERT of the moves' new positions, from INTO onward. The caller adds the database's
+// syntax for skipping rows that exist.
 func (valueLists) insertPositions(moves [][]any) (text string, args []any) {
 	for _, m := range moves {
 		args = append(args, m[moveJob], m[moveSlot], m[moveTo])
@@ -67,7 +72,7 @@ func (p *plan) appendWritten(args, row []any) []any {
 
 // flattenArguments returns the arguments for all keys, one after the other.
 func (p *plan) flattenArguments(keys [][]any) []any {
-	args := make([]any, 0, len(keys)*len(keys[0])+1)
+	args := make([]any, 0, len(keys)*len(keys[0])+1) // the caller may append a version
 	for _, key := range keys {
 		args = p.appendArguments(args, key)
 	}
@@ -117,7 +122,8 @@ func execGroups(ctx context.Context, tx *sql.Tx, items [][]any, maxItems, maxByt
 			_ = prepared.Close() // the transaction's end closes it too
 		}
 	}()
-	args := make([]any, 0, min(len(items), maxItems)*(len(items[0])+1)+len(tail))
+	argsPerItem := len(items[0]) + 1 // appendItem may add a version
+	args := make([]any, 0, min(len(items), maxItems)*argsPerItem+len(tail))
 	return sumGroups(items, maxItems, maxBytes, func(group [][]any) (_ sql.Result, err error) {
 		args = args[:0]
 		for _, item := range group {

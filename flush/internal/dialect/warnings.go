@@ -30,8 +30,8 @@ func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, e
 	if !t.deletesRows() {
 		return effects, nil
 	}
-	text, _, args := p.server.warningQueries(p.tableInfo)
-	children, err := queryColumn[string](ctx, q, text, args...)
+	cascadesQuery, _, args := p.server.warningQueries(p.tableInfo)
+	children, err := queryColumn[string](ctx, q, cascadesQuery, args...)
 	if err != nil {
 		return effects, err
 	}
@@ -44,21 +44,22 @@ func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, e
 // warnOfUnmappedColumns adds warnings about how writes and deletes affect the columns that the mapping omits.
 func warnOfUnmappedColumns(effects *warnings, p *plan) {
 	t := p.table
-	var others []string
+	var unmapped []string
 	for _, c := range p.unmappedColumns() {
 		if !slices.Contains(p.primary, c.name) { // a surrogate key is not data that could be lost
-			others = append(others, c.name)
+			unmapped = append(unmapped, c.name)
 		}
+		// A mirror's upsert generates a new ID even for an existing row, unless it can read the stored ID and send it.
 		if slices.Contains(p.traits[inaccessibleID], c.name) && t.IsMirror() {
 			effects.addf("each update of table %q wastes an auto-increment value of column %q: grant the database user SELECT and INSERT on that column", t.Name, c.name)
 		}
 	}
-	if len(others) > 0 && !t.KeepsRows {
+	if len(unmapped) > 0 && !t.KeepsRows {
 		effects.addf("table %q has columns that are not mapped (%s), but the flush inserts and deletes whole rows, so new rows omit these columns and deleted rows lose their data: if the application owns these rows, set write: update",
-			t.Name, list(others))
+			t.Name, list(unmapped))
 	}
-	if len(others) > 0 && t.DeletesSingly {
-		effects.addf("table %q has columns that are not mapped (%s): with missing: delete, removing an entry from Redis deletes its whole row, including these columns", t.Name, list(others))
+	if len(unmapped) > 0 && t.DeletesSingly {
+		effects.addf("table %q has columns that are not mapped (%s): with missing: delete, removing an entry from Redis deletes its whole row, including these columns", t.Name, list(unmapped))
 	}
 }
 
@@ -71,6 +72,7 @@ func warnOfGeneratedIDs(effects *warnings, p *plan) {
 		effects.addf("table %q has an auto-increment key, but the flush inserts a row for each unknown ID: if the application owns these rows, set write: update", t.Name)
 	}
 	if t.IsMirror() {
+		// A mirror updates rows with an upsert, which fires these BEFORE INSERT triggers even if the row exists.
 		for _, name := range p.traits[idTrigger] {
 			effects.addf("trigger %q on table %q also fires for updates, and can waste sequence values: call nextval in a column default instead", name, t.Name)
 		}
@@ -129,12 +131,12 @@ func warnOfMissingIndex(ctx context.Context, q Queryer, effects *warnings, p *pl
 		risk = "a concurrent insert by the application can create a duplicate row"
 	}
 	effects.addf("table %q has no unique index on (%s): each batch reads its rows before it writes them, and %s", t.Name, list(key), risk)
-	_, text, args := p.server.warningQueries(p.tableInfo)
-	indexed, err := queryColumn[string](ctx, q, text, args...)
+	_, leadingColumnsQuery, args := p.server.warningQueries(p.tableInfo)
+	leadingColumns, err := queryColumn[string](ctx, q, leadingColumnsQuery, args...) // the first column of each index
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(indexed, func(name string) bool { return p.hasInKey(name) }) {
+	if !slices.ContainsFunc(leadingColumns, func(name string) bool { return p.hasInKey(name) }) {
 		effects.addf("no index on table %q starts with a key column, so each batch scans the whole table: create an index on (%s)", t.Name, list(key))
 	}
 	return nil

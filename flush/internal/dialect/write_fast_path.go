@@ -12,7 +12,7 @@ type fastPath func(ctx context.Context, rows [][]any) (done bool, err error)
 // tryFastPath writes either all rows or none. If it writes none, it leaves a savepoint for the slow path.
 func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err error) {
 	write := w.chooseFastPath(rows)
-	workedLastTime := w.plan.fastPathWorked.Swap(false)
+	workedLastTime := w.plan.fastPathWorked.Swap(false) // set again below if this attempt succeeds
 	hasFastPath := write != nil
 	// Without a savepoint, a failure repeats the transaction. Risk that only if it is unlikely, and affects one table.
 	canOmitSavepoint := workedLastTime && w.alone
@@ -57,7 +57,8 @@ func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows
 	return nil
 }
 
-// requestRepeat returns ErrRepeat, and keeps the repeated transaction from trying the same fast path.
+// requestRepeat returns ErrRepeat, which asks the caller to run the transaction again. It also records that the batch
+// mixes new and existing rows, so that chooseFastPath avoids the statements that fail on such a batch.
 func (w *writer) requestRepeat() error {
 	w.plan.lastBatchMixed.Store(true)
 	return ErrRepeat
@@ -70,6 +71,7 @@ func (w *writer) chooseFastPath(rows [][]any) fastPath {
 		return nil
 	}
 	if p.table.onlyInserts() {
+		// If the last batch had existing rows, this one probably does too, and some databases can't skip them.
 		likelyToFail := p.server.facts().cannotSkipConflicts && p.lastBatchMixed.Load()
 		if !p.canInsertBlindly || likelyToFail {
 			return nil
@@ -77,10 +79,12 @@ func (w *writer) chooseFastPath(rows [][]any) fastPath {
 		return w.tryInsert
 	}
 	canUpsert := p.table.Write != Update && p.canInsertBlindly
+	// An upsert sends one value for both cases, so it can't fill in an absent value for a new row and also leave the
+	// column of an existing row unchanged.
 	if canUpsert && !p.upsertFailed.Load() && !p.hasAbsent(rows) {
 		return w.tryUpsert
 	}
-	if p.lastBatchMixed.Load() {
+	if p.lastBatchMixed.Load() { // a plain UPDATE would have missed rows of the last batch
 		return nil
 	}
 	return w.tryUpdate

@@ -17,7 +17,7 @@ import (
 // missing rows decreases.
 func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, error) {
 	var lastErr error
-	lastMissing := math.MaxInt
+	lastMissing := math.MaxInt // so that the first attempt always runs
 	for {
 		stored, err := w.lookUpRows(ctx, rows, w.plan.lookupLock())
 		if err != nil {
@@ -123,7 +123,7 @@ func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
 // For consumed entries, it also verifies that no update was lost.
 func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count int64, err error) {
 	p := w.plan
-	rows = p.omitFilled(rows, before)
+	rows = p.omitFilled(rows, before) // with merge: first, a column that has a value keeps it
 	updatePlan := p
 	values := rows
 	if p.mergesInGo() {
@@ -150,6 +150,7 @@ func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, co
 	expected := sent
 	countsOnlyChanges := p.server.facts().countsOnlyChanges
 	if countsOnlyChanges && p.isUnique {
+		// This database doesn't count a row that keeps its values, so expect only those that a merge must change.
 		expected = p.countChangedByMerge(rows, before)
 	}
 	// Without a unique index, a higher count could come from duplicates, and hide a skipped row.
@@ -157,20 +158,26 @@ func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, co
 	if allCounted && !p.triggers.mayDiscardValues() {
 		return nil
 	}
+	// A whole update may have been skipped if a trigger can return the old row, or if the count is too low although it
+	// includes unchanged rows.
 	maySkipRows := p.triggers.usesOldRow || (count < expected && !countsOnlyChanges)
 	return w.confirmUpdates(ctx, rows, before, maySkipRows)
 }
 
-// confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not.
+// confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not. It
+// overwrites non-key values in before.
 //
-// A trigger may legitimately normalize an assigned value to the old one. An assigned column is therefore only
-// checked if a trigger restores it, or if the whole row may have been skipped.
+// A column that the database merges, as with add or max, is always checked. For other columns, a trigger may
+// legitimately turn the new value into the old one, for example by lowercasing it. They are only checked if a trigger
+// restores their old value, or if the whole row may have been skipped.
 func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySkipRows bool) error {
 	p := w.plan
 	after, err := w.lookUpRows(ctx, rows, updateLock)
 	if err != nil {
 		return err
 	}
+	// want and have collect the sent and stored values of the columns that seem to have missed a change. These may
+	// differ only in formatting, so confirmValues makes the final decision.
 	want := make([][]any, len(rows))
 	have := make([][]any, len(rows))
 	for n, row := range rows {

@@ -34,7 +34,8 @@ type choice[T any] struct {
 	differsInNames bool   // the options differ in a field, a column or a group, so a wrong one puts values in the wrong place
 }
 
-// A verdict says how a line appears in the file.
+// A verdict says how a line appears in the file. FILL_IN is a placeholder that the user must replace before any
+// command accepts the file.
 type verdict int
 
 const (
@@ -51,15 +52,17 @@ type line[T any] struct {
 	verdict verdict
 }
 
-// resolve enables a line if one option has stronger evidence than all others, and no doubt. The fields of evidence are in
-// order of strength. Users tend to copy the first option, so a choice between names is printed ready to copy only if
-// its first option has a clue.
+// resolve enables a line if one option has stronger evidence than all others, and no doubt. Otherwise, an optional
+// line is commented out, and a required one becomes a question.
+//
+// Users tend to copy the first option, so a choice between names is printed ready to copy only if its first option has
+// a clue.
 func resolve[T any](c choice[T]) line[T] {
 	weigh := func(o option[T]) []int {
-		return rank(o.isFromUser, o.isFromName, o.agreeing > o.byChance, o.isOnlyAnswer)
+		return rank(o.isFromUser, o.isFromName, o.agreeing > o.byChance, o.isOnlyAnswer) // strongest first
 	}
-	best := lists.Best(c.options, weigh)
-	hasEvidence := len(best) > 0 && slices.Contains(weigh(best[0]), 1)
+	best := lists.Best(c.options, weigh)                               // all options that tie for first place
+	hasEvidence := len(best) > 0 && slices.Contains(weigh(best[0]), 1) // rank gives 1 for a true condition
 	switch {
 	case hasEvidence && len(best) == 1 && best[0].doubt == "":
 		return line[T]{choice[T]{options: best}, active}

@@ -37,8 +37,11 @@ func (c column) isFromPartOfName() bool { return c.isFromRedis() && c.from.isPar
 
 func (c column) isFromField() bool { return c.isFromRedis() && c.from.isField() }
 
+// isFromKeyName is narrower than isFromPartOfName: the part must be in the name of the Redis key itself, and not in
+// that of a field or member.
 func (c column) isFromKeyName() bool { return c.isFromRedis() && c.from.origin == partOfKeyName }
 
+// convertsUnixTimes reports whether numbers from Redis, such as 1767225600, are written as timestamps.
 func (c column) convertsUnixTimes() bool {
 	return c.typ.Kind == value.Timestamp && c.typ.Unit != value.RFC3339
 }
@@ -80,7 +83,7 @@ func (c column) hasAmounts() bool {
 	if !c.isFromRedis() { // such as the constant 1 that counts entries
 		return true
 	}
-	isID := c.from.isPartOfName() || c.from.origin == elementID
+	isID := c.from.isPartOfName() || c.from.origin == elementID // a list position or stream entry ID
 	return !isID && !c.from.areTimes()
 }
 
@@ -90,7 +93,8 @@ func (c column) neverDecreases() bool {
 	if c.holdsTimes() {
 		return hasAny(stems("last seen updated"), stems(c.name))
 	}
-	return isMonotonicName(c.name) && !slices.ContainsFunc(c.from.values, func(v string) bool { return strings.HasPrefix(v, "-") })
+	isNegative := func(v string) bool { return strings.HasPrefix(v, "-") }
+	return isMonotonicName(c.name) && !slices.ContainsFunc(c.from.values, isNegative)
 }
 
 // withMerge returns an option that gives the column a merge rule.
@@ -129,8 +133,8 @@ func isNamedInRedis(f facts, c column) bool {
 	if p.wordBefore != "" && ownerOf(c.name) == entity { // user:7 for user_id
 		return true
 	}
-	isColumnName := compareNames(p.wordBefore, c.name) >= otherStyle
-	return isColumnName && f.table.isInIndex(c.name) // slug:hello for a unique slug
+	isColumnName := compareNames(p.wordBefore, c.name) >= otherStyle // equal, apart from naming style and plurals
+	return isColumnName && f.table.isInIndex(c.name)                 // slug:hello for a unique slug
 }
 
 // isNamed reports whether the user or a name in Redis pairs the column with its piece.

@@ -18,6 +18,7 @@ const equalByChance = 4
 
 // proposeColumns returns a choice for each column that a piece may belong to, in the order of the table.
 func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[column]) {
+	// A column is free if it is available for a non-key value, and open while it has no options yet.
 	free := f.table.freeColumns(key.columns)
 	options := make(map[string][]option[column])
 	unnamed := listValues(f, key)
@@ -33,7 +34,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 				options[c.Name] = append(options[c.Name], offerPiece(p, c, e))
 			}
 		}
-		unnamed = slices.DeleteFunc(unnamed, p.overlaps)
+		unnamed = slices.DeleteFunc(unnamed, p.overlaps) // matching user.id also uses up user, and vice versa
 	}
 	hasNamed := len(options) > 0
 
@@ -46,7 +47,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 		for _, c := range found {
 			options[c.Name] = []option[column]{offerPiece(p, c, e)}
 		}
-		if found == nil && p.origin != wholeValue {
+		if found == nil && p.origin != wholeValue { // askForValue asks about an unmatched whole value
 			unmatched = append(unmatched, p)
 		}
 	}
@@ -85,6 +86,8 @@ func listValues(f facts, key rowKey) []*piece {
 	usesNames := f.As != Increments && !key.isUnknown
 	var all []*piece
 	for _, p := range f.parts {
+		// A date, as in views:2026-01-02, is assumed to only group the entries, unless the user named its placeholder
+		// or each entry becomes a new row.
 		isTimeBucket := p.isCalendar() && !p.isNamedByUser && !key.appends()
 		if p.origin == partOfValue || (usesNames && !isTimeBucket) {
 			all = append(all, p)
@@ -117,7 +120,7 @@ func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 // score and position don't come from Redis, so they aren't evidence.
 func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	isValue := p.origin == wholeValue || p == f.whole
-	mayBeCountedID := f.source == rows.List && f.As == Increments // see proposeCount
+	mayBeCountedID := f.source == rows.List && f.As == Increments // in RPUSH views 7, the 7 is an ID and not a number of views
 	switch {
 	case isValue && f.mapsWholeValue():
 		return f.table.named(f.Column), evidence{isFromUser: true}
@@ -149,7 +152,10 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 // findAgreeingColumns returns the columns that equal the piece in every matched row.
 func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
 	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.isFromRedis() && slices.Equal(c.from.values, p.values) })
+	// Agreement is only evidence if it covers more rows, and more distinct values, than coincidence explains.
 	tooFew := key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance
+	// Nor does it mean anything for a piece that repeats the key, for deltas (the rows hold totals), or if an entry
+	// can match several rows.
 	if tooFew || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
 		return nil, e
 	}

@@ -21,7 +21,8 @@ type facts struct {
 	table    *table // the target table, or nil if it does not exist
 }
 
-// losesFields reports whether take also removes unmapped fields from Redis. Unmapped hash fields stay.
+// losesFields reports whether take also removes unmapped fields from Redis. They only stay if the entry is a whole
+// hash. If each hash field is its own entry (f.names is set), its value is consumed as a whole.
 func (f facts) losesFields() bool {
 	return f.As.takes() && (f.source != rows.Hash || f.names.isSet())
 }
@@ -31,7 +32,7 @@ func (f facts) queuesEvents() bool { return f.As == Queue && f.isSequence() }
 
 // namedColumns returns the columns that the patterns name for the value.
 func (f facts) namedColumns() []tableColumn {
-	if f.column != "" {
+	if f.column != "" { // set if the sample was split into one mapping per column; f.Column is the --column flag
 		return f.table.named(f.column)
 	}
 	return namedByPattern(f.literals(), f.table)
@@ -91,7 +92,7 @@ func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databa
 	if err != nil {
 		return nil, err
 	}
-	if t != nil && r.Table == "" {
+	if t != nil && r.Table == "" { // without --table, r.TableName is only a default
 		return nil, refuse("table %s already exists: confirm it with --table, or pass another name to create a new table", quote(r.TableName)).
 			suggest(r.Options, "you want to write to the existing table", func(o *Options) { o.Table = r.TableName })
 	}
@@ -130,6 +131,7 @@ func askForSequenceMeaning(ctx context.Context, r *Request, s *sample.Sample, db
 }
 
 // chooseLayout builds a mapping for every possible layout, and returns the one that suits the table best.
+// changedSets are the Redis sets in which the application may list the IDs that it has changed.
 func chooseLayout(ctx context.Context, r *Request, s selection, t *table, changedSets []sample.Key) (*mapping, error) {
 	var candidates []*mapping
 	var failures []error
@@ -180,7 +182,7 @@ func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mappi
 		m.columns = lists.Map(proposeColumns(ctx, f, key), resolve)
 		valueRefusal = askForValue(ctx, f, key, assumedColumns(m.columns))
 	}
-	m.canMapValue = valueRefusal == nil || len(valueRefusal.offers) > 0
+	m.canMapValue = valueRefusal == nil || len(valueRefusal.offers) > 0 // an offer is a suggested command
 
 	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
 	m.resolveMerges(key, stored)
@@ -260,10 +262,11 @@ func (m *mapping) findOnlyColumn(ctx context.Context) string {
 func (m *mapping) rankLayout() []int {
 	key := m.key.assumed()
 	hasKey := len(m.key.options) > 0
-	appendsNames := key.appends() && m.names.isSet()
+	appendsNames := key.appends() && m.names.isSet() // each field or member would be inserted without a key
 	placed := lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool {
 		return slices.Contains(m.matchedPieces, p) || usesPiece(key.columns, p)
 	})
+	// The last tiebreaker favors a layout that splits values into pieces, if columns are proposed for them.
 	var guessed []column
 	if m.values.isSet() || m.isJSON {
 		guessed = lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.isFromRedis() && c.merge != value.First })
@@ -271,7 +274,7 @@ func (m *mapping) rankLayout() []int {
 	return []int{
 		oneIf(hasKey && m.canMapValue),
 		oneIf(hasKey && !appendsNames),
-		oneIf(key.found > 0),
+		oneIf(key.found > 0), // the key matches stored rows
 		oneIf(len(m.matchedPieces) > 0),
 		len(placed),
 		oneIf(!key.truncatesID()),
@@ -281,6 +284,7 @@ func (m *mapping) rankLayout() []int {
 
 // isReady reports whether the printed mapping has no question to answer.
 func (m *mapping) isReady() bool {
+	// keepKeys is never a question, and a question about group is a refusal instead of a line in the file.
 	verdicts := append(lists.Map(m.columns, func(l line[column]) verdict { return l.verdict }),
 		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.take.verdict, m.ignored.verdict)
 	return !slices.ContainsFunc(verdicts, verdict.isQuestion)
@@ -292,15 +296,18 @@ func (m *mapping) noteLosses(ctx context.Context) {
 	if m.isReady() {
 		return
 	}
-	losses, _ := m.table.db.Tables.Losses(ctx, m.table.db.Pool, m.table.toDialect(nil, m.allColumns())) // the table was just read
+	// An error is unlikely, because the table was just read, and would only omit these warnings.
+	losses, _ := m.table.db.Tables.Losses(ctx, m.table.db.Pool, m.table.toDialect(nil, m.allColumns()))
 	for _, loss := range losses {
 		m.notes = append(m.notes, "WARNING: "+text.Line(loss)+".")
 	}
 }
 
-// namePartsAfterColumns names the pattern's placeholders.
+// namePartsAfterColumns names the pattern's placeholders after the columns that they fill, as in user:{user_id}.
 func (m *mapping) namePartsAfterColumns() {
 	columns := m.allColumns()
+	// A placeholder shadows a field of the same name. Avoid the names of mapped fields, and of those that the user may
+	// still pick to answer a question. Only "id" stays available unless that field is mapped.
 	used := lists.Filter(m.fields, func(p *piece) bool {
 		mayBeChosen := !m.isReady() && foldName(p.name) != "id"
 		return mayBeChosen || usesPiece(columns, p)

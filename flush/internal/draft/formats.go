@@ -23,7 +23,7 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 	}
 	if o.value.convertsUnixTimes() {
 		unconverted := o
-		unconverted.value.typ = o.value.from.inferType(accepts)
+		unconverted.value.typ = o.value.from.inferType(accepts) // the narrowest type that can store the raw numbers
 		if declared := f.table.declared(o.value).Type; declared.Kind == value.Text {
 			unconverted.value.typ = declared
 		}
@@ -39,6 +39,7 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 
 // explainFormatMismatch describes how the formats in Redis and in the column differ, or returns "".
 func explainFormatMismatch(ctx context.Context, f facts, key rowKey, c column) string {
+	// A stored 0 reveals nothing about the format. For example, it could be in seconds or in milliseconds.
 	isSet := func(row comparison) bool { return row.hasStored() && row.stored != "0" }
 	compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, c), isSet)
 	if len(compared) == 0 && c.from.areUnixTimes() { // new rows need the format of the others
@@ -62,8 +63,9 @@ func explainFormatMismatch(ctx context.Context, f facts, key rowKey, c column) s
 	return ""
 }
 
-// findLostMembers returns the members that stored JSON objects would lose. If only a minority of the rows loses any, a
-// member that other entries have counts as optional.
+// findLostMembers returns the members that stored JSON objects would lose if the values from Redis replaced them.
+// Unless most rows would lose something, it omits the members that appear in any value from Redis, because those are
+// probably just optional.
 func findLostMembers(compared []comparison) []string {
 	var sent, lost []string
 	losingRows := 0
@@ -85,24 +87,27 @@ func findLostMembers(compared []comparison) []string {
 func listMembers(text string) []string {
 	members := make(fieldSet)
 	if areObjects([]string{text}) {
-		members.addPaths(0, "", text, 1)
+		const entryIndex, depth = 0, 1 // there is one object, and only its top-level members matter
+		members.addPaths(entryIndex, "", text, depth)
 	}
 	return slices.Collect(maps.Keys(members))
 }
 
 // shapeOf classifies a value more finely than a column type does.
 func shapeOf(text string) string {
+	const millisPerSecond = 1000
 	number, err := strconv.ParseFloat(text, 64)
+	isNumber := err == nil
 	switch {
 	case strings.HasPrefix(text, "{"):
 		return "JSON objects"
 	case strings.HasPrefix(text, "["):
 		return "JSON arrays"
-	case err != nil:
+	case !isNumber:
 		return "text"
 	case isUnixTime(number, 1):
 		return "Unix times in seconds"
-	case isUnixTime(number, 1000):
+	case isUnixTime(number, millisPerSecond):
 		return "Unix times in milliseconds"
 	}
 	return "numbers"
