@@ -13,6 +13,9 @@ import (
 
 // readColumns loads the table's columns, resolving its name through the search path. The recursive subquery follows
 // domains down to their base type.
+//
+// A collation is only reported if it is nondeterministic, because no other kind treats different strings as equal.
+// Materialized views and foreign tables count as views, and only GENERATED ALWAYS counts as an identity.
 func (postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
@@ -46,6 +49,8 @@ WHERE a.attrelid = to_regclass($1::text) AND a.attnum > 0 AND NOT a.attisdropped
 }
 
 // readIndexes loads the unique indexes that ON CONFLICT can use, which excludes invalid, deferrable and partial ones.
+// The query returns (index, column, is primary) for each indexed column, with "" for an expression. It omits INCLUDE
+// columns, which have no effect on uniqueness.
 func (postgres) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	return query(ctx, q, info.scanIndexColumn, `SELECT c.relname::text, coalesce(a.attname::text, ''), i.indisprimary
 FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
@@ -55,7 +60,9 @@ WHERE i.indrelid = to_regclass($1::text) AND i.indisunique AND i.indisvalid AND 
   AND k.n <= i.indnkeyatts ORDER BY c.relname, k.n`, info.quotedName)
 }
 
-// referencesQuery omits the constraints that PostgreSQL derives from a foreign key, one for each partition of the parent.
+// referencesQuery selects (constraint, column, parent schema, parent table, parent column) for the table's foreign
+// keys. The schema is "" if the search path finds the parent. The query omits the constraints that PostgreSQL derives
+// from a foreign key, one for each partition of the parent.
 func (postgres) referencesQuery(info *tableInfo) (string, []any) {
 	return `SELECT c.conname::text, a.attname::text, CASE WHEN pg_table_is_visible(r.oid) THEN '' ELSE n.nspname::text END, r.relname::text, b.attname::text
 FROM pg_constraint c JOIN pg_class r ON r.oid = c.confrelid JOIN pg_namespace n ON n.oid = r.relnamespace
@@ -72,7 +79,18 @@ func (postgres) readZone(ctx context.Context, q Queryer) (zone localZone, err er
 	return zone, err
 }
 
-// traitsQuery assumes that a default which calls a volatile user-defined function consumes a sequence value.
+// traitsQuery selects (trait, detail) pairs. The branches of the UNION find, in order:
+//
+//   - auto-increment columns, which are 'closed' if this user can't both read and insert them
+//   - enabled triggers on the table or its partitions
+//   - any rule, since a rule can change a write as a trigger can
+//   - rules on DELETE (ev_type 4)
+//   - tables that inherit from this one
+//   - columns whose sequence this user may not use
+//   - row-level security that applies to this user
+//
+// A default that calls a volatile user-defined function is assumed to consume a sequence value, unless the function
+// is written in C (probin). The bits of tgtype are 1 for ROW, 2 for BEFORE, 4 for INSERT, 8 for DELETE and 16 for UPDATE.
 func (postgres) traitsQuery(info *tableInfo) (string, []any) {
 	return `SELECT CASE WHEN has_column_privilege(a.attrelid, a.attnum, 'SELECT') AND has_column_privilege(a.attrelid, a.attnum, 'INSERT')
   THEN 'id' ELSE 'closed' END AS trait, a.attname::text
@@ -96,6 +114,8 @@ WHERE d.adrelid = to_regclass($1::text) AND CASE WHEN s.relkind = 'S' THEN NOT h
 UNION SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text)) ORDER BY 1, 2`, []any{info.quotedName}
 }
 
+// warningQueries select the tables that reference this one with ON DELETE CASCADE, without their partitions, and the
+// first column of each valid index that covers all rows.
 func (postgres) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT conrelid::regclass::text FROM pg_constraint WHERE confrelid = to_regclass($1::text) AND confdeltype = 'c' AND conparentid = 0 ORDER BY 1`
 	indexed = `SELECT a.attname::text FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
@@ -103,6 +123,8 @@ WHERE i.indrelid = to_regclass($1::text) AND i.indisvalid AND i.indpred IS NULL`
 	return cascades, indexed, []any{info.quotedName}
 }
 
+// findSimilarTable returns a table on the search path whose name differs only in case, or "". It makes no suggestion
+// for a schema-qualified name.
 func (postgres) findSimilarTable(ctx context.Context, q Queryer, name string) (similar string) {
 	if strings.Contains(name, ".") {
 		return ""
@@ -117,6 +139,8 @@ func (postgres) checkTransactional(ctx context.Context, q Queryer, t usersql.Tab
 	return query(ctx, q, failWith(unlogged), "SELECT 1 FROM pg_class WHERE oid = to_regclass($1::text) AND relpersistence <> 'p'", t.Name)
 }
 
+// checkPrivileges runs EXPLAIN on a generated statement, with NULL for each parameter. The parameters can be counted
+// by their text, because they are numbered consecutively and each has a cast, as in $1::bigint.
 func (postgres) checkPrivileges(ctx context.Context, q Queryer, text string) error {
 	parameters := 0
 	for strings.Contains(text, "$"+strconv.Itoa(parameters+1)+"::") {
@@ -129,7 +153,8 @@ func (postgres) checkPrivileges(ctx context.Context, q Queryer, text string) err
 // starts a new timeline when promoted:
 // https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
 //
-// Some managed services deny these functions, which leaves only the name and the address.
+// Neither is read on Aurora, during recovery, or if the user may not call pg_control_system and pg_current_wal_lsn,
+// as on some managed services. The server is then identified by its start time and port.
 func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (location Location, err error) {
 	const basics = `SELECT current_database(), has_table_privilege('pg_catalog.pg_database', 'SELECT'),
   current_setting('port'), extract(epoch FROM pg_postmaster_start_time())::text,
@@ -167,7 +192,7 @@ func timelineLineage(system, walFile string) (lineage string, ancestors []string
 	const timelineDigits = 8 // at the start of a WAL file's name
 	timeline, _ := strconv.ParseInt(walFile[:min(timelineDigits, len(walFile))], 16, 64)
 	lineage = fmt.Sprint(system, "/", timeline)
-	const longestChain = 16
+	const longestChain = 16 // each promotion starts a timeline, so this covers the last 16 failovers
 	for earlier := max(1, timeline-longestChain); earlier < timeline; earlier++ {
 		ancestors = append(ancestors, fmt.Sprint(system, "/", earlier))
 	}

@@ -46,7 +46,8 @@ func (postgres) classify(err error, state string) Class {
 	case "55000": // object_not_in_prerequisite_state: such as a table without a replica identity
 		return BadSchema
 	}
-	if len(state) != 5 {
+	const sqlStateLength = 5
+	if len(state) != sqlStateLength { // the server reported no error, as when the connection breaks
 		return Transient
 	}
 	switch state[:2] {
@@ -68,6 +69,7 @@ func (postgres) classify(err error, state string) Class {
 
 // deniesRow reports whether a policy or trigger rejected one row, as opposed to a missing privilege. Both have the
 // same SQLSTATE and the message may be localized, but pgx and lib/pq also report the server routine.
+// ExecWithCheckOptions enforces policies, and exec_stmt_raise runs a RAISE statement in PL/pgSQL.
 func deniesRow(err error) bool {
 	routine := errorField(err, "Routine")
 	return routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" || errorContains(err, "violates row-level security")
@@ -114,7 +116,7 @@ func (s postgres) findRejectedColumn(ctx context.Context, db *DB, q Queryer, t *
 	}
 	for i, c := range p.columns {
 		dbColumn := p.codecs[i].column
-		if dbColumn == nil || c.Merge.Accumulates() { // only the sum has to fit
+		if dbColumn == nil || c.Merge.Accumulates() { // a delta needn't fit the column, as long as the sum does
 			continue
 		}
 		var values [][]any
@@ -143,7 +145,7 @@ type castTrial struct {
 	queryer Queryer
 	plan    *plan
 	column  int
-	code    func(error) string
+	code    func(error) string // extracts the SQLSTATE from a driver's error
 }
 
 // findRejected bisects values to find one that the type rejects. It returns nil if there is none.
@@ -185,10 +187,10 @@ func (s postgres) convertValues(ctx context.Context, q Queryer, p *plan, i int, 
 	return queryArrays(ctx, q, ignoreRow, text, p.columns[i:i+1], values)
 }
 
-// hintValues says which values the column accepts.
+// hintValues returns advice for a value that the type rejected. For an enum or an array of one, it lists the labels.
 func (postgres) hintValues(ctx context.Context, q Queryer, c postgresType) string {
 	const maxLabels = 20
-	labels, _ := queryColumn[string](ctx, q, // without an answer the hint is shorter
+	labels, _ := queryColumn[string](ctx, q, // if the query fails, the hint omits the labels
 		`SELECT enumlabel::text FROM pg_enum WHERE enumtypid = to_regtype($1::text) ORDER BY enumsortorder`, strings.TrimSuffix(c.base, "[]"))
 	labels = lists.Map(labels, func(label string) string { return value.Show(label) })
 	if len(labels) > maxLabels {

@@ -88,7 +88,10 @@ func (s postgres) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [
 }
 
 // deletePolicyQuery returns the condition under which the row policies let this user delete a row, or no row if no
-// policy applies (https://www.postgresql.org/docs/current/sql-createpolicy.html). A rule can take the place of the delete.
+// policy applies (https://www.postgresql.org/docs/current/sql-createpolicy.html).
+// It also returns no row if a DO INSTEAD rule replaces the DELETE (ev_type 4).
+//
+// A row must pass at least one permissive policy and every restrictive one. Role 0 stands for PUBLIC.
 const deletePolicyQuery = `SELECT '(' || coalesce(string_agg(term, ' OR ') FILTER (WHERE polpermissive), 'false') || ') AND ' ||
   coalesce(string_agg(term, ' AND ') FILTER (WHERE NOT polpermissive), 'true')
 FROM pg_policy, LATERAL (SELECT '(' || pg_get_expr(polqual, polrelid) || ')' AS term) AS t
@@ -97,8 +100,11 @@ WHERE polrelid = to_regclass($1::text) AND polcmd IN ('d', '*')
 HAVING row_security_active(to_regclass($1::text))
   AND NOT EXISTS (SELECT FROM pg_rewrite WHERE ev_class = to_regclass($1::text) AND ev_type = '4' AND is_instead)`
 
-// findUndeletable evaluates the policies' condition, because a low row count could also come from a soft-delete
-// trigger. It ignores rows that this transaction has modified, since those did reach such a trigger.
+// findUndeletable returns a row of the parents that a row policy kept from being deleted, or nil.
+//
+// A DELETE skips such rows silently, but so does a soft-delete trigger, so the row count proves nothing and the query
+// evaluates the policies itself. age(xmin) > 0 excludes the rows that this transaction has modified, since those passed
+// the policies and reached such a trigger.
 func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64) (row []any, err error) {
 	var policy string
 	err = query(ctx, q, scanInto(&policy), deletePolicyQuery, p.quotedName)
@@ -135,8 +141,8 @@ func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]
 	})
 }
 
-// listParents uses GROUP BY, because with DISTINCT a key that is selected as text would also have to be sorted as
-// text.
+// listParents reads up to limit distinct parents that sort after the given one. It uses GROUP BY, because with
+// DISTINCT a key that is selected as text would also have to be sorted as text.
 func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
 	var values []string
 	var args []any
@@ -157,12 +163,13 @@ func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []a
 	return query(ctx, q, scan, text, append(args, limit)...)
 }
 
+// lookupLimits allows any number of keys, because they are sent as one array per column.
 func (postgres) lookupLimits(*plan, rowLock) (keys, bytes int) {
 	return math.MaxInt, maxStatementBytes / 2
 }
 
-// lookUpSQL uses FOR NO KEY UPDATE, like an UPDATE, so that others can still insert rows that reference a locked
-// one.
+// lookUpSQL selects the zero-based index of each key that has a row, followed by the row's non-key columns. It locks
+// with FOR NO KEY UPDATE, like an UPDATE, so that others can still insert rows that reference a locked one.
 func (s postgres) lookUpSQL(p *plan, _ int, lock rowLock) string {
 	keyWidth := len(p.table.Key)
 	from, match := s.sentRows(p, keyWidth)
@@ -194,6 +201,8 @@ func (s postgres) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	return keyList{query: text, args: args, partitionBy: "k"}, nil
 }
 
+// compareValues reports, for each row of want, whether the stored row with its key has the same value in column i.
+// The codec's equalSQL relies on the aliases that this query defines: t for the table and u.want for the value.
 func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	keyWidth := len(p.table.Key)
 	columns := append(slices.Clone(p.table.Key), p.columns[i])
@@ -244,7 +253,8 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 		}
 	}
 	if p.isUnique {
-		// A subquery hides an array's length from the planner, which would scan the table for many keys.
+		// The key has an index, but the planner would scan the whole table if it saw many keys. A subquery hides the
+		// array's length from it.
 		for i := range arrays {
 			arrays[i] = "(SELECT " + arrays[i] + ")"
 		}
@@ -281,7 +291,7 @@ func (s postgres) parameter(p *plan, i int) string {
 // bigintParameter returns parameter number n, counted from 1, as a bigint.
 func bigintParameter(n int) string { return "$" + strconv.Itoa(n) + "::bigint" }
 
-// selectedColumns returns the expressions that read the first columns.
+// selectedColumns returns the expressions that read the first width columns.
 func (s postgres) selectedColumns(p *plan, width int) []string {
 	columns := make([]string, width)
 	for i := range columns {
@@ -320,5 +330,5 @@ func positionsBySlot(moves [][]any, field int) string {
 		b = strconv.AppendInt(append(b, `,"`...), m[moveSlot].(int64), 10)
 		b = appendQuoted(append(b, `":`...), m[field].(string))
 	}
-	return "{" + string(b[1:]) + "}"
+	return "{" + string(b[1:]) + "}" // b starts with a comma
 }

@@ -29,13 +29,16 @@ const (
 // isPlainText reports whether the type stores and compares strings without padding or conversion.
 func (t postgresType) isPlainText() bool { return t.base == "text" || t.base == "character varying" }
 
+// isPaddedText reports whether the type is char(n), which pads strings with spaces.
+func (t postgresType) isPaddedText() bool { return t.base == "bpchar" }
+
 // needsTextCast reports whether a driver would alter the type's values unless they are selected as text.
 func (t postgresType) needsTextCast() bool {
 	switch t.category {
 	case booleanCategory, datetimeCategory, numericCategory:
 		return true
 	}
-	return t.base == "bpchar"
+	return t.isPaddedText()
 }
 
 // A postgresCodec is the PostgreSQL-specific part of a columnCodec.
@@ -65,11 +68,11 @@ func (c postgresCodec) dropZone(expression string) string {
 }
 
 func (postgres) codecOf(p *plan, i int) postgresCodec {
-	f, _ := p.codecs[i].native.(postgresCodec)
-	return f
+	codec, _ := p.codecs[i].native.(postgresCodec)
+	return codec
 }
 
-// postgresSentTypes are the types as which values are sent, unless their column needs texts.
+// postgresSentTypes are the types as which values are sent, unless their codec has sendAsText.
 var postgresSentTypes = map[value.Kind]string{
 	value.Text:      "text",
 	value.Bytes:     "bytea",
@@ -114,13 +117,13 @@ func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey
 		equalSQL:       s.comparisonSQL(c.Type, typ, "t."+s.quote(dbColumn.name), native.convert("u.want")),
 		storesInstants: !native.utc,
 		needsUTC:       !native.utc && isConvertedInZone(c.Type.Kind, typ),
-		trimsSpaces:    inKey && typ.base == "bpchar", // char(n)
+		trimsSpaces:    inKey && typ.isPaddedText(),
 	}
 	if typ.base == "character varying" {
 		codec.maxChars = dbColumn.enforced.size
 	}
 	native.money = typ.base == "money" && c.Type.Kind.IsNumber()
-	if dbColumn.enforced.mergesFloatExactly(c) {
+	if dbColumn.enforced.mergesFloatExactly(c) { // arithmetic with a float would round the stored number
 		native.sendAsText = true
 		native.cast = "numeric"
 	}
@@ -128,7 +131,9 @@ func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey
 	return codec
 }
 
-// comparisonSQL returns columnCodec.equalSQL for the given column and value expressions.
+// comparisonSQL returns a condition that is true if column holds what writing want would store, or "" if the column
+// stores values as they are sent. For a type that rounds, want is cast with the column's precision, so that 1.234
+// matches 1.23 in a numeric(5,2).
 func (s postgres) comparisonSQL(t value.Type, c postgresType, column, want string) string {
 	typ := c.base
 	for _, roundingType := range []string{"numeric", "time", "interval"} {
@@ -137,18 +142,18 @@ func (s postgres) comparisonSQL(t value.Type, c postgresType, column, want strin
 		}
 	}
 	switch {
-	case c.base == "bpchar" && c.full != c.base: // the column drops trailing spaces
+	case c.isPaddedText() && c.full != c.base: // the column drops trailing spaces
 		return column + "::text = " + want + "::" + c.full + "::text AND rtrim(" + column + "::text) = rtrim(" + want + "::text)"
 	case c.base == "jsonb":
 		return column + " = " + want + "::jsonb"
-	case typ != postgresSentTypes[t.Kind]: // compare texts, because some types can't be compared
+	case typ != postgresSentTypes[t.Kind]: // compare as text, because types such as json have no = operator
 		return column + "::text = " + want + "::" + typ + "::text"
 	}
 	return ""
 }
 
-// chooseConversion returns how values are sent and read. If the column accepts no value, it also returns the
-// type that the mapping should have.
+// chooseConversion returns how values are sent and read. If the column is unsuitable for type t, it also returns
+// the type that the mapping should have.
 func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (codec postgresCodec, suggestedType string) {
 	sentAsText := postgresCodec{sendAsText: true, cast: c.base, readAsText: c.needsTextCast()}
 	if inKey && c.category == enumCategory {
@@ -222,6 +227,8 @@ func chooseBuiltinConversion(t value.Type, c postgresType, inKey bool, sentAsTex
 }
 
 // isConvertedInZone reports whether PostgreSQL may use the session's zone to convert a value for its column.
+// That applies to a timestamp in any column but timestamptz, and to other values if the column can contain a zoned
+// time, as a tstzrange or a composite type can.
 func isConvertedInZone(kind value.Kind, c postgresType) bool {
 	if kind == value.Timestamp {
 		return c.base != "timestamp with time zone"
@@ -236,7 +243,7 @@ func (s postgres) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnI
 	column := s.quote(dbColumn.name)
 	alter := "ALTER TABLE " + info.quotedName + " ALTER COLUMN " + column + " TYPE "
 	isText := t.Kind == value.Text
-	keepsText := typ.category == enumCategory || typ.isPlainText() || typ.base == "bpchar"
+	keepsText := typ.category == enumCategory || typ.isPlainText() || typ.isPaddedText()
 	isFloat := typ.base == "real" || typ.base == "double precision"
 	switch {
 	case isText && !keepsText, t.Kind.IsNumber() && isFloat:

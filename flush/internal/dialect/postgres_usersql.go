@@ -19,9 +19,9 @@ import (
 type postgresBinding struct {
 	postgres
 	user  *Statements
-	tag   tag
-	texts []string
-	casts []castChoice
+	tag   tag          // the SQL comment that identifies the statements to caches: random, or a hash of the schema
+	texts []string     // the SQL of each statement, including its casts
+	casts []castChoice // by statement
 
 	// loop caches the result of buildLoop. It is only set if every parameter has a cast, because an inferred type
 	// can change when a table is altered.
@@ -57,6 +57,7 @@ func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
 	if stmt.At(stmt.Verb).Is("CALL") {
 		name := stmt.QualifiedName(stmt.Verb + 1).Name
 		denied := fmt.Errorf("the procedure %s %w by this user: GRANT EXECUTE ON PROCEDURE %[1]s", name, errUnusable)
+		// The name may be overloaded, so the query returns a row only if the user can execute none of its procedures.
 		const text = "SELECT 1 FROM pg_proc WHERE lower(proname) = lower($1::text) HAVING NOT bool_or(has_function_privilege(oid, 'EXECUTE'))"
 		return query(ctx, tx, failWith(denied), text, name)
 	}
@@ -101,15 +102,17 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 		statementRun: statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument},
 		casts:        b.casts,
 	}
+	// The loop iterates over arrays of parameter values, so it needs at least one parameter. Its types are fixed, so
+	// it can't switch to numeric for a number that exceeds a bigint.
 	mayLoop := len(rows) >= minCombinedRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
 	if loop := b.loop.Load(); loop != nil && mayLoop {
 		if err := r.runLoops(ctx, *loop, rows); err != nil {
-			b.loop.Store(nil)
+			b.loop.Store(nil) // the next batch builds a new loop
 			return err
 		}
 		return nil
 	}
-	if b.tag != randomTag { // the schema may have changed since the statements were bound
+	if b.tag != randomTag { // the tag is a hash of the schema, which may have changed since the statements were bound
 		r.tag, err = readSchemaTag(ctx, tx, r.parsed)
 		if err != nil {
 			return err
@@ -143,6 +146,7 @@ func (b *postgresBinding) runNewLoop(ctx context.Context, r *postgresRun, rows [
 	return r.checkSchema(ctx)
 }
 
+// A postgresRun executes a binding's statements in one transaction.
 type postgresRun struct {
 	statementRun
 	casts []castChoice
@@ -161,11 +165,12 @@ func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 	if err := r.checkSchema(ctx); err != nil {
 		return err
 	}
-	return r.db.ApplySettings(ctx, r.tx)
+	return r.db.ApplySettings(ctx, r.tx) // restore the settings for the rest of the transaction
 }
 
-// staysInUTC reports whether the statements should run in UTC: another zone would shift a parameter that is stored
-// in a column without a time zone, and no statement reads the clock.
+// staysInUTC reports whether the statements run in UTC instead of the database's time zone. Any other zone would
+// shift a timestamptz parameter that is stored in a column without a time zone. If a statement reads the clock, however,
+// the database's zone takes priority, so that it sees the same local time as the application.
 func (r *postgresRun) staysInUTC() bool {
 	if !slices.Contains(slices.Concat(r.casts...), "::timestamptz") {
 		return false

@@ -43,29 +43,29 @@ const noCast = ""
 // keeps a time in UTC for a column without a time zone. Numbers are always cast, or 1.5 in "$1 * 2" would be
 // parsed as an integer.
 func possibleCasts(param Column) []string {
-	own := "::" + postgresSentTypes[param.Type.Kind]
+	natural := "::" + postgresSentTypes[param.Type.Kind]
 	switch param.Type.Kind {
 	case value.Text:
-		return []string{noCast, own}
+		return []string{noCast, natural}
 	case value.Timestamp:
-		if param.StoredIn != nil {
-			return []string{noCast, "::timestamp", own}
+		if param.StoredIn != nil { // the mapping names a time zone for a column that has none
+			return []string{noCast, "::timestamp", natural}
 		}
-		return []string{noCast, own, "::timestamp"}
-	case value.Int64, value.Uint64: // a numeric can't use an index on integers
+		return []string{noCast, natural, "::timestamp"}
+	case value.Int64, value.Uint64: // not numeric, which would keep a comparison from using an integer index
 		return []string{"::bigint", "::integer", "::smallint", "::text"}
 	case value.Float64:
-		return []string{own, "::numeric", "::real"}
+		return []string{natural, "::numeric", "::real"}
 	case value.Decimal:
-		return []string{own, own + "::money"}
+		return []string{natural, natural + "::money"}
 	case value.Bool:
-		return []string{own, own + "::integer"}
+		return []string{natural, natural + "::integer"}
 	case value.JSON:
-		return []string{own, "::jsonb", "::text"}
+		return []string{natural, "::jsonb", "::text"}
 	case value.Date, value.UUID:
-		return []string{own, "::text"}
+		return []string{natural, "::text"}
 	}
-	return []string{own}
+	return []string{natural}
 }
 
 // A castChoice has a cast for each parameter of a statement.
@@ -92,12 +92,15 @@ type castSearch struct {
 	seen      map[string]bool // the errors so far, identified by message and position in the SQL
 }
 
+// parameterInError matches the $2 in "could not determine data type of parameter $2", but not in a name such as a$2.
 var parameterInError = regexp.MustCompile(`\B\$\d+`)
 
 // tryCasts leaves working casts in c.casts. If it finds none, it returns the error for the casts that it started
 // with.
 func (c *castSearch) tryCasts(ctx context.Context) error {
-	const castWidth = 20 // keeps the position of an error the same with any casts
+	// Errors are told apart by their position in the SQL. Padding every cast to the same width keeps an error in place
+	// when an unrelated cast changes.
+	const castWidth = 20
 	rejection := tryPrepare(ctx, c.tx, c.tag.appendTo(renderWithCasts(c.statement, "$", c.casts, castWidth)))
 	if !isTypeError(rejection) {
 		return rejection
@@ -106,11 +109,13 @@ func (c *castSearch) tryCasts(ctx context.Context) error {
 		return err
 	}
 	identity := rejection.Error() + errorField(rejection, "Position")
-	maxErrors := 64 + 2*len(c.casts) // bounds the search
+	// The number of combinations is exponential, so the search gives up after a linear number of distinct errors.
+	maxErrors := 64 + 2*len(c.casts)
 	if c.seen[identity] || len(c.seen) > maxErrors {
 		return rejection
 	}
 	c.seen[identity] = true
+	// If the error names a parameter, vary only that one. Otherwise any of them may be at fault.
 	named := parameterInError.FindString(rejection.Error())
 	for i, current := range c.casts {
 		if named != "" && named != fmt.Sprint("$", i+1) {

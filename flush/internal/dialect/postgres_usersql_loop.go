@@ -29,7 +29,7 @@ func (r *postgresRun) buildLoop(ctx context.Context) (loop string, ok bool, err 
 		if err != nil {
 			return "", false, err
 		}
-		if !canLoop || stmt.Has("LOOP") {
+		if !canLoop || stmt.Has("LOOP") { // PL/pgSQL would take that word for the end of a FOR loop's query
 			return "", false, nil
 		}
 		body.WriteString("DECLARE ")
@@ -37,7 +37,7 @@ func (r *postgresRun) buildLoop(ctx context.Context) (loop string, ok bool, err 
 			fmt.Fprintf(&body, "lockkeeper_%d %s := lockkeeper_row.v%d; ", n+1, types[n], param)
 		}
 		text := renderWithCasts(stmt, "lockkeeper_", r.casts[i], 0)
-		if returnsRows(stmt) {
+		if returnsRows(stmt) { // PL/pgSQL rejects a result without a destination, so an empty loop discards it
 			text = "FOR lockkeeper_result IN " + text + " LOOP END LOOP"
 		}
 		body.WriteString("BEGIN " + text + "; END;\n")
@@ -59,6 +59,8 @@ func (r *postgresRun) wrapInLoop(body string) string {
 	if !r.staysInUTC() {
 		zone = postgresFacts.localZoneSQL + ";\n"
 	}
+	// use_column resolves a name that is both a column and a variable to the column, as in plain SQL. The final PERFORM,
+	// which is PL/pgSQL's SELECT without a result, restores the transaction's settings.
 	block := "\n#variable_conflict use_column\n" +
 		"DECLARE lockkeeper_row record; lockkeeper_result record;\n" +
 		"BEGIN " + zone +
@@ -84,6 +86,8 @@ func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []st
 	if stmt.At(stmt.Verb).Is("CALL") {
 		procedure = stmt.QualifiedName(stmt.Verb + 1).Name
 	}
+	// The query returns one row per parameter, or no rows if a loop is impossible. A procedure's return type is void
+	// unless it has output parameters.
 	names, err := queryColumn[sql.NullString](ctx, r.tx, `SELECT format_type(p.type, -1) FROM pg_prepared_statements LEFT JOIN unnest(parameter_types) WITH ORDINALITY AS p(type, n) ON true
 WHERE statement = $1::text AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
   AND NOT EXISTS (SELECT FROM pg_proc WHERE proname IN ($2::text::name, lower($2::text)::name) AND prorettype <> 'void'::regtype)
@@ -116,8 +120,9 @@ func (r *postgresRun) runLoop(ctx context.Context, loop string, rows [][]any) er
 				array = append(array, ",NULL"...)
 			}
 		}
+		// set_config returns the new value. IS NULL keeps the server from sending the whole array back.
 		settings[i] = fmt.Sprintf("set_config('lockkeeper.v%d', $%d::text, true) IS NULL", i, i+1)
-		args[i] = "{" + string(array[1:]) + "}"
+		args[i] = "{" + string(array[1:]) + "}" // array starts with a comma
 	}
 	if _, err := r.tx.ExecContext(ctx, "SELECT "+list(settings), args...); err != nil {
 		return err

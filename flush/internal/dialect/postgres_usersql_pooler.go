@@ -13,7 +13,8 @@ import (
 
 const schemaTagPrefix = "lockkeeper schema "
 
-// chooseTag returns the tag for a new binding.
+// chooseTag returns the tag for a new binding. A tag is an SQL comment that is appended to each statement, so that
+// caches treat statements with different tags as distinct. It is normally random.
 //
 // PgBouncer 1.21 and later can keep closed statements prepared, in a cache shared with the application, which
 // random tags would flood. A constant tag won't do either, because a prepared statement keeps its parameter types
@@ -29,8 +30,9 @@ func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement
 	return readSchemaTag(ctx, tx, statements)
 }
 
-// keepsClosedStatements reports whether a pooler keeps closed statements prepared. The test statement would stay
-// in such a pooler's cache, so it first looks for statements that a worker has already left there.
+// keepsClosedStatements reports whether a pooler keeps closed statements prepared. It prepares and closes a trial
+// statement, and checks whether that still exists. Each trial would stay in such a pooler's cache, so it first looks for
+// statements that a worker has already left there.
 func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
 	kept, err := isPrepared(ctx, tx, "/* "+schemaTagPrefix)
 	if err != nil {
@@ -65,10 +67,10 @@ ORDER BY 1`
 // readSchemaTag returns a tag that changes whenever the statements' parameter types could change. It hashes the
 // schema objects that match any identifier in the statements.
 func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statement) (tag, error) {
-	names := []byte("{NULL")
+	names := []byte("{NULL") // an array literal; NULL matches nothing, and lets every name follow a comma
 	for _, stmt := range statements {
 		for _, t := range stmt.Tokens {
-			if t.Kind == usersql.Word {
+			if t.Kind == usersql.Word { // the server folds unquoted identifiers to lowercase
 				names = appendQuoted(append(names, ','), strings.ToLower(t.Text))
 			} else if t.Text[0] == '"' {
 				names = appendQuoted(append(names, ','), t.Name())
@@ -90,7 +92,7 @@ func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statem
 // checkSchema fails if the schema changed while the statements ran, for example because they waited for a
 // migration. The error has no code, so it is classified as transient.
 func (r *postgresRun) checkSchema(ctx context.Context) error {
-	if r.tag == randomTag {
+	if r.tag == randomTag { // no pooler caches the statements, so there is no schema hash to compare
 		return nil
 	}
 	current, err := readSchemaTag(ctx, r.tx, r.parsed)

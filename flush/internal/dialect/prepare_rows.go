@@ -36,7 +36,8 @@ func (p *plan) compareKeys(a, b []any) int {
 }
 
 // combineRows merges the rows that have the same key, and sorts them. keys[n] is the key by which rows[n] is grouped:
-// either the row itself, or the result of unifyKeys. It does not modify its input.
+// either the row itself, or one spelling for all keys that the database treats as equal, such as Ann and ann.
+// It does not modify its input.
 func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
 	order := p.sortKeys(keys)
 	out := combinedRows{rows: make([][]any, 0, len(rows)), indexes: make([]int, len(rows))}
@@ -78,8 +79,8 @@ func (p *plan) mergeRows(rows [][]any, indexes []int) (merged []any, err error) 
 	return merged, nil
 }
 
-// mergeStored returns rows with the results of their merges. A column that keeps its value becomes absent, so
-// that it keeps its format too.
+// mergeStored merges each rows[n] with stored[n] in Go, and returns the rows to write. A result that equals the
+// stored value becomes absent, because writing it again could change the format in which it is stored.
 func (p *plan) mergeStored(rows, stored [][]any) (merged [][]any, err error) {
 	merged = make([][]any, len(rows))
 	for n, row := range rows {
@@ -175,7 +176,7 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 		return []rowGroup{{plan: p, rows: rows}}
 	}
 	groupOfMask := make(map[string]int)
-	mask := make([]byte, len(p.columns))
+	mask := make([]byte, len(p.columns)) // 1 for each column that is present in the row
 	for _, row := range rows {
 		clear(mask)
 		values := make([]any, 0, len(row))
@@ -187,7 +188,8 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 		}
 		group, canJoin := groupOfMask[string(mask)]
 		if canJoin && len(p.table.Key) == 0 {
-			// Only the last group keeps the order, and DEFAULT VALUES inserts a single row.
+			// Joining an earlier group would reorder the rows. A row without values needs its own group, because
+			// INSERT ... DEFAULT VALUES inserts a single row.
 			canJoin = group == len(groups)-1 && len(values) > 0
 		}
 		if !canJoin {
@@ -213,6 +215,7 @@ func (p *plan) withoutKeysOf(rows, others [][]any) [][]any {
 }
 
 // encodeKey returns a string that uniquely identifies a row's key.
+// Each value is prefixed with its length, so (ab, c) becomes 2:ab1:c and differs from (a, bc).
 func (p *plan) encodeKey(row []any) string {
 	b := make([]byte, 0, 64)
 	for _, v := range row[:len(p.table.Key)] {

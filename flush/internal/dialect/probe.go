@@ -78,7 +78,8 @@ func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
 	}
 	return db.withPlan(ctx, q, t, "write to", func(q Queryer, p *plan) error {
 		texts := writeStatements(p)
-		if t.IsMirror() { // a mirror that never sees a delete needs no privilege for it
+		if t.IsMirror() {
+			// Check only the upsert, which comes first. The DELETE never runs if nothing is removed from Redis.
 			return p.server.checkPrivileges(ctx, q, texts[0])
 		}
 		if len(t.Key) > 0 {
@@ -98,9 +99,8 @@ func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
 	})
 }
 
-// probeRead checks that this user may read the columns, which the catalogs do not show reliably. It
-// reads no rows. Its result always has the same column, so no driver's cached plan becomes
-// invalid when the table changes.
+// probeRead checks that this user may read the columns, which the catalogs don't show reliably. It reads no rows.
+// It selects count(*) because drivers cache prepared statements, which fail if a migration changes their result types.
 func probeRead(ctx context.Context, q Queryer, p *plan) error {
 	names := p.insertedNames()
 	if p.table.KeepsRows {
@@ -127,7 +127,7 @@ func checkMissingColumns(p *plan) (errs []error) {
 		case p.isKeyColumn(i):
 			errs = append(errs, fmt.Errorf("table %q has no column %q, which is in the mapping's key", p.table.Name, c.Name))
 		default:
-			c.NotNull = false // the table may have rows
+			c.NotNull = false // the suggested column must allow NULL for any existing rows
 			errs = append(errs, fmt.Errorf("table %q has no column %q: ALTER TABLE %s ADD COLUMN %s", p.table.Name, c.Name, p.quotedName, defineColumn(p.server, c, false)))
 		}
 	}
@@ -135,7 +135,7 @@ func checkMissingColumns(p *plan) (errs []error) {
 }
 
 // An ambiguousKey reports a key column that can treat different keys as equal. Probe doesn't reject such a column,
-// because every release writes to it.
+// because earlier releases write to it, and an upgrade would stop a working job.
 type ambiguousKey struct{ error }
 
 func isAmbiguousKey(err error) bool { return errors.As(err, &ambiguousKey{}) }
@@ -151,7 +151,7 @@ func checkColumnTypes(p *plan, width int) (errs []error) {
 		inKey := p.isKeyColumn(i)
 		rejectsType := p.codecs[i].suggestedType != ""
 		isUpdated := !inKey && p.table.Write != Insert
-		defaultsToTime := c.HasDefault && c.Type.Kind == value.Timestamp
+		defaultsToTime := c.HasDefault && c.Type.Kind == value.Timestamp // as with default: now
 		switch {
 		case dbColumn.isComputed:
 			errs = append(errs, fmt.Errorf("column %q of table %q is a generated column and can't be written: remove it from the mapping",
@@ -185,7 +185,8 @@ func explainAmbiguity(p *plan, dbColumn *columnInfo, a ambiguity) error {
 	return ambiguousKey{fmt.Errorf("key column %q of table %q %s: %s", dbColumn.name, p.table.Name, a.reason, hint)}
 }
 
-// checkVersion checks that a version fits into its column: even the first one needs more than 32 bits.
+// checkVersion checks that VersionColumn, if the table has it, holds 64-bit integers. Versions don't count from 1, and
+// even the first one needs more than 32 bits.
 func checkVersion(p *plan) error {
 	c := p.findColumn(VersionColumn)
 	wideTypes := p.server.facts().versionTypes
@@ -235,7 +236,7 @@ func checkIndexes(p *plan) error {
 	if t.KeepsRows || len(p.keyIndexColumns()) == len(key) {
 		return nil
 	}
-	if !p.hasKeyIndex() && !t.IsMirror() { // the worker looks up each row, and SideEffects warns
+	if !p.hasKeyIndex() && !t.IsMirror() { // a lookup finds the rows without a unique index, so this is only a warning
 		return nil
 	}
 	primary := "no primary key"

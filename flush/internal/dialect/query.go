@@ -78,6 +78,7 @@ func queryMap[K comparable, V any](ctx context.Context, q Queryer, text string, 
 	return values, err
 }
 
+// tryPrepare checks that the database accepts a statement, without running it.
 func tryPrepare(ctx context.Context, q preparer, text string) error {
 	prepared, err := q.PrepareContext(ctx, text)
 	if err != nil {
@@ -86,6 +87,7 @@ func tryPrepare(ctx context.Context, q preparer, text string) error {
 	return prepared.Close()
 }
 
+// execPrepared runs a statement once. Preparing it explicitly keeps the driver from interpolating the arguments.
 func execPrepared(ctx context.Context, tx *sql.Tx, text string, args []any) (sql.Result, error) {
 	prepared, err := tx.PrepareContext(ctx, text)
 	if err != nil {

@@ -50,6 +50,7 @@ func (db *DB) readRepresentable(ctx context.Context, q Queryer, t *Table, parent
 	if len(parents) > 1 {
 		return ReadHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
 	}
+	// Read only the key columns, to find out whether the character is in the key.
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
 		_, err := readRows(ctx, q, p.keyPlan, parents, noVersion, maxBytes)
 		return err
@@ -122,8 +123,13 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 		some, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.quotedName+" LIMIT 1")
 		return len(some) > 0
 	}
+	// The value of the table's default isn't known, so a value that the whole sample shares is assumed to be it.
 	isDefault := dbColumn.hasDefault || (hasValue(mappingDefault) && values[0] == value.PlainText(mappingDefault))
-	return isDefault && len(slices.Compact(values)) == 1
+	if !isDefault {
+		return false
+	}
+	allEqual := len(slices.Compact(values)) == 1
+	return allEqual
 }
 
 // readRows reads the plan's columns for all rows of the parents, in no particular order. It omits the rows that have
@@ -174,7 +180,10 @@ func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowL
 func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, visit func(n int, stored []any) error) error {
 	keyWidth := len(p.table.Key)
 	keys := lists.Map(rows, func(row []any) []any { return row[:keyWidth] })
-	var match int64 // the index of the key in its group, or the key itself; see server.returnsKey
+
+	// The keys are sent in groups that fit into a statement. Each result row has match, then the non-key columns.
+	// match is the index of the key in its group, or the integer key itself if the server's returnsKey is true.
+	var match int64
 	stored := make([]any, len(p.columns))
 	dest := []any{&match}
 	for i := keyWidth; i < len(stored); i++ {
@@ -199,7 +208,7 @@ func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLo
 			if matchIsKey {
 				n = indexOfKey[match]
 			}
-			copy(stored, group[n])
+			copy(stored, group[n]) // the key columns aren't selected, so use the key as it was sent
 			for i := keyWidth; i < len(stored); i++ {
 				stored[i] = p.decodeValue(i, stored[i])
 			}

@@ -22,11 +22,11 @@ type server interface {
 	encodeBytes(s string) any // for a column of facts.bytesType
 
 	// Catalog queries. Methods that return only an error fill in info.
-	readSession(ctx context.Context, q Queryer, info *tableInfo) error // it may replace info.server
+	readSession(ctx context.Context, q Queryer, info *tableInfo) error // it may replace info.server with one adapted to the session
 	readColumns(ctx context.Context, q Queryer, info *tableInfo) error
 	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error // it also sets info.problems
 	readZone(ctx context.Context, q Queryer) (localZone, error)
-	readLocation(ctx context.Context, q Queryer, former string) (Location, error) // see DB.ReadLocation
+	readLocation(ctx context.Context, q Queryer, former string) (Location, error) // former is the Lineage of the job's previous location
 
 	traitsQuery(info *tableInfo) (text string, args []any) // selects (trait, detail) pairs
 	// referencesQuery selects the columns of all foreign keys in order, as (constraint, column, parent schema,
@@ -82,21 +82,23 @@ type server interface {
 	readSQL(p *plan, width, parents int, excludesVersion bool) string
 	lookUpSQL(p *plan, keys int, lock rowLock) string
 
-	// Statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
+	// Statements for the checkpoints in lockkeeper_taken. A move is a row of job, slot, new position and old position.
 	// The moves of one statement belong to one job, and are sorted by slot.
-	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
+	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error) // the size limits of one statement
 	updatePositions(moves [][]any) (text string, args []any)
 	// insertPositions returns an INSERT from INTO onward, to be formatted with facts.insertNewFormat.
 	insertPositions(moves [][]any) (text string, args []any)
 
-	// limitWaits does the work of ApplySettings, and sets the transaction's lock timeout. 0 means as short as
+	// limitWaits applies facts.settingsSQL, and sets the transaction's lock timeout. 0 means as short as
 	// possible. Databases without per-transaction settings use tableInfo.limits instead.
 	limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error
+	// reserveTable takes the metadata lock on a table, where needed, so that later reads can't block on it.
 	reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error
 	// writesWait reports whether writes always wait for locks, so that rows must first be locked with a SELECT.
 	writesWait() bool
 
-	// Only needed if writesWait is true.
+	// writtenTables returns the tables that a user's statement modifies. Like lockParents, it is only needed if
+	// writesWait is true.
 	writtenTables(s *usersql.Statement) []usersql.TableName
 	// lockParents takes the locks that the foreign keys of rows need.
 	lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error
@@ -107,9 +109,11 @@ type server interface {
 	// lacksCharacter reports whether the database has rejected a text that its encoding can't hold.
 	lacksCharacter(err error) bool
 
-	// The database-specific parts of Cause, Explain and Refused.
+	// findCause explains an error that comes from the setup, such as a read-only database, or returns "".
 	findCause(ctx context.Context, q Queryer, err error, code string) string
+	// explainRejection uses the database's error to name the column for which rows were rejected, if it can.
 	explainRejection(ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string) (column, reason string)
+	// findRejectedColumn names such a column by having the database test the values, if it can.
 	findRejectedColumn(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, reason string)
 
 	// bindStatements adapts the user's statements to the schema and session. last is the previous binding, or nil.
@@ -137,7 +141,7 @@ type facts struct {
 	automaticID  string              // the type of an auto-increment primary key
 	tableOptions string              // what follows the columns in CREATE TABLE
 
-	// These are for lockkeeper_taken and lockkeeper_parked.
+	// Column types and SQL for Lockkeeper's own tables, lockkeeper_taken and lockkeeper_parked.
 	jobType, positionType, bytesType, timeType string
 	nowSQL                                     string // the expression for the present time
 	insertNewFormat                            string // format of an INSERT that skips existing keys; takes the INTO clause and the key columns

@@ -111,6 +111,9 @@ func (sqlite) formatDatetime(v any) any {
 
 // encodeBytes returns s as TEXT if every database encoding preserves it, and as a BLOB otherwise. TEXT is
 // preferred because a BLOB never equals a string literal in a hand-written query.
+//
+// The exceptions are NUL, which ends a string, and the byte order mark and two noncharacters, which may not survive
+// conversion to UTF-16.
 func (sqlite) encodeBytes(s string) any {
 	if utf8.ValidString(s) && !strings.ContainsAny(s, "\x00\uFEFF\uFFFE\uFFFF") {
 		return s
@@ -138,7 +141,7 @@ func (sqlite) classify(err error, code string) Class {
 		return BadRow
 	case "3", "23", "25", "26": // PERM, AUTH, RANGE, NOTADB
 		return BadSchema
-	case "1": // ERROR, also of a function that a trigger, an index or a column calls
+	case "1": // ERROR: either the statement is invalid, or a function failed in a trigger, an index or a column
 		if errorContains(err, badStatement...) {
 			return BadSchema
 		}
@@ -149,7 +152,8 @@ func (sqlite) classify(err error, code string) Class {
 	return Transient
 }
 
-// Parts of errors about statements that SQLite can't run, whatever the values. They are always in English.
+// badStatement lists substrings of the errors for statements that can't run with any values. Matching on the text is
+// safe because SQLite doesn't localize its messages.
 var badStatement = []string{"no such", "has no column", "syntax error", "ON CONFLICT clause", "cannot modify", "malformed database schema"}
 
 func (sqlite) findCause(_ context.Context, _ Queryer, _ error, code string) string {

@@ -13,16 +13,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Only SQLite has these traits. They have no text.
+// Only SQLite has these traits. traitsQuery selects them with an empty detail.
 const (
 	namedCollation trait = "collate"  // the table or one of its indexes names a collation
 	conflictClause trait = "conflict" // a constraint may have ON CONFLICT
 )
 
 // readColumns reads the columns and the primary key of a table or view. A primary key without an index is the
-// rowid, which SQLite fills in.
+// rowid, which SQLite fills in, so it counts as having a default. In table_xinfo, hidden is 0 for an ordinary column,
+// and 2 or 3 for a generated one.
 func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
-	primary := make(map[int]string) // by position in the key, from 1
+	primary := make(map[int]string) // by position in the key, from 1; the other columns have position 0, which is ignored
 	err := query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
 		var position int
@@ -69,6 +70,7 @@ func checkAffinities(info *tableInfo) (errs []error) {
 }
 
 // readCollatedIndexes reads the unique indexes, each of which can have collations of its own.
+// The query returns one row per indexed column, with "" for an expression, and omits partial indexes.
 func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	ambiguous := make(map[string]error)     // why an index can treat different keys as equal
 	primaryIndex := ""                      // the name of the primary key's index
@@ -86,7 +88,7 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 				column, info.table.Name, collation, dedicatedTableHint)
 		}
 		collations[index] = append(collations[index], collation)
-		if origin == "pk" {
+		if origin == "pk" { // readColumns has already recorded its columns
 			primaryIndex = index
 			return nil
 		}
@@ -97,7 +99,7 @@ WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, info.tabl
 	if err != nil {
 		return err
 	}
-	if info.table.KeepsRows { // such a mapping allows different keys to share a row
+	if info.table.KeepsRows { // deleting a Redis key deletes no rows, so different keys can safely share one
 		indexes := slices.Concat(info.unique, []indexInfo{{name: primaryIndex, columns: info.primary}})
 		useIndexCollations(info, indexes, collations)
 		return nil
@@ -123,6 +125,9 @@ func useIndexCollations(info *tableInfo, indexes []indexInfo, collations map[str
 	}
 }
 
+// traitsQuery selects (trait, detail) pairs for an AUTOINCREMENT key, collations, ON CONFLICT clauses and triggers.
+// SQLite only records these in the text of CREATE statements, so the query matches patterns and can report too much.
+// Every trigger counts as one that can change an update.
 func (sqlite) traitsQuery(info *tableInfo) (string, []any) {
 	return `SELECT 'id' AS trait, c.name FROM sqlite_schema AS s, pragma_table_info(?1) AS c
 WHERE s.type = 'table' AND lower(s.name) = lower(?1) AND s.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1 AND upper(c.type) = 'INTEGER'
@@ -132,6 +137,8 @@ UNION ALL SELECT iif(upper(sql) GLOB '*[^A-Z_]DELETE*ON*BEGIN*', 'deletes', 'wri
 UNION ALL SELECT 'update', sql FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)`, []any{info.table.Name}
 }
 
+// warningQueries select the tables that reference this one with ON DELETE CASCADE, and the first column of each index
+// that covers all rows. The primary key is added separately, because a rowid has no entry in the index list.
 func (sqlite) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS k
 WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCADE' ORDER BY 1`
@@ -159,7 +166,8 @@ func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Locat
 	return location, nil
 }
 
-// referencesQuery uses the parent's primary key if a foreign key names no columns.
+// referencesQuery selects (constraint number, column, "", parent table, parent column) for the table's foreign keys.
+// It uses the parent's primary key if a foreign key names no columns. seq counts from 0, and pk from 1.
 func (sqlite) referencesQuery(info *tableInfo) (string, []any) {
 	return `SELECT f.id, f."from", '', f."table", coalesce(f."to", (SELECT name FROM pragma_table_info(f."table") WHERE pk = f.seq + 1), '')
 FROM pragma_foreign_key_list(?1) AS f ORDER BY f.id, f.seq`, []any{info.table.Name}

@@ -11,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// sqliteMaxArguments is how many arguments a statement has. With fewer, the calls cost more; with many
-// more, preparing the statement takes longer than it saves.
+// sqliteMaxArguments limits the arguments of one statement, for speed. Smaller statements need more driver calls, and
+// much larger ones take longer to prepare than they save.
 const sqliteMaxArguments = 200
 
 var sqliteCapacity = capacity{arguments: sqliteMaxArguments, bytes: maxStatementBytes}
@@ -21,7 +21,9 @@ func (sqlite) lookupLimits(p *plan, _ rowLock) (keys, bytes int) {
 	return sqliteCapacity.rows(len(p.table.Key)), maxStatementBytes / 2
 }
 
-// statementPrefix overrides a table's own ON CONFLICT, which can drop a row or delete another one.
+// statementPrefix returns the start of an INSERT or UPDATE. OR ABORT overrides a table's own ON CONFLICT clause, which
+// could drop a row or delete another one. A versioned mirror keeps that clause (followsApplication is false), because
+// workers of all releases must write it identically.
 func (sqlite) statementPrefix(p *plan, verb string) string {
 	if p.hasTrait(conflictClause) && p.followsApplication() {
 		return verb + " OR ABORT "
@@ -96,7 +98,8 @@ func (s sqlite) adjustStrategy(p *plan) {
 		if p.codecs[i].column != nil && c.Type.Kind == value.Text && p.hasTrait(namedCollation) {
 			p.ambiguousKeys = append(p.ambiguousKeys, i)
 		}
-		if s.storedFormats(p, i, "?") != nil {
+		hasSeveralFormats := s.storedFormats(p, i, "?") != nil
+		if hasSeveralFormats {
 			p.isUnique = false // the index allows one row for each format of a key
 		}
 	}
@@ -131,8 +134,9 @@ func (sqlite) readSQL(p *plan, width, parents int, excludesVersion bool) string 
 	return "SELECT " + p.quotedName + "." + strings.Join(p.quotedColumns, ", "+p.quotedName+".") + " " + p.fromParents(width, parents, excludesVersion)
 }
 
-// listParents resumes after a timestamp in the format in which it is stored. Any other format would skip or repeat
-// rows.
+// listParents reads up to limit distinct parents that sort after the given one. Timestamps are compared as text, so a
+// subquery finds the format in which the given one is stored. Any other format would skip or repeat rows. If its row
+// is gone, the query falls back to the first format, which has a T and a Z.
 func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
 	key := list(p.keyColumns(p.table.ParentWidth))
 	text := "SELECT DISTINCT " + key + " FROM " + p.quotedName + p.whereKeyed()
@@ -150,7 +154,8 @@ func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any
 	return query(ctx, q, scan, text+" ORDER BY "+key+" LIMIT ?", append(p.appendArguments(nil, after), limit)...)
 }
 
-// lookUpSQL needs no lock, because the writers of SQLite do not overlap.
+// lookUpSQL selects the index of each key that has a row, followed by the row's non-key columns. The index follows the
+// key in the VALUES list. No lock is needed, because SQLite has only one writer at a time.
 func (s sqlite) lookUpSQL(p *plan, keys int, _ rowLock) string {
 	keyWidth := len(p.table.Key)
 	text := "SELECT " + s.sentColumn(keyWidth)
@@ -213,10 +218,12 @@ func (s sqlite) collateKey(p *plan, i int) string {
 func (sqlite) storedFormats(p *plan, i int, sent string) []string {
 	switch {
 	case p.columns[i].Type.Kind == value.Timestamp:
+		// 26 is the length of 2006-01-02 15:04:05.000000, so this adds a missing fraction and drops a trailing Z.
 		plain := "substr(replace(" + sent + ", 'T', ' ') || '.000000', 1, 26)"
 		zoned := "replace(" + plain + ", ' ', 'T') || 'Z'"
 		return []string{zoned, plain, "replace(" + zoned + ", '.000000', '')", "replace(" + plain + ", '.000000', '')"}
 	case p.codecs[i].isHex && p.table.KeepsRows:
+		// The UUID is sent as 32 hex digits, which printf regroups as 8-4-4-4-12.
 		return []string{sent, strings.ReplaceAll("printf('%.8s-%.4s-%.4s-%.4s-%s', @, substr(@, 9), substr(@, 13), substr(@, 17), substr(@, 21))", "@", sent)}
 	}
 	return nil
@@ -226,6 +233,7 @@ func (sqlite) readPositionCapacity(context.Context, Queryer) (capacity, error) {
 	return sqliteCapacity, nil
 }
 
+// updatePositions returns an UPDATE that sets each slot's new position, provided that the slot still has its old one.
 func (sqlite) updatePositions(moves [][]any) (text string, args []any) {
 	var to, slots, from []any
 	for _, m := range moves {

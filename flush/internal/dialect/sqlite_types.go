@@ -29,8 +29,8 @@ func (sqlite) columnType(t value.Type, _ bool) string {
 }
 
 // columnConstraint makes a column reject values of other types. A STRICT table would too, but SQLite before 3.37
-// can't open a file that has one. The check relies on the sort order of numbers, text and blobs, because typeof()
-// would take 5% of a worker's time.
+// can't open a file that has one. typeof() would take 5% of a worker's time, so the check relies on the sort order
+// instead: numbers come before the empty string, and all text before the empty blob.
 func (s sqlite) columnConstraint(c Column) string {
 	name := s.quote(c.Name)
 	var check string
@@ -42,7 +42,7 @@ func (s sqlite) columnConstraint(c Column) string {
 	case "REAL":
 		check = name + " < ''"
 	case "INTEGER":
-		check = name + " = " + name + " | 0"
+		check = name + " = " + name + " | 0" // a bitwise OR converts to an integer, which changes any other value
 	}
 	return " CHECK (" + check + ")"
 }
@@ -54,7 +54,7 @@ func (sqlite) nearestType(declared string) value.Type {
 	unknownName := typ.kind == 0
 	untyped := declared == "" || strings.EqualFold(declared, "any")
 	switch {
-	case typ.kind == value.Decimal && changesAsNumber(nearest):
+	case typ.kind == value.Decimal && changesAsNumber(nearest): // it declares more digits than SQLite's floats keep
 		return value.Type{Kind: value.Float64}
 	case unknownName && (untyped || hasNumericAffinity(declared)):
 		return value.Type{}
@@ -72,7 +72,7 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 	}
 	typ := parseType(sqliteTypes, dbColumn.typ)
 	isDatetime := c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
-	if c.StoredIn == nil {
+	if c.StoredIn == nil { // with a time zone in the mapping, times are already written like datetime()
 		switch {
 		case isDatetime && info.usesApplicationFormat(inKey):
 			codec.encode = s.formatDatetime
@@ -112,6 +112,7 @@ func checkNumeral(column string, v any) string {
 	if !numeral.MatchString(text) {
 		return ""
 	}
+	// Key accepts only an integer's canonical form, such as 7, which reads back as the same text.
 	if _, err := (value.Type{Kind: value.Int64}).Key(text); err != nil {
 		return fmt.Sprintf("column %q would convert %s to a number", column, value.Show(text))
 	}
@@ -124,14 +125,15 @@ func changesAsNumber(t value.Type) bool {
 	return t.Kind == value.Text || t.Kind == value.JSON || t.Kind == value.Uint64 || (t.Kind == value.Decimal && t.Precision > float64Digits)
 }
 
-// hasNumericAffinity reports whether SQLite gives a column of this declared type an affinity to numbers.
+// hasNumericAffinity reports whether a column of this declared type converts text that looks like a number. SQLite
+// decides by substrings of the type's name, and INT takes precedence over all others.
 func hasNumericAffinity(declared string) bool {
 	upper := strings.ToUpper(declared)
 	keepsTexts := containsAny(upper, "CHAR", "CLOB", "TEXT", "BLOB") || declared == "" || upper == "ANY"
 	return strings.Contains(upper, "INT") || !keepsTexts
 }
 
-// hasRealAffinity reports whether SQLite makes floats of the numbers in a column of this declared type.
+// hasRealAffinity reports whether SQLite converts integers to floats in a column of this declared type.
 func hasRealAffinity(declared string) bool {
 	typ := strings.ToUpper(declared)
 	return containsAny(typ, "REAL", "FLOA", "DOUB") && hasNumericAffinity(typ) && !strings.Contains(typ, "INT")
