@@ -12,6 +12,8 @@ import (
 
 // A foreign key violation doesn't say which rows caused it, and bisecting would cost three transactions per row.
 // The worker therefore looks up the parent rows, or tries the rows in a transaction that it rolls back.
+//
+// In this file, a parent is the row that a foreign key references.
 
 // A foreignKey says how the parents of a table's rows are looked up.
 type foreignKey struct {
@@ -20,7 +22,8 @@ type foreignKey struct {
 	columnIndexes []int  // the index of each referencing column in a row, or notMapped
 }
 
-// notMapped is the index of a column that the mapping doesn't write.
+// notMapped is the index of a column that the mapping doesn't write. It equals what slices.IndexFunc returns when it
+// finds nothing.
 const notMapped = -1
 
 // valuesAt returns the values at the given indexes of a row.
@@ -28,8 +31,8 @@ func valuesAt(row []any, columnIndexes []int) []any {
 	return lists.Map(columnIndexes, func(i int) any { return row[i] })
 }
 
-// isMapped reports whether the entry determines the parent row. If not, a missing parent is a problem with the
-// table, and no reason to drop the entry.
+// isMapped reports whether the mapping writes every column of the foreign key. Otherwise, the Redis entry doesn't
+// determine the parent, so a missing parent is a problem with the table and no reason to drop the entry.
 func (k foreignKey) isMapped() bool { return !slices.Contains(k.columnIndexes, notMapped) }
 
 // canLookUp reports whether the parent rows can be found by reading their table.
@@ -64,7 +67,7 @@ func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
 	if err != nil {
 		return false
 	}
-	// PostgreSQL implements foreign keys as triggers.
+	// PostgreSQL enforces foreign keys with built-in triggers, whose functions are named RI_FKey_*. Those don't count.
 	return slices.ContainsFunc(p.traits[writeTrigger], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
 }
 
@@ -90,7 +93,8 @@ func (db *DB) ExcludeStoredRows(ctx context.Context, q Queryer, t *Table, rows [
 		clear(missingIn[:len(rows)])
 		return
 	}
-	exists := make(map[string]bool) // a lookup may match only one of two equal keys
+	// If two rows have the same key, the lookup may match only one of them, so the result is applied by key.
+	exists := make(map[string]bool)
 	for _, row := range splitByStored(candidates, stored).existing {
 		exists[mapKey(row[:len(t.Key)])] = true
 	}
@@ -163,7 +167,8 @@ func (db *DB) markMissingParents(ctx context.Context, pool *sql.DB, key foreignK
 	if err != nil {
 		return false
 	}
-	if !p.exists() || p.hasTrait(rowPolicy) { // a policy may hide a parent that satisfies the foreign key
+	// Row-level security may hide a parent from the lookup even though it satisfies the foreign key.
+	if !p.exists() || p.hasTrait(rowPolicy) {
 		return false
 	}
 	wanted, rowsOf := groupByParent(p, key, rows)
@@ -205,7 +210,9 @@ func groupByParent(p *plan, key foreignKey, rows [][]any) (wanted [][]any, rowsO
 
 // findMissing returns the keys that have no row.
 func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any) ([][]any, error) {
-	for len(keys) > 0 { // a lookup may find a row for only one of the keys that its column treats as equal
+	// If the column treats Ann and ann as equal, a lookup may report their row for only one of them. The remaining
+	// keys are therefore looked up again until none is found.
+	for len(keys) > 0 {
 		stored, err := db.LookUp(ctx, q, t, keys, math.MaxInt)
 		if err != nil {
 			return nil, err
@@ -219,7 +226,8 @@ func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any
 	return keys, nil
 }
 
-// withoutUncommitted omits the keys of rows that an open transaction has inserted. A foreign key would wait for these.
+// withoutUncommitted omits the keys of rows that an open transaction has inserted. These parents don't count as
+// missing, because a foreign key check would wait for that transaction.
 func (db *DB) withoutUncommitted(ctx context.Context, pool *sql.DB, t *Table, keys [][]any) ([][]any, error) {
 	tx, err := pool.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted})
 	if err != nil {
@@ -255,10 +263,11 @@ func (p *plan) foreignKeyOf(ref reference) foreignKey {
 	if slices.Contains(columnIndexes, notMapped) || p.table.HasName(name) {
 		return foreignKey{name: ref.name, columnIndexes: columnIndexes}
 	}
+	// The parent table is never written. It is described as a Table only so that LookUp can read it.
 	parent := &Table{Name: name, ParentWidth: len(columnIndexes), Write: Update, KeepsRows: true}
 	for i, index := range columnIndexes {
-		own := p.columns[index]
-		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: own.Type, NotNull: true, StoredIn: own.StoredIn})
+		referencing := p.columns[index]
+		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: referencing.Type, NotNull: true, StoredIn: referencing.StoredIn})
 	}
 	return foreignKey{name: ref.name, parent: parent, columnIndexes: columnIndexes}
 }

@@ -53,8 +53,9 @@ func sampleByParents(keys []foreignKey, rows [][]any) (samples [][]any, sampleOf
 // success, and halves it after a rejection. The results so far are valid even with an error.
 func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []foreignKey, rows [][]any, code func(error) string) (missingIn []string, err error) {
 	const (
-		savepoint   = "SAVEPOINT lockkeeper_trial"
-		maxDuration = 200 * time.Millisecond
+		savepoint    = "SAVEPOINT lockkeeper_trial"
+		maxDuration  = 200 * time.Millisecond // the written rows stay locked until the rollback
+		trialVersion = 0                      // the rows are never committed
 	)
 	tx, err := pool.BeginTx(ctx, nil)
 	if err != nil {
@@ -65,6 +66,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 		return nil, err
 	}
 
+	// missingIn gains one element for each decided row, so its length is also the index of the next row to try.
 	start := time.Now()
 	chunkSize := 1
 	beforeChunk := savepoint // the statement that keeps or undoes the previous chunk
@@ -74,7 +76,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 		}
 		remaining := rows[len(missingIn):]
 		chunk := remaining[:min(chunkSize, len(remaining))]
-		_, err := db.Apply(ctx, tx, t, Changes{Rows: chunk}, 0, Locking{})
+		_, err := db.Apply(ctx, tx, t, Changes{Rows: chunk}, trialVersion, Locking{})
 		if err == nil {
 			missingIn = append(missingIn, make([]string, len(chunk))...)
 			chunkSize *= 2
@@ -91,7 +93,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 			chunkSize = len(chunk) / 2
 		case class == BadReference && db.namesMappedKey(keys, err):
 			missingIn = append(missingIn, UnknownTable)
-		default:
+		default: // the row was rejected for another reason
 			missingIn = append(missingIn, "")
 		}
 	}

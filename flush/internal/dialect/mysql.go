@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// mysql is MySQL or MariaDB, with InnoDB. It writes with statements of many rows.
+// mysql implements server for MySQL and MariaDB with InnoDB. It writes a batch with multi-row statements.
 type mysql struct {
 	valueLists
 	isMariaDB bool
@@ -43,9 +43,10 @@ var mysqlFacts = facts{
 	countsOnlyChanges:   true,
 	cannotSkipConflicts: true, // skipping rows needs the UPDATE privilege, or IGNORE, which hides other errors too
 
+	// These are server error numbers. 1142 and 1143 deny access to a table and to a column.
 	privilegeCodes:    []string{"1142", "1143"},
 	busyCodes:         []string{"1205", "1213", "3572"},         // a timeout of a lock, a deadlock, NOWAIT
-	duplicateCodes:    []string{"1062", "1586", "1366", "1690"}, // upsertAssignments provokes the last two
+	duplicateCodes:    []string{"1062", "1586", "1366", "1690"}, // an upsert fails with the last two if it hits another key's row
 	timeoutCodes:      []string{"1969", "3024"},                 // max_statement_time, max_execution_time
 	unsendableMessage: "packet for query is too large",          // go-sql-driver/mysql, for a value above max_allowed_packet
 
@@ -56,6 +57,8 @@ WHERE TABLE_SCHEMA = DATABASE() AND CREATE_TIME IS NOT NULL AND TABLE_NAME IN (%
 WHERE TABLE_SCHEMA = DATABASE() AND TABLE_TYPE <> 'VIEW' ORDER BY 1` + highRowLimit,
 }
 
+// mysqlTypes describes column types by their first word. The capacity is in bits for integers, in decimal digits for
+// floats, and in bytes for TEXT and BLOB types.
 var mysqlTypes = map[string]baseType{
 	"tinyint":    {kind: value.Int64, family: integerFamily, capacity: 8},
 	"smallint":   {kind: value.Int64, family: integerFamily, capacity: 16},
@@ -83,14 +86,14 @@ var mysqlTypes = map[string]baseType{
 	"time":       {family: timeOfDayFamily},
 	"datetime":   {kind: value.Timestamp, family: datetimeFamily},
 	"timestamp":  {kind: value.Timestamp, family: datetimeFamily},
-	"json":       {kind: value.JSON, family: floatJSONFamily}, // of MySQL: MariaDB's is text
+	"json":       {kind: value.JSON, family: floatJSONFamily}, // MySQL only: MariaDB reports JSON columns as longtext
 }
 
 func (mysql) facts() *facts { return &mysqlFacts }
 
 func (mysql) quote(name string) string { return "`" + name + "`" }
 
-// quoteEscaped quotes a name from the catalog, which hasn't passed CheckName.
+// quoteEscaped quotes a name from the catalog. Unlike the validated names in a mapping, it may contain backticks.
 func (s mysql) quoteEscaped(name string) string { return s.quote(strings.ReplaceAll(name, "`", "``")) }
 
 // encodeArgument converts a value for the driver. Times are sent as strings, so that no driver or session setting

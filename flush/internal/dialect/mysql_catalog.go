@@ -21,10 +21,15 @@ func (mysql) catalogArgs(info *tableInfo) []any {
 	return []any{nil, info.table.Name}
 }
 
-// whereTableName finds a usersql.TableName in the catalog.
+// whereTableName selects a table in information_schema. Its arguments are the schema, or "" for the current database,
+// and the table's name.
 const whereTableName = " WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ?"
 
-// readColumns reads information_schema, for the table's database or the session's.
+// readColumns loads the table's columns into info.dbColumns.
+//
+// Auto-increment and generated columns don't count as NOT NULL, because the server supplies their values. MariaDB
+// reports the default of a nullable column as the string 'NULL' if it has no other, so that doesn't count as a
+// default.
 func (s mysql) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var c columnInfo
@@ -48,6 +53,9 @@ FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND
 }
 
 // readIndexes loads the unique indexes. It also records a problem if the table doesn't use InnoDB.
+//
+// The query returns (index, column, is primary) for each indexed column. A prefix is reported as name(10) and a
+// functional key part as "an expression", so that neither is mistaken for a whole column.
 func (s mysql) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
 	err := query(ctx, q, info.scanIndexColumn, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
@@ -55,7 +63,10 @@ ORDER BY INDEX_NAME, SEQ_IN_INDEX`+highRowLimit, s.catalogArgs(info)...)
 	if err != nil {
 		return err
 	}
-	if s.isMariaDB { // a long unique column gets a hash index, which the server can't search
+	// Find the indexes that FORCE INDEX may name. MariaDB can't search the hash index that it creates for a long
+	// unique column, or an index marked IGNORED. Only 10.6 and later have that flag and execute the /*M!100600
+	// comment.
+	if s.isMariaDB {
 		info.searchable, err = queryColumn[string](ctx, q, `SELECT INDEX_NAME FROM information_schema.STATISTICS
 WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND INDEX_TYPE = 'BTREE' /*M!100600 AND IGNORED = 'NO' */`+highRowLimit, s.catalogArgs(info)...)
 		if err != nil {
@@ -90,8 +101,8 @@ func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
 	}
 	var name string
 	var system sql.NullString
-	var minutes sql.NullInt64
-	err := query(ctx, q, scanInto(&name, &system, &minutes),
+	var offsetMinutes sql.NullInt64
+	err := query(ctx, q, scanInto(&name, &system, &offsetMinutes),
 		"SELECT "+setting+", @@system_time_zone, TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', "+setting+")) LIMIT 1")
 	if err != nil {
 		return localZone{}, err
@@ -99,11 +110,19 @@ func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
 	if name == "SYSTEM" && system.String == "UTC" {
 		return localZone{}, nil
 	}
-	return localZone{name: name, offset: time.Duration(minutes.Int64) * time.Minute}, nil
+	return localZone{name: name, offset: time.Duration(offsetMinutes.Int64) * time.Minute}, nil
 }
 
-// traitsQuery can only read the source of triggers with the TRIGGER privilege. Without it, MySQL hides triggers
-// entirely, so the table of a take mapping is assumed to have one.
+// traitsQuery selects these (trait, detail) pairs:
+//
+//   - 'id' and the name of each auto-increment or sequence column, or 'closed' if the user can't both select and
+//     insert it.
+//   - 'update' and the source of each BEFORE UPDATE trigger, and 'trigger' for each BEFORE INSERT trigger. The source
+//     is empty without the TRIGGER privilege.
+//   - On MySQL, 'writes' for each insert or update trigger.
+//
+// MySQL hides triggers entirely from a user without the TRIGGER privilege. The table of a take mapping is then assumed
+// to have one.
 func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	text := `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'closed') AS trait, CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
 WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')
@@ -118,6 +137,8 @@ WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? A
 	if !info.table.IsTaken {
 		return text + highRowLimit, slices.Repeat(s.catalogArgs(info), 3)
 	}
+	// GRANTEE has the form 'user'@'host', so its quotes, CHAR(39), are removed to compare it with CURRENT_USER(). The
+	// extra argument is the schema for SCHEMA_PRIVILEGES.
 	return text + `
 UNION ALL SELECT 'trigger', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM (SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
   UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.TABLE_PRIVILEGES WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?
@@ -126,6 +147,7 @@ UNION ALL SELECT 'trigger', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM (SELECT
 		append(slices.Repeat(s.catalogArgs(info), 4), s.catalogArgs(info)[0])
 }
 
+// warningQueries select the tables to which deletes cascade, and the first column of each index. Both take args.
 func (s mysql) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
 WHERE CONSTRAINT_SCHEMA = coalesce(?, DATABASE()) AND REFERENCED_TABLE_NAME = ? AND DELETE_RULE = 'CASCADE' ORDER BY 1`
@@ -134,6 +156,7 @@ WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND SEQ_IN_INDEX
 	return cascades, indexed, s.catalogArgs(info)
 }
 
+// checkTransactional rejects a table that doesn't use InnoDB, and a view, whose engine is NULL in the catalog.
 func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableName) error {
 	return query(ctx, q, func(rows *sql.Rows) error {
 		var engine sql.NullString
@@ -151,6 +174,8 @@ func (mysql) checkTransactional(ctx context.Context, q Queryer, t usersql.TableN
 	}, "SELECT engine FROM information_schema.tables"+whereTableName+" LIMIT 1", t.Schema, t.Name)
 }
 
+// checkPrivileges runs EXPLAIN on a statement, with NULL for every argument. It removes MariaDB's prefix SET STATEMENT
+// ... FOR, which can't follow EXPLAIN.
 func (mysql) checkPrivileges(ctx context.Context, q Queryer, text string) error {
 	if strings.HasPrefix(text, "SET STATEMENT ") {
 		_, text, _ = strings.Cut(text, " FOR ")
@@ -171,6 +196,7 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (location Lo
 	if err != nil {
 		return location, err
 	}
+	// The lineage is the name under which this server appears in its replicas' GTIDs. MariaDB has no server_uuid.
 	location.Lineage = cmp.Or(variables["server_uuid"], variables["server_id"])
 	location.Server = variables["hostname"] + ":" + variables["port"] + "/" + location.Lineage
 	location.Instance = location.Server
@@ -182,11 +208,12 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (location Lo
 	}
 	for gtid := range strings.SplitSeq(variables["gtid_slave_pos"], ",") {
 		if parts := strings.Split(gtid, "-"); len(parts) == 3 {
-			location.Ancestors = append(location.Ancestors, parts[1])
+			serverID := parts[1]
+			location.Ancestors = append(location.Ancestors, serverID)
 		}
 	}
 	cluster := variables["group_replication_group_name"]
-	if variables["wsrep_on"] == "ON" {
+	if variables["wsrep_on"] == "ON" { // Galera Cluster
 		cluster = variables["wsrep_cluster_name"]
 	}
 	if cluster != "" {
@@ -196,6 +223,8 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (location Lo
 	return location, nil
 }
 
+// referencesQuery selects one row for each column of each foreign key. The referenced schema is empty if it is the
+// current database.
 func (s mysql) referencesQuery(info *tableInfo) (string, []any) {
 	return `SELECT CONSTRAINT_NAME, COLUMN_NAME, coalesce(nullif(REFERENCED_TABLE_SCHEMA, DATABASE()), ''), REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME
 FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND REFERENCED_TABLE_NAME IS NOT NULL

@@ -16,9 +16,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// guessCode extracts the number from a message such as "Error 1062 (23000): Duplicate entry", or returns "".
 func (mysql) guessCode(err error) string {
 	var number int
-	if _, notCoded := fmt.Sscanf(fmt.Sprint(err), "Error %d", &number); notCoded != nil {
+	if _, scanErr := fmt.Sscanf(fmt.Sprint(err), "Error %d", &number); scanErr != nil {
 		return ""
 	}
 	return strconv.Itoa(number)
@@ -48,12 +49,14 @@ var mysqlColumnErrors = []string{
 
 // lacksCharacter reports whether a string was rejected because a column's character set can't represent it. For an
 // argument in a WHERE clause, the servers report this as a conflict with a COERCIBLE collation.
+//
+// Error 1271 is a collation conflict that doesn't name its operands, and 3854 and 3988 are failed conversions.
 func (mysql) lacksCharacter(err error) bool {
 	return errorContains(err, ",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 ")
 }
 
-func (mysql) classify(err error, number string) Class {
-	switch number {
+func (mysql) classify(err error, code string) Class {
+	switch code {
 	case "1105": // "unknown error", with which MariaDB rejects a value of a prepared statement
 		if errorContains(err, "max_allowed_packet") {
 			return BadRow
@@ -63,9 +66,9 @@ func (mysql) classify(err error, number string) Class {
 		return BadReference
 	case "1048", "1263", // NULL
 		"1022", "1062", "1169", "1586", "1761", "1762", // a duplicate
-		"1264", "1265", "1292", "1366", "1367", "1406", "1411", "1441", "1525", "1690", // out of range, cut, malformed
+		"1264", "1265", "1292", "1366", "1367", "1406", "1411", "1441", "1525", "1690", // out of range, truncated, malformed
 		"1300", "1977", "3140", "3141", "3988", "4079", // character sets, JSON
-		"1416",                 // no geometry
+		"1416",                 // an invalid geometry value
 		"1118", "1153", "1301", // too large: the row, the packet, a result
 		"1526", "1748", // no partition for it
 		"1369", "3819", "4025", // CHECK OPTION, CHECK of MySQL, CHECK of MariaDB
@@ -73,7 +76,7 @@ func (mysql) classify(err error, number string) Class {
 		return BadRow
 	case "1044", "1045", "1142", "1143", "1227", "1370", "1698", // privileges
 		"1049", "1051", "1054", "1109", "1146", "1305", "1932", // no such database, column, table, function
-		"1064", "1110", "1136", "1235", "1267", "1270", "1271", "1295", // the statement
+		"1064", "1110", "1136", "1235", "1267", "1270", "1271", "1295", // invalid or unsupported SQL, conflicting collations
 		"1288", "1347", "1348", "1356", "1362", "1364", "1471", "1906", "3105", // a view, a generated column, a column without default
 		"1030", "1031", "1286": // the storage engine
 		return BadSchema
@@ -87,7 +90,7 @@ func (mysql) classify(err error, number string) Class {
 		"1317", "1969", "3024": // interrupted, or out of time
 		return Transient
 	}
-	if len(number) < 4 || number[0] == '2' { // an operating system error, or a client error (2xxx)
+	if len(code) < 4 || code[0] == '2' { // no code, an operating system error (below 1000), or a client error (2xxx)
 		return Transient
 	}
 	return Unclear // such as a number that a trigger invents
@@ -118,6 +121,7 @@ func isReadOnly(ctx context.Context, q Queryer) (readOnly bool) {
 
 // explainRejection identifies the column that caused an error, and explains why it rejected its value.
 func (s mysql) explainRejection(ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string) (column, reason string) {
+	// An upsert fails on purpose if a unique index leads it to a row with a different key.
 	if hitOtherKey(rejection, code) {
 		return "", s.explainOtherKey(ctx, q, p)
 	}
@@ -154,6 +158,7 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	if err := info.readIndexes(ctx, q); err != nil {
 		return unknownIndex
 	}
+	// Rows with different keys can't conflict in the index on the key itself.
 	info.unique = slices.DeleteFunc(info.unique, func(index indexInfo) bool {
 		return len(index.columns) == len(p.table.Key) && p.hasInKey(index.columns...)
 	})
@@ -169,9 +174,10 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 // findNamedColumn returns the column that an error names and its index in the plan, or nil. The server's message may
 // be in any language, so it looks for the last quoted column name, as in "Data too long for column 'title' at row 1".
 func findNamedColumn(p *plan, err error, code string) (column *columnInfo, i int) {
-	var own columnError
-	if errors.As(err, &own) {
-		return p.findColumn(own.column), slices.IndexFunc(p.columns, func(c Column) bool { return c.Name == own.column })
+	var columnErr columnError
+	// The value may have been rejected by this package, before it reached the server.
+	if errors.As(err, &columnErr) {
+		return p.findColumn(columnErr.column), slices.IndexFunc(p.columns, func(c Column) bool { return c.Name == columnErr.column })
 	}
 	if !slices.Contains(mysqlColumnErrors, code) {
 		return nil, 0
@@ -199,6 +205,7 @@ func findNamedColumn(p *plan, err error, code string) (column *columnInfo, i int
 func findUnconvertibleColumn(p *plan, rows [][]any, err error) (column *columnInfo, i int) {
 	for n := range p.columns {
 		dbColumn := p.codecs[n].column
+		// The message contains the character set as the prefix of a collation, such as latin1_swedish_ci.
 		if dbColumn == nil || characterSet(dbColumn) == "utf8mb4" || !errorContains(err, " "+characterSet(dbColumn)+"_") {
 			continue
 		}

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// insertRows sends shorter statements if the driver prepares them, because preparing one for all rows would double
-// the server's time.
+// insertRows sends rows in multi-row INSERTs. If the driver uses prepared statements, it keeps them shorter, because
+// preparing one statement for all rows would double the server's time.
 func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error) {
 	const preparedArguments = 7200
 	limit := s.writeCapacity(p)
@@ -56,6 +56,7 @@ func (s mysql) upsertAssignments(p *plan) string {
 	version := "IF(" + sameKey + ", " + s.proposedValue(s.quote(VersionColumn)) + ", '" + otherKey + "')"
 	set := p.assignments(version, func(i int) string {
 		merged := s.mergeSQL(p, i, s.proposedValue(p.quotedColumns[i]))
+		// Column keyWidth is the first non-key column.
 		if !p.isVersioned && i == keyWidth {
 			return overflowUnless(sameKey, merged)
 		}
@@ -68,6 +69,9 @@ func (s mysql) upsertAssignments(p *plan) string {
 }
 
 // overflowUnless returns SQL that evaluates to result if condition is true, and fails otherwise.
+//
+// It adds 0 or 1 to the largest integer. Adding 0 gives a nonzero number, which IF treats as true, and adding 1 is an
+// out-of-range error. The NULL branch is never reached.
 func overflowUnless(condition, result string) string {
 	return "IF(" + maxUnsignedBigint + " + ((" + condition + ") IS NOT TRUE), " + result + ", NULL)"
 }
@@ -79,7 +83,8 @@ const maxUnsignedBigint = "18446744073709551615"
 // so the server rejects the statement.
 const otherKey = "the row of another key"
 
-// hitOtherKey reports whether an upsert was rejected because of otherKey or maxUnsignedBigint.
+// hitOtherKey reports whether an upsert failed the check in upsertAssignments, because it conflicted with a row that
+// has a different key.
 func hitOtherKey(err error, code string) bool {
 	if code == mysqlResultOutOfRange {
 		return errorContains(err, maxUnsignedBigint+" + ")

@@ -31,31 +31,35 @@ type caseArgument struct {
 }
 
 const (
-	caseBranches   = 12               // the fan-out of the tree
-	maxLeafKeys    = 2 * caseBranches // the most keys in an innermost CASE
-	keysPerSubtree = 8                // a lower bound, for estimating the arguments that select subtrees
+	caseBranches   = 12               // the factor by which subtrees grow from one level to the next
+	maxLeafKeys    = 2 * caseBranches // the most branches in one CASE, whether they are keys or subtrees
+	keysPerSubtree = 8                // sorted keys need at most one <= argument for this many keys
 )
 
 func newKeyCase(p *plan, keys int, isAscending bool, result func(n int) string) *keyCase {
-	c := &keyCase{plan: p, isAscending: isAscending, result: result, arguments: make([]caseArgument, 0, 2*keys+keys/keysPerSubtree)}
+	expectedArguments := 2*keys + keys/keysPerSubtree // each key, its value, and the bounds of the subtrees
+	c := &keyCase{plan: p, isAscending: isAscending, result: result, arguments: make([]caseArgument, 0, expectedArguments)}
 	c.writeTree(0, keys)
 	return c
 }
 
 // writeTree writes the CASE for the keys from start up to, but not including, end.
 func (c *keyCase) writeTree(start, end int) {
-	if end-start <= maxLeafKeys || len(c.plan.table.Key) > 1 { // the server only binary-searches single-column IN lists
+	// Nesting doesn't speed up a composite key, because the server only binary-searches single-column IN lists.
+	if end-start <= maxLeafKeys || len(c.plan.table.Key) > 1 {
 		c.writeKeys(start, end)
 		return
 	}
-	size := caseBranches
-	for size*maxLeafKeys < end-start {
-		size *= caseBranches
+	// Choose the smallest power of caseBranches that yields at most maxLeafKeys subtrees. For example, 1,000 keys are
+	// split into subtrees of 144, and those into subtrees of 12.
+	subtreeKeys := caseBranches
+	for subtreeKeys*maxLeafKeys < end-start {
+		subtreeKeys *= caseBranches
 	}
 	c.text.WriteString("CASE")
-	for ; start+size < end; start += size {
-		c.writeCondition(start, start+size)
-		c.writeTree(start, start+size)
+	for ; start+subtreeKeys < end; start += subtreeKeys {
+		c.writeCondition(start, start+subtreeKeys)
+		c.writeTree(start, start+subtreeKeys)
 	}
 	c.text.WriteString(" ELSE ")
 	c.writeTree(start, end)
@@ -79,10 +83,10 @@ func (c *keyCase) writeCondition(start, end int) {
 func (c *keyCase) writeKeys(start, end int) {
 	when := " WHEN ? THEN "
 	c.text.WriteString("CASE")
-	if key := len(c.plan.table.Key); key == 1 {
+	if keyWidth := len(c.plan.table.Key); keyWidth == 1 {
 		c.text.WriteString(" " + c.plan.quotedColumns[0])
 	} else {
-		when = " WHEN " + strings.Join(c.plan.keyColumns(key), " = ? AND ") + " = ? THEN "
+		when = " WHEN " + strings.Join(c.plan.keyColumns(keyWidth), " = ? AND ") + " = ? THEN "
 	}
 	for n := start; n < end; n++ {
 		result := c.result(n)
@@ -128,7 +132,8 @@ func (p *plan) hasAscendingIntegers(rows [][]any) bool {
 	return true
 }
 
-// keyIndexName returns a searchable unique index on a single-column key, or "" if none is known.
+// keyIndexName returns a unique index on a single-column key that MariaDB accepts in FORCE INDEX, or "" if none is
+// known.
 func (p *plan) keyIndexName() string {
 	if len(p.table.Key) != 1 {
 		return ""

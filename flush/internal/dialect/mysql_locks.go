@@ -32,6 +32,7 @@ func (s mysql) tableWaitSetting() string {
 	return "lock_wait_timeout = 1"
 }
 
+// maxExecutionTime returns MySQL's optimizer hint that limits how long a SELECT runs, including its lock waits.
 func maxExecutionTime(limit time.Duration) string {
 	return "MAX_EXECUTION_TIME(" + strconv.FormatInt(limit.Milliseconds(), 10) + ")"
 }
@@ -47,7 +48,7 @@ func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) 
 	prefix, hint := s.formatSettings(s.waitSettings(0), maxExecutionTime(minWait))
 	text := prefix + "SELECT" + hint + " 1 FROM " + quotedName + " LIMIT 0"
 	if s.writesWait() {
-		text += " FOR UPDATE"
+		text += " FOR UPDATE" // takes the metadata lock that writes need; with LIMIT 0, it locks no rows
 	}
 	err := query(ctx, tx, ignoreRow, text)
 	if err == nil {
@@ -62,6 +63,8 @@ func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) 
 	return err
 }
 
+// writtenTables returns the tables that a user's statement writes, so that they can be reserved first. MariaDB needs
+// none, because its writes have their own lock timeouts.
 func (s mysql) writtenTables(statement *usersql.Statement) []usersql.TableName {
 	if !s.writesWait() {
 		return nil
@@ -72,15 +75,20 @@ func (s mysql) writtenTables(statement *usersql.Statement) []usersql.TableName {
 
 // lockParents share-locks the rows that foreign keys reference. It skips a foreign key that has an unmapped
 // column, or whose parent table the user can't read.
+//
+// The write would take the same locks to check its foreign keys, but on MySQL it can't limit its wait for them.
 func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error {
 	refs := slices.Clone(p.references)
 	rand.Shuffle(len(refs), func(a, b int) { refs[a], refs[b] = refs[b], refs[a] })
 	for i, ref := range refs {
 		lock := " FOR SHARE NOWAIT"
-		if i == 0 { // only the first lock may wait, and the shuffle gives each foreign key a turn
+		// Waiting while holding another parent's lock could deadlock, so only the first foreign key may wait. The
+		// shuffle gives each one a chance to be first.
+		if i == 0 {
 			lock = s.lockClause(p, shareLock)
 		}
-		if p.table.Write == Update && p.hasInKey(ref.columns...) { // an UPDATE leaves the key alone, so it needs no such lock
+		// An UPDATE doesn't change the mapping's key columns, so the server doesn't check a foreign key on them.
+		if p.table.Write == Update && p.hasInKey(ref.columns...) {
 			continue
 		}
 		err := s.lockReferencedRows(ctx, tx, p, ref, rows, lock)
@@ -105,6 +113,8 @@ func (s mysql) lockReferencedRows(ctx context.Context, tx *sql.Tx, p *plan, ref 
 	}
 	return forEachGroup(s.parentKeys(p, ref, rows), maxParents, maxStatementBytes, func(keys [][]any) error {
 		timeout := max(p.limits.lockWait, time.Second)
+		// The index hint avoids a table scan, which would lock other
+		// rows.
 		_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
 		condition := anyKeyCondition(lists.Map(ref.parentColumns, s.quoteEscaped), len(keys))
 		text := "SELECT" + hint + " 1 FROM " + parent + " AS parent WHERE " + condition + lock

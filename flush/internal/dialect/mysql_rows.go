@@ -22,8 +22,9 @@ func (s mysql) writeCapacity(p *plan) capacity {
 	return limit
 }
 
-// mergeSQL casts values that are sent as strings, which the server would otherwise add as floats and compare as
-// strings.
+// mergeSQL returns SQL that merges the expression sent, the new value, into column i. It casts values that are sent as
+// strings, which the server would otherwise add as floats and compare as strings. A DECIMAL has at most 65 digits, 30
+// of them after the point.
 func (s mysql) mergeSQL(p *plan, i int, sent string) string {
 	c := p.columns[i]
 	if !c.Merge.Computes() {
@@ -54,7 +55,8 @@ func (mysql) adjustStrategy(p *plan) {
 	}
 }
 
-// returnsKey is true for a single integer key, which identifies its row without a CASE.
+// returnsKey reports whether a lookup selects the key itself, which is possible for a single integer column. For other
+// keys, it selects a CASE that says which of the requested keys each row has matched.
 func (mysql) returnsKey(p *plan) bool {
 	return len(p.table.Key) == 1 && p.columns[0].Type.Kind == value.Int64 && p.codecs[0].enforced.family == integerFamily
 }
@@ -79,21 +81,22 @@ func (s mysql) maxKeys(p *plan, lock rowLock, areIntegers bool) int {
 		maxUnindexedIntegers = 500
 		maxIndexedKeys       = 1700 // with more, a keyCase takes much longer per row
 	)
-	usesIndex := lock == noLock || !s.isMariaDB || p.keyIndexName() != ""
+	// A scan is harmless if it locks nothing. MySQL takes an index hint without a name, but MariaDB needs the name.
+	locksNoOtherRows := lock == noLock || !s.isMariaDB || p.keyIndexName() != ""
 	switch {
-	case areIntegers && usesIndex:
+	case areIntegers && locksNoOtherRows:
 		return maxIndexedIntegers
 	case areIntegers:
 		return maxUnindexedIntegers
-	case usesIndex && len(p.table.Key) == 1:
+	case locksNoOtherRows && len(p.table.Key) == 1:
 		return maxIndexedKeys
 	}
-	return maxParents
+	return maxParents // the default limit on the keys in one condition
 }
 
 // prefixForKeys returns the start of a statement that matches the given number of keys, and the table reference to
 // use in it. For a long list of keys on MariaDB, it forces the index and keeps the IN list from becoming a subquery.
-func (s mysql) prefixForKeys(p *plan, verb string, lock rowLock, keys int) (begin, table string) {
+func (s mysql) prefixForKeys(p *plan, verb string, lock rowLock, keys int) (prefix, table string) {
 	if !s.isMariaDB || keys <= maxParents {
 		return s.prefixWithLock(p, verb, lock), p.quotedName
 	}
@@ -181,18 +184,18 @@ func (s mysql) lookUpSQL(p *plan, keys int, lock rowLock) string {
 //
 //	SELECT CASE name WHEN ? THEN 0 WHEN ? THEN 1 END, score FROM t WHERE name IN (?, ?)
 //
-// It also returns that CASE expression. An integer key is selected directly, and index is then nil.
-func (s mysql) buildLookUp(p *plan, keys int, lock rowLock) (text string, index *keyCase) {
+// It also returns that CASE expression. An integer key is selected directly, and keyIndexCase is then nil.
+func (s mysql) buildLookUp(p *plan, keys int, lock rowLock) (text string, keyIndexCase *keyCase) {
 	keyWidth := len(p.table.Key)
 	matchedKey := p.quotedColumns[0]
 	if !s.returnsKey(p) {
-		index = newKeyCase(p, keys, false, strconv.Itoa)
-		matchedKey = index.text.String()
+		keyIndexCase = newKeyCase(p, keys, false, strconv.Itoa)
+		matchedKey = keyIndexCase.text.String()
 	}
-	begin, table := s.prefixForKeys(p, "SELECT", lock, keys)
+	prefix, table := s.prefixForKeys(p, "SELECT", lock, keys)
 	columns := append([]string{matchedKey}, s.selectedColumns(p)[keyWidth:]...)
-	text = begin + list(columns) + " FROM " + table + " WHERE " + p.parentsCondition(keyWidth, keys) + s.lockClause(p, lock)
-	return text, index
+	text = prefix + list(columns) + " FROM " + table + " WHERE " + p.parentsCondition(keyWidth, keys) + s.lockClause(p, lock)
+	return text, keyIndexCase
 }
 
 // lockClause returns the clause that makes a SELECT take the lock. MySQL needs NOWAIT to avoid blocking, whereas
@@ -219,9 +222,11 @@ func (s mysql) lockClause(p *plan, lock rowLock) string {
 
 func (s mysql) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error) error {
 	args := p.flattenArguments(keys)
-	text, index := s.buildLookUp(p, len(keys), lock)
-	if index != nil {
-		args = append(index.appendArguments(nil, args, len(p.table.Key), 0), args...)
+	text, keyIndexCase := s.buildLookUp(p, len(keys), lock)
+	if keyIndexCase != nil {
+		const unusedColumn = 0 // this CASE binds only keys, and no column's value
+		caseArgs := keyIndexCase.appendArguments(nil, args, len(p.table.Key), unusedColumn)
+		args = append(caseArgs, args...)
 	}
 	return query(ctx, q, scan, text, args...)
 }
@@ -246,7 +251,8 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	}, nil
 }
 
-// compareValues selects a single row, with one boolean subquery for each row of want.
+// compareValues reports, for each row of want, whether the stored row has the same value in column i. Each query
+// returns a single row, with one boolean subquery for each comparison.
 func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	codec := &p.codecs[i]
 	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + p.parentsCondition(len(p.table.Key), 1) + ")"
@@ -255,7 +261,8 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 		var args []any
 		for _, row := range want {
 			v := s.encodeArgument(codec.encodeValue(row[i]))
-			if text, ok := v.(string); ok && p.codecs[i].enforced.isNumber() && !isNumeral(text) { // the server would convert this text to 0
+			// The server would convert non-numeric text to 0, and find it equal to a stored 0. NULL equals nothing.
+			if text, ok := v.(string); ok && p.codecs[i].enforced.isNumber() && !isNumeral(text) {
 				v = nil
 			}
 			args = p.appendArguments(append(args, v), row[:len(p.table.Key)])
@@ -287,6 +294,9 @@ func (mysql) readPositionCapacity(ctx context.Context, q Queryer) (capacity, err
 
 // updatePositions returns an UPDATE of several checkpoints. For slots 3 and 8, it picks each row's position with
 // ELT(INTERVAL(slot,3,8), ?, ?). INTERVAL finds the slot's index, using a binary search if the slots are literals.
+//
+// The moves must belong to one job and be sorted by slot. The expression appears twice: with the new positions in SET,
+// and with the expected ones in WHERE.
 func (mysql) updatePositions(moves [][]any) (text string, args []any) {
 	slots := slotList(moves)
 	bySlot := "ELT(INTERVAL(slot," + slots + "), " + repeated("?", len(moves)) + ")"

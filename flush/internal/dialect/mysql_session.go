@@ -30,6 +30,7 @@ type mysqlSession struct {
 // needsMode reports whether statements must override the session's sql_mode.
 func (s mysqlSession) needsMode() bool { return s.modeOverride != "" }
 
+// mariaDBBeforeSkipLocked matches the versions 10.0 to 10.5. MariaDB added SKIP LOCKED in 10.6.
 var mariaDBBeforeSkipLocked = regexp.MustCompile(`^10\.[0-5]\.`)
 
 // capacity returns limits that keep a statement within max_allowed_packet, even if the driver interpolates
@@ -49,6 +50,7 @@ func (s mysqlSession) capacity() capacity {
 	}
 }
 
+// readSession replaces info.server with a copy of s that knows the session's settings.
 func (s mysql) readSession(ctx context.Context, q Queryer, info *tableInfo) (err error) {
 	s.session, err = readMySQLSession(ctx, q)
 	if err != nil {
@@ -67,12 +69,16 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 		if err := rows.Scan(new(any), &session.version, &mode, &zone, &limit, &session.maxPacket, &client, &connection, &results); err != nil {
 			return err
 		}
-		names, _ := rows.Columns()                     // it fails only after the last row
-		session.prepares = slices.Contains(names, "?") // the first column is named after what the server received
+		// The query starts with SELECT ?, and the server names that column after the text it received: "?" in a
+		// prepared statement, or "0" if the driver interpolated the argument. Columns can't fail while rows is open.
+		names, _ := rows.Columns()
+		session.prepares = slices.Contains(names, "?")
 		session.nonUTCZone = zone.String != "+00:00"
 		session.limitsRows = limit != math.MaxUint64
 		session.narrowCharset = results.String != "utf8mb4"
-		if strings.Contains(mode.String, "NO_BACKSLASH_ESCAPES") { // keep it: the driver escapes strings according to the last statement's mode
+		// The override must preserve NO_BACKSLASH_ESCAPES, because the driver escapes strings according to the mode of
+		// the previous statement.
+		if strings.Contains(mode.String, "NO_BACKSLASH_ESCAPES") {
 			session.modeOverride = strictMode + ",NO_BACKSLASH_ESCAPES"
 		} else if mode.String != strictMode {
 			session.modeOverride = strictMode
@@ -110,6 +116,8 @@ func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...st
 	if s.session.needsMode() {
 		settings = append(settings, "sql_mode = '"+s.session.modeOverride+"'")
 	}
+	// Writes run in the application's time zone, so that defaults and triggers see its clock. Otherwise, the zone only
+	// matters for TIMESTAMP columns, whose values are exchanged in UTC.
 	if !p.zone.isUTC() && verb != "SELECT" {
 		settings = append(settings, "time_zone = '"+p.zone.name+"'")
 	} else if s.session.nonUTCZone && p.hasZonedColumn() {

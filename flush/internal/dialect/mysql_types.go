@@ -29,14 +29,14 @@ const (
 	asLabel       // an ENUM or SET label, sent as a string so that it isn't mistaken for an ordinal
 	asBytes       // a UUID as 16 bytes
 	asNumber      // a BIT, SET or FLOAT as a number, when it is read
-	asText        // a number as text: JSON needs one, and a text key would be compared with rounded numbers, without its index
+	asText        // a number as a string, for a JSON column or a text key column
 )
 
 // encodeValue converts a value to the form in which its column expects it.
 func (c mysqlCodec) encodeValue(v any) any {
 	if c.byOrdinal {
-		if position, err := (value.Type{Kind: value.Uint64}).Convert(value.PlainText(v), value.Rules{}); err == nil {
-			return position
+		if ordinal, err := (value.Type{Kind: value.Uint64}).Convert(value.PlainText(v), value.Rules{}); err == nil {
+			return ordinal
 		}
 	}
 	switch c.form {
@@ -62,8 +62,8 @@ func (c mysqlCodec) encodeValue(v any) any {
 }
 
 func (mysql) codecOf(p *plan, i int) mysqlCodec {
-	f, _ := p.codecs[i].native.(mysqlCodec)
-	return f
+	codec, _ := p.codecs[i].native.(mysqlCodec)
+	return codec
 }
 
 // maxIndexBytes is how many bytes a key of an InnoDB index can have.
@@ -74,7 +74,9 @@ func (mysql) checkTable(t *Table) error {
 	for _, c := range t.Key {
 		bytes += mysqlIndexBytes(c.Type.Kind)
 	}
-	if bytes > maxIndexBytes && !t.KeepsRows { // with KeepsRows, the actual columns may be shorter or unindexed
+	// The sum assumes the column types that columnType would create. A mapping with KeepsRows is exempt, because the
+	// key columns of its table may be shorter or unindexed.
+	if bytes > maxIndexBytes && !t.KeepsRows {
 		return fmt.Errorf("the key can take %d bytes, but an index is limited to %d: use at most three text columns", bytes, maxIndexBytes)
 	}
 	return nil
@@ -92,7 +94,7 @@ func mysqlIndexBytes(kind value.Kind) int {
 	case value.Date:
 		return 3
 	}
-	return 8
+	return 8 // such as BIGINT or DATETIME(6)
 }
 
 // binaryCollation returns the collation that compares bytes, and does not ignore trailing spaces.
@@ -149,6 +151,8 @@ func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey
 	native, suggestedType := s.chooseConversion(t, dbColumn, base)
 	codec := columnCodec{suggestedType: suggestedType, isZoned: base == "timestamp", trimsSpaces: inKey && base == "char"}
 	codec.storesInstants = codec.isZoned
+	// The server interprets a value for a TIMESTAMP column in the session's zone. A write can only use the
+	// application's zone if the value is a time that can be converted to it, and the server accepts its offset.
 	canShiftToLocalZone := t.Kind == value.Timestamp && info.localZone.offset <= maxOffset
 	codec.needsUTC = codec.isZoned && !canShiftToLocalZone
 	if base == "varchar" {
@@ -177,6 +181,7 @@ func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey
 // adaptToColumn adds the rules for numbers in text keys, and for ENUM and SET columns. base is the column's type
 // without its size.
 func (c mysqlCodec) adaptToColumn(t value.Type, dbColumn *columnInfo, base string, inKey bool) mysqlCodec {
+	// Given a number, the server would compare a text column as floats, which rounds the keys and bypasses the index.
 	if inKey && t.Kind.IsNumber() && (base == "char" || base == "varchar") {
 		c.form = asText
 	}
@@ -209,6 +214,8 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 	base, _, _ := splitType(strings.ToLower(c.typ))
 	isText := t.Kind == value.Text || t.Kind == value.Bytes
 	alter := "ALTER TABLE " + info.quotedName + " MODIFY " + s.quote(c.name) + " "
+	// A column that parses text, such as an INT, maps several strings to one value. A string column stores the text
+	// itself, so only its collation matters.
 	isAmbiguous := isText
 	switch base {
 	case "char", "binary", "varchar", "varbinary", "enum", "tinytext", "text", "mediumtext", "longtext", "tinyblob", "blob", "mediumblob", "longblob":
@@ -230,8 +237,9 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambig
 	return ambiguity{}
 }
 
-// comparisonSQL returns columnCodec.equalSQL, with a parameter for the wanted value. The server rounds that value
-// as it would in a write, which for fractional seconds depends on sql_mode.
+// comparisonSQL returns a condition that compares the column with one parameter, the wanted value, or "" if the type
+// has no such condition. The server rounds that value as it would in a write, which for fractional seconds depends on
+// sql_mode.
 func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
 	base, size, scale := splitType(strings.ToLower(dbColumn.typ))
 	column := s.quote(dbColumn.name)
@@ -255,10 +263,10 @@ func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
 		return fmt.Sprintf("%s = CAST(? AS DECIMAL(65,%d))", column, scale)
 	case "float", "double":
 		tolerance := "0"
-		if base == "float" { // a FLOAT has 24 bits of precision
+		if base == "float" { // a FLOAT has 24 bits of precision, and 6e-8 is just over 2^-24
 			tolerance = "ABS(" + column + ") * 6e-8"
 		}
-		if size >= 0 {
+		if size >= 0 { // FLOAT(7,2) also rounds to two decimals, so allow just over half of the last digit
 			tolerance += fmt.Sprintf(" + 0.51e-%d", scale)
 		}
 		return "ABS(" + column + " - ?) <= " + tolerance
@@ -281,7 +289,7 @@ func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (codec m
 		switch {
 		case t.Kind == value.Text, t.Kind.IsNumber():
 			return mysqlCodec{form: asLabel, labels: parseLabels(c.typ)}, ""
-		case t.Kind == value.Bool && base == "set" && !isNumeral(parseLabels(c.typ)[0]): // true is its first label
+		case t.Kind == value.Bool && base == "set" && !isNumeral(parseLabels(c.typ)[0]): // true is the bitmask 1, the first label
 			return mysqlCodec{form: asNumber}, ""
 		case t.Kind == value.Bool:
 			return mysqlCodec{}, "text"
@@ -320,7 +328,7 @@ func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (codec m
 			return mysqlCodec{}, "json"
 		}
 	case "inet4", "inet6", "uuid":
-		if t.Kind != value.Text && t.Kind != value.Bytes && t.Kind.String() != base {
+		if t.Kind != value.Text && t.Kind != value.Bytes && t.Kind.String() != base { // a uuid column also accepts the kind uuid
 			return mysqlCodec{}, "text"
 		}
 	}

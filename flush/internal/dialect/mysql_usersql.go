@@ -64,7 +64,7 @@ func (b *mysqlBinding) render(stmt *usersql.Statement, settings []string) string
 	hinted.Tokens[stmt.Verb].Text += hint
 	text := hinted.Rewrite(func(_ int, t usersql.Token) string {
 		switch typ := b.user.params[t.Param].Type; typ.Kind {
-		case value.Decimal, value.Timestamp, value.Date: // they are sent as text, with which the server computes as floats
+		case value.Decimal, value.Timestamp, value.Date: // these are sent as strings, which arithmetic would convert to floats
 			return " CAST(? AS " + b.columnType(typ, false) + ")"
 		}
 		return "?"
@@ -101,6 +101,8 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *user
 	if err != nil {
 		return nil, err
 	}
+	// Unless the statement needs UTC, it runs in the application's zone. That is the session's zone if it isn't UTC,
+	// and otherwise the server's default.
 	if needsUTC && session.nonUTCZone {
 		settings = append(settings, "time_zone = '+00:00'")
 	} else if !needsUTC && !session.nonUTCZone {
@@ -122,9 +124,12 @@ func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, stmt *usersql.St
 	if err != nil {
 		return false, err
 	}
-	return zoneUse != "" || stmt.At(stmt.Verb).Is("SELECT"), nil // a SELECT writes through a function
+	// A SELECT can only write through a function, whose body isn't inspected and may use a TIMESTAMP column.
+	return zoneUse != "" || stmt.At(stmt.Verb).Is("SELECT"), nil
 }
 
+// findSessionZoneUse describes a function or column in stmt that interprets times in the session's zone, or returns
+// "".
 func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error) {
 	if stmt.Has("UNIX_TIMESTAMP") {
 		return "UNIX_TIMESTAMP", nil
@@ -146,16 +151,17 @@ func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.St
 	return "", nil
 }
 
-// probe prepares statement i, which makes the server check privileges. EXPLAIN could call functions and lock rows.
+// probe prepares statement i, which makes the server check privileges. It avoids EXPLAIN, which could call functions
+// and lock rows. A random comment keeps the text distinct from any statement that was prepared earlier.
 func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 	return tryPrepare(ctx, q, randomTag.appendTo(b.texts[i]))
 }
 
 // run runs the statements for each row.
 //
-// A statement may wait for a lock only if the earlier ones have locked nothing but their own new rows, or if the
-// entry is starving. InnoDB detects deadlocks immediately, and may pick the application's transaction as the
-// victim.
+// Waiting for a lock while holding others risks a deadlock, and InnoDB may pick the application's transaction as the
+// victim. A statement may therefore wait only if the earlier ones have locked nothing but their own new rows. The
+// exception is a starving entry, which has been blocked so often that all its statements may wait.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
 	if len(rows) >= minCombinedRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)
@@ -174,7 +180,8 @@ func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, lockin
 	return b.runRowByRow(ctx, tx, texts, rows)
 }
 
-// supportsBlocks reports whether buildBlock can combine the statements for many rows.
+// supportsBlocks reports whether the statements for many rows can be combined into one request, called a block. On
+// MySQL, that requires a single INSERT whose VALUES list can be repeated.
 func (b *mysqlBinding) supportsBlocks() bool {
 	if b.isMariaDB {
 		return true
@@ -195,18 +202,18 @@ const maxBlockStatements = 1000
 func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
 	defer r.closePrepared()
-	sent := make([][]any, len(rows))
+	rowArgs := make([][]any, len(rows))
 	for n, row := range rows {
 		for _, stmt := range r.parsed {
-			sent[n] = r.appendArguments(sent[n], stmt, row)
+			rowArgs[n] = r.appendArguments(rowArgs[n], stmt, row)
 		}
 	}
 	limit := b.session.capacity()
 	sqlBytesPerRow := len(strings.Join(b.texts, "; "))
-	maxRows := min(maxBlockStatements/len(b.texts), limit.rows(len(sent[0])), limit.bytes/sqlBytesPerRow)
+	maxRows := min(maxBlockStatements/len(b.texts), limit.rows(len(rowArgs[0])), limit.bytes/sqlBytesPerRow)
 	done := 0
-	preparedRows := 0
-	return forEachGroup(sent, max(1, maxRows), limit.bytes, func(group [][]any) error {
+	preparedRows := 0 // the size of the block in r.prepared[0], which groups of the same size reuse
+	return forEachGroup(rowArgs, max(1, maxRows), limit.bytes, func(group [][]any) error {
 		done += len(group)
 		if len(group) == 1 {
 			return b.runRowByRow(ctx, tx, b.texts, rows[done-1:done])

@@ -12,7 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// maxIDsPerStatement limits the IDs in one statement. Every database also accepts this many slots.
+// maxIDsPerStatement limits the IDs of parked entries in one statement. It is also the number of checkpoints that fit
+// into one statement on any database.
 const maxIDsPerStatement = 100
 
 // CreateTaken returns the statements that create lockkeeper_taken and lockkeeper_parked if they do not exist.
@@ -39,27 +40,29 @@ type takeTable struct {
 	columns   string
 	privilege string // needed in addition to SELECT and INSERT
 	change    string // a statement that needs this privilege
-	create    string
+	create    string // the CREATE TABLE statement
 }
 
 // ProbeTaken checks that the database user can use lockkeeper_taken and lockkeeper_parked. It writes nothing, and
 // does not wait for a worker's transaction.
 func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
 	create := db.CreateTaken()
+	createTaken, createParked := create[0], create[1]
 	tables := []takeTable{{
 		name:      "lockkeeper_taken",
 		columns:   "job, slot, position",
 		privilege: "UPDATE",
 		change:    "UPDATE lockkeeper_taken SET position = position",
-		create:    create[0],
+		create:    createTaken,
 	}, {
 		name:      "lockkeeper_parked",
 		columns:   parkedColumns,
 		privilege: "DELETE",
 		change:    "DELETE FROM lockkeeper_parked",
-		create:    create[1],
+		create:    createParked,
 	}}
 	for _, t := range tables {
+		// EXPLAIN checks a statement's columns and privileges without running it. This one needs SELECT and INSERT.
 		insert := fmt.Sprintf("INSERT INTO %[1]s (%[2]s) SELECT %[2]s FROM %[1]s", t.name, t.columns)
 		for _, text := range []string{insert, t.change} {
 			if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
@@ -145,6 +148,8 @@ func (db *DB) lacksUniqueKey(ctx context.Context, q Queryer, table string, key [
 }
 
 // execExpectingRows runs a statement, and returns ErrMoved unless it affected exactly the given number of rows.
+//
+// ErrMoved means that the checkpoints or parked entries weren't in the state that the caller expected.
 func execExpectingRows(ctx context.Context, s server, q Queryer, rows int, text string, args []any) error {
 	result, err := q.ExecContext(ctx, s.rewritePlaceholders(text), args...)
 	if err != nil {

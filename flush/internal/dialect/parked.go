@@ -17,7 +17,7 @@ const (
 	maxPartBytes   = 64 << 10
 	maxParkBytes   = 256 << 10 // per INSERT, to stay within a server limit of 1 MiB
 	maxParkRows    = 50        // per INSERT
-	maxListedValue = 1025      // the bytes of a value that ListParked returns
+	maxListedValue = 1025      // one byte more than a preview shows, so that its truncation can be detected
 )
 
 // A ParkedEntry was consumed from Redis and then rejected, so lockkeeper_parked has its only copy.
@@ -59,6 +59,7 @@ func appendParts(s server, parts [][]any, job string, e ParkedEntry) [][]any {
 		waits = 1
 	}
 	left := total
+	// Each iteration cuts a piece off the front of every field of e, which is a copy. An empty entry still gets a row.
 	for part := 0; part == 0 || left > 0; part++ {
 		row := []any{s.encodeBytes(job), e.ID, part, total, waits}
 		for _, text := range e.texts() {
@@ -76,6 +77,7 @@ func appendParts(s server, parts [][]any, job string, e ParkedEntry) [][]any {
 func (db *DB) UnparkEntries(ctx context.Context, tx *sql.Tx, job string, ids []int64) error {
 	for group := range slices.Chunk(ids, maxIDsPerStatement) {
 		from, args := fromParked(db.server, job, group)
+		// Every entry has exactly one part 0, so deleting those first counts the entries. The other parts follow.
 		if err := execExpectingRows(ctx, db.server, tx, len(group), "DELETE"+from+" AND part = 0", args); err != nil {
 			return fmt.Errorf("delete from lockkeeper_parked: %w", err)
 		}
@@ -129,11 +131,13 @@ func (db *DB) CountParked(ctx context.Context, q Queryer, job string, afterID in
 
 // ListParked returns the first entries after an ID, with at most 1025 bytes of each value.
 func (db *DB) ListParked(ctx context.Context, q Queryer, job string, afterID int64, onlyWaiting bool, limit int) ([]ParkedEntry, error) {
+	// Read only the start of the value, but all parts of the other fields.
 	columns := strings.Replace(parkedTextColumns, "value", fmt.Sprintf("CASE WHEN part = 0 THEN substr(value, 1, %d) END", maxListedValue), 1)
 	from := " FROM lockkeeper_parked WHERE job = ? AND id > ?"
 	if onlyWaiting {
 		from += " AND waits = 1"
 	}
+	// The limit counts entries, which can have several rows, so a subquery finds the ID of the last entry to return.
 	lastID := "(SELECT max(id) FROM (SELECT id" + from + " AND part = 0 ORDER BY id LIMIT ?) AS listed)"
 	name := db.server.encodeBytes(job)
 	args := []any{name, afterID, name, afterID, max(limit, 0)}
@@ -193,7 +197,7 @@ func (b *readBudget) spend(ids []int64, sizes map[int64]int) int {
 // the FROM and WHERE clauses.
 func queryParked(ctx context.Context, s server, q Queryer, selection string, args []any) ([]ParkedEntry, error) {
 	var entries []ParkedEntry
-	var head ParkedEntry
+	var head ParkedEntry // receives the ID and Waits of each row
 	pieces := make([]sql.RawBytes, len(head.texts()))
 	joined := make([]strings.Builder, len(head.texts()))
 	dest := []any{&head.ID, &head.Waits}

@@ -24,13 +24,13 @@ type Move struct {
 	From, To string
 }
 
-// A Move is passed to the server as a row, so that forEachGroup can batch it. These are the indexes of its values.
+// A Move is converted to a []any, so that forEachGroup can batch it like a row. These are the indexes of its values.
 const (
 	moveJob = iota
 	moveSlot
 	moveTo
 	moveFrom
-	moveWidth
+	moveWidth // the number of values
 )
 
 // MovePositions applies the moves as a compare-and-set: it returns ErrMoved unless every slot was at From. It
@@ -42,10 +42,10 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 		return fmt.Errorf("read the maximum statement size: %w", err)
 	}
 	var inserts, updates [][]any
-	name := s.encodeBytes(job)
+	encodedJob := s.encodeBytes(job)
 	sorted := slices.SortedFunc(slices.Values(moves), func(a, b Move) int { return cmp.Compare(a.Slot, b.Slot) })
 	for _, m := range sorted {
-		row := []any{moveJob: name, moveSlot: int64(m.Slot), moveTo: m.To, moveFrom: m.From}
+		row := []any{moveJob: encodedJob, moveSlot: int64(m.Slot), moveTo: m.To, moveFrom: m.From}
 		if m.From == "" {
 			inserts = append(inserts, row)
 		} else {
@@ -60,6 +60,7 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 		return fmt.Errorf("update lockkeeper_taken: %w", err)
 	}
 	err = forEachGroup(inserts, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
+		// The INSERT skips a slot that already has a checkpoint, which lowers the row count and results in ErrMoved.
 		into, args := s.insertPositions(group)
 		return execExpectingRows(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewFormat, into, "job, slot"), args)
 	})

@@ -44,20 +44,25 @@ var postgresFacts = facts{
 	localZoneSQL:            "SET LOCAL TimeZone TO DEFAULT",
 	immediateConstraintsSQL: "SET CONSTRAINTS ALL IMMEDIATE",
 
-	privilegeCodes:    []string{"42501"},
+	privilegeCodes:    []string{"42501"},          // insufficient_privilege
 	busyCodes:         []string{"55P03", "40P01"}, // lock_not_available, deadlock_detected
 	duplicateCodes:    []string{"23505", "23P01"}, // unique_violation, exclusion_violation
 	timeoutCodes:      []string{"57014"},          // query_canceled
 	unsendableMessage: "failed to encode args[",   // pgx
 
-	// A foreign key does not see a parent that is not committed yet, and does not wait for it.
+	// A foreign key check neither sees nor waits for an uncommitted parent row, so an open transaction may still
+	// supply it. This query lists the transactions that have written to table $1 or its partitions, by the
+	// RowExclusiveLock that each holds until it ends.
 	writersQuery: `SELECT virtualtransaction FROM pg_locks WHERE mode = 'RowExclusiveLock'
   AND relation IN (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text)))`,
 
+	// This query lists the ordinary ('r') and partitioned ('p') tables on the search path, without system tables.
 	tablesQuery: `SELECT relname::text FROM pg_class WHERE relkind IN ('r', 'p') AND NOT relispartition
   AND relnamespace <> 'pg_catalog'::regnamespace AND pg_table_is_visible(oid) ORDER BY 1`,
 }
 
+// postgresTypes describes column types by their first word, such as "double" for double precision. The capacity is in
+// bits for integers, and in decimal digits for floats.
 var postgresTypes = map[string]baseType{
 	"smallint":  {kind: value.Int64, family: integerFamily, capacity: 16},
 	"integer":   {kind: value.Int64, family: integerFamily, capacity: 32},
@@ -89,10 +94,11 @@ const postgresSettings = `SELECT set_config('client_encoding', 'UTF8', true), se
 
 func (postgres) facts() *facts { return &postgresFacts }
 
-// limitWaits always allows a short wait, because lock_timeout also covers the brief locks taken to extend a table.
+// limitWaits applies postgresSettings and sets the transaction's lock timeout. It always allows a short wait, because
+// lock_timeout also covers the brief locks taken to extend a table.
 //
-// It only changes synchronous_commit if that is off. Other values are already durable, and specify which replicas
-// to wait for (https://www.postgresql.org/docs/current/runtime-config-wal.html).
+// It also makes the commit durable, by turning synchronous_commit on if it is off. Other values are already durable,
+// and specify which replicas to wait for (https://www.postgresql.org/docs/current/runtime-config-wal.html).
 func (postgres) limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error {
 	const minWait = 5 * time.Millisecond
 	_, err := tx.ExecContext(ctx, postgresSettings+`,

@@ -13,14 +13,15 @@ import (
 )
 
 // maxArrayBytes limits the bytes of the values in one statement. PostgreSQL accepts a gigabyte,
-// but both sides hold several copies.
+// but the worker and the server each hold several copies.
 const maxArrayBytes = 8 << 20
 
 // encodeArrays transposes rows into one PostgreSQL array literal per column. For example, the rows (1, "a") and (2,
 // nil) become {1,2} and {"a",NULL}.
 func encodeArrays(columns []Column, rows [][]any) ([]any, error) {
-	args := make([]any, len(columns), len(columns)+1)
-	b := make([]byte, 0, 64*len(rows)) // reused for each column
+	const estimatedElementBytes = 64
+	args := make([]any, len(columns), len(columns)+1)     // with room for an argument that the caller appends
+	b := make([]byte, 0, estimatedElementBytes*len(rows)) // reused for each column
 	for i := range columns {
 		kind := columns[i].Type.Kind
 		b = append(b[:0], '{')
@@ -40,8 +41,7 @@ func encodeArrays(columns []Column, rows [][]any) ([]any, error) {
 	return args, nil
 }
 
-// appendElement appends a value as an element of an array. In quotes, only the quote and the
-// backslash have a meaning.
+// appendElement appends a value as an element of an array literal. Strings, bytes and times are quoted.
 func appendElement(b []byte, kind value.Kind, v any) ([]byte, error) {
 	switch v := v.(type) {
 	case nil:
@@ -68,6 +68,7 @@ func isStringKind(kind value.Kind) bool {
 	return kind == value.Text || kind == value.Decimal || kind == value.Date || kind == value.UUID || kind == value.JSON
 }
 
+// appendQuoted appends s in double quotes, within which only quotes and backslashes need escaping.
 func appendQuoted(b []byte, s string) []byte {
 	b = append(b, '"')
 	for {
@@ -115,7 +116,7 @@ func appendBare(b []byte, kind value.Kind, v any) ([]byte, error) {
 			return v.UTC().AppendFormat(b, "2006-01-02 15:04:05.999999Z"), nil
 		}
 	}
-	return b, fmt.Errorf("%w: %T for %s", errValue, v, kind) // Convert never returns such a value
+	return b, fmt.Errorf("%w: %T for %s", errValue, v, kind) // the caller didn't convert v to the column's kind
 }
 
 // execArrays runs a statement that takes an array for each of columns, and then the arguments of tail.
