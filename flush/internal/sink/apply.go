@@ -17,6 +17,7 @@ import (
 
 // This file writes a batch to the application's tables. A mapping writes in one of three ways: with generated statements,
 // with the user's Go function, or with the user's SQL. Only generated statements report an outcome for each row.
+// A route is the runtime form of a mapping.
 
 // routesOf returns the routes that have rows to write, in order of first appearance.
 func routesOf(rows []batch.Row) (routes route.Routes) {
@@ -28,8 +29,8 @@ func routesOf(rows []batch.Row) (routes route.Routes) {
 	return routes
 }
 
-// reserveTables reserves every table that the batch writes to, before the transaction locks any rows. See
-// dialect.DB.ReserveTable.
+// reserveTables fails if another session holds or awaits a table-level lock on one of the batch's tables. It runs before
+// the transaction locks any rows, which would otherwise stay locked while it waits for the table.
 func (s *SQL) reserveTables(ctx context.Context, tx *sql.Tx, rows []batch.Row) error {
 	for _, r := range routesOf(rows) {
 		if err := s.reserveTablesOf(ctx, tx, r); err != nil {
@@ -43,7 +44,7 @@ func (s *SQL) reserveTablesOf(ctx context.Context, tx *sql.Tx, r *route.Route) e
 	switch {
 	case !r.IsCustom():
 		return s.Tables.ReserveTable(ctx, tx, r.Table)
-	case r.Func != nil:
+	case r.Func != nil: // the tables that a Go function writes to are unknown
 		return nil
 	}
 	statements, err := s.statementsOf(r)
@@ -109,6 +110,7 @@ func collectChanges(r *route.Route, all []batch.Row) (changes dialect.Changes, s
 			sources = append(sources, row)
 			changes.Rows = append(changes.Rows, row.Cells)
 		}
+		// A column such as updated_at would make every row look changed, so rows are compared without the current time.
 		if r.Mapper.WithoutClock != nil {
 			changes.Compared = row.AppendCompared(changes.Compared)
 		}
@@ -120,10 +122,11 @@ func collectChanges(r *route.Route, all []batch.Row) (changes dialect.Changes, s
 // row, and sources[i] is the batch row that produced table row i.
 func setResults(r *route.Route, sources []*batch.Row, outcomes []dialect.Outcome) error {
 	hasFoundRow := r.HasFoundRow.Load() || slices.ContainsFunc(outcomes, func(o dialect.Outcome) bool { return o != dialect.NoRow })
-	mayDrop := r.DropsNoRow && hasFoundRow // no_row: drop applies only once the mapping has matched some row
+	// A mapping that has never found a row may have the wrong primary key, so "no_row: drop" could discard all its values.
+	mayDrop := r.DropsNoRow && hasFoundRow
 	for i := 0; i < len(outcomes); {
 		row := sources[i]
-		tableRows := max(1, len(row.Set))
+		tableRows := max(1, len(row.Set)) // without a Set, row.Cells is the only table row
 		outcome, err := joinOutcomes(row, outcomes[i:i+tableRows])
 		if err != nil {
 			return err

@@ -13,13 +13,14 @@ import (
 
 // Check returns nil if the database answers, has Lockkeeper's own tables, and lets this user write to them.
 func (s *SQL) Check(ctx context.Context) error {
+	// The resource name is arbitrary: the query only tests that the fence table is readable.
 	if _, err := s.Fence.Current(ctx, "check"); err != nil {
 		return s.explainFenceError(ctx, err)
 	}
 	if err := s.Tables.ProbeClaim(ctx, s.DB); err != nil {
 		return s.explainFenceError(ctx, err)
 	}
-	if s.Routes.Takes() {
+	if s.Routes.Takes() { // take mappings also need lockkeeper_taken and lockkeeper_parked
 		return s.Tables.ProbeTaken(ctx, s.DB, s.Code)
 	}
 	return nil
@@ -33,7 +34,7 @@ func (s *SQL) explainFenceError(ctx context.Context, err error) error {
 	case s.Classify(err) == dialect.BadSchema:
 		return fmt.Errorf("flush: the database refuses access; check that the user has SELECT, INSERT and UPDATE on lockkeeper_fence: %w", err)
 	}
-	if cause := s.explain(ctx, err); cause != err {
+	if cause := s.explain(ctx, err); cause != err { // explain returns err itself if it finds no cause
 		return fmt.Errorf("flush: %w", cause)
 	}
 	return fmt.Errorf("flush: the database can't be reached: %w", err)
@@ -75,6 +76,8 @@ func (s *SQL) CheckPrivileges(ctx context.Context) error {
 	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.checkTablePrivileges(ctx, r) })...)
 }
 
+// checkTablePrivileges returns an error if a missing privilege or a rule on the table would reject every row. It ignores
+// other failures, such as a lost connection, which say nothing about privileges.
 func (s *SQL) checkTablePrivileges(ctx context.Context, r *route.Route) error {
 	if err := s.Tables.ProbeWrite(ctx, s.DB, r.Table); err != nil && s.Classify(err) == dialect.BadSchema {
 		return s.explain(ctx, fmt.Errorf("flush: %w", err))
@@ -100,6 +103,7 @@ func (s *SQL) CollectWarnings(ctx context.Context, warningsFor func(context.Cont
 	return all, nil
 }
 
+// tableRoutes returns the mappings that write with generated statements. Only for those is the target table known.
 func (s *SQL) tableRoutes() route.Routes {
 	return s.Routes.Filter(func(r *route.Route) bool { return !r.IsCustom() })
 }

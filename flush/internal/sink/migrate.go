@@ -20,7 +20,8 @@ func (s *SQL) Migration() string {
 		text += strings.Join(s.Tables.CreateTaken(), "")
 	}
 	for _, r := range s.Routes {
-		if ddl := s.CreateTable(r); r.Create && !strings.Contains(text, ddl) {
+		ddl := s.CreateTable(r)
+		if r.Create && !strings.Contains(text, ddl) { // mappings that share a table can produce the same statement
 			text += ddl
 		}
 	}
@@ -59,6 +60,7 @@ func (s *SQL) migrate(ctx context.Context) error {
 }
 
 func (s *SQL) createOwnTables(ctx context.Context) error {
+	// The resource name is arbitrary: the query only tests that the fence table is readable.
 	if _, err := s.Fence.Current(ctx, "check"); err != nil {
 		if err := s.Fence.Migrate(ctx); err != nil {
 			return err
@@ -72,6 +74,7 @@ func (s *SQL) createOwnTables(ctx context.Context) error {
 			}
 		}
 	}
+	// A table can exist without its primary key, for example during a restore.
 	if err := s.Tables.CheckOwnKeys(ctx, s.DB); err != nil {
 		return fmt.Errorf("flush: %w", err)
 	}
@@ -108,7 +111,7 @@ func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error 
 		if err == nil {
 			return nil
 		}
-		if s.Classify(err) == dialect.Transient {
+		if s.Classify(err) == dialect.Transient { // such as a lost connection; this loop only retries the race to create the table
 			return err
 		}
 		if probe() == nil {

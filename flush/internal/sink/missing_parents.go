@@ -45,7 +45,7 @@ func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refu
 		// Replacing a set also deletes rows, which can violate a foreign key too.
 		isOnlyPossibleCause := len(list) == 1 && len(tableRows) == 1 && !r.ReplacesSet
 		if isOnlyPossibleCause {
-			return []string{dialect.UnknownTable}
+			return []string{dialect.UnknownTable} // a parent is missing, but the name of its table isn't known
 		}
 		return s.Tables.TryRows(ctx, s.DB, r.Table, tableRows, s.Code)
 	})
@@ -54,12 +54,14 @@ func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refu
 // lookUpParents queries the parent tables of some rows. The result is conclusive if a parent is missing, or if every
 // foreign key could be checked.
 func (s *SQL) lookUpParents(ctx context.Context, r *route.Route, tableRows [][]any) (parentTables []string, isConclusive bool) {
+	// A trigger could insert the parent during the write, so its absence now proves nothing. A mapping with
+	// "no_row: drop" relies on the lookup regardless.
 	triggerMayInsertParent := !r.DropsMissingParents && s.Tables.HasWriteTrigger(ctx, s.DB, r.Table)
 	if triggerMayInsertParent {
 		return nil, false
 	}
 	parentTables, isComplete := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
-	foundAny := cmp.Or(parentTables...) != ""
+	foundAny := cmp.Or(parentTables...) != "" // Or returns the first nonempty name
 	return parentTables, isComplete || foundAny
 }
 
@@ -78,6 +80,7 @@ func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route
 			}
 		}
 		found := find(r, tableRows)
+		// A rejected update of a stored row is not a late event for a deleted parent, so it must not be treated as one.
 		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, tableRows, found)
 		for _, i := range indexes {
 			n := len(list[i].TableRows())

@@ -32,7 +32,8 @@ const maxSums = 500_000
 // no row stays locked during the load.
 var errNoSumIndex = errors.New("the parked entries have to be read first")
 
-// sumHash returns an entry's key in a sumIndex. Waiting and parked entries are summed separately.
+// sumHash returns an entry's key in a sumIndex. lockkeeper_parked also stores entries that are waiting for an automatic
+// retry. Their hash is inverted, so that they are summed separately from those that are parked until an operator acts.
 func sumHash(key, name string, waits bool) uint64 {
 	hash, _ := (&rows.Item{Key: key, Name: name}).Hashes()
 	if waits {
@@ -45,7 +46,7 @@ func (w *Writer) loadSumIndex(ctx context.Context) error {
 	index := make(sumIndex)
 	err := w.SQL.Tables.EachParkedName(ctx, w.SQL.DB, w.Job, maxSums, func(id int64, key, name string, waits bool) {
 		hash := sumHash(key, name, waits)
-		index[hash] = max(index[hash], id)
+		index[hash] = max(index[hash], id) // of several entries for one counter, the newest gets the deltas
 	})
 	if err != nil {
 		return err
@@ -64,13 +65,13 @@ func (w *Writer) updateSumIndex(list []batch.Row) {
 		if t == nil {
 			continue
 		}
-		if t.Retry != nil {
+		if t.Retry != nil { // the entry came from lockkeeper_parked, and the transaction has unparked it
 			if hash := sumHash(list[i].Item.Key, list[i].Item.Name, t.Retry.WasWaiting); w.sums[hash] == t.ID {
 				delete(w.sums, hash)
 			}
 		}
-		if t.MergedRecord != nil && len(w.sums) < maxSums {
-			w.sums[sumHash(t.MergedRecord.Key, t.MergedRecord.Name, t.MergedRecord.Waits)] = t.MergedRecord.ID
+		if sum := t.MergedRecord; sum != nil && len(w.sums) < maxSums {
+			w.sums[sumHash(sum.Key, sum.Name, sum.Waits)] = sum.ID
 		}
 	}
 }
@@ -87,18 +88,22 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Ro
 		}
 	}
 	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Sorted(maps.Keys(retried)), math.MaxInt)
+	if err != nil {
+		return err
+	}
 	for _, e := range entries {
 		if row := retried[e.ID]; e.Value != row.Item.Text() {
 			// Replace the item and cells instead of modifying them, because copies of the row share both. A copy may be
 			// written after this transaction has failed, so its cells must still match its item.
 			row.Item = batch.ItemOf(&e)
 			row.Cells = make([]any, row.Route.Mapper.Width())
-			if bad := row.Route.Mapper.Row(row.Item, nil, row.Cells); bad != nil && row.IsForTable() {
+			bad := row.Route.Mapper.Row(row.Item, nil, row.Cells) // fills row.Cells
+			if bad != nil && row.IsForTable() {
 				row.Refuse(bad)
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
@@ -132,7 +137,10 @@ func addToSums(list []batch.Row, sums map[uint64]runningSum) (outdatedIDs []int6
 		entry, _ := row.ParkedEntry()
 		hash := sumHash(entry.Key, entry.Name, entry.Waits)
 		sum, exists := sums[hash]
-		isAdded := exists && addEntry(row, sum.entry, &entry)
+		isAdded := false
+		if exists {
+			isAdded = addEntry(row, sum.entry, &entry)
+		}
 		if !isAdded {
 			sum = runningSum{entry: &entry}
 		}
@@ -163,11 +171,14 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 	}
 	slices.Sort(ids)
 	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Compact(ids), math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
 	sums := make(map[uint64]runningSum, len(entries))
 	for i, e := range entries {
 		sums[sumHash(e.Key, e.Name, e.Waits)] = runningSum{entry: &entries[i], isStored: true}
 	}
-	return sums, err
+	return sums, nil
 }
 
 // addEntry adds the delta of entry, which was built from row, to sum. It reports whether it did so. The two must be

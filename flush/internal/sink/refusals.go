@@ -13,7 +13,7 @@ import (
 // Classify says what an error of Write means for the rows of the batch.
 func (s *SQL) Classify(err error) dialect.Class {
 	switch {
-	case errors.Is(err, errOwnTables):
+	case errors.Is(err, errOwnTables): // no row is at fault, so none must be parked
 		return dialect.Transient
 	case errors.Is(err, errFuncRefuses), errors.Is(err, errLacksRow):
 		return dialect.BadRow
@@ -34,6 +34,8 @@ func (s *SQL) IsRefusedAtCommit(err error) bool {
 	if class != dialect.BadRow && class != dialect.BadReference {
 		return false
 	}
+	// Write wraps the errors of its row statements in rolledBack. The exception is ErrSkipped (a trigger or row policy
+	// skipped a row), which it may return after a successful commit.
 	failedBeforeCommit := errors.As(err, new(rolledBack)) || errors.Is(err, dialect.ErrSkipped)
 	return !failedBeforeCommit
 }
@@ -72,6 +74,7 @@ func (s *SQL) FindBadValue(ctx context.Context, row *batch.Row, refusal error) *
 		return nil
 	}
 	for i := range r.Table.Columns {
+		// The mapper numbers the primary key columns first, and then those in Table.Columns.
 		if c := r.Mapper.Column(len(r.Table.Key) + i); c.Name == name {
 			return c.Refuse(errors.New(why))
 		}

@@ -25,7 +25,7 @@ type SQL struct {
 	Address    string                              // the server's address, which helps to tell the database from a copy
 	Guard      func() error                        // the user's check that the connections are still valid; may be nil
 	Code       func(error) string                  // extracts a driver's error code
-	TableError func(table string, err error) error // adds the route to an error of Write
+	TableError func(table string, err error) error // labels an error of Write with the name of the mapping that caused it
 
 	statements sync.Map // caches the *dialect.Statements of each *route.Route
 }
@@ -64,7 +64,8 @@ func (s *SQL) explainMissingKey(ctx context.Context, err error) error {
 	if err == nil || errors.Is(err, sqlfence.ErrFenced) {
 		return err
 	}
-	if s.Classify(err) != dialect.BadSchema && !errors.Is(err, dialect.ErrCheckpointMoved) {
+	mayLackPrimaryKey := s.Classify(err) == dialect.BadSchema || errors.Is(err, dialect.ErrCheckpointMoved)
+	if !mayLackPrimaryKey {
 		return err
 	}
 	if cause := s.Tables.CheckOwnKeys(ctx, s.DB); cause != nil {
@@ -125,5 +126,6 @@ func (s *SQL) CountParked(ctx context.Context, job string, afterID int64) (map[s
 // ReadParked reads the complete parked entries with the given ascending IDs, up to a size limit. It also returns how
 // many of the IDs it has processed.
 func (s *SQL) ReadParked(ctx context.Context, job string, ids []int64) ([]dialect.ParkedEntry, int, error) {
-	return s.Tables.ReadParked(ctx, s.DB, job, ids, batch.MaxBytes/4)
+	const maxRetryBytes = batch.MaxBytes / 4 // the share of a batch that retried entries may fill
+	return s.Tables.ReadParked(ctx, s.DB, job, ids, maxRetryBytes)
 }

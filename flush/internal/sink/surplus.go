@@ -16,6 +16,7 @@ import (
 
 // This file finds the rows that "missing: delete" removes. If the hash cart:7 has the fields a and b, and the table has the
 // rows (7, a), (7, b) and (7, c), then (7, c) is surplus. The leading columns that identify the Redis key are its owner.
+// In the names below, "key" means a primary key, as a []any with one value per column.
 
 // FindSurplus implements batch.RowFinder. Given the current contents of some Redis keys, it returns for each the
 // primary keys of its surplus rows: those whose entries are no longer in Redis.
@@ -40,7 +41,7 @@ func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][][
 	for _, key := range matchedByDatabase {
 		isSurplus[rows.KeyID(key)] = false
 	}
-	return groupByOwner(candidates, isSurplus, contents), err
+	return groupByOwner(candidates, isSurplus, contents), err // after an error, the result may include rows that have an entry
 }
 
 // matchExactly compares the primary keys of stored rows with those of the entries in Redis. isSurplus, which is keyed by
@@ -114,16 +115,16 @@ func (s *SQL) readOwnedKeys(ctx context.Context, contents []batch.Contents) (key
 // for its column matches no rows.
 func (s *SQL) readKeys(ctx context.Context, r *route.Route, prefixes [][]any) ([][]any, error) {
 	if len(prefixes) <= source.MaxKeys {
-		limited, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+		queryCtx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 		defer cancel()
-		keys, err := s.Tables.Read(limited, s.DB, r.KeysOnly, prefixes, math.MaxInt)
+		keys, err := s.Tables.Read(queryCtx, s.DB, r.KeysOnly, prefixes, math.MaxInt)
 		if err == nil {
 			return keys, nil
 		}
 		if s.Classify(err) != dialect.BadRow {
 			return keys, err
 		}
-		if len(prefixes) == 1 {
+		if len(prefixes) == 1 { // this is the invalid prefix, such as "abc" for an integer column
 			return nil, nil
 		}
 	}
@@ -150,8 +151,8 @@ func (s *SQL) eachKeyPage(ctx context.Context, r *route.Route, f func(page [][]a
 	const pageSize = 5000
 	var after []any
 	for {
-		limited, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-		page, err := s.Tables.Keys(limited, s.DB, r.KeysOnly, after, pageSize)
+		queryCtx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+		page, err := s.Tables.Keys(queryCtx, s.DB, r.KeysOnly, after, pageSize)
 		cancel()
 		if err != nil {
 			return err

@@ -20,8 +20,8 @@ type Sizer struct {
 
 	batchSize   int
 	limits      map[*route.Route]float64 // table rows per transaction
-	overhead    overhead
-	lastTimeout time.Duration // how long the last timed-out transaction ran
+	overhead    overhead                 // estimates the part of a transaction's duration that doesn't depend on its size
+	lastTimeout time.Duration            // how long the last timed-out transaction ran
 }
 
 const (
@@ -72,21 +72,21 @@ func (s *Sizer) CountFitting(rows []batch.Row) int {
 
 // Deadline returns how long a transaction may run before it is aborted and split, or 0 for no limit.
 func (s *Sizer) Deadline(rows []batch.Row) time.Duration {
-	if s.fixed || len(rows) <= FirstRows {
+	if s.fixed || len(rows) <= FirstRows { // the user chose the size, or it is no larger than the cautious initial one
 		return 0
 	}
-	const tolerance = 5
+	const tolerance = 5 // an abort discards the work, so a smaller overrun only shrinks the next transaction
 	return tolerance * s.ceiling()
 }
 
 // NoteTransaction adjusts the row limits after a commit.
 func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 	const (
-		nearlyFull  = 0.9  // from this fill on, the limit is what bounded the transaction
-		fastGrowth  = 2    // minimum growth after a fast, full transaction
-		probeGrowth = 1.15 // minimum growth after any other full one: if round trips dominate, more rows cost little
-		minScale    = 0.25 // a partly filled transaction is weak evidence, so it can only shrink the limits this far
-		jitter      = 20 * time.Millisecond
+		nearlyFull  = 0.9                   // from this fill on, the limit is what bounded the transaction
+		fastGrowth  = 2                     // minimum growth after a fast, full transaction
+		probeGrowth = 1.15                  // minimum growth after any other full one: if round trips dominate, more rows cost little
+		minScale    = 0.25                  // a partly filled transaction is weak evidence, so it can only shrink the limits this far
+		jitter      = 20 * time.Millisecond // this much of a duration counts as noise, and is not extrapolated
 	)
 	rowCounts, fill := s.measure(rows)
 	s.overhead.observe(len(rows), took)
@@ -97,8 +97,8 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 	}
 
 	ceiling := s.ceiling()
-	toTarget := ratio(ceiling/2, took) // the factor on the row count that would have met the target duration
-	fast := took-s.overhead.estimate < maxLockTime/4
+	toTarget := ratio(ceiling/2, took)               // the factor on the row count that would have met the target duration
+	fast := took-s.overhead.estimate < maxLockTime/4 // twice the rows would still take less than half of maxLockTime
 	switch {
 	case took > ceiling:
 		s.scaleLimits(rowCounts, fill*toTarget)
@@ -107,6 +107,8 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 	case fill > nearlyFull:
 		s.raiseLimits(rowCounts, max(toTarget, probeGrowth))
 	default: // a few slow rows can show that a full transaction would take too long
+		// For example, if a fill of 0.2 took half the ceiling, a fill of 0.4 would reach it, so the limits are scaled by
+		// 0.4. They never drop below what this transaction wrote, because it stayed within the ceiling.
 		fillAtCeiling := fill * ratio(ceiling, took-jitter)
 		scale := max(fillAtCeiling, fill, minScale)
 		s.scaleLimits(rowCounts, min(1, scale))
@@ -117,13 +119,13 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 // NoteTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.
 func (s *Sizer) NoteTimeout(rows []batch.Row, took time.Duration) {
 	s.lastTimeout = took
-	share := 0.5
+	scale := 0.5
 	if !s.fixed {
-		share = min(share, ratio(s.ceiling()/2, took))
+		scale = min(scale, ratio(s.ceiling()/2, took))
 	}
 	rowCounts, _ := s.measure(rows)
 	for r, count := range rowCounts {
-		s.limits[r] = max(1, min(s.limitOf(r), count*share))
+		s.limits[r] = max(1, min(s.limitOf(r), count*scale))
 	}
 }
 

@@ -17,7 +17,7 @@ const (
 	// firstWidth is how many scripts share a pipeline while nothing is known about the sizes of their values.
 	firstWidth = 16
 
-	// maxWidthGrowth is the largest factor by which one round can widen the pipeline.
+	// maxWidthGrowth is the largest factor by which a pipeline can be wider than the previous one.
 	maxWidthGrowth = 4
 
 	// hardLimitFactor is the ratio of a share's hard limit to its soft limit.
@@ -34,7 +34,7 @@ func (b *Budget) Width() int { return cmp.Or(int(atomic.LoadInt32(&b.width)), fi
 // adjustWidth sizes the next pipeline, up to maxWidth, from the bytes that the last n requests needed.
 func (b *Budget) adjustWidth(n, bytes, maxWidth int) {
 	target := n * (maxRoundBytes / 2) / max(1, bytes) // makes each share twice the mean reply size
-	growthLimit := max(b.Width(), maxWidthGrowth*n)
+	growthLimit := max(b.Width(), maxWidthGrowth*n)   // having few requests to send is no reason to narrow the pipeline
 	width := max(1, min(target, growthLimit, maxWidth))
 	atomic.StoreInt32(&b.width, int32(width))
 }
@@ -85,7 +85,7 @@ func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
 	for _, reply := range replies {
 		total += bytesNeeded(reply)
 	}
-	b.adjustWidth(n, total, maxLongScripts)
+	b.adjustWidth(n, total, maxLongScripts) // capped even for tiny replies, because Redis may run the scripts back to back
 	retries := retryShares(replies)
 	if len(retries) == 0 {
 		return replies, nil
@@ -111,7 +111,7 @@ func retryShares(replies []any) []Share {
 		}
 		needed := bytesNeeded(reply)
 		isFirst := len(retries) == 0
-		fits := needed <= min(remaining, hardLimitFactor*MaxScriptBytes)
+		fits := needed <= min(remaining, hardLimitFactor*MaxScriptBytes) // no share has a higher hard limit
 		if isFirst || fits {
 			retries = append(retries, Share{Index: i, Bytes: min(MaxScriptBytes, needed), isFirst: isFirst})
 			remaining -= needed

@@ -15,8 +15,8 @@ import (
 
 // KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
 func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
-	for _, part := range []string{"1", "2", "3"} { // try several, because a key may hash to ownKey's slot by chance
-		key := p.Key(slices.Repeat([]string{part}, len(p.Parts)))
+	for _, placeholderValue := range []string{"1", "2", "3"} { // try several, because a key may hash to ownKey's slot by chance
+		key := p.Key(slices.Repeat([]string{placeholderValue}, len(p.Parts)))
 		if script.Slot(key) != script.Slot(ownKey) {
 			return key
 		}
@@ -27,6 +27,7 @@ func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
 // KeyInSlot returns the name of a job key in the given slot. It starts with a hash tag such as {lockkeeper:4711}, using
 // the smallest number that hashes to the slot. A lock client's ACL permissions cover such keys.
 func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
+	// The prefix goes inside a new hash tag, which braces of its own would cut short.
 	prefix := strings.ReplaceAll(strings.ReplaceAll(r.job.Prefix, "{", ""), "}", "")
 	r.tagsOnce.Do(func() { r.tagNumbers = findTagNumbers(prefix) })
 	return numberedTag(prefix, r.tagNumbers[slot]) + ":flush:" + r.job.Name + ":" + suffix

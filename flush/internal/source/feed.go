@@ -17,7 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// probeInterval is how often a Feed checks that its subscriptions still deliver messages.
+// probeInterval is how often a Feed checks that its subscriptions still deliver messages, and that no hash slot has
+// moved. To probe a subscription, its listener writes a probe key and waits for the notification.
 const probeInterval = time.Second
 
 // A Feed subscribes to key changes on every primary, without changing server settings. A stalled worker can't exhaust the
@@ -65,11 +66,12 @@ func (f *Feed) Run(ctx context.Context) error {
 		return err
 	}
 	f.OnLive(coverage)
-	cancel(f.watchSlotRanges(ctx, ranges))
+	err = f.watchSlotRanges(ctx, ranges)
+	cancel(err)
 	return context.Cause(ctx) // a listener may have failed first
 }
 
-// awaitCoverage waits until every listener is live, and returns their combined coverage.
+// awaitCoverage waits until every listener has passed its first probe, and returns their combined coverage.
 func awaitCoverage(ctx context.Context, live <-chan Coverage, listenerCount int) (Coverage, error) {
 	var methods []string
 	missesExpiredFields := false
@@ -104,9 +106,10 @@ func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange) 
 	}
 }
 
-// probeKeys returns one key name per primary. Slots are chosen at random, because a probe fails in a migrating slot.
+// probeKeys returns one key name per primary. A probe fails in a migrating slot, so slots are chosen at random, and the
+// next Run is unlikely to pick the same one.
 func (r *Redis) probeKeys(ranges []script.SlotRange) []string {
-	if ranges == nil {
+	if ranges == nil { // all of the job's keys are on one server
 		return []string{r.job.OwnKey + ":lk-probe"}
 	}
 	byPrimary := make(map[string]string)

@@ -17,8 +17,8 @@ import (
 // A fingerprint records where a cluster's keys are, as far as the servers report it.
 type fingerprint struct {
 	ranges    []script.SlotRange
-	primaries []flushstate.Migrations
-	isMoving  bool // the job's own slot is migrating; set only by readOwnFingerprint
+	primaries []flushstate.Migrations // each primary's run ID, and its counts of commands that move keys
+	isMoving  bool                    // the job's own slot is migrating; set only by readOwnFingerprint
 }
 
 // isUnchanged reports whether no key has moved between two fingerprints.
@@ -35,7 +35,8 @@ func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
 		return true
 	}
 	for _, p := range patterns {
-		if core.HashTag(p.Literals[0]) != core.HashTag(r.job.OwnKey) {
+		keyPrefix := p.Literals[0] // the text before the first placeholder
+		if core.HashTag(keyPrefix) != core.HashTag(r.job.OwnKey) {
 			return false
 		}
 	}
@@ -55,7 +56,7 @@ func (r *Redis) readOwnFingerprint(ctx context.Context) *fingerprint {
 func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	f := &fingerprint{}
 	f.ranges, _ = r.readSlotRanges(ctx)
-	keys := lists.Map(script.LastSlots(f.ranges), r.keyOfSlot)
+	keys := lists.Map(script.LastSlots(f.ranges), r.keyOfSlot) // one routing key per primary
 	if len(keys) == 0 {
 		keys = []string{r.job.OwnKey}
 	}
@@ -66,8 +67,8 @@ func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	return f
 }
 
-// keyOfSlot returns a key name that routes a request to a hash slot. The key never exists. Its name ends like that of a
-// canary key, so that the same ACL rule covers both.
+// keyOfSlot returns a routing key: a name that directs a request to a hash slot. The key never exists. Its name ends like
+// that of a canary key, so that the same ACL rule covers both.
 func (r *Redis) keyOfSlot(slot uint16) string {
 	return r.KeyInSlot(slot%script.Slots, "walk:lk-witness")
 }
@@ -126,7 +127,8 @@ func (r *Redis) probeMigratingSlots(ctx context.Context) ([]string, error) {
 	for slot := range keys {
 		keys[slot] = r.keyOfSlot(uint16(slot))
 	}
-	replies, err := r.tryEach(ctx, "EXISTS", keys, func(i int) []string { return []string{keys[i] + ":lk-witness"} })
+	secondKeyInSlot := func(i int) []string { return []string{keys[i] + ":lk-witness"} }
+	replies, err := r.tryEach(ctx, "EXISTS", keys, secondKeyInSlot)
 	if err != nil {
 		return nil, err
 	}

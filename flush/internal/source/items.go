@@ -46,7 +46,7 @@ func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []
 	}
 	maxItems := min(max(p.MaxItems, MaxKeys), MaxItems)
 	keys, remote := r.firstRun(keys[:min(len(keys), maxItems, MaxBulkKeys)])
-	if !remote || len(keys) == 1 {
+	if !remote || len(keys) == 1 { // one script can access all of these keys
 		return r.readPages(ctx, keyType, keys, cursors, maxItems)
 	}
 	return p.readRemote(ctx, r, keyType, keys, cursors, maxItems)
@@ -60,6 +60,7 @@ func (p *PageReader) readRemote(ctx context.Context, r *Redis, keyType string, k
 		calls := make([]Call, len(shares))
 		for i, share := range shares {
 			key := keys[share.Index : share.Index+1]
+			// Each script gets an equal part of maxItems, but no more items than its bytes pay for.
 			itemShare := max(1, min(share.Bytes/itemCost, maxItems/len(shares)+1))
 			calls[i] = Call{Keys: key, Args: pageArgs(keyType, key, cursors, itemShare, share.Argument())}
 		}
@@ -172,7 +173,7 @@ const spareItems = 8
 // parsePages parses a reply of items.lua. expectedItems is a capacity hint for each page.
 func parsePages(reply any, keys []string, cursors map[string]string, expectedItems int) ([]ItemPage, error) {
 	replies, _ := reply.([]any)
-	if len(replies) < 2 || len(replies) > len(keys)+1 {
+	if len(replies) < 2 || len(replies) > len(keys)+1 { // expect 1 to len(keys) pages, and a byte count
 		return nil, UnexpectedReply(reply)
 	}
 	replies = replies[:len(replies)-1] // the last element is the byte count for Budget.Send
@@ -195,8 +196,9 @@ func parsePages(reply any, keys []string, cursors map[string]string, expectedIte
 			p.Next, _ = v[pageCursor].(string)
 		}
 		p.Items = make([]rows.Item, 0, min(p.Size, expectedItems+spareItems))
-		for _, step := range v[pageItems:] {
-			p.addItems(script.Texts(step), int(script.Number(cursors[p.Key])))
+		for _, itemList := range v[pageItems:] {
+			firstPosition := int(script.Number(cursors[p.Key])) // the cursor of a list is an index
+			p.addItems(script.Texts(itemList), firstPosition)
 		}
 	}
 	return pages, nil
@@ -206,7 +208,7 @@ func parsePages(reply any, keys []string, cursors map[string]string, expectedIte
 // page starts at firstPosition.
 func (p *ItemPage) addItems(texts []string, firstPosition int) {
 	kind := p.Type
-	if kind == rows.Hash {
+	if kind == rows.Hash { // each field is an item, not the hash as a whole
 		kind = rows.Field
 	}
 	before := len(p.Items)

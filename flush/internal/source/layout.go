@@ -40,7 +40,7 @@ func (r *Redis) hasOneAddress() bool {
 	return ok && one.OneServer()
 }
 
-// detectLayout finds out whether Redis has hash slots. It has to be called before a request with data keys. It
+// detectLayout finds out whether Redis has hash slots. It has to be called before a request with application keys. It
 // returns an error if the mappings can't be used on a cluster.
 func (r *Redis) detectLayout(ctx context.Context) error {
 	if r.layout.Load() == layoutUnknown {
@@ -53,17 +53,18 @@ func (r *Redis) detectLayout(ctx context.Context) error {
 	if r.layout.Load() == layoutSingle || r.hasOneAddress() {
 		return nil
 	}
-	return r.job.Refusal
+	return r.job.Refusal // nil if the mappings work on a cluster
 }
 
 var slotsScript = loadScript("slots")
 
 // probeSlots detects a cluster by using keys from two slots in one request.
 func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
-	if r.job.usesOneSlot() && !r.hasOneAddress() {
+	if r.job.usesOneSlot() && !r.hasOneAddress() { // all keys are local in either layout
 		return layoutCluster, nil
 	}
-	// The Redis user may lack permission for a made-up key, so there are two candidates.
+	// The Redis user may lack permission for a made-up key, so there are two candidates: one that matches a mapping
+	// ("" if no mapping has keys in another slot), and one under Lockkeeper's prefix.
 	for _, key := range []string{r.job.OutsideKey, r.job.Prefix + "flush"} {
 		if key == "" {
 			continue
@@ -73,7 +74,7 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 			return layoutSingle, r.refuseShards(ctx)
 		}
 		if IsCrossSlot(err) {
-			_, err := r.clusterConn()
+			_, err := r.clusterConn() // fails if the Conn lacks the methods that a cluster requires
 			return layoutCluster, err
 		}
 		tryNextKey := r.hasOneAddress() && script.Denied(err.Error())

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// The methods by which a server reports changes.
+// The methods by which a server reports changes: keyspace notifications, or CLIENT TRACKING of key prefixes.
 const (
 	Notifications = "notifications"
 	Tracking      = "tracking"
@@ -52,7 +52,7 @@ func (l *listener) listen(ctx context.Context) error {
 		switch {
 		case l.isLive: // the method worked until now
 			return err
-		case err == errExpiriesOff:
+		case err == errExpiriesOff: // the method works, but omits expired hash fields
 			return l.listenWithFallback(ctx, watches[i+1:], w)
 		case !isUnsupported(err):
 			return err
@@ -94,18 +94,20 @@ func isUnsupported(err error) bool {
 	if !errors.As(err, &reply) {
 		return false
 	}
+	// Redis rejects an unknown command or option with the generic code ERR.
 	return reply.Code == "ERR" || script.Denied(reply.Message)
 }
 
 // watches returns the possible subscriptions in order of preference: notifications by key, notifications by event,
 // which the server can't filter, and tracking.
 func (l *listener) watches() []lockkeeper.Watch {
+	// The probe key is also the name of a channel, on which a probe publishes a token after its writes.
 	probe := script.EscapeGlob(l.probeKey)
 	byKey := []string{probe, keyspaceChannels + "*__:" + probe}
 	prefixes := []string{l.probeKey}
 	for _, m := range l.feed.Mappers {
 		byKey = append(byKey, keyspaceChannels+"*__:"+globOf([]*rows.Pattern{m.Keys}))
-		prefixes = append(prefixes, m.Keys.Literals[0])
+		prefixes = append(prefixes, m.Keys.Literals[0]) // the text before the first placeholder
 	}
 	return []lockkeeper.Watch{
 		{Key: l.probeKey, Patterns: byKey},
@@ -128,7 +130,8 @@ func dropOverlapping(prefixes []string) []string {
 
 // listenBy subscribes, and probes the subscription until something fails.
 func (l *listener) listenBy(ctx context.Context, w lockkeeper.Watch) error {
-	// This request makes a cluster client refresh which primary owns the key.
+	// Without a token or commands, the script does nothing, but the request makes a cluster client refresh which
+	// primary owns the key.
 	if _, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, ""); err != nil {
 		return err
 	}

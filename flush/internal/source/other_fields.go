@@ -52,7 +52,7 @@ func (r *Reader) readLocalOtherFields(ctx context.Context, hashes []sparseHash) 
 			return nil, err
 		}
 		replies = append(replies, read...)
-		hashes = hashes[len(read):]
+		hashes = hashes[len(read):] // the script may have stopped at its byte limit
 	}
 	return replies, nil
 }
@@ -73,7 +73,8 @@ func (r *Reader) readRemoteOtherFields(ctx context.Context, hashes []sparseHash)
 	return replies, nil
 }
 
-// otherFieldsArgs returns the arguments for others.lua.
+// otherFieldsArgs returns the arguments for others.lua: the byte limit, the number of mapped fields in each hash, and the
+// names of the mapped fields. The script skips a hash whose length equals that number, because it has no other fields.
 func (r *Reader) otherFieldsArgs(hashes []sparseHash) []string {
 	args := []string{strconv.Itoa(MaxScriptBytes)}
 	for _, hash := range hashes {

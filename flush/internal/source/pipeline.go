@@ -31,6 +31,7 @@ func (r *Redis) CommandEach(ctx context.Context, name string, keys []string) ([]
 // tryEach runs a command on each key. If Redis rejects a command, the error is returned as that key's reply, and tryEach
 // itself succeeds.
 func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf func(index int) []string) ([]any, error) {
+	// A Command's Head is the words before its key, and its Tail is those after it.
 	head := []string{name}
 	commands := make([]lockkeeper.Command, len(keys))
 	for i, key := range keys {
@@ -108,18 +109,18 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 	}
 	for maxIndividual := 1; len(pending) > 0; maxIndividual *= 4 {
 		commands := make([]lockkeeper.Command, len(pending))
-		for n, i := range pending {
-			commands[n] = r.evalCommand(s, calls[i])
+		for n, callIndex := range pending {
+			commands[n] = r.evalCommand(s, calls[callIndex])
 		}
 		answers, err := r.runPipeline(ctx, conn, commands)
 		if err != nil {
 			return nil, err
 		}
 		var refused []int
-		for n, i := range pending {
-			replies[i] = answers[n]
+		for n, callIndex := range pending {
+			replies[callIndex] = answers[n]
 			if _, isRefused := answers[n].(error); isRefused {
-				refused = append(refused, i)
+				refused = append(refused, callIndex)
 			}
 		}
 		individual := refused[:min(maxIndividual, len(refused))]
@@ -127,8 +128,8 @@ func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s
 		if err != nil {
 			return nil, err
 		}
-		for n, i := range individual {
-			replies[i] = answers[n]
+		for n, callIndex := range individual {
+			replies[callIndex] = answers[n]
 		}
 		pending = refused[len(individual):]
 	}
@@ -175,12 +176,12 @@ func MapConcurrently[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error
 	errs := make([]error, len(keys))
 	for first := 0; first < len(keys); first += MaxInFlight {
 		var requests sync.WaitGroup
-		last := min(first+MaxInFlight, len(keys))
-		for i := first; i < last; i++ {
+		end := min(first+MaxInFlight, len(keys))
+		for i := first; i < end; i++ {
 			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
 		}
 		requests.Wait()
-		for _, err := range errs[first:last] {
+		for _, err := range errs[first:end] {
 			if err != nil {
 				return nil, err
 			}

@@ -49,7 +49,7 @@ func (l *listener) probeNotifications(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, event := range append(commands, "del") {
+	for _, event := range append(commands, "del") { // the script deletes the key after each write
 		if !l.probeState.hasEvent(event) {
 			return errNotificationsOff
 		}
@@ -60,7 +60,7 @@ func (l *listener) probeNotifications(ctx context.Context) error {
 	if missedExpiry && !l.missesExpiredFields {
 		return errExpiriesOff
 	}
-	if !missedExpiry && l.missesExpiredFields { // the reported Coverage is out of date
+	if !missedExpiry && l.missesExpiredFields { // end the subscription, because the Coverage that it reported is out of date
 		return errExpiriesOn
 	}
 	return nil

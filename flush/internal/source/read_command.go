@@ -31,7 +31,7 @@ func (r *Reader) readCommand() (name string, args []string) {
 // readByCommand reads one key with a plain command. If the key is missing or has another type, the script finds
 // that out.
 func (r *Reader) readByCommand(ctx context.Context, conn lockkeeper.Commander, key string) ([]rows.Value, error) {
-	if !r.isWholeHash() {
+	if !r.isWholeHash() { // clients return a whole hash as a map, so only the script reads it
 		name, args := r.readCommand()
 		reply, err := r.Redis.tryCommand(ctx, conn, name, key, args)
 		if err != nil {
@@ -41,7 +41,8 @@ func (r *Reader) readByCommand(ctx context.Context, conn lockkeeper.Commander, k
 			return []rows.Value{v}, nil
 		}
 	}
-	values, _, err := r.readByScript(ctx, []string{key}, oneValueLimit, math.MaxInt32)
+	const noElementLimit = math.MaxInt32
+	values, _, err := r.readByScript(ctx, []string{key}, oneValueLimit, noElementLimit)
 	return values, err
 }
 
@@ -91,7 +92,7 @@ func parseElements(keyType string, list []any) rows.Value {
 	}
 	v.Count = len(v.Texts)
 	if keyType == rows.SortedSet {
-		v.Count /= 2
+		v.Count /= 2 // Texts alternates between members and scores
 	}
 	return v
 }
