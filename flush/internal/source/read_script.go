@@ -11,16 +11,17 @@ import (
 
 var readScript = loadScript("read")
 
-// scriptArgs returns the arguments for read.lua.
+// scriptArgs returns the arguments for read.lua: the kind of key, the byte limit and maxElements, followed by either the
+// mapped hash fields or the mapping's own limit on the elements of a key.
 func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
 	m := r.Mapper
 	scriptBytes := MaxScriptBytes
 	if r.isStringOrFields() {
-		scriptBytes = maxFieldBytes
+		scriptBytes = maxFieldBytes // higher, because strings and fields are cheaper to read than elements
 	}
 	kind := m.Type
 	if r.isWholeHash() {
-		kind = "fields"
+		kind = "fields" // selects HGETALL, whereas "hash" selects HMGET
 	}
 	args := []string{kind, strconv.Itoa(min(maxBytes, scriptBytes)), strconv.Itoa(maxElements)}
 	if r.readsFields() {
@@ -29,7 +30,8 @@ func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
 	return append(args, strconv.Itoa(m.Limit))
 }
 
-// readByScript reads the first keys with one request. It stops before a key with more than maxElements elements.
+// readByScript reads keys in order with one request, until it reaches the byte limit. It also stops before a key with
+// more than maxElements elements, which it reports as nextIsLarge.
 func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxElements int) (values []rows.Value, nextIsLarge bool, err error) {
 	args := r.scriptArgs(maxBytes, maxElements)
 	// Redis returns a hash's values much faster if the script joins them into one string.
@@ -58,7 +60,7 @@ func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxE
 func splitJoinedFields(values []rows.Value, fieldCount int) (ok bool) {
 	for i := range values {
 		v := &values[i]
-		if isJoined := len(v.Texts) == 1; !isJoined {
+		if isJoined := len(v.Texts) == 1; !isJoined { // the script only joins hashes that have every mapped field
 			continue
 		}
 		v.Texts = strings.Split(v.Texts[0], fieldSeparator)
@@ -85,7 +87,8 @@ func (r *Reader) parseScriptReplies(replies []any) (values []rows.Value, nextIsL
 			values[i].Type = reply
 		case []any:
 			if m.IsCollection() || r.isWholeHash() {
-				values[i] = rows.Value{Type: m.Type, Count: int(script.Number(reply[0])), Texts: script.Texts(reply[1:])}
+				count, elements := reply[0], reply[1:]
+				values[i] = rows.Value{Type: m.Type, Count: int(script.Number(count)), Texts: script.Texts(elements)}
 				continue
 			}
 			values[i] = parseFields(m.Type, reply)

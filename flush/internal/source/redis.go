@@ -22,7 +22,7 @@ var luaFiles embed.FS
 
 func loadScript(name string) *script.Script { return script.New(script.Text(luaFiles, name)) }
 
-// Limits for a single request. Redis serves no other client while a script runs.
+// These limits keep each request short, because Redis serves no other client while a script runs.
 const (
 	MaxKeys        = 500
 	MaxBulkKeys    = 1000      // for pipelines and hot-path scripts, whose round trips determine throughput
@@ -51,8 +51,8 @@ type Job struct {
 // usesOneSlot reports whether all mapped keys are in the hash slot of the job's own keys.
 func (j *Job) usesOneSlot() bool { return j.OutsideKey == "" }
 
-// samplePrefix returns the prefix of the sample keys that detect sharding. They must be distributed across servers like
-// the job's keys.
+// samplePrefix returns the prefix of the sample keys with which Redis.survey detects sharding. Only sharding that
+// separates the job's keys matters, so the samples must be distributed across servers in the same way.
 func (j *Job) samplePrefix() string {
 	switch {
 	case j.usesOneSlot():
@@ -70,16 +70,16 @@ type Redis struct {
 	job     Job
 	ownSlot uint16
 	dialect script.Dialect
-	layout  atomic.Int32   // layoutUnknown until detectLayout has run
+	layout  atomic.Int32   // whether Redis is a cluster; layoutUnknown until detectLayout has run
 	survey  *script.Survey // detects a proxy or ring client that shards the keys
 
 	replicas atomic.Pointer[replication.Replicas]
 	cantWait atomic.Pointer[error] // why the last EvalReplicated could not wait for replicas
 
-	importers atomic.Pointer[importerCache]
+	importers atomic.Pointer[importerCache] // the cluster nodes that are importing their first slot
 
 	tagsOnce   sync.Once
-	tagNumbers []int32 // by slot, see KeyInSlot
+	tagNumbers []int32 // for each slot, a number that KeyInSlot uses in a hash tag to reach that slot
 }
 
 // NewRedis returns the Redis of a job. It sends nothing.

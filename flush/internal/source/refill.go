@@ -70,7 +70,8 @@ func (r *Restorer) refillSlot(ctx context.Context, items []*Refilled, mode Refil
 	return nil
 }
 
-// A refillRequest is one call of refill.lua. It has one key and one target per value.
+// A refillRequest is one call of refill.lua. It has one key and one target per value. args holds the Redis type, the
+// TTL and the mode, and then a name and value for each key.
 type refillRequest struct {
 	keys    []string
 	args    []string
@@ -82,14 +83,16 @@ func (r *refillRequest) isFull() bool {
 	return len(r.keys) >= maxRefilled || r.bytes >= MaxScriptBytes
 }
 
-// addItem adds an item's values to the request. An item of kind rows.Hash has one value per field.
+// addItem adds an item's values to the request. An item of kind rows.Hash has one value per field. Any other
+// item has a single value.
 func (r *refillRequest) addItem(result *Refilled) {
 	item := &result.Item
 	if item.Kind != rows.Hash {
 		r.addValue(result, item.Name, &item.Value)
 	}
 	for pair := range slices.Chunk(item.Fields, 2) {
-		r.addValue(result, pair[0], &pair[1])
+		field, value := pair[0], &pair[1]
+		r.addValue(result, field, value)
 	}
 }
 

@@ -30,6 +30,8 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 			return reply, r.handleWaitError(err)
 		})
 	}
+	// Pipeline the scripts and wait afterward. TellingServer makes each reply identify the server that ran the script.
+	// AwaitAll waits for the replicas of those servers, and unwraps the replies.
 	var replies []any
 	for chunk := range slices.Chunk(calls, maxLongScripts) {
 		answers, err := r.EvalAll(ctx, replication.TellingServer(s), chunk)
@@ -45,6 +47,8 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 	return replies, r.handleWaitError(err)
 }
 
+// canWaitForPipelines reports whether a script can tell which server runs it. Without that, the replies of a
+// pipeline don't show whose replicas to wait for.
 func (r *Redis) canWaitForPipelines(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
@@ -60,7 +64,8 @@ func (r *Redis) handleWaitError(err error) error {
 	if !errors.Is(err, replication.ErrCantWait) {
 		return r.wrapError(err)
 	}
-	if previous := r.cantWait.Swap(&err); previous == nil {
+	previous := r.cantWait.Swap(&err)
+	if previous == nil { // warn only once until waiting works again
 		r.job.Log.Warn("a failover can bring back entries that are written; then the job halts", "error", err)
 	}
 	return nil
@@ -77,6 +82,7 @@ func (r *Redis) MissingWaitPermission() error {
 // UseSentinelsOf makes EvalReplicated find replicas the way a lock client does, including through its Config.Sentinel. It
 // does nothing unless that client uses the job's Conn.
 func (r *Redis) UseSentinelsOf(locks *lockkeeper.Client) {
+	// The comparison would panic for a Conn that isn't comparable, such as a struct with a slice field.
 	if reflect.ValueOf(r.conn).Comparable() && r.conn == locks.Conn() {
 		r.replicas.Store(locks.Replicas())
 	}

@@ -46,7 +46,8 @@ func (r *Restorer) NewKey(name string, v *rows.Value) Key {
 	case v.Type == rows.Hash && !r.Mapper.ReadsAllFields:
 		args = make([]string, 0, 2*len(v.Texts))
 		for i, field := range r.Mapper.Fields {
-			if v.Has(i) && !slices.Contains(r.Mapper.Fields[:i], field) {
+			isDuplicate := slices.Contains(r.Mapper.Fields[:i], field)
+			if v.Has(i) && !isDuplicate {
 				args = append(args, field, v.Texts[i])
 			}
 		}
@@ -106,12 +107,13 @@ func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) 
 // isLarge reports whether a key has too many elements for one request.
 func (r *Restorer) isLarge(key Key) bool {
 	if r.Mapper.Type == rows.Hash && !r.Mapper.ReadsAllFields {
-		return false
+		return false // restoreLarge replaces the whole key, which would delete the unmapped fields
 	}
 	return fittingArgs(key.args) < len(key.args)
 }
 
-// fittingArgs returns how many of the first arguments go into one request. It never splits a pair.
+// fittingArgs returns how many of the first arguments go into one request. It only cuts at an even index, which
+// keeps each field with its value and each score with its member.
 func fittingArgs(args []string) int {
 	bytes := 0
 	for i, arg := range args {
@@ -128,7 +130,7 @@ func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys
 	mode := "create"
 	if replace {
 		mode = "replace"
-	} else if !r.Redis.isRemote(keys[0]) {
+	} else if !r.Redis.isRemote(keys[0]) { // the script for a remote key can't read DeleteRecords
 		mode = "guard" // like "create", but also skips keys that the application has deleted
 		keys = slices.Concat(keys, r.DeleteRecords)
 	}
@@ -138,6 +140,8 @@ func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys
 
 // restoreSmall restores as many of the first keys as fit into one request.
 func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
+	// restore.lua expects lists that each begin with their length: the mapped fields, and then the arguments of each
+	// key.
 	args := append([]string{strconv.Itoa(len(r.Mapper.Fields))}, r.Mapper.Fields...)
 	if r.Mapper.ReadsAllFields {
 		args = []string{"0"} // no list of mapped fields, so the whole hash is replaced
@@ -170,7 +174,8 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 // restoreLarge restores one key. It builds the value under a temporary name in several requests, and then renames
 // it, so that the application never sees a partial value.
 func (r *Restorer) restoreLarge(ctx context.Context, key Key, replace bool) (isWritten bool, err error) {
-	names := []string{key.name, r.Redis.KeyInSlot(script.Slot(key.name), "lk-load:"+rand.Text())}
+	tempName := r.Redis.KeyInSlot(script.Slot(key.name), "lk-load:"+rand.Text()) // RENAME needs both keys in one slot
+	names := []string{key.name, tempName}
 	step := "first"
 	rest := key.args
 	for len(rest) > 0 {

@@ -24,6 +24,7 @@ type Cursors struct {
 // ReadTail reads one request's worth of stream entries after an ID, or from the start if after is "". It returns nil if
 // the key is not a stream.
 func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, error) {
+	// The script needs no stored cursor here, so the stream's own key serves as a placeholder for cursorHash.
 	request := entriesRequest{streams: []string{key}, after: []string{after}, cursorHash: key, maxEntries: MaxEntries, maxBytes: MaxScriptBytes}
 	streams, err := r.readEntries(ctx, request)
 	if err != nil {
@@ -32,8 +33,8 @@ func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, er
 	return streams[0].Tail, nil
 }
 
-// readTails reads one request's worth of entries after the streams' cursors, then continues with the last stream that it
-// reached, up to maxBytes.
+// readTails reads one request's worth of entries after the streams' cursors. The request's byte limit may cut off the
+// last stream that it reaches, so further requests continue that stream, up to maxBytes in total.
 func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, maxBytes int) ([]rows.Value, error) {
 	request := entriesRequest{streams: keys, cursorHash: cursors.Hash, maxEntries: MaxEntries, maxBytes: maxBytes}
 	if r.isRemote(keys[0]) { // remote keys are passed one at a time
@@ -77,9 +78,9 @@ func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, m
 
 // The layout of one stream in the reply of entries.lua.
 const (
-	tailAfter = iota
-	tailHasMore
-	tailEntries // the first of any number of entries, each {ID, {field, value, ...}}
+	tailAfter   = iota // the ID after which the script started reading
+	tailHasMore        // nonzero if more entries may follow
+	tailEntries        // the first of any number of entries, each {ID, {field, value, ...}}
 )
 
 // An entriesRequest is one call of entries.lua.

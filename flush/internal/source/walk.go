@@ -106,7 +106,8 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 }
 
 // walkCluster scans the primaries, and then any nodes that are importing their first slot, which clients don't list yet.
-// After each step, it checks that no keys have moved since the start.
+// After each step, it checks that no keys have moved since the start. It does so by comparing fingerprints, which are
+// summaries of the cluster's state that change with a slot migration or failover.
 func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
 	readFingerprint := r.readFingerprint
 	if r.areInOwnSlot(patterns) {
@@ -132,8 +133,8 @@ func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *wa
 	if len(importers) == 0 {
 		return nil
 	}
-	for _, key := range importers {
-		if err := r.scanServer(ctx, []string{key}, patterns, w); err != nil {
+	for _, routingKey := range importers {
+		if err := r.scanServer(ctx, []string{routingKey}, patterns, w); err != nil {
 			return err
 		}
 	}
@@ -143,7 +144,7 @@ func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *wa
 // addKey buffers a key, and visits the buffered keys once a limit is reached.
 func (w *walker) addKey(key string) error {
 	i := w.indexOf(key)
-	if i < 0 {
+	if i <= SkipKey {
 		return nil
 	}
 	w.found[i] = append(w.found[i], key)
@@ -177,11 +178,11 @@ func (w *walker) visitAll() error {
 
 // The layout of the reply of walk.lua.
 const (
-	walkCursor = iota
-	walkTotalKeys
-	walkKeys
-	walkRunID
-	walkExamined
+	walkCursor    = iota // the next SCAN cursor, which is "0" at the end
+	walkTotalKeys        // DBSIZE
+	walkKeys             // the key names found
+	walkRunID            // the server's run_id, or "" if it is unavailable or one request covers the whole scan
+	walkExamined         // the sum of the COUNT arguments of the script's SCAN calls
 	walkReplyLength
 )
 
@@ -203,7 +204,7 @@ func (r *Redis) scanServer(ctx context.Context, routingKeys []string, patterns [
 		runID = server
 		cursor, _ = reply[walkCursor].(string)
 		examined += script.Number(reply[walkExamined])
-		if routingKeys == nil {
+		if isOnlyServer := routingKeys == nil; isOnlyServer {
 			w.progress = estimateProgress(cursor, examined, script.Number(reply[walkTotalKeys]))
 		}
 		for _, key := range script.Texts(reply[walkKeys]) {

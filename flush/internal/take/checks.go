@@ -17,8 +17,8 @@ import (
 
 // A slowCheck is the backoff state of a mapping whose check timed out. Other mappings continue in the meantime.
 type slowCheck struct {
-	timeout   time.Duration
-	notBefore time.Time
+	timeout   time.Duration // the timeout that the last check exceeded
+	notBefore time.Time     // the earliest time for the next check
 }
 
 const firstCheckTimeout = 2 * time.Second
@@ -31,7 +31,8 @@ func (s slowCheck) nextTimeout() time.Duration {
 
 // afterTimeout returns the state after another check has timed out.
 func (s slowCheck) afterTimeout() slowCheck {
-	delay := 4 * s.timeout // 0 after the first timeout, so the next batch retries immediately
+	const delayFactor = 4            // a check blocks the other mappings, so longer checks must be further apart
+	delay := delayFactor * s.timeout // 0 after the first timeout, so the next batch retries immediately
 	return slowCheck{timeout: s.nextTimeout(), notBefore: time.Now().Add(delay)}
 }
 
@@ -80,6 +81,7 @@ var errCheckIsSlow = errors.New("the check of a mapping takes too long")
 
 // findFault runs all checks for a mapping. It returns errCheckIsSlow if the table doesn't respond within timeout.
 func findFault(ctx context.Context, j *job.Job, db Database, r *route.Route, timeout time.Duration) (fault, err error) {
+	// The first attempt on the table may use up timeout, so allow extra time for the requests that follow it.
 	ctx, cancel := context.WithTimeout(ctx, timeout+job.WriteTimeout)
 	defer cancel()
 	fault, err = checkTable(ctx, db, r, timeout)

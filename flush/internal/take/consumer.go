@@ -24,10 +24,10 @@ type Consumer struct {
 
 	// Staging new entries.
 	tasks       []*Task
-	budgets     map[*route.Route]*source.Budget
-	conversions sync.WaitGroup // the goroutines that convert staged entries to rows
-	inFlight    int            // unacknowledged batches that have consumed entries
-	lastID      int64          // the highest entry ID so far
+	budgets     map[*route.Route]*source.Budget // sizes each mapping's pipelines to limit the bytes in their replies
+	conversions sync.WaitGroup                  // the goroutines that convert staged entries to rows
+	inFlight    int                             // unacknowledged batches that have consumed entries
+	lastID      int64                           // the highest entry ID so far
 
 	// Which mappings may be consumed, by name.
 	paused     map[string]bool // seen paused during this pass
@@ -42,7 +42,7 @@ type Consumer struct {
 	// Parked entries and Redis keys.
 	retries     *retry.Queue
 	sweeps      []*sweep
-	listing     listing
+	listing     listing             // which parked entries have a copy in Redis for operators to see
 	lastRequest string              // identifies the latest operator request that the consumer has read
 	reported    map[string]reporter // the Redis keys that are parked because they can't be consumed
 }
@@ -86,7 +86,7 @@ func (c *Consumer) EndPass(hasFailed bool) {
 		task.isInBatch = false
 	}
 	for _, s := range c.sweeps {
-		s.done = false
+		s.done = false // the batch that would have completed the sweep was never acknowledged
 	}
 	c.retries.AbandonBatches()
 }
@@ -102,7 +102,8 @@ func (c *Consumer) isPaused(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(r *route.Route) bool { return c.paused[r.Name] })
 }
 
-// isHeldUp reports whether new entries should stay in Redis for now, because they would only have to wait.
+// isHeldUp reports whether new entries should stay in Redis for now, because they would only have to wait:
+// either behind entries in the retry queue, or for a table whose check timed out.
 func (c *Consumer) isHeldUp(r *route.Route) bool {
 	return slices.ContainsFunc(r.Family, func(r *route.Route) bool {
 		return c.retries.Blocks(r.Name) || c.slowChecks[r.Name].isBackingOff()

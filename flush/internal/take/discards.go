@@ -32,7 +32,7 @@ type Discards struct {
 
 // Sample inspects some rows of a committed batch, and logs the field names that are new.
 func (d *Discards) Sample(committed []batch.Row, log *slog.Logger) {
-	counts := make(map[*route.Route]int)
+	counts := make(map[*route.Route]int) // rows seen so far; a mapping can have several runs of consecutive rows
 	for r, run := range batch.ByRoute(committed) {
 		if !r.Take {
 			continue
@@ -45,7 +45,8 @@ func (d *Discards) Sample(committed []batch.Row, log *slog.Logger) {
 			if !isSampled || !isStored(row) {
 				continue
 			}
-			if names := d.add(r.Name, r.Mapper.ListUnmapped(row.Item)); len(names) > 0 {
+			names := d.add(r.Name, r.Mapper.ListUnmapped(row.Item))
+			if len(names) > 0 {
 				log.Warn("take discards unmapped fields; to keep a field, map it to a column", "table", r.Name, "fields", names)
 			}
 		}

@@ -21,7 +21,7 @@ type TakenBatch struct {
 	Reports   []batch.Parking  // Redis keys that can't be consumed
 	Resolved  []string         // previously reported keys that can now be consumed
 
-	bytes         int
+	bytes         int                     // the size of the staged entries
 	stagedBatches map[int]ledger.StagedID // the newest staged batch in each hash slot
 	finished      []*Task                 // the tasks that Ack completes
 }
@@ -53,6 +53,8 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 	for name := range b.Control.Pauses() {
 		c.notePaused(name)
 	}
+	// Entry IDs must be unique within the job. Counting up from the Redis time keeps them above those of earlier
+	// workers.
 	c.lastID = max(c.lastID, b.Control.ReadAt().UnixMicro())
 	c.submitMarked(b)
 	c.probeStagingLogs(ctx)
@@ -89,12 +91,15 @@ func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
 	return c.runTasks(ctx, b)
 }
 
+// needsSync reports whether the consumer must reload its state. An operator's new request to retry or drop parked
+// entries is one reason, because requests are read as part of synchronizing.
 func (c *Consumer) needsSync(control ledger.Control) bool {
 	hasNewRequests := c.lastRequest != control.LastRequest()
 	return !c.logs.isInSync || hasNewRequests || !time.Now().Before(c.nextSync)
 }
 
-// finishFill shows a batch's consumed entries to the inspector, and counts the batch until Ack.
+// finishFill counts a batch with consumed entries as in flight. It also submits them to the Inspector, which decides
+// whether a new or edited mapping may write them.
 func (c *Consumer) finishFill(b *batchBuilder) {
 	if b.taken.Items == 0 {
 		return

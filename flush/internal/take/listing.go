@@ -34,7 +34,7 @@ type listing struct {
 	nextRecount time.Time      // the earliest time to count the entries again
 }
 
-// includes reports whether a parked entry gets a copy. One that waits for its mapping always does.
+// includes reports whether a parked entry gets a copy. One that waits for an automatic retry always does.
 func (l *listing) includes(id int64, p *batch.Parking) bool { return id <= l.lastListed || p.Waits }
 
 // add counts a newly parked entry as listed or, if the listing is full, as part of its mapping's summary.
@@ -49,15 +49,15 @@ func (l *listing) add(id int64, p *batch.Parking) {
 	}
 }
 
-// summaryKey returns the Redis key under which a mapping's summary is parked. If the mapping has a fixed key, a request
-// for all entries of that key therefore includes the summary.
+// summaryKey returns the Redis key under which a mapping's summary is parked, which is the mapping's key pattern. If
+// the pattern has no placeholders, a request for all entries of that key therefore includes the summary.
 func (c *Consumer) summaryKey(mapping string) string {
 	for _, r := range c.job.Routes {
 		if r.Name == mapping {
 			return r.Mapper.Keys.Text
 		}
 	}
-	return "lockkeeper_parked"
+	return "lockkeeper_parked" // the mapping was removed or renamed, so its key pattern is unknown
 }
 
 // countSummarized returns how many entries each summary represents, and the mapping that it names, by summaryKey.
@@ -83,7 +83,7 @@ func (c *Consumer) addSummaries(ack *ledger.Ack) {
 			Entry:    strconv.Itoa(summaryID),
 			Kind:     ledger.TakenEntry,
 			Unlisted: counts[key],
-			Version:  strconv.FormatInt(c.listing.lastListed, 10),
+			Version:  strconv.FormatInt(c.listing.lastListed, 10), // lets a drop of the summary spare the listed entries
 		})
 	}
 }
@@ -92,7 +92,7 @@ func (c *Consumer) addSummaries(ack *ledger.Ack) {
 // parked, as far as MaxListed allows, and removes those of the entries that it wrote or dropped.
 func (c *Consumer) updateListing(ctx context.Context, taken *TakenBatch) error {
 	l := &c.listing
-	ack := ledger.NewAck(&ledger.Page{})
+	ack := ledger.NewAck(&ledger.Page{}) // the page is empty because there are no dirty marks to clear
 	parked := make(map[int64]bool)
 	summariesChanged := false
 	for _, p := range taken.Parks {
@@ -110,12 +110,14 @@ func (c *Consumer) updateListing(ctx context.Context, taken *TakenBatch) error {
 
 	for _, request := range taken.Requests {
 		hasCopy := c.retries.Get(request.ID).Reason.IsParked()
-		if !hasCopy || parked[request.ID] {
+		isParkedAgain := parked[request.ID]
+		if !hasCopy || isParkedAgain {
 			continue
 		}
 		ack.UnparkEntry(request.Key, strconv.FormatInt(request.ID, 10))
 		l.copies--
-		if len(l.unlisted) > 0 && l.nextRecount.Before(c.nextSync) { // there is room to list another entry
+		// That makes room for an unlisted entry. Synchronizing will list it, so do that as early as allowed.
+		if len(l.unlisted) > 0 && l.nextRecount.Before(c.nextSync) {
 			c.nextSync = l.nextRecount
 		}
 	}

@@ -43,8 +43,8 @@ func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked b
 	return len(listed) > 0 || c.retries.Len() > 0, nil
 }
 
-// scheduleSync sets the time of the next synchronization. The longer this one took, the later that is. An incomplete
-// one continues soon.
+// scheduleSync sets the time of the next synchronization. The delay grows with the duration of this one, so that a
+// large lockkeeper_parked table can't monopolize the worker. If stale copies remain (complete is false), it is shorter.
 func (c *Consumer) scheduleSync(began time.Time, complete bool) {
 	now := time.Now()
 	took := now.Sub(began)
@@ -61,7 +61,7 @@ func (c *Consumer) scheduleSync(began time.Time, complete bool) {
 // Redis. It returns the sorted IDs of the entries that have a copy.
 func (c *Consumer) loadParked(ctx context.Context, b *batchBuilder) (listed []int64, err error) {
 	var afterID int64
-	onlyWaiting := false // set once the listing is full
+	onlyWaiting := false // once the listing is full, only entries that wait for an automatic retry must still be read
 	for {
 		entries, err := c.listParked(ctx, afterID, onlyWaiting)
 		if err != nil {
@@ -78,7 +78,7 @@ func (c *Consumer) loadParked(ctx context.Context, b *batchBuilder) (listed []in
 				c.queueWaiting(&entry)
 			}
 			if entry.Code == batch.CodeBusy {
-				continue // counted as backlog instead
+				continue // it waits for a locked or missing row, so operators see it as backlog rather than as parked
 			}
 			if entry.Waits || len(listed) < MaxListed {
 				parks = append(parks, batch.ParkingOf(&entry))
@@ -121,13 +121,14 @@ func (c *Consumer) loadUnlistedCounts(ctx context.Context) error {
 // addCopies adds the copies that Redis lacks. Existing ones keep their timestamps and attempt counts.
 func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch.Parking) error {
 	names := lists.Map(parks, func(p batch.Parking) string { return p.Name() })
-	existing, err := c.job.Ledger.GetParked(ctx, names) // in the order of names
+	existing, err := c.job.Ledger.GetParked(ctx, names) // in the order of names, omitting those without a copy
 	if err != nil {
 		return err
 	}
 	ack := ledger.NewAck(&ledger.Page{Control: b.Control})
 	for _, p := range parks {
-		if len(existing) > 0 && existing[0].Entry == p.Entry {
+		hasCopy := len(existing) > 0 && existing[0].Entry == p.Entry
+		if hasCopy {
 			existing = existing[1:]
 		} else {
 			ack.Park(p.Mark, p.Cause)

@@ -50,13 +50,14 @@ func (c *Consumer) findMismatches(slots []int, logs []ledger.StagingLog, generat
 		checkpoint := c.logs.checkpoints[slots[i]]
 		lastDropped := log[0]
 		_, inLog := checkpoint.Unwritten(log)
+		// If both IDs predate the current generation, the loss was accepted after they were recorded.
 		accepted := generation > max(checkpoint.StagedID.Generation(), lastDropped.Generation())
 		if inLog || accepted {
 			continue
 		}
 		mismatches = append(mismatches, flushstate.Mismatch{
 			Written: string(checkpoint.BatchID()),
-			Left:    checkpoint.Left,
+			Left:    checkpoint.Left, // the entries of that batch that aren't written yet
 			Dropped: string(lastDropped),
 		})
 		repairs = append(repairs, dialect.Move{Slot: slots[i], From: checkpoint.String(), To: string(lastDropped)})
@@ -82,8 +83,8 @@ func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control
 }
 
 // handleUnlessEmptied handles a mismatch that was found in a hash slot. On Redis Cluster, the slot's primary may have
-// lost all its data, which is a different incident from a restore. It checks the slot's canary key for that first,
-// and otherwise calls handleMismatches.
+// lost all its data, which is a different incident from a restore. A missing canary key reveals such a loss, so that is
+// checked before calling handleMismatches.
 func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slot int) error {
 	if slot != source.OwnSlot && b.Control.HasCanaries() {
 		after, err := c.job.Ledger.HaltIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
@@ -110,7 +111,8 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slo
 // If the job continues, it moves the checkpoints to match the staging logs. It doesn't start a new generation,
 // because that would hide a second loss until the next batch is written.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
-	isSameHalt := c.halt.appliesTo(control.Generation()) && control.RestoredAt() > 0
+	isRecordedInRedis := control.RestoredAt() > 0
+	isSameHalt := c.halt.appliesTo(control.Generation()) && isRecordedInRedis
 	if isSameHalt {
 		c.halt.confirm(control.Generation())
 		return nil

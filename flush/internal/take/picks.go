@@ -23,14 +23,14 @@ func (task *Task) pickNames(pages []source.ItemPage) {
 		names := make([]string, 0, len(page.Items))
 		for i := range page.Items {
 			name := page.Items[i].Name
-			_, bad := r.TakerOf(name)
-			isResetCounter := r.Mapper.KeepsKeys && page.Items[i].Value == "0"
+			_, bad := r.TakerOf(name)                                          // bad is nil if any mapping in r.Family accepts the name
+			isResetCounter := r.Mapper.KeepsKeys && page.Items[i].Value == "0" // keep_keys leaves consumed counters at 0
 			switch {
 			case bad == nil && isResetCounter:
 				task.Idle++
 			case bad == nil:
 				names = append(names, name)
-			case route.IsSerialized(name): // a serializer may hide a name that would match
+			case route.IsSerialized(name): // the decoded name might match, so the operator needs to know
 				task.report(page.Key, bad)
 			default:
 				task.ignore(page.Key, bad)
@@ -49,6 +49,7 @@ func (task *Task) groupBySlot(slotOf func(key string) int) {
 		return
 	}
 	task.isGrouped = true
+	// compareSpread interleaves the slots of different primaries, so that they work in parallel.
 	bySlot := func(a, b string) int { return compareSpread(slotOf(a), slotOf(b)) }
 	slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
 	slices.SortFunc(task.unread.Keys, bySlot)
@@ -74,6 +75,7 @@ func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int)
 			bySlot[slot] = take
 			takes = append(takes, take)
 		}
+		// Expect one entry per name, or the known remainder of a list or stream, or else a single entry.
 		expected := max(1, len(pick.Names), task.remaining[pick.Key])
 		items := min(expected, maxItems)
 		take.Picks = append(take.Picks, pick)
@@ -102,6 +104,7 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.TakeResult) {
 		for _, pick := range picks[:result.PicksDone] {
 			delete(task.remaining, pick.Key)
 		}
+		// A request consumes its picks in order, so only the one after the completed picks can be partly consumed.
 		if result.ItemsLeft != 0 {
 			task.keepRemainder(&picks[result.PicksDone], result)
 		}

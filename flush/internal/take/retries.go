@@ -13,18 +13,20 @@ import (
 )
 
 // The retry.Queue holds only the schedule of parked entries, whose values are in lockkeeper_parked. Operator requests
-// and waiting records are queued, addRetries reads the due ones into a batch, and settleRetries reschedules those
+// and waiting entries are queued, addRetries reads the due ones into a batch, and settleRetries reschedules those
 // that the batch couldn't write.
 
 // HasLockedRows reports whether entries wait for rows or tables that another transaction has locked.
 func (c *Consumer) HasLockedRows() bool {
-	return len(c.slowChecks) > 0 || c.retries.Has(retry.LockedRow)
+	hasLockedTable := len(c.slowChecks) > 0 // the likely reason for a check to time out
+	return hasLockedTable || c.retries.Has(retry.LockedRow)
 }
 
 // HasMissingParents reports whether entries wait for their parent rows.
 func (c *Consumer) HasMissingParents() bool { return c.retries.Has(retry.MissingParent) }
 
-// queueRequest queues an operator's request for a parked entry or a summary.
+// queueRequest queues an operator's request to retry or drop a parked entry. A summary stands for all entries that
+// aren't listed individually, so a request for one starts a sweep.
 func (c *Consumer) queueRequest(request ledger.Request) {
 	if request.ID != summaryID {
 		c.retries.AddRequest(request)
@@ -35,11 +37,11 @@ func (c *Consumer) queueRequest(request ledger.Request) {
 	}
 }
 
-// queueWaiting queues a record that is stored as waiting.
+// queueWaiting queues an entry from lockkeeper_parked that waits for an automatic retry.
 func (c *Consumer) queueWaiting(record *dialect.ParkedEntry) {
 	mapping := record.Mapping
 	if r, _ := c.job.Routes.Match(record.Key); r != nil && len(r.Family) == 1 {
-		mapping = r.Name // it may have been renamed
+		mapping = r.Name // the only mapping of this Redis key, which may have been renamed since the entry was stored
 	}
 	c.retries.AddWaiting(record, mapping)
 }
@@ -51,7 +53,7 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 		return err
 	}
 	if len(ids) == 0 && len(c.sweeps) > 0 {
-		if err := c.advanceSweeps(ctx, b); err != nil {
+		if err := c.advanceSweeps(ctx, b); err != nil { // queues the next page of each sweep
 			return err
 		}
 		ids, err = c.chooseRetries(ctx, b)
@@ -89,6 +91,7 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 	b.taken.Retries = c.retries.NewPlan(now)
 	for _, id := range c.retries.Due(now) {
 		entry := c.retries.Get(id)
+		// Entries that keep failing share a quota per batch, so that they leave time for new entries.
 		throttled := entry.IsThrottled(c.job.Routes)
 		if throttled && !b.taken.Retries.HasQuota() {
 			continue

@@ -21,7 +21,8 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 		c.budgets[r] = budget
 	}
 	maxItems := min(source.MaxItems, b.Size-b.taken.Items)
-	takes := task.nextTakes(c.job.Redis.SlotOf, maxItems, budget.Width())
+	maxSlots := budget.Width()
+	takes := task.nextTakes(c.job.Redis.SlotOf, maxItems, maxSlots)
 	if len(takes) == 0 {
 		return nil
 	}
@@ -40,7 +41,7 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 	first := len(b.Rows)
 	for i := range results {
 		result := &results[i]
-		if result.IsOutdated {
+		if result.IsOutdated { // the staging log doesn't end with request.After, so nothing was consumed
 			c.logs.markOutOfSync()
 		}
 		b.taken.bytes += result.Bytes
@@ -59,7 +60,9 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 // startConversion fills in the rows that were just added for r's Redis keys. runTasks waits for it to finish.
 func (c *Consumer) startConversion(r *route.Route, added []batch.Row) {
 	hasPath := slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.HasPath })
-	if hasPath { // the conversion modifies the Row structs, so it can't run in the background
+	if hasPath {
+		// A path expands an entry's JSON into several table rows. That modifies the Row structs, which the next step may
+		// copy when it grows the batch, so it can't run in the background.
 		convertTaken(added)
 	} else {
 		// Convert in the background while the next request runs. That accounts for a fifth of a queue's throughput.
@@ -79,6 +82,7 @@ func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledge
 	b.Rows = slices.Grow(b.Rows, len(items))
 	for i := range items {
 		c.lastID++
+		// Writing an entry moves the slot's checkpoint from offset to next. Left counts the entries after this one.
 		next := batch.StagingOffset{StagedID: id, Left: len(items) - 1 - i}
 		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: offset, To: next}
 		offset = next
@@ -98,7 +102,7 @@ func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, take
 	row := batch.Row{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}
 	if r != nil && r.Take {
 		if len(r.Family) > 1 {
-			r, _ = r.TakerOf(it.Name)
+			r, _ = r.TakerOf(it.Name) // the field or member name selects the mapping; r stays if none matches
 		}
 		row = b.EmptyRow(r, row.Mark, it)
 	}
@@ -118,7 +122,7 @@ func convertTaken(list []batch.Row) {
 		if row.Route != route.Unmapped {
 			bad = row.Convert(row.Item, nil)
 		}
-		if bad != nil && row.IsForTable() {
+		if bad != nil && row.IsForTable() { // a row that is already being parked or dropped keeps that outcome
 			row.Refuse(bad)
 		}
 	}

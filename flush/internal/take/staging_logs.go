@@ -12,7 +12,8 @@ import (
 )
 
 // Redis Cluster has 16,384 hash slots, too many to read before every batch. The consumer therefore remembers what each
-// staging log should contain, and samples a few at a time. If one differs, it stops consuming until it has synchronized.
+// staging log should contain, and samples a few at a time. That is called a probe. If a log differs, the consumer stops
+// until it has synchronized.
 
 // stagingLogs is the consumer's view of the staged batches. Its maps are keyed by hash slot.
 type stagingLogs struct {
@@ -66,6 +67,7 @@ func (c *Consumer) probeStagingLogs(ctx context.Context) {
 	c.logs.probedSlot = uint16(max(0, slots[len(slots)-1])) // source.OwnSlot is negative
 }
 
+// openAllChangedSlots is like a probe, but reads every staging log and returns errors.
 func (c *Consumer) openAllChangedSlots(ctx context.Context) error {
 	slots, logs, err := readAllStagingLogs(ctx, c.job, c.logs.checkpoints)
 	if err != nil {

@@ -11,14 +11,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A copy in Redis is stale if its entry is no longer listed. That happens, for example, when a worker crashes between
+// Operators see the oldest entries of lockkeeper_parked through copies in Redis. Those entries are called listed, and a
+// summary record per mapping stands for the rest.
+//
+// A copy is stale if its entry is no longer listed. That happens, for example, when a worker crashes between
 // writing a retried entry and removing its copy. But if no entry is left at all, lockkeeper_parked may have been dropped.
 
 // isLost reports whether an entry that has a copy in Redis but is missing from lockkeeper_parked must have been lost.
 // That is the case if no worker had a reason to retry or drop it.
 func (c *Consumer) isLost(p *ledger.Parked) bool {
 	isRequested := c.isQueued(script.Number(p.Entry)) || len(c.sweeps) > 0
-	wasRejectedByDatabase := p.Code != ""
+	wasRejectedByDatabase := p.Code != "" // workers retry such entries automatically
 	waitedForMapping := p.Reason == batch.ReasonWaits
 	mayHaveBeenRetried := isRequested || wasRejectedByDatabase || waitedForMapping
 	return !mayHaveBeenRetried
@@ -39,7 +42,7 @@ func (c *Consumer) removeStaleCopies(ctx context.Context, b *batchBuilder, liste
 		ack := ledger.NewAck(&ledger.Page{Control: b.Control})
 		for _, p := range page {
 			if isWholeKey := p.Entry == ""; isWholeKey {
-				c.inheritReport(p.Key)
+				c.inheritReport(p.Key) // track the Redis key, to unpark it once it can be consumed
 			}
 			if !isStaleCopy(&p, listed, summarized) {
 				continue
@@ -48,7 +51,7 @@ func (c *Consumer) removeStaleCopies(ctx context.Context, b *batchBuilder, liste
 			removed++
 			tableMayBeEmptied := len(listed) == 0
 			if tableMayBeEmptied && c.isLost(&p) {
-				lost += max(1, p.Unlisted)
+				lost += max(1, p.Unlisted) // a copy stands for one entry, and a summary for p.Unlisted entries
 			}
 		}
 		if _, err := c.job.Acknowledge(ctx, c.epoch, &ack); err != nil {

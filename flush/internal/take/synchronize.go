@@ -24,7 +24,7 @@ import (
 // two mismatch, the consumer stays out of sync and may halt. No other batch with consumed entries may be in flight.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	generation := b.Control.Generation()
-	if c.halt.isRecentlyConfirmed(generation) {
+	if c.halt.isRecentlyConfirmed(generation) { // the job is halted, and it is too early to check again
 		return nil
 	}
 	c.logs.markOutOfSync()
@@ -37,7 +37,7 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	}
 
 	// Redis and the database agree, so clear the records of earlier incidents.
-	gapErr := c.job.Ledger.RecordGap(ctx, b.Control, nil)
+	gapErr := c.job.Ledger.RecordGap(ctx, b.Control, nil) // a gap is the stored record of a mismatch
 	failoverErr := c.job.Ledger.EndFailover(ctx, b.Control)
 	if err := errors.Join(gapErr, failoverErr); err != nil {
 		return err
@@ -53,9 +53,12 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	if err := c.addLeftovers(ctx, b, slots, logs); err != nil {
 		return err
 	}
-	hasTaken := hasParked || b.taken.Items > 0 || c.job.Routes.Takes()
-	if hasTaken != b.Control.HasTaken() {
-		if err := c.job.Ledger.RecordTaking(ctx, hasTaken); err != nil {
+
+	// Record whether staged or parked entries may exist. A later worker then runs a consumer for them, even if its config
+	// has no take mappings.
+	mayHaveEntries := hasParked || b.taken.Items > 0 || c.job.Routes.Takes()
+	if mayHaveEntries != b.Control.HasTaken() {
+		if err := c.job.Ledger.RecordTaking(ctx, mayHaveEntries); err != nil {
 			return err
 		}
 	}
@@ -119,11 +122,11 @@ func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
 // confirmOpenLogs drops the fully written batches of the open slots. It returns their staging logs once the remaining
 // batches are replicated, so that a failover can't lose them.
 func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, logs []ledger.StagingLog, err error) {
-	slots = slices.SortedFunc(maps.Keys(c.logs.open), compareSpread)
+	slots = slices.SortedFunc(maps.Keys(c.logs.open), compareSpread) // interleaves the primaries, so they work in parallel
 	written := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
 		written[i].Slot = slot
-		if checkpoint := c.logs.checkpoints[slot]; checkpoint.Left == 0 {
+		if checkpoint := c.logs.checkpoints[slot]; checkpoint.Left == 0 { // otherwise the ID stays empty, which drops nothing
 			written[i].ID = checkpoint.StagedID
 		}
 	}

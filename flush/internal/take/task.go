@@ -23,12 +23,12 @@ type Task struct {
 	// The progress of the task.
 	keys       []string          // sorted
 	unread     source.ItemReader // the keys whose fields or members haven't been listed yet
-	picks      []ledger.Pick
-	remaining  map[string]int  // entries left to consume from each partly consumed list or stream
-	badKeys    []batch.Parking // keys that can't be consumed
-	isInBatch  bool            // an in-flight batch has the task's last entries
-	isGrouped  bool            // the picks and unread keys have been sorted by hash slot
-	isAdmitted bool            // the Inspector has allowed the entries to be consumed
+	picks      []ledger.Pick     // the keys, or their fields or members, that are ready to be consumed
+	remaining  map[string]int    // entries left to consume from each partly consumed list or stream
+	badKeys    []batch.Parking   // keys that can't be consumed
+	isInBatch  bool              // an in-flight batch has the task's last entries
+	isGrouped  bool              // the picks and unread keys have been sorted by hash slot
+	isAdmitted bool              // the Inspector has allowed the entries to be consumed
 
 	isWithdrawn atomic.Bool
 
@@ -49,7 +49,9 @@ func NewTask(r *route.Route, keys []string) *Task {
 		switch bad := r.Mapper.CheckKey(key); {
 		case bad != nil:
 			task.ignore(key, bad)
-		case r.Mapper.IsEach && r.Mapper.Type != rows.List: // its fields or members must be listed first
+		case r.Mapper.IsEach && r.Mapper.Type != rows.List:
+			// Each field or member is a separate entry that is consumed by name, so the names must be read first. A list is
+			// simply consumed from one end.
 			task.unread.Keys = append(task.unread.Keys, key)
 		default:
 			task.picks = append(task.picks, ledger.Pick{Key: key})
@@ -87,7 +89,7 @@ func (task *Task) hasTaken(key string) bool {
 		return false
 	}
 	if len(task.badKeys) >= maxReportedKeys {
-		return false // the list may be truncated
+		return false // badKeys is full, so report may have left this key out
 	}
 	return !slices.ContainsFunc(task.badKeys, func(p batch.Parking) bool { return p.Mark.Key == key })
 }

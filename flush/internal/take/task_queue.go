@@ -54,6 +54,7 @@ func (c *Consumer) submitMarked(b *batchBuilder) {
 			delete(b.MarksToTake, r)
 		}
 		for _, key := range keys {
+			// Forget any earlier report, so that the key is reported again if it still can't be consumed.
 			delete(c.reported, key.Key)
 		}
 		b.taken.HasWork = true
@@ -91,7 +92,7 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 		}
 		b.taken.HasWork = true
 		err := c.stepTask(ctx, b, task)
-		if source.IsRefusal(err) { // pause only this mapping
+		if source.IsRefusal(err) { // retrying won't fix a reply such as NOPERM, but other mappings may still work
 			c.logs.markOutOfSync()
 			c.pauseMapping(b, task.Route, fmt.Errorf("%w; take needs the commands %s", err, listCommands(task.Route.Mapper)))
 			return nil
@@ -150,14 +151,14 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 		return nil
 	}
 	if task.ChecksStagingLogs {
-		c.logs.markOutOfSync() // so that the next batch checks the database too
+		c.logs.markOutOfSync() // so that the next batch reloads the checkpoints too
 		if err := c.openAllChangedSlots(ctx); err != nil {
 			return err
 		}
 		task.ChecksStagingLogs = false
 		return nil
 	}
-	if !c.admitTask(ctx, task) {
+	if !c.admitTask(ctx, task) { // the mapping is new or edited, and the worker must review it first
 		return nil
 	}
 
@@ -170,14 +171,15 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 	}
 
 	// Record that the patterns have matched, so that finding no keys later isn't mistaken for a wrong pattern.
-	hasMatched := task.Found > 0 || task.Idle > 0
+	hasMatched := task.Found > 0 || task.Idle > 0 // an idle key matches but has nothing to consume, like a counter at 0
 	if hasMatched && !b.Control.HasMatched(r.Name, r.Patterns) {
 		_ = c.job.Ledger.RecordMatch(ctx, r.Name, r.Patterns) // on failure, the next step tries again
 	}
 	return nil
 }
 
-// preparePicks sorts a task's keys by hash slot. If it has run out of picks, it lists more fields or members.
+// preparePicks sorts a task's keys by hash slot. Picks are the keys and names that are ready to be consumed. If none
+// are left, it lists more fields or members.
 func (c *Consumer) preparePicks(ctx context.Context, task *Task, maxItems int) error {
 	task.groupBySlot(c.job.Redis.SlotOf)
 	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {

@@ -64,7 +64,7 @@ func parseStatement(syntax *Syntax, text string, names []string) (*Statement, er
 			return nil, err
 		}
 		if t.Kind == Param {
-			tokens[i].Param = slices.Index(names, t.Text[1:])
+			tokens[i].Param = slices.Index(names, t.paramName())
 			s.Params = append(s.Params, tokens[i].Param)
 		}
 	}
@@ -77,6 +77,8 @@ func (s *Statement) findVerb(syntax *Syntax) error {
 		return t.Depth == 0 && t.Is("INSERT", "UPDATE", "DELETE", "REPLACE", "MERGE", "SELECT")
 	}
 	if s.At(0).Is("WITH") {
+		// Verbs in common table expressions are in parentheses, so isVerb skips them. If there is no main verb, s.Verb
+		// stays at WITH, which is rejected below.
 		s.Verb = max(0, slices.IndexFunc(s.Tokens, isVerb))
 	}
 	switch verb := s.At(s.Verb); {
@@ -137,7 +139,7 @@ func (s *Statement) checkToken(syntax *Syntax, i int, names []string) error {
 	switch {
 	case t.Is(";"):
 		return errors.New("it has several statements: put each in its own list item")
-	case t.Kind == Param && !slices.Contains(names, t.Text[1:]):
+	case t.Kind == Param && !slices.Contains(names, t.paramName()):
 		return fmt.Errorf("there is no value for %s: %s", t.Text, offerNames(names))
 	case s.isSelectInto(i):
 		return errors.New("SELECT with INTO creates a table or a file: use INSERT INTO ... SELECT")
@@ -199,7 +201,9 @@ func (s *Statement) Rewrite(format func(i int, param Token) string) string {
 // EnclosingFunction returns the token before the innermost parentheses around token i. For :n in "coalesce(:n, 0)",
 // that is coalesce. It returns the zero Token if there are no such parentheses.
 func (s *Statement) EnclosingFunction(i int) Token {
-	for depth := s.At(i).Depth; i >= 0 && s.At(i).Depth >= depth; {
+	// Move back to the opening parenthesis, whose depth is one less than that of its contents.
+	depth := s.At(i).Depth
+	for i >= 0 && s.At(i).Depth >= depth {
 		i--
 	}
 	return s.At(i - 1)

@@ -65,7 +65,11 @@ func (t Token) Name() string {
 	return strings.ReplaceAll(t.Text[1:len(t.Text)-1], quote+quote, quote)
 }
 
-// endsOperand reports whether an operator can follow the token.
+// paramName returns the name of a Param token without its colon.
+func (t Token) paramName() string { return t.Text[1:] }
+
+// endsOperand reports whether a binary operator can follow the token. That is true of a name, a literal or a closing
+// bracket, but not of a keyword that introduces an expression: ? is an operator in "data ?", but not in "WHERE ?".
 func (t Token) endsOperand() bool {
 	if t.Kind == Word {
 		return !t.Is("SELECT", "WHERE", "CASE", "WHEN", "THEN", "ELSE", "AND", "OR", "NOT", "LIKE", "ILIKE", "BETWEEN", "FROM", "LIMIT")
@@ -126,7 +130,7 @@ const unterminated = -1
 // measureToken returns the kind of the first token in s, and its length in bytes or unterminated.
 func (syntax *Syntax) measureToken(s string) (TokenKind, int) {
 	switch c := s[0]; {
-	case c <= ' ':
+	case c <= ' ': // a space or control character
 		return blank, 1
 	case syntax.startsLineComment(s):
 		endsLine := func(r rune) bool { return r == '\n' || (r == '\r' && syntax.ReturnEndsComment) }
@@ -140,9 +144,9 @@ func (syntax *Syntax) measureToken(s string) (TokenKind, int) {
 		return Quoted, measureQuoted(s, len("E"), backslashEscapes)
 	case c == '[' && syntax.BracketQuotes:
 		return Quoted, measureEnclosed(s, "]")
-	case strings.HasPrefix(s, "::"), strings.HasPrefix(s, "||"):
+	case strings.HasPrefix(s, "::"), strings.HasPrefix(s, "||"): // as one token, the cast in x::int isn't read as :int
 		return Sign, 2
-	case c == ':', c == '$':
+	case c == ':', c == '$': // a lone colon or a placeholder such as $1 is handled after the switch
 		n := 1 + measureRun(s[1:], isNameRune)
 		if c == ':' && n > 1 {
 			return Param, n
