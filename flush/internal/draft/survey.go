@@ -35,11 +35,13 @@ type finding struct {
 
 // Survey lists the key patterns in Redis, each with a suggested command that keeps o.Table and o.As. db may be nil.
 func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) (string, error) {
+	// A survey has no --keys, so validate the other flags with a stand-in pattern.
 	trial := o
 	trial.Keys = "*"
 	if _, err := NewRequest(trial); err != nil {
 		return "", err
 	}
+	// Report an unusable database now, because guessTable ignores errors.
 	if _, err := db.listTables(ctx); err != nil {
 		return "", err
 	}
@@ -59,6 +61,7 @@ func chooseCommand(ctx context.Context, g sample.Group, flags Options, db *Datab
 	if flags.Table == "" {
 		t = guessTable(ctx, g.Form, g.Sample, db)
 	}
+	// g.Form is the name that the Redis keys share, with sample.Wildcard in place of the text that varies.
 	segments := strings.Split(g.Form, ":")
 	if t != nil {
 		flags.Table = t.name
@@ -117,14 +120,15 @@ var memberName = regexp.MustCompile(`"\w+":`)
 
 // guessTable returns the table that has the most words in common with a pattern and the fields of its keys, or nil.
 func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Database) *table {
-	if sample.FindLibrary(keys) != "" {
+	if sample.FindLibrary(keys) != "" { // the keys belong to a library, such as a session store
 		return nil
 	}
-	asActions := strings.NewReplacer("likers", "likes", "voters", "votes", "ers", "").Replace(pattern) // followers may be in "follows"
+	// A Redis key may be named after people, and its table after their action: "followers" are stored in "follows".
+	asActions := strings.NewReplacer("likers", "likes", "voters", "votes", "ers", "").Replace(pattern)
 	patternWords := slices.Concat(stems(pattern), stems(asActions))
 
 	// Collect field names from the first Redis key, including the member names in its JSON values.
-	content := strings.Join(lists.Head(keys[0].Pairs, 2*sample.FewWords), " ")
+	content := strings.Join(lists.Head(keys[0].Pairs, 2*sample.FewWords), " ") // Pairs alternates names and values
 	fields := lists.Head(sample.ListNames(keys[:1]), sample.FewWords)
 	fields = lists.Distinct(append(fields, memberName.FindAllString(content, sample.FewWords)...))
 
@@ -133,7 +137,8 @@ func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Data
 	names = lists.SortByRank(names, func(name string) []int { return rank(hasAny(patternWords, stems(name))) })
 	began := time.Now()
 	var best *table
-	highest := fieldScore - 1 // one shared field in an otherwise unrelated table isn't enough
+	// A table needs at least fieldScore. One shared field isn't enough if the table's name is unrelated, which costs points.
+	highest := fieldScore - 1
 	for _, name := range names {
 		t, _ := db.readTable(ctx, name)
 		if time.Since(began) > maxGuessTime {
@@ -157,6 +162,8 @@ const (
 	fieldScore     = 3 // per field that matches a column
 )
 
+// scoreTable rates how well a table matches a pattern and its fields. A field named id earns nothing, since most tables
+// have such a column.
 func scoreTable(t *table, patternWords, fields []string) int {
 	unmatched := len(without(t.words, patternWords))
 	score := tableWordScore*(len(t.words)-unmatched) - unmatched
@@ -215,6 +222,7 @@ func formatSurvey(findings []finding, given Meaning, survey *sample.Survey, hasD
 	return out.String()
 }
 
+// nextStep returns the command to suggest, or the reason why there is none.
 func (f *finding) nextStep() string {
 	switch _, isKnown := rows.ShapeOf(f.group.Sample[0].Type); {
 	case !isKnown:

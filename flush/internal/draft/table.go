@@ -15,9 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// The limits of one comparison.
+// The limits of one query that compares sampled entries with stored rows.
 const (
-	maxCompared     = 200
+	maxCompared     = 200 // rows
 	maxCompareBytes = 8 << 20
 	maxCompareTime  = 3 * time.Second // a column without an index can be slow
 )
@@ -57,7 +57,8 @@ func (db *Database) readTable(ctx context.Context, name string) (*table, error) 
 	return t, nil
 }
 
-// listTables returns the names of the application's tables.
+// listTables returns the names of the application's tables that a config file can refer to. That excludes a name with a
+// dot, which would be read as schema.table.
 func (db *Database) listTables(ctx context.Context) ([]string, error) {
 	switch {
 	case db == nil:
@@ -123,7 +124,7 @@ func (t *table) isOwnID(name string) bool {
 	if !slices.Equal(t.primary, []string{name}) {
 		return false
 	}
-	if isReference(name) {
+	if isReference(name) { // post_id is the own ID of posts, but a foreign key in post_stats
 		return ownerOf(name) == lastOf(t.words)
 	}
 	return foldName(name) == "id" || foldName(name) == "uuid" || t.named(name)[0].Type.Kind.IsNumber()
@@ -140,6 +141,7 @@ func (t *table) hasWord(word string) bool {
 	return word == "" || slices.Contains(t.words, singular(word)) || closestTo(word, t.columns) != nil
 }
 
+// isInIndex reports whether a column is part of the primary key or another unique index.
 func (t *table) isInIndex(name string) bool {
 	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Contains(index, name) })
 }
@@ -161,13 +163,13 @@ func (t *table) toDialect(key, others []column) *dialect.Table {
 		Write:       dialect.Update,
 	}
 	for _, c := range key {
-		c.typ.IsCompact = false
+		c.typ.IsCompact = false // the date format 20060102 applies only to Redis
 		d.Key = append(d.Key, dialect.Column{Name: c.name, Type: c.typ, NotNull: true})
 	}
 	for _, c := range others {
 		d.Columns = append(d.Columns, dialect.Column{Name: c.name, Type: c.typ, AssumesUTC: c.isFromRedis() && c.typ.Unit == value.RFC3339})
 	}
-	if len(key) == 0 || len(others) == 0 {
+	if len(key) == 0 || len(others) == 0 { // an update needs both a row key and a column to set
 		d.Write = dialect.Insert
 	}
 	return d
@@ -219,8 +221,9 @@ func cellsOf(list []sampleRow) [][]any {
 	return lists.Map(list, func(row sampleRow) []any { return row.cells })
 }
 
-// lookUp reads the stored rows for the entries. isKnown is false after an error, which the dry run reports if it
-// matters.
+// lookUp reads the stored rows for the entries. isKnown is false if the query fails; init's dry run of the generated
+// file reports the error if it matters. It is also false if the query is skipped, because an earlier one has timed out
+// and this row key has no unique index.
 func (t *table) lookUp(ctx context.Context, entries []entry, key []column, others ...column) (list []sampleRow, isKnown bool) {
 	list = listRows(entries, key, others...)
 	if len(key) == 0 || len(list) == 0 {
@@ -244,11 +247,11 @@ func (t *table) lookUp(ctx context.Context, entries []entry, key []column, other
 	return list, true
 }
 
-// listStored returns the first values of a key that the table has, or none after an error.
-func (t *table) listStored(ctx context.Context, key []column, most int) [][]any {
+// listStored returns the key columns of up to limit rows, omitting rows with a NULL in them. It returns none after an error.
+func (t *table) listStored(ctx context.Context, key []column, limit int) [][]any {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.toDialect(key, nil), nil, most)
+	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.toDialect(key, nil), nil, limit)
 	return lists.Filter(stored, func(row []any) bool { return !slices.Contains(row, nil) })
 }
 

@@ -28,8 +28,9 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 			". If it does, use --as copy. If it never does, set take: true, which REMOVES entries from Redis as they are flushed."}
 	}
 	for _, l := range columns {
-		p := l.options[0].value.from
-		if l.verdict != suggested || p == nil {
+		p := l.options[0].value.from // the piece that the most likely option reads, if any
+		isCommentedOut := l.verdict == suggested
+		if !isCommentedOut || p == nil {
 			continue
 		}
 		if f.discards(p) && !usesPiece(assumedColumns(columns), p) {
@@ -41,6 +42,7 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 
 // explainLikelyReaders says why the entries of a queue look like something that the application reads back, or returns "".
 func explainLikelyReaders(ctx context.Context, f facts, key rowKey, columns []column) string {
+	// A named record is a whole string or hash, or a JSON object in a hash field.
 	areNamedRecords := !f.isSequence() && !f.hasMembers() && (!f.names.isSet() || f.isJSON)
 	switch {
 	case f.As != Queue || f.source == rows.Stream:
@@ -57,14 +59,17 @@ func explainLikelyReaders(ctx context.Context, f facts, key rowKey, columns []co
 	ids := lists.Filter(columns, func(c column) bool { return c.isFromRedis() && c.typ.Kind.IsNumber() && isReference(c.name) })
 	// Look for rows that equal the entries, by treating their IDs and strings as one row key.
 	same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
-	if same.found > max(1, same.missing) && isMajority(same.found, min(len(f.entries), maxCompared)) {
+	mostRowsExist := same.found > 1 && same.found > same.missing
+	// Duplicates are looked up only once, so a few matches could otherwise speak for a long queue.
+	coversMostEntries := isMajority(same.found, min(len(f.entries), maxCompared))
+	if mostRowsExist && coversMostEntries {
 		return "most entries are already in the table"
 	}
 	return ""
 }
 
-// proposeOldest infers a list's direction from the times in its entries. If that fails, it asks when later entries
-// overwrite earlier ones.
+// proposeOldest infers a list's direction from the times in its entries. If that fails, it asks the user, but only if
+// the order matters because later entries overwrite earlier ones.
 func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 	if f.source != rows.List || !f.As.takes() {
 		return c
@@ -89,7 +94,9 @@ func countTimeSteps(f facts) (rising, falling int) {
 			continue
 		}
 		for i := 1; i < len(p.values); i++ {
-			if f.entries[p.entries[i]].key == f.entries[p.entries[i-1]].key {
+			// p.entries[i] is the index of the entry that p.values[i] came from.
+			inSameList := f.entries[p.entries[i]].key == f.entries[p.entries[i-1]].key
+			if inSameList {
 				order := text.CompareNatural(p.values[i-1], p.values[i])
 				rising += oneIf(order < 0)
 				falling += oneIf(order > 0)
@@ -111,6 +118,7 @@ const (
 	noGroup  = "none"       // the value of --group that takes over no consumer group
 )
 
+// writerGroupName matches the names of consumer groups that probably write to a database, such as "db-writer".
 var writerGroupName = regexp.MustCompile(`(?i)db|database|sql|flush|writ|persist|stor|sav`)
 
 // listGroups returns the application's consumer groups that a file can name.
@@ -137,6 +145,8 @@ func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 	hasRows := f.table != nil && !f.table.isEmpty(ctx)
 	isWriter := func(o option[string]) []int { return rank(hasRows && writerGroupName.MatchString(o.value)) }
 	c.options = lists.SortByRank(c.options, isWriter)
+	// A wrong group is harmful, so the first option is offered for copying only with a clue: either no group has written
+	// any rows, or exactly one is named like a writer.
 	c.differsInNames = true
 	c.options[0].hasClue = !hasRows || leads(c.options[0], c.options, isWriter)
 	return c

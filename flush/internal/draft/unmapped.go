@@ -16,11 +16,12 @@ import (
 
 const renamedFieldHint = `If only the names differ, write the mapping by hand and set each column's "field": see docs/guides/flush.md#common-mappings`
 
-// listUnusedPieces returns the pieces that aren't mapped, even in part.
+// listUnusedPieces returns the pieces that aren't mapped, even in part. It omits those that only identify an element,
+// such as a list position, and those that only contain other pieces: the whole entry, and the JSON array that it is in.
 func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 	return lists.Filter(listValues(f, key), func(p *piece) bool {
-		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.isFromRedis() && c.from.overlaps(p) })
-		return !isTaken && p != f.whole && p.origin != elementID && p.name != rows.OuterPrefix+f.path
+		isMapped := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.isFromRedis() && c.from.overlaps(p) })
+		return !isMapped && p != f.whole && p.origin != elementID && p.name != rows.OuterPrefix+f.path
 	})
 }
 
@@ -29,6 +30,7 @@ func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
 	free := f.table.freeColumns(key.columns, columns)
 	example := quote(f.chosen[0].Name)
+	// If the sample was split into several mappings, the deltas may be in one of the others.
 	lacksDelta := f.As == Increments && !f.isOneOfSeveral && !slices.ContainsFunc(columns, column.hasAmounts)
 	needsOnlyColumn := f.hasOneValue() && len(columns) == 0 // --column can supply the delta
 	if lacksDelta && !needsOnlyColumn {
@@ -42,6 +44,7 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	switch {
 	case f.hasOneValue():
 		p := f.soleValue()
+		// A table such as likes(user_id, post_id, created_at) has no place for the value, unless that is a time.
 		keySuffices := !f.mapsWholeValue() && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes()
 		if isMapped(p) || keySuffices {
 			return nil
@@ -132,29 +135,34 @@ func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
 		return len(p.values) > 0
 	case p.areTimes(), lastOf(words(p.name)) == "id":
 		return false
-	case p.origin == wholeValue && d.hasOneValue(), hasOnlyIDs && p.isField() && len(lists.Distinct(p.values)) == 1:
+	case p.origin == wholeValue && d.hasOneValue():
+		return true
+	case hasOnlyIDs && p.isField() && len(lists.Distinct(p.values)) == 1:
 		return true
 	}
-	return kinds > 1 && kinds <= max(equalByChance, min(sample.FewWords, len(d.entries)/2))
+	// Up to equalByChance kinds always count as few. Up to sample.FewWords do if they average at least two entries each.
+	maxKinds := max(equalByChance, min(sample.FewWords, len(d.entries)/2))
+	return kinds > 1 && kinds <= maxKinds
 }
 
 // proposeOtherColumns fills or asks about the columns that inserted rows require. For optional columns, it suggests the
 // current time or data that take would discard.
 func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
 	inserts := write == upsert || write == insert
-	open := f.table.freeColumns(key.columns, columns)
-	spare := listUnusedPieces(f, key, columns)
-	for _, c := range open {
+	free := f.table.freeColumns(key.columns, columns)
+	unused := listUnusedPieces(f, key, columns)
+	for _, c := range free {
 		isNeeded := inserts && (c.IsRequired || f.table.isOwnID(c.Name) && !c.HasDefault)
-		candidates := lists.Filter(spare, func(p *piece) bool { return isNeeded || isWorthSaving(f, p, c) })
-		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, open)}
+		candidates := lists.Filter(unused, func(p *piece) bool { return isNeeded || isWorthSaving(f, p, c) })
+		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, free)}
 		for i, o := range next.options {
 			if o.value.convertsUnixTimes() {
 				next.options[i] = matchStoredFormat(ctx, f, key, o)
 			}
 		}
-		if isNeeded && f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
-			next.options = append(next.options, offerPiece(f.fields[0], c, evidence{hasClue: true})) // the ID of the entry
+		if isNeeded && suitsStreamID(f, c) {
+			streamID := f.fields[0] // the ID precedes the fields of a stream entry
+			next.options = append(next.options, offerPiece(streamID, c, evidence{hasClue: true}))
 		}
 		next.differsInNames = len(next.options) > 0
 		if isNeeded {
@@ -174,6 +182,11 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 		}
 	}
 	return choices
+}
+
+// suitsStreamID reports whether the entries come from a stream, and the column is meant for unique text such as their IDs.
+func suitsStreamID(f facts, c tableColumn) bool {
+	return f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name)
 }
 
 // keepStoredValues stops guesses and fillers from overwriting existing values, except the current time in updated_at.
@@ -213,7 +226,7 @@ func offerFiller(f facts, c tableColumn) option[column] {
 	when := "a fixed value, which you can edit"
 	switch kind := filled.typ.Kind; {
 	case kind == value.UUID, f.table.isUnique([]column{filled}):
-		filled.needsSQL = true
+		filled.needsSQL = true // only custom SQL can generate a different value for each row
 	case isDay(c):
 		filled.typ = value.Type{Kind: value.Date}
 		filled.defaultValue = defaultNow

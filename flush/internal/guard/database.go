@@ -69,6 +69,7 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 		return c, err
 	}
 	g.logLosses(c)
+	// Every release supports mirrors that read their values verbatim. For any other mapping, keep old workers out.
 	needsNewVersion := !g.Job.Routes.ArePlainMirrors()
 	return c, g.Job.Ledger.ExcludeOldVersions(ctx, c, needsNewVersion)
 }
@@ -82,7 +83,7 @@ func (g *Guard) readBinding(ctx context.Context, db Database, c ledger.Control) 
 	}
 	binding.IsAdopted = g.AdoptDatabase
 	binding.HasSeenKeys = isBound(c)
-	if binding.Identity == noIdentity {
+	if binding.Identity == noIdentity { // the job is bound to another identity, so checkIdentity only chooses the error
 		return binding, checkIdentity(c, binding)
 	}
 	binding.IsClaimed, err = g.wasClaimed(ctx, db)
@@ -118,6 +119,7 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (ledg
 	if err != nil {
 		return ledger.Binding{}, err
 	}
+	// A different server with the job's server in its replication history is a promoted replica, unless its data is too old.
 	seemsPromoted := !location.IsSameInstance(current) && slices.Contains(location.Ancestors, current.Lineage)
 	if seemsPromoted {
 		isCopy, err := g.isOldCopy(ctx, db, c)
@@ -162,7 +164,7 @@ func (g *Guard) readIdentity(ctx context.Context, db Database, c ledger.Control)
 }
 
 // checkIdentity fails if the job is bound to a different identity. A new identity at a known location means that
-// Lockkeeper's own tables were recreated.
+// Lockkeeper's own tables were recreated, because the identity is a row in one of them.
 func checkIdentity(c ledger.Control, b ledger.Binding) error {
 	switch known := c.Database(); {
 	case known == b.Identity || known == "":
@@ -221,10 +223,10 @@ func ownTablesOf(c ledger.Control) []string {
 // FindDroppedTables returns a *DroppedError if the database is at a known location but some of Lockkeeper's own tables
 // are missing. It is a best-effort diagnosis, so it returns nil if a read fails.
 func (g *Guard) FindDroppedTables(ctx context.Context) error {
-	store := g.Database.Store
-	if store == nil {
+	if !g.Database.keepsCheckpoints() {
 		return nil
 	}
+	store := g.Database.Store
 	c, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return nil

@@ -18,16 +18,17 @@ import (
 // must first rule out that Redis was restored or replaced, so it stores a few hashes in its checkpoint for comparison.
 
 // flushEvidence lets a take-only job determine why its Redis keys are missing. It is stored in dialect.Checkpoint.Server.
+// In this file, "flush" refers to the Redis commands FLUSHDB and FLUSHALL.
 type flushEvidence struct {
 	server  string // a prefix of the Redis run_id; "" if Redis hides it
 	flushes string // a hash of the FLUSHDB and FLUSHALL statistics
-	setup   string // a hash of the state that those commands erase: meanings, pauses and a halt after a restore
+	setup   string // a hash of the state that those commands erase: recorded mappings, pauses and a halt after a restore
 
 	databaseByServer  string // a hash of the database's name, schema and server
 	databaseByAddress string // a hash of the database's name, schema and address
 }
 
-// With these lengths, the encoded evidence fits in its column.
+// With these lengths, the encoded evidence takes 30 of the 32 bytes that its column allows.
 const (
 	runIDLength     = 6
 	shortHashLength = 5
@@ -75,13 +76,13 @@ func parseFlushEvidence(text string) flushEvidence {
 
 // currentFlushEvidence returns the evidence for the setup that the control hash records.
 func currentFlushEvidence(server flushstate.Server, c ledger.Control) flushEvidence {
-	paused := c.HasLastingPause() || c.RestoredAt() > 0
+	paused := c.HasLastingPause() || c.RestoredAt() > 0 // a halt after a restore is hashed like a pause
 	return newFlushEvidence(server, meaning.DescribeRecorded(c), paused, c.Locations().Current)
 }
 
-// readFlushEvidence returns the encoded evidence to store. After a FLUSHDB that no process has handled yet, it returns "",
+// evidenceToStore returns the encoded evidence to store. After a FLUSHDB that no process has handled yet, it returns "",
 // because the stored evidence is still needed.
-func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored string) (string, error) {
+func (g *Guard) evidenceToStore(ctx context.Context, c ledger.Control, stored string) (string, error) {
 	server, err := g.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
 	if err != nil {
 		return "", err
@@ -144,12 +145,14 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 
 	remembersSetup := g.Job.Ledger.RemembersControl()
 	setupMatches := current.hasSameDatabase(stored) && current.setup == stored.setup
+	// A halt after a restore isn't recovered with the rest of the setup, so continuing would end it without an operator.
 	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembersSetup || setupMatches)
 	loss.MissingKeys = missing
 
 	// The checkpoint names this Redis server, but another database location. Only a copy or a promoted replica has such a checkpoint.
 	databaseMoved := missing.AreFlushed && !current.hasSameDatabase(stored)
 	mayBePromoted := len(location.Ancestors) > 0
+	// A process that remembers the setup also remembers the locations, which Ledger.BindDatabase uses to detect a copy.
 	isCopy = databaseMoved && !mayBePromoted && !remembersSetup
 	return loss, isCopy, nil
 }

@@ -48,7 +48,7 @@ func (g *Guard) DetectLoss(ctx context.Context, c ledger.Control, slots []uint16
 		return c, haltError(c)
 	}
 	if c.IsLoading() {
-		return c, errLoading
+		return c, errLoading // Redis is being repopulated from the database
 	}
 	if c.IsHalted() {
 		g.Job.Log.Warn("Redis has lost the job's data; the job goes on, because it is set to accept that")
@@ -76,6 +76,8 @@ func (g *Guard) ensureCanaries(ctx context.Context, c ledger.Control) (ledger.Co
 	return c, nil
 }
 
+// haltIfKeysLost checks the control hash, and then the canary keys of slots. A halt shows in the returned hash, not in
+// the error.
 func (g *Guard) haltIfKeysLost(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
 	if !isBound(c) {
 		return g.haltIfClaimed(ctx, c)
@@ -133,7 +135,7 @@ func (g *Guard) ProbeCanaries(ctx context.Context, c ledger.Control) error {
 	if !c.HasCanaries() {
 		return nil
 	}
-	if remote, _ := g.Job.Redis.HasRemoteKeys(ctx); !remote { // after an error, the next probe asks again
+	if usesOtherSlots, _ := g.Job.Redis.HasRemoteKeys(ctx); !usesOtherSlots { // after an error, the next probe asks again
 		return nil
 	}
 	slots := ledger.SpreadSlots(uint16(g.probedSlot.Load()), canariesPerProbe) // continue after the previous probe

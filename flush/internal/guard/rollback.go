@@ -62,7 +62,7 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 func (g *Guard) setVerdict(ctx context.Context, c ledger.Control, r *rollback) error {
 	r.IsAccepted = c.AcceptedAt() > r.Expected.At // a loss was accepted after that position was written
 	if !r.IsOfAnchor {
-		// After a loss, the control hash has no position until the next batch.
+		// After a loss, the control hash has no position until the next batch, so the time of the acceptance stands in.
 		r.Found.At = max(r.Found.At, c.AcceptedAt())
 	}
 	server, err := g.Job.Ledger.ReadServer(ctx, c, r.slot)
@@ -70,6 +70,7 @@ func (g *Guard) setVerdict(ctx context.Context, c ledger.Control, r *rollback) e
 		return err
 	}
 	r.Server = server
+	// Redis has to be reloaded from the database if stale keys could overwrite newer rows, or hide a config change.
 	needsLoad := slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) || meaning.WouldChange(c, g.Job.Routes)
 	r.verdict = flushstate.JudgeLoss(flushstate.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
 	return nil
@@ -80,7 +81,8 @@ func (g *Guard) setVerdict(ctx context.Context, c ledger.Control, r *rollback) e
 func describeLostWrites(r *flushstate.Rollback) string {
 	size := ""
 	if lost := r.Lost(); lost > 0 {
-		size = ", those of at most " + (lost.Truncate(time.Second) + time.Second).String()
+		roundedUp := lost.Truncate(time.Second) + time.Second
+		size = ", those of at most " + roundedUp.String()
 	}
 	return "Redis has lost its last writes" + size + ", as in a failover or a power cut; " +
 		flushstate.JobContinuesClause + "some rows are newer than their keys until these change"
@@ -96,7 +98,7 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollback
 	hasCanary := !cause.affectsControl() && c.HasCanaries()
 	if hasCanary && !c.IsHalted() {
 		// The primary may have lost all of its data, and not just recent writes.
-		const onlyTakes = false
+		const onlyTakes = false // the job must halt either way, so the exemption for take-only jobs doesn't apply
 		updated, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(cause.slot)}, onlyTakes)
 		if err != nil {
 			return updated, err
@@ -122,15 +124,15 @@ func (g *Guard) invalidateRolledBack(ctx context.Context, c ledger.Control, roll
 			return err
 		}
 	}
-	if !isControlLost(rollbacks) {
+	if !isControlRolledBack(rollbacks) {
 		return nil
 	}
 	// The digests were rolled back too, so they don't match the rows. Passing no canaries removes all of them.
 	return g.Job.Ledger.ForgetDigests(ctx, nil)
 }
 
-// isControlLost reports whether the server with the control hash has a rollback that halts the job.
-func isControlLost(rollbacks []rollback) bool {
+// isControlRolledBack reports whether the server with the control hash has a rollback that halts the job.
+func isControlRolledBack(rollbacks []rollback) bool {
 	return slices.ContainsFunc(rollbacks, func(r rollback) bool {
 		return r.affectsControl() && r.haltsJob()
 	})
@@ -151,10 +153,10 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, rollbac
 			isLost[primaryOfSlot[r.slot]] = true
 		}
 	}
-	controlLost := isControlLost(rollbacks)
+	controlRolledBack := isControlRolledBack(rollbacks)
 	var slots []uint16
 	for slot, primary := range primaryOfSlot {
-		if _, decided := isLost[primary]; !decided && controlLost {
+		if _, decided := isLost[primary]; !decided && controlRolledBack {
 			server, err := g.Job.Ledger.ReadServer(ctx, c, slot)
 			if err != nil {
 				return err

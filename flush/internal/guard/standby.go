@@ -33,14 +33,15 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	}
 	location := *binding.Location
 	known := g.Job.Ledger.KnownLocations(c, binding.Identity)
-	if known.IsEmpty() {
+	if known.IsEmpty() { // no worker has recorded a location to compare with
 		return nil
 	}
 	return g.proveLocation(ctx, c, known, location, canWrite)
 }
 
 // proveLocation fails if the database at location is a copy, and records the result in Redis. A copy has the job's
-// identity too, so the proof is a challenge. If no worker answers it, the known locations decide.
+// identity too, so the proof is a challenge: a number that the active worker writes must appear in this database. If no
+// worker answers, the database is judged by how its server, address and replication history relate to the known locations.
 func (g *Guard) proveLocation(ctx context.Context, c ledger.Control, known flushstate.Locations, location flushstate.Location, canWrite bool) error {
 	result := challengePassed // the active worker's own instance needs no proof
 	if !location.IsSameInstance(known.Current) {
@@ -103,6 +104,7 @@ func (g *Guard) awaitProof(ctx context.Context, ours int64) challengeResult {
 		if err := errors.Join(checkpointErr, controlErr); err != nil {
 			return challengeUnanswered
 		}
+		// asked is the latest number that any standby has requested, and answered is the latest one written.
 		asked, answered := c.Challenge()
 		if checkpoint.Proof >= ours && checkpoint.Proof <= asked { // our number, or another standby's later one
 			return challengePassed

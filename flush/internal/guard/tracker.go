@@ -31,7 +31,7 @@ type Tracker struct {
 	positionEpoch   int64                    // the epoch to put in new positions
 	position        flushstate.RedisPosition // the latest position that is committed, or may yet be
 	isBehind        bool                     // a server was behind its expected position
-	replicationID   string                   // the replication ID of Redis, from before the values of the next batch were read
+	replicationID   string                   // identifies the Redis server that the next batch is expected to be read from
 	primaries       []string                 // the primary of each slot; nil unless the job has anchors
 	primariesReadAt time.Time
 
@@ -91,6 +91,7 @@ func (t *Tracker) advancePositions(ctx context.Context, c ledger.Control, slots 
 		return c, err
 	}
 	t.position = position
+	// Stream is a replication ID, not a Redis stream. A different one means that the server has restarted or failed over.
 	serverChanged := position.Stream != "" && position.Stream != t.replicationID
 	if serverChanged {
 		t.replicationID = position.Stream
@@ -99,7 +100,8 @@ func (t *Tracker) advancePositions(ctx context.Context, c ledger.Control, slots 
 	return c, nil
 }
 
-// findAnchors returns one anchor slot for each primary that serves any of the given slots.
+// findAnchors returns one anchor slot for each primary that serves any of the given slots. A primary without an anchor
+// gets the last of its slots in that list. A job without canary keys has no anchors.
 func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uint16) []int {
 	if len(slots) == 0 || !c.HasCanaries() {
 		return nil
@@ -154,6 +156,7 @@ func (t *Tracker) NoteStep(step *dialect.CheckpointStep) {
 	if step == nil {
 		return
 	}
+	// The sink raises both numbers in step if the batch is split into several transactions, so read them back.
 	t.lastAttempted = step.Next.Commit
 	t.lastCommitted = step.Known
 	if step.IsCommitted {

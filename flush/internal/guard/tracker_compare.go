@@ -33,7 +33,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 		if err != nil {
 			return err
 		}
-		if !isOurs {
+		if !isOurs { // the checkpoint belongs to a successor, and this worker stops when its next write fails
 			return nil
 		}
 	}
@@ -104,20 +104,20 @@ func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool
 // settleCheckpoint returns the checkpoint once no earlier transaction can change it. A transaction with an unknown
 // outcome may still commit, so settleCheckpoint blocks it by writing a commit number above all attempted ones.
 //
-// It also writes the checkpoint on the first call, to answer a standby's challenge, and if the stored checkpoint differs
-// from the expected one.
+// It also writes the checkpoint in three other cases: on the first call, when a standby's challenge needs an answer, and
+// when the stored checkpoint differs from the expected one.
 func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirst bool) (dialect.Checkpoint, error) {
 	j := t.guard.Job
 	stored, err := t.store.ReadCheckpoint(ctx, j.Name)
 	if err != nil {
 		return stored, err
 	}
-	known := max(t.lastCommitted, c.LastCommit())
+	known := max(t.lastCommitted, c.LastCommit()) // the database must have at least this commit
 	next, err := t.nextCheckpoint(ctx, c, stored, known)
 	if err != nil {
 		return stored, err
 	}
-	evidenceChanged := next.Server != "" && next.Server != stored.Server
+	evidenceChanged := next.Server != "" && next.Server != stored.Server // Server is an encoded flushEvidence; "" keeps the stored one
 	commitsAgree := stored.Commit == known && t.lastAttempted == known
 	isCurrent := commitsAgree && !evidenceChanged
 	answersChallenge := next.Proof != 0
@@ -144,7 +144,7 @@ func (t *Tracker) nextCheckpoint(ctx context.Context, c ledger.Control, stored d
 		next.Proof, _ = c.Challenge() // the number that the standby has asked for
 	}
 	if t.guard.Job.Routes.OnlyTake() {
-		evidence, err := t.guard.readFlushEvidence(ctx, c, stored.Server)
+		evidence, err := t.guard.evidenceToStore(ctx, c, stored.Server)
 		if err != nil {
 			return dialect.Checkpoint{}, err
 		}
@@ -185,6 +185,7 @@ func (t *Tracker) writeCheckpoint(ctx context.Context, known int64, next dialect
 	if stored.Commit >= known { // a late transaction committed first
 		return stored, writeErr
 	}
+	// The database lacks a transaction that was committed. Schedule the rewrite before the new checkpoint hides that.
 	t.rollbackCount++
 	if err := t.guard.RequestRewrite(ctx); err != nil {
 		return stored, err
@@ -239,7 +240,8 @@ func (t *Tracker) addMissingAnchors(ctx context.Context, c ledger.Control, ancho
 		return
 	}
 	known := c.Anchors()
-	anchorSlots := t.findAnchors(ctx, c, ledger.SpreadSlots(0, script.Slots))
+	allSlots := ledger.SpreadSlots(0, script.Slots)
+	anchorSlots := t.findAnchors(ctx, c, allSlots)
 	for _, slot := range anchorSlots {
 		if _, exists := known[slot]; !exists {
 			added, _ := t.advanceAnchors(ctx, c, []int{slot}) // an unresponsive primary gets its anchor later

@@ -85,6 +85,7 @@ func (j *Job) WalkKeys(ctx context.Context, wanted route.Routes, visit Visit) er
 
 // WalkKeysWith is WalkKeys with options.
 func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOptions, visit Visit) error {
+	// A pattern without placeholders names one fixed key, which can be looked up directly. Only the others need a scan.
 	withPlaceholders := wanted.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
 	patterns := lists.Map(withPlaceholders, func(r *route.Route) *rows.Pattern { return r.Mapper.Keys })
 	unmatched := cmp.Or(opts.Unmatched, &route.UnmatchedKeys{})
@@ -98,10 +99,10 @@ func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOp
 	// Redis.Walk groups the keys by their index in withPlaceholders, which visitWalked converts to an index in wanted.
 	indexOf := func(key string) int {
 		r, _ := j.Routes.Match(key)
-		if r == nil && opts.Unmatched != nil && !j.Routes.IsChangedSet(key) {
+		if r == nil && opts.Unmatched != nil && !j.Routes.IsChangedSet(key) { // the application's set of changed keys needs no mapping
 			opts.Unmatched.Add(key)
 		}
-		return slices.Index(withPlaceholders, r)
+		return slices.Index(withPlaceholders, r) // -1 skips the key
 	}
 	restart := func() error {
 		unmatched.Reset()
@@ -111,7 +112,7 @@ func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, opts WalkOp
 		if err := opts.Restart(); err != nil {
 			return err
 		}
-		return j.visitFixedKeys(ctx, wanted, visit)
+		return j.visitFixedKeys(ctx, wanted, visit) // the caller has just reset its counts, including those of the fixed keys
 	}
 	visitWalked := func(i int, keys []string, progress float64) error {
 		return visit(slices.Index(wanted, withPlaceholders[i]), keys, progress)

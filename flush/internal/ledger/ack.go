@@ -79,7 +79,7 @@ func NewAck(p *Page) Ack {
 
 // Special values of the arguments of ack.lua.
 const (
-	noVersion = "" // for an entry, which has no mark of its own
+	noVersion = "" // removes no mark; used for an entry, such as a hash field, since only whole keys have marks
 	noCause   = "" // unparks the key or entry
 )
 
@@ -94,7 +94,9 @@ func (a *Ack) UnparkEntry(key, entry string) {
 // Park removes a mark and parks its key. If the cause names an entry, Park parks only that entry and leaves the key's
 // mark in place.
 func (a *Ack) Park(m Mark, cause Cause) {
-	if m.HasParkedDelete { // the record keeps the delete that was parked before
+	if m.HasParkedDelete {
+		// A version ends in letters that name its operation. This record replaces that of a parked delete, so its
+		// version must end in opDelete, or the delete would be forgotten.
 		cause.Version = strings.TrimRight(m.Version, opDelete+opUpdate) + opDelete
 	}
 	if !cause.isWholeKey() {
@@ -157,10 +159,10 @@ func (l *Ledger) deferMarks(ctx context.Context, epoch string, a *Ack) error {
 func (l *Ledger) removeMarks(ctx context.Context, epoch, commit string, a *Ack) (AckCounts, error) {
 	k := &l.keys
 	keys := append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, l.deferredSets...)
-	head := []string{epoch, strconv.FormatInt(a.readAt, 10), commit}
+	commonArgs := []string{epoch, strconv.FormatInt(a.readAt, 10), commit}
 	var counts AckCounts
 	for chunk := range slices.Chunk(a.marks, maxAckArgs) {
-		reply, err := l.evalChunk(ctx, ackScript, keys, head, chunk)
+		reply, err := l.evalChunk(ctx, ackScript, keys, commonArgs, chunk)
 		if err != nil {
 			return counts, err
 		}

@@ -24,7 +24,7 @@ const (
 	canaryMissing     = ""
 	canaryUnconfirmed = "lost" // it is new, or its slot has lost data: the slot does not count as intact
 	canaryKept        = "kept"
-	canaryEvicted     = "evicted" // never stored: it is missing, but its server has lost only single keys
+	canaryEvicted     = "evicted" // never stored: stands for a key that Redis has evicted, so the slot still counts as intact
 )
 
 // Canaries are the values of all canary keys, by slot.
@@ -63,8 +63,8 @@ func (l *Ledger) replaceCanaries(ctx context.Context, slots []uint16, from, to s
 	return script.Texts(replies), nil
 }
 
-// replaceAllCanaries does a compare-and-set on every canary key, in the order of SpreadSlots. It returns the previous
-// values, with canaryEvicted for the keys that were only evicted.
+// replaceAllCanaries does a compare-and-set on every canary key, in an order that reaches each primary early. It returns
+// the previous values, with canaryEvicted for the keys that were only evicted.
 func (l *Ledger) replaceAllCanaries(ctx context.Context, c Control, from, to string) (Canaries, error) {
 	slots := SpreadSlots(0, script.Slots)
 	values, err := l.replaceCanaries(ctx, slots, from, to)
@@ -160,11 +160,11 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 	if !l.needsCanaries(c) {
 		return c, nil
 	}
-	remote, err := l.redis.HasRemoteKeys(ctx)
+	usesOtherSlots, err := l.redis.HasRemoteKeys(ctx)
 	if err != nil {
 		return c, err
 	}
-	if !remote {
+	if !usesOtherSlots {
 		return c, nil
 	}
 	select {
@@ -173,7 +173,7 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 	case <-ctx.Done():
 		return c, context.Cause(ctx)
 	}
-	c, err = l.ReadControl(ctx)
+	c, err = l.ReadControl(ctx) // another goroutine may have created the keys while we waited
 	if err != nil {
 		return c, err
 	}

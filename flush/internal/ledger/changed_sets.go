@@ -12,10 +12,12 @@ import (
 // An application can list its changes in its own set, the changed set. On a cluster, one script can't access both that set
 // and the marks. A key is therefore moved to a staging hash in the set's slot, marked, and then removed from the hash.
 // Each staged key has a random token, so it isn't removed if another call has staged it again in the meantime.
+//
+// A "listed" key is one that is in a changed set. The staging hash is unrelated to the staged batches of take mappings.
 
 var (
-	listedScript = loadScript("listed")
-	notedScript  = loadScript("noted")
+	listedScript = loadScript("listed") // moves keys from a changed set to its staging hash, or looks them up in both
+	notedScript  = loadScript("noted")  // marks keys as dirty, whether or not they exist
 )
 
 const stagingTokenLength = 12
@@ -74,7 +76,7 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	if err := l.markUnconditionally(ctx, keys); err != nil {
 		return err
 	}
-	args := []string{pickDropFields}
+	args := []string{pickDropFields} // this mode of pick.lua deletes each hash field that still has the given value
 	for i, key := range keys {
 		args = append(args, key, tokens[i])
 	}

@@ -15,14 +15,15 @@ import (
 
 var controlScript = loadScript("control")
 
-// The fields of the control hash. A name that ends in a colon is a prefix.
+// The fields of the control hash. A name that ends in a colon is a prefix, and "+ mapping" in its comment means that the
+// name of a mapping follows it. A load repopulates Redis from the database.
 const (
 	fieldPause        = "pause"      // the pause of the whole job
 	fieldMappingPause = "pause:"     // + mapping: its pause
 	fieldPassRequest  = "now"        // changes to request an immediate pass
 	fieldStepDown     = "step-down"  // the epoch that should end
 	fieldDatabase     = "database"   // the identity of the job's database
-	fieldHalt         = "emptied"    // Redis has lost the job's data; the value has the form of a pause
+	fieldHalt         = "emptied"    // the job is halted because Redis has lost data; encoded like fieldPause
 	fieldAccepted     = "accepted"   // an operator has accepted a loss before any worker noticed it
 	fieldCanaries     = "witnesses"  // a random token, set once every slot has a canary key
 	fieldEvicts       = "evicts"     // a server has evicted canary keys
@@ -34,7 +35,7 @@ const (
 	fieldMappings     = "mappings"   // the Mappings of the latest epoch
 	fieldDigests      = "digests:"   // + mapping: its keys have digests
 	fieldTakes        = "takes"      // the job may have staged batches, or entries that are parked in the database
-	fieldMatched      = "fits:"      // + mapping: its patterns, once they have matched items
+	fieldMatched      = "fits:"      // + mapping: its patterns, once it has consumed entries with them
 	fieldFound        = "found:"     // + mapping: the hash of its settings when it found a row to update
 	fieldProved       = "proved:"    // + mapping: the hash of its settings when it wrote its rows
 	fieldEntries      = "entries"    // the EntryCount
@@ -44,7 +45,7 @@ const (
 	fieldRewrite      = "rewrite"    // changes to make the worker forget which items it has written
 
 	fieldPosition    = "position"         // the position of the server that has this hash
-	fieldAnchor      = "anchor:"          // + slot: the position that the slot's anchor must have
+	fieldAnchor      = "anchor:"          // + slot: the position that the slot's primary must have in its anchor key
 	fieldAcceptedAt  = "accepted-at"      // when a loss of Redis writes was last accepted
 	fieldCommit      = "commit"           // the number of a committed transaction
 	fieldRewriteDue  = "rewrite-due"      // all keys must be written again
@@ -120,7 +121,7 @@ func (l *Ledger) swapFields(ctx context.Context, expected, changes []string) (c 
 	return c, script.Number(reply[controlSwapped]) == 1, nil
 }
 
-// swapArgs returns the arguments for control.lua.
+// swapArgs returns the arguments for control.lua. The leading count tells the script where the changes begin.
 func swapArgs(expected, changes []string) []string {
 	return slices.Concat([]string{strconv.Itoa(len(expected))}, expected, changes)
 }

@@ -25,6 +25,7 @@ func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, evidence f
 	if err != nil {
 		return false, err
 	}
+	// GoOn means that the hash was only evicted. It is then restored from last, including any halt.
 	wasEvictedDuringHalt := verdict == flushstate.GoOn && last.IsHalted()
 	return verdict == flushstate.HaltJob || wasEvictedDuringHalt, nil
 }
@@ -48,7 +49,8 @@ func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.L
 	return flushstate.JudgeLoss(evidence), last, nil
 }
 
-// isMissing reports whether the control hash is lost, and that loss is not accepted yet.
+// isMissing reports whether the control hash is lost, and that loss is not accepted yet. claimed means that the job has a
+// claim in the database. Without one, the job has never run, so an empty hash is normal.
 func (c Control) isMissing(claimed bool) bool {
 	return claimed && !c.hasDatabase() && c.fields[fieldAccepted] == ""
 }
@@ -67,11 +69,11 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushst
 		c.acceptPositions()
 	case flushstate.Report: // Redis was emptied, but all mappings use take: keep the mapping records and pauses
 		c.restoreFields(last, fieldMeanings, fieldMappings, fieldMappingPause, fieldFound, fieldProved, fieldMatched)
-		if last.IsPaused() {
+		if last.IsPaused() { // the pause of the whole job
 			c.fields[fieldPause] = last.fields[fieldPause]
 		}
 		c.acceptEmptied(evidence.MissingKeys)
-	default:
+	default: // keep the record of how the mappings read their keys, so that a config change is still noticed
 		c.restoreFields(last, fieldMeanings)
 		c.haltAsEmptied()
 	}

@@ -67,7 +67,7 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 	return l.tryUpdate(ctx, func(c Control) error {
 		locations := l.KnownLocations(c, b.Identity)
 		if c.isMissing(b.IsClaimed) {
-			if b.HasSeenKeys { // the caller has to gather the evidence first
+			if b.HasSeenKeys { // the hash still existed when b was built, so b.Evidence can't explain the loss
 				return ErrOutdated
 			}
 			if err := l.recoverControl(ctx, c, b.Evidence); err != nil {
@@ -76,11 +76,11 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 		}
 		hasOtherDatabase := c.Database() != "" && c.Database() != b.Identity
 		if hasOtherDatabase && b.IsAdopted {
-			c.raiseField(fieldAdoptedAt)
+			c.raiseField(fieldAdoptedAt) // sets it to the current time
 		}
 		if c.Database() == "" || b.IsAdopted {
 			c.fields[fieldDatabase] = b.Identity
-			c.fields[fieldAccepted] = ""
+			c.fields[fieldAccepted] = "" // this flag only excuses a missing identity, and the hash has one now
 		}
 		if c.Database() != b.Identity {
 			return nil // the caller rejects the mismatch
