@@ -36,12 +36,12 @@ type Column struct {
 	Now         func() time.Time // if set, supplies the default; such a column is never compared
 	IsGenerated bool             // the worker fills the column, so a load does not write it into Redis
 
-	omitsClock bool // use value.Absent instead of calling Now
+	omitsClock bool // use value.Absent instead of calling Now, so that the time doesn't make a row look changed
 
 	// A mapping that writes one row per JSON array element has two mappers (see elements.go), each with its own copy of
 	// every column. isFilledByOther is set on the copy in the mapper that doesn't fill the column.
 	isFilledByOther bool
-	isExplicit      bool // Field is written as a path into the value, so it can't mean a part of the key
+	isExplicit      bool // Field is known to be a path, as with "$.id" or ".id" in the config, so it can't mean the part {id}
 }
 
 // NoField is the Field of a column that always gets its default.
@@ -55,7 +55,8 @@ type BadValue struct {
 	// IsWarning means that the value is only suspicious, and the row was still built.
 	IsWarning bool
 
-	column *Column // the column that rejected an entry name or key part, if any
+	// These let mayBeReformattedID judge whether the rejected item may already have a stored row.
+	column *Column // the column that rejected an item's name or a pattern part, if any
 	text   string  // the rejected name or part
 }
 
@@ -80,6 +81,7 @@ func (c *Column) unwrap(text string) string {
 		return text // the conversion reports the invalid JSON
 	}
 	if c.Quoting == Quoted {
+		// Undo a double encoding, in which {"id":7} is stored as the JSON string "{\"id\":7}".
 		return storableForm(standard, c.Quoting.openString(standard))
 	}
 	return standard
@@ -124,6 +126,7 @@ func (c *Column) checkSerialized(text string) error {
 
 // convertField converts a field's value as stored in Redis, including any serializer's wrapping.
 func (c *Column) convertField(text string) (any, error) {
+	// A JSON serializer would have put the word "null" in quotes, so a bare null means NULL.
 	if c.Quoting == Quoted && text == "null" && c.Type.Kind != value.Bytes {
 		return c.convertNull("it is null")
 	}
@@ -189,6 +192,7 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 }
 
 // acceptsTimeArray reports whether the column accepts a time in Jackson's array format, such as [2026,12,25].
+// Rules.Calendar is set unless the quoting is Verbatim.
 func (c *Column) acceptsTimeArray() bool {
 	return c.Rules.Calendar != nil && (c.Type.Kind == value.Timestamp || c.Type.Kind == value.Date)
 }
@@ -201,7 +205,7 @@ func (c *Column) convertNull(why string) (any, error) {
 	switch {
 	case c.Rules.IsKey:
 		return nil, errors.New(why + ", but it is part of the row's key: write a value, or correct the field in the mapping")
-	case c.Required && c.Default != nil:
+	case c.Required && c.Default != nil: // NULL isn't allowed, so the default replaces it
 		return c.convertMissing()
 	case c.Required:
 		return nil, errors.New(why + ", but the column is required: write a value, or remove required")

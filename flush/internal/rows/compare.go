@@ -36,7 +36,8 @@ func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
 		if m.hasElementColumn() || m.expandsArray() {
 			d.Column += " of " + m.DescribeRow(want)
 		}
-		if stored[i] == (value.Absent{}) { // the row was inserted by a plan
+		if stored[i] == (value.Absent{}) {
+			// A dry run ("flush plan") only simulated inserting this row, so the value of the default is unknown.
 			d.Database = "DEFAULT"
 		}
 		list = append(list, d)
@@ -49,7 +50,7 @@ func (c *resolvedColumn) equal(want, stored any) bool {
 	if value.Equal(value.ToWallClock(want, c.StoredIn), value.ToWallClock(stored, c.StoredIn)) {
 		return true
 	}
-	if reflect.DeepEqual(want, stored) {
+	if reflect.DeepEqual(want, stored) { // covers the types that value.Equal doesn't, such as value.Absent
 		return true
 	}
 	return c.origin == fromScore && isSameScore(want, stored)
@@ -74,7 +75,7 @@ func isSameScore(want, stored any) bool {
 // PairRows matches the expected rows of a Redis key with its stored rows. pairs[i] is the stored row for want[i], or
 // nil. surplus holds the stored rows without a match.
 func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
-	if m.expandsArray() && stored != nil { // each row was looked up by its own key
+	if m.expandsArray() && stored != nil { // each row was looked up by its primary key, so stored is aligned with want
 		return stored, nil
 	}
 	if !m.hasElementColumn() && len(stored) > 0 { // the Redis key has only one row
@@ -98,6 +99,7 @@ func (m *Mapper) elementID(row []any) string {
 	if !m.hasElementColumn() {
 		return ""
 	}
+	// Neither form is unique alone: Show truncates long strings, and PlainText returns "" for a time or a bool.
 	return value.Show(row[m.elementColumn]) + value.PlainText(row[m.elementColumn])
 }
 
@@ -127,7 +129,7 @@ func KeyID(key []any) string {
 	id := make([]byte, 0, 64)
 	for _, v := range key {
 		text := value.PlainText(v)
-		if text == "" { // a time, or a bool
+		if text == "" { // PlainText doesn't format a time or a bool
 			text = value.Show(v)
 		}
 		id = appendLengthPrefixed(id, text)

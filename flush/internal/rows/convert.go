@@ -43,7 +43,7 @@ func (m *Mapper) ValueItem(key string, v *Value) (Item, *BadValue) {
 	case m.ReadsAllFields:
 		it.Fields = v.Texts
 	case v.Type == Hash:
-		it.read = v
+		it.read = v // v.Texts has only the values of m.Fields, without their names
 	default:
 		it.Value = v.Texts[0]
 	}
@@ -57,7 +57,7 @@ func (m *Mapper) CollectionRows(key string, v *Value, parent []any) ([][]any, *B
 	}
 	width := m.Width()
 	rows := make([][]any, 0, v.Count)
-	cells := make([]any, v.Count*width)
+	cells := make([]any, v.Count*width) // one allocation, from which each row takes the next width cells
 	for texts := v.Texts; len(texts) > 0; cells = cells[width:] {
 		it := Item{Kind: v.Type, Key: key}
 		texts = it.fill(texts)
@@ -188,10 +188,11 @@ func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Patt
 	if p == nil {
 		return nil, true
 	}
+	// Redis keys are never unwrapped. If the pattern is a single part, such as "{id}", its column does the unwrapping.
 	if from == fromKeyPart || p.isWhole() {
 		return match(p, text)
 	}
-	if value.DetectSerializer(text) != "" {
+	if value.DetectSerializer(text) != "" { // PHP's i:7; would otherwise match "{kind}:{id}"
 		return nil, false
 	}
 	if plain := Evident.unwrap(text); plain != text {
@@ -239,7 +240,7 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 		if mayBeWrapped {
 			text = c.unwrap(text)
 		}
-		// Hourly counters have names such as views:2026010215.
+		// Hourly counters have names such as views:2026010215, whose part must be read as 2026-01-02T15:00.
 		isTimeInName := from != fromValuePart && c.Type == value.Type{Kind: value.Timestamp}
 		if isTimeInName {
 			text = value.NormalizeHour(text)
@@ -258,7 +259,7 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 	return nil
 }
 
-// convertPart converts an entry name, or one part of a pattern.
+// convertPart converts an item's name, or one part of a pattern.
 func (c *resolvedColumn) convertPart(text string, mayBeWrapped bool) (any, error) {
 	if mayBeWrapped {
 		if err := c.checkSerialized(text); err != nil {
@@ -276,7 +277,7 @@ func (c *resolvedColumn) convertPart(text string, mayBeWrapped bool) (any, error
 	return v, nil
 }
 
-// hasPointOrExponent reports whether a number is written like 12.0 or 12e3. It runs for every entry, so it avoids
+// hasPointOrExponent reports whether a number is written like 12.0 or 12e3. It runs for every item, so it avoids
 // strings.ContainsAny, which is slow for short strings.
 func hasPointOrExponent(number string) bool {
 	for i := range len(number) {

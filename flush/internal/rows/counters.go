@@ -24,7 +24,7 @@ func (m *Mapper) HasPlainValues() bool {
 func (m *Mapper) IsCounter(i int) bool {
 	switch c := &m.columns[i]; c.origin {
 	case fromPayload:
-		return m.Type != SortedSet
+		return m.Type != SortedSet // a sorted set's payload is the member, and its counter is the score
 	case fromScore:
 		return true
 	case fromField:
@@ -40,7 +40,8 @@ func (m *Mapper) counterFields() (fields []string, firstCounter int) {
 		if m.isOnlyCarrier(n) {
 			return false
 		}
-		plain := n % len(m.fieldColumns) // maps the index of a quoted name to that of its plain name
+		// m.Fields starts with one name for each of fieldColumns, and may then repeat those names in quotes.
+		plain := n % len(m.fieldColumns)
 		return m.IsCounter(m.fieldColumns[plain])
 	}
 	for n, field := range m.Fields {
@@ -57,14 +58,16 @@ func (m *Mapper) counterFields() (fields []string, firstCounter int) {
 	return fields, firstCounter
 }
 
+// maxCounterBytes is the length of the longest value that take.lua accepts as a counter.
 const maxCounterBytes = 64
 
+// isCounterValue reports whether text is a number such as -3 or 1.5, which take.lua can reset by subtracting it.
 func isCounterValue(text string) bool {
 	return len(text) <= maxCounterBytes && plainNumber.MatchString(text)
 }
 
 // HasNonzeroCounter reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
-func (m *Mapper) HasNonzeroCounter(it *Item) (hasCounted bool, bad *BadValue) {
+func (m *Mapper) HasNonzeroCounter(it *Item) (hasNonzero bool, bad *BadValue) {
 	counters := []string{it.Name, it.Value} // alternating names and values
 	if it.Kind == Hash {
 		fields, firstCounter := m.counterFields()
@@ -83,10 +86,10 @@ func (m *Mapper) HasNonzeroCounter(it *Item) (hasCounted bool, bad *BadValue) {
 		}
 		number, _ := strconv.ParseFloat(text, 64) // a score, or validated above
 		if number != 0 {
-			hasCounted = true
+			hasNonzero = true
 		}
 	}
-	return hasCounted, nil
+	return hasNonzero, nil
 }
 
 func refuseCounter(field, text string) *BadValue {

@@ -12,6 +12,7 @@ import (
 // This file describes a mapping without reading any data: where each column comes from, what it gets when its field is
 // missing, and what a take mapping removes from Redis.
 
+// describeField returns a phrase for a field of this source, such as "field score" or "member of the set".
 func (s *Shape) describeField(field string) string {
 	if field == NoField {
 		return "nothing in Redis"
@@ -35,7 +36,7 @@ func (m *Mapper) DescribeOrigins() map[string]string {
 		c := &m.columns[i]
 		origins[c.Name] = m.describeOrigin(c)
 		switch {
-		case c.isFilledByOther:
+		case c.isFilledByOther: // by m.elements, which converts the elements of the JSON array
 			origins[c.Name] = m.elements.describeOrigin(m.resolved(i)) + " of each element of " + m.Path
 		case c.origin == fromField && slices.Contains(m.Keys.Parts, c.Field):
 			origins[c.Name] += ", not the key part {" + c.Field + "}"
@@ -62,7 +63,7 @@ func (m *Mapper) describeOrigin(c *resolvedColumn) string {
 		return m.describeField("score")
 	case c.origin == fromField && m.IsJSON:
 		return "JSON " + c.Field
-	case m.Kind() == Field:
+	case m.Kind() == Field: // each hash field is an item, so c.Field is "name" or "value"
 		return c.Field + " of the field"
 	}
 	return m.describeField(c.Field)
@@ -109,6 +110,8 @@ func (m *Mapper) Fallbacks() (all []Fallback) {
 		if err != nil {
 			continue // a missing field parks the item
 		}
+		// value.Absent and a merge preserve the stored value. A take mapping can lose data even then, because it
+		// removes the item from Redis.
 		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
 		readsField := c.origin == fromField && c.Now == nil && !c.IsGenerated
 		if losesValue && readsField && !m.isAllFieldsColumn(c) {
@@ -142,7 +145,7 @@ func (m *Mapper) DescribeTaken() string {
 	case kind == List:
 		return "each element"
 	case kind == Hash:
-		fields, keyCount := m.TakenFields()
+		fields, keyCount := m.TakenFields() // the first keyCount fields only identify the row
 		text := "the fields " + strings.Join(fields[keyCount:], ", ")
 		if keyCount > 0 {
 			text += "; also " + strings.Join(fields[:keyCount], ", ") + " if the hash has no others"

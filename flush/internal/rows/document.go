@@ -25,17 +25,19 @@ func newPathTree(paths []string) pathTree {
 	t := pathTree{steps: make([]pathStep, 1), ends: make([]int, len(paths))}
 	for i, path := range paths {
 		if path == WholeField {
-			continue
+			continue // the whole document is the root, so ends[i] stays 0
 		}
+		step := 0
 		for name := range strings.SplitSeq(path, ".") {
-			parent := t.ends[i]
-			t.ends[i] = t.findChild(parent, name)
-			if t.ends[i] < 0 {
-				t.ends[i] = len(t.steps)
+			child := t.findChild(step, name)
+			if child < 0 {
+				child = len(t.steps)
 				t.steps = append(t.steps, pathStep{name: name})
-				t.steps[parent].children = append(t.steps[parent].children, t.ends[i])
+				t.steps[step].children = append(t.steps[step].children, child)
 			}
+			step = child
 		}
+		t.ends[i] = step
 	}
 	return t
 }
@@ -58,15 +60,17 @@ func (t *pathTree) follow(root string, q Quoting, reached []string) {
 		if reached[i] == "" || t.steps[i].children == nil {
 			continue
 		}
-		raw := q.openString(reached[i])
+		raw := q.openString(reached[i]) // a path continues into JSON that is encoded in a string
 		// In Jackson's ["com.example.User", {"id": 7}], both the paths "id" and "1.id" lead to the member.
-		if inner := q.openObject(raw); len(inner) < len(raw) {
+		inner := q.openObject(raw)
+		if hasClassName := len(inner) < len(raw); hasClassName {
 			t.readChildren(i, inner, reached)
 		}
 		t.readChildren(i, raw, reached)
 	}
 }
 
+// readChildren stores in reached the values that the object or array raw has for the parent step's children.
 func (t *pathTree) readChildren(parent int, raw string, reached []string) {
 	for r := readMembers(raw); r.next(); {
 		if child := t.findChild(parent, r.name); child >= 0 {
@@ -103,8 +107,8 @@ type document struct {
 	decoded string // the same without the second encoding
 }
 
-// convertDocument converts the columns that read a path into a JSON document. Numbers keep their digits. If a verbatim
-// mapping rejects the item, it tries again with Quoted, only to suggest that setting.
+// convertDocument converts the columns that read a path into a JSON document. If the item is rejected with the quoting
+// Verbatim, it tries again with Quoted, only to suggest that setting.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	bad := m.convertPaths(it, m.quoting, row)
 	if !bad.IsRejected() || m.quoting != Verbatim {
@@ -142,14 +146,14 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 		if err := checkMissingPath(parent, c.Field, rest, m.Fields, noneFound); err != nil {
 			return err
 		}
-		return it.checkOuter(c)
+		return it.checkEnclosingValue(c)
 	}
 
 	nearMiss := m.findNearMiss(exists, checkMissing)
 	if nearMiss.IsRejected() {
 		return nearMiss
 	}
-	hasValue := len(m.fieldColumns) == 0
+	hasValue := false
 	for i, column := range m.fieldColumns {
 		raw := valueOf(i)
 		row[column], err = m.columns[column].convertJSON(raw, q)
@@ -160,7 +164,8 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 			hasValue = true
 		}
 	}
-	allowsAllMissing := m.ExactKey || m.expandsArray() // Rows reports a missing array itself
+	readsNoPaths := len(m.fieldColumns) == 0
+	allowsAllMissing := readsNoPaths || m.ExactKey || m.expandsArray() // Rows reports a missing array itself
 	if !hasValue && !allowsAllMissing {
 		return &BadValue{Reason: fmt.Sprintf("%s has none of the paths %s: correct the fields in the mapping", value.Show(doc.decoded), strings.Join(m.Fields, ", "))}
 	}
@@ -185,6 +190,7 @@ func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc document, atPath st
 }
 
 // checkScalarElement returns an error if a column expects a member in an array element such as 7 or "a".
+// The member may be missing if the column has a default, or an explicit path such as ".sku".
 func (it *Item) checkScalarElement(c *resolvedColumn, text string) error {
 	isScalarElement := it.isArrayElement() && !isContainer(text) && text != "null"
 	if isScalarElement && !c.isExplicit && c.Default == nil {

@@ -26,24 +26,25 @@ const (
 
 // An element says where an item of the inner mapper comes from.
 type element struct {
-	outer   Item
-	isInMap bool
+	outer   Item // the item whose JSON contains the element
+	isInMap bool // Layout.Path leads to a JSON object rather than an array
 }
 
 // newPathMapper returns the outer mapper for a layout with a Path. Its elements field is the inner mapper.
 func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
-	inner := Layout{Keys: &Pattern{Literals: []string{""}}, IsEach: true, Name: l.ElementName, IsJSON: true, IsTaken: l.IsTaken}
+	emptyKey := &Pattern{Literals: []string{""}} // matches "", because an element has no Redis key of its own
+	inner := Layout{Keys: emptyKey, IsEach: true, Name: l.ElementName, IsJSON: true, IsTaken: l.IsTaken}
 	inner.Shape, _ = ShapeOf(Hash)
 	outerColumns, innerColumns := l.divideColumns(slices.Concat(key, columns))
 	array := Column{
 		Field:       l.Path,
 		Type:        value.Type{Kind: value.JSON},
-		Rules:       value.Rules{SyntaxOnly: true},
-		KeepsAbsent: true, // lets openArray distinguish a missing path from null
+		Rules:       value.Rules{SyntaxOnly: true}, // the inner columns validate the contents that they read
+		KeepsAbsent: true,                          // lets openArray distinguish a missing path from null
 		isExplicit:  true,
 	}
 	if len(outerColumns) > 0 {
-		array.Quoting = outerColumns[0].Quoting
+		array.Quoting = outerColumns[0].Quoting // the same for all columns
 	}
 	m, outerErr := newMapper(l, outerColumns[:len(key)], append(outerColumns[len(key):], array))
 	elements, innerErr := newMapper(inner, innerColumns[:len(key)], innerColumns[len(key):])
@@ -60,7 +61,7 @@ func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
 	inner = slices.Clone(columns)
 	for i, c := range columns {
 		field := cmp.Or(c.Field, c.Name)
-		_, _, isOuter := l.findOrigin(field)
+		_, _, isOuter := l.findOrigin(field) // a pattern part or a built-in field belongs to the enclosing item
 		switch path, hasPrefix := strings.CutPrefix(field, OuterPrefix); {
 		case hasPrefix:
 			outer[i].Field = cmp.Or(path, WholeField)
@@ -83,7 +84,8 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 	if bad := m.Row(it, nil, shared); bad.IsRejected() {
 		return nil, bad
 	}
-	array, bad := m.openArray(shared[m.Width()])
+	arrayCell := shared[m.Width()] // the extra last column
+	array, bad := m.openArray(arrayCell)
 	if bad != nil {
 		return nil, bad
 	}
@@ -107,7 +109,7 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 // openArray returns the JSON array or map in cell, which is the outer mapper's extra column. A JSON null counts as an
 // empty array, but a missing path is an error.
 func (m *Mapper) openArray(cell any) (string, *BadValue) {
-	text, isFound := cell.(string)
+	text, isFound := cell.(string) // cell is nil for a JSON null, and value.Absent for a missing path
 	switch {
 	case cell == nil:
 		return "[]", nil
@@ -148,8 +150,8 @@ func (it *Item) nameAsValue(c *resolvedColumn) string {
 	return quoteJSON(it.Name)
 }
 
-// checkOuter returns an error if a column's field is missing from the element but present in the enclosing value.
-func (it *Item) checkOuter(c *resolvedColumn) error {
+// checkEnclosingValue returns an error if a field is missing from the element but present in the enclosing value.
+func (it *Item) checkEnclosingValue(c *resolvedColumn) error {
 	if !it.isArrayElement() || c.isExplicit {
 		return nil
 	}

@@ -44,7 +44,7 @@ func (m *Mapper) wholeJSONColumn() int {
 
 // wholeValueColumn returns the index of the column that holds the item's entire value, or noColumn.
 func (m *Mapper) wholeValueColumn() int {
-	return max(m.findColumn(fromPayload, 0), m.wholeJSONColumn())
+	return max(m.findColumn(fromPayload, 0), m.wholeJSONColumn()) // noColumn is -1, so max picks the one that exists
 }
 
 // KeyName returns the Redis key that a row belongs to. row may be just the parent key.
@@ -54,7 +54,7 @@ func (m *Mapper) KeyName(row []any) string { return m.composeText(row, noColumn,
 // the entire text. If it is noColumn, the text is assembled from the parts of the pattern that from selects.
 func (m *Mapper) composeText(row []any, whole int, from origin) string {
 	p := m.patterns()[from]
-	hasPattern := p.Literals != nil
+	hasPattern := p.Literals != nil // an unset pattern is the zero Pattern
 	if whole != noColumn || !hasPattern {
 		return m.formatCell(row, whole)
 	}
@@ -112,6 +112,8 @@ func (m *Mapper) encodeHash(row []any, it *Item) {
 		it.Fields = decodeFields(row[m.wholeJSONColumn()])
 		return
 	}
+	// A column that reads "data" has fewer carriers than one that reads "data.sku". Adding it first lets the loop skip
+	// "data.sku".
 	outermostFirst := func(a, b int) int { return len(m.columns[a].carriers) - len(m.columns[b].carriers) }
 	for _, i := range slices.SortedStableFunc(slices.Values(m.fieldColumns), outermostFirst) {
 		c := &m.columns[i]
@@ -134,7 +136,7 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 	items := make([]*Item, len(stored))
 	for i, row := range stored {
 		items[i] = m.Encode(row)
-		if score := m.scoreColumn(); score != noColumn && items[i].Value == "" {
+		if score := m.scoreColumn(); score != noColumn && items[i].Value == "" { // Encode omits an inexact score
 			return Value{}, fmt.Errorf("the member %s has %s, which can't be represented as a Redis score", value.Show(row[m.elementColumn]), value.Show(row[score]))
 		}
 	}
@@ -185,6 +187,7 @@ func (m *Mapper) collectionValue(items []*Item) Value {
 	}
 	v := Value{Type: m.Type, Count: len(items)}
 	for _, it := range items {
+		// A set has only members (Name), a list has only values, and a sorted set alternates members and scores.
 		if m.Type != List {
 			v.Texts = append(v.Texts, it.Name)
 		}
@@ -222,9 +225,11 @@ func parseScore(text string) (score float64, isExact bool) {
 	if math.IsNaN(score) {
 		return 0, false
 	}
+	// The long format is how Redis before 7.2 prints a float64, such as 0.10000000000000001 for 0.1.
 	if math.IsInf(score, 0) || text == formatLongScore(score) {
 		return score, true
 	}
+	// Compare exact decimal values, so that 1.50 passes, but 9007199254740993, which a float64 rounds, does not.
 	number, isNumber := new(big.Rat).SetString(text)
 	shortest, _ := new(big.Rat).SetString(strconv.FormatFloat(score, 'g', -1, 64))
 	return score, isNumber && number.Cmp(shortest) == 0

@@ -15,8 +15,8 @@ import (
 // The checks in this file detect such near misses, so that the key is parked or gets a warning (see
 // Mapper.findNearMiss). If a key has none of the mapped fields, weaker evidence is enough.
 
-// envelopes are common names for a field that wraps an object's real fields, as in {"data": {"name": "Ann"}}. Package
-// source reads their values with its "others" script.
+// envelopes are common names for a field that wraps an object's real fields, as in {"data": {"name": "Ann"}}. The Lua
+// script that lists a hash's unmapped fields ("others" in package source) also returns the values of these.
 var envelopes = [...]string{"attributes", "data", "fields", "payload"}
 
 // checkMissingField returns an error if a field that is missing from a hash or stream entry seems to exist with a
@@ -25,19 +25,20 @@ var envelopes = [...]string{"attributes", "data", "fields", "payload"}
 func checkMissingField(field string, others []string, noneFound bool) error {
 	for pair := range slices.Chunk(others, 2) {
 		name := pair[0]
-		isSame := isVariantOf(field, name, noneFound)
-		if err := value.RefuseSerialized(name); err != nil && (isSame || noneFound) {
+		text := pair[1]
+		isVariant := isVariantOf(field, name, noneFound)
+		if err := value.RefuseSerialized(name); err != nil && (isVariant || noneFound) {
 			return fmt.Errorf("it is missing, and the name of the field %w", err)
 		}
-		if isSame && name == quoteJSON(field) {
+		if isVariant && name == quoteJSON(field) {
 			return fmt.Errorf("it is missing, but there is a field %s: set quoted: true in the mapping", value.Show(name))
 		}
-		if isSame {
+		if isVariant {
 			return fmt.Errorf("it is missing, but there is a field %s: name that field in the mapping, or change how the application writes it", value.Show(name))
 		}
-		if (noneFound || slices.Contains(envelopes[:], name)) && hasMember(pair[1], field) {
+		if (noneFound || slices.Contains(envelopes[:], name)) && hasMember(text, field) {
 			return fmt.Errorf("it is missing, but the field %s has it inside %s: write its path, such as field: %s.%s, or change how the application writes it",
-				value.Show(name), value.Show(pair[1]), name, field)
+				value.Show(name), value.Show(text), name, field)
 		}
 	}
 	return nil
@@ -51,10 +52,12 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) error {
 	parent := strings.TrimSuffix(path, rest)
 	name, _, _ := strings.Cut(rest, ".")
-	var inEnvelope [len(envelopes)]bool
+	var inEnvelope [len(envelopes)]bool // one flag per name, so that the last of any duplicate members wins
 	r := readMembers(raw)
 	for r.isObject && r.next() {
-		usesMember := func(path string) bool { return leadsThrough(path, parent, r.name) }
+		// A member that the mapping reads is no misspelling. The exception is a name with a dot: the path "a.b" looks
+		// like it reads {"a.b": 1}, but does not.
+		usesMember := func(mappedPath string) bool { return leadsThrough(mappedPath, parent, r.name) }
 		if r.name != rest && slices.ContainsFunc(mapped, usesMember) {
 			continue
 		}
@@ -65,6 +68,8 @@ func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) e
 			inEnvelope[i] = hasMember(r.value, name)
 		}
 	}
+	// A match at any depth is weak evidence. It counts only if no path was found, or if raw is something other than an
+	// object, such as an array or a string that wraps one.
 	searchNested := noneFound || !r.isObject
 	if slices.Contains(inEnvelope[:], true) || (searchNested && hasMember(raw, name)) {
 		return fmt.Errorf("it is missing, but the JSON has it wrapped in %s: correct the path in the mapping, or change how the application writes it", value.Show(raw))
@@ -100,7 +105,7 @@ func isVariantOf(field, name string, allowAffixes bool) bool {
 	if !isWrapped && !allowAffixes {
 		return false
 	}
-	fromUTF16 := strings.ReplaceAll(name, "\x00", "")
+	fromUTF16 := strings.ReplaceAll(name, "\x00", "") // UTF-16 adds a zero byte to each ASCII character
 	return hasWord(normalizeName(name), field) || hasWord(normalizeName(fromUTF16), field)
 }
 
@@ -161,6 +166,6 @@ func hasMember(text, name string) bool {
 		if normalizeName(member) == name {
 			return true
 		}
-		text = text[at[1]:]
+		text = text[at[1]:] // continue after the whole match
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // fieldOf returns the value of Fields[i] in a hash or stream entry.
 func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
-	if it.read != nil {
+	if it.read != nil { // only the mapped fields were read, in the order of m.Fields
 		return it.read.Texts[i], it.read.Has(i)
 	}
 	return lookupField(it.Fields, m.Fields[i])
@@ -33,7 +33,7 @@ func (m *Mapper) convertField(it *Item, c *resolvedColumn) (any, error) {
 			exists = true
 		}
 	}
-	if exists && c.Field != NoField {
+	if exists && c.Field != NoField { // NoField selects the default, even if a real field has that name
 		return c.convertField(text)
 	}
 	if m.isAllFieldsColumn(c) {
@@ -43,8 +43,8 @@ func (m *Mapper) convertField(it *Item, c *resolvedColumn) (any, error) {
 		}
 		return c.convertText(object)
 	}
-	if from, document := m.findCarrier(it, c); from != nil {
-		return m.convertCarried(c, from, document)
+	if carrier, carrierJSON := m.findCarrier(it, c); carrier != nil {
+		return m.convertCarried(c, carrier, carrierJSON)
 	}
 	return c.convertMissing()
 }
@@ -74,6 +74,8 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 	if it.Kind == Stream {
 		return m.checkEntryHasField(it, others)
 	}
+	// Only the mapped fields of a hash are consumed, so the mapping has changed since. The field is gone from Redis,
+	// and ignoring it would lose its value.
 	return &BadValue{Reason: fmt.Sprintf("it was consumed with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))}
 }
 
@@ -91,6 +93,7 @@ func (m *Mapper) unmappedFields(it *Item) (others []string) {
 }
 
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
+// It accepts any entry if no column expects a field from the application.
 func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
 	hasMappedField := len(others) < len(it.Fields)
 	if hasMappedField || m.allGenerated(m.fieldColumns) {
@@ -100,12 +103,14 @@ func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
 }
 
 // findNearMiss calls check for each column whose field is missing, and returns the first error. noneFound tells check
-// that all fields are missing, not counting WholeField. If a verbatim mapping found any field, the result is only a
-// warning, because the missing field may be optional.
+// that all fields are missing, not counting WholeField ("."), which stands for the whole value. If the quoting is
+// Verbatim and any field exists, the result is only a warning, because the missing field may be optional.
 func (m *Mapper) findNearMiss(exists func(i int) bool, check func(c *resolvedColumn, noneFound bool) error) *BadValue {
 	noneFound := true
 	anyFound := false // unlike noneFound, this counts WholeField
-	for i, field := range m.Fields[:len(m.fieldColumns)] {
+
+	columnFields := m.Fields[:len(m.fieldColumns)] // without the quoted names and carriers that follow
+	for i, field := range columnFields {
 		if !exists(i) {
 			continue
 		}

@@ -47,6 +47,7 @@ func AppendItems(items []Item, kind, key string, texts []string) []Item {
 }
 
 // fill populates the item from the start of texts, and returns the remainder.
+// A whole hash uses all texts, a hash field or sorted set member uses two, and any other item uses one.
 func (it *Item) fill(texts []string) (rest []string) {
 	switch {
 	case it.Kind == Hash:
@@ -123,8 +124,8 @@ func (it *Item) SetText(text string) {
 			it.Fields = nil
 			return
 		}
-		field, _ := strconv.Unquote(quoted)
-		it.Fields = append(it.Fields, field)
+		nameOrValue, _ := strconv.Unquote(quoted) // QuotedPrefix has validated it
+		it.Fields = append(it.Fields, nameOrValue)
 		rest = strings.TrimLeft(rest[len(quoted):], " ")
 	}
 }
@@ -147,6 +148,7 @@ func hashText(sum uint64, text string) uint64 {
 	for i := range len(text) {
 		sum = (sum ^ uint64(text[i])) * fnvPrime
 	}
+	// The shift mixes the high bits into the low ones, and the multiplication does the reverse.
 	for range 2 {
 		sum = (sum ^ sum>>32) * goldenRatio
 	}

@@ -28,7 +28,7 @@ const (
 const (
 	cacheBuckets   = 1 << 16
 	maxBucketItems = 32
-	contentMask    = 1<<44 - 1
+	contentMask    = 1<<44 - 1 // the bits of a stamp below its identity, including parkedBit
 	parkedBit      = 1
 	saltStep       = parkedBit << 1 // the lowest content bit of a stamp
 )
@@ -62,6 +62,7 @@ func (c *ItemCache) Remember(it *Item, isParked bool) {
 	case len(*bucket) < maxBucketItems:
 		*bucket = append(*bucket, stamp)
 	default:
+		// The bucket is full. The content hash, which starts above parkedBit, picks a pseudorandom victim.
 		evicted := (stamp >> 1) % maxBucketItems
 		(*bucket)[evicted] = stamp
 	}
@@ -77,6 +78,8 @@ func (c *ItemCache) Forget(it *Item) {
 // ForgetKey invalidates all items of a key by changing its salt. Keys that share the salt are invalidated too.
 func (c *ItemCache) ForgetKey(key string) { *c.saltOf(key) += saltStep }
 
+// saltOf returns the number that is added to the content hashes of a Redis key's items. Changing it makes them all look
+// changed, without having to find them.
 func (c *ItemCache) saltOf(key string) *uint64 {
 	return &c.salts[hashText(0, key)%uint64(len(c.salts))]
 }

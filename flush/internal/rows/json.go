@@ -11,8 +11,8 @@ type memberReader struct {
 	name, value string // of the current member; an element has its index as its name
 	isObject    bool
 
-	rest  string // begins with the bracket or comma before the next member
-	count int
+	rest      string // begins with the bracket or comma before the next member
+	nextIndex int    // in an array, the index of the next element
 }
 
 // readMembers returns a reader for the object or array in raw. For any other JSON value, the reader is empty.
@@ -30,7 +30,7 @@ func (r *memberReader) next() bool {
 	}
 	rest := skipSpace(r.rest[1:])
 	switch {
-	case rest[0] == '}' || rest[0] == ']':
+	case rest[0] == '}' || rest[0] == ']': // the object or array is empty
 		return false
 	case r.isObject:
 		end := endOfString(rest)
@@ -38,8 +38,8 @@ func (r *memberReader) next() bool {
 		rest = skipSpace(rest[end:])
 		rest = skipSpace(rest[len(":"):])
 	default:
-		r.name = strconv.Itoa(r.count)
-		r.count++
+		r.name = strconv.Itoa(r.nextIndex)
+		r.nextIndex++
 	}
 	end := endOfValue(rest)
 	r.value = rest[:end]
@@ -49,6 +49,7 @@ func (r *memberReader) next() bool {
 
 func isContainer(raw string) bool { return raw != "" && (raw[0] == '{' || raw[0] == '[') }
 
+// skipSpace removes leading whitespace. Valid JSON has no other control characters, so one comparison is enough.
 func skipSpace(s string) string {
 	for s != "" && s[0] <= ' ' {
 		s = s[1:]
@@ -61,7 +62,7 @@ func endOfString(s string) int {
 	for i := 1; i < len(s); i++ {
 		switch s[i] {
 		case '\\':
-			i++
+			i++ // skip the escaped character, which may be a quote
 		case '"':
 			return i + 1
 		}
@@ -80,7 +81,7 @@ func endOfValue(s string) int {
 			depth++
 		case '}', ']':
 			depth--
-			if depth < 0 {
+			if depth < 0 { // the bracket closes the enclosing object or array
 				return i
 			}
 		case ',', ' ', '\t', '\r', '\n':

@@ -74,6 +74,7 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	if m.columns == nil && err != nil {
 		return m, err
 	}
+	// err may still report individual columns. Continue anyway, because NewMapper returns the mapper with the error.
 	for i, c := range m.columns {
 		m.quoting = c.Quoting // the same for all columns
 		if c.origin == fromName && l.ExactKey {
@@ -81,7 +82,8 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 		}
 	}
 	m.addColumnFields()
-	if m.quoting == Quoted && !l.IsJSON { // Redisson quotes the names, and Spring often only the values
+	if m.quoting == Quoted && !l.IsJSON {
+		// Read each name in both forms, because Redisson quotes field names, while Spring often quotes only values.
 		m.Fields = append(m.Fields, lists.Map(m.Fields, quoteJSON)...)
 	}
 	m.carriersStart = len(m.Fields)
@@ -137,7 +139,8 @@ func (m *Mapper) cloneWithoutClock() *Mapper {
 	return &clone
 }
 
-// hasElementColumn reports whether an exact key has one row per element, which elementColumn identifies.
+// hasElementColumn reports whether the mapping has an exact key and writes one row per member, list element or stream
+// entry. This is unrelated to m.elements, which handles the elements of a JSON array.
 func (m *Mapper) hasElementColumn() bool { return m.elementColumn != noColumn }
 
 // allGenerated reports whether the worker generates the values of all the given columns.

@@ -33,7 +33,7 @@ const (
 	fromScore                     // the score of a sorted set member
 	fromField                     // a field of a hash or a stream's entry, or a path into JSON
 	fromDefault                   // the column has the same value in each row
-	fromOtherMapper               // another mapper fills the column
+	fromOtherMapper               // with Layout.Path, two mappers share each row, and the other one fills the column
 )
 
 // A resolvedColumn is a column with its origin.
@@ -42,8 +42,8 @@ type resolvedColumn struct {
 	origin origin
 	index  int // index into the pattern's parts, or for fromField, into Mapper.Fields
 
-	isGuessed bool // the column sets no field, and its name matches no part
-	carriers  []carrier
+	isGuessed bool      // the column sets no field and its name matches no part, so it is assumed to read the value
+	carriers  []carrier // the fields whose JSON may contain the value
 }
 
 // resolveColumns decides which piece of an item each column reads. This is the only place that resolves their names.
@@ -67,7 +67,7 @@ func (l *Layout) resolveColumns(columns []Column, keyWidth int) ([]resolvedColum
 		switch {
 		case c.isFilledByOther:
 			c.origin = fromOtherMapper
-		case c.isExplicit && namesStreamID && !isArrayColumn: // "$.id"
+		case c.isExplicit && namesStreamID && !isArrayColumn: // "$.id" means the ID of the enclosing stream entry
 			c.origin = fromName
 		case c.isExplicit:
 			c.origin = fromField
@@ -76,6 +76,7 @@ func (l *Layout) resolveColumns(columns []Column, keyWidth int) ([]resolvedColum
 		default:
 			errs = append(errs, l.resolveAnywhere(c))
 		}
+		// Only a field can be missing. With any other origin, the worker supplies the value either always or never.
 		if c.origin != fromField {
 			c.IsGenerated = c.origin == fromDefault
 		}
@@ -87,7 +88,7 @@ func (l *Layout) resolveColumns(columns []Column, keyWidth int) ([]resolvedColum
 // field with the same name.
 func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
 	setsField := c.Field != ""
-	if c.isGuessed {
+	if c.isGuessed { // guessValueColumn chose this column
 		c.Field = "value"
 	}
 	c.Field = cmp.Or(c.Field, c.Name)
@@ -104,7 +105,7 @@ func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
 		c.origin = fromField
 	case !setsField && c.Default != nil:
 		c.origin = fromDefault
-	case l.Keys != nil && l.Keys.WildcardHint() != "":
+	case l.Keys != nil && l.Keys.WildcardHint() != "": // the pattern is like "user:*" instead of "user:{id}"
 		return setting.Named("keys").Errorf("%s", l.Keys.WildcardHint())
 	default:
 		return setting.OfColumn(c.Name, "field").Errorf("there is no part or field %q: set field to %s", c.Field, strings.Join(l.knownFields(), " or "))
@@ -117,7 +118,7 @@ func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
 func (l *Layout) resolveInValue(c *resolvedColumn, valueColumns int) error {
 	ambiguousDefault := false
 	switch {
-	case c.IsGenerated && !l.offersField(c.Name):
+	case c.IsGenerated && !l.offersField(c.Name): // such as updated_at for a set, which has only members
 		c.Field = NoField
 	case l.Source == String && c.Field == "":
 		c.Field = "value"
@@ -153,7 +154,7 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 		unused = slices.DeleteFunc(unused, func(part string) bool { return part == field })
 		from, _, isKnown := l.findOrigin(field)
 		if isKnown && l.isOfValue(from) {
-			return noColumn, nil
+			return noColumn, nil // this column already reads the value
 		}
 		hasOtherSource := isKnown || c.Field != "" || c.IsGenerated
 		if hasOtherSource || i < keyWidth {
@@ -175,8 +176,9 @@ func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 	name := columns[withoutDefault[0]].Name
 	// The column may be meant for an unused part if another column could read the value, or if the names are similar.
 	hasOtherCandidate := len(withDefault) > 0
+	hasNoPrimaryKey := keyWidth == 0 // the columns may be the parameters of a custom SQL statement
 	for _, part := range unused {
-		if hasOtherCandidate || (keyWidth == 0 && resemblesPart(name, part)) {
+		if hasOtherCandidate || (hasNoPrimaryKey && resemblesPart(name, part)) {
 			return noColumn, setting.OfColumn(name).Errorf("it could refer to a pattern part or to the value: set field to %s or value", strings.Join(unused, " or "))
 		}
 	}
@@ -240,7 +242,8 @@ func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool)
 
 // findBuiltinField resolves a built-in field name, such as "score" or "value". isKnown is false for any other name.
 func (l *Layout) findBuiltinField(field string) (from origin, index int, isKnown bool) {
-	// With an exact key, NoField is read like an ordinary field, because the stored digests count it as a missing one.
+	// NoField marks a column that always gets its default. With an exact key, it is still read like an ordinary field.
+	// The stored digests, with which scans detect changes, count it as a missing field and would otherwise not match.
 	readsNoField := l.ExactKey && l.hasFields()
 	kind := l.Kind()
 	isConsumedList := kind == List && l.IsTaken // its elements have no position
@@ -263,6 +266,7 @@ func (l *Layout) findBuiltinField(field string) (from origin, index int, isKnown
 	return 0, 0, false
 }
 
+// knownFields returns the pattern parts and built-in fields that an error message can suggest for a column.
 func (l *Layout) knownFields() []string {
 	var fields []string
 	for _, p := range l.patterns() {

@@ -42,7 +42,8 @@ func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	key := make([]any, m.keyWidth)
 	if keysOnly.readsValue() {
 		if bad := keysOnly.Row(it, nil, key); bad.IsRejected() {
-			// A value or score may have been valid earlier, and produced a row. A member never changes.
+			// A value or score may have been valid earlier, and produced a row whose primary key is now unknown. A member
+			// never changes, so an invalid one has no row, unless it replaced the same ID in another format.
 			keyIsMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.scoreColumn() == noColumn)
 			return nil, keyIsMember && !mayBeReformattedID(it.Name, bad)
 		}
@@ -66,21 +67,23 @@ func (m *Mapper) convertKeyFromNames(it *Item, key []any) *BadValue {
 }
 
 // mayBeReformattedID reports whether a rejected name could be a new format for an existing row's ID, such as user-7 for 7.
-// That is only ruled out for a placeholder such as __empty__, and for a value that can't represent an integer ID.
+// That is only ruled out for a sentinel such as __empty__, and for a value that can't represent an integer ID.
 func mayBeReformattedID(name string, bad *BadValue) bool {
 	if c := bad.column; c != nil && c.isInteger() {
 		if textWithoutDigits.MatchString(bad.text) {
 			return false
 		}
-		if _, err := c.Type.Convert(bad.text, c.Rules); err != nil && plainNumber.MatchString(bad.text) {
+		_, err := c.Type.Convert(bad.text, c.Rules)
+		isFractionOrOutOfRange := err != nil && plainNumber.MatchString(bad.text)
+		if isFractionOrOutOfRange {
 			return false
 		}
 	}
-	return !placeholder.MatchString(name)
+	return !sentinelName.MatchString(name)
 }
 
 var (
-	placeholder       = regexp.MustCompile(`^[\pL_-]*$`)
+	sentinelName      = regexp.MustCompile(`^[\pL_-]*$`) // only letters, underscores and hyphens
 	plainNumber       = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
 	textWithoutDigits = regexp.MustCompile(`^[ -/:-~]*$`) // printable ASCII except 0-9
 )
@@ -92,6 +95,7 @@ func (m *Mapper) MayOwn(row []any) bool { return m.HasConstantsOf(row[:m.OwnerWi
 // EntryOf returns the name of the hash field or member that produces the given primary key. If the name can't be
 // derived, it returns a description of the primary key.
 func (m *Mapper) EntryOf(key []any) string {
+	// The name can only be rebuilt if items and rows correspond one to one.
 	if m.expandsArray() || m.CheckOwnRows() != nil {
 		return m.DescribeKey(key)
 	}

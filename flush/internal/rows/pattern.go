@@ -8,6 +8,7 @@ import (
 	"strings"
 )
 
+// plainName matches a valid name for a part: an identifier of up to 63 characters.
 var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}$`)
 
 // A Pattern matches Redis keys, item names or values. It alternates between literal text and named placeholders, called
@@ -17,20 +18,20 @@ type Pattern struct {
 	Literals    []string // the text around the parts; it has one more element than Parts
 	Parts       []string // the names of the parts
 	allowsColon []bool   // for each part, whether it may contain colons
-	hasStar     []bool   // for each part, whether it was written as {name*}
+	hasStar     []bool   // for each part, whether it was written as {name*}, which allows colons and backtracking
 }
 
 // ParsePattern parses a pattern as flush.Mapping.Keys describes it.
 func ParsePattern(text string) (*Pattern, error) { return parsePattern("key", text) }
 
-// parsePattern parses a pattern. word names the setting in error messages.
-func parsePattern(word, text string) (*Pattern, error) {
+// parsePattern parses a pattern. label, such as "key", names the setting in error messages.
+func parsePattern(label, text string) (*Pattern, error) {
 	p := &Pattern{Text: text}
 	rest := text
 	for {
 		literal, after, found := cutPart(rest)
 		if strings.HasPrefix(after, "}") {
-			return nil, fmt.Errorf("%s pattern %q: unmatched }; use }} for a literal brace", word, text)
+			return nil, fmt.Errorf("%s pattern %q: unmatched }; use }} for a literal brace", label, text)
 		}
 		p.Literals = append(p.Literals, literal)
 		if !found {
@@ -40,13 +41,13 @@ func parsePattern(word, text string) (*Pattern, error) {
 		name, hasStar := strings.CutSuffix(name, "*")
 		switch {
 		case !closed:
-			return nil, fmt.Errorf("%s pattern %q: unmatched {", word, text)
+			return nil, fmt.Errorf("%s pattern %q: unmatched {", label, text)
 		case !plainName.MatchString(name):
-			return nil, fmt.Errorf("%s pattern %q: part {%s}: a name may contain only letters, digits and underscores", word, text, name)
+			return nil, fmt.Errorf("%s pattern %q: part {%s}: a name may contain only letters, digits and underscores", label, text, name)
 		case slices.Contains(p.Parts, name):
-			return nil, fmt.Errorf("%s pattern %q: part {%s} appears twice", word, text, name)
+			return nil, fmt.Errorf("%s pattern %q: part {%s} appears twice", label, text, name)
 		case len(p.Parts) > 0 && literal == "":
-			return nil, fmt.Errorf("%s pattern %q: two parts need a separator between them", word, text)
+			return nil, fmt.Errorf("%s pattern %q: two parts need a separator between them", label, text)
 		}
 		p.Parts = append(p.Parts, name)
 		p.allowsColon = append(p.allowsColon, hasStar)
@@ -163,7 +164,8 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 // key's length.
 func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	last := len(p.Parts) - 1
-	if last < 1 || !slices.Contains(p.hasStar[:last], true) {
+	canStretch := last >= 1 && slices.Contains(p.hasStar[:last], true) // the last part already extends to the end
+	if !canStretch {
 		return nil, false
 	}
 	text, hasPrefix := strings.CutPrefix(key, p.Literals[0])
@@ -172,7 +174,7 @@ func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 		return nil, false
 	}
 	parts := make([]string, last+1)
-	starts := make([]int, last+2)
+	starts := make([]int, last+2)                 // for each part, its offset in text; the extra element is never read
 	ends := slices.Repeat([]int{-1}, last+1)      // for each part, the next occurrence of its closing literal
 	nextColon := slices.Repeat([]int{-1}, last+1) // for each part, the next colon
 	lastStar := -1                                // the part to backtrack to
@@ -191,7 +193,7 @@ func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 			nextColon[i] = indexFrom(text, ":", start)
 		}
 		matches := ends[i] > start && (p.allowsColon[i] || nextColon[i] >= ends[i])
-		lacksLiteral := ends[i] > len(text)
+		lacksLiteral := ends[i] > len(text) // indexFrom found nothing
 		canBacktrack := lastStar >= 0
 		switch {
 		case lacksLiteral, !matches && !canBacktrack:

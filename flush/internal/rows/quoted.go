@@ -50,7 +50,8 @@ func (q Quoting) unwrap(text string) string {
 		if (text[0] != '"' && text[0] != '[') || !isStorableJSON(text) {
 			return text
 		}
-		if text = removeClass(text); text[0] == '"' {
+		text = removeClass(text)
+		if text[0] == '"' {
 			return value.UnquoteJSON(text)
 		}
 	case 'L', 'D', 'F', 'S', 'B': // Fastjson's suffixes for long, double, float, short and byte
@@ -89,7 +90,7 @@ func (q Quoting) readJSON(text string) (string, error) {
 	}
 	standard := removeJavaTypes(text)
 	if err := checkJSON(standard); err != nil {
-		return text, checkJSON(text)
+		return text, checkJSON(text) // the error must describe the text that Redis has
 	}
 	return standard, nil
 }
@@ -98,13 +99,13 @@ func (q Quoting) readJSON(text string) (string, error) {
 // JSON unchanged.
 func removeJavaTypes(text string) string {
 	var standard strings.Builder
-	copied := 0
+	copied := 0 // text[:copied] has been written to standard, without the Java types
 	for i := 0; i < len(text); i++ {
 		skip := 0
 		switch text[i] {
 		case '"':
 			i += endOfString(text[i:]) - 1
-		case 'L', 'D', 'F', 'S', 'B', 'T':
+		case 'L', 'D', 'F', 'S', 'B', 'T': // a number suffix, or the first letter of Set or TreeSet
 			skip = javaTypeLength(text, i)
 		}
 		if skip > 0 {
@@ -125,7 +126,7 @@ func javaTypeLength(text string, i int) int {
 	switch {
 	case strings.HasPrefix(rest, "Set["), strings.HasPrefix(rest, "TreeSet["):
 		return strings.IndexByte(rest, '[')
-	case rest[0] != 'T' && isNumberSuffix(text, i):
+	case rest[0] != 'T' && isNumberSuffix(text, i): // T can only start TreeSet
 		return 1
 	}
 	return 0
@@ -134,7 +135,8 @@ func javaTypeLength(text string, i int) int {
 // isNumberSuffix reports whether text[i] follows a digit and is the last byte of its value.
 func isNumberSuffix(text string, i int) bool {
 	followsDigit := i > 0 && text[i-1] >= '0' && text[i-1] <= '9'
-	return followsDigit && endOfValue(text[i:min(i+2, len(text))]) == 1
+	letterAndNext := text[i:min(i+2, len(text))]
+	return followsDigit && endOfValue(letterAndNext) == 1
 }
 
 // openString decodes a JSON string that contains an object or array. It returns any other valid JSON unchanged.
@@ -172,17 +174,18 @@ func removeClass(raw string) string {
 	if !r.next() { // no value
 		return raw
 	}
+	wrapped := r.value
 	if r.next() { // more than one value
 		return raw
 	}
-	return r.value
+	return wrapped
 }
 
 // isJavaClassName reports whether a JSON string, including its quotes, has a package followed by a capitalized name.
 // It excludes the characters that suggest a sentence, URL or email address.
 func isJavaClassName(quoted string) bool {
 	lastDot := strings.LastIndexByte(quoted, '.')
-	if hasPackage := lastDot > 1; !hasPackage {
+	if hasPackage := lastDot > 1; !hasPackage { // quoted[0] is the opening quote
 		return false
 	}
 	initial := quoted[lastDot+1]
