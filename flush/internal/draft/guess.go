@@ -13,12 +13,13 @@ import (
 // Guesses never enable a line. They order a question's options, and decide whether a clue favors the first one. Without
 // a clue, the user has to type the answer.
 
-// leads reports whether an item ranks higher than all others.
+// leads reports whether an item ranks higher than all others. A rank is a list of scores, in which each score only
+// breaks ties among the earlier ones.
 func leads[T comparable](item T, all []T, rankOf func(T) []int) bool {
 	return slices.Equal(lists.Best(all, rankOf), []T{item})
 }
 
-// How much two names resemble each other.
+// How much two names resemble each other, from least to most.
 const (
 	unlike = iota
 	alike  // one has all words of the other: ip and ip_address
@@ -51,9 +52,11 @@ func resemblance(f facts, p *piece, c tableColumn) int {
 		return alike
 	case p.isPartOfName():
 		name = stems(p.wordBefore)
-	case p.origin == wholeValue, p == f.whole:
+	case p.origin == wholeValue, p == f.whole: // the value has no name of its own, so the pattern's words stand in
 		name = f.keyWords()
 	}
+	// Only the comparison without the table's words can give sameWords. In the table posts, it does for title and
+	// post_title.
 	withTable := min(alike, guessLikeness(name, stems(c.Name)))
 	withoutTable := guessLikeness(without(name, f.table.words), without(stems(c.Name), f.table.words))
 	return max(withTable, withoutTable)
@@ -64,7 +67,7 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 	if foldName(p.plainName()) == foldName(c.Name) {
 		return true
 	}
-	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name)) // such as deleted_at
+	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name)) // filling deleted_at would change the row's state
 	if isMilestone || f.table.isOwnID(c.Name) || !canStore(p, c) {
 		return false
 	}
@@ -88,18 +91,19 @@ func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
 		oneIf(endsInName),
 		oneIf(slices.Contains(f.namedColumns(), c)),
 		oneIf(!isRowTimestamp(c)),
-		oneIf(tracksUpdates == isUpdateTime(c)),
-		oneIf(tracksUpdates),
+		oneIf(tracksUpdates == isUpdateTime(c)), // updated_at ranks lower if every entry is a new row
+		oneIf(tracksUpdates),                    // and higher otherwise
 	}
 }
 
 // guessColumn returns at most one column to ask about for a piece without evidence. spare and open are the pieces and
-// columns that are still unmatched. hasNamed says whether any other piece was matched by name.
-func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasNamed bool) []tableColumn {
+// columns that are still unmatched. hasMatchByName says whether any other piece was matched by name.
+func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasMatchByName bool) []tableColumn {
 	amounts := lists.Filter(spare, func(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() })
 	times := lists.Filter(spare, (*piece).areTimes)
-	isOnlyAmount := !hasNamed && !key.appends() && slices.Equal(amounts, []*piece{p})
+	isOnlyAmount := !hasMatchByName && !key.appends() && slices.Equal(amounts, []*piece{p})
 	isOnlyTime := f.As == Queue && slices.Equal(times, []*piece{p})
+	// A piece that carries the entry's main data is worth a question even if no column has a similar name.
 	needsColumn := p.origin == partOfValue || isOnlyAmount || isOnlyTime
 	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) && (needsColumn || resemblance(f, p, c) > unlike) })
 	return lists.Head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
@@ -121,6 +125,7 @@ func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare 
 		return options
 	}
 	likeness := resemblance(f, p, c)
+	// Text fits too many columns for its type to be a clue.
 	matchesByType := !p.isPartOfName() && key.found == 0 && p.kind() != value.Text
 	switch {
 	case likeness == sameWords, slices.Contains(f.namedColumns(), c), isOnlyValue(f, key, c):
@@ -157,16 +162,18 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, can
 	stored := make(map[tableColumn]string)
 	for _, c := range candidates {
 		compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, p.into(c)), comparison.hasStored)
+		// The words in the list views are interchangeable, so hits:* suggests the column view_count.
 		isSynonym := isMonotonicName(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
-		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
+		isNearStored := !f.As.takes() && areMostNear(compared)
+		clues[c] = []int{oneIf(isNearStored), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
 		if len(compared) > 0 {
 			stored[c] = fmt.Sprintf(" (%s in the table, %s in Redis)", quote(compared[0].stored), quote(compared[0].sent))
 		}
 	}
 	cluesOf := func(c tableColumn) []int { return clues[c] }
 	for _, c := range lists.SortByRank(candidates, cluesOf) {
-		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c))
-		hasClue := slices.Max(clues[c]) > 0 && leads(c, candidates, cluesOf) && !isAtStake
+		mayOverwriteContent := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c))
+		hasClue := slices.Max(clues[c]) > 0 && leads(c, candidates, cluesOf) && !mayOverwriteContent
 		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, quote(c.Name) + " stores " + p.describe() + stored[c]})
 	}
 	return options
@@ -174,18 +181,18 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, can
 
 // rankKey ranks a key by its names and matched rows. Small numbers match in many columns, so the number of matches is
 // ignored. The table's name doesn't favor its own ID either: the 7 in cart:7 is often a user ID.
-func rankKey(f facts, k rowKey, isEmpty bool) []int {
+func rankKey(f facts, k rowKey, isTableEmpty bool) []int {
 	var nameScore, conventional int
 	for _, c := range k.columns {
 		nameScore += scoreKeyName(f, k, c)
 		// By convention the user comes first in a pair of IDs, except in a set, where users are the members.
 		isFirst := slices.Index(f.parts, c.from) == 0
-		if isEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && isFirst != f.hasMembers() {
+		if isTableEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && isFirst != f.hasMembers() {
 			conventional++
 		}
 	}
 	return []int{
-		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasTextIDs)),
+		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasTextIDs)), // text IDs rarely match by chance
 		oneIf(k.hasSimilarTotals),
 		nameScore,
 		oneIf(k.found > 0),
@@ -215,9 +222,9 @@ func scoreKeyName(f facts, k rowKey, c column) int {
 	case named && (!f.table.isOwnID(c.name) || c.from.isField()):
 		return strong
 	case named && len(f.parts) > 1:
-		return weak
+		return weak // the table's own ID, as with post:7:42 for posts.id
 	case isReference(c.name) && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]):
-		return weak
+		return weak // a foreign key whose first word is in the table's name or the pattern, as with post_id in post_stats
 	}
 	return none
 }
@@ -228,7 +235,7 @@ func mayMissRow(f facts, k rowKey) bool {
 	ignored := k.ignoredParts(f.parts)
 	for _, c := range f.table.freeColumns(k.columns) {
 		isPeriod := slices.Contains(periods, lastOf(stems(c.Name))) && !isRowTimestamp(c)
-		if isPeriod && len(ignored) > 0 {
+		if isPeriod && len(ignored) > 0 { // the ignored part may say which day or month the row is for
 			return true
 		}
 		if k.hasOwnID(f.table) && isReference(c.Name) && slices.Contains(f.keyWords(), stems(c.Name)[0]) {
@@ -238,6 +245,8 @@ func mayMissRow(f facts, k rowKey) bool {
 	if lists.Every(k.columns, func(c column) bool { return !c.isFromRedis() || f.isNamed(c) || c.from.isField() }) {
 		return false
 	}
+	// The key relies on a part that no name supports, so an ignored part could be the real ID. Dates are exempt, and so is
+	// a number in a field or member name if every entry finds its row without it.
 	return slices.ContainsFunc(ignored, func(p *piece) bool {
 		isOtherID := p.origin == partOfEntryName && p.allMatch(digitsOnly) && k.missing == 0
 		return !p.isCalendar() && !isOtherID

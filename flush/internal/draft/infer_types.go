@@ -14,7 +14,7 @@ import (
 
 // This file infers a piece's type from its sampled values, and decides which columns can store them.
 
-// calendarRules accept the usual spellings of days and hours, as most mappings do.
+// calendarRules accept the usual formats of days and hours, as most mappings do.
 var calendarRules = value.Rules{Calendar: &value.Calendar{}}
 
 // accepts reports whether a column of the type can store the value. An empty string becomes NULL.
@@ -34,7 +34,8 @@ func accepts(t value.Type, v string) bool {
 	return err == nil
 }
 
-// acceptsCanonical is like accepts, but requires the canonical form that a mirror needs in its key names.
+// acceptsCanonical is like accepts, but requires the canonical form, such as 7 instead of 007. A mirror (a mapping
+// whose Redis keys own their rows) needs it, so that two Redis keys can't refer to the same row.
 func acceptsCanonical(t value.Type, v string) bool {
 	_, err := t.Key(v)
 	return err == nil
@@ -45,11 +46,14 @@ type typeCheck func(t value.Type, v string) bool
 
 // convert returns the value that would be written to a column.
 func convert(t value.Type, v string) (any, error) {
-	if t != (value.Type{Kind: value.Timestamp}) {
+	parsesTimestampText := t == value.Type{Kind: value.Timestamp} // a type for Unix times would have a Unit
+	if !parsesTimestampText {
 		return t.Convert(v, calendarRules)
 	}
 	v = value.NormalizeHour(v)
-	if dayOrMonth.MatchString(v) { // see needsDateConversion
+	// A mapping can't write a day or month to a timestamp column. Reading it as midnight still lets init find the column,
+	// and then report that it needs custom SQL.
+	if dayOrMonth.MatchString(v) {
 		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil {
 			v = value.PlainText(day) + "T00:00"
 		}
@@ -75,7 +79,7 @@ var (
 // isCalendar reports whether the values are days, hours, weeks or months.
 func (p *piece) isCalendar() bool { return p.allMatch(calendar) }
 
-func (p *piece) areUnixTimes() bool { return p.unitOfTime() != value.RFC3339 }
+func (p *piece) areUnixTimes() bool { return p.unitOfTime() != notUnixTime }
 
 func (p *piece) areTimes() bool { return p.areUnixTimes() || p.allMatch(dayAndTime) }
 
@@ -104,7 +108,8 @@ func (p *piece) mostly(condition func(string) bool) bool {
 	return isMajority(len(lists.Filter(values, condition)), len(values))
 }
 
-// recognizableTypes lists the types that can be recognized from a value's format. A number with a leading zero is text.
+// recognizableTypes lists the types that can be recognized from a value's format, narrowest first. A number with a
+// leading zero is text. A float has at most 15 digits before the point, because float64 may round a longer number.
 var recognizableTypes = []struct {
 	kind   value.Kind
 	format *regexp.Regexp
@@ -127,6 +132,7 @@ func (p *piece) inferType(check typeCheck) value.Type {
 	}
 	for _, e := range recognizableTypes {
 		t := value.Type{Kind: e.kind}
+		// The JSON string "7" stays a string. Only the types that JSON encodes as strings apply to it.
 		if p.isJSONString && !slices.Contains([]value.Kind{value.UUID, value.Date, value.Timestamp, value.Text}, e.kind) {
 			continue
 		}
@@ -166,21 +172,25 @@ func (p *piece) typeOfValue(name string) value.Type {
 		check = acceptsCanonical
 	}
 	t := p.inferType(check)
-	if unit := p.unitOfTime(); unit != value.RFC3339 && t.Kind.IsNumber() && slices.Contains(timeWords, lastOf(words(name))) {
+	if unit := p.unitOfTime(); unit != notUnixTime && t.Kind.IsNumber() && slices.Contains(timeWords, lastOf(words(name))) {
 		return value.Type{Kind: value.Timestamp, Unit: unit}
 	}
 	return t
 }
 
-// unitOfTime returns the unit in which most values are plausible Unix times, or RFC3339 if there is none.
+// notUnixTime is the unit of values that aren't Unix times. RFC3339 is the only unit that stands for text.
+const notUnixTime = value.RFC3339
+
+// unitOfTime returns the unit in which most values are plausible Unix times, or notUnixTime if there is none.
 func (p *piece) unitOfTime() value.Unit {
 	if p.isCalendar() || lastOf(words(p.name)) == "id" { // the hour 2026010215 and a snowflake ID look like Unix times
-		return value.RFC3339
+		return notUnixTime
 	}
 	perSecond := 1.0
+	// The units are seconds, milliseconds, microseconds and nanoseconds, in that order.
 	for unit := value.Seconds; unit <= value.Nanos; unit++ {
 		if unit == value.Nanos && p.isPartOfName() {
-			break
+			break // a 19-digit number in a name can't be told from a snowflake ID
 		}
 		inRange := func(v string) bool {
 			n, _ := strconv.ParseFloat(v, 64)
@@ -191,7 +201,7 @@ func (p *piece) unitOfTime() value.Unit {
 		}
 		perSecond *= 1000
 	}
-	return value.RFC3339
+	return notUnixTime
 }
 
 func isUnixTime(n, unitsPerSecond float64) bool {
@@ -227,7 +237,7 @@ func typeFor(p *piece, c tableColumn, check typeCheck) value.Type {
 		kind == value.Int64 && p.kind() == value.Bool,               // booleans in an integer column
 		kind == value.Text && p.isField() && p.kind() == value.JSON: // JSON in a text column
 		return p.inferType(check)
-	case kind == value.Int64 && p.kind() == value.Text && p.allMatch(digitsOnly):
+	case kind == value.Int64 && p.kind() == value.Text && p.allMatch(digitsOnly): // leading zeros, or too large for int64
 		overflows := slices.ContainsFunc(p.values, func(v string) bool { return !accepts(c.Type, v) })
 		if overflows {
 			return value.Type{Kind: value.Uint64}

@@ -32,11 +32,12 @@ func (s fieldSet) named(name string) *piece {
 
 // addPaths adds the members of a possibly truncated JSON object, down to depth levels. With a depth of 2,
 // {"user":{"id":7}} adds the fields user and user.id. A path can't address a name that contains a dot.
+// entry is the index of the entry that contains the object.
 func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 	members := json.NewDecoder(strings.NewReader(object))
 	_, _ = members.Token() // the brace
 	for members.More() {
-		token, _ := members.Token()
+		token, _ := members.Token() // nil where the object is truncated, which ends the loop
 		name, isName := token.(string)
 		if !isName {
 			return
@@ -51,7 +52,7 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 		}
 		field := s.named(prefix + name)
 		if raw[0] == '[' && sample.SerializedAsJSON.Match(raw) { // Jackson's ["java.util.Date",1767225600000]
-			raw = raw[bytes.IndexByte(raw, ',')+1 : len(raw)-1]
+			raw = raw[bytes.IndexByte(raw, ',')+1 : len(raw)-1] // keep the value after the class name
 		}
 		var text string
 		switch {
@@ -89,6 +90,7 @@ func listArrays(payloads []string) (paths []string) {
 // findArrays returns the first elements of each array of objects in a value, by its path.
 func findArrays(payload string) map[string][]string {
 	arrays := make(map[string][]string)
+	// The payload itself may be the array. Unmarshal keeps this map entry, and adds an object's members to it.
 	members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
 	_ = json.Unmarshal([]byte(payload), &members) // fails unless the payload is an object, leaving only the whole value
 	for name, member := range members {

@@ -48,7 +48,8 @@ func (k rowKey) ignoredParts(parts []*piece) []*piece {
 	return lists.Filter(parts, func(p *piece) bool { return p.origin != partOfValue && !usesPiece(k.columns, p) })
 }
 
-// withBlanks replaces the guessed names with FILL_IN: the constants if there are any, and otherwise the columns.
+// withBlanks replaces the guessed names with FILL_IN. If the key has a constant, as in owner_type = "Post", it
+// replaces the constant. Otherwise it replaces the names of the columns.
 func (k rowKey) withBlanks() rowKey {
 	hasConstant := slices.ContainsFunc(k.columns, column.isConstant)
 	return rowKey{columns: lists.Map(k.columns, func(c column) column {
@@ -97,12 +98,14 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	c.question = fmt.Sprintf("which columns of table %s identify the row for %s?", quote(f.table.name), quote(f.entries[0].describe()))
 	for _, k := range keys {
 		e := weighKey(ctx, f, k, keys)
-		why := explainAmbiguity(ctx, f, k)
-		isUsersOnlyKey := e.isFromUser && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser })
-		if why == "" {
+		ambiguity := explainAmbiguity(ctx, f, k)
+		// An ambiguous key is normally dropped. If the user asked for it, and no earlier option also fits the request, the
+		// question says what is wrong with it.
+		isUsersOnlyChoice := e.isFromUser && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser })
+		if ambiguity == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
-		} else if isUsersOnlyKey && findTypeColumn(f.table, k) == "" { // no column such as owner_type can complete it
-			return choice[rowKey]{question: "the key columns must identify one row, but " + why}
+		} else if isUsersOnlyChoice && findTypeColumn(f.table, k) == "" { // no column such as owner_type can complete it
+			return choice[rowKey]{question: "the key columns must identify one row, but " + ambiguity}
 		}
 	}
 	if best := lists.Best(c.options, func(o option[rowKey]) []int { return likelihood(o.value) }); len(best) == 1 {
@@ -136,6 +139,7 @@ func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey])
 		return
 	}
 	o := complete[0]
+	// A numeric ID is in doubt if the word before it names another entity than its column or table does.
 	tables, _ := f.table.db.listTables(ctx) // on error, only "user" is recognized
 	entities := append(lists.Map(tables, singular), "user")
 	for _, c := range lists.Filter(o.value.columns, column.isNumericPart) {
@@ -158,6 +162,7 @@ func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []opti
 			options = append(options, option[rowKey]{k, evidence{hasClue: len(keys) == 1}, k.describe(f.parts)})
 		}
 	}
+	// A member such as 7:42 may identify a row by two IDs, so --as queue alone doesn't settle that it is a new row.
 	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
 	e := evidence{hasClue: true, isFromUser: len(options) == 0 && !mayBePairOfIDs}
 	options = append(options, option[rowKey]{evidence: e, when: "insert each entry as a new row"})
@@ -180,7 +185,9 @@ func canChooseWithFlags(f facts, k rowKey) bool {
 // askForKey suggests a command for each option, with placeholders named after their columns. It returns nil if the key
 // is settled, or if the answer can't be expressed in flags.
 func askForKey(f facts, key line[rowKey]) *refusal {
+	// If each field or member is an entry (f.names is set), inserting without a key isn't offered as a command.
 	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || !f.names.isSet() })
+	// Flags apply to all mappings at once, so one mapping among several has to be answered in the file.
 	needsFile := slices.ContainsFunc(options, func(o option[rowKey]) bool { return f.isOneOfSeveral || !canChooseWithFlags(f, o.value) })
 	if key.verdict == active || needsFile {
 		return nil
@@ -188,7 +195,7 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + quoteAll(index) + ")" })
 	cause := refuse("%s\nUnique keys of the table: %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
 	key.options = options
-	if key.verdict == askedForName && len(options) > 0 {
+	if key.verdict == askedForName && len(options) > 0 { // no option has a clue, so the user must type the column names
 		cause.suggest(f.Options, "", namingParts(f, options[0].value.withBlanks().columns))
 		cause.candidates = key.describeOptions()
 	} else {
@@ -198,6 +205,8 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	}
 	mayBeDailyDeltas := f.As == unspecified && slices.ContainsFunc(f.parts, (*piece).isCalendar)
 	if len(options) == 0 && mayBeDailyDeltas { // the increments of several days can share a row
+		// With differsInNames and no clue, the command says --as FILL_IN. The user has to type the meaning, which removes data
+		// from Redis.
 		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, differsInNames: true}
 		cause.suggestAnswers(f.Options, resolve(meaning), func(o *Options, as string) { o.As = Meaning(as) })
 	}
@@ -217,7 +226,7 @@ func namingParts(f facts, columns []column) func(*Options) {
 	return func(o *Options) {
 		o.Keys = f.keys.format(names)
 		if f.names.isSet() {
-			o.Each = f.names.format(names[len(f.keys.Parts):])
+			o.Each = f.names.format(names[len(f.keys.Parts):]) // the parts of --keys come first
 		}
 	}
 }

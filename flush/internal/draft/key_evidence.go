@@ -12,7 +12,7 @@ import (
 // This file weighs the evidence for and against a row key. Most tables count from 1, so the 7 in cart:7 matches both id
 // and user_id. An ID's "owner" is the entity that it refers to: "user" for user_id.
 
-// weighKey returns the evidence for a key. Numeric IDs can match by chance, so most of them must have a row.
+// weighKey returns the evidence for a key. Numeric IDs can match by chance, so at least half of them must have a row.
 func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	isExplicit := func(c column) bool { return c.isNamedByUser() || (c.isFromField() && isNamedInRedis(f, c)) }
 	e := evidence{
@@ -23,8 +23,10 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 		e.agreeing = k.found
 	}
 	if !slices.ContainsFunc(k.columns, column.hasTextIDs) {
-		e.byChance = max(0, k.missing-1)
+		e.byChance = max(0, k.missing-1) // rows are evidence if agreeing > byChance, so this requires found >= missing
 	}
+	// Ignoring a part adds the deltas of all its values to one row. That is expected for a date, or for a part that the
+	// user named.
 	leftOut := lists.Filter(k.ignoredParts(f.parts), func(p *piece) bool { return !p.isNamedByUser && !p.isCalendar() && f.As == Increments })
 	switch {
 	case len(leftOut) > 0 && !lists.Every(k.columns, column.isFromField):
@@ -41,7 +43,7 @@ func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, al
 	isWeak := k.hasOwnID(f.table) || !isNamedKey
 	for _, other := range all {
 		if len(other.ignoredParts(f.parts)) > len(k.ignoredParts(f.parts)) {
-			continue
+			continue // a key that explains less of the name is no rival
 		}
 		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
 			mayHaveIDs := mayHoldSameIDs(ctx, f, k, isNamedKey, other, c)
@@ -66,10 +68,11 @@ func mayHoldSameIDs(ctx context.Context, f facts, k rowKey, isNamedKey bool, oth
 	case !k.hasOwnID(f.table) || !isColumnOfIDs:
 		return false
 	case k.found <= equalByChance:
-		return true
+		return true // k matches so few rows that they may be a coincidence
 	case first.hasTextIDs():
-		return false
+		return false // text IDs rarely match by chance
 	}
+	// If a name in Redis supports k, the other key competes only if it also identifies one row.
 	return !isNamedKey || explainAmbiguity(ctx, f, other) == ""
 }
 
@@ -79,6 +82,8 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 		return "column " + quote(rival) + " could also match"
 	}
 	first := k.columns[0]
+	// Missing rows count against a key only where the rows should exist already: for the table's own ID in a name, as in
+	// post:7, and for a composite key unless consumed entries or new dates explain them.
 	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
 	expectsRows := (k.hasOwnID(f.table) && first.isFromPartOfName()) || (len(k.columns) > 1 && !mayBeNew)
 	switch {
@@ -104,6 +109,7 @@ func doubtKeyNames(f facts, k rowKey) string {
 			continue
 		}
 		word := c.from.wordBefore
+		// For user:7, the table may have a separate user_id column, or may not mention users at all.
 		namesOtherColumn := c.from.origin == partOfKeyName && word != "" && len(f.table.named(word+"_id")) > 0
 		if namesOtherColumn || !f.table.hasWord(word) {
 			return "the word " + quote(word) + " suggests that the IDs may refer to something else"
@@ -137,6 +143,7 @@ func explainOtherOwner(ctx context.Context, f facts, k rowKey) string {
 			return "the placeholder is named " + quote(c.from.name) + ", not " + quote(c.name)
 		}
 		for _, name := range tables {
+			// Find the parent table by the column's name: carts for cart_id.
 			if name == f.table.name || lastOf(stems(name)) != ownerOf(c.name) {
 				continue
 			}
@@ -148,7 +155,8 @@ func explainOtherOwner(ctx context.Context, f facts, k rowKey) string {
 	return ""
 }
 
-// findIDsInParent returns a foreign key column of the parent table that holds most of c's IDs, or "".
+// findIDsInParent returns a foreign key column of the parent table that holds most of c's IDs, or "". If the IDs meant
+// for cart_id also appear in carts.user_id, they may be user IDs.
 func findIDsInParent(ctx context.Context, f facts, c column, parentName string) string {
 	parent, _ := f.table.db.readTable(ctx, parentName) // an unreadable table is no evidence
 	if parent == nil {

@@ -18,6 +18,7 @@ import (
 
 // listKeys returns every assignment of parts to columns. Fields can complete a unique index.
 func listKeys(f facts) (keys []rowKey) {
+	// Parts of a value, such as 7|42, are candidates only if the entry has no field or member name to identify it.
 	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != partOfValue || !f.names.isSet() })
 	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the IDs
 		ids = append(slices.Clip(ids), f.soleValue())
@@ -26,13 +27,13 @@ func listKeys(f facts) (keys []rowKey) {
 	for _, index := range f.table.indexes {
 		columns := lists.Filter(f.table.columns, func(c tableColumn) bool { return slices.Contains(index, c.Name) })
 		if len(columns) != len(index) {
-			continue
+			continue // the index covers something other than the table's known columns
 		}
 		for _, assigned := range assignParts(f, ids, columns) {
 			candidates = append(candidates, completeIndex(f, assigned, columns))
 		}
 	}
-	candidates = append(candidates, assignParts(f, ids, f.table.columns)...)
+	candidates = append(candidates, assignParts(f, ids, f.table.columns)...) // a key needs no unique index to be listed
 
 	seen := make(map[string]bool)
 	for _, columns := range candidates {
@@ -82,13 +83,14 @@ func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 				longer = append(longer, append(slices.Clip(way), p.intoKey(c)))
 			}
 		}
-		ways = append(lists.Head(longer, maxAssignments), ways...)
+		ways = append(lists.Head(longer, maxAssignments), ways...) // the earlier ways remain, and leave p unassigned
 	}
 	return ways
 }
 
 // canIdentify reports whether a column could hold a part's values as IDs.
 func canIdentify(f facts, p *piece, c tableColumn) bool {
+	// A field with the column's name has priority over the part, unless it just repeats the part's values.
 	claimsColumn := func(field *piece) bool {
 		hasOtherValues := len(field.values) > 0 && !slices.Contains(p.values, field.values[0])
 		return field.isField() && foldName(field.name) == foldName(c.Name) && hasOtherValues
@@ -102,9 +104,9 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 		return false
 	case p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
 		return false
-	case isDay(c) || isTime(c):
+	case isDay(c) || isTime(c): // created_at and updated_at qualify only as part of a unique index
 		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isRowTimestamp(c))
-	case f.table.isInIndex(c.Name):
+	case f.table.isInIndex(c.Name): // any part will do, but a date such as 20260102 isn't a surrogate ID
 		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
 	isAmount := isPlainNumber(c) && (isCountName(c.Name) || slices.Contains(f.namedColumns(), c))
@@ -139,7 +141,7 @@ func findKeyField(f facts, key []column, c tableColumn) *piece {
 	}
 	var candidates []*piece
 	for _, p := range f.fields {
-		hasName := p.isField() || p.name == "position"
+		hasName := p.isField() || p.name == "position" // the built-in name of a list element's index
 		repeatsPart := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
 		if !hasName || repeatsPart || usesPiece(key, p) {
 			continue
@@ -160,8 +162,8 @@ func findKeyField(f facts, key []column, c tableColumn) *piece {
 func canIgnorePart(f facts, k rowKey, p *piece) bool {
 	switch {
 	case slices.ContainsFunc(k.columns, column.isFromClock) && p.allMatch(sample.Digits):
-		return false // the part may be the day, in a spelling that init does not know
-	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
+		return false // the part may be the day, in a format that init does not know
+	case p.isNamedByUser && len(f.table.named(p.name)) > 0: // the user named the part after a column
 		return f.As == Queue && p.origin == partOfKeyName && f.table.isUnique(k.columns)
 	case slices.ContainsFunc(k.columns, column.isFromField):
 		return true
@@ -210,6 +212,7 @@ func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 		k.hasSimilarTotals = hasSimilarTotals(ctx, f, k)
 	}
 
+	// A column that isn't declared as a date may store either 2026-01-02 or 20260102, so try the second form too.
 	compact := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date })
 	if compact < 0 {
 		return k
@@ -249,14 +252,16 @@ func isPlausibleKey(f facts, k rowKey) bool {
 		return true
 	case len(k.columns) > 1 && k.hasOwnID(f.table): // the ID finds the row alone
 		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) })
-	case k.found > 0:
+	case k.found > 0: // numbers match by chance, so those in a composite key must also look like IDs
 		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
 	case f.As == Queue: // no row matches, so the entries are probably new rows
+		// There are more entries than Redis keys, so a row key made only from the Redis key's name would merge entries.
 		entriesShareRow := len(f.entries) > len(f.chosen) && lists.Every(k.columns, isUnnamedKeyPart)
 		identifiesEntry := isUnique || f.names.isSet()
 		if entriesShareRow || f.table.isAutoIncrement(k.columns[0].name) || !identifiesEntry {
 			return false
 		}
 	}
+	// No row supports the key, so its columns must look like IDs. If the lookup failed, a required column also qualifies.
 	return lists.Every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
 }

@@ -48,18 +48,18 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 	s.chosen, s.isQuoted = sample.RemoveQuotes(s.chosen)
 	example := quote(s.chosen[0].Name)
 	_, isKnown := rows.ShapeOf(s.source)
-	switch owner := sample.FindLibrary(s.chosen); {
+	switch library := sample.FindLibrary(s.chosen); {
 	case !isKnown:
 		return s, refuse("%s has the unsupported type %s: only strings, hashes, sets, sorted sets, lists and streams can be flushed", example, quote(s.source))
-	case owner != "" && r.As.takes():
-		return s, refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them", example, owner)
+	case library != "" && r.As.takes():
+		return s, refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them", example, library)
 	case s.chosen[0].IsHyperLogLog():
-		limit := example + " is a HyperLogLog, which a flush job can't count: store the result of PFCOUNT in a separate Redis key"
+		limitation := example + " is a HyperLogLog, which a flush job can't count: store the result of PFCOUNT in a separate Redis key"
 		canStoreBytes := t == nil || slices.ContainsFunc(t.columns, func(c tableColumn) bool { return c.Type.Kind == value.Bytes })
 		if !r.As.copies() || !canStoreBytes {
-			return s, refuse("%s", limit)
+			return s, refuse("%s", limitation)
 		}
-		s.notes = append(s.notes, limit+". This mapping copies the raw bytes.")
+		s.notes = append(s.notes, limitation+". This mapping copies the raw bytes.")
 		return s, nil
 	}
 	if err := checkFlags(r, s); err != nil {
@@ -115,6 +115,7 @@ func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
 		if !hasElements || areObjects(payloads) || r.mapsWholeValue() {
 			continue
 		}
+		// For 7|42, the literals are "", "|" and "", so literals[1] is the first separator.
 		if literals := sample.LiteralsBetweenParts(payloads); literals != nil && hasNumberPart(payloads[0], literals[1]) {
 			layouts = append(layouts, layout{names: names, values: valuePattern(literals)})
 		}
@@ -160,6 +161,8 @@ func listJSONLayouts(s selection, names pattern, payloads []string, r *Request, 
 	return layouts
 }
 
+// hasNumberPart reports whether splitting the text yields a number, as with 7|42. The numbers in a timestamp don't
+// count.
 func hasNumberPart(text, separator string) bool {
 	return !dayAndTime.MatchString(text) && slices.ContainsFunc(strings.Split(text, separator), digitsOnly.MatchString)
 }
@@ -167,6 +170,8 @@ func hasNumberPart(text, separator string) bool {
 // listNamePatterns returns the patterns that the fields or members may have. The zero value reads a key as a whole.
 func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 	var wholeKey pattern
+	// A mirror treats a set as a whole and needs no pattern for its members. It requires a placeholder in the key pattern
+	// (IsFixed means that there is none), and limits the size of the set.
 	isLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
 	canMirrorSet := s.hasMembers() && t == nil && !s.keys.IsFixed() && !isLarge && as.copies()
 	switch {
@@ -188,6 +193,8 @@ func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 	}
 	hasDashedIDs := aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-") // such as post-7
 	hasIDs := aroundIDs != nil || hasDashedIDs || len(lists.Distinct(names)) > maxFields
+	// A hash is either a collection with one row per field, or an object with one row in all (wholeKey). IDs in the field
+	// names or a single Redis key suggest a collection. Fields named after columns suggest an object.
 	switch {
 	case s.hasMembers(), t == nil && (hasIDs || s.keys.IsFixed()):
 		return patterns
@@ -206,35 +213,39 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 		return []selection{s}
 	}
 	for _, byName := range listSplits(s) {
-		var shares []selection
+		var perColumn []selection
 		var taken, others []string
 		for _, name := range slices.Sorted(maps.Keys(byName)) {
 			named := lists.Filter(namedByPattern([]string{name}, t), isPlainNumber)
-			isState := s.keepsKeys(r.As) && isStateName(name) // keep_keys allows only counters
+			// Counters in a framework's cache get the keep_keys setting, which allows only numbers that add up.
+			isState := s.keepsKeys(r.As) && isStateName(name)
 			if len(named) != 1 || isState || slices.Contains(taken, named[0].Name) {
 				others = append(others, name)
 			} else {
-				shares = append(shares, byName[name])
+				perColumn = append(perColumn, byName[name])
 				taken = append(taken, named[0].Name)
 			}
 		}
-		if len(shares) == 0 || len(shares) == 1 && len(others) > 1 {
+		// One match among several unmatched names is too little to conclude that the names refer to columns.
+		if len(perColumn) == 0 || len(perColumn) == 1 && len(others) > 1 {
 			continue
 		}
-		for i := range shares {
-			shares[i].isOneOfSeveral = len(shares) > 1
-			shares[i].column = taken[i]
+		for i := range perColumn {
+			perColumn[i].isOneOfSeveral = len(perColumn) > 1
+			perColumn[i].column = taken[i]
 		}
 		if others != nil {
 			note := fmt.Sprintf("Names containing %s are not mapped, because they match no suitable numeric column.", quoteAll(lists.Head(others, maxOffers)))
-			shares[0].notes = append(slices.Clip(s.notes), note)
+			perColumn[0].notes = append(slices.Clip(s.notes), note)
 		}
-		return shares
+		return perColumn
 	}
 	return []selection{s}
 }
 
-// listSplits returns the ways to split a selection: by the values of each part, and by the forms of the fields or members.
+// listSplits returns the ways to split a selection: by the values of each part, and by the forms of the fields or
+// members. A form is a name with wildcards for its IDs, such as *:views for 7:views. Each split is indexed by those
+// values or forms.
 func listSplits(s selection) (splits []map[string]selection) {
 	if len(s.keys.Parts) > 1 {
 		for i := range s.keys.Parts {
@@ -271,10 +282,10 @@ func splitByPart(s selection, i int) map[string]selection {
 			continue
 		}
 		word := parts[i]
-		share := s
-		share.chosen = append(byWord[word].chosen, k)
-		share.keys = s.keys.withLiteral(i, word)
-		byWord[word] = share
+		subset := s
+		subset.chosen = append(byWord[word].chosen, k)
+		subset.keys = s.keys.withLiteral(i, word)
+		byWord[word] = subset
 	}
 	return byWord
 }

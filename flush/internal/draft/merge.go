@@ -24,6 +24,7 @@ const (
 
 const loweringHint = "check that the right rows are matched, and use --as increments if your old job adds these numbers"
 
+// isMonotonicName reports whether a column is named after a counter that can't decrease, such as view_count.
 func isMonotonicName(column string) bool {
 	name := without(stems(column), plainSuffixes)
 	return len(name) == 1 && slices.Contains(monotonicCounters, name[0])
@@ -65,6 +66,7 @@ func (s storedValues) showsDecrease(c column) bool {
 }
 
 // countNeverResetKeys returns the number of compared Redis keys if an increase-only counter shows that none was reset.
+// A reset would restart that counter from zero, so the sign is that it exceeds the stored number in every row.
 func (s storedValues) countNeverResetKeys() (count int) {
 	for name, lowering := range s.numbers {
 		if isMonotonicName(name) {
@@ -92,6 +94,7 @@ func askForMeaning(f facts, columns []column, s storedValues) *refusal {
 		mayBeFlag := lowering.HasCompared() && f.hasOneValue() && !isCountName(name) && lists.Every(s.rows[name], comparison.isBoolean)
 		isFarBelowRows := len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], looksLikeDelta)
 		mayBeCounter := f.hasOneValue() || isCountName(name)
+		// Each case suggests the likeliest meaning first. Printing lowering describes the rows that would decrease.
 		switch {
 		case mayBeFlag:
 			return refuse("%s is always 0 or 1 in the sample, so it may be a flag or a count\n%s", quote(name), question).suggestMeanings(f.Options, Copy, Queue, Increments)
@@ -123,6 +126,7 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 	isFieldAmongCounters := !c.hasAmounts() && f.table != nil && c.isFromField() && f.As.counts()
 
 	// A field that equals most rows may be a cache. But a counter equals its row too, until it next changes.
+	// s.rows has one item per column, so its length says whether the mapping writes other columns from Redis too.
 	looksCached := !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1)
 	differing := len(s.rows[c.name]) - s.countEqual(c)
 	changesInRedis := f.As != unspecified && c.hasAmounts() && differing > equalByChance && !f.expires()
@@ -134,7 +138,7 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 		return either(larger, c.withMerge("", "any of the times is acceptable: OVERWRITES the stored value"),
 			"should column "+quote(c.name)+" keep the latest time? Several Redis keys update the same row, and an older one may be written last.")
 	case isFieldAmongCounters:
-		if len(s.numbers) == 0 {
+		if len(s.numbers) == 0 { // no counter is mapped, so commenting this line out could leave nothing to write
 			return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? The value isn't a counter.")
 		}
 		return only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
@@ -174,7 +178,7 @@ func proposeTotalMerge(f facts, key rowKey, source option[column], s storedValue
 	// Likes can decrease, which max would ignore. Replacing is safe if another counter shows that no key was reset.
 	if areEquivalentNames(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 {
 		replace.agreeing = s.countNeverResetKeys()
-		replace.byChance = 1
+		replace.byChance = 1 // it takes at least two Redis keys to count as evidence
 	}
 	return either(larger, replace, "can the total in "+quote(c.name)+" decrease?").
 		reversedIf(!f.expires() && s.showsDecrease(c))
@@ -194,6 +198,7 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 	if lowering.AreMostEqual() {
 		add.doubt = "most sampled rows already equal Redis, so adding may double them; for running totals, use --as totals"
 	}
+	// Events with a composite key and no rows yet may be meant for a summary table, such as one row per day and URL.
 	mayAggregateEvents := key.found == 0 && f.isSequence() && len(key.columns) > 1
 	mayAddUp := f.As == Increments || lowering.IsMost() || mayAggregateEvents
 	prefersReplace := !mayAddUp || isStateName(c.name) || lowering.AreMostEqual()
@@ -204,7 +209,7 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 	} else {
 		merges.options = append(merges.options, larger)
 	}
-	if f.keepsKeys(f.As) {
+	if f.keepsKeys(f.As) { // the mapping gets keep_keys, which allows only numbers that add up
 		merges.options = []option[column]{add}
 	}
 	return merges
@@ -231,8 +236,9 @@ func withMerges(f facts, key rowKey, sources []option[column], s storedValues) (
 		merges := resolve(askAboutNulls(f, key, proposeMerge(f, key, source, s))).options
 		for _, o := range merges {
 			if o.when != source.when {
-				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ")
+				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ") // source.when may be empty
 			}
+			// Without a merge rule, the value replaces the stored one. The option's comment must say so once.
 			if o.value.merge == "" && !key.appends() && !strings.Contains(o.when, "OVERWRITES") {
 				o.when += "; OVERWRITES the stored value"
 			}

@@ -12,7 +12,7 @@ import (
 // This file infers meaning from English names: that views matches view_count, that user_id refers to a user, or that
 // created_at holds a time.
 
-// The words in these two lists can be evidence.
+// The words in these two lists can be evidence, so adding one may enable a line without asking the user.
 var (
 	plainSuffixes     = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
 	monotonicCounters = append(stems("clicks impressions downloads plays pulls"), views...)
@@ -60,8 +60,8 @@ const (
 	sameName
 )
 
-// compareNames rates how closely two names match. Counting a state changes its meaning, so rating_count doesn't match
-// rating.
+// compareNames rates how closely two names match. A state is a value that can't be added up, such as a rating.
+// Counting it changes its meaning, so rating_count doesn't match rating. It does match the plural, ratings.
 func compareNames(a, b string) int {
 	short := lists.Map(words(a), singular)
 	long := lists.Map(words(b), singular)
@@ -80,7 +80,7 @@ func compareNames(a, b string) int {
 	case len(short) > 1 && bothCounts && slices.Equal(short[:len(short)-1], long[:len(long)-1]): // view_count and view_cnt
 		return withSuffix
 	case slices.Contains(plainSuffixes, lastOf(long)) && !isState && strings.Join(short, "") == strings.Join(long[:len(long)-1], ""):
-		return withSuffix
+		return withSuffix // views and view_count
 	}
 	return otherName
 }
@@ -94,7 +94,7 @@ func closestTo(name string, columns []tableColumn) []tableColumn {
 	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
 }
 
-// frameworkPrefix matches the key prefixes that Django and Laravel add.
+// frameworkPrefix matches the key prefixes that Django (":1:") and Laravel ("myapp_database_") add.
 var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 
 // namedByPattern returns the columns named in a pattern, provided that its other words come from the table or its
@@ -175,9 +175,9 @@ func isUpdateTime(c tableColumn) bool {
 }
 
 var (
-	wordBorder = regexp.MustCompile(`([\p{Ll}\d])(\p{Lu})`)
+	wordBorder = regexp.MustCompile(`([\p{Ll}\d])(\p{Lu})`) // the "wC" in viewCount
 	word       = regexp.MustCompile(`[\pL\d]+`)
-	plainName  = regexp.MustCompile(`^[A-Za-z_]\w{0,62}$`)
+	plainName  = regexp.MustCompile(`^[A-Za-z_]\w{0,62}$`) // an ASCII identifier of up to 63 bytes
 )
 
 // words returns the words of a name in lower case: those of viewCount are view and count.
@@ -190,8 +190,10 @@ func foldName(name string) string { return strings.Join(words(name), "") }
 
 // snakeCase returns a name that every database accepts, with room for a suffix, or "".
 func snakeCase(name string) string {
-	const maxBytes = 55
-	const maxRune = 0xffff // not a letter, so larger characters become word separators
+	const maxBytes = 55 // PostgreSQL allows 63
+	// MySQL allows no character above U+FFFF in a name. U+FFFF isn't a letter, so clamping turns them into word
+	// separators.
+	const maxRune = 0xffff
 	name = strings.Map(func(r rune) rune { return min(r, maxRune) }, name)
 	name = strings.Join(words(name), "_")
 	return strings.ToValidUTF8(name[:min(len(name), maxBytes)], "")

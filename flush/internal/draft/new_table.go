@@ -13,11 +13,12 @@ import (
 // firstName gives the key id and the column first_name. The entries of a queue become rows without a key.
 func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	f.nameParts(f.fields, f.namesInNewTable)
-	taken := []string{dialect.VersionColumn}
+	taken := []string{dialect.VersionColumn} // reserved for Lockkeeper's own column
 	named := evidence{isFromName: true}
 	newColumn := func(name string, t value.Type, from *piece) column {
-		taken = append(taken, text.FirstFree(taken, name))
-		return column{name: lastOf(taken), typ: t, from: from, isKey: from.isPartOfName()}
+		name = text.FirstFree(taken, name)
+		taken = append(taken, name)
+		return column{name: name, typ: t, from: from, isKey: from.isPartOfName()}
 	}
 	var k rowKey
 	for _, p := range f.parts {
@@ -39,7 +40,7 @@ func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 			name = "entry_id"
 			t = value.Type{Kind: value.Text}
 		case p.origin == wholeValue && f.source == rows.SortedSet && t.Kind != value.Timestamp:
-			t = value.Type{Kind: value.Float64}
+			t = value.Type{Kind: value.Float64} // scores are floats, even if all the sampled ones are whole numbers
 		}
 		columns = append(columns, only(newColumn(name, t, p), named, ""))
 	}
@@ -57,6 +58,7 @@ func (p *piece) typeOfNewPart() value.Type {
 // its own, and user_id otherwise.
 func (d *reading) namesInNewTable(p *piece) (names []string) {
 	kind := p.typeOfNewPart().Kind
+	// The elements of a list, set or stream share the parts of their Redis key, so a part alone can't identify their rows.
 	hasElements := !d.names.isSet() && d.source != rows.Hash && d.source != rows.String && d.source != rows.JSON
 	switch {
 	case kind == value.Date:
@@ -77,5 +79,5 @@ func (d *reading) nameOfValue() string {
 	if d.source == rows.SortedSet || d.source == rows.List {
 		return ""
 	}
-	return snakeCase(d.keys.Literals[len(d.keys.Parts)])
+	return snakeCase(d.keys.Literals[len(d.keys.Parts)]) // the text after the last placeholder
 }

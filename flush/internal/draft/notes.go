@@ -13,10 +13,11 @@ func listNotes(m *mapping) []string {
 	if m.table != nil {
 		notes = slices.Concat(noteUnmappedFields(m), noteUnmappedColumns(m))
 	}
-	if m.As == Queue && m.oldest.verdict == suggested {
+	if m.As == Queue && m.oldest.verdict == suggested { // nothing shows which end of the list is the oldest
 		notes = append(notes, `WARNING: This file assumes that the application uses RPUSH. If it uses LPUSH, set "oldest: right", `+
 			"or the entries will be written in reverse order.")
 	}
+	// "missing: keep" is enabled without a question only if the mapping is unable to delete rows.
 	if m.missing.verdict == active && m.missing.assumed() == "keep" {
 		notes = append(notes, "WARNING: Entries that are removed from Redis keep their rows. "+
 			`Deleting them requires "write: upsert" and a key column for every placeholder.`)
@@ -37,7 +38,7 @@ func noteUnmappedFields(m *mapping) []string {
 	if !m.losesFields() {
 		return noteNames(`Unmapped fields stay in Redis: %s. To write one, set it as a column's "field".`, fields)
 	}
-	if m.isReady() { // the dry run reports them
+	if m.isReady() { // a file without questions gets a dry run, which reports the lost fields
 		return nil
 	}
 	return noteNames("These fields are lost unless you map them, because take removes them from Redis: %s.", fields)
@@ -67,7 +68,8 @@ func noteUnmappedColumns(m *mapping) []string {
 		}
 	}
 	warning := "WARNING: Inserted rows will have NULL in %s. If the application expects a value, map the column or give it a default in the database."
-	if m.losesFields() && m.whole != nil && !usesPiece(columns, m.whole) {
+	hasUnmappedWholeEntry := m.whole != nil && !usesPiece(columns, m.whole) // no column stores all fields as JSON
+	if m.losesFields() && hasUnmappedWholeEntry {
 		warning += " If the sample missed a rare field for it, take discards that field."
 	}
 	return slices.Concat(

@@ -24,11 +24,12 @@ var (
 // are literal text, as in a hash tag. Two uses of * aren't wildcards: {id*} is a placeholder that can match colons, and
 // {a}*{b} has * as a separator.
 func isGlob(typed string) bool {
-	return strings.Contains(partWithColons.ReplaceAllString(strings.ReplaceAll(typed, "}*{", "}{"), ""), "*")
+	withoutSeparators := strings.ReplaceAll(typed, "}*{", "}{")
+	return strings.Contains(partWithColons.ReplaceAllString(withoutSeparators, ""), "*")
 }
 
-// numberStars converts a glob to config file syntax: views:* becomes views:{part1}.
-func numberStars(typed string) string {
+// globToPattern converts a glob to config file syntax: views:* becomes views:{part1}.
+func globToPattern(typed string) string {
 	if !isGlob(typed) {
 		return typed
 	}
@@ -37,17 +38,20 @@ func numberStars(typed string) string {
 
 // namePattern returns the pattern for fields or members that has these literals. Its parts must not be adjacent.
 func namePattern(literals []string) pattern {
-	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), false)
+	const isValue = false
+	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), isValue)
 	return pattern{Pattern: p}
 }
 
 // valuePattern is like namePattern, for values.
 func valuePattern(literals []string) pattern {
-	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), true)
+	const isValue = true
+	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), isValue)
 	return pattern{Pattern: p}
 }
 
-// format formats the pattern, using the first names for its placeholders.
+// format returns the pattern in config file syntax, with names[i] for its i-th placeholder. Extra names are ignored.
+// If the user chose the same names, the pattern stays as typed.
 func (p pattern) format(names []string) string {
 	if p.isNamedByUser && slices.Equal(p.Parts, names[:len(p.Parts)]) {
 		return p.Text
@@ -57,6 +61,7 @@ func (p pattern) format(names []string) string {
 
 // withLiteral returns the key pattern with its i-th placeholder replaced by a word.
 func (p pattern) withLiteral(i int, word string) pattern {
+	// Placeholder i lies between literals i and i+1, so the three merge into one literal.
 	literals := slices.Replace(slices.Clone(p.Literals), i, i+2, p.Literals[i]+word+p.Literals[i+1])
 	p.Pattern, _ = rows.ParsePattern(joinPattern(literals, slices.Delete(slices.Clone(p.Parts), i, i+1)))
 	return p

@@ -22,7 +22,7 @@ const (
 	maxPaths    = 2000   // fields and JSON paths beyond this number are ignored
 	maxDepth    = 3      // how many levels of nested JSON are read
 	maxEntries  = 2000   // how many entries are used from the whole sample
-	mirrorLimit = 10_000 // the default of flush.Mapping.Limit
+	mirrorLimit = 10_000 // the most elements in a mirrored Redis key, by default (flush.Mapping.Limit)
 )
 
 // An entry is what becomes one row.
@@ -82,7 +82,7 @@ func (p *piece) add(entry int, value string) {
 	p.values = append(p.values, value)
 }
 
-// envelope matches JSON path prefixes that carry no meaning.
+// envelope matches JSON path prefixes that carry no meaning, such as the "data." in data.title.
 var envelope = regexp.MustCompile(`^(\$\.)?((data|payload)\.)?`)
 
 // plainName returns the name of a field without its envelope.
@@ -178,13 +178,14 @@ func (d *reading) addEntries() {
 	maxPerKey := max(maxEntries/len(d.chosen), 1)
 	for _, k := range d.chosen {
 		first := len(d.entries)
+		// Each pair is a name and a value, such as a field and its value or a member and its score.
 		for pair := range slices.Chunk(k.Pairs, 2) {
 			e := entry{key: k.Name, name: pair[0], value: pair[1]}
 			switch {
 			case d.source == rows.Stream && pair[0] == "": // this pair starts a stream entry, and holds its ID
 				e = entry{key: k.Name, name: pair[1]}
-			case d.hasFields():
-				if len(d.entries) == first {
+			case d.hasFields(): // the pair is a field of the current entry
+				if len(d.entries) == first { // the first field of a hash starts its entry
 					d.entries = append(d.entries, entry{key: k.Name})
 				}
 				last := &d.entries[len(d.entries)-1]
@@ -195,6 +196,7 @@ func (d *reading) addEntries() {
 			case d.names.isSet() && !d.names.matches(e.name):
 				continue
 			}
+			// Streams are exempt from the limit, because the fields of a skipped entry would be added to the previous one.
 			if len(d.entries)-first < maxPerKey || d.source == rows.Stream {
 				d.entries = append(d.entries, expand(e, d.path)...)
 			}
@@ -223,7 +225,8 @@ func (d *reading) hasFields() bool {
 	return d.source == rows.Stream || (d.source == rows.Hash && !d.names.isSet())
 }
 
-// soleValue returns the value or score of a reading that has one value.
+// soleValue returns the value or score of a reading that has one value. It is the last field, because it follows
+// "position" or "member", and such a reading has no named fields.
 func (d *reading) soleValue() *piece { return d.fields[len(d.fields)-1] }
 
 func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
@@ -272,13 +275,14 @@ func (d *reading) addNamedFields(isForNewTable bool) {
 	fields := d.collectFields(isForNewTable)
 	var leftOut []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		// A part that the user didn't name is renamed later, so it doesn't block a field's name.
 		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamedByUser || !p.isPart()) })
-		isNameless := name == "" || len(name) > sample.MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
+		hasUnusableName := name == "" || len(name) > sample.MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
 		isTableFull := isForNewTable && len(d.fields) >= maxFields
 		if name == "id" && d.source == rows.Stream {
 			d.notes = append(slices.Clip(d.notes), `The entries' own field "id" can't be mapped, because that name refers to the stream entry ID. `+
 				"To keep it, rename the field in your application.")
-		} else if isTaken || isNameless || isTableFull {
+		} else if isTaken || hasUnusableName || isTableFull {
 			leftOut = append(leftOut, strings.TrimSuffix(name, unreachable))
 		} else {
 			d.fields = append(d.fields, fields[name])
@@ -294,7 +298,7 @@ func (d *reading) addNamedFields(isForNewTable bool) {
 func (d *reading) encodeEntry(e entry) string {
 	switch {
 	case d.isJSON && d.hasMembers():
-		return e.name
+		return e.name // the member itself is the JSON
 	case d.isJSON:
 		return e.value
 	}
@@ -334,6 +338,7 @@ func (d *reading) collectFields(isForNewTable bool) fieldSet {
 // shadows a field of the same name, so the names of used fields are avoided.
 func (d *reading) nameParts(usedFields []*piece, preferred func(part *piece) []string) {
 	userNamed := lists.Filter(d.parts, func(p *piece) bool { return p.isNamedByUser })
+	// The config file reserves these names for built-in fields, and "id" for a stream's entry ID.
 	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(userNamed))
 	if d.source == rows.Stream {
 		taken = append(taken, "id")

@@ -19,12 +19,13 @@ const (
 	commentColumn = 36
 	lineWidth     = 110
 
-	mappingIndent = "    " // the indents of lines
-	columnIndent  = "      "
+	mappingIndent = "    "   // for the settings of a mapping
+	columnIndent  = "      " // for the lines under "key", "columns" and "each"
 )
 
 // scalar formats valid UTF-8 as a YAML string. YAML supports all of Go's escapes.
 func scalar(text string) string {
+	// Without quotes, a YAML parser may read these words as null or as booleans.
 	if plainName.MatchString(text) && !slices.Contains([]string{"null", "true", "false", "yes", "no", "on", "off", "y", "n"}, strings.ToLower(text)) {
 		return text
 	}
@@ -34,7 +35,7 @@ func scalar(text string) string {
 // A yamlWriter accumulates YAML. User data must pass through scalar or quote first.
 type yamlWriter struct {
 	strings.Builder
-	questions []string
+	questions []string // the questions printed so far, which the command repeats in its error
 }
 
 func (p *yamlWriter) writeLine(setting, comment string) {
@@ -49,6 +50,7 @@ func (p *yamlWriter) writeComment(indent, text string) {
 	text, commands, _ := strings.Cut(text, "\n")
 	line := indent + "#"
 	for word := range strings.SplitSeq(text, " ") {
+		// Don't break after a colon, so that a setting such as "write: upsert" stays on one line.
 		if len(line)+len(word) > lineWidth && !strings.HasSuffix(line, ":") {
 			p.writeLine(line, "")
 			line = indent + "#  "
@@ -62,7 +64,7 @@ func (p *yamlWriter) writeComment(indent, text string) {
 }
 
 // ask prints a question, and the options that can replace its placeholder.
-func (p *yamlWriter) ask(indent, place string, l line[string]) {
+func (p *yamlWriter) ask(indent, placeholder string, l line[string]) {
 	p.questions = append(p.questions, l.question)
 	p.writeComment(indent, "Question: "+l.question)
 	if len(l.options) == 0 {
@@ -71,7 +73,7 @@ func (p *yamlWriter) ask(indent, place string, l line[string]) {
 	if l.verdict == askedForName {
 		p.writeLine(indent+"# The sample doesn't show which is correct, if any. Check your application's code and enter the name:", "")
 	} else {
-		p.writeLine(indent+"# Replace "+place+" with one of these:", "")
+		p.writeLine(indent+"# Replace "+placeholder+" with one of these:", "")
 	}
 	for _, o := range l.options {
 		p.writeLine(indent+"#   "+o.value, o.when)
@@ -121,7 +123,7 @@ func formatLine[T any](l line[T], format func(T) string) line[string] {
 
 // printMapping adds a mapping to a yamlWriter.
 func printMapping(p *yamlWriter, m *mapping) {
-	names := namesOf(m.parts)
+	names := namesOf(m.parts) // the placeholders of "keys", then those of "name" and "value" under "each"
 	p.writeLine("  - keys: "+scalar(m.keys.format(names)), fmt.Sprintf("such as %s (%d sampled)", quote(m.chosen[0].Name), len(m.chosen)))
 	p.writeLine("    source: "+m.source, "")
 	printEach(p, m, names[len(m.keys.Parts):])
@@ -193,6 +195,7 @@ func printTable(p *yamlWriter, m *mapping) {
 	p.writeSetting(mappingIndent, "write", m.write)
 	hasParent := slices.ContainsFunc(m.allColumns(), func(c column) bool { return isReference(c.name) })
 	if m.write.assumed() == update {
+		// "Those values" continues the comment on "write: update", which says that values without a row are parked.
 		p.writeLine("    # no_row: drop", "enable to discard those values instead, such as views of a deleted post")
 	} else if m.table != nil && hasParent {
 		p.writeLine("    # no_row: drop", "enable to discard entries with a missing parent row instead of parking them")
@@ -239,9 +242,10 @@ func (m *mapping) formatValueColumn(c column) string {
 	case isRequired && write == insert: // so that plan can predict what the database would reject
 		return formatColumn(c, "required: true")
 	case isRequired && write == upsert && c.merge == value.Add && c.from.isField():
-		c.defaultValue = "0"
+		c.defaultValue = "0" // a missing field adds nothing, and mustn't insert NULL
 	case c.isFromRedis() && c.from.origin == wholeValue && m.source == rows.String:
-		c.from = &piece{name: c.name, values: c.from.values} // a string has only one value
+		// A string has only one value, so it needs no "field". formatColumn omits that if the names are equal.
+		c.from = &piece{name: c.name, values: c.from.values}
 	}
 	return formatColumn(c)
 }
@@ -249,6 +253,7 @@ func (m *mapping) formatValueColumn(c column) string {
 // formatKey returns the options of a question for the key, each on one line.
 func formatKey(key line[rowKey], write string) line[string] {
 	key.options = slices.Clone(lists.Head(key.options, maxOffers))
+	// The "write" setting was chosen for the first option. Say how to change it for an option that needs another.
 	for i, o := range key.options {
 		if o.value.appends() && write != insert {
 			key.options[i].when += "; also set write: insert and remove the merge settings"

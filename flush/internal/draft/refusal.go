@@ -80,7 +80,7 @@ func (r *refusal) suggest(o Options, when string, change func(*Options)) *refusa
 
 // suggestAnswers adds the commands for a question whose answer is the value of a flag.
 func (r *refusal) suggestAnswers(o Options, question line[string], set func(o *Options, name string)) *refusal {
-	if question.verdict == askedForName {
+	if question.verdict == askedForName { // no answer is safe to copy, so list them and leave FILL_IN in the command
 		r.candidates = question.describeOptions()
 		return r.suggest(o, "", func(o *Options) { set(o, blank) })
 	}
@@ -100,17 +100,19 @@ func (r *refusal) suggestMeanings(o Options, list ...Meaning) *refusal {
 
 // explainEmptySample explains why no Redis key matches.
 func explainEmptySample(r *Request, s *sample.Sample) error {
+	// s.Similar is a Redis key that would match but for some text around it, such as a client's prefix. s.Stray is one
+	// that would match if placeholders matched colons.
 	switch {
 	case s.Similar.Key != "" && s.Similar.IsSerialized():
 		return refuse("%s", s.Similar.Describe(r.Keys))
 	case s.Similar.Key != "":
 		wrapped := s.Similar.Wrap(r.Keys)
-		if !r.keyPattern.isNamedByUser {
+		if !r.keyPattern.isNamedByUser { // braces are literal in a glob, so nothing needs escaping
 			wrapped = s.Similar.Prefix + r.Keys + s.Similar.Suffix
 		}
 		return refuse("%s", s.Similar.Describe(r.Keys)).suggest(r.Options, "", func(o *Options) { o.Keys = wrapped })
 	case s.Stray != "":
-		longer := sample.GlobOf(sample.FormOfKey(s.Stray))
+		longer := sample.GlobOf(sample.FormOfKey(s.Stray)) // such as views:*:* for views:7:42
 		cause := refuse("no Redis keys match %s, because * doesn't match a colon: for keys such as %s, use one * per segment, or {id*} for an ID that contains colons", quote(r.Keys), quote(s.Stray))
 		if longer == r.Keys || !isGlob(longer) {
 			return cause

@@ -79,14 +79,16 @@ func NewRequest(o Options) (*Request, error) {
 	if o.Column == blank || o.Group == blank || strings.Contains(o.Keys+o.Each, "{"+blank+"}") {
 		return nil, refuse("%s is a placeholder: replace it with one of the names that init listed", blank)
 	}
-	keys, err := rows.ParsePattern(numberStars(o.Keys))
+	keys, err := rows.ParsePattern(globToPattern(o.Keys))
 	if err != nil {
 		return nil, refuse("%v", err)
 	}
-	each, err := rows.ParseItemPattern(numberStars(o.Each), false)
+	const isValue = false // --each matches the names of fields or members
+	each, err := rows.ParseItemPattern(globToPattern(o.Each), isValue)
 	if err != nil {
 		return nil, refuse("%v", err)
 	}
+	// article:*:views gives article_views. An unquoted SQL name can't start with a digit.
 	derivedName := strings.TrimLeft(snakeCase(strings.Join(keys.Literals, "_")), "_0123456789")
 	r := &Request{
 		Options:     o,
@@ -100,7 +102,8 @@ func NewRequest(o Options) (*Request, error) {
 	return r, nil
 }
 
-// meanings describes each Meaning by the job that it replaces, and says what it removes or overwrites.
+// meanings describes each Meaning by the "old job", the user's own code that the flush job replaces, and says what it
+// removes or overwrites.
 var meanings = map[Meaning]string{
 	Totals:     "your old job sets a column to a running total, and leaves the counter in Redis",
 	Increments: "your old job adds each count to a column, then REMOVES it from Redis",
@@ -110,5 +113,7 @@ var meanings = map[Meaning]string{
 
 // Query describes the sample that the request needs.
 func (r *Request) Query() sample.Query {
-	return sample.Query{Pattern: r.keyPattern.Pattern, NeedsChangedSets: len(r.keyPattern.Parts) == 1 && !r.As.takes()}
+	// An application's own set of changed IDs is only useful if one ID identifies a Redis key, and the data is copied.
+	mayUseChangedSet := len(r.keyPattern.Parts) == 1 && !r.As.takes()
+	return sample.Query{Pattern: r.keyPattern.Pattern, NeedsChangedSets: mayUseChangedSet}
 }

@@ -23,7 +23,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	case key.appends() && f.As.takes():
 		return only(insert, evidence{isFromUser: true}, "inserts one row per entry")
 	case f.table == nil:
-		return choice[string]{}
+		return choice[string]{} // an empty choice omits the setting
 	}
 	isOwnID := key.hasOwnID(f.table)
 	free := f.table.freeColumns(key.columns, columns)
@@ -37,13 +37,16 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		counts = "every sampled ID has a row"
 	}
 	inserting := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "inserts missing rows; " + counts}
+	// Rows are evidence if agreeing > byChance, which here means that at least half of the sampled IDs have a row.
 	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "only updates existing rows; values without a row are parked"}
 	if !isOwnID && isWholeRow && key.missing > 0 {
 		keeping.doubt = "your old job may insert them"
 	}
 	inserting.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user chose a table with no rows to update
 	queuesNewRows := f.As == Queue && key.found == 0 && isWholeRow
+	// The application probably inserts the rows itself if it assigns their IDs, or fills columns that Redis can't supply.
 	applicationInserts := (isOwnID && !queuesNewRows) || (!isWholeRow && key.found > 0)
+	// Missing rows count as rare once there are equalByChance existing rows for each of them.
 	manyMissing := key.found < equalByChance*key.missing
 	c := either(keeping, inserting, "should missing rows be inserted ("+counts+")?").reversedIf(manyMissing && !applicationInserts)
 	switch {
@@ -53,6 +56,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		inserting.isOnlyAnswer = true // there is nothing to update
 		c.options = []option[string]{inserting}
 	case key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns):
+		// With upsert, the Redis keys would own their rows, which requires a unique index on exactly the key columns.
 		c.options = []option[string]{keeping}
 		c.question += " To insert them, add a unique index on " + key.quoteNames() + " and run init again."
 	}
@@ -92,6 +96,7 @@ func proposeChangedSet(f facts, sets []sample.Key) (c choice[string]) {
 	for _, set := range sets {
 		isMember := func(k sample.Key) bool {
 			parts, _ := f.keys.Match(k.Name)
+			// set.Pairs contains the members, which may be whole Redis key names (user:7) or just IDs (7).
 			return slices.Contains(set.Pairs, k.Name) || slices.Contains(set.Pairs, parts[0])
 		}
 		// A full sample may have missed the Redis keys that the set lists.
