@@ -10,13 +10,13 @@ import (
 
 // CheckOwnRows returns an error if several items can map to the same row.
 func (m *Mapper) CheckOwnRows() error {
-	isInKey := func(from origin, index int) bool {
+	isInPrimaryKey := func(from origin, index int) bool {
 		i := m.findColumn(from, index)
 		return i != noColumn && i < m.keyWidth
 	}
 	checkParts := func(from origin) error {
 		for i, part := range m.patterns()[from].Parts {
-			if !isInKey(from, i) {
+			if !isInPrimaryKey(from, i) {
 				return fmt.Errorf("several entries can map to the same row, because the row's key lacks the part {%s}", part)
 			}
 		}
@@ -28,9 +28,11 @@ func (m *Mapper) CheckOwnRows() error {
 	if !m.IsEach && m.Type != Stream {
 		return nil // the Redis key identifies the item
 	}
+	// The Redis key has many items, so the primary key also needs the item's name, either whole or as all of its parts.
+	const whole = 0 // the index for an origin that has no parts
 	isMember := m.Type == Set || m.Type == SortedSet
 	switch {
-	case isInKey(fromName, 0), isMember && isInKey(fromPayload, 0):
+	case isInPrimaryKey(fromName, whole), isMember && isInPrimaryKey(fromPayload, whole):
 		return nil
 	case m.Name != nil:
 		return checkParts(fromNamePart)
@@ -65,6 +67,8 @@ func (m *Mapper) CheckEncoding() error {
 // checkKeyReversible returns an error unless a row's primary key leads back to exactly one item, which has no other row.
 func (m *Mapper) checkKeyReversible() error {
 	for _, c := range m.columns[:m.keyWidth] {
+		// Names, sorted set members and constants (fromDefault) stay the same when an item is updated. Any other
+		// primary key column can change, which gives the item a second row.
 		isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName
 		isInMember := m.Type == SortedSet && c.origin != fromScore
 		switch {
@@ -83,6 +87,7 @@ func (m *Mapper) checkValueStored() error {
 	case m.Type == SortedSet && m.scoreColumn() == noColumn:
 		return errors.New("no column stores the score")
 	case m.Type == SortedSet, m.Type == Set, m.Kind() == Hash, m.wholeValueColumn() != noColumn:
+		// Members and hashes need no value column: a member is in the primary key, and a hash is rebuilt from its fields.
 		return nil
 	case m.IsJSON:
 		return errors.New(`the table has only parts of the JSON: no json column stores the field "."`)

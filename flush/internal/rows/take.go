@@ -21,6 +21,7 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 	}
 	it := &Item{Kind: Hash, Key: key}
 	for i, field := range m.Fields {
+		// A field that is only a carrier stays in Redis unless a column needs it.
 		if v.Has(i) && (!m.isOnlyCarrier(i) || m.takesCarrier(&Item{read: v}, i)) {
 			it.Fields = append(it.Fields, field, v.Texts[i])
 		}
@@ -31,7 +32,7 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 // TakenFields returns the distinct mapped fields of a hash. fields[:keyCount] only identify the row. With ReadsAllFields, it
 // returns none.
 func (m *Mapper) TakenFields() (fields []string, keyCount int) {
-	if m.KeepsKeys {
+	if m.KeepsKeys { // consuming resets the counters to 0 instead of deleting fields
 		return m.counterFields()
 	}
 	if m.ReadsAllFields {
@@ -47,6 +48,8 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 			keyCount = len(fields)
 		}
 	}
+	// A hash is consumed only if it has one of fields[keyCount:]. If the application writes nothing but primary key
+	// fields, those have to count as values.
 	hasOnlyKey := keyCount == len(fields) || m.allGenerated(m.fieldColumns[m.keyFieldCount:])
 	if hasOnlyKey {
 		return fields, 0
@@ -57,7 +60,7 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 // fieldsByColumn lists every field that each column may read, including duplicates. all[:keyEnd] are those of the
 // primary key columns.
 func (m *Mapper) fieldsByColumn() (all []string, keyEnd int) {
-	for i, column := range m.fieldColumns {
+	for i, column := range m.fieldColumns { // m.Fields[i] is the column's own field
 		all = append(all, m.Fields[i])
 		if quoted, ok := m.quotedField(i); ok {
 			all = append(all, m.Fields[quoted])
@@ -104,7 +107,7 @@ func (m *Mapper) ExplainMismatch(found string) *BadValue {
 // SetText overwrites the data that column i reads from a consumed item, if that is a whole value, score or field.
 func (m *Mapper) SetText(it *Item, i int, text string) {
 	switch c := &m.columns[i]; {
-	case c.origin == fromScore, c.origin == fromPayload && it.Kind != SortedSet:
+	case c.origin == fromScore, c.origin == fromPayload && it.Kind != SortedSet: // a sorted set's payload is in it.Name
 		it.Value = text
 	case c.origin == fromField && it.Kind == Hash:
 		if n := m.findField(it, c); n >= 0 {
@@ -124,7 +127,8 @@ func (m *Mapper) CopyText(dst, src *Item, i int) {
 	}
 }
 
-// findField returns the index of the column's field name in it.Fields, or -1.
+// findField returns the index of the column's field name in it.Fields, or -1. Names and values alternate, so the
+// value is at the next index.
 func (m *Mapper) findField(it *Item, c *resolvedColumn) int {
 	for n := 0; n+1 < len(it.Fields); n += 2 {
 		if it.Fields[n] == c.Field || (m.quoting == Quoted && it.Fields[n] == quoteJSON(c.Field)) {

@@ -23,7 +23,7 @@ func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 	if m.IsJSON {
 		return append(names, m.listUnmappedOfDocument(it.payload())...)
 	}
-	for pair := range slices.Chunk(it.Fields, 2) {
+	for pair := range slices.Chunk(it.Fields, 2) { // names and values alternate
 		names = append(names, m.listUnmappedAt(m.quoting.unwrap(pair[0]), pair[len(pair)-1])...)
 	}
 	return names
@@ -32,7 +32,7 @@ func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 // listUnmappedOfDocument returns the paths in a JSON document that no column reads.
 func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 	switch {
-	case m.Path == WholeField:
+	case m.Path == WholeField: // the document itself is the array whose elements become rows
 		return m.listUnmappedAt(WholeField, text)
 	case slices.ContainsFunc(m.columns, readsDocument):
 		return nil
@@ -43,7 +43,7 @@ func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 	return names
 }
 
-// readsDocument reports whether a column gets a whole JSON text.
+// readsDocument reports whether a column gets a whole JSON text. For a JSON column, the field "value" can mean that too.
 func readsDocument(c resolvedColumn) bool {
 	return c.origin == fromField && (c.Field == WholeField || c.Field == "value" && c.Type.Kind == value.JSON)
 }
@@ -52,6 +52,7 @@ func readsDocument(c resolvedColumn) bool {
 // {"id": 7, "name": "Ann"}, it returns "user.name" if a column reads "user.id", and "user" if no column reads any of
 // it.
 func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
+	columnFields := m.Fields[:m.carriersStart] // without the fields that are only carriers
 	switch {
 	case m.expandsArray() && path == m.Path: // the array whose elements become rows
 		for r := m.readContainer(text); r.next(); {
@@ -59,7 +60,7 @@ func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
 				names = append(names, strings.TrimPrefix(path+"."+name, "..")) // the root path "." adds no prefix
 			}
 		}
-	case slices.Contains(m.Fields[:m.carriersStart], path): // a column reads all of it
+	case slices.Contains(columnFields, path): // a column reads all of it
 		return nil
 	case slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, path+".") }): // a column reads part of it
 		for r := m.readContainer(text); r.next(); {
@@ -77,5 +78,6 @@ func (m *Mapper) readContainer(text string) memberReader {
 	if err != nil {
 		return memberReader{}
 	}
+	// A serializer may have wrapped the container in a JSON string, or in Jackson's [class, object].
 	return readMembers(m.quoting.openObject(m.quoting.openString(strings.TrimSpace(text))))
 }

@@ -23,7 +23,8 @@ func sortFields(fields []string) []string {
 	return slices.Concat(pairs...)
 }
 
-// encodeFields returns names and values as a JSON object. All values are strings, unless a JSON serializer has written them.
+// encodeFields returns alternating names and values as a JSON object. Each value becomes a JSON string, except that
+// with Quoted, a value that is already JSON is embedded without its Java types.
 func (c *Column) encodeFields(fields []string) (string, error) {
 	var members []string
 	for pair := range slices.Chunk(sortFields(fields), 2) {
@@ -46,7 +47,8 @@ func (c *Column) encodeFields(fields []string) (string, error) {
 	return "{" + strings.Join(members, ",") + "}", nil
 }
 
-// checkMember returns an error if text can't be stored in a JSON string.
+// checkMember returns an error if text can't be stored in a JSON string, or if it is a serialized PHP or Ruby value
+// that the column doesn't accept.
 func (c *Column) checkMember(text string) error {
 	if !c.KeepsSerialized {
 		if err := value.RefuseAsText(text); err != nil {
@@ -54,7 +56,7 @@ func (c *Column) checkMember(text string) error {
 		}
 	}
 	if _, err := (value.Type{Kind: value.Text}).Convert(text, value.Rules{}); err != nil {
-		if err := value.RefuseSerialized(text); err != nil {
+		if err := value.RefuseSerialized(text); err != nil { // prefer the error that names the serializer
 			return err
 		}
 		return fmt.Errorf("%s is not valid text: store UTF-8 without NUL bytes, or map individual fields with the type bytes", value.Show(text))

@@ -50,7 +50,7 @@ func splitForm(form string) []string {
 	return strings.SplitAfter(form, ":")
 }
 
-// wildcardSegment replaces a segment's word with a wildcard.
+// wildcardSegment replaces a segment's word with a wildcard, and keeps any trailing colon: "ann:" becomes "*:".
 func wildcardSegment(segment string) string {
 	return Wildcard + segment[len(strings.TrimSuffix(segment, ":")):]
 }
@@ -58,11 +58,13 @@ func wildcardSegment(segment string) string {
 // A census groups keys by their forms, in bounded memory.
 type census struct {
 	groups   map[string]Group
-	branches map[string]int // how many different segments follow each beginning of a form
+	branches map[string]int // how many different segments follow each prefix of a form
 }
 
 func newCensus() census { return census{make(map[string]Group), make(map[string]int)} }
 
+// add counts a key under its form. It ignores keys beyond the census's limits, and those that contain the Wildcard
+// byte, which would be mistaken for an ID.
 func (c census) add(key string) {
 	if len(key) > maxKeyBytes || len(c.branches) > maxBranches || strings.Contains(key, Wildcard) {
 		return
@@ -96,26 +98,29 @@ var code = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
 
 // listGroups returns the groups, after merging those that differ only in a word that appears to be an ID.
 func (c census) listGroups() []Group {
-	return joinWords(slices.Collect(maps.Values(c.groups)), c.isVariable)
+	return joinWords(slices.Collect(maps.Values(c.groups)), c.isWordAnID)
 }
 
-// isVariable treats a word as an ID, as in user:ann:score, if many words occur at its position and few keys share it.
+// isWordAnID treats a word as an ID, as in user:ann:score, if many words occur at its position and few keys share it.
 // In that example, before is "user:", after is "score", and alike holds the groups of all users, largest first.
-func (c census) isVariable(g Group, alike []Group, before, after string) bool {
+func (c census) isWordAnID(g Group, alike []Group, before, after string) bool {
 	word := g.Form[len(before) : len(g.Form)-len(after)]
-	if len(alike) > 1 && strings.Contains(before, Wildcard) && code.MatchString(word) {
+	if len(alike) > 1 && strings.Contains(before, Wildcard) && code.MatchString(word) { // price:7:USD and price:7:EUR
 		return true
 	}
-	if before == "" && c.branches[""] <= maxRoots {
+	if before == "" && c.branches[""] <= maxRoots { // the first segment is seldom an ID
 		return false
 	}
 	threshold := FewWords
 	if strings.HasPrefix(after, Wildcard) { // app:views:7 and app:likes:7 are separate patterns
 		threshold = 4 * FewWords
 	}
+	// Beyond maxWords, extend has already merged words, so alike understates their number.
 	if len(alike) <= threshold && c.branches[before] <= maxWords {
 		return false
 	}
+	// Even among many IDs, a word with far more keys than the others keeps its own group, such as the word session in
+	// app:session:* among app:ann:* and app:bob:*.
 	median := alike[len(alike)/2].Count
 	return g.Count <= maxExamples || (len(alike) > 1 && g.Count <= FewWords*median)
 }
@@ -126,6 +131,8 @@ func joinWords(groups []Group, isID func(g Group, alike []Group, before, after s
 	bySize := func(a, b Group) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Form, b.Form)) }
 	slices.SortFunc(groups, bySize)
 	for place := range MaxParts {
+		// A widerForm is a form with a wildcard in the segment at this place. For user:ann:score and place 1, it is
+		// {"user:", "*:", "score"}.
 		type widerForm struct{ before, segment, after string }
 		byForm := make(map[widerForm][]Group)
 		joined := make(map[string]Group)

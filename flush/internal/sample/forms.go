@@ -23,7 +23,7 @@ const (
 
 // GlobOf converts a form to the syntax of --keys.
 func GlobOf(form string) string {
-	if !strings.Contains(form, Wildcard) {
+	if !strings.Contains(form, Wildcard) { // escape braces, so that they aren't read as a placeholder
 		return strings.NewReplacer("{", "{{", "}", "}}").Replace(form)
 	}
 	return strings.ReplaceAll(form, Wildcard, "*")
@@ -63,7 +63,7 @@ const uuidLength = 36
 
 // endOfToken returns the end of the UUID, word or single byte that begins at start.
 func endOfToken(key string, start int) int {
-	if rest := key[start:]; len(rest) >= uuidLength && rest[8] == '-' && rest[13] == '-' && rest[18] == '-' && rest[23] == '-' {
+	if startsWithUUID(key[start:]) {
 		return start + uuidLength
 	}
 	end := start
@@ -73,6 +73,11 @@ func endOfToken(key string, start int) int {
 	return max(end, start+1)
 }
 
+// startsWithUUID checks only for the hyphens of a UUID's 8-4-4-4-12 layout.
+func startsWithUUID(s string) bool {
+	return len(s) >= uuidLength && s[8] == '-' && s[13] == '-' && s[18] == '-' && s[23] == '-'
+}
+
 func isAlphanumeric(b byte) bool {
 	return ('0' <= b && b <= '9') || ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z')
 }
@@ -80,14 +85,15 @@ func isAlphanumeric(b byte) bool {
 // isID reports whether a token is a number, a hexadecimal ID, or a long mixture of letters and digits.
 func isID(token string) bool {
 	const numerals, shortestHex, shortestMixture = "0123456789", 6, 12
-	switch inner := strings.TrimRight(token, numerals); {
-	case inner == "":
+	switch stem := strings.TrimRight(token, numerals); {
+	case stem == "":
 		return true
 	case len(token) >= shortestHex && strings.Trim(token, numerals+"abcdefABCDEF") == "":
 		return len(token) > shortestHex || strings.ContainsAny(token, numerals) // facade is a word
 	default:
+		// Neither leaderboard2024 (digits only at the end) nor oauth2sessions (one digit) is an ID.
 		hasSeveralDigits := strings.IndexAny(token, numerals) < strings.LastIndexAny(token, numerals)
-		return len(token) >= shortestMixture && strings.ContainsAny(inner, numerals) && hasSeveralDigits
+		return len(token) >= shortestMixture && strings.ContainsAny(stem, numerals) && hasSeveralDigits
 	}
 }
 
@@ -99,6 +105,7 @@ var (
 	Digits   = regexp.MustCompile(uuidOrDay + `|\d+`)
 )
 
+// wholeID matches a token that is entirely a number, a date or a UUID.
 var wholeID = regexp.MustCompile(`^(?:\d+|\d{4}-\d\d-\d\d|[0-9a-f-]{36})$`)
 
 // FormOfName replaces each ID token in a name with a wildcard. It returns "" if no pattern can express the result.
@@ -107,7 +114,7 @@ func FormOfName(name string, tokens *regexp.Regexp) string {
 		return ""
 	}
 	form := tokens.ReplaceAllStringFunc(name, func(token string) string { return wholeID.ReplaceAllString(token, Wildcard) })
-	if form == name || strings.Contains(form, Wildcard+Wildcard) {
+	if form == name || strings.Contains(form, Wildcard+Wildcard) { // no ID, or two IDs without a separator
 		return ""
 	}
 	return form

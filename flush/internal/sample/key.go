@@ -20,12 +20,19 @@ type Key struct {
 	Expires    bool
 }
 
+// The indexes within one pair of Key.Pairs.
+const (
+	nameSide  = 0
+	valueSide = 1
+)
+
 // IsHyperLogLog reports whether a string was made by PFADD.
 func (k Key) IsHyperLogLog() bool {
 	if k.Type != rows.String || len(k.Pairs) != 2 {
 		return false
 	}
-	content := k.Pairs[1]
+	// A string has one pair, with an empty name.
+	content := k.Pairs[valueSide]
 	return strings.HasPrefix(content, "HYLL\x00") || strings.HasPrefix(content, "HYLL\x01") // dense or sparse encoding
 }
 
@@ -33,10 +40,10 @@ func (k Key) IsHyperLogLog() bool {
 func (k Key) IsSequence() bool { return k.Type == rows.List || k.Type == rows.Stream }
 
 // ListNames returns the names of the fields or the members of some keys.
-func ListNames(keys []Key) []string { return listTexts(keys, 0) }
+func ListNames(keys []Key) []string { return listTexts(keys, nameSide) }
 
 // ListValues returns the values, scores or elements of some keys.
-func ListValues(keys []Key) []string { return listTexts(keys, 1) }
+func ListValues(keys []Key) []string { return listTexts(keys, valueSide) }
 
 // listTexts returns the first or the second text of each pair.
 func listTexts(keys []Key, side int) (texts []string) {
@@ -55,7 +62,8 @@ var (
 	// SerializedAsJSON matches "ann", Jackson's ["java.lang.Long",5] and Fastjson's 5L.
 	SerializedAsJSON = regexp.MustCompile(`(?s)^(".*"|\["[a-z][\w.]*\.[A-Z][\w$]*",.*\]|-?\d+L)$`)
 
-	// sameInJSON matches what looks the same with and without such a serializer.
+	// sameInJSON matches what looks the same with and without a JSON serializer: the empty string, numbers, booleans,
+	// null, objects and arrays.
 	sameInJSON = regexp.MustCompile(`^(|[-\d.E]+|true|false|null|(?s:[{[].*))$`)
 )
 

@@ -26,7 +26,7 @@ const (
 	MaxBytes    = 64 << 10 // how many bytes are read from each Redis key; longer strings are truncated
 	MaxSearch   = 10 * time.Second
 
-	maxChangedSets = 6
+	maxChangedSets = 6 // how many candidates findChangedSets reads
 )
 
 //go:embed lua/*.lua
@@ -58,7 +58,7 @@ type Query struct {
 // Read samples the Redis keys that match a pattern.
 func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 	redis := &reader{conn: conn}
-	if q.Pattern.IsFixed() {
+	if q.Pattern.IsFixed() { // there are no placeholders, so the only literal is the key's name
 		keys, err := redis.readKeys(ctx, q.Pattern.Literals)
 		if err != nil {
 			return nil, err
@@ -66,6 +66,7 @@ func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 		if _, canScan := conn.(lockkeeper.Scanner); len(keys) > 0 || !canScan {
 			return &Sample{Keys: keys}, nil
 		}
+		// The key doesn't exist, so scan for a similar one.
 	}
 	s := &Sample{}
 	names, err := s.scanKeys(ctx, redis, q.Pattern)
@@ -106,6 +107,8 @@ func (s *Sample) scanKeys(ctx context.Context, redis *reader, p *rows.Pattern) (
 	return slices.Sorted(maps.Keys(names)), nil
 }
 
+// recordNearMiss records a key that almost matches p. For the pattern views:{id}, views:7:daily is a Stray, and
+// app:views:7 is Similar.
 func (s *Sample) recordNearMiss(p *rows.Pattern, name string) {
 	endsMatch := strings.HasPrefix(name, p.Literals[0]) && strings.HasSuffix(name, p.Literals[len(p.Literals)-1])
 	if endsMatch && !p.IsFixed() && !isOwnKey(name) {
@@ -116,7 +119,7 @@ func (s *Sample) recordNearMiss(p *rows.Pattern, name string) {
 }
 
 // isOwnKey reports whether a Redis key belongs to Lockkeeper. The keys of a flush job with a custom prefix are recognized
-// by the "flush:{" before the job's name.
+// by the "flush:{" before the job's name, and a lock's auxiliary keys by suffixes such as ":lk-fence".
 func isOwnKey(name string) bool {
 	return strings.HasPrefix(strings.TrimPrefix(name, "{"), lockkeeper.DefaultPrefix) || strings.Contains(name, ":lk-") || strings.Contains(name, "flush:{")
 }
@@ -157,6 +160,7 @@ func (r *reader) readKeys(ctx context.Context, names []string) (keys []Key, err 
 		if err != nil {
 			return nil, redisError{err}
 		}
+		// The reply is {type, size, pairs, consumer groups, 1 if the key expires}. A missing key has the type "none".
 		list, _ := reply.([]any)
 		if len(list) != 5 {
 			return nil, fmt.Errorf("unexpected reply from Redis: %v", reply)
@@ -175,14 +179,15 @@ func (r *reader) readKeys(ctx context.Context, names []string) (keys []Key, err 
 	return keys, nil
 }
 
-// dirtySetName matches typical names of an application's dirty set.
-var dirtySetName = regexp.MustCompile(`^\D*(?i:dirty|changed|modified|updated|pending|unsaved|sync)\D*$`)
+// changedSetName matches typical names of a set in which an application lists its changes.
+var changedSetName = regexp.MustCompile(`^\D*(?i:dirty|changed|modified|updated|pending|unsaved|sync)\D*$`)
 
-// findChangedSets scans briefly for dirty sets, so it can miss them in a large Redis.
+// findChangedSets scans briefly for changed sets, so it can miss them in a large Redis.
 func (r *reader) findChangedSets(ctx context.Context) ([]Key, error) {
 	var names []string
+	// changedSetName accepts no digits, so the glob lets Redis filter out the names that end in one.
 	_, err := r.search(ctx, "*[^0-9]", MaxSearch/10, func(name string) bool {
-		if dirtySetName.MatchString(name) && !isOwnKey(name) && utf8.ValidString(name) {
+		if changedSetName.MatchString(name) && !isOwnKey(name) && utf8.ValidString(name) {
 			names = append(names, name)
 		}
 		return len(names) < maxChangedSets

@@ -47,12 +47,13 @@ func ReadSurvey(ctx context.Context, conn lockkeeper.Conn) (*Survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, MaxSearch-SurveySearch)
+	ctx, cancel := context.WithTimeout(ctx, MaxSearch-SurveySearch) // the scan and the reads together get MaxSearch
 	defer cancel()
 	groups, err := readGroups(ctx, redis, forms.listGroups())
 	if err != nil {
 		return nil, err
 	}
+	// listGroups had only the names. The keys' content can reveal more words that are IDs.
 	return &Survey{Groups: joinWords(groups, isIDOfRow), Seen: seen, TimedOut: timedOut}, nil
 }
 
@@ -70,7 +71,7 @@ func readGroups(ctx context.Context, redis *reader, groups []Group) (read []Grou
 			if errors.As(err, &reply) { // the ACL may deny only these keys
 				continue
 			}
-			if len(read) == 0 {
+			if len(read) == 0 { // otherwise, the survey uses the groups that could be read
 				return nil, err
 			}
 		}
@@ -83,6 +84,7 @@ func readGroups(ctx context.Context, redis *reader, groups []Group) (read []Grou
 
 // canBePattern reports whether a form can be written as a pattern of keys.
 func canBePattern(form string) bool {
+	// A literal * would be read as a wildcard, and two adjacent wildcards have no boundary.
 	isAmbiguous := strings.Contains(form, "*") || strings.Contains(form, Wildcard+Wildcard)
 	isPrintable := utf8.ValidString(form) && text.Line(GlobOf(form)) == GlobOf(form)
 	return isPrintable && !isAmbiguous

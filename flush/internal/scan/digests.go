@@ -18,7 +18,7 @@ import (
 func (s *mappingScan) markChanged(ctx context.Context, keys []string) error {
 	j := s.Job
 	r := s.route
-	if r.Take {
+	if r.Take { // a take mapping has no digests: any key that exists may have entries to consume
 		changed, err := j.Ledger.MarkChanged(ctx, keys)
 		s.result.Keys += len(keys)
 		s.result.Changed += changed
@@ -38,6 +38,7 @@ func (s *mappingScan) markChanged(ctx context.Context, keys []string) error {
 	return err
 }
 
+// digestValues returns the digests of the keys that exist, reading each value in one piece.
 func (s *mappingScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	for len(keys) > 0 {
 		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, lists.Head(keys, source.MaxKeys))
@@ -49,11 +50,13 @@ func (s *mappingScan) digestValues(ctx context.Context, keys []string) (digests 
 				digests = append(digests, ledger.Digest{Key: keys[i], Sum: s.route.Mapper.Digest(v)})
 			}
 		}
-		keys = keys[len(values):]
+		keys = keys[len(values):] // a read stops early when it reaches its byte limit
 	}
 	return digests, nil
 }
 
+// digestPages is like digestValues for keys that are read in pages. It removes duplicates from keys, because SCAN can
+// return a key twice, and its items must be added to the digest only once.
 func (s *mappingScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	mapper := s.route.Mapper
 	sums := make(map[string]rows.ItemDigest)
@@ -68,7 +71,7 @@ func (s *mappingScan) digestPages(ctx context.Context, keys []string) (digests [
 				continue
 			}
 			sum := sums[p.Key].String()
-			if p.Type != mapper.Type {
+			if p.Type != mapper.Type { // the digest of a key with the wrong type covers only that type
 				sum = mapper.Digest(&rows.Value{Type: p.Type})
 			}
 			digests = append(digests, ledger.Digest{Key: p.Key, Sum: sum})
@@ -78,7 +81,8 @@ func (s *mappingScan) digestPages(ctx context.Context, keys []string) (digests [
 	return digests, err
 }
 
-// recordNameMatch records whether the mapping would write or park any of the scanned fields or members.
+// recordNameMatch records whether the mapping would write or park any of the scanned fields or members. A
+// serialized name counts, because its decoded form might match. So does a match by any mapping that shares the keys.
 func (s *mappingScan) recordNameMatch(items []rows.Item) {
 	for i := 0; i < len(items) && !s.hasMatch; i++ {
 		name := items[i].Name

@@ -27,8 +27,9 @@ const (
 	// maxReportedBytes limits the buffer of reported key names.
 	maxReportedBytes = 8 << 20
 
-	// minDeletesScan is the minimum interval between scans that are triggered by held-back deletes. Each scan may delete
-	// a fraction of the rows, so frequent scans could empty the table step by step while Redis loses its keys.
+	// minDeletesScan is the minimum interval between scans that are triggered because more keys have disappeared than
+	// the follower may delete rows for. Each scan may delete a fraction of the rows, so frequent scans could empty the
+	// table step by step while Redis loses its keys.
 	minDeletesScan = time.Minute
 
 	// reconnectGrace is how long scans are postponed after a subscription is lost. A scan that began before the new
@@ -39,7 +40,7 @@ const (
 // A follower implements change capture for one epoch: it marks the keys that Redis reports as changed. Notifications
 // are only hints, so it records every gap in them and schedules a scan to catch up. A gap opens when the epoch starts,
 // when source.Feed.Run returns, and when the buffer exceeds maxReportedBytes. A scan every DefaultRepairScan covers
-// undetected gaps, such as notifications being turned off between two probes.
+// undetected gaps, such as notifications being turned off and on again before the feed notices.
 //
 // It has three parts: listen maintains the subscription, markReported marks the keys (follower_marks.go), and nextScan
 // schedules the scans (follower_gaps.go).
@@ -74,6 +75,7 @@ func newFollower(t *Runner) *follower {
 	return f
 }
 
+// followedRoutes returns the mappings with Follow. Those that share their Redis keys are represented by one route.
 func followedRoutes(j *job.Job) route.Routes {
 	return j.Routes.Filter(func(r *route.Route) bool { return r.Follow }).Readers()
 }
@@ -142,6 +144,7 @@ func (f *follower) update(change func()) {
 	f.publishLocked()
 }
 
+// publishLocked wakes the dispatcher, and reports the state to the job's other processes.
 func (f *follower) publishLocked() {
 	close(f.changed)
 	f.changed = make(chan struct{})
@@ -183,4 +186,5 @@ func (f *follower) recordUnsubscribed(cause error, grace time.Duration) {
 	})
 }
 
+// gapFullBuffer is the cause of the gap that opens when the buffer reaches maxReportedBytes.
 const gapFullBuffer = "Redis reported changes faster than the worker could mark the keys as dirty"

@@ -14,12 +14,12 @@ import (
 // A followedScan is the last successful scan of a mapping.
 type followedScan struct {
 	began, ended time.Time
-	cost         time.Duration // see cooldown.usualCost
+	cost         time.Duration // how long a scan usually takes
 	deleted      int           // number of deletes that admitDeletes has allowed since this scan
-	heldBackAt   time.Time     // when admitDeletes last refused deletes
+	heldBackAt   time.Time     // when deletes were last held back for the next scan, because there were too many
 }
 
-// recordGapLocked records that reports were missed until now.
+// recordGapLocked records that notifications were missed until now.
 func (f *follower) recordGapLocked(cause string) {
 	if f.isSubscribedLocked() {
 		f.gaplessSince = time.Now()
@@ -71,9 +71,9 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 		// A gap is open. Sleep as long as a scan takes, so that repeated gaps keep scans running at most half of the time.
 		return later(f.gaplessSince, last.ended.Add(last.cost))
 	}
-	loadLimit := job.PollSleepFactor * last.cost
+	loadLimit := job.PollSleepFactor * last.cost // the shortest sleep that keeps scans to a tenth of the time
 	period := r.Scan
-	if period == 0 {
+	if period == 0 { // the mapping configures no scan interval
 		period = max(DefaultRepairScan, loadLimit)
 	}
 	if last.began.After(last.heldBackAt) {

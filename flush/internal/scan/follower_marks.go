@@ -29,7 +29,7 @@ func (f *follower) collectKey(key string) {
 		f.reportedBytes += rows.TextSize(key)
 		return
 	}
-	published := f.state.Gap == gapFullBuffer
+	published := f.state.Gap == gapFullBuffer // publish the gap once, not for every dropped key
 	f.recordGapLocked(gapFullBuffer)
 	if !published {
 		f.publishLocked()
@@ -73,6 +73,7 @@ func (f *follower) recordMarkFailure(ctx context.Context, err error) {
 	f.update(func() { f.recordGapLocked("the worker could not mark changed keys as dirty: " + err.Error()) })
 }
 
+// markKeys marks the reported keys of one mapping as dirty, and applies its gonePolicy to those that no longer exist.
 func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) error {
 	result, err := f.runner.Job.Ledger.MarkReported(ctx, r.Name, keys, gonePolicy(r))
 	if result.Marked > 0 {
@@ -93,11 +94,11 @@ func gonePolicy(r *route.Route) ledger.GonePolicy {
 	switch {
 	case r.Take:
 		return ledger.IgnoreGone
-	case r.DeletesMissing:
+	case r.DeletesMissing: // the worker deletes the rows when it finds the dirty key missing
 		return ledger.MarkGone
-	case r.ScanDeletes > 0:
+	case r.ScanDeletes > 0: // deletes are limited, so the key has to pass admitDeletes
 		return ledger.ReturnGone
-	case r.ParksMissing:
+	case r.ParksMissing: // the worker parks the dirty key when it finds it missing
 		return ledger.MarkGone
 	}
 	return ledger.IgnoreGone
@@ -109,6 +110,7 @@ func (f *follower) admitDeletes(r *route.Route, n, known int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	scan := f.lastScans[r]
+	// known counts the keys that have a digest now, so adding those already deleted estimates the earlier total.
 	keysAtLastScan := max(known, n) + scan.deleted
 	if float64(scan.deleted+n) <= r.ScanDeletes*float64(keysAtLastScan) {
 		scan.deleted += n

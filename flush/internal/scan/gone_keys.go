@@ -14,7 +14,7 @@ import (
 // goneKeys lists the Redis keys for which a mapping still has a digest, although they no longer exist or no longer
 // belong to it.
 type goneKeys struct {
-	known    int      // how many keys the mapping had before
+	known    int      // number of keys that still exist, plus those in vanished
 	vanished []string // have disappeared since the last scan
 	deleting []string // an earlier scan has marked them as deleted
 	foreign  []string // belong to another mapping or to none, since the mappings were edited
@@ -30,6 +30,7 @@ func (s *mappingScan) handleGone(ctx context.Context, marksDeletes bool) error {
 	if err != nil {
 		return err
 	}
+	// The keys may be missing because Redis has lost data. In that case, CheckIntact halts the job.
 	if _, err := s.Guard.CheckIntact(ctx, gone.vanished); err != nil {
 		return err
 	}
@@ -60,6 +61,7 @@ func (s *mappingScan) handleGone(ctx context.Context, marksDeletes bool) error {
 func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 	j := s.Job
 	r := s.route
+	// In place of a real digest, SumForget removes the stored one, and SumGone marks the key as deleted.
 	sum := ledger.SumForget
 	if r.DeletableShare() > 0 {
 		sum = ledger.SumGone
@@ -86,15 +88,15 @@ func (s *mappingScan) findGone(ctx context.Context) (goneKeys, error) {
 	r := s.route
 	var gone goneKeys
 	seen := make(map[string]bool) // HSCAN can return a field twice
-	err := j.Ledger.EachDigest(ctx, r.Name, func(fields, values []string) error {
+	err := j.Ledger.EachDigest(ctx, r.Name, func(keys, sums []string) error {
 		var names, digests []string
-		for i, name := range fields {
+		for i, name := range keys {
 			if owner, _ := j.Routes.Match(name); owner != r {
 				gone.foreign = append(gone.foreign, name)
 				continue
 			}
 			names = append(names, name)
-			digests = append(digests, values[i])
+			digests = append(digests, sums[i])
 		}
 		states, err := j.Ledger.KeyStates(ctx, names)
 		if err != nil {

@@ -15,7 +15,7 @@ type keyFinder struct {
 	runner    *Runner
 	routes    route.Routes
 	requested bool        // an operator waits for the scan
-	shared    *sharedWalk // see awaitsSharedWalk
+	shared    *sharedWalk // nil if the scan walks alone, or has finished waiting for the shared walk
 
 	// While a shared walk is running, only that walk may access the remaining fields.
 	buffered      [][]string // buffered[i] holds the undelivered keys of routes[i]
@@ -39,15 +39,15 @@ type walkResult struct {
 // take hours, so the scan uses the keys that were found, and leaves the others to the next scan.
 var errIncomplete = errors.New("the scan may have missed keys")
 
-// walk goes through the keyspace once.
+// walk goes through the keyspace once. Where it would have to start over, it ends with errIncomplete instead.
 func (t *Runner) walk(ctx context.Context, routes route.Routes, requested bool, visit job.Visit) (result walkResult) {
 	result.unmatched = t.prepareCount(ctx, routes, requested)
 	began := time.Now()
 	options := job.WalkOptions{Restart: func() error { return errIncomplete }, Unmatched: result.unmatched}
 	var visiting time.Duration
-	result.err = t.Job.WalkKeysWith(ctx, routes, options, func(i int, keys []string, share float64) error {
+	result.err = t.Job.WalkKeysWith(ctx, routes, options, func(i int, keys []string, progress float64) error {
 		visitBegan := time.Now()
-		err := visit(i, keys, share)
+		err := visit(i, keys, progress)
 		visiting += time.Since(visitBegan)
 		return err
 	})
@@ -74,7 +74,7 @@ func (f *keyFinder) walkAlone(ctx context.Context, visit job.Visit) error {
 	// Deliver keys in chunks, so that on a cluster one script can handle several keys of a hash slot.
 	const (
 		minChunkBytes  = 64 << 10
-		chunksPerShare = 4
+		chunksPerShare = 4 // a share is this scan's part of the memory for buffered key names
 	)
 	maxBytes := max(minChunkBytes, f.runner.bufferShare()/chunksPerShare)
 	f.walk = f.runner.walk(ctx, f.routes, f.requested, func(i int, keys []string, _ float64) error {
@@ -113,7 +113,7 @@ func (f *keyFinder) discardKeys() {
 
 // deliver calls visit with the buffered keys, and empties the buffer.
 func (f *keyFinder) deliver(visit job.Visit) error {
-	const unknownShare = -1
+	const unknownShare = -1 // tells visit that the progress of the walk is unknown
 	buffered := f.buffered
 	f.buffered = nil
 	f.bufferedBytes = 0

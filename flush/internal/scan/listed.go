@@ -31,6 +31,7 @@ func (s *mappingScan) markListed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Change is set only if a mapping is paused until an operator accepts a config change.
 	pauses := c.Pauses()
 	paused := func(other *route.Route) bool { return pauses[other.Name].Change != "" }
 	if lists.Every(s.routesSharingSet(), paused) {
@@ -40,11 +41,12 @@ func (s *mappingScan) markListed(ctx context.Context) error {
 	err = j.WalkListed(ctx, r.ChangedSet, func(listed job.Listed) error {
 		return s.markListedPage(ctx, listed)
 	})
-	if err != nil && !errors.Is(err, errNoKey) {
+	if err != nil && !errors.Is(err, errNoKey) { // requireMatch has already reported errNoKey in the result
 		return err
 	}
-	left, err := j.Ledger.MarkStagedChanges(ctx, r.ChangedSet)
-	result.Changed = result.Keys + left
+	// An interrupted scan may have removed members from the set without marking their keys.
+	recovered, err := j.Ledger.MarkStagedChanges(ctx, r.ChangedSet)
+	result.Changed = result.Keys + recovered
 	result.NothingFits = !s.hasMatch && result.Ignored > 0
 	return err
 }
@@ -57,7 +59,7 @@ func (s *mappingScan) markListedPage(ctx context.Context, listed job.Listed) err
 		result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.ChangedSet)
 	}
 	result.Ignored += len(listed.Unknown)
-	if listed.Members == nil {
+	if listed.Members == nil { // no member of this page identifies a key
 		return nil
 	}
 	if err := s.requireMatch(ctx, listed.Keys); err != nil {

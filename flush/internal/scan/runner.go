@@ -75,7 +75,8 @@ func (t *Runner) Start(ctx context.Context) (stop func()) {
 	}
 }
 
-// bufferShare returns each scan's share of maxSharedBytes.
+// bufferShare returns each scan's share of maxSharedBytes, the memory for buffered key names. A mapping with a fixed
+// key needs no walk, so it gets no share.
 func (t *Runner) bufferShare() int {
 	patterns := t.Job.Routes.Scanned().Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
 	return maxSharedBytes / max(1, len(patterns))
@@ -90,6 +91,7 @@ func (t *Runner) needsKeys(r *route.Route, requested bool) bool {
 	if !r.HasChangedSet() || requested {
 		return true
 	}
+	// Complete walks refresh the count of unmatched keys, so its age serves as the time since the last walk.
 	return time.Since(t.lastCount(r).at) >= DefaultRepairScan
 }
 
@@ -105,7 +107,7 @@ func (t *Runner) scan(ctx context.Context, due route.Routes, requested bool, key
 		if keys == nil { // no repair walk is due
 			return Scans{listed}
 		}
-		t.Wake()
+		t.Wake() // flush the listed keys without waiting for the walk
 	}
 	return t.scanKeyspace(ctx, due, requested, keys)
 }
@@ -128,6 +130,7 @@ func (t *Runner) scanKeyspace(ctx context.Context, due route.Routes, requested b
 	}
 	for i := range scans {
 		s := &scans[i]
+		// walked and waited are parts of Took, and must not exceed it. A shared walk can begin before this scan does.
 		s.walked = min(walk.took, s.result.Took)
 		s.waited = min(s.waited, s.result.Took-s.walked)
 		t.addUnmatched(ctx, s, walk.unmatched, requested)

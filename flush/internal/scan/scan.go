@@ -109,7 +109,7 @@ func (s *mappingScan) finish(began time.Time) {
 // and it is an error if their rows would have to be deleted.
 func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes bool) (first Result, err error) {
 	var scans Scans
-	walked := wanted.Filter(func(r *route.Route) bool { return r.IsSearched })
+	walked := wanted.Filter(func(r *route.Route) bool { return r.IsSearched }) // the others only read a Changed set
 	onlyChangedSets := len(wanted) > 0 && len(walked) == 0
 	if !onlyChangedSets {
 		scans = f.scanRoutes(ctx, walked, marksDeletes, func(ctx context.Context, restart func() error, visit job.Visit) error {
@@ -160,11 +160,12 @@ func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys key
 		if r.Take || c.HasDigests(r.Name) {
 			continue
 		}
+		// This is the mapping's first scan. Tell the workers to maintain its digests, even if they don't scan it.
 		if err := f.Job.Ledger.AnnounceDigests(ctx, r.Name); err != nil {
 			return err
 		}
 	}
-	restart := func() error {
+	restart := func() error { // the walk repeats its keys, which must not be counted twice
 		for i := range scans {
 			scans[i].result.Keys = 0
 		}
@@ -180,7 +181,7 @@ func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys key
 
 // afterWalk handles the keys that have disappeared, unless the scan or its walk has failed.
 func (s *mappingScan) afterWalk(ctx context.Context, walkErr error, marksDeletes bool) error {
-	walkErr = s.acceptIncomplete(walkErr) // a failed scan records this too
+	walkErr = s.acceptIncomplete(walkErr) // comes first, so that s.incomplete is set even if the scan has failed
 	if s.err != nil {
 		return s.err
 	}

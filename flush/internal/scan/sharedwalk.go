@@ -24,12 +24,14 @@ type sharedWalk struct {
 	done     chan struct{}
 }
 
+// errAllDetached stops a shared walk that has no scans left. No scan receives it, because each then walks alone.
 var errAllDetached = errors.New("each scan has too many keys for a shared walk")
 
 // await runs the walk, or waits for the scan that is running it. If all scans fail before they need keys, there is no
 // walk.
 func (w *sharedWalk) await(ctx context.Context) error {
-	if !w.hasBegun.Swap(true) {
+	isFirst := !w.hasBegun.Swap(true)
+	if isFirst {
 		pprof.Do(ctx, pprof.Labels(ProfileLabel, "shared walk"), w.run)
 	}
 	select {

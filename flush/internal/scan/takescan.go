@@ -52,7 +52,8 @@ func (t *Runner) scanToTake(ctx context.Context, r *route.Route, requested bool,
 	if !errors.Is(s.err, errSuperseded) {
 		t.Report.RecordBacklog(s.lastBacklog(ctx))
 	}
-	// Waiting for the consumer doesn't count as load on Redis, except for the share spent on idle items.
+	// The cooldown grows with the scan's duration minus s.waited. Checking idle items loads Redis without making
+	// progress, so their share of the wait counts as work: if 90 of 100 items were idle, a tenth of s.waited remains.
 	if s.idle > 0 {
 		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(s.found+s.idle))
 	}
@@ -69,6 +70,7 @@ func (s *takeScan) run(ctx context.Context, finder *keyFinder) error {
 		return err
 	}
 	if s.requested && !s.incomplete {
+		// A task without keys makes the consumer look for leftover staged batches in every hash slot.
 		task := take.NewTask(s.route, nil)
 		task.ChecksStagingLogs = true
 		submitErr := s.submit(ctx, task)
@@ -79,12 +81,12 @@ func (s *takeScan) run(ctx context.Context, finder *keyFinder) error {
 	return s.flagWrongPattern(ctx)
 }
 
-// joinTasks waits for all submitted tasks, even if the scan has already failed. It returns earlier if that is non-nil,
+// joinTasks waits for all submitted tasks, even if the scan has already failed. It returns scanErr if that is non-nil,
 // and otherwise any error from waiting.
-func (s *takeScan) joinTasks(ctx context.Context, earlier error) error {
+func (s *takeScan) joinTasks(ctx context.Context, scanErr error) error {
 	err := s.awaitTasks(ctx, 0)
-	if earlier != nil {
-		return earlier
+	if scanErr != nil {
+		return scanErr
 	}
 	return err
 }
@@ -111,7 +113,7 @@ func (s *takeScan) submit(ctx context.Context, task *take.Task) error {
 	s.runner.Consumer.Submit(task)
 	s.runner.Wake()
 	patterns := s.Job.Routes.Filter(func(r *route.Route) bool { return r.Take && !r.Mapper.Keys.IsFixed() })
-	tasksInShare := maxKeysAhead / max(1, len(patterns)*task.Keys)
+	tasksInShare := maxKeysAhead / max(1, len(patterns)*task.Keys) // assumes that all tasks have as many keys as this one
 	return s.awaitTasks(ctx, min(max(1, tasksInShare), maxTasksAhead))
 }
 

@@ -28,20 +28,20 @@ func (t *Runner) prepareCount(ctx context.Context, walked route.Routes, requeste
 	}
 	unmatched := route.NewUnmatchedKeys(t.Job.Routes.Scanned(), walked)
 	keyless := walked.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() && !t.lastCount(r).hasKeys })
-	for _, r := range t.withoutIdle(ctx, keyless) {
+	for _, r := range t.withoutConsumed(ctx, keyless) {
 		unmatched.LookForSimilar(r)
 	}
 	return unmatched
 }
 
-// withoutIdle filters out the take mappings whose pattern has matched before. They have no keys because everything has
-// been consumed, not because the pattern is wrong.
-func (t *Runner) withoutIdle(ctx context.Context, keyless route.Routes) route.Routes {
+// withoutConsumed filters out the take mappings whose pattern has matched before. They have no keys because everything
+// has been consumed, not because the pattern is wrong.
+func (t *Runner) withoutConsumed(ctx context.Context, keyless route.Routes) route.Routes {
 	if !keyless.Takes() {
 		return keyless
 	}
 	c, err := t.Job.Ledger.ReadControl(ctx)
-	if err != nil { // assume that all take mappings are idle
+	if err != nil { // assume that all take mappings have matched before
 		return keyless.Filter(func(r *route.Route) bool { return !r.Take })
 	}
 	return keyless.Filter(func(r *route.Route) bool { return !r.Take || !c.HasMatched(r.Name, r.Patterns) })
@@ -77,12 +77,13 @@ func (t *Runner) explainNoKeys(ctx context.Context, s *mappingScan, unmatched *r
 		return unmatched.AdviceFor(r)
 	case !requested && !last.at.IsZero():
 		return last.whyNoKeys
-	case len(t.withoutIdle(ctx, route.Routes{r})) == 0:
+	case len(t.withoutConsumed(ctx, route.Routes{r})) == 0: // the key is missing because it was consumed
 		return ""
 	}
 	return t.Job.ExplainNoKeys(ctx, r)
 }
 
+// lastCount returns a mapping's cached count, or the zero value before its first complete scan.
 func (t *Runner) lastCount(r *route.Route) unmatchedCount {
 	stored, _ := t.counts.Load(r)
 	count, _ := stored.(unmatchedCount)
