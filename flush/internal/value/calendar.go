@@ -70,9 +70,12 @@ func offsetIn(zone *time.Location, wall int64) int64 {
 		_, offset := time.Unix(moment, 0).In(zone).Zone()
 		return int64(offset)
 	}
+	// wall is less than a day from the instant that it denotes, so these two samples enclose any transition there.
 	const day = 24 * 60 * 60
 	before := offsetAt(wall - day)
 	after := offsetAt(wall + day)
+	// An offset is valid if the zone uses it at the resulting instant. Both are valid for a repeated time, and neither
+	// is for a skipped one.
 	isValid := func(offset int64) bool { return offsetAt(wall-offset) == offset }
 	if before != after && !isValid(before) && isValid(after) {
 		return after
@@ -83,7 +86,7 @@ func offsetIn(zone *time.Location, wall int64) int64 {
 // normalize converts 20261225, 2026/12/25 and Jackson's [2026,12,25,18,30] to ISO format. Other input is unchanged.
 func (c *Calendar) normalize(s string) string {
 	switch {
-	case c == nil || len(s) < 8:
+	case c == nil || len(s) < len("20060102"): // the shortest format
 		return s
 	case s[4] == '/' && s[7] == '/':
 		return strings.Replace(s, "/", "-", 2)
@@ -93,13 +96,14 @@ func (c *Calendar) normalize(s string) string {
 	return addDashes(s)
 }
 
-// normalizeTimeArray converts a date or time in Jackson's array format to ISO format. Other input is unchanged.
+// normalizeTimeArray converts an array such as [2026,12,25,18,30], which the Java library Jackson writes for a date or
+// time, to ISO format. Other input is unchanged.
 func normalizeTimeArray(s string) string {
 	var n []uint32 // year, month, day, hour, minute, second, nanosecond
 	if err := json.Unmarshal([]byte(s), &n); err != nil {
 		return s
 	}
-	if strings.Contains(s, "null") { // decoded as 0
+	if strings.Contains(s, "null") { // Unmarshal leaves a null element at 0, which would pass for a real value
 		return s
 	}
 	switch {

@@ -56,7 +56,7 @@ func (t Type) Convert(s string, r Rules) (any, error) {
 // explainValue adds the most likely fix to a conversion error.
 func (t Type) explainValue(s string, r Rules, cause error) error {
 	if t.Check() != nil {
-		return cause
+		return cause // the type itself is invalid, so no advice about the value would help
 	}
 	if err := RefuseSerialized(s); err != nil {
 		return err
@@ -86,6 +86,7 @@ func (t Type) convert(s string, r Rules) (any, error) {
 	case Timestamp:
 		return t.toTimestamp(s, r.Calendar)
 	case Date:
+		// toDate always parses a date with dashes. Its second argument is only the example that an error shows.
 		if t.IsCompact {
 			return toDate(r.Calendar.normalize(addDashes(s)), "20060102")
 		}
@@ -99,7 +100,7 @@ func (t Type) convert(s string, r Rules) (any, error) {
 }
 
 // toText accepts valid UTF-8 without NUL bytes. If replace is set, it substitutes U+FFFD for the offending bytes,
-// unless s is a serialized Java or Python object.
+// unless s is a serialized Java or Python object, which the substitution would corrupt.
 func toText(s string, replace bool) (any, error) {
 	valid := utf8.ValidString(s)
 	nul := strings.IndexByte(s, 0) >= 0
@@ -116,15 +117,15 @@ func toText(s string, replace bool) (any, error) {
 
 // toBool parses a boolean, ignoring case. It folds only ASCII letters, because strings.EqualFold would accept "yeſ".
 func toBool(s string) (any, error) {
-	var small [5]byte
-	if len(s) <= len(small) {
+	var lower [len("false")]byte // fits the longest accepted word
+	if len(s) <= len(lower) {
 		for i := range len(s) {
-			small[i] = s[i]
+			lower[i] = s[i]
 			if 'A' <= s[i] && s[i] <= 'Z' {
-				small[i] += 'a' - 'A'
+				lower[i] += 'a' - 'A'
 			}
 		}
-		switch string(small[:len(s)]) {
+		switch string(lower[:len(s)]) {
 		case "1", "true", "t", "yes", "y", "on", "1.0":
 			return true, nil
 		case "0", "false", "f", "no", "n", "off", "0.0":
@@ -134,6 +135,8 @@ func toBool(s string) (any, error) {
 	return nil, fmt.Errorf("%s is not a bool", quote(s))
 }
 
+// toUUID parses 32 hexadecimal digits, either bare or grouped 8-4-4-4-12 by dashes, which makes 36 bytes. It returns
+// the grouped form in lowercase.
 func toUUID(s string) (any, error) {
 	var buf [32]byte
 	digits := buf[:0]
@@ -146,7 +149,7 @@ func toUUID(s string) (any, error) {
 		}
 	}
 	var raw [16]byte
-	if n, _ := hex.Decode(raw[:], digits); n != len(raw) { // it stops at a wrong digit
+	if n, _ := hex.Decode(raw[:], digits); n != len(raw) { // n falls short for a wrong layout or an invalid digit
 		return nil, fmt.Errorf("%s is not a UUID", quote(s))
 	}
 	if len(s) == 36 && !strings.ContainsAny(s, "ABCDEF") {

@@ -79,7 +79,7 @@ func (t Type) fromBytes(b []byte) (any, error) {
 		return b, nil
 	case t.Kind == UUID && len(b) == 16:
 		return formatUUID([16]byte(b)), nil
-	case t.Kind == Bool && len(b) == 1 && b[0] <= 1:
+	case t.Kind == Bool && len(b) == 1 && b[0] <= 1: // a BIT(1) column
 		return b[0] == 1, nil
 	}
 	return t.fromText(string(b))
@@ -90,6 +90,8 @@ func (t Type) fromInt(n int64) (any, error) {
 	case Int64:
 		return n, nil
 	case Float64:
+		// Accept only an exact conversion. The largest integers round up to 2^63, for which the result of int64(f)
+		// depends on the platform.
 		if f := float64(n); int64(f) == n && f < math.MaxInt64 {
 			return f, nil
 		}
@@ -122,11 +124,11 @@ func (t Type) fromFloat(f float64) (any, error) {
 	case Float64:
 		return f + 0, nil // turns -0 into 0
 	case Int64, Uint64, Bool:
-		if math.Abs(f) < 1<<53 {
+		if math.Abs(f) < 1<<53 { // from 2^53 on, several integers share one float64
 			return t.fromText(strconv.FormatFloat(f, 'f', -1, 64))
 		}
 	case Decimal:
-		short := strconv.FormatFloat(f, 'e', -1, 64)
+		short := strconv.FormatFloat(f, 'e', -1, 64) // the fewest digits that identify f
 		var buf [40]byte
 		n, err := parseNumber(short, buf[:0])
 		if err != nil {

@@ -28,7 +28,7 @@ func (t Type) hintValue(s string, r Rules) string {
 	switch {
 	case s == "":
 		return r.orSet("write a value", "empty: null")
-	case slices.Contains(nullWords, word), strings.HasPrefix(s, "0000-00-00"):
+	case slices.Contains(nullWords, word), strings.HasPrefix(s, "0000-00-00"): // MySQL's zero date
 		return r.orSet("write a value", "nulls: ["+quote(s)+"]")
 	case s != strings.TrimSpace(s):
 		return "remove the surrounding whitespace"
@@ -37,7 +37,7 @@ func (t Type) hintValue(s string, r Rules) string {
 	case Timestamp:
 		return t.hintTimestamp(s, r)
 	case Date:
-		if addDashes(s) != s {
+		if isCompactDate(s) {
 			return hintCompact
 		}
 		if _, err := parseRFC3339(s, nil); err == nil {
@@ -50,6 +50,9 @@ func (t Type) hintValue(s string, r Rules) string {
 	}
 	return r.offerType(hintAny)
 }
+
+// isCompactDate reports whether s is a valid date without dashes, such as 20261225.
+func isCompactDate(s string) bool { return addDashes(s) != s }
 
 // orSet appends a setting as an alternative to the advice. Key columns don't support these settings.
 func (r Rules) orSet(advice, setting string) string {
@@ -78,7 +81,7 @@ func hintJSON(s string, r Rules) string {
 	if e.Offset < 1 || e.Offset > int64(len(s)) {
 		return r.offerType(hintAny)
 	}
-	rest := s[e.Offset-1:]
+	rest := s[e.Offset-1:] // Offset counts the offending byte
 	begins := func(word string) bool { return strings.HasPrefix(rest, word) }
 	switch {
 	case begins("NaN"), begins("Infinity"):
@@ -128,6 +131,7 @@ func (t Type) hintTimestamp(s string, r Rules) string {
 	if _, err := parseRFC3339(s, nil); err == nil {
 		return "use the type timestamp"
 	}
+	// Setting a zone gives the column a Calendar, and any Calendar enables extra formats such as 2026/12/25 18:30.
 	if _, err := t.toTimestamp(s, new(Calendar)); err == nil {
 		return "give the column a zone, such as zone: UTC, which also reads this format"
 	}

@@ -108,6 +108,7 @@ func escapedUnit(s string) (uint64, bool) {
 // UnquoteJSON returns the contents of a valid JSON string. Unlike encoding/json, it never substitutes U+FFFD, because
 // that is each column's decision: invalid bytes are kept, and a lone surrogate becomes three bytes that are not UTF-8.
 func UnquoteJSON(raw string) string {
+	// A backslash followed by letters[i] stands for meanings[i].
 	const letters, meanings = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
 	s := raw[1 : len(raw)-1]
 	if !strings.Contains(s, `\`) {
@@ -136,7 +137,7 @@ func appendEscapedRune(text []byte, s string) (longer []byte, rest string) {
 	if !utf16.IsSurrogate(rune(unit)) {
 		return utf8.AppendRune(text, rune(unit)), rest
 	}
-	low, _ := escapedUnit(rest)
+	low, _ := escapedUnit(rest) // 0 if no escape follows, which DecodeRune rejects
 	if r := utf16.DecodeRune(rune(unit), rune(low)); r != utf8.RuneError {
 		return utf8.AppendRune(text, r), rest[escapeLen:]
 	}
@@ -155,7 +156,8 @@ func RoundedInJSON(s string) string {
 		case c == '"':
 			inString = !inString
 		case !inString && (c == '-' || '0' <= c && c <= '9'):
-			number := s[i : len(s)-len(strings.TrimLeft(s[i:], "+-.0123456789eE"))]
+			afterNumber := strings.TrimLeft(s[i:], "+-.0123456789eE")
+			number := s[i : len(s)-len(afterNumber)]
 			if !keepsDigits(number) {
 				if !json.Valid([]byte(s)) { // the database rejects invalid JSON, so nothing is rounded
 					return ""

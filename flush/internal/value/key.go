@@ -52,13 +52,13 @@ func (t Type) Key(s string) (any, error) {
 	return v, nil
 }
 
-// explainKey adds the most likely fix to the conversion error of a key part.
+// explainKey adds the most likely fix to the conversion error of a primary key value.
 func (t Type) explainKey(s string, cause error) error {
 	if err := RefuseSerialized(s); err != nil {
 		return err
 	}
 	switch {
-	case t.Kind == Date && addDashes(s) != s:
+	case t.Kind == Date && isCompactDate(s):
 		return fmt.Errorf("%w: %s", cause, hintCompact)
 	case t.Kind == Text:
 		return fmt.Errorf("%w: use the type bytes", cause)
@@ -68,7 +68,7 @@ func (t Type) explainKey(s string, cause error) error {
 
 // isCanonical reports whether formatting v, which was converted from s, gives s again. It doesn't allocate.
 func isCanonical(v any, s string) bool {
-	var buf [20]byte
+	var buf [20]byte // fits any 64-bit integer
 	switch v := v.(type) {
 	case int64:
 		return string(strconv.AppendInt(buf[:0], v, 10)) == s

@@ -14,8 +14,11 @@ const maxLoweringExamples = 3
 type Lowering struct {
 	Column string
 
-	compared, lowered, equal, raised int
-	examples                         []string
+	compared int      // rows whose stored number is positive; the other counts are subsets of these
+	lowered  int      // the number would decrease by more than a rounding error
+	equal    int      // the number is above 1, and wouldn't change
+	raised   int      // the number would increase
+	examples []string // the first few lowered rows
 }
 
 // MayBeTotal reports whether a column could hold a running total. Columns named like foreign keys are excluded.

@@ -49,7 +49,8 @@ var mergeRules = map[Merge]mergeRule{
 	Max: {
 		accepts: func(k Kind) bool { return k.IsNumber() || k == Timestamp || k == Date },
 		combine: Type.larger,
-		sql:     "CASE WHEN {stored} >= {sent} THEN {stored} ELSE {sent} END",
+		// A comparison with a stored NULL isn't true, so the sent value wins.
+		sql: "CASE WHEN {stored} >= {sent} THEN {stored} ELSE {sent} END",
 	},
 	First: {
 		accepts:     func(Kind) bool { return true },
@@ -112,7 +113,7 @@ func (t Type) addNumbers(a, b any) (sum any, fits bool) {
 	switch x := a.(type) {
 	case int64:
 		y, ok := b.(int64)
-		overflows := (x+y < x) != (y < 0)
+		overflows := (x+y < x) != (y < 0) // unless it wraps around, the sum is below x exactly when y is negative
 		return x + y, ok && !overflows
 	case uint64:
 		y, ok := b.(uint64)
@@ -121,6 +122,7 @@ func (t Type) addNumbers(a, b any) (sum any, fits bool) {
 		y, ok := b.(float64)
 		return x + y, ok && !math.IsInf(x+y, 0)
 	}
+	// That leaves Decimal, whose values are strings.
 	x, y, ok := parseDecimals(a, b)
 	if !ok {
 		return nil, false

@@ -33,7 +33,8 @@ type number struct {
 }
 
 // parseNumber reads an optional sign, digits with an optional point, and an optional exponent.
-// It appends the digits to buf.
+// It appends the digits to buf, which may be nil. Callers pass a stack buffer to avoid an allocation, and its size
+// doesn't limit the input.
 func parseNumber(s string, buf []byte) (number, error) {
 	if len(s) > maxNumber {
 		return number{}, fmt.Errorf("%s exceeds the number length limit of %d bytes", quote(s), maxNumber)
@@ -63,7 +64,7 @@ func parseNumber(s string, buf []byte) (number, error) {
 // shifted returns the integer part of |n| * 10^places. cut reports whether a fraction was discarded, and fits whether
 // the result is within the range of a uint64.
 func (n *number) shifted(places int) (whole uint64, cut, fits bool) {
-	var text [20]byte
+	var text [20]byte // the largest uint64 has 20 digits
 	end := n.point + places
 	switch {
 	case len(n.digits) == 0:
@@ -151,7 +152,12 @@ func (n *number) endsInNoise(scale int) bool {
 	}
 	run := n.countZerosOrNines(kept)
 	runEnd := max(n.point, 0) + scale + run // the number of digits up to the end of the run
-	// Sums and differences have larger errors, so a long run may end earlier.
+	// The run must reach the limit of a float's precision. Sums and differences have larger errors, so a long run may
+	// end earlier. With a scale of 2:
+	//
+	//	19.990000000000002  run 12, runEnd 16: noise
+	//	99.9999999999986    run 9, runEnd 13: noise
+	//	123456789.120001    run 3, runEnd 14: real digits
 	return (run >= 2 && runEnd > exact) || (run >= 4 && runEnd == exact) || (run >= 6 && runEnd >= exact-3)
 }
 
@@ -265,7 +271,8 @@ func (n *number) round(scale int) {
 			n.digits[i]++
 		} else {
 			// All the digits were nines, or there are none: 0.99 becomes 1, and 0.06 becomes
-			// 0.1. An append would move every number to the heap.
+			// 0.1. The digit that was cut off leaves the capacity to reslice. An append would make the
+			// caller's buffer escape to the heap.
 			n.digits = n.digits[:1]
 			n.digits[0] = '1'
 			n.point++
@@ -283,6 +290,7 @@ func (n *number) append(b []byte, scale int) []byte {
 	if n.point <= 0 {
 		b = append(b, '0')
 	}
+	// i indexes n.digits. Positions outside it are zeros: leading ones in 0.005, and trailing ones in 1200.
 	for i := min(n.point, 0); i < n.point+scale || i < n.point; i++ {
 		if i == n.point {
 			b = append(b, '.')

@@ -46,12 +46,15 @@ func RefuseAsText(s string) error {
 // isPHPArrayOrObject reports whether a serialized PHP value is an array (a), an object (O or C) or an enum case (E).
 func isPHPArrayOrObject(s string) bool { return strings.IndexByte("aOCE", s[0]) >= 0 }
 
+// isJava reports whether s starts with the magic number and version of a Java serialization stream.
 func isJava(s string) bool { return strings.HasPrefix(s, "\xac\xed\x00\x05") }
 
 // textPickle matches the beginning of pickle's protocols 0 and 1, which have no header: a dict, a list, an object, or
 // a whole text or number.
 var textPickle = regexp.MustCompile(`^(\([dl]p\d+\n|[}\]]q[\x00\x01]|c[\w.]+\n\w+\n[pq]|[SV].*\np\d+\n\.$|[ILF]-?[\d.]+L?\n\.$)`)
 
+// isPickle reports whether s looks like a Python pickle. Every pickle ends with the STOP opcode, a period. Protocols 2
+// to 5 start with the byte 0x80 and the protocol number.
 func isPickle(s string) bool {
 	if len(s) < 4 || s[len(s)-1] != '.' {
 		return false
@@ -65,6 +68,7 @@ func isPickle(s string) bool {
 func isMarshal(s string) bool {
 	const types, railsHeader = `0TFi:"I[{}flocmMSuUeC/d`, 15
 	if strings.HasPrefix(s, "\x00\x11") {
+		// After the Rails 7.1 signature comes the payload type, from 1 to 4. Its high bit marks compression.
 		return len(s) >= railsHeader && s[2]&0x7f >= 1 && s[2]&0x7f <= 4
 	}
 	rest, hasVersion := strings.CutPrefix(strings.TrimPrefix(s, "\x00"), "\x04\x08")
@@ -72,9 +76,12 @@ func isMarshal(s string) bool {
 }
 
 var (
+	// phpScalar matches a null, boolean, integer, reference or float, such as i:42;.
 	phpScalar = regexp.MustCompile(`^(N|b:[01]|[irR]:-?\d+|d:(-?\d+(\.\d+)?(E[-+]?\d+)?|-?INF|NAN));`)
-	phpSized  = regexp.MustCompile(`^([sEOC]):(\d+):"`)
-	phpBody   = regexp.MustCompile(`^:(\d+):\{`)
+	// phpSized matches the start of a string, enum case or object, such as s:3:", and captures its tag and length.
+	phpSized = regexp.MustCompile(`^([sEOC]):(\d+):"`)
+	// phpBody matches the start of a body, such as :2:{, and captures its count.
+	phpBody = regexp.MustCompile(`^:(\d+):\{`)
 )
 
 // maxPHPDepth is the depth at which PHP itself stops reading.

@@ -17,7 +17,8 @@ const (
 	lastSecond  = 253402300799 // 9999-12-31T23:59:59Z
 )
 
-// noUnit is the result of guessing the unit of a Unix timestamp when no unit is plausible.
+// noUnit is the result of guessing the unit of a Unix timestamp when no unit is plausible. It borrows RFC3339, the
+// only Unit that isn't a unit of Unix time.
 const noUnit = RFC3339
 
 func (t Type) toTimestamp(s string, c *Calendar) (any, error) {
@@ -65,7 +66,7 @@ func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
 	return fromUnix(s, at, 1e6)
 }
 
-// isCoarserThan compares two units of Unix time. For example, Seconds is coarser than Millis.
+// isCoarserThan compares two units of Unix time. It relies on their order: Seconds, Millis, Micros, Nanos.
 func (u Unit) isCoarserThan(other Unit) bool { return u < other }
 
 // fractionDigits returns the unit's resolution in decimal places of a second, such as 3 for Millis.
@@ -85,6 +86,7 @@ func (n *number) likelyUnit() Unit {
 // that places it within the last 50 years, or RFC3339 if there is none.
 func (t Type) GuessUnit(at, now time.Time) Unit {
 	for unit := Seconds; unit < t.Unit; unit++ {
+		// Reinterpret the original number in this unit, which makes it 1000 times larger per step.
 		seconds := float64(at.UnixMicro()) / 1e6 * math.Pow10(t.Unit.fractionDigits()-unit.fractionDigits())
 		if seconds >= float64(now.AddDate(-50, 0, 0).Unix()) && seconds <= float64(now.Unix()) {
 			return unit
@@ -93,10 +95,11 @@ func (t Type) GuessUnit(at, now time.Time) Unit {
 	return RFC3339
 }
 
+// fromUnix converts a Unix time n, of which perSecond units make a second. s is the input to show in an error.
 func fromUnix(s string, n, perSecond int64) (any, error) {
 	seconds := n / perSecond
 	part := n % perSecond
-	if part < 0 {
+	if part < 0 { // before 1970; newTimestamp needs a fraction that isn't negative
 		seconds--
 		part += perSecond
 	}
@@ -149,7 +152,7 @@ func readSecond(s string) (second int, nanos int64, rest string, ok bool) {
 	if len(s) < 3 {
 		return 0, 0, s, false
 	}
-	second, okSecond := twoDigits(s[1:3], 60)
+	second, okSecond := twoDigits(s[1:3], 60) // allow 60, so that the caller can report a leap second
 	nanos, rest, okFraction := readFraction(s[3:])
 	return second, nanos, rest, okSecond && okFraction
 }

@@ -69,7 +69,8 @@ func Parse(text string) (Type, error) {
 	name, inside, open := strings.Cut(text, "(")
 	inside, closed := strings.CutSuffix(inside, ")")
 	k := Kind(slices.Index(kindNames, name))
-	if k < Text || open != closed {
+	isKnown := k >= Text // an unknown name gives -1, and an empty one gives 0
+	if !isKnown || open != closed {
 		return Type{}, fmt.Errorf("unknown type %s: one of %s", quote(text), Names())
 	}
 	t := Type{Kind: k}
@@ -78,7 +79,7 @@ func Parse(text string) (Type, error) {
 		return parseDecimal(text, inside)
 	case k == Timestamp && open:
 		t.Unit = Unit(slices.Index(unitNames, strings.Trim(inside, " ")))
-		if t.Unit < Seconds {
+		if t.Unit < Seconds { // unknown (-1), or RFC3339, which is written without parentheses
 			return Type{}, fmt.Errorf("type %s: timestamp(s), timestamp(ms), timestamp(us) or timestamp(ns), "+
 				"or timestamp alone for RFC 3339", quote(text))
 		}

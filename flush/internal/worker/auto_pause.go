@@ -63,7 +63,7 @@ func (ap *autoPauser) beginPass(ctx context.Context, c ledger.Control) (resumed 
 	clear(ap.paused)
 	ap.notePauses(c)
 	for _, pause := range sortedPauses(c) {
-		if !pause.Retries {
+		if !pause.Retries { // this pause doesn't end on a timer
 			continue
 		}
 		retryAt, scheduled := ap.retryAt[pause.Table]
@@ -94,11 +94,12 @@ func (ap *autoPauser) notePauses(c ledger.Control) {
 }
 
 // beginBatch updates the pauses before a batch is written. It adopts those in the control hash, pauses the mappings
-// named in faults, and applies the limit on parked keys.
+// named in faults, and applies the limit on parked keys. faults holds the errors that the consumer found in take
+// mappings while it filled the batch.
 func (ap *autoPauser) beginBatch(ctx context.Context, b *batch.Batch, faults map[string]error) error {
 	ap.notePauses(b.Control)
 	for _, r := range ap.job.Routes {
-		if b.Control.IsProved(r.Name, r.Hash) {
+		if b.Control.IsProved(r.Name, r.Hash) { // a worker has recorded the mapping as proven with these same settings
 			ap.proven[r.Name] = true
 		}
 	}

@@ -34,7 +34,7 @@ func (s *Session) initialCheck(ctx context.Context) error {
 	if err := s.tracker.Compare(ctx, c, isFirst); err != nil {
 		return err
 	}
-	c, err = s.job.Ledger.ReadControl(ctx)
+	c, err = s.job.Ledger.ReadControl(ctx) // the comparison may have changed the control hash
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s *Session) check(ctx context.Context, c ledger.Control) error {
 	s.checkedAt = time.Now()
 	s.failedSinceCheck = false
 	s.checkRequest = max(s.checkRequest, c.ScanRequest())
-	if resumed {
+	if resumed { // the review has ended a mapping's pause, so its changes can be written now
 		s.passIsDue = true
 	}
 	return nil
@@ -104,11 +104,13 @@ func (s *Session) checkDatabase(ctx context.Context, c ledger.Control) error {
 	const isFirst = false
 	compareErr := s.tracker.Compare(ctx, c, isFirst)
 
-	// Even a failed comparison may have found a rollback, and dropped tables would explain its failure.
+	// A database that was restored or has failed over may have lost consumed entries, so the consumer has to compare
+	// Redis with it again. Even a failed comparison may have found that out, so compareErr is handled afterward.
 	mayHaveLostEntries := s.tracker.Rollbacks() > rollbacksBefore || c.Locations().FailedOverAt != 0
 	if s.consumer != nil && mayHaveLostEntries {
 		s.consumer.SynchronizeSoon()
 	}
+	// Dropped tables would explain a failed comparison, so that error takes precedence.
 	if dropped := s.guard.FindDroppedTables(ctx); dropped != nil {
 		return dropped
 	}

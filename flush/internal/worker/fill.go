@@ -46,7 +46,9 @@ func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control led
 	}
 	b.stopErr = err
 	if s.consumer != nil && control.IsRolledBack() {
-		_ = s.consumer.LookForMismatches(ctx, control) // only the status needs this, and the next pass retries
+		// Redis was restored from an older snapshot, so find out whether consumed entries have reappeared. The error is
+		// ignored because only the status needs the answer, and the next pass retries.
+		_ = s.consumer.LookForMismatches(ctx, control)
 	}
 	return nil
 }
@@ -62,13 +64,16 @@ func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control le
 	return s.advancePosition(ctx, b)
 }
 
-// advancePosition sets b.position, and confirms that Redis lost no data while b was read. If Redis turns out to be
-// behind the position that the session last saw, it sets b.needsCheck.
+// advancePosition sets b.position, and confirms that Redis lost no data while b was read.
+//
+// The position is a timestamp that the worker advances in Redis and commits with the rows. If Redis has an older one
+// than the session last saw, it is behind: it has lost writes. advancePosition then sets b.needsCheck.
 func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
-	if len(b.Rows) == 0 && len(b.Contents) == 0 {
+	if len(b.Rows) == 0 && len(b.Contents) == 0 { // with no rows to write or delete, there is no position to commit
 		_, err := s.guard.CheckIntact(ctx, b.Keys())
 		return err
 	}
+	// On Redis Cluster, hash slots other than the job's own can lose data while the control hash survives.
 	slots := s.job.Redis.RemoteSlots(b.Keys())
 	position, control, err := s.tracker.Advance(ctx, b.Control, slots)
 	if errors.Is(err, ledger.ErrBehind) {

@@ -22,7 +22,7 @@ const starvingRowsBudget = time.Second
 func (s *Session) writeLockedRows(ctx context.Context, b *pendingBatch, groups [][]batch.Row) error {
 	var starving [][]batch.Row
 	var rest []batch.Row
-	mustCommitTogether := s.waiting.HasLinkedRows(time.Now())
+	mustCommitTogether := s.waiting.HasLinkedRows(time.Now()) // a deferred constraint may reject them one by one
 	for _, group := range groups {
 		if !mustCommitTogether && s.waiting.IsStarving(&group[0], time.Now()) {
 			starving = append(starving, group)
@@ -58,14 +58,15 @@ func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, rows 
 	}
 	if len(rows) == 1 {
 		row := &rows[0]
-		if !row.IsForTable() { // the row never reached its table, so postponing it wouldn't help
+		if !row.IsForTable() { // it was only being parked or dropped, so the lock isn't on its table row
 			return failed.err
 		}
 		s.waiting.NoteLocked(row, conflict, time.Now())
 		return s.writeLater(ctx, b, row)
 	}
 	if failure := s.sink.AsTableError(failed.err); failure != nil && conflict.IsSlow() {
-		// Each step of a bisection would keep the other rows locked for just as long.
+		// The transaction took long to fail, and kept its other rows locked meanwhile. A bisection would repeat that
+		// at every step.
 		return s.writeSingly(ctx, b, rows, failure.Table)
 	}
 	return s.writeHalves(ctx, b, rows)
@@ -90,7 +91,8 @@ func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, rows []batch
 }
 
 // tryWaitForDependency adds a row to the wait list if the database may have rejected it only because it overtook a
-// waiting change. It reports whether the row now waits.
+// waiting change, such as one that inserts its parent row or frees a unique value. It reports whether the row now
+// waits.
 func (s *Session) tryWaitForDependency(row *batch.Row, class dialect.Class, txErr error) bool {
 	if class == dialect.BadReference {
 		return s.waiting.TryWaitForReference(row, time.Now())

@@ -57,7 +57,7 @@ func (s *Session) endAutoPauses(ctx context.Context, c ledger.Control, current l
 	return nil
 }
 
-// describeMappings returns the summary that the next worker compares its mappings with. Its Tables field maps each
+// describeMappings returns the summary that the next worker compares its mappings with. SettingsHashes maps each
 // mapping's name to a hash of the settings that determine its rows.
 func describeMappings(routes route.Routes, hash string) ledger.Mappings {
 	record := ledger.Mappings{ConfigHash: hash, SettingsHashes: make(map[string]string), Polls: routes.Polls()}
@@ -164,7 +164,7 @@ func (s *Session) retryParked(ctx context.Context, isKnownEdit bool) error {
 // isSafeToRetry reports whether a parked key or entry may be retried without an operator's request.
 func isSafeToRetry(r *route.Route, parked *ledger.Parked) bool {
 	if parked.Kind != ledger.TakenEntry {
-		return true
+		return true // it wasn't consumed, so a retry reads its current value from Redis
 	}
 	// An entry that reappeared after a restore may already have been written.
 	if parked.Reason == ledger.ReasonRestored {

@@ -24,12 +24,14 @@ const reasonParkedParent = "its parent row is missing, but a parked key or entry
 // handleMissingParents looks for rows with missing parents after a foreign key violation, and postpones, parks or drops
 // them. If it found any, it returns the rows that still need a transaction.
 func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, list []batch.Row, txErr error) (remaining []batch.Row, found bool, err error) {
-	if s.sink.SQL == nil {
+	if s.sink.SQL == nil { // a custom sink can't look up parent rows
 		return nil, false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	searches := make(parentSearches)
+	// list[i] can hold several table rows. For each of them, parentTables names the table that lacks its parent, or is
+	// "" if no parent is missing.
 	for i, parentTables := range s.sink.SQL.DiagnoseMissingParents(ctx, list, txErr) {
 		row := list[i]
 		table, lacksParent := batch.MissingParents(parentTables).FirstTable()
@@ -86,6 +88,8 @@ func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batc
 		return s.postponeForParent(b, row, retry.ParentUnknown), nil
 	}
 
+	// The row has used up its attempts. Before dropping it, consider everything that may still insert the parent: this
+	// job's mappings, other jobs and open transactions.
 	writers, err := search.describeWriters(ctx, b.Control)
 	if err != nil {
 		return false, err
@@ -114,6 +118,8 @@ func (s *Session) dropUnlessMisconfigured(ctx context.Context, b *pendingBatch, 
 	return true, nil
 }
 
+// postponeForParent leaves a row for a later batch. With retry.ParentExpected, a writer of the parent table is behind,
+// so the failure doesn't use up one of the row's attempts.
 func (s *Session) postponeForParent(b *pendingBatch, row *batch.Row, parent retry.ParentState) (needsTx bool) {
 	return s.waiting.PostponeForParent(b.Batch, &b.taken.Retries, row, parent)
 }
@@ -121,7 +127,7 @@ func (s *Session) postponeForParent(b *pendingBatch, row *batch.Row, parent retr
 func (s *Session) parkInsteadOfDropping(ctx context.Context, b *pendingBatch, row *batch.Row, reason string) (needsTx bool, err error) {
 	bad := &rows.BadValue{Reason: reason}
 	if row.IsTaken() {
-		row.Refuse(bad)
+		row.Refuse(bad) // makes the next transaction store it in lockkeeper_parked
 		return true, nil
 	}
 	p := row.Parking(bad)
