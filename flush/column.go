@@ -150,13 +150,14 @@ const (
 // at locates one of the column's settings, for error messages.
 func (c *Column) at(names ...string) setting.Place { return setting.OfColumn(c.Name, names...) }
 
-// check returns the errors of the column that do not depend on other columns.
+// check returns the errors of the column that do not depend on other columns. Checks that pass leave nil elements.
 func (c *Column) check() []error {
 	nameErr := dialect.CheckName("column", c.Name)
 	t, err := value.Parse(string(c.Type))
 	if err != nil {
 		return []error{nameErr, c.at("type").Errorf("%w", err)}
 	}
+	isTextTimestamp := t == value.Type{Kind: value.Timestamp} // not a Unix time, on which a zone has no effect
 	isKnownEmpty := slices.Contains([]Empty{"", EmptyValue, EmptyNull, EmptyPark}, c.Empty)
 	errs := []error{
 		nameErr,
@@ -164,7 +165,7 @@ func (c *Column) check() []error {
 		c.at("invalid").RefuseIf(c.Replace && t.Kind != value.Text, "invalid bytes can be replaced only in a text column"),
 		c.at("empty").RefuseIf(!isKnownEmpty, "unknown policy %q for empty strings: use value, null or park", c.Empty),
 		c.checkMerge(t),
-		c.checkZone(c.Zone, t == value.Type{Kind: value.Timestamp}, "zone", "timezone"),
+		c.checkZone(c.Zone, isTextTimestamp, "zone", "timezone"),
 		c.checkZone(c.StoredIn, t.Kind == value.Timestamp, "stored_in"),
 		c.at("serialized").RefuseIf(c.KeepSerialized && t.Kind != value.Text && t.Kind != value.JSON,
 			"serialized applies only to a text column or a whole hash"),
@@ -239,6 +240,7 @@ func (c *Column) tableColumn() dialect.Column {
 		AssumesUTC:      c.Zone == "" && t.Unit == value.RFC3339 && !c.isGenerated(),
 	}
 	if c.isGenerated() && c.usesClock() && c.Zone != "UTC" {
+		// Zone has no effect on a timestamp from the worker's clock. Record it, so that a warning can suggest stored_in.
 		column.IdleZone = c.Zone
 	}
 	return column
@@ -281,6 +283,6 @@ func (c *Column) refuseAsKey(name, reason string) error {
 // tableType returns the type of a validated column, as the database sees it.
 func (c *Column) tableType() value.Type {
 	t, _ := value.Parse(string(c.Type))
-	t.IsCompact = false
+	t.IsCompact = false // date(yyyymmdd) describes the format in Redis; the database stores an ordinary date
 	return t
 }

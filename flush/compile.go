@@ -43,6 +43,7 @@ func compileMappings(mappings []Mapping) route.Routes {
 func (m *Mapping) compile(sharesRows bool) *route.Route {
 	key, _ := m.rowColumns()
 	each := cmp.Or(m.Each, &Each{})
+	// With an exact key, the name of a Redis key determines its rows, and the reverse.
 	// In a shared table, another mapping's rows could be mistaken for elements that were removed from a collection.
 	oneRowPerKey := len(key) == len(m.Key)
 	exactKey := m.hasExactKey() && (!sharesRows || oneRowPerKey)
@@ -79,8 +80,9 @@ func (m *Mapping) compile(sharesRows bool) *route.Route {
 	r.ReplacesSet = exactKey && r.Mapper.IsCollection()
 	r.IsPaged = r.Mapper.IsEach
 	r.HasPath = each.Path != ""
+	// The worker looks for changes to these mappings even though they have no scan interval.
 	r.IsPolled = m.Scan == 0 && (m.Follow || m.Take || m.Changed != "" || r.Mapper.Keys.IsFixed())
-	r.IsSearched = m.Changed == "" || m.Take
+	r.IsSearched = m.Changed == "" || m.Take // otherwise, a scan reads only the Changed set instead of the keyspace
 	return r
 }
 
@@ -114,6 +116,7 @@ func (m *Mapping) compileTable(r *route.Route, exactKey bool) *dialect.Table {
 		IsTaken:       m.Take,
 	}
 	if exactKey {
+		// Rows that agree in the first ParentWidth key columns are replaced together: here, all rows of one Redis key.
 		table.ParentWidth = len(m.Key)
 	}
 	if m.write() != Upsert {
@@ -160,6 +163,8 @@ func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A serializer may have wrapped the values, as in "5" or 5L. Evident unwraps them only where that is unambiguous,
+	// Quoted also unwraps text, and Verbatim never unwraps.
 	quoting := rows.Evident
 	if m.Quoted {
 		quoting = rows.Quoted
@@ -195,6 +200,7 @@ func (m *Mapping) parseColumn(c *Column, quoting rows.Quoting) rows.Column {
 	}
 	parsed.Type, _ = value.Parse(string(c.Type))
 	if c.Constant != nil {
+		// A constant is implemented as the default of a field that is always missing.
 		parsed.Field = rows.NoField
 		parsed.Default = c.Constant
 	}
@@ -205,7 +211,7 @@ func (m *Mapping) parseColumn(c *Column, quoting rows.Quoting) rows.Column {
 		parsed.Nulls = append(slices.Clip(c.Nulls), "")
 	}
 	if quoting != rows.Verbatim {
-		parsed.Rules.Calendar = &value.Calendar{}
+		parsed.Rules.Calendar = &value.Calendar{} // even without a zone, it enables extra formats such as 2026/12/25
 		if zone := cmp.Or(c.Zone, c.StoredIn); zone != "" {
 			parsed.Rules.Calendar.Zone, _ = value.LoadZone(zone)
 		}
@@ -332,12 +338,13 @@ func (m *Mapping) layout(exactKey bool) (rows.Layout, error) {
 		l.IsJSON = true
 	}
 	if l.IsJSON {
-		each.Value = ""
+		each.Value = "" // the values are parsed as JSON, not matched against a pattern
 	}
 	var keysErr, nameErr, valueErr error
 	l.Keys, keysErr = rows.ParsePattern(m.Keys)
-	l.Name, nameErr = rows.ParseItemPattern(each.Name, false)
-	l.Value, valueErr = rows.ParseItemPattern(each.Value, true)
+	const forNames, forValues = false, true
+	l.Name, nameErr = rows.ParseItemPattern(each.Name, forNames)
+	l.Value, valueErr = rows.ParseItemPattern(each.Value, forValues)
 	if l.Path != "" && !l.IsEach {
 		// The pattern matches the names in the JSON map, not fields or members.
 		l.ElementName = l.Name

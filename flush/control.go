@@ -94,6 +94,7 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 	}
 	routes, unknownErr := e.job.Routes.Named(table)
 	if unknownErr != nil {
+		// No mapping has this name or table, but a removed mapping may have left a pause behind.
 		control, err := e.job.Ledger.ReadControl(ctx)
 		if err != nil {
 			return err
@@ -103,6 +104,7 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 		}
 	}
 	var errs []error
+	// Pauses are stored by mapping name. Include table itself, which may be the name of a removed mapping.
 	for _, name := range slices.Compact(append(routes.Names(), table)) {
 		errs = append(errs, e.job.Ledger.ResumeMapping(ctx, name))
 	}
@@ -124,7 +126,8 @@ func (e *Engine) StepDown(ctx context.Context, epoch int64) error {
 //
 // It can be called before a worker has detected the loss. A running [Engine.Load] fails with an error.
 func (e *Engine) AcceptEmpty(ctx context.Context) error {
-	_, err := e.job.Ledger.AcceptLoss(ctx, true)
+	const isByOperator = true
+	_, err := e.job.Ledger.AcceptLoss(ctx, isByOperator)
 	return err
 }
 

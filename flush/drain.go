@@ -17,7 +17,7 @@ import (
 type Drain struct {
 	engine *Engine
 	first  Status // the status when the drain began
-	unaged int    // keys still in the application's dirty sets, because there are too many to mark immediately
+	unaged int    // keys still in the application's dirty sets, which record no times to compare with a cutoff
 
 	// A dirty mark records the time of its key's first unflushed change. The drain waits for the marks up to a cutoff
 	// time, which depends on the key; see cutoffFor. The last two times are 0 until they are known.
@@ -59,7 +59,7 @@ func (d *Drain) begin(ctx context.Context) (err error) {
 	}
 	d.unaged = d.first.Unaged
 	if d.unaged > 0 && d.unaged <= maxUnaged {
-		err := records.MarkIntake(ctx)
+		err := records.MarkIntake(ctx) // turns the members of the application's dirty sets into timestamped marks
 		if err == nil {
 			d.unaged = 0
 		} else if !source.IsRefusal(err) { // without a worker's permissions, the drain waits until the sets are empty
@@ -101,6 +101,7 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 		}
 	}
 	if d.unaged > 0 {
+		// Those keys get their times only when they are marked, so keep moving the cutoff forward until none is left.
 		if err := d.begin(ctx); err != nil {
 			return Undrained{}, err
 		}
@@ -111,6 +112,7 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 	if err != nil {
 		return Undrained{}, err
 	}
+	// Read up to the latest cutoff. While neither is known, the argument is 0, which means untilNow.
 	old, err := d.engine.job.Ledger.ReadOldMarks(ctx, max(d.scannedAt, d.rereadAt))
 	if err != nil {
 		return Undrained{}, err
@@ -120,7 +122,7 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 		d.isWorkerMarking = d.hasWorkerMarked(&s)
 	}
 	left, err := d.countTracked(ctx, old)
-	left.Keys += d.unaged + s.Stranded
+	left.Keys += d.unaged + s.Stranded // stranded keys are held for a mapping that this engine doesn't know
 	if err != nil {
 		return left, err
 	}
@@ -152,6 +154,7 @@ func (d *Drain) hasWorkerMarked(s *Status) bool {
 func (d *Drain) countTracked(ctx context.Context, old ledger.OldMarks) (Undrained, error) {
 	left := Undrained{Held: make(map[string]int)}
 	for _, set := range old.Sets {
+		// Since has the times of the oldest marks. Unnamed counts the rest, whose keys are unknown, so they all count.
 		maps.DeleteFunc(set.Since, func(key string, since int64) bool { return since > d.cutoffFor(key) })
 		written, err := d.countWrittenStreams(ctx, slices.Collect(maps.Keys(set.Since)))
 		if err != nil {

@@ -29,7 +29,7 @@ type Engine struct {
 	finder   *scan.Finder
 	reporter *reporter
 
-	hasGivenBatch bool // the user has set Config.Batch
+	hasGivenBatch bool // the user has set Config.Batch, so the worker doesn't adapt the batch size
 }
 
 // New returns an engine that reads from conn and writes to sink, without contacting either. The sink must have the
@@ -85,6 +85,8 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, routes route.Ro
 	sourceJob := source.Job{Name: cfg.Job, Prefix: k.prefix, OwnKey: k.Dirty, Log: j.Log}
 	for i, r := range routes[:len(cfg.Mappings)] { // the routes of an observer have no mappings
 		r.OwnPrefix = k.prefix
+		// These two matter only on Redis Cluster, and the server hasn't been contacted yet. OutsideKey is an example of
+		// a mapped key outside the job's hash slot, and Refusal says why the mappings can't run on a cluster.
 		sourceJob.OutsideKey = cmp.Or(source.KeyOutsideSlot(r.Mapper.Keys, k.Dirty), sourceJob.OutsideKey)
 		sourceJob.Refusal = errors.Join(sourceJob.Refusal, k.CheckCluster(&cfg.Mappings[i]))
 	}

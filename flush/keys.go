@@ -15,7 +15,9 @@ import (
 
 // LockName returns the name of the lock that elects a job's active worker. Its Redis key is in the same hash slot
 // as the job's other keys.
-func LockName(job string) string { return core.FlushLockPrefix + job + "}" }
+func LockName(job string) string {
+	return core.FlushLockPrefix + job + "}" // closes the hash tag that the prefix opens
+}
 
 // Keys holds the names of the Redis keys that store a job's state. They have no TTL, because a change would be lost
 // if its mark expired.
@@ -84,6 +86,7 @@ func (k Keys) CheckCluster(m *Mapping) error {
 		return err
 	}
 	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != ""
+	// KeyOutsideSlot returns "" if all keys that match the pattern are in the job's hash slot.
 	if needsNoMarks || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
 		return nil
 	}
@@ -107,7 +110,7 @@ func (k Keys) forLedger() ledger.Keys {
 		Members:    k.Members,
 		Digests:    k.Digests,
 		Held:       k.Held,
-		StagingLog: k.base + "parcels",
+		StagingLog: k.base + "parcels", // released versions read this name
 		Requests:   k.base + "requests",
 		Listed:     k.base + "listed",
 		Registry:   k.registry,

@@ -106,7 +106,8 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 		return fmt.Errorf("flush: the entries of %s need no load: %s", o.Table, chosen[0].WhyNoLoad())
 	}
 	for _, r := range loaded {
-		if o.Expire > 0 && r.DeletableShare() > 0 {
+		scanDeletesRows := r.DeletableShare() > 0
+		if o.Expire > 0 && scanDeletesRows {
 			return fmt.Errorf("flush: the scan would delete the rows of the table %s when the loaded keys expire: load this table without a TTL", r.Table.Name)
 		}
 	}
@@ -180,10 +181,12 @@ func (e *Engine) loadOptions(db *sink.SQL, o LoadOptions) reconcile.LoadOptions 
 		Progress:     forwardProgress(o.Progress),
 		CheckWorkers: e.checkWorkers,
 		ClaimJob: func(ctx context.Context) (int64, error) {
+			// Start with the lowest fencing token. If the database has seen a higher one, the claim calls RaiseFence.
 			term, err := e.claimJob(ctx, &SQL{db}, &loadHolder{fence: 1, owner: "load " + rand.Text()})
 			if err != nil {
 				return 0, err
 			}
+			// Redis may also have lost the record of the mappings, against which workers check for unsafe config changes.
 			return term.Epoch(), meaning.RestoreRecord(ctx, e.job.Ledger, e.job.Routes)
 		},
 	}

@@ -62,6 +62,8 @@ func (s *Session) startParentSearch(ctx context.Context, b *pendingBatch, child 
 			search.jobIsBehind = true
 		}
 	}
+	// An open transaction may have inserted the parent without committing it yet. The session remembers when it first
+	// saw each one, so that it can tell which are long-running.
 	open := s.sink.SQL.Tables.ListWriters(ctx, s.sink.SQL.DB, table)
 	s.parentWriters[table] = s.parentWriters[table].updated(open)
 	search.hasLongTransaction = s.parentWriters[table].hasLongRunning()
@@ -80,6 +82,7 @@ func (searches parentSearches) markParents(ctx context.Context, l *ledger.Ledger
 	return errors.Join(errs...)
 }
 
+// mayInsertInto reports whether a mapping could insert rows into table. Custom SQL or a function can write to any table.
 func mayInsertInto(r *route.Route, table string) bool {
 	if r.Table.Write == dialect.Update {
 		return false
@@ -92,6 +95,7 @@ func canDeriveRedisKey(r *route.Route) bool { return r.Mapper.ExactKey }
 
 // hasPendingChanges reports whether a mapping probably has unwritten changes beyond the current batch.
 func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
+	// A full batch suggests that more marks are pending, probably for the same mappings as its rows.
 	hasMoreMarks := len(b.Marks) >= min(b.Size, MaxBatch)
 	if hasMoreMarks && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r }) {
 		return true
@@ -134,7 +138,7 @@ func (p *parentSearch) findParkedInserter(ctx context.Context) (mapping string, 
 		return "", nil
 	}
 	names := p.inserters.Names()
-	errFound := errors.New("found a parked key or entry")
+	errFound := errors.New("found a parked key or entry") // only stops the iteration
 	err = p.session.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		for _, parked := range page {
 			if slices.Contains(names, parked.Table) {
@@ -160,7 +164,7 @@ func (p *parentSearch) collectParentKeys(ctx context.Context, row *batch.Row, mi
 		if !reliesOnScans || !canDeriveRedisKey(r) {
 			continue
 		}
-		keyColumns := r.Table.Key[:r.Table.ParentWidth]
+		keyColumns := r.Table.Key[:r.Table.ParentWidth] // the primary key columns that come from the Redis key's name
 		for i, cells := range row.TableRows() {
 			if missing[i] != p.table {
 				continue

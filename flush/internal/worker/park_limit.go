@@ -12,6 +12,7 @@ import (
 
 // A wrong mapping would park every key, so each pass limits the keys that an unproven mapping may park. For example,
 // with maxParked at 0.1, parking 30 of 100 keys pauses the mapping. Parking 15 doesn't, because of ParkAllowance.
+// A mapping is proven, and exempt, once its written rows outnumber its parked ones by more than ParkAllowance.
 
 // A tally counts the keys of one mapping in a pass.
 type tally struct {
@@ -52,6 +53,7 @@ func (ap *autoPauser) countKeys(c ledger.Control, mapping string, n int) {
 
 // applyParkLimit counts a parked key, and pauses its mapping if there are too many.
 func (ap *autoPauser) applyParkLimit(ctx context.Context, p *batch.Parking) error {
+	// A row that is parked because its parent may be parked says nothing about its own mapping.
 	causedByOtherMapping := strings.HasPrefix(p.Reason, reasonParkedParent)
 	if ap.proven[p.Table] || causedByOtherMapping {
 		return nil
@@ -64,6 +66,7 @@ func (ap *autoPauser) applyParkLimit(ctx context.Context, p *batch.Parking) erro
 		return nil
 	}
 
+	// Correcting the count takes a request to Redis, so it is only done once the limit appears to be exceeded.
 	if err := ap.discountAlreadyParked(ctx, t); err != nil {
 		return err
 	}

@@ -53,6 +53,7 @@ func (s *Session) flushBatches(ctx, work context.Context, shouldStop func() bool
 		}
 
 		readNext := b.hasNext && !shouldStop()
+		// Even with an error, unacked is now the receipt of the batch that was just written, or nil if the write failed.
 		unacked, b, err = s.advancePipeline(ctx, work, unacked, b, readNext)
 		if err != nil {
 			return errors.Join(err, s.ackBatch(work, unacked))
@@ -102,14 +103,15 @@ func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, er
 	if b.taken.HasSynced { // the consumer has reloaded the waiting entries, and retries them before any newer ones
 		s.waiting.ForgetEntries()
 	}
-	// A mapping that has never found a row probably has the wrong primary key, so it may drop only a few values.
+	// With no_row: drop, an update that matches no row is discarded. If none of a mapping's updates has ever matched,
+	// it probably has the wrong primary key, so it may drop only a few values.
 	dropsLeft := func(r *route.Route) int { return ParkAllowance - s.dropped[r] }
 	b.LimitDrops(dropsLeft)
 
 	if err := s.writeBatchRows(ctx, b); err != nil {
 		return nil, err
 	}
-	if b.Truncated {
+	if b.Truncated { // some values didn't fit into the batch
 		s.passIsDue = true
 	}
 	return s.settleBatch(ctx, b)
@@ -122,7 +124,7 @@ func (s *Session) writeBatchRows(ctx context.Context, b *pendingBatch) error {
 	retries := s.waiting.ChooseRetries(b.Rows, began) // rows that the database has rejected before
 	others, locked := s.waiting.SplitOffLocked(b.Rows)
 	// This is usually one chunk. Only recovered staged batches can hold more than b.Size consumed entries.
-	markedRows := len(b.Rows) - b.taken.Items
+	markedRows := len(b.Rows) - b.taken.Items // the rows of dirty keys, as opposed to consumed entries
 	for rows := range slices.Chunk(others, markedRows+b.Size) {
 		if err := s.writeRows(ctx, b, rows); err != nil {
 			return err

@@ -71,6 +71,8 @@ func (s *Session) readAhead(ctx context.Context, inFlight []string, size int) (*
 // reads, no change is lost, because its key is marked again.
 func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, needsCheck checkPolicy) (*pendingBatch, error) {
 	if s.consumer != nil {
+		// Queue the consumer's new tasks before reading the control hash, so that each task runs after the operator
+		// requests that preceded it.
 		s.consumer.AcceptTasks()
 	}
 	maxMarks := min(size, MaxBatch)
@@ -78,10 +80,11 @@ func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, ne
 	if err != nil {
 		return nil, err
 	}
-	if s.seenRequests == "" {
+	if s.seenRequests == "" { // this is the first read of the pass
 		s.seenRequests = page.Control.OperatorRequests()
 	}
 	if s.pager.IsOutdated(page.Control) {
+		// An operator has asked for a rewrite, so forget which items of large keys are already written.
 		s.pager = batch.NewPager(page.Control)
 	}
 

@@ -43,7 +43,7 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 	r.unwritten = s.findUnwritten(b)
 
 	s.removeMarksWithoutRows(b, r)
-	for _, key := range r.taken.Resolved {
+	for _, key := range r.taken.Resolved { // parked Redis keys that can now be consumed
 		const wholeKey = ""
 		r.UnparkEntry(key, wholeKey)
 	}
@@ -90,10 +90,10 @@ func (s *Session) settleParked(b *batch.Batch, r *receipt) {
 		}
 		s.addParked(r, &p)
 	}
-	for _, p := range r.taken.Reports {
+	for _, p := range r.taken.Reports { // Redis keys that can't be consumed
 		s.addParked(r, &p)
 	}
-	for _, p := range r.taken.Parks {
+	for _, p := range r.taken.Parks { // entries that a transaction has already stored in lockkeeper_parked
 		if !p.Waits { // otherwise its mapping is paused, which is already logged
 			s.parkLog.add(s.job.Log, &p)
 		}
@@ -110,6 +110,7 @@ func (s *Session) addParked(r *receipt, p *batch.Parking) {
 }
 
 // settleStreams advances the cursors of the batch's streams, and removes the marks of those that are fully written.
+// A tail is the part of a stream that the batch has read: the entries after the ID Before, up to and including Last.
 func (s *Session) settleStreams(b *batch.Batch, r *receipt, deferred map[string]bool) {
 	for _, tail := range b.Tails {
 		if tail.IsAhead() { // an earlier entry is still waiting, and the cursor can't pass it

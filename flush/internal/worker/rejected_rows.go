@@ -69,9 +69,10 @@ func (s *Session) classifyError(ctx context.Context, rows []batch.Row, txErr err
 // handleRejectedRow handles a row that the database rejected in a transaction of its own.
 func (s *Session) handleRejectedRow(ctx context.Context, b *pendingBatch, row *batch.Row, class dialect.Class, txErr error) error {
 	if !row.IsForTable() {
-		return txErr // the row never reached its table, so it isn't the cause
+		return txErr // the row was only being parked or dropped, so its table can't have rejected it
 	}
 	if class == dialect.Unclear {
+		// The error doesn't show whether the row is at fault, so see whether a transaction succeeds without it.
 		const noPosition = ""
 		if empty := s.runTransaction(ctx, nil, sink.Limits{}, noPosition); empty.err != nil {
 			return txErr // the database rejects even an empty transaction
@@ -116,6 +117,7 @@ func (r rejection) parkingFor(row *batch.Row) batch.Parking {
 // the caller must pass to another transaction to store it in lockkeeper_parked.
 func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.Row, rejected rejection) (needsTx bool, err error) {
 	p := rejected.parkingFor(row)
+	// An invalid value stays invalid, but a missing parent row may arrive, and an unclear error may be temporary.
 	maySucceedLater := rejected.class != dialect.BadRow
 	if row.IsTaken() {
 		row.Taken.Cause = &p.Cause
@@ -124,9 +126,12 @@ func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.R
 		}
 		return true, nil
 	}
-	if maySucceedLater && s.waiting.NoteRejected(row, time.Now()) {
-		b.DeferRow(row)
-		return false, nil
+	if maySucceedLater {
+		hasAttemptsLeft := s.waiting.NoteRejected(row, time.Now())
+		if hasAttemptsLeft {
+			b.DeferRow(row)
+			return false, nil
+		}
 	}
 	b.Parks = append(b.Parks, p)
 	return false, s.pauser.applyParkLimit(ctx, &p)
