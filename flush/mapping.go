@@ -198,6 +198,7 @@ const (
 // source returns the mapping's source, and Hashes for the zero value.
 func (m *Mapping) source() Source { return cmp.Or(m.Source, Hashes) }
 
+// defaultLimit applies if Mapping.Limit is zero.
 const defaultLimit = 10_000
 
 // MaxLimit is the maximum Mapping.Limit.
@@ -240,8 +241,9 @@ func (m *Mapping) Covers(other *Mapping) bool {
 
 // coversEntryNames reports whether m's Each.Name matches every field or member that other's matches.
 func (m *Mapping) coversEntryNames(other *Mapping) bool {
-	mine, _ := rows.ParseItemPattern(m.Each.Name, false)
-	theirs, _ := rows.ParseItemPattern(other.Each.Name, false)
+	const isValuePattern = false
+	mine, _ := rows.ParseItemPattern(m.Each.Name, isValuePattern) // Check reports invalid patterns
+	theirs, _ := rows.ParseItemPattern(other.Each.Name, isValuePattern)
 	if mine == nil { // without a pattern, m matches every name
 		return true
 	}
@@ -256,7 +258,8 @@ func (m *Mapping) sharesKeysWith(other *Mapping) bool {
 	return m.Keys == other.Keys && m.source() == other.source() && m.Take == other.Take
 }
 
-// hasNamedEntries reports whether Each.Name can select among the entries of a Redis key.
+// hasNamedEntries reports whether Each.Name can select among the entries of a Redis key. Hash fields and members
+// have names, but list elements don't.
 func (m *Mapping) hasNamedEntries() bool {
 	return m.Each != nil && m.hasEntries() && m.source() != Lists
 }
@@ -266,14 +269,15 @@ func (m *Mapping) isCustom() bool { return len(m.SQL) > 0 || m.Func != nil }
 
 // write returns the effective write mode. A queue without key columns can only append rows.
 func (m *Mapping) write() Write {
-	if m.Take && (m.source() == Lists || m.source() == Streams) && len(m.Key) == 0 {
+	isQueue := m.Take && (m.source() == Lists || m.source() == Streams)
+	if isQueue && len(m.Key) == 0 {
 		return cmp.Or(m.Write, Insert)
 	}
 	return cmp.Or(m.Write, Upsert)
 }
 
-// absent returns the effective Absent policy. Consumed fields are missing from their hash, so by default their
-// columns keep their values.
+// absent returns the effective Absent policy. Take removes the mapped fields from a hash, so the next flush sees only
+// those that were written since. By default, the columns of the other fields therefore keep their values.
 func (m *Mapping) absent() Absent {
 	if m.Take && m.source() == Hashes && m.Each == nil && !m.isCustom() {
 		return cmp.Or(m.Absent, AbsentKeep)

@@ -15,6 +15,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
+// Each check returns a list of errors, in which nil stands for a rule that passed. setting.Named, setting.OfColumn and
+// setting.Lacking tie an error to the setting that is wrong or missing. The checks use these terms:
+//
+//   - A mapping has an exact key if its Redis key names and its values of Mapping.Key correspond one to one, as with
+//     "player:{id}" and the key column id.
+//   - An element column holds the member, position or ID that distinguishes the rows of one Redis key.
+//   - An owner column is a key column that is the same in all rows of one Redis key: a constant or a placeholder.
+//   - A mapping deletes entries if it deletes the row of a field, member or element that was removed from its Redis key.
+
 // Check validates the mapping. It returns all problems joined into one error, or nil.
 func (m *Mapping) Check() error {
 	errs := slices.Concat(
@@ -158,6 +167,8 @@ func (m *Mapping) checkEachOptions() []error {
 	}
 }
 
+// isValidPath reports whether path is a valid Each.Path. A leading $ refers to the enclosing value, which only a
+// column can read.
 func isValidPath(path string) bool {
 	if path == "." {
 		return true
@@ -235,7 +246,7 @@ func (m *Mapping) checkCounters(mapper *rows.Mapper) (errs []error) {
 		}
 		hasCounter = true
 		isKeyColumn := i < len(key)
-		isAdded := c.Merge == Add || m.isCustom()
+		isAdded := c.Merge == Add || m.isCustom() // custom code has no merge rule, and is assumed to add
 		errs = append(errs,
 			setting.OfColumn(c.Name, "merge").RefuseIf(isKeyColumn || !isAdded,
 				"keep_keys leaves each value at 0, so it is only for counters: give the column merge: add, or remove it"),
@@ -252,6 +263,8 @@ func (m *Mapping) checkCounters(mapper *rows.Mapper) (errs []error) {
 
 func (m *Mapping) asksForDeletes() bool { return m.Missing == Delete || m.ScanDeletes > 0 }
 
+// whyNoDeletes explains why the mapping can't delete rows. It tests on a copy whether "missing: delete" would
+// help.
 func (m *Mapping) whyNoDeletes() string {
 	deleting := *m
 	deleting.Missing = Delete
@@ -272,10 +285,10 @@ func (m *Mapping) checkOwner() (errs []error) {
 	}
 	key, _ := m.rowColumns()
 	owners := m.ownerColumns()
-	for _, part := range p.Parts {
-		hasColumn := slices.ContainsFunc(owners, func(c Column) bool { return c.Constant == nil && cmp.Or(c.Field, c.Name) == part })
+	for _, placeholder := range p.Parts {
+		hasColumn := slices.ContainsFunc(owners, func(c Column) bool { return c.Constant == nil && cmp.Or(c.Field, c.Name) == placeholder })
 		errs = append(errs, setting.Named("missing").RefuseIf(!hasColumn,
-			"missing: delete needs to know which Redis key owns each row: add the placeholder {%s} to key", part))
+			"missing: delete needs to know which Redis key owns each row: add the placeholder {%s} to key", placeholder))
 	}
 	for _, c := range key {
 		if c.Constant == nil && m.isOwnerColumn(c) {
@@ -284,7 +297,8 @@ func (m *Mapping) checkOwner() (errs []error) {
 			errs = append(errs, c.refuseAsKey("default", "with missing: delete, a key column can't have a default: remove it, or use constant"))
 		}
 	}
-	return append(errs, setting.Named("missing").RefuseIf(len(key) > 0 && len(key) == len(owners),
+	entriesShareOneRow := len(key) > 0 && len(key) == len(owners)
+	return append(errs, setting.Named("missing").RefuseIf(entriesShareOneRow,
 		"missing: delete needs a row for each entry: add a key column for the entry's name or part of it"))
 }
 
@@ -331,6 +345,8 @@ func CheckMappings(mappings []Mapping) error {
 	return errors.Join(errs...)
 }
 
+// hintConstant returns extra advice for a mapping that deletes entries from a shared table. It only deletes rows
+// that match the constants in its key, so a distinct constant protects the rows of other mappings.
 func (m *Mapping) hintConstant() string {
 	if !m.deletesEntries() {
 		return ""
@@ -368,7 +384,7 @@ func (m *Mapping) checkColumns() []error {
 	return errs
 }
 
-// checkExactKey checks the key columns of a mapping with an exact key; see hasExactKey.
+// checkExactKey checks the key columns of a mapping with an exact key.
 func (m *Mapping) checkExactKey(shape rows.Shape) (errs []error) {
 	if !m.hasExactKey() {
 		return nil
@@ -377,7 +393,7 @@ func (m *Mapping) checkExactKey(shape rows.Shape) (errs []error) {
 	for i := range key {
 		c := &key[i]
 		errs = append(errs, c.checkAsKey()...)
-		isElementColumn := i >= len(m.Key)
+		isElementColumn := i >= len(m.Key) // rowColumns appends it to the columns of m.Key
 		want := elementTypes[m.source()]
 		if isElementColumn && want != "" && c.Type != want {
 			errs = append(errs, setting.OfColumn(c.Name, "type").Errorf("the %s of a %s must have type %s", shape.ElementField, m.source(), want))

@@ -46,8 +46,8 @@ type Parked struct {
 	// has parked.
 	Unlisted int `json:"unlisted,omitempty"`
 
-	kind string // see ledger.Cause
-	raw  string // the record exactly as it is stored in Redis
+	kind string // ledger.ItemEntry or ledger.TakenEntry; "" for a stream entry or a whole Redis key
+	raw  string // the record exactly as it is stored in Redis, so that DropParked can tell whether it has changed
 }
 
 func newParked(p ledger.Parked) Parked {
@@ -122,7 +122,8 @@ func (e *Engine) exportParked(ctx context.Context, stored []ledger.Parked) ([]Pa
 	return list, nil
 }
 
-// readWriteOrder uses the engine's mappings. An observer has none, and reads what the workers have recorded.
+// readWriteOrder determines the Redis keys for which the order of writes matters, so that a late retry could overwrite
+// newer values. An engine from NewObserver has no mappings to derive this from, and reads what the workers recorded.
 func (e *Engine) readWriteOrder(ctx context.Context) (meaning.WriteOrder, error) {
 	if len(e.cfg.Mappings) > 0 {
 		return meaning.WriteOrderOf(e.job.Routes), nil

@@ -146,9 +146,9 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		switch {
 		case errors.Is(found.Tables[i].Problem, dialect.ErrNoTable) && !r.Create:
 			t.Problem = cmp.Or(suggestTable(ctx, s, r.Table.Name), t.Problem)
-		case t.Update > 0 || t.HasMore:
+		case t.Update > 0 || t.HasMore: // if most values would decrease, deltas may be overwriting running totals
 			warning = e.reconciler(s.db).LoweringWarning(ctx, r)
-		case otherEntries == 0:
+		case otherEntries == 0: // no updates and no other entries, so the key pattern may be wrong
 			warning = e.job.ExplainNoKeys(ctx, r)
 		}
 		if warning != "" {
@@ -171,18 +171,19 @@ func suggestTable(ctx context.Context, s *SQL, name string) string {
 // warnOfNewMappings logs a warning for each mapping that has never run and would decrease most values in a column.
 func (e *Engine) warnOfNewMappings(ctx context.Context) {
 	overwriting := e.job.Routes.Filter(reconcile.ReplacesNumbers)
-	if len(overwriting) == 0 || e.sink.tables == nil {
+	canReadRows := e.sink.tables != nil
+	if len(overwriting) == 0 || !canReadRows {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.CheckInterval)
 	defer cancel()
 	c, err := e.job.Ledger.ReadControl(ctx)
-	if err != nil { // the election reports it
+	if err != nil { // the warning is optional, and the election that follows reports problems with Redis
 		return
 	}
 	for _, r := range overwriting {
 		if c.Mappings().SettingsHashes[r.Name] == r.RowsHash {
-			continue // the mapping has run before
+			continue // a worker has already run the mapping with settings that produce the same rows
 		}
 		if warning := e.reconciler(e.sink.tables).LoweringWarning(ctx, r); warning != "" {
 			e.job.Log.Warn(warning, "table", r.Name)

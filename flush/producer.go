@@ -94,7 +94,7 @@ var multiKeyCommands = []string{
 	"LMPOP", "ZMPOP", "BLMPOP", "BZMPOP", "BLPOP", "BRPOP", "BZPOPMIN", "BZPOPMAX", "BITOP",
 }
 
-// checkCommand refuses commands that change a key without a mark.
+// checkCommand refuses commands that change a second Redis key, because the script marks only the first as dirty.
 func checkCommand(command string, args []string) error {
 	command = strings.ToUpper(command)
 	if modifiesOtherKeys(command, args) {
@@ -103,12 +103,13 @@ func checkCommand(command string, args []string) error {
 	return nil
 }
 
+// modifiesOtherKeys reports whether an uppercase command can change more than its first key. args follow that key.
 func modifiesOtherKeys(command string, args []string) bool {
 	switch {
 	case command == "DEL" || command == "UNLINK":
 		return len(args) > 0
 	case command == "SORT" || strings.HasPrefix(command, "GEORADIUS"):
-		isStoreOption := func(arg string) bool { return strings.HasPrefix(strings.ToUpper(arg), "STORE") }
+		isStoreOption := func(arg string) bool { return strings.HasPrefix(strings.ToUpper(arg), "STORE") } // or STOREDIST
 		return slices.ContainsFunc(args, isStoreOption)
 	}
 	return slices.Contains(multiKeyCommands, command)

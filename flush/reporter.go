@@ -23,8 +23,8 @@ import (
 const (
 	// reportInterval is how often a process reports its state.
 	reportInterval = 2 * time.Second
-	// readOthersEvery is how many reports a worker sends per read of the other workers' reports, which it needs
-	// only after prolonged failure.
+	// readOthersEvery is how many reports a worker sends per read of the other workers' reports. Those reads can be
+	// rare, because only a worker that keeps failing needs to know whether a standby could take over.
 	readOthersEvery = 4
 	// reportTTL is the age at which a report is removed.
 	reportTTL = 6 * MemberTimeout
@@ -36,13 +36,13 @@ type reporter struct {
 	scanned []string      // the names of the mappings that are scanned
 	changed chan struct{} // triggers an immediate report
 
-	discards take.Discards
+	discards take.Discards // the unmapped fields of consumed entries
 
 	mu           sync.Mutex
 	me           Member
 	redisRefused bool                 // Redis refused a request of the last pass
 	scanDue      map[string]time.Time // when each mapping's next scan is due, by name; empty for a standby
-	others       []Member
+	others       []Member             // the reports that were last read, which can include this worker's
 }
 
 // startReports reports the state of this process until stop is called.
@@ -81,7 +81,7 @@ func (r *reporter) sendReport(ctx context.Context, readsOthers bool) {
 	me := r.me
 	me.ScanDelays = make(map[string]time.Duration)
 	for _, name := range r.scanned {
-		me.ScanDelays[name] = 0
+		me.ScanDelays[name] = 0 // even a standby lists these, so that AwaitScans knows that it will scan
 	}
 	for name, due := range r.scanDue {
 		me.ScanDelays[name] = max(0, time.Since(due))
@@ -125,7 +125,7 @@ func (r *reporter) setEpoch(epoch int64) {
 		if epoch != 0 { // scans from an earlier epoch don't count
 			me.Scans = nil
 			me.ScanRequest = 0
-			me.CheckRequest = 1 // 0 would identify an older worker
+			me.CheckRequest = 1 // 0 would mean an older release, which doesn't answer check requests
 			for _, name := range r.scanned {
 				r.scanDue[name] = time.Now()
 			}
@@ -172,6 +172,7 @@ func (r *reporter) MoveScanDue(name string, next time.Time) {
 func (r *reporter) RecordBacklog(backlog scan.Backlog) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// Edit a copy, because sendReport may still be reading the original.
 	others := slices.DeleteFunc(slices.Clone(r.me.Backlogs), func(b Backlog) bool { return b.Table == backlog.Table })
 	r.me.Backlogs = append(others, Backlog(backlog))
 	slices.SortFunc(r.me.Backlogs, func(a, b Backlog) int { return cmp.Compare(a.Table, b.Table) })
@@ -210,7 +211,7 @@ func (r *reporter) RecordPass(err error) {
 		return
 	}
 	if errors.Is(err, ErrPaused) || errors.Is(err, worker.ErrLoadClaimed) {
-		return // the status already shows these
+		return // the status already shows a pause or a running load
 	}
 	fenced := errors.Is(err, sqlfence.ErrFenced)
 	if errors.Is(err, context.Canceled) && !fenced {

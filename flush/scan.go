@@ -26,7 +26,7 @@ func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 		return ScanResult{Table: table}, route.NoTableError(table)
 	}
 	const marksDeletes = true
-	result, err := e.finder.ScanOnce(ctx, routes.Readers(), marksDeletes)
+	result, err := e.finder.ScanOnce(ctx, routes.Readers(), marksDeletes) // mappings that share Redis keys have one reader
 	return ScanResult(result), err
 }
 
@@ -48,19 +48,19 @@ func (e *Engine) AwaitScans(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	left := slices.DeleteFunc(e.job.Routes.Scanned(), func(r *route.Route) bool {
+	unscanned := slices.DeleteFunc(e.job.Routes.Scanned(), func(r *route.Route) bool {
 		return slices.ContainsFunc(scanned, func(s ScanResult) bool { return s.Table == r.Name })
 	})
-	if len(left) == 0 {
+	if len(unscanned) == 0 {
 		return nil
 	}
-	if left.Takes() {
-		if err := e.checkNothingToTake(ctx, left.Filter(func(r *route.Route) bool { return r.Take })); err != nil {
+	if unscanned.Takes() {
+		if err := e.checkNothingToTake(ctx, unscanned.Filter(func(r *route.Route) bool { return r.Take })); err != nil {
 			return err
 		}
 	}
 	const marksDeletes = false
-	_, err = e.finder.ScanOnce(ctx, left.Filter(func(r *route.Route) bool { return !r.Take }), marksDeletes)
+	_, err = e.finder.ScanOnce(ctx, unscanned.Filter(func(r *route.Route) bool { return !r.Take }), marksDeletes)
 	return err
 }
 
@@ -76,6 +76,8 @@ func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) err
 	notTaken := func(key string) error {
 		return stalledError(fmt.Sprintf("no worker is active to consume keys such as %q", key))
 	}
+	// Most Redis keys disappear once consumed, so any that exists has entries. Streams and KeepKeys counters remain,
+	// so their contents must be read.
 	removedWhenTaken := taken.Filter(func(r *route.Route) bool { return !r.StaysWhenTaken() })
 	err := e.job.WalkKeys(ctx, removedWhenTaken, func(_ int, keys []string, _ float64) error {
 		return notTaken(keys[0])
@@ -94,6 +96,7 @@ func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) err
 	if err != nil {
 		return err
 	}
+	// Entries that are staged or waiting for their rows (Busy) take precedence over an error from Status.
 	s, err := e.Status(ctx)
 	if hasStaged || s.Busy > 0 {
 		return stalledError("no worker is active to write the consumed entries")
@@ -140,10 +143,10 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 		if isActive {
 			lastActiveAt = time.Now()
 		}
-		hasScans := len(worker.ScanDelays) > 0
-		takesChecks := isActive && worker.CheckRequest != 0 // older versions make no checks, and report 0
-		nobodyWillAnswer := (!hasScans && !takesChecks) || time.Since(lastActiveAt) > MemberTimeout
-		owesCheck := takesChecks && worker.CheckRequest < request
+		hasScans := len(worker.ScanDelays) > 0                 // it lists every scanned mapping, overdue or not
+		supportsChecks := isActive && worker.CheckRequest != 0 // older versions make no checks, and report 0
+		nobodyWillAnswer := (!hasScans && !supportsChecks) || time.Since(lastActiveAt) > MemberTimeout
+		owesCheck := supportsChecks && worker.CheckRequest < request
 		isPastCheck := isActive && request != 0 && !owesCheck
 		switch {
 		case nobodyWillAnswer:
@@ -152,7 +155,8 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 			return nil, nil
 		case isPastCheck && worker.ScanRequest >= request: // the scans are done, but their entries may wait for locked rows
 			lastBusyID = min(lastBusyID, s.busyEntries.LastID)
-			if s.Busy == 0 || s.busyEntries.FirstID > lastBusyID {
+			onlyLaterEntriesWait := s.busyEntries.FirstID > lastBusyID
+			if s.Busy == 0 || onlyLaterEntriesWait {
 				return worker.Scans, explainFailedScan(worker.Scans, progress)
 			}
 		case request == 0 || s.scanRequest < request: // the request hasn't been sent, or a failover lost it
@@ -167,7 +171,7 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 	}
 }
 
-// findWorker returns the active worker, or else a candidate for that role, or else the zero Member.
+// findWorker returns the active worker, or else a healthy standby, or else the zero Member.
 func findWorker(s *Status, progress flushstate.Progress) (worker Member, isActive bool) {
 	switch {
 	case progress.Worker >= 0:

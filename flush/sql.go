@@ -164,14 +164,14 @@ func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
 	var origins []*batch.Row // origins[i] is the engine's row that edited[i] came from
 	for i := range rows {
 		edited = rows[i].appendImported(edited)
-		for len(origins) < len(edited) {
+		for len(origins) < len(edited) { // once for each row that was just appended
 			origins = append(origins, rows[i].origin)
 		}
 	}
 	err := t.writer.Write(ctx, number, edited)
 	// Copy the results back. An original row may have become several rows, and it waits if any of them does.
 	for _, origin := range origins {
-		origin.Result = batch.Written
+		origin.Result = batch.Written // so that the next loop doesn't see a Waiting from an earlier attempt
 	}
 	for i, origin := range origins {
 		if origin.Result != batch.Waiting {

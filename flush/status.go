@@ -144,7 +144,7 @@ func (s *Status) setHalts(control ledger.Control) {
 	if at := control.RestoredAt(); at > 0 {
 		s.Restored = time.UnixMicro(at).UTC()
 	}
-	if gap := control.Gap(); gap.Older != "" {
+	if gap := control.Gap(); gap.Older != "" { // empty if no gap is recorded
 		s.Gap = &Gap{Older: gap.Older, Entries: gap.Entries, Seconds: gap.Lasts.Seconds()}
 	}
 }
@@ -152,11 +152,11 @@ func (s *Status) setHalts(control ledger.Control) {
 // setDirtyKeys sets the number and age of the dirty keys.
 func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
 	s.Oldest = max(stored.Dirty.Oldest, stored.Waiting.Oldest)
-	s.Unaged = stored.Intake
+	s.Unaged = stored.Intake // added to a dirty set by the application, and not yet given a version
 	s.Waiting = stored.Waiting.Keys
 
 	marked := stored.Dirty.Keys + stored.Waiting.Keys
-	for i, held := range stored.Held {
+	for i, held := range stored.Held { // in the order of routes
 		if held.Keys == 0 {
 			continue
 		}
@@ -171,10 +171,10 @@ func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
 
 // setBacklogs sets the backlogs of the Take mappings, and includes their age in s.Oldest.
 func (s *Status) setBacklogs(control ledger.Control) {
-	if active := s.judgeProgress().Worker; active >= 0 {
+	if active := s.judgeProgress().Worker; active >= 0 { // an index into s.Members, or -1
 		s.Backlogs = slices.Clone(s.Members[active].Backlogs)
 	}
-	if count := control.EntryCount(); count.Epoch == s.Epoch {
+	if count := control.EntryCount(); count.Epoch == s.Epoch { // an earlier worker's count may be stale
 		s.addEntryCount(count, control.ReadAt())
 	}
 	for _, backlog := range s.Backlogs {
@@ -219,9 +219,9 @@ func (e *Engine) setMappings(s *Status, recorded ledger.Mappings) {
 		return
 	}
 	s.Mappings = MappingCounts{
-		All:      len(recorded.SettingsHashes),
+		All:      len(recorded.SettingsHashes), // one hash per mapping
 		Taking:   len(recorded.TakePatterns),
-		NeedLoad: len(recorded.SettingsHashes) - len(recorded.TakePatterns),
+		NeedLoad: len(recorded.SettingsHashes) - len(recorded.TakePatterns), // assumes that all the others need one
 	}
 	if len(s.Members) == 0 {
 		return
@@ -248,8 +248,8 @@ func countMappings(routes route.Routes) MappingCounts {
 	return counts
 }
 
-// findSuccessor returns Status.Successor. It ignores keys that a worker marked as dirty, because the successor's scans
-// find those changes.
+// findSuccessor returns the job that took over this job's mappings, or "" if this job still has parked keys or keys
+// that the application marked. Keys that a worker marked don't count, because the successor's scans find those changes.
 func (e *Engine) findSuccessor(ctx context.Context, s *Status, control ledger.Control) (string, error) {
 	successor := control.Successor(s.Epoch)
 	if successor == "" || s.Parked > 0 || s.Unaged > 0 {
@@ -268,12 +268,12 @@ func (e *Engine) findSuccessor(ctx context.Context, s *Status, control ledger.Co
 // listScanned returns the mappings whose changes a running worker will find by scanning.
 func (s *Status) listScanned() []string {
 	progress := s.judgeProgress()
-	if progress.AwaitsLoad() {
+	if progress.AwaitsLoad() { // the whole job is halted, or a load is running
 		return nil
 	}
 	member, _ := findWorker(s, progress)
 	scanned := maps.Clone(member.ScanDelays)
-	for _, obstacle := range progress.Obstacles {
+	for _, obstacle := range progress.Obstacles { // such as a pause or a failed scan
 		delete(scanned, obstacle.Table)
 	}
 	return slices.Collect(maps.Keys(scanned))
