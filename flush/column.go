@@ -241,7 +241,7 @@ func (c *Column) tableColumn() dialect.Column {
 	}
 	if c.isGenerated() && c.usesClock() && c.Zone != "UTC" {
 		// Zone has no effect on a timestamp from the worker's clock. Record it, so that a warning can suggest stored_in.
-		column.IdleZone = c.Zone
+		column.IneffectiveZone = c.Zone
 	}
 	return column
 }

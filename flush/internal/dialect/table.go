@@ -53,7 +53,7 @@ type Column struct {
 	StoredIn        *time.Location // the time zone for a column whose type has none; nil means UTC
 	NamesStoredZone bool           // the mapping sets stored_in, even if to UTC
 	AssumesUTC      bool           // its times in Redis may lack a zone, and the mapping names none
-	IdleZone        string         // the mapping's zone setting, if the column is only meant to get the current time
+	IneffectiveZone string         // the mapping's zone setting, if the column is only meant to get the current time
 }
 
 // hasMerge reports whether new values are combined with the stored one, instead of overwriting it.

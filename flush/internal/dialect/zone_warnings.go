@@ -39,12 +39,12 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 	var errs []error
 	for i, c := range p.columns {
 		codec := &p.codecs[i]
-		if c.IdleZone == "" || codec.column == nil || codec.storesInstants {
+		if c.IneffectiveZone == "" || codec.column == nil || codec.storesInstants {
 			continue
 		}
 		if p.describeZone(i) != "" {
 			errs = append(errs, fmt.Errorf("column %q of table %q would receive the current time in UTC, because zone only applies to times read from Redis: "+
-				"set stored_in: %s to store local time, or stored_in: UTC to keep UTC", c.Name, t.Name, c.IdleZone))
+				"set stored_in: %s to store local time, or stored_in: UTC to keep UTC", c.Name, t.Name, c.IneffectiveZone))
 		}
 	}
 	return errors.Join(errs...)

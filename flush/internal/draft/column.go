@@ -134,7 +134,7 @@ func isNamedInRedis(f facts, c column) bool {
 		return true
 	}
 	isColumnName := compareNames(p.wordBefore, c.name) >= otherStyle // equal, apart from naming style and plurals
-	return isColumnName && f.table.isInIndex(c.name)                 // slug:hello for a unique slug
+	return isColumnName && f.table.isInUniqueIndex(c.name)           // slug:hello for a unique slug
 }
 
 // isNamed reports whether the user or a name in Redis pairs the column with its piece.

@@ -63,7 +63,7 @@ func mayHoldSameIDs(ctx context.Context, f facts, k rowKey, isNamedKey bool, oth
 	}
 	// The other key matches few rows now, but more may be inserted. That only counts against the table's own ID.
 	first := k.columns[0]
-	isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInIndex(c.name))
+	isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInUniqueIndex(c.name))
 	switch {
 	case !k.hasOwnID(f.table) || !isColumnOfIDs:
 		return false

@@ -96,7 +96,7 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 		return field.isField() && foldName(field.name) == foldName(c.Name) && hasOtherValues
 	}
 	switch named := f.table.named(p.name); {
-	case !canStoreAsKey(f, p, c) || c.IsComputed && !f.table.isInIndex(c.Name):
+	case !canStoreAsKey(f, p, c) || c.IsComputed && !f.table.isInUniqueIndex(c.Name):
 		return false
 	case p.isNamedByUser && len(named) > 0:
 		return slices.Contains(named, c)
@@ -105,8 +105,8 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 	case p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
 		return false
 	case isDay(c) || isTime(c): // created_at and updated_at qualify only as part of a unique index
-		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isRowTimestamp(c))
-	case f.table.isInIndex(c.Name): // any part will do, but a date such as 20260102 isn't a surrogate ID
+		return p.isCalendar() && (f.table.isInUniqueIndex(c.Name) || !isRowTimestamp(c))
+	case f.table.isInUniqueIndex(c.Name): // any part will do, but a date such as 20260102 isn't a surrogate ID
 		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
 	isAmount := isPlainNumber(c) && (isCountName(c.Name) || slices.Contains(f.namedColumns(), c))
@@ -242,7 +242,7 @@ func hasSimilarTotals(ctx context.Context, f facts, k rowKey) bool {
 func isPlausibleKey(f facts, k rowKey) bool {
 	isUnnamedKeyPart := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
 	isID := func(c column) bool {
-		return !c.isFromRedis() || f.isNamed(c) || f.table.isInIndex(c.name) || isReference(c.name) || c.isPeriod()
+		return !c.isFromRedis() || f.isNamed(c) || f.table.isInUniqueIndex(c.name) || isReference(c.name) || c.isPeriod()
 	}
 	isUnique := f.table.isUnique(k.columns)
 	switch {

@@ -101,7 +101,7 @@ var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 // foreign keys. So article:*:views names views. Any extra word may change the meaning, as in daily:views:*.
 func namedByPattern(literals []string, t *table) []tableColumn {
 	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(columnNames(t.columns), ownerOf))
-	columns := lists.Filter(t.columns, func(c tableColumn) bool { return !isReference(c.Name) && !t.isInIndex(c.Name) })
+	columns := lists.Filter(t.columns, func(c tableColumn) bool { return !isReference(c.Name) && !t.isInUniqueIndex(c.Name) })
 	patternWords := words(frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), ""))
 	// Try each run of consecutive words as the column name, starting from the end of the pattern.
 	for end := len(patternWords); end > 0; end-- {

@@ -141,8 +141,8 @@ func (t *table) hasWord(word string) bool {
 	return word == "" || slices.Contains(t.words, singular(word)) || closestTo(word, t.columns) != nil
 }
 
-// isInIndex reports whether a column is part of the primary key or another unique index.
-func (t *table) isInIndex(name string) bool {
+// isInUniqueIndex reports whether a column is part of the primary key or another unique index.
+func (t *table) isInUniqueIndex(name string) bool {
 	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Contains(index, name) })
 }
 

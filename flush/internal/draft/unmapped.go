@@ -186,7 +186,7 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 
 // suitsStreamID reports whether the entries come from a stream, and the column is meant for unique text such as their IDs.
 func suitsStreamID(f facts, c tableColumn) bool {
-	return f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name)
+	return f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInUniqueIndex(c.Name)
 }
 
 // keepStoredValues stops guesses and fillers from overwriting existing values, except the current time in updated_at.

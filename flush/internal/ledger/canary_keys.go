@@ -47,7 +47,7 @@ func (l *Ledger) readCanaries(ctx context.Context, c Control, slots []uint16) ([
 		return nil, err
 	}
 	values := script.Texts(replies)
-	if err := l.markEvicted(ctx, c, slots, values); err != nil {
+	if err := l.classifyEvicted(ctx, c, slots, values); err != nil {
 		return nil, err
 	}
 	return values, nil
@@ -71,7 +71,7 @@ func (l *Ledger) replaceAllCanaries(ctx context.Context, c Control, from, to str
 	if err != nil {
 		return Canaries{}, err
 	}
-	if err := l.markEvicted(ctx, c, slots, values); err != nil {
+	if err := l.classifyEvicted(ctx, c, slots, values); err != nil {
 		return Canaries{}, err
 	}
 	return indexBySlot(slots, values), nil

@@ -69,10 +69,10 @@ func (l *Ledger) readPrimaryEviction(ctx context.Context, slot uint16) (flushsta
 	return eviction, err
 }
 
-// markEvicted changes canaryMissing to canaryEvicted in values wherever eviction explains the missing key. values[i] is
+// classifyEvicted changes canaryMissing to canaryEvicted in values wherever eviction explains the missing key. values[i] is
 // the canary value of slots[i]. It changes nothing from the start of a halt until the canary keys are confirmed again,
 // because an emptied server may have filled up since.
-func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
+func (l *Ledger) classifyEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
 	if c.IsHalted() || !c.HasCanaries() || !slices.Contains(values, canaryMissing) {
 		return nil
 	}

@@ -20,7 +20,7 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 		u := t.firstUnit(parent, page)
 		page = page[len(u.stored):]
 		switch {
-		case u.isItem() && t.isForeign(u.stored[0]):
+		case u.isItem() && t.hasNoEntry(u.stored[0]):
 			t.result.Skipped++
 		case slices.ContainsFunc(parent, isUnreadable):
 			// The primary key can't be converted to its mapped type. Skipping the row isn't safe, because the database may
@@ -56,8 +56,8 @@ func (t *tableLoader) firstUnit(parent []any, page [][]any) *unit {
 	return &unit{key: key, stored: page[:end]}
 }
 
-// isForeign reports whether the mapping can't have written a row, or has written no value to it.
-func (t *tableLoader) isForeign(stored []any) bool {
+// hasNoEntry reports whether the mapping can't have written a row, or has written no value to it.
+func (t *tableLoader) hasNoEntry(stored []any) bool {
 	m := t.route.Mapper
 	if !m.HasConstantsOf(stored) { // the mapping sets a primary key column to a constant, and the row has another value
 		return true
