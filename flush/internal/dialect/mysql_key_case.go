@@ -45,7 +45,7 @@ func newKeyCase(p *plan, keys int, isAscending bool, result func(n int) string) 
 
 // writeTree writes the CASE for the keys from start up to, but not including, end.
 func (c *keyCase) writeTree(start, end int) {
-	// Nesting doesn't speed up a composite key, because the server only binary-searches single-column IN lists.
+	// A composite key is never nested, because writeCondition selects a subtree by one column.
 	if end-start <= maxLeafKeys || len(c.plan.table.Key) > 1 {
 		c.writeKeys(start, end)
 		return

@@ -113,8 +113,7 @@ func (s mysql) lockReferencedRows(ctx context.Context, tx *sql.Tx, p *plan, ref 
 	}
 	return forEachGroup(s.parentKeys(p, ref, rows), maxParents, maxStatementBytes, func(keys [][]any) error {
 		timeout := max(p.limits.lockWait, time.Second)
-		// The index hint avoids a table scan, which would lock other
-		// rows.
+		// The index hint avoids a table scan, which would lock other rows.
 		_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
 		condition := anyKeyCondition(lists.Map(ref.parentColumns, s.quoteEscaped), len(keys))
 		text := "SELECT" + hint + " 1 FROM " + parent + " AS parent WHERE " + condition + lock

@@ -142,7 +142,7 @@ func (s postgres) comparisonSQL(t value.Type, c postgresType, column, want strin
 		}
 	}
 	switch {
-	case c.isPaddedText() && c.full != c.base: // the column drops trailing spaces
+	case c.isPaddedText() && c.full != c.base: // char(n) ignores trailing spaces
 		return column + "::text = " + want + "::" + c.full + "::text AND rtrim(" + column + "::text) = rtrim(" + want + "::text)"
 	case c.base == "jsonb":
 		return column + " = " + want + "::jsonb"

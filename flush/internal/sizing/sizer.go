@@ -98,7 +98,7 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 
 	ceiling := s.ceiling()
 	toTarget := ratio(ceiling/2, took)               // the factor on the row count that would have met the target duration
-	fast := took-s.overhead.estimate < maxLockTime/4 // twice the rows would still take less than half of maxLockTime
+	fast := took-s.overhead.estimate < maxLockTime/4 // twice the rows would still take under maxLockTime/2, apart from overhead
 	switch {
 	case took > ceiling:
 		s.scaleLimits(rowCounts, fill*toTarget)
