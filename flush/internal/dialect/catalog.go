@@ -172,6 +172,16 @@ func (info *tableInfo) readCatalog(ctx context.Context, q Queryer) error {
 	return nil
 }
 
+func (info *tableInfo) readCatalogAndIndexes(ctx context.Context, q Queryer) error {
+	if err := info.readCatalog(ctx, q); err != nil {
+		return err
+	}
+	if !info.exists() || info.isView() {
+		return nil
+	}
+	return info.readIndexes(ctx, q)
+}
+
 var utcNames = []string{"UTC", "Etc/UTC", "GMT", "+00:00"}
 
 func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {

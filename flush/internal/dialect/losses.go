@@ -11,7 +11,7 @@ import (
 // Losses returns warnings about columns that silently truncate or reinterpret values, and about key columns that
 // can treat different keys as equal.
 func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error) {
-	p, err := db.refreshPlan(ctx, q, t)
+	p, err := db.refreshPlanWithIndexes(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}
@@ -39,9 +39,6 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 		if isAmbiguousKey(err) {
 			losses = append(losses, err.Error())
 		}
-	}
-	if err := p.readIndexes(ctx, q); err != nil {
-		return nil, err
 	}
 	for _, err := range p.ambiguousIndexes {
 		losses = append(losses, err.Error())

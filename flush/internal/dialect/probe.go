@@ -27,7 +27,7 @@ func (db *DB) ProbeClaim(ctx context.Context, q Queryer) error {
 // A mirror also needs a unique index on exactly the key columns. A key column that ignores case, spaces or the
 // format is writable, so Losses reports it instead.
 func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
-	p, err := db.refreshPlan(ctx, q, t)
+	p, err := db.refreshPlanWithIndexes(ctx, q, t)
 	if err != nil {
 		return err
 	}
@@ -45,9 +45,6 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 	if p.isView() {
 		return fmt.Errorf("%q is a view or a foreign table: use the underlying table in the mapping", t.Name)
 	}
-	if err := p.readIndexes(ctx, q); err != nil {
-		return fmt.Errorf("inspect table %q: %w", t.Name, err)
-	}
 	typeErrs := slices.DeleteFunc(checkColumnTypes(p, len(p.columns)), isAmbiguousKey) // Losses reports these
 	errs := slices.Concat(checkMissingColumns(p), typeErrs, p.problems, checkRequiredColumns(p), p.checkConversions())
 	errs = append(errs, checkVersion(p), checkIndexes(p))
@@ -60,12 +57,9 @@ func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
 // ProbeKeys returns an error if different Redis keys could share a row, whose key might then be read back in a
 // different format.
 func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
-	p, err := db.refreshPlan(ctx, q, t)
+	p, err := db.refreshPlanWithIndexes(ctx, q, t)
 	if err != nil {
 		return err
-	}
-	if err := p.readIndexes(ctx, q); err != nil {
-		return fmt.Errorf("inspect table %q: %w", t.Name, err)
 	}
 	return errors.Join(slices.Concat(checkColumnTypes(p, len(t.Key)), p.ambiguousIndexes)...)
 }
@@ -229,20 +223,18 @@ func hintColumn(p *plan, c *columnInfo) string {
 	return advice + " or to the current time with {type: " + typ.kind.String() + ", default: now, merge: first} (omit merge to update it on every write)"
 }
 
-// checkIndexes checks that a table whose rows are deleted has a unique index with exactly the key's columns.
+// checkIndexes checks that a mirror has a unique index with exactly the key's columns. Without one, its upsert fails,
+// or inserts a duplicate on MySQL and MariaDB. Other mappings look up their rows, so they only get a warning.
 func checkIndexes(p *plan) error {
 	t := p.table
 	key := columnNames(p.table.Key)
-	if t.KeepsRows || len(p.keyIndexColumns()) == len(key) {
-		return nil
-	}
-	if !p.hasKeyIndex() && !t.IsMirror() { // a lookup finds the rows without a unique index, so this is only a warning
+	if !t.IsMirror() || len(p.keyIndexColumns()) == len(key) {
 		return nil
 	}
 	primary := "no primary key"
 	if len(p.primary) > 0 {
 		primary = "the primary key (" + strings.Join(p.primary, ", ") + ")"
 	}
-	return fmt.Errorf("table %q has %s, but the mapping's key (%s) must match the primary key or a unique index exactly: change the mapping's key, or set write: update if the application owns the rows",
+	return fmt.Errorf("table %q has %s, but the mapping's key (%s) must match the primary key or a unique index exactly, or updates can fail or insert duplicate rows: add a unique index on the key, or set write: update if the application owns the rows",
 		t.Name, primary, strings.Join(key, ", "))
 }

@@ -13,7 +13,7 @@ func (w *warnings) addf(format string, args ...any) { *w = append(*w, fmt.Sprint
 
 // SideEffects returns warnings about effects of a write beyond the mapped columns, and about slow access paths.
 func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, error) {
-	p, err := db.refreshPlan(ctx, q, t)
+	p, err := db.refreshPlanWithIndexes(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}
@@ -94,18 +94,19 @@ func warnOfRowPolicies(effects *warnings, p *plan) {
 // warnOfKey adds warnings if the mapping's key has no suitable index.
 func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error {
 	t := p.table
-	if err := p.readIndexes(ctx, q); err != nil {
-		return err
-	}
 	if len(t.Key) == 0 {
 		return nil
 	}
 	if !t.IsMirror() && !p.hasKeyIndex() { // Probe rejects a mirror without the index
 		return warnOfMissingIndex(ctx, q, effects, p)
 	}
-	if !t.KeepsRows {
-		warnOfIndexOrder(effects, p)
+	if t.KeepsRows {
+		return nil
 	}
+	if index := p.keyIndexColumns(); !t.IsMirror() && len(index) < len(t.Key) {
+		effects.addf("table %q has a unique index on (%s), which is only part of the mapping's key: a second row with the same values there can't be inserted", t.Name, list(index))
+	}
+	warnOfIndexOrder(effects, p)
 	return nil
 }
 

@@ -119,6 +119,32 @@ func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 	}
 }
 
+func TestMigrateRequiresAnExactIndexOnlyForWholeRowUpserts(t *testing.T) {
+	t.Parallel()
+	place := storetest.NewPlace(t, "MariaDB")
+	db := place.Open(t)
+	storetest.Exec(t, db, "CREATE TABLE totals (site BIGINT, id BIGINT, n BIGINT)")
+	storetest.Exec(t, db, "INSERT INTO totals VALUES (1, 1, 5)")
+	env := []string{cli.EnvDatabase + "=" + place.URL}
+	fileWith := func(column string) string {
+		return clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "total:{site}:{id}", source: string, follow: true,
+  table: totals, key: {site: int64, id: int64}, columns: {n: `+column+`}}]}`)
+	}
+	clitest.RunIn(t, env, "flush", "migrate", "-f", fileWith("int64")).Want(t, cli.ExitFailed, "", "duplicate rows: add a unique index")
+
+	storetest.Exec(t, db, "ALTER TABLE totals ADD PRIMARY KEY (id)")
+	merging := fileWith("{type: int64, merge: max}")
+	clitest.RunIn(t, env, "flush", "migrate", "-f", merging).Want(t, cli.ExitOK, "is ready", "only part of the mapping's key")
+	server := redistest.Start(t)
+	server.Do(t, "MSET", "total:1:1", "7", "total:1:2", "3")
+	worker := clitest.Start(t, env, "flush", "run", "-f", merging, "--redis", server.URL())
+	redistest.Until(t, "both totals are written", func() bool {
+		var sum int
+		return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 10
+	})
+	worker.Stop()
+}
+
 func TestNowInIntegerColumnSuggestsSQL(t *testing.T) {
 	t.Parallel()
 	for _, database := range []string{"MariaDB", "PostgreSQL"} {

@@ -1,0 +1,43 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// An observedPool calls beforeQuery before each query.
+type observedPool struct {
+	*sql.DB
+	beforeQuery func()
+}
+
+func (p observedPool) QueryContext(ctx context.Context, text string, args ...any) (*sql.Rows, error) {
+	p.beforeQuery()
+	return p.DB.QueryContext(ctx, text, args...)
+}
+
+// A worker's writes use the cached plan while Losses runs in another goroutine.
+func TestLossesCachesOnlyACompletePlan(t *testing.T) {
+	t.Parallel()
+	pool := storetest.NewPlace(t, "SQLite").Open(t)
+	storetest.Exec(t, pool, "CREATE TABLE t (id TEXT PRIMARY KEY, v TEXT)")
+	db, err := New(sqlfence.SQLite)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := value.Type{Kind: value.Text}
+	mirror := &Table{Name: "t", ParentWidth: 1, Key: []Column{{Name: "id", Type: text}}, Columns: []Column{{Name: "v", Type: text}}}
+	observed := observedPool{pool, func() {
+		if db.plans[mirror].exists() {
+			t.Error("the plan was cached while the catalog was still being read")
+		}
+	}}
+	if _, err := db.Losses(t.Context(), observed, mirror); err != nil {
+		t.Fatal(err)
+	}
+}
