@@ -194,6 +194,9 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	}
 	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + quoteAll(index) + ")" })
 	cause := refuse("%s\nUnique keys of the table: %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
+	if f.As == Increments && f.isSequence() {
+		cause.reason += "\nIf your old job inserts the entries, use --as queue. Otherwise:"
+	}
 	key.options = options
 	if key.verdict == askedForName && len(options) > 0 { // no option has a clue, so the user must type the column names
 		cause.suggest(f.Options, "", namingParts(f, options[0].value.withBlanks().columns))

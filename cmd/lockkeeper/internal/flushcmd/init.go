@@ -44,15 +44,12 @@ With copy, removing a field or member also deletes its row, unless the Redis key
 init asks first if the table has data that Redis lacks. Without --as, the file removes nothing
 from Redis or the table, and init asks for --as if the numbers could be deltas.
 
-A column is mapped if you name it, if its name matches one in Redis (view_count matches
-viewCount and views), if its values match the sample, or if there is only one harmless choice.
-Other columns are left unchanged.
+A column is left unchanged unless you name it, its name matches one in Redis (view_count matches
+viewCount and views), its values match the sample, or there is only one harmless choice.
 
 When init needs a decision, it exits with status 64 and prints either commands to choose from
-or a file with FILL_IN placeholders to replace. It doesn't generate custom SQL.
-
-A complete file is checked with a dry run. Warnings and a preview of some rows go to standard
-error. The database password is omitted from the file.
+or a file with FILL_IN placeholders. A complete file gets a dry run, with warnings and a row
+preview on standard error. The file never includes custom SQL or the database password.
 
 In a pattern, * doesn't match a colon. To choose the key columns, replace every * with a
 placeholder named after its column, as in article:{slug}:views.`

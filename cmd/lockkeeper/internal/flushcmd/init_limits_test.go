@@ -77,6 +77,15 @@ func TestInitNamesTheMeaningThatApplies(t *testing.T) {
 	}
 }
 
+func TestInitSuggestsQueueForAListOfEvents(t *testing.T) {
+	t.Parallel()
+	const table = "CREATE TABLE events (id SERIAL, kind text, amount integer)"
+	u := application{tables: table, keys: `RPUSH texts {"kind":"a"}; RPUSH numbers {"kind":"a","amount":2}`}.install(t, onSQLite(t))
+	for _, list := range []string{"texts", "numbers"} {
+		u.runInit("--keys", list, "--table", "events", "--as", "increments").Want(t, cli.ExitUsage, "", "--as queue")
+	}
+}
+
 func TestInitSuggestsNoTimeForAnOptionalUniqueColumn(t *testing.T) {
 	t.Parallel()
 	const table = "CREATE TABLE stats (user_id integer PRIMARY KEY, wins integer, updated_at timestamp UNIQUE); INSERT INTO stats VALUES (1, 50, NULL)"
