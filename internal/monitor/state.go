@@ -133,16 +133,19 @@ func (o Origin) Command(verb string, args ...string) string {
 	if o.name != "" {
 		switch {
 		case len(args) == 1:
-			return o.commands.Line("schedule", verb, o.name+"/"+args[0])
+			return o.commands.LineFor("schedule "+verb, o.name+"/"+args[0])
 		case verb == "ls":
 			return o.commands.Line("status")
 		case verb == "forget":
-			return o.commands.Line("schedule", verb, o.name)
+			return o.commands.LineFor("schedule "+verb, o.name)
 		}
 	}
 	flags := o.flags
 	if flags == nil {
 		flags = []string{"-f", cmp.Or(o.file, "FILE")}
+	}
+	if o.group == "schedule" && len(args) == 1 { // a job name; flush commands only take flag values
+		return o.commands.LineFor("schedule "+verb, args[0], flags...)
 	}
 	return o.commands.Line(slices.Concat([]string{o.group}, strings.Fields(verb), args, flags)...)
 }

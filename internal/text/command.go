@@ -12,6 +12,8 @@ type CommandBuilder struct {
 	RedisURL string   // value of --redis, without a password; "" omits the flag
 	Flags    []string // other global flags and their values
 
+	DatabaseURL string // value of LOCKKEEPER_DATABASE, without a password; "" omits the variable
+
 	// PasswordVariables are the environment variables that must supply the passwords omitted from the command.
 	PasswordVariables []string
 }
@@ -31,9 +33,22 @@ func (b CommandBuilder) Line(args ...string) string {
 	for _, name := range b.PasswordVariables {
 		fmt.Fprintf(&line, "%[1]s=${%[1]s:?} ", name)
 	}
+	if b.DatabaseURL != "" {
+		fmt.Fprintf(&line, "LOCKKEEPER_DATABASE=%s ", ShellWord(b.DatabaseURL))
+	}
 	line.WriteString("lockkeeper ")
 	line.WriteString(ShellLine(slices.Concat(args[:endOfFlags], flags, args[endOfFlags:])))
 	return line.String()
+}
+
+// LineFor is like Line for a subcommand that takes the name of a lock, job or schedule. A name that looks like a flag
+// goes after "--".
+func (b CommandBuilder) LineFor(subcommand, name string, flags ...string) string {
+	words := strings.Fields(subcommand)
+	if strings.HasPrefix(name, "-") {
+		return b.Line(slices.Concat(words, flags, []string{"--", name})...)
+	}
+	return b.Line(slices.Concat(words, []string{name}, flags)...)
 }
 
 // ShellLine joins words into a shell command, quoting them where necessary.

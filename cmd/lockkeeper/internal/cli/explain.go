@@ -32,11 +32,21 @@ func (s *Server) Explain(err error) error {
 		return Unavailable(wrong)
 	}
 	if reply != nil {
-		return Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w%s", s.Address, reply, s.remedy(reply)))
+		var cause error = reply
+		if script.NeedsLogin(reply.Message) {
+			cause = bareReplyError{reply}
+		}
+		return Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w%s", s.Address, cause, s.remedy(reply)))
 	}
 	advice := cmp.Or(s.findMistake(err), s.question(err, answered))
 	return Unavailable(fmt.Errorf("no answer from Redis at %s: %w; %s", s.Address, NetworkError(err), advice))
 }
+
+// A bareReplyError is a Redis error without the library's advice, which is meant for Go programs.
+type bareReplyError struct{ reply *lockkeeper.ReplyError }
+
+func (e bareReplyError) Error() string { return strings.TrimSuffix(e.reply.Message, ".") }
+func (e bareReplyError) Unwrap() error { return e.reply }
 
 // NoAnswer returns the error for a request without an answer so far.
 func (s *Server) NoAnswer(after time.Duration) error {
@@ -168,11 +178,11 @@ func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
 	missingColon := "; the text before @ in the URL is read as a username: if it is the password, use " + s.otherURL(s.topology, ":PASSWORD@...")
 	switch {
 	case s.userOnly && script.NeedsLogin(reply.Message):
-		return missingColon + ", otherwise set " + envPassword
+		return missingColon
 	case s.userOnly && reply.Code == "WRONGPASS":
 		return missingColon + ", otherwise check " + envPassword + " or --" + passwordFlag
 	case script.NeedsLogin(reply.Message):
-		return "; set " + envPassword + ", or use --redis-password-file"
+		return "; set " + envPassword
 	case reply.Code == "WRONGPASS":
 		return "; check the username and password (--redis-password-file overrides the URL, which overrides " + envPassword + ")"
 	case s.topology == OneServer && script.IsMoved(reply.Message):

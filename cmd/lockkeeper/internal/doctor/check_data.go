@@ -189,7 +189,8 @@ func checkKeys(f *Facts) []Finding {
 		}
 		findings = append(findings, bad(Warning, fmt.Sprintf("flush job %s has no worker and %s (oldest: %s)", o.Job, plural(o.Changes, "pending change", "pending changes"), short(o.Since)),
 			"changes accumulate in Redis memory instead of reaching the database",
-			"start a worker with lockkeeper flush run; if the job is obsolete, delete the Redis keys that start with "+strings.TrimSuffix(f.Use.Keys[0], "*")+"flush:{"+o.Job+"}:")...)
+			"start a worker with the job's config file; if the job is obsolete, delete the Redis keys that start with "+strings.TrimSuffix(f.Use.Keys[0], "*")+"flush:{"+o.Job+"}:",
+			f.CommandBuilder.Line("flush", "run", "-f", "FILE"))...)
 	}
 	counters := k.counters()
 	findings = append(findings, counters.check()...)

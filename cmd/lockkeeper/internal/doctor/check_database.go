@@ -20,17 +20,18 @@ func checkDatabase(f *Facts) []Finding {
 			"SQLite's file locking is unreliable there, so writes from two hosts corrupt the database", "move the file to a local disk; for several hosts, use PostgreSQL or MariaDB")
 	case d.Other != "":
 		return bad(Serious, "the job previously wrote to a different database: "+d.Other,
-			"workers refuse to write to this database because its URL may be wrong", "correct the database URL in the config file; if the job moved on purpose, run flush run --adopt-database once")
+			"workers refuse to write to this database because its URL may be wrong", "correct the database URL in the config file; if the job moved on purpose, run this once",
+			f.FlushOrigin.Command("run --adopt-database"))
 	case d.DataLost:
 		fix, command := "preview a load; flush status lists the recovery options and what each one discards", d.Load
 		if d.AcceptEmpty != "" {
 			fix, command = "resume with the entries that are in Redis now", d.AcceptEmpty
 		}
 		return bad(Serious, "the job has written to this database before, but Redis has lost its data", "the job is halted and changes no rows until you choose a recovery option",
-			"if --redis and --prefix are correct, "+fix, command)
+			"if --redis and --prefix are correct, "+fix, f.FlushOrigin.Command("status"), command)
 	case d.AcceptRestored != "":
 		return bad(Serious, "Redis or the database was restored to an older state", "the job is halted and consumes no entries until you choose a recovery option",
-			"run flush status to see how much was lost; resume only if you accept that some entries are written twice or stay lost", d.AcceptRestored)
+			"run flush status to see how much was lost; resume only if you accept that some entries are written twice or stay lost", f.FlushOrigin.Command("status"), d.AcceptRestored)
 	}
 	if d.Version == "" {
 		return fine("%s is reachable", d.Name)

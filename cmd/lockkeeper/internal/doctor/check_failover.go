@@ -30,7 +30,7 @@ func checkFailover(f *Facts) []Finding {
 	findings := slices.Concat(f.missingFailoverRights(), f.missingFailoverFlags())
 	if len(f.Unseen) > 0 {
 		findings = append(findings, bad(Note, "Redis hides some INFO fields from scripts", "a worker can't detect "+strings.Join(f.Unseen, "; nor "),
-			"run lockkeeper flush verify after a Redis failover or restart")...)
+			"verify the tables after a Redis failover or restart", f.FlushOrigin.Command("verify"))...)
 	}
 	return findings
 }

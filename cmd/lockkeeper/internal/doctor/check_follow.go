@@ -63,7 +63,7 @@ func checkFollow(f *Facts) []Finding {
 	case w.Err == nil:
 		return []Finding{{Level: OK, What: "change capture would use " + w.State.Method, brief: "via " + w.State.Method}}
 	case errors.Is(w.Err, context.DeadlineExceeded):
-		return bad(Note, "could not finish testing change capture: "+oneLine(w.Err), "if Redis reports no changes, "+why, "check lockkeeper flush status")
+		return bad(Note, "could not finish testing change capture: "+oneLine(w.Err), "if Redis reports no changes, "+why, "check the job's status", f.FlushOrigin.Command("status"))
 	}
 	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
 	switch {

@@ -118,6 +118,9 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
 		server.DB = s.Options().DB
 		server.CommandBuilder = a.StandaloneCommands()
+		if j != nil {
+			server.FlushOrigin = j.Origin()
+		}
 	}
 }
 

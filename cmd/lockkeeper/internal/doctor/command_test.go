@@ -228,7 +228,7 @@ func TestDoctorUnreachable(t *testing.T) {
 	t.Parallel()
 	clitest.Run(t, "doctor").Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": ")
 	server := redistest.Start(t, redistest.Args("--requirepass", "secret"))
-	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "NOAUTH")
+	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "NOAUTH Authentication required; set LOCKKEEPER_REDIS_PASSWORD\n")
 	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Want(t, cli.ExitUsage, "", "--ttl 0s: must be greater than 0")
 	r := diagnose(t, cli.ExitOK, "--redis", "redis://:secret@"+server.Addr())
 	wantFinding(t, r, "password", doctor.OK, "Redis requires a password")
@@ -288,7 +288,9 @@ func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
 	worker.Says("term began")
 	worker.Signal(syscall.SIGTERM)
 	s.Server.Restart()
-	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File), "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
+	r := diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File)
+	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
+	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush status -f "+s.File+" --redis "+s.Server.URL())
 }
 
 func TestDoctorLeavesStatementsToMigrate(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -27,6 +28,7 @@ type Facts struct {
 
 	DB             int // Redis database number
 	CommandBuilder text.CommandBuilder
+	FlushOrigin    monitor.Origin // formats commands for the flush job
 
 	WaitDoubt       error // why a worker with take may not wait for replicas, or nil
 	NoChannelRights bool  // the server is Redis 6.0

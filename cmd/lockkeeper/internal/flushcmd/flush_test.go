@@ -301,7 +301,7 @@ func TestPasswords(t *testing.T) {
 		code int
 		want string
 	}{
-		{"none", nil, nil, cli.ExitUnavailable, "set LOCKKEEPER_REDIS_PASSWORD, or use --redis-password-file"},
+		{"none", nil, nil, cli.ExitUnavailable, "set LOCKKEEPER_REDIS_PASSWORD\n"},
 		{"in the URL", nil, []string{"--redis", inURL(":" + secret)}, cli.ExitOK, ""},
 		{"in the environment's URL", []string{"LOCKKEEPER_REDIS=" + inURL(":"+secret)}, nil, cli.ExitOK, ""},
 		{"in the environment", env(secret), nil, cli.ExitOK, ""},

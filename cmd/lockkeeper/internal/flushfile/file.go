@@ -65,6 +65,9 @@ func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	if j.Target, err = store.Parse(url); err != nil {
 		return nil, fmt.Errorf("%s: %w", from, err)
 	}
+	if url != file.Database {
+		j.repeatDatabaseInCommands(url)
+	}
 	j.Target, j.passwordErr = WithPassword(a, j.Target)
 	j.HasDatabase = true
 	if ignored := j.Target.IgnoredVariables(); ignored != nil {
@@ -79,6 +82,16 @@ func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	return j, nil
 }
 
+// repeatDatabaseInCommands adds LOCKKEEPER_DATABASE to suggested commands, because it may have been set for one command
+// only. If its URL contains a password, they require the variable instead of showing it.
+func (j *Definition) repeatDatabaseInCommands(url string) {
+	if j.Target.HasPassword() || strings.Contains(url, "sslpassword") {
+		j.commands.PasswordVariables = append(j.commands.PasswordVariables, cli.EnvDatabase)
+		return
+	}
+	j.commands.DatabaseURL = j.Target.URLWithoutPassword()
+}
+
 // Origin returns the source of the job's settings.
 func (j *Definition) Origin() monitor.Origin {
 	return monitor.FlushFile(j.Name, j.Interval).WithCommands(j.commands)
@@ -89,7 +102,7 @@ func (j *Definition) OnlyTakes() bool {
 	return !slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return !m.Take })
 }
 
-// Command returns a command line for the same config file and Redis. See [monitor.Origin.Command].
+// Command returns a command line for the same config file, Redis and database. See [monitor.Origin.Command].
 func (j *Definition) Command(verb string, args ...string) string {
 	return j.Origin().Command(verb, args...)
 }

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 )
 
@@ -20,5 +21,29 @@ func TestPasswordFromTheEnvironment(t *testing.T) {
 	want := parse("secret").Target
 	if got := parse("secret\r\n").Target; !reflect.DeepEqual(got, want) || reflect.DeepEqual(got, parse("other").Target) {
 		t.Errorf("%+v, want %+v", got, want)
+	}
+}
+
+func TestCommandKeepsDatabaseFromEnvironment(t *testing.T) {
+	const file = `{job: j, database: "sqlite:a.db", mappings: [{keys: "k:{id}", table: t, key: {id: int64}, columns: {v: text}}]}`
+	const required = "LOCKKEEPER_DATABASE=${LOCKKEEPER_DATABASE:?} "
+	for _, tt := range []struct{ url, assignment string }{
+		{"", ""},
+		{"sqlite:a.db", ""},
+		{"sqlite:b c.db", "LOCKKEEPER_DATABASE='sqlite:b c.db' "},
+		{"postgres://u@h:1/d?sslmode=require", "LOCKKEEPER_DATABASE='postgres://u@h:1/d?sslmode=require' "},
+		{"postgres://u:secret@h/d", required},
+		{"postgres://u@h/d?password=secret", required},
+		{"postgres://u@h/d?sslpassword=secret", required},
+	} {
+		a := &cli.App{Prefix: lockkeeper.DefaultPrefix, Env: map[string]string{cli.EnvDatabase: tt.url}}
+		j, err := Parse(a, "f", []byte(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := tt.assignment + "lockkeeper flush load -f f"
+		if got := j.Command("load"); got != want {
+			t.Errorf("%s: got %s, want %s", tt.url, got, want)
+		}
 	}
 }

@@ -3,8 +3,6 @@ package lockscmd
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -30,12 +28,9 @@ func (c *console) commandFor(verb, name string) string {
 	return c.lockCommand(verb, name)
 }
 
-// lockCommand returns a command line for the named lock. A name that looks like a flag goes after "--".
+// lockCommand returns a command line for the named lock.
 func (c *console) lockCommand(verb, name string, flags ...string) string {
-	if strings.HasPrefix(name, "-") {
-		return c.CommandLine(slices.Concat([]string{verb}, flags, []string{"--", name})...)
-	}
-	return c.CommandLine(append([]string{verb, name}, flags...)...)
+	return c.Commands().LineFor(verb, name, flags...)
 }
 
 // newSearch returns the search of ls --foreign.
