@@ -46,29 +46,31 @@ type Parked struct {
 	// has parked.
 	Unlisted int `json:"unlisted,omitempty"`
 
-	kind string // ledger.ItemEntry or ledger.TakenEntry; "" for a stream entry or a whole Redis key
-	raw  string // the record exactly as it is stored in Redis, so that DropParked can tell whether it has changed
+	kind          string // ledger.ItemEntry or ledger.TakenEntry; "" for a stream entry or a whole Redis key
+	blocksDeletes bool   // see ledger.Cause.BlocksDeletes
+	raw           string // the record exactly as it is stored in Redis, so that DropParked can tell whether it has changed
 }
 
 func newParked(p ledger.Parked) Parked {
 	return Parked{
-		Key:          p.Key,
-		Table:        p.Table,
-		Column:       p.Column,
-		Reason:       p.Reason,
-		Code:         p.Code,
-		Entry:        p.Entry,
-		Version:      p.Version,
-		Attempts:     p.Attempts,
-		Unlisted:     p.Unlisted,
-		First:        p.First,
-		Last:         p.Last,
-		raw:          p.Stored,
-		Taken:        p.Kind == ledger.TakenEntry,
-		Field:        p.Field,
-		Value:        p.Value,
-		kind:         p.Kind,
-		MayBeWritten: p.Reason == ledger.ReasonRestored,
+		Key:           p.Key,
+		Table:         p.Table,
+		Column:        p.Column,
+		Reason:        p.Reason,
+		Code:          p.Code,
+		Entry:         p.Entry,
+		Version:       p.Version,
+		Attempts:      p.Attempts,
+		Unlisted:      p.Unlisted,
+		First:         p.First,
+		Last:          p.Last,
+		raw:           p.Stored,
+		Taken:         p.Kind == ledger.TakenEntry,
+		Field:         p.Field,
+		Value:         p.Value,
+		kind:          p.Kind,
+		blocksDeletes: p.BlocksDeletes,
+		MayBeWritten:  p.Reason == ledger.ReasonRestored,
 	}
 }
 
@@ -157,7 +159,7 @@ func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 			}
 			records = append(records, ledger.Parked{
 				Key:    p.Key,
-				Cause:  ledger.Cause{Entry: p.Entry, Kind: p.kind, Version: p.Version},
+				Cause:  ledger.Cause{Entry: p.Entry, Kind: p.kind, Version: p.Version, BlocksDeletes: p.blocksDeletes},
 				Stored: p.raw,
 			})
 		}

@@ -246,7 +246,7 @@ func (w *world) runStatements(t *itemTables, rows []Row) (disorder string, err e
 func (w *world) checkItems(s *slot, rows []Row, seen map[int64]int64, step *dialect.CheckpointStep) {
 	for i := range rows {
 		row := &rows[i]
-		if !row.origin.IsForTable() || row.origin.Result != batch.Written {
+		if !row.origin.IsForTable() || row.origin.TableResult != batch.Written {
 			continue
 		}
 		w.checkWriter(s, row.Mapping.Table, row.origin.Taken == nil)
@@ -303,17 +303,17 @@ func (w *world) applyItems(t *itemTables, rows []Row) (disorder string, err erro
 		}
 		switch lacksRow := (a == missingRow && !w.db.takes) || (a.table == "views" && row.Mapping.Key[0].Name == wrongColumn); {
 		case lacksRow && w.flaw == dropsWithoutRow && row.origin.Route.DropsNoRow:
-			row.origin.Result = batch.Dropped
+			row.origin.TableResult = batch.Dropped
 		case lacksRow:
-			row.origin.Result = row.origin.IfMissing
+			row.origin.TableResult = row.origin.IfMissing
 		case isBusy(a):
-			row.origin.Result = batch.Waiting
+			row.origin.TableResult = batch.Waiting
 		}
 		switch {
-		case row.origin.Result == batch.Parked:
-		case row.origin.Result == batch.Dropped:
+		case row.origin.TableResult == batch.Parked:
+		case row.origin.TableResult == batch.Dropped:
 			t.totals[a] += n // the file asks to drop it, and countDrops judges that
-		case row.origin.Result == batch.Waiting:
+		case row.origin.TableResult == batch.Waiting:
 			w.note("-", "a row is busy", a)
 		case row.Delete:
 			w.note("-", "an entry loses its row", a)

@@ -171,11 +171,11 @@ func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
 	err := t.writer.Write(ctx, number, edited)
 	// Copy the results back. An original row may have become several rows, and it waits if any of them does.
 	for _, origin := range origins {
-		origin.Result = batch.Written // so that the next loop doesn't see a Waiting from an earlier attempt
+		origin.TableResult = batch.Written // so that the next loop doesn't see a Waiting from an earlier attempt
 	}
 	for i, origin := range origins {
-		if origin.Result != batch.Waiting {
-			origin.Result = edited[i].Result
+		if origin.TableResult != batch.Waiting {
+			origin.TableResult = edited[i].TableResult
 		}
 	}
 	return err

@@ -28,7 +28,7 @@ type Batch struct {
 
 	// Redis keys that aren't read as one value.
 	Pager       *Pager
-	Pages       []KeyPage              // the pages that Pager has read for this batch
+	Pages       []KeyProgress          // the pages that Pager has read for this batch
 	MarksToTake map[*route.Route][]Key // dirty keys of take mappings, which package take consumes
 
 	// The results of the write (deferred.go).

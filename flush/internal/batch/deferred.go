@@ -45,7 +45,7 @@ func (b *Batch) NoteCommitted(list []Row) {
 		if row.IsTaken() { // a consumed entry waits in lockkeeper_parked, not in its Redis key
 			continue
 		}
-		if row.Result == Waiting {
+		if row.TableResult == Waiting {
 			b.DeferLockedRow(row)
 		} else if b.holdOn(row) == writeAgain {
 			b.DeferRow(row)

@@ -12,14 +12,14 @@ const (
 	Dropped           // by an operator, or by no_row: drop because its row or parent row is missing
 )
 
-// A row's outcome is decided in one of two places. Most rows are sent to their table, and the write sets Row.Result.
+// A row's outcome is decided in one of two places. Most rows are sent to their table, and the write sets Row.TableResult.
 // The others are dropped or parked beforehand, for example because a value is invalid. They still go through a
 // transaction, which advances the checkpoint of a consumed entry and stores it in lockkeeper_parked if necessary.
 
 // Outcome returns the row's outcome after the last transaction.
 func (r *Row) Outcome() Outcome {
 	if r.IsForTable() {
-		return r.Result
+		return r.TableResult
 	}
 	if r.LacksParent {
 		return Dropped
@@ -62,12 +62,12 @@ func (r *Row) LacksRow() bool {
 	if !r.IsForTable() {
 		return false
 	}
-	return r.Result == Parked || r.Result == Dropped // a write has no other reason for these results
+	return r.TableResult == Parked || r.TableResult == Dropped // a write has no other reason for these results
 }
 
 // ClearResult discards the result of the last transaction.
 func (r *Row) ClearResult() {
-	r.Result = Written
+	r.TableResult = Written
 	if r.IsTaken() {
 		r.Taken.MergedRecord = nil
 	}

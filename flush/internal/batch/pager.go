@@ -24,18 +24,18 @@ func EntryName(it *rows.Item) string {
 // The pager skips parked items that haven't changed. It also skips unchanged items that user code has written. Other
 // written items are compared with their table rows whenever the key changes.
 type Pager struct {
-	rewrite string // the latest request to rewrite all items when the pager was created
-	cache   rows.ItemCache
-	last    map[string]KeyPage // the last acknowledged page of each key that has more pages or deferred rows
-	streams map[string]*streamProgress
-	readers map[*route.Route]*source.PageReader
+	rewrite  string // the latest request to rewrite all items when the pager was created
+	cache    rows.ItemCache
+	progress map[string]KeyProgress // the acknowledged progress of each key that has more pages or deferred rows
+	streams  map[string]*streamProgress
+	readers  map[*route.Route]*source.PageReader
 }
 
-// A KeyPage is the part of a key that a batch has read.
-type KeyPage struct {
-	Mark  ledger.Mark // as it was before the first page
-	Next  string      // the cursor of the next page, or "" after the last one
-	Waits bool        // a row of this or an earlier page is deferred
+// A KeyProgress describes all pages of a Redis key that have been read so far.
+type KeyProgress struct {
+	StartMark ledger.Mark // as it was before the first page
+	Next      string      // the cursor of the next page, or "" after the last one
+	Waits     bool        // a row of this or an earlier page is deferred
 
 	isRetry bool            // the key is unchanged, and is read only to retry deferred rows
 	digest  rows.ItemDigest // covers the items of all pages so far
@@ -43,29 +43,29 @@ type KeyPage struct {
 	times   WaitTimes       // since when the deferred rows have been waiting
 }
 
-// IsLast reports whether the page reaches the end of its Redis key.
-func (page *KeyPage) IsLast() bool { return page.Next == "" }
+// IsComplete reports whether the latest page reaches the end of the Redis key.
+func (progress *KeyProgress) IsComplete() bool { return progress.Next == "" }
 
 // NewPager returns a pager with an empty cache.
 func NewPager(c ledger.Control) *Pager {
 	return &Pager{
-		rewrite: c.LastRewrite(),
-		last:    make(map[string]KeyPage),
-		streams: make(map[string]*streamProgress),
-		readers: make(map[*route.Route]*source.PageReader),
+		rewrite:  c.LastRewrite(),
+		progress: make(map[string]KeyProgress),
+		streams:  make(map[string]*streamProgress),
+		readers:  make(map[*route.Route]*source.PageReader),
 	}
 }
 
 // IsOutdated reports whether an operator has asked for all items to be written again.
 func (p *Pager) IsOutdated(c ledger.Control) bool { return p.rewrite != c.LastRewrite() }
 
-func (p *Pager) hasMorePages(key string) bool { return p.last[key].Next != "" }
+func (p *Pager) hasMorePages(key string) bool { return p.progress[key].Next != "" }
 
 // readPages adds the next page of as many keys as fit into the batch, and postpones the rest.
 func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []Key) error {
 	cursors := make(map[string]string)
 	for _, key := range keys {
-		cursors[key.Key] = p.last[key.Key].Next
+		cursors[key.Key] = p.progress[key.Key].Next
 	}
 	reader := p.readers[r]
 	if reader == nil {
@@ -83,7 +83,7 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 			continue
 		}
 		// The key is missing or has the wrong type.
-		delete(p.last, keys[i].Key)
+		delete(p.progress, keys[i].Key)
 		p.cache.ForgetKey(keys[i].Key)
 		b.addValues(r, keys[i:i+1], []rows.Value{{Type: pages[i].Type}})
 	}
@@ -94,55 +94,63 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 
 // addPage adds the rows for one page of a Redis key. After the last page, it also records the key's contents and
 // digest.
-func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, read *source.ItemPage) {
-	page := p.last[m.Key]
-	if !p.hasMorePages(m.Key) { // start again from the first page
-		unchanged := page.Mark.Version == m.Version
-		page = KeyPage{Mark: m, isRetry: page.Waits && unchanged, times: page.times}
-	}
-	page.Next = read.Next
-	page.digest = page.digest.Add(read.Items)
-	page.seen = appendPage(page.seen, r, read.Items)
-	for i := range read.Items {
-		it := &read.Items[i]
+func (p *Pager) addPage(b *Batch, r *route.Route, currentMark ledger.Mark, page *source.ItemPage) {
+	progress := p.resumeOrRestart(currentMark)
+	progress.Next = page.Next
+	progress.digest = progress.digest.Add(page.Items)
+	progress.seen = appendPage(progress.seen, r, page.Items)
+	for i := range page.Items {
+		it := &page.Items[i]
 		if writer := r.WriterOf(it.Name); writer != nil {
-			p.addItem(b, writer, m, &page, it)
+			p.addItem(b, writer, currentMark, &progress, it)
 		}
 	}
-	b.Pages = append(b.Pages, page)
-	if !page.IsLast() {
+	b.Pages = append(b.Pages, progress)
+	if !progress.IsComplete() {
 		b.Truncated = true
 		return
 	}
-	b.addContents(r, m, page.seen)
+	b.addContents(r, currentMark, progress.seen)
 	if r.HasDigests(b.Control) {
-		digest := ledger.Digest{Key: m.Key, Version: page.Mark.Version, Sum: page.digest.String()}
+		digest := ledger.Digest{Key: currentMark.Key, Version: progress.StartMark.Version, Sum: progress.digest.String()}
 		b.Digests[r.Name] = append(b.Digests[r.Name], digest)
 	}
 }
 
+// resumeOrRestart returns the progress that a key's next page adds to. A key without more pages starts over.
+func (p *Pager) resumeOrRestart(currentMark ledger.Mark) KeyProgress {
+	previous := p.progress[currentMark.Key]
+	if p.hasMorePages(currentMark.Key) {
+		return previous
+	}
+	unchanged := previous.StartMark.Version == currentMark.Version
+	return KeyProgress{StartMark: currentMark, isRetry: previous.Waits && unchanged, times: previous.times}
+}
+
 // addItem builds the row for an item of a page, unless the item can be skipped.
-func (p *Pager) addItem(b *Batch, writer *route.Route, m ledger.Mark, page *KeyPage, it *rows.Item) {
+func (p *Pager) addItem(b *Batch, writer *route.Route, currentMark ledger.Mark, progress *KeyProgress, it *rows.Item) {
 	cached := p.cache.Recall(it)
-	blocksDeletes := page.seen.blocksDeletes(it)
+	blocksDeletes := progress.seen.blocksDeletes(it)
 	// An item that was already written is compared with its table row again, except in a retry of deferred rows. User
 	// code has no row to compare with, and would receive the item twice.
-	compareWithRow := cached == rows.WasWritten && !page.isRetry && !writer.IsCustom()
+	compareWithRow := cached == rows.WasWritten && !progress.isRetry && !writer.IsCustom()
 	needsRow := cached == rows.IsNew || blocksDeletes || compareWithRow
 	if !needsRow {
 		return
 	}
-	row := b.EmptyRow(writer, m, it)
+	row := b.EmptyRow(writer, currentMark, it)
 	row.Entry = EntryName(it)
 	row.IsRepeated = cached == rows.WasWritten
-	b.addItemRow(&row, nil)
-
-	// If addItemRow has just parked the item, add to the reason that it also prevents deletes.
-	if blocksDeletes && len(b.Parks) > 0 {
-		if last := &b.Parks[len(b.Parks)-1]; last.Item == it {
-			last.noteBlockedDeletes()
-		}
+	bad := convertItem(&row, it, nil)
+	if !bad.IsRejected() {
+		b.addRow(&row, bad)
+		return
 	}
+	parking := row.Parking(bad)
+	if blocksDeletes && parking.Kind == ledger.ItemEntry {
+		parking.noteBlockedDeletes()
+	}
+	b.Parks = append(b.Parks, parking)
 }
 
 // ForgetItems evicts items from the cache, so that the next read treats them as changed.
@@ -153,7 +161,7 @@ func (p *Pager) ForgetItems(items []*rows.Item) {
 }
 
 // Advance records the pages and items of an acknowledged batch.
-func (p *Pager) Advance(pages []KeyPage, written, parked []*rows.Item) {
+func (p *Pager) Advance(pages []KeyProgress, written, parked []*rows.Item) {
 	for _, it := range written {
 		const isParked = false
 		p.cache.Remember(it, isParked)
@@ -162,13 +170,13 @@ func (p *Pager) Advance(pages []KeyPage, written, parked []*rows.Item) {
 		const isParked = true
 		p.cache.Remember(it, isParked)
 	}
-	for _, page := range pages {
-		if page.IsLast() {
-			page.seen = nil // free the primary keys, which the next read collects again
+	for _, progress := range pages {
+		if progress.IsComplete() {
+			progress.seen = nil // free the primary keys, which the next read collects again
 		}
-		p.last[page.Mark.Key] = page
-		if page.IsLast() && !page.Waits {
-			delete(p.last, page.Mark.Key)
+		p.progress[progress.StartMark.Key] = progress
+		if progress.IsComplete() && !progress.Waits {
+			delete(p.progress, progress.StartMark.Key)
 		}
 	}
 }

@@ -49,9 +49,9 @@ func (r *Row) parkingCause() *ledger.Cause {
 	switch {
 	case !r.IsForTable(): // parked before the write, or dropped
 		return r.Taken.Cause
-	case r.Result == Waiting: // the write left the entry for a retry
+	case r.TableResult == Waiting: // the write left the entry for a retry
 		return &busyCause
-	case r.Result == Parked: // the update found no row
+	case r.TableResult == Parked: // the update found no row
 		return &ledger.Cause{Reason: r.NoRowReason().Reason}
 	}
 	return nil

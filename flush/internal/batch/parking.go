@@ -110,6 +110,6 @@ func preview(text string) string {
 
 // noteBlockedDeletes records that the bad value also prevents the deletion of its Redis key's surplus rows.
 func (p *Parking) noteBlockedDeletes() {
-	p.HoldsDeletes = true
+	p.BlocksDeletes = true
 	p.Reason += "; this prevents the key from deleting rows, so it will be parked again if you drop it: fix or remove the value in Redis"
 }

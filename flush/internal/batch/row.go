@@ -35,8 +35,8 @@ type Row struct {
 	LacksParent     bool // the row is dropped because its parent row is missing
 	SomeLackParents bool // some rows of Set were dropped for that reason
 
-	IfMissing Outcome // the outcome if an update finds no row: Waiting, Parked or Dropped
-	Result    Outcome // the result of the last write to the table; Row.Outcome also covers rows that weren't sent
+	IfMissing   Outcome // the outcome if an update finds no row: Waiting, Parked or Dropped
+	TableResult Outcome // the result of the last write to the table; Row.Outcome also covers rows that weren't sent
 }
 
 // IsTaken reports whether a take mapping has consumed the row's entry. Otherwise, the value is still in its Redis key.

@@ -103,7 +103,7 @@ func (b *Batch) addMissingKey(r *route.Route, key Key) {
 	case r.FamilyDeletesEntries():
 		// Treat the key as an empty collection whose last page has been read, which makes all of its rows surplus.
 		b.addContents(r, key.Mark, nil)
-		b.Pages = append(b.Pages, KeyPage{Mark: key.Mark})
+		b.Pages = append(b.Pages, KeyProgress{StartMark: key.Mark})
 	case r.DeletesRowsOf(key.Mark):
 		b.Rows = append(b.Rows, Row{Route: r, Mark: key.Mark, Cells: key.Parent, IsDelete: true})
 	case r.ParksMissing && !key.IsDelete():
@@ -122,11 +122,7 @@ func (b *Batch) parkMark(mapping string, m ledger.Mark, reason string) {
 func (b *Batch) AddItem(r *route.Route, key Key, it *rows.Item, entry string) {
 	row := b.EmptyRow(r, key.Mark, it)
 	row.Entry = entry
-	b.addItemRow(&row, key.Parent)
-}
-
-func (b *Batch) addItemRow(row *Row, parent []any) {
-	b.addOrPark(row, convertItem(row, row.Item, parent))
+	b.addOrPark(&row, convertItem(&row, it, key.Parent))
 }
 
 // convertItem fills in a row from an item that stays in Redis.
@@ -144,16 +140,20 @@ func (b *Batch) EmptyRow(r *route.Route, m ledger.Mark, it *rows.Item) Row {
 
 func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
 
-// addOrPark parks a row if bad rejects it, and otherwise adds it to the batch. A non-nil bad that doesn't reject the
-// row is a warning that a missing field may exist under a similar name.
+// addOrPark parks a row if bad rejects it, and otherwise adds it to the batch.
 func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 	if bad.IsRejected() {
 		b.Parks = append(b.Parks, row.Parking(bad))
 		return
 	}
+	b.addRow(row, bad)
+}
+
+// addRow adds a row to the batch. A non-nil warning says that a missing field may exist under a similar name.
+func (b *Batch) addRow(row *Row, warning *rows.BadValue) {
 	b.Rows = append(b.Rows, *row)
-	if bad != nil {
-		b.SimilarFields = append(b.SimilarFields, row.Parking(bad))
+	if warning != nil {
+		b.SimilarFields = append(b.SimilarFields, row.Parking(warning))
 	}
 }
 

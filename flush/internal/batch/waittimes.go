@@ -58,10 +58,10 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 	readAt := b.Control.ReadAt().UnixMicro()
 	for i := range b.Pages {
 		page := &b.Pages[i]
-		page.times.NotePart(readAt, b.waitingEntries[page.Mark.Key])
-		if page.IsLast() {
+		page.times.NotePart(readAt, b.waitingEntries[page.StartMark.Key])
+		if page.IsComplete() {
 			const sawAllEntries = true
-			times[page.Mark.Key] = page.times.EndRound(sawAllEntries)
+			times[page.StartMark.Key] = page.times.EndRound(sawAllEntries)
 		}
 	}
 	for i := range b.Tails { // the new entries of streams

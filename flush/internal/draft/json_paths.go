@@ -19,8 +19,8 @@ const unreachable = "\x00"
 // A fieldSet indexes fields by name.
 type fieldSet map[string]*piece
 
-// named returns the field with this name, adding it if necessary. If the set is full, it returns a throwaway piece.
-func (s fieldSet) named(name string) *piece {
+// findOrAdd returns the field with this name, adding it if necessary. If the set is full, it returns a throwaway piece.
+func (s fieldSet) findOrAdd(name string) *piece {
 	if s[name] == nil && len(s) == maxPaths {
 		return &piece{}
 	}
@@ -47,10 +47,10 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 			return
 		}
 		if strings.Contains(name, ".") {
-			s.named(prefix + name + unreachable)
+			s.findOrAdd(prefix + name + unreachable)
 			continue
 		}
-		field := s.named(prefix + name)
+		field := s.findOrAdd(prefix + name)
 		if raw[0] == '[' && sample.SerializedAsJSON.Match(raw) { // Jackson's ["java.util.Date",1767225600000]
 			raw = raw[bytes.IndexByte(raw, ',')+1 : len(raw)-1] // keep the value after the class name
 		}
@@ -90,18 +90,33 @@ func listArrays(payloads []string) (paths []string) {
 // findArrays returns the first elements of each array of objects in a value, by its path.
 func findArrays(payload string) map[string][]string {
 	arrays := make(map[string][]string)
-	// The payload itself may be the array. Unmarshal keeps this map entry, and adds an object's members to it.
-	members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
-	_ = json.Unmarshal([]byte(payload), &members) // fails unless the payload is an object, leaving only the whole value
-	for name, member := range members {
-		var list []json.RawMessage
-		_ = json.Unmarshal(member, &list) // fails unless the member is an array, leaving the list empty
-		elements := lists.Map(lists.Head(list, sample.MaxElements), func(raw json.RawMessage) string { return string(raw) })
+	for name, member := range topLevelValues(payload) {
+		elements := firstElements(member)
 		if areObjects(elements) && (name == rows.WholeField || plainName.MatchString(name)) {
 			arrays[name] = elements
 		}
 	}
 	return arrays
+}
+
+// topLevelValues returns the payload itself and, if it is a JSON object, its members, by path.
+func topLevelValues(payload string) map[string]json.RawMessage {
+	values := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(payload), &members); err != nil {
+		return values
+	}
+	maps.Copy(values, members)
+	return values
+}
+
+// firstElements returns the first elements of a JSON array, or nil for any other value.
+func firstElements(value json.RawMessage) []string {
+	var elements []json.RawMessage
+	if err := json.Unmarshal(value, &elements); err != nil {
+		return nil
+	}
+	return lists.Map(lists.Head(elements, sample.MaxElements), func(raw json.RawMessage) string { return string(raw) })
 }
 
 // expand returns an entry for each object in the array at a path. Without a path, it returns the entry itself.

@@ -325,7 +325,7 @@ func (d *reading) collectFields(isForNewTable bool) fieldSet {
 			fields.addPaths(n, rows.OuterPrefix, e.outer, depth)
 		}
 		for pair := range slices.Chunk(e.fields, 2) {
-			fields.named(pair[0]).add(n, pair[1])
+			fields.findOrAdd(pair[0]).add(n, pair[1])
 			if depth > 1 && areObjects(pair[1:]) {
 				fields.addPaths(n, pair[0]+".", pair[1], depth-1)
 			}

@@ -51,29 +51,31 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 		rollbacks = append(rollbacks, rollback{slot: source.OwnSlot, Rollback: flushstate.Rollback{Found: c.Position(), Expected: written}})
 	}
 	for i := range rollbacks {
-		if err := g.setVerdict(ctx, c, &rollbacks[i]); err != nil {
+		r := &rollbacks[i]
+		r.applyAcceptedLoss(c)
+		r.Server, err = g.Job.Ledger.ReadServer(ctx, c, r.slot)
+		if err != nil {
 			return nil, err
 		}
+		r.verdict = g.verdictFor(c, r)
 	}
 	return rollbacks, nil
 }
 
-// setVerdict completes the evidence in r with the state of its server, and decides whether it halts the job.
-func (g *Guard) setVerdict(ctx context.Context, c ledger.Control, r *rollback) error {
+// applyAcceptedLoss updates r with the most recently accepted data loss.
+func (r *rollback) applyAcceptedLoss(c ledger.Control) {
 	r.IsAccepted = c.AcceptedAt() > r.Expected.At // a loss was accepted after that position was written
-	if !r.IsOfAnchor {
+	if r.affectsControl() {
 		// After a loss, the control hash has no position until the next batch, so the time of the acceptance stands in.
 		r.Found.At = max(r.Found.At, c.AcceptedAt())
 	}
-	server, err := g.Job.Ledger.ReadServer(ctx, c, r.slot)
-	if err != nil {
-		return err
-	}
-	r.Server = server
+}
+
+// verdictFor decides whether a rollback halts the job.
+func (g *Guard) verdictFor(c ledger.Control, r *rollback) flushstate.Verdict {
 	// Redis has to be reloaded from the database if stale keys could overwrite newer rows, or hide a config change.
 	needsLoad := slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) || meaning.WouldChange(c, g.Job.Routes)
-	r.verdict = flushstate.JudgeLoss(flushstate.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
-	return nil
+	return flushstate.JudgeLoss(flushstate.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
 }
 
 // describeLostWrites returns the report of a rollback that doesn't halt the whole job. The text is also a log message
@@ -95,8 +97,7 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollback
 		return c, nil
 	}
 	cause := &rollbacks[first]
-	hasCanary := !cause.affectsControl() && c.HasCanaries()
-	if hasCanary && !c.IsHalted() {
+	if cause.needsCanaryCheck(c) {
 		// The primary may have lost all of its data, and not just recent writes.
 		const onlyTakes = false // the job must halt either way, so the exemption for take-only jobs doesn't apply
 		updated, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(cause.slot)}, onlyTakes)
@@ -107,6 +108,16 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollback
 			return updated, nil
 		}
 	}
+	return g.haltAndInvalidate(ctx, c, cause, rollbacks)
+}
+
+// needsCanaryCheck reports whether the job is still running, and a canary key can show that r's primary was emptied.
+func (r rollback) needsCanaryCheck(c ledger.Control) bool {
+	return !r.affectsControl() && c.HasCanaries() && !c.IsHalted()
+}
+
+// haltAndInvalidate halts the job for cause. If the halt takes effect, it invalidates what the rollbacks made stale.
+func (g *Guard) haltAndInvalidate(ctx context.Context, c ledger.Control, cause *rollback, rollbacks []rollback) (ledger.Control, error) {
 	updated, err := g.Job.Ledger.HaltForRollback(ctx, c, &cause.Rollback)
 	if err != nil {
 		return updated, err
@@ -124,15 +135,15 @@ func (g *Guard) invalidateRolledBack(ctx context.Context, c ledger.Control, roll
 			return err
 		}
 	}
-	if !isControlRolledBack(rollbacks) {
+	if !hasHaltingControlRollback(rollbacks) {
 		return nil
 	}
-	// The digests were rolled back too, so they don't match the rows. Passing no canaries removes all of them.
-	return g.Job.Ledger.ForgetDigests(ctx, nil)
+	// The digests were rolled back too, so they don't match the rows.
+	return g.Job.Ledger.ForgetAllDigests(ctx)
 }
 
-// isControlRolledBack reports whether the server with the control hash has a rollback that halts the job.
-func isControlRolledBack(rollbacks []rollback) bool {
+// hasHaltingControlRollback reports whether the server with the control hash has a rollback that halts the job.
+func hasHaltingControlRollback(rollbacks []rollback) bool {
 	return slices.ContainsFunc(rollbacks, func(r rollback) bool {
 		return r.affectsControl() && r.haltsJob()
 	})
@@ -153,7 +164,7 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, rollbac
 			isLost[primaryOfSlot[r.slot]] = true
 		}
 	}
-	controlRolledBack := isControlRolledBack(rollbacks)
+	controlRolledBack := hasHaltingControlRollback(rollbacks)
 	var slots []uint16
 	for slot, primary := range primaryOfSlot {
 		if _, decided := isLost[primary]; !decided && controlRolledBack {

@@ -77,6 +77,9 @@ func NewAck(p *Page) Ack {
 	return Ack{readAt: p.Control.now, marks: make([]string, 0, argsPerAck*len(p.Marks))}
 }
 
+// NewParkingAck returns an empty acknowledgment for changes to parked entries, which have no marks.
+func NewParkingAck(c Control) Ack { return Ack{readAt: c.now} }
+
 // Special values of the arguments of ack.lua.
 const (
 	noVersion = "" // removes no mark; used for an entry, such as a hash field, since only whole keys have marks

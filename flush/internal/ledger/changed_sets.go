@@ -76,11 +76,11 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	if err := l.markUnconditionally(ctx, keys); err != nil {
 		return err
 	}
-	args := []string{pickDropFields} // this mode of pick.lua deletes each hash field that still has the given value
+	args := []string{hashDeleteIfUnchanged}
 	for i, key := range keys {
 		args = append(args, key, tokens[i])
 	}
-	_, err := l.redis.Eval(ctx, pickScript, []string{l.stagingHash(set)}, args...)
+	_, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.stagingHash(set)}, args...)
 	return err
 }
 

@@ -20,15 +20,15 @@ var luaFiles embed.FS
 func loadScript(name string) *script.Script { return script.New(script.Text(luaFiles, name)) }
 
 var (
-	fieldsScript = loadScript("fields")
-	pickScript   = loadScript("pick")
+	fieldsScript     = loadScript("fields")
+	hashFieldsScript = loadScript("pick")
 )
 
-// The operations that pickScript performs on a hash.
+// The operations that hashFieldsScript performs on a hash.
 const (
-	pickGetFields  = "get"
-	pickSetFields  = "set"
-	pickDropFields = "drop" // takes fields and values, and deletes each field that still has that value
+	hashGet               = "get"
+	hashSet               = "set"
+	hashDeleteIfUnchanged = "drop" // takes fields and values, and deletes each field that still has that value
 )
 
 // Keys are the names of the job's Redis keys.
@@ -85,7 +85,7 @@ func New(redis *source.Redis, keys Keys, mappingNames []string) *Ledger {
 
 // getFields returns the values of hash fields, with nil for each missing field.
 func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) ([]any, error) {
-	return l.redis.EvalList(ctx, pickScript, len(fields), []string{hash}, append([]string{pickGetFields}, fields...)...)
+	return l.redis.EvalList(ctx, hashFieldsScript, len(fields), []string{hash}, append([]string{hashGet}, fields...)...)
 }
 
 // evalChunk runs a script with head followed by chunk as its arguments. For a script that checks the epoch, head must

@@ -85,6 +85,9 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	})
 }
 
+// ForgetAllDigests removes every digest, so that the next scan marks every key as dirty.
+func (l *Ledger) ForgetAllDigests(ctx context.Context) error { return l.ForgetDigests(ctx, nil) }
+
 // ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as deleted. If canaries
 // is empty, it removes all digests, and the next scan marks every key as dirty.
 func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {

@@ -19,10 +19,13 @@ var (
 )
 
 // The operations that a mark can record. touch.lua marks an update only if the key exists, and a delete only if it
-// doesn't. Passing the letter in lowercase makes it mark the key either way.
+// doesn't. The forced operations mark the key either way.
 const (
 	opUpdate = "U"
 	opDelete = "D"
+
+	opForceUpdate = "u"
+	opForceDelete = "d"
 )
 
 // A Mark records that a key is dirty.

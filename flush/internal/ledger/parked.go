@@ -21,27 +21,31 @@ type Cause struct {
 	Column  string `json:"column,omitempty"`
 	Reason  string `json:"reason"`
 	Code    string `json:"code,omitempty"`
-	Entry   string `json:"entry,omitempty"` // the ID or escaped name of the entry; "" for a whole key
+	Entry   string `json:"entry,omitempty"` // the ID or escaped name of the entry; noEntry for a whole key
 	Version string `json:"version"`
 
-	Kind  string `json:"kind,omitempty"` // ItemEntry or TakenEntry; "" for a stream entry or a whole key
+	Kind  string `json:"kind,omitempty"` // the kind of entry; unused for a whole key
 	Field string `json:"field,omitempty"`
 	Value string `json:"value,omitempty"`
 
 	Unlisted int `json:"unlisted,omitempty"` // how many entries a summary record represents; see parked_requests.go
 
-	IsInRedis    bool `json:"in_redis,omitempty"`      // removing the key or entry from Redis resolves the cause
-	HoldsDeletes bool `json:"holds_deletes,omitempty"` // the entry keeps its key from deleting rows
+	IsInRedis     bool `json:"in_redis,omitempty"`      // removing the key or entry from Redis resolves the cause
+	BlocksDeletes bool `json:"holds_deletes,omitempty"` // the entry's rows are unknown, so no row of its key may be deleted as surplus
 }
 
-func (c *Cause) isWholeKey() bool { return c.Entry == "" }
+func (c *Cause) isWholeKey() bool { return c.Entry == noEntry }
 
-func (c *Cause) isStreamEntry() bool { return !c.isWholeKey() && c.Kind == "" }
+func (c *Cause) isStreamEntry() bool { return !c.isWholeKey() && c.Kind == streamEntry }
 
-// The values of Cause.Kind. Stream entries have none.
+// noEntry is the Cause.Entry of a key that is parked as a whole.
+const noEntry = ""
+
+// The values of Cause.Kind.
 const (
-	ItemEntry  = "item"  // a field, member or element that is still in its key
-	TakenEntry = "taken" // an item that is parked in the database
+	streamEntry = ""      // an entry that is still in its stream
+	ItemEntry   = "item"  // a field, member or element that is still in its key
+	TakenEntry  = "taken" // an item that is parked in the database
 )
 
 // ReasonRestored is the reason of a taken entry that only an operator may retry. The releases store this text and
@@ -60,7 +64,7 @@ type Parked struct {
 // ParkedName returns the field name in the Keys.Parked hash: "orders" for a whole key (id is ""), or "orders entry 1712"
 // for one of its entries. An ID contains no space, so it is always the last word.
 func ParkedName(key, id string) string {
-	if id == "" {
+	if id == noEntry {
 		return key
 	}
 	return key + " entry " + id
@@ -178,12 +182,11 @@ func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 	keys := make([]string, len(list))
 	ops := make([]string, len(list))
 	for i, p := range list {
-		op := opUpdate
-		if (Mark{Version: p.Version}).IsDelete() {
-			op = opDelete
-		}
 		keys[i] = p.Key
-		ops[i] = strings.ToLower(op) // in lowercase, the operation marks the key whether or not it exists
+		ops[i] = opForceUpdate
+		if (Mark{Version: p.Version}).IsDelete() {
+			ops[i] = opForceDelete
+		}
 	}
 	return l.markKeys(ctx, noMapping, keys, ops)
 }
@@ -194,18 +197,18 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 	if _, err := l.storeRequests(ctx, actionDrop, list); err != nil {
 		return 0, err
 	}
-	args := []string{pickDropFields}
+	args := []string{hashDeleteIfUnchanged}
 	var keysToMark []string
 	for _, p := range list {
 		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
-		if parseParked("", p.Stored).HoldsDeletes { // the caller fills in only part of p.Cause
+		if p.BlocksDeletes {
 			keysToMark = append(keysToMark, p.Key)
 		}
 	}
 	if err := l.markUnconditionally(ctx, keysToMark); err != nil {
 		return 0, err
 	}
-	dropped, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Parked}, args...)
+	dropped, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Parked}, args...)
 	if err != nil {
 		return 0, err
 	}

@@ -41,7 +41,7 @@ type Request struct {
 // other elements of list.
 func (l *Ledger) storeRequests(ctx context.Context, action string, list []Parked) (int, error) {
 	stored := action + " " + rand.Text()
-	args := []string{pickSetFields}
+	args := []string{hashSet}
 	count := 0
 	for _, p := range list {
 		if p.Kind == TakenEntry {
@@ -52,7 +52,7 @@ func (l *Ledger) storeRequests(ctx context.Context, action string, list []Parked
 	if count == 0 {
 		return 0, nil
 	}
-	if _, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Requests}, args...); err != nil {
+	if _, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Requests}, args...); err != nil {
 		return 0, err
 	}
 	// Changing this field tells the worker that there are requests to read.
@@ -99,7 +99,7 @@ func (l *Ledger) RemoveRequests(ctx context.Context, done []Request) error {
 		}
 	}
 	const argsPerRequest = 2
-	_, err := l.evalInChunks(ctx, pickScript, []string{l.keys.Requests}, []string{pickDropFields}, args, argsPerRequest*source.MaxKeys)
+	_, err := l.evalInChunks(ctx, hashFieldsScript, []string{l.keys.Requests}, []string{hashDeleteIfUnchanged}, args, argsPerRequest*source.MaxKeys)
 	return err
 }
 

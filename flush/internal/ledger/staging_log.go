@@ -39,7 +39,7 @@ func parseStagingLog(reply any) StagingLog {
 // ReadStagingLogs returns the staging log of each slot. It writes nothing.
 func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
 	keys := lists.Map(slots, l.stagingLogKey)
-	replies, err := l.redis.EvalEach(ctx, pickScript, keys, func(int) []string { return []string{pickGetFields, "ids"} })
+	replies, err := l.redis.EvalEach(ctx, hashFieldsScript, keys, func(int) []string { return []string{hashGet, "ids"} })
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 	items := make(map[StagedRef][]rows.Item, len(stagedBatches))
 	for len(stagedBatches) > 0 {
 		thisRound, nextRound := splitFirstPerSlot(stagedBatches)
-		replies, err := l.redis.EvalAll(ctx, pickScript, lists.Map(thisRound, l.readCall))
+		replies, err := l.redis.EvalAll(ctx, hashFieldsScript, lists.Map(thisRound, l.readCall))
 		if err != nil {
 			return nil, err
 		}
@@ -119,7 +119,7 @@ func splitFirstPerSlot(batches []StagedRef) (first, rest []StagedRef) {
 }
 
 func (l *Ledger) readCall(staged StagedRef) source.Call {
-	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{pickGetFields, string(staged.ID)}}
+	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{hashGet, string(staged.ID)}}
 }
 
 // parseStaged decodes a staged batch. The first line gives the kind of key, then the length of each string in the body. A

@@ -61,7 +61,7 @@ func (l *WaitList) NoteRejectedCommit(rows []batch.Row, now time.Time) {
 	for i := range rows {
 		row := &rows[i]
 		// A transaction leaves a row waiting either because it is locked or because it hasn't been inserted yet.
-		wasLocked := row.Result == batch.Waiting && !awaitsInsert(row)
+		wasLocked := row.TableResult == batch.Waiting && !awaitsInsert(row)
 		if wasLocked {
 			const noDelayPerRow = 0
 			l.countConflict(row, noDelayPerRow, now)
@@ -123,7 +123,7 @@ func (l *WaitList) oldestFailed(now time.Time, matches func(*waitingRow) bool) *
 func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow) bool) *waitingRow {
 	var found *waitingRow
 	for w := range rows {
-		if !w.hasConflicted() || w.isAbandoned(now) || !matches(w) {
+		if !w.hasConflicted() || w.isOverdue(now) || !matches(w) {
 			continue
 		}
 		if found == nil || w.since.Before(found.since) {

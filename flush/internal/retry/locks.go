@@ -54,7 +54,7 @@ func (l *WaitList) IsStarving(row *batch.Row, now time.Time) bool {
 
 // lockWaitFor returns how long a transaction that starts with row may wait for its lock.
 func (l *WaitList) lockWaitFor(row *batch.Row, now time.Time) time.Duration {
-	if now.Before(l.nextLockWait) || !row.IsForTable() {
+	if now.Before(l.escalation.cooldownUntil) || !row.IsForTable() {
 		return 0
 	}
 	waiting := l.find(row)
@@ -69,14 +69,14 @@ func (l *WaitList) lockWaitFor(row *batch.Row, now time.Time) time.Duration {
 
 // LockPolicyFor returns the policy for a transaction. Locking up front costs time, so it is only used after a conflict.
 func (l *WaitList) LockPolicyFor(rows []batch.Row, now time.Time) LockPolicy {
-	policy := LockPolicy{SkipsBusy: now.Before(l.skipLockedUntil)}
+	policy := LockPolicy{SkipsBusy: now.Before(l.escalation.skipLockedUntil)}
 	first := &rows[0]
 	last := &rows[len(rows)-1]
 	switch {
 	case l.IsStarving(first, now) && first.Target() == last.Target(): // step 3: all entries change that table row
 		policy.FirstWait = l.lockWaitFor(first, now)
 		policy.IsStarving = true
-	case now.Before(l.waitFirstUntil) && l.find(first) == nil: // step 2, unless the row is already waiting
+	case now.Before(l.escalation.firstMayWaitUntil) && l.find(first) == nil: // step 2, unless the row is already waiting
 		policy.FirstWait = l.lockWaitFor(first, now)
 	}
 	return policy
@@ -84,9 +84,9 @@ func (l *WaitList) LockPolicyFor(rows []batch.Row, now time.Time) LockPolicy {
 
 // NoteConflict escalates the lock policy, and reports whether the same transaction is worth repeating under it.
 func (l *WaitList) NoteConflict(rows []batch.Row, conflict Conflict, now time.Time) (tryAgain bool) {
-	l.skipLockedUntil = now.Add(conflictMemory)
+	l.escalation.skipLockedUntil = now.Add(conflictMemory)
 	if conflict.Policy.SkipsBusy { // step 1 wasn't enough, so enable step 2
-		l.waitFirstUntil = now.Add(conflictMemory)
+		l.escalation.firstMayWaitUntil = now.Add(conflictMemory)
 	}
 	if conflict.Policy.allowsWait() {
 		l.noteFailedLockWait(&rows[0], conflict.Took, now)
@@ -111,7 +111,7 @@ func (l *WaitList) noteFailedLockWait(row *batch.Row, took time.Duration, now ti
 	if took <= negligibleWait {
 		return
 	}
-	l.nextLockWait = now.Add(cooldownFactor * took)
+	l.escalation.cooldownUntil = now.Add(cooldownFactor * took)
 	waiting := l.findOrAdd(row)
 	waiting.failedLockWaits++
 	waiting.nextLockWait = now.Add(rowCooldownFactor * took)

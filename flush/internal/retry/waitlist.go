@@ -23,9 +23,14 @@ type WaitList struct {
 	// waiting rows together, so their individual delays are then ignored.
 	hasDeferredConstraint bool
 
-	skipLockedUntil time.Time // until then, transactions lock their rows up front and skip locked ones
-	waitFirstUntil  time.Time // until then, their first entries may wait for a lock, because skipping wasn't enough
-	nextLockWait    time.Time // until then, no entry waits for a lock, because the last wait failed
+	escalation lockEscalation
+}
+
+// A lockEscalation records when each response to recent lock conflicts expires. locks.go describes the steps.
+type lockEscalation struct {
+	skipLockedUntil   time.Time // step 1: transactions lock their rows up front and skip locked ones
+	firstMayWaitUntil time.Time // step 2: the first entry of a transaction may wait for its lock
+	cooldownUntil     time.Time // after a failed wait, no entry waits for a lock
 }
 
 // A waitingRow is a table row that is locked, depends on a locked row, or has consumed entries waiting for it.
@@ -47,8 +52,8 @@ type waitingRow struct {
 // hasConflicted reports whether an attempt has found the row locked or dependent.
 func (w *waitingRow) hasConflicted() bool { return !w.since.IsZero() }
 
-// isAbandoned reports whether only a dirty key waits for the row, and that key is long overdue for a retry.
-func (w *waitingRow) isAbandoned(now time.Time) bool {
+// isOverdue reports whether only a dirty key waits for the row, and that key has missed its retry by over maxDelay.
+func (w *waitingRow) isOverdue(now time.Time) bool {
 	return len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay
 }
 
@@ -65,12 +70,12 @@ func NewWaitList() *WaitList {
 
 func (l *WaitList) hasRows() bool { return len(l.rows) > 0 || len(l.rejected) > 0 }
 
-// find returns the waiting state of the table row that row changes, or nil if it isn't waiting.
-func (l *WaitList) find(row *batch.Row) *waitingRow {
+// find returns the table row that a change targets, or nil if that row isn't waiting.
+func (l *WaitList) find(change *batch.Row) *waitingRow {
 	if len(l.rows) == 0 {
 		return nil // avoid computing the target
 	}
-	return l.rows[row.Target()]
+	return l.rows[change.Target()]
 }
 
 func (l *WaitList) findOrAdd(row *batch.Row) *waitingRow {
@@ -85,12 +90,12 @@ func (l *WaitList) findOrAdd(row *batch.Row) *waitingRow {
 func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
 	for i := range rows {
 		row := &rows[i]
-		if row.Result == batch.Waiting { // the transaction skipped it
-			l.skipLockedUntil = now.Add(conflictMemory)
+		if row.TableResult == batch.Waiting { // the transaction skipped it
+			l.escalation.skipLockedUntil = now.Add(conflictMemory)
 			waiting := l.countConflict(row, delayPerSkippedRow, now)
 			waiting.dependent = awaitsInsert(row)
 		}
-		// Unlike Result, Outcome also covers entries that went to lockkeeper_parked without being tried.
+		// This includes entries that went to lockkeeper_parked without being tried.
 		if row.Outcome() == batch.Waiting {
 			if row.IsTaken() && !row.AwaitsParent() { // PostponeForParent enqueues those if necessary
 				l.enqueue(row)
@@ -163,8 +168,8 @@ func (l *WaitList) ForgetEntries() {
 	clear(l.byEntry)
 }
 
-// ForgetOld removes rows whose retry is long overdue, which means that their Redis keys were deleted or parked.
-func (l *WaitList) ForgetOld(now time.Time) {
+// ForgetAbandoned removes rows that have missed their retry many times over, because their Redis keys were deleted or parked.
+func (l *WaitList) ForgetAbandoned(now time.Time) {
 	const maxOverdue = 10 * maxDelay
 	cutoff := now.Add(-maxOverdue)
 	for _, waiting := range l.rows {

@@ -10,7 +10,7 @@ func TestEntriesForLockedRowStayInOrder(t *testing.T) {
 	f := newFixture()
 	for n := range int64(2) {
 		skipped := f.consumedRow(n)
-		skipped.Result = batch.Waiting
+		skipped.TableResult = batch.Waiting
 		f.park(skipped)
 	}
 	check(t, "another row", f.admit(*f.dirtyRow(2)), 1)

@@ -118,7 +118,7 @@ func collectChanges(r *route.Route, all []batch.Row) (changes dialect.Changes, s
 	return changes, sources
 }
 
-// setResults translates the database's outcomes into the Result of each batch row. outcomes has one element per table
+// setResults translates the database's outcomes into the TableResult of each batch row. outcomes has one element per table
 // row, and sources[i] is the batch row that produced table row i.
 func setResults(r *route.Route, sources []*batch.Row, outcomes []dialect.Outcome) error {
 	hasFoundRow := r.HasFoundRow.Load() || slices.ContainsFunc(outcomes, func(o dialect.Outcome) bool { return o != dialect.NoRow })
@@ -133,13 +133,13 @@ func setResults(r *route.Route, sources []*batch.Row, outcomes []dialect.Outcome
 		}
 		switch {
 		case outcome == dialect.Unchanged:
-			row.Result = batch.Unchanged
+			row.TableResult = batch.Unchanged
 		case outcome == dialect.Busy:
-			row.Result = batch.Waiting
+			row.TableResult = batch.Waiting
 		case outcome == dialect.NoRow && row.IfMissing == batch.Parked && mayDrop:
-			row.Result = batch.Dropped
+			row.TableResult = batch.Dropped
 		case outcome == dialect.NoRow:
-			row.Result = row.IfMissing
+			row.TableResult = row.IfMissing
 		}
 		i += tableRows
 	}

@@ -92,7 +92,7 @@ func (c *Consumer) addSummaries(ack *ledger.Ack) {
 // parked, as far as MaxListed allows, and removes those of the entries that it wrote or dropped.
 func (c *Consumer) updateListing(ctx context.Context, taken *TakenBatch) error {
 	l := &c.listing
-	ack := ledger.NewAck(&ledger.Page{}) // the page is empty because there are no dirty marks to clear
+	ack := ledger.NewParkingAck(ledger.Control{})
 	parked := make(map[int64]bool)
 	summariesChanged := false
 	for _, p := range taken.Parks {

@@ -12,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
+// The listing is the set of parked entries that are copied to Redis for operators to see. It holds the oldest MaxListed
+// entries and those that wait for an automatic retry. The rest are only counted.
+//
 // lockkeeper_parked is the source of truth for parked entries. A crash or failover can leave their copies in Redis
 // outdated, so syncParked reads the table, adds the missing copies and removes the stale ones.
 
@@ -63,30 +66,17 @@ func (c *Consumer) loadParked(ctx context.Context, b *batchBuilder) (listed []in
 	var afterID int64
 	onlyWaiting := false // once the listing is full, only entries that wait for an automatic retry must still be read
 	for {
-		entries, err := c.listParked(ctx, afterID, onlyWaiting)
+		entries, err := c.queryParkedTable(ctx, afterID, onlyWaiting)
 		if err != nil {
 			return nil, err
 		}
 		if len(entries) == 0 {
 			return listed, nil
 		}
-		var parks []batch.Parking
-		for _, entry := range entries {
-			afterID = entry.ID
-			c.lastID = max(c.lastID, entry.ID)
-			if entry.Waits {
-				c.queueWaiting(&entry)
-			}
-			if entry.Code == batch.CodeBusy {
-				continue // it waits for a locked or missing row, so operators see it as backlog rather than as parked
-			}
-			if entry.Waits || len(listed) < MaxListed {
-				parks = append(parks, batch.ParkingOf(&entry))
-				listed = append(listed, entry.ID)
-			}
-		}
-		c.listing.copies = len(listed)
-		if err := c.addCopies(ctx, b, parks); err != nil {
+		afterID = entries[len(entries)-1].ID
+		c.trackParked(entries)
+		listed, err = c.extendListing(ctx, b, listed, entries)
+		if err != nil {
 			return nil, err
 		}
 		if !onlyWaiting && len(listed) >= MaxListed {
@@ -99,7 +89,36 @@ func (c *Consumer) loadParked(ctx context.Context, b *batchBuilder) (listed []in
 	}
 }
 
-func (c *Consumer) listParked(ctx context.Context, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error) {
+// trackParked records the highest ID of the entries, and queues those that wait for a retry.
+func (c *Consumer) trackParked(entries []dialect.ParkedEntry) {
+	for _, entry := range entries {
+		c.lastID = max(c.lastID, entry.ID)
+		if entry.Waits {
+			c.queueWaiting(&entry)
+		}
+	}
+}
+
+// extendListing copies the entries that belong in the listing to Redis, and appends their IDs to listed.
+func (c *Consumer) extendListing(ctx context.Context, b *batchBuilder, listed []int64, entries []dialect.ParkedEntry) ([]int64, error) {
+	var parks []batch.Parking
+	for _, entry := range entries {
+		if entry.Code == batch.CodeBusy {
+			continue // it waits for a locked or missing row, so operators see it as backlog rather than as parked
+		}
+		if entry.Waits || len(listed) < MaxListed {
+			parks = append(parks, batch.ParkingOf(&entry))
+			listed = append(listed, entry.ID)
+		}
+	}
+	c.listing.copies = len(listed)
+	if err := c.addCopies(ctx, b, parks); err != nil {
+		return nil, err
+	}
+	return listed, nil
+}
+
+func (c *Consumer) queryParkedTable(ctx context.Context, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error) {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	return c.db.ListParked(ctx, c.job.Name, afterID, onlyWaiting)
@@ -125,7 +144,7 @@ func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch
 	if err != nil {
 		return err
 	}
-	ack := ledger.NewAck(&ledger.Page{Control: b.Control})
+	ack := ledger.NewParkingAck(b.Control)
 	for _, p := range parks {
 		hasCopy := len(existing) > 0 && existing[0].Entry == p.Entry
 		if hasCopy {

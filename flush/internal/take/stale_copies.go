@@ -34,12 +34,12 @@ var errRemovalLimit = errors.New("reached the limit of copies to remove")
 
 // removeStaleCopies removes the copies of unlisted entries, and writes the summaries. It reports whether it finished.
 func (c *Consumer) removeStaleCopies(ctx context.Context, b *batchBuilder, listed []int64) (complete bool, err error) {
-	summaries := ledger.NewAck(&ledger.Page{Control: b.Control})
+	summaries := ledger.NewParkingAck(b.Control)
 	c.addSummaries(&summaries)
 	summarized, _ := c.countSummarized()
 	var removed, lost int
 	scanErr := c.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
-		ack := ledger.NewAck(&ledger.Page{Control: b.Control})
+		ack := ledger.NewParkingAck(b.Control)
 		for _, p := range page {
 			if isWholeKey := p.Entry == ""; isWholeKey {
 				c.inheritReport(p.Key) // track the Redis key, to unpark it once it can be consumed

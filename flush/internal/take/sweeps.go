@@ -26,7 +26,7 @@ func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 			continue
 		}
 		const onlyWaiting = false
-		records, err := c.listParked(ctx, s.afterID, onlyWaiting)
+		records, err := c.queryParkedTable(ctx, s.afterID, onlyWaiting)
 		if err != nil {
 			return err
 		}

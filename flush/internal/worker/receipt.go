@@ -20,7 +20,7 @@ type receipt struct {
 
 	// Progress within large keys and streams, applied to pager once Redis has confirmed Ack.
 	pager          *batch.Pager
-	pages          []batch.KeyPage
+	pages          []batch.KeyProgress
 	tails          []batch.Tail
 	writtenItems   []*rows.Item
 	parkedItems    []*rows.Item
@@ -63,8 +63,8 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 	r.Digests = b.Digests
 	s.settleStreams(b, r, deferred)
 	for _, page := range b.Pages {
-		if page.IsLast() && !deferred[page.Mark.Key] {
-			r.RemoveMark(page.Mark)
+		if page.IsComplete() && !deferred[page.StartMark.Key] {
+			r.RemoveMark(page.StartMark)
 		}
 	}
 }

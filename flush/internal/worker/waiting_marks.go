@@ -23,7 +23,7 @@ func (s *Session) deferWaitingMarks(b *batch.Batch, r *receipt) {
 // recordPages adds the progress of paged keys to the receipt. It defers a key that has waiting rows after its last page.
 func (s *Session) recordPages(b *batch.Batch, r *receipt, alreadyDeferred map[string]bool) {
 	for _, page := range b.Pages {
-		key := page.Mark.Key
+		key := page.StartMark.Key
 		if alreadyDeferred[key] {
 			delete(r.WaitingSince, key)
 			continue
@@ -32,8 +32,8 @@ func (s *Session) recordPages(b *batch.Batch, r *receipt, alreadyDeferred map[st
 			page.Waits = true
 		}
 		r.pages = append(r.pages, page)
-		if page.Waits && page.IsLast() {
-			b.DeferMark(s.job.Keys.Waiting, page.Mark)
+		if page.Waits && page.IsComplete() {
+			b.DeferMark(s.job.Keys.Waiting, page.StartMark)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (s *Session) deferWholeKeys(b *batch.Batch) {
 	}
 	readInParts := make(map[string]bool)
 	for _, page := range b.Pages {
-		readInParts[page.Mark.Key] = true
+		readInParts[page.StartMark.Key] = true
 	}
 	for _, tail := range b.Tails {
 		readInParts[tail.Mark.Key] = true
