@@ -57,19 +57,23 @@ func (d *Drain) begin(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	d.unaged = d.first.Unaged
-	if d.unaged > 0 && d.unaged <= maxUnaged {
+	unaged := d.first.Unaged
+	if unaged > 0 && unaged <= maxUnaged {
 		err := records.MarkIntake(ctx) // turns the members of the application's dirty sets into timestamped marks
 		if err == nil {
-			d.unaged = 0
+			unaged = 0
 		} else if !source.IsRefusal(err) { // without a worker's permissions, the drain waits until the sets are empty
 			return err
 		}
 	}
 	old, err := records.ReadOldMarks(ctx, untilNow)
+	if err != nil {
+		return err
+	}
+	d.unaged = unaged
 	d.beganAt = old.Until
 	d.paged = d.findPaged(old)
-	return err
+	return nil
 }
 
 func isReadInPages(r *route.Route) bool { return r.IsPaged && !r.Take }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // beginDrain begins a drain, and returns a function that compares how many keys it waits for.
@@ -209,5 +212,42 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 			}
 			w.WantRows("SELECT count(*) FROM log", "10")
 		})
+	}
+}
+
+// While the application's dirty set is too large to timestamp, each call of Remaining moves the drain's cutoff.
+func TestDrainKeepsItsCutoffAfterAFailedRequest(t *testing.T) {
+	testcost.Long(t, "the drain of a paused job")
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{By: "test"}))
+	w.StartWorker("a", w.Sink, nil)
+	w.AwaitStatus("the worker is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	w.SetMarked("player:1", "points", "1")
+	w.Do("EVAL", "for i = 0, 100000 do redis.call('SADD', KEYS[1], i) end return 1", "1", w.Keys().Changed)
+	conn := flushtest.NewTap(w)
+	drain, err := w.NewEngine(conn, nil).BeginDrain(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Do("DEL", w.Keys().Changed)
+
+	cutoffRequest := []string{"0", strconv.Itoa(source.MaxBulkKeys)}
+	conn.Before = func(_ flushtest.Step, args []string) error {
+		if slices.Equal(args, cutoffRequest) {
+			return errors.New("connection reset")
+		}
+		return nil
+	}
+	if _, err := drain.Remaining(t.Context()); err == nil {
+		t.Fatal("the request for the cutoff did not fail")
+	}
+	conn.Before = nil
+	left, err := drain.Remaining(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left.Keys == 0 {
+		t.Error("the drain finished, although player:1 is still dirty")
 	}
 }
