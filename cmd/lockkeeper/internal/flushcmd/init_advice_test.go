@@ -81,6 +81,7 @@ func TestInitAdviceWorks(t *testing.T) {
 			for i, args := range commands {
 				if i > 0 {
 					u = c.install(t, onSQLite(t))
+					args[slices.Index(args, "--redis")+1] = u.redis.URL() // the command names the first copy's server
 				}
 				file, _ := u.takeFirstOptions(args)
 				if c.name == "which ids" { // the user confirms that the application writes no unlike
