@@ -90,10 +90,10 @@ how its Redis keys are interpreted, resuming confirms the change shown by flush 
 A halted job needs a recovery option, and resume exits with 1 without one. Run flush status first
 to see how much data each option discards.
 
-  --accept-empty     Redis lost the job's data or started from an older snapshot. Continue
+  --accept-empty     if Redis lost the job's data or started from an older snapshot, continue
                      without repopulating it with flush load. A counter that restarted at 1
                      then overwrites the total in its row.
-  --accept-restored  Redis or the database was restored to an earlier state, which halts take
+  --accept-restored  if Redis or the database was restored to an earlier state, resume the take
                      mappings. Entries that reappeared in Redis are written twice, and entries
                      missing from the database stay lost.
 
