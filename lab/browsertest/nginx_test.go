@@ -93,7 +93,7 @@ func TestBehindNginx(t *testing.T) {
 			t.Errorf("%s is still held", name)
 		}
 
-		for typed, want := range map[string]string{"locks/x%2Fy%2Fz": "x/y/z is free", "locks/x/y/w": "x/y/w is free", "schedules/daily/db%2Fbackup": "daily/db/backup"} {
+		for typed, want := range map[string]string{"locks/x%2Fy%2Fz": "x/y/z is free", "locks/x/y/w": "x/y/w is free", "schedules/daily/db%2Fbackup": "daily\ndb/backup"} {
 			do(t, tab, chromedp.Navigate(root+typed))
 			sees(t, tab, want)
 			is(t, tab, typed+" has its style sheet", isBelowPath)
