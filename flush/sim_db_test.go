@@ -266,7 +266,7 @@ func (t *simTerm) lateCommit(number int64, changes []change, step *dialect.Check
 func namesOf(rows []Row) []string {
 	names := make([]string, len(rows))
 	for i := range rows {
-		names[i] = rows[i].origin.Name() + "@" + rows[i].origin.Mark.Version
+		names[i] = rows[i].origin.ParkedName() + "@" + rows[i].origin.Mark.Version
 		if rows[i].Delete {
 			names[i] += " delete"
 		}
@@ -376,6 +376,6 @@ func textOfKids(kids map[string]int64) string {
 func (w *world) countRefusal(s *slot, rows []Row, err error) {
 	var refused *refusal
 	if errors.As(err, &refused) && refused.class == BadReference && len(rows) == 1 {
-		s.refusals[rows[0].origin.Name()]++
+		s.refusals[rows[0].origin.ParkedName()]++
 	}
 }

@@ -79,8 +79,8 @@ func amountOf(e dialect.ParkedEntry) (account, int64) {
 
 func (s simSink) takeStore() take.Store { return s }
 
-func originsOf(rows []Row) []batch.Row {
-	return lists.Map(rows, func(r Row) batch.Row { return *r.origin })
+func originsOf(rows []Row) []batch.Change {
+	return lists.Map(rows, func(r Row) batch.Change { return *r.origin })
 }
 
 // inTurn runs f as a request of a process.

@@ -160,8 +160,8 @@ type sqlTerm struct {
 
 // Write implements Term for a sink that wraps this one, and may have edited the rows.
 func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
-	var edited []batch.Row
-	var origins []*batch.Row // origins[i] is the engine's row that edited[i] came from
+	var edited []batch.Change
+	var origins []*batch.Change // origins[i] is the engine's row that edited[i] came from
 	for i := range rows {
 		edited = rows[i].appendImported(edited)
 		for len(origins) < len(edited) { // once for each row that was just appended

@@ -16,7 +16,7 @@ type Batch struct {
 	Truncated bool // some values, or the rest of a stream, are left for the next batch
 
 	// What the values were converted to (values.go).
-	Rows          []Row
+	Changes       []Change
 	Parks         []Parking
 	SimilarFields []Parking                  // warnings about missing fields that may exist under a similar name
 	Skips         []ledger.Mark              // missing Redis keys whose rows are kept
@@ -28,11 +28,11 @@ type Batch struct {
 
 	// Redis keys that aren't read as one value.
 	Pager       *Pager
-	Pages       []KeyProgress          // the pages that Pager has read for this batch
-	MarksToTake map[*route.Route][]Key // dirty keys of take mappings, which package take consumes
+	Pages       []KeyProgress               // the pages that Pager has read for this batch
+	MarksToTake map[*route.Route][]DirtyKey // dirty keys of take mappings, which package take consumes
 
 	// The results of the write (deferred.go).
-	Committed     []Row             // the rows whose transactions have committed
+	Committed     []Change          // the rows whose transactions have committed
 	Forgotten     []*rows.Item      // items to evict from the pager's cache, because their rows are deferred or deleted
 	Waiting       map[string]string // Redis keys with deferred rows; for a stream, the value is the first deferred ID
 	HasLockedRows bool              // some of the deferred rows are locked by another transaction
@@ -52,19 +52,19 @@ func New(page ledger.Page, pager *Pager) *Batch {
 		Deferred:       make(map[string][]ledger.Mark),
 		Digests:        make(map[string][]ledger.Digest),
 		Waiting:        make(map[string]string),
-		MarksToTake:    make(map[*route.Route][]Key),
+		MarksToTake:    make(map[*route.Route][]DirtyKey),
 		waitingEntries: make(map[string][]string),
 	}
 }
 
-// A Key is a dirty Redis key.
-type Key struct {
+// A DirtyKey is a dirty Redis key.
+type DirtyKey struct {
 	ledger.Mark
 	Parent []any // the primary key columns parsed from its name, if the mapper has ExactKey
 }
 
 // KeyNames returns the name of each key.
-func KeyNames(keys []Key) []string {
+func KeyNames(keys []DirtyKey) []string {
 	names := make([]string, len(keys))
 	for i := range keys {
 		names[i] = keys[i].Key

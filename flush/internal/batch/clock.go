@@ -13,18 +13,18 @@ import (
 
 // ignoresClock reports whether columns that store the current time, such as updated_at, are left out when the row is
 // compared with the stored one. They are then updated only if another column has changed.
-func ignoresClock(row *Row) bool {
-	mapper := row.Route.Mapper
-	if mapper.WithoutClock == nil || row.Route.IsCustom() {
+func ignoresClock(change *Change) bool {
+	mapper := change.Route.Mapper
+	if mapper.WithoutClock == nil || change.Route.IsCustom() {
 		return false
 	}
-	if row.Item == nil && row.Mark.IsFromApplication() {
+	if change.Item == nil && change.Mark.IsFromApplication() {
 		return false // the application's mark counts as a change of the whole key, but not of each entry
 	}
 	if mapper.HasOnlyClock() {
 		// The mapping only records when its keys or entries change, so the time must be written unless the item is
 		// known to be unchanged.
-		return row.IsRepeated
+		return change.IsRepeated
 	}
 	return true
 }
@@ -42,17 +42,17 @@ func convertWithoutClock(r *route.Route, it *rows.Item, parent []any) [][]any {
 }
 
 // AppendCompared appends the table rows in the form used to detect changes, which omits the current time.
-func (r *Row) AppendCompared(compared [][]any) [][]any {
-	tableRows := r.Set
-	if !r.Route.ReplacesSet && !r.hasSet() {
-		tableRows = [][]any{r.Cells}
+func (c *Change) AppendCompared(compared [][]any) [][]any {
+	tableRows := c.Set
+	if !c.Route.ReplacesSet && !c.hasSet() {
+		tableRows = [][]any{c.Cells}
 	}
-	if len(r.WithoutClock) != len(tableRows) { // there is nothing to omit, or a flush.Term has edited the set
+	if len(c.WithoutClock) != len(tableRows) { // there is nothing to omit, or a flush.Term has edited the set
 		return append(compared, tableRows...)
 	}
 	for n, cells := range tableRows {
 		cells = slices.Clone(cells)
-		for i, v := range r.WithoutClock[n] {
+		for i, v := range c.WithoutClock[n] {
 			if _, absent := v.(value.Absent); absent && i < len(cells) {
 				cells[i] = v
 			}

@@ -33,7 +33,7 @@ func CountDeletes(ctx context.Context, j *job.Job, db RowFinder, r *route.Route)
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
 
-	err = EachSurplus(ctx, j, db, r, keys, func(deletes []Row) { deleted += len(deletes) })
+	err = EachSurplus(ctx, j, db, r, keys, func(deletes []Change) { deleted += len(deletes) })
 	if err != nil {
 		return 0, 0, err
 	}

@@ -17,7 +17,7 @@ import (
 // Later entries are then either deferred too (waitBehind), or written now and once more after it (writeAgain).
 
 // Postpone leaves unread keys for the next batch.
-func (b *Batch) Postpone(unread []Key) {
+func (b *Batch) Postpone(unread []DirtyKey) {
 	if len(unread) > 0 {
 		b.Truncated = true
 		b.DropMarks(KeyNames(unread))
@@ -39,57 +39,57 @@ func (b *Batch) DeferredKeys() map[string]bool {
 }
 
 // NoteCommitted adds the rows of a transaction to Committed, and defers those that must be written later or again.
-func (b *Batch) NoteCommitted(list []Row) {
-	for i := range list {
-		row := &list[i]
-		if row.IsTaken() { // a consumed entry waits in lockkeeper_parked, not in its Redis key
+func (b *Batch) NoteCommitted(changes []Change) {
+	for i := range changes {
+		change := &changes[i]
+		if change.IsConsumed() { // a consumed entry waits in lockkeeper_parked, not in its Redis key
 			continue
 		}
-		if row.TableResult == Waiting {
-			b.DeferLockedRow(row)
-		} else if b.holdOn(row) == writeAgain {
-			b.DeferRow(row)
+		if change.TableResult == Waiting {
+			b.DeferLockedChange(change)
+		} else if b.holdOn(change) == writeAgain {
+			b.DeferChange(change)
 		}
 	}
 	if b.Committed == nil {
-		b.Committed = slices.Clip(list) // most batches have one transaction, so avoid the copy
+		b.Committed = slices.Clip(changes) // most batches have one transaction, so avoid the copy
 	} else {
-		b.Committed = append(b.Committed, list...)
+		b.Committed = append(b.Committed, changes...)
 	}
 }
 
-// DeferRow leaves a row for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
-func (b *Batch) DeferRow(row *Row) {
-	r := row.Route
+// DeferChange leaves a row for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
+func (b *Batch) DeferChange(change *Change) {
+	r := change.Route
 	// User code receives all entries after a deferred one again anyway. Without a primary key, every entry inserts its
 	// own row, so none can overwrite another.
 	orderMatters := !r.IsCustom() && !r.IgnoresOrder && len(r.Table.Key) > 0
 	if orderMatters {
-		b.holdEntry(row, writeAgain)
+		b.holdEntry(change, writeAgain)
 	} else {
-		b.holdEntry(row, noHold)
+		b.holdEntry(change, noHold)
 	}
-	b.keepDirty(row)
+	b.keepDirty(change)
 }
 
-// DeferLockedRow is like DeferRow, but later stream entries for the same table row wait behind this one.
-func (b *Batch) DeferLockedRow(row *Row) {
+// DeferLockedChange is like DeferRow, but later stream entries for the same table row wait behind this one.
+func (b *Batch) DeferLockedChange(change *Change) {
 	b.HasLockedRows = true
-	b.holdEntry(row, waitBehind)
-	b.keepDirty(row)
+	b.holdEntry(change, waitBehind)
+	b.keepDirty(change)
 }
 
 // keepDirty records that a row is deferred, so that the acknowledgment doesn't clear the mark of its Redis key.
-func (b *Batch) keepDirty(row *Row) {
-	key := row.Mark.Key
-	b.waitingEntries[key] = append(b.waitingEntries[key], row.Entry)
+func (b *Batch) keepDirty(change *Change) {
+	key := change.Mark.Key
+	b.waitingEntries[key] = append(b.waitingEntries[key], change.Entry)
 	// The pager has cached a repeated item as written, and would skip it in the retry unless it is evicted.
-	if row.IsRepeated {
-		b.Forgotten = append(b.Forgotten, row.Item)
+	if change.IsRepeated {
+		b.Forgotten = append(b.Forgotten, change.Item)
 	}
 	first, alreadyWaiting := b.Waiting[key]
-	isEarlierEntry := alreadyWaiting && row.Entry != wholeKey && rows.CompareIDs(row.Entry, first) < 0
+	isEarlierEntry := alreadyWaiting && change.Entry != wholeKey && rows.CompareIDs(change.Entry, first) < 0
 	if !alreadyWaiting || isEarlierEntry { // a stream's cursor must stay before its earliest deferred entry
-		b.Waiting[key] = row.Entry
+		b.Waiting[key] = change.Entry
 	}
 }

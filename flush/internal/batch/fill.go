@@ -48,7 +48,7 @@ func Fill(ctx context.Context, j *job.Job, b *Batch) error {
 
 // readValues reads the Redis keys of a mapping that reads whole values or streams, and adds their rows to the batch.
 // Keys beyond maxBytes are left for the next batch.
-func readValues(ctx context.Context, j *job.Job, b *Batch, r *route.Route, keys []Key, maxBytes int) (bytesRead int, err error) {
+func readValues(ctx context.Context, j *job.Job, b *Batch, r *route.Route, keys []DirtyKey, maxBytes int) (bytesRead int, err error) {
 	// The pager reads the streams that continue beyond a deferred entry, because only it knows where they left off.
 	unread, err := b.Pager.readAhead(ctx, j.Redis, b, r, keys)
 	if err != nil {
@@ -59,19 +59,19 @@ func readValues(ctx context.Context, j *job.Job, b *Batch, r *route.Route, keys 
 		return 0, err
 	}
 	bytesRead = rows.Size(values...)
-	first := len(b.Rows)
+	first := len(b.Changes)
 	b.addValues(r, unread, values)
 	// If the names of the Redis keys identify the rows, sort by them, so that transactions lock rows in the same order.
 	if r.Mapper.ExactKey {
-		sortRows(b.Rows[first:])
+		sortChanges(b.Changes[first:])
 	}
 	return bytesRead, nil
 }
 
 // routeMarks returns the keys to read, indexed by Route.Rank. It includes deleted keys, which may have been recreated.
 // It parks keys that can't have a row, and sets aside the keys of paused mappings.
-func routeMarks(j *job.Job, b *Batch) [][]Key {
-	routed := make([][]Key, len(j.Routes))
+func routeMarks(j *job.Job, b *Batch) [][]DirtyKey {
+	routed := make([][]DirtyKey, len(j.Routes))
 	pauses := b.Control.Pauses()
 	for _, m := range b.Marks {
 		r, parts := j.Routes.Match(m.Key)
@@ -89,7 +89,7 @@ func routeMarks(j *job.Job, b *Batch) [][]Key {
 			continue
 		}
 		if routed[r.Rank] == nil {
-			routed[r.Rank] = make([]Key, 0, len(b.Marks))
+			routed[r.Rank] = make([]DirtyKey, 0, len(b.Marks))
 		}
 		routed[r.Rank] = append(routed[r.Rank], key)
 	}

@@ -18,14 +18,14 @@ import (
 func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
 	counts := make(map[*route.Route]int)
 	b.mayDrop = make(map[*route.Route]bool)
-	for r, run := range ByRoute(b.Rows) {
+	for r, run := range ByRoute(b.Changes) {
 		// A mapping can have several runs of rows. Its last run sees the total, and overwrites the earlier decisions.
 		counts[r] += len(run)
 		if r.DropsNoRow {
 			b.mayDrop[r] = b.HasFoundRow(r) || counts[r] <= allowance(r)
 		}
 	}
-	for r, run := range ByRoute(b.Rows) {
+	for r, run := range ByRoute(b.Changes) {
 		ifMissing := b.MissingRowOutcome(r)
 		for i := range run {
 			run[i].IfMissing = ifMissing
@@ -47,13 +47,13 @@ func (b *Batch) MissingRowOutcome(r *route.Route) Outcome {
 }
 
 // NoRowReason returns the reason for parking an update that found no row.
-func (r *Row) NoRowReason() *rows.BadValue {
-	if r.Route.DropsNoRow {
+func (c *Change) NoRowReason() *rows.BadValue {
+	if c.Route.DropsNoRow {
 		return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s, and the mapping has never found one, so it drops nothing: correct its key and retry",
-			r.Route.Table.Name, r.DescribeKey())}
+			c.Route.Table.Name, c.DescribeKey())}
 	}
 	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: insert the row and retry, set no_row: drop, or set write: upsert if the mapping has all that a new row needs",
-		r.Route.Table.Name, r.DescribeKey())}
+		c.Route.Table.Name, c.DescribeKey())}
 }
 
 // MissingParents has one element for each of Row.TableRows, which names the table that lacks that row's parent. For
@@ -77,17 +77,17 @@ func (m MissingParents) affectsAllRows() bool { return !slices.Contains(m, noMis
 func (m MissingParents) affectsRow(i int) bool { return i < len(m) && m[i] != noMissingParent }
 
 // DropMissingParents drops the table rows whose parent rows are missing.
-func (r *Row) DropMissingParents(missing MissingParents) {
+func (c *Change) DropMissingParents(missing MissingParents) {
 	// A Row that replaces all table rows of its Redis key is written even if it ends up empty, because that write also
 	// deletes the rows of removed elements.
-	writesEmptySet := r.Route.ReplacesSet
+	writesEmptySet := c.Route.ReplacesSet
 	if missing.affectsAllRows() && !writesEmptySet {
-		r.LacksParent = true
+		c.LacksParent = true
 		return
 	}
-	r.Set = rowsWithParents(r.Set, missing)
-	r.WithoutClock = rowsWithParents(r.WithoutClock, missing)
-	r.SomeLackParents = true
+	c.Set = rowsWithParents(c.Set, missing)
+	c.WithoutClock = rowsWithParents(c.WithoutClock, missing)
+	c.SomeLackParents = true
 }
 
 func rowsWithParents(all [][]any, missing MissingParents) [][]any {

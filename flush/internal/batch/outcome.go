@@ -17,23 +17,23 @@ const (
 // transaction, which advances the checkpoint of a consumed entry and stores it in lockkeeper_parked if necessary.
 
 // Outcome returns the row's outcome after the last transaction.
-func (r *Row) Outcome() Outcome {
-	if r.IsForTable() {
-		return r.TableResult
+func (c *Change) Outcome() Outcome {
+	if c.IsForTable() {
+		return c.TableResult
 	}
-	if r.LacksParent {
+	if c.LacksParent {
 		return Dropped
 	}
-	return r.Taken.divertedOutcome()
+	return c.Taken.divertedOutcome()
 }
 
 // IsForTable reports whether the row is sent to its mapping's table, rather than parked or dropped beforehand.
-func (r *Row) IsForTable() bool {
-	if r.LacksParent {
+func (c *Change) IsForTable() bool {
+	if c.LacksParent {
 		return false
 	}
-	if r.IsTaken() {
-		return !r.Taken.mustPark() && !r.Taken.isDropRequested()
+	if c.IsConsumed() {
+		return !c.Taken.mustPark() && !c.Taken.isDropRequested()
 	}
 	return true
 }
@@ -58,17 +58,17 @@ func (t *Taken) mustPark() bool { return t.Cause != nil }
 func (t *Taken) isDropRequested() bool { return t.Retry != nil && t.Retry.IsDrop }
 
 // LacksRow reports whether the last transaction parked or dropped the entry because it found no row to update.
-func (r *Row) LacksRow() bool {
-	if !r.IsForTable() {
+func (c *Change) LacksRow() bool {
+	if !c.IsForTable() {
 		return false
 	}
-	return r.TableResult == Parked || r.TableResult == Dropped // a write has no other reason for these results
+	return c.TableResult == Parked || c.TableResult == Dropped // a write has no other reason for these results
 }
 
 // ClearResult discards the result of the last transaction.
-func (r *Row) ClearResult() {
-	r.TableResult = Written
-	if r.IsTaken() {
-		r.Taken.MergedRecord = nil
+func (c *Change) ClearResult() {
+	c.TableResult = Written
+	if c.IsConsumed() {
+		c.Taken.MergedRecord = nil
 	}
 }

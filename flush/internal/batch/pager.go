@@ -62,7 +62,7 @@ func (p *Pager) IsOutdated(c ledger.Control) bool { return p.rewrite != c.LastRe
 func (p *Pager) hasMorePages(key string) bool { return p.progress[key].Next != "" }
 
 // readPages adds the next page of as many keys as fit into the batch, and postpones the rest.
-func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []Key) error {
+func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []DirtyKey) error {
 	cursors := make(map[string]string)
 	for _, key := range keys {
 		cursors[key.Key] = p.progress[key.Key].Next
@@ -138,15 +138,15 @@ func (p *Pager) addItem(b *Batch, writer *route.Route, currentMark ledger.Mark, 
 	if !needsRow {
 		return
 	}
-	row := b.EmptyRow(writer, currentMark, it)
-	row.Entry = EntryName(it)
-	row.IsRepeated = cached == rows.WasWritten
-	bad := convertItem(&row, it, nil)
+	change := b.EmptyChange(writer, currentMark, it)
+	change.Entry = EntryName(it)
+	change.IsRepeated = cached == rows.WasWritten
+	bad := convertItem(&change, it, nil)
 	if !bad.IsRejected() {
-		b.addRow(&row, bad)
+		b.addChange(&change, bad)
 		return
 	}
-	parking := row.Parking(bad)
+	parking := change.Parking(bad)
 	if blocksDeletes && parking.Kind == ledger.ItemEntry {
 		parking.noteBlockedDeletes()
 	}

@@ -14,104 +14,104 @@ import (
 
 // Refuse marks a consumed entry as invalid, so that the transaction stores it in lockkeeper_parked instead of its
 // table.
-func (r *Row) Refuse(bad *rows.BadValue) {
-	r.Taken.Cause = &ledger.Cause{Table: r.Route.Name, Column: bad.Column, Reason: bad.Reason}
+func (c *Change) Refuse(bad *rows.BadValue) {
+	c.Taken.Cause = &ledger.Cause{Table: c.Route.Name, Column: bad.Column, Reason: bad.Reason}
 }
 
 // Doubt makes the transaction park a consumed entry as in doubt: it may already have been written.
-func (r *Row) Doubt(isProbablyWritten bool) {
-	r.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
+func (c *Change) Doubt(isProbablyWritten bool) {
+	c.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
 	if isProbablyWritten {
-		r.Taken.Cause.Code = CodeProbablyWritten
+		c.Taken.Cause.Code = CodeProbablyWritten
 	}
 }
 
 // AwaitMapping parks a consumed entry until its mapping resumes, so that it doesn't block later staged batches.
-func (r *Row) AwaitMapping() {
-	if r.IsForTable() {
-		r.Refuse(&rows.BadValue{Reason: ReasonWaits})
+func (c *Change) AwaitMapping() {
+	if c.IsForTable() {
+		c.Refuse(&rows.BadValue{Reason: ReasonWaits})
 	}
 }
 
 // AwaitRow parks a consumed entry until its row is unlocked.
-func (r *Row) AwaitRow() { r.Taken.Cause = &busyCause }
+func (c *Change) AwaitRow() { c.Taken.Cause = &busyCause }
 
 // AwaitParent parks a consumed entry until the next attempt to find its parent row.
-func (r *Row) AwaitParent() { r.Taken.Cause = &parentCause }
+func (c *Change) AwaitParent() { c.Taken.Cause = &parentCause }
 
 // AwaitsParent reports whether the row was parked by AwaitParent.
-func (r *Row) AwaitsParent() bool {
-	return r.IsTaken() && r.Taken.mustPark() && r.Taken.Cause.Reason == parentCause.Reason
+func (c *Change) AwaitsParent() bool {
+	return c.IsConsumed() && c.Taken.mustPark() && c.Taken.Cause.Reason == parentCause.Reason
 }
 
 // parkingCause returns why a consumed entry is stored in lockkeeper_parked, or nil if it isn't.
-func (r *Row) parkingCause() *ledger.Cause {
+func (c *Change) parkingCause() *ledger.Cause {
 	switch {
-	case !r.IsForTable(): // parked before the write, or dropped
-		return r.Taken.Cause
-	case r.TableResult == Waiting: // the write left the entry for a retry
+	case !c.IsForTable(): // parked before the write, or dropped
+		return c.Taken.Cause
+	case c.TableResult == Waiting: // the write left the entry for a retry
 		return &busyCause
-	case r.TableResult == Parked: // the update found no row
-		return &ledger.Cause{Reason: r.NoRowReason().Reason}
+	case c.TableResult == Parked: // the update found no row
+		return &ledger.Cause{Reason: c.NoRowReason().Reason}
 	}
 	return nil
 }
 
 // MayMerge reports whether the transaction parks the row and may merge it into an entry parked for the same reason.
-func (r *Row) MayMerge() bool {
-	if !r.IsTaken() {
+func (c *Change) MayMerge() bool {
+	if !c.IsConsumed() {
 		return false
 	}
-	cause := r.parkingCause()
+	cause := c.parkingCause()
 	if cause == nil || cause.Code == CodeProbablyWritten {
 		return false
 	}
-	if r.AwaitsParent() {
+	if c.AwaitsParent() {
 		return false // it would inherit the attempt count of the older entry
 	}
 	rejectedOrLocked := cause.Code != "" // the code is the database's error code, or CodeBusy
-	parkedByWrite := r.IsForTable()      // the write found no row to update, or skipped a locked one
-	return (parkedByWrite || rejectedOrLocked) && AddsUp(r.Route)
+	parkedByWrite := c.IsForTable()      // the write found no row to update, or skipped a locked one
+	return (parkedByWrite || rejectedOrLocked) && AddsUp(c.Route)
 }
 
 // ParkedEntry returns the lockkeeper_parked record for a consumed entry, or false if the entry isn't parked.
-func (r *Row) ParkedEntry() (dialect.ParkedEntry, bool) {
-	if r.Taken.isMerged() {
-		return *r.Taken.MergedRecord, true
+func (c *Change) ParkedEntry() (dialect.ParkedEntry, bool) {
+	if c.Taken.isMerged() {
+		return *c.Taken.MergedRecord, true
 	}
-	cause := r.parkingCause()
+	cause := c.parkingCause()
 	if cause == nil {
 		return dialect.ParkedEntry{}, false
 	}
 	return dialect.ParkedEntry{
-		ID:      r.Taken.ID,
-		Mapping: r.Route.Name,
-		Kind:    r.Item.Kind,
-		Key:     r.Item.Key,
-		Name:    r.Item.Name,
-		Value:   r.Item.Text(),
+		ID:      c.Taken.ID,
+		Mapping: c.Route.Name,
+		Kind:    c.Item.Kind,
+		Key:     c.Item.Key,
+		Name:    c.Item.Name,
+		Value:   c.Item.Text(),
 		Column:  cause.Column,
 		Reason:  cause.Reason,
 		Code:    cause.Code,
-		Waits:   r.Outcome() == Waiting,
+		Waits:   c.Outcome() == Waiting,
 	}, true
 }
 
 // ParkedEntries returns the records that a transaction adds to lockkeeper_parked after writing the other rows.
-func ParkedEntries(list []Row) (entries []dialect.ParkedEntry) {
+func ParkedEntries(changes []Change) (entries []dialect.ParkedEntry) {
 	added := make(map[*dialect.ParkedEntry]bool) // merged entries share a record, which must be stored only once
-	for i := range list {
-		row := &list[i]
-		if !row.IsTaken() {
+	for i := range changes {
+		change := &changes[i]
+		if !change.IsConsumed() {
 			continue
 		}
-		if row.Taken.isMerged() {
-			if added[row.Taken.MergedRecord] {
+		if change.Taken.isMerged() {
+			if added[change.Taken.MergedRecord] {
 				continue
 			}
-			added[row.Taken.MergedRecord] = true
+			added[change.Taken.MergedRecord] = true
 		}
-		if entry, ok := row.ParkedEntry(); ok {
+		if entry, ok := change.ParkedEntry(); ok {
 			entries = append(entries, entry)
 		}
 	}

@@ -38,21 +38,21 @@ func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue)
 }
 
 // Parking returns the record that parks a row whose value is still in its Redis key.
-func (r *Row) Parking(bad *rows.BadValue) Parking {
-	p := NewParking(r.Route.Name, r.Mark, r.Entry, bad)
-	p.IsInRedis = !r.IsDelete
+func (c *Change) Parking(bad *rows.BadValue) Parking {
+	p := NewParking(c.Route.Name, c.Mark, c.Entry, bad)
+	p.IsInRedis = !c.IsDelete
 	// If the whole value is parked, it is unknown which rows the Redis key should keep, so none can be deleted.
-	writesWholeKey := r.Entry == wholeKey && !r.IsDelete
-	deletesSurplusRows := r.Route.ReplacesSet || r.Route.DeletesEntries
+	writesWholeKey := c.Entry == wholeKey && !c.IsDelete
+	deletesSurplusRows := c.Route.ReplacesSet || c.Route.DeletesEntries
 	if writesWholeKey && deletesSurplusRows {
 		p.noteBlockedDeletes()
 	}
-	isCollectionItem := r.Item != nil && (r.Route.IsPaged || r.IsDelete) // a delete has an item if its row is surplus
+	isCollectionItem := c.Item != nil && (c.Route.IsPaged || c.IsDelete) // a delete has an item if its row is surplus
 	if isCollectionItem {                                                // show operators which field, member or element is at fault
 		p.Kind = ledger.ItemEntry
-		p.Item = r.Item
-		p.Field = preview(r.Item.Name)
-		p.Value = preview(r.Item.Value)
+		p.Item = c.Item
+		p.Field = preview(c.Item.Name)
+		p.Value = preview(c.Item.Value)
 	}
 	return p
 }

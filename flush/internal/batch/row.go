@@ -11,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A Row is the change to write for one Redis key, or for one of its fields, members, elements or stream entries.
-type Row struct {
+// A Change is the change to write for one Redis key, or for one of its fields, members, elements or stream entries.
+type Change struct {
 	Route *route.Route
 	Mark  ledger.Mark // the dirty mark of the Redis key, as the batch read it
 	Entry string      // the name under which the item would be parked; "" for a whole Redis key
@@ -39,64 +39,64 @@ type Row struct {
 	TableResult Outcome // the result of the last write to the table; Row.Outcome also covers rows that weren't sent
 }
 
-// IsTaken reports whether a take mapping has consumed the row's entry. Otherwise, the value is still in its Redis key.
-func (r *Row) IsTaken() bool { return r.Taken != nil }
+// IsConsumed reports whether a take mapping has consumed the row's entry. Otherwise, the value is still in its Redis key.
+func (c *Change) IsConsumed() bool { return c.Taken != nil }
 
 // hasSet reports whether the table rows are in Set, which may be empty, rather than in Cells.
-func (r *Row) hasSet() bool { return r.Set != nil }
+func (c *Change) hasSet() bool { return c.Set != nil }
 
 // Convert fills in the row's values from an item. parent holds the primary key values that were already parsed from
 // the Redis key's name (Key.Parent), and may be nil.
-func (r *Row) Convert(it *rows.Item, parent []any) (bad *rows.BadValue) {
-	if !r.Route.HasPath { // with a path, an item yields a row for each element of a JSON array or object
-		return r.Route.Mapper.Row(it, parent, r.Cells)
+func (c *Change) Convert(it *rows.Item, parent []any) (bad *rows.BadValue) {
+	if !c.Route.HasPath { // with a path, an item yields a row for each element of a JSON array or object
+		return c.Route.Mapper.Row(it, parent, c.Cells)
 	}
-	r.Set, bad = r.Route.Mapper.Rows(it)
-	if len(r.Set) > 0 {
-		r.Cells = r.Set[0]
+	c.Set, bad = c.Route.Mapper.Rows(it)
+	if len(c.Set) > 0 {
+		c.Cells = c.Set[0]
 	}
 	return bad
 }
 
 // IsInSequence reports whether the row comes from a list or a stream, whose entries have an order.
-func (r *Row) IsInSequence() bool {
-	return r.Item != nil && (r.Item.Kind == rows.List || r.Item.Kind == rows.Stream)
+func (c *Change) IsInSequence() bool {
+	return c.Item != nil && (c.Item.Kind == rows.List || c.Item.Kind == rows.Stream)
 }
 
-// Name returns the name under which the row would be parked.
-func (r *Row) Name() string { return ledger.ParkedName(r.Mark.Key, r.Entry) }
+// ParkedName returns the name under which the row would be parked.
+func (c *Change) ParkedName() string { return ledger.ParkedName(c.Mark.Key, c.Entry) }
 
 // ItemName returns the field, member, index or stream ID that the row was built from. It returns "" if the row has no
 // item, or if its mapping identifies rows by the Redis key's name (Mapper.ExactKey).
-func (r *Row) ItemName() string {
-	if r.Item == nil {
+func (c *Change) ItemName() string {
+	if c.Item == nil {
 		return ""
 	}
 	// A consumed entry that matches no current mapping has the route Unmapped, which has no Mapper.
-	if r.Route != route.Unmapped && r.Route.Mapper.ExactKey {
+	if c.Route != route.Unmapped && c.Route.Mapper.ExactKey {
 		return ""
 	}
-	return r.Item.Name
+	return c.Item.Name
 }
 
-// Key returns the row's primary key, or the primary key prefix of a set or a delete.
-func (r *Row) Key() []any { return r.Cells[:min(len(r.Cells), len(r.Route.Table.Key))] }
+// PrimaryKey returns the row's primary key, or the primary key prefix of a set or a delete.
+func (c *Change) PrimaryKey() []any { return c.Cells[:min(len(c.Cells), len(c.Route.Table.Key))] }
 
 // TableRows returns the rows to write to the table.
-func (r *Row) TableRows() [][]any {
-	if r.hasSet() || r.IsDelete {
-		return r.Set // nil for a delete, which writes no rows
+func (c *Change) TableRows() [][]any {
+	if c.hasSet() || c.IsDelete {
+		return c.Set // nil for a delete, which writes no rows
 	}
-	return [][]any{r.Cells}
+	return [][]any{c.Cells}
 }
 
 // DescribeKey formats the row's primary key for a message.
-func (r *Row) DescribeKey() string { return r.Route.Mapper.DescribeKey(r.Cells) }
+func (c *Change) DescribeKey() string { return c.Route.Mapper.DescribeKey(c.Cells) }
 
-// sortRows sorts rows by their first ParentWidth cells, which come from the Redis key's name, so that all transactions
+// sortChanges sorts rows by their first ParentWidth cells, which come from the Redis key's name, so that all transactions
 // acquire their locks in the same order. Only the entries of one stream can tie, and they stay in stream order.
-func sortRows(list []Row) {
-	slices.SortFunc(list, func(a, b Row) int {
+func sortChanges(changes []Change) {
+	slices.SortFunc(changes, func(a, b Change) int {
 		order := rows.CompareKeys(a.Cells[:a.Route.Table.ParentWidth], b.Cells)
 		if order != 0 || a.Entry == wholeKey {
 			return order
@@ -106,29 +106,29 @@ func sortRows(list []Row) {
 }
 
 // ByRoute yields each run of consecutive rows that share a mapping.
-func ByRoute(list []Row) iter.Seq2[*route.Route, []Row] {
-	return func(yield func(*route.Route, []Row) bool) {
-		for len(list) > 0 {
-			r := list[0].Route
+func ByRoute(changes []Change) iter.Seq2[*route.Route, []Change] {
+	return func(yield func(*route.Route, []Change) bool) {
+		for len(changes) > 0 {
+			r := changes[0].Route
 			n := 1
-			for n < len(list) && list[n].Route == r {
+			for n < len(changes) && changes[n].Route == r {
 				n++
 			}
-			if !yield(r, list[:n]) {
+			if !yield(r, changes[:n]) {
 				return
 			}
-			list = list[n:]
+			changes = changes[n:]
 		}
 	}
 }
 
 // TakenSources returns the bookkeeping that must commit together with the consumed entries in list: the checkpoints to
 // advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
-func TakenSources(list []Row) (moves []dialect.Move, unparked []int64) {
+func TakenSources(changes []Change) (moves []dialect.Move, unparked []int64) {
 	first := make(map[int]*Taken)
 	last := make(map[int]*Taken)
-	for i := range list {
-		taken := list[i].Taken
+	for i := range changes {
+		taken := changes[i].Taken
 		if taken == nil {
 			continue
 		}

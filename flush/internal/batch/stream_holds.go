@@ -17,8 +17,8 @@ const (
 )
 
 // tailOf returns the tail that a row comes from, or nil.
-func (b *Batch) tailOf(row *Row) *Tail {
-	if row.Item == nil || row.Item.Kind != rows.Stream {
+func (b *Batch) tailOf(change *Change) *Tail {
+	if change.Item == nil || change.Item.Kind != rows.Stream {
 		return nil
 	}
 	if b.tailsByKey == nil {
@@ -27,19 +27,19 @@ func (b *Batch) tailOf(row *Row) *Tail {
 			b.tailsByKey[b.Tails[i].Mark.Key] = &b.Tails[i]
 		}
 	}
-	return b.tailsByKey[row.Mark.Key]
+	return b.tailsByKey[change.Mark.Key]
 }
 
 // holdEntry records a deferred row in its stream's tail. It ignores rows from other sources.
-func (b *Batch) holdEntry(row *Row, effect hold) {
-	tail := b.tailOf(row)
+func (b *Batch) holdEntry(change *Change, effect hold) {
+	tail := b.tailOf(change)
 	if tail == nil {
 		return
 	}
-	tail.waiting = append(tail.waiting, rows.Entry{ID: row.Entry, Fields: row.Item.Fields})
+	tail.waiting = append(tail.waiting, rows.Entry{ID: change.Entry, Fields: change.Item.Fields})
 	b.hasHolds = true
 	if effect != noHold {
-		target := row.Target()
+		target := change.Target()
 		tail.holds[target] = max(tail.holds[target], effect)
 	}
 }
@@ -48,15 +48,15 @@ func (b *Batch) holdEntry(row *Row, effect hold) {
 func (b *Batch) HasDeferredStreamEntries() bool { return b.hasHolds }
 
 // IsBehindLockedEntry reports whether an earlier entry of the row's stream is waiting for the same locked row.
-func (b *Batch) IsBehindLockedEntry(row *Row) bool { return b.holdOn(row) == waitBehind }
+func (b *Batch) IsBehindLockedEntry(change *Change) bool { return b.holdOn(change) == waitBehind }
 
 // holdOn returns the hold that an earlier entry of the same stream has placed on a row.
-func (b *Batch) holdOn(row *Row) hold {
+func (b *Batch) holdOn(change *Change) hold {
 	if !b.hasHolds {
 		return noHold
 	}
-	if tail := b.tailOf(row); tail != nil && len(tail.holds) > 0 {
-		return tail.holds[row.Target()]
+	if tail := b.tailOf(change); tail != nil && len(tail.holds) > 0 {
+		return tail.holds[change.Target()]
 	}
 	return noHold
 }

@@ -86,7 +86,7 @@ func (s *streamProgress) withRemoved(read *rows.Tail) []rows.Entry {
 }
 
 // addTail builds rows from stream entries. A bad entry doesn't block later ones.
-func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
+func (b *Batch) addTail(r *route.Route, key DirtyKey, entries *rows.Tail) {
 	tail := Tail{
 		Mark:    key.Mark,
 		Route:   r,
@@ -160,7 +160,7 @@ func (t *Tail) isCaughtUp() bool {
 }
 
 // readAhead adds the next entries of the streams that are in the middle of a round, and returns the other keys.
-func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []Key) (others []Key, err error) {
+func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []DirtyKey) (others []DirtyKey, err error) {
 	if p == nil || len(p.streams) == 0 {
 		return keys, nil
 	}
@@ -171,7 +171,7 @@ func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r 
 			continue
 		}
 		if b.Truncated { // an earlier read has already reached a size limit
-			b.Postpone([]Key{key})
+			b.Postpone([]DirtyKey{key})
 			continue
 		}
 		entries, err := redis.ReadTail(ctx, key.Key, progress.resumeAfter)

@@ -26,7 +26,7 @@ type RowFinder interface {
 }
 
 // EachSurplus reads the given Redis keys, which need not exist, and calls f with the rows that a flush would delete.
-func EachSurplus(ctx context.Context, j *job.Job, db RowFinder, r *route.Route, keys []string, f func(deletes []Row)) error {
+func EachSurplus(ctx context.Context, j *job.Job, db RowFinder, r *route.Route, keys []string, f func(deletes []Change)) error {
 	pager := NewPager(ledger.Control{})
 	for chunk := range slices.Chunk(keys, source.MaxKeys) {
 		unread := ledger.Page{}
@@ -59,7 +59,7 @@ func (b *Batch) ContentsOf(r *route.Route) []Contents {
 }
 
 // findDeletes returns a delete for each surplus row.
-func findDeletes(ctx context.Context, db RowFinder, contents []Contents) (deletes []Row, err error) {
+func findDeletes(ctx context.Context, db RowFinder, contents []Contents) (deletes []Change, err error) {
 	if len(contents) == 0 {
 		return nil, nil
 	}
@@ -71,7 +71,7 @@ func findDeletes(ctx context.Context, db RowFinder, contents []Contents) (delete
 		c := &contents[i]
 		for _, key := range keys {
 			it := &rows.Item{Kind: c.Route.Mapper.Kind(), Key: c.Mark.Key, Name: c.Route.Mapper.EntryOf(key)}
-			deletes = append(deletes, Row{Route: c.Route, Mark: c.Mark, Entry: EntryName(it), Cells: key, IsDelete: true, Item: it})
+			deletes = append(deletes, Change{Route: c.Route, Mark: c.Mark, Entry: EntryName(it), Cells: key, IsDelete: true, Item: it})
 		}
 	}
 	return deletes, nil
@@ -98,29 +98,29 @@ func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *rout
 		b.Forgotten = append(b.Forgotten, deletes[i].Item)
 	}
 	// Rows are ordered by mapping, and consumed entries come last.
-	at := slices.IndexFunc(b.Rows, func(row Row) bool { return row.IsTaken() || row.Route.Rank >= r.Rank })
+	at := slices.IndexFunc(b.Changes, func(change Change) bool { return change.IsConsumed() || change.Route.Rank >= r.Rank })
 	if at < 0 {
-		at = len(b.Rows)
+		at = len(b.Changes)
 	}
-	b.Rows = slices.Insert(b.Rows, at, deletes...)
+	b.Changes = slices.Insert(b.Changes, at, deletes...)
 	return nil
 }
 
 // confirmDeletes rereads a multi-page Redis key, and keeps only the deletes that both reads agree on. A paged read can
 // miss an entry that moves within its list, or if Redis fails over between pages.
-func (b *Batch) confirmDeletes(ctx context.Context, j *job.Job, db RowFinder, c *Contents, deletes []Row) ([]Row, error) {
-	belongsToKey := func(row Row) bool { return row.Mark.Key == c.Mark.Key }
+func (b *Batch) confirmDeletes(ctx context.Context, j *job.Job, db RowFinder, c *Contents, deletes []Change) ([]Change, error) {
+	belongsToKey := func(change Change) bool { return change.Mark.Key == c.Mark.Key }
 	if !slices.ContainsFunc(deletes, belongsToKey) {
 		return deletes, nil
 	}
 	confirmed := make(map[string]bool)
-	err := EachSurplus(ctx, j, db, c.Route, []string{c.Mark.Key}, func(surplus []Row) {
+	err := EachSurplus(ctx, j, db, c.Route, []string{c.Mark.Key}, func(surplus []Change) {
 		for i := range surplus {
 			confirmed[rows.KeyID(surplus[i].Cells)] = true
 		}
 	})
-	kept := slices.DeleteFunc(deletes, func(row Row) bool {
-		return belongsToKey(row) && !confirmed[rows.KeyID(row.Cells)]
+	kept := slices.DeleteFunc(deletes, func(change Change) bool {
+		return belongsToKey(change) && !confirmed[rows.KeyID(change.Cells)]
 	})
 	// An unconfirmed delete may still be needed, so the next scan must revisit the key. That also applies if the second
 	// read failed, because the batch is still acknowledged, with its digests, after a schema error.

@@ -9,16 +9,16 @@ import (
 
 // Target identifies the table row that an entry changes. Entries with the same target must be written in order. If the
 // mapping doesn't determine a single row, the target is the entry's list or stream, or its field or member.
-func (r *Row) Target() string {
-	parts := []string{r.Route.Name}
-	if !r.Route.NamesOneRow() {
-		parts = append(parts, r.Mark.Key)
-		if !r.IsInSequence() {
-			parts = append(parts, r.ItemName())
+func (c *Change) Target() string {
+	parts := []string{c.Route.Name}
+	if !c.Route.NamesOneRow() {
+		parts = append(parts, c.Mark.Key)
+		if !c.IsInSequence() {
+			parts = append(parts, c.ItemName())
 		}
 		return strings.Join(parts, "\x00")
 	}
-	for _, v := range r.Key() {
+	for _, v := range c.PrimaryKey() {
 		parts = append(parts, FoldKey(value.PlainText(v)))
 	}
 	return strings.Join(parts, "\x00")

@@ -12,9 +12,9 @@ import (
 // AddValue converts its value. Either step parks what it can't convert.
 
 // ParseKey converts the placeholder values in a Redis key's name. If one is invalid, it parks the key and returns false.
-func (b *Batch) ParseKey(r *route.Route, m ledger.Mark, parts []string) (key Key, ok bool) {
+func (b *Batch) ParseKey(r *route.Route, m ledger.Mark, parts []string) (key DirtyKey, ok bool) {
 	parent, bad := r.Mapper.ParentKey(parts)
-	key = Key{Mark: m, Parent: parent}
+	key = DirtyKey{Mark: m, Parent: parent}
 	if bad == nil {
 		bad = checkOwnerKeys(r, parts)
 	}
@@ -39,9 +39,9 @@ func checkOwnerKeys(r *route.Route, parts []string) *rows.BadValue {
 }
 
 // addValues builds rows for the first len(values) keys, and leaves the rest for the next batch.
-func (b *Batch) addValues(r *route.Route, keys []Key, values []rows.Value) {
+func (b *Batch) addValues(r *route.Route, keys []DirtyKey, values []rows.Value) {
 	hasDigests := r.HasDigests(b.Control)
-	b.Rows = slices.Grow(b.Rows, len(values))
+	b.Changes = slices.Grow(b.Changes, len(values))
 	for i := range values {
 		b.AddValue(r, keys[i], &values[i])
 		if hasDigests {
@@ -52,7 +52,7 @@ func (b *Batch) addValues(r *route.Route, keys []Key, values []rows.Value) {
 }
 
 // AddValue builds the rows for one Redis key, or parks or skips the key.
-func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
+func (b *Batch) AddValue(r *route.Route, key DirtyKey, v *rows.Value) {
 	switch {
 	case v.Tail != nil: // a stream
 		b.addTail(r, key, v.Tail)
@@ -68,35 +68,35 @@ func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 }
 
 // addSet adds a Row that replaces all table rows of a Redis key.
-func (b *Batch) addSet(r *route.Route, key Key, v *rows.Value) {
+func (b *Batch) addSet(r *route.Route, key DirtyKey, v *rows.Value) {
 	set, bad := r.Mapper.CollectionRows(key.Key, v, key.Parent)
-	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent, Set: set}
+	change := Change{Route: r, Mark: key.Mark, Cells: key.Parent, Set: set}
 	// Keep a copy without the current time, so that a column such as updated_at doesn't make the rows look changed.
-	if ignoresClock(&row) {
-		row.WithoutClock, _ = r.Mapper.WithoutClock.CollectionRows(key.Key, v, key.Parent) // both mappers reject the same values
+	if ignoresClock(&change) {
+		change.WithoutClock, _ = r.Mapper.WithoutClock.CollectionRows(key.Key, v, key.Parent) // both mappers reject the same values
 	}
-	b.addOrPark(&row, bad)
+	b.addOrPark(&change, bad)
 }
 
 // addWholeValue adds the Row for a Redis key whose value is a single item.
-func (b *Batch) addWholeValue(r *route.Route, key Key, v *rows.Value) {
-	row := Row{Route: r, Mark: key.Mark, Cells: key.Parent}
+func (b *Batch) addWholeValue(r *route.Route, key DirtyKey, v *rows.Value) {
+	change := Change{Route: r, Mark: key.Mark, Cells: key.Parent}
 	item, bad := r.Mapper.ValueItem(key.Key, v)
 	if bad != nil {
-		b.addOrPark(&row, bad)
+		b.addOrPark(&change, bad)
 		return
 	}
-	row.Cells = newCells(r)
-	bad = convertItem(&row, &item, key.Parent)
+	change.Cells = newCells(r)
+	bad = convertItem(&change, &item, key.Parent)
 	if bad == nil && r.DeletesEntries {
 		// Treat the value as a single page, so that any stored rows that it does not yield are found to be surplus.
 		b.addContents(r, key.Mark, appendPage(nil, r, []rows.Item{item}))
 	}
-	b.addOrPark(&row, bad)
+	b.addOrPark(&change, bad)
 }
 
 // addMissingKey handles a dirty key that doesn't exist in Redis.
-func (b *Batch) addMissingKey(r *route.Route, key Key) {
+func (b *Batch) addMissingKey(r *route.Route, key DirtyKey) {
 	switch {
 	case r.Mapper.Type == rows.Stream: // keep the rows, and remove only the cursor
 		b.addTail(r, key, &rows.Tail{})
@@ -105,7 +105,7 @@ func (b *Batch) addMissingKey(r *route.Route, key Key) {
 		b.addContents(r, key.Mark, nil)
 		b.Pages = append(b.Pages, KeyProgress{StartMark: key.Mark})
 	case r.DeletesRowsOf(key.Mark):
-		b.Rows = append(b.Rows, Row{Route: r, Mark: key.Mark, Cells: key.Parent, IsDelete: true})
+		b.Changes = append(b.Changes, Change{Route: r, Mark: key.Mark, Cells: key.Parent, IsDelete: true})
 	case r.ParksMissing && !key.IsDelete():
 		b.parkMark(r.Name, key.Mark, "the key is gone, and its deletion was not recorded")
 	default:
@@ -119,41 +119,41 @@ func (b *Batch) parkMark(mapping string, m ledger.Mark, reason string) {
 }
 
 // AddItem builds the row for an item that stays in Redis, or parks the item under the name entry.
-func (b *Batch) AddItem(r *route.Route, key Key, it *rows.Item, entry string) {
-	row := b.EmptyRow(r, key.Mark, it)
-	row.Entry = entry
-	b.addOrPark(&row, convertItem(&row, it, key.Parent))
+func (b *Batch) AddItem(r *route.Route, key DirtyKey, it *rows.Item, entry string) {
+	change := b.EmptyChange(r, key.Mark, it)
+	change.Entry = entry
+	b.addOrPark(&change, convertItem(&change, it, key.Parent))
 }
 
 // convertItem fills in a row from an item that stays in Redis.
-func convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValue {
-	if ignoresClock(row) {
-		row.WithoutClock = convertWithoutClock(row.Route, it, parent)
+func convertItem(change *Change, it *rows.Item, parent []any) *rows.BadValue {
+	if ignoresClock(change) {
+		change.WithoutClock = convertWithoutClock(change.Route, it, parent)
 	}
-	return row.Convert(it, parent)
+	return change.Convert(it, parent)
 }
 
-// EmptyRow returns a row for an item, with cells that Row.Convert has yet to fill in.
-func (b *Batch) EmptyRow(r *route.Route, m ledger.Mark, it *rows.Item) Row {
-	return Row{Route: r, Mark: m, Cells: newCells(r), Item: it}
+// EmptyChange returns a row for an item, with cells that Row.Convert has yet to fill in.
+func (b *Batch) EmptyChange(r *route.Route, m ledger.Mark, it *rows.Item) Change {
+	return Change{Route: r, Mark: m, Cells: newCells(r), Item: it}
 }
 
 func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
 
 // addOrPark parks a row if bad rejects it, and otherwise adds it to the batch.
-func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
+func (b *Batch) addOrPark(change *Change, bad *rows.BadValue) {
 	if bad.IsRejected() {
-		b.Parks = append(b.Parks, row.Parking(bad))
+		b.Parks = append(b.Parks, change.Parking(bad))
 		return
 	}
-	b.addRow(row, bad)
+	b.addChange(change, bad)
 }
 
-// addRow adds a row to the batch. A non-nil warning says that a missing field may exist under a similar name.
-func (b *Batch) addRow(row *Row, warning *rows.BadValue) {
-	b.Rows = append(b.Rows, *row)
+// addChange adds a row to the batch. A non-nil warning says that a missing field may exist under a similar name.
+func (b *Batch) addChange(change *Change, warning *rows.BadValue) {
+	b.Changes = append(b.Changes, *change)
 	if warning != nil {
-		b.SimilarFields = append(b.SimilarFields, row.Parking(warning))
+		b.SimilarFields = append(b.SimilarFields, change.Parking(warning))
 	}
 }
 

@@ -67,7 +67,7 @@ func readsLocalClock(a *app) {
 	a.exec("CREATE TABLE m (k INT PRIMARY KEY, zoned " + zoned + ", made " + a.choose("", "timestamp", "DATETIME") + " DEFAULT now(), lockkeeper_version BIGINT)")
 	a.use(dialect.Update, 1, "k int64", "n int64 add")
 	check(a.t, a.transact(func(tx *sql.Tx) error {
-		_, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.Changes{Rows: a.parse("1 1")}, 7, dialect.Locking{})
+		_, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.WriteSet{Rows: a.parse("1 1")}, 7, dialect.Locking{})
 		check(a.t, err)
 		a.table = table(a.t, "m", 1, 1, "k int64", "zoned timestamp")
 		return setRows(a.t.Context(), a.db, tx, a.table, a.parse("1"+early), nil, 7)

@@ -194,11 +194,11 @@ func same(t *testing.T, what string, got, want any) {
 }
 
 func setRows(ctx context.Context, db *dialect.DB, tx *sql.Tx, t *dialect.Table, rows, replaced [][]any, version int64) error {
-	_, err := db.Apply(ctx, tx, t, dialect.Changes{Rows: rows, Replaced: replaced}, version, dialect.Locking{})
+	_, err := db.Apply(ctx, tx, t, dialect.WriteSet{Rows: rows, Replaced: replaced}, version, dialect.Locking{})
 	return err
 }
 
 func removeRows(ctx context.Context, db *dialect.DB, tx *sql.Tx, t *dialect.Table, parents [][]any, version int64) error {
-	_, err := db.Apply(ctx, tx, t, dialect.Changes{Deleted: parents}, version, dialect.Locking{})
+	_, err := db.Apply(ctx, tx, t, dialect.WriteSet{Deleted: parents}, version, dialect.Locking{})
 	return err
 }

@@ -76,7 +76,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 		}
 		remaining := rows[len(missingIn):]
 		chunk := remaining[:min(chunkSize, len(remaining))]
-		_, err := db.Apply(ctx, tx, t, Changes{Rows: chunk}, trialVersion, Locking{})
+		_, err := db.Apply(ctx, tx, t, WriteSet{Rows: chunk}, trialVersion, Locking{})
 		if err == nil {
 			missingIn = append(missingIn, make([]string, len(chunk))...)
 			chunkSize *= 2

@@ -23,7 +23,7 @@ func TestUpdateOfManyIntegerKeysGivesEachRowItsValue(t *testing.T) {
 		}
 		db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, total BIGINT DEFAULT 5, best BIGINT)", insert)
 		db.must(db.commit(func(tx *sql.Tx) error {
-			_, err := db.Apply(t.Context(), tx, table, dialect.Changes{Rows: rows}, 1, dialect.Locking{})
+			_, err := db.Apply(t.Context(), tx, table, dialect.WriteSet{Rows: rows}, 1, dialect.Locking{})
 			return err
 		}))
 		db.expect("SELECT count(*) FROM t WHERE total = id + 5 AND best = -id", "530")

@@ -116,7 +116,7 @@ func counters(t *testing.T, name, key string) *dialect.Table {
 
 func (db *liveDB) apply(table *dialect.Table, rows [][]any) func(tx *sql.Tx) error {
 	return func(tx *sql.Tx) error {
-		_, err := db.Apply(db.t.Context(), tx, table, dialect.Changes{Rows: rows}, 1, dialect.Locking{IsAlone: true})
+		_, err := db.Apply(db.t.Context(), tx, table, dialect.WriteSet{Rows: rows}, 1, dialect.Locking{IsAlone: true})
 		return err
 	}
 }

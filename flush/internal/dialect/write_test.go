@@ -131,7 +131,7 @@ func (a *app) transact(f func(tx *sql.Tx) error) error {
 
 func (a *app) try(rows [][]any) (noRow []int, err error) {
 	err = a.transact(func(tx *sql.Tx) error {
-		outcomes, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.Changes{Rows: rows}, 7, dialect.Locking{})
+		outcomes, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.WriteSet{Rows: rows}, 7, dialect.Locking{})
 		for i, outcome := range outcomes {
 			if outcome == dialect.NoRow {
 				noRow = append(noRow, i)
@@ -489,7 +489,7 @@ func (a *app) wantBusy(rows [][]any) {
 	a.t.Helper()
 	tx, err := a.admin.BeginTx(a.t.Context(), nil)
 	check(a.t, err)
-	outcomes, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.Changes{Rows: rows}, 7, dialect.Locking{})
+	outcomes, err := a.db.Apply(a.t.Context(), tx, a.table, dialect.WriteSet{Rows: rows}, 7, dialect.Locking{})
 	if !a.db.IsBusy(err, store.ErrorCode) && (err != nil || outcomes[1] != dialect.Busy) {
 		a.t.Errorf("beside a transaction of the application: got %v, %v", outcomes, err)
 	}

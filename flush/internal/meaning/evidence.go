@@ -54,7 +54,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 
 // AdmitsTaken reports whether consumed entries may be written, which is the case unless one of them may lose a value.
 // It requests a review if one may, or if the entries verify a new field. It implements take.Inspector.
-func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
+func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Change) bool {
 	e := rv.openEdits[r]
 	entries := listEntries(r, taken)
 	atRisk := e.mayLoseValues(r, entries)

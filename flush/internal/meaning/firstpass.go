@@ -30,7 +30,7 @@ type Tables struct {
 // A Sampler reads some entries and rows of a mapping. reconcile.Reconciler implements it.
 type Sampler interface {
 	ReadSample(ctx context.Context, r *route.Route) (Sample, error)
-	ReadEntries(ctx context.Context, r *route.Route, keys []string) ([]batch.Row, error)
+	ReadEntries(ctx context.Context, r *route.Route, keys []string) ([]batch.Change, error)
 	IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool
 }
 

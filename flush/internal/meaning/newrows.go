@@ -29,15 +29,15 @@ func (entry sampledEntry) has(f rows.Fallback) bool {
 
 // listEntries returns a sampledEntry for each table row. A mapping with a path builds a row from each element of a JSON
 // array, so its unmapped names are made relative to that path: "items.sku" becomes "sku".
-func listEntries(r *route.Route, list []batch.Row) (entries []sampledEntry) {
-	for i := range list {
+func listEntries(r *route.Route, changes []batch.Change) (entries []sampledEntry) {
+	for i := range changes {
 		var unmapped []string
-		if it := list[i].Item; it != nil {
+		if it := changes[i].Item; it != nil {
 			for _, name := range r.Mapper.ListUnmapped(it) {
 				unmapped = append(unmapped, strings.TrimPrefix(name, r.Mapper.Path+"."))
 			}
 		}
-		for _, cells := range list[i].TableRows() {
+		for _, cells := range changes[i].TableRows() {
 			entries = append(entries, sampledEntry{cells, unmapped})
 		}
 	}

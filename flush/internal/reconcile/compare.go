@@ -41,7 +41,7 @@ func asInRedis(_ *dialect.Table, _, row []any) ([]any, error) {
 }
 
 // compareRows returns the differences between one Redis key or entry and its stored rows, or nil if they match.
-func compareRows(entry *batch.Row, stored [][]any, expect expectation) (result []Difference) {
+func compareRows(entry *batch.Change, stored [][]any, expect expectation) (result []Difference) {
 	r := entry.Route
 	redisRows := entry.TableRows()
 	add := func(differences ...rows.Difference) {

@@ -12,7 +12,7 @@ import (
 )
 
 // ReadEntries samples the first entries of the given Redis keys, and returns the rows that r would build from them.
-func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
+func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Change, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	takesSomeFields := r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.ReadsAllFields
@@ -21,8 +21,8 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 	}
 	seen := 0
 	err = rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
-		entries = append(entries, v.rowsOf(r)...)
-		seen += len(v.Rows) + len(v.Parks) + len(v.ignored)
+		entries = append(entries, v.changesOf(r)...)
+		seen += len(v.Changes) + len(v.Parks) + len(v.ignored)
 		if len(entries) >= sampleEntries || seen >= maxExaminedEntries {
 			return errStopWalk
 		}
@@ -33,17 +33,17 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 
 // readWithOtherFields samples the hashes of a mapping that consumes only some of their fields. The Item of each
 // returned row also includes the fields that would stay in Redis.
-func (rc *Reconciler) readWithOtherFields(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
+func (rc *Reconciler) readWithOtherFields(ctx context.Context, r *route.Route, keys []string) (entries []batch.Change, err error) {
 	values, err := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
 	for i := range values {
 		if values[i].Type != rows.Hash {
 			continue
 		}
 		it := r.Mapper.ItemOf(keys[i], &values[i])
-		row := new(batch.Batch).EmptyRow(r, ledger.Mark{Key: keys[i]}, it)
-		if !row.Convert(it, nil).IsRejected() {
+		change := new(batch.Batch).EmptyChange(r, ledger.Mark{Key: keys[i]}, it)
+		if !change.Convert(it, nil).IsRejected() {
 			it.Fields = slices.Concat(it.Fields, values[i].OtherFields)
-			entries = append(entries, row)
+			entries = append(entries, change)
 		}
 	}
 	return entries, err

@@ -134,18 +134,18 @@ func (e *existingRows) linkLastAdded(u *unit) {
 	u.difference = &d
 }
 
-func (e *existingRows) hasUnlinkedRow() bool { return len(e.Rows) > len(e.units) }
+func (e *existingRows) hasUnlinkedRow() bool { return len(e.Changes) > len(e.units) }
 
 // recordConflicts compares the values that Redis already has with their stored rows. It sets the difference of each
 // unit that conflicts, and counts the others as Same. A counter below its stored value is a conflict even with merge:
 // max.
 func (t *tableLoader) recordConflicts(ctx context.Context, e *existingRows) error {
 	stored := lists.Map(e.units, func(u *unit) [][]any { return u.stored })
-	if err := t.ignoreFormatting(ctx, t.route.Table, e.Rows, stored); err != nil {
+	if err := t.ignoreFormatting(ctx, t.route.Table, e.Changes, stored); err != nil {
 		return err
 	}
 	for i, u := range e.units {
-		differences := compareRows(&e.Rows[i], u.stored, asInRedis)
+		differences := compareRows(&e.Changes[i], u.stored, asInRedis)
 		if differences == nil {
 			t.result.Same++
 			continue

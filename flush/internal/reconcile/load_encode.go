@@ -44,7 +44,7 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 // that row, while a whole Redis key also has the following rows with the same parent key.
 func (t *tableLoader) firstUnit(parent []any, page [][]any) *unit {
 	mapper := t.route.Mapper
-	key := batch.Key{Mark: ledger.Mark{Key: mapper.KeyName(parent)}}
+	key := batch.DirtyKey{Mark: ledger.Mark{Key: mapper.KeyName(parent)}}
 	if !mapper.ExactKey {
 		return &unit{key: key, stored: page[:1], item: mapper.Encode(page[0])}
 	}
@@ -110,7 +110,7 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 // unit would let the next flush corrupt them.
 func (t *tableLoader) checkRoundTrip(u *unit) *rows.BadValue {
 	flushed := &t.scratch
-	flushed.Rows = flushed.Rows[:0]
+	flushed.Changes = flushed.Changes[:0]
 	flushed.Parks = nil
 	flushed.SimilarFields = nil
 	noun := "key"
@@ -123,7 +123,7 @@ func (t *tableLoader) checkRoundTrip(u *unit) *rows.BadValue {
 	if len(flushed.Parks) > 0 {
 		return &rows.BadValue{Column: flushed.Parks[0].Column, Reason: flushed.Parks[0].Reason}
 	}
-	if changes := compareRows(&flushed.Rows[0], u.stored, asInRedis); changes != nil {
+	if changes := compareRows(&flushed.Changes[0], u.stored, asInRedis); changes != nil {
 		d := changes[0]
 		return &rows.BadValue{
 			Column: d.Column,

@@ -71,11 +71,11 @@ func (t *tableLoader) checkDottedFields(ctx context.Context) (why string, err er
 func (t *tableLoader) checkNames(ctx context.Context) (why string, err error) {
 	r := t.route
 	check := func(v *preview) error {
-		for _, row := range v.rowsOf(r) {
-			it := r.Mapper.Encode(row.Cells)
-			if it.Key != row.Mark.Key || it.Name != row.ItemName() {
+		for _, change := range v.changesOf(r) {
+			it := r.Mapper.Encode(change.Cells)
+			if it.Key != change.Mark.Key || it.Name != change.ItemName() {
 				why = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
-					ledger.ParkedName(row.Mark.Key, row.ItemName()), ledger.ParkedName(it.Key, it.Name))
+					ledger.ParkedName(change.Mark.Key, change.ItemName()), ledger.ParkedName(it.Key, it.Name))
 				return errStopWalk
 			}
 		}

@@ -81,7 +81,7 @@ type tableLoader struct {
 // A unit is what a load writes in one step. If the mapping has exact keys (Mapper.ExactKey), that is a whole Redis key
 // with all its rows. Otherwise it is one item: the entry behind a single row, such as a hash field or a set member.
 type unit struct {
-	key    batch.Key
+	key    batch.DirtyKey
 	stored [][]any    // the rows that the unit is built from
 	value  rows.Value // the value of a whole key; the zero Value if its row needs no Redis key
 	item   *rows.Item // nil for a whole key

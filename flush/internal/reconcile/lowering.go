@@ -44,10 +44,10 @@ func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route) strin
 	if r.Scan > 0 || r.IsPolled {
 		keys = rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)
 	}
-	_ = rc.eachSampledEntry(ctx, r, keys, func(row *batch.Row, stored []any) {
+	_ = rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
 		for cellIndex, tally := range tallies {
 			if stored != nil {
-				tally.Compare(row.Mark.Key, stored[cellIndex], row.Cells[cellIndex])
+				tally.Compare(change.Mark.Key, stored[cellIndex], change.Cells[cellIndex])
 			}
 		}
 	})

@@ -60,9 +60,9 @@ type TablePlan struct {
 	Take    int // would be consumed, including parked and dropped ones
 	Stay    int // don't match the mapping, and stay in Redis
 
-	Changes   []Change  // examples of the writes
-	Staying   []Staying // examples of Stay
-	Lost      []string  // fields that would be consumed although no column stores them
+	Changes   []RowChange // examples of the writes
+	Staying   []Staying   // examples of Stay
+	Lost      []string    // fields that would be consumed although no column stores them
 	Unmatched route.Unmatched
 	HasMore   bool  // PlanOptions.Keys left some entries unexamined
 	Problem   error // why the mapping can't write
@@ -76,9 +76,9 @@ func (t *TablePlan) isBlocked() bool { return t.Problem != nil && t.DDL == "" }
 const maxLost = 200
 
 // addLostFields adds the unmapped fields of some taken entries.
-func (t *TablePlan) addLostFields(taken []batch.Row) {
-	for _, row := range taken {
-		for _, name := range row.Route.Mapper.ListUnmapped(row.Item) {
+func (t *TablePlan) addLostFields(taken []batch.Change) {
+	for _, change := range taken {
+		for _, name := range change.Route.Mapper.ListUnmapped(change.Item) {
 			if len(t.Lost) < maxLost && !slices.Contains(t.Lost, name) {
 				t.Lost = append(t.Lost, strings.Clone(name)) // a substring would keep a large value in memory
 			}
@@ -89,8 +89,8 @@ func (t *TablePlan) addLostFields(taken []batch.Row) {
 // Staying describes a Redis key or entry that a worker would ignore.
 type Staying struct{ Key, Entry, Reason string }
 
-// A Change describes what a pass would do with one Redis key or entry.
-type Change struct {
+// A RowChange describes what a pass would do with one Redis key or entry.
+type RowChange struct {
 	Key     string // the Redis key
 	Do      string // "insert", "update", "delete", "drop" or "run"
 	Entry   string // the entry's name, if any

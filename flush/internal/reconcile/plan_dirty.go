@@ -158,7 +158,7 @@ func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 		}
 		p.plan.Keys += len(b.Marks)
 		p.countUnwritten(b)
-		if err := p.planRows(ctx, b.Rows); err != nil {
+		if err := p.planChanges(ctx, b.Changes); err != nil {
 			return err
 		}
 		page.DropMarks(b.Keys()) // a batch may have room for only part of the page

@@ -18,41 +18,41 @@ import (
 // a new counter are an insert followed by an update. A plan writes nothing, so it caches the row that each entry would
 // leave behind, and compares the next entry with that.
 
-// planRows compares rows with those of the database.
-func (p *planner) planRows(ctx context.Context, list []batch.Row) error {
-	for r, run := range batch.ByRoute(list) {
-		if err := p.planMappingRows(ctx, r, run); err != nil {
+// planChanges compares rows with those of the database.
+func (p *planner) planChanges(ctx context.Context, changes []batch.Change) error {
+	for r, run := range batch.ByRoute(changes) {
+		if err := p.planMappingChanges(ctx, r, run); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *planner) planMappingRows(ctx context.Context, r *route.Route, list []batch.Row) error {
+func (p *planner) planMappingChanges(ctx context.Context, r *route.Route, changes []batch.Change) error {
 	t := p.tables[r.Name]
 	if r.Take {
-		t.addLostFields(list)
+		t.addLostFields(changes)
 		if !t.isBlocked() {
-			t.Take += len(list)
+			t.Take += len(changes)
 		}
 	}
 	if t.isBlocked() && !r.IsMirror {
 		return nil
 	}
 	if r.HasPath {
-		list = splitElements(list)
+		changes = splitElements(changes)
 	}
 	if t.Problem != nil || !canLookUpRows(r) { // with nothing to compare, plan as if the table were empty
-		for i := range list {
-			p.planRow(&list[i], nil)
+		for i := range changes {
+			p.planChange(&changes[i], nil)
 		}
 		return nil
 	}
-	unique, err := p.parkAmbiguous(ctx, r, list)
+	unique, err := p.parkAmbiguous(ctx, r, changes)
 	if err != nil {
 		return err
 	}
-	return p.eachStored(ctx, r.Table, unique, p.planRow)
+	return p.eachStored(ctx, r.Table, unique, p.planChange)
 }
 
 // canLookUpRows reports whether a mapping's pending entries can have stored rows to compare with. The rows of custom
@@ -65,28 +65,28 @@ func canLookUpRows(r *route.Route) bool {
 
 // parkAmbiguous counts the entries that a worker would park because they match several stored rows. It returns the
 // remaining entries.
-func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, list []batch.Row) (others []batch.Row, err error) {
+func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, changes []batch.Change) (others []batch.Change, err error) {
 	updatesColumns := r.Table.Write != dialect.Insert && len(r.Table.Columns) > 0
 	if r.IsMirror || !updatesColumns { // only an update by lookup can hit several rows
-		return list, nil
+		return changes, nil
 	}
-	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
+	keys := lists.Map(changes, func(change batch.Change) []any { return change.PrimaryKey() })
 	reasons, err := p.Sink.Tables.FindDuplicateRows(ctx, p.Sink.DB, r.Table, keys)
 	if err != nil {
 		return nil, fmt.Errorf("flush: table %s: %w", r.Table.Name, err)
 	}
-	for i := range list {
+	for i := range changes {
 		if reason := reasons[i]; reason != nil {
-			p.countParking(plannedParking(&list[i], &rows.BadValue{Reason: reason.Error()}))
+			p.countParking(plannedParking(&changes[i], &rows.BadValue{Reason: reason.Error()}))
 		} else {
-			others = append(others, list[i])
+			others = append(others, changes[i])
 		}
 	}
 	return others, nil
 }
 
 // splitElements returns a row for each element of the entries of a mapping with a path.
-func splitElements(entries []batch.Row) (elements []batch.Row) {
+func splitElements(entries []batch.Change) (elements []batch.Change) {
 	for _, entry := range entries {
 		for _, cells := range entry.TableRows() {
 			element := entry
@@ -98,19 +98,19 @@ func splitElements(entries []batch.Row) (elements []batch.Row) {
 	return elements
 }
 
-// planRow counts what a pass would do with one key or entry.
-func (p *planner) planRow(row *batch.Row, stored [][]any) {
-	r := row.Route
+// planChange counts what a pass would do with one key or entry.
+func (p *planner) planChange(change *batch.Change, stored [][]any) {
+	r := change.Route
 	t := p.tables[r.Name]
 	if r.IsCustom() {
 		t.Run++
-		p.addChange(row, "run", stored)
+		p.addChange(change, "run", stored)
 		return
 	}
 
 	var id string
-	if needsCaching(row) {
-		id = plannedRowID(row)
+	if needsCaching(change) {
+		id = plannedRowID(change)
 		if planned := p.planned[id]; planned != nil {
 			stored = [][]any{planned}
 		}
@@ -118,53 +118,55 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 	exists := len(stored) > 0
 	switch {
 	case !exists && r.Table.Write == dialect.Update:
-		p.planMissingRow(row)
-	case row.IsDelete && exists:
+		p.planMissingRow(change)
+	case change.IsDelete && exists:
 		t.Delete++
-		p.addChange(row, "delete", stored)
-	case row.IsDelete: // the row is already gone
+		p.addChange(change, "delete", stored)
+	case change.IsDelete: // the row is already gone
 		t.Same++
 	case exists:
-		p.planUpdate(row, id, stored)
+		p.planUpdate(change, id, stored)
 	default:
 		t.Insert++
-		p.addChange(row, "insert", nil)
-		if needsCaching(row) {
-			p.remember(id, slices.Clone(row.Cells))
+		p.addChange(change, "insert", nil)
+		if needsCaching(change) {
+			p.remember(id, slices.Clone(change.Cells))
 		}
 	}
 }
 
 // needsCaching reports whether a later entry may change the same table row, and must see this entry's result. That
 // can't happen in a mirror, where each row belongs to one Redis key.
-func needsCaching(row *batch.Row) bool {
-	hasPrimaryKey := len(row.Route.Table.Key) > 0
-	return hasPrimaryKey && !row.Route.IsMirror && !row.IsDelete
+func needsCaching(change *batch.Change) bool {
+	hasPrimaryKey := len(change.Route.Table.Key) > 0
+	return hasPrimaryKey && !change.Route.IsMirror && !change.IsDelete
 }
 
 // plannedRowID returns a row's key in planner.planned.
-func plannedRowID(row *batch.Row) string { return fmt.Sprintf("%d %#v", row.Route.Rank, row.Key()) }
+func plannedRowID(change *batch.Change) string {
+	return fmt.Sprintf("%d %#v", change.Route.Rank, change.PrimaryKey())
+}
 
 // planMissingRow plans an entry of an update-only mapping whose row doesn't exist.
-func (p *planner) planMissingRow(row *batch.Row) {
-	t := p.tables[row.Route.Name]
+func (p *planner) planMissingRow(change *batch.Change) {
+	t := p.tables[change.Route.Name]
 	t.NoRow++
-	if !row.Route.DropsNoRow {
-		p.countParking(plannedParking(row, row.NoRowReason()))
+	if !change.Route.DropsNoRow {
+		p.countParking(plannedParking(change, change.NoRowReason()))
 		return
 	}
 	t.Drop++
-	p.addChange(row, "drop", nil)
+	p.addChange(change, "drop", nil)
 }
 
 // planUpdate plans an entry whose row exists. id is its plannedRowID, if it needs caching.
-func (p *planner) planUpdate(row *batch.Row, id string, stored [][]any) {
-	t := p.tables[row.Route.Name]
-	changed := compareRows(row, stored, afterFlush) != nil
-	if needsCaching(row) {
-		after, err := row.Route.Table.Predict(stored[0], row.Cells)
+func (p *planner) planUpdate(change *batch.Change, id string, stored [][]any) {
+	t := p.tables[change.Route.Name]
+	changed := compareRows(change, stored, afterFlush) != nil
+	if needsCaching(change) {
+		after, err := change.Route.Table.Predict(stored[0], change.Cells)
 		if err != nil {
-			p.countParking(plannedParking(row, &rows.BadValue{Reason: err.Error()}))
+			p.countParking(plannedParking(change, &rows.BadValue{Reason: err.Error()}))
 			return
 		}
 		if !dialect.IsSameRow(stored[0], after) { // compareRows skips columns that get the current time
@@ -179,14 +181,14 @@ func (p *planner) planUpdate(row *batch.Row, id string, stored [][]any) {
 		return
 	}
 	t.Update++
-	p.addChange(row, "update", stored)
+	p.addChange(change, "update", stored)
 }
 
 // addChange adds an example to the table's plan, up to PlanOptions.Changes.
-func (p *planner) addChange(row *batch.Row, action string, stored [][]any) {
-	t := p.tables[row.Route.Name]
+func (p *planner) addChange(change *batch.Change, action string, stored [][]any) {
+	t := p.tables[change.Route.Name]
 	if len(t.Changes) < p.opts.Changes {
-		t.Changes = append(t.Changes, describeChange(row, action, stored))
+		t.Changes = append(t.Changes, describeChange(change, action, stored))
 	}
 }
 
@@ -220,28 +222,28 @@ func plannedSize(id string, row []any) int {
 }
 
 // describeChange describes how a row changes the stored rows, or lists its values if there are none.
-func describeChange(row *batch.Row, action string, stored [][]any) Change {
-	c := Change{Key: row.Mark.Key, Entry: row.ItemName(), Do: action}
-	if row.IsDelete {
+func describeChange(change *batch.Change, action string, stored [][]any) RowChange {
+	c := RowChange{Key: change.Mark.Key, Entry: change.ItemName(), Do: action}
+	if change.IsDelete {
 		return c
 	}
 	if len(stored) == 0 {
-		c.Columns = describeNewValues(row)
+		c.Columns = describeNewValues(change)
 		return c
 	}
-	if !row.Route.IsMirror { // a mirror's Redis key already shows the primary key
-		c.Row = row.DescribeKey()
+	if !change.Route.IsMirror { // a mirror's Redis key already shows the primary key
+		c.Row = change.DescribeKey()
 	}
-	for _, d := range compareRows(row, stored, afterFlush) {
+	for _, d := range compareRows(change, stored, afterFlush) {
 		c.Columns = append(c.Columns, ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis})
 	}
 	return c
 }
 
 // describeNewValues lists the values of the first rows that a key or entry would write.
-func describeNewValues(row *batch.Row) (columns []ColumnChange) {
+func describeNewValues(change *batch.Change) (columns []ColumnChange) {
 	const maxRows = 10
-	r := row.Route
+	r := change.Route
 	// The cells are the parent key, the rest of the primary key, and then the other columns. cells[first:last] is shown.
 	first := 0
 	last := r.Mapper.Width()
@@ -252,7 +254,7 @@ func describeNewValues(row *batch.Row) (columns []ColumnChange) {
 	case r.IsMirror: // the Redis key already shows the primary key
 		first = r.Table.ParentWidth
 	}
-	for _, cells := range lists.Head(row.TableRows(), maxRows) {
+	for _, cells := range lists.Head(change.TableRows(), maxRows) {
 		for i := first; i < last; i++ {
 			if cells[i] != (value.Absent{}) {
 				columns = append(columns, ColumnChange{Column: r.Mapper.Column(i).Name, New: value.Show(cells[i])})

@@ -103,10 +103,10 @@ func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) e
 
 // planPreview truncates a preview to PlanOptions.Keys, and adds what remains to the plans of r's family.
 func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) error {
-	rowCount := p.admit(r, len(v.Rows))
+	rowCount := p.admit(r, len(v.Changes))
 	parkCount := p.admit(r, len(v.Parks))
 	ignoredCount := p.admit(r, len(v.ignored))
-	v.Rows = v.Rows[:rowCount]
+	v.Changes = v.Changes[:rowCount]
 	v.Parks = v.Parks[:parkCount]
 	v.ignored = v.ignored[:ignoredCount]
 	p.countUnwritten(&v.Batch)
@@ -118,11 +118,11 @@ func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) e
 		}
 	}
 	for _, member := range r.Family {
-		list := v.rowsOf(member)
+		changes := v.changesOf(member)
 		if p.isPausedOrBlocked(member) {
-			p.tables[member.Name].Held += len(list)
+			p.tables[member.Name].Held += len(changes)
 		}
-		if err := p.planRows(ctx, list); err != nil {
+		if err := p.planChanges(ctx, changes); err != nil {
 			return err
 		}
 	}

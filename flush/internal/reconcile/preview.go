@@ -25,7 +25,7 @@ type preview struct {
 // include the rows of all mappings that share these keys with r.
 func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []string, f func(*preview) error) error {
 	v := &preview{}
-	var keys []batch.Key
+	var keys []batch.DirtyKey
 	for _, name := range lists.Distinct(names) {
 		if r.Take { // a worker leaves a Redis key alone if its name is invalid for the column types
 			if bad := r.Mapper.CheckKey(name); bad != nil {
@@ -59,7 +59,7 @@ func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []s
 }
 
 // previewValues previews keys whose values are read whole.
-func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []batch.Key, f func(*preview) error) error {
+func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []batch.DirtyKey, f func(*preview) error) error {
 	// ReadValues reads only the mapped fields. ReadForRows adds the other fields of a hash that lacks a mapped one.
 	read := rc.Job.Readers[r.Rank].ReadForRows
 	if r.Take {
@@ -165,8 +165,8 @@ func (rc *Reconciler) previewUntaken(ctx context.Context, r *route.Route, keys [
 func (rc *Reconciler) FindUntaken(ctx context.Context, takers route.Routes) (key string, err error) {
 	err = rc.Job.WalkKeys(ctx, takers, func(i int, keys []string, _ float64) error {
 		return rc.eachPreview(ctx, takers[i], keys, func(v *preview) error {
-			if len(v.Rows) > 0 {
-				key = v.Rows[0].Mark.Key
+			if len(v.Changes) > 0 {
+				key = v.Changes[0].Mark.Key
 				return errStopWalk
 			}
 			for _, p := range v.Parks {
@@ -182,7 +182,7 @@ func (rc *Reconciler) FindUntaken(ctx context.Context, takers route.Routes) (key
 }
 
 // previewStream calls f for all entries of a stream, some at a time.
-func (rc *Reconciler) previewStream(ctx context.Context, r *route.Route, key batch.Key, f func(*preview) error) error {
+func (rc *Reconciler) previewStream(ctx context.Context, r *route.Route, key batch.DirtyKey, f func(*preview) error) error {
 	after := ""
 	for {
 		tail, err := rc.Job.Redis.ReadTail(ctx, key.Key, after)
@@ -204,12 +204,12 @@ func (rc *Reconciler) previewStream(ctx context.Context, r *route.Route, key bat
 	}
 }
 
-// rowsOf returns only the rows of r, leaving out those of other mappings that share its Redis keys.
-func (v *preview) rowsOf(r *route.Route) []batch.Row {
+// changesOf returns only the rows of r, leaving out those of other mappings that share its Redis keys.
+func (v *preview) changesOf(r *route.Route) []batch.Change {
 	if len(r.Family) == 1 {
-		return v.Rows
+		return v.Changes
 	}
-	return slices.DeleteFunc(slices.Clone(v.Rows), func(row batch.Row) bool { return row.Route != r })
+	return slices.DeleteFunc(slices.Clone(v.Changes), func(change batch.Change) bool { return change.Route != r })
 }
 
 // errStopWalk is returned by a callback to end a walk early. It isn't a failure.

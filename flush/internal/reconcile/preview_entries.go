@@ -25,7 +25,7 @@ func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 		it := &page.Items[i]
 		if !r.Take {
 			if writer := r.WriterOf(it.Name); writer != nil {
-				v.AddItem(writer, batch.Key{Mark: m}, it, batch.EntryName(it))
+				v.AddItem(writer, batch.DirtyKey{Mark: m}, it, batch.EntryName(it))
 				continue
 			}
 		}
@@ -57,11 +57,11 @@ func (v *preview) addTaken(r *route.Route, it *rows.Item) {
 			return
 		}
 	}
-	row := v.EmptyRow(r, ledger.Mark{Key: it.Key}, it)
-	if bad := row.Convert(it, nil); bad != nil {
-		v.Parks = append(v.Parks, plannedParking(&row, bad))
+	change := v.EmptyChange(r, ledger.Mark{Key: it.Key}, it)
+	if bad := change.Convert(it, nil); bad != nil {
+		v.Parks = append(v.Parks, plannedParking(&change, bad))
 	} else {
-		v.Rows = append(v.Rows, row)
+		v.Changes = append(v.Changes, change)
 	}
 }
 
@@ -83,15 +83,15 @@ func (v *preview) ignore(r *route.Route, it *rows.Item, bad *rows.BadValue) {
 
 // plannedParking describes how a worker would park a row with a bad value. Unlike batch.Row.Parking, it also handles
 // entries of take mappings that haven't been consumed yet.
-func plannedParking(r *batch.Row, bad *rows.BadValue) batch.Parking {
-	if !r.Route.Take {
-		return r.Parking(bad)
+func plannedParking(c *batch.Change, bad *rows.BadValue) batch.Parking {
+	if !c.Route.Take {
+		return c.Parking(bad)
 	}
 	p := batch.ParkingOf(&dialect.ParkedEntry{
-		Mapping: r.Route.Name,
-		Key:     r.Item.Key,
-		Name:    r.Item.Name,
-		Value:   r.Item.Text(),
+		Mapping: c.Route.Name,
+		Key:     c.Item.Key,
+		Name:    c.Item.Name,
+		Value:   c.Item.Text(),
 		Column:  bad.Column,
 		Reason:  bad.Reason,
 	})

@@ -23,8 +23,8 @@ func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning
 	keys := append(rc.findMarkedKeys(ctx, r), rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)...)
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	entriesErr := rc.eachSampledEntry(ctx, r, keys, func(row *batch.Row, stored []any) {
-		s.Entries = append(s.Entries, row.Cells)
+	entriesErr := rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
+		s.Entries = append(s.Entries, change.Cells)
 		s.Stored = append(s.Stored, stored)
 	})
 	rowsErr := rc.eachRowPage(ctx, r, func(page [][]any) error {
@@ -65,7 +65,7 @@ func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys 
 
 // eachSampledEntry samples the first entries of the given Redis keys, and calls visit with each entry and its stored row.
 // stored is nil if the table has no row for the entry.
-func (rc *Reconciler) eachSampledEntry(ctx context.Context, r *route.Route, keys []string, visit func(row *batch.Row, stored []any)) error {
+func (rc *Reconciler) eachSampledEntry(ctx context.Context, r *route.Route, keys []string, visit func(change *batch.Change, stored []any)) error {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	seen := 0
@@ -73,17 +73,17 @@ func (rc *Reconciler) eachSampledEntry(ctx context.Context, r *route.Route, keys
 		if seen >= sampleEntries {
 			return errStopWalk
 		}
-		list := v.rowsOf(r)
+		changes := v.changesOf(r)
 		if r.HasPath { // each JSON element has its own table row, so it is sampled as an entry
-			list = splitElements(list)
+			changes = splitElements(changes)
 		}
-		seen += len(list)
-		return rc.eachStored(ctx, r.Table, list, func(row *batch.Row, stored [][]any) {
+		seen += len(changes)
+		return rc.eachStored(ctx, r.Table, changes, func(change *batch.Change, stored [][]any) {
 			if len(stored) == 0 {
-				visit(row, nil)
+				visit(change, nil)
 				return
 			}
-			visit(row, stored[0])
+			visit(change, stored[0])
 		})
 	})
 	return ignoreStop(err)

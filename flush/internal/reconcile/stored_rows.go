@@ -16,26 +16,26 @@ import (
 
 // eachStored calls f with each row and the corresponding stored rows. It keeps about one batch in memory, or one key's
 // rows if those are larger.
-func (rc *Reconciler) eachStored(ctx context.Context, t *dialect.Table, list []batch.Row, f func(row *batch.Row, stored [][]any)) error {
-	if len(list) == 0 {
+func (rc *Reconciler) eachStored(ctx context.Context, t *dialect.Table, changes []batch.Change, f func(change *batch.Change, stored [][]any)) error {
+	if len(changes) == 0 {
 		return nil
 	}
-	stored, err := rc.readStored(ctx, t, list)
+	stored, err := rc.readStored(ctx, t, changes)
 	if errors.Is(err, dialect.ErrTooLarge) {
-		half := len(list) / 2
-		if err := rc.eachStored(ctx, t, list[:half], f); err != nil {
+		half := len(changes) / 2
+		if err := rc.eachStored(ctx, t, changes[:half], f); err != nil {
 			return err
 		}
-		return rc.eachStored(ctx, t, list[half:], f)
+		return rc.eachStored(ctx, t, changes[half:], f)
 	}
 	if err != nil {
 		return fmt.Errorf("flush: table %s: %w", t.Name, err)
 	}
-	if err := rc.ignoreFormatting(ctx, t, list, stored); err != nil {
+	if err := rc.ignoreFormatting(ctx, t, changes, stored); err != nil {
 		return err
 	}
-	for i := range list {
-		f(&list[i], stored[i])
+	for i := range changes {
+		f(&changes[i], stored[i])
 	}
 	return nil
 }
@@ -45,13 +45,13 @@ const maxStoredBytes = 2 * batch.MaxBytes
 
 // readStored returns the stored rows of each entry: element i of the result holds the rows for list[i]. All entries
 // must belong to one mapping.
-func (rc *Reconciler) readStored(ctx context.Context, t *dialect.Table, list []batch.Row) ([][][]any, error) {
-	hasRowPerElement := list[0].Set != nil && list[0].Route.HasPath
+func (rc *Reconciler) readStored(ctx context.Context, t *dialect.Table, changes []batch.Change) ([][][]any, error) {
+	hasRowPerElement := changes[0].Set != nil && changes[0].Route.HasPath
 	if hasRowPerElement {
-		return rc.lookUpElements(ctx, t, list)
+		return rc.lookUpElements(ctx, t, changes)
 	}
-	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
-	if list[0].Route.IsMirror { // a Redis key owns all rows under its parent key, so there may be several
+	keys := lists.Map(changes, func(change batch.Change) []any { return change.PrimaryKey() })
+	if changes[0].Route.IsMirror { // a Redis key owns all rows under its parent key, so there may be several
 		return rc.readExactMatches(ctx, t, keys)
 	}
 	return rc.lookUpRows(ctx, t, keys)
@@ -101,11 +101,11 @@ func rowsWithKey(sorted [][]any, key []any) [][]any {
 
 // lookUpElements reads the stored rows for a mapping with a path, which builds a row from each JSON element. For each
 // entry, the result has one row per element, which is nil if the table has no such row.
-func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, list []batch.Row) ([][][]any, error) {
+func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, changes []batch.Change) ([][][]any, error) {
 	var distinct [][]any
 	indexByID := make(map[string]int) // a database may find a row only for the first of two equal keys
-	for i := range list {
-		for _, cells := range list[i].Set {
+	for i := range changes {
+		for _, cells := range changes[i].Set {
 			if _, known := indexByID[rowID(t, cells)]; !known {
 				indexByID[rowID(t, cells)] = len(distinct)
 				distinct = append(distinct, cells)
@@ -113,16 +113,16 @@ func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, list
 		}
 	}
 	maxBytes := maxStoredBytes
-	if len(list) == 1 { // eachStored can't split a single entry
+	if len(changes) == 1 { // eachStored can't split a single entry
 		maxBytes = math.MaxInt
 	}
 	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, distinct, maxBytes)
 	if err != nil {
 		return nil, err
 	}
-	found := make([][][]any, len(list))
-	for i := range list {
-		for _, cells := range list[i].Set {
+	found := make([][][]any, len(changes))
+	for i := range changes {
+		for _, cells := range changes[i].Set {
 			found[i] = append(found[i], stored[indexByID[rowID(t, cells)]])
 		}
 	}
@@ -134,14 +134,14 @@ func rowID(t *dialect.Table, row []any) string { return rows.KeyID(row[:len(t.Ke
 
 // ignoreFormatting keeps formatting from being reported as a difference. If a stored value differs from its Redis counterpart
 // only in how the column's type formats it, ignoreFormatting overwrites it in stored with the Redis value.
-func (rc *Reconciler) ignoreFormatting(ctx context.Context, t *dialect.Table, list []batch.Row, stored [][][]any) error {
+func (rc *Reconciler) ignoreFormatting(ctx context.Context, t *dialect.Table, changes []batch.Change, stored [][][]any) error {
 	if t.Write == dialect.Insert || len(t.Columns) == 0 {
 		return nil
 	}
 	var fromRedis, fromDatabase [][]any
-	for i := range list {
-		entryRows := list[i].TableRows()
-		counterparts, _ := list[i].Route.Mapper.PairRows(entryRows, stored[i])
+	for i := range changes {
+		entryRows := changes[i].TableRows()
+		counterparts, _ := changes[i].Route.Mapper.PairRows(entryRows, stored[i])
 		for n, row := range entryRows {
 			if counterparts[n] != nil {
 				fromRedis = append(fromRedis, withOnlyComparableValues(t, row))

@@ -44,11 +44,11 @@ func (p *planner) planSurplusOf(ctx context.Context, r *route.Route, t *TablePla
 		t.HasMore = true
 	}
 	shown := 0
-	err := batch.EachSurplus(ctx, p.Job, p.Sink, r, keys, func(deletes []batch.Row) {
+	err := batch.EachSurplus(ctx, p.Job, p.Sink, r, keys, func(deletes []batch.Change) {
 		t.Delete += len(deletes)
 		// Deletes matter more than other changes, so list them first.
 		for _, row := range lists.Head(deletes, p.opts.Changes-shown) {
-			change := Change{Key: row.Mark.Key, Entry: row.ItemName(), Do: "delete", Row: row.DescribeKey()}
+			change := RowChange{Key: row.Mark.Key, Entry: row.ItemName(), Do: "delete", Row: row.DescribeKey()}
 			t.Changes = slices.Insert(t.Changes, shown, change)
 			shown++
 		}
@@ -77,27 +77,27 @@ func (v *verifier) verifySurplus(ctx context.Context, keys []string) error {
 		if err != nil {
 			return err
 		}
-		for _, row := range overdue {
-			isOverdue[rows.KeyID(row.Cells)] = true
-			overdueKeys = append(overdueKeys, row.Mark.Key)
+		for _, change := range overdue {
+			isOverdue[rows.KeyID(change.Cells)] = true
+			overdueKeys = append(overdueKeys, change.Mark.Key)
 		}
 	}
 	after, err := v.findSurplus(ctx, overdueKeys)
 	if err != nil {
 		return err
 	}
-	for _, row := range after {
-		if isOverdue[rows.KeyID(row.Cells)] {
-			d := Difference{Key: row.Mark.Key, Entry: row.ItemName(), Table: v.route.Name, Redis: "no entry", Database: "a row"}
-			f := v.addFinding(row.Mark.Key, d)
+	for _, change := range after {
+		if isOverdue[rows.KeyID(change.Cells)] {
+			d := Difference{Key: change.Mark.Key, Entry: change.ItemName(), Table: v.route.Name, Redis: "no entry", Database: "a row"}
+			f := v.addFinding(change.Mark.Key, d)
 			f.differ++
 		}
 	}
 	return nil
 }
 
-func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []batch.Row, err error) {
-	err = batch.EachSurplus(ctx, v.Job, v.Sink, v.route, lists.Distinct(keys), func(deletes []batch.Row) {
+func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []batch.Change, err error) {
+	err = batch.EachSurplus(ctx, v.Job, v.Sink, v.route, lists.Distinct(keys), func(deletes []batch.Change) {
 		surplus = append(surplus, deletes...)
 	})
 	return surplus, err
@@ -105,9 +105,9 @@ func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []ba
 
 // tallyDeletes returns the deletes that a worker should already have applied, because they are neither pending
 // nor parked. It counts the others in v.result.
-func (v *verifier) tallyDeletes(ctx context.Context, deletes []batch.Row) (overdue []batch.Row, err error) {
+func (v *verifier) tallyDeletes(ctx context.Context, deletes []batch.Change) (overdue []batch.Change, err error) {
 	keys := redisKeysOf(deletes)
-	names := lists.Map(deletes, func(row batch.Row) string { return row.Name() })
+	names := lists.Map(deletes, func(change batch.Change) string { return change.ParkedName() })
 	states, err := v.Job.Ledger.KeyStates(ctx, keys)
 	if err != nil {
 		return nil, err

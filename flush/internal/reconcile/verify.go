@@ -241,29 +241,29 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 }
 
 // tallyDropped filters out and counts the rows that a worker drops because of a missing parent row.
-func (v *verifier) tallyDropped(ctx context.Context, list []batch.Row) (kept []batch.Row) {
-	if !v.route.DropsMissingParents || len(list) == 0 {
-		return list
+func (v *verifier) tallyDropped(ctx context.Context, changes []batch.Change) (kept []batch.Change) {
+	if !v.route.DropsMissingParents || len(changes) == 0 {
+		return changes
 	}
 	// missingParents[i][n] names the table that lacks the parent of the nth table row of list[i]. If a foreign key can't
 	// be checked, the parent is assumed to exist, so the row is compared.
-	missingParents, _ := v.Sink.FindMissingParents(ctx, list)
-	for i, row := range list {
+	missingParents, _ := v.Sink.FindMissingParents(ctx, changes)
+	for i, change := range changes {
 		var withParent [][]any
-		for n, cells := range row.TableRows() {
+		for n, cells := range change.TableRows() {
 			lacksParent := missingParents[i] != nil && missingParents[i][n] != ""
 			if !lacksParent {
 				withParent = append(withParent, cells)
 			}
 		}
 		switch {
-		case len(withParent) == len(row.TableRows()):
-			kept = append(kept, row)
+		case len(withParent) == len(change.TableRows()):
+			kept = append(kept, change)
 		case len(withParent) == 0:
 			v.result.Dropped++
 		default: // compare only those of the entry's table rows that have a parent
-			row.Set = withParent
-			kept = append(kept, row)
+			change.Set = withParent
+			kept = append(kept, change)
 		}
 	}
 	return kept

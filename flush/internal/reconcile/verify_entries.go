@@ -15,13 +15,13 @@ import (
 
 // An entryMismatch is a field, member or element that appears to differ from its row, or can't be converted to one.
 type entryMismatch struct {
-	key         string     // the Redis key
-	parkedName  string     // the name under which the entry would be parked
-	row         *batch.Row // nil if the entry can't be converted
+	key         string        // the Redis key
+	parkedName  string        // the name under which the entry would be parked
+	change      *batch.Change // nil if the entry can't be converted
 	differences []Difference
 }
 
-func (m *entryMismatch) isUnreadable() bool { return m.row == nil }
+func (m *entryMismatch) isUnreadable() bool { return m.change == nil }
 
 // verifyPages compares the fields, members or elements of keys with their rows.
 func (v *verifier) verifyPages(ctx context.Context, keys []string) error {
@@ -33,12 +33,12 @@ func (v *verifier) verifyPages(ctx context.Context, keys []string) error {
 
 // verifyPage compares one page of entries. It returns errStopWalk once the sample is complete.
 func (v *verifier) verifyPage(ctx context.Context, page *preview) error {
-	list := page.rowsOf(v.route)
+	changes := page.changesOf(v.route)
 	if v.opts.Sample > 0 {
-		list = lists.Head(list, max(0, v.opts.Sample-v.result.Keys))
+		changes = lists.Head(changes, max(0, v.opts.Sample-v.result.Keys))
 	}
-	v.result.Keys += len(list)
-	mismatches, err := v.tallyEntries(ctx, list)
+	v.result.Keys += len(changes)
+	mismatches, err := v.tallyEntries(ctx, changes)
 	if err != nil {
 		return err
 	}
@@ -63,30 +63,30 @@ func (v *verifier) verifyPage(ctx context.Context, page *preview) error {
 }
 
 // tallyEntries returns the entries that differ from their rows, and counts the others.
-func (v *verifier) tallyEntries(ctx context.Context, list []batch.Row) (mismatches []entryMismatch, err error) {
-	err = v.eachStored(ctx, v.route.Table, v.tallyDropped(ctx, list), func(row *batch.Row, stored [][]any) {
-		differences := compareRows(row, stored, v.expect)
+func (v *verifier) tallyEntries(ctx context.Context, changes []batch.Change) (mismatches []entryMismatch, err error) {
+	err = v.eachStored(ctx, v.route.Table, v.tallyDropped(ctx, changes), func(change *batch.Change, stored [][]any) {
+		differences := compareRows(change, stored, v.expect)
 		if differences == nil {
 			v.countSame(stored)
 			return
 		}
-		mismatches = append(mismatches, entryMismatch{key: row.Mark.Key, parkedName: row.Name(), row: row, differences: differences})
+		mismatches = append(mismatches, entryMismatch{key: change.Mark.Key, parkedName: change.ParkedName(), change: change, differences: differences})
 	})
 	return mismatches, err
 }
 
 // stillMismatched reads the rows again, and returns the entries that still differ or can't be converted.
 func (v *verifier) stillMismatched(ctx context.Context, mismatches []entryMismatch) ([]entryMismatch, error) {
-	var list []batch.Row
+	var changes []batch.Change
 	var unreadable []entryMismatch
 	for _, m := range mismatches {
 		if m.isUnreadable() {
 			unreadable = append(unreadable, m)
 		} else {
-			list = append(list, *m.row)
+			changes = append(changes, *m.change)
 		}
 	}
-	differing, err := v.tallyEntries(ctx, list)
+	differing, err := v.tallyEntries(ctx, changes)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (v *verifier) recheckMismatches(ctx context.Context, mismatches []entryMism
 		case m.isUnreadable():
 			f := v.addFinding(m.key, m.differences...)
 			f.unreadable++
-		case current.hasChanged(m.row.Item):
+		case current.hasChanged(m.change.Item):
 			v.result.Pending++
 		default:
 			f := v.addFinding(m.key, m.differences...)

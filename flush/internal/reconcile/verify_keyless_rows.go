@@ -31,7 +31,7 @@ func (v *verifier) verifyOrphans(ctx context.Context, progress func(share float6
 
 // recordOrphans reports the rows with these parent keys that have no Redis key.
 func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error {
-	var rows []batch.Row
+	var changes []batch.Change
 	for _, parentKey := range parentKeys {
 		if !v.route.Mapper.HasConstantsOf(parentKey) { // the row may belong to another mapping
 			continue
@@ -41,14 +41,14 @@ func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error 
 			v.addDifferences(Difference{Key: fmt.Sprint(parentKey), Table: v.route.Name, Redis: "no key", Database: "a row"})
 			continue
 		}
-		rows = append(rows, batch.Row{Route: v.route, Cells: parentKey, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(parentKey)}})
+		changes = append(changes, batch.Change{Route: v.route, Cells: parentKey, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(parentKey)}})
 	}
-	rows, err := v.confirmOrphans(ctx, rows)
+	changes, err := v.confirmOrphans(ctx, changes)
 	if err != nil {
 		return err
 	}
-	for i := range rows {
-		name := rows[i].Mark.Key
+	for i := range changes {
+		name := changes[i].Mark.Key
 		v.result.Orphans++
 		v.addDifferences(Difference{Key: name, Table: v.route.Name, Redis: "no key", Database: "a row"})
 		// Marking a key as deleted would delete the wrong row if its name belongs to another mapping.
@@ -61,43 +61,43 @@ func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error 
 
 // confirmOrphans returns the rows that have no Redis key and that no worker is about to delete. It checks twice,
 // because the application may delete a key after its row was read, and the worker then deletes the row too.
-func (v *verifier) confirmOrphans(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
-	rows, err := v.selectOrphans(ctx, rows)
+func (v *verifier) confirmOrphans(ctx context.Context, changes []batch.Change) ([]batch.Change, error) {
+	changes, err := v.selectOrphans(ctx, changes)
 	if err != nil {
 		return nil, err
 	}
-	rows, err = v.withoutPendingDeletes(ctx, rows)
+	changes, err = v.withoutPendingDeletes(ctx, changes)
 	if err != nil {
 		return nil, err
 	}
-	return v.selectOrphans(ctx, rows)
+	return v.selectOrphans(ctx, changes)
 }
 
 // selectOrphans returns the rows that are still in the table although their Redis key is missing and isn't dirty.
-func (v *verifier) selectOrphans(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
-	states, err := v.keyStates(ctx, redisKeysOf(rows))
+func (v *verifier) selectOrphans(ctx context.Context, changes []batch.Change) ([]batch.Change, error) {
+	states, err := v.keyStates(ctx, redisKeysOf(changes))
 	if err != nil {
 		return nil, err
 	}
-	var missing []batch.Row
+	var missing []batch.Change
 	for i, state := range states {
 		if !state.Exists && !state.Marked {
-			missing = append(missing, rows[i])
+			missing = append(missing, changes[i])
 		}
 	}
 	return v.selectStored(ctx, missing)
 }
 
-func redisKeysOf(rows []batch.Row) []string {
-	return lists.Map(rows, func(row batch.Row) string { return row.Mark.Key })
+func redisKeysOf(changes []batch.Change) []string {
+	return lists.Map(changes, func(change batch.Change) string { return change.Mark.Key })
 }
 
 // selectStored returns the rows that the database has.
-func (v *verifier) selectStored(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
-	var still []batch.Row
-	err := v.eachStored(ctx, v.route.KeysOnly, rows, func(row *batch.Row, stored [][]any) {
+func (v *verifier) selectStored(ctx context.Context, changes []batch.Change) ([]batch.Change, error) {
+	var still []batch.Change
+	err := v.eachStored(ctx, v.route.KeysOnly, changes, func(change *batch.Change, stored [][]any) {
 		if len(stored) > 0 {
-			still = append(still, *row)
+			still = append(still, *change)
 		}
 	})
 	return still, err
@@ -105,7 +105,7 @@ func (v *verifier) selectStored(ctx context.Context, rows []batch.Row) ([]batch.
 
 // withoutPendingDeletes filters out the rows that the next scan will delete, provided that the application is writing.
 // It keeps them if the operator asked for deletes, so that those don't wait for the scan.
-func (v *verifier) withoutPendingDeletes(ctx context.Context, orphans []batch.Row) ([]batch.Row, error) {
+func (v *verifier) withoutPendingDeletes(ctx context.Context, orphans []batch.Change) ([]batch.Change, error) {
 	workerDeletes := v.isScanned() && v.route.DeletableShare() > 0
 	if len(orphans) == 0 || !workerDeletes || v.opts.Deletes > 0 {
 		return orphans, nil
@@ -114,7 +114,7 @@ func (v *verifier) withoutPendingDeletes(ctx context.Context, orphans []batch.Ro
 	if err != nil {
 		return nil, err
 	}
-	var untracked []batch.Row // a scan only notices the deletion of a key that has a digest
+	var untracked []batch.Change // a scan only notices the deletion of a key that has a digest
 	for i, digest := range digests {
 		if digest == "" {
 			untracked = append(untracked, orphans[i])

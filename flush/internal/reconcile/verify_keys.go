@@ -125,7 +125,7 @@ func (v *verifier) verifyRound(ctx context.Context, names []string) (map[string]
 	} else {
 		err = v.previewValues(ctx, v.route, keys, func(read *preview) error {
 			parsed.Parks = append(parsed.Parks, read.Parks...)
-			return v.collectMismatches(ctx, read.Rows, mismatches)
+			return v.collectMismatches(ctx, read.Changes, mismatches)
 		})
 	}
 	if err != nil {
@@ -139,10 +139,10 @@ func (v *verifier) verifyRound(ctx context.Context, names []string) (map[string]
 
 // verifyStreams checks that the table has every entry of the streams. Extra rows are expected, because trimming a
 // stream doesn't delete rows.
-func (v *verifier) verifyStreams(ctx context.Context, keys []batch.Key, mismatches map[string]*keyMismatch) error {
+func (v *verifier) verifyStreams(ctx context.Context, keys []batch.DirtyKey, mismatches map[string]*keyMismatch) error {
 	for _, key := range keys {
 		err := v.previewStream(ctx, v.route, key, func(read *preview) error {
-			return v.collectMismatches(ctx, read.Rows, mismatches)
+			return v.collectMismatches(ctx, read.Changes, mismatches)
 		})
 		if err != nil {
 			return err
@@ -155,19 +155,19 @@ func (v *verifier) verifyStreams(ctx context.Context, keys []batch.Key, mismatch
 }
 
 // collectMismatches adds the rows that differ from the table to mismatches, and counts the others.
-func (v *verifier) collectMismatches(ctx context.Context, list []batch.Row, mismatches map[string]*keyMismatch) error {
-	list = v.tallyDropped(ctx, list)
-	return v.eachStored(ctx, v.route.Table, list, func(row *batch.Row, stored [][]any) {
-		differences := compareRows(row, stored, v.expect)
+func (v *verifier) collectMismatches(ctx context.Context, changes []batch.Change, mismatches map[string]*keyMismatch) error {
+	changes = v.tallyDropped(ctx, changes)
+	return v.eachStored(ctx, v.route.Table, changes, func(change *batch.Change, stored [][]any) {
+		differences := compareRows(change, stored, v.expect)
 		if differences == nil {
 			if v.route.Mapper.Type != rows.Stream { // a stream is counted once, not per entry
 				v.countSame(stored)
 			}
 			return
 		}
-		key := row.Mark.Key
+		key := change.Mark.Key
 		if mismatches[key] == nil {
-			mismatches[key] = &keyMismatch{firstEntry: row.Entry}
+			mismatches[key] = &keyMismatch{firstEntry: change.Entry}
 		}
 		mismatches[key].add(differences, v.opts.Differences)
 	})
@@ -176,7 +176,7 @@ func (v *verifier) collectMismatches(ctx context.Context, list []batch.Row, mism
 // tallyKeyStates returns the keys whose rows should be up to date, and counts the dirty and parked ones. Streams are
 // always compared, because most of their entries predate the mark. A key whose name can't be converted to column values
 // is added to parsed.Parks instead.
-func (v *verifier) tallyKeyStates(ctx context.Context, names []string, parsed *batch.Batch) (keys []batch.Key, err error) {
+func (v *verifier) tallyKeyStates(ctx context.Context, names []string, parsed *batch.Batch) (keys []batch.DirtyKey, err error) {
 	states, err := v.keyStates(ctx, names)
 	if err != nil {
 		return nil, err

@@ -16,28 +16,28 @@ import (
 
 // TryWaitForReference adds a row to the list if a waiting change may resolve its foreign key violation, by inserting
 // or deleting another row. It reports whether the row now waits.
-func (l *WaitList) TryWaitForReference(row *batch.Row, now time.Time) bool {
-	if !row.Route.IsCustom() && len(row.Route.Table.Key) == 0 {
+func (l *WaitList) TryWaitForReference(change *batch.Change, now time.Time) bool {
+	if !change.Route.IsCustom() && len(change.Route.Table.Key) == 0 {
 		return false // without a primary key, all later entries would wait behind it, so parking is better
 	}
 	cause := l.oldestFailed(now, func(w *waitingRow) bool { return !w.dependent })
-	return l.waitFor(cause, row, now)
+	return l.waitFor(cause, change, now)
 }
 
 // TryWaitForUniqueValue adds a row to the list if a waiting change to the same table may resolve its unique constraint
 // violation, by freeing the value. It reports whether the row now waits.
-func (l *WaitList) TryWaitForUniqueValue(row *batch.Row, now time.Time) bool {
+func (l *WaitList) TryWaitForUniqueValue(change *batch.Change, now time.Time) bool {
 	cause := oldest(maps.Values(l.rows), now, func(w *waitingRow) bool {
-		return !w.dependent && mayWriteTo(w.route, row.Route.Table.Name)
+		return !w.dependent && mayWriteTo(w.route, change.Route.Table.Name)
 	})
-	return l.waitFor(cause, row, now)
+	return l.waitFor(cause, change, now)
 }
 
 // waitFor decides whether a rejected row should wait instead of being parked. cause is the oldest waiting row that
 // could explain the rejection, or nil. If cause started waiting first, the rejected row is recorded as dependent.
-func (l *WaitList) waitFor(cause *waitingRow, row *batch.Row, now time.Time) bool {
+func (l *WaitList) waitFor(cause *waitingRow, change *batch.Change, now time.Time) bool {
 	const maxSoloRejections = 2 // extra attempts for a row that was rejected without its dependent rows
-	own := l.find(row)
+	own := l.find(change)
 	wasLocked := own != nil && !own.dependent
 	if wasLocked && own.soloRejections < maxSoloRejections && l.HasLinkedRows(now) {
 		// The row's lock was released while it was being tried alone. A deferred constraint may only accept it together
@@ -45,26 +45,26 @@ func (l *WaitList) waitFor(cause *waitingRow, row *batch.Row, now time.Time) boo
 		own.soloRejections++
 		return true
 	}
-	if !l.precedes(cause, row) {
+	if !l.precedes(cause, change) {
 		l.removeIfUnused(own) // the rejection is genuine, and the row isn't locked
 		return false
 	}
-	waiting := l.countConflict(row, delayPerDependentRow, now)
+	waiting := l.countConflict(change, delayPerDependentRow, now)
 	waiting.dependent = true
 	l.failed[waiting] = true // its table row may not exist yet, so later updates to it may have to wait
 	return true
 }
 
 // NoteRejectedCommit records that a deferred constraint rejected a transaction, possibly because it skipped locked rows.
-func (l *WaitList) NoteRejectedCommit(rows []batch.Row, now time.Time) {
+func (l *WaitList) NoteRejectedCommit(changes []batch.Change, now time.Time) {
 	l.hasDeferredConstraint = true
-	for i := range rows {
-		row := &rows[i]
+	for i := range changes {
+		change := &changes[i]
 		// A transaction leaves a row waiting either because it is locked or because it hasn't been inserted yet.
-		wasLocked := row.TableResult == batch.Waiting && !awaitsInsert(row)
+		wasLocked := change.TableResult == batch.Waiting && !awaitsInsert(change)
 		if wasLocked {
 			const noDelayPerRow = 0
-			l.countConflict(row, noDelayPerRow, now)
+			l.countConflict(change, noDelayPerRow, now)
 		}
 	}
 }
@@ -90,23 +90,23 @@ func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
 type insertCache map[*route.Route]*waitingRow
 
 // followsWaitingInsert reports whether row is an update whose table row may yet be inserted by an earlier change.
-func (l *WaitList) followsWaitingInsert(row *batch.Row, cache insertCache, now time.Time) bool {
-	table := row.Route.Table
-	if table.Write != dialect.Update || len(l.failed) == 0 || !row.IsForTable() {
+func (l *WaitList) followsWaitingInsert(change *batch.Change, cache insertCache, now time.Time) bool {
+	table := change.Route.Table
+	if table.Write != dialect.Update || len(l.failed) == 0 || !change.IsForTable() {
 		return false
 	}
-	insert, cached := cache[row.Route]
+	insert, cached := cache[change.Route]
 	if !cached {
 		insert = l.oldestFailed(now, func(w *waitingRow) bool {
 			return w.route.Table.Write != dialect.Update && mayWriteTo(w.route, table.Name)
 		})
-		cache[row.Route] = insert
+		cache[change.Route] = insert
 	}
-	return l.precedes(insert, row)
+	return l.precedes(insert, change)
 }
 
 // awaitsInsert reports whether Admit found that an earlier change may yet insert the table row that row updates.
-func awaitsInsert(row *batch.Row) bool { return row.IfMissing == batch.Waiting }
+func awaitsInsert(change *batch.Change) bool { return change.IfMissing == batch.Waiting }
 
 // mayWriteTo reports whether a mapping may write to a table. User code can write to any table.
 func mayWriteTo(r *route.Route, table string) bool {
@@ -134,11 +134,11 @@ func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow)
 }
 
 // precedes reports whether cause, which may be nil, is another row that started waiting no later than row.
-func (l *WaitList) precedes(cause *waitingRow, row *batch.Row) bool {
+func (l *WaitList) precedes(cause *waitingRow, change *batch.Change) bool {
 	if cause == nil {
 		return false
 	}
-	own := l.find(row)
+	own := l.find(change)
 	if own == cause {
 		return false
 	}

@@ -18,7 +18,7 @@ func TestRejectedRowWaitsOnlyForEarlierChanges(t *testing.T) {
 	check(t, "an earlier change is locked", f.list.TryWaitForReference(child, f.now), true)
 
 	f.now = f.now.Add(time.Second)
-	f.list.NoteCommitted([]batch.Row{*parent}, f.now)
+	f.list.NoteCommitted([]batch.Change{*parent}, f.now)
 	f.list.NoteLocked(f.dirtyRow(3), retry.Conflict{}, f.now)
 	check(t, "only a later change is locked", f.list.TryWaitForReference(child, f.now), false)
 }

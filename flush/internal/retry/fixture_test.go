@@ -36,26 +36,26 @@ func newFixture() *fixture {
 	}
 }
 
-func (f *fixture) dirtyRow(primaryKey int64) *batch.Row {
-	return &batch.Row{Route: f.route, Mark: ledger.Mark{Key: fmt.Sprint("order:", primaryKey)}, Cells: []any{primaryKey}}
+func (f *fixture) dirtyRow(primaryKey int64) *batch.Change {
+	return &batch.Change{Route: f.route, Mark: ledger.Mark{Key: fmt.Sprint("order:", primaryKey)}, Cells: []any{primaryKey}}
 }
 
 // entryID returns the ID of the nth consumed entry.
 func entryID(n int64) int64 { return start.UnixMicro() + n }
 
 // consumedRow returns the nth consumed entry. All of them change the same table row.
-func (f *fixture) consumedRow(n int64) *batch.Row {
-	row := f.dirtyRow(1)
-	row.Item = &rows.Item{Kind: rows.String, Key: row.Mark.Key}
-	row.Taken = &batch.Taken{ID: entryID(n)}
-	return row
+func (f *fixture) consumedRow(n int64) *batch.Change {
+	change := f.dirtyRow(1)
+	change.Item = &rows.Item{Kind: rows.String, Key: change.Mark.Key}
+	change.Taken = &batch.Taken{ID: entryID(n)}
+	return change
 }
 
 // park commits a transaction that stores row in lockkeeper_parked.
-func (f *fixture) park(row *batch.Row) retry.Reason {
-	f.list.NoteCommitted([]batch.Row{*row}, f.now)
-	record, _ := row.ParkedEntry()
-	return f.list.ScheduleParked(&f.plan, row, &record, f.now)
+func (f *fixture) park(change *batch.Change) retry.Reason {
+	f.list.NoteCommitted([]batch.Change{*change}, f.now)
+	record, _ := change.ParkedEntry()
+	return f.list.ScheduleParked(&f.plan, change, &record, f.now)
 }
 
 // nextBatch acknowledges the current batch, starts another one after a delay, and returns the IDs that it retries.
@@ -69,18 +69,18 @@ func (f *fixture) nextBatch(delay time.Duration) []int64 {
 }
 
 // admit returns how many of the rows the next transaction writes to their table.
-func (f *fixture) admit(list ...batch.Row) (written int) {
-	for _, row := range f.list.Admit(f.batch, &f.plan, list, f.now) {
-		if row.IsForTable() {
+func (f *fixture) admit(changes ...batch.Change) (written int) {
+	for _, change := range f.list.Admit(f.batch, &f.plan, changes, f.now) {
+		if change.IsForTable() {
 			written++
 		}
 	}
 	return written
 }
 
-func reject(row *batch.Row) {
-	row.Refuse(&rows.BadValue{Reason: "rejected"})
-	retry.AllowWhileParked(row)
+func reject(change *batch.Change) {
+	change.Refuse(&rows.BadValue{Reason: "rejected"})
+	retry.AllowWhileParked(change)
 }
 
 func check[T comparable](t *testing.T, what string, got, want T) {

@@ -22,24 +22,24 @@ const (
 
 // NoteLocked records that a row failed on a lock in a transaction of its own. Its table is presumed locked after several
 // such rows in succession, or after one slow failure.
-func (l *WaitList) NoteLocked(row *batch.Row, conflict Conflict, now time.Time) {
+func (l *WaitList) NoteLocked(change *batch.Change, conflict Conflict, now time.Time) {
 	delayPerRow := delayPerFailedRow
 	if conflict.IsSlow() {
 		delayPerRow = delayPerTimeSpent * conflict.Took
 	}
-	waiting := l.countConflict(row, delayPerRow, now)
+	waiting := l.countConflict(change, delayPerRow, now)
 	waiting.dependent = false
 	l.failed[waiting] = true
 	if waiting.conflicts > 1 {
 		return // a row that is still locked says nothing new about its table
 	}
 
-	l.noteTableConflict(row.Route, conflict, delayPerRow, now)
+	l.noteTableConflict(change.Route, conflict, delayPerRow, now)
 }
 
 // countConflict counts a conflict on a row, and sets the time of its next attempt.
-func (l *WaitList) countConflict(row *batch.Row, delayPerRow time.Duration, now time.Time) *waitingRow {
-	waiting := l.findOrAdd(row)
+func (l *WaitList) countConflict(change *batch.Change, delayPerRow time.Duration, now time.Time) *waitingRow {
+	waiting := l.findOrAdd(change)
 	if !waiting.hasConflicted() {
 		waiting.since = now
 	}
@@ -53,12 +53,12 @@ func (l *WaitList) countConflict(row *batch.Row, delayPerRow time.Duration, now 
 }
 
 // nextTry returns when to retry a consumed entry that waits for a locked row.
-func (l *WaitList) nextTry(row *batch.Row, now time.Time) time.Time {
+func (l *WaitList) nextTry(change *batch.Change, now time.Time) time.Time {
 	next := now.Add(minLockedDelay)
-	if waiting := l.findOrAdd(row); waiting.notBefore.After(next) {
+	if waiting := l.findOrAdd(change); waiting.notBefore.After(next) {
 		next = waiting.notBefore
 	}
-	if table := l.tables[row.Route]; table != nil && table.lockedUntil.After(next) {
+	if table := l.tables[change.Route]; table != nil && table.lockedUntil.After(next) {
 		next = table.lockedUntil
 	}
 	return next
@@ -66,25 +66,25 @@ func (l *WaitList) nextTry(row *batch.Row, now time.Time) time.Time {
 
 // SplitOffLocked separates the entries for previously locked rows, so that they don't delay the others. It groups them
 // by table row, starting with the row that has gone longest without a lock wait.
-func (l *WaitList) SplitOffLocked(rows []batch.Row) (others []batch.Row, groups [][]batch.Row) {
+func (l *WaitList) SplitOffLocked(changes []batch.Change) (others []batch.Change, groups [][]batch.Change) {
 	if len(l.rows) == 0 {
-		return rows, nil
+		return changes, nil
 	}
-	byRow := make(map[*waitingRow][]batch.Row)
+	byRow := make(map[*waitingRow][]batch.Change)
 	var order []*waitingRow
-	for i := range rows {
+	for i := range changes {
 		var waiting *waitingRow
-		if canSplitOff(&rows[i]) {
-			waiting = l.find(&rows[i])
+		if canSplitOff(&changes[i]) {
+			waiting = l.find(&changes[i])
 		}
 		if waiting == nil || waiting.conflicts == 0 {
-			others = append(others, rows[i])
+			others = append(others, changes[i])
 			continue
 		}
 		if byRow[waiting] == nil {
 			order = append(order, waiting)
 		}
-		byRow[waiting] = append(byRow[waiting], rows[i])
+		byRow[waiting] = append(byRow[waiting], changes[i])
 	}
 	slices.SortStableFunc(order, func(a, b *waitingRow) int { return a.nextLockWait.Compare(b.nextLockWait) })
 	for _, waiting := range order {
@@ -94,11 +94,11 @@ func (l *WaitList) SplitOffLocked(rows []batch.Row) (others []batch.Row, groups 
 }
 
 // canSplitOff reports whether a row may be written after the rest of its batch.
-func canSplitOff(row *batch.Row) bool {
-	if !row.IsTaken() {
+func canSplitOff(change *batch.Change) bool {
+	if !change.IsConsumed() {
 		return true
 	}
 	// Entries from a staged batch advance a checkpoint, so they must commit in order.
-	isFromStagedBatch := row.Taken.Retry == nil
-	return !isFromStagedBatch && row.IsForTable()
+	isFromStagedBatch := change.Taken.Retry == nil
+	return !isFromStagedBatch && change.IsForTable()
 }

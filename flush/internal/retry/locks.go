@@ -47,17 +47,17 @@ type Conflict struct {
 func (c Conflict) IsSlow() bool { return !c.Policy.allowsWait() && c.Took >= slowFailure }
 
 // IsStarving reports whether a row has been locked so often that it should now get its own waiting transaction.
-func (l *WaitList) IsStarving(row *batch.Row, now time.Time) bool {
-	waiting := l.find(row)
-	return waiting != nil && waiting.conflicts >= conflictsUntilStarving && l.lockWaitFor(row, now) > 0
+func (l *WaitList) IsStarving(change *batch.Change, now time.Time) bool {
+	waiting := l.find(change)
+	return waiting != nil && waiting.conflicts >= conflictsUntilStarving && l.lockWaitFor(change, now) > 0
 }
 
 // lockWaitFor returns how long a transaction that starts with row may wait for its lock.
-func (l *WaitList) lockWaitFor(row *batch.Row, now time.Time) time.Duration {
-	if now.Before(l.escalation.cooldownUntil) || !row.IsForTable() {
+func (l *WaitList) lockWaitFor(change *batch.Change, now time.Time) time.Duration {
+	if now.Before(l.escalation.cooldownUntil) || !change.IsForTable() {
 		return 0
 	}
-	waiting := l.find(row)
+	waiting := l.find(change)
 	if waiting == nil {
 		return firstLockWait
 	}
@@ -68,10 +68,10 @@ func (l *WaitList) lockWaitFor(row *batch.Row, now time.Time) time.Duration {
 }
 
 // LockPolicyFor returns the policy for a transaction. Locking up front costs time, so it is only used after a conflict.
-func (l *WaitList) LockPolicyFor(rows []batch.Row, now time.Time) LockPolicy {
+func (l *WaitList) LockPolicyFor(changes []batch.Change, now time.Time) LockPolicy {
 	policy := LockPolicy{SkipsBusy: now.Before(l.escalation.skipLockedUntil)}
-	first := &rows[0]
-	last := &rows[len(rows)-1]
+	first := &changes[0]
+	last := &changes[len(changes)-1]
 	switch {
 	case l.IsStarving(first, now) && first.Target() == last.Target(): // step 3: all entries change that table row
 		policy.FirstWait = l.lockWaitFor(first, now)
@@ -83,13 +83,13 @@ func (l *WaitList) LockPolicyFor(rows []batch.Row, now time.Time) LockPolicy {
 }
 
 // NoteConflict escalates the lock policy, and reports whether the same transaction is worth repeating under it.
-func (l *WaitList) NoteConflict(rows []batch.Row, conflict Conflict, now time.Time) (tryAgain bool) {
+func (l *WaitList) NoteConflict(changes []batch.Change, conflict Conflict, now time.Time) (tryAgain bool) {
 	l.escalation.skipLockedUntil = now.Add(conflictMemory)
 	if conflict.Policy.SkipsBusy { // step 1 wasn't enough, so enable step 2
 		l.escalation.firstMayWaitUntil = now.Add(conflictMemory)
 	}
 	if conflict.Policy.allowsWait() {
-		l.noteFailedLockWait(&rows[0], conflict.Took, now)
+		l.noteFailedLockWait(&changes[0], conflict.Took, now)
 		return false
 	}
 	if conflict.IsSlow() {
@@ -98,12 +98,12 @@ func (l *WaitList) NoteConflict(rows []batch.Row, conflict Conflict, now time.Ti
 	if !conflict.Policy.SkipsBusy { // step 1 hasn't been tried yet
 		return true
 	}
-	return l.LockPolicyFor(rows, now).allowsWait() // skipping wasn't enough, so only a wait can help
+	return l.LockPolicyFor(changes, now).allowsWait() // skipping wasn't enough, so only a wait can help
 }
 
 // noteFailedLockWait suspends lock waits in proportion to the time that a failed one has wasted: briefly for all
 // rows, and longer for the row that was waited for.
-func (l *WaitList) noteFailedLockWait(row *batch.Row, took time.Duration, now time.Time) {
+func (l *WaitList) noteFailedLockWait(change *batch.Change, took time.Duration, now time.Time) {
 	const (
 		negligibleWait    = 300 * time.Millisecond
 		rowCooldownFactor = 9 // a pause of 9 times the wait limits one row to a tenth of the time
@@ -112,7 +112,7 @@ func (l *WaitList) noteFailedLockWait(row *batch.Row, took time.Duration, now ti
 		return
 	}
 	l.escalation.cooldownUntil = now.Add(cooldownFactor * took)
-	waiting := l.findOrAdd(row)
+	waiting := l.findOrAdd(change)
 	waiting.failedLockWaits++
 	waiting.nextLockWait = now.Add(rowCooldownFactor * took)
 }

@@ -10,23 +10,23 @@ import (
 
 func TestLockPolicyEscalates(t *testing.T) {
 	f := newFixture()
-	list := []batch.Row{*f.dirtyRow(1)}
+	changes := []batch.Change{*f.dirtyRow(1)}
 	for _, want := range []retry.LockPolicy{{}, {SkipsBusy: true}, {SkipsBusy: true, FirstWait: time.Second}} {
-		check(t, "policy", f.list.LockPolicyFor(list, f.now), want)
-		check(t, "try again", f.list.NoteConflict(list, retry.Conflict{Policy: want}, f.now), want.FirstWait == 0)
+		check(t, "policy", f.list.LockPolicyFor(changes, f.now), want)
+		check(t, "try again", f.list.NoteConflict(changes, retry.Conflict{Policy: want}, f.now), want.FirstWait == 0)
 	}
-	check(t, "policy a minute later", f.list.LockPolicyFor(list, f.now.Add(time.Minute)), retry.LockPolicy{})
+	check(t, "policy a minute later", f.list.LockPolicyFor(changes, f.now.Add(time.Minute)), retry.LockPolicy{})
 }
 
 func TestStarvingRowWaitsLongerEachTime(t *testing.T) {
 	f := newFixture()
-	list := []batch.Row{*f.dirtyRow(1)}
+	changes := []batch.Change{*f.dirtyRow(1)}
 	for _, seconds := range []time.Duration{0, 0, 1, 2, 4, 4} {
-		policy := f.list.LockPolicyFor(list, f.now)
+		policy := f.list.LockPolicyFor(changes, f.now)
 		check(t, "policy", policy, retry.LockPolicy{FirstWait: seconds * time.Second, IsStarving: seconds > 0})
 		conflict := retry.Conflict{Policy: policy, Took: policy.FirstWait}
-		f.list.NoteConflict(list, conflict, f.now)
-		f.list.NoteLocked(&list[0], conflict, f.now)
+		f.list.NoteConflict(changes, conflict, f.now)
+		f.list.NoteLocked(&changes[0], conflict, f.now)
 		f.now = f.now.Add(time.Minute)
 	}
 }

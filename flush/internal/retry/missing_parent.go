@@ -34,8 +34,8 @@ const (
 
 // WaitsBeforeParking reports whether a consumed entry with a missing parent gets another attempt as backlog. It gets
 // only a few, because a drain waits for them.
-func (p *Plan) WaitsBeforeParking(row *batch.Row) bool {
-	entry := p.entryOf(row)
+func (p *Plan) WaitsBeforeParking(change *batch.Change) bool {
+	entry := p.entryOf(change)
 	switch entry.Reason {
 	case None: // this is its first attempt, and the parent may be in the same batch, where no lookup finds it
 		return true
@@ -44,8 +44,8 @@ func (p *Plan) WaitsBeforeParking(row *batch.Row) bool {
 	}
 	// Further waiting is pointless if order doesn't matter, because the entry is then retried after it is parked. It is
 	// costly if the entry's table row is unknown, because the rest of its list or stream then waits behind it.
-	retriedWhileParked := row.Route.IgnoresOrder
-	blocksLaterEntries := !row.Route.NamesOneRow()
+	retriedWhileParked := change.Route.IgnoresOrder
+	blocksLaterEntries := !change.Route.NamesOneRow()
 	if retriedWhileParked || blocksLaterEntries {
 		return entry.Reason != MissingParent // wait only once
 	}
@@ -54,11 +54,11 @@ func (p *Plan) WaitsBeforeParking(row *batch.Row) bool {
 
 // WaitsBeforeDropping reports whether a row with a missing parent gets another attempt under no_row: drop. For a dirty
 // key, it also counts the attempt.
-func (l *WaitList) WaitsBeforeDropping(plan *Plan, row *batch.Row, now, redisNow time.Time) bool {
-	if !row.IsTaken() {
-		return l.NoteRejected(row, now)
+func (l *WaitList) WaitsBeforeDropping(plan *Plan, change *batch.Change, now, redisNow time.Time) bool {
+	if !change.IsConsumed() {
+		return l.NoteRejected(change, now)
 	}
-	entry := plan.entryOf(row)
+	entry := plan.entryOf(change)
 	if entry.Reason != MissingParent {
 		return true
 	}
@@ -69,33 +69,33 @@ func (l *WaitList) WaitsBeforeDropping(plan *Plan, row *batch.Row, now, redisNow
 }
 
 // AwaitsScan reports whether an entry was consumed so recently that the next scan may still find its parent's Redis key.
-func AwaitsScan(row *batch.Row, scanInterval time.Duration, redisNow time.Time) bool {
-	if !row.IsTaken() || scanInterval <= 0 {
+func AwaitsScan(change *batch.Change, scanInterval time.Duration, redisNow time.Time) bool {
+	if !change.IsConsumed() || scanInterval <= 0 {
 		return false
 	}
 	wait := ParentWait + min(scanInterval, maxScanWait)
-	consumedAt := row.Taken.ID // an entry's ID approximates the Redis time in microseconds
+	consumedAt := change.Taken.ID // an entry's ID approximates the Redis time in microseconds
 	return consumedAt > redisNow.Add(-wait).UnixMicro()
 }
 
 // PostponeForParent leaves a row with a missing parent for a later batch. It reports whether a transaction must first
 // store the row in lockkeeper_parked.
-func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, row *batch.Row, parent ParentState) (needsTx bool) {
-	if !row.IsTaken() {
-		b.DeferRow(row)
+func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, change *batch.Change, parent ParentState) (needsTx bool) {
+	if !change.IsConsumed() {
+		b.DeferChange(change)
 		return false
 	}
 	// The failed transaction may have merged the entry's increment with another record, but that was rolled back.
-	row.Taken.MergedRecord = nil
-	if row.Route.IgnoresOrder { // later entries for the same table row may overtake this one
-		l.forgetRow(row)
+	change.Taken.MergedRecord = nil
+	if change.Route.IgnoresOrder { // later entries for the same table row may overtake this one
+		l.forgetRow(change)
 	} else {
-		l.enqueue(row)
+		l.enqueue(change)
 	}
 
-	entry := plan.entryOf(row)
+	entry := plan.entryOf(change)
 	if !entry.Reason.IsBacklog() { // the entry isn't stored as backlog yet
-		row.AwaitParent()
+		change.AwaitParent()
 		return true
 	}
 	firstAttempt := entry.Reason != MissingParent

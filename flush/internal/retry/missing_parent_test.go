@@ -10,10 +10,12 @@ import (
 
 func TestAttemptsForMissingParent(t *testing.T) {
 	const unlimited = 100
-	beforeParking := func(f *fixture, row *batch.Row) bool { return f.plan.WaitsBeforeParking(row) }
-	beforeDropping := func(f *fixture, row *batch.Row) bool { return f.list.WaitsBeforeDropping(&f.plan, row, f.now, f.now) }
+	beforeParking := func(f *fixture, change *batch.Change) bool { return f.plan.WaitsBeforeParking(change) }
+	beforeDropping := func(f *fixture, change *batch.Change) bool {
+		return f.list.WaitsBeforeDropping(&f.plan, change, f.now, f.now)
+	}
 	for name, tt := range map[string]struct {
-		waits        func(*fixture, *batch.Row) bool
+		waits        func(*fixture, *batch.Change) bool
 		ignoresOrder bool
 		parent       retry.ParentState
 		interval     time.Duration
@@ -30,14 +32,14 @@ func TestAttemptsForMissingParent(t *testing.T) {
 			f.route.IgnoresOrder = tt.ignoresOrder
 			attempt := 1
 			for ; attempt < unlimited; attempt++ {
-				row := f.consumedRow(1)
-				if !tt.waits(f, row) {
+				change := f.consumedRow(1)
+				if !tt.waits(f, change) {
 					break
 				}
-				needsTx := f.list.PostponeForParent(f.batch, &f.plan, row, tt.parent)
+				needsTx := f.list.PostponeForParent(f.batch, &f.plan, change, tt.parent)
 				check(t, "needs a transaction", needsTx, attempt == 1)
 				if needsTx {
-					f.park(row)
+					f.park(change)
 				}
 				f.nextBatch(tt.interval)
 			}

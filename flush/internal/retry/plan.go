@@ -25,14 +25,14 @@ func (p *Plan) HasQuota() bool { return p.quotaUsed < p.quota }
 func (p *Plan) UseQuota() { p.quotaUsed++ }
 
 // ReasonOf returns why the batch is retrying a consumed entry, or None on its first attempt.
-func (p *Plan) ReasonOf(row *batch.Row) Reason { return p.entryOf(row).Reason }
+func (p *Plan) ReasonOf(change *batch.Change) Reason { return p.entryOf(change).Reason }
 
 // entryOf returns the retry that the batch carries out for a consumed entry, or the zero Entry on its first attempt.
-func (p *Plan) entryOf(row *batch.Row) Entry { return p.current[row.Taken.ID] }
+func (p *Plan) entryOf(change *batch.Change) Entry { return p.current[change.Taken.ID] }
 
 // nextRetry returns the retry for an entry that was just stored as record. Its Reason is None if there is no retry.
-func (p *Plan) nextRetry(row *batch.Row, record *dialect.ParkedEntry) Entry {
-	if row.AwaitsParent() { // only on the first attempt; PostponeForParent schedules later ones without a new record
+func (p *Plan) nextRetry(change *batch.Change, record *dialect.ParkedEntry) Entry {
+	if change.AwaitsParent() { // only on the first attempt; PostponeForParent schedules later ones without a new record
 		entry := waitingEntry(record)
 		entry.Reason = MissingParent
 		entry.attempts.fail()
@@ -41,13 +41,13 @@ func (p *Plan) nextRetry(row *batch.Row, record *dialect.ParkedEntry) Entry {
 	if record.Waits {
 		return waitingEntry(record)
 	}
-	if !row.Taken.RetriesWhileParked {
+	if !change.Taken.RetriesWhileParked {
 		return Entry{}
 	}
 	entry := Entry{
 		Request:  ledger.Request{Key: record.Key, ID: record.ID},
 		Reason:   Rejected,
-		attempts: p.entryOf(row).attempts,
+		attempts: p.entryOf(change).attempts,
 	}
 	if tryAgain := entry.attempts.fail(); !tryAgain {
 		return Entry{}
@@ -57,22 +57,22 @@ func (p *Plan) nextRetry(row *batch.Row, record *dialect.ParkedEntry) Entry {
 
 // ScheduleParked schedules the retry of an entry that a transaction has stored in lockkeeper_parked as record. It returns
 // the reason for the retry, or None if the entry stays parked.
-func (l *WaitList) ScheduleParked(plan *Plan, row *batch.Row, record *dialect.ParkedEntry, now time.Time) Reason {
-	entry := plan.nextRetry(row, record)
+func (l *WaitList) ScheduleParked(plan *Plan, change *batch.Change, record *dialect.ParkedEntry, now time.Time) Reason {
+	entry := plan.nextRetry(change, record)
 	if entry.Reason != None {
-		l.schedule(plan, row, entry, now)
+		l.schedule(plan, change, entry, now)
 	}
 	return entry.Reason
 }
 
 // schedule adds a retry to a plan. For a locked row, it also sets the time of the retry. Queue.Settle sets the time
 // for the other reasons that have a delay.
-func (l *WaitList) schedule(plan *Plan, row *batch.Row, entry Entry, now time.Time) {
+func (l *WaitList) schedule(plan *Plan, change *batch.Change, entry Entry, now time.Time) {
 	if entry.Reason == LockedRow {
-		r := row.Route
-		isOrderedQueue := !r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed()
+		r := change.Route
+		isOrderedQueue := !r.NamesOneRow() && change.IsInSequence() && r.Mapper.Keys.IsFixed()
 		entry.blocksMapping = isOrderedQueue || l.IsTableLocked(r, now)
-		entry.notBefore = l.nextTry(row, now)
+		entry.notBefore = l.nextTry(change, now)
 	}
 	plan.next = append(plan.next, entry)
 }

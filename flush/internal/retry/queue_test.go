@@ -11,23 +11,23 @@ import (
 
 func TestQueueSchedulesEachReason(t *testing.T) {
 	for name, tt := range map[string]struct {
-		fail         func(*batch.Row)
+		fail         func(*batch.Change)
 		reason       retry.Reason
 		delay        time.Duration
 		backlog      int
 		afterRequest retry.Reason
 	}{
-		"locked row":     {(*batch.Row).AwaitRow, retry.LockedRow, time.Second / 2, 1, retry.LockedRow},
-		"missing parent": {(*batch.Row).AwaitParent, retry.MissingParent, time.Second, 1, retry.LockedRow},
+		"locked row":     {(*batch.Change).AwaitRow, retry.LockedRow, time.Second / 2, 1, retry.LockedRow},
+		"missing parent": {(*batch.Change).AwaitParent, retry.MissingParent, time.Second, 1, retry.LockedRow},
 		"rejected":       {reject, retry.Rejected, time.Second, 0, retry.Requested},
-		"paused mapping": {(*batch.Row).AwaitMapping, retry.PausedMapping, 0, 0, retry.PausedMapping},
+		"paused mapping": {(*batch.Change).AwaitMapping, retry.PausedMapping, 0, 0, retry.PausedMapping},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture()
 			f.route.IgnoresOrder = true
-			row := f.consumedRow(1)
-			tt.fail(row)
-			check(t, "reason", f.park(row), tt.reason)
+			change := f.consumedRow(1)
+			tt.fail(change)
+			check(t, "reason", f.park(change), tt.reason)
 			if tt.delay > 0 {
 				check(t, "due before the delay", len(f.nextBatch(tt.delay-time.Millisecond)), 0)
 			}
@@ -46,12 +46,12 @@ func TestQueueSchedulesEachReason(t *testing.T) {
 
 func TestReloadKeepsMissingParentReason(t *testing.T) {
 	f := newFixture()
-	row := f.consumedRow(1)
-	row.AwaitParent()
-	f.park(row)
+	change := f.consumedRow(1)
+	change.AwaitParent()
+	f.park(change)
 	f.nextBatch(0)
 
-	record, _ := row.ParkedEntry()
+	record, _ := change.ParkedEntry()
 	f.queue.AddWaiting(&record, "renamed")
 	check(t, "waits under the new name", f.queue.MappingsWith(retry.MissingParent)["renamed"], true)
 }

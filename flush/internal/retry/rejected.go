@@ -15,8 +15,8 @@ type rejectedRow struct {
 }
 
 // NoteRejected counts a failed attempt for a dirty key's row, and reports whether it gets another one.
-func (l *WaitList) NoteRejected(row *batch.Row, now time.Time) (tryAgain bool) {
-	name := row.Name()
+func (l *WaitList) NoteRejected(change *batch.Change, now time.Time) (tryAgain bool) {
+	name := change.ParkedName()
 	rejected := l.rejected[name]
 	if rejected == nil {
 		rejected = &rejectedRow{}
@@ -27,7 +27,7 @@ func (l *WaitList) NoteRejected(row *batch.Row, now time.Time) (tryAgain bool) {
 		return false
 	}
 	rejected.triedAt = now
-	if row.Route.DropsMissingParents {
+	if change.Route.DropsMissingParents {
 		return true // the worker checks for late parents instead of backing off
 	}
 	if delay := rejected.attempts.backoff(len(l.rejected)); delay > MinDelay { // RequeueDelay already covers MinDelay
@@ -39,16 +39,18 @@ func (l *WaitList) NoteRejected(row *batch.Row, now time.Time) (tryAgain bool) {
 // AllowWhileParked allows automatic retries of a consumed entry that is being parked for a cause that may be
 // temporary. Newer entries overtake a parked one, so it only allows them if the mapping's entries can be written in
 // any order.
-func AllowWhileParked(row *batch.Row) { row.Taken.RetriesWhileParked = row.Route.IgnoresOrder }
+func AllowWhileParked(change *batch.Change) {
+	change.Taken.RetriesWhileParked = change.Route.IgnoresOrder
+}
 
 // ChooseRetries returns the names of the rejected rows that a batch retries, and delays those that exceed the quota.
-func (l *WaitList) ChooseRetries(rows []batch.Row, now time.Time) (names []string) {
+func (l *WaitList) ChooseRetries(changes []batch.Change, now time.Time) (names []string) {
 	if len(l.rejected) == 0 {
 		return nil
 	}
 	quota := l.throttle.quota(now)
-	for i := range rows {
-		name := rows[i].Name()
+	for i := range changes {
+		name := changes[i].ParkedName()
 		rejected := l.rejected[name]
 		if rejected == nil || now.Before(rejected.notBefore) {
 			continue

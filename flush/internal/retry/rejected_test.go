@@ -16,45 +16,45 @@ func TestRejectedRowsGetMaxAttempts(t *testing.T) {
 		want := attempt < retry.MaxAttempts
 		check(t, fmt.Sprint("dirty key retried after attempt ", attempt), f.list.NoteRejected(f.dirtyRow(2), f.now), want)
 
-		row := f.consumedRow(1)
-		reject(row)
-		f.park(row)
+		change := f.consumedRow(1)
+		reject(change)
+		f.park(change)
 		check(t, fmt.Sprint("consumed entry retried after attempt ", attempt), len(f.nextBatch(retry.MinDelay)) == 1, want)
 	}
 }
 
 func TestRejectedEntryStaysParkedIfOrderMatters(t *testing.T) {
 	f := newFixture()
-	row := f.consumedRow(1)
-	reject(row)
-	check(t, "reason", f.park(row), retry.None)
+	change := f.consumedRow(1)
+	reject(change)
+	check(t, "reason", f.park(change), retry.None)
 }
 
 func TestManyRejectedRowsBackOffAndAreThrottled(t *testing.T) {
 	f := newFixture()
-	var list []batch.Row
+	var changes []batch.Change
 	for id := range int64(100) {
-		list = append(list, *f.dirtyRow(id))
+		changes = append(changes, *f.dirtyRow(id))
 	}
 	for range 3 {
-		for i := range list {
-			f.list.NoteRejected(&list[i], f.now)
+		for i := range changes {
+			f.list.NoteRejected(&changes[i], f.now)
 		}
 	}
 	chooseAfter := func(delay time.Duration) []string {
 		f.now = f.now.Add(delay)
-		return f.list.ChooseRetries(list, f.now)
+		return f.list.ChooseRetries(changes, f.now)
 	}
 	check(t, "retries during the backoff", len(chooseAfter(3*time.Second)), 0)
 	names := chooseAfter(time.Second)
 	check(t, "retries after the backoff", len(names), 20)
-	check(t, "admitted rows", f.admit(list...), 20)
+	check(t, "admitted rows", f.admit(changes...), 20)
 
 	f.list.NoteRetried(f.batch, names, time.Second, f.now)
 	check(t, "retries during the cooldown", len(chooseAfter(2*time.Second)), 0)
 	names = chooseAfter(time.Second)
 
-	f.list.NoteCommitted(list[:20], f.now)
+	f.list.NoteCommitted(changes[:20], f.now)
 	f.list.NoteRetried(f.batch, names, time.Second, f.now)
 	check(t, "retries after a success", len(chooseAfter(time.Second)), 80)
 }

@@ -71,54 +71,54 @@ func NewWaitList() *WaitList {
 func (l *WaitList) hasRows() bool { return len(l.rows) > 0 || len(l.rejected) > 0 }
 
 // find returns the table row that a change targets, or nil if that row isn't waiting.
-func (l *WaitList) find(change *batch.Row) *waitingRow {
+func (l *WaitList) find(change *batch.Change) *waitingRow {
 	if len(l.rows) == 0 {
 		return nil // avoid computing the target
 	}
 	return l.rows[change.Target()]
 }
 
-func (l *WaitList) findOrAdd(row *batch.Row) *waitingRow {
-	target := row.Target()
+func (l *WaitList) findOrAdd(change *batch.Change) *waitingRow {
+	target := change.Target()
 	if l.rows[target] == nil {
-		l.rows[target] = &waitingRow{target: target, route: row.Route}
+		l.rows[target] = &waitingRow{target: target, route: change.Route}
 	}
 	return l.rows[target]
 }
 
 // NoteCommitted updates the list after a transaction has committed.
-func (l *WaitList) NoteCommitted(rows []batch.Row, now time.Time) {
-	for i := range rows {
-		row := &rows[i]
-		if row.TableResult == batch.Waiting { // the transaction skipped it
+func (l *WaitList) NoteCommitted(changes []batch.Change, now time.Time) {
+	for i := range changes {
+		change := &changes[i]
+		if change.TableResult == batch.Waiting { // the transaction skipped it
 			l.escalation.skipLockedUntil = now.Add(conflictMemory)
-			waiting := l.countConflict(row, delayPerSkippedRow, now)
-			waiting.dependent = awaitsInsert(row)
+			waiting := l.countConflict(change, delayPerSkippedRow, now)
+			waiting.dependent = awaitsInsert(change)
 		}
 		// This includes entries that went to lockkeeper_parked without being tried.
-		if row.Outcome() == batch.Waiting {
-			if row.IsTaken() && !row.AwaitsParent() { // PostponeForParent enqueues those if necessary
-				l.enqueue(row)
+		if change.Outcome() == batch.Waiting {
+			if change.IsConsumed() && !change.AwaitsParent() { // PostponeForParent enqueues those if necessary
+				l.enqueue(change)
 			}
 			continue
 		}
-		if row.IsForTable() {
-			delete(l.tables, row.Route) // the statement got through, so the table as a whole isn't locked
+		if change.IsForTable() {
+			delete(l.tables, change.Route) // the statement got through, so the table as a whole isn't locked
 		}
 		if l.hasRows() {
-			l.forgetRow(row)
+			l.forgetRow(change)
 		}
 	}
 }
 
 // enqueue makes later entries for the same table row wait behind a consumed entry.
-func (l *WaitList) enqueue(row *batch.Row) {
-	id := row.Taken.ID
-	if merged := row.Taken.MergedRecord; merged != nil && merged.ID != id { // it was merged into an older record
+func (l *WaitList) enqueue(change *batch.Change) {
+	id := change.Taken.ID
+	if merged := change.Taken.MergedRecord; merged != nil && merged.ID != id { // it was merged into an older record
 		l.dequeue(id)
 		id = merged.ID
 	}
-	waiting := l.findOrAdd(row)
+	waiting := l.findOrAdd(change)
 	if i, found := slices.BinarySearch(waiting.entries, id); !found {
 		waiting.entries = slices.Insert(waiting.entries, i, id)
 		l.byEntry[id] = waiting
@@ -141,14 +141,14 @@ func (l *WaitList) dequeue(id int64) {
 }
 
 // forgetRow discards the retry state of a row that has stopped waiting.
-func (l *WaitList) forgetRow(row *batch.Row) {
-	if row.IsTaken() {
-		l.dequeue(row.Taken.ID)
+func (l *WaitList) forgetRow(change *batch.Change) {
+	if change.IsConsumed() {
+		l.dequeue(change.Taken.ID)
 	} else {
-		delete(l.rejected, row.Name())
+		delete(l.rejected, change.ParkedName())
 	}
-	if row.IsForTable() {
-		l.removeIfUnused(l.find(row))
+	if change.IsForTable() {
+		l.removeIfUnused(l.find(change))
 	}
 }
 

@@ -20,9 +20,9 @@ import (
 // A route is the runtime form of a mapping.
 
 // routesOf returns the routes that have rows to write, in order of first appearance.
-func routesOf(rows []batch.Row) (routes route.Routes) {
-	for r, run := range batch.ByRoute(rows) {
-		if !slices.Contains(routes, r) && slices.ContainsFunc(run, func(row batch.Row) bool { return row.IsForTable() }) {
+func routesOf(changes []batch.Change) (routes route.Routes) {
+	for r, run := range batch.ByRoute(changes) {
+		if !slices.Contains(routes, r) && slices.ContainsFunc(run, func(change batch.Change) bool { return change.IsForTable() }) {
 			routes = append(routes, r)
 		}
 	}
@@ -31,8 +31,8 @@ func routesOf(rows []batch.Row) (routes route.Routes) {
 
 // reserveTables fails if another session holds or awaits a table-level lock on one of the batch's tables. It runs before
 // the transaction locks any rows, which would otherwise stay locked while it waits for the table.
-func (s *SQL) reserveTables(ctx context.Context, tx *sql.Tx, rows []batch.Row) error {
-	for _, r := range routesOf(rows) {
+func (s *SQL) reserveTables(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	for _, r := range routesOf(changes) {
 		if err := s.reserveTablesOf(ctx, tx, r); err != nil {
 			return s.TableError(r.Name, err)
 		}
@@ -55,12 +55,12 @@ func (s *SQL) reserveTablesOf(ctx context.Context, tx *sql.Tx, r *route.Route) e
 }
 
 // applyBatch writes rows, mapping by mapping.
-func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []batch.Row, version int64, locking dialect.Locking) error {
+func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, changes []batch.Change, version int64, locking dialect.Locking) error {
 	if err := s.Tables.LimitWaits(ctx, tx, locking.MayWait); err != nil {
 		return err
 	}
-	for _, r := range routesOf(rows) {
-		if err := s.applyRoute(ctx, tx, r, rows, version, locking); err != nil {
+	for _, r := range routesOf(changes) {
+		if err := s.applyRoute(ctx, tx, r, changes, version, locking); err != nil {
 			return s.TableError(r.Name, err)
 		}
 	}
@@ -68,7 +68,7 @@ func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []batch.Row, vers
 }
 
 // applyRoute writes those of a batch's rows that belong to one mapping.
-func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []batch.Row, version int64, locking dialect.Locking) error {
+func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []batch.Change, version int64, locking dialect.Locking) error {
 	changes, sources := collectChanges(r, all)
 	switch {
 	case !r.IsCustom():
@@ -89,30 +89,30 @@ func (s *SQL) applyRoute(ctx context.Context, tx *sql.Tx, r *route.Route, all []
 
 // collectChanges expands a mapping's batch rows into table rows. sources[i] is the batch row that produced
 // changes.Rows[i]. A mapping that replaces whole sets of rows has no sources.
-func collectChanges(r *route.Route, all []batch.Row) (changes dialect.Changes, sources []*batch.Row) {
-	sources = make([]*batch.Row, 0, len(all))
+func collectChanges(r *route.Route, all []batch.Change) (changes dialect.WriteSet, sources []*batch.Change) {
+	sources = make([]*batch.Change, 0, len(all))
 	changes.Rows = make([][]any, 0, len(all))
 	for i := range all {
-		row := &all[i]
+		change := &all[i]
 		switch {
-		case row.Route != r || !row.IsForTable():
+		case change.Route != r || !change.IsForTable():
 			continue
-		case row.IsDelete:
-			changes.Deleted = append(changes.Deleted, row.Cells)
+		case change.IsDelete:
+			changes.Deleted = append(changes.Deleted, change.Cells)
 			continue
 		case r.ReplacesSet: // Set replaces all the table rows that Cells identifies
-			changes.Rows = append(changes.Rows, row.Set...)
-			changes.Replaced = append(changes.Replaced, row.Cells)
+			changes.Rows = append(changes.Rows, change.Set...)
+			changes.Replaced = append(changes.Replaced, change.Cells)
 		case r.HasPath: // one table row for each element of the entry
-			sources = append(sources, slices.Repeat([]*batch.Row{row}, len(row.Set))...)
-			changes.Rows = append(changes.Rows, row.Set...)
+			sources = append(sources, slices.Repeat([]*batch.Change{change}, len(change.Set))...)
+			changes.Rows = append(changes.Rows, change.Set...)
 		default:
-			sources = append(sources, row)
-			changes.Rows = append(changes.Rows, row.Cells)
+			sources = append(sources, change)
+			changes.Rows = append(changes.Rows, change.Cells)
 		}
 		// A column such as updated_at would make every row look changed, so rows are compared without the current time.
 		if r.Mapper.WithoutClock != nil {
-			changes.Compared = row.AppendCompared(changes.Compared)
+			changes.Compared = change.AppendCompared(changes.Compared)
 		}
 	}
 	return changes, sources
@@ -120,26 +120,26 @@ func collectChanges(r *route.Route, all []batch.Row) (changes dialect.Changes, s
 
 // setResults translates the database's outcomes into the TableResult of each batch row. outcomes has one element per table
 // row, and sources[i] is the batch row that produced table row i.
-func setResults(r *route.Route, sources []*batch.Row, outcomes []dialect.Outcome) error {
+func setResults(r *route.Route, sources []*batch.Change, outcomes []dialect.Outcome) error {
 	hasFoundRow := r.HasFoundRow.Load() || slices.ContainsFunc(outcomes, func(o dialect.Outcome) bool { return o != dialect.NoRow })
 	// A mapping that has never found a row may have the wrong primary key, so "no_row: drop" could discard all its values.
 	mayDrop := r.DropsNoRow && hasFoundRow
 	for i := 0; i < len(outcomes); {
-		row := sources[i]
-		tableRows := max(1, len(row.Set)) // without a Set, row.Cells is the only table row
-		outcome, err := joinOutcomes(row, outcomes[i:i+tableRows])
+		change := sources[i]
+		tableRows := max(1, len(change.Set)) // without a Set, row.Cells is the only table row
+		outcome, err := joinOutcomes(change, outcomes[i:i+tableRows])
 		if err != nil {
 			return err
 		}
 		switch {
 		case outcome == dialect.Unchanged:
-			row.TableResult = batch.Unchanged
+			change.TableResult = batch.Unchanged
 		case outcome == dialect.Busy:
-			row.TableResult = batch.Waiting
-		case outcome == dialect.NoRow && row.IfMissing == batch.Parked && mayDrop:
-			row.TableResult = batch.Dropped
+			change.TableResult = batch.Waiting
+		case outcome == dialect.NoRow && change.IfMissing == batch.Parked && mayDrop:
+			change.TableResult = batch.Dropped
 		case outcome == dialect.NoRow:
-			row.TableResult = row.IfMissing
+			change.TableResult = change.IfMissing
 		}
 		i += tableRows
 	}
@@ -151,18 +151,18 @@ var errLacksRow = errors.New("the table has no row")
 
 // joinOutcomes combines the outcomes of an entry's elements. It fails if some were written and others need a retry,
 // because an entry is parked or retried as a whole.
-func joinOutcomes(row *batch.Row, outcomes []dialect.Outcome) (dialect.Outcome, error) {
+func joinOutcomes(change *batch.Change, outcomes []dialect.Outcome) (dialect.Outcome, error) {
 	missing := slices.Index(outcomes, dialect.NoRow)
 	lacksRow := missing >= 0
-	waitsForRow := lacksRow && row.IfMissing == batch.Waiting
+	waitsForRow := lacksRow && change.IfMissing == batch.Waiting
 	allEqual := slices.Min(outcomes) == slices.Max(outcomes)
 	switch {
 	case allEqual:
 		return outcomes[0], nil
 	case slices.Contains(outcomes, dialect.Busy), waitsForRow:
 		return 0, dialect.ErrBusy
-	case lacksRow && !row.Route.DropsNoRow:
-		return 0, fmt.Errorf("%w with %s: insert the row and retry, or set no_row: drop", errLacksRow, row.Route.Mapper.DescribeKey(row.Set[missing]))
+	case lacksRow && !change.Route.DropsNoRow:
+		return 0, fmt.Errorf("%w with %s: insert the row and retry, or set no_row: drop", errLacksRow, change.Route.Mapper.DescribeKey(change.Set[missing]))
 	}
 	return dialect.Written, nil
 }
@@ -172,8 +172,8 @@ var errFuncRefuses = errors.New("the mapping's function has failed")
 
 // callFunc runs a mapping's Go function. It returns database and connection errors unchanged, and wraps all others in
 // errFuncRefuses, so that Classify blames them on the rows.
-func (s *SQL) callFunc(ctx context.Context, tx *sql.Tx, r *route.Route, rows []*batch.Row, cells [][]any) error {
-	keys := lists.Map(rows, func(row *batch.Row) string { return row.Mark.Key })
+func (s *SQL) callFunc(ctx context.Context, tx *sql.Tx, r *route.Route, changes []*batch.Change, cells [][]any) error {
+	keys := lists.Map(changes, func(change *batch.Change) string { return change.Mark.Key })
 	err := script.Catch(func() error { return r.Func(ctx, tx, keys, cells) })
 	if err == nil {
 		return nil

@@ -18,10 +18,10 @@ import (
 // parentTables[i][n] names the table that lacks the parent of the nth table row of list[i], or is "" if no parent is
 // missing. parentTables[i] is nil if list[i] wasn't examined. isComplete is false if some foreign key couldn't be
 // checked.
-func (s *SQL) FindMissingParents(ctx context.Context, list []batch.Row) (parentTables [][]string, isComplete bool) {
+func (s *SQL) FindMissingParents(ctx context.Context, changes []batch.Change) (parentTables [][]string, isComplete bool) {
 	isComplete = true
-	dropping := routesOf(list).Filter(func(r *route.Route) bool { return r.DropsMissingParents })
-	parentTables = s.findForNewRows(ctx, list, dropping, func(r *route.Route, tableRows [][]any) []string {
+	dropping := routesOf(changes).Filter(func(r *route.Route) bool { return r.DropsMissingParents })
+	parentTables = s.findForNewRows(ctx, changes, dropping, func(r *route.Route, tableRows [][]any) []string {
 		found, isKnown := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
 		if !isKnown {
 			isComplete = false
@@ -34,8 +34,8 @@ func (s *SQL) FindMissingParents(ctx context.Context, list []batch.Row) (parentT
 // DiagnoseMissingParents is like FindMissingParents, but runs after a foreign key violation and covers every mapping that
 // inserts rows. If lookups don't reveal the cause, a single row is assumed to be at fault, and multiple rows are
 // tested with trial writes.
-func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refusal error) [][]string {
-	return s.findForNewRows(ctx, list, routesOf(list).Filter((*route.Route).InsertsRows), func(r *route.Route, tableRows [][]any) []string {
+func (s *SQL) DiagnoseMissingParents(ctx context.Context, changes []batch.Change, refusal error) [][]string {
+	return s.findForNewRows(ctx, changes, routesOf(changes).Filter((*route.Route).InsertsRows), func(r *route.Route, tableRows [][]any) []string {
 		if parentTables, isConclusive := s.lookUpParents(ctx, r, tableRows); isConclusive {
 			return parentTables
 		}
@@ -43,7 +43,7 @@ func (s *SQL) DiagnoseMissingParents(ctx context.Context, list []batch.Row, refu
 			return make([]string, len(tableRows)) // no row lacks a parent
 		}
 		// Replacing a set also deletes rows, which can violate a foreign key too.
-		isOnlyPossibleCause := len(list) == 1 && len(tableRows) == 1 && !r.ReplacesSet
+		isOnlyPossibleCause := len(changes) == 1 && len(tableRows) == 1 && !r.ReplacesSet
 		if isOnlyPossibleCause {
 			return []string{dialect.UnknownTable} // a parent is missing, but the name of its table isn't known
 		}
@@ -68,14 +68,14 @@ func (s *SQL) lookUpParents(ctx context.Context, r *route.Route, tableRows [][]a
 // findForNewRows calls find once per route, with all of that route's table rows. find returns a parent table's name, or
 // "", for each row. findForNewRows clears the results for rows that are already stored, and groups them by entry, as
 // described at FindMissingParents.
-func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route.Routes, find func(r *route.Route, tableRows [][]any) []string) [][]string {
-	results := make([][]string, len(list))
+func (s *SQL) findForNewRows(ctx context.Context, changes []batch.Change, routes route.Routes, find func(r *route.Route, tableRows [][]any) []string) [][]string {
+	results := make([][]string, len(changes))
 	for _, r := range routes {
 		var tableRows [][]any
 		var indexes []int
-		for i := range list {
-			if row := &list[i]; row.Route == r && row.IsForTable() && !row.IsDelete {
-				tableRows = append(tableRows, row.TableRows()...)
+		for i := range changes {
+			if change := &changes[i]; change.Route == r && change.IsForTable() && !change.IsDelete {
+				tableRows = append(tableRows, change.TableRows()...)
 				indexes = append(indexes, i)
 			}
 		}
@@ -83,7 +83,7 @@ func (s *SQL) findForNewRows(ctx context.Context, list []batch.Row, routes route
 		// A rejected update of a stored row is not a late event for a deleted parent, so it must not be treated as one.
 		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, tableRows, found)
 		for _, i := range indexes {
-			n := len(list[i].TableRows())
+			n := len(changes[i].TableRows())
 			results[i] = found[:n]
 			found = found[n:]
 		}

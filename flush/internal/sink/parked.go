@@ -56,17 +56,17 @@ func (w *Writer) loadSumIndex(ctx context.Context) error {
 }
 
 // updateSumIndex notes what a committed transaction has parked and unparked.
-func (w *Writer) updateSumIndex(list []batch.Row) {
+func (w *Writer) updateSumIndex(changes []batch.Change) {
 	if !w.sums.isLoaded() {
 		return
 	}
-	for i := range list {
-		t := list[i].Taken
+	for i := range changes {
+		t := changes[i].Taken
 		if t == nil {
 			continue
 		}
 		if t.Retry != nil { // the entry came from lockkeeper_parked, and the transaction has unparked it
-			if hash := sumHash(list[i].Item.Key, list[i].Item.Name, t.Retry.WasWaiting); w.sums[hash] == t.ID {
+			if hash := sumHash(changes[i].Item.Key, changes[i].Item.Name, t.Retry.WasWaiting); w.sums[hash] == t.ID {
 				delete(w.sums, hash)
 			}
 		}
@@ -78,13 +78,13 @@ func (w *Writer) updateSumIndex(list []batch.Row) {
 
 // refreshRetries rereads the entries that are about to be unparked. This batch was read while the previous one was
 // being written, and that write may have added to them.
-func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Row) error {
-	retried := make(map[int64]*batch.Row)
-	for i := range list {
-		row := &list[i]
-		isRetry := row.Taken != nil && row.Taken.Retry != nil
-		if isRetry && batch.AddsUp(row.Route) {
-			retried[row.Taken.ID] = row
+func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	retried := make(map[int64]*batch.Change)
+	for i := range changes {
+		change := &changes[i]
+		isRetry := change.Taken != nil && change.Taken.Retry != nil
+		if isRetry && batch.AddsUp(change.Route) {
+			retried[change.Taken.ID] = change
 		}
 	}
 	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Sorted(maps.Keys(retried)), math.MaxInt)
@@ -92,14 +92,14 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Ro
 		return err
 	}
 	for _, e := range entries {
-		if row := retried[e.ID]; e.Value != row.Item.Text() {
+		if change := retried[e.ID]; e.Value != change.Item.Text() {
 			// Replace the item and cells instead of modifying them, because copies of the row share both. A copy may be
 			// written after this transaction has failed, so its cells must still match its item.
-			row.Item = batch.ItemOf(&e)
-			row.Cells = make([]any, row.Route.Mapper.Width())
-			bad := row.Route.Mapper.Row(row.Item, nil, row.Cells) // fills row.Cells
-			if bad != nil && row.IsForTable() {
-				row.Refuse(bad)
+			change.Item = batch.ItemOf(&e)
+			change.Cells = make([]any, change.Route.Mapper.Width())
+			bad := change.Route.Mapper.Row(change.Item, nil, change.Cells) // fills row.Cells
+			if bad != nil && change.IsForTable() {
+				change.Refuse(bad)
 			}
 		}
 	}
@@ -108,16 +108,16 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, list []batch.Ro
 
 // parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
 // earlier parked entry. An entry that is already stored is updated by deleting and reinserting it.
-func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, list []batch.Row) error {
-	sums, err := w.readSums(ctx, tx, list)
+func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	sums, err := w.readSums(ctx, tx, changes)
 	if err != nil {
 		return err
 	}
-	outdatedIDs := addToSums(list, sums)
+	outdatedIDs := addToSums(changes, sums)
 	if err := w.SQL.Tables.UnparkEntries(ctx, tx, w.Job, outdatedIDs); err != nil {
 		return err
 	}
-	return w.SQL.Tables.ParkEntries(ctx, tx, w.Job, batch.ParkedEntries(list))
+	return w.SQL.Tables.ParkEntries(ctx, tx, w.Job, batch.ParkedEntries(changes))
 }
 
 // A runningSum is a parked entry to which a transaction can add deltas.
@@ -128,18 +128,18 @@ type runningSum struct {
 
 // addToSums adds each unwritten delta to its sum, or starts a new sum with it, and links the row to that sum. It returns
 // the IDs of the stored entries that it has changed.
-func addToSums(list []batch.Row, sums map[uint64]runningSum) (outdatedIDs []int64) {
-	for i := range list {
-		row := &list[i]
-		if !row.MayMerge() {
+func addToSums(changes []batch.Change, sums map[uint64]runningSum) (outdatedIDs []int64) {
+	for i := range changes {
+		change := &changes[i]
+		if !change.MayMerge() {
 			continue
 		}
-		entry, _ := row.ParkedEntry()
+		entry, _ := change.ParkedEntry()
 		hash := sumHash(entry.Key, entry.Name, entry.Waits)
 		sum, exists := sums[hash]
 		isAdded := false
 		if exists {
-			isAdded = addEntry(row, sum.entry, &entry)
+			isAdded = addEntry(change, sum.entry, &entry)
 		}
 		if !isAdded {
 			sum = runningSum{entry: &entry}
@@ -149,23 +149,23 @@ func addToSums(list []batch.Row, sums map[uint64]runningSum) (outdatedIDs []int6
 			sum.isStored = false
 		}
 		sums[hash] = sum
-		row.Taken.MergedRecord = sum.entry
+		change.Taken.MergedRecord = sum.entry
 	}
 	return outdatedIDs
 }
 
 // readSums returns the parked entries that the deltas in list can be added to, keyed by sumHash.
-func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (map[uint64]runningSum, error) {
+func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Change) (map[uint64]runningSum, error) {
 	var ids []int64
-	for i := range list {
-		row := &list[i]
-		if !row.MayMerge() {
+	for i := range changes {
+		change := &changes[i]
+		if !change.MayMerge() {
 			continue
 		}
 		if !w.sums.isLoaded() {
 			return nil, errNoSumIndex
 		}
-		if id, isKnown := w.sums[sumHash(row.Item.Key, row.Item.Name, row.Outcome() == batch.Waiting)]; isKnown {
+		if id, isKnown := w.sums[sumHash(change.Item.Key, change.Item.Name, change.Outcome() == batch.Waiting)]; isKnown {
 			ids = append(ids, id)
 		}
 	}
@@ -183,14 +183,14 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 
 // addEntry adds the delta of entry, which was built from row, to sum. It reports whether it did so. The two must be
 // identical except for their IDs and values, and sum must not be the newer one.
-func addEntry(row *batch.Row, sum, entry *dialect.ParkedEntry) bool {
+func addEntry(change *batch.Change, sum, entry *dialect.ParkedEntry) bool {
 	alike := *entry
 	alike.ID = sum.ID
 	alike.Value = sum.Value
 	if alike != *sum || sum.ID > entry.ID {
 		return false
 	}
-	item, isAdded := batch.SumItems(row.Route, batch.ItemOf(sum), row.Item)
+	item, isAdded := batch.SumItems(change.Route, batch.ItemOf(sum), change.Item)
 	if isAdded {
 		sum.Value = item.Text()
 	}

@@ -46,13 +46,13 @@ func (s *SQL) IsTooSlow(err error) bool {
 }
 
 // HasBadValue reports whether any of the named mapping's rows has a value that its column rejects.
-func (s *SQL) HasBadValue(ctx context.Context, rows []batch.Row, mapping string) bool {
+func (s *SQL) HasBadValue(ctx context.Context, changes []batch.Change, mapping string) bool {
 	var target *route.Route
 	var values [][]any
-	for i := range rows {
-		if r := rows[i].Route; r.Name == mapping && !r.IsCustom() && rows[i].IsForTable() {
+	for i := range changes {
+		if r := changes[i].Route; r.Name == mapping && !r.IsCustom() && changes[i].IsForTable() {
 			target = r
-			values = append(values, sentRows(&rows[i])...)
+			values = append(values, sentRows(&changes[i])...)
 		}
 	}
 	if target == nil {
@@ -64,12 +64,12 @@ func (s *SQL) HasBadValue(ctx context.Context, rows []batch.Row, mapping string)
 
 // FindBadValue returns the value that its column can't hold, or nil if neither the column types
 // nor the error show it.
-func (s *SQL) FindBadValue(ctx context.Context, row *batch.Row, refusal error) *rows.BadValue {
-	r := row.Route
+func (s *SQL) FindBadValue(ctx context.Context, change *batch.Change, refusal error) *rows.BadValue {
+	r := change.Route
 	if r.IsCustom() || errors.Is(refusal, errLacksRow) {
 		return nil
 	}
-	name, why := s.Tables.Explain(ctx, s.DB, r.Table, sentRows(row), refusal, s.Code)
+	name, why := s.Tables.Explain(ctx, s.DB, r.Table, sentRows(change), refusal, s.Code)
 	if why == "" {
 		return nil
 	}
@@ -83,9 +83,9 @@ func (s *SQL) FindBadValue(ctx context.Context, row *batch.Row, refusal error) *
 }
 
 // sentRows returns the rows of the table for a row of a batch, or the key alone for a delete.
-func sentRows(row *batch.Row) [][]any {
-	if row.IsDelete {
-		return [][]any{row.Cells}
+func sentRows(change *batch.Change) [][]any {
+	if change.IsDelete {
+		return [][]any{change.Cells}
 	}
-	return row.TableRows()
+	return change.TableRows()
 }

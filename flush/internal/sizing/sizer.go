@@ -49,15 +49,15 @@ func NewSizer(defaultBatch, maxBatch int, fixed bool) *Sizer {
 }
 
 // CountFitting returns how many leading rows fit into one transaction. The first row always fits.
-func (s *Sizer) CountFitting(rows []batch.Row) int {
-	if len(rows) >= manyRows {
-		if _, fill := s.measure(rows); fill <= maxFill {
-			return len(rows)
+func (s *Sizer) CountFitting(changes []batch.Change) int {
+	if len(changes) >= manyRows {
+		if _, fill := s.measure(changes); fill <= maxFill {
+			return len(changes)
 		}
 	}
 	fill := 0.0
 	n := 0
-	for r, run := range batch.ByRoute(rows) {
+	for r, run := range batch.ByRoute(changes) {
 		share := 1 / s.limitOf(r)
 		for i := range run {
 			fill += share * float64(tableRowCount(&run[i]))
@@ -71,8 +71,8 @@ func (s *Sizer) CountFitting(rows []batch.Row) int {
 }
 
 // Deadline returns how long a transaction may run before it is aborted and split, or 0 for no limit.
-func (s *Sizer) Deadline(rows []batch.Row) time.Duration {
-	if s.fixed || len(rows) <= FirstRows { // the user chose the size, or it is no larger than the cautious initial one
+func (s *Sizer) Deadline(changes []batch.Change) time.Duration {
+	if s.fixed || len(changes) <= FirstRows { // the user chose the size, or it is no larger than the cautious initial one
 		return 0
 	}
 	const tolerance = 5 // an abort discards the work, so a smaller overrun only shrinks the next transaction
@@ -80,7 +80,7 @@ func (s *Sizer) Deadline(rows []batch.Row) time.Duration {
 }
 
 // NoteTransaction adjusts the row limits after a commit.
-func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
+func (s *Sizer) NoteTransaction(changes []batch.Change, took time.Duration) {
 	const (
 		nearlyFull  = 0.9                   // from this fill on, the limit is what bounded the transaction
 		fastGrowth  = 2                     // minimum growth after a fast, full transaction
@@ -88,8 +88,8 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 		minScale    = 0.25                  // a partly filled transaction is weak evidence, so it can only shrink the limits this far
 		jitter      = 20 * time.Millisecond // this much of a duration counts as noise, and is not extrapolated
 	)
-	rowCounts, fill := s.measure(rows)
-	s.overhead.observe(len(rows), took)
+	rowCounts, fill := s.measure(changes)
+	s.overhead.observe(len(changes), took)
 	if s.fixed { // only a timeout can have lowered the limits, so let them recover to well below its duration
 		target := s.lastTimeout / 4
 		s.raiseLimits(rowCounts, ratio(target, took))
@@ -117,13 +117,13 @@ func (s *Sizer) NoteTransaction(rows []batch.Row, took time.Duration) {
 }
 
 // NoteTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.
-func (s *Sizer) NoteTimeout(rows []batch.Row, took time.Duration) {
+func (s *Sizer) NoteTimeout(changes []batch.Change, took time.Duration) {
 	s.lastTimeout = took
 	scale := 0.5
 	if !s.fixed {
 		scale = min(scale, ratio(s.ceiling()/2, took))
 	}
-	rowCounts, _ := s.measure(rows)
+	rowCounts, _ := s.measure(changes)
 	for r, count := range rowCounts {
 		s.limits[r] = max(1, min(s.limitOf(r), count*scale))
 	}
@@ -144,9 +144,9 @@ func (s *Sizer) limitOf(r *route.Route) float64 {
 }
 
 // measure returns the number of table rows per mapping, and the fill of a transaction that writes them.
-func (s *Sizer) measure(rows []batch.Row) (rowCounts map[*route.Route]float64, fill float64) {
+func (s *Sizer) measure(changes []batch.Change) (rowCounts map[*route.Route]float64, fill float64) {
 	rowCounts = make(map[*route.Route]float64)
-	for r, run := range batch.ByRoute(rows) {
+	for r, run := range batch.ByRoute(changes) {
 		count := 0
 		for i := range run {
 			count += tableRowCount(&run[i])
@@ -172,7 +172,7 @@ func (s *Sizer) raiseLimits(rowCounts map[*route.Route]float64, growth float64) 
 }
 
 // tableRowCount returns how many table rows a change writes, and at least 1.
-func tableRowCount(row *batch.Row) int { return max(1, len(row.Set)) }
+func tableRowCount(change *batch.Change) int { return max(1, len(change.Set)) }
 
 // ratio returns a/b, treating b as at least one millisecond.
 func ratio(a, b time.Duration) float64 { return float64(a) / float64(max(b, time.Millisecond)) }

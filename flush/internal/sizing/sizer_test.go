@@ -24,7 +24,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 		"very far away":       {190 * time.Millisecond, 10 * time.Microsecond, 500, 400 * time.Millisecond},
 		"slow for each batch": {time.Second, 10 * time.Microsecond, 5000, 1250 * time.Millisecond},
 	} {
-		z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
+		z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Change, 5000)
 		for i := range backlog {
 			backlog[i].Route = r
 		}
@@ -44,7 +44,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 }
 
 func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
-	z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
+	z, r, backlog := sizing.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Change, 5000)
 	for i := range backlog {
 		backlog[i].Route = r
 	}
@@ -61,9 +61,9 @@ func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
 
 func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
 	z, fast, slow := sizing.NewSizer(500, 5000, false), &route.Route{}, &route.Route{}
-	mixed := []batch.Row{{Route: slow}}
+	mixed := []batch.Change{{Route: slow}}
 	for range 100 {
-		mixed = append(mixed, batch.Row{Route: fast})
+		mixed = append(mixed, batch.Change{Route: fast})
 	}
 	for range 50 {
 		z.NoteTransaction(mixed[:z.CountFitting(mixed)], 71*time.Millisecond)
@@ -77,33 +77,33 @@ func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
 }
 
 func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
-	z, r, rows := sizing.NewSizer(100, 5000, true), &route.Route{}, make([]batch.Row, 100)
-	for i := range rows {
-		rows[i].Route = r
+	z, r, changes := sizing.NewSizer(100, 5000, true), &route.Route{}, make([]batch.Change, 100)
+	for i := range changes {
+		changes[i].Route = r
 	}
 	want := func(when string, n int) {
 		t.Helper()
-		if got := z.CountFitting(rows); got != n || z.BatchSize() != 100 {
+		if got := z.CountFitting(changes); got != n || z.BatchSize() != 100 {
 			t.Errorf("%s: %d rows in a transaction and %d in a batch, want %d and 100", when, got, z.BatchSize(), n)
 		}
 	}
-	z.NoteTransaction(rows[:3], time.Millisecond)
-	z.NoteTransaction(rows, 20*time.Second)
+	z.NoteTransaction(changes[:3], time.Millisecond)
+	z.NoteTransaction(changes, 20*time.Second)
 	z.NoteBatch(100, true, 20*time.Second)
 	want("after a slow transaction", 100)
-	z.NoteTimeout(rows, 30*time.Second)
-	z.NoteTransaction(rows[:50], 18*time.Second)
+	z.NoteTimeout(changes, 30*time.Second)
+	z.NoteTransaction(changes[:50], 18*time.Second)
 	want("after a timeout", 50)
-	z.NoteTransaction(rows[:50], time.Second)
+	z.NoteTransaction(changes[:50], time.Second)
 	want("when the database is fast again", 100)
 }
 
 func TestSmallRestJoinsALargeTransaction(t *testing.T) {
 	z := sizing.NewSizer(500, 5000, false)
-	rows := slices.Repeat([]batch.Row{{Route: &route.Route{}}}, 5000)
-	z.NoteTransaction(rows[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
+	changes := slices.Repeat([]batch.Change{{Route: &route.Route{}}}, 5000)
+	z.NoteTransaction(changes[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
 	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {
-		if got := z.CountFitting(rows[:sent]); got != want {
+		if got := z.CountFitting(changes[:sent]); got != want {
 			t.Errorf("%d of %d rows fit, want %d", got, sent, want)
 		}
 	}

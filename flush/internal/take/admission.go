@@ -17,7 +17,7 @@ type Inspector interface {
 	AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool
 
 	// AdmitsTaken reports whether entries that are already consumed may be written.
-	AdmitsTaken(r *route.Route, taken []batch.Row) bool
+	AdmitsTaken(r *route.Route, taken []batch.Change) bool
 }
 
 // admitTask reports whether the inspector allows a task's entries to be consumed.
@@ -36,12 +36,12 @@ func (c *Consumer) admitTask(ctx context.Context, task *Task) bool {
 
 // admitTaken inspects consumed entries, because admitTask only samples the Redis keys at one point in time. Entries
 // that aren't admitted are parked until their mapping resumes.
-func (c *Consumer) admitTaken(list []batch.Row) {
+func (c *Consumer) admitTaken(changes []batch.Change) {
 	for _, r := range c.job.Routes.Filter(c.inspector.HasQuestion) {
-		var pending []batch.Row
-		for _, row := range list {
-			if row.Route == r && row.IsForTable() {
-				pending = append(pending, row)
+		var pending []batch.Change
+		for _, change := range changes {
+			if change.Route == r && change.IsForTable() {
+				pending = append(pending, change)
 			}
 		}
 		if len(pending) == 0 || c.inspector.AdmitsTaken(r, pending) {

@@ -31,7 +31,7 @@ type Discards struct {
 }
 
 // Sample inspects some rows of a committed batch, and logs the field names that are new.
-func (d *Discards) Sample(committed []batch.Row, log *slog.Logger) {
+func (d *Discards) Sample(committed []batch.Change, log *slog.Logger) {
 	counts := make(map[*route.Route]int) // rows seen so far; a mapping can have several runs of consecutive rows
 	for r, run := range batch.ByRoute(committed) {
 		if !r.Take {
@@ -40,12 +40,12 @@ func (d *Discards) Sample(committed []batch.Row, log *slog.Logger) {
 		earlier := counts[r]
 		counts[r] += len(run)
 		for i := range run {
-			row := &run[i]
+			change := &run[i]
 			isSampled := earlier+i < alwaysSampled || rand.IntN(sampledOneIn) == 0
-			if !isSampled || !isStored(row) {
+			if !isSampled || !isStored(change) {
 				continue
 			}
-			names := d.add(r.Name, r.Mapper.ListUnmapped(row.Item))
+			names := d.add(r.Name, r.Mapper.ListUnmapped(change.Item))
 			if len(names) > 0 {
 				log.Warn("take discards unmapped fields; to keep a field, map it to a column", "table", r.Name, "fields", names)
 			}
@@ -54,8 +54,8 @@ func (d *Discards) Sample(committed []batch.Row, log *slog.Logger) {
 }
 
 // isStored reports whether a consumed entry reached its table. A parked or waiting entry still has all its fields.
-func isStored(row *batch.Row) bool {
-	return row.Taken != nil && (row.Outcome() == batch.Written || row.Outcome() == batch.Unchanged)
+func isStored(change *batch.Change) bool {
+	return change.Taken != nil && (change.Outcome() == batch.Written || change.Outcome() == batch.Unchanged)
 }
 
 // add records field names, and returns those to log. In a full list, a new name evicts the oldest and isn't logged.

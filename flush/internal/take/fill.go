@@ -42,7 +42,7 @@ func (b *batchBuilder) isFull() bool {
 	return b.taken.Items >= b.Size || b.taken.bytes >= maxStagedBytes
 }
 
-func (b *batchBuilder) lastRows(n int) []batch.Row { return b.Rows[len(b.Rows)-n:] }
+func (b *batchBuilder) lastChanges(n int) []batch.Change { return b.Changes[len(b.Changes)-n:] }
 
 // Fill adds consumed entries to a batch. It uses the first of these sources that has any: leftover staged batches,
 // parked entries that are due for a retry, and new entries.
@@ -104,7 +104,7 @@ func (c *Consumer) finishFill(b *batchBuilder) {
 	if b.taken.Items == 0 {
 		return
 	}
-	c.admitTaken(b.lastRows(b.taken.Items))
+	c.admitTaken(b.lastChanges(b.taken.Items))
 	c.inFlight++
 	b.taken.HasWork = true
 }

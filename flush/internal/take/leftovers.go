@@ -31,18 +31,18 @@ func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, slots []in
 		added := c.addStaged(b, nil /* look up the mapping */, staged.Slot, staged.ID, items)
 		convertTaken(added)
 		for i := range added {
-			row := &added[i]
-			ready, err := c.ensureReady(ctx, b, row.Route)
+			change := &added[i]
+			ready, err := c.ensureReady(ctx, b, change.Route)
 			if err != nil {
 				return err
 			}
 			switch {
 			case presences[staged] != flushstate.Unwritten:
-				row.Doubt(presences[staged] == flushstate.ProbablyWritten)
-			case !ready || waitsForPause[row.Route.Name]:
-				row.AwaitMapping()
-			case waitsForRow[row.Route.Name] && row.IsForTable():
-				row.AwaitRow()
+				change.Doubt(presences[staged] == flushstate.ProbablyWritten)
+			case !ready || waitsForPause[change.Route.Name]:
+				change.AwaitMapping()
+			case waitsForRow[change.Route.Name] && change.IsForTable():
+				change.AwaitRow()
 			}
 		}
 	}

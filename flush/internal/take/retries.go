@@ -76,7 +76,7 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 		origin := &batch.Retry{IsDrop: entry.IsDrop, WasWaiting: entry.Reason.IsWaiting()}
 		c.addTaken(b, nil /* look up the mapping */, batch.ItemOf(&record), &batch.Taken{ID: record.ID, Retry: origin})
 	}
-	convertTaken(b.lastRows(len(records)))
+	convertTaken(b.lastChanges(len(records)))
 	requests := c.retries.Start(&b.taken.Retries, ids[:idsRead]) // the rest exceeded the byte limit, and stay due
 	b.taken.Requests = append(b.taken.Requests, requests...)
 	if idsRead > 0 {

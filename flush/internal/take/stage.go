@@ -38,7 +38,7 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 		return err
 	}
 
-	first := len(b.Rows)
+	first := len(b.Changes)
 	for i := range results {
 		result := &results[i]
 		if result.IsOutdated { // the staging log doesn't end with request.After, so nothing was consumed
@@ -51,14 +51,14 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 				"key", result.Lagging.Stream, "group", result.Lagging.Group)
 		}
 	}
-	c.startConversion(r, b.Rows[first:])
+	c.startConversion(r, b.Changes[first:])
 	task.advance(takes, results)
 	countDown(c.tasks, results)
 	return nil
 }
 
 // startConversion fills in the rows that were just added for r's Redis keys. runTasks waits for it to finish.
-func (c *Consumer) startConversion(r *route.Route, added []batch.Row) {
+func (c *Consumer) startConversion(r *route.Route, added []batch.Change) {
 	hasPath := slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.HasPath })
 	if hasPath {
 		// A path expands an entry's JSON into several table rows. That modifies the Row structs, which the next step may
@@ -73,13 +73,13 @@ func (c *Consumer) startConversion(r *route.Route, added []batch.Row) {
 // addStaged adds a row to b for each item, and returns those rows for convertTaken to fill in. items must be the
 // unwritten entries of the staged batch id, up to its end. If r is nil, each item's mapping is looked up by its Redis
 // key.
-func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledger.StagedID, items []rows.Item) []batch.Row {
+func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledger.StagedID, items []rows.Item) []batch.Change {
 	if len(items) == 0 {
 		return nil
 	}
 	taken := make([]batch.Taken, len(items))
 	offset := c.logs.checkpoints[slot]
-	b.Rows = slices.Grow(b.Rows, len(items))
+	b.Changes = slices.Grow(b.Changes, len(items))
 	for i := range items {
 		c.lastID++
 		// Writing an entry moves the slot's checkpoint from offset to next. Left counts the entries after this one.
@@ -91,7 +91,7 @@ func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledge
 	c.logs.checkpoints[slot] = offset
 	c.logs.newest[slot] = id
 	b.taken.stagedBatches[slot] = id
-	return b.lastRows(len(items))
+	return b.lastChanges(len(items))
 }
 
 // addTaken adds an empty row for a consumed entry. If r is nil, it looks up the mapping by the entry's Redis key.
@@ -99,15 +99,15 @@ func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, take
 	if r == nil {
 		r, _ = c.job.Routes.Match(it.Key)
 	}
-	row := batch.Row{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}
+	change := batch.Change{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}
 	if r != nil && r.Take {
 		if len(r.Family) > 1 {
 			r, _ = r.TakerOf(it.Name) // the field or member name selects the mapping; r stays if none matches
 		}
-		row = b.EmptyRow(r, row.Mark, it)
+		change = b.EmptyChange(r, change.Mark, it)
 	}
-	row.Taken = taken
-	b.Rows = append(b.Rows, row)
+	change.Taken = taken
+	b.Changes = append(b.Changes, change)
 	b.taken.Items++
 }
 
@@ -115,15 +115,15 @@ func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, take
 //
 // Unless a mapping has Route.HasPath, it only writes to the memory that Row.Cells and Row.Taken point to. Another
 // goroutine may therefore copy the Row structs in the meantime, as happens when the batch grows.
-func convertTaken(list []batch.Row) {
-	for i := range list {
-		row := &list[i]
+func convertTaken(changes []batch.Change) {
+	for i := range changes {
+		change := &changes[i]
 		bad := errUnmapped
-		if row.Route != route.Unmapped {
-			bad = row.Convert(row.Item, nil)
+		if change.Route != route.Unmapped {
+			bad = change.Convert(change.Item, nil)
 		}
-		if bad != nil && row.IsForTable() { // a row that is already being parked or dropped keeps that outcome
-			row.Refuse(bad)
+		if bad != nil && change.IsForTable() { // a row that is already being parked or dropped keeps that outcome
+			change.Refuse(bad)
 		}
 	}
 }

@@ -48,7 +48,7 @@ type Sink struct {
 }
 
 // A WriteFunc writes rows in one fenced transaction. number is the transaction's sequence number.
-type WriteFunc func(ctx context.Context, number int64, rows []batch.Row) error
+type WriteFunc func(ctx context.Context, number int64, changes []batch.Change) error
 
 // A TableError is a write error that is attributed to one mapping. It mirrors flush.TableError.
 type TableError struct {

@@ -35,7 +35,7 @@ func (s *Session) addMappingDeletes(ctx context.Context, b *pendingBatch, r *rou
 	}
 	if s.sink.SQL != nil && s.sink.SQL.IsLocked(ctx, r) { // don't make the other mappings wait
 		for _, c := range contents {
-			b.DeferLockedRow(&batch.Row{Route: r, Mark: c.Mark})
+			b.DeferLockedChange(&batch.Change{Route: r, Mark: c.Mark})
 		}
 		return nil
 	}

@@ -69,7 +69,7 @@ func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control le
 // The position is a timestamp that the worker advances in Redis and commits with the rows. If Redis has an older one
 // than the session last saw, it is behind: it has lost writes. advancePosition then sets b.needsCheck.
 func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
-	if len(b.Rows) == 0 && len(b.Contents) == 0 { // with no rows to write or delete, there is no position to commit
+	if len(b.Changes) == 0 && len(b.Contents) == 0 { // with no rows to write or delete, there is no position to commit
 		_, err := s.guard.CheckIntact(ctx, b.Keys())
 		return err
 	}

@@ -30,25 +30,27 @@ func (s *Session) noteFoundRows(ctx context.Context, b *batch.Batch) {
 }
 
 // foundRow reports whether a committed row found the table row or the parent row that it needs.
-func foundRow(row batch.Row) bool {
-	if !row.IsForTable() || row.LacksRow() {
+func foundRow(change batch.Change) bool {
+	if !change.IsForTable() || change.LacksRow() {
 		return false
 	}
-	if row.Route.DropsMissingParents {
-		return len(row.TableRows()) > 0
+	if change.Route.DropsMissingParents {
+		return len(change.TableRows()) > 0
 	}
 	return true
 }
 
 // mayDropAfterAll reports whether an update that found no row can be dropped rather than parked, because its mapping
 // has found a row by now, possibly in a later transaction of the same batch.
-func mayDropAfterAll(row *batch.Row) bool {
-	if row.IsTaken() {
+func mayDropAfterAll(change *batch.Change) bool {
+	if change.IsConsumed() {
 		return false // its outcome is already committed
 	}
-	return row.Route.DropsNoRow && hasUnknownID(row)
+	return change.Route.DropsNoRow && hasUnknownID(change)
 }
 
 // hasUnknownID reports whether an update found no row although its mapping has found others. That is no reason to
 // pause the mapping: an application may count IDs that don't exist, for example because a visitor requested them.
-func hasUnknownID(row *batch.Row) bool { return row.LacksRow() && row.Route.HasFoundRow.Load() }
+func hasUnknownID(change *batch.Change) bool {
+	return change.LacksRow() && change.Route.HasFoundRow.Load()
+}

@@ -23,7 +23,7 @@ const reasonParkedParent = "its parent row is missing, but a parked key or entry
 
 // handleMissingParents looks for rows with missing parents after a foreign key violation, and postpones, parks or drops
 // them. If it found any, it returns the rows that still need a transaction.
-func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, list []batch.Row, txErr error) (remaining []batch.Row, found bool, err error) {
+func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, changes []batch.Change, txErr error) (remaining []batch.Change, found bool, err error) {
 	if s.sink.SQL == nil { // a custom sink can't look up parent rows
 		return nil, false, nil
 	}
@@ -32,26 +32,26 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 	searches := make(parentSearches)
 	// list[i] can hold several table rows. For each of them, parentTables names the table that lacks its parent, or is
 	// "" if no parent is missing.
-	for i, parentTables := range s.sink.SQL.DiagnoseMissingParents(ctx, list, txErr) {
-		row := list[i]
+	for i, parentTables := range s.sink.SQL.DiagnoseMissingParents(ctx, changes, txErr) {
+		change := changes[i]
 		table, lacksParent := batch.MissingParents(parentTables).FirstTable()
 		if !lacksParent {
-			remaining = append(remaining, row)
+			remaining = append(remaining, change)
 			continue
 		}
 		found = true
 		var needsTx bool
-		if row.Route.DropsMissingParents {
-			search := searches.get(ctx, s, b, row.Route, table)
-			needsTx, err = s.postponeOrDrop(ctx, b, &row, parentTables, search)
+		if change.Route.DropsMissingParents {
+			search := searches.get(ctx, s, b, change.Route, table)
+			needsTx, err = s.postponeOrDrop(ctx, b, &change, parentTables, search)
 		} else {
-			needsTx, err = s.postponeOrPark(ctx, b, &row, table, txErr)
+			needsTx, err = s.postponeOrPark(ctx, b, &change, table, txErr)
 		}
 		if err != nil {
 			return nil, false, err
 		}
 		if needsTx {
-			remaining = append(remaining, row)
+			remaining = append(remaining, change)
 		}
 	}
 	if err := searches.markParents(ctx, s.job.Ledger); err != nil {
@@ -62,30 +62,30 @@ func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, lis
 
 // postponeOrPark postpones a row with a missing parent, or parks it. Unlike a drop, parking can be undone, so there
 // is no need to find out first whether the parent is merely late.
-func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, row *batch.Row, parentTable string, txErr error) (needsTx bool, err error) {
-	if s.waiting.TryWaitForReference(row, time.Now()) {
-		return s.postponeRow(b, row), nil
+func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, change *batch.Change, parentTable string, txErr error) (needsTx bool, err error) {
+	if s.waiting.TryWaitForReference(change, time.Now()) {
+		return s.postponeChange(b, change), nil
 	}
-	if row.IsTaken() && b.taken.Retries.WaitsBeforeParking(row) { // parkOrRetry handles a dirty key's attempts
-		return s.postponeForParent(b, row, retry.ParentUnknown), nil
+	if change.IsConsumed() && b.taken.Retries.WaitsBeforeParking(change) { // parkOrRetry handles a dirty key's attempts
+		return s.postponeForParent(b, change, retry.ParentUnknown), nil
 	}
 	reason := "its foreign key refers to a missing row"
 	if parentTable != dialect.UnknownTable {
 		reason += " of the table " + parentTable
 	}
-	return s.parkOrRetry(ctx, b, row, rejection{class: dialect.BadReference, code: s.sink.Code(txErr), reason: reason})
+	return s.parkOrRetry(ctx, b, change, rejection{class: dialect.BadReference, code: s.sink.Code(txErr), reason: reason})
 }
 
 // postponeOrDrop handles a missing parent under no_row: drop. It postpones the row while the parent may still arrive,
 // and then drops it. It parks the row instead if the parent may be parked, or if the mapping looks wrong.
-func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batch.Row, parentTables batch.MissingParents, search *parentSearch) (needsTx bool, err error) {
-	search.collectParentKeys(ctx, row, parentTables)
+func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, change *batch.Change, parentTables batch.MissingParents, search *parentSearch) (needsTx bool, err error) {
+	search.collectParentKeys(ctx, change, parentTables)
 	if search.jobIsBehind {
-		return s.postponeForParent(b, row, retry.ParentExpected), nil
+		return s.postponeForParent(b, change, retry.ParentExpected), nil
 	}
 	redisNow := b.Control.ReadAt()
-	if s.waiting.WaitsBeforeDropping(&b.taken.Retries, row, time.Now(), redisNow) {
-		return s.postponeForParent(b, row, retry.ParentUnknown), nil
+	if s.waiting.WaitsBeforeDropping(&b.taken.Retries, change, time.Now(), redisNow) {
+		return s.postponeForParent(b, change, retry.ParentUnknown), nil
 	}
 
 	// The row has used up its attempts. Before dropping it, consider everything that may still insert the parent: this
@@ -94,43 +94,43 @@ func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, row *batc
 	if err != nil {
 		return false, err
 	}
-	if writers.AreBehind || retry.AwaitsScan(row, writers.ScanDelay, redisNow) {
-		return s.postponeForParent(b, row, retry.ParentExpected), nil
+	if writers.AreBehind || retry.AwaitsScan(change, writers.ScanDelay, redisNow) {
+		return s.postponeForParent(b, change, retry.ParentExpected), nil
 	}
 	if writers.ParkedBy != "" {
 		reason := reasonParkedParent + writers.ParkedBy + " may insert that row, so it was not dropped: resolve those first, then retry"
-		return s.parkInsteadOfDropping(ctx, b, row, reason)
+		return s.parkInsteadOfDropping(ctx, b, change, reason)
 	}
-	return s.dropUnlessMisconfigured(ctx, b, row, parentTables)
+	return s.dropUnlessMisconfigured(ctx, b, change, parentTables)
 }
 
 // dropUnlessMisconfigured drops a row whose parent isn't coming. If the mapping has dropped many rows and never written
 // one, its foreign key is probably mapped to the wrong field, so the row is parked instead.
-func (s *Session) dropUnlessMisconfigured(ctx context.Context, b *pendingBatch, row *batch.Row, parentTables batch.MissingParents) (needsTx bool, err error) {
-	r := row.Route
+func (s *Session) dropUnlessMisconfigured(ctx context.Context, b *pendingBatch, change *batch.Change, parentTables batch.MissingParents) (needsTx bool, err error) {
+	r := change.Route
 	mappingLooksWrong := !b.HasFoundRow(r) && s.dropped[r] >= ParkAllowance
 	if mappingLooksWrong {
 		reason := fmt.Sprintf("its parent row is missing, but it was not dropped because the mapping has never written a row to table %s: check the fields mapped to foreign keys, then retry", r.Table.Name)
-		return s.parkInsteadOfDropping(ctx, b, row, reason)
+		return s.parkInsteadOfDropping(ctx, b, change, reason)
 	}
 	s.dropped[r]++
-	row.DropMissingParents(parentTables)
+	change.DropMissingParents(parentTables)
 	return true, nil
 }
 
 // postponeForParent leaves a row for a later batch. With retry.ParentExpected, a writer of the parent table is behind,
 // so the failure doesn't use up one of the row's attempts.
-func (s *Session) postponeForParent(b *pendingBatch, row *batch.Row, parent retry.ParentState) (needsTx bool) {
-	return s.waiting.PostponeForParent(b.Batch, &b.taken.Retries, row, parent)
+func (s *Session) postponeForParent(b *pendingBatch, change *batch.Change, parent retry.ParentState) (needsTx bool) {
+	return s.waiting.PostponeForParent(b.Batch, &b.taken.Retries, change, parent)
 }
 
-func (s *Session) parkInsteadOfDropping(ctx context.Context, b *pendingBatch, row *batch.Row, reason string) (needsTx bool, err error) {
+func (s *Session) parkInsteadOfDropping(ctx context.Context, b *pendingBatch, change *batch.Change, reason string) (needsTx bool, err error) {
 	bad := &rows.BadValue{Reason: reason}
-	if row.IsTaken() {
-		row.Refuse(bad) // makes the next transaction store it in lockkeeper_parked
+	if change.IsConsumed() {
+		change.Refuse(bad) // makes the next transaction store it in lockkeeper_parked
 		return true, nil
 	}
-	p := row.Parking(bad)
+	p := change.Parking(bad)
 	b.Parks = append(b.Parks, p)
 	return false, s.pauser.applyParkLimit(ctx, &p)
 }

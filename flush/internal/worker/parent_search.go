@@ -97,7 +97,7 @@ func canDeriveRedisKey(r *route.Route) bool { return r.Mapper.ExactKey }
 func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
 	// A full batch suggests that more marks are pending, probably for the same mappings as its rows.
 	hasMoreMarks := len(b.Marks) >= min(b.Size, MaxBatch)
-	if hasMoreMarks && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r }) {
+	if hasMoreMarks && slices.ContainsFunc(b.Changes, func(change batch.Change) bool { return change.Route == r }) {
 		return true
 	}
 	if s.pauser.paused[r.Name] || s.waiting.MayInsertLater(r, time.Now()) {
@@ -157,7 +157,7 @@ func (p *parentSearch) findParkedInserter(ctx context.Context) (mapping string, 
 // collectParentKeys derives the names of the Redis keys that would hold a row's missing parents, and saves them for
 // markParents. For example, a missing user with ID 7 gives "user:7". It only considers mappings that rely on scans,
 // and whose Redis key names follow from the primary key.
-func (p *parentSearch) collectParentKeys(ctx context.Context, row *batch.Row, missing batch.MissingParents) {
+func (p *parentSearch) collectParentKeys(ctx context.Context, change *batch.Change, missing batch.MissingParents) {
 	db := p.session.sink.SQL
 	for _, r := range p.inserters {
 		reliesOnScans := r.ScanDelay() > 0
@@ -165,11 +165,11 @@ func (p *parentSearch) collectParentKeys(ctx context.Context, row *batch.Row, mi
 			continue
 		}
 		keyColumns := r.Table.Key[:r.Table.ParentWidth] // the primary key columns that come from the Redis key's name
-		for i, cells := range row.TableRows() {
+		for i, cells := range change.TableRows() {
 			if missing[i] != p.table {
 				continue
 			}
-			if parent := db.Tables.ParentOf(ctx, db.DB, row.Route.Table, cells, p.table, keyColumns); parent != nil {
+			if parent := db.Tables.ParentOf(ctx, db.DB, change.Route.Table, cells, p.table, keyColumns); parent != nil {
 				p.parentKeys[r.Mapper.KeyName(parent)] = true
 			}
 		}

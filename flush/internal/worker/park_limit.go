@@ -26,8 +26,8 @@ type tally struct {
 // limitInvalidValues counts a batch's keys, and pauses the mappings that have parked too many for invalid values.
 func (ap *autoPauser) limitInvalidValues(ctx context.Context, b *batch.Batch) error {
 	// Count all keys first, so that the parked ones are compared with the whole batch.
-	for r, rows := range batch.ByRoute(b.Rows) {
-		ap.countKeys(b.Control, r.Name, len(rows))
+	for r, changes := range batch.ByRoute(b.Changes) {
+		ap.countKeys(b.Control, r.Name, len(changes))
 	}
 	for i := range b.Parks {
 		ap.countKeys(b.Control, b.Parks[i].Table, 1)

@@ -121,12 +121,12 @@ func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, er
 // nor distort the timing from which the batch size and the retry quota are derived.
 func (s *Session) writeBatchRows(ctx context.Context, b *pendingBatch) error {
 	began := time.Now()
-	retries := s.waiting.ChooseRetries(b.Rows, began) // rows that the database has rejected before
-	others, locked := s.waiting.SplitOffLocked(b.Rows)
+	retries := s.waiting.ChooseRetries(b.Changes, began) // rows that the database has rejected before
+	others, locked := s.waiting.SplitOffLocked(b.Changes)
 	// This is usually one chunk. Only recovered staged batches can hold more than b.Size consumed entries.
-	markedRows := len(b.Rows) - b.taken.Items // the rows of dirty keys, as opposed to consumed entries
-	for rows := range slices.Chunk(others, markedRows+b.Size) {
-		if err := s.writeRows(ctx, b, rows); err != nil {
+	markedRows := len(b.Changes) - b.taken.Items // the rows of dirty keys, as opposed to consumed entries
+	for changes := range slices.Chunk(others, markedRows+b.Size) {
+		if err := s.writeChanges(ctx, b, changes); err != nil {
 			return err
 		}
 	}

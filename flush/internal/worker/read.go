@@ -115,7 +115,7 @@ func (b *pendingBatch) reachedSize(size int, hasMoreMarks bool) bool {
 	}
 	if b.Truncated {
 		// A batch that is less than half full was cut short by large values, not by its size.
-		return 2*len(b.Rows) >= min(size, source.MaxItems)
+		return 2*len(b.Changes) >= min(size, source.MaxItems)
 	}
 	return hasMoreMarks
 }

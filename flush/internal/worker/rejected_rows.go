@@ -16,23 +16,23 @@ import (
 
 // handleFailure handles a transaction error that the rows or their table may have caused. The database doesn't say
 // which row it rejected, so handleFailure finds that row by bisection. A schema error pauses the mapping instead.
-func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []batch.Row, txErr error) error {
-	class := s.classifyError(ctx, rows, txErr)
+func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, changes []batch.Change, txErr error) error {
+	class := s.classifyError(ctx, changes, txErr)
 	if class == dialect.BadReference {
-		remaining, found, err := s.handleMissingParents(ctx, b, rows, txErr)
+		remaining, found, err := s.handleMissingParents(ctx, b, changes, txErr)
 		if err != nil {
 			return err
 		}
 		if found {
-			return s.writeRows(ctx, b, remaining)
+			return s.writeChanges(ctx, b, remaining)
 		}
 	}
 	switch class {
 	case dialect.BadRow, dialect.BadReference, dialect.Unclear:
-		if len(rows) == 1 {
-			return s.handleRejectedRow(ctx, b, &rows[0], class, txErr)
+		if len(changes) == 1 {
+			return s.handleRejectedChange(ctx, b, &changes[0], class, txErr)
 		}
-		return s.writeHalves(ctx, b, rows)
+		return s.writeHalves(ctx, b, changes)
 	case dialect.BadSchema:
 		failure := s.sink.AsTableError(txErr)
 		if failure == nil {
@@ -42,14 +42,14 @@ func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []bat
 		if err := s.pauser.pauseMapping(ctx, failure.Table, failure.Err.Error(), resumeAutomatically); err != nil {
 			return err
 		}
-		return s.writeRows(ctx, b, rows) // this time, the paused mapping's rows are set aside
+		return s.writeChanges(ctx, b, changes) // this time, the paused mapping's rows are set aside
 	default:
 		return txErr
 	}
 }
 
 // classifyError classifies a transaction error. A value that is invalid for its column makes it BadRow, whatever its code.
-func (s *Session) classifyError(ctx context.Context, rows []batch.Row, txErr error) dialect.Class {
+func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txErr error) dialect.Class {
 	class := s.sink.Class(txErr)
 	if class != dialect.BadSchema && class != dialect.Unclear {
 		return class
@@ -60,15 +60,15 @@ func (s *Session) classifyError(ctx context.Context, rows []batch.Row, txErr err
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	if s.sink.SQL.HasBadValue(ctx, rows, failure.Table) {
+	if s.sink.SQL.HasBadValue(ctx, changes, failure.Table) {
 		return dialect.BadRow
 	}
 	return class
 }
 
-// handleRejectedRow handles a row that the database rejected in a transaction of its own.
-func (s *Session) handleRejectedRow(ctx context.Context, b *pendingBatch, row *batch.Row, class dialect.Class, txErr error) error {
-	if !row.IsForTable() {
+// handleRejectedChange handles a row that the database rejected in a transaction of its own.
+func (s *Session) handleRejectedChange(ctx context.Context, b *pendingBatch, change *batch.Change, class dialect.Class, txErr error) error {
+	if !change.IsForTable() {
 		return txErr // the row was only being parked or dropped, so its table can't have rejected it
 	}
 	if class == dialect.Unclear {
@@ -78,18 +78,18 @@ func (s *Session) handleRejectedRow(ctx context.Context, b *pendingBatch, row *b
 			return txErr // the database rejects even an empty transaction
 		}
 	}
-	if s.tryWaitForDependency(row, class, txErr) {
-		return s.writeLater(ctx, b, row)
+	if s.tryWaitForDependency(change, class, txErr) {
+		return s.writeLater(ctx, b, change)
 	}
-	rejected := s.explainRejection(ctx, row, class, txErr)
-	needsTx, err := s.parkOrRetry(ctx, b, row, rejected)
+	rejected := s.explainRejection(ctx, change, class, txErr)
+	needsTx, err := s.parkOrRetry(ctx, b, change, rejected)
 	if err != nil {
 		return err
 	}
 	if !needsTx {
 		return nil
 	}
-	return s.writeRows(ctx, b, []batch.Row{*row})
+	return s.writeChanges(ctx, b, []batch.Change{*change})
 }
 
 // A rejection says why the database rejected a row.
@@ -101,35 +101,35 @@ type rejection struct {
 }
 
 // parkingFor returns the record that parks a rejected row. It suggests no_row: drop where that would apply.
-func (r rejection) parkingFor(row *batch.Row) batch.Parking {
+func (r rejection) parkingFor(change *batch.Change) batch.Parking {
 	reason := r.reason
-	lacksParent := r.class == dialect.BadReference && !row.IsDelete
-	couldEnableDrops := row.Route.InsertsRows() && !row.Route.DropsMissingParents
+	lacksParent := r.class == dialect.BadReference && !change.IsDelete
+	couldEnableDrops := change.Route.InsertsRows() && !change.Route.DropsMissingParents
 	if lacksParent && couldEnableDrops {
 		reason += "; if the row that it refers to is gone for good, set no_row: drop"
 	}
-	p := row.Parking(&rows.BadValue{Column: r.column, Reason: "the database refuses it: " + reason})
+	p := change.Parking(&rows.BadValue{Column: r.column, Reason: "the database refuses it: " + reason})
 	p.Code = r.code
 	return p
 }
 
 // parkOrRetry parks a rejected row, or defers it if it has attempts left. needsTx is true for a consumed entry, which
 // the caller must pass to another transaction to store it in lockkeeper_parked.
-func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.Row, rejected rejection) (needsTx bool, err error) {
-	p := rejected.parkingFor(row)
+func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, change *batch.Change, rejected rejection) (needsTx bool, err error) {
+	p := rejected.parkingFor(change)
 	// An invalid value stays invalid, but a missing parent row may arrive, and an unclear error may be temporary.
 	maySucceedLater := rejected.class != dialect.BadRow
-	if row.IsTaken() {
-		row.Taken.Cause = &p.Cause
+	if change.IsConsumed() {
+		change.Taken.Cause = &p.Cause
 		if maySucceedLater {
-			retry.AllowWhileParked(row)
+			retry.AllowWhileParked(change)
 		}
 		return true, nil
 	}
 	if maySucceedLater {
-		hasAttemptsLeft := s.waiting.NoteRejected(row, time.Now())
+		hasAttemptsLeft := s.waiting.NoteRejected(change, time.Now())
 		if hasAttemptsLeft {
-			b.DeferRow(row)
+			b.DeferChange(change)
 			return false, nil
 		}
 	}
@@ -138,14 +138,14 @@ func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, row *batch.R
 }
 
 // explainRejection describes a rejection, and identifies the offending column if it can.
-func (s *Session) explainRejection(ctx context.Context, row *batch.Row, class dialect.Class, txErr error) rejection {
+func (s *Session) explainRejection(ctx context.Context, change *batch.Change, class dialect.Class, txErr error) rejection {
 	rejected := rejection{class: class, code: s.sink.Code(txErr), reason: s.errorText(txErr)}
 	if class != dialect.BadRow || s.sink.SQL == nil {
 		return rejected
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	bad := s.sink.SQL.FindBadValue(ctx, row, txErr)
+	bad := s.sink.SQL.FindBadValue(ctx, change, txErr)
 	if bad == nil {
 		return rejected
 	}

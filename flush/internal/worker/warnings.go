@@ -10,12 +10,12 @@ import (
 // Some mistakes in a mapping produce rows that the database accepts. The worker writes them, and logs a warning.
 
 // warnOfUnits warns once per column about timestamps near 1970, which suggest that the mapping has the wrong time unit.
-func (s *Session) warnOfUnits(row *batch.Row) {
+func (s *Session) warnOfUnits(change *batch.Change) {
 	const message = "a time is stored as one of 1970; if the application counts in another unit, correct the type in the mapping and resync"
-	r := row.Route
-	cells := row.Cells
-	if len(row.Set) > 0 {
-		cells = row.Set[0]
+	r := change.Route
+	cells := change.Cells
+	if len(change.Set) > 0 {
+		cells = change.Set[0]
 	}
 	keyWidth := len(r.Table.Key) // cells has the primary key first, and then Table.Columns
 	for n := keyWidth; n < len(cells); n++ {
@@ -26,7 +26,7 @@ func (s *Session) warnOfUnits(row *batch.Row) {
 		}
 		if meant := c.Type.GuessUnit(at, time.Now()); meant != value.RFC3339 {
 			s.job.WarnOnce(r.Name+" "+c.Name, message,
-				"table", r.Name, "column", c.Name, "key", row.Mark.Key, "type", c.Type.String(), "likely", "timestamp("+meant.String()+")")
+				"table", r.Name, "column", c.Name, "key", change.Mark.Key, "type", c.Type.String(), "likely", "timestamp("+meant.String()+")")
 		}
 	}
 }
