@@ -22,15 +22,6 @@ var (
 
 const stagingTokenLength = 12
 
-// stagingHash returns the name of a changed set's staging hash. The set must already have been read, because that is when
-// package source detects whether Redis is a cluster.
-func (l *Ledger) stagingHash(set string) string {
-	if slot := l.redis.SlotOf(set); slot != source.OwnSlot {
-		return l.redis.KeyInSlot(uint16(slot), "lk-listed")
-	}
-	return l.keys.Listed
-}
-
 // MarkListed removes members from a changed set and marks the corresponding keys as dirty.
 func (l *Ledger) MarkListed(ctx context.Context, set string, members, keys []string) error {
 	token := rand.Text()[:stagingTokenLength]
@@ -51,23 +42,6 @@ func (l *Ledger) MarkStagedChanges(ctx context.Context, set string) (marked int,
 	return marked, err
 }
 
-// EachStagedChange calls visit with chunks of the keys that were removed from a changed set but may not be marked yet.
-func (l *Ledger) EachStagedChange(ctx context.Context, set string, visit func(keys []string)) error {
-	return l.scanHash(ctx, l.stagingHash(set), func(keys, _ []string) error {
-		visit(keys)
-		return nil
-	})
-}
-
-// markUnconditionally gives keys a new version without checking that they exist, as the application's own marks do.
-func (l *Ledger) markUnconditionally(ctx context.Context, keys []string) error {
-	if len(keys) == 0 {
-		return nil
-	}
-	_, err := l.redis.Eval(ctx, notedScript, []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock}, keys...)
-	return err
-}
-
 // markStaged marks staged keys, then removes them from the staging hash unless their tokens have changed.
 func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []string) error {
 	if len(keys) == 0 {
@@ -84,9 +58,35 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	return err
 }
 
+// markUnconditionally gives keys a new version without checking that they exist, as the application's own marks do.
+func (l *Ledger) markUnconditionally(ctx context.Context, keys []string) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	_, err := l.redis.Eval(ctx, notedScript, []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock}, keys...)
+	return err
+}
+
+// EachStagedChange calls visit with chunks of the keys that were removed from a changed set but may not be marked yet.
+func (l *Ledger) EachStagedChange(ctx context.Context, set string, visit func(keys []string)) error {
+	return l.scanHash(ctx, l.stagingHash(set), func(keys, _ []string) error {
+		visit(keys)
+		return nil
+	})
+}
+
 // FindListed reports for each key whether it is in a changed set or its staging hash. An application can list a key in
 // several forms, so members holds three consecutive candidates per key, starting with the key's full name.
 func (l *Ledger) FindListed(ctx context.Context, set string, members []string) ([]bool, error) {
 	const membersPerKey = 3
 	return l.evalBools(ctx, listedScript, []string{l.stagingHash(set), set}, []string{"find"}, members, membersPerKey, source.MaxKeys)
+}
+
+// stagingHash returns the name of a changed set's staging hash. The set must already have been read, because that is when
+// package source detects whether Redis is a cluster.
+func (l *Ledger) stagingHash(set string) string {
+	if slot := l.redis.SlotOf(set); slot != source.OwnSlot {
+		return l.redis.KeyInSlot(uint16(slot), "lk-listed")
+	}
+	return l.keys.Listed
 }

@@ -30,6 +30,12 @@ func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, evidence f
 	return verdict == flushstate.HaltJob || wasEvictedDuringHalt, nil
 }
 
+// isMissing reports whether the control hash is lost, and that loss is not accepted yet. claimed means that the job has a
+// claim in the database. Without one, the job has never run, so an empty hash is normal.
+func (c Control) isMissing(claimed bool) bool {
+	return claimed && !c.hasDatabase() && c.fields[fieldAccepted] == ""
+}
+
 // assessMissingControl returns the verdict on a missing control hash, and this process's last snapshot of it.
 func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.LossEvidence,
 ) (verdict flushstate.Verdict, last Control, err error) {
@@ -47,12 +53,6 @@ func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.L
 	}
 	evidence.MissingKeys = &missing
 	return flushstate.JudgeLoss(evidence), last, nil
-}
-
-// isMissing reports whether the control hash is lost, and that loss is not accepted yet. claimed means that the job has a
-// claim in the database. Without one, the job has never run, so an empty hash is normal.
-func (c Control) isMissing(claimed bool) bool {
-	return claimed && !c.hasDatabase() && c.fields[fieldAccepted] == ""
 }
 
 // recoverControl rebuilds a missing control hash in c from this process's last snapshot. The verdict on the loss decides
@@ -80,16 +80,6 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushst
 	return nil
 }
 
-// RemembersControl reports whether this process has read the control hash before it was lost.
-func (l *Ledger) RemembersControl() bool { return l.lastControl.Load() != nil }
-
-// RemembersRestore reports whether this process's last snapshot of the control hash shows the take mappings as halted
-// after a restore.
-func (l *Ledger) RemembersRestore() bool {
-	last := l.lastControl.Load()
-	return last != nil && last.RestoredAt() > 0
-}
-
 // restoreFields fills in the missing fields whose names have one of the prefixes.
 func (c Control) restoreFields(from Control, prefixes ...string) {
 	for name, value := range from.fields {
@@ -110,4 +100,14 @@ func (c Control) acceptEmptied(missing *flushstate.MissingKeys) {
 	c.resetCanaries()
 	c.recordLoss(LossOfKeys, cause+", so the entries that were not written then are lost, "+
 		"as is a pause that no worker had seen; the job goes on, because it only takes")
+}
+
+// RemembersControl reports whether this process has read the control hash before it was lost.
+func (l *Ledger) RemembersControl() bool { return l.lastControl.Load() != nil }
+
+// RemembersRestore reports whether this process's last snapshot of the control hash shows the take mappings as halted
+// after a restore.
+func (l *Ledger) RemembersRestore() bool {
+	last := l.lastControl.Load()
+	return last != nil && last.RestoredAt() > 0
 }

@@ -13,30 +13,6 @@ import (
 // A job writes to one database only. This file records that database's identity and location in Redis, so that a worker
 // connected to another database, or to a copy, can be rejected.
 
-// Database returns the identity of the job's database, or "".
-func (c Control) Database() string {
-	return strings.TrimSuffix(c.fields[fieldDatabase], needsNewVersion)
-}
-
-// needsNewVersion is appended to the identity so that older releases see a different database and stay out of the election.
-const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
-
-// ExcludeOldVersions sets whether workers from older releases are locked out of the job.
-func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes bool) error {
-	isExcluding := strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion)
-	if seen.Database() == "" || isExcluding == excludes {
-		return nil
-	}
-	_, err := l.update(ctx, func(c Control) {
-		identity := c.Database()
-		if excludes && identity != "" {
-			identity += needsNewVersion
-		}
-		c.fields[fieldDatabase] = identity
-	})
-	return err
-}
-
 // A Binding describes the database that a worker wants to bind the job to.
 type Binding struct {
 	Identity    string
@@ -45,14 +21,6 @@ type Binding struct {
 	IsAdopted   bool                    // this database may replace the recorded one
 	Evidence    flushstate.LossEvidence // why the job's keys are missing from Redis, if they are
 	HasSeenKeys bool                    // the job's keys existed when the worker looked, so it gathered no Evidence
-}
-
-// fieldAdoptedAt is the control hash field that records when the job last adopted another database, in microseconds.
-const fieldAdoptedAt = "adopted-at"
-
-// AdoptedAt returns when the job last moved to a database with a different identity, or the Unix epoch if it never has.
-func (c Control) AdoptedAt() time.Time {
-	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
 }
 
 // ErrOutdated means that Redis lost the job's keys after the caller built its Binding. The caller must build a new one.
@@ -94,4 +62,36 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 		c.fields[fieldLocations] = encodeRecord(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
 		return nil
 	})
+}
+
+// Database returns the identity of the job's database, or "".
+func (c Control) Database() string {
+	return strings.TrimSuffix(c.fields[fieldDatabase], needsNewVersion)
+}
+
+// fieldAdoptedAt is the control hash field that records when the job last adopted another database, in microseconds.
+const fieldAdoptedAt = "adopted-at"
+
+// AdoptedAt returns when the job last moved to a database with a different identity, or the Unix epoch if it never has.
+func (c Control) AdoptedAt() time.Time {
+	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
+}
+
+// needsNewVersion is appended to the identity so that older releases see a different database and stay out of the election.
+const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
+
+// ExcludeOldVersions sets whether workers from older releases are locked out of the job.
+func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes bool) error {
+	isExcluding := strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion)
+	if seen.Database() == "" || isExcluding == excludes {
+		return nil
+	}
+	_, err := l.update(ctx, func(c Control) {
+		identity := c.Database()
+		if excludes && identity != "" {
+			identity += needsNewVersion
+		}
+		c.fields[fieldDatabase] = identity
+	})
+	return err
 }

@@ -93,3 +93,27 @@ func (l *Ledger) EachDigest(ctx context.Context, mappingName string, f func(keys
 func (l *Ledger) ReadDigests(ctx context.Context, mappingName string, keys []string) ([]string, error) {
 	return l.getTexts(ctx, l.keys.Digests(mappingName), keys)
 }
+
+// ForgetAllDigests removes every digest, so that the next scan marks every key as dirty.
+func (l *Ledger) ForgetAllDigests(ctx context.Context) error { return l.ForgetDigests(ctx, nil) }
+
+// ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as deleted. If canaries
+// is empty, it removes all digests, and the next scan marks every key as dirty.
+func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
+	for _, mappingName := range l.mappingNames {
+		err := l.EachDigest(ctx, mappingName, func(keys, _ []string) error {
+			var lost []Digest
+			for _, key := range keys {
+				if !canaries.IsKept(key) {
+					lost = append(lost, Digest{Key: key, Sum: SumForget})
+				}
+			}
+			_, err := l.RecordScanned(ctx, mappingName, lost)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -24,64 +24,7 @@ type haltRecord struct {
 	ResumedAt      int64         `json:"lost_at,omitempty"` // roughly when Redis started accepting writes again
 }
 
-// haltReason is addressed to operators of older releases, which show the halt as a pause.
-const haltReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
-
 func (c Control) halt() haltRecord { return decodeRecord[haltRecord](c.fields[fieldHalt]) }
-
-// beginHalt halts the job, and pauses it for older versions. An earlier halt or pause stays as it is.
-func (c Control) beginHalt(record haltRecord) {
-	record.Reason = haltReason
-	record.By = "lockkeeper"
-	record.Since = c.ReadAt()
-	if !c.IsHalted() {
-		c.fields[fieldHalt] = encodeRecord(record)
-	}
-	if c.fields[fieldPause] == "" {
-		c.fields[fieldPause] = c.fields[fieldHalt]
-	}
-}
-
-// haltAsEmptied halts the job because Redis has no data, as opposed to older data.
-func (c Control) haltAsEmptied() { c.beginHalt(haltRecord{}) }
-
-// HaltForRollback halts the job because a Redis server was rolled back to an older position. It does nothing if an
-// operator has accepted a loss since seen was read, or if the control hash is missing.
-func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
-	return l.update(ctx, func(c Control) {
-		if c.AcceptedAt() != seen.AcceptedAt() || !c.hasDatabase() {
-			return
-		}
-		// Redis resumed after the write that it lacks, and after its latest restart. StartedBy is rounded up to a whole
-		// second, so the estimate is capped at the current time.
-		resumedAt := max(r.Expected.At, r.Server.StartedBy)
-		c.beginHalt(haltRecord{
-			MissingWriteAt: max(1, r.Expected.At), // 0 would mean that Redis was emptied
-			LostPeriod:     r.Lost(),
-			ResumedAt:      min(c.now, resumedAt),
-		})
-	})
-}
-
-// endHalt ends the halt of the whole job. After a rollback, the mappings with take can still halt by themselves, because
-// only an operator may decide to write entries twice.
-func (c Control) endHalt() {
-	if c.wasEmptied() {
-		c.beginGeneration() // the staged batches are lost too
-	}
-	c.acceptPositions()
-	if !c.IsPaused() { // clear the copy of the halt, but keep an operator's pause
-		c.fields[fieldPause] = ""
-	}
-	c.fields[fieldHalt] = ""
-	c.fields[fieldLoaded] = ""
-}
-
-// wasEmptied reports whether Redis was emptied, whether or not a worker has halted the job for that yet.
-func (c Control) wasEmptied() bool {
-	isHaltedAsEmptied := c.IsHalted() && !c.IsRolledBack()
-	return isHaltedAsEmptied || !c.hasDatabase()
-}
 
 // IsHalted reports whether a process has noticed that Redis lost the job's data, and no operator has decided yet.
 func (c Control) IsHalted() bool { return c.fields[fieldHalt] != "" }
@@ -102,28 +45,39 @@ func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 	return record.LostPeriod, at
 }
 
-// AcceptLoss lets the job continue with the data that Redis has now. It ends any halt, revokes the lease of any load, and
-// also covers a loss that no worker has noticed yet. With isByOperator, it additionally accepts that consumed entries may
-// be written twice after a rollback.
-func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, error) {
+// HaltForRollback halts the job because a Redis server was rolled back to an older position. It does nothing if an
+// operator has accepted a loss since seen was read, or if the control hash is missing.
+func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		// A primary may have lost its staged batches without anyone noticing yet. acceptLoss resets the canary keys, which
-		// would have shown that, so this loss is accepted now too.
-		hasKnownGap := c.fields[fieldRestored] != ""
-		mayLackStaged := c.HasCanaries() && !hasKnownGap
-		if isByOperator && (c.IsRolledBack() || mayLackStaged) {
-			c.beginGeneration()
+		if c.AcceptedAt() != seen.AcceptedAt() || !c.hasDatabase() {
+			return
 		}
-		c.acceptLoss()
+		// Redis resumed after the write that it lacks, and after its latest restart. StartedBy is rounded up to a whole
+		// second, so the estimate is capped at the current time.
+		resumedAt := max(r.Expected.At, r.Server.StartedBy)
+		c.beginHalt(haltRecord{
+			MissingWriteAt: max(1, r.Expected.At), // 0 would mean that Redis was emptied
+			LostPeriod:     r.Lost(),
+			ResumedAt:      min(c.now, resumedAt),
+		})
 	})
 }
 
-// acceptLoss ends the halt, revokes the lease of any load, and resets loss detection.
-func (c Control) acceptLoss() {
-	c.endHalt()
-	c.fields[fieldLoad] = ""
-	c.resetCanaries()
-	if !c.hasDatabase() {
-		c.fields[fieldAccepted] = "1" // keeps the next worker from treating the missing database identity as a new loss
+// haltAsEmptied halts the job because Redis has no data, as opposed to older data.
+func (c Control) haltAsEmptied() { c.beginHalt(haltRecord{}) }
+
+// haltReason is addressed to operators of older releases, which show the halt as a pause.
+const haltReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
+
+// beginHalt halts the job, and pauses it for older versions. An earlier halt or pause stays as it is.
+func (c Control) beginHalt(record haltRecord) {
+	record.Reason = haltReason
+	record.By = "lockkeeper"
+	record.Since = c.ReadAt()
+	if !c.IsHalted() {
+		c.fields[fieldHalt] = encodeRecord(record)
+	}
+	if c.fields[fieldPause] == "" {
+		c.fields[fieldPause] = c.fields[fieldHalt]
 	}
 }

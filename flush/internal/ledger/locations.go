@@ -2,11 +2,9 @@ package ledger
 
 import (
 	"context"
-	"strconv"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A copy of a database has the same identity as the original, so the control hash also records the database's location.
@@ -58,25 +56,4 @@ func (l *Ledger) EndFailover(ctx context.Context, seen Control) error {
 		}
 		return all
 	})
-}
-
-// Challenge returns the last number that a standby has asked the active worker to write into the database, and the last
-// one that a worker has written there.
-func (c Control) Challenge() (asked, answered int64) {
-	return script.Number(c.fields[fieldChallenge]), script.Number(c.fields[fieldAnswer])
-}
-
-// IssueChallenge sets a new challenge, and returns it.
-func (l *Ledger) IssueChallenge(ctx context.Context) (int64, error) {
-	c, err := l.update(ctx, func(c Control) { c.raiseField(fieldChallenge) })
-	if err != nil {
-		return 0, err
-	}
-	asked, _ := c.Challenge()
-	return asked, nil
-}
-
-// RecordAnswer tells the standbys that the active worker has written a challenge's number to its database.
-func (l *Ledger) RecordAnswer(ctx context.Context, challenge int64) error {
-	return l.setControl(ctx, fieldAnswer, strconv.FormatInt(challenge, 10))
 }

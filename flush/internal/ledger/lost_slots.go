@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A worker checks the canary keys (see canary_keys.go) of the slots that it uses. An evicted key is simply written again. A
@@ -36,33 +35,6 @@ func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uin
 	return seen, nil
 }
 
-// recreateAllEvicted checks every slot, and recreates the canary keys that Redis has evicted.
-func (l *Ledger) recreateAllEvicted(ctx context.Context, seen Control) error {
-	slots := SpreadSlots(0, script.Slots)
-	found, err := l.readCanaries(ctx, seen, slots)
-	if err != nil {
-		return err
-	}
-	return l.recreateEvicted(ctx, seen, slots, found)
-}
-
-// HaltForCanary begins a halt because a canary key was found missing after seen was read. It does nothing if
-// an operator has ended a halt since then.
-func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, error) {
-	return l.update(ctx, func(c Control) {
-		if c.hasSameCanaries(seen) {
-			c.haltAsEmptied()
-			c.fields[fieldLoaded] = "" // the mappings that were loaded so far may have lost their keys again
-		}
-	})
-}
-
-// MarkSlotsLost resets the canary keys of slots to unconfirmed, after their primary was restored from an older snapshot.
-func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
-	_, err := l.replaceCanaries(ctx, slots, canaryKept, canaryUnconfirmed)
-	return err
-}
-
 // handleLostSlot halts the job, or only reports the loss if flushstate.JudgeLoss allows the job to continue.
 func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, onlyTakes bool) (Control, error) {
 	server, isEmptyStart, err := l.ReadEmptyStart(ctx, seen, int(slot))
@@ -85,26 +57,19 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	})
 }
 
-// ForgetAllDigests removes every digest, so that the next scan marks every key as dirty.
-func (l *Ledger) ForgetAllDigests(ctx context.Context) error { return l.ForgetDigests(ctx, nil) }
-
-// ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as deleted. If canaries
-// is empty, it removes all digests, and the next scan marks every key as dirty.
-func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
-	for _, mappingName := range l.mappingNames {
-		err := l.EachDigest(ctx, mappingName, func(keys, _ []string) error {
-			var lost []Digest
-			for _, key := range keys {
-				if !canaries.IsKept(key) {
-					lost = append(lost, Digest{Key: key, Sum: SumForget})
-				}
-			}
-			_, err := l.RecordScanned(ctx, mappingName, lost)
-			return err
-		})
-		if err != nil {
-			return err
+// HaltForCanary begins a halt because a canary key was found missing after seen was read. It does nothing if
+// an operator has ended a halt since then.
+func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, error) {
+	return l.update(ctx, func(c Control) {
+		if c.hasSameCanaries(seen) {
+			c.haltAsEmptied()
+			c.fields[fieldLoaded] = "" // the mappings that were loaded so far may have lost their keys again
 		}
-	}
-	return nil
+	})
+}
+
+// MarkSlotsLost resets the canary keys of slots to unconfirmed, after their primary was restored from an older snapshot.
+func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
+	_, err := l.replaceCanaries(ctx, slots, canaryKept, canaryUnconfirmed)
+	return err
 }
