@@ -2,20 +2,26 @@ package ledger
 
 import "context"
 
-// AcceptLoss lets the job continue with the data that Redis has now. It ends any halt, revokes the lease of any load, and
-// also covers a loss that no worker has noticed yet. With isByOperator, it additionally accepts that consumed entries may
-// be written twice after a rollback.
+// A halt (see halt.go) ends when the loss is accepted, or when a load has repopulated Redis from the database.
+
+// AcceptLoss lets the job continue with the data that Redis has now. It ends any halt, revokes the lease of
+// any load, and also covers a loss that no worker has noticed yet. With isByOperator, it additionally accepts
+// that consumed entries may be written twice after a rollback.
 func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		// A primary may have lost its staged batches without anyone noticing yet. acceptLoss resets the canary keys, which
-		// would have shown that, so this loss is accepted now too.
-		hasKnownGap := c.fields[fieldRestored] != ""
-		mayLackStaged := c.HasCanaries() && !hasKnownGap
-		if isByOperator && (c.IsRolledBack() || mayLackStaged) {
+		if isByOperator && (c.IsRolledBack() || c.mayHaveUnnoticedGap()) {
 			c.beginGeneration()
 		}
 		c.acceptLoss()
 	})
+}
+
+// mayHaveUnnoticedGap reports whether a cluster primary may have lost staged batches without a worker
+// noticing yet. acceptLoss resets the canary keys that would reveal such a loss, so it has to be accepted at
+// the same time.
+func (c Control) mayHaveUnnoticedGap() bool {
+	hasKnownGap := c.fields[fieldRestored] != ""
+	return c.HasCanaries() && !hasKnownGap
 }
 
 // acceptLoss ends the halt, revokes the lease of any load, and resets loss detection.
@@ -23,19 +29,26 @@ func (c Control) acceptLoss() {
 	c.endHalt()
 	c.fields[fieldLoad] = ""
 	c.resetCanaries()
+
+	// The next worker must not mistake the missing database identity for a new loss.
 	if !c.hasDatabase() {
-		c.fields[fieldAccepted] = "1" // keeps the next worker from treating the missing database identity as a new loss
+		c.fields[fieldAccepted] = "1"
 	}
 }
 
-// endHalt ends the halt of the whole job. After a rollback, the mappings with take can still halt by themselves, because
-// only an operator may decide to write entries twice.
+// endHalt ends the halt of the whole job.
 func (c Control) endHalt() {
+	// An emptied Redis has lost its staged batches too, which a new generation accepts. A rollback is
+	// different: it can bring back entries that were already written, and only an operator may decide to
+	// write them twice. The generation then stays, so the take mappings can still halt by themselves.
 	if c.wasEmptied() {
-		c.beginGeneration() // the staged batches are lost too
+		c.beginGeneration()
 	}
 	c.acceptPositions()
-	if !c.IsPaused() { // clear the copy of the halt, but keep an operator's pause
+
+	// beginHalt copies the halt to fieldPause for older releases. Clear that copy, but keep an operator's
+	// pause.
+	if !c.IsPaused() {
 		c.fields[fieldPause] = ""
 	}
 	c.fields[fieldHalt] = ""

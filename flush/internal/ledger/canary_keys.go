@@ -8,21 +8,25 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// On a cluster, one primary can lose its data while the others keep theirs. To detect that, a job writes a small canary
-// key to every hash slot. A missing canary key counts as data loss, unless Redis merely evicted it (see eviction.go).
-//
-// The keys are written in two steps, because a primary may also be emptied during the writing. CreateCanaries creates
-// them as canaryUnconfirmed. If all of them still exist, ConfirmCanaries changes them to canaryKept and stores a new
-// random token in the control hash (fieldCanaries). Accepting a loss clears the token, but leaves the keys.
+// On a cluster, one primary can lose its data while the others keep theirs. To detect that, a job writes a
+// small canary key to every hash slot (canary_setup.go). A missing canary key counts as data loss
+// (lost_slots.go), unless Redis merely evicted it (evicted_canaries.go).
 
 var canaryScript = loadScript("canary_key")
 
 // The values of a canary key.
 const (
-	canaryMissing     = ""
-	canaryUnconfirmed = "lost" // it is new, or its slot has lost data: the slot does not count as intact
-	canaryKept        = "kept"
-	canaryEvicted     = "evicted" // never stored: stands for a key that Redis has evicted, so the slot still counts as intact
+	// canaryMissing stands for a key that doesn't exist.
+	canaryMissing = ""
+
+	// canaryUnconfirmed is stored while the key is new, or after its slot has lost data.
+	canaryUnconfirmed = "lost"
+
+	// canaryKept is stored once the key is confirmed. Its slot counts as intact.
+	canaryKept = "kept"
+
+	// canaryEvicted stands for a key that is missing only because Redis evicted it. Its slot counts as intact.
+	canaryEvicted = "evicted"
 )
 
 // Canaries are the values of all canary keys, by slot.
@@ -32,14 +36,29 @@ type Canaries []string
 func (c Canaries) HasMissing() bool { return slices.Contains(c, canaryMissing) }
 
 // IsKept reports whether the slot of a key is known to have lost nothing.
-func (c Canaries) IsKept(key string) bool { return len(c) > 0 && isIntact(c[script.Slot(key)]) }
+func (c Canaries) IsKept(key string) bool {
+	if len(c) == 0 {
+		return false
+	}
+	return isIntact(c[script.Slot(key)])
+}
 
-func isIntact(canary string) bool { return canary == canaryKept || canary == canaryEvicted }
+func isIntact(value string) bool { return value == canaryKept || value == canaryEvicted }
 
-// HasCanaries reports whether every slot was given a canary key.
+// A canary is the value that was found in the canary key of one slot.
+type canary struct {
+	slot  uint16
+	value string
+}
+
+func (c canary) isMissing() bool { return c.value == canaryMissing }
+
+// HasCanaries reports whether every slot was given a canary key. The control hash then holds a random token,
+// which is different each time the keys are confirmed.
 func (c Control) HasCanaries() bool { return c.fields[fieldCanaries] != "" }
 
-// resetCanaries makes the worker create and confirm all canary keys again.
+// resetCanaries clears the token, so that the worker creates and confirms all canary keys again. The existing
+// keys stay in Redis.
 func (c Control) resetCanaries() { c.fields[fieldCanaries] = "" }
 
 // hasSameCanaries reports whether no loss was accepted, and no keys were confirmed, since seen was read.
@@ -49,53 +68,69 @@ func (c Control) hasSameCanaries(seen Control) bool {
 
 // ReadCanaries returns all canary keys.
 func (l *Ledger) ReadCanaries(ctx context.Context, c Control) (Canaries, error) {
-	slots := SpreadSlots(0, script.Slots)
-	values, err := l.readCanaries(ctx, c, slots)
+	found, err := l.readCanaries(ctx, c, allCanarySlots())
 	if err != nil {
 		return Canaries{}, err
 	}
-	return indexBySlot(slots, values), nil
+	return indexBySlot(found), nil
 }
 
-// HasEmptiedPrimary reports whether a primary has lost its data. It reads only a sample of the canary keys: those that
-// were written first.
+// allCanarySlots returns every hash slot, in an order that reaches each primary early.
+func allCanarySlots() []uint16 { return SpreadSlots(0, script.Slots) }
+
+// HasEmptiedPrimary reports whether a primary has lost its data. It reads only a sample of the canary keys:
+// those that were written first.
 func (l *Ledger) HasEmptiedPrimary(ctx context.Context, c Control) (bool, error) {
 	found, err := l.readCanaries(ctx, c, SpreadSlots(0, primarySampleSize))
 	if err != nil {
 		return false, err
 	}
-	return slices.Contains(found, canaryMissing), nil
+	return slices.ContainsFunc(found, canary.isMissing), nil
 }
 
-// readCanaries returns the values of the canary keys of these slots, with canaryEvicted for those that were only evicted.
-func (l *Ledger) readCanaries(ctx context.Context, c Control, slots []uint16) ([]string, error) {
-	replies, err := l.redis.CommandEach(ctx, "GET", lists.Map(slots, l.canaryKey))
+// readCanaries reads the canary keys of these slots, and tells evicted keys from missing ones.
+func (l *Ledger) readCanaries(ctx context.Context, c Control, slots []uint16) ([]canary, error) {
+	keys := lists.Map(slots, l.canaryKey)
+	replies, err := l.redis.CommandEach(ctx, "GET", keys)
 	if err != nil {
 		return nil, err
 	}
-	values := script.Texts(replies)
-	if err := l.classifyEvicted(ctx, c, slots, values); err != nil {
+
+	found := parseCanaries(slots, replies)
+	if err := l.relabelEvicted(ctx, c, found); err != nil {
 		return nil, err
 	}
-	return values, nil
+	return found, nil
 }
 
 // replaceCanaries does a compare-and-set on the canary key of each slot, and returns the previous values.
-func (l *Ledger) replaceCanaries(ctx context.Context, slots []uint16, from, to string) ([]string, error) {
+func (l *Ledger) replaceCanaries(ctx context.Context, slots []uint16, from, to string) ([]canary, error) {
+	keys := lists.Map(slots, l.canaryKey)
 	args := []string{to, from}
-	replies, err := l.redis.EvalEach(ctx, canaryScript, lists.Map(slots, l.canaryKey), func(int) []string { return args })
+	replies, err := l.redis.EvalEach(ctx, canaryScript, keys, func(int) []string { return args })
 	if err != nil {
 		return nil, err
 	}
-	return script.Texts(replies), nil
+	return parseCanaries(slots, replies), nil
 }
 
 func (l *Ledger) canaryKey(slot uint16) string { return l.redis.KeyInSlot(slot, "lk-witness") }
 
-func indexBySlot(slots []uint16, values []string) Canaries {
-	bySlot := make(Canaries, len(values))
-	for i := range values {
-		bySlot[slots[i]] = values[i]
+// parseCanaries pairs each slot with the reply for its canary key.
+func parseCanaries(slots []uint16, replies []any) []canary {
+	canaries := make([]canary, len(replies))
+	for i, reply := range replies {
+		value, _ := reply.(string)
+		canaries[i] = canary{slot: slots[i], value: value}
+	}
+	return canaries
+}
+
+// indexBySlot puts the canaries of all slots in slot order.
+func indexBySlot(all []canary) Canaries {
+	bySlot := make(Canaries, len(all))
+	for _, found := range all {
+		bySlot[found.slot] = found.value
 	}
 	return bySlot
 }

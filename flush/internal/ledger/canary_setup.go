@@ -9,8 +9,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// EnsureCanaries creates the canary keys if the job has none yet and its mappings can have keys outside the job's own
-// slot. It halts the job if a primary is emptied in the meantime. It returns the updated control hash.
+// A primary may be emptied even while the canary keys are being written, so they are written in two steps:
+//
+//  1. CreateCanaries creates the missing keys as canaryUnconfirmed.
+//  2. If all keys still exist, ConfirmCanaries changes them to canaryKept and records that in the control hash.
+
+// EnsureCanaries creates the canary keys if the job has none yet and its mappings can have keys outside the
+// job's own slot. It halts the job if a primary is emptied in the meantime. It returns the updated control
+// hash.
 func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger) (Control, error) {
 	if !l.needsCanaries(c) {
 		return c, nil
@@ -22,13 +28,17 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 	if !usesOtherSlots {
 		return c, nil
 	}
+
+	// Scans and passes call this concurrently. The channel is a mutex whose wait can be canceled.
 	select {
-	case l.creatingCanaries <- struct{}{}: // a cancelable mutex, because scans and passes both call this
+	case l.creatingCanaries <- struct{}{}:
 		defer func() { <-l.creatingCanaries }()
 	case <-ctx.Done():
 		return c, context.Cause(ctx)
 	}
-	c, err = l.ReadControl(ctx) // another goroutine may have created the keys while we waited
+
+	// Another goroutine may have created the keys while this one waited.
+	c, err = l.ReadControl(ctx)
 	if err != nil {
 		return c, err
 	}
@@ -56,13 +66,15 @@ func (l *Ledger) installCanaries(ctx context.Context, c Control, log *slog.Logge
 	if err != nil {
 		return c, l.disableCanariesIfDenied(err, log)
 	}
-	// Confirmed keys can already exist if a loss was just accepted. They show which slots survived it, so only the other
-	// slots lose their digests.
+
+	// If a loss was just accepted, the slots that survived it still have their confirmed keys. The other
+	// slots have lost their data, so their digests are obsolete.
 	if slices.Contains(before, canaryKept) {
 		if err := l.ForgetDigests(ctx, before); err != nil {
 			return c, err
 		}
 	}
+
 	intact, err := l.ConfirmCanaries(ctx, flushAllStats)
 	if err != nil {
 		return c, err
@@ -73,13 +85,15 @@ func (l *Ledger) installCanaries(ctx context.Context, c Control, log *slog.Logge
 	return l.ReadControl(ctx)
 }
 
-// disableCanariesIfDenied lets the job run without canary keys after a permission error. It returns any other error.
+// disableCanariesIfDenied lets the job run without canary keys after a permission error. It returns any other
+// error.
 func (l *Ledger) disableCanariesIfDenied(err error, log *slog.Logger) error {
 	if !script.Denied(err.Error()) {
 		return err
 	}
 	l.canariesDenied.Store(true)
-	log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness", "error", err)
+	log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness",
+		"error", err)
 	return nil
 }
 
@@ -88,41 +102,51 @@ func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error
 	return l.replaceAllCanaries(ctx, c, canaryMissing, canaryUnconfirmed)
 }
 
-// ConfirmCanaries sets the canary keys to "kept", unless Redis has lost one since CreateCanaries began. It checks the
-// oldest first, to avoid confirming keys that were written after their primary was emptied. flushAllStats is the result of
-// ReadFlushAllStats from before the keys were read or created.
+// ConfirmCanaries sets the canary keys to canaryKept, unless Redis has lost one since CreateCanaries began.
+// flushAllStats is the result of ReadFlushAllStats from before the keys were read or created.
 func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (intact bool, err error) {
+	// A key counts as evicted only if the control hash says that the keys are confirmed. To tolerate evictions,
+	// the checks below use the hash as it will be afterward.
 	token := rand.Text()
-	// The checks below need the control hash as it will be after the confirmation, in order to recognize evictions.
-	c := Control{fields: map[string]string{fieldCanaries: token, fieldFlushes: flushAllStats}}
-	emptied, err := l.HasEmptiedPrimary(ctx, c)
+	confirmed := Control{fields: map[string]string{
+		fieldCanaries: token,
+		fieldFlushes:  flushAllStats,
+	}}
+
+	// Check the oldest keys first, to avoid confirming keys that were written after their primary was emptied.
+	emptied, err := l.HasEmptiedPrimary(ctx, confirmed)
 	if err != nil {
 		return false, err
 	}
 	if emptied {
 		return false, nil
 	}
-	found, err := l.replaceAllCanaries(ctx, c, canaryUnconfirmed, canaryKept)
+
+	before, err := l.replaceAllCanaries(ctx, confirmed, canaryUnconfirmed, canaryKept)
 	if err != nil {
 		return false, err
 	}
-	if found.HasMissing() {
+	if before.HasMissing() {
 		return false, nil
 	}
-	// All keys exist now, so an earlier eviction can't explain one that goes missing later.
-	return true, l.setControl(ctx, fieldCanaries, token, fieldEvicts, "", fieldFlushes, flushAllStats)
+
+	// fieldEvicts is cleared, because an earlier eviction can't explain a key that goes missing from now on.
+	return true, l.setControl(ctx,
+		fieldCanaries, token,
+		fieldEvicts, "",
+		fieldFlushes, flushAllStats,
+	)
 }
 
-// replaceAllCanaries does a compare-and-set on every canary key, in an order that reaches each primary early. It returns
-// the previous values, with canaryEvicted for the keys that were only evicted.
+// replaceAllCanaries does a compare-and-set on every canary key. It returns the previous values, with
+// canaryEvicted for the keys that were only evicted.
 func (l *Ledger) replaceAllCanaries(ctx context.Context, c Control, from, to string) (Canaries, error) {
-	slots := SpreadSlots(0, script.Slots)
-	values, err := l.replaceCanaries(ctx, slots, from, to)
+	before, err := l.replaceCanaries(ctx, allCanarySlots(), from, to)
 	if err != nil {
 		return Canaries{}, err
 	}
-	if err := l.classifyEvicted(ctx, c, slots, values); err != nil {
+	if err := l.relabelEvicted(ctx, c, before); err != nil {
 		return Canaries{}, err
 	}
-	return indexBySlot(slots, values), nil
+	return indexBySlot(before), nil
 }

@@ -9,15 +9,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// An application can list its changes in its own set, the changed set. On a cluster, one script can't access both that set
-// and the marks. A key is therefore moved to a staging hash in the set's slot, marked, and then removed from the hash.
-// Each staged key has a random token, so it isn't removed if another call has staged it again in the meantime.
+// An application can report its changes by adding members to a Redis set of its own, the changed set. A
+// member such as "7" stands for a Redis key such as "user:7". On a cluster, one script can't access both that
+// set and the marks, so the change is handed over in three steps:
 //
-// A "listed" key is one that is in a changed set. The staging hash is unrelated to the staged batches of take mappings.
+//  1. Remove the member from the set, and add its key to a staging hash in the same slot, with a random token.
+//  2. Mark the key as dirty.
+//  3. Remove the key from the staging hash, unless a different token shows that it was staged again.
+//
+// The staging hash is unrelated to the staged batches of take mappings.
 
 var (
-	listedScript = loadScript("listed") // moves keys from a changed set to its staging hash, or looks them up in both
-	notedScript  = loadScript("noted")  // marks keys as dirty, whether or not they exist
+	changedSetScript = loadScript("listed") // moves keys from a changed set to its staging hash, or looks them up in both
+	markDirtyScript  = loadScript("noted")  // marks keys as dirty, whether or not they exist
 )
 
 const stagingTokenLength = 12
@@ -25,24 +29,22 @@ const stagingTokenLength = 12
 // MarkListed removes members from a changed set and marks the corresponding keys as dirty.
 func (l *Ledger) MarkListed(ctx context.Context, set string, members, keys []string) error {
 	token := rand.Text()[:stagingTokenLength]
-	args := slices.Concat([]string{"stage", token, strconv.Itoa(len(members))}, members, keys)
-	if _, err := l.redis.Eval(ctx, listedScript, []string{l.stagingHash(set), set}, args...); err != nil {
+	if err := l.stageMembers(ctx, set, members, keys, token); err != nil {
 		return err
 	}
-	return l.markStaged(ctx, set, keys, slices.Repeat([]string{token}, len(keys)))
+	tokens := slices.Repeat([]string{token}, len(keys))
+	return l.markStaged(ctx, set, keys, tokens)
 }
 
-// MarkStagedChanges finishes an interrupted MarkListed. It marks the keys that were left in the set's staging hash, and
-// returns their number.
-func (l *Ledger) MarkStagedChanges(ctx context.Context, set string) (marked int, err error) {
-	err = l.scanHash(ctx, l.stagingHash(set), func(keys, tokens []string) error {
-		marked += len(keys)
-		return l.markStaged(ctx, set, keys, tokens)
-	})
-	return marked, err
+// stageMembers is step 1: it atomically removes members from the set and adds keys to the staging hash.
+func (l *Ledger) stageMembers(ctx context.Context, set string, members, keys []string, token string) error {
+	header := []string{"stage", token, strconv.Itoa(len(members))}
+	args := slices.Concat(header, members, keys)
+	_, err := l.redis.Eval(ctx, changedSetScript, []string{l.stagingHash(set), set}, args...)
+	return err
 }
 
-// markStaged marks staged keys, then removes them from the staging hash unless their tokens have changed.
+// markStaged is steps 2 and 3. tokens holds the token with which each key was staged.
 func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []string) error {
 	if len(keys) == 0 {
 		return nil
@@ -50,6 +52,7 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	if err := l.markUnconditionally(ctx, keys); err != nil {
 		return err
 	}
+
 	args := []string{hashDeleteIfUnchanged}
 	for i, key := range keys {
 		args = append(args, key, tokens[i])
@@ -58,16 +61,29 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	return err
 }
 
-// markUnconditionally gives keys a new version without checking that they exist, as the application's own marks do.
+// markUnconditionally gives keys a new version without checking that they exist, as the application's own
+// marks do.
 func (l *Ledger) markUnconditionally(ctx context.Context, keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	_, err := l.redis.Eval(ctx, notedScript, []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock}, keys...)
+	scriptKeys := []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock}
+	_, err := l.redis.Eval(ctx, markDirtyScript, scriptKeys, keys...)
 	return err
 }
 
-// EachStagedChange calls visit with chunks of the keys that were removed from a changed set but may not be marked yet.
+// MarkStagedChanges finishes an interrupted MarkListed. It marks the keys that were left in the set's staging
+// hash, and returns their number.
+func (l *Ledger) MarkStagedChanges(ctx context.Context, set string) (marked int, err error) {
+	err = l.scanHash(ctx, l.stagingHash(set), func(keys, tokens []string) error {
+		marked += len(keys)
+		return l.markStaged(ctx, set, keys, tokens)
+	})
+	return marked, err
+}
+
+// EachStagedChange calls visit with chunks of the keys that were removed from a changed set but may not be
+// marked yet.
 func (l *Ledger) EachStagedChange(ctx context.Context, set string, visit func(keys []string)) error {
 	return l.scanHash(ctx, l.stagingHash(set), func(keys, _ []string) error {
 		visit(keys)
@@ -75,15 +91,17 @@ func (l *Ledger) EachStagedChange(ctx context.Context, set string, visit func(ke
 	})
 }
 
-// FindListed reports for each key whether it is in a changed set or its staging hash. An application can list a key in
-// several forms, so members holds three consecutive candidates per key, starting with the key's full name.
+// FindListed reports for each key whether it is in a changed set or its staging hash. An application can list
+// a key in several forms, so members holds three consecutive candidates per key, starting with the key's full
+// name.
 func (l *Ledger) FindListed(ctx context.Context, set string, members []string) ([]bool, error) {
 	const membersPerKey = 3
-	return l.evalBools(ctx, listedScript, []string{l.stagingHash(set), set}, []string{"find"}, members, membersPerKey, source.MaxKeys)
+	scriptKeys := []string{l.stagingHash(set), set}
+	return l.evalBools(ctx, changedSetScript, scriptKeys, []string{"find"}, members, membersPerKey, source.MaxKeys)
 }
 
-// stagingHash returns the name of a changed set's staging hash. The set must already have been read, because that is when
-// package source detects whether Redis is a cluster.
+// stagingHash returns the name of a changed set's staging hash. The set must already have been read, because
+// that is when package source detects whether Redis is a cluster.
 func (l *Ledger) stagingHash(set string) string {
 	if slot := l.redis.SlotOf(set); slot != source.OwnSlot {
 		return l.redis.KeyInSlot(uint16(slot), "lk-listed")

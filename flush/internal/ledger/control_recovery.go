@@ -1,9 +1,7 @@
 package ledger
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
@@ -12,85 +10,122 @@ import (
 // This file detects that the control hash is missing, and rebuilds it.
 //
 // In every release, a worker writes its database's identity to the control hash before it claims the job in
-// the database. So if the database has a claim and Redis has no identity, Redis has lost the job's data. That covers the
-// slot of the job's own keys; canary_keys.go covers the other slots of a cluster.
+// the database. So if the database has a claim and Redis has no identity, Redis has lost the job's data. That
+// covers the slot of the job's own keys; canary_keys.go covers the other slots of a cluster.
 
-// IsLost reports whether Redis has lost the job's own keys in a way that requires a halt, and no process has handled that
-// yet. claimed means that the job has a claim in the database.
-func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, evidence flushstate.LossEvidence) (bool, error) {
+// IsLost reports whether Redis has lost the job's own keys in a way that requires a halt, and no process has
+// handled that yet. claimed means that the job has a claim in the database.
+func (l *Ledger) IsLost(
+	ctx context.Context, c Control, claimed bool, evidence flushstate.LossEvidence,
+) (bool, error) {
 	if !c.isMissing(claimed) {
 		return false, nil
 	}
-	verdict, last, err := l.assessMissingControl(ctx, evidence)
+	loss, err := l.assessMissingControl(ctx, evidence)
 	if err != nil {
 		return false, err
 	}
-	// GoOn means that the hash was only evicted. It is then restored from last, including any halt.
-	wasEvictedDuringHalt := verdict == flushstate.GoOn && last.IsHalted()
-	return verdict == flushstate.HaltJob || wasEvictedDuringHalt, nil
+
+	if loss.verdict == flushstate.GoOn {
+		// The hash was only evicted. It will be rebuilt from the snapshot, including any halt.
+		return loss.snapshot.IsHalted(), nil
+	}
+	return loss.verdict == flushstate.HaltJob, nil
 }
 
-// isMissing reports whether the control hash is lost, and that loss is not accepted yet. claimed means that the job has a
-// claim in the database. Without one, the job has never run, so an empty hash is normal.
+// isMissing reports whether the control hash is lost, and that loss is not accepted yet. claimed means that
+// the job has a claim in the database. Without one, the job has never run, so an empty hash is normal.
 func (c Control) isMissing(claimed bool) bool {
-	return claimed && !c.hasDatabase() && c.fields[fieldAccepted] == ""
+	isAccepted := c.fields[fieldAccepted] != ""
+	return claimed && !c.hasDatabase() && !isAccepted
 }
 
-// assessMissingControl returns the verdict on a missing control hash, and this process's last snapshot of it.
-func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.LossEvidence,
-) (verdict flushstate.Verdict, last Control, err error) {
-	var missing flushstate.MissingKeys // a copy, to leave the caller's evidence unchanged
+// A controlLoss says what to do about a missing control hash, and what it can be rebuilt from.
+type controlLoss struct {
+	verdict  flushstate.Verdict
+	snapshot Control // the hash as this process last read it; empty if it never has
+}
+
+// assessMissingControl finds out whether the hash was evicted, and gets a verdict on that and the other
+// evidence.
+func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.LossEvidence) (controlLoss, error) {
+	// Work on a copy, to leave the caller's evidence unchanged.
+	var missing flushstate.MissingKeys
 	if evidence.MissingKeys != nil {
 		missing = *evidence.MissingKeys
 	}
-	// Recovering from eviction requires a snapshot, because the hash may have held a halt or a pause.
-	if remembered := l.lastControl.Load(); remembered != nil {
-		last = *remembered
-		missing.AreEvicted, err = l.isControlEvicted(ctx, last)
-		if err != nil {
-			return verdict, last, err
-		}
-	}
 	evidence.MissingKeys = &missing
-	return flushstate.JudgeLoss(evidence), last, nil
+
+	// The hash may have held a halt or a pause. Without a snapshot, even an eviction therefore counts as a
+	// loss.
+	snapshot := l.lastControl.Load()
+	if snapshot == nil {
+		return controlLoss{verdict: flushstate.JudgeLoss(evidence)}, nil
+	}
+
+	isEvicted, err := l.isControlEvicted(ctx, *snapshot)
+	if err != nil {
+		return controlLoss{}, err
+	}
+	evidence.MissingKeys.AreEvicted = isEvicted
+	return controlLoss{verdict: flushstate.JudgeLoss(evidence), snapshot: *snapshot}, nil
 }
 
-// recoverControl rebuilds a missing control hash in c from this process's last snapshot. The verdict on the loss decides
-// which fields are restored, and whether the job halts.
+// recoverControl rebuilds a missing control hash in c from this process's last snapshot. The verdict on the
+// loss decides which fields are restored, and whether the job halts.
 func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushstate.LossEvidence) error {
-	verdict, last, err := l.assessMissingControl(ctx, evidence)
+	loss, err := l.assessMissingControl(ctx, evidence)
 	if err != nil {
 		return err
 	}
-	switch verdict {
-	case flushstate.GoOn: // it was only evicted
-		const anyPrefix = ""
-		c.restoreFields(last, anyPrefix)
+
+	switch loss.verdict {
+	case flushstate.GoOn:
+		// The hash was only evicted, so everything in the snapshot still holds.
+		c.restoreAllFields(loss.snapshot)
 		c.acceptPositions()
-	case flushstate.Report: // Redis was emptied, but all mappings use take: keep the mapping records and pauses
-		c.restoreFields(last, fieldMeanings, fieldMappings, fieldMappingPause, fieldFound, fieldProved, fieldMatched)
-		if last.IsPaused() { // the pause of the whole job
-			c.fields[fieldPause] = last.fields[fieldPause]
-		}
+	case flushstate.Report:
+		// Redis was emptied, but the job can continue because all of its mappings use take.
+		c.restoreSetup(loss.snapshot)
 		c.acceptEmptied(evidence.MissingKeys)
-	default: // keep the record of how the mappings read their keys, so that a config change is still noticed
-		c.restoreFields(last, fieldMeanings)
+	default:
+		// Keep the record of how the mappings read their keys, so that a config change is still noticed.
+		c.restoreFields(loss.snapshot, fieldMeanings)
 		c.haltAsEmptied()
 	}
 	return nil
 }
 
-// restoreFields fills in the missing fields whose names have one of the prefixes.
-func (c Control) restoreFields(from Control, prefixes ...string) {
-	for name, value := range from.fields {
-		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
-			c.fields[name] = cmp.Or(c.fields[name], value)
+// restoreAllFields copies every field that c lacks from the snapshot.
+func (c Control) restoreAllFields(snapshot Control) {
+	for name, value := range snapshot.fields {
+		if c.fields[name] == "" {
+			c.fields[name] = value
 		}
 	}
 }
 
-// acceptEmptied lets a job with only take mappings continue after a server was emptied or started empty. That is safe,
-// because an empty server can't hold entries that were already written.
+// restoreSetup copies the records of the mappings, and the pauses, from the snapshot.
+func (c Control) restoreSetup(snapshot Control) {
+	c.restoreFields(snapshot, fieldMeanings, fieldMappings, fieldMappingPause, fieldFound, fieldProved, fieldMatched)
+	if snapshot.IsPaused() {
+		c.fields[fieldPause] = snapshot.fields[fieldPause]
+	}
+}
+
+// restoreFields copies the fields that c lacks from the snapshot, if their names have one of the prefixes.
+func (c Control) restoreFields(snapshot Control, prefixes ...string) {
+	for _, prefix := range prefixes {
+		for name, value := range snapshot.fields {
+			if strings.HasPrefix(name, prefix) && c.fields[name] == "" {
+				c.fields[name] = value
+			}
+		}
+	}
+}
+
+// acceptEmptied lets a job with only take mappings continue after a server was emptied or started empty. That
+// is safe, because an empty server can't hold entries that were already written.
 func (c Control) acceptEmptied(missing *flushstate.MissingKeys) {
 	cause := "Redis has restarted without its data"
 	if missing.AreFlushed {
@@ -105,8 +140,8 @@ func (c Control) acceptEmptied(missing *flushstate.MissingKeys) {
 // RemembersControl reports whether this process has read the control hash before it was lost.
 func (l *Ledger) RemembersControl() bool { return l.lastControl.Load() != nil }
 
-// RemembersRestore reports whether this process's last snapshot of the control hash shows the take mappings as halted
-// after a restore.
+// RemembersRestore reports whether this process's last snapshot of the control hash shows the take mappings
+// as halted after a restore.
 func (l *Ledger) RemembersRestore() bool {
 	last := l.lastControl.Load()
 	return last != nil && last.RestoredAt() > 0

@@ -14,7 +14,8 @@ var (
 	newestScript = loadScript("newest")
 )
 
-// Cursors gives a source.Reader access to the job's stream cursors. A cursor is the ID of a stream's last flushed entry.
+// Cursors gives a source.Reader access to the job's stream cursors. A cursor is the ID of a stream's last
+// flushed entry.
 func (l *Ledger) Cursors() source.Cursors {
 	return source.Cursors{Hash: l.keys.Cursors, Read: l.readCursor}
 }
@@ -27,7 +28,8 @@ func (l *Ledger) readCursor(ctx context.Context, stream string) (string, error) 
 	return script.Texts(ids)[0], nil
 }
 
-// A StreamCursor identifies the entry from which a stream is to be read again. An empty ID means the first entry.
+// A StreamCursor identifies the entry from which a stream is to be read again. An empty ID means the first
+// entry.
 type StreamCursor struct{ Stream, ID string }
 
 // RewindStreams moves cursors back, so that the worker reads streams again from these entries on.
@@ -35,10 +37,13 @@ func (l *Ledger) RewindStreams(ctx context.Context, from ...StreamCursor) error 
 	if len(from) == 0 {
 		return nil
 	}
+
 	const lowestStreamID = "0-1"
 	args := make([]string, 0, 2*len(from))
-	for _, p := range from {
-		args = append(args, p.Stream, rows.IDBefore(cmp.Or(p.ID, lowestStreamID)))
+	for _, start := range from {
+		// The worker reads the entries after the cursor, so the cursor goes just before the first one to read.
+		firstID := cmp.Or(start.ID, lowestStreamID)
+		args = append(args, start.Stream, rows.IDBefore(firstID))
 	}
 	_, err := l.redis.Eval(ctx, rewindScript, []string{l.keys.Cursors}, args...)
 	return err
@@ -49,7 +54,8 @@ func (l *Ledger) ReadStreamEnds(ctx context.Context, streams []string) ([]string
 	if len(streams) == 0 {
 		return nil, nil
 	}
-	ids, err := l.redis.EvalEach(ctx, newestScript, streams, func(int) []string { return nil })
+	noArgs := func(int) []string { return nil }
+	ids, err := l.redis.EvalEach(ctx, newestScript, streams, noArgs)
 	if err != nil {
 		return nil, err
 	}

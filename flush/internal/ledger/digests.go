@@ -14,8 +14,11 @@ var (
 	writtenScript = loadScript("written")
 )
 
-// While a key has no mark, its digest describes the value that was last written or parked. A scan that
-// changes a digest marks the key, and a worker stores the digest of what it wrote before it removes a mark.
+// A scan finds changes by comparing each key's value with its stored digest. For that to work, the digest of
+// a key without a mark must describe the value that was last written or parked. Two rules ensure this:
+//
+//   - A scan that changes a digest also marks the key (RecordScanned).
+//   - A worker stores the digest of what it wrote before it removes the mark (RecordWritten).
 
 // A Digest summarizes the value of a key.
 type Digest struct {
@@ -31,14 +34,15 @@ const (
 	SumKept   = "kept" // from a worker: the rows stay, with whatever value they have
 )
 
-// IsGone reports whether a stored digest says that a scan has already asked to delete the key's rows. It ignores the "?"
-// that digest.lua puts before the digest of a key that was already dirty.
+// IsGone reports whether a stored digest says that a scan has already asked to delete the key's rows. It
+// ignores the "?" that digest.lua puts before the digest of a key that was already dirty.
 func IsGone(stored string) bool { return strings.TrimPrefix(stored, "?") == SumGone }
 
 // HasDigests reports whether the keys of a mapping were ever scanned.
 func (c Control) HasDigests(mappingName string) bool { return c.fields[fieldDigests+mappingName] != "" }
 
-// AnnounceDigests tells workers to maintain a mapping's digests, even if their own config doesn't scan its keys.
+// AnnounceDigests tells workers to maintain a mapping's digests, even if their own config doesn't scan its
+// keys.
 func (l *Ledger) AnnounceDigests(ctx context.Context, mappingName string) error {
 	return l.setControl(ctx, fieldDigests+mappingName, "1")
 }
@@ -50,6 +54,7 @@ func (l *Ledger) RecordScanned(ctx context.Context, mappingName string, scanned 
 	for _, d := range scanned {
 		args = append(args, d.Key, d.Sum)
 	}
+
 	keys := l.digestKeys(mappingName)
 	for chunk := range slices.Chunk(args, argsPerKey*source.MaxKeys) {
 		reply, err := l.redis.Eval(ctx, digestScript, keys, chunk...)
@@ -61,8 +66,8 @@ func (l *Ledger) RecordScanned(ctx context.Context, mappingName string, scanned 
 	return marked, nil
 }
 
-// RecordWritten stores the digests of committed values. It does nothing if Redis has a different epoch. A load passes
-// epoch 0, which is always accepted.
+// RecordWritten stores the digests of committed values. It does nothing if Redis has a different epoch. A
+// load passes epoch 0, which is always accepted.
 func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, mappingName string, written []Digest) error {
 	for chunk := range slices.Chunk(written, source.MaxBulkKeys) {
 		const argsPerKey = 3
@@ -71,7 +76,9 @@ func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, mappingName str
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Version, d.Sum)
 		}
-		if _, err := l.redis.Eval(ctx, writtenScript, append(l.digestKeys(mappingName), l.keys.Epoch), args...); err != nil {
+
+		keys := append(l.digestKeys(mappingName), l.keys.Epoch)
+		if _, err := l.redis.Eval(ctx, writtenScript, keys, args...); err != nil {
 			return err
 		}
 	}
@@ -97,23 +104,28 @@ func (l *Ledger) ReadDigests(ctx context.Context, mappingName string, keys []str
 // ForgetAllDigests removes every digest, so that the next scan marks every key as dirty.
 func (l *Ledger) ForgetAllDigests(ctx context.Context) error { return l.ForgetDigests(ctx, nil) }
 
-// ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as deleted. If canaries
-// is empty, it removes all digests, and the next scan marks every key as dirty.
+// ForgetDigests removes the digests of keys in lost slots, so that a scan doesn't treat those keys as
+// deleted. If canaries is empty, it removes all digests, and the next scan marks every key as dirty.
 func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
 	for _, mappingName := range l.mappingNames {
 		err := l.EachDigest(ctx, mappingName, func(keys, _ []string) error {
-			var lost []Digest
-			for _, key := range keys {
-				if !canaries.IsKept(key) {
-					lost = append(lost, Digest{Key: key, Sum: SumForget})
-				}
-			}
-			_, err := l.RecordScanned(ctx, mappingName, lost)
-			return err
+			return l.forgetLostKeys(ctx, mappingName, keys, canaries)
 		})
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// forgetLostKeys removes the digests of those keys whose slots aren't known to be intact.
+func (l *Ledger) forgetLostKeys(ctx context.Context, mappingName string, keys []string, canaries Canaries) error {
+	var lost []Digest
+	for _, key := range keys {
+		if !canaries.IsKept(key) {
+			lost = append(lost, Digest{Key: key, Sum: SumForget})
+		}
+	}
+	_, err := l.RecordScanned(ctx, mappingName, lost)
+	return err
 }

@@ -2,15 +2,22 @@ package ledger
 
 import "context"
 
-// An EntryCount summarizes the entries in the lockkeeper_parked table. Redis lists only some of them in the Keys.Parked
-// hash, so the active worker publishes this count of the rest.
+// An EntryCount summarizes the entries in the lockkeeper_parked table. Redis lists only some of them in the
+// Keys.Parked hash, so the active worker publishes this count of the rest.
 type EntryCount struct {
-	Epoch    int64               `json:"epoch"`              // the worker's epoch; workers from early releases list every entry
-	Unlisted int                 `json:"unlisted,omitempty"` // parked entries, minus the hash fields that represent them
-	Busy     map[string]BusyList `json:"busy,omitempty"`     // by mapping
+	// Epoch identifies the worker that published the count. Workers from early releases publish none, because
+	// they list every entry in Redis.
+	Epoch int64 `json:"epoch"`
+
+	// Unlisted is the number of parked entries, minus the fields of Keys.Parked that represent them.
+	Unlisted int `json:"unlisted,omitempty"`
+
+	// Busy describes the entries that are waiting for their rows, by mapping name.
+	Busy map[string]BusyList `json:"busy,omitempty"`
 }
 
-// A BusyList describes the entries that are waiting for their rows. An ID is roughly when the entry was consumed, in µs.
+// A BusyList describes the entries that are waiting for their rows. An ID is roughly when the entry was
+// consumed, in µs.
 type BusyList struct {
 	Entries int   `json:"entries"`
 	FirstID int64 `json:"first"`

@@ -6,36 +6,53 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// classifyEvicted changes canaryMissing to canaryEvicted in values wherever eviction explains the missing key. values[i] is
-// the canary value of slots[i]. It changes nothing from the start of a halt until the canary keys are confirmed again,
-// because an emptied server may have filled up since.
-func (l *Ledger) classifyEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
-	if c.IsHalted() || !c.HasCanaries() || !slices.Contains(values, canaryMissing) {
+// A full server may evict canary keys, which is no reason to halt. This file recognizes such keys by the
+// server's counters (see eviction.go), and writes them again. They must not stay missing, because a restart
+// or failover resets the counters, and the keys would then look lost.
+
+// relabelEvicted changes canaryMissing to canaryEvicted, in place, wherever eviction explains the missing key.
+func (l *Ledger) relabelEvicted(ctx context.Context, c Control, canaries []canary) error {
+	// After a loss, the emptied server may fill up and start evicting. Eviction therefore explains nothing
+	// from the start of a halt until the canary keys are confirmed again.
+	if c.IsHalted() || !c.HasCanaries() {
 		return nil
 	}
-	for _, indexes := range l.groupByPrimary(ctx, slots) {
-		missing := slices.DeleteFunc(indexes, func(i int) bool { return values[i] != canaryMissing })
-		if len(missing) == 0 {
-			continue
-		}
-		eviction, err := l.readPrimaryEviction(ctx, slots[missing[0]])
+	if !slices.ContainsFunc(canaries, canary.isMissing) {
+		return nil
+	}
+
+	for _, missing := range l.missingByPrimary(ctx, canaries) {
+		eviction, err := l.readPrimaryEviction(ctx, missing[0].slot)
 		if err != nil {
 			return err
 		}
-		if c.isExplainedByEviction(eviction) {
-			for _, i := range missing {
-				values[i] = canaryEvicted
-			}
+		if !c.isExplainedByEviction(eviction) {
+			continue
+		}
+		for _, evicted := range missing {
+			evicted.value = canaryEvicted
 		}
 	}
 	return nil
 }
 
-// isExplainedByEviction reports whether a server's missing canary keys count as evicted. Its policy must allow that, now
-// or earlier, and its counters must show evictions but no new FLUSHALL or FLUSHDB.
+// missingByPrimary returns pointers to the missing canaries, grouped by the primary that serves their slots.
+func (l *Ledger) missingByPrimary(ctx context.Context, canaries []canary) map[string][]*canary {
+	primaries := l.redis.ReadPrimaries(ctx)
+	missing := make(map[string][]*canary)
+	for i, found := range canaries {
+		if found.isMissing() {
+			primary := primaries[found.slot]
+			missing[primary] = append(missing[primary], &canaries[i])
+		}
+	}
+	return missing
+}
+
+// isExplainedByEviction reports whether a server's missing canary keys count as evicted. Its policy must
+// allow that, now or earlier, and its counters must show evictions but no new FLUSHALL or FLUSHDB.
 func (c Control) isExplainedByEviction(server flushstate.Eviction) bool {
 	mayHaveEvicted := server.MayLoseAnyKey() || c.hasSeenEvictions()
 	return mayHaveEvicted && server.HasOnlyEvicted(c.baselineFlushAllStats()...)
@@ -44,33 +61,50 @@ func (c Control) isExplainedByEviction(server flushstate.Eviction) bool {
 // hasSeenEvictions reports whether a canary key was found evicted since the keys were last confirmed.
 func (c Control) hasSeenEvictions() bool { return c.fields[fieldEvicts] != "" }
 
-// recreateEvicted writes the evicted canary keys of these slots again. It also records that Redis has evicted keys, so
-// that keys missing in other slots still count as evicted after an operator turns eviction off.
-func (l *Ledger) recreateEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
-	var evicted []uint16
-	for i, value := range values {
-		if value == canaryEvicted {
-			evicted = append(evicted, slots[i])
-		}
-	}
-	if len(evicted) == 0 {
+// repairEvictions writes the evicted keys among canaries again. If there are any, Redis has probably evicted
+// those of other slots too, so it also sweeps all slots, at most once per canarySweepInterval.
+func (l *Ledger) repairEvictions(ctx context.Context, seen Control, canaries []canary) error {
+	slots := evictedSlots(canaries)
+	if len(slots) == 0 {
 		return nil
 	}
-	if !c.hasSeenEvictions() {
+	if err := l.recreateEvicted(ctx, seen, slots); err != nil {
+		return err
+	}
+
+	if l.claimCanarySweep() {
+		// A failure is ignored, because the caller's slots are intact and a later call sweeps again.
+		_ = l.sweepCanaries(ctx, seen)
+	}
+	return nil
+}
+
+func evictedSlots(canaries []canary) []uint16 {
+	var slots []uint16
+	for _, found := range canaries {
+		if found.value == canaryEvicted {
+			slots = append(slots, found.slot)
+		}
+	}
+	return slots
+}
+
+// recreateEvicted writes the canary keys of these slots again. It also records that Redis has evicted keys, so
+// that keys missing in other slots still count as evicted after an operator turns eviction off.
+func (l *Ledger) recreateEvicted(ctx context.Context, seen Control, slots []uint16) error {
+	if !seen.hasSeenEvictions() {
 		if err := l.setControl(ctx, fieldEvicts, "1"); err != nil {
 			return err
 		}
 	}
-	_, err := l.replaceCanaries(ctx, evicted, canaryMissing, canaryKept)
+	_, err := l.replaceCanaries(ctx, slots, canaryMissing, canaryKept)
 	return err
 }
 
 // canarySweepInterval is how often a process checks all canary keys while Redis is evicting them.
 const canarySweepInterval = 5 * time.Second
 
-// claimCanarySweep reports whether the caller should recreate the evicted canary keys in all slots, and if so starts a new
-// canarySweepInterval. They must not stay missing: a restart or failover resets the eviction counter, which would make them
-// look lost.
+// claimCanarySweep starts a new canarySweepInterval if the last one is over, and reports whether it did.
 func (l *Ledger) claimCanarySweep() bool {
 	last := l.canariesSweptAt.Load()
 	now := time.Now().UnixNano()
@@ -80,12 +114,15 @@ func (l *Ledger) claimCanarySweep() bool {
 	return l.canariesSweptAt.CompareAndSwap(last, now)
 }
 
-// recreateAllEvicted checks every slot, and recreates the canary keys that Redis has evicted.
-func (l *Ledger) recreateAllEvicted(ctx context.Context, seen Control) error {
-	slots := SpreadSlots(0, script.Slots)
-	found, err := l.readCanaries(ctx, seen, slots)
+// sweepCanaries checks every slot, and recreates the canary keys that Redis has evicted.
+func (l *Ledger) sweepCanaries(ctx context.Context, seen Control) error {
+	canaries, err := l.readCanaries(ctx, seen, allCanarySlots())
 	if err != nil {
 		return err
 	}
-	return l.recreateEvicted(ctx, seen, slots, found)
+	slots := evictedSlots(canaries)
+	if len(slots) == 0 {
+		return nil
+	}
+	return l.recreateEvicted(ctx, seen, slots)
 }

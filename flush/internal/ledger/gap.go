@@ -10,14 +10,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Staging logs in Redis list the batches that a job has consumed, and the database's checkpoint names the last one written.
-// A gap is a mismatch between the two, for example after restoring a backup. The job then consumes nothing until they match
-// again or the loss is accepted, which begins a new generation. This file stores that state in the control hash.
+// Staging logs in Redis list the batches that a job has consumed, and the database's checkpoint names the
+// last one written. A gap is a mismatch between the two, for example after restoring a backup. The job then
+// consumes nothing until they match again or the loss is accepted, which begins a new generation. This file
+// stores that state in the control hash.
 
 // Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.
 func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
 
-// beginGeneration accepts any mismatch between the staging logs and the database so far, and clears the recorded gap.
+// beginGeneration accepts any mismatch between the staging logs and the database so far, and clears the
+// recorded gap.
 func (c Control) beginGeneration() {
 	c.raiseField(fieldGeneration)
 	c.fields[fieldRestored] = ""
@@ -35,12 +37,13 @@ func (l *Ledger) AcceptRestored(ctx context.Context) error {
 	return err
 }
 
-// RestoredAt returns when a worker found the current gap and halted the take mappings, in microseconds, or 0 if there is
-// no gap.
+// RestoredAt returns when a worker found the current gap and halted the take mappings, in microseconds, or 0
+// if there is no gap.
 func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
 
-// A gapRecord is a stored Gap with the time at which it was found. Earlier releases clear and set fieldRestored without
-// updating the record, so a record whose time differs from that field describes an earlier gap.
+// A gapRecord is a stored Gap with the time at which it was found. Earlier releases clear and set
+// fieldRestored without updating the record, so a record whose time differs from that field describes an
+// earlier gap.
 type gapRecord struct {
 	flushstate.Gap
 	RestoredAt int64
@@ -58,23 +61,34 @@ func (c Control) Gap() flushstate.Gap {
 	return record.Gap
 }
 
-// RecordGap records a gap and when it was first found. A nil gap clears the record. RecordGap does nothing if a new
-// generation has begun, or Redis was emptied, since seen was read.
+// RecordGap records a gap and when it was first found. A nil gap clears the record. RecordGap does nothing if
+// a new generation has begun, or Redis was emptied, since seen was read.
 func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *flushstate.Gap) error {
-	var since, record string
-	if gap != nil {
-		at := cmp.Or(seen.RestoredAt(), seen.now) // a gap that is already recorded keeps its time
-		since = strconv.FormatInt(at, 10)
-		record = encodeRecord(gapRecord{Gap: *gap, RestoredAt: at})
+	if gap == nil {
+		return l.swapGap(ctx, seen, "", "")
 	}
-	if since == seen.fields[fieldRestored] && record == seen.fields[fieldGap] {
+
+	// A gap that is already recorded keeps its time.
+	foundAt := cmp.Or(seen.RestoredAt(), seen.now)
+	record := gapRecord{Gap: *gap, RestoredAt: foundAt}
+	return l.swapGap(ctx, seen, strconv.FormatInt(foundAt, 10), encodeRecord(record))
+}
+
+// swapGap writes the two fields that describe a gap, on the conditions of RecordGap. Empty values remove them.
+func (l *Ledger) swapGap(ctx context.Context, seen Control, foundAt, record string) error {
+	if foundAt == seen.fields[fieldRestored] && record == seen.fields[fieldGap] {
 		return nil
 	}
+
 	expected := []string{
 		fieldGeneration, seen.fields[fieldGeneration],
 		fieldDatabase, seen.fields[fieldDatabase],
 		fieldHalt, seen.fields[fieldHalt],
 	}
-	_, _, err := l.swapFields(ctx, expected, []string{fieldRestored, since, fieldGap, record})
+	updates := []string{
+		fieldRestored, foundAt,
+		fieldGap, record,
+	}
+	_, _, err := l.swapFields(ctx, expected, updates)
 	return err
 }

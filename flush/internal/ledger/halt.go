@@ -7,36 +7,39 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// This file halts and resumes a job after Redis loses its data. flushstate.JudgeLoss decides which losses halt the job.
-//
-// To begin a generation means to accept that Redis and the database may disagree about the entries taken so far.
+// A halted job writes nothing until an operator chooses a recovery option (see accept_loss.go). A halt has
+// one of two causes: Redis was emptied, or it was rolled back to older data. flushstate.JudgeLoss decides
+// which losses halt the job.
 
-// A haltRecord describes a halt. Its JSON extends that of a pause, and is also stored as one, because older versions know
-// only pauses.
+// A haltRecord describes a halt. Its JSON extends that of a pause, and is also stored as one, because older
+// versions know only pauses.
 type haltRecord struct {
 	Reason string    `json:"reason"`
 	By     string    `json:"by"`
 	Since  time.Time `json:"since"`
 
-	// These are set if Redis was restored from an older snapshot.
+	// The remaining fields are set only after a rollback. Their times are in Unix microseconds.
 	MissingWriteAt int64         `json:"lacks,omitempty"`   // the last write that the database knows of and Redis lacks
 	LostPeriod     time.Duration `json:"lost,omitempty"`    // an upper bound on the period whose writes are lost
 	ResumedAt      int64         `json:"lost_at,omitempty"` // roughly when Redis started accepting writes again
 }
 
+// halt returns the record of the current halt, or the zero value if the job is not halted.
 func (c Control) halt() haltRecord { return decodeRecord[haltRecord](c.fields[fieldHalt]) }
 
-// IsHalted reports whether a process has noticed that Redis lost the job's data, and no operator has decided yet.
+// IsHalted reports whether a process has noticed that Redis lost the job's data, and no operator has decided
+// yet.
 func (c Control) IsHalted() bool { return c.fields[fieldHalt] != "" }
 
-// IsRolledBack reports whether the job is halted because Redis has older data than the rows, as opposed to no data.
+// IsRolledBack reports whether the job is halted because Redis has older data than the rows, as opposed to no
+// data.
 func (c Control) IsRolledBack() bool { return c.IsHalted() && c.halt().MissingWriteAt != 0 }
 
 // HaltedSince returns when the halt began.
 func (c Control) HaltedSince() time.Time { return c.halt().Since }
 
-// LostWrites returns an upper bound on the period whose writes Redis lost, and roughly when it ended. Both are zero if
-// they are unknown, or if Redis was not rolled back.
+// LostWrites returns an upper bound on the period whose writes Redis lost, and roughly when it ended. Both
+// are zero if they are unknown, or if Redis was not rolled back.
 func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 	record := c.halt()
 	if record.ResumedAt > 0 {
@@ -45,22 +48,33 @@ func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 	return record.LostPeriod, at
 }
 
-// HaltForRollback halts the job because a Redis server was rolled back to an older position. It does nothing if an
-// operator has accepted a loss since seen was read, or if the control hash is missing.
+// HaltForRollback halts the job because a Redis server was rolled back to an older position. It does nothing
+// if an operator has accepted a loss since seen was read, or if the control hash is missing.
 func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		if c.AcceptedAt() != seen.AcceptedAt() || !c.hasDatabase() {
+		wasAcceptedSince := c.AcceptedAt() != seen.AcceptedAt()
+		if wasAcceptedSince || !c.hasDatabase() {
 			return
 		}
-		// Redis resumed after the write that it lacks, and after its latest restart. StartedBy is rounded up to a whole
-		// second, so the estimate is capped at the current time.
-		resumedAt := max(r.Expected.At, r.Server.StartedBy)
-		c.beginHalt(haltRecord{
-			MissingWriteAt: max(1, r.Expected.At), // 0 would mean that Redis was emptied
-			LostPeriod:     r.Lost(),
-			ResumedAt:      min(c.now, resumedAt),
-		})
+		c.beginHalt(newRollbackRecord(r, c.now))
 	})
+}
+
+// newRollbackRecord estimates which writes a rollback has lost.
+func newRollbackRecord(rollback *flushstate.Rollback, now int64) haltRecord {
+	// IsRolledBack recognizes a rollback by this time, so it must not be 0.
+	missingWriteAt := max(1, rollback.Expected.At)
+
+	// Redis resumed after the write that it lacks, and after its latest restart. StartedBy is rounded up to a
+	// whole second, so the estimate is capped at the current time.
+	resumedAt := max(rollback.Expected.At, rollback.Server.StartedBy)
+	resumedAt = min(resumedAt, now)
+
+	return haltRecord{
+		MissingWriteAt: missingWriteAt,
+		LostPeriod:     rollback.Lost(),
+		ResumedAt:      resumedAt,
+	}
 }
 
 // haltAsEmptied halts the job because Redis has no data, as opposed to older data.
@@ -74,6 +88,7 @@ func (c Control) beginHalt(record haltRecord) {
 	record.Reason = haltReason
 	record.By = "lockkeeper"
 	record.Since = c.ReadAt()
+
 	if !c.IsHalted() {
 		c.fields[fieldHalt] = encodeRecord(record)
 	}

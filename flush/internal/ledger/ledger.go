@@ -3,7 +3,6 @@ package ledger
 import (
 	"sync/atomic"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
@@ -13,7 +12,7 @@ type Keys struct {
 	Versions         string // hash: the version of each dirty key's mark
 	Clock            string // the most recently assigned version
 	Changed, Deleted string // sets: keys that the application has marked in its own transactions
-	Listed           string // hash: members staged from the changed sets in the job's own slot
+	Listed           string // hash: keys on their way from a changed set in the job's own slot to Dirty
 	Waiting          string // sorted set: dirty keys whose rows are waiting on other rows
 	Parked           string // hash: the record of each parked key or entry
 	Requests         string // hash: operator requests to retry or drop parked entries
@@ -34,14 +33,16 @@ type Ledger struct {
 	keys         Keys
 	mappingNames []string
 
-	// deferredSets are the sorted sets of marks that can't be flushed yet: Keys.Waiting for rows that wait on other rows,
-	// followed by Keys.Held for each mapping, which is used while its mapping is paused.
+	// deferredSets names the sorted sets of deferred marks: Keys.Waiting, then Keys.Held of each mapping.
 	deferredSets []string
 
-	lastControl      atomic.Pointer[Control] // the latest snapshot that included a database identity
-	canariesSweptAt  atomic.Int64            // in Unix nanoseconds; see claimCanarySweep
-	canariesDenied   atomic.Bool             // the Redis user lacks permission to write canary keys
-	creatingCanaries chan struct{}           // a mutex: holds a value while a goroutine creates the canary keys
+	// lastControl is the latest snapshot of the control hash that named the job's database. If Redis loses the
+	// hash, it is rebuilt from this snapshot.
+	lastControl atomic.Pointer[Control]
+
+	canariesSweptAt  atomic.Int64  // when the last search for evicted canary keys began, in Unix nanoseconds
+	canariesDenied   atomic.Bool   // the Redis user lacks permission to write canary keys
+	creatingCanaries chan struct{} // a mutex: holds a value while a goroutine creates the canary keys
 
 	seenRequests atomic.Pointer[seenRequests] // the operator requests at the last read of the control hash
 	newRequests  chan struct{}                // signaled when those requests change
@@ -49,11 +50,16 @@ type Ledger struct {
 
 // New returns the ledger of a job whose mappings have these names. It sends nothing.
 func New(redis *source.Redis, keys Keys, mappingNames []string) *Ledger {
+	deferredSets := []string{keys.Waiting}
+	for _, mappingName := range mappingNames {
+		deferredSets = append(deferredSets, keys.Held(mappingName))
+	}
+
 	return &Ledger{
 		redis:            redis,
 		keys:             keys,
 		mappingNames:     mappingNames,
-		deferredSets:     append([]string{keys.Waiting}, lists.Map(mappingNames, keys.Held)...),
+		deferredSets:     deferredSets,
 		creatingCanaries: make(chan struct{}, 1),
 		newRequests:      make(chan struct{}, 1),
 	}

@@ -10,34 +10,54 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// The control hash keeps only the latest Loss of each kind, so a small loss could hide a large one before it.
+// The two kinds in this file therefore carry a running total, which starts over after lossShownFor without a
+// loss.
+
 // unknownSum replaces the total of lost entries once any incident has an unknown size.
 const unknownSum = "?"
 
-// RecordLostEntries records a loss of consumed entries, and appends the total from earlier incidents to text. A gap that
-// is recorded again because its repair failed is counted once.
-//
-// The total is stored with the end time and size of the last incident. For example, "150 1767225600/50" means 150 entries
-// in all, 50 of them in the last incident.
+// An entryLossTally is the content of fieldLostEntries. For example, "150 1767225600/50" means that 150
+// entries were lost in all, 50 of them in an incident that ended at Unix time 1767225600.
+type entryLossTally struct {
+	total        string // a number, or unknownSum
+	lastIncident string // see incidentID
+}
+
+// incidentID identifies a gap by its end time and size.
+func incidentID(gap flushstate.Gap) string { return fmt.Sprint(gap.Until.Unix(), "/", gap.Entries) }
+
+// RecordLostEntries records a loss of consumed entries, and appends the total from earlier incidents to text.
+// A gap that is recorded again because its repair failed is counted once.
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text string) error {
-	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) {
-		earlierTotal := "0"
-		message := text
-		if _, hasEarlier := c.recentLoss(LossOfEntries); hasEarlier {
-			storedTotal, lastIncident, _ := strings.Cut(c.fields[fieldLostEntries], " ")
-			isRepeat := lastIncident == incident
-			if isRepeat && gap.IsSizeKnown() { // gaps of unknown size can look identical without being the same
-				return
-			}
-			earlierTotal = storedTotal
-			if !isRepeat {
-				message += describeEarlierLosses(earlierTotal)
-			}
+		earlier, hasEarlier := c.recentTally()
+		switch {
+		case !hasEarlier:
+			c.recordIncident(gap, "0", text)
+		case earlier.lastIncident != incidentID(gap):
+			c.recordIncident(gap, earlier.total, text+describeEarlierLosses(earlier.total))
+		case !gap.IsSizeKnown():
+			// This looks like a repeat, but two different gaps of unknown size can have the same ID.
+			c.recordIncident(gap, earlier.total, text)
 		}
-		c.fields[fieldLostEntries] = addLostEntries(earlierTotal, gap) + " " + incident
-		c.recordLoss(LossOfEntries, message)
 	})
 	return err
+}
+
+// recentTally returns the stored tally, if entries were lost within lossShownFor.
+func (c Control) recentTally() (entryLossTally, bool) {
+	if _, ok := c.recentLoss(LossOfEntries); !ok {
+		return entryLossTally{}, false
+	}
+	total, lastIncident, _ := strings.Cut(c.fields[fieldLostEntries], " ")
+	return entryLossTally{total: total, lastIncident: lastIncident}, true
+}
+
+// recordIncident stores a tally that includes gap, and reports the loss with the given text.
+func (c Control) recordIncident(gap flushstate.Gap, earlierTotal, text string) {
+	c.fields[fieldLostEntries] = addLostEntries(earlierTotal, gap) + " " + incidentID(gap)
+	c.recordLoss(LossOfEntries, text)
 }
 
 // addLostEntries adds the size of a gap to a stored total, which is a number or unknownSum.
@@ -55,24 +75,35 @@ func describeEarlierLosses(total string) string {
 	return "; earlier incidents of this kind have affected up to " + total + " more"
 }
 
-// RecordUnwritten records that parked keys or entries disappeared from Redis. The loss's text must start with the running
-// total, because the next call parses it.
-func (l *Ledger) RecordUnwritten(ctx context.Context, list []Parked) error {
-	if len(list) == 0 {
+// RecordUnwritten records that parked keys or entries disappeared from Redis before they were written.
+func (l *Ledger) RecordUnwritten(ctx context.Context, unwritten []Parked) error {
+	if len(unwritten) == 0 {
 		return nil
 	}
+
+	last := &unwritten[len(unwritten)-1]
 	_, err := l.update(ctx, func(c Control) {
-		count := len(list)
-		if loss, ok := c.recentLoss(LossOfValues); ok {
-			earlierTotal, _, _ := strings.Cut(loss.Text, " ")
-			count += parseCount(earlierTotal)
-		}
-		last := &list[len(list)-1]
-		what := "parked keys or entries have left Redis, so their values were never written; the last one was"
-		if count == 1 {
-			what = "parked key or entry has left Redis, so its value was never written; it was"
-		}
-		c.recordLoss(LossOfValues, fmt.Sprintf("%d %s %.200q: %s", count, what, ParkedName(last.Key, last.Entry), last.Reason))
+		total := c.unwrittenTotal() + len(unwritten)
+		c.recordLoss(LossOfValues, describeUnwritten(total, last))
 	})
 	return err
+}
+
+// unwrittenTotal returns the running total of LossOfValues, which is stored only as the first word of its text.
+func (c Control) unwrittenTotal() int {
+	loss, ok := c.recentLoss(LossOfValues)
+	if !ok {
+		return 0
+	}
+	total, _, _ := strings.Cut(loss.Text, " ")
+	return parseCount(total)
+}
+
+// describeUnwritten returns the text of a LossOfValues. It must start with the total, for unwrittenTotal.
+func describeUnwritten(total int, last *Parked) string {
+	what := "parked keys or entries have left Redis, so their values were never written; the last one was"
+	if total == 1 {
+		what = "parked key or entry has left Redis, so its value was never written; it was"
+	}
+	return fmt.Sprintf("%d %s %.200q: %s", total, what, ParkedName(last.Key, last.Entry), last.Reason)
 }

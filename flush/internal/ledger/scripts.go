@@ -15,14 +15,20 @@ var luaFiles embed.FS
 
 func loadScript(name string) *script.Script { return script.New(script.Text(luaFiles, name)) }
 
-// evalBools calls evalInChunks for a script that takes argsPerKey arguments per data key and returns 1 or 0 for each.
-func (l *Ledger) evalBools(ctx context.Context, s *script.Script, keys, head, args []string, argsPerKey, maxKeys int) (answers []bool, err error) {
-	replies, err := l.evalInChunks(ctx, s, keys, head, args, argsPerKey*maxKeys)
+// evalBools runs a script that answers yes or no for each of the application's Redis keys. args holds
+// argsPerKey arguments for each of them, and one request covers at most maxKeys.
+func (l *Ledger) evalBools(
+	ctx context.Context, s *script.Script, scriptKeys, commonArgs, args []string, argsPerKey, maxKeys int,
+) ([]bool, error) {
+	replies, err := l.evalInChunks(ctx, s, scriptKeys, commonArgs, args, argsPerKey*maxKeys)
 	if err != nil {
 		return nil, err
 	}
+
+	// The last reply may have fewer than maxKeys answers, so only the total is checked.
+	var answers []bool
 	for _, reply := range replies {
-		chunkAnswers, _ := script.Bools(reply, maxKeys) // the last chunk may be shorter, so only the total is checked
+		chunkAnswers, _ := script.Bools(reply, maxKeys)
 		answers = append(answers, chunkAnswers...)
 	}
 	if argsPerKey*len(answers) != len(args) {
@@ -31,10 +37,14 @@ func (l *Ledger) evalBools(ctx context.Context, s *script.Script, keys, head, ar
 	return answers, nil
 }
 
-// evalInChunks splits args into chunks of at most maxArgs, and calls evalChunk for each.
-func (l *Ledger) evalInChunks(ctx context.Context, s *script.Script, keys, head, args []string, maxArgs int) (replies []any, err error) {
+// evalInChunks runs a script once for every maxArgs of args, and returns the replies. Each request's arguments
+// start with commonArgs.
+func (l *Ledger) evalInChunks(
+	ctx context.Context, s *script.Script, scriptKeys, commonArgs, args []string, maxArgs int,
+) ([]any, error) {
+	var replies []any
 	for chunk := range slices.Chunk(args, maxArgs) {
-		reply, err := l.evalChunk(ctx, s, keys, head, chunk)
+		reply, err := l.evalChunk(ctx, s, scriptKeys, commonArgs, chunk)
 		if err != nil {
 			return nil, err
 		}
@@ -43,17 +53,28 @@ func (l *Ledger) evalInChunks(ctx context.Context, s *script.Script, keys, head,
 	return replies, nil
 }
 
-// evalChunk runs a script with head followed by chunk as its arguments. For a script that checks the epoch, head must
-// start with the epoch, and a mismatch is returned as an EpochError.
-func (l *Ledger) evalChunk(ctx context.Context, s *script.Script, keys, head, chunk []string) (any, error) {
-	reply, err := l.redis.Eval(ctx, s, keys, slices.Concat(head, chunk)...)
+// evalChunk runs a script with commonArgs followed by chunk as its arguments. A script that checks the worker's
+// epoch takes it as the first of commonArgs, and a mismatch is returned as an EpochError.
+func (l *Ledger) evalChunk(
+	ctx context.Context, s *script.Script, scriptKeys, commonArgs, chunk []string,
+) (any, error) {
+	reply, err := l.redis.Eval(ctx, s, scriptKeys, slices.Concat(commonArgs, chunk)...)
 	if err != nil {
 		return nil, err
 	}
-	if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" { // followed by the epoch that Redis has
-		return nil, &EpochError{current: fmt.Sprint(v[1]), ours: head[0]}
+	if currentEpoch, isFenced := parseFenced(reply); isFenced {
+		return nil, &EpochError{current: currentEpoch, ours: commonArgs[0]}
 	}
 	return reply, nil
+}
+
+// parseFenced recognizes the reply {"fenced", currentEpoch}, with which a script rejects any other epoch.
+func parseFenced(reply any) (currentEpoch string, isFenced bool) {
+	values, _ := reply.([]any)
+	if len(values) != 2 || values[0] != "fenced" {
+		return "", false
+	}
+	return fmt.Sprint(values[1]), true
 }
 
 func parseCount(reply any) int { return int(script.Number(reply)) }
