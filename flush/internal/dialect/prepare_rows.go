@@ -18,11 +18,28 @@ type combinedRows struct {
 
 // sortKeys returns the indexes of keys in sorted order. Equal keys stay in arrival order.
 func (p *plan) sortKeys(keys [][]any) []int {
-	order := make([]int, len(keys))
-	for i := range order {
-		order[i] = i
+	// Most keys start with an integer. Comparing copies of it avoids several indirections per comparison.
+	type sortKey struct {
+		index     int
+		first     int64
+		isInteger bool
 	}
-	slices.SortFunc(order, func(a, b int) int { return cmp.Or(p.compareKeys(keys[a], keys[b]), a-b) })
+	sorted := make([]sortKey, len(keys))
+	for i, key := range keys {
+		first, isInteger := key[0].(int64)
+		sorted[i] = sortKey{index: i, first: first, isInteger: isInteger}
+	}
+	slices.SortFunc(sorted, func(a, b sortKey) int {
+		if a.isInteger && b.isInteger && a.first != b.first {
+			return cmp.Compare(a.first, b.first)
+		}
+		return cmp.Or(p.compareKeys(keys[a.index], keys[b.index]), a.index-b.index)
+	})
+
+	order := make([]int, len(keys))
+	for i, key := range sorted {
+		order[i] = key.index
+	}
 	return order
 }
 
