@@ -263,7 +263,12 @@ func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
 	}
 	// The hand-off came after the last request that was answered "held" had been sent.
 	margin := min(marginOf(p.margin, o.ttl), time.Second)
-	o.granted(w.now(), max(o.first, o.heldSent)+oracle.Time(o.grant-margin))
+	validity := oracle.Time(o.grant - margin)
+	until := max(o.first, o.heldSent) + validity
+	o.granted(w.now(), until)
+	if k.told == toldTrouble && until-w.now() < validity/3 {
+		return leave // the handoff is too old to rely on, so the process still needs a request to succeed
+	}
 	if !o.leaving {
 		p.tells(part[6], toldGranted)
 	}
