@@ -10,46 +10,57 @@ import (
 // A take scan writes no marks, so the dirty set doesn't show how far behind it is. A long scan therefore reports its
 // own estimate of the backlog.
 
-// reportBacklog reports what a long take scan has left to do.
+// reportBacklog reports what a running take scan has left to do, at most once per job.ControlInterval.
 func (s *takeScan) reportBacklog(ctx context.Context) {
 	if time.Since(s.reportedAt) < job.ControlInterval {
 		return
 	}
 	s.reportedAt = time.Now()
-	report := s.runner.Report
-	name := s.route.Name
-	keys := 0
+
+	pendingKeys := 0
 	for _, task := range s.tasks {
-		keys += task.Keys
+		pendingKeys += task.Keys
 	}
-	backlog := Backlog{
-		Table:   name,
-		Entries: max(keys, s.countEntries(ctx)),
-		Oldest:  max(time.Since(s.began), report.BacklogOf(name).Oldest),
-	}
-	report.RecordBacklog(backlog)
+	pendingEntries := s.countEntries(ctx)
+
+	// The previous scan may have left entries behind, so the backlog can be older than this scan.
+	elapsed := time.Since(s.began)
+	previous := s.runner.Report.BacklogOf(s.route.Name)
+	s.runner.Report.RecordBacklog(Backlog{
+		Table:   s.route.Name,
+		Entries: max(pendingKeys, pendingEntries),
+		Oldest:  max(elapsed, previous.Oldest),
+	})
 }
 
-// lastBacklog returns what a take scan leaves for the next one. A key that refilled during a long scan still counts as
-// behind. Otherwise, a growing queue would look healthy at the start of every scan.
-func (s *takeScan) lastBacklog(ctx context.Context) Backlog {
-	if time.Since(s.began) >= job.ControlInterval {
-		left := s.countEntries(ctx) - s.result.Ignored
-		hasFilledUp := 2*left > max(s.found, s.Job.Batch) // more than half of what the scan took, and of a batch
-		if hasFilledUp {
-			return Backlog{Table: s.route.Name, Entries: left, Oldest: time.Since(s.began)}
-		}
+// remainingBacklog returns what a finished take scan leaves for the next one. That is nothing, unless its key refilled
+// during a long scan. Without this exception, a growing queue would look healthy at the start of every scan.
+func (s *takeScan) remainingBacklog(ctx context.Context) Backlog {
+	backlog := Backlog{Table: s.route.Name}
+	if time.Since(s.began) < job.ControlInterval {
+		return backlog
 	}
-	return Backlog{Table: s.route.Name}
+
+	// The key has refilled if it holds more than half of what the scan consumed, and more than half a batch.
+	remaining := s.countEntries(ctx) - s.result.Ignored
+	if 2*remaining > max(s.found, s.Job.Batch) {
+		backlog.Entries = remaining
+		backlog.Oldest = time.Since(s.began)
+	}
+	return backlog
 }
 
 // countEntries returns the number of entries waiting in a mapping's single Redis key, such as a queue. It returns 0
 // unless the key is fixed, is read in pages, and shrinks as its entries are consumed.
 func (s *takeScan) countEntries(ctx context.Context) int {
 	r := s.route
-	if !r.Mapper.Keys.IsFixed() || !r.IsPaged || r.StaysWhenTaken() {
+	sizeShowsBacklog := r.Mapper.Keys.IsFixed() && r.IsPaged && !r.StaysWhenTaken()
+	if !sizeShowsBacklog {
 		return 0
 	}
-	page, _ := s.Job.Redis.ReadSize(ctx, r.Mapper.Type, r.Mapper.Keys.Key(nil)) // the passes report trouble with Redis
+
+	// The error is ignored because the worker's passes already report trouble with Redis.
+	fixedKey := r.Mapper.Keys.Key(nil)
+	page, _ := s.Job.Redis.ReadSize(ctx, r.Mapper.Type, fixedKey)
 	return page.Size
 }

@@ -16,78 +16,129 @@ import (
 
 // markChanged compares keys with their digests, and marks those that differ.
 func (s *mappingScan) markChanged(ctx context.Context, keys []string) error {
-	j := s.Job
-	r := s.route
-	if r.Take { // a take mapping has no digests: any key that exists may have entries to consume
-		changed, err := j.Ledger.MarkChanged(ctx, keys)
-		s.result.Keys += len(keys)
-		s.result.Changed += changed
-		return err
+	// A take mapping has no digests: any key that exists may have entries to consume.
+	if s.route.Take {
+		return s.markAll(ctx, keys)
 	}
-	readDigests := s.digestValues
-	if r.IsPaged {
-		readDigests = s.digestPages
-	}
-	digests, err := readDigests(ctx, keys)
+
+	digests, err := s.computeDigests(ctx, keys)
 	if err != nil {
 		return err
 	}
 	s.result.Keys += len(digests)
-	changed, err := j.Ledger.RecordScanned(ctx, r.Name, digests)
+
+	// The ledger compares the new digests with the stored ones, and marks the keys.
+	changed, err := s.Job.Ledger.RecordScanned(ctx, s.route.Name, digests)
 	s.result.Changed += changed
 	return err
 }
 
+// markAll marks keys as dirty without reading them.
+func (s *mappingScan) markAll(ctx context.Context, keys []string) error {
+	changed, err := s.Job.Ledger.MarkChanged(ctx, keys)
+	s.result.Keys += len(keys)
+	s.result.Changed += changed
+	return err
+}
+
+// computeDigests reads keys, and returns the digests of those that exist.
+func (s *mappingScan) computeDigests(ctx context.Context, keys []string) ([]ledger.Digest, error) {
+	if s.route.IsPaged {
+		return s.digestPages(ctx, keys)
+	}
+	return s.digestValues(ctx, keys)
+}
+
 // digestValues returns the digests of the keys that exist, reading each value in one piece.
-func (s *mappingScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
+func (s *mappingScan) digestValues(ctx context.Context, keys []string) ([]ledger.Digest, error) {
+	reader := s.Job.Readers[s.route.Rank]
+
+	var digests []ledger.Digest
 	for len(keys) > 0 {
-		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, lists.Head(keys, source.MaxKeys))
+		values, err := reader.ReadForScan(ctx, lists.Head(keys, source.MaxKeys))
 		if err != nil {
 			return nil, err
 		}
 		for i := range values {
-			if v := &values[i]; v.Exists() {
-				digests = append(digests, ledger.Digest{Key: keys[i], Sum: s.route.Mapper.Digest(v)})
+			value := &values[i]
+			if value.Exists() {
+				digests = append(digests, ledger.Digest{Key: keys[i], Sum: s.route.Mapper.Digest(value)})
 			}
 		}
-		keys = keys[len(values):] // a read stops early when it reaches its byte limit
+
+		// A read stops early when it reaches its byte limit, so continue after the last key that it returned.
+		keys = keys[len(values):]
 	}
 	return digests, nil
 }
 
-// digestPages is like digestValues for keys that are read in pages. It removes duplicates from keys, because SCAN can
-// return a key twice, and its items must be added to the digest only once.
-func (s *mappingScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
-	mapper := s.route.Mapper
-	sums := make(map[string]rows.ItemDigest)
+// digestPages is like digestValues for keys that are read in pages. It modifies keys.
+func (s *mappingScan) digestPages(ctx context.Context, keys []string) ([]ledger.Digest, error) {
+	// SCAN can return a key twice, but its items must be added to the digest only once.
 	slices.Sort(keys)
-	err = s.Job.Redis.WalkPages(ctx, mapper.Type, slices.Compact(keys), func(pages []source.ItemPage) error {
-		for _, p := range pages {
-			s.recordNameMatch(p.Items)
-			sums[p.Key] = sums[p.Key].Add(p.Items)
-			isMissing := p.Type == ""
-			hasMorePages := p.Next != ""
-			if isMissing || hasMorePages {
-				continue
-			}
-			sum := sums[p.Key].String()
-			if p.Type != mapper.Type { // the digest of a key with the wrong type covers only that type
-				sum = mapper.Digest(&rows.Value{Type: p.Type})
-			}
-			digests = append(digests, ledger.Digest{Key: p.Key, Sum: sum})
+	keys = slices.Compact(keys)
+
+	digester := pageDigester{
+		mapper: s.route.Mapper,
+		sums:   make(map[string]rows.ItemDigest),
+	}
+	err := s.Job.Redis.WalkPages(ctx, s.route.Mapper.Type, keys, func(pages []source.ItemPage) error {
+		for i := range pages {
+			s.recordNameMatch(pages[i].Items)
+			digester.add(&pages[i])
 		}
 		return nil
 	})
-	return digests, err
+	return digester.finished, err
 }
 
-// recordNameMatch records whether the mapping would write or park any of the scanned fields or members. A
-// serialized name counts, because its decoded form might match. So does a match by any mapping that shares the keys.
-func (s *mappingScan) recordNameMatch(items []rows.Item) {
-	for i := 0; i < len(items) && !s.hasMatch; i++ {
-		name := items[i].Name
-		matches := func(r *route.Route) bool { return r.Mapper.MatchesName(name) }
-		s.hasMatch = route.IsSerialized(name) || slices.ContainsFunc(s.route.Family, matches)
-		s.result.NothingFits = !s.hasMatch
+// A pageDigester accumulates the digests of several keys from their pages.
+type pageDigester struct {
+	mapper   *rows.Mapper
+	sums     map[string]rows.ItemDigest // for each key, the digest of the items read so far
+	finished []ledger.Digest            // the keys whose last page has been read
+}
+
+func (d *pageDigester) add(page *source.ItemPage) {
+	d.sums[page.Key] = d.sums[page.Key].Add(page.Items)
+
+	keyIsMissing := page.Type == ""
+	hasMorePages := page.Next != ""
+	if keyIsMissing || hasMorePages {
+		return
 	}
+
+	sum := d.sums[page.Key].String()
+	if page.Type != d.mapper.Type {
+		// The mapping can't read a key of another Redis type, so the digest covers only the type.
+		sum = d.mapper.Digest(&rows.Value{Type: page.Type})
+	}
+	d.finished = append(d.finished, ledger.Digest{Key: page.Key, Sum: sum})
+}
+
+// recordNameMatch helps to diagnose a wrong pattern for fields or members. It keeps Result.NothingFits set from the
+// scan's first item until an item's name matches.
+func (s *mappingScan) recordNameMatch(items []rows.Item) {
+	if s.hasMatch || len(items) == 0 {
+		return
+	}
+	s.hasMatch = anyNameMatches(s.route, items)
+	s.result.NothingFits = !s.hasMatch
+}
+
+// anyNameMatches reports whether a mapping, or another one that shares its keys, would write or park any of the items.
+func anyNameMatches(r *route.Route, items []rows.Item) bool {
+	for i := range items {
+		name := items[i].Name
+		// A serialized name counts, because its decoded form might match.
+		if route.IsSerialized(name) {
+			return true
+		}
+		for _, mapping := range r.Family {
+			if mapping.Mapper.MatchesName(name) {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -14,4 +14,12 @@
 //     finishing a scan that began after the request.
 //   - A gap is a period in which change notifications may have been missed. A later complete scan closes it.
 //   - A key is gone if it has a digest, but no longer exists in Redis.
+//   - The control hash is the job's shared state in Redis (ledger.Control), including the requests of commands.
+//
+// There are three kinds of scan:
+//
+//   - Most mappings compare each key with its digest, a hash of its value, and mark it if they differ (scanRoutes).
+//   - With Changed, the application adds the keys that it changes to a Redis set, and the scan marks those
+//     (scanChangedSet).
+//   - With Take, the active worker passes the keys to its consumer without marking them (scanToTake).
 package scan

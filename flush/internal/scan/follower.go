@@ -48,24 +48,30 @@ type follower struct {
 	runner *Runner
 	routes route.Routes
 
-	mu            sync.Mutex
-	reported      map[string]*route.Route // changed keys that haven't been marked as dirty yet
+	mu sync.Mutex // guards the fields below
+
+	// These fields buffer the changed keys that haven't been marked as dirty yet.
+	reported      map[string]*route.Route
 	reportedBytes int
-	state         FollowState
-	gaplessSince  time.Time // start of the period without missed notifications; zero if unsubscribed
-	pollsFrom     time.Time // when to fall back to polling if there is still no subscription
-	lastScans     map[*route.Route]followedScan
-	changed       chan struct{} // closed and replaced when a scan may have become due
+
+	// These fields determine when scans are due.
+	subscribed   bool
+	gaplessSince time.Time // while subscribed: no notification has been missed since this time
+	pollsFrom    time.Time // while not subscribed: when to fall back to polling
+	lastScans    map[*route.Route]followedScan
+	changed      chan struct{} // closed and replaced when a scan may have become due
+
+	state FollowState // what the job's status shows
 }
 
 // newFollower returns nil if no mapping has Follow.
-func newFollower(t *Runner) *follower {
-	followed := followedRoutes(t.Job)
-	if followed == nil {
+func newFollower(runner *Runner) *follower {
+	followed := followedRoutes(runner.Job)
+	if len(followed) == 0 {
 		return nil
 	}
 	f := &follower{
-		runner:    t,
+		runner:    runner,
 		routes:    followed,
 		reported:  make(map[string]*route.Route),
 		lastScans: make(map[*route.Route]followedScan),
@@ -88,60 +94,77 @@ func newFeed(j *job.Job, onKey func(key string)) *source.Feed {
 // TryFollow subscribes once, as a worker would, and returns the method of change capture that Redis allows.
 func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
 	state := FollowState{Method: FollowsByScan}
-	if followedRoutes(j) == nil {
+	if len(followedRoutes(j)) == 0 {
 		return state, errors.New("flush: no mapping has Follow")
 	}
+
+	// A feed runs until it fails or is canceled, so cancel it as soon as it has subscribed.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	feed := newFeed(j, func(string) {})
-	feed.OnLive = func(c source.Coverage) {
-		state.Method = c.Method
-		if c.MissesExpiredFields {
-			state.Unheard = expiredFieldsWarning
-		}
+	ignoreKey := func(string) {}
+	feed := newFeed(j, ignoreKey)
+	feed.OnLive = func(coverage source.Coverage) {
+		state.setCoverage(coverage)
 		cancel()
 	}
 	err := feed.Run(ctx)
-	if state.Method == FollowsByScan { // otherwise, OnLive has canceled the feed
+
+	subscribed := state.Method != FollowsByScan
+	if !subscribed {
 		return state, err
 	}
 	return state, nil
 }
 
-// listen maintains the subscriptions until ctx is canceled.
-func (f *follower) listen(ctx context.Context) {
-	j := f.runner.Job
-	feed := newFeed(j, f.collectKey)
-	lastWarning := ""
-	for failures := 0; ; failures++ {
-		var grace time.Duration // stays 0 if this attempt never subscribes, so that scans aren't postponed
-		feed.OnLive = func(c source.Coverage) {
-			failures = 0
-			grace = reconnectGrace
-			lastWarning = ""
-			f.recordSubscribed(c)
-		}
-		err := feed.Run(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		f.recordUnsubscribed(err, grace)
-		if err.Error() != lastWarning {
-			lastWarning = err.Error()
-			j.Log.Warn("Redis reports no changes; scans find them until it does", "error", err)
-		}
-		if backoff.Sleep(ctx, backoff.Delay(failures), nil) != nil {
-			return
-		}
+// setCoverage describes a new subscription: its method, and the changes that it doesn't report.
+func (s *FollowState) setCoverage(coverage source.Coverage) {
+	s.Method = coverage.Method
+	s.Unheard = ""
+	if coverage.MissesExpiredFields {
+		s.Unheard = expiredFieldsWarning
 	}
 }
 
-// update changes the state under the mutex, and tells the scanners and the other processes.
-func (f *follower) update(change func()) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	change()
-	f.publishLocked()
+// listen maintains the subscriptions until ctx is canceled.
+func (f *follower) listen(ctx context.Context) {
+	feed := newFeed(f.runner.Job, f.collectKey)
+	failures := 0
+	lastWarning := ""
+	for {
+		wasSubscribed, err := f.runFeed(ctx, feed)
+		if ctx.Err() != nil {
+			return
+		}
+
+		// Losing a subscription starts a new outage. The failed attempts that follow don't postpone scans again.
+		var grace time.Duration
+		if wasSubscribed {
+			failures = 0
+			lastWarning = ""
+			grace = reconnectGrace
+		}
+		f.recordUnsubscribed(err, grace)
+
+		if err.Error() != lastWarning {
+			lastWarning = err.Error()
+			f.runner.Job.Log.Warn("Redis reports no changes; scans find them until it does", "error", err)
+		}
+
+		if err := backoff.Sleep(ctx, backoff.Delay(failures), nil); err != nil {
+			return
+		}
+		failures++
+	}
+}
+
+// runFeed makes one attempt to subscribe, and receives notifications until the feed fails or ctx is canceled.
+func (f *follower) runFeed(ctx context.Context, feed *source.Feed) (wasSubscribed bool, err error) {
+	feed.OnLive = func(coverage source.Coverage) {
+		wasSubscribed = true
+		f.recordSubscribed(coverage)
+	}
+	err = feed.Run(ctx)
+	return wasSubscribed, err
 }
 
 // publishLocked wakes the dispatcher, and reports the state to the job's other processes.
@@ -151,39 +174,40 @@ func (f *follower) publishLocked() {
 	f.runner.Report.RecordFollow(f.state)
 }
 
-func (f *follower) isSubscribedLocked() bool { return !f.gaplessSince.IsZero() }
-
 const expiredFieldsWarning = "expired fields of hashes wait for the next scan: add x to notify-keyspace-events"
 
 // recordSubscribed records that every primary reports changes.
-func (f *follower) recordSubscribed(c source.Coverage) {
+func (f *follower) recordSubscribed(coverage source.Coverage) {
 	log := f.runner.Job.Log
-	unheard := ""
-	log.Info("following the changes in Redis", "method", c.Method)
-	if c.MissesExpiredFields {
-		unheard = expiredFieldsWarning
-		log.Warn(unheard)
+	log.Info("following the changes in Redis", "method", coverage.Method)
+	if coverage.MissesExpiredFields {
+		log.Warn(expiredFieldsWarning)
 	}
-	f.update(func() {
-		f.state.Method = c.Method
-		f.state.Unheard = unheard
-		f.gaplessSince = time.Now()
-	})
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.subscribed = true
+	f.gaplessSince = time.Now()
+	f.state.setCoverage(coverage)
+	f.publishLocked()
 }
 
 // recordUnsubscribed records that there is no subscription. Scans begin after grace.
 func (f *follower) recordUnsubscribed(cause error, grace time.Duration) {
-	f.update(func() {
-		now := time.Now()
-		alreadyPolling := f.state.Method == FollowsByScan && !now.Before(f.pollsFrom)
-		if !alreadyPolling {
-			f.pollsFrom = now.Add(grace)
-		}
-		f.state.Method = FollowsByScan
-		f.state.Unheard = ""
-		f.gaplessSince = time.Time{}
-		f.recordGapLocked(cause.Error())
-	})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	now := time.Now()
+	alreadyPolling := f.state.Method == FollowsByScan && !now.Before(f.pollsFrom)
+	if !alreadyPolling {
+		f.pollsFrom = now.Add(grace)
+	}
+
+	f.subscribed = false
+	f.state.Method = FollowsByScan
+	f.state.Unheard = ""
+	f.recordGapLocked(cause.Error())
+	f.publishLocked()
 }
 
 // gapFullBuffer is the cause of the gap that opens when the buffer reaches maxReportedBytes.

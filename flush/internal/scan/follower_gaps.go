@@ -4,30 +4,36 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // Only a scan that begins after notifications have resumed can close a gap. For example, if the subscription is lost at
 // 10:00 and restored at 10:02, a scan that began at 10:01 may have read a key just before it changed unnoticed.
 
-// A followedScan is the last successful scan of a mapping.
+// A followedScan is the last complete scan of a mapping with Follow.
 type followedScan struct {
 	began, ended time.Time
 	cost         time.Duration // how long a scan usually takes
-	deleted      int           // number of deletes that admitDeletes has allowed since this scan
-	heldBackAt   time.Time     // when deletes were last held back for the next scan, because there were too many
+
+	// The follower may delete the rows of only a limited share of the keys between two scans (see reserveDeletes).
+	deleted    int       // number of deletes reserved since this scan
+	heldBackAt time.Time // when the limit last left deletes to the next scan
 }
 
-// recordGapLocked records that notifications were missed until now.
+// missedDeletes reports whether the scan began too early to see the deletes that were last held back.
+func (s followedScan) missedDeletes() bool { return !s.began.After(s.heldBackAt) }
+
+// recordGapLocked records that notifications were missed until now, so that every mapping needs a new scan.
+// Without a subscription, the gap lasts until recordSubscribed sets gaplessSince.
 func (f *follower) recordGapLocked(cause string) {
-	if f.isSubscribedLocked() {
+	if f.subscribed {
 		f.gaplessSince = time.Now()
 	}
 	f.showGapLocked(cause)
 }
 
-// showGapLocked sets the gap that the status shows, without changing gaplessSince.
+// showGapLocked shows a gap in the status, without making a scan due. If one is already shown,
+// it keeps its start time.
 func (f *follower) showGapLocked(cause string) {
 	if f.state.Gap == "" {
 		f.state.GapSince = time.Now().UTC().Truncate(time.Millisecond)
@@ -37,25 +43,41 @@ func (f *follower) showGapLocked(cause string) {
 
 // recordScan records a complete, successful scan, which may close the gap.
 func (f *follower) recordScan(r *route.Route, began time.Time, cost time.Duration) {
-	f.update(func() {
-		f.lastScans[r] = followedScan{began: began, ended: time.Now(), cost: cost, heldBackAt: f.lastScans[r].heldBackAt}
-		if f.isCaughtUpLocked() {
-			f.state.Gap = ""
-			f.state.GapSince = time.Time{}
-		}
-	})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	// heldBackAt carries over, because deletes may have been held back while this scan was running.
+	f.lastScans[r] = followedScan{
+		began:      began,
+		ended:      time.Now(),
+		cost:       cost,
+		heldBackAt: f.lastScans[r].heldBackAt,
+	}
+	if f.isCaughtUpLocked() {
+		f.state.Gap = ""
+		f.state.GapSince = time.Time{}
+	}
+	f.publishLocked()
 }
 
 // isCaughtUpLocked reports whether there is a subscription, and every mapping's last scan began after the last gap
 // and after any deletes were held back.
 func (f *follower) isCaughtUpLocked() bool {
-	if !f.isSubscribedLocked() {
+	if !f.subscribed {
 		return false
 	}
-	return lists.Every(f.routes, func(r *route.Route) bool {
-		scan := f.lastScans[r]
-		return scan.began.After(later(f.gaplessSince, scan.heldBackAt))
-	})
+	for _, r := range f.routes {
+		last := f.lastScans[r]
+		if f.leavesGapOpenLocked(last) || last.missedDeletes() {
+			return false
+		}
+	}
+	return true
+}
+
+// leavesGapOpenLocked reports whether a scan began too early to close the last gap.
+func (f *follower) leavesGapOpenLocked(scan followedScan) bool {
+	return !scan.began.After(f.gaplessSince)
 }
 
 // nextScan returns when a mapping's next scan is due. nextPoll is the time at which it would be due without change
@@ -63,28 +85,41 @@ func (f *follower) isCaughtUpLocked() bool {
 func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	last := f.lastScans[r]
 	switch {
-	case !f.isSubscribedLocked():
+	case !f.subscribed:
 		return later(nextPoll, f.pollsFrom)
-	case !last.began.After(f.gaplessSince):
-		// A gap is open. Sleep as long as a scan takes, so that repeated gaps keep scans running at most half of the time.
+
+	case f.leavesGapOpenLocked(last):
+		// Sleep as long as a scan takes, so that repeated gaps keep scans running at most half of the time.
 		return later(f.gaplessSince, last.ended.Add(last.cost))
+
+	case last.missedDeletes():
+		// Rows are waiting to be deleted, so scan ahead of the routine repair if possible.
+		sleep := min(last.limitLoad(minDeletesScan), last.repairPeriod(r))
+		return later(last.heldBackAt, last.ended.Add(sleep))
+
+	default:
+		return last.ended.Add(last.repairPeriod(r))
 	}
-	loadLimit := job.PollSleepFactor * last.cost // the shortest sleep that keeps scans to a tenth of the time
-	period := r.Scan
-	if period == 0 { // the mapping configures no scan interval
-		period = max(DefaultRepairScan, loadLimit)
-	}
-	if last.began.After(last.heldBackAt) {
-		return last.ended.Add(period)
-	}
-	// Deletes were held back, so scan sooner.
-	period = min(period, max(minDeletesScan, loadLimit))
-	return later(last.heldBackAt, last.ended.Add(period))
 }
 
-// whenChanged returns a channel that is closed when nextScan may have another answer.
+// repairPeriod returns the sleep before the mapping's next routine scan: its configured period, or else the default.
+func (s followedScan) repairPeriod(r *route.Route) time.Duration {
+	if r.Scan != 0 {
+		return r.Scan
+	}
+	return s.limitLoad(DefaultRepairScan)
+}
+
+// limitLoad lengthens a sleep if necessary, so that scans like this one run at most a tenth of the time.
+func (s followedScan) limitLoad(sleep time.Duration) time.Duration {
+	return max(sleep, job.PollSleepFactor*s.cost)
+}
+
+// whenChanged returns a channel that is closed when nextScan may have another answer. A nil follower returns a
+// channel that is never ready.
 func (f *follower) whenChanged() <-chan struct{} {
 	if f == nil {
 		return nil

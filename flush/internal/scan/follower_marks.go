@@ -19,19 +19,25 @@ func (f *follower) collectKey(key string) {
 	if r == nil || !r.Follow {
 		return
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.reported[key] != nil {
+	if _, buffered := f.reported[key]; buffered {
 		return
 	}
-	if f.reportedBytes < maxReportedBytes {
-		f.reported[key] = r
-		f.reportedBytes += rows.TextSize(key)
+	if f.reportedBytes >= maxReportedBytes {
+		f.recordFullBufferLocked()
 		return
 	}
-	published := f.state.Gap == gapFullBuffer // publish the gap once, not for every dropped key
+	f.reported[key] = r
+	f.reportedBytes += rows.TextSize(key)
+}
+
+// recordFullBufferLocked extends the gap for every dropped key, but publishes it only for the first.
+func (f *follower) recordFullBufferLocked() {
+	alreadyPublished := f.state.Gap == gapFullBuffer
 	f.recordGapLocked(gapFullBuffer)
-	if !published {
+	if !alreadyPublished {
 		f.publishLocked()
 	}
 }
@@ -70,58 +76,88 @@ func (f *follower) recordMarkFailure(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	f.update(func() { f.recordGapLocked("the worker could not mark changed keys as dirty: " + err.Error()) })
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.recordGapLocked("the worker could not mark changed keys as dirty: " + err.Error())
+	f.publishLocked()
 }
 
 // markKeys marks the reported keys of one mapping as dirty, and applies its gonePolicy to those that no longer exist.
 func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) error {
 	result, err := f.runner.Job.Ledger.MarkReported(ctx, r.Name, keys, gonePolicy(r))
+	// Some keys may have been marked even if the call failed.
 	if result.Marked > 0 {
 		f.runner.Wake()
 	}
 	if err != nil {
 		return err
 	}
-	if len(result.Gone) == 0 || !f.admitDeletes(r, len(result.Gone), result.Known) {
+
+	if len(result.Gone) == 0 {
 		return nil
 	}
-	defer f.runner.Wake()
-	return f.markGone(ctx, r, result.Gone)
+	if reserved := f.reserveDeletes(r, len(result.Gone), result.Known); !reserved {
+		return nil
+	}
+	err = f.markGone(ctx, r, result.Gone)
+	f.runner.Wake()
+	return err
 }
 
 // gonePolicy returns what becomes of a reported key that no longer exists.
 func gonePolicy(r *route.Route) ledger.GonePolicy {
 	switch {
 	case r.Take:
+		// A missing key has no entries to consume.
 		return ledger.IgnoreGone
-	case r.DeletesMissing: // the worker deletes the rows when it finds the dirty key missing
+	case r.DeletesMissing:
+		// The worker deletes the rows when it finds the dirty key missing.
 		return ledger.MarkGone
-	case r.ScanDeletes > 0: // deletes are limited, so the key has to pass admitDeletes
+	case r.ScanDeletes > 0:
+		// Deletes are limited, so the ledger returns the key to markKeys, which applies the limit.
 		return ledger.ReturnGone
-	case r.ParksMissing: // the worker parks the dirty key when it finds it missing
+	case r.ParksMissing:
+		// The worker parks the dirty key when it finds it missing.
 		return ledger.MarkGone
+	default:
+		return ledger.IgnoreGone
 	}
-	return ledger.IgnoreGone
 }
 
-// admitDeletes reports whether the rows of n more keys may be deleted, out of known keys in total. Between two scans,
-// the follower deletes no larger a share than one scan may, and leaves the remainder to the next scan.
-func (f *follower) admitDeletes(r *route.Route, n, known int) bool {
+// reserveDeletes counts gone keys against the mapping's limit on deletes. If they exceed it, it leaves them all to the
+// next scan, and returns false. withDigest is the number of keys that have a digest now.
+//
+// Between two scans, the follower deletes no larger a share than one scan may. For example, with 1,000 keys and a
+// ScanDeletes of 0.1, it deletes the rows of at most 100 keys.
+func (f *follower) reserveDeletes(r *route.Route, gone, withDigest int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	scan := f.lastScans[r]
-	// known counts the keys that have a digest now, so adding those already deleted estimates the earlier total.
-	keysAtLastScan := max(known, n) + scan.deleted
-	if float64(scan.deleted+n) <= r.ScanDeletes*float64(keysAtLastScan) {
-		scan.deleted += n
-		f.lastScans[r] = scan
-		return true
+
+	// Adding the keys that were deleted since the last scan estimates how many there were at that scan.
+	last := f.lastScans[r]
+	keysAtLastScan := max(withDigest, gone) + last.deleted
+	limit := r.ScanDeletes * float64(keysAtLastScan)
+	withinLimit := float64(last.deleted+gone) <= limit
+	if !withinLimit {
+		f.holdBackDeletesLocked(r)
+		return false
 	}
-	scan.heldBackAt = time.Now()
-	f.lastScans[r] = scan
-	f.showGapLocked("too many Redis keys of table " + r.Name + " have disappeared to delete their rows before the next scan")
+
+	last.deleted += gone
+	f.lastScans[r] = last
+	return true
+}
+
+// holdBackDeletesLocked records that deletes are waiting for a mapping's next scan, which brings that scan forward.
+func (f *follower) holdBackDeletesLocked(r *route.Route) {
+	last := f.lastScans[r]
+	last.heldBackAt = time.Now()
+	f.lastScans[r] = last
+
+	f.showGapLocked("too many Redis keys of table " + r.Name +
+		" have disappeared to delete their rows before the next scan")
 	f.publishLocked()
-	return false
 }
 
 // markGone marks keys as deleted, as a scan does, unless Redis has lost them.

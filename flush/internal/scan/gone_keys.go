@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // A walk returns only the keys that exist. To detect deletions, a scan also goes through the stored digests, and checks
@@ -20,12 +22,26 @@ type goneKeys struct {
 	foreign  []string // belong to another mapping or to none, since the mappings were edited
 }
 
-// handleGone finds the keys that have disappeared since the last scan, and records them if marksDeletes is set. Without
-// marksDeletes, it records nothing, and returns an error if rows would have to be deleted.
-//
-// No rows are deleted if Redis has lost data, too many keys have disappeared, or the walk was incomplete.
-func (s *mappingScan) handleGone(ctx context.Context, marksDeletes bool) error {
-	r := s.route
+// deletesRows reports whether recording the keys would delete more rows of the mapping.
+func (g *goneKeys) deletesRows(r *route.Route) bool {
+	return r.DeletableShare() > 0 && len(g.vanished) > 0
+}
+
+// exceedsLimit reports whether a larger share of the keys has vanished than one scan may delete.
+func (g *goneKeys) exceedsLimit(r *route.Route) bool {
+	return float64(len(g.vanished)) > r.DeletableShare()*float64(g.known)
+}
+
+// A goneMode says what a scan does about gone keys.
+type goneMode int
+
+const (
+	recordGoneKeys goneMode = iota // mark them as deleted, or remove their digests
+	leaveGoneKeys                  // leave them to a later scan, and fail if their rows would have to be deleted
+)
+
+// handleGone finds the keys that have disappeared since the last scan, and treats them according to mode.
+func (s *mappingScan) handleGone(ctx context.Context, mode goneMode) error {
 	gone, err := s.findGone(ctx)
 	if err != nil {
 		return err
@@ -35,86 +51,118 @@ func (s *mappingScan) handleGone(ctx context.Context, marksDeletes bool) error {
 		return err
 	}
 	s.result.Gone = len(gone.vanished)
-	hasRowsToDelete := r.DeletableShare() > 0 && len(gone.vanished) > 0
-	overLimit := float64(len(gone.vanished)) > r.DeletableShare()*float64(gone.known)
-	if hasRowsToDelete && overLimit {
-		s.result.Refused = true
-		if marksDeletes { // the caller finds the refusal in the result
-			return nil
-		}
-		return &RefusedError{Table: r.Name, Keys: s.result.Keys, Gone: s.result.Gone}
-	}
-	if hasRowsToDelete && s.incomplete {
+	s.result.Refused = gone.deletesRows(s.route) && gone.exceedsLimit(s.route)
+
+	switch {
+	case mode == leaveGoneKeys:
+		return s.requireNoDeletes(gone)
+	case s.result.Refused:
+		// The caller finds the refusal in the result.
+		return nil
+	case s.incomplete && gone.deletesRows(s.route):
+		// Only a complete scan may delete rows.
 		s.defersDeletes = true
 		return nil
-	}
-	if marksDeletes {
+	default:
 		return s.recordGone(ctx, gone)
 	}
-	if hasRowsToDelete {
-		return fmt.Errorf("%w: Redis keys of table %s have disappeared; only the active worker's next scan can delete their rows", ErrFailed, r.Name)
+}
+
+// findGone checks, for each key that has a digest, whether it still exists and belongs to the mapping.
+func (s *mappingScan) findGone(ctx context.Context) (goneKeys, error) {
+	search := goneSearch{
+		job:   s.Job,
+		route: s.route,
+		seen:  make(map[string]bool),
+	}
+	err := s.Job.Ledger.EachDigest(ctx, s.route.Name, func(keys, sums []string) error {
+		return search.addPage(ctx, keys, sums)
+	})
+	return search.gone, err
+}
+
+// A goneSearch collects the gone keys of a mapping from its stored digests.
+type goneSearch struct {
+	job   *job.Job
+	route *route.Route
+	gone  goneKeys
+	seen  map[string]bool // the keys in gone.vanished, because HSCAN can return a digest twice
+}
+
+// addPage classifies one page of keys. sums[i] is the stored digest of keys[i].
+func (g *goneSearch) addPage(ctx context.Context, keys, sums []string) error {
+	var ownKeys, ownSums []string
+	for i, key := range keys {
+		if owner, _ := g.job.Routes.Match(key); owner != g.route {
+			g.gone.foreign = append(g.gone.foreign, key)
+			continue
+		}
+		ownKeys = append(ownKeys, key)
+		ownSums = append(ownSums, sums[i])
+	}
+
+	states, err := g.job.Ledger.KeyStates(ctx, ownKeys)
+	if err != nil {
+		return err
+	}
+	for i, state := range states {
+		if state.Exists {
+			g.gone.known++
+		} else {
+			g.addMissing(ownKeys[i], ownSums[i])
+		}
+	}
+	return nil
+}
+
+// addMissing classifies a key of the mapping that doesn't exist, by its stored digest.
+func (g *goneSearch) addMissing(key, sum string) {
+	if ledger.IsGone(sum) {
+		g.gone.deleting = append(g.gone.deleting, key)
+		return
+	}
+	if g.seen[key] {
+		return
+	}
+	g.seen[key] = true
+	g.gone.known++
+	g.gone.vanished = append(g.gone.vanished, key)
+}
+
+// requireNoDeletes returns an error if the gone keys have rows that would have to be deleted.
+func (s *mappingScan) requireNoDeletes(gone goneKeys) error {
+	if s.result.Refused {
+		return &RefusedError{Table: s.route.Name, Keys: s.result.Keys, Gone: s.result.Gone}
+	}
+	if gone.deletesRows(s.route) {
+		return fmt.Errorf("%w: Redis keys of table %s have disappeared; "+
+			"only the active worker's next scan can delete their rows", ErrFailed, s.route.Name)
 	}
 	return nil
 }
 
 // recordGone marks missing keys as deleted if the mapping allows deletes. Otherwise, it only removes their digests.
-func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
-	j := s.Job
-	r := s.route
-	// In place of a real digest, SumForget removes the stored one, and SumGone marks the key as deleted.
-	sum := ledger.SumForget
-	if r.DeletableShare() > 0 {
-		sum = ledger.SumGone
-	}
-	if r.DeletableShare() > 0 && len(gone.vanished) > 0 {
-		if err := s.CheckDeletes(ctx, r); err != nil {
+func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) error {
+	if gone.deletesRows(s.route) {
+		if err := s.CheckDeletes(ctx, s.route); err != nil {
 			return err
 		}
 	}
+
+	// In place of a real digest, SumForget removes the stored one, and SumGone marks the key as deleted.
+	missingSum := ledger.SumForget
+	if s.route.DeletableShare() > 0 {
+		missingSum = ledger.SumGone
+	}
 	var digests []ledger.Digest
 	for _, key := range slices.Concat(gone.vanished, gone.deleting) {
-		digests = append(digests, ledger.Digest{Key: key, Sum: sum})
+		digests = append(digests, ledger.Digest{Key: key, Sum: missingSum})
 	}
 	for _, key := range gone.foreign {
 		digests = append(digests, ledger.Digest{Key: key, Sum: ledger.SumForget})
 	}
-	s.result.Deleted, err = j.Ledger.RecordScanned(ctx, r.Name, digests)
-	return err
-}
 
-// findGone checks, for each key that has a digest, whether it still exists and belongs to the mapping.
-func (s *mappingScan) findGone(ctx context.Context) (goneKeys, error) {
-	j := s.Job
-	r := s.route
-	var gone goneKeys
-	seen := make(map[string]bool) // HSCAN can return a field twice
-	err := j.Ledger.EachDigest(ctx, r.Name, func(keys, sums []string) error {
-		var names, digests []string
-		for i, name := range keys {
-			if owner, _ := j.Routes.Match(name); owner != r {
-				gone.foreign = append(gone.foreign, name)
-				continue
-			}
-			names = append(names, name)
-			digests = append(digests, sums[i])
-		}
-		states, err := j.Ledger.KeyStates(ctx, names)
-		if err != nil {
-			return err
-		}
-		for i, state := range states {
-			switch {
-			case state.Exists:
-				gone.known++
-			case ledger.IsGone(digests[i]):
-				gone.deleting = append(gone.deleting, names[i])
-			case !seen[names[i]]:
-				gone.known++
-				gone.vanished = append(gone.vanished, names[i])
-				seen[names[i]] = true
-			}
-		}
-		return nil
-	})
-	return gone, err
+	deleted, err := s.Job.Ledger.RecordScanned(ctx, s.route.Name, digests)
+	s.result.Deleted = deleted
+	return err
 }

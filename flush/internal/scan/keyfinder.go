@@ -10,19 +10,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A keyFinder finds the keys of one scan, by a shared walk or by one of its own.
+// A keyFinder supplies the Redis keys for one assignment, in one of two ways:
+//
+//   - With a sharedWalk, it buffers all of its keys, and delivers them when that walk has ended.
+//   - Otherwise, or if the shared walk had no room for its keys, it walks alone and delivers them in chunks.
 type keyFinder struct {
-	runner    *Runner
-	routes    route.Routes
-	requested bool        // an operator waits for the scan
-	shared    *sharedWalk // nil if the scan walks alone, or has finished waiting for the shared walk
+	runner *Runner
+	spec   walkSpec
+	shared *sharedWalk // nil if the scan walks alone, or has finished waiting for the shared walk
 
 	// While a shared walk is running, only that walk may access the remaining fields.
-	buffered      [][]string // buffered[i] holds the undelivered keys of routes[i]
+	buffered      [][]string // buffered[i] holds the undelivered keys of spec.routes[i]
 	bufferedBytes int
 	foundBytes    int  // size of all keys found, including those already delivered
 	detached      bool // the shared walk had no room for this scan's keys
 	walk          walkResult
+}
+
+// A walkSpec says what a walk of the active worker looks for.
+type walkSpec struct {
+	routes    route.Routes
+	requested bool // a command is waiting, so the unmatched keys are counted even if no count is due
 }
 
 // awaitsSharedWalk reports whether the scan belongs to a shared walk whose keys it hasn't received yet.
@@ -40,33 +48,49 @@ type walkResult struct {
 var errIncomplete = errors.New("the scan may have missed keys")
 
 // walk goes through the keyspace once. Where it would have to start over, it ends with errIncomplete instead.
-func (t *Runner) walk(ctx context.Context, routes route.Routes, requested bool, visit job.Visit) (result walkResult) {
-	result.unmatched = t.prepareCount(ctx, routes, requested)
-	began := time.Now()
-	options := job.WalkOptions{Restart: func() error { return errIncomplete }, Unmatched: result.unmatched}
-	var visiting time.Duration
-	result.err = t.Job.WalkKeysWith(ctx, routes, options, func(i int, keys []string, progress float64) error {
+func (rn *Runner) walk(ctx context.Context, spec walkSpec, visit job.Visit) walkResult {
+	var unmatched *route.UnmatchedKeys
+	if spec.requested || rn.isCountDue(spec.routes) {
+		unmatched = rn.newUnmatchedCounter(ctx, spec.routes)
+	}
+	options := job.WalkOptions{
+		Restart:   func() error { return errIncomplete },
+		Unmatched: unmatched,
+	}
+
+	var timeInVisit time.Duration
+	timedVisit := func(routeIndex int, keys []string, progress float64) error {
 		visitBegan := time.Now()
-		err := visit(i, keys, progress)
-		visiting += time.Since(visitBegan)
+		err := visit(routeIndex, keys, progress)
+		timeInVisit += time.Since(visitBegan)
 		return err
-	})
-	result.took = time.Since(began) - visiting
-	return result
+	}
+
+	began := time.Now()
+	err := rn.Job.WalkKeysWith(ctx, spec.routes, options, timedVisit)
+	return walkResult{
+		err:       err,
+		took:      time.Since(began) - timeInVisit,
+		unmatched: unmatched,
+	}
 }
 
 // visitKeys calls visit with the keys of one walk, even if that walk fails or ends with errIncomplete.
 func (f *keyFinder) visitKeys(ctx context.Context, visit job.Visit) error {
-	if f.awaitsSharedWalk() {
-		if err := f.shared.await(ctx); err != nil {
-			return err
-		}
-		f.shared = nil // a paused scan must not keep the keys of the others in memory
-		if !f.detached {
-			return f.finishWalk(visit)
-		}
+	if !f.awaitsSharedWalk() {
+		return f.walkAlone(ctx, visit)
 	}
-	return f.walkAlone(ctx, visit)
+
+	if err := f.shared.runOrWait(ctx); err != nil {
+		return err
+	}
+	// The shared walk references the other finders. Drop it, or a paused scan would keep their keys in memory.
+	f.shared = nil
+
+	if f.detached {
+		return f.walkAlone(ctx, visit)
+	}
+	return f.finishWalk(visit)
 }
 
 // walkAlone runs a walk for this scan only, and delivers the keys while it runs.
@@ -76,14 +100,16 @@ func (f *keyFinder) walkAlone(ctx context.Context, visit job.Visit) error {
 		minChunkBytes  = 64 << 10
 		chunksPerShare = 4 // a share is this scan's part of the memory for buffered key names
 	)
-	maxBytes := max(minChunkBytes, f.runner.bufferShare()/chunksPerShare)
-	f.walk = f.runner.walk(ctx, f.routes, f.requested, func(i int, keys []string, _ float64) error {
-		f.bufferKeys(i, keys)
-		if f.bufferedBytes < maxBytes {
+	chunkBytes := max(minChunkBytes, f.runner.bufferShare()/chunksPerShare)
+	visitInChunks := func(routeIndex int, keys []string, _ float64) error {
+		f.bufferKeys(routeIndex, keys)
+		if f.bufferedBytes < chunkBytes {
 			return nil
 		}
 		return f.deliver(visit)
-	})
+	}
+
+	f.walk = f.runner.walk(ctx, f.spec, visitInChunks)
 	return f.finishWalk(visit)
 }
 
@@ -95,17 +121,20 @@ func (f *keyFinder) finishWalk(visit job.Visit) error {
 	return f.walk.err
 }
 
-func (f *keyFinder) bufferKeys(index int, keys []string) {
-	bytes := rows.TextSize(keys...)
+func (f *keyFinder) bufferKeys(routeIndex int, keys []string) {
 	if f.buffered == nil {
-		f.buffered = make([][]string, len(f.routes))
+		f.buffered = make([][]string, len(f.spec.routes))
 	}
-	f.buffered[index] = append(f.buffered[index], keys...)
-	f.bufferedBytes += bytes
-	f.foundBytes += bytes
+	f.buffered[routeIndex] = append(f.buffered[routeIndex], keys...)
+
+	size := rows.TextSize(keys...)
+	f.bufferedBytes += size
+	f.foundBytes += size
 }
 
-func (f *keyFinder) discardKeys() {
+// detach discards the keys from the shared walk. The finder will find them again in a walk of its own.
+func (f *keyFinder) detach() {
+	f.detached = true
 	f.buffered = nil
 	f.bufferedBytes = 0
 	f.foundBytes = 0

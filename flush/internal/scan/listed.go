@@ -4,69 +4,95 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// scanListed scans a mapping whose application lists its changes in a Redis set (Route.ChangedSet). It removes the members
-// from that set, and marks their keys as dirty.
-func (f *Finder) scanListed(ctx context.Context, r *route.Route) mappingScan {
+// scanChangedSet scans a mapping whose application lists its changes in a Redis set (Route.ChangedSet). For example,
+// after updating user:7, the application adds "7" to the set. The scan removes that member, and marks user:7 as dirty.
+func (f *Finder) scanChangedSet(ctx context.Context, r *route.Route) mappingScan {
 	began := time.Now()
 	s := f.newMappingScan(r)
-	s.err = s.markListed(ctx)
+	s.err = s.consumeChangedSet(ctx)
 	s.finish(began)
 	return s
 }
 
-func (s *mappingScan) markListed(ctx context.Context) error {
-	j := s.Job
-	r := s.route
-	result := &s.result
-	c, err := s.Guard.CheckIntact(ctx, nil)
+func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
+	control, err := s.Guard.CheckIntact(ctx, nil)
 	if err != nil {
 		return err
 	}
-	// Change is set only if a mapping is paused until an operator accepts a config change.
-	pauses := c.Pauses()
-	paused := func(other *route.Route) bool { return pauses[other.Name].Change != "" }
-	if lists.Every(s.routesSharingSet(), paused) {
-		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s", r.ChangedSet, pauses[r.Name].Reason)
-	}
-	s.hasMatch = c.HasMatched(r.Name, r.Patterns)
-	err = j.WalkListed(ctx, r.ChangedSet, func(listed job.Listed) error {
-		return s.markListedPage(ctx, listed)
-	})
-	if err != nil && !errors.Is(err, errNoKey) { // requireMatch has already reported errNoKey in the result
+	if err := s.requireAcceptedMapping(control); err != nil {
 		return err
 	}
+
+	s.hasMatch = control.HasMatched(s.route.Name, s.route.Patterns)
+	if err := s.consumeMembers(ctx); err != nil {
+		return err
+	}
+
 	// An interrupted scan may have removed members from the set without marking their keys.
-	recovered, err := j.Ledger.MarkStagedChanges(ctx, r.ChangedSet)
-	result.Changed = result.Keys + recovered
-	result.NothingFits = !s.hasMatch && result.Ignored > 0
+	recovered, err := s.Job.Ledger.MarkStagedChanges(ctx, s.route.ChangedSet)
+	s.result.Changed = s.result.Keys + recovered
+	s.result.NothingFits = !s.hasMatch && s.result.Ignored > 0
 	return err
 }
 
-// markListedPage marks the keys for one page of the Changed set, and counts the members that resolve to no key.
-func (s *mappingScan) markListedPage(ctx context.Context, listed job.Listed) error {
-	r := s.route
-	result := &s.result
-	if result.Ignored == 0 && listed.Unknown != nil {
-		result.WhyIgnored = fmt.Sprintf("member %q of set %q is not a Redis key or ID of any mapping that uses the set", listed.Unknown[0], r.ChangedSet)
+// requireAcceptedMapping returns an error if every mapping that uses the set is paused until an operator accepts a
+// config change.
+func (s *mappingScan) requireAcceptedMapping(control ledger.Control) error {
+	pauses := control.Pauses()
+	for _, r := range s.routesSharingSet() {
+		pausedByConfigChange := pauses[r.Name].Change != ""
+		if !pausedByConfigChange {
+			return nil
+		}
 	}
-	result.Ignored += len(listed.Unknown)
-	if listed.Members == nil { // no member of this page identifies a key
+	return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s",
+		s.route.ChangedSet, pauses[s.route.Name].Reason)
+}
+
+// consumeMembers goes through the set page by page. It stops early, without an error, if the key pattern looks wrong.
+func (s *mappingScan) consumeMembers(ctx context.Context) error {
+	err := s.Job.WalkListed(ctx, s.route.ChangedSet, func(page job.Listed) error {
+		return s.consumePage(ctx, page)
+	})
+	if errors.Is(err, errNoKey) {
 		return nil
 	}
-	if err := s.requireMatch(ctx, listed.Keys); err != nil {
-		return err
+	return err
+}
+
+// consumePage marks the keys that one page of the set identifies, and removes their members.
+func (s *mappingScan) consumePage(ctx context.Context, page job.Listed) error {
+	s.countUnknown(page.Unknown)
+	if len(page.Members) == 0 {
+		return nil
 	}
-	result.Keys += len(listed.Keys)
-	return s.Job.Ledger.MarkListed(ctx, r.ChangedSet, listed.Members, listed.Keys)
+
+	// With a wrong key pattern, the scan would empty the set and make every ID look like a deleted key.
+	if !s.hasMatch {
+		if err := s.recordFirstMatch(ctx, page.Keys); err != nil {
+			return err
+		}
+	}
+
+	s.result.Keys += len(page.Keys)
+	return s.Job.Ledger.MarkListed(ctx, s.route.ChangedSet, page.Members, page.Keys)
+}
+
+// countUnknown adds members that identify no key to the result, with the scan's first one as an example.
+func (s *mappingScan) countUnknown(members []string) {
+	if s.result.Ignored == 0 && len(members) > 0 {
+		s.result.WhyIgnored = fmt.Sprintf(
+			"member %q of set %q is not a Redis key or ID of any mapping that uses the set",
+			members[0], s.route.ChangedSet)
+	}
+	s.result.Ignored += len(members)
 }
 
 var (
@@ -74,38 +100,39 @@ var (
 	errKeyFound = errors.New("one key is enough")
 )
 
-// requireMatch returns errNoKey until some Redis key has matched a mapping that uses the set. Otherwise, a wrong
-// pattern would empty the set and make every listed ID look like a deleted key.
-func (s *mappingScan) requireMatch(ctx context.Context, listed []string) error {
-	if s.hasMatch {
-		return nil
-	}
-	j := s.Job
-	r := s.route
-	states, err := j.Ledger.KeyStates(ctx, listed)
+// recordFirstMatch looks for a Redis key that confirms the key pattern, and records the match for later scans. If
+// there is none, it counts changedKeys as ignored and returns errNoKey.
+func (s *mappingScan) recordFirstMatch(ctx context.Context, changedKeys []string) error {
+	exists, err := s.anyKeyExists(ctx, changedKeys)
 	if err != nil {
 		return err
 	}
-	exists := slices.ContainsFunc(states, func(state ledger.KeyState) bool { return state.Exists })
 	if !exists {
-		exists, err = s.anyKeyMatches(ctx)
-		if err != nil {
-			return err
-		}
-	}
-	if !exists {
-		s.result.Ignored += len(listed)
-		s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q", r.ChangedSet, listed[0], r.Mapper.Keys.Text)
+		s.result.Ignored += len(changedKeys)
+		s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q",
+			s.route.ChangedSet, changedKeys[0], s.route.Mapper.Keys.Text)
 		return errNoKey
 	}
+
 	s.hasMatch = true
-	return j.Ledger.RecordMatch(ctx, r.Name, r.Patterns)
+	return s.Job.Ledger.RecordMatch(ctx, s.route.Name, s.route.Patterns)
 }
 
-// anyKeyMatches searches the keyspace for a key of any mapping that shares the Changed set.
-func (s *mappingScan) anyKeyMatches(ctx context.Context) (bool, error) {
+// anyKeyExists reports whether any mapping that uses the set has a Redis key. It tries likelyKeys before it searches
+// the keyspace.
+func (s *mappingScan) anyKeyExists(ctx context.Context, likelyKeys []string) (bool, error) {
+	states, err := s.Job.Ledger.KeyStates(ctx, likelyKeys)
+	if err != nil {
+		return false, err
+	}
+	for _, state := range states {
+		if state.Exists {
+			return true, nil
+		}
+	}
+
 	stopAtFirstKey := func(int, []string, float64) error { return errKeyFound }
-	err := s.Job.WalkKeys(ctx, s.routesSharingSet().Readers(), stopAtFirstKey)
+	err = s.Job.WalkKeys(ctx, s.routesSharingSet().Readers(), stopAtFirstKey)
 	if errors.Is(err, errKeyFound) {
 		return true, nil
 	}

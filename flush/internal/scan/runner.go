@@ -10,7 +10,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
@@ -31,11 +30,11 @@ type Runner struct {
 // A Reporter publishes the state of the scans to the job's other processes.
 type Reporter interface {
 	RecordScan(result Result, err error, next time.Time)
-	ForgetScan(table string)
-	MoveScanDue(table string, next time.Time)
+	ForgetScan(mapping string)
+	MoveScanDue(mapping string, next time.Time)
 	RecordScanRequest(answered int64)
 	RecordBacklog(Backlog)
-	BacklogOf(table string) Backlog
+	BacklogOf(mapping string) Backlog
 	RecordFollow(FollowState)
 }
 
@@ -54,94 +53,105 @@ type FollowState struct {
 	Unheard  string    // a warning about changes that this method doesn't report
 }
 
-// Start starts the scans of the mappings, and the follower. The first scan of each begins at once, because
-// the process that was active before may have missed one. stop waits until they have ended.
-//
-// The scans that begin together share one walk. Each has a goroutine of its own, so that none waits for another one.
-func (t *Runner) Start(ctx context.Context) (stop func()) {
-	follower := newFollower(t)
-	t.scanners = newScanners(t, follower)
-	ctx, cancel := context.WithCancel(ctx)
-	var scans sync.WaitGroup
-	if follower != nil {
-		scans.Go(func() { follower.listen(ctx) })
-		scans.Go(func() { follower.markReported(ctx) })
+// Start starts the dispatcher and the follower in the background. Each mapping is due immediately, because the
+// previous active worker may have missed a scan. stop cancels all goroutines, and waits for them.
+func (rn *Runner) Start(ctx context.Context) (stop func()) {
+	follower := newFollower(rn)
+	rn.scanners = newScanners(rn, follower)
+	d := &dispatcher{
+		runner:    rn,
+		follower:  follower,
+		scanEnded: make(chan struct{}, 1),
 	}
-	d := &dispatcher{runner: t, follower: follower, scanEnded: make(chan struct{}, 1)}
-	scans.Go(func() { pprof.Do(ctx, pprof.Labels(ProfileLabel, "dispatcher"), d.run) })
+
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	if follower != nil {
+		running.Go(func() { follower.listen(ctx) })
+		running.Go(func() { follower.markReported(ctx) })
+	}
+	running.Go(func() { pprof.Do(ctx, pprof.Labels(ProfileLabel, "dispatcher"), d.run) })
+
 	return func() {
 		cancel()
-		scans.Wait()
+		running.Wait()
 	}
 }
 
 // bufferShare returns each scan's share of maxSharedBytes, the memory for buffered key names. A mapping with a fixed
 // key needs no walk, so it gets no share.
-func (t *Runner) bufferShare() int {
-	patterns := t.Job.Routes.Scanned().Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
-	return maxSharedBytes / max(1, len(patterns))
-}
-
-// needsKeys reports whether a scan walks all keys of a mapping. With Changed, the walk is only a repair: a worker may
-// have stopped after clearing the marks of keys that it hadn't consumed yet.
-func (t *Runner) needsKeys(r *route.Route, requested bool) bool {
-	if !r.IsSearched {
-		return false
-	}
-	if !r.HasChangedSet() || requested {
-		return true
-	}
-	// Complete walks refresh the count of unmatched keys, so its age serves as the time since the last walk.
-	return time.Since(t.lastCount(r).at) >= DefaultRepairScan
-}
-
-// scan scans the mappings that are due. These are either a single mapping with Take or a Changed set, or any number of
-// other mappings (see newScanners). requested is true if a command is waiting for the result. keys is nil if only a
-// Changed set has to be read.
-func (t *Runner) scan(ctx context.Context, due route.Routes, requested bool, keys *keyFinder) Scans {
-	if due[0].HasChangedSet() {
-		listed := t.scanListed(ctx, due[0])
-		if listed.err != nil {
-			return Scans{listed}
+func (rn *Runner) bufferShare() int {
+	shares := 0
+	for _, r := range rn.Job.Routes.Scanned() {
+		if !r.Mapper.Keys.IsFixed() {
+			shares++
 		}
-		if keys == nil { // no repair walk is due
-			return Scans{listed}
-		}
-		t.Wake() // flush the listed keys without waiting for the walk
 	}
-	return t.scanKeyspace(ctx, due, requested, keys)
+	return maxSharedBytes / max(1, shares)
 }
 
-// scanKeyspace scans the keys that a walk finds, and adds the walk's statistics to each result.
-func (t *Runner) scanKeyspace(ctx context.Context, due route.Routes, requested bool, keys *keyFinder) Scans {
+// scan runs the kind of scan that an assignment needs, and returns one mappingScan for each mapping that is due.
+func (rn *Runner) scan(ctx context.Context, a *assignment) Scans {
+	// A mapping with a Changed set or Take is always alone in its assignment.
+	first := a.due[0]
+
+	if first.HasChangedSet() {
+		setScan := rn.scanChangedSet(ctx, first)
+		if setScan.err != nil {
+			return Scans{setScan}
+		}
+		if needsWalk := a.finder != nil; !needsWalk {
+			return Scans{setScan}
+		}
+		// Let the worker flush the keys from the set without waiting for the walk.
+		rn.Wake()
+	}
+
 	var scans Scans
-	if due[0].Take {
-		scans = Scans{t.scanToTake(ctx, due[0], requested, keys)}
+	if first.Take {
+		scans = Scans{rn.scanToTake(ctx, first, a)}
 	} else {
-		const marksDeletes = true
-		scans = t.scanRoutes(ctx, due, marksDeletes, func(ctx context.Context, _ func() error, visit job.Visit) error {
-			return keys.visitKeys(ctx, visit)
-		})
+		scans = rn.scanDigests(ctx, a)
 	}
-	// If the scan failed before a shared walk delivered its keys, that walk may still be writing its result.
-	var walk walkResult
-	if !keys.awaitsSharedWalk() {
-		walk = keys.walk
-	}
-	for i := range scans {
-		s := &scans[i]
-		// walked and waited are parts of Took, and must not exceed it. A shared walk can begin before this scan does.
-		s.walked = min(walk.took, s.result.Took)
-		s.waited = min(s.waited, s.result.Took-s.walked)
-		t.addUnmatched(ctx, s, walk.unmatched, requested)
-	}
+	rn.addWalkStats(ctx, a, scans)
 	return scans
 }
 
+// scanDigests compares the keys of an assignment with their digests.
+func (rn *Runner) scanDigests(ctx context.Context, a *assignment) Scans {
+	// A keyFinder never starts over, so it has no use for the restart callback.
+	visitKeys := func(ctx context.Context, _ func() error, visit job.Visit) error {
+		return a.finder.visitKeys(ctx, visit)
+	}
+	return rn.scanRoutes(ctx, a.due, recordGoneKeys, visitKeys)
+}
+
+// addWalkStats adds the duration of the assignment's walk, and its count of unmatched keys, to each scan.
+func (rn *Runner) addWalkStats(ctx context.Context, a *assignment, scans Scans) {
+	// If the scans failed before a shared walk delivered their keys, that walk may still be writing its result.
+	var walk walkResult
+	if !a.finder.awaitsSharedWalk() {
+		walk = a.finder.walk
+	}
+
+	for i := range scans {
+		scan := &scans[i]
+
+		// walked and waited are parts of Took. They need a cap because a shared walk can begin before this scan does.
+		scan.walked = min(walk.took, scan.result.Took)
+		scan.waited = min(scan.waited, scan.result.Took-scan.walked)
+
+		if scan.sawAllKeys() {
+			rn.updateCount(ctx, a, scan, walk)
+		}
+		rn.lastCount(scan.route).copyTo(&scan.result)
+	}
+}
+
 // reportAnswered reports the last request for a scan that all scanners have answered.
-func (t *Runner) reportAnswered() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	answered := lists.Map(t.scanners, func(s *scanner) int64 { return s.answered.Load() })
-	t.Report.RecordScanRequest(slices.Min(answered))
+func (rn *Runner) reportAnswered() {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	answered := lists.Map(rn.scanners, func(s *scanner) int64 { return s.answered.Load() })
+	rn.Report.RecordScanRequest(slices.Min(answered))
 }

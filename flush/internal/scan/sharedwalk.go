@@ -7,8 +7,6 @@ import (
 	"runtime/pprof"
 	"slices"
 	"sync/atomic"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // maxSharedBytes limits the total size of the key names that a shared walk buffers.
@@ -18,18 +16,45 @@ const maxSharedBytes = 4 << 20
 // overflows, it detaches the scan with the most keys, which then walks alone. That way, a mapping that is paused or
 // far behind doesn't block the others.
 type sharedWalk struct {
-	runner   *Runner
-	finders  []*keyFinder
-	hasBegun atomic.Bool
-	done     chan struct{}
+	runner     *Runner
+	spec       walkSpec     // combines the specs of all finders
+	recipients []recipient  // recipients[i] gets the keys of spec.routes[i]
+	finders    []*keyFinder // those that haven't been detached
+	hasBegun   atomic.Bool
+	done       chan struct{} // closed when the walk has ended
+}
+
+// A recipient is the finder that buffers the keys of one mapping.
+type recipient struct {
+	finder     *keyFinder
+	routeIndex int // the mapping's index in the finder's own routes
+}
+
+// attachSharedWalk makes several finders get their keys from one new walk. It doesn't start that walk.
+func attachSharedWalk(runner *Runner, finders []*keyFinder) {
+	w := &sharedWalk{
+		runner:  runner,
+		finders: finders,
+		done:    make(chan struct{}),
+	}
+	for _, f := range finders {
+		f.shared = w
+		if f.spec.requested {
+			w.spec.requested = true
+		}
+		for i, r := range f.spec.routes {
+			w.spec.routes = append(w.spec.routes, r)
+			w.recipients = append(w.recipients, recipient{finder: f, routeIndex: i})
+		}
+	}
 }
 
 // errAllDetached stops a shared walk that has no scans left. No scan receives it, because each then walks alone.
 var errAllDetached = errors.New("each scan has too many keys for a shared walk")
 
-// await runs the walk, or waits for the scan that is running it. If all scans fail before they need keys, there is no
-// walk.
-func (w *sharedWalk) await(ctx context.Context) error {
+// runOrWait runs the walk for its first caller, and makes the others wait until it has ended. If all scans fail before
+// they need keys, there is no walk.
+func (w *sharedWalk) runOrWait(ctx context.Context) error {
 	isFirst := !w.hasBegun.Swap(true)
 	if isFirst {
 		pprof.Do(ctx, pprof.Labels(ProfileLabel, "shared walk"), w.run)
@@ -44,39 +69,42 @@ func (w *sharedWalk) await(ctx context.Context) error {
 
 func (w *sharedWalk) run(ctx context.Context) {
 	defer close(w.done)
-	var routes route.Routes
-	var finderOf []*keyFinder // finderOf[i] receives the keys of routes[i]
-	for _, f := range w.finders {
-		routes = append(routes, f.routes...)
-		finderOf = append(finderOf, slices.Repeat([]*keyFinder{f}, len(f.routes))...)
-	}
-	requested := slices.ContainsFunc(w.finders, func(f *keyFinder) bool { return f.requested })
-	result := w.runner.walk(ctx, routes, requested, func(i int, keys []string, _ float64) error {
-		if f := finderOf[i]; !f.detached {
-			f.bufferKeys(slices.Index(f.routes, routes[i]), keys)
-		}
-		return w.limitBytes()
-	})
+	result := w.runner.walk(ctx, w.spec, w.bufferKeys)
 	for _, f := range w.finders {
 		f.walk = result
 	}
 }
 
-// limitBytes detaches the largest scan if the buffered key names exceed maxSharedBytes.
-func (w *sharedWalk) limitBytes() error {
-	bytes := 0
-	for _, f := range w.finders {
-		bytes += f.bufferedBytes
+// bufferKeys is the walk's job.Visit. It passes keys to their finder, and enforces maxSharedBytes.
+func (w *sharedWalk) bufferKeys(routeIndex int, keys []string, _ float64) error {
+	to := w.recipients[routeIndex]
+	if !to.finder.detached {
+		to.finder.bufferKeys(to.routeIndex, keys)
 	}
-	if bytes <= maxSharedBytes {
+	if w.bufferedBytes() <= maxSharedBytes {
 		return nil
 	}
-	largest := slices.MaxFunc(w.finders, func(a, b *keyFinder) int { return cmp.Compare(a.bufferedBytes, b.bufferedBytes) })
-	largest.detached = true
-	largest.discardKeys()
-	w.finders = slices.DeleteFunc(w.finders, func(f *keyFinder) bool { return f == largest })
+
+	w.detachLargest()
 	if len(w.finders) == 0 {
 		return errAllDetached
 	}
 	return nil
+}
+
+func (w *sharedWalk) bufferedBytes() int {
+	total := 0
+	for _, f := range w.finders {
+		total += f.bufferedBytes
+	}
+	return total
+}
+
+// detachLargest removes the finder with the largest buffer from the walk.
+func (w *sharedWalk) detachLargest() {
+	largest := slices.MaxFunc(w.finders, func(a, b *keyFinder) int {
+		return cmp.Compare(a.bufferedBytes, b.bufferedBytes)
+	})
+	largest.detach()
+	w.finders = slices.DeleteFunc(w.finders, func(f *keyFinder) bool { return f == largest })
 }

@@ -39,56 +39,74 @@ const (
 
 // scanToTake runs a take scan. If an operator requested it, it also covers retries of parked entries and all staged
 // batches.
-func (t *Runner) scanToTake(ctx context.Context, r *route.Route, requested bool, finder *keyFinder) mappingScan {
+func (rn *Runner) scanToTake(ctx context.Context, r *route.Route, a *assignment) mappingScan {
 	s := &takeScan{
-		mappingScan: t.newMappingScan(r),
-		runner:      t,
+		mappingScan: rn.newMappingScan(r),
+		runner:      rn,
 		began:       time.Now(),
 		reportedAt:  time.Now(),
-		requested:   requested,
-		lastRequest: t.lastRequest.Load(),
+		requested:   a.requested,
+		lastRequest: rn.lastRequest.Load(),
 	}
-	s.err = s.run(ctx, finder)
+	s.err = s.run(ctx, a.finder)
+
 	if !errors.Is(s.err, errSuperseded) {
-		t.Report.RecordBacklog(s.lastBacklog(ctx))
+		rn.Report.RecordBacklog(s.remainingBacklog(ctx))
 	}
-	// The cooldown grows with the scan's duration minus s.waited. Checking idle items loads Redis without making
-	// progress, so their share of the wait counts as work: if 90 of 100 items were idle, a tenth of s.waited remains.
-	if s.idle > 0 {
-		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(s.found+s.idle))
-	}
+	s.discountIdleWait()
 	s.finish(s.began)
 	return s.mappingScan
 }
 
 func (s *takeScan) run(ctx context.Context, finder *keyFinder) error {
-	walkErr := finder.visitKeys(ctx, func(_ int, keys []string, _ float64) error {
-		s.result.Keys += len(keys)
-		return s.submit(ctx, take.NewTask(s.route, keys))
-	})
-	if err := s.joinTasks(ctx, s.acceptIncomplete(walkErr)); err != nil {
+	if err := s.consumeKeys(ctx, finder); err != nil {
 		return err
 	}
 	if s.requested && !s.incomplete {
-		// A task without keys makes the consumer look for leftover staged batches in every hash slot.
-		task := take.NewTask(s.route, nil)
-		task.ChecksStagingLogs = true
-		submitErr := s.submit(ctx, task)
-		if err := s.joinTasks(ctx, submitErr); err != nil {
+		if err := s.consumeStagedBatches(ctx); err != nil {
 			return err
 		}
 	}
 	return s.flagWrongPattern(ctx)
 }
 
-// joinTasks waits for all submitted tasks, even if the scan has already failed. It returns scanErr if that is non-nil,
-// and otherwise any error from waiting.
-func (s *takeScan) joinTasks(ctx context.Context, scanErr error) error {
-	err := s.awaitTasks(ctx, 0)
-	if scanErr != nil {
-		return scanErr
+// consumeKeys submits a task for each chunk of keys, and waits for all of them, even if the walk fails.
+func (s *takeScan) consumeKeys(ctx context.Context, finder *keyFinder) error {
+	walkErr := finder.visitKeys(ctx, func(_ int, keys []string, _ float64) error {
+		s.result.Keys += len(keys)
+		return s.submit(ctx, take.NewTask(s.route, keys))
+	})
+	waitErr := s.awaitAllTasks(ctx)
+
+	if errors.Is(walkErr, errIncomplete) {
+		s.incomplete = true
+	} else if walkErr != nil {
+		return walkErr
 	}
-	return err
+	return waitErr
+}
+
+// consumeStagedBatches makes the consumer look for leftover staged batches in every hash slot, and waits for it.
+func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
+	task := take.NewTask(s.route, nil)
+	task.ChecksStagingLogs = true
+
+	submitErr := s.submit(ctx, task)
+	waitErr := s.awaitAllTasks(ctx)
+	if submitErr != nil {
+		return submitErr
+	}
+	return waitErr
+}
+
+// discountIdleWait removes the share of idle items from s.waited: if 90 of 100 items were idle, a tenth remains.
+// Waiting for the consumer normally doesn't lengthen the cooldown. Checking idle items has to, because it loads Redis
+// without making progress.
+func (s *takeScan) discountIdleWait() {
+	if s.idle > 0 {
+		total := s.found + s.idle
+		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(total))
+	}
 }
 
 // flagWrongPattern flags a scan that found keys but no matching items. That suggests a wrong pattern, unless the pattern
@@ -105,31 +123,50 @@ func (s *takeScan) flagWrongPattern(ctx context.Context) error {
 	return nil
 }
 
-// submit passes a task to the consumer, and waits while the scan is too far ahead. The mappings that take keys by a
-// pattern share maxKeysAhead equally.
+// submit passes a task to the consumer, and waits while the scan is too far ahead.
 func (s *takeScan) submit(ctx context.Context, task *take.Task) error {
 	task.IsAwaited = s.requested
 	s.tasks = append(s.tasks, task)
 	s.runner.Consumer.Submit(task)
 	s.runner.Wake()
-	patterns := s.Job.Routes.Filter(func(r *route.Route) bool { return r.Take && !r.Mapper.Keys.IsFixed() })
-	tasksInShare := maxKeysAhead / max(1, len(patterns)*task.Keys) // assumes that all tasks have as many keys as this one
-	return s.awaitTasks(ctx, min(max(1, tasksInShare), maxTasksAhead))
+
+	return s.awaitTasks(ctx, s.maxPendingTasks(task.Keys))
 }
 
-// awaitTasks waits until at most n tasks are left.
-func (s *takeScan) awaitTasks(ctx context.Context, n int) error {
-	defer func(began time.Time) { s.waited += time.Since(began) }(time.Now())
-	for len(s.tasks) > n {
+// maxPendingTasks returns how many tasks of a given size the scan may leave pending. The mappings that take keys by a
+// pattern share maxKeysAhead equally: with 3 mappings and 2,500 keys per task, each may have 2 tasks.
+func (s *takeScan) maxPendingTasks(keysPerTask int) int {
+	mappings := 0
+	for _, r := range s.Job.Routes {
+		if r.Take && !r.Mapper.Keys.IsFixed() {
+			mappings++
+		}
+	}
+
+	tasks := maxKeysAhead / max(1, mappings*keysPerTask)
+	return min(max(1, tasks), maxTasksAhead)
+}
+
+func (s *takeScan) awaitAllTasks(ctx context.Context) error { return s.awaitTasks(ctx, 0) }
+
+// awaitTasks waits until at most maxPending tasks are left. Meanwhile, it reports the backlog and watches for a new
+// scan request.
+func (s *takeScan) awaitTasks(ctx context.Context, maxPending int) error {
+	began := time.Now()
+	defer func() { s.waited += time.Since(began) }()
+
+	for len(s.tasks) > maxPending {
 		s.reportBacklog(ctx)
-		task := s.tasks[0]
+
+		oldest := s.tasks[0]
 		select {
-		case <-task.Done:
+		case <-oldest.Done:
 			s.tasks = s.tasks[1:]
-			s.countTask(task)
+			s.countTask(oldest)
 		case <-time.After(job.ControlInterval):
 			if s.isSuperseded() {
-				s.Job.Log.Info("scan begins again, because a command waits for the present entries", "table", s.route.Name)
+				s.Job.Log.Info("scan begins again, because a command waits for the present entries",
+					"table", s.route.Name)
 				s.withdrawTasks()
 				return errSuperseded
 			}

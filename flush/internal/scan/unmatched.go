@@ -7,6 +7,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
+// A mistake in a key pattern causes no error: the keys just aren't flushed. To make it visible, walks count the keys
+// that have a mapping's prefix but match no mapping, and suggest a similar key if a pattern matches nothing. That makes
+// Redis send more key names, so the findings are cached between scans.
+
 // countUnmatchedEvery is how often a scan also counts the keys that match no mapping. The scans in between reuse that
 // count.
 const countUnmatchedEvery = time.Minute
@@ -19,73 +23,96 @@ type unmatchedCount struct {
 	hasKeys   bool      // the last complete scan found keys for the mapping
 }
 
-// prepareCount returns the counter of unmatched keys for a walk, or nil if no count is due. For a pattern that had no
-// keys, the counter also looks for similar ones.
-func (t *Runner) prepareCount(ctx context.Context, walked route.Routes, requested bool) *route.UnmatchedKeys {
-	outdated := walked.Filter(func(r *route.Route) bool { return time.Since(t.lastCount(r).at) >= countUnmatchedEvery })
-	if !requested && len(outdated) == 0 {
-		return nil
+// isCountDue reports whether the cached count of any of the mappings is too old.
+func (rn *Runner) isCountDue(routes route.Routes) bool {
+	for _, r := range routes {
+		if time.Since(rn.lastCount(r).at) >= countUnmatchedEvery {
+			return true
+		}
 	}
-	unmatched := route.NewUnmatchedKeys(t.Job.Routes.Scanned(), walked)
-	keyless := walked.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() && !t.lastCount(r).hasKeys })
-	for _, r := range t.withoutConsumed(ctx, keyless) {
-		unmatched.LookForSimilar(r)
+	return false
+}
+
+// newUnmatchedCounter returns the counter of unmatched keys for a walk. For a pattern that had no keys, the counter
+// also looks for similar ones.
+func (rn *Runner) newUnmatchedCounter(ctx context.Context, walked route.Routes) *route.UnmatchedKeys {
+	counter := route.NewUnmatchedKeys(rn.Job.Routes.Scanned(), walked)
+
+	var keyless route.Routes
+	for _, r := range walked {
+		if !r.Mapper.Keys.IsFixed() && !rn.lastCount(r).hasKeys {
+			keyless = append(keyless, r)
+		}
 	}
-	return unmatched
+	for _, r := range rn.withoutConsumed(ctx, keyless) {
+		counter.LookForSimilar(r)
+	}
+	return counter
 }
 
 // withoutConsumed filters out the take mappings whose pattern has matched before. They have no keys because everything
 // has been consumed, not because the pattern is wrong.
-func (t *Runner) withoutConsumed(ctx context.Context, keyless route.Routes) route.Routes {
+func (rn *Runner) withoutConsumed(ctx context.Context, keyless route.Routes) route.Routes {
 	if !keyless.Takes() {
 		return keyless
 	}
-	c, err := t.Job.Ledger.ReadControl(ctx)
-	if err != nil { // assume that all take mappings have matched before
+
+	control, err := rn.Job.Ledger.ReadControl(ctx)
+	if err != nil {
+		// Without the record of earlier matches, assume that all take mappings have matched.
 		return keyless.Filter(func(r *route.Route) bool { return !r.Take })
 	}
-	return keyless.Filter(func(r *route.Route) bool { return !r.Take || !c.HasMatched(r.Name, r.Patterns) })
+	return keyless.Filter(func(r *route.Route) bool {
+		consumed := r.Take && control.HasMatched(r.Name, r.Patterns)
+		return !consumed
+	})
 }
 
-// addUnmatched adds the number of unmatched keys to a scan's result. It uses the cached count if this walk didn't count
-// them (unmatched is nil), or didn't see all keys.
-func (t *Runner) addUnmatched(ctx context.Context, s *mappingScan, unmatched *route.UnmatchedKeys, requested bool) {
-	count := t.lastCount(s.route)
-	if s.sawAllKeys() {
-		if unmatched != nil {
-			count = unmatchedCount{Unmatched: unmatched.Of(s.route), whyNoKeys: t.explainNoKeys(ctx, s, unmatched, requested), at: time.Now()}
+// updateCount refreshes a mapping's cached count after a scan that saw all of its keys.
+func (rn *Runner) updateCount(ctx context.Context, a *assignment, scan *mappingScan, walk walkResult) {
+	r := scan.route
+	count := rn.lastCount(r)
+	count.hasKeys = scan.result.Keys > 0
+
+	if walkCounted := walk.unmatched != nil; walkCounted {
+		count.Unmatched = walk.unmatched.Of(r)
+		isFirstCount := count.at.IsZero()
+		switch {
+		case count.hasKeys:
+			count.whyNoKeys = ""
+		case !r.Mapper.Keys.IsFixed():
+			count.whyNoKeys = walk.unmatched.AdviceFor(r)
+		case isFirstCount || a.requested:
+			// The hint for a fixed key costs an extra walk, so other scans keep the previous hint.
+			count.whyNoKeys = rn.explainMissingFixedKey(ctx, r)
 		}
-		count.hasKeys = s.result.Keys > 0
-		t.counts.Store(s.route, count)
+		count.at = time.Now()
 	}
-	s.result.Unmatched = count.Keys
-	s.result.UnmatchedExample = count.Example
-	if s.result.Keys == 0 {
-		s.result.WhyNoKeys = count.whyNoKeys
-	}
+
+	rn.counts.Store(r, count)
 }
 
-// explainNoKeys suggests a similar key if a scan found none. A fixed key needs an extra short walk for that, which
-// runs only on the first scan and on request.
-func (t *Runner) explainNoKeys(ctx context.Context, s *mappingScan, unmatched *route.UnmatchedKeys, requested bool) string {
-	r := s.route
-	last := t.lastCount(s.route)
-	switch {
-	case s.result.Keys > 0:
-		return ""
-	case !r.Mapper.Keys.IsFixed():
-		return unmatched.AdviceFor(r)
-	case !requested && !last.at.IsZero():
-		return last.whyNoKeys
-	case len(t.withoutConsumed(ctx, route.Routes{r})) == 0: // the key is missing because it was consumed
+// explainMissingFixedKey runs a short walk to suggest a similar key. A key that was consumed needs no hint.
+func (rn *Runner) explainMissingFixedKey(ctx context.Context, r *route.Route) string {
+	unexplained := rn.withoutConsumed(ctx, route.Routes{r})
+	if len(unexplained) == 0 {
 		return ""
 	}
-	return t.Job.ExplainNoKeys(ctx, r)
+	return rn.Job.ExplainNoKeys(ctx, r)
+}
+
+// copyTo fills in the diagnostics of a scan's result.
+func (c unmatchedCount) copyTo(result *Result) {
+	result.Unmatched = c.Keys
+	result.UnmatchedExample = c.Example
+	if result.Keys == 0 {
+		result.WhyNoKeys = c.whyNoKeys
+	}
 }
 
 // lastCount returns a mapping's cached count, or the zero value before its first complete scan.
-func (t *Runner) lastCount(r *route.Route) unmatchedCount {
-	stored, _ := t.counts.Load(r)
+func (rn *Runner) lastCount(r *route.Route) unmatchedCount {
+	stored, _ := rn.counts.Load(r)
 	count, _ := stored.(unmatchedCount)
 	return count
 }
