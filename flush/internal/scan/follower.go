@@ -6,10 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 )
@@ -81,50 +78,6 @@ func newFollower(runner *Runner) *follower {
 	return f
 }
 
-// followedRoutes returns the mappings with Follow. Those that share their Redis keys are represented by one route.
-func followedRoutes(j *job.Job) route.Routes {
-	return j.Routes.Filter(func(r *route.Route) bool { return r.Follow }).Readers()
-}
-
-func newFeed(j *job.Job, onKey func(key string)) *source.Feed {
-	mappers := lists.Map(followedRoutes(j), func(r *route.Route) *rows.Mapper { return r.Mapper })
-	return &source.Feed{Redis: j.Redis, Mappers: mappers, OnKey: onKey}
-}
-
-// TryFollow subscribes once, as a worker would, and returns the method of change capture that Redis allows.
-func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
-	state := FollowState{Method: FollowsByScan}
-	if len(followedRoutes(j)) == 0 {
-		return state, errors.New("flush: no mapping has Follow")
-	}
-
-	// A feed runs until it fails or is canceled, so cancel it as soon as it has subscribed.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	ignoreKey := func(string) {}
-	feed := newFeed(j, ignoreKey)
-	feed.OnLive = func(coverage source.Coverage) {
-		state.setCoverage(coverage)
-		cancel()
-	}
-	err := feed.Run(ctx)
-
-	subscribed := state.Method != FollowsByScan
-	if !subscribed {
-		return state, err
-	}
-	return state, nil
-}
-
-// setCoverage describes a new subscription: its method, and the changes that it doesn't report.
-func (s *FollowState) setCoverage(coverage source.Coverage) {
-	s.Method = coverage.Method
-	s.Unheard = ""
-	if coverage.MissesExpiredFields {
-		s.Unheard = expiredFieldsWarning
-	}
-}
-
 // listen maintains the subscriptions until ctx is canceled.
 func (f *follower) listen(ctx context.Context) {
 	feed := newFeed(f.runner.Job, f.collectKey)
@@ -167,15 +120,6 @@ func (f *follower) runFeed(ctx context.Context, feed *source.Feed) (wasSubscribe
 	return wasSubscribed, err
 }
 
-// publishLocked wakes the dispatcher, and reports the state to the job's other processes.
-func (f *follower) publishLocked() {
-	close(f.changed)
-	f.changed = make(chan struct{})
-	f.runner.Report.RecordFollow(f.state)
-}
-
-const expiredFieldsWarning = "expired fields of hashes wait for the next scan: add x to notify-keyspace-events"
-
 // recordSubscribed records that every primary reports changes.
 func (f *follower) recordSubscribed(coverage source.Coverage) {
 	log := f.runner.Job.Log
@@ -210,5 +154,9 @@ func (f *follower) recordUnsubscribed(cause error, grace time.Duration) {
 	f.publishLocked()
 }
 
-// gapFullBuffer is the cause of the gap that opens when the buffer reaches maxReportedBytes.
-const gapFullBuffer = "Redis reported changes faster than the worker could mark the keys as dirty"
+// publishLocked wakes the dispatcher, and reports the state to the job's other processes.
+func (f *follower) publishLocked() {
+	close(f.changed)
+	f.changed = make(chan struct{})
+	f.runner.Report.RecordFollow(f.state)
+}

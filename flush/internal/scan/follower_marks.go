@@ -33,6 +33,9 @@ func (f *follower) collectKey(key string) {
 	f.reportedBytes += rows.TextSize(key)
 }
 
+// gapFullBuffer is the cause of the gap that opens when the buffer reaches maxReportedBytes.
+const gapFullBuffer = "Redis reported changes faster than the worker could mark the keys as dirty"
+
 // recordFullBufferLocked extends the gap for every dropped key, but publishes it only for the first.
 func (f *follower) recordFullBufferLocked() {
 	alreadyPublished := f.state.Gap == gapFullBuffer

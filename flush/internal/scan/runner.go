@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -25,32 +24,6 @@ type Runner struct {
 	counts   sync.Map // maps each *route.Route to its latest unmatchedCount
 
 	lastRequest atomic.Int64 // the latest scan request that the dispatcher has seen
-}
-
-// A Reporter publishes the state of the scans to the job's other processes.
-type Reporter interface {
-	RecordScan(result Result, err error, next time.Time)
-	ForgetScan(mapping string)
-	MoveScanDue(mapping string, next time.Time)
-	RecordScanRequest(answered int64)
-	RecordBacklog(Backlog)
-	BacklogOf(mapping string) Backlog
-	RecordFollow(FollowState)
-}
-
-// A Backlog estimates what a take mapping still has to consume.
-type Backlog struct {
-	Table   string        // the mapping's name
-	Entries int           // the size of a fixed key; for a pattern, a lower bound on the number of keys
-	Oldest  time.Duration // time since the worker first saw them
-}
-
-// A FollowState is the status of change capture.
-type FollowState struct {
-	Method   string    // how Redis reports changes, or FollowsByScan
-	Gap      string    // the cause of the open gap, if any
-	GapSince time.Time // when that gap opened
-	Unheard  string    // a warning about changes that this method doesn't report
 }
 
 // Start starts the dispatcher and the follower in the background. Each mapping is due immediately, because the
@@ -76,18 +49,6 @@ func (rn *Runner) Start(ctx context.Context) (stop func()) {
 		cancel()
 		running.Wait()
 	}
-}
-
-// bufferShare returns each scan's share of maxSharedBytes, the memory for buffered key names. A mapping with a fixed
-// key needs no walk, so it gets no share.
-func (rn *Runner) bufferShare() int {
-	shares := 0
-	for _, r := range rn.Job.Routes.Scanned() {
-		if !r.Mapper.Keys.IsFixed() {
-			shares++
-		}
-	}
-	return maxSharedBytes / max(1, shares)
 }
 
 // scan runs the kind of scan that an assignment needs, and returns one mappingScan for each mapping that is due.

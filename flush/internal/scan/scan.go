@@ -43,73 +43,6 @@ type Finder struct {
 	CheckDeletes func(ctx context.Context, r *route.Route) error
 }
 
-// A Result describes one scan of one mapping.
-type Result struct {
-	Table string    // the mapping's name
-	At    time.Time // when the scan finished
-	Took  time.Duration
-
-	Keys    int  // keys found
-	Changed int  // keys marked as dirty
-	Gone    int  // keys that disappeared since the previous scan
-	Deleted int  // keys marked as deleted
-	Refused bool // too many keys are gone, so no row is deleted
-
-	Trouble, TroubleSource string // the error of a failed scan, and where it came from
-
-	// The remaining fields help to diagnose a misconfigured mapping.
-	Ignored          int    // keys, entries or members that were left in Redis
-	WhyIgnored       string // the reason for one of them
-	NothingFits      bool   // the scan found data, but none of it matches the mapping
-	Unmatched        int    // keys that have the mapping's prefix, but match no mapping
-	UnmatchedExample string
-	WhyNoKeys        string // the likely reason why no key matches
-	Advice           string // see adviseFollow
-}
-
-// A mappingScan is one scan of one mapping.
-type mappingScan struct {
-	*Finder
-	route    *route.Route
-	result   Result
-	err      error
-	waited   time.Duration // the part of result.Took spent waiting for the database
-	walked   time.Duration // the part of result.Took spent walking the keyspace
-	hasMatch bool          // an entry name has matched the mapping or, in scanChangedSet, a Redis key has
-
-	incomplete    bool // the walk may have missed keys
-	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
-}
-
-func (f *Finder) newMappingScan(r *route.Route) mappingScan {
-	return mappingScan{Finder: f, route: r, result: Result{Table: r.Name}}
-}
-
-// recordWalkEnd records the error that the walk returned, if any. An incomplete walk doesn't fail the scan, and a scan
-// that has already failed keeps its own error.
-func (s *mappingScan) recordWalkEnd(walkErr error) {
-	if errors.Is(walkErr, errIncomplete) {
-		s.incomplete = true
-		return
-	}
-	if s.err == nil {
-		s.err = walkErr
-	}
-}
-
-// sawAllKeys reports whether the scan succeeded, and its walk was complete.
-func (s *mappingScan) sawAllKeys() bool {
-	if s.err != nil {
-		return false
-	}
-	return !s.incomplete
-}
-
-func (s *mappingScan) finish(began time.Time) {
-	s.result.At = time.Now().UTC().Truncate(time.Millisecond)
-	s.result.Took = time.Since(began).Round(time.Millisecond)
-}
-
 // ScanOnce compares the keys of some mappings with their digests, and marks those that differ. It returns the first
 // mapping's result, and the errors of all. Without marksDeletes, keys that have disappeared are left to a later scan,
 // and it is an error if their rows would have to be deleted.
@@ -204,26 +137,6 @@ func (f *Finder) announceDigests(ctx context.Context, scans Scans, control ledge
 		if err := f.Job.Ledger.AnnounceDigests(ctx, r.Name); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// Scans are the scans of one walk.
-type Scans []mappingScan
-
-// Err returns the errors of all scans.
-func (scans Scans) Err() error {
-	errs := make([]error, len(scans))
-	for i := range scans {
-		errs[i] = scans[i].err
-	}
-	return errors.Join(errs...)
-}
-
-// resetKeyCounts is the restart callback of a keySource. It keeps the repeated keys from being counted twice.
-func (scans Scans) resetKeyCounts() error {
-	for i := range scans {
-		scans[i].result.Keys = 0
 	}
 	return nil
 }

@@ -108,3 +108,15 @@ func (w *sharedWalk) detachLargest() {
 	largest.detach()
 	w.finders = slices.DeleteFunc(w.finders, func(f *keyFinder) bool { return f == largest })
 }
+
+// bufferShare returns each scan's share of maxSharedBytes, the memory for buffered key names. A mapping with a fixed
+// key needs no walk, so it gets no share.
+func (rn *Runner) bufferShare() int {
+	shares := 0
+	for _, r := range rn.Job.Routes.Scanned() {
+		if !r.Mapper.Keys.IsFixed() {
+			shares++
+		}
+	}
+	return maxSharedBytes / max(1, shares)
+}

@@ -1,0 +1,71 @@
+package scan
+
+import (
+	"errors"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// A mappingScan is one scan of one mapping.
+type mappingScan struct {
+	*Finder
+	route    *route.Route
+	result   Result
+	err      error
+	waited   time.Duration // the part of result.Took spent waiting for the database
+	walked   time.Duration // the part of result.Took spent walking the keyspace
+	hasMatch bool          // an entry name has matched the mapping or, in scanChangedSet, a Redis key has
+
+	incomplete    bool // the walk may have missed keys
+	defersDeletes bool // keys have disappeared, and deleting their rows needs a complete scan
+}
+
+func (f *Finder) newMappingScan(r *route.Route) mappingScan {
+	return mappingScan{Finder: f, route: r, result: Result{Table: r.Name}}
+}
+
+// recordWalkEnd records the error that the walk returned, if any. An incomplete walk doesn't fail the scan, and a scan
+// that has already failed keeps its own error.
+func (s *mappingScan) recordWalkEnd(walkErr error) {
+	if errors.Is(walkErr, errIncomplete) {
+		s.incomplete = true
+		return
+	}
+	if s.err == nil {
+		s.err = walkErr
+	}
+}
+
+// sawAllKeys reports whether the scan succeeded, and its walk was complete.
+func (s *mappingScan) sawAllKeys() bool {
+	if s.err != nil {
+		return false
+	}
+	return !s.incomplete
+}
+
+func (s *mappingScan) finish(began time.Time) {
+	s.result.At = time.Now().UTC().Truncate(time.Millisecond)
+	s.result.Took = time.Since(began).Round(time.Millisecond)
+}
+
+// Scans are the scans of one walk.
+type Scans []mappingScan
+
+// Err returns the errors of all scans.
+func (scans Scans) Err() error {
+	errs := make([]error, len(scans))
+	for i := range scans {
+		errs[i] = scans[i].err
+	}
+	return errors.Join(errs...)
+}
+
+// resetKeyCounts is the restart callback of a keySource. It keeps the repeated keys from being counted twice.
+func (scans Scans) resetKeyCounts() error {
+	for i := range scans {
+		scans[i].result.Keys = 0
+	}
+	return nil
+}
