@@ -8,8 +8,8 @@
 //     table.go looks these up in the rows.
 //   - Propose. key*.go, column_choices.go, merge.go, take.go and settings.go list the options for each line, with the
 //     evidence for and against each. Guesses (guess.go) only rank them. new_table.go proposes a new table's columns.
-//   - Resolve. The resolve function turns each choice into a line, and is the only code that enables one. draft.go calls it
-//     after each proposal, because the columns depend on the row key, and the merge rules on the columns.
+//   - Resolve. The resolve function turns each choice into a line, and is the only code that enables one. mapping.go
+//     calls it after each proposal, because the columns depend on the row key, and the merge rules on the columns.
 //   - Print. print.go renders the lines as YAML. refusal.go has the questions that are answered with another command.
 //
 // If no table mapping can write the rows, needs_sql.go says why and prints a fixed example of custom SQL.

@@ -13,89 +13,6 @@ import (
 // Guesses never enable a line. They order a question's options, and decide whether a clue favors the first one. Without
 // a clue, the user has to type the answer.
 
-// leads reports whether an item ranks higher than all others. A rank is a list of scores, in which each score only
-// breaks ties among the earlier ones.
-func leads[T comparable](item T, all []T, rankOf func(T) []int) bool {
-	return slices.Equal(lists.Best(all, rankOf), []T{item})
-}
-
-// How much two names resemble each other, from least to most.
-const (
-	unlike = iota
-	alike  // one has all words of the other: ip and ip_address
-	sameWords
-)
-
-// guessLikeness compares the words of two names, ignoring filler words such as "id" and "count".
-func guessLikeness(a, b []string) int {
-	a = without(a, fillers)
-	b = without(b, fillers)
-	if !hasAny(a, b) {
-		return unlike
-	}
-	aHasMore := len(without(a, b)) > 0
-	bHasMore := len(without(b, a)) > 0
-	switch {
-	case aHasMore && bHasMore:
-		return unlike
-	case aHasMore || bHasMore:
-		return alike
-	}
-	return sameWords
-}
-
-// resemblance says how much the name of a piece resembles that of a column, with or without the words of the table.
-func resemblance(f facts, p *piece, c tableColumn) int {
-	name := stems(p.plainName())
-	switch {
-	case p.isPartOfName() && slices.Contains(stems(lastOf(p.values)), ownerOf(c.Name)): // device-01 for device_id
-		return alike
-	case p.isPartOfName():
-		name = stems(p.wordBefore)
-	case p.origin == wholeValue, p == f.whole: // the value has no name of its own, so the pattern's words stand in
-		name = f.keyWords()
-	}
-	// Only the comparison without the table's words can give sameWords. In the table posts, it does for title and
-	// post_title.
-	withTable := min(alike, guessLikeness(name, stems(c.Name)))
-	withoutTable := guessLikeness(without(name, f.table.words), without(stems(c.Name), f.table.words))
-	return max(withTable, withoutTable)
-}
-
-// mayFill reports whether a piece is a plausible source for a column.
-func mayFill(f facts, p *piece, c tableColumn) bool {
-	if foldName(p.plainName()) == foldName(c.Name) {
-		return true
-	}
-	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name)) // filling deleted_at would change the row's state
-	if isMilestone || f.table.isOwnID(c.Name) || !canStore(p, c) {
-		return false
-	}
-	if isReference(c.Name) && !p.areTimes() {
-		return true
-	}
-	if c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike {
-		return true
-	}
-	isNumericID := isReference(p.name) && p.kind().IsNumber()
-	return p.suits(c) && !isNumericID
-}
-
-// rankPair ranks how likely a piece is to belong in a column. In an existing row, updated_at is likelier than
-// created_at.
-func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
-	tracksUpdates := !key.appends() && isUpdateTime(c)
-	endsInName := p.isField() && foldName(lastOf(strings.Split(p.name, "."))) == foldName(c.Name)
-	return []int{
-		resemblance(f, p, c),
-		oneIf(endsInName),
-		oneIf(slices.Contains(f.namedColumns(), c)),
-		oneIf(!isRowTimestamp(c)),
-		oneIf(tracksUpdates == isUpdateTime(c)), // updated_at ranks lower if every entry is a new row
-		oneIf(tracksUpdates),                    // and higher otherwise
-	}
-}
-
 // guessColumn returns at most one column to ask about for a piece without evidence. spare and open are the pieces and
 // columns that are still unmatched. hasMatchByName says whether any other piece was matched by name.
 func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasMatchByName bool) []tableColumn {
@@ -136,26 +53,6 @@ func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare 
 	return options
 }
 
-// isOnlyValue reports whether this is the table's only column apart from IDs and times.
-func isOnlyValue(f facts, key rowKey, c tableColumn) bool {
-	values := lists.Filter(f.table.freeColumns(key.columns), func(c tableColumn) bool {
-		return !isTime(c) && !isDay(c) && !isReference(c.Name) && !f.table.isOwnID(c.Name)
-	})
-	return len(values) == 1 && values[0] == c
-}
-
-// hasStoredValues reports whether a column may have values that the mapping would change.
-func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
-	if key.appends() {
-		return false
-	}
-	compared := f.table.compare(ctx, f.entries, key.columns, c)
-	if len(compared) == 0 {
-		return !f.table.isEmpty(ctx)
-	}
-	return slices.ContainsFunc(compared, comparison.hasStored)
-}
-
 // guessColumnsOfValue ranks the candidate columns for a value that has no name in Redis.
 func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, candidates []tableColumn) (options []option[string]) {
 	clues := make(map[tableColumn][]int)
@@ -179,76 +76,62 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, can
 	return options
 }
 
-// rankKey ranks a key by its names and matched rows. Small numbers match in many columns, so the number of matches is
-// ignored. The table's name doesn't favor its own ID either: the 7 in cart:7 is often a user ID.
-func rankKey(f facts, k rowKey, isTableEmpty bool) []int {
-	var nameScore, conventional int
-	for _, c := range k.columns {
-		nameScore += scoreKeyName(f, k, c)
-		// By convention the user comes first in a pair of IDs, except in a set, where users are the members.
-		isFirst := slices.Index(f.parts, c.from) == 0
-		if isTableEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && isFirst != f.hasMembers() {
-			conventional++
-		}
+// mayFill reports whether a piece is a plausible source for a column.
+func mayFill(f facts, p *piece, c tableColumn) bool {
+	if foldName(p.plainName()) == foldName(c.Name) {
+		return true
 	}
-	return []int{
-		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasTextIDs)), // text IDs rarely match by chance
-		oneIf(k.hasSimilarTotals),
-		nameScore,
-		oneIf(k.found > 0),
-		-len(k.ignoredParts(f.parts)),
-		oneIf(k.found == 0 && f.table.isUnique(k.columns)),
-		conventional,
-	}
-}
-
-// scoreKeyName rates how strongly the names in Redis point to one column of a key.
-func scoreKeyName(f facts, k rowKey, c column) int {
-	const none, weak, strong = 0, 1, 2
-	if c.isFromClock() {
-		return weak
-	}
-	if c.isConstant() {
-		return strong * oneIf(hasAny(f.keyWords(), stems(c.constant)))
-	}
-	lastWord := lastOf(words(strings.Join(f.keys.Literals, " ")))
-	if len(k.columns) > 1 && f.hasMembers() && ownerOf(c.name)+"s" == lastWord {
-		return strong * oneIf(c.from.origin == partOfEntryName) // the members of followers:7 are the followers
-	}
-	named := isNamedInRedis(f, c)
-	switch {
-	case c.isNamedByUser(), c.isPeriod():
-		return strong
-	case named && (!f.table.isOwnID(c.name) || c.from.isField()):
-		return strong
-	case named && len(f.parts) > 1:
-		return weak // the table's own ID, as with post:7:42 for posts.id
-	case isReference(c.name) && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]):
-		return weak // a foreign key whose first word is in the table's name or the pattern, as with post_id in post_stats
-	}
-	return none
-}
-
-// mayMissRow reports whether the names in Redis hold information that the key doesn't use: an ignored part, or a word
-// that refers to another foreign key column.
-func mayMissRow(f facts, k rowKey) bool {
-	ignored := k.ignoredParts(f.parts)
-	for _, c := range f.table.freeColumns(k.columns) {
-		isPeriod := slices.Contains(periods, lastOf(stems(c.Name))) && !isRowTimestamp(c)
-		if isPeriod && len(ignored) > 0 { // the ignored part may say which day or month the row is for
-			return true
-		}
-		if k.hasOwnID(f.table) && isReference(c.Name) && slices.Contains(f.keyWords(), stems(c.Name)[0]) {
-			return true
-		}
-	}
-	if lists.Every(k.columns, func(c column) bool { return !c.isFromRedis() || f.isNamed(c) || c.from.isField() }) {
+	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name)) // filling deleted_at would change the row's state
+	if isMilestone || f.table.isOwnID(c.Name) || !canStore(p, c) {
 		return false
 	}
-	// The key relies on a part that no name supports, so an ignored part could be the real ID. Dates are exempt, and so is
-	// a number in a field or member name if every entry finds its row without it.
-	return slices.ContainsFunc(ignored, func(p *piece) bool {
-		isOtherID := p.origin == partOfEntryName && p.allMatch(digitsOnly) && k.missing == 0
-		return !p.isCalendar() && !isOtherID
+	if isReference(c.Name) && !p.areTimes() {
+		return true
+	}
+	if c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike {
+		return true
+	}
+	isNumericID := isReference(p.name) && p.kind().IsNumber()
+	return p.suits(c) && !isNumericID
+}
+
+// rankPair ranks how likely a piece is to belong in a column. In an existing row, updated_at is likelier than
+// created_at.
+func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
+	tracksUpdates := !key.appends() && isUpdateTime(c)
+	endsInName := p.isField() && foldName(lastOf(strings.Split(p.name, "."))) == foldName(c.Name)
+	return []int{
+		resemblance(f, p, c),
+		oneIf(endsInName),
+		oneIf(slices.Contains(f.namedColumns(), c)),
+		oneIf(!isRowTimestamp(c)),
+		oneIf(tracksUpdates == isUpdateTime(c)), // updated_at ranks lower if every entry is a new row
+		oneIf(tracksUpdates),                    // and higher otherwise
+	}
+}
+
+// leads reports whether an item ranks higher than all others. A rank is a list of scores, in which each score only
+// breaks ties among the earlier ones.
+func leads[T comparable](item T, all []T, rankOf func(T) []int) bool {
+	return slices.Equal(lists.Best(all, rankOf), []T{item})
+}
+
+// isOnlyValue reports whether this is the table's only column apart from IDs and times.
+func isOnlyValue(f facts, key rowKey, c tableColumn) bool {
+	values := lists.Filter(f.table.freeColumns(key.columns), func(c tableColumn) bool {
+		return !isTime(c) && !isDay(c) && !isReference(c.Name) && !f.table.isOwnID(c.Name)
 	})
+	return len(values) == 1 && values[0] == c
+}
+
+// hasStoredValues reports whether a column may have values that the mapping would change.
+func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
+	if key.appends() {
+		return false
+	}
+	compared := f.table.compare(ctx, f.entries, key.columns, c)
+	if len(compared) == 0 {
+		return !f.table.isEmpty(ctx)
+	}
+	return slices.ContainsFunc(compared, comparison.hasStored)
 }

@@ -1,0 +1,29 @@
+package draft
+
+import (
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// facts holds the inputs of every proposal. No step modifies them.
+type facts struct {
+	*Request        // the flags: As, Column, Group and so on
+	*reading        // the sample: source, entries, parts, fields and so on
+	table    *table // the target table, or nil if it does not exist
+}
+
+// losesFields reports whether take also removes unmapped fields from Redis. They only stay if the entry is a whole
+// hash. If each hash field is its own entry (f.names is set), its value is consumed as a whole.
+func (f facts) losesFields() bool {
+	return f.As.takes() && (f.source != rows.Hash || f.names.isSet())
+}
+
+// queuesEvents reports whether a list or stream is consumed as a queue, whose entries usually become new rows.
+func (f facts) queuesEvents() bool { return f.As == Queue && f.isSequence() }
+
+// namedColumns returns the columns that the patterns name for the value.
+func (f facts) namedColumns() []tableColumn {
+	if f.column != "" { // set if the sample was split into one mapping per column; f.Column is the --column flag
+		return f.table.named(f.column)
+	}
+	return namedByPattern(f.literals(), f.table)
+}
