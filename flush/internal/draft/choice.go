@@ -29,9 +29,14 @@ type option[T any] struct {
 
 // A choice has the options for one line, the most likely first.
 type choice[T any] struct {
-	options        []option[T]
-	question       string // what to ask if no option has evidence; "" if the file works without the line
-	differsInNames bool   // the options differ in a field, a column or a group, so a wrong one puts values in the wrong place
+	options []option[T]
+
+	// question is what to ask if no option wins. It is empty if the file works without the line.
+	question string
+
+	// differsInNames is set if the options name different fields, columns or groups. Picking the wrong one
+	// then puts values in the wrong place.
+	differsInNames bool
 }
 
 // A verdict says how a line appears in the file. FILL_IN is a placeholder that the user must replace before any
@@ -52,32 +57,47 @@ type line[T any] struct {
 	verdict verdict
 }
 
-// resolve enables a line if one option has stronger evidence than all others, and no doubt. Otherwise, an optional
-// line is commented out, and a required one becomes a question.
-//
-// Users tend to copy the first option, so a choice between names is printed ready to copy only if its first option has
-// a clue.
+// resolve enables a line if one option has stronger evidence than all others, and no doubt. Otherwise, an
+// optional line is commented out, and a required one becomes a question.
 func resolve[T any](c choice[T]) line[T] {
-	weigh := func(o option[T]) []int {
-		return rank(o.isFromUser, o.isFromName, o.agreeing > o.byChance, o.isOnlyAnswer) // strongest first
+	strongest := c.strongestOptions()
+	if len(strongest) == 1 && !strongest[0].hasDoubt() {
+		return line[T]{choice: choice[T]{options: strongest}, verdict: active}
 	}
-	best := lists.Best(c.options, weigh)                               // all options that tie for first place
-	hasEvidence := len(best) > 0 && slices.Contains(weigh(best[0]), 1) // rank gives 1 for a true condition
-	switch {
-	case hasEvidence && len(best) == 1 && best[0].doubt == "":
-		return line[T]{choice[T]{options: best}, active}
-	case c.isOptional() && len(c.options) == 0:
-		return line[T]{verdict: omitted}
-	case c.isOptional():
-		return line[T]{c, suggested}
-	case hasEvidence && best[0].doubt != "":
-		c.question += " Note that " + best[0].doubt + "."
+
+	if c.isOptional() {
+		if len(c.options) == 0 {
+			return line[T]{verdict: omitted}
+		}
+		return line[T]{choice: c, verdict: suggested}
 	}
+
+	if len(strongest) > 0 && strongest[0].hasDoubt() {
+		c.question += " Note that " + strongest[0].doubt + "."
+	}
+	// Users tend to copy the first option, so a choice between names is printed ready to copy only if its
+	// first option has a clue.
 	if c.differsInNames && len(c.options) > 0 && !c.options[0].hasClue {
-		return line[T]{c, askedForName}
+		return line[T]{choice: c, verdict: askedForName}
 	}
-	return line[T]{c, asked}
+	return line[T]{choice: c, verdict: asked}
 }
+
+// strongestOptions returns the options that tie for the strongest evidence. It never returns a guess.
+func (c choice[T]) strongestOptions() []option[T] {
+	supported := lists.Filter(c.options, option[T].hasEvidence)
+	return lists.Best(supported, option[T].rankEvidence)
+}
+
+func (o option[T]) hasEvidence() bool { return slices.Max(o.rankEvidence()) > 0 }
+
+// rankEvidence ranks an option by the kinds of evidence that it has, strongest first.
+func (o option[T]) rankEvidence() []int {
+	rowsAgree := o.agreeing > o.byChance
+	return rank(o.isFromUser, o.isFromName, rowsAgree, o.isOnlyAnswer)
+}
+
+func (e evidence) hasDoubt() bool { return e.doubt != "" }
 
 // isWritten reports whether the line appears uncommented, possibly with FILL_IN.
 func (l line[T]) isWritten() bool { return l.verdict == active || l.verdict.isQuestion() }
@@ -87,11 +107,13 @@ func (c choice[T]) isOptional() bool { return c.question == "" }
 func (v verdict) isQuestion() bool { return v == asked || v == askedForName }
 
 // assumed returns the value that later proposals build on: the winner, or a question's first option.
-func (l line[T]) assumed() (value T) {
-	if l.isWritten() && len(l.options) > 0 {
-		value = l.options[0].value
+// If the line has neither, it returns the zero value.
+func (l line[T]) assumed() T {
+	if !l.isWritten() || len(l.options) == 0 {
+		var zero T
+		return zero
 	}
-	return value
+	return l.options[0].value
 }
 
 func (c choice[T]) describeOptions() []string {
@@ -100,7 +122,8 @@ func (c choice[T]) describeOptions() []string {
 
 // only returns a choice with one option.
 func only[T any](value T, e evidence, when string) choice[T] {
-	return choice[T]{options: []option[T]{{value, e, when}}}
+	o := option[T]{value: value, evidence: e, when: when}
+	return choice[T]{options: []option[T]{o}}
 }
 
 // either returns a question with two options, the likelier one first.

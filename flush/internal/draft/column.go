@@ -51,7 +51,18 @@ func hasColumn(columns []column, name string) bool {
 }
 
 func usesPiece(columns []column, p *piece) bool {
-	return slices.ContainsFunc(columns, func(c column) bool { return c.from == p })
+	_, ok := columnFilledBy(columns, p)
+	return ok
+}
+
+// columnFilledBy returns the first column whose source is the piece.
+func columnFilledBy(columns []column, p *piece) (column, bool) {
+	for _, c := range columns {
+		if c.from == p {
+			return c, true
+		}
+	}
+	return column{}, false
 }
 
 // truncatesID reports whether a text column would receive only the end of an ID, such as the 01 of device-01.
@@ -80,7 +91,8 @@ func (c column) hasAmounts() bool {
 	if !value.MayBeTotal(c.name, c.typ) {
 		return false
 	}
-	if !c.isFromRedis() { // such as the constant 1 that counts entries
+	// A number without a source in Redis, such as the constant 1 that counts entries, is an amount.
+	if !c.isFromRedis() {
 		return true
 	}
 	isID := c.from.isPartOfName() || c.from.origin == elementID // a list position or stream entry ID
@@ -113,28 +125,41 @@ func (c column) isNamedByUser() bool {
 	return c.isFromRedis() && c.from.isNamedByUser && foldName(c.from.name) == foldName(c.name)
 }
 
-// isNamedInRedis reports whether a name in Redis points to the column. For a field, that is the field's name. For a part,
-// it is the preceding word, so user:* points to user_id.
+// isNamedInRedis reports whether a name in Redis points to the column. For a field, that is the field's name.
+// For a part, it is the preceding word.
 func isNamedInRedis(f facts, c column) bool {
-	p := c.from
-	if p == nil || c.truncatesID() {
+	if !c.isFromRedis() || c.truncatesID() {
 		return false
 	}
-	if !p.isPart() {
-		return p.isField() && areEquivalentNames(p.plainName(), c.name)
+	if c.from.isPart() {
+		return isNamedByPrecedingWord(f.table, c)
 	}
-	if p.isCalendar() { // day:2026-01-02 for day
-		return areEquivalentNames(p.wordBefore, c.name) && hasAny(periods, stems(c.name))
+	return c.from.isField() && areEquivalentNames(c.from.plainName(), c.name)
+}
+
+// isNamedByPrecedingWord reports whether the word before a part points to the column that the part fills.
+func isNamedByPrecedingWord(t *table, c column) bool {
+	word := c.from.wordBefore
+
+	// day:2026-01-02 points to the column day.
+	if c.from.isCalendar() {
+		return areEquivalentNames(word, c.name) && hasAny(periods, stems(c.name))
 	}
-	entity := singular(p.wordBefore)
-	if f.table.isOwnID(c.name) { // post:7 for posts.id, but the 7 in views:7 isn't the ID of a view
-		return entity == lastOf(f.table.words) && !slices.Contains(monotonicCounters, entity)
+
+	// post:7 points to posts.id. Counters are an exception, since the 7 in views:7 isn't the ID of a view.
+	entity := singular(word)
+	if t.isOwnID(c.name) {
+		return entity == lastOf(t.words) && !slices.Contains(monotonicCounters, entity)
 	}
-	if p.wordBefore != "" && ownerOf(c.name) == entity { // user:7 for user_id
+
+	// user:7 points to user_id.
+	if word != "" && ownerOf(c.name) == entity {
 		return true
 	}
-	isColumnName := compareNames(p.wordBefore, c.name) >= otherStyle // equal, apart from naming style and plurals
-	return isColumnName && f.table.isInUniqueIndex(c.name)           // slug:hello for a unique slug
+
+	// slug:hello points to the column slug, if a unique index has it. Naming style and plurals don't matter.
+	isColumnName := compareNames(word, c.name) >= otherStyle
+	return isColumnName && t.isInUniqueIndex(c.name)
 }
 
 // isNamed reports whether the user or a name in Redis pairs the column with its piece.

@@ -17,61 +17,144 @@ import (
 const equalByChance = 4
 
 // proposeColumns returns a choice for each column that a piece may belong to, in the order of the table.
-func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[column]) {
-	// A column is free if it is available for a non-key value, and open while it has no options yet.
-	free := f.table.freeColumns(key.columns)
-	options := make(map[string][]option[column])
-	unnamed := listValues(f, key)
+func proposeColumns(ctx context.Context, f facts, key rowKey) []choice[column] {
+	m := &columnMatcher{
+		facts:   f,
+		key:     key,
+		columns: f.table.freeColumns(key.columns),
+		options: make(map[string][]option[column]),
+	}
+	unmatched := m.matchByName(listValues(f, key))
+	unmatched = m.matchByStoredValues(ctx, unmatched)
+	m.matchByGuess(ctx, unmatched)
 
-	// Match by name.
-	for _, p := range listValues(f, key) {
-		named, e := findNamedColumns(f, p)
+	choices := m.buildChoices(ctx)
+	if len(choices) == 0 {
+		return proposeCount(f, key)
+	}
+	return choices
+}
+
+// A columnMatcher collects the options for the non-key columns, in rounds of weaker and weaker evidence.
+// A column is "open" until a round gives it options. Later rounds then leave it alone.
+type columnMatcher struct {
+	facts   facts
+	key     rowKey
+	columns []tableColumn // the writable columns outside the row key
+
+	options        map[string][]option[column] // by column name
+	hasMatchByName bool
+}
+
+func (m *columnMatcher) isOpen(c tableColumn) bool { return len(m.options[c.Name]) == 0 }
+
+func (m *columnMatcher) openColumns() []tableColumn { return lists.Filter(m.columns, m.isOpen) }
+
+// matchByName offers each piece to the columns that it names, and returns the remaining pieces.
+func (m *columnMatcher) matchByName(pieces []*piece) []*piece {
+	remaining := slices.Clone(pieces)
+	for _, p := range pieces {
+		named, support := findNamedColumns(m.facts, p)
 		if len(named) == 0 {
 			continue
 		}
 		for _, c := range named {
-			if slices.Contains(free, c) && canStore(p, c) {
-				options[c.Name] = append(options[c.Name], offerPiece(p, c, e))
+			if slices.Contains(m.columns, c) && canStore(p, c) {
+				m.options[c.Name] = append(m.options[c.Name], offerPiece(p, c, support))
+				m.hasMatchByName = true
 			}
 		}
-		unnamed = slices.DeleteFunc(unnamed, p.overlaps) // matching user.id also uses up user, and vice versa
+		// Matching the JSON path user.id also uses up user, and vice versa.
+		remaining = slices.DeleteFunc(remaining, p.overlaps)
 	}
-	hasNamed := len(options) > 0
+	return remaining
+}
 
-	// Match the other pieces with columns that already hold their values.
-	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
-	var unmatched []*piece
-	for _, p := range unnamed {
-		candidates := lists.Filter(free, func(c tableColumn) bool { return isOpen(c) && canStore(p, c) })
-		found, e := findAgreeingColumns(ctx, f, key, p, candidates)
-		for _, c := range found {
-			options[c.Name] = []option[column]{offerPiece(p, c, e)}
+// matchByStoredValues offers each piece to the open columns that already hold its values. It returns the
+// pieces that are left for guessing.
+func (m *columnMatcher) matchByStoredValues(ctx context.Context, pieces []*piece) []*piece {
+	var remaining []*piece
+	for _, p := range pieces {
+		agreeing, support := m.findAgreeingColumns(ctx, p)
+		for _, c := range agreeing {
+			m.options[c.Name] = []option[column]{offerPiece(p, c, support)}
 		}
-		if found == nil && p.origin != wholeValue { // askForValue asks about an unmatched whole value
-			unmatched = append(unmatched, p)
-		}
-	}
-
-	// For the rest, guess which column to ask about.
-	open := lists.Filter(free, isOpen)
-	for _, p := range unmatched {
-		for _, c := range guessColumn(f, key, p, unmatched, lists.Filter(open, isOpen), hasNamed) {
-			options[c.Name] = guessPieces(ctx, f, key, c, unmatched, open)
+		// An unmatched whole value needs no guess, because askForValue asks about it.
+		if len(agreeing) == 0 && p.origin != wholeValue {
+			remaining = append(remaining, p)
 		}
 	}
+	return remaining
+}
 
-	for _, c := range free {
-		if isOpen(c) {
+// findAgreeingColumns returns the open columns that equal the piece in every matched row.
+func (m *columnMatcher) findAgreeingColumns(ctx context.Context, p *piece) ([]tableColumn, evidence) {
+	f := m.facts
+	if !isAgreementMeaningful(f, m.key, p) {
+		return nil, evidence{}
+	}
+
+	var agreeing []tableColumn
+	var support evidence
+	for _, c := range m.openColumns() {
+		if !canStore(p, c) || !p.suits(c) {
 			continue
 		}
-		next := choice[column]{question: askWhichValue(c), differsInNames: true}
-		for _, o := range options[c.Name] {
-			next.options = append(next.options, matchStoredFormat(ctx, f, key, o))
+		compared := f.table.compare(ctx, f.entries, m.key.columns, p.into(c))
+		if len(compared) > 0 && lists.Every(compared, comparison.isEqual) {
+			agreeing = append(agreeing, c)
+			support = evidence{agreeing: countDistinct(compared), byChance: equalByChance}
 		}
-		choices = append(choices, next)
 	}
-	if len(choices) == 0 {
-		return proposeCount(f, key)
+	if len(agreeing) > 1 {
+		support.doubt = "columns " + quoteAll(columnNames(agreeing)) + " hold the same values"
+	}
+	return agreeing, support
+}
+
+// isAgreementMeaningful reports whether finding a piece's values in a column would count as evidence.
+func isAgreementMeaningful(f facts, key rowKey, p *piece) bool {
+	// A few rows, or a few distinct values, can agree by coincidence.
+	if key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance {
+		return false
+	}
+	// Deltas can't be compared with the totals that the rows hold.
+	if f.As == Increments {
+		return false
+	}
+	for _, c := range key.columns {
+		repeatsKey := c.isFromRedis() && slices.Equal(c.from.values, p.values)
+		if repeatsKey {
+			return false
+		}
+	}
+	// Without a unique index, an entry can match several rows.
+	return f.table.isUnique(key.columns)
+}
+
+// matchByGuess picks a column to ask about for each piece. That column's options are all of the pieces that
+// may belong in it.
+func (m *columnMatcher) matchByGuess(ctx context.Context, pieces []*piece) {
+	openAtStart := m.openColumns()
+	for _, p := range pieces {
+		if c, ok := m.guessColumn(p, pieces); ok {
+			m.options[c.Name] = guessPieces(ctx, m.facts, m.key, c, pieces, openAtStart)
+		}
+	}
+}
+
+// buildChoices returns a choice for each column that has options.
+func (m *columnMatcher) buildChoices(ctx context.Context) []choice[column] {
+	var choices []choice[column]
+	for _, c := range m.columns {
+		if m.isOpen(c) {
+			continue
+		}
+		sources := choice[column]{question: askWhichValue(c), differsInNames: true}
+		for _, o := range m.options[c.Name] {
+			sources.options = append(sources.options, matchStoredFormat(ctx, m.facts, m.key, o))
+		}
+		choices = append(choices, sources)
 	}
 	return choices
 }
@@ -80,23 +163,19 @@ func askWhichValue(c tableColumn) string {
 	return "which value belongs in column " + quote(c.Name) + "?"
 }
 
-// listValues returns the pieces available to non-key columns. With --as increments, the parts of names are excluded,
-// because they only distinguish one counter from another.
+// listValues returns the pieces available to non-key columns.
 func listValues(f facts, key rowKey) []*piece {
-	usesNames := f.As != Increments && !key.isUnknown
 	var all []*piece
-	for _, p := range f.parts {
-		// A date, as in views:2026-01-02, is assumed to only group the entries, unless the user named its placeholder
-		// or each entry becomes a new row.
-		isTimeBucket := p.isCalendar() && !p.isNamedByUser && !key.appends()
-		if p.origin == partOfValue || (usesNames && !isTimeBucket) {
-			all = append(all, p)
+	for _, part := range f.parts {
+		if canPartBeValue(f, key, part) {
+			all = append(all, part)
 		}
 	}
 	all = append(all, f.fields...)
 	if f.whole != nil && f.As != Increments && f.mapsWholeValue() {
 		all = append(all, f.whole)
 	}
+
 	return lists.Filter(all, func(p *piece) bool {
 		if usesPiece(key.columns, p) {
 			return false
@@ -106,93 +185,126 @@ func listValues(f facts, key rowKey) []*piece {
 	})
 }
 
+// canPartBeValue reports whether a part may fill a non-key column.
+func canPartBeValue(f facts, key rowKey, part *piece) bool {
+	switch {
+	case part.origin == partOfValue:
+		return true
+	case key.isUnknown:
+		return false
+	case f.As == Increments:
+		// The parts of a name only distinguish one counter from another.
+		return false
+	case part.isCalendar():
+		// A date, as in views:2026-01-02, is assumed to only group the entries, unless the user named its
+		// placeholder or each entry becomes a new row.
+		return part.isNamedByUser || key.appends()
+	}
+	return true
+}
+
 // offerPiece returns the option of writing a piece to a column. Unless the match is obvious, it shows a sample value.
 func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 	o := option[column]{value: p.into(c), evidence: e}
-	isObvious := (e.isFromUser || e.isFromName) && e.doubt == ""
+	isObvious := (e.isFromUser || e.isFromName) && !e.hasDoubt()
 	if !isObvious {
 		o.when = p.describe()
 	}
 	return o
 }
 
-// findNamedColumns returns the columns that the user or a name in Redis assigns to a piece. The built-in names value,
-// score and position don't come from Redis, so they aren't evidence.
-func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
-	isValue := p.origin == wholeValue || p == f.whole
-	mayBeCountedID := f.source == rows.List && f.As == Increments // in RPUSH views 7, the 7 is an ID and not a number of views
-	switch {
-	case isValue && f.mapsWholeValue():
+// findNamedColumns returns the columns that the user or a name in Redis assigns to a piece.
+func findNamedColumns(f facts, p *piece) ([]tableColumn, evidence) {
+	if f.isWholeValue(p) && f.mapsWholeValue() {
 		return f.table.named(f.Column), evidence{isFromUser: true}
-	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
-		return f.table.named(p.name), evidence{isFromUser: true}
-	case p.origin == wholeValue && !mayBeCountedID:
-		named = f.namedColumns()
-	case p.isField():
-		named = closestTo(p.plainName(), f.table.columns)
-	case p.isPartOfName():
-		named = lists.Filter(f.table.columns, func(c tableColumn) bool {
-			hasField := slices.ContainsFunc(f.fields, func(field *piece) bool { return foldName(field.name) == foldName(c.Name) })
-			return isNamedInRedis(f, p.into(c)) && !f.table.isOwnID(c.Name) && !hasField
-		})
 	}
-	// An inexact name needs suitable values too: a count "comments" doesn't belong in a text column "comment".
-	named = lists.Filter(named, func(c tableColumn) bool {
-		isFieldName := p.isField() && foldName(p.plainName()) == foldName(c.Name)
-		isPatternWord := slices.Contains(words(strings.Join(f.literals(), " ")), foldName(c.Name))
-		return p.isPartOfName() || isFieldName || isPatternWord || p.suits(c)
-	})
-	e.isFromName = len(named) > 0
-	if len(named) > 1 {
-		e.doubt = "columns " + quoteAll(columnNames(named)) + " have equivalent names"
-	}
-	return named, e
-}
-
-// findAgreeingColumns returns the columns that equal the piece in every matched row.
-func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
-	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.isFromRedis() && slices.Equal(c.from.values, p.values) })
-	// Agreement is only evidence if it covers more rows, and more distinct values, than coincidence explains.
-	tooFew := key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance
-	// Nor does it mean anything for a piece that repeats the key, for deltas (the rows hold totals), or if an entry
-	// can match several rows.
-	if tooFew || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
-		return nil, e
-	}
-	for _, c := range lists.Filter(open, p.suits) {
-		compared := f.table.compare(ctx, f.entries, key.columns, p.into(c))
-		if len(compared) > 0 && lists.Every(compared, comparison.isEqual) {
-			agreeing = append(agreeing, c)
-			e = evidence{agreeing: countDistinct(compared), byChance: equalByChance}
+	if p.isNamedByUser {
+		if named := f.table.named(p.name); len(named) > 0 {
+			return named, evidence{isFromUser: true}
 		}
 	}
-	if len(agreeing) > 1 {
-		e.doubt = "columns " + quoteAll(columnNames(agreeing)) + " hold the same values"
+
+	// An inexact name needs suitable values too: a count "comments" doesn't belong in a text column "comment".
+	named := lists.Filter(columnsNamedInRedis(f, p), func(c tableColumn) bool {
+		return p.isPartOfName() || isNamedExactly(f, p, c) || p.suits(c)
+	})
+	support := evidence{isFromName: len(named) > 0}
+	if len(named) > 1 {
+		support.doubt = "columns " + quoteAll(columnNames(named)) + " have equivalent names"
 	}
-	return agreeing, e
+	return named, support
+}
+
+// columnsNamedInRedis returns the columns that a field's name or the pattern suggests for a piece. The
+// built-in names value, score and position don't come from Redis, so they suggest nothing.
+func columnsNamedInRedis(f facts, p *piece) []tableColumn {
+	switch {
+	case p.origin == wholeValue:
+		// In RPUSH views 7, the 7 is an ID and not a number of views.
+		if f.source == rows.List && f.As == Increments {
+			return nil
+		}
+		return f.namedColumns()
+	case p.isField():
+		return closestTo(p.plainName(), f.table.columns)
+	case p.isPartOfName():
+		return lists.Filter(f.table.columns, func(c tableColumn) bool {
+			return isNamedInRedis(f, p.into(c)) && !f.table.isOwnID(c.Name) && !hasFieldForColumn(f, c)
+		})
+	}
+	return nil
+}
+
+// hasFieldForColumn reports whether a field has the column's name.
+func hasFieldForColumn(f facts, c tableColumn) bool {
+	for _, field := range f.fields {
+		if foldName(field.name) == foldName(c.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// isNamedExactly reports whether the column's name is the piece's field name, or a word in the pattern.
+func isNamedExactly(f facts, p *piece, c tableColumn) bool {
+	name := foldName(c.Name)
+	if p.isField() && foldName(p.plainName()) == name {
+		return true
+	}
+	patternWords := words(strings.Join(f.literals(), " "))
+	return slices.Contains(patternWords, name)
 }
 
 // proposeCount handles a list or stream whose entries hold only a row's ID, as in RPUSH views 7. It proposes adding 1 to
 // a column for each entry.
-func proposeCount(f facts, key rowKey) (choices []choice[column]) {
+func proposeCount(f facts, key rowKey) []choice[column] {
 	if f.As != Increments || !f.isSequence() || len(key.columns) == 0 {
 		return nil
 	}
+
 	named := f.table.named(f.Column)
-	e := evidence{isFromUser: true}
+	support := evidence{isFromUser: true}
 	if f.Column == "" {
 		named = f.namedColumns()
-		e = evidence{isFromName: true}
+		support = evidence{isFromName: true}
 	}
+	counters := lists.Filter(named, isPlainNumber)
+	if len(counters) == 0 {
+		return nil
+	}
+
 	for _, p := range listUnusedPieces(f, key, nil) {
 		if p.kind().IsNumber() && !p.areTimes() && !isReference(p.name) {
-			e.doubt = "the amount to add may be " + p.describe()
+			support.doubt = "the amount to add may be " + p.describe()
 		}
 	}
-	for _, c := range lists.Head(lists.Filter(named, isPlainNumber), 1) {
-		count := only(column{name: c.Name, typ: value.Type{Kind: value.Int64}, constant: "1"}, e, "adds 1 per entry")
-		count.question = askWhichValue(c)
-		choices = append(choices, count)
+
+	addOne := column{
+		name:     counters[0].Name,
+		typ:      value.Type{Kind: value.Int64},
+		constant: "1",
 	}
-	return choices
+	count := only(addOne, support, "adds 1 per entry")
+	count.question = askWhichValue(counters[0])
+	return []choice[column]{count}
 }

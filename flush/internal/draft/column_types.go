@@ -6,6 +6,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file decides which columns of an existing table can store a piece, and which "type" the config file
+// gives them.
+
 // into maps the piece to a non-key column.
 func (p *piece) into(c tableColumn) column {
 	return column{name: c.Name, typ: typeFor(p, c, accepts), from: p}
@@ -14,30 +17,51 @@ func (p *piece) into(c tableColumn) column {
 // intoKey maps the piece to a key column.
 func (p *piece) intoKey(c tableColumn) column {
 	t := typeFor(p, c, acceptsCanonical)
-	if t == c.Type && (t.Kind == value.Decimal || t.Kind == value.Float64) { // such as an ID declared as NUMERIC
+	// An ID is mapped as an integer even if its column is declared as NUMERIC or a float.
+	if t == c.Type && (t.Kind == value.Decimal || t.Kind == value.Float64) {
 		t = value.Type{Kind: value.Int64}
 	}
 	return column{name: c.Name, typ: t, from: p, isKey: true}
 }
 
-// typeFor returns the config file type for writing a piece to a column.
+// typeFor returns the config file type for writing a piece to a column. That is usually the declared type.
 func typeFor(p *piece, c tableColumn, check typeCheck) value.Type {
-	switch kind := c.Type.Kind; {
+	switch {
 	case isDay(c) && p.allMatch(compactDay):
 		return value.Type{Kind: value.Date, IsCompact: true}
-	case kind == value.Timestamp, isTime(c) && p.areUnixTimes():
+	case c.Type.Kind == value.Timestamp, isTime(c) && p.areUnixTimes():
 		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTime()}
-	case kind == anyKind,
-		kind == value.Int64 && p.kind() == value.Bool,               // booleans in an integer column
-		kind == value.Text && p.isField() && p.kind() == value.JSON: // JSON in a text column
+	case keepsInferredType(p, c):
 		return p.inferType(check)
-	case kind == value.Int64 && p.kind() == value.Text && p.allMatch(digitsOnly): // leading zeros, or too large for int64
-		overflows := slices.ContainsFunc(p.values, func(v string) bool { return !accepts(c.Type, v) })
-		if overflows {
-			return value.Type{Kind: value.Uint64}
-		}
+	case overflowsInt64(p, c):
+		return value.Type{Kind: value.Uint64}
 	}
 	return c.Type
+}
+
+// keepsInferredType reports whether the values determine the type instead of the column. They do for an
+// untyped column, for booleans in an integer column, and for a JSON field in a text column.
+func keepsInferredType(p *piece, c tableColumn) bool {
+	switch c.Type.Kind {
+	case anyKind:
+		return true
+	case value.Int64:
+		return p.kind() == value.Bool
+	case value.Text:
+		return p.isField() && p.kind() == value.JSON
+	}
+	return false
+}
+
+// overflowsInt64 reports whether an integer column would receive a number that is too large for int64.
+func overflowsInt64(p *piece, c tableColumn) bool {
+	if c.Type.Kind != value.Int64 {
+		return false
+	}
+	// Digits are inferred to be text if they are too large, but also if they only have leading zeros.
+	areDigitsAsText := p.kind() == value.Text && p.allMatch(digitsOnly)
+	isRejected := func(v string) bool { return !accepts(c.Type, v) }
+	return areDigitsAsText && slices.ContainsFunc(p.values, isRejected)
 }
 
 // canStore reports whether a column can store a piece.
@@ -46,7 +70,8 @@ func canStore(p *piece, c tableColumn) bool { return p.convertsTo(p.into(c).typ,
 // canStoreAsKey reports whether a column can store a piece as part of the row key, which may require the canonical form.
 func canStoreAsKey(f facts, p *piece, c tableColumn) bool {
 	t := p.intoKey(c).typ
-	if needsCanonicalForm(f, p) && !p.isCalendar() { // checkTableMapping reports dates that need converting
+	// A date in another form is accepted here, and checkTableMapping later reports that it needs converting.
+	if needsCanonicalForm(f, p) && !p.isCalendar() {
 		return p.convertsTo(t, acceptsCanonical)
 	}
 	return p.convertsTo(t, accepts)
@@ -54,19 +79,23 @@ func canStoreAsKey(f facts, p *piece, c tableColumn) bool {
 
 // needsCanonicalForm reports whether a part must be in canonical form, because its Redis key is copied rather than consumed.
 func needsCanonicalForm(f facts, p *piece) bool {
-	return p.origin == partOfKeyName && !f.As.takes() && !f.names.isSet()
+	return p.origin == partOfKeyName && !f.As.takes() && !f.hasNamedEntries()
 }
 
 // suits reports whether the column is intended for such values. A text column can store a number, but doesn't suit it.
 func (p *piece) suits(c tableColumn) bool {
-	switch kind := p.kind(); {
+	kind := p.kind()
+	declared := c.Type.Kind
+	switch {
 	case p.areTimes():
-		return isTime(c) || slices.Contains(timeWords, lastOf(stems(c.Name)))
+		isNamedLikeTime := slices.Contains(timeWords, lastOf(stems(c.Name)))
+		return isTime(c) || isNamedLikeTime
 	case kind.IsNumber():
-		return isPlainNumber(c) || c.Type.Kind.IsNumber() && lastOf(words(c.Name)) == "time" // such as response_time
+		isDuration := declared.IsNumber() && lastOf(words(c.Name)) == "time" // such as response_time
+		return isPlainNumber(c) || isDuration
 	case kind == value.JSON:
-		return c.Type.Kind == value.JSON || c.Type.Kind == value.Text && hasAny(stems("data payload json body content value"), stems(c.Name))
-	default:
-		return !isTime(c) && (c.Type.Kind == kind || c.Type.Kind == anyKind)
+		isNamedLikeDocument := hasAny(stems("data payload json body content value"), stems(c.Name))
+		return declared == value.JSON || (declared == value.Text && isNamedLikeDocument)
 	}
+	return !isTime(c) && (declared == kind || declared == anyKind)
 }

@@ -20,11 +20,16 @@ type comparison struct {
 	isUnreadable bool   // the stored value is not of the type that the mapping gives the column
 }
 
+// compareCells pairs a converted value from Redis with the one that was read from its row.
 func compareCells(name string, sent, stored any) comparison {
+	c := comparison{name: name, sent: formatCell(sent)}
 	if unreadable, ok := stored.(dialect.Unreadable); ok {
-		return comparison{name: name, sent: formatCell(sent), stored: strings.Trim(unreadable.Text, `"`), isUnreadable: true}
+		c.stored = strings.Trim(unreadable.Text, `"`)
+		c.isUnreadable = true
+	} else {
+		c.stored = formatCell(stored)
 	}
-	return comparison{name: name, sent: formatCell(sent), stored: formatCell(stored)}
+	return c
 }
 
 func (c comparison) hasStored() bool { return c.stored != "" }
@@ -46,10 +51,15 @@ func (c comparison) ratio() float64 {
 	return sent / stored
 }
 
+// isNear reports whether the number in Redis is within 10% of the stored one.
+func (c comparison) isNear() bool {
+	const tolerance = 0.1
+	return math.Abs(c.ratio()-1) < tolerance
+}
+
 // areMostNear reports whether most numbers are close to the stored ones, and too many for coincidence.
 func areMostNear(compared []comparison) bool {
-	const tolerance = 0.1
-	near := lists.Filter(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < tolerance })
+	near := lists.Filter(compared, comparison.isNear)
 	return isMajority(len(near), len(compared)) && countDistinct(near) > equalByChance
 }
 

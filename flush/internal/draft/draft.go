@@ -21,56 +21,85 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 	if err != nil {
 		return "", err
 	}
+
 	if first := mappings[0]; first.table == nil {
-		if likely := guessTable(ctx, r.Keys+" "+r.Table, s.Keys, db); likely != nil {
-			other := r.Options
-			other.Table = likely.name
-			first.notes = append(first.notes, fmt.Sprintf("WARNING: This file creates a new table. To use the existing table %s instead, run:\n%s", quote(likely.name), other.commandLine()))
+		if existing := guessTable(ctx, r.Keys+" "+r.Table, s.Keys, db); existing != nil {
+			first.notes = append(first.notes, existingTableWarning(r.Options, existing))
 		}
 	}
-	p := &yamlWriter{}
-	p.writeLine("mappings:", "")
+	return renderMappings(mappings)
+}
+
+// existingTableWarning tells the user how to use an existing table instead of creating one.
+func existingTableWarning(command Options, existing *table) string {
+	command.Table = existing.name
+	return fmt.Sprintf("WARNING: This file creates a new table. To use the existing table %s instead, run:\n%s",
+		quote(existing.name), command.commandLine())
+}
+
+// renderMappings returns the YAML. If that contains questions, it also returns an error that lists them.
+func renderMappings(mappings []*mapping) (string, error) {
+	w := &yamlWriter{}
+	w.writeLine("mappings:", "")
 	for _, m := range mappings {
 		if m.refusal != nil {
 			return "", m.refusal
 		}
-		printMapping(p, m)
+		printMapping(w, m)
 	}
-	if p.questions != nil {
-		return p.String(), refuse("%s", strings.Join(slices.Compact(p.questions), "\n"))
+
+	if w.questions != nil {
+		questions := slices.Compact(w.questions)
+		return w.String(), refuse("%s", strings.Join(questions, "\n"))
 	}
-	return p.String(), nil
+	return w.String(), nil
 }
 
 // buildMappings returns one mapping, or one per column if the names in Redis refer to several columns.
-func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Database) (mappings []*mapping, err error) {
-	t, err := db.readTable(ctx, r.TableName)
+func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Database) ([]*mapping, error) {
+	target, err := db.readTable(ctx, r.TableName)
 	if err != nil {
 		return nil, err
 	}
-	if t != nil && r.Table == "" { // without --table, r.TableName is only a default
-		return nil, refuse("table %s already exists: confirm it with --table, or pass another name to create a new table", quote(r.TableName)).
-			suggest(r.Options, "you want to write to the existing table", func(o *Options) { o.Table = r.TableName })
+	tableExists := target != nil
+	// Without --table, r.TableName is only a default that the user hasn't chosen.
+	if tableExists && r.Table == "" {
+		return nil, askToConfirmTable(r)
 	}
-	all, err := selectKeys(r, s, t)
+
+	redisKeys, err := selectKeys(r, s, target)
 	if err != nil {
 		return nil, err
 	}
-	if all.isSequence() && r.As == unspecified && t != nil {
-		return nil, askForSequenceMeaning(ctx, r, s, db, all)
+	if tableExists && redisKeys.isSequence() && r.As == unspecified {
+		cause := refuse("%s is a %s, so --as is required", quote(redisKeys.chosen[0].Name), redisKeys.source)
+		return nil, cause.suggestMeanings(r.Options, findSequenceMeanings(ctx, r, s, db)...)
 	}
-	for _, share := range splitByColumns(all, r, t) {
-		m, err := chooseLayout(ctx, r, share, t, s.ChangedSets)
+
+	var mappings []*mapping
+	for _, subset := range splitByColumns(redisKeys, r, target) {
+		m, err := chooseLayout(ctx, r, subset, target, s.ChangedSets)
 		if err != nil {
 			return nil, err
+		}
+		if tableExists {
+			m = finishMapping(ctx, m, s.ChangedSets)
 		}
 		mappings = append(mappings, m)
 	}
 	return mappings, nil
 }
 
-// askForSequenceMeaning offers each --as that could work for a list or stream.
-func askForSequenceMeaning(ctx context.Context, r *Request, s *sample.Sample, db *Database, keys selection) *refusal {
+func askToConfirmTable(r *Request) *refusal {
+	cause := refuse("table %s already exists: confirm it with --table, or pass another name to create a new table",
+		quote(r.TableName))
+	confirm := func(o *Options) { o.Table = r.TableName }
+	return cause.suggest(r.Options, "you want to write to the existing table", confirm)
+}
+
+// findSequenceMeanings returns each --as that could work for a list or stream. Queue is always included.
+// The others are included if a trial with that flag finds a row key and a place for the value.
+func findSequenceMeanings(ctx context.Context, r *Request, s *sample.Sample, db *Database) []Meaning {
 	possible := []Meaning{Queue}
 	for _, as := range []Meaning{Increments, Copy} {
 		trial := *r
@@ -83,7 +112,7 @@ func askForSequenceMeaning(ctx context.Context, r *Request, s *sample.Sample, db
 			possible = append(possible, as)
 		}
 	}
-	return refuse("%s is a %s, so --as is required", quote(keys.chosen[0].Name), keys.source).suggestMeanings(r.Options, possible...)
+	return possible
 }
 
 // chooseLayout builds a mapping for every possible layout, and returns the one that suits the table best.
@@ -97,64 +126,95 @@ func chooseLayout(ctx context.Context, r *Request, s selection, t *table, change
 			failures = append(failures, err)
 			continue
 		}
-		candidates = append(candidates, buildMapping(ctx, facts{r, read, t}, changedSets))
+		f := facts{Request: r, reading: read, table: t}
+		candidates = append(candidates, buildMapping(ctx, f, changedSets))
 	}
+
 	if len(candidates) == 0 {
 		return nil, failures[0]
 	}
-	best := lists.Best(candidates, (*mapping).rankLayout)[0]
-	if t == nil {
-		return best, nil
-	}
-	if name := best.findOnlyColumn(ctx); name != "" {
-		answered := *r
-		answered.Column = name
-		best = buildMapping(ctx, facts{&answered, best.reading, t}, changedSets)
-	}
-	if best.refusal == nil { // a refused mapping is never printed
-		best.namePartsAfterColumns()
-		best.noteLosses(ctx)
-	}
-	return best, nil
+	return lists.Best(candidates, (*mapping).rankLayout)[0], nil
 }
 
-// rankLayout ranks how well the reading suits the table: first by having a key and a value, then by how much is mapped.
+// rankLayout ranks how well the reading suits the table: first by having a key and a value, then by how much
+// is mapped. Each score only breaks ties among the earlier ones.
 func (m *mapping) rankLayout() []int {
-	key := m.key.assumed()
+	key := m.rowKey()
 	hasKey := len(m.key.options) > 0
-	appendsNames := key.appends() && m.names.isSet() // each field or member would be inserted without a key
-	placed := lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool {
-		return slices.Contains(m.matchedPieces, p) || usesPiece(key.columns, p)
-	})
-	// The last tiebreaker favors a layout that splits values into pieces, if columns are proposed for them.
-	var guessed []column
-	if m.values.isSet() || m.isJSON {
-		guessed = lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.isFromRedis() && c.merge != value.First })
-	}
+	insertsNamedEntries := key.appends() && m.hasNamedEntries()
+	matchesRows := key.found > 0
 	return []int{
 		oneIf(hasKey && m.canMapValue),
-		oneIf(hasKey && !appendsNames),
-		oneIf(key.found > 0), // the key matches stored rows
+		oneIf(hasKey && !insertsNamedEntries),
+		oneIf(matchesRows),
 		oneIf(len(m.matchedPieces) > 0),
-		len(placed),
+		m.countMappedPieces(),
 		oneIf(!key.truncatesID()),
-		len(guessed),
+		m.scoreSplitValues(),
 	}
 }
 
-// findOnlyColumn answers the question for --column, if just one column suits the value and no stored value is at risk.
-// Otherwise it returns "".
-func (m *mapping) findOnlyColumn(ctx context.Context) string {
-	if m.refusal == nil || len(m.refusal.offers) != 1 || m.mapsWholeValue() || !m.hasOneValue() {
-		return ""
-	}
-	if !m.rowKey().appends() && !m.table.isEmpty(ctx) {
-		return ""
-	}
-	for _, c := range m.table.named(m.refusal.offers[0].Column) {
-		if m.soleValue().suits(c) && isOnlyValue(m.facts, m.rowKey(), c) {
-			return c.Name
+// countMappedPieces counts the parts and fields that are mapped by evidence or belong to the row key.
+func (m *mapping) countMappedPieces() int {
+	count := 0
+	for _, p := range slices.Concat(m.parts, m.fields) {
+		if slices.Contains(m.matchedPieces, p) || usesPiece(m.rowKey().columns, p) {
+			count++
 		}
 	}
-	return ""
+	return count
+}
+
+// scoreSplitValues favors a layout that splits values into pieces, by the number of columns proposed for it.
+func (m *mapping) scoreSplitValues() int {
+	splitsValues := m.values.isSet() || m.isJSON
+	if !splitsValues {
+		return 0
+	}
+	count := 0
+	for _, c := range assumedColumns(m.columns) {
+		if c.isFromRedis() && c.merge != value.First {
+			count++
+		}
+	}
+	return count
+}
+
+// finishMapping prepares the best mapping to an existing table for printing. If the mapping asks for --column
+// and there is only one answer, it is rebuilt as if the user had passed that flag.
+func finishMapping(ctx context.Context, m *mapping, changedSets []sample.Key) *mapping {
+	if name, ok := m.findOnlyColumn(ctx); ok {
+		answered := *m.Request
+		answered.Column = name
+		f := facts{Request: &answered, reading: m.reading, table: m.table}
+		m = buildMapping(ctx, f, changedSets)
+	}
+
+	// A refused mapping is never printed.
+	if m.refusal == nil {
+		m.namePartsAfterColumns()
+		m.addLossWarnings(ctx)
+	}
+	return m
+}
+
+// findOnlyColumn answers the question for --column, if just one column suits the value and no stored value
+// is at risk.
+func (m *mapping) findOnlyColumn(ctx context.Context) (name string, ok bool) {
+	suggestsOneCommand := m.refusal != nil && len(m.refusal.offers) == 1
+	if !suggestsOneCommand || m.mapsWholeValue() || !m.hasOneValue() {
+		return "", false
+	}
+	mayOverwrite := !m.rowKey().appends() && !m.table.isEmpty(ctx)
+	if mayOverwrite {
+		return "", false
+	}
+
+	command := m.refusal.offers[0]
+	for _, c := range m.table.named(command.Column) {
+		if m.soleValue().suits(c) && isOnlyValue(m.facts, m.rowKey(), c) {
+			return c.Name, true
+		}
+	}
+	return "", false
 }

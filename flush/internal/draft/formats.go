@@ -14,54 +14,81 @@ import (
 // Even the correct column may receive values in a format that the application can't read. This file compares the format
 // of the values in Redis with that of the stored ones.
 
-// matchStoredFormat checks that an option writes values in the format that the column already holds. If it doesn't, the
-// function tries leaving Unix times unconverted. If the formats still differ, it adds a doubt to the option.
+// matchStoredFormat returns the option unchanged if it writes the format that the column already holds.
+// Otherwise it tries leaving Unix times unconverted. If the formats still differ, it adds a doubt.
 func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column]) option[column] {
-	doubt := explainFormatMismatch(ctx, f, key, o.value)
-	if doubt == "" {
+	mismatch, differs := findFormatMismatch(ctx, f, key, o.value)
+	if !differs {
 		return o
 	}
+
 	if o.value.convertsUnixTimes() {
-		unconverted := o
-		unconverted.value.typ = o.value.from.inferType(accepts) // the narrowest type that can store the raw numbers
-		if declared := f.table.declared(o.value).Type; declared.Kind == value.Text {
-			unconverted.value.typ = declared
-		}
-		if explainFormatMismatch(ctx, f, key, unconverted.value) == "" {
-			return unconverted
+		unconverted := withRawUnixTimes(f.table, o.value)
+		if _, stillDiffers := findFormatMismatch(ctx, f, key, unconverted); !stillDiffers {
+			o.value = unconverted
+			return o
 		}
 	}
-	o.doubt = doubt + "; converting or partly updating a value requires custom SQL"
+
+	o.doubt = mismatch + "; converting or partly updating a value requires custom SQL"
 	o.hasClue = false
 	o.when = o.value.from.describe()
 	return o
 }
 
-// explainFormatMismatch describes how the formats in Redis and in the column differ, or returns "".
-func explainFormatMismatch(ctx context.Context, f facts, key rowKey, c column) string {
-	// A stored 0 reveals nothing about the format. For example, it could be in seconds or in milliseconds.
-	isSet := func(row comparison) bool { return row.hasStored() && row.stored != "0" }
-	compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, c), isSet)
-	if len(compared) == 0 && c.from.areUnixTimes() { // new rows need the format of the others
-		compared = lists.Filter(f.table.compareWithAnyRows(ctx, c), isSet)
+// withRawUnixTimes returns the column with a type that writes 1767225600 as it is, and not as a timestamp.
+func withRawUnixTimes(t *table, c column) column {
+	if declared := t.declared(c).Type; declared.Kind == value.Text {
+		c.typ = declared
+	} else {
+		c.typ = c.from.inferType(accepts)
 	}
-	if len(compared) == 0 {
-		return ""
-	}
-	sent := lists.Map(compared, func(row comparison) string { return shapeOf(row.sent) })
-	stored := lists.Map(compared, func(row comparison) string { return shapeOf(row.stored) })
-	allUnreadable := lists.Every(compared, func(row comparison) bool { return row.isUnreadable })
-	switch {
-	case allUnreadable && c.typ.Kind != value.Decimal: // in SQLite, rounding errors can make a decimal unreadable
-		return "stored values such as " + quote(compared[0].stored) + " are not of type " + c.typ.String()
-	case !hasAny(sent, stored):
-		return "Redis has " + sent[0] + ", but the column has " + stored[0]
-	}
-	if lost := findLostMembers(compared); len(lost) > 0 {
-		return "the stored JSON would lose " + quoteAll(lists.Head(lost, maxOffers))
-	}
-	return ""
+	return c
 }
+
+// findFormatMismatch reports whether the formats in Redis and in the column differ, and describes how.
+func findFormatMismatch(ctx context.Context, f facts, key rowKey, c column) (mismatch string, differs bool) {
+	compared := readFormatExamples(ctx, f, key, c)
+	if len(compared) == 0 {
+		return "", false
+	}
+
+	// Decimals are exempt, because rounding errors in SQLite can make them unreadable.
+	allUnreadable := lists.Every(compared, func(row comparison) bool { return row.isUnreadable })
+	if allUnreadable && c.typ.Kind != value.Decimal {
+		return "stored values such as " + quote(compared[0].stored) + " are not of type " + c.typ.String(), true
+	}
+
+	var sentShapes, storedShapes []string
+	for _, row := range compared {
+		sentShapes = append(sentShapes, shapeOf(row.sent))
+		storedShapes = append(storedShapes, shapeOf(row.stored))
+	}
+	if !hasAny(sentShapes, storedShapes) {
+		return "Redis has " + sentShapes[0] + ", but the column has " + storedShapes[0], true
+	}
+
+	if lost := findLostMembers(compared); len(lost) > 0 {
+		return "the stored JSON would lose " + quoteAll(lists.Head(lost, maxOffers)), true
+	}
+	return "", false
+}
+
+// readFormatExamples pairs values from Redis with stored values that show the column's format. It prefers
+// the entries' own rows. For Unix times it falls back on any rows, since new rows need the same format.
+func readFormatExamples(ctx context.Context, f facts, key rowKey, c column) []comparison {
+	ownRows := f.table.compare(ctx, f.entries, key.columns, c)
+	examples := lists.Filter(ownRows, showsStoredFormat)
+	if len(examples) == 0 && c.from.areUnixTimes() {
+		anyRows := f.table.compareWithAnyRows(ctx, c)
+		return lists.Filter(anyRows, showsStoredFormat)
+	}
+	return examples
+}
+
+// showsStoredFormat reports whether the row has a value other than 0. A 0 reveals nothing: for example, it
+// could be in seconds or in milliseconds.
+func showsStoredFormat(row comparison) bool { return row.hasStored() && row.stored != "0" }
 
 // findLostMembers returns the members that stored JSON objects would lose if the values from Redis replaced them.
 // Unless most rows would lose something, it omits the members that appear in any value from Redis, because those are
@@ -74,8 +101,11 @@ func findLostMembers(compared []comparison) []string {
 		missing := without(listMembers(row.stored), members)
 		sent = append(sent, members...)
 		lost = append(lost, missing...)
-		losingRows += oneIf(len(missing) > 0)
+		if len(missing) > 0 {
+			losingRows++
+		}
 	}
+
 	lost = lists.Head(lists.Distinct(lost), maxPaths)
 	if isMajority(losingRows, len(compared)) {
 		return lost

@@ -13,67 +13,139 @@ import (
 // Guesses never enable a line. They order a question's options, and decide whether a clue favors the first one. Without
 // a clue, the user has to type the answer.
 
-// guessColumn returns at most one column to ask about for a piece without evidence. spare and open are the pieces and
-// columns that are still unmatched. hasMatchByName says whether any other piece was matched by name.
-func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasMatchByName bool) []tableColumn {
-	amounts := lists.Filter(spare, func(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() })
-	times := lists.Filter(spare, (*piece).areTimes)
-	isOnlyAmount := !hasMatchByName && !key.appends() && slices.Equal(amounts, []*piece{p})
-	isOnlyTime := f.As == Queue && slices.Equal(times, []*piece{p})
-	// A piece that carries the entry's main data is worth a question even if no column has a similar name.
-	needsColumn := p.origin == partOfValue || isOnlyAmount || isOnlyTime
-	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) && (needsColumn || resemblance(f, p, c) > unlike) })
-	return lists.Head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
-}
-
-// guessPieces lists the unmapped pieces that may belong in a column. The first has a clue if piece and column are each
-// other's best match, unless a merely similar name would put stored values at risk.
-func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare []*piece, open []tableColumn) []option[column] {
-	rankPiece := func(p *piece) []int { return rankPair(f, key, p, c) }
-	spare = lists.SortByRank(lists.Filter(spare, func(p *piece) bool { return mayFill(f, p, c) }), rankPiece)
-	options := lists.Map(spare, func(p *piece) option[column] { return offerPiece(p, c, evidence{}) })
-	if len(spare) == 0 {
-		return nil
-	}
-	p := spare[0]
-	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) })
-	rankColumn := func(c tableColumn) []int { return rankPair(f, key, p, c) }
-	if !leads(p, spare, rankPiece) || !leads(c, open, rankColumn) {
-		return options
-	}
-	likeness := resemblance(f, p, c)
-	// Text fits too many columns for its type to be a clue.
-	matchesByType := !p.isPartOfName() && key.found == 0 && p.kind() != value.Text
-	switch {
-	case likeness == sameWords, slices.Contains(f.namedColumns(), c), isOnlyValue(f, key, c):
-		options[0].hasClue = true
-	case likeness == alike, matchesByType, p.origin == partOfValue:
-		options[0].hasClue = !hasStoredValues(ctx, f, key, p.into(c))
-	}
-	return options
-}
-
-// guessColumnsOfValue ranks the candidate columns for a value that has no name in Redis.
-func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, candidates []tableColumn) (options []option[string]) {
-	clues := make(map[tableColumn][]int)
-	stored := make(map[tableColumn]string)
-	for _, c := range candidates {
-		compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, p.into(c)), comparison.hasStored)
-		// The words in the list views are interchangeable, so hits:* suggests the column view_count.
-		isSynonym := isMonotonicName(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
-		isNearStored := !f.As.takes() && areMostNear(compared)
-		clues[c] = []int{oneIf(isNearStored), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
-		if len(compared) > 0 {
-			stored[c] = fmt.Sprintf(" (%s in the table, %s in Redis)", quote(compared[0].stored), quote(compared[0].sent))
+// guessColumn returns the open column to ask about for p, which is one of the unmatched pieces.
+func (m *columnMatcher) guessColumn(p *piece, unmatched []*piece) (tableColumn, bool) {
+	// An entry's main data is worth a question even if no column has a similar name.
+	isMainData := m.isMainData(p, unmatched)
+	var candidates []tableColumn
+	for _, c := range m.openColumns() {
+		if mayFill(m.facts, p, c) && (isMainData || resemblance(m.facts, p, c) > unlike) {
+			candidates = append(candidates, c)
 		}
 	}
-	cluesOf := func(c tableColumn) []int { return clues[c] }
-	for _, c := range lists.SortByRank(candidates, cluesOf) {
-		mayOverwriteContent := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c))
-		hasClue := slices.Max(clues[c]) > 0 && leads(c, candidates, cluesOf) && !mayOverwriteContent
-		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, quote(c.Name) + " stores " + p.describe() + stored[c]})
+	if len(candidates) == 0 {
+		return tableColumn{}, false
+	}
+
+	rankColumn := func(c tableColumn) []int { return rankPair(m.facts, m.key, p, c) }
+	return lists.Best(candidates, rankColumn)[0], true
+}
+
+// isMainData reports whether an unmatched piece seems to carry the entry's main data. That is a part of the
+// value, a queue's only unmatched time, or the only amount in an update where no name matched.
+func (m *columnMatcher) isMainData(p *piece, unmatched []*piece) bool {
+	switch {
+	case p.origin == partOfValue:
+		return true
+	case p.areTimes():
+		times := lists.Filter(unmatched, (*piece).areTimes)
+		return len(times) == 1 && m.facts.As == Queue
+	case isAmountField(p):
+		amounts := lists.Filter(unmatched, isAmountField)
+		return len(amounts) == 1 && !m.key.appends() && !m.hasMatchByName
+	}
+	return false
+}
+
+func isAmountField(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() }
+
+// guessPieces offers the pieces that may belong in the target column, the likeliest first. spare and open
+// are the pieces and columns that are still unmatched.
+func guessPieces(
+	ctx context.Context, f facts, key rowKey, target tableColumn, spare []*piece, open []tableColumn,
+) []option[column] {
+	pieces := lists.Filter(spare, func(p *piece) bool { return mayFill(f, p, target) })
+	if len(pieces) == 0 {
+		return nil
+	}
+	rankPiece := func(p *piece) []int { return rankPair(f, key, p, target) }
+	pieces = lists.SortByRank(pieces, rankPiece)
+
+	var options []option[column]
+	for _, p := range pieces {
+		options = append(options, offerPiece(p, target, evidence{}))
+	}
+
+	// The first option can only have a clue if piece and column are each other's best match.
+	best := pieces[0]
+	if leads(best, pieces, rankPiece) && isLikeliestColumn(f, key, best, target, open) {
+		options[0].hasClue = hasClueForPair(ctx, f, key, best, target)
 	}
 	return options
+}
+
+// isLikeliestColumn reports whether a piece fits the target better than any other open column.
+func isLikeliestColumn(f facts, key rowKey, p *piece, target tableColumn, open []tableColumn) bool {
+	candidates := lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) })
+	rankColumn := func(c tableColumn) []int { return rankPair(f, key, p, c) }
+	return leads(target, candidates, rankColumn)
+}
+
+// hasClueForPair reports whether a clue says that the piece belongs in the column. A weak clue only counts if
+// no stored value is at risk.
+func hasClueForPair(ctx context.Context, f facts, key rowKey, p *piece, c tableColumn) bool {
+	likeness := resemblance(f, p, c)
+	hasStrongClue := likeness == sameWords || slices.Contains(f.namedColumns(), c) || isOnlyValue(f, key, c)
+	if hasStrongClue {
+		return true
+	}
+
+	// Text fits too many columns for its type to be a clue.
+	matchesByType := !p.isPartOfName() && key.found == 0 && p.kind() != value.Text
+	hasWeakClue := likeness == alike || matchesByType || p.origin == partOfValue
+	return hasWeakClue && !hasStoredValues(ctx, f, key, p.into(c))
+}
+
+// guessColumnsOfValue offers the candidate columns for a value that has no name in Redis, the likeliest first.
+func guessColumnsOfValue(
+	ctx context.Context, f facts, key rowKey, p *piece, candidates []tableColumn,
+) []option[string] {
+	guesses := make(map[tableColumn]columnGuess)
+	for _, c := range candidates {
+		guesses[c] = collectClues(ctx, f, key, p, c)
+	}
+	cluesOf := func(c tableColumn) []int { return guesses[c].clues }
+
+	var options []option[string]
+	for _, c := range lists.SortByRank(candidates, cluesOf) {
+		hasBestClues := slices.Max(cluesOf(c)) > 0 && leads(c, candidates, cluesOf)
+		mayOverwriteContent := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c))
+		options = append(options, option[string]{
+			value:    c.Name,
+			evidence: evidence{hasClue: hasBestClues && !mayOverwriteContent},
+			when:     guesses[c].description,
+		})
+	}
+	return options
+}
+
+// A columnGuess says how well one column suits an unnamed value.
+type columnGuess struct {
+	clues       []int  // a score for each kind of clue, strongest first; 0 if the clue is absent
+	description string // shown to the user, with sample values
+}
+
+// collectClues compares an unnamed value with a column's name and stored values.
+func collectClues(ctx context.Context, f facts, key rowKey, p *piece, c tableColumn) columnGuess {
+	compared := f.table.compare(ctx, f.entries, key.columns, p.into(c))
+	compared = lists.Filter(compared, comparison.hasStored)
+
+	description := quote(c.Name) + " stores " + p.describe()
+	if len(compared) > 0 {
+		example := compared[0]
+		description += fmt.Sprintf(" (%s in the table, %s in Redis)", quote(example.stored), quote(example.sent))
+	}
+
+	isNearStored := !f.As.takes() && areMostNear(compared)
+	// The words for page views are interchangeable, so hits:* suggests the column view_count.
+	isSynonym := isMonotonicName(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
+	clues := []int{
+		oneIf(isNearStored),
+		resemblance(f, p, c),
+		oneIf(isSynonym),
+		oneIf(isOnlyValue(f, key, c)),
+	}
+	return columnGuess{clues: clues, description: description}
 }
 
 // mayFill reports whether a piece is a plausible source for a column.
@@ -81,7 +153,8 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 	if foldName(p.plainName()) == foldName(c.Name) {
 		return true
 	}
-	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name)) // filling deleted_at would change the row's state
+	// Filling an optional column such as deleted_at would change the row's state.
+	isMilestone := !c.IsRequired && hasAny(milestones, stems(c.Name))
 	if isMilestone || f.table.isOwnID(c.Name) || !canStore(p, c) {
 		return false
 	}
@@ -95,19 +168,30 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 	return p.suits(c) && !isNumericID
 }
 
-// rankPair ranks how likely a piece is to belong in a column. In an existing row, updated_at is likelier than
-// created_at.
+// rankPair ranks how likely a piece is to belong in a column.
 func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
-	tracksUpdates := !key.appends() && isUpdateTime(c)
-	endsInName := p.isField() && foldName(lastOf(strings.Split(p.name, "."))) == foldName(c.Name)
+	pathEnd := lastOf(strings.Split(p.name, "."))
+	pathEndsInColumnName := p.isField() && foldName(pathEnd) == foldName(c.Name)
+	isNamedByPattern := slices.Contains(f.namedColumns(), c)
 	return []int{
 		resemblance(f, p, c),
-		oneIf(endsInName),
-		oneIf(slices.Contains(f.namedColumns(), c)),
+		oneIf(pathEndsInColumnName),
+		oneIf(isNamedByPattern),
 		oneIf(!isRowTimestamp(c)),
-		oneIf(tracksUpdates == isUpdateTime(c)), // updated_at ranks lower if every entry is a new row
-		oneIf(tracksUpdates),                    // and higher otherwise
+		scoreUpdateTime(key, c),
 	}
+}
+
+// scoreUpdateTime puts a column such as updated_at below the others if every entry becomes a new row, and
+// above them otherwise.
+func scoreUpdateTime(key rowKey, c tableColumn) int {
+	if !isUpdateTime(c) {
+		return 0
+	}
+	if key.appends() {
+		return -1
+	}
+	return 1
 }
 
 // leads reports whether an item ranks higher than all others. A rank is a list of scores, in which each score only

@@ -11,7 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file infers a piece's type from its sampled values, and decides which columns can store them.
+// This file infers a piece's type from its sampled values, and checks which types accept them.
+
+var digitsOnly = regexp.MustCompile(`^\d+$`)
 
 // recognizableTypes lists the types that can be recognized from a value's format, narrowest first. A number with a
 // leading zero is text. A float has at most 15 digits before the point, because float64 may round a longer number.
@@ -31,21 +33,28 @@ var recognizableTypes = []struct {
 
 // inferType returns the narrowest type that stores all values losslessly.
 func (p *piece) inferType(check typeCheck) value.Type {
-	values := slices.DeleteFunc(slices.Clone(p.values), func(v string) bool { return v == "" })
+	values := lists.Filter(p.values, func(v string) bool { return v != "" })
 	if len(values) == 0 {
 		return value.Type{Kind: value.Text}
 	}
-	for _, e := range recognizableTypes {
-		t := value.Type{Kind: e.kind}
-		// The JSON string "7" stays a string. Only the types that JSON encodes as strings apply to it.
-		if p.isJSONString && !slices.Contains([]value.Kind{value.UUID, value.Date, value.Timestamp, value.Text}, e.kind) {
+
+	for _, candidate := range recognizableTypes {
+		// The JSON string "7" stays a string, although it looks like a number.
+		if p.isJSONString && !isStringInJSON(candidate.kind) {
 			continue
 		}
-		if lists.Every(values, func(v string) bool { return e.format.MatchString(v) && check(t, v) }) {
+		t := value.Type{Kind: candidate.kind}
+		fits := func(v string) bool { return candidate.format.MatchString(v) && check(t, v) }
+		if lists.Every(values, fits) {
 			return t
 		}
 	}
 	return value.Type{Kind: value.Bytes}
+}
+
+// isStringInJSON reports whether JSON encodes values of this kind as strings.
+func isStringInJSON(kind value.Kind) bool {
+	return kind == value.UUID || kind == value.Date || kind == value.Timestamp || kind == value.Text
 }
 
 // kind returns the kind of the inferred type, and caches it.
@@ -63,8 +72,10 @@ func (p *piece) typeOfValue(name string) value.Type {
 		check = acceptsCanonical
 	}
 	t := p.inferType(check)
-	if unit := p.unitOfTime(); unit != notUnixTime && t.Kind.IsNumber() && slices.Contains(timeWords, lastOf(words(name))) {
-		return value.Type{Kind: value.Timestamp, Unit: unit}
+
+	isNamedLikeTime := slices.Contains(timeWords, lastOf(words(name)))
+	if isNamedLikeTime && t.Kind.IsNumber() && p.areUnixTimes() {
+		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTime()}
 	}
 	return t
 }
@@ -90,17 +101,25 @@ type typeCheck func(t value.Type, v string) bool
 
 // accepts reports whether a column of the type can store the value. An empty string becomes NULL.
 func accepts(t value.Type, v string) bool {
-	switch {
-	case v == "":
+	if v == "" {
 		return true
-	case t.Kind != value.Bytes && value.RefuseAsText(v) != nil:
-		return false
-	case sample.IsTruncated(v) && t.Kind == value.JSON:
-		return v[0] == '{' || v[0] == '['
-	case sample.IsTruncated(v) && t.Kind == value.Text: // the sample may end in the middle of a character
-		_, err := t.Convert(strings.TrimRight(v, string(utf8.RuneError)), value.Rules{})
-		return err == nil
 	}
+	if t.Kind != value.Bytes && value.RefuseAsText(v) != nil {
+		return false
+	}
+
+	// The sample keeps only the start of a long value, which may end inside a JSON document or a character.
+	if sample.IsTruncated(v) {
+		switch t.Kind {
+		case value.JSON:
+			return v[0] == '{' || v[0] == '['
+		case value.Text:
+			wholeCharacters := strings.TrimRight(v, string(utf8.RuneError))
+			_, err := t.Convert(wholeCharacters, value.Rules{})
+			return err == nil
+		}
+	}
+
 	_, err := convert(t, v)
 	return err == nil
 }
@@ -117,17 +136,26 @@ var calendarRules = value.Rules{Calendar: &value.Calendar{}}
 
 // convert returns the value that would be written to a column.
 func convert(t value.Type, v string) (any, error) {
-	parsesTimestampText := t == value.Type{Kind: value.Timestamp} // a type for Unix times would have a Unit
-	if !parsesTimestampText {
-		return t.Convert(v, calendarRules)
-	}
-	v = value.NormalizeHour(v)
-	// A mapping can't write a day or month to a timestamp column. Reading it as midnight still lets init find the column,
-	// and then report that it needs custom SQL.
-	if dayOrMonth.MatchString(v) {
-		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil {
-			v = value.PlainText(day) + "T00:00"
-		}
+	textTimestamp := value.Type{Kind: value.Timestamp, Unit: value.RFC3339}
+	if t == textTimestamp {
+		v = completeTimestamp(v)
 	}
 	return t.Convert(v, calendarRules)
+}
+
+// completeTimestamp turns an hour, day or month into a timestamp.
+//
+// A mapping can't write a day or month to a timestamp column. Reading it as midnight still lets init find
+// the column, and then report that it needs custom SQL.
+func completeTimestamp(v string) string {
+	v = value.NormalizeHour(v)
+	if !dayOrMonth.MatchString(v) {
+		return v
+	}
+	date := value.Type{Kind: value.Date}
+	day, err := date.Convert(v, calendarRules)
+	if err != nil {
+		return v
+	}
+	return value.PlainText(day) + "T00:00"
 }

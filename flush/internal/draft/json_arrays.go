@@ -11,6 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
+// One JSON value can hold the data for several rows, as in {"items":[{"sku":1},{"sku":2}]}. This file finds
+// such arrays, and turns their elements into entries.
+
 // listArrays returns the paths of the arrays of objects in the values.
 func listArrays(payloads []string) (paths []string) {
 	for _, payload := range payloads {
@@ -20,12 +23,18 @@ func listArrays(payloads []string) (paths []string) {
 }
 
 // expand returns an entry for each object in the array at a path. Without a path, it returns the entry itself.
-func expand(e entry, path string) (entries []entry) {
+func expand(e entry, path string) []entry {
 	if path == "" {
 		return []entry{e}
 	}
-	for position, element := range findArrays(e.value)[path] {
-		entries = append(entries, entry{key: e.key, name: strconv.Itoa(position), value: element, outer: e.value})
+	var entries []entry
+	for i, element := range findArrays(e.value)[path] {
+		entries = append(entries, entry{
+			key:   e.key,
+			name:  strconv.Itoa(i),
+			value: element,
+			outer: e.value,
+		})
 	}
 	return entries
 }
@@ -59,5 +68,6 @@ func firstElements(value json.RawMessage) []string {
 	if err := json.Unmarshal(value, &elements); err != nil {
 		return nil
 	}
-	return lists.Map(lists.Head(elements, sample.MaxElements), func(raw json.RawMessage) string { return string(raw) })
+	elements = lists.Head(elements, sample.MaxElements)
+	return lists.Map(elements, func(raw json.RawMessage) string { return string(raw) })
 }

@@ -18,53 +18,89 @@ type fieldSet map[string]*piece
 
 // findOrAdd returns the field with this name, adding it if necessary. If the set is full, it returns a throwaway piece.
 func (s fieldSet) findOrAdd(name string) *piece {
-	if s[name] == nil && len(s) == maxPaths {
+	if field := s[name]; field != nil {
+		return field
+	}
+	if len(s) == maxPaths {
 		return &piece{}
 	}
-	if s[name] == nil {
-		s[name] = &piece{name: name, origin: namedField}
-	}
+	s[name] = &piece{name: name, origin: namedField}
 	return s[name]
 }
 
-// addPaths adds the members of a possibly truncated JSON object, down to depth levels. With a depth of 2,
-// {"user":{"id":7}} adds the fields user and user.id. A path can't address a name that contains a dot.
-// entry is the index of the entry that contains the object.
-func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
-	members := json.NewDecoder(strings.NewReader(object))
-	_, _ = members.Token() // the brace
-	for members.More() {
-		token, _ := members.Token() // nil where the object is truncated, which ends the loop
-		name, isName := token.(string)
-		if !isName {
-			return
-		}
-		var raw json.RawMessage
-		if err := members.Decode(&raw); err != nil {
-			return
-		}
-		if strings.Contains(name, ".") {
-			s.findOrAdd(prefix + name + unreachable)
+// addPaths adds the members of one entry's JSON object, down to depth levels. With a depth of 2,
+// {"user":{"id":7}} adds the fields user and user.id.
+func (s fieldSet) addPaths(entryIndex int, prefix, object string, depth int) {
+	for _, member := range decodeMembers(object) {
+		path := prefix + member.name
+		// Dots separate the steps of a path, so a path can't address a name that contains one.
+		if strings.Contains(member.name, ".") {
+			s.findOrAdd(path + unreachable)
 			continue
 		}
-		field := s.findOrAdd(prefix + name)
-		if raw[0] == '[' && sample.SerializedAsJSON.Match(raw) { // Jackson's ["java.util.Date",1767225600000]
-			raw = raw[bytes.IndexByte(raw, ',')+1 : len(raw)-1] // keep the value after the class name
-		}
-		var text string
-		switch {
-		case string(raw) == "null":
-			field.hasNull = true
-		case json.Unmarshal(raw, &text) == nil:
-			field.add(entry, text)
-			field.isJSONString = true
-		default:
-			field.add(entry, string(raw))
-			if bytes.HasPrefix(raw, []byte("{")) && depth > 1 {
-				s.addPaths(entry, prefix+name+".", string(raw), depth-1)
-			}
+
+		raw := stripJavaClass(member.value)
+		s.findOrAdd(path).addJSON(entryIndex, raw)
+		if depth > 1 && bytes.HasPrefix(raw, []byte("{")) {
+			s.addPaths(entryIndex, path+".", string(raw), depth-1)
 		}
 	}
+}
+
+type jsonMember struct {
+	name  string
+	value json.RawMessage
+}
+
+// decodeMembers returns the members of a JSON object in order. The sample truncates long values, so an error
+// just ends the list.
+func decodeMembers(object string) []jsonMember {
+	decoder := json.NewDecoder(strings.NewReader(object))
+	_, _ = decoder.Token() // skip the opening brace
+
+	var members []jsonMember
+	for decoder.More() {
+		token, err := decoder.Token()
+		if err != nil {
+			break
+		}
+		name, isName := token.(string)
+		if !isName {
+			break
+		}
+		var raw json.RawMessage
+		if err := decoder.Decode(&raw); err != nil {
+			break
+		}
+		members = append(members, jsonMember{name: name, value: raw})
+	}
+	return members
+}
+
+// stripJavaClass unwraps a value that the Jackson library has tagged with its class. For example,
+// ["java.util.Date",1767225600000] becomes 1767225600000. Other values are returned unchanged.
+func stripJavaClass(raw json.RawMessage) json.RawMessage {
+	if raw[0] != '[' || !sample.SerializedAsJSON.Match(raw) {
+		return raw
+	}
+	afterComma := bytes.IndexByte(raw, ',') + 1
+	closingBracket := len(raw) - 1
+	return raw[afterComma:closingBracket]
+}
+
+// addJSON records an entry's value for a field. A string is unquoted, and other values keep their JSON form.
+func (p *piece) addJSON(entryIndex int, raw json.RawMessage) {
+	if string(raw) == "null" {
+		p.hasNull = true
+		return
+	}
+	var unquoted string
+	if err := json.Unmarshal(raw, &unquoted); err != nil {
+		p.add(entryIndex, string(raw))
+		return
+	}
+	p.add(entryIndex, unquoted)
+	p.isJSONString = true
 }
 
 // areObjects reports whether there are texts, all of them are JSON objects, and one has members.

@@ -8,8 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// This file proposes a mapping's key: the columns that identify an entry's row. key_search.go lists the candidates, and
-// key_evidence.go weighs them.
+// This file proposes a mapping's key: the columns that identify an entry's row. key_search.go lists the candidates,
+// key_rank.go orders them, and key_evidence.go collects the evidence for each.
 
 // The limits of the search for a key.
 const (
@@ -17,90 +17,176 @@ const (
 	maxLookups     = 30   // candidate keys that are looked up in the table
 )
 
-// proposeKey lists the ways to identify an entry's row.
+// proposeKey lists the ways to identify an entry's row, the likeliest first.
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
-	isEmpty := f.table.isEmpty(ctx)
-	likelihood := func(k rowKey) []int { return rankKey(f, k, isEmpty) }
-	keys := lists.Head(lists.SortByRank(listKeys(f), likelihood), maxLookups)
-	keys = addOwnerTypes(ctx, f, keys)
-	keys = lists.Map(keys, func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
-	keys = lists.Filter(keys, func(k rowKey) bool { return isPlausibleKey(f, k) })
-	keys = lists.SortByRank(keys, likelihood)
+	isTableEmpty := f.table.isEmpty(ctx)
+	ranker := keyRanker{facts: f, isTableEmpty: isTableEmpty}
+	keys := findPlausibleKeys(ctx, f, ranker)
 
-	c := choice[rowKey]{differsInNames: true}
-	c.question = fmt.Sprintf("which columns of table %s identify the row for %s?", quote(f.table.name), quote(f.entries[0].describe()))
-	for _, k := range keys {
-		e := weighKey(ctx, f, k, keys)
-		ambiguity := explainAmbiguity(ctx, f, k)
-		// An ambiguous key is normally dropped. If the user asked for it, and no earlier option also fits the request, the
-		// question says what is wrong with it.
-		isUsersOnlyChoice := e.isFromUser && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser })
-		if ambiguity == "" {
-			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
-		} else if isUsersOnlyChoice && findTypeColumn(f.table, k) == "" { // no column such as owner_type can complete it
-			return choice[rowKey]{question: "the key columns must identify one row, but " + ambiguity}
-		}
+	options, err := offerUnambiguousKeys(ctx, f, keys)
+	if err != nil {
+		return choice[rowKey]{question: err.Error()}
 	}
-	if best := lists.Best(c.options, func(o option[rowKey]) []int { return likelihood(o.value) }); len(best) == 1 {
-		first := &c.options[0] // the options are sorted, so this is the best one
-		first.hasClue = !mayMissRow(f, first.value) && explainOtherOwner(ctx, f, first.value) == ""
+
+	if hasClueForFirstKey(ctx, f, options, ranker) {
+		options[0].hasClue = true
 	}
-	if isEmpty {
-		acceptOnlyUniqueKey(ctx, f, c.options)
+	if isTableEmpty {
+		acceptOnlyUniqueKey(ctx, f, options)
 	}
 	if f.As == Queue {
-		c.options = offerNewRows(ctx, f, c.options)
+		if len(options) == 0 {
+			options = offerKeysByValues(ctx, f)
+		}
+		options = offerNewRows(f, options)
 	}
-	return c
+
+	question := fmt.Sprintf("which columns of table %s identify the row for %s?",
+		quote(f.table.name), quote(f.entries[0].describe()))
+	return choice[rowKey]{options: options, question: question, differsInNames: true}
 }
 
-// acceptOnlyUniqueKey settles the key of an empty table, if there is only one sensible way to fill a unique index.
+// findPlausibleKeys looks up the most promising keys in the table. It then ranks them again, because the
+// matched rows affect the rank.
+func findPlausibleKeys(ctx context.Context, f facts, ranker keyRanker) []rowKey {
+	candidates := lists.SortByRank(listKeys(f), ranker.rank)
+	candidates = lists.Head(candidates, maxLookups)
+	candidates = addOwnerTypes(ctx, f, candidates)
+
+	var plausible []rowKey
+	for _, candidate := range candidates {
+		key := lookUpKey(ctx, f, candidate)
+		if isPlausibleKey(f, key) {
+			plausible = append(plausible, key)
+		}
+	}
+	return lists.SortByRank(plausible, ranker.rank)
+}
+
+// offerUnambiguousKeys returns an option for each key that identifies one row. It fails, with a message for
+// the user, if the key that the user asked for doesn't.
+func offerUnambiguousKeys(ctx context.Context, f facts, keys []rowKey) ([]option[rowKey], error) {
+	var options []option[rowKey]
+	hasUsersKey := false
+	for _, key := range keys {
+		support := weighKey(ctx, f, key, keys)
+		if ambiguity := explainAmbiguity(ctx, f, key); ambiguity != "" {
+			// The user's request can still be met by an earlier option, or with a column such as owner_type.
+			if support.isFromUser && !hasUsersKey && !lacksTypeColumn(f, key) {
+				return nil, fmt.Errorf("the key columns must identify one row, but %s", ambiguity)
+			}
+			continue
+		}
+
+		options = append(options, offerKey(f, key, support))
+		if support.isFromUser {
+			hasUsersKey = true
+		}
+	}
+	return options, nil
+}
+
+func offerKey(f facts, key rowKey, support evidence) option[rowKey] {
+	return option[rowKey]{value: key, evidence: support, when: key.describe(f.parts)}
+}
+
+// lacksTypeColumn reports whether the table has a column such as owner_type that could complete the key.
+func lacksTypeColumn(f facts, key rowKey) bool { return findTypeColumn(f.table, key) != "" }
+
+// hasClueForFirstKey reports whether the first of the sorted options outranks all others, and nothing
+// suggests that it finds the wrong rows.
+func hasClueForFirstKey(ctx context.Context, f facts, options []option[rowKey], ranker keyRanker) bool {
+	best := lists.Best(options, func(o option[rowKey]) []int { return ranker.rank(o.value) })
+	if len(best) != 1 {
+		return false
+	}
+	key := options[0].value
+	return !mayMissRow(f, key) && !mayHaveOtherOwner(ctx, f, key)
+}
+
+// mayHaveOtherOwner reports whether the key's IDs may refer to a different entity than its columns do.
+func mayHaveOtherOwner(ctx context.Context, f facts, key rowKey) bool {
+	return explainOtherOwner(ctx, f, key) != ""
+}
+
+// acceptOnlyUniqueKey handles an empty table, which has no rows to provide evidence. If only one option is a
+// sensible way to fill a unique index, it marks that option as the only answer.
 func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey]) {
-	if f.queuesEvents() { // inserting every entry makes sense too
+	// For a queue, inserting every entry makes sense too.
+	if f.queuesEvents() {
 		return
 	}
-	var complete []*option[rowKey]
+
+	var sensible []*option[rowKey]
 	for i, o := range options {
-		k := o.value
-		isFromRedis := lists.Every(k.columns, column.isFromRedis)
-		mayBeSurrogate := k.hasOwnID(f.table) && len(options) > 1
-		if f.table.hasExactIndex(k.columns) && isFromRedis && !mayBeSurrogate && len(k.ignoredParts(f.parts)) == 0 {
-			complete = append(complete, &options[i])
+		mayBeSurrogate := o.value.hasOwnID(f.table) && len(options) > 1
+		if fillsIndexExactly(f, o.value) && !mayBeSurrogate {
+			sensible = append(sensible, &options[i])
 		}
 	}
-	if len(complete) != 1 {
+	if len(sensible) != 1 {
 		return
 	}
-	o := complete[0]
-	// A numeric ID is in doubt if the word before it names another entity than its column or table does.
-	tables, _ := f.table.db.listTables(ctx) // on error, only "user" is recognized
-	entities := append(lists.Map(tables, singular), "user")
-	for _, c := range lists.Filter(o.value.columns, column.isNumericPart) {
-		word := singular(c.from.wordBefore)
-		if slices.Contains(entities, word) && word != ownerOf(c.name) && word != lastOf(f.table.words) {
-			return // such as user:7 for tenant_id
-		}
+
+	answer := sensible[0]
+	key := answer.value
+	if hasIDAfterOtherEntity(ctx, f, key) || lacksTypeColumn(f, key) || mayHaveOtherOwner(ctx, f, key) {
+		return
 	}
-	if findTypeColumn(f.table, o.value) == "" && explainOtherOwner(ctx, f, o.value) == "" {
-		o.isOnlyAnswer = true
-		o.doubt = ""
-	}
+	answer.isOnlyAnswer = true
+	answer.doubt = ""
 }
 
-// offerNewRows adds the option of inserting every queue entry. --as queue implies it, unless a key is plausible too.
-func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []option[rowKey] {
-	if len(options) == 0 {
-		keys := findKeysByValues(ctx, f)
-		for _, k := range keys {
-			options = append(options, option[rowKey]{k, evidence{hasClue: len(keys) == 1}, k.describe(f.parts)})
+// fillsIndexExactly reports whether the key fills a unique index from Redis, with no column or part left over.
+func fillsIndexExactly(f facts, key rowKey) bool {
+	return f.table.hasExactIndex(key.columns) &&
+		lists.Every(key.columns, column.isFromRedis) &&
+		len(key.ignoredParts(f.parts)) == 0
+}
+
+// hasIDAfterOtherEntity reports whether the word before a numeric ID names another entity than its column or
+// table does, as with user:7 for tenant_id. The known entities are "user" and the names of the tables.
+func hasIDAfterOtherEntity(ctx context.Context, f facts, key rowKey) bool {
+	// After an error, only "user" is recognized.
+	tables, _ := f.table.db.listTables(ctx)
+	entities := append(lists.Map(tables, singular), "user")
+
+	for _, c := range lists.Filter(key.columns, column.isNumericPart) {
+		word := singular(c.from.wordBefore)
+		isExpected := word == ownerOf(c.name) || word == lastOf(f.table.words)
+		if !isExpected && slices.Contains(entities, word) {
+			return true
 		}
 	}
-	// A member such as 7:42 may identify a row by two IDs, so --as queue alone doesn't settle that it is a new row.
+	return false
+}
+
+// offerKeysByValues offers the unique columns that already contain values from a queue's entries.
+func offerKeysByValues(ctx context.Context, f facts) []option[rowKey] {
+	keys := findKeysByValues(ctx, f)
+	var options []option[rowKey]
+	for _, key := range keys {
+		options = append(options, offerKey(f, key, evidence{hasClue: len(keys) == 1}))
+	}
+	return options
+}
+
+// offerNewRows adds the option of inserting every queue entry.
+func offerNewRows(f facts, options []option[rowKey]) []option[rowKey] {
+	// --as queue counts as asking for this option, unless a key is plausible too, or the members look like
+	// 7:42 and so may identify a row by two IDs.
 	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
-	e := evidence{hasClue: true, isFromUser: len(options) == 0 && !mayBePairOfIDs}
-	options = append(options, option[rowKey]{evidence: e, when: "insert each entry as a new row"})
-	if first := options[0].value; f.isSequence() && first.hasOwnID(f.table) && !isReference(first.columns[0].from.name) {
-		slices.Reverse(options) // the ID of an entry is seldom that of a row
+	isImpliedByFlag := len(options) == 0 && !mayBePairOfIDs
+	options = append(options, option[rowKey]{
+		evidence: evidence{hasClue: true, isFromUser: isImpliedByFlag},
+		when:     "insert each entry as a new row",
+	})
+
+	// An event's own "id", unlike its "post_id", is seldom the ID of a row. If the likeliest key assumes that
+	// it is, reverse the order so that inserting comes first.
+	likeliest := options[0].value
+	if f.isSequence() && likeliest.hasOwnID(f.table) && !isReference(likeliest.columns[0].from.name) {
+		slices.Reverse(options)
 	}
 	return options
 }

@@ -1,7 +1,6 @@
 package draft
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,64 +8,110 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// askForKey suggests a command for each option, with placeholders named after their columns. It returns nil if the key
-// is settled, or if the answer can't be expressed in flags.
+// askForKey asks the user to choose the row key by running init again with named placeholders, as in
+// --keys 'views:{post_id}'. It returns nil if the key is already enabled, or if flags can't express every
+// answer. In that case the question goes into the file.
 func askForKey(f facts, key line[rowKey]) *refusal {
-	// If each field or member is an entry (f.names is set), inserting without a key isn't offered as a command.
-	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || !f.names.isSet() })
-	// Flags apply to all mappings at once, so one mapping among several has to be answered in the file.
-	needsFile := slices.ContainsFunc(options, func(o option[rowKey]) bool { return f.isOneOfSeveral || !canChooseWithFlags(f, o.value) })
-	if key.verdict == active || needsFile {
+	if key.verdict == active {
 		return nil
 	}
-	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + quoteAll(index) + ")" })
-	cause := refuse("%s\nUnique keys of the table: %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
+	key.options = selectKeysToOffer(f, key.options)
+	for _, o := range key.options {
+		if !canChooseWithFlags(f, o.value) {
+			return nil
+		}
+	}
+
+	cause := refuse("%s\nUnique keys of the table: %s", key.question, describeUniqueIndexes(f.table))
 	if f.As == Increments && f.isSequence() {
 		cause.reason += "\nIf your old job inserts the entries, use --as queue. Otherwise:"
 	}
-	key.options = options
-	if key.verdict == askedForName && len(options) > 0 { // no option has a clue, so the user must type the column names
-		cause.suggest(f.Options, "", namingParts(f, options[0].value.withBlanks().columns))
-		cause.candidates = key.describeOptions()
-	} else {
-		for _, o := range options {
-			cause.suggest(f.Options, o.when, namingParts(f, o.value.columns))
-		}
-	}
+
 	mayBeDailyDeltas := f.As == unspecified && slices.ContainsFunc(f.parts, (*piece).isCalendar)
-	if len(options) == 0 && mayBeDailyDeltas { // the increments of several days can share a row
-		// With differsInNames and no clue, the command says --as FILL_IN. The user has to type the meaning, which removes data
-		// from Redis.
-		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, differsInNames: true}
-		cause.suggestAnswers(f.Options, resolve(meaning), func(o *Options, as string) { o.As = Meaning(as) })
+	if len(key.options) > 0 {
+		suggestKeys(cause, f, key)
+	} else if mayBeDailyDeltas {
+		suggestDailyDeltas(cause, f)
 	}
 	return cause.suggestSQL()
 }
 
-// canChooseWithFlags reports whether the user can choose a key by naming parts, as in --keys 'views:{post_id}'.
-func canChooseWithFlags(f facts, k rowKey) bool {
-	return slices.ContainsFunc(k.columns, column.isFromPartOfName) && lists.Every(k.columns, func(c column) bool {
-		if c.isFromPartOfName() {
-			return plainName.MatchString(c.name) // the column's name must be a valid placeholder
+// selectKeysToOffer returns the first few options. If each field or member is an entry, it leaves out the
+// option of inserting without a key.
+func selectKeysToOffer(f facts, options []option[rowKey]) []option[rowKey] {
+	options = lists.Head(options, maxOffers)
+	if !f.hasNamedEntries() {
+		return options
+	}
+	return lists.Filter(options, func(o option[rowKey]) bool { return !o.value.appends() })
+}
+
+// canChooseWithFlags reports whether naming placeholders is enough to choose the key.
+func canChooseWithFlags(f facts, key rowKey) bool {
+	// Flags apply to all mappings at once, so they can't answer for one among several.
+	if f.isOneOfSeveral {
+		return false
+	}
+
+	for _, c := range key.columns {
+		canBePlaceholder := c.isFromPartOfName() && plainName.MatchString(c.name)
+		isNamedByField := c.isFromField() && isNamedInRedis(f, c)
+		if !canBePlaceholder && !isNamedByField {
+			return false
 		}
-		return c.isFromField() && isNamedInRedis(f, c)
-	})
+	}
+	return slices.ContainsFunc(key.columns, column.isFromPartOfName)
+}
+
+func describeUniqueIndexes(t *table) string {
+	if len(t.indexes) == 0 {
+		return "none"
+	}
+	var described []string
+	for _, index := range t.indexes {
+		described = append(described, "("+quoteAll(index)+")")
+	}
+	return strings.Join(described, ", ")
+}
+
+// suggestKeys adds a command for each option. If none is safe to copy, it lists them instead, and adds one
+// command in which the user must type the column names.
+func suggestKeys(cause *refusal, f facts, key line[rowKey]) {
+	if key.verdict == askedForName {
+		template := key.options[0].value.withBlanks()
+		cause.suggest(f.Options, "", namingParts(f, template.columns))
+		cause.candidates = key.describeOptions()
+		return
+	}
+	for _, o := range key.options {
+		cause.suggest(f.Options, o.when, namingParts(f, o.value.columns))
+	}
+}
+
+// suggestDailyDeltas suggests --as increments, which lets the Redis keys of several days share a row. That
+// flag removes data from Redis, so the command says --as FILL_IN and the user has to type the word.
+func suggestDailyDeltas(cause *refusal, f facts) {
+	cause.candidates = []string{"increments, if " + meanings[Increments]}
+	cause.suggest(f.Options, "", func(o *Options) { o.As = Meaning(blank) })
 }
 
 // namingParts returns a function that names a command's placeholders after their columns. For example, it changes
 // --keys 'views:*' to --keys 'views:{post_id}'.
 func namingParts(f facts, columns []column) func(*Options) {
 	var names []string
-	for i, p := range f.parts {
-		names = append(names, "part"+strconv.Itoa(i+1))
-		if n := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); n >= 0 {
-			names[i] = columns[n].name
+	for i, part := range f.parts {
+		if c, ok := columnFilledBy(columns, part); ok {
+			names = append(names, c.name)
+		} else {
+			names = append(names, "part"+strconv.Itoa(i+1))
 		}
 	}
+
 	return func(o *Options) {
 		o.Keys = f.keys.format(names)
-		if f.names.isSet() {
-			o.Each = f.names.format(names[len(f.keys.Parts):]) // the parts of --keys come first
+		if f.hasNamedEntries() {
+			// The parts of --each follow those of --keys.
+			o.Each = f.names.format(names[len(f.keys.Parts):])
 		}
 	}
 }

@@ -3,80 +3,142 @@ package draft
 import (
 	"slices"
 	"strings"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// rankKey ranks a key by its names and matched rows. Small numbers match in many columns, so the number of matches is
-// ignored. The table's name doesn't favor its own ID either: the 7 in cart:7 is often a user ID.
-func rankKey(f facts, k rowKey, isTableEmpty bool) []int {
-	var nameScore, conventional int
-	for _, c := range k.columns {
-		nameScore += scoreKeyName(f, k, c)
-		// By convention the user comes first in a pair of IDs, except in a set, where users are the members.
-		isFirst := slices.Index(f.parts, c.from) == 0
-		if isTableEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && isFirst != f.hasMembers() {
-			conventional++
-		}
+// A keyRanker orders the candidate row keys by likelihood. Like any guess, a rank never enables a line.
+type keyRanker struct {
+	facts        facts
+	isTableEmpty bool
+}
+
+// rank ranks a key by its names and matched rows. Each score only breaks ties among the earlier ones.
+//
+// Small numbers match in many columns, so the number of matches is ignored. Text IDs rarely match by chance,
+// so a match on those counts most.
+func (r keyRanker) rank(key rowKey) []int {
+	f := r.facts
+	nameScore := 0
+	for _, c := range key.columns {
+		nameScore += scoreKeyName(f, key, c)
 	}
+
+	matchesRows := key.found > 0
+	hasTextIDs := slices.ContainsFunc(key.columns, column.hasTextIDs)
 	return []int{
-		oneIf(k.found > 0 && slices.ContainsFunc(k.columns, column.hasTextIDs)), // text IDs rarely match by chance
-		oneIf(k.hasSimilarTotals),
+		oneIf(matchesRows && hasTextIDs),
+		oneIf(key.hasSimilarTotals),
 		nameScore,
-		oneIf(k.found > 0),
-		-len(k.ignoredParts(f.parts)),
-		oneIf(k.found == 0 && f.table.isUnique(k.columns)),
-		conventional,
+		oneIf(matchesRows),
+		-len(key.ignoredParts(f.parts)), // fewer is better
+		oneIf(!matchesRows && f.table.isUnique(key.columns)),
+		r.scoreIDOrder(key),
 	}
 }
 
+// scoreIDOrder rates a composite key of an empty table by convention: the user comes first in a pair of IDs,
+// as in likes:{user_id}:{post_id}. Sets are the exception, because there the users are the members.
+func (r keyRanker) scoreIDOrder(key rowKey) int {
+	if !r.isTableEmpty || len(key.columns) < 2 {
+		return 0
+	}
+
+	expectsUserFirst := !r.facts.hasMembers()
+	score := 0
+	for _, c := range key.columns {
+		isFirst := slices.Index(r.facts.parts, c.from) == 0
+		if ownerOf(c.name) == "user" && isFirst == expectsUserFirst {
+			score++
+		}
+	}
+	return score
+}
+
 // scoreKeyName rates how strongly the names in Redis point to one column of a key.
-func scoreKeyName(f facts, k rowKey, c column) int {
+func scoreKeyName(f facts, key rowKey, c column) int {
 	const none, weak, strong = 0, 1, 2
-	if c.isFromClock() {
-		return weak
-	}
-	if c.isConstant() {
-		return strong * oneIf(hasAny(f.keyWords(), stems(c.constant)))
-	}
-	lastWord := lastOf(words(strings.Join(f.keys.Literals, " ")))
-	if len(k.columns) > 1 && f.hasMembers() && ownerOf(c.name)+"s" == lastWord {
-		return strong * oneIf(c.from.origin == partOfEntryName) // the members of followers:7 are the followers
-	}
-	named := isNamedInRedis(f, c)
 	switch {
+	case c.isFromClock():
+		return weak
+	case c.isConstant():
+		if hasAny(f.keyWords(), stems(c.constant)) {
+			return strong
+		}
+		return none
+	case len(key.columns) > 1 && isColumnOfMembers(f, c):
+		if c.from.origin == partOfEntryName {
+			return strong
+		}
+		return none
 	case c.isNamedByUser(), c.isPeriod():
 		return strong
-	case named && (!f.table.isOwnID(c.name) || c.from.isField()):
-		return strong
-	case named && len(f.parts) > 1:
-		return weak // the table's own ID, as with post:7:42 for posts.id
-	case isReference(c.name) && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]):
-		return weak // a foreign key whose first word is in the table's name or the pattern, as with post_id in post_stats
+	}
+
+	if isNamedInRedis(f, c) {
+		if c.from.isField() || !f.table.isOwnID(c.name) {
+			return strong
+		}
+		// The table's name says little about its own ID, since the 7 in cart:7 is often a user ID. It only
+		// counts if there are several parts, as with post:7:42 for posts.id.
+		if len(f.parts) > 1 {
+			return weak
+		}
+	}
+
+	// The table's name or the pattern may mention a foreign key's entity, as post_stats does for post_id.
+	if refersToAny(c.name, f.table.words) || refersToAny(c.name, f.keyWords()) {
+		return weak
 	}
 	return none
 }
 
+// isColumnOfMembers reports whether a set's name says that its members belong in the column. For example,
+// follower_id should get the members of followers:7, and not the 7.
+func isColumnOfMembers(f facts, c column) bool {
+	patternWords := words(strings.Join(f.keys.Literals, " "))
+	return f.hasMembers() && ownerOf(c.name)+"s" == lastOf(patternWords)
+}
+
+// refersToAny reports whether a column is named like a foreign key, and starts with one of the entities.
+func refersToAny(columnName string, entities []string) bool {
+	return isReference(columnName) && slices.Contains(entities, stems(columnName)[0])
+}
+
 // mayMissRow reports whether the names in Redis hold information that the key doesn't use: an ignored part, or a word
 // that refers to another foreign key column.
-func mayMissRow(f facts, k rowKey) bool {
-	ignored := k.ignoredParts(f.parts)
-	for _, c := range f.table.freeColumns(k.columns) {
+func mayMissRow(f facts, key rowKey) bool {
+	ignored := key.ignoredParts(f.parts)
+	for _, c := range f.table.freeColumns(key.columns) {
+		// If the table has a column such as "day", an ignored part may say which day the row is for.
 		isPeriod := slices.Contains(periods, lastOf(stems(c.Name))) && !isRowTimestamp(c)
-		if isPeriod && len(ignored) > 0 { // the ignored part may say which day or month the row is for
+		if isPeriod && len(ignored) > 0 {
 			return true
 		}
-		if k.hasOwnID(f.table) && isReference(c.Name) && slices.Contains(f.keyWords(), stems(c.Name)[0]) {
+		// The 7 in user:7 may belong in user_id instead of the table's own ID.
+		if key.hasOwnID(f.table) && refersToAny(c.Name, f.keyWords()) {
 			return true
 		}
 	}
-	if lists.Every(k.columns, func(c column) bool { return !c.isFromRedis() || f.isNamed(c) || c.from.isField() }) {
-		return false
+	return reliesOnUnnamedPart(f, key) && ignoresPossibleID(f, key)
+}
+
+// reliesOnUnnamedPart reports whether the key uses a piece, other than a field, that no name ties to its column.
+func reliesOnUnnamedPart(f facts, key rowKey) bool {
+	for _, c := range key.columns {
+		if c.isFromRedis() && !c.from.isField() && !f.isNamed(c) {
+			return true
+		}
 	}
-	// The key relies on a part that no name supports, so an ignored part could be the real ID. Dates are exempt, and so is
-	// a number in a field or member name if every entry finds its row without it.
-	return slices.ContainsFunc(ignored, func(p *piece) bool {
-		isOtherID := p.origin == partOfEntryName && p.allMatch(digitsOnly) && k.missing == 0
-		return !p.isCalendar() && !isOtherID
-	})
+	return false
+}
+
+// ignoresPossibleID reports whether a part that the key ignores could be the row's real ID. Dates are exempt,
+// and so is a number in a field or member name if every entry finds its row without it.
+func ignoresPossibleID(f facts, key rowKey) bool {
+	for _, p := range key.ignoredParts(f.parts) {
+		isUnneededNumber := p.origin == partOfEntryName && p.allMatch(digitsOnly) && key.missing == 0
+		if !p.isCalendar() && !isUnneededNumber {
+			return true
+		}
+	}
+	return false
 }

@@ -1,7 +1,6 @@
 package draft
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -27,75 +26,119 @@ type mapping struct {
 	notes         []string
 }
 
-// buildMapping proposes and resolves each line of a mapping.
+// buildMapping proposes and resolves each line of a mapping. Later lines build on the earlier ones.
 func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	m := &mapping{facts: f, notes: slices.Clone(f.notes)}
-	var keyRefusal, valueRefusal, sqlRefusal *refusal
-	var key rowKey
 	if f.table == nil {
-		keys, sources := proposeNewTable(f)
-		m.key = resolve(keys)
-		key = m.key.assumed()
-		m.columns = lists.Map(sources, resolve)
+		m.resolveForNewTable(ctx, changedSets)
 	} else {
-		m.key = resolve(proposeKey(ctx, f))
-		key = m.key.assumed()
-		keyRefusal = askForKey(f, m.key)
-		if keyRefusal != nil {
-			key = rowKey{isUnknown: true} // the columns are still needed to rank this layout
-		}
-		m.columns = lists.Map(proposeColumns(ctx, f, key), resolve)
-		valueRefusal = askForValue(ctx, f, key, assumedColumns(m.columns))
+		m.resolveForExistingTable(ctx, changedSets)
 	}
-	m.canMapValue = valueRefusal == nil || len(valueRefusal.offers) > 0 // an offer is a suggested command
+	return m
+}
 
+func (m *mapping) resolveForNewTable(ctx context.Context, changedSets []sample.Key) {
+	f := m.facts
+	keyChoice, columnChoices := proposeNewTable(f)
+	m.key = resolve(keyChoice)
+	m.columns = lists.Map(columnChoices, resolve)
+	m.canMapValue = true
+
+	key := m.rowKey()
 	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
 	m.resolveMerges(key, stored)
-	if keyRefusal != nil {
-		m.refusal = keyRefusal
-		return m
+
+	columns := assumedColumns(m.columns)
+	m.write = resolve(proposeWrite(ctx, f, key, columns))
+	m.resolveRedisSettings(ctx, changedSets)
+
+	m.keepFirstRefusal(askForMeaning(f, columns, stored))
+	m.keepFirstRefusal(askForGroup(f, m.group))
+}
+
+func (m *mapping) resolveForExistingTable(ctx context.Context, changedSets []sample.Key) {
+	f := m.facts
+	m.key = resolve(proposeKey(ctx, f))
+	key := m.rowKey()
+	if keyRefusal := askForKey(f, m.key); keyRefusal != nil {
+		m.keepFirstRefusal(keyRefusal)
+		key = rowKey{isUnknown: true}
+	}
+
+	// Even if the key is unknown, the columns are needed to rank this layout against the others.
+	m.resolveValueColumns(ctx, key)
+	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
+	m.resolveMerges(key, stored)
+	if key.isUnknown {
+		return
 	}
 
 	columns := assumedColumns(m.columns)
 	m.write = resolve(proposeWrite(ctx, f, key, columns))
-	if f.table != nil {
-		write := m.write.assumed()
-		others := proposeOtherColumns(ctx, f, key, columns, write)
-		m.columns = append(m.columns, lists.Map(others, resolve)...)
-		columns = assumedColumns(m.columns)
-		m.ignored = resolve(askAboutIgnored(f, key, columns, write))
-		m.missing = resolve(proposeDeletes(ctx, f, key, columns, write))
-		sqlRefusal = checkTableMapping(f, key, columns, write)
+	write := m.write.assumed()
+	for _, other := range proposeOtherColumns(ctx, f, key, columns, write) {
+		m.columns = append(m.columns, resolve(other))
 	}
-	m.take = resolve(proposeTake(ctx, f, key, m.columns))
-	m.changed = resolve(proposeChangedSet(f, changedSets))
-	m.oldest = resolve(proposeOldest(f, key, columns))
-	m.keepKeys = resolve(proposeKeepKeys(f))
-	m.group = resolve(proposeGroup(ctx, f))
 
-	// Only the first of these refusals is shown.
-	meaningRefusal := askForMeaning(f, columns, stored)
-	groupRefusal := askForGroup(f, m.group)
-	m.refusal = cmp.Or(valueRefusal, meaningRefusal, sqlRefusal, groupRefusal)
-	return m
+	columns = assumedColumns(m.columns)
+	m.ignored = resolve(askAboutIgnored(f, key, columns, write))
+	m.missing = resolve(proposeDeletes(ctx, f, key, columns, write))
+	sqlRefusal := checkTableMapping(f, key, columns, write)
+	m.resolveRedisSettings(ctx, changedSets)
+
+	m.keepFirstRefusal(askForMeaning(f, columns, stored))
+	m.keepFirstRefusal(sqlRefusal)
+	m.keepFirstRefusal(askForGroup(f, m.group))
+}
+
+// keepFirstRefusal records r, which may be nil, unless there is an earlier refusal. The user sees only one.
+func (m *mapping) keepFirstRefusal(r *refusal) {
+	if m.refusal == nil {
+		m.refusal = r
+	}
+}
+
+// resolveValueColumns matches pieces with non-key columns, and asks about a value that is left without one.
+func (m *mapping) resolveValueColumns(ctx context.Context, key rowKey) {
+	m.columns = lists.Map(proposeColumns(ctx, m.facts, key), resolve)
+
+	question := askForValue(ctx, m.facts, key, assumedColumns(m.columns))
+	m.keepFirstRefusal(question)
+	// If the question offers commands, one of them may still map the value.
+	m.canMapValue = question == nil || len(question.offers) > 0
 }
 
 // resolveMerges adds merge rules to the columns. That can turn an enabled line into a question, so it also records
 // which pieces had evidence.
 func (m *mapping) resolveMerges(key rowKey, stored storedValues) {
-	for i, source := range m.columns {
-		if source.verdict == active {
-			m.columns[i] = resolve(askAboutNulls(m.facts, key, proposeMerge(m.facts, key, source.options[0], stored)))
-			m.matchedPieces = append(m.matchedPieces, source.assumed().from)
-		} else {
-			m.columns[i].options = withMerges(m.facts, key, source.options, stored)
+	for i, l := range m.columns {
+		if l.verdict != active {
+			m.columns[i].options = withMerges(m.facts, key, l.options, stored)
+			continue
 		}
+
+		winner := l.options[0]
+		merges := proposeMerge(m.facts, key, winner, stored)
+		merges = askAboutNulls(m.facts, key, merges)
+		m.columns[i] = resolve(merges)
+		m.matchedPieces = append(m.matchedPieces, winner.value.from)
 	}
+}
+
+// resolveRedisSettings resolves the lines that say how entries are found in Redis and consumed.
+func (m *mapping) resolveRedisSettings(ctx context.Context, changedSets []sample.Key) {
+	f := m.facts
+	m.take = resolve(proposeTake(ctx, f, m.rowKey(), m.columns))
+	m.changed = resolve(proposeChangedSet(f, changedSets))
+	m.oldest = resolve(proposeOldest(f, m.rowKey(), assumedColumns(m.columns)))
+	m.keepKeys = resolve(proposeKeepKeys(f))
+	m.group = resolve(proposeGroup(ctx, f))
 }
 
 // assumedColumns returns the columns of the lines that are enabled or awaiting an answer.
 func assumedColumns(lines []line[column]) []column {
-	return lists.Map(lists.Filter(lines, line[column].isWritten), line[column].assumed)
+	written := lists.Filter(lines, line[column].isWritten)
+	return lists.Map(written, line[column].assumed)
 }
 
 // allColumns returns the assumed key columns, followed by the others.
@@ -108,20 +151,34 @@ func (m *mapping) rowKey() rowKey { return m.key.assumed() }
 
 // isReady reports whether the printed mapping has no question to answer.
 func (m *mapping) isReady() bool {
+	if m.key.verdict.isQuestion() {
+		return false
+	}
+	for _, c := range m.columns {
+		if c.verdict.isQuestion() {
+			return false
+		}
+	}
 	// keepKeys is never a question, and a question about group is a refusal instead of a line in the file.
-	verdicts := append(lists.Map(m.columns, func(l line[column]) verdict { return l.verdict }),
-		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.take.verdict, m.ignored.verdict)
-	return !slices.ContainsFunc(verdicts, verdict.isQuestion)
+	for _, setting := range []line[string]{m.write, m.missing, m.changed, m.oldest, m.take, m.ignored} {
+		if setting.verdict.isQuestion() {
+			return false
+		}
+	}
+	return true
 }
 
-// noteLosses adds the warnings that migrate would print to a file that still has questions. A complete file gets them
-// from its dry run instead.
-func (m *mapping) noteLosses(ctx context.Context) {
+// addLossWarnings adds the warnings that flush migrate would print about the column types. Only a file that
+// still has questions needs them, because a complete file gets them from its dry run.
+func (m *mapping) addLossWarnings(ctx context.Context) {
 	if m.isReady() {
 		return
 	}
+
+	db := m.table.db
+	mapped := m.table.toDialect(nil, m.allColumns())
 	// An error is unlikely, because the table was just read, and would only omit these warnings.
-	losses, _ := m.table.db.Tables.Losses(ctx, m.table.db.Pool, m.table.toDialect(nil, m.allColumns()))
+	losses, _ := db.Tables.Losses(ctx, db.Pool, mapped)
 	for _, loss := range losses {
 		m.notes = append(m.notes, "WARNING: "+text.Line(loss)+".")
 	}
@@ -130,17 +187,23 @@ func (m *mapping) noteLosses(ctx context.Context) {
 // namePartsAfterColumns names the pattern's placeholders after the columns that they fill, as in user:{user_id}.
 func (m *mapping) namePartsAfterColumns() {
 	columns := m.allColumns()
-	// A placeholder shadows a field of the same name. Avoid the names of mapped fields, and of those that the user may
-	// still pick to answer a question. Only "id" stays available unless that field is mapped.
-	used := lists.Filter(m.fields, func(p *piece) bool {
-		mayBeChosen := !m.isReady() && foldName(p.name) != "id"
-		return mayBeChosen || usesPiece(columns, p)
-	})
-	m.nameParts(used, func(p *piece) []string {
-		i := slices.IndexFunc(columns, func(c column) bool { return c.from == p })
-		if i >= 0 && (columns[i].isKey || slices.Contains(m.matchedPieces, p)) {
-			return []string{columns[i].name}
+
+	// A placeholder shadows a field of the same name. Avoid the names of mapped fields, and of those that the
+	// user may still pick to answer a question. Only "id" stays available unless that field is mapped.
+	var reserved []*piece
+	for _, field := range m.fields {
+		mayBeChosen := !m.isReady() && foldName(field.name) != "id"
+		if mayBeChosen || usesPiece(columns, field) {
+			reserved = append(reserved, field)
+		}
+	}
+
+	preferredNames := func(part *piece) []string {
+		c, ok := columnFilledBy(columns, part)
+		if ok && (c.isKey || slices.Contains(m.matchedPieces, part)) {
+			return []string{c.name}
 		}
 		return nil
-	})
+	}
+	m.nameParts(reserved, preferredNames)
 }

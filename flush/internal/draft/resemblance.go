@@ -11,22 +11,38 @@ const (
 	sameWords
 )
 
-// resemblance says how much the name of a piece resembles that of a column, with or without the words of the table.
+// resemblance rates the names of a piece and a column as unlike, alike or sameWords.
 func resemblance(f facts, p *piece, c tableColumn) int {
-	name := stems(p.plainName())
-	switch {
-	case p.isPartOfName() && slices.Contains(stems(lastOf(p.values)), ownerOf(c.Name)): // device-01 for device_id
-		return alike
-	case p.isPartOfName():
-		name = stems(p.wordBefore)
-	case p.origin == wholeValue, p == f.whole: // the value has no name of its own, so the pattern's words stand in
-		name = f.keyWords()
+	// An ID may name its own entity, as device-01 does for the column device_id.
+	if p.isPartOfName() {
+		example := lastOf(p.values)
+		if slices.Contains(stems(example), ownerOf(c.Name)) {
+			return alike
+		}
 	}
-	// Only the comparison without the table's words can give sameWords. In the table posts, it does for title and
-	// post_title.
-	withTable := min(alike, guessLikeness(name, stems(c.Name)))
-	withoutTable := guessLikeness(without(name, f.table.words), without(stems(c.Name), f.table.words))
-	return max(withTable, withoutTable)
+
+	pieceWords := wordsForPiece(f, p)
+	columnWords := stems(c.Name)
+
+	// First ignore the table's name. In the table posts, title and post_title then have the same words.
+	likeness := guessLikeness(without(pieceWords, f.table.words), without(columnWords, f.table.words))
+	if likeness != unlike {
+		return likeness
+	}
+	// Names that only share words of the table's name are at most alike.
+	return min(alike, guessLikeness(pieceWords, columnWords))
+}
+
+// wordsForPiece returns the words in Redis that describe a piece.
+func wordsForPiece(f facts, p *piece) []string {
+	switch {
+	case p.isPartOfName():
+		return stems(p.wordBefore)
+	case f.isWholeValue(p):
+		// The value has no name of its own, so the pattern's words stand in.
+		return f.keyWords()
+	}
+	return stems(p.plainName())
 }
 
 // guessLikeness compares the words of two names, ignoring filler words such as "id" and "count".

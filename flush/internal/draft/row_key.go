@@ -33,21 +33,24 @@ func (k rowKey) hasOwnID(t *table) bool {
 
 // ignoredParts returns the parts of names that the key doesn't use.
 func (k rowKey) ignoredParts(parts []*piece) []*piece {
-	return lists.Filter(parts, func(p *piece) bool { return p.origin != partOfValue && !usesPiece(k.columns, p) })
+	return lists.Filter(parts, func(p *piece) bool {
+		return p.origin != partOfValue && !usesPiece(k.columns, p)
+	})
 }
 
 // withBlanks replaces the guessed names with FILL_IN. If the key has a constant, as in owner_type = "Post", it
 // replaces the constant. Otherwise it replaces the names of the columns.
 func (k rowKey) withBlanks() rowKey {
 	hasConstant := slices.ContainsFunc(k.columns, column.isConstant)
-	return rowKey{columns: lists.Map(k.columns, func(c column) column {
+	columns := slices.Clone(k.columns)
+	for i, c := range columns {
 		if c.isConstant() {
-			c.constant = blank
+			columns[i].constant = blank
 		} else if !hasConstant && c.isFromRedis() && !c.isNamedByUser() {
-			c.name = blank
+			columns[i].name = blank
 		}
-		return c
-	})}
+	}
+	return rowKey{columns: columns}
 }
 
 // describe shows sample values for the columns, the number of matched rows, and the ignored parts.
