@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -61,21 +60,6 @@ func (g *Guard) DetectLoss(ctx context.Context, c ledger.Control, slots []uint16
 	return g.ensureCanaries(ctx, c)
 }
 
-// ensureCanaries creates the job's canary keys if necessary, and fails if the job is halted afterwards.
-func (g *Guard) ensureCanaries(ctx context.Context, c ledger.Control) (ledger.Control, error) {
-	if !g.Database.keepsClaims() {
-		return c, nil
-	}
-	c, err := g.Job.Ledger.EnsureCanaries(ctx, c, g.Job.Log)
-	if err != nil {
-		return c, err
-	}
-	if c.IsHalted() {
-		return c, ErrEmptied
-	}
-	return c, nil
-}
-
 // haltIfKeysLost checks the control hash, and then the canary keys of slots. A halt shows in the returned hash, not in
 // the error.
 func (g *Guard) haltIfKeysLost(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
@@ -86,28 +70,6 @@ func (g *Guard) haltIfKeysLost(ctx context.Context, c ledger.Control, slots []ui
 		return c, nil
 	}
 	return g.Job.Ledger.HaltIfSlotIsLost(ctx, c, slots, g.Job.Routes.OnlyTake())
-}
-
-// logLosses logs the losses of the last minute that have not halted the job, each once. Older ones are left out, so that
-// a new process does not repeat them.
-func (g *Guard) logLosses(c ledger.Control) {
-	for _, loss := range c.Losses() {
-		if loss.Kind == ledger.LossOfValues { // these keys were logged when they were parked
-			continue
-		}
-		if c.ReadAt().Sub(loss.At) < time.Minute {
-			g.Job.WarnOnce(loss.At.String(), loss.Text)
-		}
-	}
-}
-
-// RequestRewrite schedules a rewrite of all keys after a database rollback. A take-only job has nothing to rewrite.
-func (g *Guard) RequestRewrite(ctx context.Context) error {
-	evidence := flushstate.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}
-	if flushstate.JudgeLoss(evidence) == flushstate.GoOn {
-		return nil
-	}
-	return g.Job.Ledger.RecordRewriteDue(ctx)
 }
 
 // haltIfClaimed handles a control hash that names no database. If the database has no claim either, the job has never
@@ -124,6 +86,21 @@ func (g *Guard) haltIfClaimed(ctx context.Context, c ledger.Control) (ledger.Con
 	}
 	defer g.ReportSoon() // Redis has also lost this process's status report, which a load looks for
 	return g.BindDatabase(ctx, g.Database)
+}
+
+// ensureCanaries creates the job's canary keys if necessary, and fails if the job is halted afterwards.
+func (g *Guard) ensureCanaries(ctx context.Context, c ledger.Control) (ledger.Control, error) {
+	if !g.Database.keepsClaims() {
+		return c, nil
+	}
+	c, err := g.Job.Ledger.EnsureCanaries(ctx, c, g.Job.Log)
+	if err != nil {
+		return c, err
+	}
+	if c.IsHalted() {
+		return c, ErrEmptied
+	}
+	return c, nil
 }
 
 // canariesPerProbe is the number of hash slots that ProbeCanaries checks.
@@ -148,22 +125,11 @@ func (g *Guard) ProbeCanaries(ctx context.Context, c ledger.Control) error {
 	return nil
 }
 
-// LogHalt logs when a halt begins or ends. err is the result of the latest pass, and wasHalted is the state before it.
-// LogHalt returns whether the job is halted now.
-func (g *Guard) LogHalt(wasHalted bool, err error) bool {
-	switch {
-	case !wasHalted && errors.Is(err, errRolledBack):
-		g.Job.Log.Error("Redis has gone back in time; the job changes no row until you decide; flush status lists the ways on")
-		return true
-	case !wasHalted && errors.Is(err, ErrEmptied):
-		g.Job.Log.Error("Redis has lost the job's data; the job changes no row until you decide; flush status lists the ways on; " +
-			"the job may have forgotten its pauses and what its keys mean, so also check any recent edit of the mappings")
-		return true
-	case err != nil:
-		return wasHalted
+// RequestRewrite schedules a rewrite of all keys after a database rollback. A take-only job has nothing to rewrite.
+func (g *Guard) RequestRewrite(ctx context.Context) error {
+	evidence := flushstate.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}
+	if flushstate.JudgeLoss(evidence) == flushstate.GoOn {
+		return nil
 	}
-	if wasHalted {
-		g.Job.Log.Info("the halt has ended")
-	}
-	return false
+	return g.Job.Ledger.RecordRewriteDue(ctx)
 }

@@ -34,21 +34,6 @@ func (g *Guard) IsEmptied(ctx context.Context, db Database) (bool, error) {
 	return g.hasEmptiedPrimary(ctx, c)
 }
 
-// hasEmptiedPrimary reports whether the canary keys show that a Redis Cluster primary has lost its data.
-func (g *Guard) hasEmptiedPrimary(ctx context.Context, c ledger.Control) (bool, error) {
-	if !c.HasCanaries() {
-		return false, nil
-	}
-	remote, err := g.Job.Redis.HasRemoteKeys(ctx)
-	if err != nil {
-		return false, err
-	}
-	if !remote {
-		return false, nil
-	}
-	return g.Job.Ledger.HasEmptiedPrimary(ctx, c)
-}
-
 // IsLost reports whether Redis has lost the job's own keys, and no process has dealt with that yet.
 func (g *Guard) IsLost(ctx context.Context, db Database, c ledger.Control) (bool, error) {
 	claimed, err := g.wasClaimed(ctx, db)
@@ -71,4 +56,19 @@ func (g *Guard) IsLost(ctx context.Context, db Database, c ledger.Control) (bool
 		return false, err
 	}
 	return g.Job.Ledger.IsLost(ctx, c, claimed, evidence)
+}
+
+// hasEmptiedPrimary reports whether the canary keys show that a Redis Cluster primary has lost its data.
+func (g *Guard) hasEmptiedPrimary(ctx context.Context, c ledger.Control) (bool, error) {
+	if !c.HasCanaries() {
+		return false, nil
+	}
+	remote, err := g.Job.Redis.HasRemoteKeys(ctx)
+	if err != nil {
+		return false, err
+	}
+	if !remote {
+		return false, nil
+	}
+	return g.Job.Ledger.HasEmptiedPrimary(ctx, c)
 }

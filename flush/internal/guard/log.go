@@ -1,0 +1,41 @@
+package guard
+
+import (
+	"errors"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+)
+
+// LogHalt logs when a halt begins or ends. err is the result of the latest pass, and wasHalted is the state before it.
+// LogHalt returns whether the job is halted now.
+func (g *Guard) LogHalt(wasHalted bool, err error) bool {
+	switch {
+	case !wasHalted && errors.Is(err, errRolledBack):
+		g.Job.Log.Error("Redis has gone back in time; the job changes no row until you decide; flush status lists the ways on")
+		return true
+	case !wasHalted && errors.Is(err, ErrEmptied):
+		g.Job.Log.Error("Redis has lost the job's data; the job changes no row until you decide; flush status lists the ways on; " +
+			"the job may have forgotten its pauses and what its keys mean, so also check any recent edit of the mappings")
+		return true
+	case err != nil:
+		return wasHalted
+	}
+	if wasHalted {
+		g.Job.Log.Info("the halt has ended")
+	}
+	return false
+}
+
+// logLosses logs the losses of the last minute that have not halted the job, each once. Older ones are left out, so that
+// a new process does not repeat them.
+func (g *Guard) logLosses(c ledger.Control) {
+	for _, loss := range c.Losses() {
+		if loss.Kind == ledger.LossOfValues { // these keys were logged when they were parked
+			continue
+		}
+		if c.ReadAt().Sub(loss.At) < time.Minute {
+			g.Job.WarnOnce(loss.At.String(), loss.Text)
+		}
+	}
+}
