@@ -11,11 +11,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// This file keeps a job on one database. Redis records the database's identity, which tells unrelated databases apart,
-// and its location, which tells the original from a copy. BindDatabase reads both, and compares them with that record.
+// This file keeps a job on one database. Redis records the database's identity, which tells unrelated
+// databases apart, and its location, which tells the original from a copy. BindDatabase reads both, and
+// compares them with that record.
 
-// A Database gives a guard access to the job's database. A field is nil if the sink doesn't support it. If a field is
-// set, so are the fields above it.
+// A Database gives a guard access to the job's database. A field is nil if the sink doesn't support it. If a
+// field is set, so are the fields above it.
 type Database struct {
 	Identity func(ctx context.Context) (string, error)
 	Current  func(ctx context.Context, job string) (sqlfence.Row, error) // reads the job's current claim
@@ -36,71 +37,87 @@ type Store interface {
 	FindMissingTables(ctx context.Context, tables []string) ([]string, error)
 }
 
-// isBound reports whether Redis names the job's database. If not, the job has never run, or Redis has lost its control hash.
-func isBound(c ledger.Control) bool { return c.Database() != "" }
+// isBound reports whether Redis names the job's database. If not, the job has never run, or Redis has lost
+// its control hash.
+func isBound(control ledger.Control) bool { return control.Database() != "" }
 
-// BindDatabase binds the job to a single database. Otherwise, workers with different databases would take turns, and each
-// database would miss changes. It may halt the job if the database has a claim for it but Redis has no record of it.
+// BindDatabase binds the job to a single database. Otherwise, workers with different databases would take
+// turns, and each database would miss changes. It may halt the job if the database has a claim for it but
+// Redis has no record of it.
 func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, error) {
-	c, err := g.Job.Ledger.ReadControl(ctx)
+	control, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
-		return c, err
+		return control, err
 	}
 	if !db.supportsIdentity() {
-		return c, nil
+		return control, nil
 	}
-	binding, err := g.readBinding(ctx, db, c)
+
+	binding, err := g.readBinding(ctx, db, control)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	c, err = g.Job.Ledger.BindDatabase(ctx, binding)
-	if errors.Is(err, ledger.ErrOutdated) { // Redis has lost the job's keys since c was read
+
+	control, err = g.Job.Ledger.BindDatabase(ctx, binding)
+	switch {
+	case errors.Is(err, ledger.ErrOutdated):
+		// Redis has lost the job's keys since the read above. Start over to find out why.
 		return g.BindDatabase(ctx, db)
+	case errors.Is(err, ledger.ErrCopy):
+		known := g.Job.Ledger.KnownLocations(control, binding.Identity)
+		return control, copyError(known, *binding.Location)
+	case err != nil:
+		return control, err
 	}
-	if errors.Is(err, ledger.ErrCopy) {
-		return c, copyError(g.Job.Ledger.KnownLocations(c, binding.Identity), *binding.Location)
+	if err := checkIdentity(control, binding); err != nil {
+		return control, err
 	}
-	if err != nil {
-		return c, err
-	}
-	if err := checkIdentity(c, binding); err != nil {
-		return c, err
-	}
-	g.logLosses(c)
-	// Every release supports mirrors that read their values verbatim. For any other mapping, keep old workers out.
-	needsNewVersion := !g.Job.Routes.ArePlainMirrors()
-	return c, g.Job.Ledger.ExcludeOldVersions(ctx, c, needsNewVersion)
+
+	g.logLosses(control)
+	return control, g.excludeOldWorkers(ctx, control)
 }
 
-// readBinding reads the database's identity, location and claim. If Redis has lost the control hash, it also gathers
-// evidence of the cause.
-func (g *Guard) readBinding(ctx context.Context, db Database, c ledger.Control) (ledger.Binding, error) {
-	binding, err := g.locate(ctx, db, c)
+// readBinding reads the database's identity, location and claim. If Redis has lost the control hash, it also
+// gathers evidence of the cause.
+func (g *Guard) readBinding(ctx context.Context, db Database, control ledger.Control) (ledger.Binding, error) {
+	binding, err := g.identifyDatabase(ctx, db, control)
 	if err != nil {
 		return ledger.Binding{}, err
 	}
 	binding.IsAdopted = g.AdoptDatabase
-	binding.HasSeenKeys = isBound(c)
-	if binding.Identity == noIdentity { // the job is bound to another identity, so checkIdentity only chooses the error
-		return binding, checkIdentity(c, binding)
+	binding.HasSeenKeys = isBound(control)
+
+	// The job's database has an identity, so this can't be it. checkIdentity returns the appropriate error.
+	if binding.Identity == noIdentity {
+		return binding, checkIdentity(control, binding)
 	}
+
 	binding.IsClaimed, err = g.wasClaimed(ctx, db)
 	if err != nil {
 		return ledger.Binding{}, err
 	}
-	controlLost := binding.IsClaimed && !binding.HasSeenKeys
-	if !controlLost {
+	if isBound(control) || !binding.IsClaimed {
 		return binding, nil
 	}
-	evidence, isCopy, err := g.gatherFlushEvidence(ctx, db, c)
+
+	// The claim shows that the job has run, yet Redis names no database. So Redis has lost the control hash.
+	diagnosis, err := g.diagnoseLoss(ctx, db, control)
 	if err != nil {
 		return ledger.Binding{}, err
 	}
-	if isCopy && !binding.IsAdopted {
-		return ledger.Binding{}, fmt.Errorf("%w: this one (%s) is a copy of it", ErrOtherDatabase, binding.Location)
+	if diagnosis.databaseIsCopy && !g.AdoptDatabase {
+		return ledger.Binding{}, fmt.Errorf("%w: this one (%s) is a copy of it",
+			ErrOtherDatabase, binding.Location)
 	}
-	binding.Evidence = evidence
+	binding.Evidence = diagnosis.evidence
 	return binding, nil
+}
+
+// excludeOldWorkers keeps workers of old releases from running the job, unless every release supports its
+// mappings.
+func (g *Guard) excludeOldWorkers(ctx context.Context, control ledger.Control) error {
+	needsNewVersion := !g.Job.Routes.ArePlainMirrors()
+	return g.Job.Ledger.ExcludeOldVersions(ctx, control, needsNewVersion)
 }
 
 // wasClaimed reports whether a worker has ever claimed the job in a database.

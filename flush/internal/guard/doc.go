@@ -6,6 +6,7 @@
 // # Terms
 //
 //   - The control hash ([ledger.Control]) is the job's state in Redis.
+//   - A job is bound once its control hash names its database.
 //   - The claim is the job's row in lockkeeper_fence. A worker writes it after it has set control.database.
 //   - The position is an increasing timestamp that the worker advances in Redis after reading a batch.
 //   - The checkpoint ([dialect.Checkpoint]) is a row with the position and the number of the last transaction.
@@ -13,7 +14,8 @@
 //   - On Redis Cluster, each hash slot has a canary key, and each primary keeps its position in an anchor key.
 //   - A database's identity is stored in it, so copies share it. Its location says where it runs.
 //   - A rollback means that Redis or the database has returned to an earlier state, as after restoring a backup.
-//   - A take-only job is one in which every mapping has take.
+//   - A load repopulates Redis from the database.
+//   - A take mapping consumes entries from Redis instead of copying them. A take-only job has no other mappings.
 //   - A job's setup is its recorded mappings, its pauses, and any halt after a restore.
 //
 // # Events

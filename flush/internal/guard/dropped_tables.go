@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -32,16 +31,21 @@ type DroppedError struct {
 }
 
 func (e *DroppedError) Error() string {
-	lost := lists.Map(e.Tables, func(table string) string { return contentOfTables[table] })
-	what := "were dropped"
-	if e.IsRemade {
-		what = "were dropped and recreated, or the whole database was"
+	var lost []string
+	for _, table := range e.Tables {
+		lost = append(lost, contentOfTables[table])
 	}
-	return fmt.Sprintf("flush: Lockkeeper's own tables (%s) %s; lost with them: %s", strings.Join(e.Tables, ", "), what, strings.Join(lost, ", "))
+
+	event := "were dropped"
+	if e.IsRemade {
+		event = "were dropped and recreated, or the whole database was"
+	}
+	return fmt.Sprintf("flush: Lockkeeper's own tables (%s) %s; lost with them: %s",
+		strings.Join(e.Tables, ", "), event, strings.Join(lost, ", "))
 }
 
-// Is matches ErrOtherDatabase if the tables were recreated. Otherwise it matches sqlfence.ErrNoTable if lockkeeper_fence
-// is among the dropped tables.
+// Is matches ErrOtherDatabase if the tables were recreated. Otherwise it matches sqlfence.ErrNoTable if
+// lockkeeper_fence is among the dropped tables.
 func (e *DroppedError) Is(target error) bool {
 	if e.IsRemade {
 		return target == ErrOtherDatabase
@@ -49,40 +53,43 @@ func (e *DroppedError) Is(target error) bool {
 	return target == sqlfence.ErrNoTable && slices.Contains(e.Tables, fenceTable)
 }
 
-// FindDroppedTables returns a *DroppedError if the database is at a known location but some of Lockkeeper's own tables
-// are missing. It is a best-effort diagnosis, so it returns nil if a read fails.
+// FindDroppedTables returns a *DroppedError if the database is at a known location but some of Lockkeeper's
+// own tables are missing. It is a best-effort diagnosis, so it returns nil if a read fails.
 func (g *Guard) FindDroppedTables(ctx context.Context) error {
 	if !g.Database.keepsCheckpoints() {
 		return nil
 	}
 	store := g.Database.Store
-	c, err := g.Job.Ledger.ReadControl(ctx)
+	control, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return nil
 	}
-	if c.Locations().IsEmpty() {
+	if control.Locations().IsEmpty() {
 		return nil
 	}
-	missing, err := store.FindMissingTables(ctx, ownTablesOf(c))
+
+	missing, err := store.FindMissingTables(ctx, ownTablesOf(control))
 	if err != nil {
 		return nil
 	}
 	if missing == nil {
 		return nil
 	}
-	location, err := store.ReadLocation(ctx, c.Locations().Current)
+
+	// A database at an unknown location may never have had the tables.
+	location, err := store.ReadLocation(ctx, control.Locations().Current)
 	if err != nil {
 		return nil
 	}
-	if !c.Locations().IsHome(location) {
+	if !control.Locations().IsHome(location) {
 		return nil
 	}
 	return &DroppedError{Tables: missing}
 }
 
 // ownTablesOf returns those of Lockkeeper's own tables that the job has used.
-func ownTablesOf(c ledger.Control) []string {
-	if c.HasTaken() {
+func ownTablesOf(control ledger.Control) []string {
+	if control.HasTaken() {
 		return []string{fenceTable, takenTable, parkedTable}
 	}
 	return []string{fenceTable}

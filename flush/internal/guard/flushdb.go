@@ -13,15 +13,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A take-only job can continue after Redis is emptied, because no Redis key holds the current value of a row. But it
-// must first rule out that Redis was restored or replaced, so it stores a few hashes in its checkpoint for comparison.
+// A take-only job can continue after Redis is emptied, because no Redis key holds the current value of a row.
+// But it must first rule out that Redis was restored or replaced, so it stores a few hashes in its checkpoint
+// for comparison.
 
-// flushEvidence lets a take-only job determine why its Redis keys are missing. It is stored in dialect.Checkpoint.Server.
-// In this file, "flush" refers to the Redis commands FLUSHDB and FLUSHALL.
+// flushEvidence lets a take-only job determine why its Redis keys are missing. It is stored in
+// dialect.Checkpoint.Server. In this file, "flush" refers to the Redis commands FLUSHDB and FLUSHALL.
 type flushEvidence struct {
 	server  string // a prefix of the Redis run_id; "" if Redis hides it
 	flushes string // a hash of the FLUSHDB and FLUSHALL statistics
-	setup   string // a hash of the state that those commands erase: recorded mappings, pauses and a halt after a restore
+	setup   string // a hash of the jobSetup, which those commands erase
 
 	databaseByServer  string // a hash of the database's name, schema and server
 	databaseByAddress string // a hash of the database's name, schema and address
@@ -33,13 +34,19 @@ const (
 	shortHashLength = 5
 )
 
-func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, location flushstate.Location) flushEvidence {
+// A jobSetup is the part of a job's state that it needs in order to continue safely after Redis is emptied.
+type jobSetup struct {
+	mappings string // as described by package meaning
+	isPaused bool   // the job has a pause, or is halted after a restore
+}
+
+func newFlushEvidence(server flushstate.Server, setup jobSetup, database flushstate.Location) flushEvidence {
 	return flushEvidence{
-		server:            s.RunID[:min(runIDLength, len(s.RunID))],
-		flushes:           shortHash(s.FlushAllStats),
-		setup:             shortHash(meanings, strconv.FormatBool(isPaused)),
-		databaseByServer:  shortHash(location.Name, location.Schema, location.Server),
-		databaseByAddress: shortHash(location.Name, location.Schema, location.Address),
+		server:            server.RunID[:min(runIDLength, len(server.RunID))],
+		flushes:           shortHash(server.FlushAllStats),
+		setup:             shortHash(setup.mappings, strconv.FormatBool(setup.isPaused)),
+		databaseByServer:  shortHash(database.Name, database.Schema, database.Server),
+		databaseByAddress: shortHash(database.Name, database.Schema, database.Address),
 	}
 }
 
@@ -50,8 +57,8 @@ func shortHash(texts ...string) string {
 
 func (e flushEvidence) identifiesServer() bool { return e.server != "" }
 
-// hasSameDatabase reports whether both were gathered with the same database. A restart or a new URL changes one of the
-// two hashes, while a copy differs in both.
+// hasSameDatabase reports whether both were gathered with the same database. A restart or a new URL changes
+// one of the two hashes, while a copy differs in both.
 func (e flushEvidence) hasSameDatabase(other flushEvidence) bool {
 	return e.databaseByServer == other.databaseByServer || e.databaseByAddress == other.databaseByAddress
 }
@@ -70,31 +77,46 @@ func parseFlushEvidence(text string) flushEvidence {
 	if len(parts) != 5 {
 		return flushEvidence{}
 	}
-	return flushEvidence{server: parts[0], flushes: parts[1], setup: parts[2], databaseByServer: parts[3], databaseByAddress: parts[4]}
+	return flushEvidence{
+		server:            parts[0],
+		flushes:           parts[1],
+		setup:             parts[2],
+		databaseByServer:  parts[3],
+		databaseByAddress: parts[4],
+	}
 }
 
 // currentFlushEvidence returns the evidence for the setup that the control hash records.
-func currentFlushEvidence(server flushstate.Server, c ledger.Control) flushEvidence {
-	paused := c.HasLastingPause() || c.RestoredAt() > 0 // a halt after a restore is hashed like a pause
-	return newFlushEvidence(server, meaning.DescribeRecorded(c), paused, c.Locations().Current)
+func currentFlushEvidence(server flushstate.Server, control ledger.Control) flushEvidence {
+	haltedAfterRestore := control.RestoredAt() > 0
+	setup := jobSetup{
+		mappings: meaning.DescribeRecorded(control),
+		isPaused: control.HasLastingPause() || haltedAfterRestore,
+	}
+	return newFlushEvidence(server, setup, control.Locations().Current)
 }
 
-// evidenceToStore returns the encoded evidence to store. After a FLUSHDB that no process has handled yet, it returns "",
-// because the stored evidence is still needed.
-func (g *Guard) evidenceToStore(ctx context.Context, c ledger.Control, stored string) (string, error) {
-	server, err := g.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
+// keepStoredEvidence is the value of Checkpoint.Server with which a write leaves that column unchanged.
+const keepStoredEvidence = ""
+
+// evidenceToStore returns the encoded evidence for the next checkpoint, given that of the stored one.
+func (g *Guard) evidenceToStore(ctx context.Context, control ledger.Control, stored string) (string, error) {
+	server, err := g.Job.Ledger.ReadServer(ctx, control, source.OwnSlot)
 	if err != nil {
 		return "", err
 	}
-	if currentFlushEvidence(server, c).encode() == stored {
+	if currentFlushEvidence(server, control).encode() == stored {
 		return stored, nil
 	}
-	c, err = g.Job.Ledger.ReadControl(ctx) // a FLUSHDB may have run since c was read
+
+	// The difference may come from a FLUSHDB that ran after the control hash was read. Until a process has
+	// handled that loss and bound the job again, diagnoseLoss needs the evidence from before it.
+	latest, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return "", err
 	}
-	if !isBound(c) {
-		return "", nil
+	if !isBound(latest) {
+		return keepStoredEvidence, nil
 	}
-	return currentFlushEvidence(server, c).encode(), nil
+	return currentFlushEvidence(server, latest).encode(), nil
 }

@@ -10,65 +10,63 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// gatherFlushEvidence determines whether the job's keys were removed by FLUSHDB or FLUSHALL on the Redis server named in
-// the checkpoint, or by a restart without data.
-//
-// The loss has also erased the job's setup. Continuing without it could hide a config change or end a pause, so the setup
-// counts as known only if this process remembers it, or if the stored hash matches the current mappings with no pause.
-//
-// isCopy means that db is a copy of the database that was used with this Redis server.
-func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (loss flushstate.LossEvidence, isCopy bool, err error) {
-	loss.OnlyTakes = g.Job.Routes.OnlyTake()
-	if !db.keepsCheckpoints() || !loss.OnlyTakes { // other jobs store no evidence
-		return loss, false, nil
-	}
-	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
-	if err != nil {
-		return loss, false, err
-	}
-	server, isEmptyStart, err := g.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil {
-		return loss, false, err
-	}
-	if server.FlushAllStats == "" && !isEmptyStart { // there is no sign of either cause
-		return loss, false, nil
-	}
-	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})
-	if err != nil {
-		return loss, false, err
-	}
-
-	const isPaused = false
-	stored := parseFlushEvidence(checkpoint.Server)
-	current := newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), isPaused, location)
-	if !current.identifiesServer() {
-		return loss, false, nil
-	}
-	sameServer := current.server == stored.server
-	missing := &flushstate.MissingKeys{AreFlushed: sameServer && current.flushes != stored.flushes}
-	if isEmptyStart && !sameServer {
-		missing.HasStartedEmpty, err = g.hasStartedSinceClaim(ctx, db, server)
-		if err != nil {
-			return loss, false, err
-		}
-	}
-
-	remembersSetup := g.Job.Ledger.RemembersControl()
-	setupMatches := current.hasSameDatabase(stored) && current.setup == stored.setup
-	// A halt after a restore isn't recovered with the rest of the setup, so continuing would end it without an operator.
-	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembersSetup || setupMatches)
-	loss.MissingKeys = missing
-
-	// The checkpoint names this Redis server, but another database location. Only a copy or a promoted replica has such a checkpoint.
-	databaseMoved := missing.AreFlushed && !current.hasSameDatabase(stored)
-	mayBePromoted := len(location.Ancestors) > 0
-	// A process that remembers the setup also remembers the locations, which Ledger.BindDatabase uses to detect a copy.
-	isCopy = databaseMoved && !mayBePromoted && !remembersSetup
-	return loss, isCopy, nil
+// A lossDiagnosis says what is known about why Redis has lost the control hash.
+type lossDiagnosis struct {
+	evidence       flushstate.LossEvidence
+	databaseIsCopy bool // the database is a copy of the one that was used with this Redis server
 }
 
-// hasStartedSinceClaim distinguishes a restarted Redis server from an unrelated one, reached through a wrong URL, that
-// was already running.
+// diagnoseLoss looks for the two causes of a lost control hash after which a take-only job can continue:
+// FLUSHDB or FLUSHALL on its Redis server, and a restart without data. It compares the flushEvidence in the
+// checkpoint with the current one. Other jobs store no such evidence, so their losses stay unexplained.
+func (g *Guard) diagnoseLoss(ctx context.Context, db Database, control ledger.Control) (lossDiagnosis, error) {
+	onlyTakes := g.Job.Routes.OnlyTake()
+	unexplained := lossDiagnosis{evidence: flushstate.LossEvidence{OnlyTakes: onlyTakes}}
+	if !db.keepsCheckpoints() || !onlyTakes {
+		return unexplained, nil
+	}
+
+	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
+	if err != nil {
+		return lossDiagnosis{}, err
+	}
+	server, startedEmpty, err := g.Job.Ledger.ReadEmptyStart(ctx, control, source.OwnSlot)
+	if err != nil {
+		return lossDiagnosis{}, err
+	}
+	wasEverFlushed := server.FlushAllStats != ""
+	if !wasEverFlushed && !startedEmpty {
+		return unexplained, nil
+	}
+
+	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})
+	if err != nil {
+		return lossDiagnosis{}, err
+	}
+	// This is the setup that the job would continue with: the configured mappings, and no pause.
+	setup := jobSetup{mappings: meaning.DescribeWanted(g.Job.Routes)}
+	facts := lossFacts{
+		before:        parseFlushEvidence(checkpoint.Server),
+		now:           newFlushEvidence(server, setup, location),
+		mayBePromoted: len(location.Ancestors) > 0,
+	}
+	if !facts.now.identifiesServer() {
+		return unexplained, nil
+	}
+
+	if startedEmpty && !facts.isSameServer() {
+		facts.restartedEmpty, err = g.hasStartedSinceClaim(ctx, db, server)
+		if err != nil {
+			return lossDiagnosis{}, err
+		}
+	}
+	facts.remembersControl = g.Job.Ledger.RemembersControl()
+	facts.remembersRestore = g.Job.Ledger.RemembersRestore()
+	return facts.diagnosis(), nil
+}
+
+// hasStartedSinceClaim distinguishes a restarted Redis server from an unrelated one, reached through a wrong
+// URL, that was already running.
 func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server flushstate.Server) (bool, error) {
 	const maxClockSkew = time.Minute // between Redis and the clock that dated the claim
 	claim, err := db.Current(ctx, g.Job.Name)
@@ -80,4 +78,60 @@ func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server fl
 		return false, nil // an undated claim proves nothing
 	}
 	return server.StartedBy > claimedAt.Add(-maxClockSkew).UnixMicro(), nil
+}
+
+// lossFacts holds what diagnoseLoss has read about a take-only job. Its methods draw the conclusions.
+type lossFacts struct {
+	before flushEvidence // from the checkpoint
+	now    flushEvidence
+
+	restartedEmpty   bool // Redis has restarted without data since the job was claimed
+	mayBePromoted    bool // the database has a replication history, as a promoted replica does
+	remembersControl bool // this process has read the control hash before the loss
+	remembersRestore bool // this process remembers that the job was halted after a restore
+}
+
+func (f lossFacts) diagnosis() lossDiagnosis {
+	missing := &flushstate.MissingKeys{
+		AreFlushed:      f.wasFlushed(),
+		HasStartedEmpty: f.restartedEmpty,
+		IsSetupKnown:    f.isSetupKnown(),
+	}
+	return lossDiagnosis{
+		evidence:       flushstate.LossEvidence{OnlyTakes: true, MissingKeys: missing},
+		databaseIsCopy: f.databaseIsCopy(),
+	}
+}
+
+func (f lossFacts) isSameServer() bool { return f.now.server == f.before.server }
+
+// wasFlushed reports whether the job's Redis server has run FLUSHDB or FLUSHALL since the checkpoint.
+func (f lossFacts) wasFlushed() bool {
+	return f.isSameServer() && f.now.flushes != f.before.flushes
+}
+
+// isSetupKnown reports whether the job can continue with the setup that it had before the loss. Continuing
+// with any other could hide a config change or end a pause.
+func (f lossFacts) isSetupKnown() bool {
+	// A halt after a restore isn't recovered with the rest of the setup, so continuing would end it without
+	// an operator.
+	if f.remembersRestore {
+		return false
+	}
+	if f.remembersControl {
+		return true
+	}
+	return f.now.hasSameDatabase(f.before) && f.now.setup == f.before.setup
+}
+
+// databaseIsCopy reports whether the checkpoint reveals that the database is a copy.
+func (f lossFacts) databaseIsCopy() bool {
+	// The remembered control hash has the database's locations, so Ledger.BindDatabase detects a copy itself.
+	if f.remembersControl {
+		return false
+	}
+
+	// Only a copy or a promoted replica has a checkpoint that names this Redis server, but another database.
+	writtenElsewhere := f.wasFlushed() && !f.now.hasSameDatabase(f.before)
+	return writtenElsewhere && !f.mayBePromoted
 }

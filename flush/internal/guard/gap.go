@@ -8,28 +8,40 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// HandleMismatches handles staging logs that don't contain their checkpoints, which means that Redis or the database was
-// rolled back. It either reports the loss or halts the take mappings.
-func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error) {
-	// A database failover explains only the loss of batches staged before it, and is dated with the time at which the control
-	// hash was read. That read must be fresh: if this worker stalled after reading c, another worker may have staged the lost
-	// batches since.
-	latest, err := g.Job.Ledger.ReadControl(ctx)
-	if err != nil {
-		return false, err
-	}
-	locations, err := g.recordCurrentLocation(ctx, latest) // this may be the first check since a failover
+// HandleMismatches handles hash slots whose staging log doesn't contain the batch that the database names as
+// the last one written. That means that Redis or the database was rolled back, and the distance between the
+// two is called the gap. HandleMismatches either reports the loss or halts the take mappings.
+func (g *Guard) HandleMismatches(
+	ctx context.Context, control ledger.Control, mismatches []flushstate.Mismatch,
+) (isHalted bool, err error) {
+	// A database failover can explain the loss of batches that were staged before it.
+	locations, err := g.recordAnyFailover(ctx)
 	if err != nil {
 		return false, err
 	}
 	gap := flushstate.MeasureGap(mismatches, locations.FailedOverAt)
-	verdict := flushstate.JudgeLoss(flushstate.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored})
-	if verdict == flushstate.Report {
+
+	evidence := flushstate.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored}
+	if flushstate.JudgeLoss(evidence) == flushstate.Report {
 		return false, g.Job.Ledger.RecordLostEntries(ctx, gap, describeGap(gap)+"; the job has accepted that")
 	}
+
 	g.Job.Log.Error("Redis or the database has gone back in time, so the job takes nothing until you decide; flush status lists the ways on",
 		"loss", describeGap(gap))
-	return true, g.Job.Ledger.RecordGap(ctx, c, &gap)
+	return true, g.Job.Ledger.RecordGap(ctx, control, &gap)
+}
+
+// recordAnyFailover records a database failover that no check has seen yet, and returns the updated locations.
+//
+// A failover is dated with the time at which the control hash was read, so the hash is read again here. If
+// this worker has stalled, an earlier read could predate batches that another worker staged before the
+// failover.
+func (g *Guard) recordAnyFailover(ctx context.Context) (flushstate.Locations, error) {
+	latest, err := g.Job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return flushstate.Locations{}, err
+	}
+	return g.recordCurrentLocation(ctx, latest)
 }
 
 // describeGap returns text that becomes part of a log message. Alerts may match it, so it must not change.

@@ -24,108 +24,140 @@ type Guard struct {
 	probedSlot atomic.Uint32 // the slot whose canary key was probed last
 }
 
-// CheckIntact checks that Redis has lost neither the control hash nor the hash slots of keys that the caller has just
-// read. It returns the same results as DetectLoss.
+// CheckIntact reads the control hash, and calls DetectLoss for the hash slots of Redis keys that the caller
+// has just read.
 func (g *Guard) CheckIntact(ctx context.Context, keys []string) (ledger.Control, error) {
-	c, err := g.Job.Ledger.ReadControl(ctx)
+	control, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	return g.DetectLoss(ctx, c, g.Job.Redis.RemoteSlots(keys))
+	return g.DetectLoss(ctx, control, g.Job.Redis.RemoteSlots(keys))
 }
 
-// DetectLoss halts the job if Redis has lost the control hash or one of the given hash slots. It returns the updated
-// control hash, and an error that matches ErrPaused if the job is halted or a load is running. It also creates the canary
-// keys if necessary, so that no batch or scan runs without them.
-func (g *Guard) DetectLoss(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
-	c, err := g.haltIfKeysLost(ctx, c, slots)
-	g.logLosses(c) // even if the check failed partway
+// DetectLoss halts the job if Redis has lost the control hash or one of the given hash slots. It returns the
+// updated control hash, and an error that matches ErrPaused if the job is halted or a load is running. It
+// also creates the canary keys if necessary, so that no batch or scan runs without them.
+func (g *Guard) DetectLoss(ctx context.Context, control ledger.Control, slots []uint16) (ledger.Control, error) {
+	control, err := g.haltIfKeysLost(ctx, control, slots)
+	g.logLosses(control) // even if the check failed partway
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	if c.IsHalted() && !g.AcceptEmpty {
-		return c, haltError(c)
+
+	if err := g.checkMayWrite(control); err != nil {
+		return control, err
 	}
-	if c.IsLoading() {
-		return c, errLoading // Redis is being repopulated from the database
-	}
-	if c.IsHalted() {
-		g.Job.Log.Warn("Redis has lost the job's data; the job goes on, because it is set to accept that")
-		const isByOperator = false
-		c, err = g.Job.Ledger.AcceptLoss(ctx, isByOperator)
+	if control.IsHalted() {
+		control, err = g.acceptLoss(ctx)
 		if err != nil {
-			return c, err
+			return control, err
 		}
 	}
-	return g.ensureCanaries(ctx, c)
+	return g.ensureCanaries(ctx, control)
 }
 
-// haltIfKeysLost checks the control hash, and then the canary keys of slots. A halt shows in the returned hash, not in
-// the error.
-func (g *Guard) haltIfKeysLost(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
-	if !isBound(c) {
-		return g.haltIfClaimed(ctx, c)
+// haltIfKeysLost checks the control hash, and then the canary keys of slots. A halt shows in the returned
+// hash, not in the error.
+func (g *Guard) haltIfKeysLost(
+	ctx context.Context, control ledger.Control, slots []uint16,
+) (ledger.Control, error) {
+	if !isBound(control) {
+		return g.haltIfClaimed(ctx, control)
 	}
-	if !c.HasCanaries() || c.IsHalted() {
-		return c, nil
+	if !control.HasCanaries() || control.IsHalted() {
+		return control, nil
 	}
-	return g.Job.Ledger.HaltIfSlotIsLost(ctx, c, slots, g.Job.Routes.OnlyTake())
+	return g.Job.Ledger.HaltIfSlotIsLost(ctx, control, slots, g.Job.Routes.OnlyTake())
 }
 
-// haltIfClaimed handles a control hash that names no database. If the database has no claim either, the job has never
-// run. Otherwise Redis has lost the hash, and BindDatabase decides whether that halts the job.
-func (g *Guard) haltIfClaimed(ctx context.Context, c ledger.Control) (ledger.Control, error) {
+// haltIfClaimed handles a control hash that names no database. If the database has no claim either, the job
+// has never run. Otherwise Redis has lost the hash, and BindDatabase decides whether that halts the job.
+func (g *Guard) haltIfClaimed(ctx context.Context, control ledger.Control) (ledger.Control, error) {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	claimed, err := g.wasClaimed(ctx, g.Database)
 	if err != nil {
-		return c, err
+		return control, err
 	}
 	if !claimed {
-		return c, nil
+		return control, nil
 	}
-	defer g.ReportSoon() // Redis has also lost this process's status report, which a load looks for
+
+	// Redis has also lost this process's status report. Publish it again, because a load looks for it.
+	defer g.ReportSoon()
 	return g.BindDatabase(ctx, g.Database)
 }
 
+// checkMayWrite fails if the job has to wait, either for an operator to end its halt or for a load to finish
+// repopulating Redis from the database.
+func (g *Guard) checkMayWrite(control ledger.Control) error {
+	if control.IsHalted() && !g.AcceptEmpty {
+		return haltError(control)
+	}
+	if control.IsLoading() {
+		return errLoading
+	}
+	return nil
+}
+
+// acceptLoss ends the halt of a job with AcceptEmpty, and returns the updated control hash.
+func (g *Guard) acceptLoss(ctx context.Context) (ledger.Control, error) {
+	g.Job.Log.Warn("Redis has lost the job's data; the job goes on, because it is set to accept that")
+	const isByOperator = false
+	return g.Job.Ledger.AcceptLoss(ctx, isByOperator)
+}
+
 // ensureCanaries creates the job's canary keys if necessary, and fails if the job is halted afterwards.
-func (g *Guard) ensureCanaries(ctx context.Context, c ledger.Control) (ledger.Control, error) {
+func (g *Guard) ensureCanaries(ctx context.Context, control ledger.Control) (ledger.Control, error) {
 	if !g.Database.keepsClaims() {
-		return c, nil
+		return control, nil
 	}
-	c, err := g.Job.Ledger.EnsureCanaries(ctx, c, g.Job.Log)
+	control, err := g.Job.Ledger.EnsureCanaries(ctx, control, g.Job.Log)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	if c.IsHalted() {
-		return c, ErrEmptied
+	if control.IsHalted() {
+		return control, ErrEmptied
 	}
-	return c, nil
+	return control, nil
 }
 
 // canariesPerProbe is the number of hash slots that ProbeCanaries checks.
 const canariesPerProbe = 5
 
-// ProbeCanaries checks a few canary keys, so that even an idle job detects an emptied primary. It ignores unresponsive
-// primaries, which are reported by the scans and batches that need them.
-func (g *Guard) ProbeCanaries(ctx context.Context, c ledger.Control) error {
-	if !c.HasCanaries() {
+// ProbeCanaries checks a few canary keys, so that even an idle job detects an emptied primary. It ignores
+// unresponsive primaries, which are reported by the scans and batches that need them.
+func (g *Guard) ProbeCanaries(ctx context.Context, control ledger.Control) error {
+	if !control.HasCanaries() {
 		return nil
 	}
-	if usesOtherSlots, _ := g.Job.Redis.HasRemoteKeys(ctx); !usesOtherSlots { // after an error, the next probe asks again
+	// The error can be ignored, because the next probe asks again.
+	usesOtherSlots, _ := g.Job.Redis.HasRemoteKeys(ctx)
+	if !usesOtherSlots {
 		return nil
 	}
-	slots := ledger.SpreadSlots(uint16(g.probedSlot.Load()), canariesPerProbe) // continue after the previous probe
-	g.probedSlot.Store(uint32(slots[len(slots)-1]))
+
+	slots := g.nextSlotsToProbe()
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
-	if _, err := g.DetectLoss(ctx, c, slots); errors.Is(err, ErrPaused) {
+	if _, err := g.DetectLoss(ctx, control, slots); errors.Is(err, ErrPaused) {
 		return err
 	}
 	return nil
 }
 
-// RequestRewrite schedules a rewrite of all keys after a database rollback. A take-only job has nothing to rewrite.
+// nextSlotsToProbe returns the hash slots for one probe. Each call continues where the previous one ended.
+func (g *Guard) nextSlotsToProbe() []uint16 {
+	previous := uint16(g.probedSlot.Load())
+	slots := ledger.SpreadSlots(previous, canariesPerProbe)
+
+	last := slots[len(slots)-1]
+	g.probedSlot.Store(uint32(last))
+	return slots
+}
+
+// RequestRewrite schedules a rewrite of all keys after a database rollback. A take-only job has nothing to
+// rewrite.
 func (g *Guard) RequestRewrite(ctx context.Context) error {
 	evidence := flushstate.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}
 	if flushstate.JudgeLoss(evidence) == flushstate.GoOn {

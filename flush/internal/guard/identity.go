@@ -10,30 +10,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// locate reads a database's identity and location.
-func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (ledger.Binding, error) {
-	identity, err := g.readIdentity(ctx, db, c)
+// identifyDatabase returns a binding with a database's identity and, if the sink can tell, its location.
+func (g *Guard) identifyDatabase(
+	ctx context.Context, db Database, control ledger.Control,
+) (ledger.Binding, error) {
+	identity, err := g.readOrCreateIdentity(ctx, db, control)
 	if err != nil {
 		return ledger.Binding{}, err
 	}
 	if !db.keepsCheckpoints() {
 		return ledger.Binding{Identity: identity}, nil
 	}
-	current := g.Job.Ledger.KnownLocations(c, identity).Current
-	location, err := db.Store.ReadLocation(ctx, current)
+
+	recorded := g.Job.Ledger.KnownLocations(control, identity).Current
+	location, err := g.readLocation(ctx, db, control, recorded)
 	if err != nil {
 		return ledger.Binding{}, err
-	}
-	// A different server with the job's server in its replication history is a promoted replica, unless its data is too old.
-	seemsPromoted := !location.IsSameInstance(current) && slices.Contains(location.Ancestors, current.Lineage)
-	if seemsPromoted {
-		isCopy, err := g.isOldCopy(ctx, db, c)
-		if err != nil {
-			return ledger.Binding{}, err
-		}
-		if isCopy {
-			location.Ancestors = nil // so that it isn't mistaken for a promoted replica
-		}
 	}
 	return ledger.Binding{Identity: identity, Location: &location}, nil
 }
@@ -41,10 +33,11 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (ledg
 // noIdentity is the placeholder for a missing identity. It appears in the error of checkIdentity.
 const noIdentity = "none"
 
-// readIdentity returns the database's identity, and creates one only if the job may be bound to that database. Any other
-// database may be in the middle of a restore from a dump, which would fail on a row that we inserted.
-func (g *Guard) readIdentity(ctx context.Context, db Database, c ledger.Control) (string, error) {
-	mayBind := !isBound(c) || g.AdoptDatabase
+// readOrCreateIdentity returns the database's identity, and creates one only if the job may be bound to that
+// database. Any other database may be in the middle of a restore from a dump, which would fail on a row that
+// we inserted.
+func (g *Guard) readOrCreateIdentity(ctx context.Context, db Database, control ledger.Control) (string, error) {
+	mayBind := !isBound(control) || g.AdoptDatabase
 	if mayBind || !db.keepsCheckpoints() {
 		return db.Identity(ctx)
 	}
@@ -58,46 +51,77 @@ func (g *Guard) readIdentity(ctx context.Context, db Database, c ledger.Control)
 	return db.Identity(ctx)
 }
 
+// readLocation returns where db runs. recorded is the location that Redis has for the job's database.
+//
+// A different server is taken for a promoted replica if the recorded server is in its replication history
+// (Ancestors). An old copy can have the same history, so readLocation clears the Ancestors of such a copy.
+func (g *Guard) readLocation(
+	ctx context.Context, db Database, control ledger.Control, recorded flushstate.Location,
+) (flushstate.Location, error) {
+	location, err := db.Store.ReadLocation(ctx, recorded)
+	if err != nil {
+		return flushstate.Location{}, err
+	}
+	seemsPromoted := !location.IsSameInstance(recorded) && slices.Contains(location.Ancestors, recorded.Lineage)
+	if !seemsPromoted {
+		return location, nil
+	}
+
+	isCopy, err := g.isOldCopy(ctx, db, control)
+	if err != nil {
+		return flushstate.Location{}, err
+	}
+	if isCopy {
+		location.Ancestors = nil
+	}
+	return location, nil
+}
+
 // isOldCopy reports whether a database's checkpoint is too far behind the job for it to be a promoted replica.
-func (g *Guard) isOldCopy(ctx context.Context, db Database, c ledger.Control) (bool, error) {
+func (g *Guard) isOldCopy(ctx context.Context, db Database, control ledger.Control) (bool, error) {
 	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
 	if err != nil {
 		return false, err
 	}
-	missingCommits := c.LastCommit() - checkpoint.Commit
-	return flushstate.IsOldCopy(flushstate.ParsePosition(checkpoint.Position), c.Position(), missingCommits), nil
+	missingCommits := control.LastCommit() - checkpoint.Commit
+	written := flushstate.ParsePosition(checkpoint.Position)
+	return flushstate.IsOldCopy(written, control.Position(), missingCommits), nil
 }
 
-// checkIdentity fails if the job is bound to a different identity. A new identity at a known location means that
-// Lockkeeper's own tables were recreated, because the identity is a row in one of them.
-func checkIdentity(c ledger.Control, b ledger.Binding) error {
-	switch known := c.Database(); {
-	case known == b.Identity || known == "":
+// checkIdentity fails if the job is bound to a different identity than the one that was found.
+func checkIdentity(control ledger.Control, found ledger.Binding) error {
+	expected := control.Database()
+	if !isBound(control) || found.Identity == expected {
 		return nil
-	case b.Location != nil && c.Locations().IsHome(*b.Location):
-		return &DroppedError{Tables: ownTablesOf(c), IsRemade: true}
-	default:
-		return fmt.Errorf("%w: expected identity %s, found %s", ErrOtherDatabase, known, b.Identity)
 	}
+
+	// The identity is a row in one of Lockkeeper's own tables, so a new identity at a known location means
+	// that they were recreated.
+	if found.Location != nil && control.Locations().IsHome(*found.Location) {
+		return &DroppedError{Tables: ownTablesOf(control), IsRemade: true}
+	}
+	return fmt.Errorf("%w: expected identity %s, found %s", ErrOtherDatabase, expected, found.Identity)
 }
 
 func copyError(locations flushstate.Locations, ours flushstate.Location) error {
 	return fmt.Errorf("%w: this one (%s) is a copy of it (%s)", ErrOtherDatabase, ours, locations.Current)
 }
 
-// recordCurrentLocation updates the location of the active worker's database, which a restart or failover changes.
-func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (flushstate.Locations, error) {
+// recordCurrentLocation updates the location of the active worker's database, which a restart or failover
+// changes.
+func (g *Guard) recordCurrentLocation(ctx context.Context, control ledger.Control) (flushstate.Locations, error) {
 	if !g.Database.keepsCheckpoints() {
 		return flushstate.Locations{}, nil
 	}
-	location, err := g.Database.Store.ReadLocation(ctx, c.Locations().Current)
+	location, err := g.Database.Store.ReadLocation(ctx, control.Locations().Current)
 	if err != nil {
 		return flushstate.Locations{}, err
 	}
-	move := func(all flushstate.Locations, now time.Time) flushstate.Locations {
+
+	withLocation := func(all flushstate.Locations, now time.Time) flushstate.Locations {
 		const isAdopted = false
 		return all.WithCurrent(location, isAdopted, now)
 	}
-	updated := move(c.Locations(), c.ReadAt())
-	return updated, g.Job.Ledger.EditLocations(ctx, c, move)
+	updated := withLocation(control.Locations(), control.ReadAt())
+	return updated, g.Job.Ledger.EditLocations(ctx, control, withLocation)
 }

@@ -7,34 +7,40 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// LogHalt logs when a halt begins or ends. err is the result of the latest pass, and wasHalted is the state before it.
-// LogHalt returns whether the job is halted now.
-func (g *Guard) LogHalt(wasHalted bool, err error) bool {
+// LogHalt logs when a halt begins or ends. err is the result of the latest pass, and wasHalted is the state
+// before it. LogHalt returns whether the job is halted now.
+func (g *Guard) LogHalt(wasHalted bool, err error) (isHalted bool) {
+	if wasHalted {
+		// Only a successful pass shows that the halt is over.
+		if err != nil {
+			return true
+		}
+		g.Job.Log.Info("the halt has ended")
+		return false
+	}
+
 	switch {
-	case !wasHalted && errors.Is(err, errRolledBack):
+	case errors.Is(err, errRolledBack):
 		g.Job.Log.Error("Redis has gone back in time; the job changes no row until you decide; flush status lists the ways on")
 		return true
-	case !wasHalted && errors.Is(err, ErrEmptied):
+	case errors.Is(err, ErrEmptied):
 		g.Job.Log.Error("Redis has lost the job's data; the job changes no row until you decide; flush status lists the ways on; " +
 			"the job may have forgotten its pauses and what its keys mean, so also check any recent edit of the mappings")
 		return true
-	case err != nil:
-		return wasHalted
+	default:
+		return false
 	}
-	if wasHalted {
-		g.Job.Log.Info("the halt has ended")
-	}
-	return false
 }
 
-// logLosses logs the losses of the last minute that have not halted the job, each once. Older ones are left out, so that
-// a new process does not repeat them.
-func (g *Guard) logLosses(c ledger.Control) {
-	for _, loss := range c.Losses() {
-		if loss.Kind == ledger.LossOfValues { // these keys were logged when they were parked
+// logLosses logs the losses of the last minute that have not halted the job, each once. Older ones are left
+// out, so that a new process does not repeat them.
+func (g *Guard) logLosses(control ledger.Control) {
+	for _, loss := range control.Losses() {
+		// Redis keys that have lost their values were already logged when they were parked.
+		if loss.Kind == ledger.LossOfValues {
 			continue
 		}
-		if c.ReadAt().Sub(loss.At) < time.Minute {
+		if control.ReadAt().Sub(loss.At) < time.Minute {
 			g.Job.WarnOnce(loss.At.String(), loss.Text)
 		}
 	}

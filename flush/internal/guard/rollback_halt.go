@@ -5,29 +5,35 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // HaltIfRolledBack halts the job if a Redis rollback requires it, and returns the updated control hash.
-func (g *Guard) HaltIfRolledBack(ctx context.Context, db Database, c ledger.Control) (ledger.Control, error) {
-	rollbacks, err := g.readRollbacks(ctx, db, c)
+func (g *Guard) HaltIfRolledBack(
+	ctx context.Context, db Database, control ledger.Control,
+) (ledger.Control, error) {
+	rollbacks, err := g.readRollbacks(ctx, db, control)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	return g.haltForRollbacks(ctx, c, rollbacks)
+	return g.haltForRollbacks(ctx, control, rollbacks)
 }
 
-// haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the control hash as it is afterwards.
-func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollbacks []rollback) (ledger.Control, error) {
-	first := slices.IndexFunc(rollbacks, rollback.haltsJob)
-	if first < 0 {
-		return c, nil
+// haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the updated control hash.
+func (g *Guard) haltForRollbacks(
+	ctx context.Context, control ledger.Control, rollbacks []rollback,
+) (ledger.Control, error) {
+	halting := lists.Filter(rollbacks, rollback.haltsJob)
+	if len(halting) == 0 {
+		return control, nil
 	}
-	cause := &rollbacks[first]
-	if cause.needsCanaryCheck(c) {
-		// The primary may have lost all of its data, and not just recent writes.
-		const onlyTakes = false // the job must halt either way, so the exemption for take-only jobs doesn't apply
-		updated, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(cause.slot)}, onlyTakes)
+	cause := halting[0]
+
+	// A primary whose anchor is behind may have lost all of its data, and not just recent writes. Its canary
+	// key shows that, and the job is then halted for an emptied primary instead.
+	if !cause.affectsControl() && control.HasCanaries() && !control.IsHalted() {
+		updated, err := g.haltIfPrimaryEmptied(ctx, control, cause.slot)
 		if err != nil {
 			return updated, err
 		}
@@ -35,75 +41,86 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, rollback
 			return updated, nil
 		}
 	}
-	return g.haltAndInvalidate(ctx, c, cause, rollbacks)
-}
 
-// needsCanaryCheck reports whether the job is still running, and a canary key can show that r's primary was emptied.
-func (r rollback) needsCanaryCheck(c ledger.Control) bool {
-	return !r.affectsControl() && c.HasCanaries() && !c.IsHalted()
-}
-
-// haltAndInvalidate halts the job for cause. If the halt takes effect, it invalidates what the rollbacks made stale.
-func (g *Guard) haltAndInvalidate(ctx context.Context, c ledger.Control, cause *rollback, rollbacks []rollback) (ledger.Control, error) {
-	updated, err := g.Job.Ledger.HaltForRollback(ctx, c, &cause.Rollback)
+	updated, err := g.Job.Ledger.HaltForRollback(ctx, control, &cause.Rollback)
 	if err != nil {
 		return updated, err
 	}
 	if !updated.IsHalted() {
 		return updated, nil
 	}
-	return updated, g.invalidateRolledBack(ctx, c, rollbacks)
+	return updated, g.invalidateRolledBack(ctx, control, halting)
+}
+
+// haltIfPrimaryEmptied halts the job if the canary key of a slot is lost. The rollback requires a halt in any
+// case, so a take-only job is treated like any other.
+func (g *Guard) haltIfPrimaryEmptied(
+	ctx context.Context, control ledger.Control, slot int,
+) (ledger.Control, error) {
+	const onlyTakes = false
+	return g.Job.Ledger.HaltIfSlotIsLost(ctx, control, []uint16{uint16(slot)}, onlyTakes)
 }
 
 // invalidateRolledBack marks the hash slots that a load must repair, and removes digests that can't be trusted.
-func (g *Guard) invalidateRolledBack(ctx context.Context, c ledger.Control, rollbacks []rollback) error {
-	if c.HasCanaries() {
-		if err := g.markLostPrimaries(ctx, c, rollbacks); err != nil {
+func (g *Guard) invalidateRolledBack(ctx context.Context, control ledger.Control, rollbacks []rollback) error {
+	if control.HasCanaries() {
+		if err := g.markLostSlots(ctx, control, rollbacks); err != nil {
 			return err
 		}
 	}
-	if !hasHaltingControlRollback(rollbacks) {
-		return nil
+
+	// Scans compare Redis keys with the digests of their flushed values. Those digests are rolled back along
+	// with the control hash, and then don't match the rows.
+	if slices.ContainsFunc(rollbacks, rollback.affectsControl) {
+		return g.Job.Ledger.ForgetAllDigests(ctx)
 	}
-	// The digests were rolled back too, so they don't match the rows.
-	return g.Job.Ledger.ForgetAllDigests(ctx)
+	return nil
 }
 
-// hasHaltingControlRollback reports whether the server with the control hash has a rollback that halts the job.
-func hasHaltingControlRollback(rollbacks []rollback) bool {
-	return slices.ContainsFunc(rollbacks, func(r rollback) bool {
-		return r.affectsControl() && r.haltsJob()
-	})
-}
-
-// markLostPrimaries marks the slots whose keys are older than their rows, for a later load. If the control hash was rolled
-// back, its record of the anchors is stale too, so every primary that may have restarted since then counts as lost.
-func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, rollbacks []rollback) error {
+// markLostSlots marks every hash slot of the primaries that were rolled back, for a later load.
+func (g *Guard) markLostSlots(ctx context.Context, control ledger.Control, rollbacks []rollback) error {
 	primaryOfSlot := g.Job.Redis.ReadPrimaries(ctx)
-	isLost := make(map[string]bool) // by primary
-	for _, r := range rollbacks {
-		if !r.haltsJob() {
-			continue
-		}
-		if r.affectsControl() {
-			isLost[primaryOfSlot[script.Slot(g.Job.Keys.Control)]] = true
-		} else {
-			isLost[primaryOfSlot[r.slot]] = true
-		}
+	isLost, err := g.findLostPrimaries(ctx, control, rollbacks, primaryOfSlot)
+	if err != nil {
+		return err
 	}
-	controlRolledBack := hasHaltingControlRollback(rollbacks)
+
 	var slots []uint16
 	for slot, primary := range primaryOfSlot {
-		if _, decided := isLost[primary]; !decided && controlRolledBack {
-			server, err := g.Job.Ledger.ReadServer(ctx, c, slot)
-			if err != nil {
-				return err
-			}
-			isLost[primary] = server.MayHaveRestartedSince(c.Position().At)
-		}
 		if isLost[primary] {
 			slots = append(slots, uint16(slot))
 		}
 	}
 	return g.Job.Ledger.MarkSlotsLost(ctx, slots)
+}
+
+// findLostPrimaries reports, by primary, whether its Redis keys may be older than their rows.
+func (g *Guard) findLostPrimaries(
+	ctx context.Context, control ledger.Control, rollbacks []rollback, primaryOfSlot []string,
+) (map[string]bool, error) {
+	isLost := make(map[string]bool)
+	for _, r := range rollbacks {
+		slot := r.slot
+		if r.affectsControl() {
+			slot = int(script.Slot(g.Job.Keys.Control))
+		}
+		isLost[primaryOfSlot[slot]] = true
+	}
+	if !slices.ContainsFunc(rollbacks, rollback.affectsControl) {
+		return isLost, nil
+	}
+
+	// The control hash was rolled back, so its copies of the anchors are too old to reveal other rollbacks.
+	// Every primary that may have restarted since the hash's position therefore counts as lost.
+	for slot, primary := range primaryOfSlot {
+		if _, decided := isLost[primary]; decided {
+			continue
+		}
+		server, err := g.Job.Ledger.ReadServer(ctx, control, slot)
+		if err != nil {
+			return nil, err
+		}
+		isLost[primary] = server.MayHaveRestartedSince(control.Position().At)
+	}
+	return isLost, nil
 }

@@ -10,51 +10,65 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// CheckDatabase verifies that a standby is connected to the job's database, and not to another one or a copy. canWrite
-// means that the database passed its sink's check. A database that failed it is still verified, because it may be a
-// read-only replica that is promoted later.
+// CheckDatabase verifies that a standby is connected to the job's database, and not to another one or a copy.
+// canWrite means that the database passed its sink's check. A database that failed it is still verified,
+// because it may be a read-only replica that is promoted later.
 func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	if !g.Database.supportsIdentity() || g.AdoptDatabase {
 		return nil
 	}
-	c, err := g.Job.Ledger.ReadControl(ctx)
+	control, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return nil // without Redis, the standby can't be elected anyway
 	}
-	binding, err := g.locate(ctx, g.Database, c)
+
+	binding, err := g.identifyDatabase(ctx, g.Database, control)
 	if err != nil {
 		return err
 	}
-	if err := checkIdentity(c, binding); err != nil {
+	if err := checkIdentity(control, binding); err != nil {
 		return err
 	}
+
+	// A copy can be detected only if the sink knows its location, and a worker has recorded one to compare with.
 	if binding.Location == nil {
 		return nil
 	}
-	location := *binding.Location
-	known := g.Job.Ledger.KnownLocations(c, binding.Identity)
-	if known.IsEmpty() { // no worker has recorded a location to compare with
+	known := g.Job.Ledger.KnownLocations(control, binding.Identity)
+	if known.IsEmpty() {
 		return nil
 	}
-	return g.proveLocation(ctx, c, known, location, canWrite)
+	db := standbyDatabase{location: *binding.Location, canWrite: canWrite}
+	return g.ruleOutCopy(ctx, control, known, db)
 }
 
-// proveLocation fails if the database at location is a copy, and records the result in Redis. A copy has the job's
-// identity too, so the proof is a challenge: a number that the active worker writes must appear in this database. If no
-// worker answers, the database is judged by how its server, address and replication history relate to the known locations.
-func (g *Guard) proveLocation(ctx context.Context, c ledger.Control, known flushstate.Locations, location flushstate.Location, canWrite bool) error {
-	result := challengePassed // the active worker's own instance needs no proof
-	if !location.IsSameInstance(known.Current) {
-		result = g.challenge(ctx)
+// A standbyDatabase is a database that has the job's identity, but may still be a copy.
+type standbyDatabase struct {
+	location flushstate.Location
+	canWrite bool
+}
+
+// ruleOutCopy fails if db is a copy of the job's database, and records the result in Redis.
+func (g *Guard) ruleOutCopy(
+	ctx context.Context, control ledger.Control, known flushstate.Locations, db standbyDatabase,
+) error {
+	// The instance that the active worker writes to needs no proof.
+	if db.location.IsSameInstance(known.Current) {
+		g.recordChallenge(ctx, control, db, challengePassed)
+		return nil
 	}
-	g.recordChallenge(ctx, c, location, result, canWrite)
+
+	result := g.challenge(ctx)
+	g.recordChallenge(ctx, control, db, result)
 	if result == challengePassed {
 		return nil
 	}
-	if result == challengeUnanswered && known.Admits(location) {
+
+	// Without an answer, Admits decides from the database's server, address and replication history.
+	if result == challengeUnanswered && known.Admits(db.location) {
 		return nil
 	}
-	return copyError(known, location)
+	return copyError(known, db.location)
 }
 
 // A challengeResult says whether a standby's database receives the active worker's writes.
@@ -72,8 +86,8 @@ const (
 	maxReplicaLag         = time.Second // how long the worker's answer may take to reach a replica
 )
 
-// challenge distinguishes a replica from a copy. It asks the active worker to write a number to its database, and waits
-// for that number to appear in ours.
+// challenge distinguishes a replica from a copy. It asks the active worker to write a number to its database,
+// and waits for that number to appear in ours.
 func (g *Guard) challenge(ctx context.Context) challengeResult {
 	ctx, cancel := context.WithTimeout(ctx, challengeTimeout)
 	defer cancel()
@@ -84,55 +98,77 @@ func (g *Guard) challenge(ctx context.Context) challengeResult {
 	if !status.HasActiveWorker() {
 		return challengeUnanswered
 	}
-	ours, err := g.Job.Ledger.IssueChallenge(ctx)
+
+	number, err := g.Job.Ledger.IssueChallenge(ctx)
 	if err != nil {
 		return challengeUnanswered
 	}
-	return g.awaitProof(ctx, ours)
+	return g.awaitProof(ctx, number)
 }
 
-// awaitProof polls our database for the challenge number ours. Once the worker reports in Redis that it has written the
+// awaitProof polls our database for a challenge number. Once the worker reports that it has written the
 // number, a replica has maxReplicaLag to receive it.
-func (g *Guard) awaitProof(ctx context.Context, ours int64) challengeResult {
-	var answeredAt time.Time
+func (g *Guard) awaitProof(ctx context.Context, number int64) challengeResult {
+	var writtenAt time.Time
 	for {
 		if err := backoff.Sleep(ctx, challengePollInterval, nil); err != nil {
 			return challengeUnanswered
 		}
-		checkpoint, checkpointErr := g.Database.Store.ReadCheckpoint(ctx, g.Job.Name)
-		c, controlErr := g.Job.Ledger.ReadControl(ctx)
-		if err := errors.Join(checkpointErr, controlErr); err != nil {
+		proof, err := g.readProof(ctx, number)
+		if err != nil {
 			return challengeUnanswered
 		}
-		// asked is the latest number that any standby has requested, and answered is the latest one written.
-		asked, answered := c.Challenge()
-		if checkpoint.Proof >= ours && checkpoint.Proof <= asked { // our number, or another standby's later one
+		if proof.hasArrived {
 			return challengePassed
 		}
-		if answered < ours { // the worker hasn't written our number yet
+		if !proof.isWritten {
 			continue
 		}
-		if answeredAt.IsZero() {
-			answeredAt = time.Now()
-			continue
-		}
-		if time.Since(answeredAt) >= maxReplicaLag {
+
+		if writtenAt.IsZero() {
+			writtenAt = time.Now()
+		} else if time.Since(writtenAt) >= maxReplicaLag {
 			return challengeFailed
 		}
 	}
 }
 
-// recordChallenge records in Redis that a location has the job's database, or a copy of it. A read-only database is never
-// recorded as a copy, because it may be a lagging replica.
-func (g *Guard) recordChallenge(ctx context.Context, c ledger.Control, location flushstate.Location, result challengeResult, canWrite bool) {
-	update := func(known flushstate.Locations, _ time.Time) flushstate.Locations {
+// proofProgress says how far a challenge number has come.
+type proofProgress struct {
+	isWritten  bool // the active worker reports in Redis that it has written the number to its database
+	hasArrived bool // the number is in our database
+}
+
+// readProof looks for a challenge number in our database and in Redis.
+func (g *Guard) readProof(ctx context.Context, number int64) (proofProgress, error) {
+	checkpoint, checkpointErr := g.Database.Store.ReadCheckpoint(ctx, g.Job.Name)
+	control, controlErr := g.Job.Ledger.ReadControl(ctx)
+	if err := errors.Join(checkpointErr, controlErr); err != nil {
+		return proofProgress{}, err
+	}
+
+	// The worker answers only the latest challenge, so another standby's later number counts as well.
+	lastAsked, lastAnswered := control.Challenge()
+	return proofProgress{
+		isWritten:  lastAnswered >= number,
+		hasArrived: number <= checkpoint.Proof && checkpoint.Proof <= lastAsked,
+	}, nil
+}
+
+// recordChallenge records in Redis that a location has the job's database, or a copy of it. It ignores
+// errors, because the next check records the result again.
+func (g *Guard) recordChallenge(
+	ctx context.Context, control ledger.Control, db standbyDatabase, result challengeResult,
+) {
+	withResult := func(known flushstate.Locations, _ time.Time) flushstate.Locations {
 		if result == challengePassed {
-			return known.WithOther(location)
+			return known.WithOther(db.location)
 		}
-		if result == challengeFailed && canWrite {
-			return known.WithCopy(location)
+		// A read-only database is never recorded as a copy, because it may be a lagging replica.
+		if result == challengeFailed && db.canWrite {
+			return known.WithCopy(db.location)
 		}
 		return known
 	}
-	_ = g.Job.Ledger.EditLocations(ctx, c, update) // the next check retries
+	_ = g.Job.Ledger.EditLocations(ctx, control, withResult)
 }

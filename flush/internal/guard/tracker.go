@@ -11,14 +11,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A Tracker detects rollbacks of Redis and the database during one epoch. It stores the Redis position in the database's
-// checkpoint, and the checkpoint's commit number in Redis.
+// A Tracker detects rollbacks of Redis and the database during one epoch. It stores the Redis position in the
+// database's checkpoint, and the checkpoint's commit number in Redis.
 //
-// For each batch, the worker calls Advance after reading it, NextStep before writing it, and NoteStep afterwards. Compare
-// checks the two records against each other between batches.
+// For each batch, the worker calls Advance after reading it, NextStep before writing it, and NoteStep
+// afterwards. Compare checks the two records against each other between batches.
 //
-// One goroutine may read batches while another one writes them. Neither may run during Compare. All methods do nothing if
-// the database keeps no checkpoints.
+// One goroutine may read batches while another one writes them. Neither may run during Compare. All methods
+// do nothing if the database keeps no checkpoints.
 type Tracker struct {
 	guard      *Guard
 	store      Store
@@ -29,7 +29,7 @@ type Tracker struct {
 	position        flushstate.RedisPosition // the latest position that is committed, or may yet be
 	isBehind        bool                     // a server was behind its expected position
 	replicationID   string                   // identifies the Redis server that the next batch is expected to be read from
-	primaries       []string                 // the primary of each slot; nil unless the job has anchors
+	primaryOfSlot   []string                 // nil unless the job has anchors
 	primariesReadAt time.Time
 
 	// Owned by the goroutine that writes batches.
@@ -40,71 +40,90 @@ type Tracker struct {
 
 // NewTracker returns the tracker for an epoch. Compare has to be called first.
 func (g *Guard) NewTracker(epoch int64) *Tracker {
-	return &Tracker{guard: g, store: g.Database.Store, claimEpoch: epoch, positionEpoch: epoch}
+	return &Tracker{
+		guard:         g,
+		store:         g.Database.Store,
+		claimEpoch:    epoch,
+		positionEpoch: epoch,
+	}
 }
 
 // isEnabled reports whether the database keeps checkpoints.
 func (t *Tracker) isEnabled() bool { return t.store != nil }
 
-// IsDue reports whether Compare must be called before the next batch, given a fresh snapshot of the control hash.
-func (t *Tracker) IsDue(c ledger.Control) bool {
-	return t.isEnabled() && (t.isBehind || c.Position().IsBehind(t.position))
+// IsDue reports whether Compare must be called before the next batch, given a fresh snapshot of the control
+// hash.
+func (t *Tracker) IsDue(control ledger.Control) bool {
+	return t.isEnabled() && (t.isBehind || control.Position().IsBehind(t.position))
 }
 
-// IsChallenged reports whether a standby waits for Compare to write a number, which proves that both use the same
-// database.
-func (t *Tracker) IsChallenged(c ledger.Control) bool {
-	asked, answered := c.Challenge()
+// IsChallenged reports whether a standby waits for Compare to write a number, which proves that both use the
+// same database.
+func (t *Tracker) IsChallenged(control ledger.Control) bool {
+	asked, answered := control.Challenge()
 	return t.isEnabled() && asked > answered
 }
 
-// Advance advances the positions after values were read from the given hash slots. It returns the position to commit with
-// their rows, and the control hash. After ledger.ErrBehind, the values must not be written.
-func (t *Tracker) Advance(ctx context.Context, c ledger.Control, slots []uint16) (string, ledger.Control, error) {
+// Advance advances the positions after values were read from the given hash slots. It returns the position to
+// commit with their rows, and the control hash. After ledger.ErrBehind, the values must not be written.
+func (t *Tracker) Advance(
+	ctx context.Context, control ledger.Control, slots []uint16,
+) (position string, updated ledger.Control, err error) {
 	if !t.isEnabled() {
-		c, err := t.guard.Job.Ledger.ReadControl(ctx)
-		return "", c, err
+		updated, err = t.guard.Job.Ledger.ReadControl(ctx)
+		return "", updated, err
 	}
-	c, err := t.advancePositions(ctx, c, slots)
+
+	updated, err = t.advancePositions(ctx, control, slots)
 	t.isBehind = errors.Is(err, ledger.ErrBehind)
-	return t.position.String(), c, err
+	return t.position.String(), updated, err
 }
 
-// advancePositions advances the anchors of the primaries that serve slots, and then the position in the control hash.
-func (t *Tracker) advancePositions(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
-	anchors, err := t.advanceAnchors(ctx, c, t.findAnchors(ctx, c, slots))
+// advancePositions advances the anchors of the primaries that serve slots, and then the position in the
+// control hash.
+func (t *Tracker) advancePositions(
+	ctx context.Context, control ledger.Control, slots []uint16,
+) (ledger.Control, error) {
+	anchorSlots := t.chooseAnchorSlots(ctx, control, slots)
+	anchors, err := t.advanceAnchors(ctx, control, anchorSlots)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	position, c, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
+
+	position, control, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 		Slot:     source.OwnSlot,
 		Epoch:    t.positionEpoch,
 		Expected: t.position,
-		After:    c.AcceptedAt(),
+		After:    control.AcceptedAt(),
 		Anchors:  anchors,
 		Stream:   t.replicationID,
 	})
 	if err != nil {
-		return c, err
+		return control, err
 	}
 	t.position = position
-	// Stream is a replication ID, not a Redis stream. A different one means that the server has restarted or failed over.
-	serverChanged := position.Stream != "" && position.Stream != t.replicationID
-	if serverChanged {
-		t.replicationID = position.Stream
-		return c, ledger.ErrBehind // the new server may not have the values that were read
+
+	// A new replication ID means that Redis has restarted or failed over, so it may have lost the values that
+	// were just read.
+	replicationID := position.Stream
+	if replicationID != "" && replicationID != t.replicationID {
+		t.replicationID = replicationID
+		return control, ledger.ErrBehind
 	}
-	return c, nil
+	return control, nil
 }
 
-// NextStep numbers the next transaction, and returns the checkpoint update that it must include. It returns nil if the
-// database keeps no checkpoints. position is the result of Advance, or "" if the caller has none.
+// NextStep numbers the next transaction, and returns the checkpoint update that it must include. It returns
+// nil if the database keeps no checkpoints. position is the result of Advance, or "" if the caller has none.
 func (t *Tracker) NextStep(position string) *dialect.CheckpointStep {
 	if !t.isEnabled() {
 		return nil
 	}
 	t.lastAttempted++
-	return &dialect.CheckpointStep{Known: t.lastCommitted, Next: dialect.Checkpoint{Commit: t.lastAttempted, Position: position}}
+	return &dialect.CheckpointStep{
+		Known: t.lastCommitted,
+		Next:  dialect.Checkpoint{Commit: t.lastAttempted, Position: position},
+	}
 }
 
 // NoteStep records the outcome of a transaction.
@@ -114,9 +133,10 @@ func (t *Tracker) NoteStep(step *dialect.CheckpointStep) {
 	}
 	// The sink raises both numbers in step if the batch is split into several transactions, so read them back.
 	t.lastAttempted = step.Next.Commit
-	t.lastCommitted = step.Known
 	if step.IsCommitted {
 		t.lastCommitted = step.Next.Commit
+	} else {
+		t.lastCommitted = step.Known
 	}
 }
 

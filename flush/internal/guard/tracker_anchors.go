@@ -13,60 +13,95 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// findAnchors returns one anchor slot for each primary that serves any of the given slots. A primary without an anchor
-// gets the last of its slots in that list. A job without canary keys has no anchors.
-func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uint16) []int {
-	if len(slots) == 0 || !c.HasCanaries() {
+// On Redis Cluster, each primary can be rolled back on its own, so each keeps a position in an anchor key.
+// An anchor is identified by its hash slot. A job without canary keys has no anchors.
+
+// anchorPositions holds the positions of anchors by hash slot.
+type anchorPositions = map[int]flushstate.RedisPosition
+
+// chooseAnchorSlots returns one anchor slot for each primary that serves any of the given slots.
+func (t *Tracker) chooseAnchorSlots(ctx context.Context, control ledger.Control, slots []uint16) []int {
+	if len(slots) == 0 || !control.HasCanaries() {
 		return nil
 	}
-	if time.Since(t.primariesReadAt) > job.ControlInterval {
-		t.primaries = t.guard.Job.Redis.ReadPrimaries(ctx)
-		t.primariesReadAt = time.Now()
-	}
-	anchorByPrimary := make(map[string]int)
+	t.refreshPrimaries(ctx)
+
+	// By default, a primary gets its anchor in the last of the given slots that it serves.
+	anchorOfPrimary := make(map[string]int)
 	for _, slot := range slots {
-		anchorByPrimary[t.primaries[slot]] = int(slot)
+		primary := t.primaryOfSlot[slot]
+		anchorOfPrimary[primary] = int(slot)
 	}
-	for _, slot := range slices.Sorted(maps.Keys(c.Anchors())) { // a primary that has an anchor keeps it
-		if _, isWanted := anchorByPrimary[t.primaries[slot]]; isWanted {
-			anchorByPrimary[t.primaries[slot]] = slot
+
+	// If one of these primaries already has an anchor, it keeps that one.
+	existingSlots := slices.Sorted(maps.Keys(control.Anchors()))
+	for _, slot := range existingSlots {
+		primary := t.primaryOfSlot[slot]
+		if _, isWanted := anchorOfPrimary[primary]; isWanted {
+			anchorOfPrimary[primary] = slot
 		}
 	}
-	return slices.Sorted(maps.Values(anchorByPrimary))
+	return slices.Sorted(maps.Values(anchorOfPrimary))
 }
 
-// advanceAnchors advances the anchor in each slot, and returns the new positions by slot.
-func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []int) (map[int]flushstate.RedisPosition, error) {
-	expected := c.Anchors()
+// refreshPrimaries reads which primary serves each slot, unless it has done so recently.
+func (t *Tracker) refreshPrimaries(ctx context.Context) {
+	if time.Since(t.primariesReadAt) > job.ControlInterval {
+		t.primaryOfSlot = t.guard.Job.Redis.ReadPrimaries(ctx)
+		t.primariesReadAt = time.Now()
+	}
+}
+
+// advanceAnchors advances or creates the anchor in each slot, and returns the new positions.
+func (t *Tracker) advanceAnchors(
+	ctx context.Context, control ledger.Control, slots []int,
+) (anchorPositions, error) {
+	expected := control.Anchors()
 	positions, err := source.MapConcurrently(slots, func(slot int) (flushstate.RedisPosition, error) {
-		p, _, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
-			Slot: slot, Epoch: max(t.positionEpoch, expected[slot].Epoch), Expected: expected[slot], After: c.AcceptedAt(),
-		})
-		return p, err
+		request := t.newAdvance(control, slot, expected[slot])
+		position, _, err := t.guard.Job.Ledger.AdvancePosition(ctx, request)
+		return position, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	anchors := make(map[int]flushstate.RedisPosition, len(positions))
-	for i, p := range positions {
-		anchors[slots[i]] = p
+
+	anchors := make(anchorPositions, len(positions))
+	for i, position := range positions {
+		anchors[slots[i]] = position
 	}
 	return anchors, nil
 }
 
-// addMissingAnchors creates an anchor on each primary that has none, for example after slots have moved. It adds the new
-// anchors' positions to anchors.
-func (t *Tracker) addMissingAnchors(ctx context.Context, c ledger.Control, anchors map[int]flushstate.RedisPosition) {
-	if t.guard.Job.Routes.OnlyTake() || !c.HasCanaries() {
-		return
+// newAdvance returns the request that moves the position in a slot past the expected one.
+func (t *Tracker) newAdvance(control ledger.Control, slot int, expected flushstate.RedisPosition) ledger.Advance {
+	return ledger.Advance{
+		Slot:     slot,
+		Epoch:    max(t.positionEpoch, expected.Epoch),
+		Expected: expected,
+		After:    control.AcceptedAt(),
 	}
-	known := c.Anchors()
+}
+
+// createMissingAnchors creates an anchor on each primary that has none, for example after slots have moved.
+// It returns the new anchors.
+func (t *Tracker) createMissingAnchors(ctx context.Context, control ledger.Control) anchorPositions {
+	if t.guard.Job.Routes.OnlyTake() || !control.HasCanaries() {
+		return nil
+	}
+
+	existing := control.Anchors()
+	created := make(anchorPositions)
 	allSlots := ledger.SpreadSlots(0, script.Slots)
-	anchorSlots := t.findAnchors(ctx, c, allSlots)
-	for _, slot := range anchorSlots {
-		if _, exists := known[slot]; !exists {
-			added, _ := t.advanceAnchors(ctx, c, []int{slot}) // an unresponsive primary gets its anchor later
-			maps.Copy(anchors, added)
+	for _, slot := range t.chooseAnchorSlots(ctx, control, allSlots) {
+		if _, exists := existing[slot]; exists {
+			continue
 		}
+		positions, err := t.advanceAnchors(ctx, control, []int{slot})
+		if err != nil {
+			continue // an unresponsive primary gets its anchor later
+		}
+		maps.Copy(created, positions)
 	}
+	return created
 }

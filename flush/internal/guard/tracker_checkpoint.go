@@ -8,94 +8,135 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// RecordSetup updates the flushEvidence in a take-only job's checkpoint after the recorded mappings have changed, without
-// waiting for the next Compare. It does nothing for other jobs.
-func (t *Tracker) RecordSetup(ctx context.Context, c ledger.Control) error {
+// A transaction with an unknown outcome may still commit and change the checkpoint. Before the tracker relies
+// on the checkpoint, it therefore makes it final: it writes a commit number above all attempted ones, which
+// blocks such a transaction. The same write answers a standby's challenge and stores the flushEvidence.
+
+// RecordSetup updates the flushEvidence in a take-only job's checkpoint after the recorded mappings have
+// changed, without waiting for the next Compare. It does nothing for other jobs.
+func (t *Tracker) RecordSetup(ctx context.Context, control ledger.Control) error {
 	if !t.isEnabled() || !t.guard.Job.Routes.OnlyTake() {
 		return nil
 	}
-	const isFirst = false
-	_, err := t.settleCheckpoint(ctx, c, isFirst)
+	_, err := t.finalizeCheckpoint(ctx, control, writeIfNeeded)
 	return err
 }
 
-// settleCheckpoint returns the checkpoint once no earlier transaction can change it. A transaction with an unknown
-// outcome may still commit, so settleCheckpoint blocks it by writing a commit number above all attempted ones.
-//
-// It also writes the checkpoint in three other cases: on the first call, when a standby's challenge needs an answer, and
-// when the stored checkpoint differs from the expected one.
-func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirst bool) (dialect.Checkpoint, error) {
-	j := t.guard.Job
-	stored, err := t.store.ReadCheckpoint(ctx, j.Name)
-	if err != nil {
-		return stored, err
-	}
-	known := max(t.lastCommitted, c.LastCommit()) // the database must have at least this commit
-	next, err := t.nextCheckpoint(ctx, c, stored, known)
-	if err != nil {
-		return stored, err
-	}
-	evidenceChanged := next.Server != "" && next.Server != stored.Server // Server is an encoded flushEvidence; "" keeps the stored one
-	commitsAgree := stored.Commit == known && t.lastAttempted == known
-	isCurrent := commitsAgree && !evidenceChanged
-	answersChallenge := next.Proof != 0
-	if isFirst || answersChallenge || !isCurrent {
-		t.lastAttempted = next.Commit
-		stored, err = t.writeCheckpoint(ctx, known, next)
-		if err != nil {
-			return stored, err
-		}
-		t.lastCommitted = next.Commit
-	}
-	var answerErr error
-	if answersChallenge {
-		answerErr = j.Ledger.RecordAnswer(ctx, next.Proof)
-	}
-	commitErr := j.Ledger.RecordCommit(ctx, c, t.lastCommitted)
-	return stored, errors.Join(answerErr, commitErr)
-}
+// A writePolicy says whether finalizeCheckpoint writes a checkpoint that is already up to date.
+type writePolicy int
 
-// nextCheckpoint returns the checkpoint that would replace stored. Its commit number exceeds every one used so far.
-func (t *Tracker) nextCheckpoint(ctx context.Context, c ledger.Control, stored dialect.Checkpoint, known int64) (dialect.Checkpoint, error) {
-	next := dialect.Checkpoint{Commit: max(known, t.lastAttempted, stored.Commit) + 1}
-	if t.IsChallenged(c) {
-		next.Proof, _ = c.Challenge() // the number that the standby has asked for
+const (
+	writeIfNeeded writePolicy = iota
+	writeAlways
+)
+
+// finalizeCheckpoint returns the checkpoint once no earlier transaction can change it, and records its commit
+// number in Redis.
+func (t *Tracker) finalizeCheckpoint(
+	ctx context.Context, control ledger.Control, policy writePolicy,
+) (dialect.Checkpoint, error) {
+	update, err := t.planCheckpoint(ctx, control)
+	if err != nil {
+		return dialect.Checkpoint{}, err
 	}
-	if t.guard.Job.Routes.OnlyTake() {
-		evidence, err := t.guard.evidenceToStore(ctx, c, stored.Server)
+
+	final := update.stored
+	if policy == writeAlways || t.needsWrite(update) {
+		t.lastAttempted = update.next.Commit
+		final, err = t.writeCheckpoint(ctx, update)
 		if err != nil {
 			return dialect.Checkpoint{}, err
 		}
-		next.Server = evidence
+		t.lastCommitted = update.next.Commit
 	}
-	return next, nil
+	return final, t.recordInRedis(ctx, control, update)
 }
 
-// writeCheckpoint advances the checkpoint, and handles a database rollback. Only a rejected write proves that a commit is
-// missing, because a read may be served by a replica.
-func (t *Tracker) writeCheckpoint(ctx context.Context, known int64, next dialect.Checkpoint) (dialect.Checkpoint, error) {
-	name := t.guard.Job.Name
-	writeErr := t.store.AdvanceCheckpoint(ctx, name, known, next)
+// A checkpointUpdate is a planned write of the checkpoint.
+type checkpointUpdate struct {
+	stored      dialect.Checkpoint
+	next        dialect.Checkpoint
+	knownCommit int64 // the database has at least this commit, unless it was rolled back
+}
+
+func (u checkpointUpdate) answersChallenge() bool { return u.next.Proof != 0 }
+
+func (u checkpointUpdate) changesEvidence() bool {
+	return u.next.Server != keepStoredEvidence && u.next.Server != u.stored.Server
+}
+
+// planCheckpoint reads the stored checkpoint, and prepares the one that would replace it.
+func (t *Tracker) planCheckpoint(ctx context.Context, control ledger.Control) (checkpointUpdate, error) {
+	stored, err := t.store.ReadCheckpoint(ctx, t.guard.Job.Name)
+	if err != nil {
+		return checkpointUpdate{}, err
+	}
+	knownCommit := max(t.lastCommitted, control.LastCommit())
+	highestUsed := max(knownCommit, t.lastAttempted, stored.Commit)
+
+	next := dialect.Checkpoint{Commit: highestUsed + 1}
+	if t.IsChallenged(control) {
+		asked, _ := control.Challenge()
+		next.Proof = asked
+	}
+	if t.guard.Job.Routes.OnlyTake() {
+		next.Server, err = t.guard.evidenceToStore(ctx, control, stored.Server)
+		if err != nil {
+			return checkpointUpdate{}, err
+		}
+	}
+	return checkpointUpdate{stored: stored, next: next, knownCommit: knownCommit}, nil
+}
+
+// needsWrite reports whether the last commit is in doubt, or the update has something new to store.
+func (t *Tracker) needsWrite(update checkpointUpdate) bool {
+	commitsAgree := update.stored.Commit == update.knownCommit && t.lastAttempted == update.knownCommit
+	return !commitsAgree || update.answersChallenge() || update.changesEvidence()
+}
+
+// writeCheckpoint applies an update, and handles a database rollback. Only a rejected write proves that a
+// commit is missing, because a read may be served by a replica.
+func (t *Tracker) writeCheckpoint(ctx context.Context, update checkpointUpdate) (dialect.Checkpoint, error) {
+	jobName := t.guard.Job.Name
+	writeErr := t.store.AdvanceCheckpoint(ctx, jobName, update.knownCommit, update.next)
 	if writeErr == nil {
-		return t.store.ReadCheckpoint(ctx, name)
+		return t.store.ReadCheckpoint(ctx, jobName)
 	}
 	if !errors.Is(writeErr, dialect.ErrCheckpointMoved) {
-		return next, writeErr
+		return dialect.Checkpoint{}, writeErr
 	}
-	stored, err := t.store.ReadCheckpoint(ctx, name)
+
+	// The write was rejected. Either the database was rolled back, or a late transaction committed first.
+	stored, err := t.store.ReadCheckpoint(ctx, jobName)
 	if err != nil {
-		return stored, err
+		return dialect.Checkpoint{}, err
 	}
-	if stored.Commit >= known { // a late transaction committed first
-		return stored, writeErr
+	if stored.Commit < update.knownCommit {
+		return stored, t.handleDatabaseRollback(ctx, update.next)
 	}
-	// The database lacks a transaction that was committed. Schedule the rewrite before the new checkpoint hides that.
+	return dialect.Checkpoint{}, writeErr
+}
+
+// handleDatabaseRollback schedules a rewrite of all keys, and then overwrites the checkpoint. The order
+// matters, because the new checkpoint hides the rollback.
+func (t *Tracker) handleDatabaseRollback(ctx context.Context, next dialect.Checkpoint) error {
 	t.rollbackCount++
 	if err := t.guard.RequestRewrite(ctx); err != nil {
-		return stored, err
+		return err
 	}
+
 	const anyCommit = 0
-	return stored, t.store.AdvanceCheckpoint(ctx, name, anyCommit, next)
+	return t.store.AdvanceCheckpoint(ctx, t.guard.Job.Name, anyCommit, next)
+}
+
+// recordInRedis stores the answered challenge, if any, and the last commit number in the control hash.
+func (t *Tracker) recordInRedis(ctx context.Context, control ledger.Control, update checkpointUpdate) error {
+	var answerErr error
+	if update.answersChallenge() {
+		answerErr = t.guard.Job.Ledger.RecordAnswer(ctx, update.next.Proof)
+	}
+	commitErr := t.guard.Job.Ledger.RecordCommit(ctx, control, t.lastCommitted)
+	return errors.Join(answerErr, commitErr)
 }
 
 // Rollbacks returns the number of database rollbacks that the tracker has detected.

@@ -3,10 +3,12 @@ package guard
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
@@ -16,129 +18,188 @@ import (
 // This file compares the records that Redis and the database keep of each other, in three steps:
 //
 //  1. checkClaim confirms that the database still belongs to this worker.
-//  2. settleCheckpoint makes the checkpoint final, and notices if the database has lost commits.
+//  2. finalizeCheckpoint makes the checkpoint final, and notices if the database has lost commits.
 //  3. handleRedisRollbacks notices if Redis is behind that checkpoint, or a primary is behind its recorded anchor.
 
-// Compare checks Redis against the database. A Redis rollback is reported or halts the job, and a database rollback
-// schedules a rewrite of all keys. c must be a fresh snapshot. isFirst is true for the call right after the worker's claim.
-func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) error {
+// Compare checks Redis against the database. A Redis rollback is reported or halts the job, and a database
+// rollback schedules a rewrite of all keys. control must be a fresh snapshot. isFirst is true for the call
+// right after the worker's claim.
+func (t *Tracker) Compare(ctx context.Context, control ledger.Control, isFirst bool) error {
 	if !t.isEnabled() {
 		return nil
 	}
-	if !isFirst {
-		isOurs, err := t.checkClaim(ctx, c)
-		if err != nil {
-			return err
-		}
-		if !isOurs { // the checkpoint belongs to a successor, and this worker stops when its next write fails
-			return nil
-		}
+	if isFirst {
+		return t.compareAfterClaim(ctx, control)
 	}
-	checkpoint, err := t.settleCheckpoint(ctx, c, isFirst)
+	return t.compareBetweenBatches(ctx, control)
+}
+
+// compareAfterClaim is the first comparison of an epoch. The claim is new, so it needs no check.
+func (t *Tracker) compareAfterClaim(ctx context.Context, control ledger.Control) error {
+	checkpoint, err := t.finalizeCheckpoint(ctx, control, writeAlways)
 	if err != nil {
 		return err
 	}
-	t.position = flushstate.ParsePosition(checkpoint.Position)
-	if c.Position().IsBehind(t.position) { // another worker may have advanced both positions since c was read
-		c, err = t.guard.Job.Ledger.ReadControl(ctx)
-		if err != nil {
-			return err
-		}
-	}
-	// Positions are compared by their epochs first. With a smaller epoch, a new position would seem to be behind an old one.
-	t.positionEpoch = max(t.positionEpoch, t.position.Epoch)
-	if isFirst {
-		t.positionEpoch = max(t.positionEpoch, c.Position().Epoch)
-		if err := t.identifyServer(ctx, c); err != nil {
-			return err
-		}
-	} else {
-		if _, err := t.guard.recordCurrentLocation(ctx, c); err != nil {
-			return err
-		}
-	}
-	if c.IsHalted() || !isBound(c) {
-		return nil
-	}
-	if err := t.handleRedisRollbacks(ctx, c); err != nil {
+	control, err = t.resumeFrom(ctx, control, checkpoint)
+	if err != nil {
 		return err
 	}
-	t.isBehind = false
-	return nil
+	t.raisePositionEpoch(control.Position().Epoch)
+
+	if err := t.identifyServer(ctx, control); err != nil {
+		return err
+	}
+	return t.handleRedisRollbacks(ctx, control)
 }
 
-// identifyServer reads the Redis replication ID, and warns if Redis hides INFO fields that loss detection relies on.
-func (t *Tracker) identifyServer(ctx context.Context, c ledger.Control) error {
-	server, err := t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
+// compareBetweenBatches is every later comparison.
+func (t *Tracker) compareBetweenBatches(ctx context.Context, control ledger.Control) error {
+	isOurs, err := t.checkClaim(ctx, control)
+	if err != nil {
+		return err
+	}
+	if !isOurs {
+		// The checkpoint belongs to a successor. This worker stops when its next write fails.
+		return nil
+	}
+
+	checkpoint, err := t.finalizeCheckpoint(ctx, control, writeIfNeeded)
+	if err != nil {
+		return err
+	}
+	control, err = t.resumeFrom(ctx, control, checkpoint)
+	if err != nil {
+		return err
+	}
+
+	if _, err := t.guard.recordCurrentLocation(ctx, control); err != nil {
+		return err
+	}
+	return t.handleRedisRollbacks(ctx, control)
+}
+
+// resumeFrom sets the tracker's position to that of a checkpoint. It returns a control hash that is recent
+// enough to be compared with that position.
+func (t *Tracker) resumeFrom(
+	ctx context.Context, control ledger.Control, checkpoint dialect.Checkpoint,
+) (ledger.Control, error) {
+	t.position = flushstate.ParsePosition(checkpoint.Position)
+
+	// The control hash may only seem to be behind, if another worker has written a batch since it was read.
+	if control.Position().IsBehind(t.position) {
+		latest, err := t.guard.Job.Ledger.ReadControl(ctx)
+		if err != nil {
+			return control, err
+		}
+		control = latest
+	}
+
+	t.raisePositionEpoch(t.position.Epoch)
+	return control, nil
+}
+
+// raisePositionEpoch gives new positions at least the epoch of an existing one. Positions are compared by
+// epoch first, so a new position with a smaller epoch would seem to be behind.
+func (t *Tracker) raisePositionEpoch(existing int64) {
+	t.positionEpoch = max(t.positionEpoch, existing)
+}
+
+// identifyServer reads the Redis replication ID, and warns if Redis hides INFO fields that loss detection
+// relies on.
+func (t *Tracker) identifyServer(ctx context.Context, control ledger.Control) error {
+	server, err := t.guard.Job.Ledger.ReadServer(ctx, control, source.OwnSlot)
 	if err != nil {
 		return err
 	}
 	t.replicationID = server.Stream
-	if unseen := server.Unseen(); unseen != nil {
-		t.guard.Job.WarnOnce("", "Redis hides a part of INFO from scripts, so the worker can't notice "+strings.Join(unseen, "; nor "))
+
+	if undetectable := server.Unseen(); undetectable != nil {
+		events := strings.Join(undetectable, "; nor ")
+		t.guard.Job.WarnOnce("", "Redis hides a part of INFO from scripts, so the worker can't notice "+events)
 	}
 	return nil
 }
 
-// checkClaim reports whether the database still has this worker's claim. It returns sqlfence.ErrFenced in two cases:
+// checkClaim reports whether the database still has this worker's claim. It returns sqlfence.ErrFenced in two
+// cases:
 //
 //   - The claim is older, so the database was restored from a backup.
 //   - The claim is a successor's, and IsDue is true. Normally the worker learns of a successor when its next write fails,
 //     but in this state it reads no batches and would never reach that write.
-func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool, err error) {
+func (t *Tracker) checkClaim(ctx context.Context, control ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
 	if err != nil {
 		return false, err
 	}
+
 	isFromBackup := claim.Epoch < t.claimEpoch
 	hasSuccessor := claim.Epoch > t.claimEpoch
-	if isFromBackup || (hasSuccessor && t.IsDue(c)) {
-		return false, fmt.Errorf("%w: the database has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, t.claimEpoch)
+	if isFromBackup || (hasSuccessor && t.IsDue(control)) {
+		return false, fmt.Errorf("%w: the database has the epoch %d, and ours is %d",
+			sqlfence.ErrFenced, claim.Epoch, t.claimEpoch)
 	}
 	return claim.Epoch == t.claimEpoch, nil
 }
 
 // handleRedisRollbacks either halts the job, or advances the servers past the positions they lost.
-func (t *Tracker) handleRedisRollbacks(ctx context.Context, c ledger.Control) error {
-	g := t.guard
-	rollbacks, err := g.findRollbacks(ctx, c, t.position)
+func (t *Tracker) handleRedisRollbacks(ctx context.Context, control ledger.Control) error {
+	if control.IsHalted() || !isBound(control) {
+		return nil
+	}
+	rollbacks, err := t.guard.findRollbacks(ctx, control, t.position)
 	if err != nil {
 		return err
 	}
+
 	if slices.ContainsFunc(rollbacks, rollback.haltsJob) {
-		_, err := g.haltForRollbacks(ctx, c, rollbacks)
-		return err
-	}
-	if i := slices.IndexFunc(rollbacks, rollback.needsReport); i >= 0 {
-		err := g.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, describeLostWrites(&rollbacks[i].Rollback))
-		if err != nil {
+		if _, err := t.guard.haltForRollbacks(ctx, control, rollbacks); err != nil {
+			return err
+		}
+	} else {
+		if err := t.reportLostWrites(ctx, rollbacks); err != nil {
+			return err
+		}
+		if err := t.skipLostPositions(ctx, control, rollbacks); err != nil {
 			return err
 		}
 	}
-	return t.skipLostPositions(ctx, c, rollbacks)
+	t.isBehind = false
+	return nil
 }
 
-// skipLostPositions moves each server past the position that it lost, so that the rollback isn't detected again. It then
-// records the anchors, including those of primaries that had none.
-func (t *Tracker) skipLostPositions(ctx context.Context, c ledger.Control, rollbacks []rollback) error {
-	anchors := make(map[int]flushstate.RedisPosition)
+// reportLostWrites adds the first rollback that needs a report to the job's status.
+func (t *Tracker) reportLostWrites(ctx context.Context, rollbacks []rollback) error {
 	for _, r := range rollbacks {
-		next, _, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
-			Slot: r.slot, Epoch: max(t.positionEpoch, r.Expected.Epoch), Expected: r.Expected, After: c.AcceptedAt(), IsForced: true,
-		})
+		if r.needsReport() {
+			return t.guard.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, describeLostWrites(&r.Rollback))
+		}
+	}
+	return nil
+}
+
+// skipLostPositions moves each server past the position that it lost, so that the rollback isn't detected
+// again. It then records the anchors, including those of primaries that had none.
+func (t *Tracker) skipLostPositions(ctx context.Context, control ledger.Control, rollbacks []rollback) error {
+	anchors := make(anchorPositions)
+	for _, r := range rollbacks {
+		request := t.newAdvance(control, r.slot, r.Expected)
+		request.IsForced = true
+		position, _, err := t.guard.Job.Ledger.AdvancePosition(ctx, request)
 		if err != nil {
 			return err
 		}
 		if !r.affectsControl() {
-			anchors[r.slot] = next
+			anchors[r.slot] = position
 		}
 	}
-	t.addMissingAnchors(ctx, c, anchors)
+
+	created := t.createMissingAnchors(ctx, control)
+	maps.Copy(anchors, created)
 	return t.guard.Job.Ledger.RecordAnchors(ctx, anchors)
 }
 
-// describeLostWrites returns the report of a rollback that doesn't halt the whole job. The text is also a log message
-// that alerts may match, so it must not change.
+// describeLostWrites returns the report of a rollback that doesn't halt the whole job. The text is also a log
+// message that alerts may match, so it must not change.
 func describeLostWrites(r *flushstate.Rollback) string {
 	size := ""
 	if lost := r.Lost(); lost > 0 {

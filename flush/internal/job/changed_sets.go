@@ -17,49 +17,65 @@ type Listed struct {
 	Unknown []string // the members that match no mapping
 }
 
-// WalkListed calls visit for each page of a changed set. It covers every member that is present throughout the walk.
+// WalkListed calls visit for each page of a changed set. It covers every member that is present throughout
+// the walk.
 func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) error) error {
 	return j.Redis.WalkPages(ctx, rows.Set, []string{set}, func(pages []source.ItemPage) error {
-		if found := pages[0].Type; found != "" && found != rows.Set {
-			return fmt.Errorf("flush: Redis key %q is a %s, and changed needs a set; check the key name, or use follow: true instead", set, found)
+		// WalkPages passes one page per Redis key, and the set is the only key.
+		page := &pages[0]
+		exists := page.Type != ""
+		if exists && page.Type != rows.Set {
+			return fmt.Errorf("flush: Redis key %q is a %s, and changed needs a set; check the key name, or use follow: true instead",
+				set, page.Type)
 		}
-		var listed Listed
-		for _, it := range pages[0].Items {
-			keys := j.Routes.KeysOfMember(set, it.Name)
-			if keys == nil {
-				listed.Unknown = append(listed.Unknown, it.Name)
-				continue
-			}
-			listed.Members = append(listed.Members, it.Name)
-			listed.Keys = append(listed.Keys, keys...)
-		}
-		return visit(listed)
+		return visit(j.resolveMembers(set, page))
 	})
 }
 
-// FindListed reports for each Redis key whether the application has listed it in the mapping's changed set. Such a
-// key may not be marked as dirty yet.
-//
-// The set can name a key in several forms, such as "7" or "user:7", with or without quotes. FindListed tries each
-// form.
-func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
-	isListed := make([]bool, len(keys))
-	formCount := len(r.MembersOf("")) // the same for every key of the mapping
-	for form := range formCount {
-		var members []string // Ledger.FindListed expects three candidates per key
-		for _, key := range keys {
-			member := r.MembersOf(key)[form]
-			members = append(members, key, member, strconv.Quote(member))
+// resolveMembers finds the Redis keys that the members in a page of a changed set identify.
+func (j *Job) resolveMembers(set string, page *source.ItemPage) Listed {
+	var resolved Listed
+	for _, member := range page.Items {
+		keys := j.Routes.KeysOfMember(set, member.Name)
+		if len(keys) == 0 {
+			resolved.Unknown = append(resolved.Unknown, member.Name)
+			continue
 		}
-		found, err := j.Ledger.FindListed(ctx, r.ChangedSet, members)
+		resolved.Members = append(resolved.Members, member.Name)
+		resolved.Keys = append(resolved.Keys, keys...)
+	}
+	return resolved
+}
+
+// FindListed reports for each Redis key whether the application has listed it in the mapping's changed set.
+// Such a key may not be marked as dirty yet.
+//
+// The set can name a key in several forms, such as "7" or "user:7", with or without quotes. FindListed tries
+// each form.
+func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
+	inAnyForm := make([]bool, len(keys))
+	for form := range r.MemberFormCount() {
+		candidates := candidateMembers(r, keys, form)
+		inThisForm, err := j.Ledger.FindListed(ctx, r.ChangedSet, candidates)
 		if err != nil {
 			return nil, err
 		}
-		for i := range found {
-			if found[i] {
-				isListed[i] = true
+		for i, found := range inThisForm {
+			if found {
+				inAnyForm[i] = true
 			}
 		}
 	}
-	return isListed, nil
+	return inAnyForm, nil
+}
+
+// candidateMembers returns the three names under which the ledger looks up each key: its full name, and one of
+// the forms from Route.MembersOf without and with quotes. For example, these can be user:7, 7 and "7".
+func candidateMembers(r *route.Route, keys []string, form int) []string {
+	var candidates []string
+	for _, key := range keys {
+		member := r.MembersOf(key)[form]
+		candidates = append(candidates, key, member, strconv.Quote(member))
+	}
+	return candidates
 }

@@ -21,10 +21,12 @@ const (
 	// ControlInterval is how often the active worker checks for operator requests while idle.
 	ControlInterval = time.Second
 
-	// CheckInterval is how often the active worker runs a routine check, and a standby checks that it could take over.
+	// CheckInterval is how often the active worker runs a routine check, and a standby checks that it could take
+	// over.
 	CheckInterval = 5 * time.Second
 
-	// PollSleepFactor is the ratio of sleep to work when polling. It limits polling to a tenth of the time, whatever the data size.
+	// PollSleepFactor is the ratio of sleep to work when polling. It limits polling to a tenth of the time,
+	// whatever the data size.
 	PollSleepFactor = 9
 )
 
@@ -41,7 +43,7 @@ type Job struct {
 	Ledger  *ledger.Ledger
 	Keys    ledger.Keys // the names of the ledger's Redis keys
 
-	warned sync.Map // has the subject and the message of each warning that was logged
+	warned sync.Map // the set of warnings that WarnOnce has logged
 }
 
 // Signal wakes the goroutine waiting on a channel, unless a signal is already pending.
@@ -54,15 +56,20 @@ func Signal(wake chan<- struct{}) {
 
 // WarnOnce logs a warning, unless it was logged for the same subject before.
 func (j *Job) WarnOnce(subject, message string, details ...any) {
-	if _, wasLogged := j.warned.LoadOrStore([2]string{subject, message}, true); !wasLogged {
+	type warning struct{ subject, message string }
+
+	_, wasLogged := j.warned.LoadOrStore(warning{subject: subject, message: message}, true)
+	if !wasLogged {
 		j.Log.Warn(message, details...)
 	}
 }
 
-// Acknowledge records a committed batch in Redis. If a later epoch has begun, the error matches sqlfence.ErrFenced.
+// Acknowledge records a committed batch in Redis. If a later epoch has begun, the error matches
+// sqlfence.ErrFenced.
 func (j *Job) Acknowledge(ctx context.Context, epoch int64, ack *ledger.Ack) (ledger.AckCounts, error) {
 	counts, err := j.Ledger.Acknowledge(ctx, epoch, ack)
-	if errors.As(err, new(*ledger.EpochError)) {
+	var laterEpoch *ledger.EpochError
+	if errors.As(err, &laterEpoch) {
 		return counts, fmt.Errorf("%w: %w", sqlfence.ErrFenced, err)
 	}
 	return counts, err

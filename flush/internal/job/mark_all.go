@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -23,43 +22,77 @@ type MarkProgress struct {
 	Share float64 // an estimate of how much of the walk is done
 }
 
-// MarkAllKeys marks every Redis key of the selected mappings as dirty, except for take mappings. name is the name of
-// a mapping or its table, or "" for all mappings. It calls onProgress after each page of keys, and stops if that
-// fails.
-func (j *Job) MarkAllKeys(ctx context.Context, name string, onProgress func(MarkProgress) error) (MarkCounts, error) {
-	var total MarkCounts
-	routes, err := j.Routes.Named(name)
+// MarkAllKeys marks every Redis key of the selected mappings as dirty, except for take mappings. name is the
+// name of a mapping or its table, or "" for all mappings. It calls onProgress after each page of keys, and
+// stops if that fails.
+func (j *Job) MarkAllKeys(
+	ctx context.Context, name string, onProgress func(MarkProgress) error,
+) (MarkCounts, error) {
+	selected, err := j.Routes.Named(name)
 	if err != nil {
-		return total, err
+		return MarkCounts{}, err
 	}
-	routes = routes.Filter(func(r *route.Route) bool { return !r.Take }).Readers()
-	// The worker remembers which items of paged keys and streams it has written, and would skip them despite the mark.
-	// A rewrite request makes it forget them.
-	remembersItems := func(r *route.Route) bool { return r.IsPaged || r.Mapper.Type == rows.Stream }
-	if slices.ContainsFunc(routes, remembersItems) {
+	withoutTake := selected.Filter(func(r *route.Route) bool { return !r.Take })
+	// Several mappings can share their Redis keys. Readers returns one route for each such group.
+	routes := withoutTake.Readers()
+
+	// A rewrite request makes the worker forget which items it has written.
+	if slices.ContainsFunc(routes, skipsWrittenItems) {
 		if err := j.Ledger.RequestRewrite(ctx); err != nil {
-			return total, err
+			return MarkCounts{}, err
 		}
 	}
-	restart := func() error {
-		total.Keys = 0
-		return nil
+
+	marker := &keyMarker{ledger: j.Ledger, onProgress: onProgress}
+	markPage := func(index int, keys []string, progress float64) error {
+		return marker.mark(ctx, routes[index], keys, progress)
 	}
-	err = j.WalkKeysWith(ctx, routes, WalkOptions{Restart: restart}, func(i int, keys []string, share float64) error {
-		var starts []ledger.StreamCursor // a cursor without an ID rewinds its stream to the first entry
-		if routes[i].Mapper.Type == rows.Stream {
-			starts = lists.Map(keys, func(key string) ledger.StreamCursor { return ledger.StreamCursor{Stream: key} })
-		}
-		if err := j.Ledger.RewindStreams(ctx, starts...); err != nil {
+	err = j.WalkKeysWith(ctx, routes, WalkOptions{Restart: marker.restart}, markPage)
+	return marker.counts, err
+}
+
+// skipsWrittenItems reports whether the worker remembers which items of a key it has written, and would skip
+// them even if the key is dirty.
+func skipsWrittenItems(r *route.Route) bool {
+	return r.IsPaged || r.Mapper.Type == rows.Stream
+}
+
+// A keyMarker marks and counts the Redis keys that a walk finds.
+type keyMarker struct {
+	ledger     *ledger.Ledger
+	onProgress func(MarkProgress) error
+	counts     MarkCounts
+}
+
+// mark marks one page of a mapping's keys as dirty, and reports the progress.
+func (m *keyMarker) mark(ctx context.Context, r *route.Route, keys []string, progress float64) error {
+	if r.Mapper.Type == rows.Stream {
+		if err := m.rewindToStart(ctx, keys); err != nil {
 			return err
 		}
-		n, err := j.Ledger.MarkChanged(ctx, keys)
-		total.Keys += len(keys)
-		total.Marked += n
-		if err != nil {
-			return err
-		}
-		return onProgress(MarkProgress{Table: routes[i].Name, Done: total.Keys, Share: share})
-	})
-	return total, err
+	}
+
+	marked, err := m.ledger.MarkChanged(ctx, keys)
+	m.counts.Keys += len(keys)
+	m.counts.Marked += marked
+	if err != nil {
+		return err
+	}
+	return m.onProgress(MarkProgress{Table: r.Name, Done: m.counts.Keys, Share: progress})
+}
+
+// rewindToStart makes the worker read the streams again from their first entries.
+func (m *keyMarker) rewindToStart(ctx context.Context, streams []string) error {
+	starts := make([]ledger.StreamCursor, len(streams))
+	for i, stream := range streams {
+		// A cursor without an ID points to the first entry.
+		starts[i] = ledger.StreamCursor{Stream: stream}
+	}
+	return m.ledger.RewindStreams(ctx, starts...)
+}
+
+// restart resets the number of keys found, because the walk is about to find them again.
+func (m *keyMarker) restart() error {
+	m.counts.Keys = 0
+	return nil
 }

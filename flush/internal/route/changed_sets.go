@@ -6,74 +6,100 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// KeysOfMember resolves a member of the application's Changed set to Redis keys. For the pattern app:user:{id}, each of
-// these members resolves to app:user:7, even if a serializer has quoted it:
+// KeysOfMember resolves a member of the application's Changed set to Redis keys. For the pattern
+// app:user:{id}, each of these members resolves to app:user:7, even if a serializer has quoted it:
 //
 //	app:user:7  the complete key
 //	user:7      the key without the Redis client's prefix
 //	7           the ID, which spans from the pattern's first placeholder to its last
 //
 // An ID resolves to one key for each mapping that uses the set.
-func (all Routes) KeysOfMember(set, member string) (keys []string) {
+func (all Routes) KeysOfMember(set, member string) []string {
 	member = rows.Unwrap(member)
-	if r, _ := all.Match(member); r != nil && r.ChangedSet == set {
+	if owner, _ := all.Match(member); owner != nil && owner.ChangedSet == set {
 		return []string{member}
 	}
+
+	var keys []string
 	for _, r := range all {
 		if r.ChangedSet != set {
 			continue
 		}
-		prefix, suffix := r.keyEnds()
-		keyFromID := prefix + member + suffix
-		prefixed := all.addClientPrefix(r, member)
-		if prefixed != "" {
-			keys = append(keys, prefixed)
+
+		prefixedKey, lackedPrefix := all.addClientPrefix(r, member)
+		if lackedPrefix {
+			keys = append(keys, prefixedKey)
 		}
-		if owner, _ := all.Match(keyFromID); owner != r {
+
+		keyFromID := r.keyPrefix() + member + r.keySuffix()
+		if !all.belongsTo(keyFromID, r) {
 			continue
 		}
-		// A member that already resolved to a key also counts as an ID only if it is a valid one.
-		if prefixed == "" || r.Mapper.CheckKey(keyFromID) == nil {
-			keys = append(keys, keyFromID)
+		// The member user:7 could also be the ID of app:user:user:7. That second reading counts only if the
+		// mapping accepts such an ID.
+		if lackedPrefix && r.Mapper.CheckKey(keyFromID) != nil {
+			continue
 		}
+		keys = append(keys, keyFromID)
 	}
 	return keys
 }
 
-// addClientPrefix returns the key of r that consists of a prefix plus member, or "". Clients that prefix every key don't
-// prefix set members.
-func (all Routes) addClientPrefix(r *Route, member string) string {
-	prefix, _ := r.keyEnds()
+// addClientPrefix returns the key of r that consists of a Redis client's prefix and member, if there is one.
+// Clients that prefix every key don't prefix set members.
+//
+// The client's prefix is unknown, so each possibility is tried: for shop:app:user:{id}, these are "shop:" and
+// "shop:app:".
+func (all Routes) addClientPrefix(r *Route, member string) (key string, ok bool) {
+	prefix := r.keyPrefix()
 	for end := 1; end < len(prefix); end++ {
-		if !isSeparator(prefix[end-1]) || !strings.HasPrefix(member, prefix[end:]) {
+		clientPrefix, rest := prefix[:end], prefix[end:]
+		if !endsWithSeparator(clientPrefix) || !strings.HasPrefix(member, rest) {
 			continue
 		}
-		if owner, _ := all.Match(prefix[:end] + member); owner == r {
-			return prefix[:end] + member
+		if key := clientPrefix + member; all.belongsTo(key, r) {
+			return key, true
 		}
 	}
-	return ""
+	return "", false
 }
 
-// isSeparator reports whether c can be the last character of a Redis client's key prefix.
-func isSeparator(c byte) bool { return strings.IndexByte(":_-./", c) >= 0 }
+// belongsTo reports whether Match selects r for a Redis key.
+func (all Routes) belongsTo(key string, r *Route) bool {
+	owner, _ := all.Match(key)
+	return owner == r
+}
 
-// MembersOf is the inverse of KeysOfMember. It returns the unquoted forms in which a Changed set may list a key: its
-// ID, the complete key, and the key without each possible client prefix. The result has the same length for every key
-// of the mapping.
+// endsWithSeparator reports whether a nonempty text ends as a Redis client's key prefix does.
+func endsWithSeparator(text string) bool {
+	last := text[len(text)-1]
+	return strings.IndexByte(":_-./", last) >= 0
+}
+
+// MembersOf is the inverse of KeysOfMember. It returns the unquoted forms in which a Changed set may list a
+// key: its ID, the complete key, and the key without each possible client prefix.
 func (r *Route) MembersOf(key string) []string {
-	prefix, suffix := r.keyEnds()
-	members := []string{strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix), key}
+	prefix := r.keyPrefix()
+	id := strings.TrimSuffix(strings.TrimPrefix(key, prefix), r.keySuffix())
+
+	members := []string{id, key}
 	for end := 1; end < len(prefix); end++ {
-		if isSeparator(prefix[end-1]) {
-			members = append(members, strings.TrimPrefix(key, prefix[:end]))
+		clientPrefix := prefix[:end]
+		if endsWithSeparator(clientPrefix) {
+			members = append(members, strings.TrimPrefix(key, clientPrefix))
 		}
 	}
 	return members
 }
 
-// keyEnds returns the literal text before the pattern's first placeholder, and after its last.
-func (r *Route) keyEnds() (prefix, suffix string) {
+// MemberFormCount returns the number of forms that MembersOf returns, which is the same for every key.
+func (r *Route) MemberFormCount() int { return len(r.MembersOf("")) }
+
+// keyPrefix returns the text before the first placeholder, such as "user:" for user:{id}:likes.
+func (r *Route) keyPrefix() string { return r.Mapper.Keys.Literals[0] }
+
+// keySuffix returns the text after the last placeholder, such as ":likes" for user:{id}:likes.
+func (r *Route) keySuffix() string {
 	literals := r.Mapper.Keys.Literals
-	return literals[0], literals[len(literals)-1]
+	return literals[len(literals)-1]
 }

@@ -11,5 +11,7 @@
 //   - In a direct match, each part ends at the first occurrence of the next literal. In a stretched match, a {name*}
 //     part extends to a later occurrence. Direct matches take precedence.
 //   - A mapping has exact keys if its Redis keys correspond one to one to the leading columns of the primary key.
+//   - An entry is one unit of data to flush, such as a counter value, a hash field or a list element. A mapping with
+//     Take consumes its entries, and any other mapping copies them.
 //   - A Changed set is a Redis set in which the application lists the keys that it has changed.
 package route

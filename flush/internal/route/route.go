@@ -28,17 +28,21 @@ type Route struct {
 	// Family lists the routes that share the same Redis keys, including this one. See Reader.
 	Family Routes
 
-	// These properties are derived from the settings. Together with Mapper.ExactKey, they define the mapping's behavior.
-	OwnsRows            bool // the rows of a key are deleted with it
-	WouldOwnRows        bool // it would own its rows if no other mapping inserted into its table
-	IsMirror            bool // it owns its rows, and a write replaces all their values
-	ReplacesSet         bool // a key is read whole, and the rows of its removed elements are deleted
-	DeletesEntries      bool // the rows of removed entries are deleted, in a mapping without Mapper.ExactKey
-	Verbatim            bool // values are read as the first releases read them
-	IsPaged             bool // a key is read in pages, and each field, member or element gives a row of its own
-	HasPath             bool // a key, field, member or element gives a row for each element of an array or map in its JSON
-	IsPolled            bool // the worker looks for changes although the mapping has no Scan
-	IsSearched          bool // scans search the keyspace for its keys, instead of only reading the Changed set
+	// These properties say which rows the mapping replaces or deletes.
+	OwnsRows       bool // the rows of a key are deleted with it
+	WouldOwnRows   bool // it would own its rows if no other mapping inserted into its table
+	IsMirror       bool // it owns its rows, and a write replaces all their values
+	ReplacesSet    bool // a key is read whole, and the rows of its removed elements are deleted
+	DeletesEntries bool // the rows of removed entries are deleted, in a mapping without Mapper.ExactKey
+
+	// These properties say how Redis keys are found and read.
+	Verbatim   bool // values are read as stored, without removing a serializer's quotes
+	IsPaged    bool // a key is read in pages, and each field, member or element gives a row of its own
+	HasPath    bool // a key, field, member or element gives a row for each element of an array or map in its JSON
+	IsPolled   bool // it has no Scan, but the worker looks for changes because of Follow, Take, ChangedSet or a fixed key
+	IsSearched bool // scans search the keyspace for its keys, instead of only reading the Changed set
+
+	// These properties say what happens to a value that can't be written yet.
 	IgnoresOrder        bool // a value may be written after newer ones
 	DropsNoRow          bool // it only updates, and drops values whose row does not exist
 	DropsMissingParents bool // it inserts rows, and drops values whose parent row is missing
@@ -89,17 +93,22 @@ func (r *Route) FamilyDeletesEntries() bool {
 // NamesOneRow reports whether the mapping says which single row an entry changes.
 func (r *Route) NamesOneRow() bool { return !r.IsCustom() && !r.HasPath && len(r.Table.Key) > 0 }
 
-// HasDigests reports whether Redis keeps a digest of each key.
+// HasDigests reports whether Redis keeps a digest of each key: a hash of its value, with which a scan
+// detects changes.
 func (r *Route) HasDigests(c ledger.Control) bool {
-	if r.Mapper.Type == rows.Stream { // a cursor records how far a stream has been flushed
+	// A stream needs none, because a cursor records how far it has been flushed.
+	if r.Mapper.Type == rows.Stream {
 		return false
 	}
+
 	pollsByComparing := r.IsPolled && !r.HasChangedSet()
-	// Once any process has scanned the mapping, c tells all workers to maintain its digests, whatever their config.
+	// Once any process has scanned the mapping, c tells all workers to maintain its digests, whatever their
+	// config.
 	return r.Scan > 0 || pollsByComparing || c.HasDigests(r.Name)
 }
 
-// ScanDelay returns how long an unmarked change can wait for the next scan, or 0 if the worker is notified or polls.
+// ScanDelay returns how long an unmarked change can wait for the next scan, or 0 if the worker is notified or
+// polls.
 func (r *Route) ScanDelay() time.Duration {
 	if r.Follow || r.HasChangedSet() {
 		return 0
@@ -110,13 +119,19 @@ func (r *Route) ScanDelay() time.Duration {
 // StaysWhenTaken reports whether a key is still there when all its items are taken.
 func (r *Route) StaysWhenTaken() bool { return r.Mapper.KeepsKeys || r.Mapper.Type == rows.Stream }
 
-// DeletableShare returns the fraction of keys whose rows one scan may delete.
+// DeletableShare returns the fraction of keys whose rows one scan may delete. The limit exists because many
+// missing keys can mean that Redis has lost data.
 func (r *Route) DeletableShare() float64 {
 	const unlimited = 1
-	if r.Follow && r.DeletesMissing { // the scan catches up on missed notifications
+
+	// Change capture would have deleted these rows anyway. The scan only catches up on missed notifications.
+	if r.Follow && r.DeletesMissing {
 		return unlimited
 	}
-	if r.ScanDeletes == 0 && r.FamilyDeletesEntries() { // Redis removes a key along with its last entry
+
+	// Redis removes a key along with its last entry, so a mapping that deletes entries expects missing keys.
+	hasConfiguredLimit := r.ScanDeletes != 0
+	if !hasConfiguredLimit && r.FamilyDeletesEntries() {
 		return unlimited
 	}
 	return r.ScanDeletes
@@ -131,23 +146,39 @@ func (r *Route) DeletesRowsOf(m ledger.Mark) bool {
 	return r.FamilyDeletesEntries() // a missing key has lost all its entries
 }
 
-// WhyNoLoad explains why the mapping is safe without a load after Redis was emptied. It returns "" if it needs one.
-func (r *Route) WhyNoLoad() string {
-	switch {
-	case r.Take:
-		return "its entries are consumed, so loaded entries would be written twice"
-	case r.Mapper.Type == rows.Stream:
-		return "new stream entries never overwrite a row"
-	case r.IsCustom(), r.DeletesEntries: // user code may change any row, and lost entries would delete theirs
-		return ""
-	case r.Table.Write == dialect.Insert, r.entriesHaveNoValue():
-		return "its new entries never change an existing row"
-	}
-	return ""
+// NeedsLoad reports whether Redis has to be repopulated from the database after it has lost data. For example,
+// a counter that restarts from zero would otherwise overwrite the total in its row.
+func (r *Route) NeedsLoad() bool {
+	_, isExempt := r.loadExemption()
+	return !isExempt
 }
 
-// entriesHaveNoValue reports whether the mapping writes individual entries that carry no data besides a primary key.
-func (r *Route) entriesHaveNoValue() bool { return !r.Mapper.ExactKey && !r.Mapper.HasValue(nil) }
+// WhyNoLoad explains why NeedsLoad is false. It returns "" if the mapping needs a load.
+func (r *Route) WhyNoLoad() string {
+	reason, _ := r.loadExemption()
+	return reason
+}
 
-// NeedsLoad reports whether keys that Redis has lost, or has in an older state, would harm the rows.
-func (r *Route) NeedsLoad() bool { return r.WhyNoLoad() == "" }
+// loadExemption reports whether the mapping is safe without a load, and why.
+func (r *Route) loadExemption() (reason string, isExempt bool) {
+	switch {
+	case r.Take:
+		return "its entries are consumed, so loaded entries would be written twice", true
+	case r.Mapper.Type == rows.Stream:
+		return "new stream entries never overwrite a row", true
+	case r.IsCustom():
+		// The user's code may change any row.
+		return "", false
+	case r.DeletesEntries:
+		// The rows of the lost entries would be deleted.
+		return "", false
+	case r.Table.Write == dialect.Insert, r.entriesHaveNoValue():
+		return "its new entries never change an existing row", true
+	default:
+		return "", false
+	}
+}
+
+// entriesHaveNoValue reports whether the mapping writes individual entries that carry no data besides a
+// primary key.
+func (r *Route) entriesHaveNoValue() bool { return !r.Mapper.ExactKey && !r.Mapper.HasValue(nil) }

@@ -11,27 +11,38 @@ import (
 // Routes are in the order of their mappings.
 type Routes []*Route
 
-// Match returns the route that a Redis key belongs to and the values of its placeholders, or nil if there is no such
-// route. The first direct match wins. Only if there is none may a {name*} placeholder stretch across separators.
+// Match returns the route that a Redis key belongs to and the values of its placeholders, or nil if there is
+// no such route. The first direct match wins. Only if there is none may a {name*} placeholder stretch across
+// separators.
 func (all Routes) Match(key string) (*Route, []string) {
-	// Try every route with the first method before any route with the second.
-	for _, match := range []matchFunc{(*rows.Pattern).MatchDirectly, (*rows.Pattern).MatchStretched} {
-		for _, r := range all {
-			parts, matches := r.matchBy(match, key)
-			if !matches {
-				continue
-			}
-			if all.IsChangedSet(key) {
-				return nil, nil
-			}
+	owner, parts := all.firstMatch(key, (*rows.Pattern).MatchDirectly)
+	if owner == nil {
+		owner, parts = all.firstMatch(key, (*rows.Pattern).MatchStretched)
+	}
+	if owner == nil || all.IsChangedSet(key) {
+		return nil, nil
+	}
+	return owner, parts
+}
+
+// A matchFunc is one of the methods of rows.Pattern that match a key.
+type matchFunc func(p *rows.Pattern, key string) (parts []string, matches bool)
+
+// firstMatch returns the first route whose pattern matches key, with the key's parts, or nil.
+func (all Routes) firstMatch(key string, match matchFunc) (*Route, []string) {
+	for _, r := range all {
+		if r.excludesOwnKey(key) {
+			continue
+		}
+		if parts, matches := match(r.Mapper.Keys, key); matches {
 			return r, parts
 		}
 	}
 	return nil, nil
 }
 
-// IsChangedSet reports whether key is a Changed set, in which the application lists its changes. Such a key belongs
-// to no mapping, even if it matches a pattern.
+// IsChangedSet reports whether key is a Changed set, in which the application lists its changes. Such a key
+// belongs to no mapping, even if it matches a pattern.
 func (all Routes) IsChangedSet(key string) bool {
 	return slices.ContainsFunc(all, func(r *Route) bool { return r.HasChangedSet() && r.ChangedSet == key })
 }
@@ -43,8 +54,12 @@ func (all Routes) Filter(isWanted func(*Route) bool) Routes {
 
 // Named returns the routes that have this mapping name or table name. An empty name selects all routes.
 func (all Routes) Named(name string) (Routes, error) {
-	found := all.Filter(func(r *Route) bool { return name == "" || r.Name == name || r.Table.Name == name })
-	if name != "" && len(found) == 0 {
+	if name == "" {
+		return slices.Clone(all), nil
+	}
+
+	found := all.Filter(func(r *Route) bool { return r.Name == name || r.Table.Name == name })
+	if len(found) == 0 {
 		return nil, NoTableError(name)
 	}
 	return found, nil
@@ -63,9 +78,10 @@ func (all Routes) Readers() (readers Routes) {
 	return readers
 }
 
-// Scanned returns the routes whose keys the worker looks for.
+// Scanned returns the reader of each family whose Redis keys the worker scans or polls for changes.
 func (all Routes) Scanned() Routes {
-	return all.Filter(func(r *Route) bool { return r.Scan > 0 || r.IsPolled }).Readers()
+	scanned := all.Filter(func(r *Route) bool { return r.Scan > 0 || r.IsPolled })
+	return scanned.Readers()
 }
 
 // Takes reports whether one of the routes has Take.
@@ -78,13 +94,14 @@ func (all Routes) OnlyTake() bool {
 	return lists.Every(all, func(r *Route) bool { return r.Take })
 }
 
-// Polls reports whether only the active process sees the changes of one of the routes.
+// Polls reports whether the worker has to look for the changes of one of the routes itself. Only the active
+// worker then knows which changes are pending.
 func (all Routes) Polls() bool {
 	return slices.ContainsFunc(all, func(r *Route) bool { return r.Take || r.IsPolled })
 }
 
-// ArePlainMirrors reports whether all mappings own their rows and read values verbatim. Every release supports such
-// mappings.
+// ArePlainMirrors reports whether all mappings own their rows and read values verbatim. Every release
+// supports such mappings.
 func (all Routes) ArePlainMirrors() bool {
 	return lists.Every(all, func(r *Route) bool { return r.OwnsRows && r.Verbatim })
 }

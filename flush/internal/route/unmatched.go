@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -18,76 +17,123 @@ type Unmatched struct {
 	Example string
 }
 
-// UnmatchedKeys collects the unmatched keys of several mappings during a scan. The zero value counts nothing.
+// UnmatchedKeys examines the Redis keys that a scan finds but no mapping matches, because they may point to a
+// mistake in a pattern. For the pattern user:{id}:likes, it can do two things:
+//
+//   - Count keys that have the same prefix, such as user:7:like.
+//   - Suggest a corrected pattern when it sees a SimilarKey, such as app:user:7:likes.
+//
+// The zero value does neither.
 type UnmatchedKeys struct {
-	candidates Routes // sorted by key prefix, longest first
-	counted    Routes // the candidates whose prefixes the walk searches for
-	found      map[*Route]Unmatched
-	keyless    Routes // mappings without keys, for which Add looks for a similar key
+	candidates Routes // the routes that a key can be attributed to, longest key prefix first
+	counted    Routes // the candidates whose prefixes the scan searches for
+	counts     map[*Route]Unmatched
+
+	needAdvice Routes // the routes that were passed to LookForSimilar
 	advice     map[*Route]string
 }
 
-// NewUnmatchedKeys returns a collector for counted, a subset of candidates. Each key is attributed to the candidate with
-// the longest matching prefix, so that separate scans don't count it twice.
+// NewUnmatchedKeys returns a collector for counted, a subset of candidates. Each key is attributed to the
+// candidate with the longest matching prefix, so that separate scans don't count it twice.
 func NewUnmatchedKeys(candidates, counted Routes) *UnmatchedKeys {
-	// A fixed key has no prefix to search for, and an empty prefix would claim every key in Redis.
-	candidates = candidates.Filter(func(r *Route) bool { return !r.Mapper.Keys.IsFixed() && r.keyPrefix() != "" })
-	slices.SortStableFunc(candidates, func(a, b *Route) int { return len(b.keyPrefix()) - len(a.keyPrefix()) })
-	counted = candidates.Filter(func(r *Route) bool { return slices.Contains(counted, r) })
-	return &UnmatchedKeys{candidates: candidates, counted: counted, found: make(map[*Route]Unmatched), advice: make(map[*Route]string)}
+	searchable := candidates.Filter((*Route).hasSearchablePrefix)
+	slices.SortStableFunc(searchable, longestPrefixFirst)
+
+	isCounted := func(r *Route) bool { return slices.Contains(counted, r) }
+	return &UnmatchedKeys{
+		candidates: searchable,
+		counted:    searchable.Filter(isCounted),
+		counts:     make(map[*Route]Unmatched),
+		advice:     make(map[*Route]string),
+	}
 }
 
-// LookForSimilar makes the walk also look for a key that differs from those of a mapping only by a prefix or by quotes.
-func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.keyless = append(u.keyless, r) }
+// hasSearchablePrefix reports whether keys can be attributed to r by their prefix. A fixed key has no prefix,
+// and an empty prefix would match every key in Redis.
+func (r *Route) hasSearchablePrefix() bool {
+	return !r.Mapper.Keys.IsFixed() && r.keyPrefix() != ""
+}
 
-// AdviceFor suggests a corrected pattern for r, based on the first similar key found. It returns "" if there was none.
+func longestPrefixFirst(a, b *Route) int { return len(b.keyPrefix()) - len(a.keyPrefix()) }
+
+// LookForSimilar makes the scan also look for a key that differs from those of a mapping only by a prefix or
+// by quotes.
+func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.needAdvice = append(u.needAdvice, r) }
+
+// AdviceFor suggests a corrected pattern for r, based on the first similar key found. It returns "" if there
+// was none.
 func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
 
-// keyPrefix returns the text before the first placeholder, such as "user:" for user:{id}:likes.
-func (r *Route) keyPrefix() string { return r.Mapper.Keys.Literals[0] }
-
-// prefixPattern returns a search pattern for all keys with r's key prefix, such as user:*. The wildcard lies between
-// the two literals.
+// prefixPattern returns a search pattern for all keys with r's key prefix, such as user:*. The wildcard lies
+// between the two literals.
 func (r *Route) prefixPattern() *rows.Pattern {
 	return &rows.Pattern{Literals: []string{r.keyPrefix(), ""}}
 }
 
-// Patterns returns the additional patterns that a walk must search for to find unmatched and similar keys.
+// Patterns returns the additional patterns that a scan must search for to find unmatched and similar keys.
 func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
-	counted := lists.Map(u.counted, (*Route).prefixPattern)
-	similar := lists.Map(u.keyless, func(r *Route) *rows.Pattern { return SimilarPattern(r.Mapper.Keys) })
-	return slices.Concat(counted, similar)
+	var patterns []*rows.Pattern
+	for _, r := range u.counted {
+		patterns = append(patterns, r.prefixPattern())
+	}
+	for _, r := range u.needAdvice {
+		patterns = append(patterns, SimilarPattern(r.Mapper.Keys))
+	}
+	return patterns
 }
 
-// Add notes a key that matches no mapping.
+// Add records a key that matches no mapping.
 func (u *UnmatchedKeys) Add(key string) {
-	for _, r := range u.keyless {
-		firstLiteral := cmp.Or(r.Mapper.Keys.Literals...) // skips empty literals
-		if strings.Contains(key, firstLiteral) && u.advice[r] == "" {
+	u.collectAdvice(key)
+
+	r, ok := u.candidateFor(key)
+	if ok && !isOwnKey(key, r.OwnPrefix) {
+		u.count(r, key)
+	}
+}
+
+// collectAdvice stores a suggestion for each route that still needs one, if key is similar to its pattern.
+func (u *UnmatchedKeys) collectAdvice(key string) {
+	for _, r := range u.needAdvice {
+		// A similar key contains every literal of the pattern, so one of them serves as a quick filter.
+		firstNonempty := cmp.Or(r.Mapper.Keys.Literals...)
+		if strings.Contains(key, firstNonempty) && u.advice[r] == "" {
 			u.advice[r] = r.AdviseSimilar(key)
 		}
 	}
-	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.keyPrefix()) })
-	if i < 0 || isOwnKey(key, u.candidates[i].OwnPrefix) {
-		return
-	}
-	found := u.found[u.candidates[i]]
-	found.Keys++
-	example := key[:min(len(key), maxExampleBytes)]
-	if found.Example == "" || example < found.Example { // so that each scan names the same key
-		found.Example = strings.Clone(example)
-	}
-	u.found[u.candidates[i]] = found
 }
 
-// isOwnKey reports whether a Redis key belongs to Lockkeeper. Keys that start with a hash tag instead of the prefix are
-// recognized by a segment such as ":lk-fence".
+// candidateFor returns the candidate with the longest prefix that key begins with.
+func (u *UnmatchedKeys) candidateFor(key string) (*Route, bool) {
+	for _, r := range u.candidates {
+		if strings.HasPrefix(key, r.keyPrefix()) {
+			return r, true
+		}
+	}
+	return nil, false
+}
+
+// count adds key to the unmatched keys of r.
+func (u *UnmatchedKeys) count(r *Route, key string) {
+	unmatched := u.counts[r]
+	unmatched.Keys++
+
+	// The example is the key that sorts first, so that every scan reports the same one.
+	example := key[:min(len(key), maxExampleBytes)]
+	if unmatched.Example == "" || example < unmatched.Example {
+		unmatched.Example = strings.Clone(example)
+	}
+	u.counts[r] = unmatched
+}
+
+// isOwnKey reports whether a Redis key belongs to Lockkeeper. Keys that start with a hash tag instead of the
+// prefix are recognized by a segment such as ":lk-fence".
 func isOwnKey(key, prefix string) bool {
 	return strings.HasPrefix(key, prefix) || strings.Contains(key, ":lk-")
 }
 
-// Reset forgets all keys.
-func (u *UnmatchedKeys) Reset() { clear(u.found) }
+// Reset clears the counts, but keeps the advice.
+func (u *UnmatchedKeys) Reset() { clear(u.counts) }
 
 // Of returns the count of a mapping.
-func (u *UnmatchedKeys) Of(r *Route) Unmatched { return u.found[r] }
+func (u *UnmatchedKeys) Of(r *Route) Unmatched { return u.counts[r] }
