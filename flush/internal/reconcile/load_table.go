@@ -2,8 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"math"
-	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -15,7 +13,7 @@ import (
 //
 //  1. encodePage converts the rows to units, which are Redis keys or entries (load_encode.go).
 //  2. create writes the units that Redis lacks, and records a conflict for each that Redis has with a different value
-//     (load_write.go).
+//     (load_keys.go, load_items.go).
 //  3. resolveConflicts applies the side that the operator prefers (load_conflicts.go).
 
 // Limits on the examples in Loaded.Differences and Loaded.Discarded.
@@ -23,48 +21,6 @@ const (
 	maxLoadDifferences = 20
 	maxDiscarded       = 5
 )
-
-// Loaded is the result of loading one mapping. Except for Rows, its counts are Redis keys or entries.
-type Loaded struct {
-	Table   string // the mapping's name
-	Refusal string // why the whole mapping can't be loaded
-
-	Rows       int // rows read
-	Created    int // missing from Redis, and created
-	Same       int // already matched their rows
-	Differ     int // unresolved conflicts
-	Replaced   int // conflicts overwritten from the database
-	Kept       int // conflicts in which Redis keeps its value
-	Skipped    int // their rows have no values, or don't belong to the mapping
-	Unloadable int // no Redis value would reproduce their rows
-
-	Lower, Higher float64      // see addNumbers
-	Differences   []Difference // examples of Differ and Unloadable
-	Discarded     []Difference // examples of Replaced
-}
-
-// IsComplete reports whether the mapping was loaded without unresolved conflicts or unloadable rows.
-func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && l.Refusal == "" }
-
-// addNumbers sums up how far the numbers in Redis are below (Lower) or above (Higher) their stored values. It ignores
-// differences that aren't numeric.
-func (l *Loaded) addNumbers(list []Difference) {
-	const maxDelta = 1e100 // keeps NaN and infinity out of the sums, because JSON can't represent them
-	for _, d := range list {
-		inRedis, err := strconv.ParseFloat(d.Redis, 64)
-		if err != nil {
-			continue
-		}
-		inRow, err := strconv.ParseFloat(d.Database, 64)
-		if err != nil {
-			continue
-		}
-		if delta := inRedis - inRow; math.Abs(delta) < maxDelta {
-			l.Lower += max(0, -delta)
-			l.Higher += max(0, delta)
-		}
-	}
-}
 
 // A tableLoader loads the keys of one mapping.
 type tableLoader struct {
@@ -157,4 +113,18 @@ func (t *tableLoader) addDifference(d Difference) {
 	if len(t.result.Differences) < maxLoadDifferences {
 		t.result.Differences = append(t.result.Differences, d)
 	}
+}
+
+func (t *tableLoader) create(ctx context.Context, units []*unit) error {
+	if t.route.Mapper.ExactKey {
+		return t.createKeys(ctx, units)
+	}
+	return t.createItems(ctx, units)
+}
+
+func (t *tableLoader) replace(ctx context.Context, units []*unit) error {
+	if t.route.Mapper.ExactKey {
+		return t.replaceKeys(ctx, units)
+	}
+	return t.replaceItems(ctx, units)
 }

@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // Each entry is classified by comparing it with its stored row. Several entries can change the same row: two deltas for
@@ -135,18 +133,6 @@ func (p *planner) planChange(change *batch.Change, stored [][]any) {
 	}
 }
 
-// needsCaching reports whether a later entry may change the same table row, and must see this entry's result. That
-// can't happen in a mirror, where each row belongs to one Redis key.
-func needsCaching(change *batch.Change) bool {
-	hasPrimaryKey := len(change.Route.Table.Key) > 0
-	return hasPrimaryKey && !change.Route.IsMirror && !change.IsDelete
-}
-
-// plannedRowID returns a row's key in planner.planned.
-func plannedRowID(change *batch.Change) string {
-	return fmt.Sprintf("%d %#v", change.Route.Rank, change.PrimaryKey())
-}
-
 // planMissingRow plans an entry of an update-only mapping whose row doesn't exist.
 func (p *planner) planMissingRow(change *batch.Change) {
 	t := p.tables[change.Route.Name]
@@ -182,84 +168,4 @@ func (p *planner) planUpdate(change *batch.Change, id string, stored [][]any) {
 	}
 	t.Update++
 	p.addChange(change, "update", stored)
-}
-
-// addChange adds an example to the table's plan, up to PlanOptions.Changes.
-func (p *planner) addChange(change *batch.Change, action string, stored [][]any) {
-	t := p.tables[change.Route.Name]
-	if len(t.Changes) < p.opts.Changes {
-		t.Changes = append(t.Changes, describeChange(change, action, stored))
-	}
-}
-
-// remember caches a row's planned values, so that later entries for the same row build on them. The cache is limited
-// to batch.MaxBytes.
-func (p *planner) remember(id string, row []any) {
-	p.plannedBytes -= plannedSize(id, p.planned[id])
-	delete(p.planned, id)
-	size := plannedSize(id, row)
-	if p.plannedBytes+size > batch.MaxBytes {
-		return
-	}
-	for i, cell := range row {
-		if text, ok := cell.(string); ok {
-			row[i] = strings.Clone(text) // a substring would keep a large value in memory
-		}
-	}
-	p.planned[id] = row
-	p.plannedBytes += size
-}
-
-// plannedSize roughly estimates the bytes that a row occupies in planner.planned. It is 0 for a nil row, which remember
-// relies on when the row isn't cached yet.
-func plannedSize(id string, row []any) int {
-	const cellOverhead = 48
-	size := 0
-	for _, cell := range row {
-		size += cellOverhead + len(id) + len(value.PlainText(cell))
-	}
-	return size
-}
-
-// describeChange describes how a row changes the stored rows, or lists its values if there are none.
-func describeChange(change *batch.Change, action string, stored [][]any) RowChange {
-	c := RowChange{Key: change.Mark.Key, Entry: change.ItemName(), Do: action}
-	if change.IsDelete {
-		return c
-	}
-	if len(stored) == 0 {
-		c.Columns = describeNewValues(change)
-		return c
-	}
-	if !change.Route.IsMirror { // a mirror's Redis key already shows the primary key
-		c.Row = change.DescribeKey()
-	}
-	for _, d := range compareRows(change, stored, afterFlush) {
-		c.Columns = append(c.Columns, ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis})
-	}
-	return c
-}
-
-// describeNewValues lists the values of the first rows that a key or entry would write.
-func describeNewValues(change *batch.Change) (columns []ColumnChange) {
-	const maxRows = 10
-	r := change.Route
-	// The cells are the parent key, the rest of the primary key, and then the other columns. cells[first:last] is shown.
-	first := 0
-	last := r.Mapper.Width()
-	switch {
-	case r.Table.ParentWidth < len(r.Table.Key): // one row per element: show only the elements
-		first = r.Table.ParentWidth
-		last = len(r.Table.Key)
-	case r.IsMirror: // the Redis key already shows the primary key
-		first = r.Table.ParentWidth
-	}
-	for _, cells := range lists.Head(change.TableRows(), maxRows) {
-		for i := first; i < last; i++ {
-			if cells[i] != (value.Absent{}) {
-				columns = append(columns, ColumnChange{Column: r.Mapper.Column(i).Name, New: value.Show(cells[i])})
-			}
-		}
-	}
-	return columns
 }

@@ -5,26 +5,11 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // The application may write to Redis during a load. So create writes a unit only if it is missing, and compares the
 // others with their rows. Only replace overwrites data. Both have one variant for whole Redis keys, and one for items.
-
-func (t *tableLoader) create(ctx context.Context, units []*unit) error {
-	if t.route.Mapper.ExactKey {
-		return t.createKeys(ctx, units)
-	}
-	return t.createItems(ctx, units)
-}
-
-func (t *tableLoader) replace(ctx context.Context, units []*unit) error {
-	if t.route.Mapper.ExactKey {
-		return t.replaceKeys(ctx, units)
-	}
-	return t.replaceItems(ctx, units)
-}
 
 // createKeys creates the Redis keys that are missing, and compares the others with their rows.
 func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
@@ -131,41 +116,6 @@ func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, mode resto
 	return kept, t.Job.Ledger.RecordWritten(ctx, anyEpoch, t.route.Name, digests)
 }
 
-// createItems creates the items that are missing, and compares the others with their rows.
-func (t *tableLoader) createItems(ctx context.Context, units []*unit) error {
-	mode := source.RefillMissing
-	if t.opts.DryRun {
-		mode = source.RefillNone
-	}
-	found, err := t.restorer.Refill(ctx, itemsOf(units), mode)
-	if err != nil {
-		return err
-	}
-	existing := &existingRows{}
-	for i, u := range units {
-		m := t.route.Mapper
-		switch found[i].Type {
-		case "": // the item didn't exist
-			t.result.Created++
-		case m.Type:
-			existing.addEntry(t.route, u, &found[i].Item)
-		default: // the Redis key exists with another type
-			t.refuse(u, "", m.RefuseType(found[i].Type).Reason+": delete or rename it")
-		}
-	}
-	return t.recordConflicts(ctx, existing)
-}
-
-// replaceItems gives items the values of their rows.
-func (t *tableLoader) replaceItems(ctx context.Context, units []*unit) error {
-	_, err := t.restorer.Refill(ctx, itemsOf(units), source.RefillAll)
-	return err
-}
-
 func namesOf(units []*unit) []string {
 	return lists.Map(units, func(u *unit) string { return u.key.Key })
-}
-
-func itemsOf(units []*unit) []*rows.Item {
-	return lists.Map(units, func(u *unit) *rows.Item { return u.item })
 }
