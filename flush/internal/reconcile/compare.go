@@ -40,47 +40,28 @@ func asInRedis(_ *dialect.Table, _, row []any) ([]any, error) {
 	return row, nil
 }
 
-// compareRows returns the differences between one Redis key or entry and its stored rows, or nil if they match.
-func compareRows(entry *batch.Change, stored [][]any, expect expectation) (result []Difference) {
-	r := entry.Route
-	redisRows := entry.TableRows()
-	add := func(differences ...rows.Difference) {
-		for _, d := range differences {
-			result = append(result, Difference{
-				Key:      entry.Mark.Key,
-				Entry:    entry.ItemName(),
-				Table:    r.Name,
-				Column:   d.Column,
-				Redis:    d.Redis,
-				Database: d.Database,
-			})
-		}
-	}
-	counterparts, surplus := r.Mapper.PairRows(redisRows, stored) // counterparts[i] is the stored row for redisRows[i]
+// compareRows returns the differences between a change and its stored rows, or nil if they match.
+func compareRows(change *batch.Change, stored [][]any, expect expectation) []Difference {
+	r := change.Route
+	redisRows := change.TableRows()
+	counterparts, surplus := r.Mapper.PairRows(redisRows, stored)
 	replaced := findReplaced(r, redisRows)
+
+	var found differenceList
 	for i, redisRow := range redisRows {
 		if replaced[i] {
 			continue
 		}
-		storedRow := counterparts[i]
-		if storedRow == nil {
-			toleratesMissingRow := r.DropsNoRow // the mapping only updates, and discards values that have no row
-			if !toleratesMissingRow {
-				add(rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
-			}
-			continue
+		if storedRow := counterparts[i]; storedRow != nil {
+			found.addDifferingColumns(change, redisRow, storedRow, expect)
+		} else {
+			found.addMissingRow(change, redisRow)
 		}
-		expected, err := expect(r.Table, storedRow, redisRow)
-		if err != nil {
-			add(rows.Difference{Redis: "a row", Database: err.Error()})
-			continue
-		}
-		add(r.Mapper.CompareRow(expected, storedRow)...)
 	}
 	for _, storedRow := range surplus {
-		add(rows.Difference{Redis: "no " + r.Mapper.ElementField, Database: r.Mapper.DescribeRow(storedRow)})
+		found.addSurplusRow(change, storedRow)
 	}
-	return result
+	return found
 }
 
 // findReplaced returns the indexes of the rows that are overwritten by a later row with the same primary key. This can
@@ -89,6 +70,7 @@ func findReplaced(r *route.Route, redisRows [][]any) map[int]bool {
 	if !r.HasPath {
 		return nil
 	}
+
 	replaced := make(map[int]bool)
 	lastIndex := make(map[string]int)
 	for i, cells := range redisRows {
@@ -99,6 +81,48 @@ func findReplaced(r *route.Route, redisRows [][]any) map[int]bool {
 		lastIndex[id] = i
 	}
 	return replaced
+}
+
+// A differenceList collects the results of compareRows.
+type differenceList []Difference
+
+// addDifferingColumns adds each column in which a stored row doesn't have the expected value.
+func (l *differenceList) addDifferingColumns(change *batch.Change, redisRow, stored []any, expect expectation) {
+	r := change.Route
+	expected, err := expect(r.Table, stored, redisRow)
+	if err != nil {
+		l.add(change, rows.Difference{Redis: "a row", Database: err.Error()})
+		return
+	}
+	for _, d := range r.Mapper.CompareRow(expected, stored) {
+		l.add(change, d)
+	}
+}
+
+// addMissingRow adds a row that the table lacks, unless the mapping is meant to discard values without a row.
+func (l *differenceList) addMissingRow(change *batch.Change, redisRow []any) {
+	r := change.Route
+	if r.DropsNoRow {
+		return
+	}
+	l.add(change, rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
+}
+
+// addSurplusRow adds a stored row whose entry Redis lacks.
+func (l *differenceList) addSurplusRow(change *batch.Change, stored []any) {
+	mapper := change.Route.Mapper
+	l.add(change, rows.Difference{Redis: "no " + mapper.ElementField, Database: mapper.DescribeRow(stored)})
+}
+
+func (l *differenceList) add(change *batch.Change, d rows.Difference) {
+	*l = append(*l, Difference{
+		Key:      change.Mark.Key,
+		Entry:    change.ItemName(),
+		Table:    change.Route.Name,
+		Column:   d.Column,
+		Redis:    d.Redis,
+		Database: d.Database,
+	})
 }
 
 // describeParking describes a key or entry whose value can't become a row.

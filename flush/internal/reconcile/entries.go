@@ -11,42 +11,65 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// ReadEntries samples the first entries of the given Redis keys, and returns the rows that r would build from them.
-func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Change, err error) {
+// ReadEntries samples the first entries of the given Redis keys, and returns r's changes for them.
+func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) ([]batch.Change, error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
+
 	takesSomeFields := r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.ReadsAllFields
 	if takesSomeFields {
-		return rc.readWithOtherFields(ctx, r, lists.Head(keys, sampleEntries))
+		return rc.sampleWholeHashes(ctx, r, lists.Head(keys, sampleEntries))
 	}
-	seen := 0
-	err = rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
-		entries = append(entries, v.changesOf(r)...)
-		seen += len(v.Changes) + len(v.Parks) + len(v.ignored)
-		if len(entries) >= sampleEntries || seen >= maxExaminedEntries {
+	return rc.samplePreviews(ctx, r, keys)
+}
+
+// sampleWholeHashes samples the hashes of a mapping that consumes only some of their fields. The Item of each
+// change also includes the fields that would stay in Redis. After an error, it returns what it has read.
+func (rc *Reconciler) sampleWholeHashes(
+	ctx context.Context, r *route.Route, keys []string,
+) ([]batch.Change, error) {
+	values, readErr := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
+
+	var changes []batch.Change
+	for i := range values {
+		if change, ok := convertWholeHash(r, keys[i], &values[i]); ok {
+			changes = append(changes, change)
+		}
+	}
+	return changes, readErr
+}
+
+// convertWholeHash builds the change for a hash, and attaches the unmapped fields to its Item. ok is false if
+// the Redis key isn't a hash, or if the mapping rejects its values.
+func convertWholeHash(r *route.Route, redisKey string, hash *rows.Value) (change batch.Change, ok bool) {
+	if hash.Type != rows.Hash {
+		return batch.Change{}, false
+	}
+
+	var scratch batch.Batch
+	item := r.Mapper.ItemOf(redisKey, hash)
+	change = scratch.EmptyChange(r, ledger.Mark{Key: redisKey}, item)
+	if bad := change.Convert(item, nil); bad.IsRejected() {
+		return batch.Change{}, false
+	}
+
+	item.Fields = slices.Concat(item.Fields, hash.OtherFields)
+	return change, true
+}
+
+// samplePreviews collects r's changes until the sample is full, or too many entries have been examined.
+func (rc *Reconciler) samplePreviews(ctx context.Context, r *route.Route, keys []string) ([]batch.Change, error) {
+	var changes []batch.Change
+	examined := 0
+	err := rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
+		changes = append(changes, v.changesOf(r)...)
+		examined += len(v.Changes) + len(v.Parks) + len(v.ignored)
+		if len(changes) >= sampleEntries || examined >= maxExaminedEntries {
 			return errStopWalk
 		}
 		return nil
 	})
-	return entries, ignoreStop(err)
-}
-
-// readWithOtherFields samples the hashes of a mapping that consumes only some of their fields. The Item of each
-// returned row also includes the fields that would stay in Redis.
-func (rc *Reconciler) readWithOtherFields(ctx context.Context, r *route.Route, keys []string) (entries []batch.Change, err error) {
-	values, err := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
-	for i := range values {
-		if values[i].Type != rows.Hash {
-			continue
-		}
-		it := r.Mapper.ItemOf(keys[i], &values[i])
-		change := new(batch.Batch).EmptyChange(r, ledger.Mark{Key: keys[i]}, it)
-		if !change.Convert(it, nil).IsRejected() {
-			it.Fields = slices.Concat(it.Fields, values[i].OtherFields)
-			entries = append(entries, change)
-		}
-	}
-	return entries, err
+	return changes, ignoreStop(err)
 }
 
 // IsNewColumn reports whether the column of f appears to be newly added rather than renamed. The evidence is that a
@@ -54,6 +77,7 @@ func (rc *Reconciler) readWithOtherFields(ctx context.Context, r *route.Route, k
 func (rc *Reconciler) IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
+
 	if r.IsCustom() {
 		return false
 	}

@@ -10,10 +10,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// With scans or change capture, a changed key isn't dirty until the worker notices the change. Until then, it differs
-// from its row although nothing is wrong. The key's digest distinguishes this from an incorrect row, but doesn't show
-// how old the change is. So such a key counts as a difference only if the application doesn't write to the mapping's
-// keys during the comparison.
+// With scans or change capture, a changed Redis key isn't dirty until the worker notices the change. Until
+// then, it differs from its row although nothing is wrong. Verify therefore reports only persistent findings,
+// which no such pending change explains. The key's digest shows whether it has changed since it was flushed:
+//
+//   - If it hasn't, the row is wrong, and the finding is persistent.
+//   - If it has, the digest doesn't show how long ago. The finding is persistent only if the application
+//     doesn't write to the mapping's keys during the comparison.
 
 // A finding records the confirmed differences of a Redis key that isn't dirty.
 type finding struct {
@@ -28,14 +31,19 @@ type findings map[string]*finding
 
 func (all findings) keys() []string { return slices.Sorted(maps.Keys(all)) }
 
-// addFinding adds example differences to a key's finding, which it creates if necessary. It returns the finding so that
-// the caller can update its counts.
-func (v *verifier) addFinding(key string, list ...Difference) *finding {
-	if v.findings[key] == nil {
-		v.findings[key] = &finding{}
-	}
+func (all findings) has(key string) bool { return all[key] != nil }
+
+// addFinding adds example differences to a key's finding, which it creates if necessary. It returns the finding
+// so that the caller can update its counts.
+func (v *verifier) addFinding(key string, examples ...Difference) *finding {
 	f := v.findings[key]
-	f.differences = append(f.differences, lists.Head(list, v.opts.Differences-len(f.differences))...)
+	if f == nil {
+		f = &finding{}
+		v.findings[key] = f
+	}
+
+	room := v.opts.Differences - len(f.differences)
+	f.differences = append(f.differences, lists.Head(examples, room)...)
 	return f
 }
 
@@ -45,79 +53,25 @@ func (v *verifier) verifyKeys(ctx context.Context, keys []string) error {
 	if err != nil {
 		return err
 	}
-	for _, key := range v.findings.keys() {
-		f := v.findings[key]
-		if persistent[key] == nil {
-			v.result.Pending += f.differ + f.unreadable
-			continue
-		}
-		v.result.Differ += f.differ
-		v.result.Unreadable += f.unreadable
-		v.addDifferences(f.differences...)
-	}
+	v.countFindings(persistent)
+
 	if !v.opts.Repair {
 		return nil
 	}
 	return v.repair(ctx, persistent)
 }
 
-// refreshFindings sets v.findings for the keys, and returns the findings that pending changes don't explain.
+// refreshFindings replaces v.findings with the findings for the given keys, and returns the persistent ones.
 func (v *verifier) refreshFindings(ctx context.Context, keys []string) (findings, error) {
 	v.findings = make(findings)
 	if err := v.recordFindings(ctx, keys); err != nil {
 		return nil, err
 	}
+
 	if len(v.findings) == 0 || !v.isScanned() {
 		return v.findings, nil
 	}
-	wrong, err := v.findWrongRows(ctx, v.findings.keys())
-	if err != nil {
-		return nil, err
-	}
-	if len(wrong) == len(v.findings) {
-		return wrong, nil
-	}
-	// The remaining keys have changed since they were flushed.
-	writing, err := v.isBeingWritten(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if writing {
-		return wrong, nil
-	}
-	// The application isn't writing, so whatever still differs counts as a difference.
-	return v.compareAgain(ctx, v.findings.keys())
-}
-
-// findWrongRows returns the findings that can't be caused by an unflushed change, because the Redis key held its last
-// flushed value both before and after the comparison.
-func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, error) {
-	before, err := v.readFlushed(ctx, keys)
-	if err != nil {
-		return nil, err
-	}
-	if len(before) == 0 {
-		return nil, nil
-	}
-	wrong, err := v.compareAgain(ctx, slices.Sorted(maps.Keys(before)))
-	if err != nil {
-		return nil, err
-	}
-	after, err := v.readFlushed(ctx, wrong.keys())
-	if err != nil {
-		return nil, err
-	}
-	maps.DeleteFunc(wrong, func(key string, _ *finding) bool { return after[key] != before[key] })
-	return wrong, nil
-}
-
-// compareAgain repeats the comparison with a temporary verifier, so that the keys aren't counted twice in v.result.
-func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, error) {
-	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, result: &Verified{}, findings: make(findings)}
-	if err := again.recordFindings(ctx, keys); err != nil {
-		return nil, err
-	}
-	return again.findings, nil
+	return v.selectPersistent(ctx)
 }
 
 // isScanned reports whether a worker detects the mapping's changes even if the application doesn't mark them.
@@ -126,28 +80,120 @@ func (v *verifier) isScanned() bool {
 	return reader.IsSearched && slices.Contains(v.opts.Scanned, reader.Name)
 }
 
-// readFlushed returns those of the keys that have not changed since they were flushed, with their digests or cursors.
-func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]string, error) {
-	present, err := v.computeDigests(ctx, keys)
+// selectPersistent returns those of a scanned mapping's findings that no pending change explains.
+func (v *verifier) selectPersistent(ctx context.Context) (findings, error) {
+	wrong, err := v.findWrongRows(ctx, v.findings.keys())
 	if err != nil {
 		return nil, err
 	}
-	var stored []string
-	if v.route.Mapper.Type == rows.Stream {
-		stored, err = v.Job.Ledger.ReadCursors(ctx, keys)
-	} else {
-		stored, err = v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, keys)
+	if len(wrong) == len(v.findings) {
+		return wrong, nil
 	}
+
+	// The other keys have changed since they were flushed. While the application is writing, those changes
+	// may be too recent for the worker to have noticed.
+	writing, err := v.isBeingWritten(ctx)
 	if err != nil {
 		return nil, err
 	}
+	if writing {
+		return wrong, nil
+	}
+
+	// The application isn't writing, so whatever still differs is persistent.
+	return v.compareAgain(ctx, v.findings.keys())
+}
+
+// findWrongRows returns the findings that can't be caused by an unflushed change, because the Redis key held its last
+// flushed value both before and after the comparison.
+func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, error) {
+	before, err := v.findFlushedKeys(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+	if len(before) == 0 {
+		return nil, nil
+	}
+
+	flushedKeys := slices.Sorted(maps.Keys(before))
+	wrong, err := v.compareAgain(ctx, flushedKeys)
+	if err != nil {
+		return nil, err
+	}
+
+	after, err := v.findFlushedKeys(ctx, wrong.keys())
+	if err != nil {
+		return nil, err
+	}
+	for key := range wrong {
+		if after[key] != before[key] {
+			delete(wrong, key)
+		}
+	}
+	return wrong, nil
+}
+
+// compareAgain repeats the comparison with a temporary verifier, so that the keys aren't counted twice in v.result.
+func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, error) {
+	again := &verifier{
+		Reconciler: v.Reconciler,
+		route:      v.route,
+		expect:     v.expect,
+		result:     &Verified{},
+		findings:   make(findings),
+	}
+	if err := again.recordFindings(ctx, keys); err != nil {
+		return nil, err
+	}
+	return again.findings, nil
+}
+
+// findFlushedKeys returns the keys that haven't changed since they were flushed, each with its digest.
+func (v *verifier) findFlushedKeys(ctx context.Context, keys []string) (map[string]string, error) {
+	current, err := v.computeDigests(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+	recorded, err := v.readRecordedDigests(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+
 	flushed := make(map[string]string)
-	for i, sum := range stored {
-		// The format of scores depends on the Redis version, so a sorted set has a digest for each format, joined by "|".
-		accepted := strings.Split(present[i], "|")
-		if sum != "" && slices.Contains(accepted, sum) {
-			flushed[keys[i]] = sum
+	for i, digest := range recorded {
+		if matchesRecordedDigest(current[i], digest) {
+			flushed[keys[i]] = digest
 		}
 	}
 	return flushed, nil
+}
+
+// readRecordedDigests returns the digest that the worker has recorded for each key, or "" if there is none.
+// For a stream, the cursor serves as the digest.
+func (v *verifier) readRecordedDigests(ctx context.Context, keys []string) ([]string, error) {
+	if v.route.Mapper.Type == rows.Stream {
+		return v.Job.Ledger.ReadCursors(ctx, keys)
+	}
+	return v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, keys)
+}
+
+// matchesRecordedDigest reports whether a key has a recorded digest, and still matches it. The format of scores
+// depends on the Redis version, so for a sorted set, current holds a digest for each format, joined by "|".
+func matchesRecordedDigest(current, recorded string) bool {
+	alternatives := strings.Split(current, "|")
+	return recorded != "" && slices.Contains(alternatives, recorded)
+}
+
+// countFindings adds v.findings to the result. Those that aren't persistent count as pending.
+func (v *verifier) countFindings(persistent findings) {
+	for _, key := range v.findings.keys() {
+		f := v.findings[key]
+		if !persistent.has(key) {
+			v.result.Pending += f.differ + f.unreadable
+			continue
+		}
+		v.result.Differ += f.differ
+		v.result.Unreadable += f.unreadable
+		v.addDifferences(f.differences...)
+	}
 }

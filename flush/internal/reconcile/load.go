@@ -11,8 +11,8 @@ import (
 // A load repopulates Redis from the database, usually after a loss of data has halted the job:
 //
 //  1. begin stops the workers, and determines what Redis has lost (load_begin.go).
-//  2. loadTable loads each mapping (load_table.go).
-//  3. finish ends the halt, or records the progress for a later load of the remaining mappings.
+//  2. loadMappings runs a tableLoader for each mapping (load_table.go).
+//  3. finish ends the halt, or records the progress for a later load of the other mappings (load_finish.go).
 //  4. releaseWorkers lets the workers resume, even after an error.
 
 // A Prefer is the side that wins if a key differs from its rows.
@@ -44,47 +44,61 @@ type loader struct {
 	*Reconciler
 	opts LoadOptions
 
-	lease         *ledger.LoadLease // nil in a dry run
-	flushAllStats string            // the FLUSHALL statistics from before the canary keys were read; endHalt checks them
-	halted        bool              // the job is halted, or must be because Redis has lost its data
-	rolledBack    bool              // Redis was restored from an older snapshot, not emptied
-	loaded        []string          // the mappings that have been fully loaded since the loss
-	canaries      ledger.Canaries   // which hash slots kept their data; nil unless the job is halted and spans several
+	lease      *ledger.LoadLease // keeps the workers from writing; nil in a dry run
+	halted     bool              // the job is halted, or must be because Redis has lost its data
+	rolledBack bool              // Redis was restored from an older snapshot, not emptied
+	loaded     []string          // the mappings that have been fully loaded since the loss
+
+	// canaries shows which hash slots of a Redis Cluster kept their data. It is nil unless the job is halted
+	// and spans several slots.
+	canaries ledger.Canaries
+
+	// flushAllStats holds the FLUSHALL statistics from before the canary keys were read. endHalt needs them to
+	// detect a second loss.
+	flushAllStats string
 }
 
-// Load fills Redis from the rows of some mappings.
-func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOptions) (result LoadResult, err error) {
+// Load fills Redis from the rows of some mappings. After an error, the result holds what was done so far.
+func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOptions) (LoadResult, error) {
 	l := &loader{Reconciler: rc, opts: opts}
 	defer l.releaseWorkers(ctx)
+
 	if err := l.begin(ctx); err != nil {
-		return result, err
+		return LoadResult{}, err
 	}
 	if l.halted {
 		if err := opts.CheckWorkers(ctx); err != nil {
-			return result, err
+			return LoadResult{}, err
 		}
 	}
-	result.IsAfterLoss = l.halted
-	result.RolledBack = l.rolledBack
-	result.Tables = []Loaded{}
-	result.LeftOut = make(map[string]string)
+
+	result := LoadResult{
+		Tables:      []Loaded{},
+		LeftOut:     make(map[string]string),
+		IsAfterLoss: l.halted,
+		RolledBack:  l.rolledBack,
+	}
+	if err := l.loadMappings(ctx, routes, &result); err != nil {
+		return result, err
+	}
+	err := l.finish(ctx, &result)
+	return result, err
+}
+
+// loadMappings loads each mapping that needs it, and records why the others are left out.
+func (l *loader) loadMappings(ctx context.Context, routes route.Routes, result *LoadResult) error {
 	for _, r := range routes {
-		if why := r.WhyNoLoad(); why != "" {
-			result.LeftOut[r.Name] = why
+		if reason := r.WhyNoLoad(); reason != "" {
+			result.LeftOut[r.Name] = reason
 			continue
 		}
-		loaded, err := loadTable(ctx, l, r)
-		result.Tables = append(result.Tables, loaded)
+
+		table := newTableLoader(l, r)
+		err := table.load(ctx)
+		result.Tables = append(result.Tables, table.result)
 		if err != nil {
-			return result, err
+			return err
 		}
 	}
-	result.Untaken, err = l.findKeyAtRiskOfReplay(ctx)
-	if err != nil {
-		return result, err
-	}
-	if err := l.finish(ctx, &result); err != nil {
-		return result, err
-	}
-	return result, nil
+	return nil
 }

@@ -11,81 +11,136 @@ import (
 // A worker that flushed a partly loaded Redis could overwrite correct rows. A load therefore holds a lease that stops
 // the workers, and only then determines what Redis has lost.
 
-// begin finds out what Redis has lost. Unless this is a dry run, it keeps the workers from writing.
+// begin finds out what Redis has lost. Unless this is a dry run, it first stops the workers.
 func (l *loader) begin(ctx context.Context) error {
-	j := l.Job
-	spansHashSlots, err := j.Redis.HasRemoteKeys(ctx)
+	spansHashSlots, err := l.Job.Redis.HasRemoteKeys(ctx)
 	if err != nil {
 		return err
 	}
-	// Both functions return the control hash, which holds the job's state in Redis.
-	readControl := l.stopWorkers
+
+	// The control hash holds the job's state in Redis.
+	var control ledger.Control
 	if l.opts.DryRun {
-		readControl = j.Ledger.ReadControl
+		control, err = l.Job.Ledger.ReadControl(ctx)
+	} else {
+		control, err = l.stopWorkers(ctx)
 	}
-	c, err := readControl(ctx)
 	if err != nil {
 		return err
 	}
-	isLost, err := l.Guard.IsLost(ctx, l.Database(), c)
-	if err != nil {
+
+	if err := l.recordLoss(ctx, control); err != nil {
 		return err
 	}
-	l.rolledBack, err = l.Guard.IsRolledBack(ctx, l.Database(), c)
-	if err != nil {
-		return err
-	}
-	l.halted = c.IsHalted() || isLost || l.rolledBack
-	l.loaded = c.LoadedTables()
-	// In a Redis Cluster, canary keys show which hash slots a known loss affects, and can also reveal a new loss.
-	needsCanaries := l.halted || c.HasCanaries()
+
+	// In a Redis Cluster, canary keys show which hash slots a known loss affects, and can reveal a new loss.
+	needsCanaries := l.halted || control.HasCanaries()
 	if spansHashSlots && needsCanaries {
-		return l.recordLostSlots(ctx, c)
+		return l.recordLostSlots(ctx, control)
 	}
 	return nil
 }
 
-// stopWorkers acquires the load lease, which keeps later epochs from writing. It then claims the job, so that the
-// database rejects any in-flight batch from an earlier epoch.
-func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) {
-	j := l.Job
-	c, err = l.Guard.BindDatabase(ctx, l.Database())
+// stopWorkers keeps all workers from writing, and returns the control hash as it is afterward.
+func (l *loader) stopWorkers(ctx context.Context) (ledger.Control, error) {
+	control, err := l.Guard.BindDatabase(ctx, l.Database())
 	if err != nil {
-		return c, err
+		return control, err
 	}
+
 	// A job that has never had an active worker has no canary keys yet.
-	c, err = j.Ledger.EnsureCanaries(ctx, c, j.Log)
+	control, err = l.Job.Ledger.EnsureCanaries(ctx, control, l.Job.Log)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	l.lease, err = j.Ledger.BeginLoad(ctx)
+
+	// The lease keeps the workers of later epochs from writing.
+	l.lease, err = l.Job.Ledger.BeginLoad(ctx)
 	if err != nil {
-		return c, err
+		return control, err
 	}
+
+	// The claim makes the database reject any in-flight batch from an earlier epoch.
 	epoch, err := l.opts.ClaimJob(ctx)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	c, err = l.lease.RecordEpoch(ctx, epoch)
+	control, err = l.lease.RecordEpoch(ctx, epoch)
 	if err != nil {
-		return c, err
+		return control, err
 	}
-	return l.Guard.HaltIfRolledBack(ctx, l.Database(), c)
+
+	return l.Guard.HaltIfRolledBack(ctx, l.Database(), control)
 }
 
-// releaseWorkers lets the workers resume, even if ctx is canceled. If it fails, they resume when the lease expires.
-func (l *loader) releaseWorkers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), source.RequestTimeout)
-	defer cancel()
-	if l.lease == nil {
-		return
+// recordLoss records whether Redis has lost the job's data, and which mappings have been loaded since.
+func (l *loader) recordLoss(ctx context.Context, control ledger.Control) error {
+	isLost, err := l.Guard.IsLost(ctx, l.Database(), control)
+	if err != nil {
+		return err
 	}
-	if err := l.lease.Release(ctx); err != nil {
-		return
+	l.rolledBack, err = l.Guard.IsRolledBack(ctx, l.Database(), control)
+	if err != nil {
+		return err
 	}
-	_ = l.Job.Ledger.RequestPass(ctx) // on failure, the worker waits for its next interval
+
+	l.halted = control.IsHalted() || isLost || l.rolledBack
+	l.loaded = control.LoadedTables()
+	return nil
 }
 
+// recordLostSlots records which hash slots of a Redis Cluster have lost their data, according to their canary
+// keys. A missing canary key reveals a new loss.
+func (l *loader) recordLostSlots(ctx context.Context, control ledger.Control) error {
+	canaries, err := l.startCanaryCheck(ctx, control)
+	if err != nil {
+		// A job whose workers lack the permission too has no canary keys. Every slot then counts as lost.
+		if script.Denied(err.Error()) && !control.HasCanaries() {
+			return nil
+		}
+		return err
+	}
+
+	if canaries.HasMissing() {
+		return l.haltForNewLoss(ctx, control, canaries)
+	}
+	if l.halted {
+		l.canaries = canaries
+	}
+	return nil
+}
+
+// startCanaryCheck saves the FLUSHALL statistics, and then reads the canary keys. endHalt completes the check.
+func (l *loader) startCanaryCheck(ctx context.Context, control ledger.Control) (ledger.Canaries, error) {
+	stats, err := l.Job.Ledger.ReadFlushAllStats(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l.flushAllStats = stats
+	return l.Job.Ledger.ReadCanaries(ctx, control)
+}
+
+// haltForNewLoss halts the job because canary keys are missing. A dry run only treats it as halted.
+func (l *loader) haltForNewLoss(ctx context.Context, control ledger.Control, canaries ledger.Canaries) error {
+	l.halted = true
+	l.canaries = canaries
+	// The new loss may have erased what earlier loads restored.
+	l.loaded = nil
+	if l.opts.DryRun {
+		return nil
+	}
+
+	_, err := l.Job.Ledger.HaltForCanary(ctx, control)
+	if err != nil {
+		return err
+	}
+
+	// Recreate the missing canary keys with the value "lost", so that endHalt can detect a second loss.
+	l.canaries, err = l.Job.Ledger.CreateCanaries(ctx, control)
+	return err
+}
+
+// renewLease keeps the workers stopped. A dry run has no lease to renew.
 func (l *loader) renewLease(ctx context.Context) error {
 	if l.opts.DryRun {
 		return nil
@@ -93,41 +148,18 @@ func (l *loader) renewLease(ctx context.Context) error {
 	return l.lease.Renew(ctx)
 }
 
-// recordLostSlots determines which hash slots of a Redis Cluster have lost their data, as shown by a missing canary key.
-// It recreates the missing canary keys with the value "lost", so that endHalt can detect a second loss during the load.
-func (l *loader) recordLostSlots(ctx context.Context, c ledger.Control) (err error) {
-	j := l.Job
-	canaries, err := l.readCanaries(ctx, c)
-	if err != nil {
-		if script.Denied(err.Error()) && !c.HasCanaries() {
-			return nil // the workers lack the permission for canary keys too, so every slot counts as lost
-		}
-		return err
-	}
-	isNewLoss := canaries.HasMissing()
-	if isNewLoss {
-		l.halted = true
-		l.loaded = nil // the new loss may have erased what earlier loads restored
-	}
-	if l.halted {
-		l.canaries = canaries
-	}
-	if !isNewLoss || l.opts.DryRun {
-		return nil
-	}
-	if _, err := j.Ledger.HaltForCanary(ctx, c); err != nil {
-		return err
-	}
-	l.canaries, err = j.Ledger.CreateCanaries(ctx, c)
-	return err
-}
+// releaseWorkers lets the workers resume, even if ctx is canceled. If it fails, they resume when the lease expires.
+func (l *loader) releaseWorkers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), source.RequestTimeout)
+	defer cancel()
 
-// readCanaries reads the canary keys. It first saves the FLUSHALL statistics, which endHalt needs to confirm them.
-func (l *loader) readCanaries(ctx context.Context, c ledger.Control) (ledger.Canaries, error) {
-	stats, err := l.Job.Ledger.ReadFlushAllStats(ctx)
-	if err != nil {
-		return nil, err
+	if l.lease == nil {
+		return
 	}
-	l.flushAllStats = stats
-	return l.Job.Ledger.ReadCanaries(ctx, c)
+	if err := l.lease.Release(ctx); err != nil {
+		return
+	}
+
+	// If this request fails, the worker waits for its next interval.
+	_ = l.Job.Ledger.RequestPass(ctx)
 }

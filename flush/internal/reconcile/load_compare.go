@@ -9,58 +9,66 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// existingRows holds what Redis currently has for some units, converted as a worker would convert it.
-type existingRows struct {
-	batch.Batch
-	units []*unit // units[i] is the unit of Rows[i]
+// existingValues holds what Redis already has for some units, so that a load can compare it with their rows.
+// A batch converts each value as a worker would: a valid one becomes a change, and an invalid one is parked.
+type existingValues struct {
+	converted  batch.Batch
+	validUnits []*unit // the unit of each change in converted, in the same order
 }
 
 // addKey adds the current value of a unit that is a whole Redis key.
-func (e *existingRows) addKey(r *route.Route, u *unit, current *rows.Value) {
-	e.AddValue(r, u.key, current)
-	e.linkLastAdded(u)
+func (e *existingValues) addKey(r *route.Route, u *unit, current *rows.Value) {
+	e.converted.AddValue(r, u.key, current)
+	e.recordConversion(u)
 }
 
-// addEntry adds the current value of a unit that is a single item.
-func (e *existingRows) addEntry(r *route.Route, u *unit, current *rows.Item) {
-	e.AddItem(r, u.key, current, u.item.Name)
-	e.linkLastAdded(u)
+// addItem adds the current value of a unit that is a single item.
+func (e *existingValues) addItem(r *route.Route, u *unit, current *rows.Item) {
+	e.converted.AddItem(r, u.key, current, u.item.Name)
+	e.recordConversion(u)
 }
 
-// linkLastAdded links u to the value that was just added. The batch appends a valid value to Rows, and an invalid one
-// to Parks. An invalid value can't match the stored rows, so it is a conflict without further comparison.
-func (e *existingRows) linkLastAdded(u *unit) {
-	if e.hasUnlinkedRow() {
-		e.units = append(e.units, u)
+// recordConversion records what the batch has just made of u's value.
+func (e *existingValues) recordConversion(u *unit) {
+	becameChange := len(e.converted.Changes) > len(e.validUnits)
+	if becameChange {
+		e.validUnits = append(e.validUnits, u)
 		return
 	}
-	d := describeParking(&e.Parks[len(e.Parks)-1])
-	u.difference = &d
+
+	// The value was parked. It can't match the stored rows, so it is a conflict without further comparison.
+	parks := e.converted.Parks
+	difference := describeParking(&parks[len(parks)-1])
+	u.difference = &difference
 }
 
-func (e *existingRows) hasUnlinkedRow() bool { return len(e.Changes) > len(e.units) }
-
-// recordConflicts compares the values that Redis already has with their stored rows. It sets the difference of each
-// unit that conflicts, and counts the others as Same. A counter below its stored value is a conflict even with merge:
-// max.
-func (t *tableLoader) recordConflicts(ctx context.Context, e *existingRows) error {
-	stored := lists.Map(e.units, func(u *unit) [][]any { return u.stored })
-	if err := t.ignoreFormatting(ctx, t.route.Table, e.Changes, stored); err != nil {
+// recordConflicts compares the valid values with their stored rows. It sets the difference of each unit that
+// conflicts, and counts the others as Same. A counter below its stored value conflicts even with merge: max.
+func (t *tableLoader) recordConflicts(ctx context.Context, existing *existingValues) error {
+	changes := existing.converted.Changes
+	stored := lists.Map(existing.validUnits, func(u *unit) [][]any { return u.stored })
+	if err := t.ignoreFormatting(ctx, t.route.Table, changes, stored); err != nil {
 		return err
 	}
-	for i, u := range e.units {
-		differences := compareRows(&e.Changes[i], u.stored, asInRedis)
-		if differences == nil {
+
+	for i, u := range existing.validUnits {
+		differences := compareRows(&changes[i], u.stored, asInRedis)
+		if len(differences) == 0 {
 			t.result.Same++
-			continue
-		}
-		u.difference = &differences[0]
-		// The totals help the operator choose a side, so they omit the keys for which that choice is overridden: Redis
-		// always wins in a hash slot that kept its data.
-		followsOperator := t.preferenceFor(u.key.Key) == t.opts.Prefer
-		if followsOperator {
-			t.result.addNumbers(differences)
+		} else {
+			t.recordValueConflict(u, differences)
 		}
 	}
 	return nil
+}
+
+func (t *tableLoader) recordValueConflict(u *unit, differences []Difference) {
+	u.difference = &differences[0]
+
+	// The sums of the numeric differences help the operator choose a side. They omit the Redis keys for which
+	// that choice is overridden: Redis always wins in a hash slot that kept its data.
+	followsOperator := t.preferenceFor(u.redisKey()) == t.opts.Prefer
+	if followsOperator {
+		t.result.addNumbers(differences)
+	}
 }

@@ -12,79 +12,114 @@ import (
 // A conflict is a Redis key or entry that disagrees with its rows, such as a counter that restarted at 1 while its row
 // holds 500. The load overwrites it with PreferDatabase, marks it as dirty with PreferRedis, and otherwise reports it.
 
+// A resolution lists the writes that resolve the conflicts of one page.
+type resolution struct {
+	toReplace []*unit  // the units for which the database wins
+	toFlush   []string // the Redis keys for which Redis wins, once for each of their units
+}
+
 // resolveConflicts applies the preferred side to the units that conflict. A dry run only counts them.
 func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error {
-	if err := t.recordPendingChanges(ctx, units); err != nil {
-		return err
+	if t.toleratesPendingChanges() {
+		if err := t.recordPendingChanges(ctx, units); err != nil {
+			return err
+		}
 	}
-	toReplace, toFlush := t.tallyConflicts(units)
+
+	writes := t.tallyConflicts(units)
 	if t.opts.DryRun {
 		return nil
 	}
+
 	if _, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, t.digestsToForget(units)); err != nil {
 		return err
 	}
-	if err := t.replace(ctx, toReplace); err != nil {
+	if err := t.replace(ctx, writes.toReplace); err != nil {
 		return err
 	}
-	// Several entries can belong to one Redis key, so toFlush may repeat it.
-	_, err := t.Job.Ledger.MarkChanged(ctx, slices.Compact(toFlush))
+	_, err := t.Job.Ledger.MarkChanged(ctx, slices.Compact(writes.toFlush))
 	return err
 }
 
-// recordPendingChanges records the keys that differ only because the application just changed them. They aren't
-// conflicts as long as Redis has lost no data and a worker is flushing. If the operator prefers a side, the check is
-// skipped, because that side wins either way.
-func (t *tableLoader) recordPendingChanges(ctx context.Context, units []*unit) error {
+// toleratesPendingChanges reports whether a Redis key that the application has just changed can be left to
+// the worker. If the operator prefers a side, that side wins for such a key too.
+func (t *tableLoader) toleratesPendingChanges() bool {
 	workerWillFlush := t.opts.IsFlushing && !t.halted
-	if !workerWillFlush || t.opts.Prefer != noPreference {
-		return nil
-	}
-	var keys []string
-	for _, u := range units {
-		_, checked := t.pending[u.key.Key]
-		if u.hasConflict() && !checked {
-			keys = append(keys, u.key.Key)
-		}
-	}
-	for chunk := range slices.Chunk(lists.Distinct(keys), source.MaxKeys) {
-		persistent, err := t.verifier.refreshFindings(ctx, chunk)
+	return workerWillFlush && t.opts.Prefer == noPreference
+}
+
+// recordPendingChanges records in t.pending whether each conflicting Redis key differs only because the
+// application has just changed it.
+func (t *tableLoader) recordPendingChanges(ctx context.Context, units []*unit) error {
+	for redisKeys := range slices.Chunk(t.uncheckedConflicts(units), source.MaxKeys) {
+		persistent, err := t.verifier.refreshFindings(ctx, redisKeys)
 		if err != nil {
 			return err
 		}
-		for _, key := range chunk {
-			t.pending[key] = persistent[key] == nil
+		for _, redisKey := range redisKeys {
+			t.pending[redisKey] = !persistent.has(redisKey)
 		}
 	}
 	return nil
 }
 
-// tallyConflicts counts each conflict by its outcome. It returns the units for which the database wins, and the Redis
-// keys for which Redis wins.
-func (t *tableLoader) tallyConflicts(units []*unit) (toReplace []*unit, toFlush []string) {
+// uncheckedConflicts returns the conflicting Redis keys that no earlier page has added to t.pending.
+func (t *tableLoader) uncheckedConflicts(units []*unit) []string {
+	var redisKeys []string
+	for _, u := range units {
+		_, checked := t.pending[u.redisKey()]
+		if u.hasConflict() && !checked {
+			redisKeys = append(redisKeys, u.redisKey())
+		}
+	}
+	return lists.Distinct(redisKeys)
+}
+
+// tallyConflicts counts each conflict by its outcome, and returns the writes that those outcomes need.
+func (t *tableLoader) tallyConflicts(units []*unit) resolution {
+	var writes resolution
 	for _, u := range units {
 		if !u.hasConflict() {
 			continue
 		}
-		side := t.preferenceFor(u.key.Key)
-		switch {
-		case side == PreferDatabase:
-			t.result.Replaced++
-			if len(t.result.Discarded) < maxDiscarded {
-				t.result.Discarded = append(t.result.Discarded, *u.difference)
-			}
-			toReplace = append(toReplace, u)
-		case side == PreferRedis:
+		switch t.preferenceFor(u.redisKey()) {
+		case PreferDatabase:
+			t.countReplaced(u)
+			writes.toReplace = append(writes.toReplace, u)
+		case PreferRedis:
 			t.result.Kept++
-			toFlush = append(toFlush, u.key.Key)
-		case t.pending[u.key.Key]: // the worker flushes it anyway
-			t.result.Kept++
+			writes.toFlush = append(writes.toFlush, u.redisKey())
 		default:
-			t.result.Differ++
-			t.addDifference(*u.difference)
+			t.countUnresolved(u)
 		}
 	}
-	return toReplace, toFlush
+	return writes
+}
+
+// preferenceFor returns the side that wins a conflict. A key whose hash slot kept its data is newer than its rows.
+func (l *loader) preferenceFor(key string) Prefer {
+	if l.canaries.IsKept(key) {
+		return PreferRedis
+	}
+	return l.opts.Prefer
+}
+
+func (t *tableLoader) countReplaced(u *unit) {
+	t.result.Replaced++
+	if len(t.result.Discarded) < maxDiscarded {
+		t.result.Discarded = append(t.result.Discarded, *u.difference)
+	}
+}
+
+// countUnresolved counts a conflict that neither side wins. A pending change counts as kept, because the
+// worker flushes it anyway.
+func (t *tableLoader) countUnresolved(u *unit) {
+	if t.pending[u.redisKey()] {
+		t.result.Kept++
+		return
+	}
+	t.result.Differ++
+	t.addDifference(*u.difference)
 }
 
 // digestsToForget lists the digests to remove after Redis has lost data. The load creates no Redis key for a row
@@ -96,16 +131,8 @@ func (t *tableLoader) digestsToForget(units []*unit) (digests []ledger.Digest) {
 	}
 	for _, u := range units {
 		if u.needsNoKey() && !u.hasConflict() {
-			digests = append(digests, ledger.Digest{Key: u.key.Key, Sum: ledger.SumForget})
+			digests = append(digests, ledger.Digest{Key: u.redisKey(), Sum: ledger.SumForget})
 		}
 	}
 	return digests
-}
-
-// preferenceFor returns the side that wins a conflict. A key whose hash slot kept its data is newer than its rows.
-func (l *loader) preferenceFor(key string) Prefer {
-	if l.canaries.IsKept(key) {
-		return PreferRedis
-	}
-	return l.opts.Prefer
 }

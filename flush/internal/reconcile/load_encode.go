@@ -10,68 +10,83 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// encodePage converts a page of stored rows to the units (Redis keys or items) that the load will write. Rows that
-// don't belong to the mapping are counted as skipped, and rows that can't be converted as unloadable.
-func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
-	r := t.route
+// encodePage converts a page of stored rows to the units that the load will write. Units that don't belong to
+// the mapping are counted as skipped, and those that can't be converted as unloadable.
+func (t *tableLoader) encodePage(page [][]any) []*unit {
 	t.result.Rows += len(page)
+
+	var units []*unit
 	for len(page) > 0 {
-		parent := page[0][:r.Table.ParentWidth]
-		u := t.firstUnit(parent, page)
+		u := t.firstUnit(page)
 		page = page[len(u.stored):]
-		switch {
-		case u.isItem() && t.hasNoEntry(u.stored[0]):
+
+		if t.isSkipped(u) {
 			t.result.Skipped++
-		case slices.ContainsFunc(parent, isUnreadable):
-			// The primary key can't be converted to its mapped type. Skipping the row isn't safe, because the database may
-			// consider that key equal to one that a worker writes.
-			u.key.Key = r.Mapper.Keys.Text // there is no valid Redis key to report, so show the pattern
-			t.refuse(u, "", fmt.Sprintf("primary key %v does not match the mapping's types or formats: map it as text", parent))
-		case !t.mapsBackToRows(u):
-			t.result.Skipped++
-		default:
-			if bad := t.encodeUnit(u); bad != nil {
-				t.refuse(u, bad.Column, bad.Reason)
-			} else {
-				units = append(units, u)
-			}
+			continue
 		}
+		if bad := t.encodeUnit(u); bad != nil {
+			t.countUnloadable(u, bad)
+			continue
+		}
+		units = append(units, u)
 	}
 	return units
 }
 
-// firstUnit returns the unit that starts at the first row of a page. parent is that row's parent key. An item has just
-// that row, while a whole Redis key also has the following rows with the same parent key.
-func (t *tableLoader) firstUnit(parent []any, page [][]any) *unit {
+// firstUnit returns the unit that starts at the first row of a page. An item has just that row, while a whole
+// Redis key also has the following rows with the same parent key.
+func (t *tableLoader) firstUnit(page [][]any) *unit {
 	mapper := t.route.Mapper
+	parent := t.parentKeyOf(page[0])
 	key := batch.DirtyKey{Mark: ledger.Mark{Key: mapper.KeyName(parent)}}
 	if !mapper.ExactKey {
 		return &unit{key: key, stored: page[:1], item: mapper.Encode(page[0])}
 	}
-	end := 1
-	for end < len(page) && rows.CompareKeys(parent, page[end]) == 0 {
-		end++
+
+	rowCount := 1
+	for rowCount < len(page) && rows.CompareKeys(parent, page[rowCount]) == 0 {
+		rowCount++
 	}
 	key.Parent = parent
-	return &unit{key: key, stored: page[:end]}
+	return &unit{key: key, stored: page[:rowCount]}
 }
 
-// hasNoEntry reports whether the mapping can't have written a row, or has written no value to it.
-func (t *tableLoader) hasNoEntry(stored []any) bool {
-	m := t.route.Mapper
-	if !m.HasConstantsOf(stored) { // the mapping sets a primary key column to a constant, and the row has another value
+func (t *tableLoader) parentKeyOf(row []any) []any { return row[:t.route.Table.ParentWidth] }
+
+// isSkipped reports whether a unit's rows stand for nothing that this mapping keeps in Redis.
+func (t *tableLoader) isSkipped(u *unit) bool {
+	firstRow := u.stored[0]
+	if u.isItem() && !t.representsEntry(firstRow) {
 		return true
 	}
+
+	// A primary key that can't be converted to its mapped type isn't safe to skip, because the database may
+	// consider it equal to one that a worker writes. encodeUnit reports it.
+	if slices.ContainsFunc(t.parentKeyOf(firstRow), isUnreadable) {
+		return false
+	}
+	return !t.mapsBackToRows(u)
+}
+
+// representsEntry reports whether a stored row shows that the mapping had an entry for it.
+func (t *tableLoader) representsEntry(stored []any) bool {
+	mapper := t.route.Mapper
+
+	// A mapping that sets a primary key column to a constant can't have written a row with another value.
+	if !mapper.HasConstantsOf(stored) {
+		return false
+	}
+
 	// If rows are deleted with their entries, even a row without values shows that its entry exists.
-	representsEntry := m.HasValue(stored) || t.route.DeletesEntries
-	return !representsEntry
+	return mapper.HasValue(stored) || t.route.DeletesEntries
 }
 
 // mapsBackToRows reports whether a worker would write a key or item of this name to the unit's rows.
 func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	r := t.route
-	owner, parts := t.Job.Routes.Match(u.key.Key)
-	if owner != r.Reader() { // the job routes this Redis key to an unrelated mapping, or to none
+	owner, parts := t.Job.Routes.Match(u.redisKey())
+	if owner != r.Reader() {
+		// The job routes this Redis key to an unrelated mapping, or to none.
 		return false
 	}
 	if u.isItem() {
@@ -81,20 +96,47 @@ func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	return bad == nil && rows.CompareKeys(parent, u.key.Parent) == 0
 }
 
-// encodeUnit builds u.value if the unit is a whole Redis key, and checks the round trip. It returns the reason if the
-// unit can't be loaded, and otherwise nil.
+// encodeUnit prepares a unit for writing. It returns the reason if the unit can't be loaded, and otherwise nil.
 func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
+	mapper := t.route.Mapper
+	if parent := t.parentKeyOf(u.stored[0]); slices.ContainsFunc(parent, isUnreadable) {
+		// There is no valid Redis key to report, so show the pattern.
+		u.key.Key = mapper.Keys.Text
+		const format = "primary key %v does not match the mapping's types or formats: map it as text"
+		return &rows.BadValue{Reason: fmt.Sprintf(format, parent)}
+	}
+
 	for _, row := range u.stored {
-		t.route.Mapper.NormalizeWholeHash(row) // the database may have reformatted a hash that is stored as JSON
-		if i := slices.IndexFunc(row, isUnreadable); i >= 0 {
-			return &rows.BadValue{Column: t.route.Mapper.Column(i).Name,
-				Reason: "the value " + row[i].(dialect.Unreadable).Text + " is invalid for the mapped type: " +
-					"fix the row, or change the mapped type to match the column"}
+		// The database may have reformatted a hash that is stored as JSON.
+		mapper.NormalizeWholeHash(row)
+		if bad := t.checkReadable(row); bad != nil {
+			return bad
 		}
 	}
+
+	// firstUnit has already encoded an item.
 	if u.isItem() {
 		return t.checkRoundTrip(u)
 	}
+	return t.encodeWholeKey(u)
+}
+
+// checkReadable rejects a stored row that has a value which couldn't be converted to its mapped type.
+func (t *tableLoader) checkReadable(row []any) *rows.BadValue {
+	for i, cell := range row {
+		if unreadable, ok := cell.(dialect.Unreadable); ok {
+			return &rows.BadValue{
+				Column: t.route.Mapper.Column(i).Name,
+				Reason: "the value " + unreadable.Text + " is invalid for the mapped type: " +
+					"fix the row, or change the mapped type to match the column",
+			}
+		}
+	}
+	return nil
+}
+
+// encodeWholeKey builds u.value from the unit's rows, and checks the round trip.
+func (t *tableLoader) encodeWholeKey(u *unit) *rows.BadValue {
 	var err error
 	u.value, err = t.route.Mapper.EncodeValue(u.stored)
 	if err != nil {
@@ -106,39 +148,63 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 	return t.checkRoundTrip(u)
 }
 
-// checkRoundTrip simulates a flush of an encoded unit, which must reproduce the stored rows. Otherwise, loading the
+// checkRoundTrip checks that flushing an encoded unit would reproduce the stored rows. Otherwise, loading the
 // unit would let the next flush corrupt them.
 func (t *tableLoader) checkRoundTrip(u *unit) *rows.BadValue {
-	flushed := &t.scratch
-	flushed.Changes = flushed.Changes[:0]
-	flushed.Parks = nil
-	flushed.SimilarFields = nil
+	change, bad := t.simulateFlush(u)
+	if bad != nil {
+		return bad
+	}
+	differences := compareRows(change, u.stored, asInRedis)
+	if len(differences) == 0 {
+		return nil
+	}
+
 	noun := "key"
 	if u.isItem() {
 		noun = "entry"
-		flushed.AddItem(t.route, u.key, u.item, "")
-	} else {
-		flushed.AddValue(t.route, u.key, &u.value)
 	}
-	if len(flushed.Parks) > 0 {
-		return &rows.BadValue{Column: flushed.Parks[0].Column, Reason: flushed.Parks[0].Reason}
+	first := differences[0]
+	return &rows.BadValue{
+		Column: first.Column,
+		Reason: fmt.Sprintf("flushing the loaded %s would change %s to %s", noun, first.Database, first.Redis),
 	}
-	if changes := compareRows(&flushed.Changes[0], u.stored, asInRedis); changes != nil {
-		d := changes[0]
-		return &rows.BadValue{
-			Column: d.Column,
-			Reason: fmt.Sprintf("flushing the loaded %s would change %s to %s", noun, d.Database, d.Redis),
-		}
-	}
-	return nil
 }
 
-// refuse counts a unit that can't be loaded.
-func (t *tableLoader) refuse(u *unit, column, reason string) {
-	t.result.Unloadable++
-	d := Difference{Key: u.key.Key, Table: t.route.Name, Column: column, Redis: "not loaded", Database: reason}
+// simulateFlush returns the change that a worker would build from an encoded unit, or the reason why it would
+// park the unit. The change is valid until the next call.
+func (t *tableLoader) simulateFlush(u *unit) (*batch.Change, *rows.BadValue) {
+	scratch := &t.scratch
+	scratch.Changes = scratch.Changes[:0]
+	scratch.Parks = nil
+	scratch.SimilarFields = nil
+
 	if u.isItem() {
-		d.Entry = u.item.Name
+		scratch.AddItem(t.route, u.key, u.item, "")
+	} else {
+		scratch.AddValue(t.route, u.key, &u.value)
 	}
-	t.addDifference(d)
+
+	if len(scratch.Parks) > 0 {
+		parked := &scratch.Parks[0]
+		return nil, &rows.BadValue{Column: parked.Column, Reason: parked.Reason}
+	}
+	return &scratch.Changes[0], nil
+}
+
+// countUnloadable counts a unit that can't be loaded, and adds it to the examples.
+func (t *tableLoader) countUnloadable(u *unit, bad *rows.BadValue) {
+	t.result.Unloadable++
+
+	example := Difference{
+		Key:      u.redisKey(),
+		Table:    t.route.Name,
+		Column:   bad.Column,
+		Redis:    "not loaded",
+		Database: bad.Reason,
+	}
+	if u.isItem() {
+		example.Entry = u.item.Name
+	}
+	t.addDifference(example)
 }

@@ -9,23 +9,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// finish records which mappings are fully loaded. It ends the halt if no mapping still needs a load, and no entry is at
-// risk of being consumed twice.
-func (l *loader) finish(ctx context.Context, result *LoadResult) error {
+// finish is the last step of a load. If the job is halted, it ends the halt on two conditions: no mapping
+// still needs a load, and no entry is at risk of being consumed twice. If the halt remains, it records which
+// mappings are fully loaded, so that a later load only has to cover the others.
+func (l *loader) finish(ctx context.Context, result *LoadResult) (err error) {
+	if !l.halted {
+		// The renewal fails if the load has lost the lease that kept the workers from writing.
+		return l.renewLease(ctx)
+	}
+
+	result.Untaken, err = l.findKeyAtRiskOfReplay(ctx)
+	if err != nil {
+		return err
+	}
 	l.recordComplete(result.Tables)
-	result.Unloaded = l.awaitedMappings()
+	result.Unloaded = l.unloadedMappings()
+
 	risksReplay := result.Untaken != ""
-	endsHalt := l.halted && len(result.Unloaded) == 0 && !risksReplay
+	canEndHalt := len(result.Unloaded) == 0 && !risksReplay
 	if l.opts.DryRun {
-		result.HoldEnded = endsHalt
+		result.HoldEnded = canEndHalt
 		return nil
 	}
-	if !l.halted {
-		return l.lease.Renew(ctx) // fails if the load has lost the lease that kept the workers from writing
-	}
-	if !endsHalt {
+	if !canEndHalt {
 		return l.lease.RecordLoaded(ctx, l.loaded)
 	}
+
 	if err := l.endHalt(ctx); err != nil {
 		return err
 	}
@@ -33,26 +42,41 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 	return nil
 }
 
-// findKeyAtRiskOfReplay returns a key of a mapping with take that has entries although Redis has lost its data, or "".
-// Such entries may come from a snapshot and be in the database already. If the halt ended, a worker would write them again.
-func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (key string, err error) {
-	if !l.halted || l.rolledBack { // after a known rollback, the worker detects restored entries itself
+// findKeyAtRiskOfReplay returns a Redis key of a take mapping that has entries although Redis has lost its
+// data, or "" if there is none. Such entries may come from a snapshot, and be in the database already. If the
+// halt ended, a worker would write them again.
+func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (string, error) {
+	// After a known rollback, the worker detects restored entries itself.
+	if l.rolledBack {
 		return "", nil
 	}
-	c, err := l.Job.Ledger.ReadControl(ctx)
+
+	onlyNew, err := l.hasOnlyNewEntries(ctx)
 	if err != nil {
 		return "", err
 	}
-	server, isEmptyStart, err := l.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil {
-		return "", err
+	if onlyNew {
+		return "", nil
 	}
-	// A server that started empty has only new entries. After a FLUSHALL, though, an operator may have imported old keys.
+
+	takeMappings := l.Job.Routes.Filter(func(r *route.Route) bool { return r.Take })
+	return l.FindUntaken(ctx, takeMappings.Readers())
+}
+
+// hasOnlyNewEntries reports whether everything in Redis was written after the loss. That holds for a server
+// that started empty, unless it has run FLUSHALL, after which an operator may have imported old keys.
+func (l *loader) hasOnlyNewEntries(ctx context.Context) (bool, error) {
+	control, err := l.Job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return false, err
+	}
+	server, startedEmpty, err := l.Job.Ledger.ReadEmptyStart(ctx, control, source.OwnSlot)
+	if err != nil {
+		return false, err
+	}
+
 	ranFlushAll := server.FlushAllStats != ""
-	if isEmptyStart && !ranFlushAll {
-		return "", nil
-	}
-	return l.FindUntaken(ctx, l.Job.Routes.Filter(func(r *route.Route) bool { return r.Take }).Readers())
+	return startedEmpty && !ranFlushAll, nil
 }
 
 // recordComplete adds the fully loaded mappings to l.loaded.
@@ -64,11 +88,9 @@ func (l *loader) recordComplete(results []Loaded) {
 	}
 }
 
-// awaitedMappings returns the mappings that must still be loaded before the halt can end.
-func (l *loader) awaitedMappings() (names []string) {
-	if !l.halted {
-		return nil
-	}
+// unloadedMappings returns the mappings that must still be loaded before the halt can end.
+func (l *loader) unloadedMappings() []string {
+	var names []string
 	for _, r := range l.Job.Routes {
 		if r.NeedsLoad() && !slices.Contains(l.loaded, r.Name) {
 			names = append(names, r.Name)
@@ -86,6 +108,7 @@ func (l *loader) endHalt(ctx context.Context) error {
 	if err := l.opts.CheckWorkers(ctx); err != nil {
 		return err
 	}
+
 	if l.canaries != nil {
 		intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushAllStats)
 		if err != nil {

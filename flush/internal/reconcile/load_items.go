@@ -8,29 +8,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
+// A mapping without exact keys is loaded item by item. Each row becomes one entry, such as a hash field or a
+// set member, and the other entries of its Redis key are left alone.
+
 // createItems creates the items that are missing, and compares the others with their rows.
 func (t *tableLoader) createItems(ctx context.Context, units []*unit) error {
 	mode := source.RefillMissing
 	if t.opts.DryRun {
 		mode = source.RefillNone
 	}
+	// In either mode, Refill returns what Redis already had for each item.
 	found, err := t.restorer.Refill(ctx, itemsOf(units), mode)
 	if err != nil {
 		return err
 	}
-	existing := &existingRows{}
+
+	mapper := t.route.Mapper
+	var existing existingValues
 	for i, u := range units {
-		m := t.route.Mapper
-		switch found[i].Type {
-		case "": // the item didn't exist
+		previous := &found[i]
+		wasMissing := previous.Type == ""
+		switch {
+		case wasMissing:
 			t.result.Created++
-		case m.Type:
-			existing.addEntry(t.route, u, &found[i].Item)
-		default: // the Redis key exists with another type
-			t.refuse(u, "", m.RefuseType(found[i].Type).Reason+": delete or rename it")
+		case previous.Type == mapper.Type:
+			existing.addItem(t.route, u, &previous.Item)
+		default:
+			wrongType := mapper.RefuseType(previous.Type)
+			t.countUnloadable(u, &rows.BadValue{Reason: wrongType.Reason + ": delete or rename it"})
 		}
 	}
-	return t.recordConflicts(ctx, existing)
+	return t.recordConflicts(ctx, &existing)
 }
 
 // replaceItems gives items the values of their rows.

@@ -8,51 +8,67 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// The application may write to Redis during a load. So create writes a unit only if it is missing, and compares the
-// others with their rows. Only replace overwrites data. Both have one variant for whole Redis keys, and one for items.
+// A mapping with exact keys is loaded as whole Redis keys, so each unit in this file is one Redis key.
 
 // createKeys creates the Redis keys that are missing, and compares the others with their rows.
 func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
+	if err := t.flagDeletedKeys(ctx, units); err != nil {
+		return err
+	}
+
+	var toCreate, toCompare []*unit
+	for _, u := range units {
+		belongsInRedis := !u.isDeleted && !u.needsNoKey()
+		if belongsInRedis && !t.opts.DryRun {
+			toCreate = append(toCreate, u)
+		} else {
+			toCompare = append(toCompare, u)
+		}
+	}
+
+	alreadyExisting, err := t.restoreKeys(ctx, toCreate, keepExisting)
+	if err != nil {
+		return err
+	}
+	t.result.Created += len(toCreate) - len(alreadyExisting)
+
+	toCompare = append(toCompare, alreadyExisting...)
+	return t.recordKeyConflicts(ctx, toCompare)
+}
+
+// flagDeletedKeys sets isDeleted for the Redis keys whose deletion is waiting to be flushed.
+func (t *tableLoader) flagDeletedKeys(ctx context.Context, units []*unit) error {
 	deleted, err := t.Job.Ledger.RecordedDeletes(ctx, namesOf(units))
 	if err != nil {
 		return err
 	}
-	var create, unread []*unit
 	for i, u := range units {
 		u.isDeleted = deleted[i]
-		belongsInRedis := !u.isDeleted && !u.needsNoKey()
-		if belongsInRedis && !t.opts.DryRun {
-			create = append(create, u)
-		} else {
-			unread = append(unread, u)
-		}
 	}
-	kept, err := t.restoreKeys(ctx, create, keepExisting)
-	if err != nil {
-		return err
-	}
-	t.result.Created += len(create) - len(kept)
-	return t.recordKeyConflicts(ctx, append(unread, kept...))
+	return nil
 }
 
-// recordKeyConflicts reads the exact keys that the load didn't create, and compares them with their rows.
+// recordKeyConflicts reads the Redis keys that the load didn't create, and compares them with their rows.
 func (t *tableLoader) recordKeyConflicts(ctx context.Context, unread []*unit) error {
+	reader := t.Job.Readers[t.route.Rank]
 	for len(unread) > 0 {
-		values, err := t.Job.Readers[t.route.Rank].ReadValues(ctx, namesOf(unread), maxPageBytes)
+		// A read stops at its byte limit, so it may cover only the first keys.
+		values, err := reader.ReadValues(ctx, namesOf(unread), maxPageBytes)
 		if err != nil {
 			return err
 		}
-		existing := &existingRows{}
-		for i := range values {
-			u := unread[i]
+		read := unread[:len(values)]
+		unread = unread[len(values):]
+
+		var existing existingValues
+		for i, u := range read {
 			if values[i].Exists() {
 				existing.addKey(t.route, u, &values[i])
 			} else {
 				t.recordAbsentKey(u)
 			}
 		}
-		unread = unread[len(values):] // a read stops early at its byte limit
-		if err := t.recordConflicts(ctx, existing); err != nil {
+		if err := t.recordConflicts(ctx, &existing); err != nil {
 			return err
 		}
 	}
@@ -66,15 +82,17 @@ func (t *tableLoader) recordAbsentKey(u *unit) {
 		t.recordDeleteConflict(u)
 	case u.needsNoKey():
 		t.result.Skipped++
-	case t.opts.DryRun: // a real load would have created it
+	case t.opts.DryRun:
+		// A real load would have created the key.
 		t.result.Created++
-	default: // it existed when the load tried to create it, so it has been deleted since
+	default:
+		// The key existed when the load tried to create it, so it has been deleted since.
 		t.recordDeleteConflict(u)
 	}
 }
 
 func (t *tableLoader) recordDeleteConflict(u *unit) {
-	u.difference = &Difference{Key: u.key.Key, Table: t.route.Name, Redis: "deleted", Database: "a row"}
+	u.difference = &Difference{Key: u.redisKey(), Table: t.route.Name, Redis: "deleted", Database: "a row"}
 }
 
 // replaceKeys overwrites exact keys with the values of their rows. It clears their marks first, so that a key that
@@ -95,27 +113,42 @@ const (
 	replaceExisting
 )
 
-// restoreKeys writes exact keys to Redis, and returns those that it has left alone because they exist. It stores the
-// digests too, so that the next scan does not write all rows again.
-func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, mode restoreMode) (kept []*unit, err error) {
-	values := lists.Map(units, func(u *unit) source.Key { return t.restorer.NewKey(u.key.Key, &u.value) })
+// restoreKeys writes Redis keys, and returns those that it has left alone because they exist.
+func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, mode restoreMode) ([]*unit, error) {
+	values := lists.Map(units, t.keyToRestore)
 	written, err := t.restorer.Restore(ctx, values, mode == replaceExisting)
 	if err != nil {
 		return nil, err
 	}
-	isScanned := t.route.Scan > 0 || t.route.Follow
+
+	var kept []*unit
 	var digests []ledger.Digest
 	for i, u := range units {
-		if !written[i] {
+		switch {
+		case !written[i]:
 			kept = append(kept, u)
-		} else if isScanned && u.value.Exists() {
-			digests = append(digests, ledger.Digest{Key: u.key.Key, Sum: t.route.Mapper.Digest(&u.value)})
+		case t.needsDigest(u):
+			sum := t.route.Mapper.Digest(&u.value)
+			digests = append(digests, ledger.Digest{Key: u.redisKey(), Sum: sum})
 		}
 	}
-	const anyEpoch = 0 // skips the check that the caller is the active worker
+
+	// A load isn't the active worker, so it skips the check of the epoch.
+	const anyEpoch = 0
 	return kept, t.Job.Ledger.RecordWritten(ctx, anyEpoch, t.route.Name, digests)
 }
 
+func (t *tableLoader) keyToRestore(u *unit) source.Key {
+	return t.restorer.NewKey(u.redisKey(), &u.value)
+}
+
+// needsDigest reports whether scans will visit a restored Redis key. Without a digest, the next scan would
+// consider the key changed, and its rows would be written again.
+func (t *tableLoader) needsDigest(u *unit) bool {
+	isScanned := t.route.Scan > 0 || t.route.Follow
+	return isScanned && u.value.Exists()
+}
+
 func namesOf(units []*unit) []string {
-	return lists.Map(units, func(u *unit) string { return u.key.Key })
+	return lists.Map(units, (*unit).redisKey)
 }

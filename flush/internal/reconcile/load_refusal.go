@@ -8,9 +8,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// WhyUnloadable returns why the settings of a mapping rule out a load, or "". The load may find other reasons in the data.
+// A load has to reverse a mapping, which isn't always possible: the table may hold only part of a value, or may
+// not show how the application formats a name. The load then refuses the whole mapping. A refusal is a
+// sentence for the operator (Loaded.Refusal), and "" means that there is none.
+
+// WhyUnloadable returns why the settings of a mapping rule out a load, or "". The load may find other
+// reasons in the data.
 func WhyUnloadable(all route.Routes, r *route.Route) string {
-	mayShareRows := func(*route.Route) bool { return false } // each stored value must come from a single entry
+	// Each stored value must come from a single entry, so no mapping may share rows with r.
+	mayShareRows := func(*route.Route) bool { return false }
 	if why := whyNotSoleWriter(all, r, mayShareRows); why != "" {
 		return why
 	}
@@ -25,65 +31,91 @@ func (t *tableLoader) findRefusal(ctx context.Context) (string, error) {
 	if why := WhyUnloadable(t.Job.Routes, t.route); why != "" {
 		return why, nil
 	}
-	why, err := t.checkDottedFields(ctx)
+
+	why, err := t.findJSONPathRefusal(ctx)
 	if err != nil {
 		return "", err
 	}
 	if why != "" {
 		return why, nil
 	}
-	if t.route.Mapper.ExactKey { // each primary key has only one possible name
+
+	// With exact keys, each primary key has only one possible name in Redis.
+	if t.route.Mapper.ExactKey {
 		return "", nil
 	}
-	return t.checkNames(ctx)
+	return t.findNameRefusal(ctx)
 }
 
-// checkDottedFields handles a mapped field such as data.sku, which is either a literal field name or a path into the
-// JSON in the field "data". It refuses the load if a worker has recorded that it read the field as a path, because the
-// hash then can't be rebuilt from its row.
-func (t *tableLoader) checkDottedFields(ctx context.Context) (why string, err error) {
+// findJSONPathRefusal refuses a mapping whose table holds only part of the JSON in a hash field.
+//
+// A mapped field such as data.sku is either a literal field name, or a path into the JSON in the field "data".
+// The settings don't say which, but a worker records in the database when it reads a field as a path.
+func (t *tableLoader) findJSONPathRefusal(ctx context.Context) (string, error) {
 	// If another column stores the whole field "data" (the carrier), the hash can be rebuilt either way.
-	refusal := t.route.Mapper.CheckCarriersStored()
-	if refusal == nil {
+	refusalIfPath := t.route.Mapper.CheckCarriersStored()
+	if refusalIfPath == nil {
 		return "", nil
 	}
+
 	isPath, err := t.Sink.Tables.HasOpenedFields(ctx, t.Sink.DB, t.route.Table)
 	if err != nil {
 		return "", err
 	}
 	if isPath {
-		return refusal.Error(), nil
+		return refusalIfPath.Error(), nil
 	}
-	checkpoint, err := t.Sink.Tables.ReadCheckpoint(ctx, t.Sink.DB, t.Job.Name)
-	if err != nil {
-		return "", err
-	}
-	// Without a checkpoint, no worker may have recorded how it reads the field. That is only a warning, because the job
-	// may come from an earlier release, which has no JSON paths, and must still load.
-	if hasCheckpoint := checkpoint.Commit != 0; !hasCheckpoint {
-		t.Job.WarnOnce(t.route.Name, "the load takes a field with a point for a name of its own, and not for a path into JSON", "table", t.route.Name)
-	}
-	return "", nil
+	return "", t.warnIfPathsUnrecorded(ctx)
 }
 
-// checkNames refuses the load if Redis formats an entry's name differently than the load would, such as 07 for 7. The
-// application wouldn't find the loaded values, and its writes would then overwrite the rows.
-func (t *tableLoader) checkNames(ctx context.Context) (why string, err error) {
-	r := t.route
-	check := func(v *preview) error {
-		for _, change := range v.changesOf(r) {
-			it := r.Mapper.Encode(change.Cells)
-			if it.Key != change.Mark.Key || it.Name != change.ItemName() {
-				why = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
-					ledger.ParkedName(change.Mark.Key, change.ItemName()), ledger.ParkedName(it.Key, it.Name))
-				return errStopWalk
-			}
+// warnIfPathsUnrecorded warns if the job has no checkpoint, because a worker may then never have recorded how
+// it reads a dotted field. Such a job must still load: it may come from a release without JSON paths.
+func (t *tableLoader) warnIfPathsUnrecorded(ctx context.Context) error {
+	checkpoint, err := t.Sink.Tables.ReadCheckpoint(ctx, t.Sink.DB, t.Job.Name)
+	if err != nil {
+		return err
+	}
+
+	hasCheckpoint := checkpoint.Commit != 0
+	if !hasCheckpoint {
+		t.Job.WarnOnce(t.route.Name,
+			"the load takes a field with a point for a name of its own, and not for a path into JSON",
+			"table", t.route.Name)
+	}
+	return nil
+}
+
+// findNameRefusal refuses a mapping if an entry in Redis has another name than the load would give it, such as
+// 07 for 7. The application wouldn't find the loaded values, and its writes would then overwrite the rows.
+func (t *tableLoader) findNameRefusal(ctx context.Context) (refusal string, err error) {
+	visit := func(v *preview) error {
+		if description, found := t.findRenamedEntry(v); found {
+			refusal = description
+			return errStopWalk
 		}
 		return t.renewLease(ctx)
 	}
-	reader := r.Reader()
+
+	reader := t.route.Reader()
 	err = t.Job.WalkKeys(ctx, route.Routes{reader}, func(_ int, keys []string, _ float64) error {
-		return t.eachPreview(ctx, reader, keys, check)
+		return t.eachPreview(ctx, reader, keys, visit)
 	})
-	return why, ignoreStop(err)
+	return refusal, ignoreStop(err)
+}
+
+// findRenamedEntry describes the first entry of a preview that a load would restore under another name.
+func (t *tableLoader) findRenamedEntry(v *preview) (description string, found bool) {
+	for _, change := range v.changesOf(t.route) {
+		restored := t.route.Mapper.Encode(change.Cells)
+		if restored.Key == change.Mark.Key && restored.Name == change.ItemName() {
+			continue
+		}
+
+		currentName := ledger.ParkedName(change.Mark.Key, change.ItemName())
+		restoredName := ledger.ParkedName(restored.Key, restored.Name)
+		description = fmt.Sprintf("the application writes %q, but a load would restore that entry as %q",
+			currentName, restoredName)
+		return description, true
+	}
+	return "", false
 }

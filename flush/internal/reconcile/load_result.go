@@ -9,9 +9,9 @@ import (
 type LoadResult struct {
 	Tables      []Loaded
 	HoldEnded   bool              // the load has ended the job's halt
-	Unloaded    []string          // the tables for which the job stays halted
+	Unloaded    []string          // the mappings for which the job stays halted
 	LeftOut     map[string]string // the mappings that need no load, with the reasons
-	Untaken     string            // a key that keeps the job halted, see findKeyAtRiskOfReplay
+	Untaken     string            // a Redis key whose entries might be consumed twice, so the halt remains
 	IsAfterLoss bool              // Redis had lost the job's data
 	RolledBack  bool              // Redis had been restored from an older snapshot, not emptied
 }
@@ -30,19 +30,23 @@ type Loaded struct {
 	Skipped    int // their rows have no values, or don't belong to the mapping
 	Unloadable int // no Redis value would reproduce their rows
 
-	Lower, Higher float64      // see addNumbers
+	Lower, Higher float64      // by how much the numbers in Redis are below and above the stored ones, in total
 	Differences   []Difference // examples of Differ and Unloadable
 	Discarded     []Difference // examples of Replaced
 }
 
 // IsComplete reports whether the mapping was loaded without unresolved conflicts or unloadable rows.
-func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && l.Refusal == "" }
+func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && !l.isRefused() }
+
+func (l *Loaded) isRefused() bool { return l.Refusal != "" }
 
 // addNumbers sums up how far the numbers in Redis are below (Lower) or above (Higher) their stored values. It ignores
 // differences that aren't numeric.
-func (l *Loaded) addNumbers(list []Difference) {
-	const maxDelta = 1e100 // keeps NaN and infinity out of the sums, because JSON can't represent them
-	for _, d := range list {
+func (l *Loaded) addNumbers(differences []Difference) {
+	// This limit keeps NaN and infinity out of the sums, because JSON can't represent them.
+	const maxDelta = 1e100
+
+	for _, d := range differences {
 		inRedis, err := strconv.ParseFloat(d.Redis, 64)
 		if err != nil {
 			continue

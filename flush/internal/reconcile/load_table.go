@@ -28,10 +28,92 @@ type tableLoader struct {
 	route    *route.Route
 	restorer *source.Restorer
 	result   Loaded
-	scratch  batch.Batch // reused by checkRoundTrip
+	scratch  batch.Batch // reused by simulateFlush
 
 	verifier *verifier       // used by recordPendingChanges
 	pending  map[string]bool // for each key checked so far, whether a pending change explains its difference
+}
+
+func newTableLoader(l *loader, r *route.Route) *tableLoader {
+	return &tableLoader{
+		loader: l,
+		route:  r,
+		result: Loaded{Table: r.Name},
+		restorer: &source.Restorer{
+			Redis:  l.Job.Redis,
+			Mapper: r.Mapper,
+			TTL:    l.opts.Expire,
+			// The restorer checks these so that it doesn't recreate a Redis key that was just deleted.
+			DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
+		},
+		verifier: &verifier{
+			Reconciler: l.Reconciler,
+			route:      r,
+			opts:       VerifyOptions{Scanned: l.opts.Scanned},
+			expect:     asInRedis,
+			result:     &Verified{},
+		},
+		pending: make(map[string]bool),
+	}
+}
+
+// load loads the mapping unless there is a reason to refuse it, and fills in t.result.
+func (t *tableLoader) load(ctx context.Context) (err error) {
+	t.result.Refusal, err = t.findRefusal(ctx)
+	if err != nil {
+		return err
+	}
+	if t.result.isRefused() {
+		return nil
+	}
+
+	return t.eachRowPage(ctx, t.route, func(page [][]any) error {
+		return t.loadPage(ctx, page)
+	})
+}
+
+// loadPage creates what Redis lacks for one page of rows, and resolves conflicts with what it already has.
+func (t *tableLoader) loadPage(ctx context.Context, page [][]any) error {
+	defer t.reportProgress()
+	if err := t.renewLease(ctx); err != nil {
+		return err
+	}
+
+	units := t.encodePage(page)
+	if len(units) == 0 {
+		return nil
+	}
+	if err := t.create(ctx, units); err != nil {
+		return err
+	}
+	return t.resolveConflicts(ctx, units)
+}
+
+// create writes the units that Redis lacks, and compares the others with their rows. It overwrites nothing,
+// because the application may write to Redis during a load.
+func (t *tableLoader) create(ctx context.Context, units []*unit) error {
+	if t.route.Mapper.ExactKey {
+		return t.createKeys(ctx, units)
+	}
+	return t.createItems(ctx, units)
+}
+
+// replace overwrites units in Redis with the values of their rows.
+func (t *tableLoader) replace(ctx context.Context, units []*unit) error {
+	if t.route.Mapper.ExactKey {
+		return t.replaceKeys(ctx, units)
+	}
+	return t.replaceItems(ctx, units)
+}
+
+func (t *tableLoader) reportProgress() {
+	t.opts.Progress(Progress{Table: t.route.Name, Done: t.result.Rows, Share: unknownShare})
+}
+
+func (t *tableLoader) addDifference(d Difference) {
+	if len(t.result.Differences) < maxLoadDifferences {
+		t.result.Differences = append(t.result.Differences, d)
+	}
 }
 
 // A unit is what a load writes in one step. If the mapping has exact keys (Mapper.ExactKey), that is a whole Redis key
@@ -46,6 +128,9 @@ type unit struct {
 	difference *Difference // the first difference between Redis and the stored rows, or nil
 }
 
+// redisKey returns the name of the Redis key that the unit is, or belongs to.
+func (u *unit) redisKey() string { return u.key.Key }
+
 // isItem reports whether the unit is a single item rather than a whole Redis key.
 func (u *unit) isItem() bool { return u.item != nil }
 
@@ -54,77 +139,3 @@ func (u *unit) hasConflict() bool { return u.difference != nil }
 
 // needsNoKey reports whether the unit is a whole Redis key whose row has no value to store.
 func (u *unit) needsNoKey() bool { return !u.isItem() && !u.value.Exists() }
-
-func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
-	t := &tableLoader{
-		loader: l,
-		route:  r,
-		result: Loaded{Table: r.Name},
-		restorer: &source.Restorer{
-			Redis:         l.Job.Redis,
-			Mapper:        r.Mapper,
-			TTL:           l.opts.Expire,
-			DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted}, // checked so that a just-deleted key isn't recreated
-		},
-		verifier: &verifier{
-			Reconciler: l.Reconciler,
-			route:      r,
-			opts:       VerifyOptions{Scanned: l.opts.Scanned},
-			expect:     asInRedis,
-			result:     &Verified{},
-		},
-		pending: make(map[string]bool),
-	}
-	refusal, err := t.findRefusal(ctx)
-	t.result.Refusal = refusal
-	if err != nil {
-		return t.result, err
-	}
-	if refusal != "" {
-		return t.result, nil
-	}
-	err = l.eachRowPage(ctx, r, func(page [][]any) error {
-		return t.loadPage(ctx, page)
-	})
-	return t.result, err
-}
-
-// loadPage creates what Redis lacks for one page of rows, and resolves conflicts with what it already has.
-func (t *tableLoader) loadPage(ctx context.Context, page [][]any) error {
-	defer t.reportProgress()
-	if err := t.renewLease(ctx); err != nil {
-		return err
-	}
-	units := t.encodePage(page)
-	if len(units) == 0 {
-		return nil
-	}
-	if err := t.create(ctx, units); err != nil {
-		return err
-	}
-	return t.resolveConflicts(ctx, units)
-}
-
-func (t *tableLoader) reportProgress() {
-	t.opts.Progress(Progress{Table: t.route.Name, Done: t.result.Rows, Share: unknownShare})
-}
-
-func (t *tableLoader) addDifference(d Difference) {
-	if len(t.result.Differences) < maxLoadDifferences {
-		t.result.Differences = append(t.result.Differences, d)
-	}
-}
-
-func (t *tableLoader) create(ctx context.Context, units []*unit) error {
-	if t.route.Mapper.ExactKey {
-		return t.createKeys(ctx, units)
-	}
-	return t.createItems(ctx, units)
-}
-
-func (t *tableLoader) replace(ctx context.Context, units []*unit) error {
-	if t.route.Mapper.ExactKey {
-		return t.replaceKeys(ctx, units)
-	}
-	return t.replaceItems(ctx, units)
-}

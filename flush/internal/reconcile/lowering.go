@@ -11,54 +11,89 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// ReplacesNumbers reports whether a mapping could overwrite a running total with a delta.
-func ReplacesNumbers(r *route.Route) bool { return len(replacedNumbers(r)) > 0 }
+// A mapping overwrites its columns by default. If Redis holds a delta, such as 3 new views, and the row holds a
+// running total of 500, a flush destroys that total. The sign of this mistake is that a flush would decrease
+// most of a column's numbers.
 
-// replacedNumbers finds the numeric columns that may hold running totals, and that the mapping overwrites without an
-// explicit merge: replace. It returns an empty tally for each, keyed by the column's index in a row.
-func replacedNumbers(r *route.Route) map[int]*value.Lowering {
+// ReplacesNumbers reports whether a mapping could overwrite a running total with a delta.
+func ReplacesNumbers(r *route.Route) bool { return len(findPossibleTotals(r)) > 0 }
+
+// LoweringWarning returns a warning if flushing a sample of a mapping's entries would decrease most values of a
+// column. Otherwise, it returns "". If a read fails, it uses the entries compared so far.
+func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route) string {
+	totals := findPossibleTotals(r)
+	if len(totals) == 0 {
+		return ""
+	}
+
+	rc.countDecreases(ctx, r, totals)
+	for _, total := range totals {
+		if total.decreases.IsMost() {
+			return formatLoweringWarning(r, total.decreases)
+		}
+	}
+	return ""
+}
+
+// A possibleTotal is a column that may hold running totals.
+type possibleTotal struct {
+	cellIndex int             // the column's index in a table row
+	decreases *value.Lowering // filled in by countDecreases
+}
+
+// findPossibleTotals returns the numeric columns that a mapping overwrites without an explicit merge: replace.
+func findPossibleTotals(r *route.Route) []possibleTotal {
 	onlyAppends := r.Mapper.Type == rows.Stream || r.Table.Write == dialect.Insert
 	hasRowPerElement := r.ReplacesSet || r.HasPath
 	if r.IsCustom() || r.Create || onlyAppends || hasRowPerElement {
 		return nil
 	}
-	tallies := make(map[int]*value.Lowering)
-	for n, c := range r.Table.Columns {
-		cellIndex := len(r.Table.Key) + n // the primary key comes first
-		if c.Merge == "" && value.MayBeTotal(c.Name, c.Type) && !r.Mapper.Column(cellIndex).Overwrites {
-			tallies[cellIndex] = &value.Lowering{Column: c.Name}
+
+	var totals []possibleTotal
+	for i, column := range r.Table.Columns {
+		hasMergeRule := column.Merge != ""
+		if hasMergeRule || !value.MayBeTotal(column.Name, column.Type) {
+			continue
+		}
+
+		// In a table row, these columns follow the primary key.
+		cellIndex := len(r.Table.Key) + i
+		replacesOnPurpose := r.Mapper.Column(cellIndex).Overwrites
+		if !replacesOnPurpose {
+			totals = append(totals, possibleTotal{
+				cellIndex: cellIndex,
+				decreases: &value.Lowering{Column: column.Name},
+			})
 		}
 	}
-	return tallies
+	return totals
 }
 
-// LoweringWarning returns a warning if flushing a sample of a mapping's entries would decrease most values of a column,
-// which suggests that deltas are about to overwrite running totals. Otherwise, it returns "". If a read fails, it uses
-// the entries compared so far.
-func (rc *Reconciler) LoweringWarning(ctx context.Context, r *route.Route) string {
-	tallies := replacedNumbers(r)
-	if len(tallies) == 0 {
-		return ""
-	}
+// countDecreases compares a sample of a mapping's entries with their stored rows, and updates totals.
+func (rc *Reconciler) countDecreases(ctx context.Context, r *route.Route, totals []possibleTotal) {
 	keys := rc.findMarkedKeys(ctx, r)
-	if r.Scan > 0 || r.IsPolled {
+	workerSearchesKeys := r.Scan > 0 || r.IsPolled
+	if workerSearchesKeys {
 		keys = rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)
 	}
+
+	// An error only makes the sample smaller.
 	_ = rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
-		for cellIndex, tally := range tallies {
-			if stored != nil {
-				tally.Compare(change.Mark.Key, stored[cellIndex], change.Cells[cellIndex])
-			}
+		if stored == nil {
+			return
+		}
+		for _, total := range totals {
+			total.decreases.Compare(change.Mark.Key, stored[total.cellIndex], change.Cells[total.cellIndex])
 		}
 	})
-	for cellIndex := range r.Mapper.Width() {
-		if tally := tallies[cellIndex]; tally != nil && tally.IsMost() {
-			settings := "take: true in the mapping and merge: add"
-			if r.Take {
-				settings = "merge: add"
-			}
-			return fmt.Sprintf("%s; if they are increments, set %s in the column; to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning", tally, settings)
-		}
+}
+
+func formatLoweringWarning(r *route.Route, decreases *value.Lowering) string {
+	settings := "take: true in the mapping and merge: add"
+	if r.Take {
+		settings = "merge: add"
 	}
-	return ""
+	return fmt.Sprintf("%s; if they are increments, set %s in the column; "+
+		"to keep the larger number, set merge: max; if this is meant, merge: replace ends the warning",
+		decreases, settings)
 }

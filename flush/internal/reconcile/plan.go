@@ -10,12 +10,12 @@ import (
 
 // A plan is a dry run of a pass. It has four steps:
 //
-//  1. Check that each mapping can write to its table (this file).
+//  1. Check that each mapping can write to its table (plan_mapping.go).
 //  2. Plan the keys that are already known to be dirty (plan_dirty.go).
 //  3. Plan the keys that a worker would find by scanning (plan_walk.go).
 //  4. Plan the deletion of rows whose entries were removed (surplus.go).
 //
-// Steps 2 and 3 convert their keys to rows, which planRows compares with the database (plan_rows.go).
+// Steps 2 and 3 convert their keys to changes, which planChanges compares with the database (plan_rows.go).
 
 // PlanOptions holds the fields of flush.PlanOptions, with their defaults already applied.
 type PlanOptions struct {
@@ -43,27 +43,14 @@ type planner struct {
 
 // Plan says what a pass would do now, and writes nothing. After an error it may return what it has so far.
 func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error) {
-	j := rc.Job
-	control, err := j.Ledger.ReadControl(ctx)
+	control, err := rc.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p := &planner{
-		Reconciler:        rc,
-		opts:              opts,
-		control:           control,
-		plan:              &Plan{Tables: make([]TablePlan, len(j.Routes))},
-		tables:            make(map[string]*TablePlan),
-		seen:              make(map[*route.Route]int),
-		surplusCandidates: make(map[*route.Route][]string),
-		planned:           make(map[string][]any),
-	}
-	for i, r := range j.Routes {
-		p.plan.Tables[i] = p.describeTable(ctx, r)
-		p.tables[r.Name] = &p.plan.Tables[i]
-		if err := p.recordTakeProblem(ctx, r); err != nil {
-			return nil, err
-		}
+	p := newPlanner(rc, opts, control)
+
+	if err := p.startTablePlans(ctx); err != nil {
+		return nil, err
 	}
 	if err := p.planDirty(ctx); err != nil {
 		return p.plan, err
@@ -74,15 +61,31 @@ func (rc *Reconciler) Plan(ctx context.Context, opts PlanOptions) (*Plan, error)
 	return p.plan, p.planSurplus(ctx)
 }
 
+func newPlanner(rc *Reconciler, opts PlanOptions, control ledger.Control) *planner {
+	return &planner{
+		Reconciler:        rc,
+		opts:              opts,
+		control:           control,
+		plan:              &Plan{Tables: make([]TablePlan, len(rc.Job.Routes))},
+		tables:            make(map[string]*TablePlan),
+		seen:              make(map[*route.Route]int),
+		surplusCandidates: make(map[*route.Route][]string),
+		planned:           make(map[string][]any),
+	}
+}
+
 // countUnwritten counts the parts of a batch that yield no row: the keys and entries that would be parked, and the
 // missing Redis keys whose rows are kept (b.Skips).
 func (p *planner) countUnwritten(b *batch.Batch) {
 	for _, park := range b.Parks {
 		p.countParking(park)
+
+		// A worker consumes an entry even if it then parks it.
 		if park.Kind == ledger.TakenEntry && !p.tables[park.Table].isBlocked() {
 			p.tables[park.Table].Take++
 		}
 	}
+
 	for _, m := range b.Skips {
 		if r, _ := p.Job.Routes.Match(m.Key); r != nil {
 			p.tables[r.Name].Missing++
@@ -90,8 +93,10 @@ func (p *planner) countUnwritten(b *batch.Batch) {
 	}
 }
 
+// countParking counts a Redis key or entry that a worker would park, and adds it to the examples.
 func (p *planner) countParking(park batch.Parking) {
-	if park.Table == "" { // the key matches no mapping
+	matchesNoMapping := park.Table == ""
+	if matchesNoMapping {
 		p.plan.Unmapped++
 	} else {
 		p.tables[park.Table].Park++

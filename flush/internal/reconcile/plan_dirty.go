@@ -20,86 +20,22 @@ import (
 
 // planDirty plans the job's dirty keys, and then each mapping's held keys and Changed set.
 func (p *planner) planDirty(ctx context.Context) error {
-	j := p.Job
-	for _, set := range []string{j.Keys.Dirty, j.Keys.Waiting} {
-		if err := p.planSet(ctx, set, p.countPaused); err != nil {
-			return err
-		}
+	if err := p.planSet(ctx, p.Job.Keys.Dirty, p.countPaused); err != nil {
+		return err
 	}
-	for _, r := range j.Routes {
-		countAllAsHeld := func(page ledger.Page) { p.tables[r.Name].Held += len(page.Marks) }
-		if err := p.planSet(ctx, j.Keys.Held(r.Name), countAllAsHeld); err != nil {
+	if err := p.planSet(ctx, p.Job.Keys.Waiting, p.countPaused); err != nil {
+		return err
+	}
+
+	for _, r := range p.Job.Routes {
+		if err := p.planHeldSet(ctx, r); err != nil {
 			return err
 		}
-		if err := p.planListed(ctx, r); err != nil {
+		if err := p.planChangedSet(ctx, r); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// planSet plans the dirty keys in one sorted set. It calls countHeld for each page, to update TablePlan.Held.
-func (p *planner) planSet(ctx context.Context, set string, countHeld func(ledger.Page)) error {
-	skip := 0
-	for {
-		page, err := p.Job.Ledger.ReadPage(ctx, set, skip, p.Job.Batch)
-		if err != nil {
-			return err
-		}
-		page.Marks = p.limitMarks(page.Marks)
-		if len(page.Marks) == 0 {
-			return nil
-		}
-		skip += len(page.Marks)
-		page.Marks, err = p.planEntryMarks(ctx, page.Marks)
-		if err != nil {
-			return err
-		}
-		countHeld(page)
-		if err := p.planPage(ctx, page); err != nil {
-			return err
-		}
-		share := float64(p.plan.Keys) / float64(max(1, p.opts.Marks))
-		p.opts.Progress(Progress{Done: p.plan.Keys, Share: min(1, share)})
-	}
-}
-
-// planListed plans the keys in a mapping's Changed set, as if they were marked. To count no key twice, it skips those
-// that really are marked, and the mappings that planWalked covers.
-func (p *planner) planListed(ctx context.Context, r *route.Route) error {
-	if !r.HasChangedSet() || isWalked(r) {
-		return nil
-	}
-	err := p.Job.WalkListed(ctx, r.ChangedSet, func(listed job.Listed) error {
-		states, err := p.Job.Ledger.KeyStates(ctx, listed.Keys)
-		if err != nil {
-			return err
-		}
-		page := ledger.Page{Control: p.control}
-		for i, key := range listed.Keys {
-			if owner, _ := p.Job.Routes.Match(key); owner == r && !states[i].Marked {
-				page.Marks = append(page.Marks, ledger.Mark{Key: key})
-			}
-		}
-		if p.opts.hasKeyLimit() && p.plan.Keys >= p.opts.Keys {
-			return errStopWalk
-		}
-		page.Marks = p.limitMarks(page.Marks)
-		page.Marks, err = p.planEntryMarks(ctx, page.Marks)
-		if err != nil {
-			return err
-		}
-		return p.planPage(ctx, page)
-	})
-	return ignoreStop(err)
-}
-
-// limitMarks drops the marks that would exceed PlanOptions.Keys.
-func (p *planner) limitMarks(marks []ledger.Mark) []ledger.Mark {
-	if p.opts.hasKeyLimit() {
-		return lists.Head(marks, p.opts.Keys-p.plan.Keys)
-	}
-	return marks
 }
 
 // countPaused counts the dirty keys that a worker would set aside because their mapping is paused.
@@ -112,56 +48,177 @@ func (p *planner) countPaused(page ledger.Page) {
 	}
 }
 
-// planEntryMarks handles the dirty keys that are planned entry by entry, and returns the other marks for planPage.
-func (p *planner) planEntryMarks(ctx context.Context, marks []ledger.Mark) (wholeKeys []ledger.Mark, err error) {
-	pagedByRank := make([][]string, len(p.Job.Routes)) // keys that are read in pages, by their mapping's index in Routes
-	for _, m := range marks {
-		r, _ := p.Job.Routes.Match(m.Key)
-		if r == nil { // planPage counts it as unmapped
-			wholeKeys = append(wholeKeys, m)
-			continue
+// planHeldSet plans the keys that a worker has already set aside for a mapping.
+func (p *planner) planHeldSet(ctx context.Context, r *route.Route) error {
+	countAll := func(page ledger.Page) { p.tables[r.Name].Held += len(page.Marks) }
+	return p.planSet(ctx, p.Job.Keys.Held(r.Name), countAll)
+}
+
+// planSet plans the dirty keys in one sorted set. It calls countHeld with the whole keys of each page, to
+// update TablePlan.Held.
+func (p *planner) planSet(ctx context.Context, set string, countHeld func(ledger.Page)) error {
+	offset := 0
+	for {
+		page, err := p.Job.Ledger.ReadPage(ctx, set, offset, p.Job.Batch)
+		if err != nil {
+			return err
 		}
-		if r.FamilyDeletesEntries() {
-			p.surplusCandidates[r] = append(p.surplusCandidates[r], m.Key)
+		marks := p.limitMarks(page.Marks)
+		if len(marks) == 0 {
+			return nil
 		}
-		deletesAllRows := m.IsDelete() && r.OwnsRows
-		switch {
-		case deletesAllRows: // a walk wouldn't find the deleted key
-			wholeKeys = append(wholeKeys, m)
-		case isWalked(r): // planWalked plans its entries later
-			p.plan.Keys++
-		case r.IsPaged:
-			p.plan.Keys++
-			pagedByRank[r.Rank] = append(pagedByRank[r.Rank], m.Key)
-		default:
-			wholeKeys = append(wholeKeys, m)
+		offset += len(marks)
+
+		groups := p.groupMarks(marks)
+		if err := p.planByEntry(ctx, groups); err != nil {
+			return err
+		}
+
+		page.Marks = groups.wholeKeys
+		countHeld(page)
+		if err := p.planWholeKeys(ctx, page); err != nil {
+			return err
+		}
+		p.reportDirtyProgress()
+	}
+}
+
+func (p *planner) reportDirtyProgress() {
+	estimatedTotal := max(1, p.opts.Marks)
+	share := float64(p.plan.Keys) / float64(estimatedTotal)
+	p.opts.Progress(Progress{Done: p.plan.Keys, Share: min(1, share)})
+}
+
+// planChangedSet plans the keys in a mapping's Changed set, as if they were marked. To count no key twice, it
+// skips those that really are marked, and the mappings that planWalked covers.
+func (p *planner) planChangedSet(ctx context.Context, r *route.Route) error {
+	if !r.HasChangedSet() || isWalked(r) {
+		return nil
+	}
+	err := p.Job.WalkListed(ctx, r.ChangedSet, func(page job.Listed) error {
+		return p.planChangedKeys(ctx, r, page.Keys)
+	})
+	return ignoreStop(err)
+}
+
+// planChangedKeys plans one page of a Changed set. It returns errStopWalk once PlanOptions.Keys is reached.
+func (p *planner) planChangedKeys(ctx context.Context, r *route.Route, keys []string) error {
+	marks, err := p.simulateMarks(ctx, r, keys)
+	if err != nil {
+		return err
+	}
+	if p.opts.hasKeyLimit() && p.plan.Keys >= p.opts.Keys {
+		return errStopWalk
+	}
+
+	groups := p.groupMarks(p.limitMarks(marks))
+	if err := p.planByEntry(ctx, groups); err != nil {
+		return err
+	}
+	return p.planWholeKeys(ctx, ledger.Page{Control: p.control, Marks: groups.wholeKeys})
+}
+
+// simulateMarks returns a mark for each of the keys that belongs to r and isn't dirty yet.
+func (p *planner) simulateMarks(ctx context.Context, r *route.Route, keys []string) ([]ledger.Mark, error) {
+	states, err := p.Job.Ledger.KeyStates(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+
+	var marks []ledger.Mark
+	for i, key := range keys {
+		owner, _ := p.Job.Routes.Match(key)
+		if owner == r && !states[i].Marked {
+			marks = append(marks, ledger.Mark{Key: key})
 		}
 	}
-	for rank, keys := range pagedByRank {
+	return marks, nil
+}
+
+// limitMarks drops the marks that would exceed PlanOptions.Keys.
+func (p *planner) limitMarks(marks []ledger.Mark) []ledger.Mark {
+	if p.opts.hasKeyLimit() {
+		return lists.Head(marks, p.opts.Keys-p.plan.Keys)
+	}
+	return marks
+}
+
+// markGroups holds a page of dirty keys, grouped by how they are planned. Depending on its mapping, a Redis
+// key is planned either as a whole or entry by entry.
+type markGroups struct {
+	wholeKeys []ledger.Mark             // the keys that are read or deleted whole, or match no mapping
+	pagedKeys map[*route.Route][]string // the keys whose entries are read in pages
+	byEntry   int                       // the number of keys that aren't in wholeKeys
+}
+
+// groupMarks groups a page of dirty keys. It also adds those that may have lost entries to p.surplusCandidates.
+func (p *planner) groupMarks(marks []ledger.Mark) markGroups {
+	groups := markGroups{pagedKeys: make(map[*route.Route][]string)}
+	for _, mark := range marks {
+		r, _ := p.Job.Routes.Match(mark.Key)
+		if r == nil {
+			groups.wholeKeys = append(groups.wholeKeys, mark)
+			continue
+		}
+
+		groups.add(r, mark)
+		if r.FamilyDeletesEntries() {
+			p.surplusCandidates[r] = append(p.surplusCandidates[r], mark.Key)
+		}
+	}
+	return groups
+}
+
+func (g *markGroups) add(r *route.Route, mark ledger.Mark) {
+	switch {
+	case mark.IsDelete() && r.OwnsRows:
+		// All of the key's rows are deleted. A walk wouldn't find the key, so it can't be left to planWalked.
+		g.wholeKeys = append(g.wholeKeys, mark)
+	case isWalked(r):
+		// planWalked plans the key's entries later, so it is only counted.
+		g.byEntry++
+	case r.IsPaged:
+		g.byEntry++
+		g.pagedKeys[r] = append(g.pagedKeys[r], mark.Key)
+	default:
+		g.wholeKeys = append(g.wholeKeys, mark)
+	}
+}
+
+// planByEntry counts the keys that are planned entry by entry, and plans those that are read in pages.
+func (p *planner) planByEntry(ctx context.Context, groups markGroups) error {
+	p.plan.Keys += groups.byEntry
+
+	for _, r := range p.Job.Routes {
+		keys := groups.pagedKeys[r]
 		if len(keys) == 0 {
 			continue
 		}
-		if err := p.planKeys(ctx, p.Job.Routes[rank], keys); err != nil {
-			return nil, err
+		if err := p.planKeys(ctx, r, keys); err != nil {
+			return err
 		}
 	}
-	return wholeKeys, nil
+	return nil
 }
 
-// planPage builds batches from a page of dirty keys, as a worker would, and plans their rows.
-func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
+// planWholeKeys builds batches from a page of dirty keys, as a worker would, and plans their changes.
+func (p *planner) planWholeKeys(ctx context.Context, page ledger.Page) error {
 	for len(page.Marks) > 0 {
-		// Omit the control hash, so that the batch includes the changes of paused mappings.
-		b := batch.New(ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked}, batch.NewPager(page.Control))
+		// The control hash says which mappings are paused. Omit it, so that the batch includes their changes.
+		unpaused := ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked}
+		b := batch.New(unpaused, batch.NewPager(page.Control))
 		if err := batch.Fill(ctx, p.Job, b); err != nil {
 			return err
 		}
+
 		p.plan.Keys += len(b.Marks)
 		p.countUnwritten(b)
 		if err := p.planChanges(ctx, b.Changes); err != nil {
 			return err
 		}
-		page.DropMarks(b.Keys()) // a batch may have room for only part of the page
+
+		// A batch may have room for only part of the page.
+		page.DropMarks(b.Keys())
 	}
 	return nil
 }

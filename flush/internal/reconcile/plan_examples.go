@@ -3,56 +3,82 @@ package reconcile
 import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// addChange adds an example to the table's plan, up to PlanOptions.Changes.
-func (p *planner) addChange(change *batch.Change, action string, stored [][]any) {
-	t := p.tables[change.Route.Name]
-	if len(t.Changes) < p.opts.Changes {
-		t.Changes = append(t.Changes, describeChange(change, action, stored))
+// addExample adds a change to the examples in its mapping's plan, up to PlanOptions.Changes. action is a value
+// for RowChange.Do, such as "insert".
+func (p *planner) addExample(change *batch.Change, action string, stored [][]any) {
+	table := p.tableOf(change)
+	if len(table.Changes) < p.opts.Changes {
+		table.Changes = append(table.Changes, describeChange(change, action, stored))
 	}
 }
 
-// describeChange describes how a row changes the stored rows, or lists its values if there are none.
+// describeChange describes how a change alters the stored rows, or lists its values if there are none.
 func describeChange(change *batch.Change, action string, stored [][]any) RowChange {
-	c := RowChange{Key: change.Mark.Key, Entry: change.ItemName(), Do: action}
+	example := RowChange{Key: change.Mark.Key, Entry: change.ItemName(), Do: action}
 	if change.IsDelete {
-		return c
+		return example
 	}
 	if len(stored) == 0 {
-		c.Columns = describeNewValues(change)
-		return c
+		example.Columns = describeNewValues(change)
+		return example
 	}
-	if !change.Route.IsMirror { // a mirror's Redis key already shows the primary key
-		c.Row = change.DescribeKey()
+
+	// A mirror's Redis key already shows the primary key.
+	if !change.Route.IsMirror {
+		example.Row = change.DescribeKey()
 	}
-	for _, d := range compareRows(change, stored, afterFlush) {
-		c.Columns = append(c.Columns, ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis})
-	}
-	return c
+	example.Columns = describeUpdatedValues(change, stored)
+	return example
 }
 
-// describeNewValues lists the values of the first rows that a key or entry would write.
-func describeNewValues(change *batch.Change) (columns []ColumnChange) {
+// describeNewValues lists the values of the first rows that a change would write.
+func describeNewValues(change *batch.Change) []ColumnChange {
 	const maxRows = 10
-	r := change.Route
-	// The cells are the parent key, the rest of the primary key, and then the other columns. cells[first:last] is shown.
-	first := 0
-	last := r.Mapper.Width()
-	switch {
-	case r.Table.ParentWidth < len(r.Table.Key): // one row per element: show only the elements
-		first = r.Table.ParentWidth
-		last = len(r.Table.Key)
-	case r.IsMirror: // the Redis key already shows the primary key
-		first = r.Table.ParentWidth
-	}
+	start, end := shownCells(change.Route)
+
+	var columns []ColumnChange
 	for _, cells := range lists.Head(change.TableRows(), maxRows) {
-		for i := first; i < last; i++ {
-			if cells[i] != (value.Absent{}) {
-				columns = append(columns, ColumnChange{Column: r.Mapper.Column(i).Name, New: value.Show(cells[i])})
+		for i := start; i < end; i++ {
+			if cells[i] == (value.Absent{}) {
+				continue
 			}
+			columns = append(columns, ColumnChange{
+				Column: change.Route.Mapper.Column(i).Name,
+				New:    value.Show(cells[i]),
+			})
 		}
+	}
+	return columns
+}
+
+// shownCells returns the range of a new row's cells that an example shows. A row consists of the parent key,
+// the rest of the primary key, and then the other columns.
+func shownCells(r *route.Route) (start, end int) {
+	parentKeyEnd := r.Table.ParentWidth
+	primaryKeyEnd := len(r.Table.Key)
+	rowEnd := r.Mapper.Width()
+
+	switch {
+	case parentKeyEnd < primaryKeyEnd:
+		// Each element has its own row, as the members of the set friends:7 do. Show only the element.
+		return parentKeyEnd, primaryKeyEnd
+	case r.IsMirror:
+		// The Redis key already shows the primary key.
+		return parentKeyEnd, rowEnd
+	default:
+		return 0, rowEnd
+	}
+}
+
+// describeUpdatedValues lists the old and new value of each column that a change would alter.
+func describeUpdatedValues(change *batch.Change, stored [][]any) []ColumnChange {
+	var columns []ColumnChange
+	for _, d := range compareRows(change, stored, afterFlush) {
+		columns = append(columns, ColumnChange{Column: d.Column, Old: d.Database, New: d.Redis})
 	}
 	return columns
 }

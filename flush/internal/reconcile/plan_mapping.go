@@ -10,49 +10,92 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
-// describeTable starts a mapping's plan with the SQL that a worker would run, and any problem that prevents writes.
-func (p *planner) describeTable(ctx context.Context, r *route.Route) TablePlan {
-	t := TablePlan{Table: r.Name, Problem: p.Sink.ProbeTarget(ctx, r)}
-	if errors.Is(t.Problem, dialect.ErrNoTable) && r.Create {
-		t.DDL = p.Sink.CreateTable(r)
+// startTablePlans starts each mapping's plan with the SQL that a worker would run, and any problem that would
+// keep it from writing.
+func (p *planner) startTablePlans(ctx context.Context) error {
+	for i, r := range p.Job.Routes {
+		table := &p.plan.Tables[i]
+		table.Table = r.Name
+		p.tables[r.Name] = table
+
+		// The order matters: probing the table reads the columns that describeSQL needs.
+		p.recordTableProblem(ctx, r, table)
+		table.SQL = p.describeSQL(r)
+
+		if r.Take && !table.isBlocked() {
+			if err := p.recordTakeProblem(ctx, table); err != nil {
+				return err
+			}
+		}
 	}
-	if t.Problem == nil && !r.IsMirror {
-		t.Problem = p.Sink.CheckWrites(ctx, r)
-	}
-	for _, statement := range r.SQL {
-		t.SQL += strings.TrimRight(statement, "; \n") + ";\n"
-	}
-	if !r.IsCustom() {
-		t.SQL = p.Sink.Tables.Describe(r.Table) // uses the columns that ProbeTarget has read above
-	}
-	return t
+	return nil
 }
 
-// recordTakeProblem records any problem, other than the table itself, that would keep a worker from consuming entries.
-func (p *planner) recordTakeProblem(ctx context.Context, r *route.Route) error {
-	t := p.tables[r.Name]
-	if !r.Take || t.isBlocked() {
-		return nil
+// recordTableProblem probes a mapping's table, and records any problem with it. If the table is missing and a
+// migration would create it, it also records that statement.
+func (p *planner) recordTableProblem(ctx context.Context, r *route.Route, table *TablePlan) {
+	if problem := p.Sink.ProbeTarget(ctx, r); problem != nil {
+		table.Problem = problem
+		if r.Create && errors.Is(problem, dialect.ErrNoTable) {
+			table.DDL = p.Sink.CreateTable(r)
+		}
+		return
 	}
-	if p.control.RestoredAt() > 0 {
+
+	if !r.IsMirror {
+		table.Problem = p.Sink.CheckWrites(ctx, r)
+	}
+}
+
+// describeSQL returns the statements that a worker would run for a mapping.
+func (p *planner) describeSQL(r *route.Route) string {
+	if !r.IsCustom() {
+		return p.Sink.Tables.Describe(r.Table)
+	}
+
+	var text string
+	for _, statement := range r.SQL {
+		text += strings.TrimRight(statement, "; \n") + ";\n"
+	}
+	return text
+}
+
+// recordTakeProblem records the first problem, other than the table itself, that would keep a worker from
+// consuming entries. It returns an error only if it can't find out.
+func (p *planner) recordTakeProblem(ctx context.Context, table *TablePlan) error {
+	wasRestored := p.control.RestoredAt() > 0
+	if wasRestored {
 		//lint:ignore ST1005 Redis is a name.
-		t.Problem = errors.New("Redis or the database was restored from an older snapshot, so these entries may already have been written; " +
+		table.Problem = errors.New("Redis or the database was restored from an older snapshot, " +
+			"so these entries may already have been written; " +
 			"no entries are consumed until you restore the newer data or run flush resume --accept-restored")
 		return nil
 	}
-	problem, err := take.FindEviction(ctx, p.Job)
+
+	evictionRisk, err := take.FindEviction(ctx, p.Job)
 	if err != nil {
 		return err
 	}
-	// Sink.Check fails without Lockkeeper's own tables, but a plan must work before the migration. This read, which names
-	// no job, only tests whether they exist. Any error other than a missing privilege is assumed to mean that they don't.
-	_, readErr := p.Sink.ReadPositions(ctx, "")
-	migrated := readErr == nil || p.Sink.Tables.LacksPrivilege(p.Sink.Code(readErr))
-	if problem == nil && migrated {
-		problem = p.Sink.Check(ctx)
-	}
-	if problem != nil {
-		t.Problem = problem
+	migrated := p.hasOwnTables(ctx)
+
+	switch {
+	case evictionRisk != nil:
+		table.Problem = evictionRisk
+	case migrated:
+		// A plan must also work before the migration, when this check would always fail.
+		if problem := p.Sink.Check(ctx); problem != nil {
+			table.Problem = problem
+		}
 	}
 	return nil
+}
+
+// hasOwnTables reports whether a migration has created Lockkeeper's own tables. It tries a read that names no
+// job, and takes any error other than a missing privilege to mean that they don't exist.
+func (p *planner) hasOwnTables(ctx context.Context) bool {
+	_, err := p.Sink.ReadPositions(ctx, "")
+	if err != nil {
+		return p.Sink.Tables.LacksPrivilege(p.Sink.Code(err))
+	}
+	return true
 }

@@ -48,6 +48,14 @@ type TablePlan struct {
 // is a missing table that a migration would create.
 func (t *TablePlan) isBlocked() bool { return t.Problem != nil && t.DDL == "" }
 
+// countTaken counts the entries of a take mapping, which a worker consumes unless the mapping is blocked.
+func (t *TablePlan) countTaken(changes []batch.Change) {
+	t.addLostFields(changes)
+	if !t.isBlocked() {
+		t.Take += len(changes)
+	}
+}
+
 // maxLost limits TablePlan.Lost. If field names contain IDs, the list would otherwise grow with every entry.
 const maxLost = 200
 
@@ -56,7 +64,8 @@ func (t *TablePlan) addLostFields(taken []batch.Change) {
 	for _, change := range taken {
 		for _, name := range change.Route.Mapper.ListUnmapped(change.Item) {
 			if len(t.Lost) < maxLost && !slices.Contains(t.Lost, name) {
-				t.Lost = append(t.Lost, strings.Clone(name)) // a substring would keep a large value in memory
+				// The name may be a substring, which would keep a large value in memory.
+				t.Lost = append(t.Lost, strings.Clone(name))
 			}
 		}
 	}
@@ -74,5 +83,5 @@ type RowChange struct {
 	Columns []ColumnChange
 }
 
-// A ColumnChange holds a column's value before and after a Change, formatted for display.
+// A ColumnChange holds a column's value before and after a RowChange, formatted for display.
 type ColumnChange struct{ Column, Old, New string }

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -12,11 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// Each entry is classified by comparing it with its stored row. Several entries can change the same row: two deltas for
-// a new counter are an insert followed by an update. A plan writes nothing, so it caches the row that each entry would
-// leave behind, and compares the next entry with that.
-
-// planChanges compares rows with those of the database.
+// planChanges compares each change with its stored rows, and counts what a pass would do with it, such as an
+// insert or an update.
 func (p *planner) planChanges(ctx context.Context, changes []batch.Change) error {
 	for r, run := range batch.ByRoute(changes) {
 		if err := p.planMappingChanges(ctx, r, run); err != nil {
@@ -26,31 +22,43 @@ func (p *planner) planChanges(ctx context.Context, changes []batch.Change) error
 	return nil
 }
 
+// planMappingChanges plans changes that all belong to r.
 func (p *planner) planMappingChanges(ctx context.Context, r *route.Route, changes []batch.Change) error {
-	t := p.tables[r.Name]
+	table := p.tables[r.Name]
 	if r.Take {
-		t.addLostFields(changes)
-		if !t.isBlocked() {
-			t.Take += len(changes)
-		}
+		table.countTaken(changes)
 	}
-	if t.isBlocked() && !r.IsMirror {
+	if table.isBlocked() && !r.IsMirror {
 		return nil
 	}
+
 	if r.HasPath {
 		changes = splitElements(changes)
 	}
-	if t.Problem != nil || !canLookUpRows(r) { // with nothing to compare, plan as if the table were empty
-		for i := range changes {
-			p.planChange(&changes[i], nil)
-		}
+	if table.Problem != nil || !canLookUpRows(r) {
+		p.planAsIfTableEmpty(changes)
 		return nil
 	}
-	unique, err := p.parkAmbiguous(ctx, r, changes)
+
+	unambiguous, err := p.parkAmbiguous(ctx, r, changes)
 	if err != nil {
 		return err
 	}
-	return p.eachStored(ctx, r.Table, unique, p.planChange)
+	return p.eachStored(ctx, r.Table, unambiguous, p.planChange)
+}
+
+// splitElements returns a change for each table row of the given changes. A mapping with a path builds
+// one row from each element of a JSON array, and Change.Set holds all rows of that array.
+func splitElements(entries []batch.Change) (elements []batch.Change) {
+	for _, entry := range entries {
+		for _, cells := range entry.TableRows() {
+			element := entry
+			element.Cells = cells
+			element.Set = nil
+			elements = append(elements, element)
+		}
+	}
+	return elements
 }
 
 // canLookUpRows reports whether a mapping's pending entries can have stored rows to compare with. The rows of custom
@@ -61,111 +69,119 @@ func canLookUpRows(r *route.Route) bool {
 	return !r.IsCustom() && len(r.Table.Key) > 0 && !mirrorsStream
 }
 
-// parkAmbiguous counts the entries that a worker would park because they match several stored rows. It returns the
-// remaining entries.
-func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, changes []batch.Change) (others []batch.Change, err error) {
-	updatesColumns := r.Table.Write != dialect.Insert && len(r.Table.Columns) > 0
-	if r.IsMirror || !updatesColumns { // only an update by lookup can hit several rows
+// planAsIfTableEmpty plans changes whose stored rows can't be read.
+func (p *planner) planAsIfTableEmpty(changes []batch.Change) {
+	for i := range changes {
+		p.planChange(&changes[i], nil)
+	}
+}
+
+// parkAmbiguous counts the changes that a worker would park because they match several stored rows. It returns
+// the remaining changes.
+func (p *planner) parkAmbiguous(
+	ctx context.Context, r *route.Route, changes []batch.Change,
+) ([]batch.Change, error) {
+	// Only an update that looks up its row can match several.
+	updatesByLookup := !r.IsMirror && r.Table.Write != dialect.Insert && len(r.Table.Columns) > 0
+	if !updatesByLookup {
 		return changes, nil
 	}
-	keys := lists.Map(changes, func(change batch.Change) []any { return change.PrimaryKey() })
-	reasons, err := p.Sink.Tables.FindDuplicateRows(ctx, p.Sink.DB, r.Table, keys)
+
+	primaryKeys := lists.Map(changes, func(change batch.Change) []any { return change.PrimaryKey() })
+	reasons, err := p.Sink.Tables.FindDuplicateRows(ctx, p.Sink.DB, r.Table, primaryKeys)
 	if err != nil {
 		return nil, fmt.Errorf("flush: table %s: %w", r.Table.Name, err)
 	}
+
+	var remaining []batch.Change
 	for i := range changes {
 		if reason := reasons[i]; reason != nil {
-			p.countParking(plannedParking(&changes[i], &rows.BadValue{Reason: reason.Error()}))
+			p.countRejected(&changes[i], reason)
 		} else {
-			others = append(others, changes[i])
+			remaining = append(remaining, changes[i])
 		}
 	}
-	return others, nil
+	return remaining, nil
 }
 
-// splitElements returns a row for each element of the entries of a mapping with a path.
-func splitElements(entries []batch.Change) (elements []batch.Change) {
-	for _, entry := range entries {
-		for _, cells := range entry.TableRows() {
-			element := entry
-			element.Cells = cells
-			element.Set = nil // Set holds the rows of all elements
-			elements = append(elements, element)
-		}
-	}
-	return elements
-}
-
-// planChange counts what a pass would do with one key or entry.
+// planChange counts what a pass would do with one change, given the rows that the database has for it.
 func (p *planner) planChange(change *batch.Change, stored [][]any) {
-	r := change.Route
-	t := p.tables[r.Name]
-	if r.IsCustom() {
-		t.Run++
-		p.addChange(change, "run", stored)
-		return
+	switch {
+	case change.Route.IsCustom():
+		p.tableOf(change).Run++
+		p.addExample(change, "run", stored)
+	case change.IsDelete:
+		p.planDelete(change, stored)
+	case entriesMayShareRow(change.Route):
+		p.planSharedRow(change, stored)
+	default:
+		p.planWrite(change, stored)
 	}
+}
 
-	var id string
-	if needsCaching(change) {
-		id = plannedRowID(change)
-		if planned := p.planned[id]; planned != nil {
-			stored = [][]any{planned}
-		}
+func (p *planner) planDelete(change *batch.Change, stored [][]any) {
+	switch {
+	case len(stored) > 0:
+		p.tableOf(change).Delete++
+		p.addExample(change, "delete", stored)
+	case isUpdateOnly(change.Route):
+		p.countMissingRow(change)
+	default:
+		// The row is already gone.
+		p.tableOf(change).Same++
 	}
+}
+
+// planWrite plans a change whose rows no other change writes.
+func (p *planner) planWrite(change *batch.Change, stored [][]any) {
 	exists := len(stored) > 0
 	switch {
-	case !exists && r.Table.Write == dialect.Update:
-		p.planMissingRow(change)
-	case change.IsDelete && exists:
-		t.Delete++
-		p.addChange(change, "delete", stored)
-	case change.IsDelete: // the row is already gone
-		t.Same++
+	case exists && flushWouldAlter(change, stored):
+		p.countUpdate(change, stored)
 	case exists:
-		p.planUpdate(change, id, stored)
+		p.tableOf(change).Same++
+	case isUpdateOnly(change.Route):
+		p.countMissingRow(change)
 	default:
-		t.Insert++
-		p.addChange(change, "insert", nil)
-		if needsCaching(change) {
-			p.remember(id, slices.Clone(change.Cells))
-		}
+		p.countInsert(change)
 	}
 }
 
-// planMissingRow plans an entry of an update-only mapping whose row doesn't exist.
-func (p *planner) planMissingRow(change *batch.Change) {
-	t := p.tables[change.Route.Name]
-	t.NoRow++
-	if !change.Route.DropsNoRow {
-		p.countParking(plannedParking(change, change.NoRowReason()))
-		return
-	}
-	t.Drop++
-	p.addChange(change, "drop", nil)
+func isUpdateOnly(r *route.Route) bool { return r.Table.Write == dialect.Update }
+
+// flushWouldAlter reports whether a change alters its stored rows, apart from columns that get the current time.
+func flushWouldAlter(change *batch.Change, stored [][]any) bool {
+	return len(compareRows(change, stored, afterFlush)) > 0
 }
 
-// planUpdate plans an entry whose row exists. id is its plannedRowID, if it needs caching.
-func (p *planner) planUpdate(change *batch.Change, id string, stored [][]any) {
-	t := p.tables[change.Route.Name]
-	changed := compareRows(change, stored, afterFlush) != nil
-	if needsCaching(change) {
-		after, err := change.Route.Table.Predict(stored[0], change.Cells)
-		if err != nil {
-			p.countParking(plannedParking(change, &rows.BadValue{Reason: err.Error()}))
-			return
-		}
-		if !dialect.IsSameRow(stored[0], after) { // compareRows skips columns that get the current time
-			changed = true
-		}
-		if changed {
-			p.remember(id, after)
-		}
-	}
-	if !changed {
-		t.Same++
+func (p *planner) countInsert(change *batch.Change) {
+	p.tableOf(change).Insert++
+	p.addExample(change, "insert", nil)
+}
+
+func (p *planner) countUpdate(change *batch.Change, stored [][]any) {
+	p.tableOf(change).Update++
+	p.addExample(change, "update", stored)
+}
+
+// countMissingRow counts a change of an update-only mapping whose row doesn't exist. It is dropped or parked.
+func (p *planner) countMissingRow(change *batch.Change) {
+	table := p.tableOf(change)
+	table.NoRow++
+
+	if change.Route.DropsNoRow {
+		table.Drop++
+		p.addExample(change, "drop", nil)
 		return
 	}
-	t.Update++
-	p.addChange(change, "update", stored)
+	p.countParking(plannedParking(change, change.NoRowReason()))
 }
+
+// countRejected counts a change that a worker would park because its write would fail.
+func (p *planner) countRejected(change *batch.Change, reason error) {
+	bad := &rows.BadValue{Reason: reason.Error()}
+	p.countParking(plannedParking(change, bad))
+}
+
+// tableOf returns the plan of a change's mapping.
+func (p *planner) tableOf(change *batch.Change) *TablePlan { return p.tables[change.Route.Name] }

@@ -6,27 +6,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// repair marks every key in v.findings as dirty, so that the worker flushes it without waiting for a scan, or parks it
-// if it is unreadable. A mark isn't enough for streams and for keys that are read in pages, because the worker skips
-// the entries that it has already written. So for the persistent findings, which no pending change explains, repair
-// first rewinds the streams and makes the worker forget those entries.
+// repair marks every Redis key in v.findings as dirty, so that the worker flushes it without waiting for a
+// scan, or parks it if it is unreadable. persistent holds the findings that no pending change explains.
 func (v *verifier) repair(ctx context.Context, persistent findings) error {
-	records := v.Job.Ledger
-	var starts []ledger.StreamCursor
-	for key, f := range persistent {
-		if f.firstEntry != "" {
-			starts = append(starts, ledger.StreamCursor{Stream: key, ID: f.firstEntry})
-		}
+	if err := v.forgetWrittenEntries(ctx, persistent); err != nil {
+		return err
 	}
-	if err := records.RewindStreams(ctx, starts...); err != nil {
+
+	marked, err := v.Job.Ledger.MarkChanged(ctx, v.findings.keys())
+	v.result.Repaired += marked
+	return err
+}
+
+// forgetWrittenEntries makes the worker write entries again. In streams, and in keys that are read in pages,
+// the worker skips the entries that it has already written, so a mark alone wouldn't repair their rows.
+func (v *verifier) forgetWrittenEntries(ctx context.Context, persistent findings) error {
+	if err := v.Job.Ledger.RewindStreams(ctx, firstWrongEntries(persistent)...); err != nil {
 		return err
 	}
 	if v.route.IsPaged && len(persistent) > 0 {
-		if err := records.RequestRewrite(ctx); err != nil {
-			return err
+		return v.Job.Ledger.RequestRewrite(ctx)
+	}
+	return nil
+}
+
+// firstWrongEntries returns, for each stream among the findings, the first entry whose row is missing or wrong.
+func firstWrongEntries(all findings) []ledger.StreamCursor {
+	var cursors []ledger.StreamCursor
+	for redisKey, f := range all {
+		if f.firstEntry != "" {
+			cursors = append(cursors, ledger.StreamCursor{Stream: redisKey, ID: f.firstEntry})
 		}
 	}
-	marked, err := records.MarkChanged(ctx, v.findings.keys())
-	v.result.Repaired += marked
-	return err
+	return cursors
 }
