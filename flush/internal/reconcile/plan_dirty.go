@@ -2,9 +2,7 @@ package reconcile
 
 import (
 	"context"
-	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -141,84 +139,4 @@ func (p *planner) limitMarks(marks []ledger.Mark) []ledger.Mark {
 		return lists.Head(marks, p.opts.Keys-p.plan.Keys)
 	}
 	return marks
-}
-
-// markGroups holds a page of dirty keys, grouped by how they are planned. Depending on its mapping, a Redis
-// key is planned either as a whole or entry by entry.
-type markGroups struct {
-	wholeKeys []ledger.Mark             // the keys that are read or deleted whole, or match no mapping
-	pagedKeys map[*route.Route][]string // the keys whose entries are read in pages
-	byEntry   int                       // the number of keys that aren't in wholeKeys
-}
-
-// groupMarks groups a page of dirty keys. It also adds those that may have lost entries to p.surplusCandidates.
-func (p *planner) groupMarks(marks []ledger.Mark) markGroups {
-	groups := markGroups{pagedKeys: make(map[*route.Route][]string)}
-	for _, mark := range marks {
-		r, _ := p.Job.Routes.Match(mark.Key)
-		if r == nil {
-			groups.wholeKeys = append(groups.wholeKeys, mark)
-			continue
-		}
-
-		groups.add(r, mark)
-		if r.FamilyDeletesEntries() {
-			p.surplusCandidates[r] = append(p.surplusCandidates[r], mark.Key)
-		}
-	}
-	return groups
-}
-
-func (g *markGroups) add(r *route.Route, mark ledger.Mark) {
-	switch {
-	case mark.IsDelete() && r.OwnsRows:
-		// All of the key's rows are deleted. A walk wouldn't find the key, so it can't be left to planWalked.
-		g.wholeKeys = append(g.wholeKeys, mark)
-	case isWalked(r):
-		// planWalked plans the key's entries later, so it is only counted.
-		g.byEntry++
-	case r.IsPaged:
-		g.byEntry++
-		g.pagedKeys[r] = append(g.pagedKeys[r], mark.Key)
-	default:
-		g.wholeKeys = append(g.wholeKeys, mark)
-	}
-}
-
-// planByEntry counts the keys that are planned entry by entry, and plans those that are read in pages.
-func (p *planner) planByEntry(ctx context.Context, groups markGroups) error {
-	p.plan.Keys += groups.byEntry
-
-	for _, r := range p.Job.Routes {
-		keys := groups.pagedKeys[r]
-		if len(keys) == 0 {
-			continue
-		}
-		if err := p.planKeys(ctx, r, keys); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// planWholeKeys builds batches from a page of dirty keys, as a worker would, and plans their changes.
-func (p *planner) planWholeKeys(ctx context.Context, page ledger.Page) error {
-	for len(page.Marks) > 0 {
-		// The control hash says which mappings are paused. Omit it, so that the batch includes their changes.
-		unpaused := ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked}
-		b := batch.New(unpaused, batch.NewPager(page.Control))
-		if err := batch.Fill(ctx, p.Job, b); err != nil {
-			return err
-		}
-
-		p.plan.Keys += len(b.Marks)
-		p.countUnwritten(b)
-		if err := p.planChanges(ctx, b.Changes); err != nil {
-			return err
-		}
-
-		// A batch may have room for only part of the page.
-		page.DropMarks(b.Keys())
-	}
-	return nil
 }
