@@ -3,10 +3,47 @@ package meaning
 import (
 	"fmt"
 	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // This file has the rules for which meanings are incompatible. For example, if a mapping stops consuming its counters,
 // they hold only the increments since the last flush, and copying them would overwrite the totals in the database.
+
+// WouldChange reports whether one of the mappings would change what its keys mean.
+func WouldChange(c ledger.Control, routes route.Routes) bool {
+	rec := readRecord(c, routes)
+	return slices.ContainsFunc(routes, func(r *route.Route) bool { return rec.describeChange(r, routes) != "" })
+}
+
+// describeChange explains why a mapping is an unsafe change, or returns "". If its exact patterns aren't recorded, it is
+// compared with the newest meaning whose keys it takes over.
+func (rec record) describeChange(r *route.Route, routes route.Routes) string {
+	current := Of(r)
+	if recorded, found := rec.lookup(&current); found {
+		return current.describeChange(recorded)
+	}
+	for _, before := range slices.Backward(rec) {
+		// Overlapping patterns aren't enough: the job must also route the shared Redis key to r's family, which is the
+		// group of mappings that read the same keys.
+		owner, _ := routes.Match(current.findSharedKey(&before))
+		readsItsKeys := owner != nil && slices.Contains(owner.Family, r)
+		if readsItsKeys && !before.isOfFamily(r) {
+			return current.describeChange(&before)
+		}
+	}
+	return ""
+}
+
+// isOfFamily reports whether m still describes another mapping in r's family, which is the group of mappings that read
+// the same Redis keys. If so, r was added alongside that mapping and doesn't replace it.
+func (m *Meaning) isOfFamily(r *route.Route) bool {
+	return slices.ContainsFunc(r.Family, func(other *route.Route) bool {
+		current := Of(other)
+		return other != r && m.hasSamePatterns(&current) && current.agreesWith(m)
+	})
+}
 
 // describeChange explains why it is unsafe to replace an earlier meaning with m, or returns "". The text is hashed into
 // Pause.Change, so it must not change.
@@ -46,37 +83,8 @@ func (m *Meaning) describeChange(before *Meaning) string {
 // deletesRows reports whether the mapping deletes a row when its Redis key or its entry is gone.
 func (m *Meaning) deletesRows() bool { return m.OwnsRows || m.DeleteScope != "" }
 
-// describeConflict explains why m conflicts with another job's meaning for the same keys, or returns "". The text is hashed
-// into Pause.Change, so it must not change.
-func (m *Meaning) describeConflict(job string, other *Meaning) string {
-	switch {
-	case m.sharesSetWith(*other):
-		return fmt.Sprintf("the job %s removes the changes from the set %s too, so each job would miss some; "+
-			"put both mappings into one job, or give this one follow: true instead of changed", job, m.ChangedSet)
-	case m.IsTaken && other.IsTaken:
-		return fmt.Sprintf("the job %s takes the keys %s; if this job replaces it, drain it, deal with its parked entries and stop it, and this one goes on", job, other.Keys)
-	case m.IsTaken:
-		return fmt.Sprintf("the job %s reads totals from the keys %s, and take would remove them and count them twice; remove take: true", job, other.Keys)
-	case other.IsTaken:
-		return fmt.Sprintf("the job %s takes the keys %s, so they have only what came since, which would replace the totals; remove this mapping", job, other.Keys)
-	}
-	return ""
-}
-
 // agreesWith reports whether it is safe to replace other with m.
 func (m *Meaning) agreesWith(other *Meaning) bool { return m.describeChange(other) == "" }
-
-// copiesAllOf reports whether m is a mapping without take that copies at least the same data as other, to the same
-// table.
-func (m *Meaning) copiesAllOf(other *Meaning) bool {
-	if m.IsTaken || !m.agreesWith(other) {
-		return false
-	}
-	sameSource := m.hasSamePatterns(other) && m.Type == other.Type
-	sameTable := other.Table == "" || m.Table == other.Table // a record without a table matches any
-	omitted := without(slices.Concat(other.Fields, other.Erasing), slices.Concat(m.Fields, m.Erasing))
-	return sameSource && sameTable && len(omitted) == 0
-}
 
 // findShared returns the first element of a that is also in b, or "" if there is none.
 func findShared(a, b []string) string {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // This file collects the entries against which the new fields of a take mapping are verified.
@@ -90,29 +89,4 @@ func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, from en
 		return nil, err
 	}
 	return slices.Concat(collected.taken, listEntries(r, found)), nil
-}
-
-// canVerifyAnyField reports whether some entries are enough to verify at least one new field.
-func (e edit) canVerifyAnyField(r *route.Route, entries []sampledEntry) bool {
-	return len(e.findUnverified(r, entries)) < len(e.added)
-}
-
-// findUnverified returns the new fields that the entries neither confirm nor show to be wrong.
-func (e edit) findUnverified(r *route.Route, entries []sampledEntry) []rows.Fallback {
-	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return e.canVerifyField(r, f, entries) })
-}
-
-// canVerifyField reports whether some entries are enough to verify the new field f.
-func (e edit) canVerifyField(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
-	isNamedLikeColumn := f.Field == r.Mapper.Column(f.ColumnIndex).Name
-	switch {
-	case len(entries) == 0:
-		return false
-	case !e.removesFields() && isNamedLikeColumn: // it is neither renamed nor misspelt, so any entry will do
-		return true
-	case r.Mapper.LeavesUnmapped(f.ColumnIndex): // even with a wrong name, the value would stay in Redis
-		return true
-	}
-	found := e.examine(r, f, entries)
-	return found.hasField || found.hasOtherName() // the name is confirmed, or shown to be wrong
 }

@@ -149,23 +149,3 @@ func deleteScopeOf(r *route.Route) string {
 func without(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(text string) bool { return slices.Contains(b, text) })
 }
-
-// recordsErasing reports whether a stored meaning lists its erasing fields. Earlier releases don't store them.
-func (m *Meaning) recordsErasing() bool { return m.Erasing != nil || m.hasUnverifiedEdit() }
-
-func (m *Meaning) hasUnverifiedEdit() bool { return m.FormerErasing != nil }
-
-// erasingBefore returns the erasing fields of the recorded meaning m, as the baseline for finding the new fields of
-// current. If an earlier edit is still unverified, the baseline is the fields from before that edit.
-func (m *Meaning) erasingBefore(current *Meaning) []string {
-	if !m.hasUnverifiedEdit() {
-		return m.Erasing
-	}
-	if replaced := without(m.FormerErasing, m.Erasing); len(replaced) > 0 { // the entries may still have these
-		return m.FormerErasing
-	}
-	// The unverified edit only added fields. Those that current has dropped again join the baseline, so that they count
-	// as removed, and a new field is checked as their possible replacement.
-	addedThenRemoved := without(m.Erasing, slices.Concat(m.FormerErasing, current.Erasing))
-	return append(slices.Clone(m.FormerErasing), addedThenRemoved...)
-}

@@ -20,6 +20,13 @@ func (m *Meaning) hasSamePatterns(other *Meaning) bool {
 
 func areEquivalent(a, b *rows.Pattern) bool { return a.Covers(b) && b.Covers(a) }
 
+func (m *Meaning) sharesKeysWith(other Meaning) bool { return m.findSharedKey(&other) != "" }
+
+// sharesSetWith reports whether both mappings consume the same Redis set in which the application lists its changes.
+func (m *Meaning) sharesSetWith(other Meaning) bool {
+	return m.ChangedSet != "" && m.ChangedSet == other.ChangedSet
+}
+
 // findSharedKey returns an example of a Redis key from which both mappings would read the same data, or "" if it finds
 // none.
 func (m *Meaning) findSharedKey(other *Meaning) string {

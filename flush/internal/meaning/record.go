@@ -45,12 +45,6 @@ func readRecord(c ledger.Control, routes route.Routes) (rec record) {
 	return rec
 }
 
-// WouldChange reports whether one of the mappings would change what its keys mean.
-func WouldChange(c ledger.Control, routes route.Routes) bool {
-	rec := readRecord(c, routes)
-	return slices.ContainsFunc(routes, func(r *route.Route) bool { return rec.describeChange(r, routes) != "" })
-}
-
 // DescribeRecorded returns a fingerprint of the meanings that the job last ran with, for comparison with
 // DescribeWanted.
 func DescribeRecorded(c ledger.Control) string { return readRecord(c, nil).fingerprint() }
@@ -117,64 +111,6 @@ func (rec record) lookup(current *Meaning) (recorded *Meaning, found bool) {
 		return nil, false
 	}
 	return &rec[i], true
-}
-
-// findErasing returns a mapping's erasing fields before its latest edit.
-func (rec record) findErasing(current *Meaning, routes route.Routes) (fields []string, isKnown bool) {
-	before := rec.findPredecessor(current, routes)
-	if before == nil {
-		return nil, false
-	}
-	if before.Erasing == nil { // recorded by an earlier release, which lists only the fields of a hash
-		return before.Fields, before.Fields != nil
-	}
-	return before.erasingBefore(current), true
-}
-
-// findPredecessor returns a mapping's recorded meaning, or nil. An edit may have replaced all of its fields, or its key
-// pattern, so the fallback is the newest unused meaning for the same data or table.
-func (rec record) findPredecessor(current *Meaning, routes route.Routes) *Meaning {
-	if recorded, found := rec.lookup(current); found {
-		return recorded
-	}
-	for i := range slices.Backward(rec) {
-		inUse := slices.ContainsFunc(routes, func(r *route.Route) bool {
-			other := Of(r)
-			return rec.index(&other) == i
-		})
-		if !inUse && (rec[i].hasSamePatterns(current) || rec[i].Table == current.Table) {
-			return &rec[i]
-		}
-	}
-	return nil
-}
-
-// describeChange explains why a mapping is an unsafe change, or returns "". If its exact patterns aren't recorded, it is
-// compared with the newest meaning whose keys it takes over.
-func (rec record) describeChange(r *route.Route, routes route.Routes) string {
-	current := Of(r)
-	if recorded, found := rec.lookup(&current); found {
-		return current.describeChange(recorded)
-	}
-	for _, before := range slices.Backward(rec) {
-		// Overlapping patterns aren't enough: the job must also route the shared Redis key to r's family, which is the
-		// group of mappings that read the same keys.
-		owner, _ := routes.Match(current.findSharedKey(&before))
-		readsItsKeys := owner != nil && slices.Contains(owner.Family, r)
-		if readsItsKeys && !before.isOfFamily(r) {
-			return current.describeChange(&before)
-		}
-	}
-	return ""
-}
-
-// isOfFamily reports whether m still describes another mapping in r's family, which is the group of mappings that read
-// the same Redis keys. If so, r was added alongside that mapping and doesn't replace it.
-func (m *Meaning) isOfFamily(r *route.Route) bool {
-	return slices.ContainsFunc(r.Family, func(other *route.Route) bool {
-		current := Of(other)
-		return other != r && m.hasSamePatterns(&current) && current.agreesWith(m)
-	})
 }
 
 // with returns a copy of the record in which current is added or updated. Adding it drops the meanings of removed

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -117,25 +116,6 @@ func (reg *registry) sharesKeysWith(e entry) bool {
 	})
 }
 
-func (m *Meaning) sharesKeysWith(other Meaning) bool { return m.findSharedKey(&other) != "" }
-
-// sharesSetWith reports whether both mappings consume the same Redis set in which the application lists its changes.
-func (m *Meaning) sharesSetWith(other Meaning) bool {
-	return m.ChangedSet != "" && m.ChangedSet == other.ChangedSet
-}
-
-// conflictsWith reports whether one mapping would remove what the other needs: the members of a set of changed keys, or
-// the data of a key that at least one of them takes.
-func (m *Meaning) conflictsWith(other Meaning) bool {
-	if m.sharesSetWith(other) {
-		return true
-	}
-	if !m.IsTaken && !other.IsTaken {
-		return false
-	}
-	return m.withoutUnopened().findSharedKey(other.withoutUnopened()) != ""
-}
-
 func (reg *registry) open(name string) *job.Job {
 	if reg.jobs[name] == nil {
 		reg.jobs[name] = reg.openJob(name)
@@ -147,22 +127,6 @@ func (reg *registry) open(name string) *job.Job {
 // it would otherwise have an epoch, a database or worker reports.
 func isRemoved(s *ledger.Status) bool {
 	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
-}
-
-// findPredecessor looks for another job that has been consuming the Redis keys of a new mapping. It returns that job's
-// meaning, so that the new mapping can be checked as an edit of the old one.
-func (reg *registry) findPredecessor(ours *Meaning) (predecessor Meaning, found bool) {
-	for _, other := range reg.others {
-		if !other.hasOurDatabase {
-			continue
-		}
-		for _, theirs := range other.Meanings {
-			if theirs.IsTaken && ours.hasSamePatterns(&theirs) && ours.sharesKeysWith(theirs) {
-				return theirs, true
-			}
-		}
-	}
-	return Meaning{}, false
 }
 
 // loadState fills in the state of another job.
@@ -185,65 +149,6 @@ func (reg *registry) loadState(ctx context.Context, other *otherJob) error {
 
 // hasRetired reports whether the job is stopped and has no staged or parked entries.
 func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasUnwrittenEntries }
-
-// allowsTakeover reports whether this job may take over the other job's Redis keys without asking an operator. If both use the
-// same database, the meanings must be compatible even if the other job was removed, because its rows remain.
-func (o *otherJob) allowsTakeover(ours, theirs *Meaning) bool {
-	if !o.hasRetired() {
-		return false
-	}
-	if slices.Contains(ours.Accepts, o.name) {
-		return true
-	}
-	if o.hasOurDatabase {
-		return ours.agreesWith(theirs)
-	}
-	return o.isRemoved
-}
-
-// isReplacedBy reports whether this job's meaning supersedes the other job's, which can then be unregistered.
-func (o *otherJob) isReplacedBy(ours, theirs *Meaning) bool {
-	if ours.conflictsWith(*theirs) {
-		return o.allowsTakeover(ours, theirs)
-	}
-	// Jobs that only copy the same Redis keys can coexist. A halted one must stay registered, so that findHalted sees it.
-	return o.hasRetired() && o.hasOurDatabase && !o.isHalted && ours.copiesAllOf(theirs)
-}
-
-// findConflicts returns the other jobs that conflict with a meaning, and the reasons.
-func (reg *registry) findConflicts(ours *Meaning) (names, reasons []string) {
-	for _, other := range reg.others {
-		i := slices.IndexFunc(other.Meanings, func(theirs Meaning) bool { return ours.conflictsWith(theirs) && !other.allowsTakeover(ours, &theirs) })
-		if i >= 0 && !slices.Contains(ours.Accepts, other.name) {
-			names = append(names, other.name)
-			reasons = append(reasons, ours.describeConflict(other.name, &other.Meanings[i]))
-		}
-	}
-	return names, reasons
-}
-
-// findHalted returns a reason for each halted job that shares keys with a new mapping, so that renaming a job doesn't bypass
-// its halt. The text is hashed into Pause.Change, so it must not change.
-func (reg *registry) findHalted(ours *Meaning) (reasons []string) {
-	for _, other := range reg.others {
-		if other.isHalted && other.hasOurDatabase && slices.ContainsFunc(other.Meanings, ours.sharesKeysWith) {
-			reasons = append(reasons, fmt.Sprintf("the job %s has the keys %s too, and is halted because Redis has lost data, so they may be "+
-				"older than their rows; run flush load or flush resume --accept-empty for that job, and this one goes on", other.name, ours.Keys))
-		}
-	}
-	return reasons
-}
-
-// findStranded returns the stopped jobs that still have staged or parked entries, among those with which an operator
-// has accepted a conflict.
-func (reg *registry) findStranded(ours *Meaning) (names []string) {
-	for _, other := range reg.others {
-		if slices.Contains(ours.Accepts, other.name) && other.hasUnwrittenEntries {
-			names = append(names, other.name)
-		}
-	}
-	return names
-}
 
 // findPaused returns this job's registered meanings for Redis keys whose mapping is now paused. They must stay
 // registered, because the job may still hold entries that it consumed from those keys.
