@@ -8,90 +8,145 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// This file has the rules for which meanings are incompatible. For example, if a mapping stops consuming its counters,
-// they hold only the increments since the last flush, and copying them would overwrite the totals in the database.
+// This file has the rules for which meanings are incompatible. For example, if a mapping stops consuming its
+// counters, they hold only the increments since the last flush, and copying them would overwrite the totals
+// in the database.
 
 // WouldChange reports whether one of the mappings would change what its keys mean.
 func WouldChange(c ledger.Control, routes route.Routes) bool {
 	rec := readRecord(c, routes)
-	return slices.ContainsFunc(routes, func(r *route.Route) bool { return rec.describeChange(r, routes) != "" })
-}
-
-// describeChange explains why a mapping is an unsafe change, or returns "". If its exact patterns aren't recorded, it is
-// compared with the newest meaning whose keys it takes over.
-func (rec record) describeChange(r *route.Route, routes route.Routes) string {
-	current := Of(r)
-	if recorded, found := rec.lookup(&current); found {
-		return current.describeChange(recorded)
-	}
-	for _, before := range slices.Backward(rec) {
-		// Overlapping patterns aren't enough: the job must also route the shared Redis key to r's family, which is the
-		// group of mappings that read the same keys.
-		owner, _ := routes.Match(current.findSharedKey(&before))
-		readsItsKeys := owner != nil && slices.Contains(owner.Family, r)
-		if readsItsKeys && !before.isOfFamily(r) {
-			return current.describeChange(&before)
+	for _, r := range routes {
+		if _, isUnsafe := rec.findUnsafeChange(r, routes); isUnsafe {
+			return true
 		}
 	}
-	return ""
+	return false
 }
 
-// isOfFamily reports whether m still describes another mapping in r's family, which is the group of mappings that read
-// the same Redis keys. If so, r was added alongside that mapping and doesn't replace it.
-func (m *Meaning) isOfFamily(r *route.Route) bool {
-	return slices.ContainsFunc(r.Family, func(other *route.Route) bool {
-		current := Of(other)
-		return other != r && m.hasSamePatterns(&current) && current.agreesWith(m)
-	})
-}
-
-// describeChange explains why it is unsafe to replace an earlier meaning with m, or returns "". The text is hashed into
-// Pause.Change, so it must not change.
-func (m *Meaning) describeChange(before *Meaning) string {
-	// Added lists the values that a take mapping adds to their columns (deltas), and Replaced its other values (totals).
-	deltaTurnedTotal := findShared(without(before.Added, m.Added), m.Replaced)
-	totalTurnedDelta := findShared(without(m.Added, before.Added), before.Replaced)
-	startsTaking := !before.IsTaken && m.IsTaken
-	onlyReplaces := m.Added == nil && m.Replaced != nil // both are nil with custom SQL, whose effect is unknown
-	hadDeltas := before.Added != nil || before.SQL == sqlAdds
-	switch {
-	case before.IsTaken && !m.IsTaken:
-		return fmt.Sprintf("the job took the keys %s before, so they have only what came since, which would replace the totals; put take: true back", m.Keys)
-	case startsTaking && !onlyReplaces:
-		return fmt.Sprintf("the keys %s held totals, which their rows have already, so take would count them twice; "+
-			"undo the edit, or first remove from the keys or from the rows what both have", m.Keys)
-	case startsTaking:
-		return fmt.Sprintf("the keys %s stayed in Redis before, and take would remove them from the application; remove take: true", m.Keys)
-	case deltaTurnedTotal != "":
-		return fmt.Sprintf("%s of the keys %s held increments, which would now replace the totals; put merge: add back", deltaTurnedTotal, m.Keys)
-	case totalTurnedDelta != "":
-		return fmt.Sprintf("%s of the keys %s held totals, which merge: add would add to those in the rows; remove it", totalTurnedDelta, m.Keys)
-	case hadDeltas && m.SQL == sqlOther:
-		return fmt.Sprintf("the keys %s held increments, and the new sql does not seem to add them, so they may replace the totals; check the statement", m.Keys)
-	case before.SQL == sqlAdds && onlyReplaces:
-		return fmt.Sprintf("sql seemed to add the values of the keys %s, which would now replace the totals; set merge: add", m.Keys)
-	case before.OwnsRows && !m.deletesRows():
-		return fmt.Sprintf("the rows of the keys %s were deleted with them, and would now stay; "+
-			"undo the edit, or give other mappings of the table write: update", m.Keys)
-	case !before.deletesRows() && m.OwnsRows:
-		return fmt.Sprintf("the rows of the keys %s stayed before, and would now be deleted with them, with all their columns; "+
-			"undo the edit, or set write: update", m.Keys)
+// findUnsafeChange compares a mapping with its recorded meaning. If its exact patterns aren't recorded, it is
+// compared with the newest meaning whose Redis keys it takes over.
+func (rec record) findUnsafeChange(r *route.Route, routes route.Routes) (reason string, isUnsafe bool) {
+	current := Of(r)
+	if recorded, found := rec.lookup(&current); found {
+		return compareMeanings(recorded, &current)
 	}
-	return ""
+
+	for _, before := range slices.Backward(rec) {
+		redisKey, overlaps := current.findSharedKey(&before)
+		if !overlaps {
+			continue
+		}
+		// Several patterns may match the Redis key, but the job routes it to only one family.
+		owner, _ := routes.Match(redisKey)
+		isReadByMapping := owner != nil && slices.Contains(owner.Family, r)
+		if isReadByMapping && !before.describesSiblingOf(r) {
+			return compareMeanings(&before, &current)
+		}
+	}
+	return "", false
 }
+
+// describesSiblingOf reports whether m still describes another mapping in r's family. If so, r was added
+// alongside that mapping and doesn't replace it.
+func (m *Meaning) describesSiblingOf(r *route.Route) bool {
+	for _, sibling := range r.Family {
+		if sibling == r {
+			continue
+		}
+		current := Of(sibling)
+		if m.hasSamePatterns(&current) && current.canReplace(m) {
+			return true
+		}
+	}
+	return false
+}
+
+// canReplace reports whether it is safe to replace an earlier meaning with m.
+func (m *Meaning) canReplace(before *Meaning) bool {
+	_, isUnsafe := compareMeanings(before, m)
+	return !isUnsafe
+}
+
+// compareMeanings returns the first reason why it is unsafe to go from one meaning to the other. The reasons
+// are hashed into Pause.Change, so their text must not change.
+func compareMeanings(before, after *Meaning) (reason string, isUnsafe bool) {
+	if before.IsTaken != after.IsTaken {
+		return describeToggledTake(after), true
+	}
+	if reason, isUnsafe := compareMergeRules(before, after); isUnsafe {
+		return reason, true
+	}
+	if reason, isUnsafe := compareCustomSQL(before, after); isUnsafe {
+		return reason, true
+	}
+	return compareDeletion(before, after)
+}
+
+// describeToggledTake explains the harm of adding or removing take, which is always unsafe.
+func describeToggledTake(after *Meaning) string {
+	if !after.IsTaken {
+		return fmt.Sprintf("the job took the keys %s before, so they have only what came since, "+
+			"which would replace the totals; put take: true back", after.Keys)
+	}
+	if after.onlyReplaces() {
+		return fmt.Sprintf("the keys %s stayed in Redis before, "+
+			"and take would remove them from the application; remove take: true", after.Keys)
+	}
+	return fmt.Sprintf("the keys %s held totals, which their rows have already, "+
+		"so take would count them twice; "+
+		"undo the edit, or first remove from the keys or from the rows what both have", after.Keys)
+}
+
+// compareMergeRules detects a value that was added to its column and would now replace it, or the reverse.
+func compareMergeRules(before, after *Meaning) (reason string, isUnsafe bool) {
+	formerDeltas := without(before.Added, after.Added)
+	for _, source := range formerDeltas {
+		if slices.Contains(after.Replaced, source) {
+			return fmt.Sprintf("%s of the keys %s held increments, "+
+				"which would now replace the totals; put merge: add back", source, after.Keys), true
+		}
+	}
+
+	newDeltas := without(after.Added, before.Added)
+	for _, source := range newDeltas {
+		if slices.Contains(before.Replaced, source) {
+			return fmt.Sprintf("%s of the keys %s held totals, "+
+				"which merge: add would add to those in the rows; remove it", source, after.Keys), true
+		}
+	}
+	return "", false
+}
+
+// compareCustomSQL detects deltas that would replace totals because custom SQL was added, edited or removed.
+func compareCustomSQL(before, after *Meaning) (reason string, isUnsafe bool) {
+	hadDeltas := before.Added != nil || before.SQL == sqlAdds
+	if hadDeltas && after.SQL == sqlOther {
+		return fmt.Sprintf("the keys %s held increments, and the new sql does not seem to add them, "+
+			"so they may replace the totals; check the statement", after.Keys), true
+	}
+	if before.SQL == sqlAdds && after.onlyReplaces() {
+		return fmt.Sprintf("sql seemed to add the values of the keys %s, "+
+			"which would now replace the totals; set merge: add", after.Keys), true
+	}
+	return "", false
+}
+
+// compareDeletion detects a mapping that stops or starts deleting rows together with their Redis keys.
+func compareDeletion(before, after *Meaning) (reason string, isUnsafe bool) {
+	if before.OwnsRows && !after.deletesRows() {
+		return fmt.Sprintf("the rows of the keys %s were deleted with them, and would now stay; "+
+			"undo the edit, or give other mappings of the table write: update", after.Keys), true
+	}
+	if !before.deletesRows() && after.OwnsRows {
+		return fmt.Sprintf("the rows of the keys %s stayed before, and would now be deleted with them, "+
+			"with all their columns; undo the edit, or set write: update", after.Keys), true
+	}
+	return "", false
+}
+
+// onlyReplaces reports whether a take mapping has columns, but none with "merge: add". It is false for custom
+// SQL, whose effect is unknown.
+func (m *Meaning) onlyReplaces() bool { return m.Added == nil && m.Replaced != nil }
 
 // deletesRows reports whether the mapping deletes a row when its Redis key or its entry is gone.
 func (m *Meaning) deletesRows() bool { return m.OwnsRows || m.DeleteScope != "" }
-
-// agreesWith reports whether it is safe to replace other with m.
-func (m *Meaning) agreesWith(other *Meaning) bool { return m.describeChange(other) == "" }
-
-// findShared returns the first element of a that is also in b, or "" if there is none.
-func findShared(a, b []string) string {
-	for _, text := range a {
-		if slices.Contains(b, text) {
-			return text
-		}
-	}
-	return ""
-}

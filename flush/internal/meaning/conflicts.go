@@ -5,20 +5,43 @@ import (
 	"slices"
 )
 
-// findConflicts returns the other jobs that conflict with a meaning, and the reasons.
-func (reg *registry) findConflicts(ours *Meaning) (names, reasons []string) {
-	for _, other := range reg.others {
-		i := slices.IndexFunc(other.Meanings, func(theirs Meaning) bool { return ours.conflictsWith(theirs) && !other.allowsTakeover(ours, &theirs) })
-		if i >= 0 && !slices.Contains(ours.Accepts, other.name) {
-			names = append(names, other.name)
-			reasons = append(reasons, ours.describeConflict(other.name, &other.Meanings[i]))
-		}
-	}
-	return names, reasons
+// This file has the rules for two jobs that read the same Redis keys. They conflict if one removes data that
+// the other needs. However, a renamed job also looks like two jobs, so a job may take over from one that has
+// retired: one that is stopped and has nothing left to write.
+//
+// Throughout, ours is a meaning of this job, and theirs is a meaning of the other job.
+
+// A conflict is a reason to pause a mapping because of another job.
+type conflict struct {
+	jobName string
+	reason  string
 }
 
-// conflictsWith reports whether one mapping would remove what the other needs: the members of a set of changed keys, or
-// the data of a key that at least one of them takes.
+// findConflicts returns the first conflict with each other job, unless an operator has accepted that job.
+func (reg *registry) findConflicts(ours *Meaning) []conflict {
+	var conflicts []conflict
+	for _, other := range reg.others {
+		if ours.hasAccepted(other.name) {
+			continue
+		}
+		for _, theirs := range other.Meanings {
+			if ours.conflictsWith(theirs) && !other.allowsTakeover(ours, &theirs) {
+				conflicts = append(conflicts, conflict{
+					jobName: other.name,
+					reason:  describeConflict(other.name, ours, &theirs),
+				})
+				break
+			}
+		}
+	}
+	return conflicts
+}
+
+// hasAccepted reports whether an operator has accepted the mapping's conflict with the named job.
+func (m *Meaning) hasAccepted(jobName string) bool { return slices.Contains(m.Accepts, jobName) }
+
+// conflictsWith reports whether one mapping would remove what the other needs: the members of a set of
+// changed keys, or the data of a key that at least one of them takes.
 func (m *Meaning) conflictsWith(other Meaning) bool {
 	if m.sharesSetWith(other) {
 		return true
@@ -26,37 +49,42 @@ func (m *Meaning) conflictsWith(other Meaning) bool {
 	if !m.IsTaken && !other.IsTaken {
 		return false
 	}
-	return m.withoutUnopened().findSharedKey(other.withoutUnopened()) != ""
+	ours := m.withoutUnopenedCarriers()
+	theirs := other.withoutUnopenedCarriers()
+	return ours.sharesKeysWith(theirs)
 }
 
-// describeConflict explains why m conflicts with another job's meaning for the same keys, or returns "". The text is hashed
-// into Pause.Change, so it must not change.
-func (m *Meaning) describeConflict(job string, other *Meaning) string {
+// describeConflict explains a conflict that conflictsWith has found. The text is hashed into Pause.Change, so
+// it must not change.
+func describeConflict(jobName string, ours, theirs *Meaning) string {
 	switch {
-	case m.sharesSetWith(*other):
+	case ours.sharesSetWith(*theirs):
 		return fmt.Sprintf("the job %s removes the changes from the set %s too, so each job would miss some; "+
-			"put both mappings into one job, or give this one follow: true instead of changed", job, m.ChangedSet)
-	case m.IsTaken && other.IsTaken:
-		return fmt.Sprintf("the job %s takes the keys %s; if this job replaces it, drain it, deal with its parked entries and stop it, and this one goes on", job, other.Keys)
-	case m.IsTaken:
-		return fmt.Sprintf("the job %s reads totals from the keys %s, and take would remove them and count them twice; remove take: true", job, other.Keys)
-	case other.IsTaken:
-		return fmt.Sprintf("the job %s takes the keys %s, so they have only what came since, which would replace the totals; remove this mapping", job, other.Keys)
+			"put both mappings into one job, or give this one follow: true instead of changed",
+			jobName, ours.ChangedSet)
+	case ours.IsTaken && theirs.IsTaken:
+		return fmt.Sprintf("the job %s takes the keys %s; if this job replaces it, drain it, "+
+			"deal with its parked entries and stop it, and this one goes on", jobName, theirs.Keys)
+	case ours.IsTaken:
+		return fmt.Sprintf("the job %s reads totals from the keys %s, "+
+			"and take would remove them and count them twice; remove take: true", jobName, theirs.Keys)
+	default:
+		return fmt.Sprintf("the job %s takes the keys %s, so they have only what came since, "+
+			"which would replace the totals; remove this mapping", jobName, theirs.Keys)
 	}
-	return ""
 }
 
-// allowsTakeover reports whether this job may take over the other job's Redis keys without asking an operator. If both use the
-// same database, the meanings must be compatible even if the other job was removed, because its rows remain.
+// allowsTakeover reports whether this job may take over the other job's Redis keys without asking an operator.
 func (o *otherJob) allowsTakeover(ours, theirs *Meaning) bool {
 	if !o.hasRetired() {
 		return false
 	}
-	if slices.Contains(ours.Accepts, o.name) {
+	if ours.hasAccepted(o.name) {
 		return true
 	}
 	if o.hasOurDatabase {
-		return ours.agreesWith(theirs)
+		// Even a removed job leaves its rows behind, so the meanings must be compatible.
+		return ours.canReplace(theirs)
 	}
 	return o.isRemoved
 }
@@ -66,48 +94,62 @@ func (o *otherJob) isReplacedBy(ours, theirs *Meaning) bool {
 	if ours.conflictsWith(*theirs) {
 		return o.allowsTakeover(ours, theirs)
 	}
-	// Jobs that only copy the same Redis keys can coexist. A halted one must stay registered, so that findHalted sees it.
+	// Jobs that only copy the same Redis keys can coexist. A halted one must stay registered, so that
+	// describeHaltedJobs sees it.
 	return o.hasRetired() && o.hasOurDatabase && !o.isHalted && ours.copiesAllOf(theirs)
 }
 
-// copiesAllOf reports whether m is a mapping without take that copies at least the same data as other, to the same
-// table.
+// copiesAllOf reports whether m is a mapping without take that copies at least the same data as other, to the
+// same table.
 func (m *Meaning) copiesAllOf(other *Meaning) bool {
-	if m.IsTaken || !m.agreesWith(other) {
+	if m.IsTaken || !m.canReplace(other) {
 		return false
 	}
 	sameSource := m.hasSamePatterns(other) && m.Type == other.Type
 	sameTable := other.Table == "" || m.Table == other.Table // a record without a table matches any
-	omitted := without(slices.Concat(other.Fields, other.Erasing), slices.Concat(m.Fields, m.Erasing))
+
+	ourFields := slices.Concat(m.Fields, m.Erasing)
+	theirFields := slices.Concat(other.Fields, other.Erasing)
+	omitted := without(theirFields, ourFields)
 	return sameSource && sameTable && len(omitted) == 0
 }
 
-// findHalted returns a reason for each halted job that shares keys with a new mapping, so that renaming a job doesn't bypass
-// its halt. The text is hashed into Pause.Change, so it must not change.
-func (reg *registry) findHalted(ours *Meaning) (reasons []string) {
+// describeHaltedJobs returns a reason for each halted job that shares keys with a new mapping, so that
+// renaming a job doesn't bypass its halt. The text is hashed into Pause.Change, so it must not change.
+func (reg *registry) describeHaltedJobs(ours *Meaning) (reasons []string) {
 	for _, other := range reg.others {
-		if other.isHalted && other.hasOurDatabase && slices.ContainsFunc(other.Meanings, ours.sharesKeysWith) {
-			reasons = append(reasons, fmt.Sprintf("the job %s has the keys %s too, and is halted because Redis has lost data, so they may be "+
-				"older than their rows; run flush load or flush resume --accept-empty for that job, and this one goes on", other.name, ours.Keys))
+		if !other.isHalted || !other.hasOurDatabase {
+			continue
+		}
+		if slices.ContainsFunc(other.Meanings, ours.sharesKeysWith) {
+			reason := fmt.Sprintf("the job %s has the keys %s too, and is halted because Redis has lost data, "+
+				"so they may be older than their rows; "+
+				"run flush load or flush resume --accept-empty for that job, and this one goes on",
+				other.name, ours.Keys)
+			reasons = append(reasons, reason)
 		}
 	}
 	return reasons
 }
 
-// findStranded returns the stopped jobs that still have staged or parked entries, among those with which an operator
-// has accepted a conflict.
-func (reg *registry) findStranded(ours *Meaning) (names []string) {
-	for _, other := range reg.others {
-		if slices.Contains(ours.Accepts, other.name) && other.hasUnwrittenEntries {
-			names = append(names, other.name)
+// findStrandedJobs returns the stopped jobs that still have staged or parked entries, among those with which
+// an operator has accepted a conflict.
+func (reg *registry) findStrandedJobs(active []Meaning) []string {
+	var names []string
+	for _, ours := range active {
+		for _, other := range reg.others {
+			if ours.hasAccepted(other.name) && other.hasUnwrittenEntries {
+				names = append(names, other.name)
+			}
 		}
 	}
-	return names
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
-// findPredecessor looks for another job that has been consuming the Redis keys of a new mapping. It returns that job's
-// meaning, so that the new mapping can be checked as an edit of the old one.
-func (reg *registry) findPredecessor(ours *Meaning) (predecessor Meaning, found bool) {
+// findFormerConsumer looks for another job that has been consuming the Redis keys of a new mapping. It
+// returns that job's meaning, so that the new mapping can be checked as an edit of the old one.
+func (reg *registry) findFormerConsumer(ours *Meaning) (predecessor Meaning, found bool) {
 	for _, other := range reg.others {
 		if !other.hasOurDatabase {
 			continue

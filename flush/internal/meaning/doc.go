@@ -1,14 +1,16 @@
 // Package meaning detects config changes that would corrupt or lose data.
 //
-// A [Meaning] describes how a mapping interprets its Redis keys: whether they hold deltas or running totals, whether they
-// are consumed, and whether their rows are deleted with them. A [Reviewer] pauses a mapping in three cases:
+// A [Meaning] describes how a mapping interprets its Redis keys: whether they hold deltas or running totals,
+// whether they are consumed, and whether their rows are deleted with them. A [Reviewer] pauses a mapping in
+// three cases:
 //
-//   - Its meaning is incompatible with the one that the job has recorded in Redis (record.go).
-//   - It conflicts with another job's mapping (registry.go).
+//   - Its meaning is incompatible with the one that the job has recorded in Redis (change.go).
+//   - It conflicts with another job's mapping (conflicts.go).
 //   - The data shows that its first pass would delete most rows or lose values (firstpass.go).
 //
-// The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason pauses the
-// mapping again. In the first two cases the message itself is hashed, so rewording it invalidates stored acceptances.
+// The pause carries a hash of its reasons, Pause.Change. An operator accepts that hash, so a different reason
+// pauses the mapping again. In the first two cases the message itself is hashed, so rewording it invalidates
+// stored acceptances.
 //
 // The package uses these terms:
 //
@@ -17,5 +19,6 @@
 //     called erasing if a wrong field name would therefore erase a stored value or lose a consumed one.
 //   - An edit is the difference between a mapping's current and recorded erasing fields. Until Redis has entries that
 //     show whether the new fields exist, the edit is an open question.
+//   - A mapping's family is the group of the job's mappings that read the same Redis keys.
 //   - An objection is a reason for a pause that comes from inspecting the data.
 package meaning

@@ -8,9 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// An edit describes how a mapping's erasing fields have changed. A field is erasing if its column gets a fallback value,
-// such as NULL, when an entry lacks it. For example, renaming the column total to amount adds the field "amount" and
-// removes "total". The zero value means that there is nothing to check.
+// An edit describes how a mapping's erasing fields have changed. A field is erasing if its column gets a
+// fallback value, such as NULL, when an entry lacks it. For example, renaming the column total to amount adds
+// the field "amount" and removes "total". The zero value means that there is nothing to check.
 type edit struct {
 	added     []rows.Fallback // the erasing fields that are new
 	removed   []string        // the former erasing fields that the mapping has stopped reading
@@ -19,66 +19,84 @@ type edit struct {
 
 // findEdit determines which erasing fields a mapping has gained and lost since it was recorded.
 func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, current *Meaning) edit {
-	if former, isKnown := rec.findErasing(current, rv.job.Routes); isKnown {
+	if former, isKnown := rec.findFormerErasing(current, rv.job.Routes); isKnown {
 		return newEdit(r, former)
 	}
-	if _, isRecorded := rec.lookup(current); isRecorded || !r.Take {
-		return edit{}
+	if _, isRecorded := rec.lookup(current); r.Take && !isRecorded {
+		return rv.findEditOfUnrecordedTake(c, r, current)
 	}
+	return edit{}
+}
 
-	// A take mapping that isn't recorded may come from another job, may have lost its record, or may be new.
-	if theirs, isInherited := rv.registry.findPredecessor(current); isInherited {
+// findEditOfUnrecordedTake is findEdit for a take mapping that isn't in the record. Such a mapping comes from
+// another job, has lost its record, or is new.
+func (rv *Reviewer) findEditOfUnrecordedTake(c ledger.Control, r *route.Route, current *Meaning) edit {
+	if theirs, found := rv.registry.findFormerConsumer(current); found {
 		if !theirs.recordsErasing() {
 			return edit{}
 		}
 		return newEdit(r, theirs.erasingBefore(current))
 	}
+
+	// If the mapping has probably run before, there is nothing left to compare it with.
 	redisLostData := c.IsHalted() || c.Generation() > 0
 	isRecordLost := redisLostData && c.Meanings() == ""
 	if c.HasMatched(r.Name, r.Patterns) || isRecordLost {
-		return edit{} // probably not new, but there is nothing to compare it with
+		return edit{}
 	}
-	return newEdit(r, nil) // new, so all its fields are added
+
+	// The mapping is new, so it has no former fields.
+	return newEdit(r, nil)
 }
 
 // newEdit compares a mapping with its former erasing fields.
 func newEdit(r *route.Route, former []string) edit {
-	isFormer := func(f rows.Fallback) bool { return slices.Contains(former, f.Field) }
+	var added []rows.Fallback
+	for _, f := range r.Mapper.Fallbacks() {
+		if !slices.Contains(former, f.Field) {
+			added = append(added, f)
+		}
+	}
+
+	stillRead := slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields())
 	return edit{
-		added:     slices.DeleteFunc(r.Mapper.Fallbacks(), isFormer),
-		removed:   without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields())),
+		added:     added,
+		removed:   without(former, stillRead),
 		hadFields: len(former) > 0,
 	}
 }
 
-// findErasing returns a mapping's erasing fields before its latest edit.
-func (rec record) findErasing(current *Meaning, routes route.Routes) (fields []string, isKnown bool) {
-	before := rec.findPredecessor(current, routes)
-	if before == nil {
+// findFormerErasing returns a mapping's erasing fields before its latest edit.
+func (rec record) findFormerErasing(current *Meaning, routes route.Routes) (fields []string, isKnown bool) {
+	before, found := rec.findPredecessor(current, routes)
+	if !found {
 		return nil, false
 	}
-	if before.Erasing == nil { // recorded by an earlier release, which lists only the fields of a hash
+	if before.Erasing == nil {
+		// An earlier release recorded this meaning, and listed only the fields of a hash.
 		return before.Fields, before.Fields != nil
 	}
 	return before.erasingBefore(current), true
 }
 
-// findPredecessor returns a mapping's recorded meaning, or nil. An edit may have replaced all of its fields, or its key
-// pattern, so the fallback is the newest unused meaning for the same data or table.
-func (rec record) findPredecessor(current *Meaning, routes route.Routes) *Meaning {
+// findPredecessor returns the meaning that a mapping had before its latest edit.
+func (rec record) findPredecessor(current *Meaning, routes route.Routes) (before *Meaning, found bool) {
 	if recorded, found := rec.lookup(current); found {
-		return recorded
+		return recorded, true
 	}
+
+	// The edit may have replaced all of the mapping's fields, or its key pattern. Use the newest meaning that
+	// has the same patterns or table, and belongs to no current mapping.
+	mappingNames := rec.mappingNamesByIndex(routes)
 	for i := range slices.Backward(rec) {
-		inUse := slices.ContainsFunc(routes, func(r *route.Route) bool {
-			other := Of(r)
-			return rec.index(&other) == i
-		})
-		if !inUse && (rec[i].hasSamePatterns(current) || rec[i].Table == current.Table) {
-			return &rec[i]
+		if _, inUse := mappingNames[i]; inUse {
+			continue
+		}
+		if rec[i].hasSamePatterns(current) || rec[i].Table == current.Table {
+			return &rec[i], true
 		}
 	}
-	return nil
+	return nil, false
 }
 
 // recordsErasing reports whether a stored meaning lists its erasing fields. Earlier releases don't store them.
@@ -86,36 +104,45 @@ func (m *Meaning) recordsErasing() bool { return m.Erasing != nil || m.hasUnveri
 
 func (m *Meaning) hasUnverifiedEdit() bool { return m.FormerErasing != nil }
 
-// erasingBefore returns the erasing fields of the recorded meaning m, as the baseline for finding the new fields of
-// current. If an earlier edit is still unverified, the baseline is the fields from before that edit.
+// erasingBefore returns the erasing fields of the recorded meaning m, as the baseline for finding the new
+// fields of current. If m itself came from an edit that no entry has verified, the baseline predates that edit.
 func (m *Meaning) erasingBefore(current *Meaning) []string {
 	if !m.hasUnverifiedEdit() {
 		return m.Erasing
 	}
-	if replaced := without(m.FormerErasing, m.Erasing); len(replaced) > 0 { // the entries may still have these
+
+	// If the unverified edit renamed total to amount, the entries may still have total.
+	if removed := without(m.FormerErasing, m.Erasing); len(removed) > 0 {
 		return m.FormerErasing
 	}
-	// The unverified edit only added fields. Those that current has dropped again join the baseline, so that they count
-	// as removed, and a new field is checked as their possible replacement.
-	addedThenRemoved := without(m.Erasing, slices.Concat(m.FormerErasing, current.Erasing))
+
+	// If it only added tax, and current has vat instead, then tax must be in the baseline. It then counts as
+	// removed, and vat is checked as its possible replacement.
+	added := without(m.Erasing, m.FormerErasing)
+	addedThenRemoved := without(added, current.Erasing)
 	return append(slices.Clone(m.FormerErasing), addedThenRemoved...)
 }
 
 // removesFields reports whether the edit has removed a field, so that an added one may be its replacement.
 func (e edit) removesFields() bool { return len(e.removed) > 0 }
 
-// keepOpen sets m.FormerErasing so that the next review sees the unverified fields in e.added as new again.
-func (e edit) keepOpen(m *Meaning) {
-	answered := slices.DeleteFunc(slices.Clone(m.Erasing), func(field string) bool {
-		return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return f.Field == field })
-	})
-	m.FormerErasing = append(answered, e.removed...)
+// undo returns the erasing fields as they would be without the edit.
+func (e edit) undo(erasing []string) []string {
+	var addedNames []string
+	for _, f := range e.added {
+		addedNames = append(addedNames, f.Field)
+	}
+	return append(without(erasing, addedNames), e.removed...)
 }
 
 // adviseField returns advice on how to point the column at the right field.
 func (e edit) adviseField() string {
 	if len(e.removed) == 1 {
-		return "if the column was renamed, set field: " + e.removed[0]
+		return adviseFormerField(e.removed[0])
 	}
 	return `if the field has a different name in Redis, put that name in the column's "field:" setting`
+}
+
+func adviseFormerField(field string) string {
+	return "if the column was renamed, set field: " + field
 }

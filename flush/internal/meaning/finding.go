@@ -1,7 +1,6 @@
 package meaning
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -9,6 +8,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
+
+// This file looks for an edit's new fields in a sample of entries. A missing field proves little, because it may
+// be optional. Its name is considered wrong if the entries have the value under another name: a field that the
+// edit has removed, or one with a similar spelling.
 
 // A sampledEntry is an entry from Redis, converted to a row.
 type sampledEntry struct {
@@ -21,89 +24,129 @@ func (entry sampledEntry) has(f rows.Fallback) bool {
 	return !batch.IsSameCell(entry.cells[f.ColumnIndex], f.Value)
 }
 
-// listEntries returns a sampledEntry for each table row. A mapping with a path builds a row from each element of a JSON
-// array, so its unmapped names are made relative to that path: "items.sku" becomes "sku".
+// listEntries returns a sampledEntry for each table row that the changes write.
 func listEntries(r *route.Route, changes []batch.Change) (entries []sampledEntry) {
 	for i := range changes {
-		var unmapped []string
-		if it := changes[i].Item; it != nil {
-			for _, name := range r.Mapper.ListUnmapped(it) {
-				unmapped = append(unmapped, strings.TrimPrefix(name, r.Mapper.Path+"."))
-			}
-		}
-		for _, cells := range changes[i].TableRows() {
-			entries = append(entries, sampledEntry{cells, unmapped})
+		change := &changes[i]
+		unmapped := listUnmapped(r, change)
+		for _, cells := range change.TableRows() {
+			entries = append(entries, sampledEntry{cells: cells, unmapped: unmapped})
 		}
 	}
 	return entries
 }
 
-// A finding is the result of looking for a new field, such as "amount", in a sample of entries.
-type finding struct {
-	hasField bool   // at least one entry has the new field
-	replaced string // a field that the edit removed, such as "total", found in an entry without the new field
-	meant    string // if no entry has the new field, the one that the user probably meant, such as "amuont"
+// listUnmapped returns the names in a change's data that no column reads. A mapping with a path builds a row
+// from each element of a JSON array, so its names are relative to that path: "items.sku" becomes "sku".
+func listUnmapped(r *route.Route, change *batch.Change) (names []string) {
+	if change.Item == nil {
+		return nil
+	}
+	for _, name := range r.Mapper.ListUnmapped(change.Item) {
+		names = append(names, strings.TrimPrefix(name, r.Mapper.Path+"."))
+	}
+	return names
 }
 
-func (f finding) hasOtherName() bool { return f.replaced != "" || f.meant != "" }
+// A finding is the result of looking for a new field, such as "amount", in a sample of entries.
+type finding struct {
+	// hasField is set if at least one entry has the new field.
+	hasField bool
+
+	// formerName is a removed field, such as "total", that an entry has instead of the new one, if any.
+	formerName string
+
+	// intendedName is the field that the user probably meant, such as "amounts", if any.
+	intendedName string
+}
+
+func (f finding) hasFormerName() bool   { return f.formerName != "" }
+func (f finding) hasIntendedName() bool { return f.intendedName != "" }
+func (f finding) hasOtherName() bool    { return f.hasFormerName() || f.hasIntendedName() }
 
 // examine looks for the new field f in the entries, and for other names that its value may have.
-func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
-	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return entry.has(f) })
-	found.hasField = len(lacking) < len(entries)
-	found.replaced = e.findReplaced(lacking)
+func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) finding {
+	var found finding
+	lacking := make([]sampledEntry, 0, len(entries))
+	for _, entry := range entries {
+		if entry.has(f) {
+			found.hasField = true
+		} else {
+			lacking = append(lacking, entry)
+		}
+	}
+
+	found.formerName = e.findFormerName(lacking)
 	if !found.hasField {
-		found.meant = e.findMeant(r, f, lacking)
+		found.intendedName = e.findIntendedName(r, f, lacking)
 	}
 	return found
 }
 
-// findReplaced returns the first field that the edit has removed and that an entry still has, or "".
-func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
+// findFormerName returns the first field that the edit has removed and that an entry still has, or "".
+func (e edit) findFormerName(entries []sampledEntry) string {
 	for _, removed := range e.removed {
 		// An unmapped object "user" counts as having "user.id". The dots keep it from matching "username".
-		isItOrItsParent := func(name string) bool { return strings.HasPrefix(removed+".", name+".") }
-		if findUnmapped(entries, isItOrItsParent) != "" {
-			replaced = cmp.Or(replaced, removed)
+		isFieldOrParent := func(name string) bool { return strings.HasPrefix(removed+".", name+".") }
+		if name := findUnmapped(entries, isFieldOrParent); name != "" {
+			return removed
 		}
 	}
-	return replaced
+	return ""
 }
 
-// findMeant returns the field that the user probably meant by f: an unmapped field whose name differs by a typo, or
-// equals the column's name. It returns "" if there is none.
-func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
+// findIntendedName returns the unmapped field that the user probably meant by f, or "".
+func (e edit) findIntendedName(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
 	column := r.Mapper.Column(f.ColumnIndex).Name
 	hasFieldSetting := f.Field != column
+
+	// If a wrong name would do little harm, only a clear typo in an explicit "field" setting counts.
+	if losesNothingIfMissing(r, f) {
+		if !hasFieldSetting {
+			return ""
+		}
+		return findUnmapped(entries, func(name string) bool { return isClearTypo(f.Field, name) })
+	}
+
 	onlyAddsColumns := e.hadFields && !e.removesFields()
-	if onlyAddsColumns && !hasFieldSetting { // nothing was renamed, and there is no setting to misspell
+	if onlyAddsColumns && !hasFieldSetting {
+		// Nothing was renamed, and there is no setting to misspell.
 		return ""
 	}
-	if losesNothingIfMissing(r, f) {
-		// Only a typo in an explicit "field" setting counts. A name that is part of the field's name isn't a typo, because
-		// a hash often holds a total, such as likes, next to its delta, such as new_likes or _likes.
-		return findUnmapped(entries, func(name string) bool {
-			return hasFieldSetting && IsMisspelt(f.Field, name) && !strings.Contains(f.Field, name)
-		})
-	}
 	return findUnmapped(entries, func(name string) bool {
-		return name != f.Field && (name == column || IsMisspelt(f.Field, name) || isMisspeltStep(f.Field, name))
+		if name == f.Field {
+			return false
+		}
+		return name == column || IsMisspelt(f.Field, name) || startsWithMisspelling(f.Field, name)
 	})
 }
 
-// losesNothingIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the column is unchanged.
+// isClearTypo reports whether field is a misspelling of name that doesn't contain it. A hash often holds a
+// total, such as likes, next to its delta, such as _likes, and that is no typo.
+func isClearTypo(field, name string) bool {
+	return IsMisspelt(field, name) && !strings.Contains(field, name)
+}
+
+// losesNothingIfMissing reports whether a wrong field name loses nothing: the value stays in Redis, and the
+// column is unchanged.
 func losesNothingIfMissing(r *route.Route, f rows.Fallback) bool {
 	return keepsColumnIfMissing(r, f) && r.Mapper.LeavesUnmapped(f.ColumnIndex)
 }
 
 // findUnmapped returns the first unmapped name of some entries that matches, or "".
 func findUnmapped(entries []sampledEntry, matches func(name string) bool) string {
-	for n, entry := range entries {
-		if n > 0 && slices.Equal(entry.unmapped, entries[n-1].unmapped) { // most entries have the same fields
+	var previous []string
+	for _, entry := range entries {
+		// Most entries have the same fields, which needn't be tested again.
+		if slices.Equal(entry.unmapped, previous) {
 			continue
 		}
-		if i := slices.IndexFunc(entry.unmapped, matches); i >= 0 {
-			return entry.unmapped[i]
+		previous = entry.unmapped
+
+		for _, name := range entry.unmapped {
+			if matches(name) {
+				return name
+			}
 		}
 	}
 	return ""
@@ -111,7 +154,12 @@ func findUnmapped(entries []sampledEntry, matches func(name string) bool) string
 
 // mayLoseValues reports whether any entry seems to hold a new field's value under another name.
 func (e edit) mayLoseValues(r *route.Route, entries []sampledEntry) bool {
-	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).hasOtherName() })
+	for _, f := range e.added {
+		if e.examine(r, f, entries).hasOtherName() {
+			return true
+		}
+	}
+	return false
 }
 
 // canVerifyAnyField reports whether some entries are enough to verify at least one new field.
@@ -121,20 +169,31 @@ func (e edit) canVerifyAnyField(r *route.Route, entries []sampledEntry) bool {
 
 // findUnverified returns the new fields that the entries neither confirm nor show to be wrong.
 func (e edit) findUnverified(r *route.Route, entries []sampledEntry) []rows.Fallback {
-	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return e.canVerifyField(r, f, entries) })
+	unverified := make([]rows.Fallback, 0, len(e.added))
+	for _, f := range e.added {
+		if !e.canVerifyField(r, f, entries) {
+			unverified = append(unverified, f)
+		}
+	}
+	return unverified
 }
 
-// canVerifyField reports whether some entries are enough to verify the new field f.
+// canVerifyField reports whether the entries are enough to decide if the new field f has the right name.
 func (e edit) canVerifyField(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
-	isNamedLikeColumn := f.Field == r.Mapper.Column(f.ColumnIndex).Name
-	switch {
-	case len(entries) == 0:
+	if len(entries) == 0 {
 		return false
-	case !e.removesFields() && isNamedLikeColumn: // it is neither renamed nor misspelt, so any entry will do
-		return true
-	case r.Mapper.LeavesUnmapped(f.ColumnIndex): // even with a wrong name, the value would stay in Redis
+	}
+
+	// Any entry will do if nothing was renamed and there is no "field" setting to misspell.
+	hasFieldSetting := f.Field != r.Mapper.Column(f.ColumnIndex).Name
+	if !e.removesFields() && !hasFieldSetting {
 		return true
 	}
+	// The same goes for a value that would stay in Redis even if the name were wrong.
+	if r.Mapper.LeavesUnmapped(f.ColumnIndex) {
+		return true
+	}
+
 	found := e.examine(r, f, entries)
-	return found.hasField || found.hasOtherName() // the name is confirmed, or shown to be wrong
+	return found.hasField || found.hasOtherName()
 }

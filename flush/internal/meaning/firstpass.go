@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// This file inspects the data before the first pass of a new or edited mapping, and objects if that pass would destroy
-// some of it. There are three checks:
+// This file inspects the data before the first pass of a new or edited mapping, and objects if that pass
+// would destroy some of it. There are three checks:
 //
 //   - checkStoredRows (storedrows.go): the mapping reads a field that the Redis keys lack, which would erase a column.
 //   - checkNewRows (newrows.go): the entries have a value under another name, so new rows would not receive it.
@@ -21,7 +21,7 @@ import (
 //
 // The first two examine only the fields that a config edit has added (edit.go).
 
-// Tables gives a reviewer access to the data. Both fields may be nil.
+// Tables gives a reviewer access to the data. If a field is nil, the checks that need it are skipped.
 type Tables struct {
 	Rows    batch.RowFinder
 	Samples Sampler
@@ -44,6 +44,9 @@ type objection struct {
 
 func (o objection) exists() bool { return o.reason != "" }
 
+// reasonSeparator joins several reasons for one pause.
+const reasonSeparator = "; also, "
+
 // join combines two objections, either of which may be the zero value.
 func (o objection) join(other objection) objection {
 	if !o.exists() {
@@ -54,7 +57,7 @@ func (o objection) join(other objection) objection {
 	}
 	return objection{
 		id:           o.id + other.id,
-		reason:       o.reason + "; also, " + other.reason,
+		reason:       o.reason + reasonSeparator + other.reason,
 		inconclusive: o.inconclusive && other.inconclusive,
 	}
 }
@@ -67,9 +70,9 @@ const (
 	searchRedis                     // those, and others from a search of Redis
 )
 
-// recheckFactor multiplies the duration of a check, in whole seconds, to give the time for which its objection is cached.
-// For example, the objection from a 3.5 s check is reused for 30 s, so slow checks use only a small share of the worker's
-// time. A check that takes less than a second runs at every review.
+// recheckFactor multiplies the duration of a check, in whole seconds, to give the time for which its
+// objection is cached. For example, the objection from a 3.5 s check is reused for 30 s, so slow checks use
+// only a small share of the worker's time. A check that takes less than a second runs at every review.
 const recheckFactor = 10
 
 // updateObjections checks the first pass of each mapping, and stores the results in rv.objections.
@@ -79,41 +82,52 @@ func (rv *Reviewer) updateObjections(ctx context.Context, c ledger.Control, rec 
 		if began.Before(rv.objections[r].validUntil) {
 			continue
 		}
+
 		o := rv.reviewFirstPass(ctx, c, rec, r, from)
 		if o.exists() && !o.inconclusive {
-			o.validUntil = time.Now().Add(recheckFactor * time.Since(began).Truncate(time.Second))
+			elapsed := time.Since(began).Truncate(time.Second)
+			o.validUntil = time.Now().Add(recheckFactor * elapsed)
 		}
 		rv.objections[r] = o
 	}
 }
 
 // reviewFirstPass reviews a mapping's new fields, and its deletions if it hasn't deleted from these rows before.
-func (rv *Reviewer) reviewFirstPass(ctx context.Context, c ledger.Control, rec record, r *route.Route, from entrySource) objection {
-	// A running take mapping supplies entries as it consumes them. One that a review has paused consumes nothing, so its
-	// entries must be searched for, like those of a mapping without take.
+func (rv *Reviewer) reviewFirstPass(
+	ctx context.Context, c ledger.Control, rec record, r *route.Route, from entrySource,
+) objection {
+	// A running take mapping supplies entries as it consumes them. One that a review has paused consumes
+	// nothing, so its entries must be searched for, like those of a mapping without take.
 	hasConsumer := r.Take && !isReviewPause(c.Pauses()[r.Name])
 	if !hasConsumer {
 		from = searchRedis
 	}
-	current := Of(r)
-	o := rv.reviewEdit(ctx, r, rv.findEdit(c, rec, r, &current), from)
 
-	recorded, isRecorded := rec.lookup(&current)
-	scopeIsNew := !isRecorded || recorded.DeleteScope != current.DeleteScope
-	startsDeleting := r.DeletesEntries && scopeIsNew
+	current := Of(r)
+	e := rv.findEdit(c, rec, r, &current)
+	result := rv.reviewEdit(ctx, r, e, from)
+
+	startsDeleting := r.DeletesEntries && !rec.hasDeleteScopeOf(&current)
 	if startsDeleting && rv.tables.Rows != nil {
-		return o.join(rv.checkDeletes(ctx, r, current.DeleteScope))
+		result = result.join(rv.checkDeletes(ctx, r, current.DeleteScope))
 	}
-	return o
+	return result
 }
 
-// reviewEdit objects if an edit would erase a column's values or omit them from new rows. It also replaces the mapping's
-// entry in rv.openEdits with the fields that can't be verified yet.
+// hasDeleteScopeOf reports whether a mapping is recorded as deleting from the same rows as it does now.
+func (rec record) hasDeleteScopeOf(current *Meaning) bool {
+	recorded, found := rec.lookup(current)
+	return found && recorded.DeleteScope == current.DeleteScope
+}
+
+// reviewEdit objects if an edit would erase a column's values or omit them from new rows. It also replaces
+// the mapping's entry in rv.openEdits with the fields that can't be verified yet.
 func (rv *Reviewer) reviewEdit(ctx context.Context, r *route.Route, e edit, from entrySource) objection {
 	delete(rv.openEdits, r)
 	if len(e.added) == 0 || rv.tables.Samples == nil {
 		return objection{}
 	}
+
 	if r.Take {
 		return rv.reviewTakeEdit(ctx, r, e, from)
 	}
@@ -122,7 +136,7 @@ func (rv *Reviewer) reviewEdit(ctx context.Context, r *route.Route, e edit, from
 	}
 	entries, err := rv.consumeEvidence(ctx, r, from)
 	if err != nil {
-		return e.objectToUnread(r, err)
+		return e.objectionForReadError(r, err)
 	}
 	return rv.checkNewRows(ctx, r, e, entries)
 }
@@ -131,8 +145,10 @@ func (rv *Reviewer) reviewEdit(ctx context.Context, r *route.Route, e edit, from
 func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, from entrySource) objection {
 	entries, err := rv.consumeEvidence(ctx, r, from)
 	if err != nil {
-		return e.objectToUnread(r, err)
+		return e.objectionForReadError(r, err)
 	}
+
+	// The fields that these entries leave unverified remain an open question for later entries.
 	unverified := e
 	unverified.added = e.findUnverified(r, entries)
 	rv.openEdits[r] = unverified
@@ -140,6 +156,7 @@ func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, 
 	if o := rv.checkNewRows(ctx, r, e, entries); o.exists() {
 		return o
 	}
+
 	isExistingMapping := e.hadFields
 	mayEraseStored := updatesStoredRows(r) && isExistingMapping && len(entries) > 0
 	if !mayEraseStored {
@@ -148,36 +165,47 @@ func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, 
 	return rv.checkStoredRows(ctx, r, e)
 }
 
-// updatesStoredRows reports whether a mapping is known to overwrite existing rows. That requires a primary key, and
-// statements that Lockkeeper generates.
+// updatesStoredRows reports whether a mapping is known to overwrite existing rows. That requires a primary
+// key, and statements that Lockkeeper generates.
 func updatesStoredRows(r *route.Route) bool {
 	return !r.IsCustom() && len(r.Table.Key) > 0 && r.Table.Write != dialect.Insert
 }
 
-// objectToUnread returns the objection for an edit whose data could not be read. An edit that only adds fields gets
-// none, because no new field can be the misnamed replacement of a former one.
-func (e edit) objectToUnread(r *route.Route, err error) objection {
+// objectionForReadError returns the objection for an edit whose data could not be read. An edit that only
+// adds fields gets none, because no new field can be the misnamed replacement of a former one.
+func (e edit) objectionForReadError(r *route.Route, err error) objection {
 	if !e.removesFields() {
 		return objection{}
 	}
-	return objection{id: "unread " + e.added[0].Field, inconclusive: true, reason: fmt.Sprintf(
-		"could not check whether the new field %s would erase values in table %s (will retry): %s", e.added[0].Field, r.Table.Name, err)}
+	field := e.added[0].Field
+	return objection{
+		id:           "unread " + field,
+		inconclusive: true,
+		reason: fmt.Sprintf("could not check whether the new field %s would erase values in table %s "+
+			"(will retry): %s", field, r.Table.Name, err),
+	}
 }
 
-// checkDeletes objects if the first pass would delete more than half of the mapping's rows. scope is the mapping's
-// Meaning.DeleteScope, which ties an operator's acceptance to the current table and primary key.
+// checkDeletes objects if the first pass would delete more than half of the mapping's rows. scope is the
+// mapping's Meaning.DeleteScope, which ties an operator's acceptance to the current table and primary key.
 func (rv *Reviewer) checkDeletes(ctx context.Context, r *route.Route, scope string) objection {
 	deleted, stored, err := batch.CountDeletes(ctx, rv.job, rv.tables.Rows, r)
 	if err != nil {
-		return objection{id: "uncounted " + scope, inconclusive: true, reason: fmt.Sprintf(
-			"could not count the rows of table %s that missing: delete would remove (will retry): %s", r.Table.Name, err)}
+		return objection{
+			id:           "uncounted " + scope,
+			inconclusive: true,
+			reason: fmt.Sprintf("could not count the rows of table %s that missing: delete would remove "+
+				"(will retry): %s", r.Table.Name, err),
+		}
 	}
-	if 2*deleted > stored {
-		return objection{id: "deletes " + scope, reason: fmt.Sprintf(
-			"missing: delete would delete %d of the %d rows of the table %s that belong to the mapping, "+
-				"because their entries are not in %s (flush plan shows them); "+
-				"to keep the rows, copy them to Redis with flush load, or remove missing: delete",
-			deleted, stored, r.Table.Name, r.Mapper.Keys.Text)}
+	if 2*deleted <= stored {
+		return objection{}
 	}
-	return objection{}
+
+	reason := fmt.Sprintf(
+		"missing: delete would delete %d of the %d rows of the table %s that belong to the mapping, "+
+			"because their entries are not in %s (flush plan shows them); "+
+			"to keep the rows, copy them to Redis with flush load, or remove missing: delete",
+		deleted, stored, r.Table.Name, r.Mapper.Keys.Text)
+	return objection{id: "deletes " + scope, reason: reason}
 }

@@ -1,56 +1,104 @@
 package meaning
 
 import (
-	"slices"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// guessFormer infers a mapping's meaning under a release that stored no meanings. Such a release recorded only the patterns
-// that it consumed (before.Taken) and a hash of each mapping (before.Tables).
-func guessFormer(r *route.Route, routes route.Routes, before ledger.Mappings, pause ledger.Pause) (m Meaning, isKnown bool) {
-	m = Of(r)
-	wasTaken := pause.IsForRemovedTake() || coversFormerTake(r, routes, before.TakePatterns)
-	wasMirrored := !mayBeEditedTake(r, routes, before.TakePatterns) && before.SettingsHashes[r.Name] != ""
+// Early releases stored no meanings, only the patterns that a job consumed and a hash of each mapping's settings.
+// This file infers the former meanings from those, so that an unsafe edit is detected even if it is deployed
+// together with the upgrade.
+
+// guessRecord returns the former meanings of the mappings that appear to have changed.
+func guessRecord(c ledger.Control, routes route.Routes) record {
+	legacy := legacyJob{
+		stored: c.Mappings(),
+		pauses: c.Pauses(),
+		routes: routes,
+	}
+
+	var rec record
+	for _, r := range routes {
+		former := Of(r)
+		switch {
+		case !r.Take && legacy.wasTaken(r):
+			former.IsTaken = true
+		case r.Take && legacy.wasCopied(r):
+			former.IsTaken = false
+		case legacy.hasStoppedOwningRows(r):
+			former.OwnsRows = true
+		default:
+			continue
+		}
+		rec = append(rec, former)
+	}
+	return rec
+}
+
+// A legacyJob compares what an early release has stored with the job's current mappings.
+type legacyJob struct {
+	stored ledger.Mappings
+	pauses map[string]ledger.Pause
+	routes route.Routes
+}
+
+// wasTaken reports whether r reads Redis keys that the job used to consume.
+func (l legacyJob) wasTaken(r *route.Route) bool {
+	if pause := l.pauses[r.Name]; pause.IsForRemovedTake() {
+		return true
+	}
+	for _, pattern := range l.stored.TakePatterns {
+		if !l.isStillTaken(pattern) && r.Mapper.Keys.Covers(parseStoredPattern(pattern)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (l legacyJob) isStillTaken(pattern string) bool {
+	for _, r := range l.routes {
+		if r.Take && r.Mapper.Keys.Text == pattern {
+			return true
+		}
+	}
+	return false
+}
+
+// wasCopied reports whether r used to be a mapping without take: it existed, and none of the formerly consumed
+// patterns can have been its own.
+func (l legacyJob) wasCopied(r *route.Route) bool {
+	if existed := l.stored.SettingsHashes[r.Name] != ""; !existed {
+		return false
+	}
+	for _, text := range l.stored.TakePatterns {
+		taken := parseStoredPattern(text)
+		if patternsOverlap(r.Mapper.Keys, taken) {
+			return false
+		}
+		// A pattern that belongs to no mapping now may have been r's before an edit.
+		if !l.overlapsAnyMapping(taken) {
+			return false
+		}
+	}
+	return true
+}
+
+func (l legacyJob) overlapsAnyMapping(pattern *rows.Pattern) bool {
+	for _, r := range l.routes {
+		if patternsOverlap(r.Mapper.Keys, pattern) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasStoppedOwningRows reports whether r had its table to itself, and now shares the rows with another mapping.
+func (l legacyJob) hasStoppedOwningRows(r *route.Route) bool {
 	sharesRowsNow := r.WouldOwnRows && !r.OwnsRows && r.Mapper.Type != rows.Stream
-	hadTableAlone := r.Name != r.Table.Name && before.SettingsHashes[r.Table.Name] == r.RowsHash
-	switch {
-	case wasTaken && !r.Take:
-		m.IsTaken = true
-	case r.Take && wasMirrored:
-		m.IsTaken = false
-	case sharesRowsNow && hadTableAlone:
-		m.OwnsRows = true
-	default: // nothing shows a change
-		return m, false
-	}
-	return m, true
-}
 
-// coversFormerTake reports whether r covers a formerly consumed pattern that no other mapping still consumes.
-func coversFormerTake(r *route.Route, routes route.Routes, taken []string) bool {
-	for _, pattern := range taken {
-		stillTaken := slices.ContainsFunc(routes, func(other *route.Route) bool {
-			return other != r && other.Take && other.Mapper.Keys.Text == pattern
-		})
-		if !stillTaken && r.Mapper.Keys.Covers(parseStoredPattern(pattern)) {
-			return true
-		}
-	}
-	return false
-}
-
-// mayBeEditedTake reports whether r may be a former take mapping with an edited pattern. That is possible if a formerly
-// consumed pattern overlaps r, or overlaps no mapping at all.
-func mayBeEditedTake(r *route.Route, routes route.Routes, taken []string) bool {
-	for _, text := range taken {
-		pattern := parseStoredPattern(text)
-		overlaps := func(other *route.Route) bool { return findSharedName(other.Mapper.Keys, pattern) != "" }
-		if overlaps(r) || !slices.ContainsFunc(routes, overlaps) {
-			return true
-		}
-	}
-	return false
+	// By default, a table's only mapping is named after it. A second mapping renames "player" to "player:1".
+	wasNamedAfterTable := l.stored.SettingsHashes[r.Table.Name] == r.RowsHash
+	isNamedAfterTable := r.Name == r.Table.Name
+	return sharesRowsNow && wasNamedAfterTable && !isNamedAfterTable
 }

@@ -13,16 +13,26 @@ import (
 
 // A Meaning describes how a mapping interprets its Redis keys. Redis stores it as JSON. Its methods do no I/O.
 type Meaning struct {
-	Mapping string   `json:"mapping,omitempty"` // the mapping's most recent name; "" once it is removed from the config
-	Table   string   `json:"table,omitempty"`
-	Keys    string   `json:"keys"`             // the pattern for Redis keys
-	Names   string   `json:"names,omitempty"`  // the pattern for field or member names, from the each setting
-	Type    string   `json:"type,omitempty"`   // the Redis type of the keys; "" if it is unknown
-	Fields  []string `json:"fields,omitempty"` // if a hash maps to one row, its mapped fields outside the primary key
+	// Mapping is the mapping's most recent name. It is empty once the mapping is removed from the config.
+	Mapping string `json:"mapping,omitempty"`
 
-	NameTypes []string `json:"name_types,omitempty"` // the column type of each part of Names, or of the whole name; "" means any
-	AlsoTaken []string `json:"also_taken,omitempty"` // other fields that take removes, such as that of a "default: now" column
-	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases or loses a value
+	Table string `json:"table,omitempty"`
+	Keys  string `json:"keys"`            // the pattern for Redis keys
+	Names string `json:"names,omitempty"` // the pattern for field or member names, from the each setting
+	Type  string `json:"type,omitempty"`  // the Redis type of the keys; "" if it is unknown
+
+	// Fields lists the mapped fields outside the primary key, if each hash maps to one row.
+	Fields []string `json:"fields,omitempty"`
+
+	// NameTypes has the column type of each placeholder in Names, or of the whole name. An empty type accepts
+	// any value.
+	NameTypes []string `json:"name_types,omitempty"`
+
+	// AlsoTaken lists what take removes from a hash besides Fields, such as the field of a "default: now" column.
+	AlsoTaken []string `json:"also_taken,omitempty"`
+
+	// Erasing lists the fields and paths whose absence erases or loses a value.
+	Erasing []string `json:"erasing,omitzero"`
 
 	// FormerErasing holds the erasing fields from before an edit, until entries in Redis have verified that edit.
 	FormerErasing []string `json:"former_erasing,omitzero"`
@@ -38,19 +48,25 @@ type Meaning struct {
 
 	ChangedSet string `json:"changed,omitempty"` // the Redis set in which the application lists its changed keys
 
-	IsTaken  bool     `json:"take,omitempty"`
-	Added    []string `json:"added,omitempty"`    // with take, the sources of the "merge: add" columns, such as "field views"
-	Replaced []string `json:"replaced,omitempty"` // with take, the sources of the other columns
-	OwnsRows bool     `json:"deletes,omitempty"`  // rows are deleted when their Redis key is deleted
-	SQL      string   `json:"sql,omitempty"`      // for a take mapping with custom SQL, sqlAdds or sqlOther
+	IsTaken bool `json:"take,omitempty"`
 
-	DeleteScope string `json:"deletes_entries,omitempty"` // the table and key of the rows that are deleted with their entries
+	// Added lists the sources of a take mapping's "merge: add" columns, such as "field views". They hold deltas.
+	Added []string `json:"added,omitempty"`
+
+	// Replaced lists the sources of a take mapping's other columns.
+	Replaced []string `json:"replaced,omitempty"`
+
+	OwnsRows bool   `json:"deletes,omitempty"` // rows are deleted when their Redis key is deleted
+	SQL      string `json:"sql,omitempty"`     // for a take mapping with custom SQL, sqlAdds or sqlOther
+
+	// DeleteScope identifies the table and primary key of the rows that are deleted with their entries, if any.
+	DeleteScope string `json:"deletes_entries,omitempty"`
 
 	Accepts []string `json:"accepts,omitempty"` // the other jobs with which an operator has accepted a conflict
 }
 
-// The values of Meaning.SQL. Lockkeeper can't know what custom SQL does with a value, so it assumes that the SQL adds
-// deltas if it contains a plus sign.
+// The values of Meaning.SQL. Lockkeeper can't know what custom SQL does with a value, so it assumes that the
+// SQL adds deltas if it contains a plus sign.
 const (
 	sqlAdds  = "adds"
 	sqlOther = "other"
@@ -63,7 +79,8 @@ func Of(r *route.Route) Meaning {
 		Table:        r.Table.Name,
 		Keys:         r.Mapper.Keys.Text,
 		Type:         r.Mapper.Type,
-		Erasing:      []string{}, // nil would mean that an earlier release recorded the meaning
+		Erasing:      listErasingFields(r),
+		NameTypes:    r.Mapper.NameTypes(),
 		OnlyUpdates:  r.Table.Write == dialect.Update,
 		ScanDelay:    r.ScanDelay(),
 		IgnoresOrder: r.IgnoresOrder,
@@ -71,16 +88,13 @@ func Of(r *route.Route) Meaning {
 		IsTaken:      r.Take,
 		OwnsRows:     r.OwnsRows && r.Mapper.Type != rows.Stream,
 	}
-	for _, f := range r.Mapper.Fallbacks() {
-		m.Erasing = append(m.Erasing, f.Field)
-	}
+
 	if r.Mapper.Name != nil {
 		m.Names = r.Mapper.Name.Text
 	}
 	if r.Mapper.Kind() == rows.Hash {
 		m.setHashFields(r)
 	}
-	m.NameTypes = r.Mapper.NameTypes()
 	if r.DeletesEntries {
 		m.DeleteScope = deleteScopeOf(r)
 	}
@@ -93,24 +107,43 @@ func Of(r *route.Route) Meaning {
 	return m
 }
 
+// listErasingFields never returns nil, which in Meaning.Erasing marks a record from an earlier release.
+func listErasingFields(r *route.Route) []string {
+	fields := []string{}
+	for _, f := range r.Mapper.Fallbacks() {
+		fields = append(fields, f.Field)
+	}
+	return fields
+}
+
 // setHashFields sets Fields, AlsoTaken and OpensFields for a mapping that turns each hash into one row.
 func (m *Meaning) setHashFields(r *route.Route) {
-	read := r.Mapper.ReadFields()
-	isRead := func(field string) bool {
-		return slices.Contains(read, field) || slices.Contains(read, rows.Unwrap(field)) // without a serializer's quotes
+	fields, primaryKeyWidth := r.Mapper.TakenFields()
+	valueFields := fields[primaryKeyWidth:]
+
+	// Fields decides whether two mappings share data, so it prefers the fields that a column reads directly.
+	// Two jobs may both have a generated timestamp column, or read stats.a and stats.b, and share nothing.
+	m.Fields = filterDirectlyRead(r, valueFields)
+	if len(m.Fields) == 0 {
+		m.Fields = valueFields
 	}
-	fields, keyFieldCount := r.Mapper.TakenFields()
-	valueFields := fields[keyFieldCount:]
-	// Leave out the fields that no column reads directly, unless that leaves none. Two jobs may both have a generated
-	// timestamp column, or read stats.a and stats.b, without sharing any data.
-	m.Fields = valueFields
-	if slices.ContainsFunc(valueFields, isRead) {
-		m.Fields = slices.DeleteFunc(slices.Clone(valueFields), func(field string) bool { return !isRead(field) })
-	}
+
 	if r.Take {
 		m.AlsoTaken = without(valueFields, m.Fields)
-		m.OpensFields = r.Mapper.HasReadCarrier() // a carrier is a hash field whose JSON holds a column's value
+		// A carrier is a hash field whose JSON holds a column's value.
+		m.OpensFields = r.Mapper.HasReadCarrier()
 	}
+}
+
+// filterDirectlyRead returns the fields that a column reads by name, with or without a serializer's quotes.
+func filterDirectlyRead(r *route.Route, fields []string) (direct []string) {
+	read := r.Mapper.ReadFields()
+	for _, field := range fields {
+		if slices.Contains(read, field) || slices.Contains(read, rows.Unwrap(field)) {
+			direct = append(direct, field)
+		}
+	}
+	return direct
 }
 
 func classifySQL(statements []string) string {
@@ -132,7 +165,8 @@ func (m *Meaning) setColumnSources(r *route.Route) {
 	}
 }
 
-// deleteScopeOf encodes the settings that determine which rows a mapping deletes with their entries.
+// deleteScopeOf encodes the settings that determine which rows a mapping deletes with their entries, as in
+// "score, board: key part {board}". The result is only compared, never parsed.
 func deleteScopeOf(r *route.Route) string {
 	origins := r.Mapper.DescribeOrigins()
 	text := r.Table.Name

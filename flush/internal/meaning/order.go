@@ -1,17 +1,16 @@
 package meaning
 
 import (
-	"slices"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A WriteOrder tells whether the entries consumed from a Redis key must be written in order. Order matters if a later
-// value replaces an earlier one, but not if the values are added up, for example.
+// A WriteOrder tells whether the entries consumed from a Redis key must be written in order. Order matters if
+// a later value replaces an earlier one, but not if the values are added up, for example.
 type WriteOrder struct {
-	ordered, unordered []*rows.Pattern // the key patterns of the take mappings for which order does and doesn't matter
+	ordered   []*rows.Pattern // the key patterns of the take mappings for which order matters
+	unordered []*rows.Pattern // those of the other take mappings
 }
 
 // WriteOrderOf returns the WriteOrder of some mappings.
@@ -34,11 +33,24 @@ func newWriteOrder(rec record) (o WriteOrder) {
 	return o
 }
 
-// Matters reports whether a late entry of a key may overwrite newer values. It assumes so if the key's mapping is unknown.
-func (o WriteOrder) Matters(key string) bool {
-	matches := func(p *rows.Pattern) bool {
-		_, ok := p.Match(key)
-		return ok || key == p.Text // the summary of unlisted parked entries is named after the pattern
+// Matters reports whether a late entry of a Redis key may overwrite newer values.
+func (o WriteOrder) Matters(redisKey string) bool {
+	if matchesAny(o.ordered, redisKey) {
+		return true
 	}
-	return slices.ContainsFunc(o.ordered, matches) || !slices.ContainsFunc(o.unordered, matches)
+	// If the Redis key's mapping is unknown, assume that order matters.
+	return !matchesAny(o.unordered, redisKey)
+}
+
+func matchesAny(patterns []*rows.Pattern, redisKey string) bool {
+	for _, p := range patterns {
+		if _, matches := p.Match(redisKey); matches {
+			return true
+		}
+		// Parked entries that aren't listed individually have a summary, with the pattern as its Redis key.
+		if redisKey == p.Text {
+			return true
+		}
+	}
+	return false
 }

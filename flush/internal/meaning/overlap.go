@@ -9,92 +9,136 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file determines whether two mappings read the same data. It works with examples: "player:{id}" yields "player:1",
-// and overlaps any pattern that matches that name. Mappings that read different fields of the same hash don't overlap.
+// This file determines whether two mappings read the same data. It works with examples: "player:{id}" yields
+// "player:1", and overlaps any pattern that matches that name. Mappings that read different fields of the
+// same hash don't overlap.
 
-// hasSamePatterns reports whether two meanings match the same Redis keys and entry names. The names of the placeholders,
-// which are called parts, don't matter: "player:{id}" equals "player:{n}".
+// hasSamePatterns reports whether two meanings match the same Redis keys and entry names. The names of the
+// placeholders, which are called parts, don't matter: "player:{id}" equals "player:{n}".
 func (m *Meaning) hasSamePatterns(other *Meaning) bool {
 	return areEquivalent(m.parseKeys(), other.parseKeys()) && areEquivalent(m.parseNames(), other.parseNames())
 }
 
 func areEquivalent(a, b *rows.Pattern) bool { return a.Covers(b) && b.Covers(a) }
 
-func (m *Meaning) sharesKeysWith(other Meaning) bool { return m.findSharedKey(&other) != "" }
+// sharesKeysWith reports whether both mappings would read the same data from some Redis key.
+func (m *Meaning) sharesKeysWith(other Meaning) bool {
+	_, found := m.findSharedKey(&other)
+	return found
+}
 
-// sharesSetWith reports whether both mappings consume the same Redis set in which the application lists its changes.
+// sharesSetWith reports whether both mappings consume the same Redis set in which the application lists its
+// changes.
 func (m *Meaning) sharesSetWith(other Meaning) bool {
 	return m.ChangedSet != "" && m.ChangedSet == other.ChangedSet
 }
 
-// findSharedKey returns an example of a Redis key from which both mappings would read the same data, or "" if it finds
-// none.
-func (m *Meaning) findSharedKey(other *Meaning) string {
-	typesDiffer := m.Type != other.Type && m.Type != "" && other.Type != ""
-	if typesDiffer {
-		return ""
+// findSharedKey returns an example of a Redis key from which both mappings would read the same data.
+func (m *Meaning) findSharedKey(other *Meaning) (redisKey string, found bool) {
+	typesAreKnown := m.Type != "" && other.Type != ""
+	if typesAreKnown && m.Type != other.Type {
+		return "", false
 	}
 	if !m.readsNameOf(other) && !other.readsNameOf(m) {
-		return ""
+		return "", false
 	}
-	return findSharedName(m.parseKeys(), other.parseKeys())
+	return findCommonMatch(m.parseKeys(), other.parseKeys())
 }
 
-// withoutUnopened returns a copy of m that doesn't claim fields that it may never consume. A column that reads
-// "views.today" means either a field of that name, or a path into JSON in the field "views", which is called its
-// carrier. The copy omits the carriers from AlsoTaken, unless the mapping has already read (opened) such JSON.
-func (m *Meaning) withoutUnopened() *Meaning {
-	narrow := *m
-	if m.OpensFields {
-		return &narrow
-	}
-	narrow.AlsoTaken = slices.DeleteFunc(slices.Clone(m.AlsoTaken), func(carrier string) bool {
-		return slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, rows.Unwrap(carrier)+".") })
-	})
-	return &narrow
+func patternsOverlap(a, b *rows.Pattern) bool {
+	_, found := findCommonMatch(a, b)
+	return found
 }
 
-// readsNameOf reports whether m reads any hash field or member that other reads. If other has no fixed list of fields,
-// an example name is generated from its pattern.
+// findCommonMatch returns a name that matches both patterns. It tries only one example of each.
+func findCommonMatch(a, b *rows.Pattern) (name string, found bool) {
+	if example := exampleOf(a); matchesExample(b, example) {
+		return example, true
+	}
+	if example := exampleOf(b); matchesExample(a, example) {
+		return example, true
+	}
+	return "", false
+}
+
+// matchesExample is false for the empty example that a corrupt pattern yields.
+func matchesExample(p *rows.Pattern, example string) bool {
+	_, matches := p.Match(example)
+	return matches && example != ""
+}
+
+// readsNameOf reports whether m reads any hash field or member that other reads. If other has no fixed list
+// of fields, an example name is generated from its pattern.
 func (m *Meaning) readsNameOf(other *Meaning) bool {
 	names := slices.Concat(other.Fields, other.AlsoTaken)
 	if names == nil {
-		names = []string{sampleOf(other.parseNames())}
+		names = []string{exampleOf(other.parseNames())}
 	}
 	return slices.ContainsFunc(names, m.readsName)
 }
 
-// readsName reports whether the mapping reads the hash field or member with the given name. Each part of the name must
-// be valid for its column: if id is an integer, the pattern "{id}" reads the field "7" but not "total".
+// readsName reports whether the mapping reads the hash field or member with the given name. Each part of the
+// name must be valid for its column: if id is an integer, the pattern "{id}" reads the field "7" but not
+// "total".
 func (m *Meaning) readsName(name string) bool {
 	if m.Fields != nil {
 		return slices.Contains(m.Fields, name)
 	}
+
 	parts, matches := m.parseNames().Match(name)
 	if !matches {
 		return false
 	}
-	for i := range min(len(parts), len(m.NameTypes)) {
-		if parts[i] == samplePart {
-			continue
-		}
-		partType, err := value.Parse(m.NameTypes[i])
-		if err != nil {
-			continue // a part without a known type accepts any value
-		}
-		if _, err := partType.Convert(rows.Unwrap(parts[i]), value.Rules{Calendar: &value.Calendar{}}); err != nil {
+	for i, part := range parts {
+		if i < len(m.NameTypes) && !isValidPart(part, m.NameTypes[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-// samplePart is the value that sampleOf substitutes for every part of a pattern. It counts as valid for any column
-// type.
+// isValidPart reports whether a part of a name converts to a column type. An unknown type accepts any value.
+func isValidPart(part, typeName string) bool {
+	if part == samplePart {
+		return true
+	}
+	columnType, err := value.Parse(typeName)
+	if err != nil {
+		return true
+	}
+	_, err = columnType.Convert(rows.Unwrap(part), value.Rules{Calendar: &value.Calendar{}})
+	return err == nil
+}
+
+// withoutUnopenedCarriers returns a copy of m that doesn't claim fields that it may never consume.
+//
+// A column that reads "views.today" means either a field of that name, or a path into JSON in the field "views",
+// which is called its carrier. Until the mapping has read (opened) such JSON, the copy assumes the former.
+func (m *Meaning) withoutUnopenedCarriers() Meaning {
+	narrowed := *m
+	if !m.OpensFields {
+		narrowed.AlsoTaken = slices.DeleteFunc(slices.Clone(m.AlsoTaken), m.mayBeCarrier)
+	}
+	return narrowed
+}
+
+// mayBeCarrier reports whether a column's field may be a path into the given hash field.
+func (m *Meaning) mayBeCarrier(hashField string) bool {
+	pathPrefix := rows.Unwrap(hashField) + "."
+	for _, field := range m.Fields {
+		if strings.HasPrefix(field, pathPrefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// samplePart is the value that exampleOf substitutes for every part of a pattern. It counts as valid for any
+// column type.
 const samplePart = "1"
 
-// sampleOf returns an example of a name that matches p, such as "player:1" for "player:{id}".
-func sampleOf(p *rows.Pattern) string {
+// exampleOf returns an example of a name that matches p, such as "player:1" for "player:{id}".
+func exampleOf(p *rows.Pattern) string {
 	return p.Key(slices.Repeat([]string{samplePart}, len(p.Parts)))
 }
 
@@ -109,22 +153,10 @@ func parseStoredPattern(text string) *rows.Pattern {
 	return cmp.Or(p, &rows.Pattern{Literals: []string{""}})
 }
 
-// parseNames parses the pattern for field or member names. If it is missing or corrupt, the result matches every name.
+// parseNames parses the pattern for field or member names. If it is missing or corrupt, the result matches
+// every name.
 func (m *Meaning) parseNames() *rows.Pattern {
 	const isValue = false
 	p, _ := rows.ParseItemPattern(m.Names, isValue)
 	return cmp.Or(p, anyName)
-}
-
-// findSharedName returns a name that matches both patterns, or "" if it finds none. It tries only one example of each.
-func findSharedName(a, b *rows.Pattern) string {
-	sample := sampleOf(a)
-	if _, matches := b.Match(sample); matches {
-		return sample
-	}
-	sample = sampleOf(b)
-	if _, matches := a.Match(sample); matches {
-		return sample
-	}
-	return ""
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A record has the meanings that a job has worked with, the newest last. It keeps those of removed mappings, because
-// their keys may get a mapping again. Its methods do no I/O.
+// A record has the meanings that a job has worked with, the newest last. It keeps those of removed mappings,
+// because their keys may get a mapping again. Its methods do no I/O.
 type record []Meaning
 
 // maxFormer is how many meanings of removed mappings a record keeps.
@@ -24,24 +24,26 @@ const removedScope = "former"
 // isRemoved reports whether the mapping of a recorded meaning has been removed from the config.
 func (m *Meaning) isRemoved() bool { return m.Mapping == "" }
 
+func (m *Meaning) markRemoved() {
+	m.Mapping = ""
+	if m.DeleteScope != "" {
+		m.DeleteScope = removedScope
+	}
+}
+
 func (rec record) encode() string {
 	text, _ := json.Marshal(rec) // a Meaning has no field that can fail to encode
 	return string(text)
 }
 
-// readRecord returns a job's record. If the job has only run on a release that stores no meanings, it infers what it can.
-func readRecord(c ledger.Control, routes route.Routes) (rec record) {
-	if c.Meanings() != "" {
-		_ = json.Unmarshal([]byte(c.Meanings()), &rec) // an unreadable record counts as none
-		return rec
+// readRecord returns a job's record. If the job has only run on a release that stores no meanings, it infers
+// what it can.
+func readRecord(c ledger.Control, routes route.Routes) record {
+	if c.Meanings() == "" {
+		return guessRecord(c, routes)
 	}
-	before := c.Mappings()
-	pauses := c.Pauses()
-	for _, r := range routes {
-		if m, isKnown := guessFormer(r, routes, before, pauses[r.Name]); isKnown {
-			rec = append(rec, m)
-		}
-	}
+	var rec record
+	_ = json.Unmarshal([]byte(c.Meanings()), &rec) // an unreadable record counts as none
 	return rec
 }
 
@@ -49,11 +51,12 @@ func readRecord(c ledger.Control, routes route.Routes) (rec record) {
 // DescribeWanted.
 func DescribeRecorded(c ledger.Control) string { return readRecord(c, nil).fingerprint() }
 
-// DescribeWanted returns the fingerprint that DescribeRecorded will return once the job runs with the given mappings.
+// DescribeWanted returns the fingerprint that DescribeRecorded will return once the job runs with the given
+// mappings.
 func DescribeWanted(routes route.Routes) string { return newRecord(routes).fingerprint() }
 
-// RestoreRecord records the meanings of the given mappings during a load. It does nothing unless the job is halted and
-// Redis has lost its record.
+// RestoreRecord records the meanings of the given mappings during a load. It does nothing unless the job is
+// halted and Redis has lost its record.
 func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Routes) error {
 	c, err := records.ReadControl(ctx)
 	if err != nil {
@@ -81,70 +84,113 @@ func (rec record) fingerprint() string {
 		if m.isRemoved() {
 			continue
 		}
-		m.Mapping = ""
-		m.Table = ""
-		m.Accepts = nil
-		m.NameTypes = nil
-		m.AlsoTaken = nil
-		m.Erasing = nil
-		m.FormerErasing = nil
-		m.OpensFields = false
-		m.OnlyUpdates = false
-		m.IgnoresOrder = false
-		m.ScanDelay = 0
+		m.clearSafeSettings()
 		texts = append(texts, record{m}.encode())
 	}
 	slices.Sort(texts)
 	return strings.Join(texts, "")
 }
 
-// index returns the index of the meaning that has the same patterns as current and reads some of the same data, or -1.
+func (m *Meaning) clearSafeSettings() {
+	m.Mapping = ""
+	m.Table = ""
+	m.Accepts = nil
+	m.NameTypes = nil
+	m.AlsoTaken = nil
+	m.Erasing = nil
+	m.FormerErasing = nil
+	m.OpensFields = false
+	m.OnlyUpdates = false
+	m.IgnoresOrder = false
+	m.ScanDelay = 0
+}
+
+// index returns the index of the meaning that has the same patterns as current and reads some of the same data.
 // The patterns alone aren't enough, because two mappings can read different fields of one hash.
-func (rec record) index(current *Meaning) int {
-	return slices.IndexFunc(rec, func(m Meaning) bool { return m.hasSamePatterns(current) && m.findSharedKey(current) != "" })
+func (rec record) index(current *Meaning) (i int, found bool) {
+	for i := range rec {
+		if rec[i].hasSamePatterns(current) && rec[i].sharesKeysWith(*current) {
+			return i, true
+		}
+	}
+	return 0, false
 }
 
 // lookup is like index, but returns the recorded meaning itself.
 func (rec record) lookup(current *Meaning) (recorded *Meaning, found bool) {
-	i := rec.index(current)
-	if i < 0 {
+	i, found := rec.index(current)
+	if !found {
 		return nil, false
 	}
 	return &rec[i], true
 }
 
-// with returns a copy of the record in which current is added or updated. Adding it drops the meanings of removed
-// mappings whose Redis keys it takes over completely.
+// updated returns the record to store after a review. active has the meanings of the mappings that may run, so a
+// paused mapping keeps its recorded meaning.
+func (rec record) updated(routes route.Routes, active []Meaning) record {
+	// Mark the removed mappings first, so that the active ones can supersede them.
+	rec = rec.renamedFor(routes).trimmed(len(routes))
+	for _, m := range active {
+		rec = rec.with(m)
+	}
+	return rec.renamedFor(routes).trimmed(len(routes))
+}
+
+// with returns a copy of the record in which current is added or updated.
 func (rec record) with(current Meaning) record {
 	rec = slices.Clone(rec)
-	if i := rec.index(&current); i >= 0 {
+	if i, found := rec.index(&current); found {
 		rec[i] = current
 		return rec
 	}
-	superseded := func(m Meaning) bool {
-		return m.isRemoved() && current.parseKeys().Covers(m.parseKeys()) && current.Names == m.Names && current.findSharedKey(&m) != ""
-	}
-	return append(slices.DeleteFunc(rec, superseded), current)
+	rec = slices.DeleteFunc(rec, current.supersedes)
+	return append(rec, current)
 }
 
-// trimmed returns a copy of the record in which each meaning has its mapping's current name, or is marked as removed.
-// It drops the oldest removed meanings beyond maxFormer.
-func (rec record) trimmed(routes route.Routes) (kept record) {
-	names := make(map[int]string) // current mapping names, by index in rec
+// supersedes reports whether old belongs to a removed mapping whose Redis keys m takes over completely.
+func (m *Meaning) supersedes(old Meaning) bool {
+	if !old.isRemoved() {
+		return false
+	}
+	coversKeys := m.parseKeys().Covers(old.parseKeys())
+	return coversKeys && m.Names == old.Names && m.sharesKeysWith(old)
+}
+
+// renamedFor returns a copy of the record in which each meaning has its mapping's current name, or is marked as
+// removed.
+func (rec record) renamedFor(routes route.Routes) (renamed record) {
+	names := rec.mappingNamesByIndex(routes)
+	for i, m := range rec {
+		if name, inUse := names[i]; inUse {
+			m.Mapping = name
+		} else {
+			m.markRemoved()
+		}
+		renamed = append(renamed, m)
+	}
+	return renamed
+}
+
+// mappingNamesByIndex returns the current name of each recorded mapping, by the index of its meaning.
+func (rec record) mappingNamesByIndex(routes route.Routes) map[int]string {
+	names := make(map[int]string)
 	for _, r := range routes {
 		current := Of(r)
-		names[rec.index(&current)] = r.Name
+		if i, found := rec.index(&current); found {
+			names[i] = r.Name
+		}
 	}
-	removedCount := len(rec) - len(routes) // too low while some mappings aren't recorded yet
-	surplus := removedCount - maxFormer
-	for i, m := range rec {
-		m.Mapping = names[i]
+	return names
+}
+
+// trimmed returns a copy of the record with room for mappingCount meanings plus maxFormer. It drops only those of
+// removed mappings, oldest first.
+func (rec record) trimmed(mappingCount int) (kept record) {
+	surplus := len(rec) - (mappingCount + maxFormer)
+	for _, m := range rec {
 		if m.isRemoved() && surplus > 0 {
 			surplus--
 			continue
-		}
-		if m.isRemoved() && m.DeleteScope != "" {
-			m.DeleteScope = removedScope
 		}
 		kept = append(kept, m)
 	}

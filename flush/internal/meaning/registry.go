@@ -9,16 +9,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// This file detects jobs that share Redis keys, for example when one consumes what another mirrors, or when a job was
-// renamed. Each review uses the registry in three steps:
+// This file detects jobs that share Redis keys, for example when one consumes what another mirrors, or when a
+// job was renamed. Each review uses the registry in three steps:
 //
 //  1. read loads the meanings and the state of the jobs that share Redis keys with this one.
-//  2. findConflicts and findHalted give the reasons to pause a mapping.
+//  2. findConflicts and describeHaltedJobs (conflicts.go) give the reasons to pause a mapping.
 //  3. write publishes the meanings of the mappings that may run, and unregisters the ones that they supersede.
 
 // A registry is one job's view of a Redis hash in which all jobs with the same key prefix publish their current
@@ -28,31 +27,36 @@ type registry struct {
 	openJob func(name string) *job.Job
 	jobs    map[string]*job.Job // caches the results of openJob
 
-	texts  map[string]string // each job's entry as JSON, by job name; nil before the first successful read
-	others []otherJob        // the jobs that share Redis keys with this one
+	encoded map[string]string // each job's registration as JSON, by job name
+	others  []otherJob        // the jobs that share Redis keys with this one
 }
 
 // wasRead reports whether any read of the registry has succeeded.
-func (reg *registry) wasRead() bool { return reg.texts != nil }
+func (reg *registry) wasRead() bool { return reg.encoded != nil }
 
-// An entry is what a job has registered.
-type entry struct {
+// A registration is what one job publishes in the registry.
+type registration struct {
 	Database string    `json:"database"` // the identity of the job's SQL database
 	Meanings []Meaning `json:"meanings"`
 }
 
-// encode returns the entry as JSON. Without meanings it returns "", which unregisters the job.
-func (e entry) encode() string {
-	if len(e.Meanings) == 0 {
+// encode returns the registration as JSON. Without meanings it returns "", which unregisters the job.
+func (r registration) encode() string {
+	if len(r.Meanings) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal(e) // an entry has no field that can fail to encode
+	text, _ := json.Marshal(r) // a registration has no field that can fail to encode
 	return string(text)
 }
 
-// An otherJob is the entry of another job, with its state.
+func decodeRegistration(text string) (r registration, ok bool) {
+	err := json.Unmarshal([]byte(text), &r)
+	return r, err == nil
+}
+
+// An otherJob is the registration of another job, with its state.
 type otherJob struct {
-	entry
+	registration
 	name                string
 	epoch               int64
 	isRunning           bool
@@ -62,15 +66,19 @@ type otherJob struct {
 	isRemoved           bool // an operator has deleted the job's own state from Redis
 }
 
-// read finds the other jobs. Only the first read has to succeed, because the hash may be on a primary that the job does
-// not need otherwise.
+// hasRetired reports whether the job is stopped and has no staged or parked entries.
+func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasUnwrittenEntries }
+
+// read finds the other jobs. Only the first read has to succeed, because the hash may be on a primary that
+// the job does not need otherwise.
 func (reg *registry) read(ctx context.Context, c ledger.Control) error {
 	texts, readErr := reg.job.Ledger.ReadRegistry(ctx)
-	others, inspectErr := reg.inspectOthers(ctx, c, texts) // discarded below if either step failed
-	if err := errors.Join(readErr, inspectErr); err != nil {
+	others := reg.findOverlappingJobs(c, texts)
+	stateErr := reg.loadStates(ctx, others)
+	if err := errors.Join(readErr, stateErr); err != nil {
 		return reg.handleReadError(err)
 	}
-	reg.texts = texts
+	reg.encoded = texts
 	reg.others = others
 	return nil
 }
@@ -78,7 +86,8 @@ func (reg *registry) read(ctx context.Context, c ledger.Control) error {
 // handleReadError returns nil if the job can continue without a fresh view of the registry.
 func (reg *registry) handleReadError(err error) error {
 	if script.Denied(err.Error()) {
-		reg.job.WarnOnce("", "the job can't notice it if another one has the same keys: give the user of Redis the right to all keys of Lockkeeper", "error", err)
+		reg.job.WarnOnce("", "the job can't notice it if another one has the same keys: "+
+			"give the user of Redis the right to all keys of Lockkeeper", "error", err)
 		return nil
 	}
 	if !reg.wasRead() {
@@ -87,46 +96,46 @@ func (reg *registry) handleReadError(err error) error {
 	return nil
 }
 
-// inspectOthers reads the state of each registered job that shares keys with this one.
-func (reg *registry) inspectOthers(ctx context.Context, c ledger.Control, texts map[string]string) ([]otherJob, error) {
+// findOverlappingJobs returns the other jobs that share Redis keys with this one, still without their state. It
+// ignores unreadable registrations.
+func (reg *registry) findOverlappingJobs(c ledger.Control, texts map[string]string) []otherJob {
 	var others []otherJob
-	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
 		if name == reg.job.Name {
 			continue
 		}
-		other := otherJob{name: name}
-		if err := json.Unmarshal([]byte(texts[name]), &other.entry); err != nil {
-			continue // an unreadable entry counts as none
-		}
-		if !reg.sharesKeysWith(other.entry) {
+		theirs, ok := decodeRegistration(texts[name])
+		if !ok || !reg.overlaps(theirs) {
 			continue
 		}
-		other.hasOurDatabase = c.Database() == "" || c.Database() == other.Database
-		errs = append(errs, reg.loadState(ctx, &other))
-		others = append(others, other)
+		others = append(others, otherJob{
+			registration:   theirs,
+			name:           name,
+			hasOurDatabase: c.Database() == "" || c.Database() == theirs.Database,
+		})
 	}
-	return others, errors.Join(errs...)
+	return others
 }
 
-func (reg *registry) sharesKeysWith(e entry) bool {
-	return slices.ContainsFunc(reg.job.Routes, func(r *route.Route) bool {
+// overlaps reports whether this job shares Redis keys or a set of changed keys with another job.
+func (reg *registry) overlaps(other registration) bool {
+	for _, r := range reg.job.Routes {
 		ours := Of(r)
-		return slices.ContainsFunc(e.Meanings, ours.sharesKeysWith) || slices.ContainsFunc(e.Meanings, ours.sharesSetWith)
-	})
-}
-
-func (reg *registry) open(name string) *job.Job {
-	if reg.jobs[name] == nil {
-		reg.jobs[name] = reg.openJob(name)
+		for _, theirs := range other.Meanings {
+			if ours.sharesKeysWith(theirs) || ours.sharesSetWith(theirs) {
+				return true
+			}
+		}
 	}
-	return reg.jobs[name]
+	return false
 }
 
-// isRemoved reports whether an operator has deleted a job's own state from Redis. A registered job has run before, so
-// it would otherwise have an epoch, a database or worker reports.
-func isRemoved(s *ledger.Status) bool {
-	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
+func (reg *registry) loadStates(ctx context.Context, others []otherJob) error {
+	var errs []error
+	for i := range others {
+		errs = append(errs, reg.loadState(ctx, &others[i]))
+	}
+	return errors.Join(errs...)
 }
 
 // loadState fills in the state of another job.
@@ -139,7 +148,7 @@ func (reg *registry) loadState(ctx context.Context, other *otherJob) error {
 	other.epoch = status.Epoch
 	other.isRunning = status.HasActiveWorker()
 	other.isHalted = status.Control.IsHalted()
-	other.isRemoved = isRemoved(&status)
+	other.isRemoved = isJobRemoved(&status)
 	if other.isRunning {
 		return nil
 	}
@@ -147,18 +156,17 @@ func (reg *registry) loadState(ctx context.Context, other *otherJob) error {
 	return err
 }
 
-// hasRetired reports whether the job is stopped and has no staged or parked entries.
-func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasUnwrittenEntries }
+func (reg *registry) open(name string) *job.Job {
+	if reg.jobs[name] == nil {
+		reg.jobs[name] = reg.openJob(name)
+	}
+	return reg.jobs[name]
+}
 
-// findPaused returns this job's registered meanings for Redis keys whose mapping is now paused. They must stay
-// registered, because the job may still hold entries that it consumed from those keys.
-func (reg *registry) findPaused(active []Meaning) []Meaning {
-	var own entry
-	_ = json.Unmarshal([]byte(reg.texts[reg.job.Name]), &own) // an unreadable entry counts as none
-	return slices.DeleteFunc(own.Meanings, func(m Meaning) bool {
-		isMapped := slices.ContainsFunc(reg.job.Routes, func(r *route.Route) bool { return m.sharesKeysWith(Of(r)) })
-		return !isMapped || slices.ContainsFunc(active, m.sharesKeysWith)
-	})
+// isJobRemoved reports whether an operator has deleted a job's own state from Redis. A registered job has run
+// before, so it would otherwise have an epoch, a database or worker reports.
+func isJobRemoved(s *ledger.Status) bool {
+	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
 }
 
 // write registers this job's active meanings, and unregisters the meanings of retired jobs that they supersede.
@@ -166,14 +174,15 @@ func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meani
 	if !reg.wasRead() {
 		return
 	}
-	own := entry{Database: c.Database(), Meanings: slices.Concat(active, reg.findPaused(active))}
-	err := reg.job.Ledger.Register(ctx, reg.job.Name, reg.texts[reg.job.Name], own.encode())
+
+	own := registration{
+		Database: c.Database(),
+		Meanings: slices.Concat(active, reg.findPaused(active)),
+	}
+	err := reg.register(ctx, reg.job.Name, own)
 	for _, other := range reg.others {
-		other.Meanings = slices.DeleteFunc(slices.Clone(other.Meanings), func(theirs Meaning) bool {
-			return slices.ContainsFunc(active, func(ours Meaning) bool { return other.isReplacedBy(&ours, &theirs) })
-		})
 		if other.hasRetired() {
-			err = errors.Join(err, reg.retire(ctx, &other))
+			err = errors.Join(err, reg.takeOverFrom(ctx, &other, active))
 		}
 	}
 	if err != nil {
@@ -181,14 +190,50 @@ func (reg *registry) write(ctx context.Context, c ledger.Control, active []Meani
 	}
 }
 
-// retire registers the remaining meanings of a retired job. If none remain, it records this job as the successor, so
-// that monitoring doesn't report the retired job's workers as missing.
-func (reg *registry) retire(ctx context.Context, other *otherJob) error {
-	isFullyReplaced := len(other.Meanings) == 0 && other.hasOurDatabase
+// findPaused returns this job's registered meanings for Redis keys whose mapping is now paused. They must stay
+// registered, because the job may still hold entries that it consumed from those keys.
+func (reg *registry) findPaused(active []Meaning) (paused []Meaning) {
+	own, _ := decodeRegistration(reg.encoded[reg.job.Name]) // an unreadable registration counts as none
+	for _, m := range own.Meanings {
+		isActive := slices.ContainsFunc(active, m.sharesKeysWith)
+		if !isActive && reg.isStillMapped(&m) {
+			paused = append(paused, m)
+		}
+	}
+	return paused
+}
+
+// isStillMapped reports whether the job's config has a mapping for the Redis keys of m.
+func (reg *registry) isStillMapped(m *Meaning) bool {
+	for _, r := range reg.job.Routes {
+		if m.sharesKeysWith(Of(r)) {
+			return true
+		}
+	}
+	return false
+}
+
+// takeOverFrom unregisters the meanings of a retired job that this job's active meanings supersede.
+func (reg *registry) takeOverFrom(ctx context.Context, other *otherJob, active []Meaning) error {
+	remaining := registration{Database: other.Database}
+	for _, theirs := range other.Meanings {
+		replacesIt := func(ours Meaning) bool { return other.isReplacedBy(&ours, &theirs) }
+		if !slices.ContainsFunc(active, replacesIt) {
+			remaining.Meanings = append(remaining.Meanings, theirs)
+		}
+	}
+
+	// Recording a successor keeps monitoring from reporting the retired job's workers as missing.
+	isFullyReplaced := len(remaining.Meanings) == 0 && other.hasOurDatabase
 	if isFullyReplaced && !other.isRemoved {
 		if err := reg.jobs[other.name].Ledger.RecordSuccessor(ctx, reg.job.Name, other.epoch); err != nil {
 			return err
 		}
 	}
-	return reg.job.Ledger.Register(ctx, other.name, reg.texts[other.name], other.encode())
+	return reg.register(ctx, other.name, remaining)
+}
+
+// register replaces the registration that was last read for the named job.
+func (reg *registry) register(ctx context.Context, jobName string, updated registration) error {
+	return reg.job.Ledger.Register(ctx, jobName, reg.encoded[jobName], updated.encode())
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// This file groups key names in two steps. During the scan, census.add counts each name under its form, which only
-// recognizes IDs such as numbers. Afterward, joinWords finds the IDs that are words, and merges user:ann and user:bob
-// into user:*.
+// This file groups key names in two steps. During the scan, census.add counts each name under its form, which
+// only recognizes IDs such as numbers. Afterward, mergeGroups finds the IDs that are words, and merges
+// user:ann and user:bob into user:*.
 
 // The limits of a census.
 const (
@@ -23,70 +23,102 @@ const (
 
 // A census groups keys by their forms, in bounded memory.
 type census struct {
-	groups   map[string]Group
-	branches map[string]int // how many different segments follow each prefix of a form
+	groups groupsByForm
+
+	// branches counts the distinct segments that follow each prefix of a form. After user:ann and user:bob, the
+	// prefix "user:" has two branches, and rootPrefix has one.
+	branches map[string]int
 }
 
-func newCensus() census { return census{make(map[string]Group), make(map[string]int)} }
+// rootPrefix is the prefix before a form's first segment.
+const rootPrefix = ""
 
-// add counts a key under its form. It ignores keys beyond the census's limits, and those that contain the Wildcard
-// byte, which would be mistaken for an ID.
+func newCensus() census {
+	return census{
+		groups:   make(groupsByForm),
+		branches: make(map[string]int),
+	}
+}
+
+// add counts a key under its form. It ignores keys beyond the census's limits, and those that contain the
+// Wildcard byte, which would be mistaken for an ID.
 func (c census) add(key string) {
 	if len(key) > maxKeyBytes || len(c.branches) > maxBranches || strings.Contains(key, Wildcard) {
 		return
 	}
-	var form string
+
+	form := rootPrefix
 	for _, segment := range splitForm(FormOfKey(key)) {
-		form = c.extend(form, segment)
+		form = c.addBranch(form, segment)
 	}
-	c.groups[form] = c.groups[form].mergedWith(form, Group{Count: 1, examples: []string{key}})
+	c.groups.add(Group{Form: form, Count: 1, examples: []string{key}})
 }
 
-// extend appends a segment to a prefix, or a wildcard if too many different segments follow that prefix.
-func (c census) extend(prefix, segment string) string {
+// addBranch records that a segment follows a prefix, and returns the extended prefix. If the prefix already
+// has too many branches, it is extended by a wildcard instead.
+func (c census) addBranch(prefix, segment string) string {
 	if _, ok := c.branches[prefix+segment]; ok {
 		return prefix + segment
 	}
+
 	limit := maxWords
-	if prefix == "" {
+	if prefix == rootPrefix {
 		limit = maxRoots
 	}
 	if c.branches[prefix] > limit {
 		return prefix + wildcardSegment(segment)
 	}
+
 	c.branches[prefix]++
 	c.branches[prefix+segment] = 0
 	return prefix + segment
 }
 
-// code matches a segment such as a country or currency code.
-var code = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
+// codeSegment matches a segment such as a country or currency code.
+var codeSegment = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
 
 // listGroups returns the groups, after merging those that differ only in a word that appears to be an ID.
 func (c census) listGroups() []Group {
-	return joinWords(slices.Collect(maps.Values(c.groups)), c.isWordAnID)
+	return mergeGroups(slices.Collect(maps.Values(c.groups)), c.isWordAnID)
 }
 
-// isWordAnID treats a word as an ID, as in user:ann:score, if many words occur at its position and few keys share it.
-// In that example, before is "user:", after is "score", and alike holds the groups of all users, largest first.
-func (c census) isWordAnID(g Group, alike []Group, before, after string) bool {
-	word := g.Form[len(before) : len(g.Form)-len(after)]
-	if len(alike) > 1 && strings.Contains(before, Wildcard) && code.MatchString(word) { // price:7:USD and price:7:EUR
+// isWordAnID guesses from the key names alone whether a word is an ID, like ann in user:ann:score.
+func (c census) isWordAnID(word candidate) bool {
+	if word.isCodeAfterID() {
 		return true
 	}
-	if before == "" && c.branches[""] <= maxRoots { // the first segment is seldom an ID
+	// The first segment is seldom an ID, so it takes far more distinct words there.
+	if word.before == rootPrefix && c.branches[rootPrefix] <= maxRoots {
 		return false
 	}
-	threshold := FewWords
-	if strings.HasPrefix(after, Wildcard) { // app:views:7 and app:likes:7 are separate patterns
-		threshold = 4 * FewWords
+	return c.hasManySiblings(word) && word.hasFewKeys()
+}
+
+// isCodeAfterID recognizes the currencies in price:7:USD and price:7:EUR, where two siblings are enough.
+func (c candidate) isCodeAfterID() bool {
+	followsID := strings.Contains(c.before, Wildcard)
+	return len(c.siblings) > 1 && followsID && codeSegment.MatchString(c.segment())
+}
+
+// hasManySiblings reports whether many other words occur in the word's place.
+func (c census) hasManySiblings(word candidate) bool {
+	// Beyond maxWords, addBranch has already merged words, so the siblings understate their number.
+	if c.branches[word.before] > maxWords {
+		return true
 	}
-	// Beyond maxWords, extend has already merged words, so alike understates their number.
-	if len(alike) <= threshold && c.branches[before] <= maxWords {
-		return false
+	// A word before an ID usually names a pattern of its own, as in app:views:7 and app:likes:7.
+	if strings.HasPrefix(word.after, Wildcard) {
+		return len(word.siblings) > 4*FewWords
 	}
-	// Even among many IDs, a word with far more keys than the others keeps its own group, such as the word session in
-	// app:session:* among app:ann:* and app:bob:*.
-	median := alike[len(alike)/2].Count
-	return g.Count <= maxExamples || (len(alike) > 1 && g.Count <= FewWords*median)
+	return len(word.siblings) > FewWords
+}
+
+// hasFewKeys is false for a word with far more keys than its siblings, such as session in app:session:* among
+// app:ann:* and app:bob:*. Such a word keeps its own group.
+func (c candidate) hasFewKeys() bool {
+	if c.group.Count <= maxExamples {
+		return true
+	}
+	median := c.siblings[len(c.siblings)/2].Count
+	return len(c.siblings) > 1 && c.group.Count <= FewWords*median
 }

@@ -4,8 +4,8 @@ import (
 	"strings"
 )
 
-// A name's form is the name with each ID replaced by a wildcard, so article:7:views and article:8:views share a form. A
-// form's literals are the text around its wildcards.
+// A name's form is the name with each ID replaced by a wildcard, so article:7:views and article:8:views share
+// a form.
 
 // Wildcard stands for an ID in a form. It isn't *, because names can contain that.
 const Wildcard = "\x00"
@@ -24,48 +24,49 @@ func GlobOf(form string) string {
 	return strings.ReplaceAll(form, Wildcard, "*")
 }
 
-// FormOfKey returns a key with a wildcard for each number, date, UUID and hash in it. The version in Django's :1: stays.
+// FormOfKey returns a key with a wildcard for each number, date, UUID and hash in it. The version in Django's
+// :1: stays.
 func FormOfKey(key string) string {
+	version, rest := cutDjangoVersion(key)
+
 	var form strings.Builder
-	start := 0
-	if len(key) > 3 && key[0] == ':' && key[2] == ':' {
-		start = len(":1:")
-	}
-	form.WriteString(key[:start])
-	for i := start; i < len(key); {
-		end := endOfToken(key, i)
-		token := key[i:end]
-		letters := strings.TrimRight(token, "0123456789")
-		switch {
-		case isID(token):
-			token = Wildcard
-		case len(letters) > 2 && len(letters) < len(token) && !strings.ContainsAny(letters, "0123456789"): // user7, but not v2
-			token = letters + Wildcard
-		}
-		form.WriteString(token)
-		i = end
-	}
-	joined := form.String()
-	for _, separator := range []string{"-", ".", "/"} { // a date, UUID or address is one ID, so *-*-* becomes *
-		for strings.Contains(joined, Wildcard+separator+Wildcard) {
-			joined = strings.ReplaceAll(joined, Wildcard+separator+Wildcard, Wildcard)
+	form.WriteString(version)
+	for rest != "" {
+		token := firstToken(rest)
+		rest = rest[len(token):]
+
+		if isID(token) {
+			form.WriteString(Wildcard)
+		} else if word, ok := cutTrailingID(token); ok {
+			form.WriteString(word + Wildcard)
+		} else {
+			form.WriteString(token)
 		}
 	}
-	return joined
+	return collapseWildcards(form.String())
+}
+
+// cutDjangoVersion splits off the version that Django's cache puts before its keys, as in :1:views:7.
+func cutDjangoVersion(key string) (version, rest string) {
+	const length = len(":1:")
+	if len(key) > length && key[0] == ':' && key[length-1] == ':' {
+		return key[:length], key[length:]
+	}
+	return "", key
 }
 
 const uuidLength = 36
 
-// endOfToken returns the end of the UUID, word or single byte that begins at start.
-func endOfToken(key string, start int) int {
-	if startsWithUUID(key[start:]) {
-		return start + uuidLength
+// firstToken returns the UUID, word or single byte with which s begins.
+func firstToken(s string) string {
+	if startsWithUUID(s) {
+		return s[:uuidLength]
 	}
-	end := start
-	for end < len(key) && isAlphanumeric(key[end]) {
-		end++
+	length := 0
+	for length < len(s) && isAlphanumeric(s[length]) {
+		length++
 	}
-	return max(end, start+1)
+	return s[:max(length, 1)]
 }
 
 // startsWithUUID checks only for the hyphens of a UUID's 8-4-4-4-12 layout.
@@ -77,17 +78,54 @@ func isAlphanumeric(b byte) bool {
 	return ('0' <= b && b <= '9') || ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z')
 }
 
+// The characters of numeric and hexadecimal IDs.
+const (
+	numerals    = "0123456789"
+	hexNumerals = numerals + "abcdefABCDEF"
+)
+
 // isID reports whether a token is a number, a hexadecimal ID, or a long mixture of letters and digits.
 func isID(token string) bool {
-	const numerals, shortestHex, shortestMixture = "0123456789", 6, 12
-	switch stem := strings.TrimRight(token, numerals); {
-	case stem == "":
+	if consistsOf(token, numerals) {
 		return true
-	case len(token) >= shortestHex && strings.Trim(token, numerals+"abcdefABCDEF") == "":
-		return len(token) > shortestHex || strings.ContainsAny(token, numerals) // facade is a word
-	default:
-		// Neither leaderboard2024 (digits only at the end) nor oauth2sessions (one digit) is an ID.
-		hasSeveralDigits := strings.IndexAny(token, numerals) < strings.LastIndexAny(token, numerals)
-		return len(token) >= shortestMixture && strings.ContainsAny(stem, numerals) && hasSeveralDigits
 	}
+
+	const shortestHex = 6
+	if len(token) >= shortestHex && consistsOf(token, hexNumerals) {
+		// Six letters without a digit may be a word, such as facade.
+		return len(token) > shortestHex || hasDigit(token)
+	}
+
+	// Neither leaderboard2024 (digits only at the end) nor oauth2sessions (one digit) is an ID.
+	const shortestMixture = 12
+	if len(token) < shortestMixture {
+		return false
+	}
+	hasInnerDigit := hasDigit(strings.TrimRight(token, numerals))
+	hasSeveralDigits := strings.IndexAny(token, numerals) < strings.LastIndexAny(token, numerals)
+	return hasInnerDigit && hasSeveralDigits
+}
+
+func consistsOf(s, characters string) bool { return strings.TrimRight(s, characters) == "" }
+
+func hasDigit(s string) bool { return strings.ContainsAny(s, numerals) }
+
+// cutTrailingID returns the word of a token such as user7. The number after a shorter word, as in v2, isn't
+// an ID.
+func cutTrailingID(token string) (word string, ok bool) {
+	const shortestWord = 3
+	word = strings.TrimRight(token, numerals)
+	endsInNumber := len(word) < len(token)
+	return word, endsInNumber && len(word) >= shortestWord && !hasDigit(word)
+}
+
+// collapseWildcards turns *-*-* into *, because a date, UUID or address is a single ID.
+func collapseWildcards(form string) string {
+	for _, separator := range []string{"-", ".", "/"} {
+		pair := Wildcard + separator + Wildcard
+		for strings.Contains(form, pair) {
+			form = strings.ReplaceAll(form, pair, Wildcard)
+		}
+	}
+	return form
 }

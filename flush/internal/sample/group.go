@@ -11,54 +11,101 @@ import (
 
 // A Group has the keys of one form.
 type Group struct {
-	Form     string // see forms.go
+	Form     string // such as views:*, with Wildcard for the *
 	Count    int
 	examples []string // the names of its first keys
 	Sample   []Key    // the examples, once they are read
 }
 
-// mergedWith merges two groups into one with the given form.
-func (g Group) mergedWith(form string, other Group) Group {
-	return Group{
-		Form:     form,
-		Count:    g.Count + other.Count,
-		examples: lists.Head(append(g.examples, other.examples...), maxExamples),
-		Sample:   append(g.Sample, other.Sample...),
+// groupsByForm holds one group for each form.
+type groupsByForm map[string]Group
+
+// add merges g into the group that has the same form.
+func (all groupsByForm) add(g Group) {
+	existing := all[g.Form]
+	all[g.Form] = Group{
+		Form:     g.Form,
+		Count:    existing.Count + g.Count,
+		examples: lists.Head(append(existing.examples, g.examples...), maxExamples),
+		Sample:   append(existing.Sample, g.Sample...),
 	}
 }
 
-// joinWords replaces each word that isID accepts with a wildcard, and merges the groups that then share a form. isID
-// receives the groups that differ only in that word, and the text around it. Groups are sorted largest first.
-func joinWords(groups []Group, isID func(g Group, alike []Group, before, after string) bool) []Group {
-	bySize := func(a, b Group) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Form, b.Form)) }
-	slices.SortFunc(groups, bySize)
-	for place := range MaxParts {
-		// A widerForm is a form with a wildcard in the segment at this place. For user:ann:score and place 1, it is
-		// {"user:", "*:", "score"}.
-		type widerForm struct{ before, segment, after string }
-		byForm := make(map[widerForm][]Group)
-		joined := make(map[string]Group)
-		for _, g := range groups {
-			var wider widerForm // the zero value is for forms that end earlier
-			if s := splitForm(g.Form); place < len(s) {
-				wider = widerForm{strings.Join(s[:place], ""), wildcardSegment(s[place]), strings.Join(s[place+1:], "")}
-			}
-			byForm[wider] = append(byForm[wider], g)
-		}
-		for wider, alike := range byForm {
-			for _, g := range alike {
-				if wider.segment != "" && isID(g, alike, wider.before, wider.after) {
-					g.Form = wider.before + wider.segment + wider.after
-				}
-				joined[g.Form] = joined[g.Form].mergedWith(g.Form, g)
-			}
-		}
-		groups = slices.SortedFunc(maps.Values(joined), bySize)
+// A candidate is a word in a group's form that may be an ID, such as ann in user:ann:score.
+type candidate struct {
+	group    Group
+	before   string  // the segments before the word: "user:"
+	after    string  // the segments after it: "score"
+	siblings []Group // group and those that differ only in the word, such as user:bob:score, largest first
+}
+
+// segment returns the segment that holds the word: "ann:".
+func (c candidate) segment() string {
+	rest := strings.TrimPrefix(c.group.Form, c.before)
+	return strings.TrimSuffix(rest, c.after)
+}
+
+// mergeGroups replaces each word that isID accepts with a wildcard, and merges the groups that then share a form.
+// For example, user:ann and user:bob become user:*. It returns the groups largest first.
+func mergeGroups(groups []Group, isID func(candidate) bool) []Group {
+	slices.SortFunc(groups, largestFirst)
+	for segmentIndex := range MaxParts {
+		groups = mergeAtSegment(groups, segmentIndex, isID)
 	}
 	return groups
 }
 
-// splitForm splits a form after each colon, or after its first word if it has no colon.
+func largestFirst(a, b Group) int {
+	return cmp.Or(b.Count-a.Count, strings.Compare(a.Form, b.Form))
+}
+
+// mergeAtSegment is mergeGroups for the words in one segment.
+func mergeAtSegment(groups []Group, segmentIndex int, isID func(candidate) bool) []Group {
+	merged := make(groupsByForm)
+	siblingsByForm := make(map[widerForm][]Group)
+	for _, g := range groups {
+		if wider, ok := widen(g.Form, segmentIndex); ok {
+			siblingsByForm[wider] = append(siblingsByForm[wider], g)
+		} else {
+			merged.add(g)
+		}
+	}
+
+	for wider, siblings := range siblingsByForm {
+		for _, g := range siblings {
+			word := candidate{
+				group:    g,
+				before:   wider.before,
+				after:    wider.after,
+				siblings: siblings,
+			}
+			if isID(word) {
+				g.Form = wider.before + wider.wildcard + wider.after
+			}
+			merged.add(g)
+		}
+	}
+	return slices.SortedFunc(maps.Values(merged), largestFirst)
+}
+
+// A widerForm is a form with one segment replaced by a wildcard, such as {"user:", "*:", "score"}.
+type widerForm struct{ before, wildcard, after string }
+
+// widen replaces a segment of a form with a wildcard. ok is false if the form has too few segments.
+func widen(form string, segmentIndex int) (wider widerForm, ok bool) {
+	segments := splitForm(form)
+	if segmentIndex >= len(segments) {
+		return widerForm{}, false
+	}
+	return widerForm{
+		before:   strings.Join(segments[:segmentIndex], ""),
+		wildcard: wildcardSegment(segments[segmentIndex]),
+		after:    strings.Join(segments[segmentIndex+1:], ""),
+	}, true
+}
+
+// splitForm splits a form after each colon, or after its first word if it has no colon: user_ann becomes
+// "user_" and "ann".
 func splitForm(form string) []string {
 	if i := strings.IndexAny(form, "_-./#|"); i >= 0 && !strings.Contains(form, ":") {
 		return []string{form[:i+1], form[i+1:]}
@@ -68,5 +115,8 @@ func splitForm(form string) []string {
 
 // wildcardSegment replaces a segment's word with a wildcard, and keeps any trailing colon: "ann:" becomes "*:".
 func wildcardSegment(segment string) string {
-	return Wildcard + segment[len(strings.TrimSuffix(segment, ":")):]
+	if strings.HasSuffix(segment, ":") {
+		return Wildcard + ":"
+	}
+	return Wildcard
 }

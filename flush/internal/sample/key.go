@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -31,9 +30,9 @@ func (k Key) IsHyperLogLog() bool {
 	if k.Type != rows.String || len(k.Pairs) != 2 {
 		return false
 	}
-	// A string has one pair, with an empty name.
+	// A string has one pair, with an empty name. The byte after HYLL selects the dense or sparse encoding.
 	content := k.Pairs[valueSide]
-	return strings.HasPrefix(content, "HYLL\x00") || strings.HasPrefix(content, "HYLL\x01") // dense or sparse encoding
+	return strings.HasPrefix(content, "HYLL\x00") || strings.HasPrefix(content, "HYLL\x01")
 }
 
 // IsSequence reports whether the key is a list or a stream.
@@ -62,32 +61,45 @@ var (
 	// SerializedAsJSON matches "ann", Jackson's ["java.lang.Long",5] and Fastjson's 5L.
 	SerializedAsJSON = regexp.MustCompile(`(?s)^(".*"|\["[a-z][\w.]*\.[A-Z][\w$]*",.*\]|-?\d+L)$`)
 
-	// sameInJSON matches what looks the same with and without a JSON serializer: the empty string, numbers, booleans,
-	// null, objects and arrays.
+	// sameInJSON matches what looks the same with and without a JSON serializer: the empty string, numbers,
+	// booleans, null, objects and arrays.
 	sameInJSON = regexp.MustCompile(`^(|[-\d.E]+|true|false|null|(?s:[{[].*))$`)
 )
 
-// RemoveQuotes decodes the keys as a mapping would. isQuoted reports that most names or values are JSON-encoded, so
-// that the mapping needs "quoted: true".
+// RemoveQuotes decodes the keys as a mapping would. isQuoted reports that most names or values are
+// JSON-encoded, so that the mapping needs "quoted: true".
 func RemoveQuotes(keys []Key) (plain []Key, isQuoted bool) {
 	isQuoted = areQuoted(ListNames(keys)) || areQuoted(ListValues(keys))
 	for _, k := range keys {
 		k.Pairs = slices.Clone(k.Pairs)
-		for n := range k.Pairs {
+		for i, text := range k.Pairs {
 			if isQuoted {
-				k.Pairs[n] = rows.ReadQuoted(value.Text, k.Pairs[n])
+				text = rows.ReadQuoted(value.Text, text)
 			}
-			if strings.HasPrefix(k.Pairs[n], "{") && !json.Valid([]byte(k.Pairs[n])) { // such as Fastjson's {"n":1L}
-				k.Pairs[n] = rows.ReadQuoted(value.JSON, k.Pairs[n])
-			}
+			k.Pairs[i] = standardizeObject(text)
 		}
 		plain = append(plain, k)
 	}
 	return plain, isQuoted
 }
 
+// standardizeObject converts an object such as Fastjson's {"n":1L} to valid JSON. Other text stays as it is.
+func standardizeObject(text string) string {
+	if strings.HasPrefix(text, "{") && !json.Valid([]byte(text)) {
+		return rows.ReadQuoted(value.JSON, text)
+	}
+	return text
+}
+
 // areQuoted reports whether the strings that are clearly JSON-encoded outnumber those that clearly aren't.
 func areQuoted(texts []string) bool {
-	plain := lists.Filter(texts, func(text string) bool { return !SerializedAsJSON.MatchString(text) && !sameInJSON.MatchString(text) })
-	return len(lists.Filter(texts, SerializedAsJSON.MatchString)) > len(plain)
+	var quoted, plain int
+	for _, text := range texts {
+		if SerializedAsJSON.MatchString(text) {
+			quoted++
+		} else if !sameInJSON.MatchString(text) {
+			plain++
+		}
+	}
+	return quoted > plain
 }

@@ -16,14 +16,45 @@ type library struct {
 }
 
 var libraries = []library{
-	{"Celery", regexp.MustCompile(`_kombu\.binding\.|celery-task(set)?-meta-|(^|:)(celery(\x06\x16\d)?|unacked(_index|_mutex)?)$`), []string{"body", "properties", "delivery_tag"}},
-	{"Bull", regexp.MustCompile(`(^|:)\{?bull(mq)?\}?:[^:\d][^:]*:`), nil},
-	{"Sidekiq", regexp.MustCompile(`(^|:)sidekiq:|^queues$|^stat:(processed|failed)(:[\d-]+)?$`), []string{"class", "jid"}},
-	{"Resque", regexp.MustCompile(`(^|:)resque:`), nil},
-	{"RQ", regexp.MustCompile(`(^|:)rq:(queues?|job|workers?|wip|finished|failed|deferred|scheduled|canceled|results|executions?)(:|$)`), nil},
-	{"Laravel's queues", regexp.MustCompile(`queues:[^:]+:(notify|delayed|reserved)$|_horizon:`), []string{"job", "maxTries"}},
-	{"asynq", regexp.MustCompile(`(^|:)asynq:`), nil},
-	{"a session store", regexp.MustCompile(`spring:session:|django\.contrib\.sessions|PHPREDIS_SESSION:|(^|:)(rack:session|_session_id|session:2:):`), []string{"cookie", "originalMaxAge"}},
+	{
+		name: "Celery",
+		keys: regexp.MustCompile(`_kombu\.binding\.|celery-task(set)?-meta-|` +
+			`(^|:)(celery(\x06\x16\d)?|unacked(_index|_mutex)?)$`),
+		members: []string{"body", "properties", "delivery_tag"},
+	},
+	{
+		name: "Bull",
+		keys: regexp.MustCompile(`(^|:)\{?bull(mq)?\}?:[^:\d][^:]*:`),
+	},
+	{
+		name:    "Sidekiq",
+		keys:    regexp.MustCompile(`(^|:)sidekiq:|^queues$|^stat:(processed|failed)(:[\d-]+)?$`),
+		members: []string{"class", "jid"},
+	},
+	{
+		name: "Resque",
+		keys: regexp.MustCompile(`(^|:)resque:`),
+	},
+	{
+		name: "RQ",
+		keys: regexp.MustCompile(`(^|:)rq:(queues?|job|workers?|wip|finished|` +
+			`failed|deferred|scheduled|canceled|results|executions?)(:|$)`),
+	},
+	{
+		name:    "Laravel's queues",
+		keys:    regexp.MustCompile(`queues:[^:]+:(notify|delayed|reserved)$|_horizon:`),
+		members: []string{"job", "maxTries"},
+	},
+	{
+		name: "asynq",
+		keys: regexp.MustCompile(`(^|:)asynq:`),
+	},
+	{
+		name: "a session store",
+		keys: regexp.MustCompile(`spring:session:|django\.contrib\.sessions|PHPREDIS_SESSION:|` +
+			`(^|:)(rack:session|_session_id|session:2:):`),
+		members: []string{"cookie", "originalMaxAge"},
+	},
 }
 
 // FindLibrary returns the name of the library to which one of the keys belongs, or "".
@@ -36,13 +67,21 @@ func FindLibrary(keys []Key) string {
 	return ""
 }
 
+// owns recognizes a Redis key by its name, or by its first element.
 func (l library) owns(k Key) bool {
-	return l.keys.MatchString(k.Name) || slices.ContainsFunc(lists.Head(k.Pairs, 2), l.isMessage)
+	firstPair := lists.Head(k.Pairs, 2)
+	return l.keys.MatchString(k.Name) || slices.ContainsFunc(firstPair, l.isMessage)
 }
 
+// isMessage reports whether text looks like a JSON object with all the members of the library's messages.
 func (l library) isMessage(text string) bool {
-	if l.members == nil || !strings.HasPrefix(text, "{") {
+	if len(l.members) == 0 || !strings.HasPrefix(text, "{") {
 		return false
 	}
-	return lists.Every(l.members, func(name string) bool { return strings.Contains(text, `"`+name+`":`) })
+	for _, name := range l.members {
+		if !strings.Contains(text, `"`+name+`":`) {
+			return false
+		}
+	}
+	return true
 }

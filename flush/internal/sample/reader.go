@@ -23,17 +23,24 @@ type reader struct {
 }
 
 // search calls visit for each key that matches a glob, until visit returns false or the time limit is reached.
-func (r *reader) search(ctx context.Context, glob string, limit time.Duration, visit func(name string) bool) (timedOut bool, err error) {
+func (r *reader) search(
+	ctx context.Context, glob string, limit time.Duration, visit func(name string) bool,
+) (timedOut bool, err error) {
 	scanner, ok := r.conn.(lockkeeper.Scanner)
 	if !ok {
-		return false, fmt.Errorf("%w: the Conn (%T) must implement lockkeeper.Scanner", lockkeeper.ErrInvalid, r.conn)
+		return false, fmt.Errorf("%w: the Conn (%T) must implement lockkeeper.Scanner",
+			lockkeeper.ErrInvalid, r.conn)
 	}
+
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	deadline, _ := limited.Deadline()
+
 	for name, err := range script.Scan(limited, scanner, glob) {
 		if err != nil {
-			if ctx.Err() == nil && !time.Now().Before(deadline) { // the connection can time out just before the context does
+			// Ask the clock, because the connection can time out just before the limited context does.
+			isPastLimit := !time.Now().Before(deadline)
+			if isPastLimit && ctx.Err() == nil {
 				return true, nil
 			}
 			return false, redisError{err}
@@ -46,29 +53,44 @@ func (r *reader) search(ctx context.Context, glob string, limit time.Duration, v
 }
 
 // readKeys returns those of the keys that exist.
-func (r *reader) readKeys(ctx context.Context, names []string) (keys []Key, err error) {
+func (r *reader) readKeys(ctx context.Context, names []string) ([]Key, error) {
+	var keys []Key
 	for _, name := range names {
-		reply, err := sampleScript.Run(ctx, r.conn, &r.dialect, []string{name}, []string{strconv.Itoa(MaxElements), strconv.Itoa(MaxBytes)})
+		key, err := r.readKey(ctx, name)
 		if err != nil {
-			return nil, redisError{err}
+			return nil, err
 		}
-		// The reply is {type, size, pairs, consumer groups, 1 if the key expires}. A missing key has the type "none".
-		list, _ := reply.([]any)
-		if len(list) != 5 {
-			return nil, fmt.Errorf("unexpected reply from Redis: %v", reply)
-		}
-		if kind, _ := list[0].(string); kind != "none" {
-			keys = append(keys, Key{
-				Name:    name,
-				Type:    kind,
-				Size:    script.Number(list[1]),
-				Pairs:   script.Texts(list[2]),
-				Groups:  script.Texts(list[3]),
-				Expires: script.Number(list[4]) == 1,
-			})
+		if key.Type != missingKeyType {
+			keys = append(keys, key)
 		}
 	}
 	return keys, nil
+}
+
+// missingKeyType is the type that Redis reports for a key that doesn't exist.
+const missingKeyType = "none"
+
+func (r *reader) readKey(ctx context.Context, name string) (Key, error) {
+	limits := []string{strconv.Itoa(MaxElements), strconv.Itoa(MaxBytes)}
+	reply, err := sampleScript.Run(ctx, r.conn, &r.dialect, []string{name}, limits)
+	if err != nil {
+		return Key{}, redisError{err}
+	}
+
+	// The reply is {type, size, pairs, consumer groups, 1 if the key expires}.
+	fields, _ := reply.([]any)
+	if len(fields) != 5 {
+		return Key{}, fmt.Errorf("unexpected reply from Redis: %v", reply)
+	}
+	keyType, _ := fields[0].(string)
+	return Key{
+		Name:    name,
+		Type:    keyType,
+		Size:    script.Number(fields[1]),
+		Pairs:   script.Texts(fields[2]),
+		Groups:  script.Texts(fields[3]),
+		Expires: script.Number(fields[4]) == 1,
+	}, nil
 }
 
 // A redisError is an error of Redis, as opposed to one of the database.

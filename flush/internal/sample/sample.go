@@ -44,26 +44,40 @@ type Query struct {
 // Read samples the Redis keys that match a pattern.
 func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 	redis := &reader{conn: conn}
-	if q.Pattern.IsFixed() { // there are no placeholders, so the only literal is the key's name
-		keys, err := redis.readKeys(ctx, q.Pattern.Literals)
-		if err != nil {
-			return nil, err
-		}
-		if _, canScan := conn.(lockkeeper.Scanner); len(keys) > 0 || !canScan {
-			return &Sample{Keys: keys}, nil
-		}
-		// The key doesn't exist, so scan for a similar one.
+	if !q.Pattern.IsFixed() {
+		return readByScan(ctx, redis, q)
 	}
-	s := &Sample{}
-	names, err := s.scanKeys(ctx, redis, q.Pattern)
+
+	// The pattern has no placeholders, so its only literal is the key's name.
+	keys, err := redis.readKeys(ctx, q.Pattern.Literals)
 	if err != nil {
 		return nil, err
 	}
-	s.Keys, err = redis.readKeys(ctx, names)
+	if _, canScan := conn.(lockkeeper.Scanner); canScan && len(keys) == 0 {
+		// The key doesn't exist, but a scan may find a similar one.
+		return readByScan(ctx, redis, q)
+	}
+	return &Sample{Keys: keys}, nil
+}
+
+func readByScan(ctx context.Context, redis *reader, q Query) (*Sample, error) {
+	found := &keyCollector{pattern: q.Pattern, names: make(map[string]bool)}
+	timedOut, err := redis.search(ctx, globWithNearMisses(q.Pattern), MaxSearch, found.add)
 	if err != nil {
 		return nil, err
 	}
-	if len(s.Keys) > 0 && q.NeedsChangedSets {
+	keys, err := redis.readKeys(ctx, slices.Sorted(maps.Keys(found.names)))
+	if err != nil {
+		return nil, err
+	}
+
+	s := &Sample{
+		Keys:     keys,
+		Stray:    found.stray,
+		Similar:  found.similar,
+		TimedOut: timedOut,
+	}
+	if len(keys) > 0 && q.NeedsChangedSets {
 		s.ChangedSets, err = redis.findChangedSets(ctx)
 		if err != nil {
 			return nil, err
@@ -72,42 +86,66 @@ func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 	return s, nil
 }
 
-// scanKeys returns the names of matching keys, and records near misses from the same scan.
-func (s *Sample) scanKeys(ctx context.Context, redis *reader, p *rows.Pattern) ([]string, error) {
-	glob := lists.Map(route.SimilarPattern(p).Literals, script.EscapeGlob)
-	names := make(map[string]bool)
-	timedOut, err := redis.search(ctx, strings.Join(glob, "*"), MaxSearch, func(name string) bool {
-		_, matches := p.Match(name)
-		isHidden := isOwnKey(name) && !isOwnKey(p.Literals[0]) // skip Lockkeeper's keys unless the pattern asks for them
-		if matches && !isHidden {
-			names[name] = true
-		} else if len(names) == 0 || s.Stray == "" {
-			s.recordNearMiss(p, name)
-		}
-		return len(names) < MaxKeys
-	})
-	if err != nil {
-		return nil, err
-	}
-	s.TimedOut = timedOut
-	return slices.Sorted(maps.Keys(names)), nil
+// globWithNearMisses returns a glob for SCAN that finds the keys of a pattern, and also similar ones.
+func globWithNearMisses(p *rows.Pattern) string {
+	literals := route.SimilarPattern(p).Literals
+	return strings.Join(lists.Map(literals, script.EscapeGlob), "*")
 }
 
-// recordNearMiss records a key that almost matches p. For the pattern views:{id}, views:7:daily is a Stray, and
-// app:views:7 is Similar.
-func (s *Sample) recordNearMiss(p *rows.Pattern, name string) {
-	endsMatch := strings.HasPrefix(name, p.Literals[0]) && strings.HasSuffix(name, p.Literals[len(p.Literals)-1])
-	if endsMatch && !p.IsFixed() && !isOwnKey(name) {
-		s.Stray = name
-	} else if s.Similar.Key == "" {
-		s.Similar, _ = route.FindSimilar(p, name, lockkeeper.DefaultPrefix)
+// A keyCollector sorts the names from a scan into matches and near misses. The examples are for views:{id}.
+type keyCollector struct {
+	pattern *rows.Pattern
+	names   map[string]bool  // the keys that match, such as views:7
+	stray   string           // a key with extra colons, such as views:7:daily
+	similar route.SimilarKey // a key with extra text around it, such as app:views:7
+}
+
+// add collects a name, and reports whether the scan should continue.
+func (c *keyCollector) add(name string) (wantsMore bool) {
+	needsNearMiss := len(c.names) == 0 || c.stray == ""
+	if c.matches(name) {
+		c.names[name] = true
+	} else if needsNearMiss {
+		c.addNearMiss(name)
+	}
+	return len(c.names) < MaxKeys
+}
+
+func (c *keyCollector) matches(name string) bool {
+	// Lockkeeper's own keys are skipped, unless the pattern's prefix asks for them.
+	prefix := c.pattern.Literals[0]
+	if isOwnKey(name) && !isOwnKey(prefix) {
+		return false
+	}
+	_, matches := c.pattern.Match(name)
+	return matches
+}
+
+// addNearMiss keeps the latest stray key and the first similar one.
+func (c *keyCollector) addNearMiss(name string) {
+	if c.isStray(name) {
+		c.stray = name
+	} else if c.similar.Key == "" {
+		c.similar, _ = route.FindSimilar(c.pattern, name, lockkeeper.DefaultPrefix)
 	}
 }
 
-// isOwnKey reports whether a Redis key belongs to Lockkeeper. The keys of a flush job with a custom prefix are recognized
-// by the "flush:{" before the job's name, and a lock's auxiliary keys by suffixes such as ":lk-fence".
+// isStray reports whether a name that doesn't match the pattern still begins and ends like it.
+func (c *keyCollector) isStray(name string) bool {
+	if c.pattern.IsFixed() || isOwnKey(name) {
+		return false
+	}
+	literals := c.pattern.Literals
+	return strings.HasPrefix(name, literals[0]) && strings.HasSuffix(name, literals[len(literals)-1])
+}
+
+// isOwnKey reports whether a Redis key belongs to Lockkeeper. The keys of a flush job with a custom prefix
+// are recognized by the "flush:{" before the job's name, and a lock's auxiliary keys by suffixes such as
+// ":lk-fence".
 func isOwnKey(name string) bool {
-	return strings.HasPrefix(strings.TrimPrefix(name, "{"), lockkeeper.DefaultPrefix) || strings.Contains(name, ":lk-") || strings.Contains(name, "flush:{")
+	return strings.HasPrefix(strings.TrimPrefix(name, "{"), lockkeeper.DefaultPrefix) ||
+		strings.Contains(name, ":lk-") ||
+		strings.Contains(name, "flush:{")
 }
 
 // changedSetName matches typical names of a set in which an application lists its changes.
@@ -126,6 +164,8 @@ func (r *reader) findChangedSets(ctx context.Context) ([]Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, _ := r.readKeys(ctx, lists.Distinct(names)) // the user may have permissions only for the keys of the pattern
+
+	// An error is ignored, because the user may have permissions only for the keys of the pattern.
+	keys, _ := r.readKeys(ctx, lists.Distinct(names))
 	return slices.DeleteFunc(keys, func(k Key) bool { return k.Type != rows.Set }), nil
 }

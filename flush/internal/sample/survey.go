@@ -15,8 +15,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A survey groups keys by their form: the name with a wildcard for each ID, so that views:7 and views:8 are in one
-// group.
+// A survey groups keys by their form: the name with a wildcard for each ID, so that views:7 and views:8 are
+// in one group.
 
 // The limits of a survey.
 const (
@@ -47,39 +47,51 @@ func ReadSurvey(ctx context.Context, conn lockkeeper.Conn) (*Survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, MaxSearch-SurveySearch) // the scan and the reads together get MaxSearch
+
+	// The scan and the reads together get MaxSearch.
+	ctx, cancel := context.WithTimeout(ctx, MaxSearch-SurveySearch)
 	defer cancel()
 	groups, err := readGroups(ctx, redis, forms.listGroups())
 	if err != nil {
 		return nil, err
 	}
+
 	// listGroups had only the names. The keys' content can reveal more words that are IDs.
-	return &Survey{Groups: joinWords(groups, isIDOfRow), Seen: seen, TimedOut: timedOut}, nil
+	groups = mergeGroups(groups, isIDOfRow)
+	return &Survey{Groups: groups, Seen: seen, TimedOut: timedOut}, nil
 }
 
 // readGroups samples the largest groups, skipping those that no pattern can express.
-func readGroups(ctx context.Context, redis *reader, groups []Group) (read []Group, err error) {
+func readGroups(ctx context.Context, redis *reader, groups []Group) ([]Group, error) {
 	groups = slices.DeleteFunc(groups, func(g Group) bool { return !canBePattern(g.Form) })
+
+	var sampled []Group
 	began := time.Now()
-	for _, g := range groups[:min(len(groups), maxGroups)] {
+	for _, g := range lists.Head(groups, maxGroups) {
 		if time.Since(began) > surveyReads {
 			break
 		}
-		g.Sample, err = redis.readKeys(ctx, lists.Distinct(g.examples))
+
+		keys, err := redis.readKeys(ctx, lists.Distinct(g.examples))
 		if err != nil {
-			var reply *lockkeeper.ReplyError
-			if errors.As(err, &reply) { // the ACL may deny only these keys
+			// An error reply may concern only these keys, for example if the ACL denies them. After other
+			// errors, the survey is still useful if some groups could be read.
+			if isErrorReply(err) || len(sampled) > 0 {
 				continue
 			}
-			if len(read) == 0 { // otherwise, the survey uses the groups that could be read
-				return nil, err
-			}
+			return nil, err
 		}
-		if len(g.Sample) > 0 {
-			read = append(read, g)
+		if len(keys) > 0 {
+			g.Sample = keys
+			sampled = append(sampled, g)
 		}
 	}
-	return read, nil
+	return sampled, nil
+}
+
+func isErrorReply(err error) bool {
+	var reply *lockkeeper.ReplyError
+	return errors.As(err, &reply)
 }
 
 // canBePattern reports whether a form can be written as a pattern of keys.
@@ -90,20 +102,40 @@ func canBePattern(form string) bool {
 	return isPrintable && !isAmbiguous
 }
 
-// isIDOfRow reports whether a word in a key is the ID of a row, such as hello in views:hello. There, g is the group of that
-// one key, before is "views:", and after is "". alike has g and the groups that differ only in the word, such as views:bye.
-func isIDOfRow(g Group, alike []Group, before, after string) bool {
-	isOneRow := func(other Group) bool {
-		kind := other.Sample[0].Type
-		return kind == g.Sample[0].Type && (kind == rows.String || kind == rows.Hash && hasFixedFields(other))
-	}
-	hasNamespace := strings.HasSuffix(before, ":") && strings.ContainsFunc(before, unicode.IsLetter)
-	hasOtherID := strings.Contains(before+after, Wildcard)
-	if g.Count != 1 || !hasNamespace || hasOtherID {
+// isIDOfRow reports whether a word is the ID of a row, such as hello in views:hello. That is assumed if its key
+// looks like one row, and so does a sibling of the same type, such as views:bye.
+func isIDOfRow(word candidate) bool {
+	hasNamespace := strings.HasSuffix(word.before, ":") && strings.ContainsFunc(word.before, unicode.IsLetter)
+	hasOtherID := strings.Contains(word.before+word.after, Wildcard)
+	if !hasNamespace || hasOtherID {
 		return false
 	}
-	return isOneRow(g) && len(lists.Filter(alike, isOneRow)) > 1
+	if word.group.Count != 1 || !word.group.hasOneRowPerKey() {
+		return false
+	}
+
+	// The siblings include the word's own group.
+	alike := 0
+	for _, sibling := range word.siblings {
+		if sibling.sampledType() == word.group.sampledType() && sibling.hasOneRowPerKey() {
+			alike++
+		}
+	}
+	return alike > 1
 }
 
-// hasFixedFields reports whether the fields of a group's hashes are names such as title, and not IDs such as post_7.
-func hasFixedFields(g Group) bool { return LiteralsAroundIDs(ListNames(g.Sample), IDOrWord) == nil }
+// hasOneRowPerKey reports whether a group's keys are strings, or hashes whose fields are names such as title
+// rather than IDs such as post_7.
+func (g Group) hasOneRowPerKey() bool {
+	switch g.sampledType() {
+	case rows.String:
+		return true
+	case rows.Hash:
+		fieldsAreIDs := LiteralsAroundIDs(ListNames(g.Sample), IDOrWord) != nil
+		return !fieldsAreIDs
+	}
+	return false
+}
+
+// sampledType returns the Redis type of the group's first sampled key.
+func (g Group) sampledType() string { return g.Sample[0].Type }
