@@ -22,104 +22,121 @@ const maxChecks = 10
 // errUnstableControl means that another check was still needed after maxChecks.
 var errUnstableControl = errors.New("flush: the job's state in Redis kept changing during the consistency check")
 
-// initialCheck runs the first check of a session, right after the worker has claimed the job. It compares Redis with
-// the database, and reviews the mappings for unsafe config changes. It repeats the review if the stored record of the
-// mappings or their pauses changed in the meantime.
+// initialCheck runs the first check of a session, right after the worker has claimed the job.
 func (s *Session) initialCheck(ctx context.Context) error {
-	c, err := s.job.Ledger.ReadControl(ctx)
+	control, err := s.job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
 	const isFirst = true
-	if err := s.tracker.Compare(ctx, c, isFirst); err != nil {
+	if err := s.tracker.Compare(ctx, control, isFirst); err != nil {
 		return err
 	}
-	c, err = s.job.Ledger.ReadControl(ctx) // the comparison may have changed the control hash
+	control, err = s.reviewUntilStable(ctx)
 	if err != nil {
 		return err
 	}
 
+	s.checkedAt = time.Now()
+	s.lastControl = control
+	return s.tracker.RecordSetup(ctx, control)
+}
+
+// reviewUntilStable reviews the mappings for unsafe config changes, and returns the resulting control hash. It
+// repeats the review if the stored record of the mappings or their pauses changed in the meantime.
+func (s *Session) reviewUntilStable(ctx context.Context) (ledger.Control, error) {
+	control, err := s.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return ledger.Control{}, err
+	}
 	for range maxChecks {
-		if _, err := s.reviewer.Review(ctx, c); err != nil {
-			return err
+		if _, err := s.reviewer.Review(ctx, control); err != nil {
+			return ledger.Control{}, err
 		}
-		c, err = s.job.Ledger.ReadControl(ctx)
+		control, err = s.job.Ledger.ReadControl(ctx)
 		if err != nil {
-			return err
+			return ledger.Control{}, err
 		}
-		if !s.reviewer.IsDue(c) {
-			s.checkedAt = time.Now()
-			s.lastControl = c
-			return s.tracker.RecordSetup(ctx, c)
+		if !s.reviewer.IsDue(control) {
+			return control, nil
 		}
 	}
-	return errUnstableControl
+	return ledger.Control{}, errUnstableControl
 }
 
 // isCheckRequired reports whether it is unsafe to write a batch without a check.
-func (s *Session) isCheckRequired(c ledger.Control) bool {
-	return s.failedSinceCheck || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
+func (s *Session) isCheckRequired(control ledger.Control) bool {
+	return s.failedSinceCheck || s.tracker.IsDue(control) || s.reviewer.IsDue(control)
 }
 
 // isCheckDue reports whether a required or routine check should run before the next batch.
-func (s *Session) isCheckDue(c ledger.Control) bool {
-	return s.isCheckRequired(c) ||
+func (s *Session) isCheckDue(control ledger.Control) bool {
+	return s.isCheckRequired(control) ||
 		time.Since(s.checkedAt) >= job.CheckInterval ||
-		c.ScanRequest() > s.checkRequest || // a drain has asked for a check
-		s.tracker.IsChallenged(c) // a standby is waiting to verify that it reaches the same database
+		control.ScanRequest() > s.checkRequest || // a drain has asked for a check
+		s.tracker.IsChallenged(control) // a standby is waiting to verify that it reaches the same database
 }
 
 // check compares Redis with the database, and reviews the mappings for unsafe config changes. No batch may be in
 // flight.
-func (s *Session) check(ctx context.Context, c ledger.Control) error {
-	if err := s.checkDatabase(ctx, c); err != nil {
+func (s *Session) check(ctx context.Context, control ledger.Control) error {
+	if err := s.checkDatabase(ctx, control); err != nil {
 		return err
 	}
-	resumed, err := s.reviewer.Review(ctx, c)
+	resumed, err := s.reviewer.Review(ctx, control)
 	if err != nil {
 		return err
 	}
+
 	s.checkedAt = time.Now()
 	s.failedSinceCheck = false
-	s.checkRequest = max(s.checkRequest, c.ScanRequest())
+	s.checkRequest = max(s.checkRequest, control.ScanRequest())
 	if resumed { // the review has ended a mapping's pause, so its changes can be written now
 		s.passIsDue = true
 	}
 	return nil
 }
 
-// checkDatabase detects restores, and dropped or recreated tables. A routine check tolerates an unresponsive database,
-// because the next write reports that.
-func (s *Session) checkDatabase(ctx context.Context, c ledger.Control) error {
-	required := s.isCheckRequired(c)
+// checkDatabase detects restores, and dropped or recreated tables. A routine check tolerates an unresponsive
+// database, because the next write reports that.
+func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) error {
+	required := s.isCheckRequired(control)
 	timeout := job.CheckInterval
 	if required {
 		timeout = job.WriteTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	mustSucceed := required || s.mayReachOtherDatabase()
+	compareErr := s.compareWithDatabase(ctx, control)
 
-	rollbacksBefore := s.tracker.Rollbacks()
-	const isFirst = false
-	compareErr := s.tracker.Compare(ctx, c, isFirst)
-
-	// A database that was restored or has failed over may have lost consumed entries, so the consumer has to compare
-	// Redis with it again. Even a failed comparison may have found that out, so compareErr is handled afterward.
-	mayHaveLostEntries := s.tracker.Rollbacks() > rollbacksBefore || c.Locations().FailedOverAt != 0
-	if s.consumer != nil && mayHaveLostEntries {
-		s.consumer.SynchronizeSoon()
-	}
 	// Dropped tables would explain a failed comparison, so that error takes precedence.
-	if dropped := s.guard.FindDroppedTables(ctx); dropped != nil {
-		return dropped
+	if err := s.guard.FindDroppedTables(ctx); err != nil {
+		return err
 	}
 	if compareErr != nil {
 		if mustSucceed || errors.Is(compareErr, sqlfence.ErrFenced) {
 			return compareErr
 		}
 	}
-	return s.handleRecreatedTables(ctx, c)
+	return s.handleRecreatedTables(ctx, control)
+}
+
+// compareWithDatabase compares the progress that is recorded in Redis with that in the database.
+func (s *Session) compareWithDatabase(ctx context.Context, control ledger.Control) error {
+	rollbacksBefore := s.tracker.Rollbacks()
+	const isFirst = false
+	err := s.tracker.Compare(ctx, control, isFirst)
+
+	// A database that was restored or has failed over may have lost consumed entries, so the consumer has to
+	// repeat its own comparison. Compare may have detected a restore even if it then failed.
+	wasRestored := s.tracker.Rollbacks() > rollbacksBefore
+	mayHaveLostEntries := wasRestored || control.Locations().FailedOverAt != 0
+	if s.consumer != nil && mayHaveLostEntries {
+		s.consumer.SynchronizeSoon()
+	}
+	return err
 }
 
 // mayReachOtherDatabase reports whether the next request may reach a different database, for example because the

@@ -47,7 +47,7 @@ type Sink struct {
 	SQL   *sink.SQL
 }
 
-// A WriteFunc writes rows in one fenced transaction. number is the transaction's sequence number.
+// A WriteFunc writes changes in one fenced transaction. number is the transaction's sequence number.
 type WriteFunc func(ctx context.Context, number int64, changes []batch.Change) error
 
 // A TableError is a write error that is attributed to one mapping. It mirrors flush.TableError.

@@ -9,34 +9,43 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// If Redis has lost data, its values could overwrite correct rows. Filling a batch therefore ends in one of three ways:
-// the batch is ready to write, the job is halted (stopErr), or a check has to decide first (needsCheck).
+// If Redis has lost data, its values could overwrite correct rows. Filling a batch therefore ends in one of
+// three ways: the batch is ready to write, the job is halted (stopErr), or a check has to decide first
+// (needsCheck).
 
-// fillIfSafe fills b with rows. It sets b.stopErr if the job is halted, and b.needsCheck if a check must run first.
+// fillIfSafe fills b with changes. It sets b.stopErr if the job is halted, and b.needsCheck if a check must run
+// first.
+//
+// Values are valid only if Redis had the job's data both before and after they were read. fillIfSafe makes the
+// first test, and advancePosition the second.
 func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
-	// Values are valid only if Redis had the job's data both before they were read (here) and after (advancePosition).
 	control, err := s.guard.DetectLoss(ctx, b.Control, nil)
 	if err != nil {
 		return s.stopIfHalted(ctx, b, control, err)
 	}
 	if needsCheck(control) {
-		b.Control = control
-		b.needsCheck = true
+		b.requestCheck(control)
 		return nil
 	}
-
-	if err := s.readDirtyKeys(ctx, b, control); err != nil {
+	if err := s.fill(ctx, b, control); err != nil {
 		return s.stopIfHalted(ctx, b, control, err)
+	}
+	return nil
+}
+
+// fill adds the changes of dirty keys to b, and then those of consumed entries.
+func (s *Session) fill(ctx context.Context, b *pendingBatch, control ledger.Control) error {
+	if err := s.readDirtyKeys(ctx, b, control); err != nil {
+		return err
 	}
 	if b.needsCheck || s.consumer == nil {
 		return nil
 	}
 
-	b.Control = control // DetectLoss may have accepted a loss (AcceptEmpty), which affects the IDs of staged batches
-	if err := s.consumer.Fill(ctx, b.Batch, &b.taken); err != nil {
-		return s.stopIfHalted(ctx, b, control, err)
-	}
-	return nil
+	// The consumer needs the control hash that DetectLoss returned. If the job is configured to accept an emptied
+	// Redis, DetectLoss may have just done so, and that affects the IDs of staged batches.
+	b.Control = control
+	return s.consumer.Fill(ctx, b.Batch, &b.taken)
 }
 
 // stopIfHalted stores err in b.stopErr if it means that the job is halted or paused. It returns any other error.
@@ -46,14 +55,15 @@ func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control led
 	}
 	b.stopErr = err
 	if s.consumer != nil && control.IsRolledBack() {
-		// Redis was restored from an older snapshot, so find out whether consumed entries have reappeared. The error is
-		// ignored because only the status needs the answer, and the next pass retries.
+		// Redis was restored from an older snapshot, so find out whether consumed entries have reappeared. The
+		// error is ignored because only the status needs the answer, and the next pass retries.
 		_ = s.consumer.LookForMismatches(ctx, control)
 	}
 	return nil
 }
 
-// readDirtyKeys reads the values of b's marks and converts them to rows. Without marks, it only probes for data loss.
+// readDirtyKeys reads the values of b's marks and converts them to changes. Without marks, it only probes for
+// data loss.
 func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control ledger.Control) error {
 	if len(b.Marks) == 0 {
 		return s.guard.ProbeCanaries(ctx, control)
@@ -69,10 +79,12 @@ func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control le
 // The position is a timestamp that the worker advances in Redis and commits with the rows. If Redis has an older one
 // than the session last saw, it is behind: it has lost writes. advancePosition then sets b.needsCheck.
 func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
-	if len(b.Changes) == 0 && len(b.Contents) == 0 { // with no rows to write or delete, there is no position to commit
+	if len(b.Changes) == 0 && len(b.Contents) == 0 {
+		// With no rows to write or delete, there is no position to commit.
 		_, err := s.guard.CheckIntact(ctx, b.Keys())
 		return err
 	}
+
 	// On Redis Cluster, hash slots other than the job's own can lose data while the control hash survives.
 	slots := s.job.Redis.RemoteSlots(b.Keys())
 	position, control, err := s.tracker.Advance(ctx, b.Control, slots)
@@ -82,6 +94,7 @@ func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
 	if err != nil {
 		return err
 	}
+
 	b.position = position
 	_, err = s.guard.DetectLoss(ctx, control, slots)
 	return err
@@ -97,7 +110,6 @@ func (s *Session) handleRedisBehind(ctx context.Context, b *pendingBatch, slots 
 	if err != nil {
 		return err
 	}
-	b.Control = control
-	b.needsCheck = true
+	b.requestCheck(control)
 	return nil
 }

@@ -8,28 +8,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 )
 
-// A missing row can mean that the application deleted it, or that the mapping has the wrong key. One row that was found
-// rules out the latter, and lifts the limit on no_row: drop.
-
-// noteFoundRows records which mappings have found a row to update or a parent row, for this worker and later ones.
-func (s *Session) noteFoundRows(ctx context.Context, b *batch.Batch) {
-	for r, run := range batch.ByRoute(b.Committed) {
+// recordFoundRows records which mappings have found a row to update or a parent row.
+//
+// With no_row: drop, a change is discarded if the row that it needs is missing. But a mapping with the wrong
+// primary key or foreign key would miss every row, and discard all its data. A mapping may therefore drop only a
+// few changes until it has found one row. That fact is also stored in Redis, for later workers.
+func (s *Session) recordFoundRows(ctx context.Context, b *batch.Batch) {
+	for r, changes := range batch.ByRoute(b.Committed) {
 		needsExistingRows := r.Table.Write == dialect.Update || r.DropsMissingParents
 		if !needsExistingRows {
 			continue
 		}
-		if b.Control.HasFoundRow(r.Name, r.Hash) {
+		if isRecorded := b.Control.HasFoundRow(r.Name, r.Hash); isRecorded {
 			r.HasFoundRow.Store(true)
 			continue
 		}
-		if slices.ContainsFunc(run, foundRow) {
+		if slices.ContainsFunc(changes, foundRow) {
 			r.HasFoundRow.Store(true)
-			_ = s.job.Ledger.RecordFoundRow(ctx, r.Name, r.Hash) // on failure, the next row tries again
+			// If this fails, the next batch that finds a row tries again.
+			_ = s.job.Ledger.RecordFoundRow(ctx, r.Name, r.Hash)
 		}
 	}
 }
 
-// foundRow reports whether a committed row found the table row or the parent row that it needs.
+// foundRow reports whether a committed change found the row or the parent row that it needs.
 func foundRow(change batch.Change) bool {
 	if !change.IsForTable() || change.LacksRow() {
 		return false

@@ -15,83 +15,104 @@ import (
 // starvingRowsBudget is how long a batch keeps starting transactions that wait for a single row.
 const starvingRowsBudget = time.Second
 
-// writeLockedRows retries previously locked rows. Each group holds the entries for one table row.
+// writeLockedRows retries the changes whose rows were locked. Each group holds the changes for one row.
 //
-// A row that was found locked repeatedly is starving. While starvingRowsBudget lasts, each such row gets a
-// transaction of its own, which waits for the lock. All other rows are then written together.
+// A row that was found locked repeatedly is starving, and gets a transaction of its own that waits for the lock.
+// All other changes are then written together.
 func (s *Session) writeLockedRows(ctx context.Context, b *pendingBatch, groups [][]batch.Change) error {
-	var starving [][]batch.Change
-	var rest []batch.Change
-	mustCommitTogether := s.waiting.HasLinkedRows(time.Now()) // a deferred constraint may reject them one by one
-	for _, group := range groups {
-		if !mustCommitTogether && s.waiting.IsStarving(&group[0], time.Now()) {
-			starving = append(starving, group)
-		} else {
-			rest = append(rest, group...)
-		}
+	starving, rest := s.splitOffStarving(groups)
+	untried, err := s.writeStarving(ctx, b, starving)
+	if err != nil {
+		return err
 	}
-
-	deadline := time.Now().Add(starvingRowsBudget)
-	for len(starving) > 0 && time.Now().Before(deadline) {
-		group := starving[0]
-		if !s.waiting.IsStarving(&group[0], time.Now()) {
-			break // the previous wait failed, so lock waits are suspended
-		}
-		if err := s.writeChanges(ctx, b, group); err != nil {
-			return err
-		}
-		starving = starving[1:]
-	}
-
-	for _, group := range starving {
+	for _, group := range untried {
 		rest = append(rest, group...)
 	}
 	return s.writeChanges(ctx, b, rest)
 }
 
-// handleLockConflict handles a transaction that failed on a lock. It repeats the transaction if a stricter lock
-// policy may help. Otherwise it splits the rows until it has isolated a locked one, which it postpones.
-func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, changes []batch.Change, failed txResult) error {
-	conflict := retry.Conflict{Policy: failed.limits.LockPolicy, Took: failed.took}
-	if tryAgain := s.waiting.NoteConflict(changes, conflict, time.Now()); tryAgain {
-		return s.writeChanges(ctx, b, changes)
+// splitOffStarving separates the groups that get their own transactions from all other changes.
+func (s *Session) splitOffStarving(groups [][]batch.Change) (starving [][]batch.Change, rest []batch.Change) {
+	// Rows that are linked by a deferred constraint may be rejected unless they share a transaction.
+	mustCommitTogether := s.waiting.HasLinkedRows(time.Now())
+	for _, group := range groups {
+		if !mustCommitTogether && s.isStarving(group) {
+			starving = append(starving, group)
+		} else {
+			rest = append(rest, group...)
+		}
 	}
-	if len(changes) == 1 {
-		change := &changes[0]
-		if !change.IsForTable() { // it was only being parked or dropped, so the lock isn't on its table row
-			return failed.err
+	return starving, rest
+}
+
+// writeStarving writes one group at a time while starvingRowsBudget lasts, and returns those that it didn't try.
+func (s *Session) writeStarving(
+	ctx context.Context, b *pendingBatch, groups [][]batch.Change,
+) (untried [][]batch.Change, err error) {
+	deadline := time.Now().Add(starvingRowsBudget)
+	for i, group := range groups {
+		// After a failed lock wait, the wait list suspends further ones by reporting no row as starving.
+		mayWait := time.Now().Before(deadline) && s.isStarving(group)
+		if !mayWait {
+			return groups[i:], nil
+		}
+		if err := s.writeChanges(ctx, b, group); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+func (s *Session) isStarving(group []batch.Change) bool {
+	return s.waiting.IsStarving(&group[0], time.Now())
+}
+
+// handleLockConflict handles a transaction that failed on a lock. It repeats the transaction if a stricter lock
+// policy may help. Otherwise it splits the changes until it has isolated one with a locked row, and postpones it.
+func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, tx txResult) error {
+	conflict := retry.Conflict{Policy: tx.limits.LockPolicy, Took: tx.took}
+	if tryAgain := s.waiting.NoteConflict(tx.changes, conflict, time.Now()); tryAgain {
+		return s.writeChanges(ctx, b, tx.changes)
+	}
+
+	if len(tx.changes) == 1 {
+		change := &tx.changes[0]
+		if !change.IsForTable() {
+			// The change was only being parked or dropped, so the lock isn't on its row.
+			return tx.err
 		}
 		s.waiting.NoteLocked(change, conflict, time.Now())
 		return s.writeLater(ctx, b, change)
 	}
-	if failure := s.sink.AsTableError(failed.err); failure != nil && conflict.IsSlow() {
-		// The transaction took long to fail, and kept its other rows locked meanwhile. A bisection would repeat that
-		// at every step.
-		return s.writeSingly(ctx, b, changes, failure.Table)
+
+	if failure := s.sink.AsTableError(tx.err); failure != nil && conflict.IsSlow() {
+		// The transaction took long to fail, and kept its other rows locked meanwhile. A bisection would repeat
+		// that at every step.
+		return s.writeSingly(ctx, b, tx.changes, failure.Table)
 	}
-	return s.writeHalves(ctx, b, changes)
+	return s.writeHalves(ctx, b, tx.changes)
 }
 
-// writeSingly writes each row of the given mapping in its own transaction, until its whole table appears to be
-// locked. The rows of other mappings are written as usual.
+// writeSingly writes each change of the given mapping in its own transaction, until its whole table appears to be
+// locked. The changes of other mappings are written as usual.
 func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, changes []batch.Change, mapping string) error {
-	for r, run := range batch.ByRoute(changes) {
-		for len(run) > 0 {
-			n := len(run)
+	for r, remaining := range batch.ByRoute(changes) {
+		for len(remaining) > 0 {
+			next := remaining
 			if r.Name == mapping && !s.waiting.IsTableLocked(r, time.Now()) {
-				n = 1
+				next = remaining[:1]
 			}
-			if err := s.writeChanges(ctx, b, run[:n]); err != nil {
+			if err := s.writeChanges(ctx, b, next); err != nil {
 				return err
 			}
-			run = run[n:]
+			remaining = remaining[len(next):]
 		}
 	}
 	return nil
 }
 
-// tryWaitForDependency adds a row to the wait list if the database may have rejected it only because it overtook a
-// waiting change, such as one that inserts its parent row or frees a unique value. It reports whether the row now
+// tryWaitForDependency adds a change to the wait list if the database may have rejected it only because it overtook a
+// waiting change, such as one that inserts its parent row or frees a unique value. It reports whether the change now
 // waits.
 func (s *Session) tryWaitForDependency(change *batch.Change, class dialect.Class, txErr error) bool {
 	if class == dialect.BadReference {
@@ -105,7 +126,7 @@ func (s *Session) tryWaitForDependency(change *batch.Change, class dialect.Class
 	return false
 }
 
-// writeLater postpones a row, and stores it in lockkeeper_parked if necessary.
+// writeLater postpones a change, and stores it in lockkeeper_parked if necessary.
 func (s *Session) writeLater(ctx context.Context, b *pendingBatch, change *batch.Change) error {
 	if needsTx := s.postponeChange(b, change); !needsTx {
 		return nil
@@ -113,7 +134,7 @@ func (s *Session) writeLater(ctx context.Context, b *pendingBatch, change *batch
 	return s.writeChanges(ctx, b, []batch.Change{*change})
 }
 
-// postponeChange leaves a row for a later batch. It reports whether a transaction must first store it in
+// postponeChange leaves a change for a later batch. It reports whether a transaction must first store it in
 // lockkeeper_parked.
 func (s *Session) postponeChange(b *pendingBatch, change *batch.Change) (needsTx bool) {
 	return s.waiting.Postpone(b.Batch, &b.taken.Retries, change, time.Now())

@@ -9,18 +9,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
+// A configChange holds the summaries of the previous worker's mappings and of this worker's, which differ.
+type configChange struct {
+	previous ledger.Mappings
+	current  ledger.Mappings
+}
+
+// isKnownEdit reports whether the mappings were certainly edited. Older releases store no summary, so a missing
+// one proves nothing. The only evidence of an edit is then an outdated mapping name in a pause or a parked key.
+func (c configChange) isKnownEdit() bool { return c.previous.ConfigHash != "" }
+
+// hasMapping reports whether a summary includes the mapping with the given name.
+func hasMapping(summary ledger.Mappings, name string) bool { return summary.SettingsHashes[name] != "" }
+
 // adoptMappings handles a config change. Each worker stores a summary of its mappings in Redis. If the previous
 // worker's summary differs, a Redis key may now convert to different rows or belong to another mapping, and a
 // rejected value may now be valid. adoptMappings therefore queues the affected keys to be flushed again.
-func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsHash string) error {
-	previous := c.Mappings()
+func (s *Session) adoptMappings(ctx context.Context, control ledger.Control, mappingsHash string) error {
+	previous := control.Mappings()
 	if previous.ConfigHash == mappingsHash {
 		return nil
 	}
 	current := describeMappings(s.job.Routes, mappingsHash)
-	// Older releases store no summary, so a missing one doesn't prove that anything was edited. In that case, the only
-	// evidence is an outdated mapping name in a pause or a parked key.
-	isKnownEdit := previous.ConfigHash != ""
+	edit := configChange{previous: previous, current: current}
 
 	if err := s.markKeysOfEditedMappings(ctx, previous); err != nil {
 		return err
@@ -29,29 +40,28 @@ func (s *Session) adoptMappings(ctx context.Context, c ledger.Control, mappingsH
 		return err
 	}
 	// Requeue before ending the pauses, because a pause may be the last record of a removed mapping's name.
-	if err := s.requeueHeldMarks(ctx, previous, sortedPauses(c)); err != nil {
+	if err := s.requeueHeldMarks(ctx, previous, sortedPauses(control)); err != nil {
 		return err
 	}
-	if err := s.endAutoPauses(ctx, c, current, isKnownEdit); err != nil {
+	if err := s.endAutoPauses(ctx, control, edit); err != nil {
 		return err
 	}
-	if err := s.retryParked(ctx, isKnownEdit); err != nil {
+	if err := s.retryParked(ctx, edit); err != nil {
 		return err
 	}
 	return s.job.Ledger.RecordMappings(ctx, current)
 }
 
-// endAutoPauses ends the automatic pauses of removed mappings. If isKnownEdit is set, it ends those of all mappings.
-func (s *Session) endAutoPauses(ctx context.Context, c ledger.Control, current ledger.Mappings, isKnownEdit bool) error {
-	for _, pause := range sortedPauses(c) {
-		if !isAutoPause(pause) {
+// endAutoPauses ends the automatic pauses whose cause may be gone: all of them after a known edit, and otherwise
+// those of removed mappings.
+func (s *Session) endAutoPauses(ctx context.Context, control ledger.Control, edit configChange) error {
+	for _, pause := range sortedPauses(control) {
+		causeMayBeGone := edit.isKnownEdit() || !hasMapping(edit.current, pause.Table)
+		if !isAutoPause(pause) || !causeMayBeGone {
 			continue
 		}
-		mappingIsRemoved := current.SettingsHashes[pause.Table] == ""
-		if isKnownEdit || mappingIsRemoved { // the cause of the pause may be gone
-			if err := s.job.Ledger.EndAutoPause(ctx, c, pause.Table); err != nil {
-				return err
-			}
+		if err := s.job.Ledger.EndAutoPause(ctx, control, pause.Table); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -60,7 +70,11 @@ func (s *Session) endAutoPauses(ctx context.Context, c ledger.Control, current l
 // describeMappings returns the summary that the next worker compares its mappings with. SettingsHashes maps each
 // mapping's name to a hash of the settings that determine its rows.
 func describeMappings(routes route.Routes, hash string) ledger.Mappings {
-	record := ledger.Mappings{ConfigHash: hash, SettingsHashes: make(map[string]string), Polls: routes.Polls()}
+	record := ledger.Mappings{
+		ConfigHash:     hash,
+		SettingsHashes: make(map[string]string),
+		Polls:          routes.Polls(),
+	}
 	for _, r := range routes {
 		record.SettingsHashes[r.Name] = r.RowsHash
 		if r.Take {
@@ -83,13 +97,12 @@ func isAutoPause(pause ledger.Pause) bool {
 // would skip these keys, because their values still match the stored digests.
 func (s *Session) markKeysOfEditedMappings(ctx context.Context, previous ledger.Mappings) error {
 	for _, r := range s.job.Routes {
-		previousHash := previous.SettingsHashes[r.Name]
-		if previousHash == r.RowsHash {
+		if previous.SettingsHashes[r.Name] == r.RowsHash {
 			continue
 		}
 		// If several mappings share their Redis keys, one of them reads the keys and keeps the digests for all.
 		reader := r.Reader()
-		isNew := previousHash == ""
+		isNew := !hasMapping(previous, r.Name)
 		if isNew && reader == r {
 			continue // it has no digests yet, so a scan skips none of its keys
 		}
@@ -116,7 +129,9 @@ func (s *Session) markKeysWithDigests(ctx context.Context, r *route.Route) error
 // removed entries. If that key doesn't exist, its rows must be deleted, but no scan would find it. The key is
 // therefore marked as deleted here.
 func (s *Session) markMissingFixedKeys(ctx context.Context) error {
-	fixed := s.job.Routes.Filter(func(r *route.Route) bool { return r.DeletesEntries && r.Mapper.Keys.IsFixed() })
+	fixed := s.job.Routes.Filter(func(r *route.Route) bool {
+		return r.DeletesEntries && r.Mapper.Keys.IsFixed()
+	})
 	for _, r := range fixed.Readers() {
 		key := r.Mapper.Keys.Key(nil) // a fixed key has no placeholders to fill in
 		// MarkDeleted does nothing if the key exists.
@@ -142,9 +157,9 @@ func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings
 	return nil
 }
 
-// retryParked retries the parked keys that now belong to a different mapping. If isKnownEdit is set, it retries those
+// retryParked retries the parked keys that now belong to a different mapping. After a known edit, it retries those
 // of all mappings.
-func (s *Session) retryParked(ctx context.Context, isKnownEdit bool) error {
+func (s *Session) retryParked(ctx context.Context, edit configChange) error {
 	return s.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		var names []string
 		for _, parked := range page {
@@ -152,7 +167,8 @@ func (s *Session) retryParked(ctx context.Context, isKnownEdit bool) error {
 			if r == nil || !isSafeToRetry(r, &parked) {
 				continue
 			}
-			if isKnownEdit || r.Name != parked.Table {
+			hasOtherMapping := r.Name != parked.Table
+			if edit.isKnownEdit() || hasOtherMapping {
 				names = append(names, ledger.ParkedName(parked.Key, parked.Entry))
 			}
 		}

@@ -9,130 +9,204 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A row whose foreign key refers to a missing parent row waits as backlog for as long as package retry allows. It is
-// then parked, or dropped if its mapping has no_row: drop.
-//
-// A result named needsTx means that the row must go into another transaction, which writes, parks or drops it.
-
-// reasonParkedParent starts the reason for parking a row whose parent may itself be parked. Such a row doesn't count
-// toward pausing its mapping.
+// reasonParkedParent starts the reason for parking a change whose parent may itself be parked. Such a change
+// doesn't count toward pausing its mapping.
 const reasonParkedParent = "its parent row is missing, but a parked key or entry of "
 
-// handleMissingParents looks for rows with missing parents after a foreign key violation, and postpones, parks or drops
-// them. If it found any, it returns the rows that still need a transaction.
-func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, changes []batch.Change, txErr error) (remaining []batch.Change, found bool, err error) {
-	if s.sink.SQL == nil { // a custom sink can't look up parent rows
-		return nil, false, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-	defer cancel()
-	searches := make(parentSearches)
-	// list[i] can hold several table rows. For each of them, parentTables names the table that lacks its parent, or is
-	// "" if no parent is missing.
-	for i, parentTables := range s.sink.SQL.DiagnoseMissingParents(ctx, changes, txErr) {
-		change := changes[i]
-		table, lacksParent := batch.MissingParents(parentTables).FirstTable()
-		if !lacksParent {
-			remaining = append(remaining, change)
-			continue
-		}
-		found = true
-		var needsTx bool
-		if change.Route.DropsMissingParents {
-			search := searches.get(ctx, s, b, change.Route, table)
-			needsTx, err = s.postponeOrDrop(ctx, b, &change, parentTables, search)
-		} else {
-			needsTx, err = s.postponeOrPark(ctx, b, &change, table, txErr)
-		}
-		if err != nil {
-			return nil, false, err
-		}
-		if needsTx {
-			remaining = append(remaining, change)
-		}
-	}
-	if err := searches.markParents(ctx, s.job.Ledger); err != nil {
-		return nil, false, err
-	}
-	return remaining, found, nil
+// A missingParentHandler decides what happens to each change of a transaction that violated a foreign key. A
+// change whose parent row is missing is postponed for as long as package retry allows. It is then parked, or
+// dropped if its mapping has no_row: drop.
+type missingParentHandler struct {
+	session  *Session
+	batch    *pendingBatch
+	tx       txResult
+	searches parentSearches
+
+	// nextTx collects the changes that need another transaction: those that have their parents, those to drop,
+	// and the consumed entries to store in lockkeeper_parked.
+	nextTx []batch.Change
 }
 
-// postponeOrPark postpones a row with a missing parent, or parks it. Unlike a drop, parking can be undone, so there
-// is no need to find out first whether the parent is merely late.
-func (s *Session) postponeOrPark(ctx context.Context, b *pendingBatch, change *batch.Change, parentTable string, txErr error) (needsTx bool, err error) {
-	if s.waiting.TryWaitForReference(change, time.Now()) {
-		return s.postponeChange(b, change), nil
+// handleMissingParents sets aside the changes of a failed transaction whose parent rows are missing, and writes
+// the others. If it can't identify any such change, it falls back to bisection.
+func (s *Session) handleMissingParents(ctx context.Context, b *pendingBatch, tx txResult) error {
+	if canLookUpParents := s.sink.SQL != nil; !canLookUpParents {
+		return s.isolateRejected(ctx, b, tx, dialect.BadReference)
 	}
-	if change.IsConsumed() && b.taken.Retries.WaitsBeforeParking(change) { // parkOrRetry handles a dirty key's attempts
-		return s.postponeForParent(b, change, retry.ParentUnknown), nil
+
+	handler := &missingParentHandler{
+		session:  s,
+		batch:    b,
+		tx:       tx,
+		searches: make(parentSearches),
 	}
+	found, err := handler.handleAll(ctx)
+	if err != nil {
+		return err
+	}
+	if !found {
+		return s.isolateRejected(ctx, b, tx, dialect.BadReference)
+	}
+	return s.writeChanges(ctx, b, handler.nextTx)
+}
+
+// handleAll postpones, parks or drops each change that lacks a parent, and reports whether it found any.
+func (h *missingParentHandler) handleAll(ctx context.Context) (found bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+
+	missingByChange := h.session.sink.SQL.DiagnoseMissingParents(ctx, h.tx.changes, h.tx.err)
+	for i, missing := range missingByChange {
+		change := h.tx.changes[i]
+		parentTable, lacksParent := batch.MissingParents(missing).FirstTable()
+		if !lacksParent {
+			h.addToNextTx(&change)
+			continue
+		}
+
+		found = true
+		if change.Route.DropsMissingParents {
+			search := h.searchFor(ctx, change.Route, parentTable)
+			err = h.postponeOrDrop(ctx, &change, missing, search)
+		} else {
+			err = h.postponeOrPark(ctx, &change, parentTable)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+
+	return found, h.searches.markParents(ctx, h.session.job.Ledger)
+}
+
+// searchFor returns the search for a mapping's parents in a table, and starts it if necessary.
+func (h *missingParentHandler) searchFor(ctx context.Context, child *route.Route, table string) *parentSearch {
+	ref := reference{child: child, parentTable: table}
+	if h.searches[ref] == nil {
+		h.searches[ref] = h.session.startParentSearch(ctx, h.batch, ref)
+	}
+	return h.searches[ref]
+}
+
+// postponeOrPark handles a missing parent without no_row: drop. Unlike a drop, parking can be undone, so there is
+// no need to find out first whether the parent is merely late.
+func (h *missingParentHandler) postponeOrPark(
+	ctx context.Context, change *batch.Change, parentTable string,
+) error {
+	// A change that is already on the wait list may be the one that inserts the parent.
+	if h.session.waiting.TryWaitForReference(change, time.Now()) {
+		if needsTx := h.session.postponeChange(h.batch, change); needsTx {
+			h.addToNextTx(change)
+		}
+		return nil
+	}
+
+	if !change.IsConsumed() {
+		return h.session.retryOrParkDirtyKey(ctx, h.batch, change, h.rejectionFor(parentTable))
+	}
+	if h.batch.taken.Retries.WaitsBeforeParking(change) {
+		h.postpone(change, retry.ParentUnknown)
+		return nil
+	}
+	flagForParking(change, h.rejectionFor(parentTable))
+	h.addToNextTx(change)
+	return nil
+}
+
+func (h *missingParentHandler) rejectionFor(parentTable string) rejection {
 	reason := "its foreign key refers to a missing row"
 	if parentTable != dialect.UnknownTable {
 		reason += " of the table " + parentTable
 	}
-	return s.parkOrRetry(ctx, b, change, rejection{class: dialect.BadReference, code: s.sink.Code(txErr), reason: reason})
+	return rejection{
+		class:  dialect.BadReference,
+		code:   h.session.sink.Code(h.tx.err),
+		reason: reason,
+	}
 }
 
-// postponeOrDrop handles a missing parent under no_row: drop. It postpones the row while the parent may still arrive,
-// and then drops it. It parks the row instead if the parent may be parked, or if the mapping looks wrong.
-func (s *Session) postponeOrDrop(ctx context.Context, b *pendingBatch, change *batch.Change, parentTables batch.MissingParents, search *parentSearch) (needsTx bool, err error) {
-	search.collectParentKeys(ctx, change, parentTables)
+// postponeOrDrop handles a missing parent under no_row: drop. It postpones the change while the parent may still
+// arrive, and then drops it. It parks the change instead if the parent may be parked, or the mapping looks wrong.
+func (h *missingParentHandler) postponeOrDrop(
+	ctx context.Context, change *batch.Change, missing batch.MissingParents, search *parentSearch,
+) error {
+	search.collectParentKeys(ctx, change, missing)
 	if search.jobIsBehind {
-		return s.postponeForParent(b, change, retry.ParentExpected), nil
+		h.postpone(change, retry.ParentExpected)
+		return nil
 	}
-	redisNow := b.Control.ReadAt()
-	if s.waiting.WaitsBeforeDropping(&b.taken.Retries, change, time.Now(), redisNow) {
-		return s.postponeForParent(b, change, retry.ParentUnknown), nil
+	redisNow := h.batch.Control.ReadAt()
+	if h.session.waiting.WaitsBeforeDropping(&h.batch.taken.Retries, change, time.Now(), redisNow) {
+		h.postpone(change, retry.ParentUnknown)
+		return nil
 	}
 
-	// The row has used up its attempts. Before dropping it, consider everything that may still insert the parent: this
-	// job's mappings, other jobs and open transactions.
-	writers, err := search.describeWriters(ctx, b.Control)
+	// The change has used up its attempts. Before dropping it, consider everything that may still insert the
+	// parent: this job's mappings, other jobs and open transactions.
+	writers, err := search.describeWriters(ctx, h.batch.Control)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if writers.AreBehind || retry.AwaitsScan(change, writers.ScanDelay, redisNow) {
-		return s.postponeForParent(b, change, retry.ParentExpected), nil
+		h.postpone(change, retry.ParentExpected)
+		return nil
 	}
-	if writers.ParkedBy != "" {
-		reason := reasonParkedParent + writers.ParkedBy + " may insert that row, so it was not dropped: resolve those first, then retry"
-		return s.parkInsteadOfDropping(ctx, b, change, reason)
+	if parentMayBeParked := writers.ParkedBy != ""; parentMayBeParked {
+		reason := reasonParkedParent + writers.ParkedBy +
+			" may insert that row, so it was not dropped: resolve those first, then retry"
+		return h.park(ctx, change, reason)
 	}
-	return s.dropUnlessMisconfigured(ctx, b, change, parentTables)
+	return h.dropUnlessMisconfigured(ctx, change, missing)
 }
 
-// dropUnlessMisconfigured drops a row whose parent isn't coming. If the mapping has dropped many rows and never written
-// one, its foreign key is probably mapped to the wrong field, so the row is parked instead.
-func (s *Session) dropUnlessMisconfigured(ctx context.Context, b *pendingBatch, change *batch.Change, parentTables batch.MissingParents) (needsTx bool, err error) {
+// dropUnlessMisconfigured drops a change whose parent isn't coming. If the mapping has dropped many changes and
+// never written one, its foreign key is probably mapped to the wrong field, so the change is parked instead.
+func (h *missingParentHandler) dropUnlessMisconfigured(
+	ctx context.Context, change *batch.Change, missing batch.MissingParents,
+) error {
 	r := change.Route
-	mappingLooksWrong := !b.HasFoundRow(r) && s.dropped[r] >= ParkAllowance
+	mappingLooksWrong := !h.batch.HasFoundRow(r) && h.session.dropped[r] >= ParkAllowance
 	if mappingLooksWrong {
-		reason := fmt.Sprintf("its parent row is missing, but it was not dropped because the mapping has never written a row to table %s: check the fields mapped to foreign keys, then retry", r.Table.Name)
-		return s.parkInsteadOfDropping(ctx, b, change, reason)
+		reason := fmt.Sprintf("its parent row is missing, but it was not dropped because "+
+			"the mapping has never written a row to table %s: "+
+			"check the fields mapped to foreign keys, then retry", r.Table.Name)
+		return h.park(ctx, change, reason)
 	}
-	s.dropped[r]++
-	change.DropMissingParents(parentTables)
-	return true, nil
+
+	h.session.dropped[r]++
+	change.DropMissingParents(missing)
+	h.addToNextTx(change)
+	return nil
 }
 
-// postponeForParent leaves a row for a later batch. With retry.ParentExpected, a writer of the parent table is behind,
-// so the failure doesn't use up one of the row's attempts.
-func (s *Session) postponeForParent(b *pendingBatch, change *batch.Change, parent retry.ParentState) (needsTx bool) {
-	return s.waiting.PostponeForParent(b.Batch, &b.taken.Retries, change, parent)
+// postpone leaves a change for a later batch. With retry.ParentExpected, a writer of the parent table is behind,
+// so the failure doesn't use up one of the change's attempts.
+func (h *missingParentHandler) postpone(change *batch.Change, parent retry.ParentState) {
+	needsTx := h.session.waiting.PostponeForParent(h.batch.Batch, &h.batch.taken.Retries, change, parent)
+	if needsTx {
+		h.addToNextTx(change)
+	}
 }
 
-func (s *Session) parkInsteadOfDropping(ctx context.Context, b *pendingBatch, change *batch.Change, reason string) (needsTx bool, err error) {
+// park parks a change that isn't safe to drop.
+func (h *missingParentHandler) park(ctx context.Context, change *batch.Change, reason string) error {
 	bad := &rows.BadValue{Reason: reason}
 	if change.IsConsumed() {
-		change.Refuse(bad) // makes the next transaction store it in lockkeeper_parked
-		return true, nil
+		// The next transaction stores a refused entry in lockkeeper_parked.
+		change.Refuse(bad)
+		h.addToNextTx(change)
+		return nil
 	}
-	p := change.Parking(bad)
-	b.Parks = append(b.Parks, p)
-	return false, s.pauser.applyParkLimit(ctx, &p)
+	parking := change.Parking(bad)
+	return h.session.parkDirtyKey(ctx, h.batch, &parking)
+}
+
+func (h *missingParentHandler) addToNextTx(change *batch.Change) {
+	h.nextTx = append(h.nextTx, *change)
 }
 
 // hasMissingParents reports whether consumed entries wait for their parent rows.

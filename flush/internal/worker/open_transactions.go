@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
@@ -10,20 +11,24 @@ import (
 // open may have inserted a parent row that the worker can't see yet.
 type openTransactions map[string]time.Time
 
-// updated returns the record for the transactions that are open now. Known ones keep their time.
-func (t openTransactions) updated(ids []string) openTransactions {
+// refreshOpenTransactions updates and returns the session's record of the transactions that are writing to table.
+func (s *Session) refreshOpenTransactions(ctx context.Context, table string) openTransactions {
+	db := s.sink.SQL
+	previous := s.parentWriters[table]
 	open := make(openTransactions)
-	for _, id := range ids {
-		firstSeen, known := t[id]
+	for _, id := range db.Tables.ListWriters(ctx, db.DB, table) {
+		firstSeen, known := previous[id]
 		if !known {
 			firstSeen = time.Now()
 		}
 		open[id] = firstSeen
 	}
+	s.parentWriters[table] = open
 	return open
 }
 
-// hasLongRunning reports whether a transaction has been open for most of the time that a row waits for its parent.
+// hasLongRunning reports whether a transaction has been open for at least half the time that a change waits for
+// its parent.
 func (t openTransactions) hasLongRunning() bool {
 	for _, firstSeen := range t {
 		if time.Since(firstSeen) >= retry.ParentWait/2 {

@@ -14,7 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// Suppose that an order refers to user 7, who has no row, and its mapping has no_row: drop. The search has these steps:
+// Suppose that an order refers to user 7, who has no row, and its mapping has no_row: drop. The search has these
+// steps:
 //
 //  1. startParentSearch finds the mappings that insert users, and whether they are behind.
 //  2. collectParentKeys derives the Redis key "user:7", which markParents later marks as dirty.
@@ -42,19 +43,15 @@ type reference struct {
 	parentTable string
 }
 
-// get returns the search for a mapping's parents in a table, and starts it if necessary.
-func (searches parentSearches) get(ctx context.Context, s *Session, b *pendingBatch, child *route.Route, table string) *parentSearch {
-	ref := reference{child: child, parentTable: table}
-	if searches[ref] == nil {
-		searches[ref] = s.startParentSearch(ctx, b, child, table)
+// startParentSearch finds the job's mappings and the open transactions that may insert into the parent table.
+func (s *Session) startParentSearch(ctx context.Context, b *pendingBatch, ref reference) *parentSearch {
+	search := &parentSearch{
+		session:    s,
+		table:      ref.parentTable,
+		parentKeys: make(map[string]bool),
 	}
-	return searches[ref]
-}
-
-func (s *Session) startParentSearch(ctx context.Context, b *pendingBatch, child *route.Route, table string) *parentSearch {
-	search := &parentSearch{session: s, table: table, parentKeys: make(map[string]bool)}
 	for _, r := range s.job.Routes {
-		if r == child || !mayInsertInto(r, table) {
+		if r == ref.child || !mayInsertInto(r, ref.parentTable) {
 			continue
 		}
 		search.inserters = append(search.inserters, r)
@@ -62,11 +59,9 @@ func (s *Session) startParentSearch(ctx context.Context, b *pendingBatch, child 
 			search.jobIsBehind = true
 		}
 	}
-	// An open transaction may have inserted the parent without committing it yet. The session remembers when it first
-	// saw each one, so that it can tell which are long-running.
-	open := s.sink.SQL.Tables.ListWriters(ctx, s.sink.SQL.DB, table)
-	s.parentWriters[table] = s.parentWriters[table].updated(open)
-	search.hasLongTransaction = s.parentWriters[table].hasLongRunning()
+
+	open := s.refreshOpenTransactions(ctx, ref.parentTable)
+	search.hasLongTransaction = open.hasLongRunning()
 	return search
 }
 
@@ -82,7 +77,8 @@ func (searches parentSearches) markParents(ctx context.Context, l *ledger.Ledger
 	return errors.Join(errs...)
 }
 
-// mayInsertInto reports whether a mapping could insert rows into table. Custom SQL or a function can write to any table.
+// mayInsertInto reports whether a mapping could insert rows into table. Custom SQL or a function can write to
+// any table.
 func mayInsertInto(r *route.Route, table string) bool {
 	if r.Table.Write == dialect.Update {
 		return false
@@ -95,9 +91,10 @@ func canDeriveRedisKey(r *route.Route) bool { return r.Mapper.ExactKey }
 
 // hasPendingChanges reports whether a mapping probably has unwritten changes beyond the current batch.
 func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
-	// A full batch suggests that more marks are pending, probably for the same mappings as its rows.
+	// A full batch suggests that more marks are pending, probably for the same mappings as its changes.
 	hasMoreMarks := len(b.Marks) >= min(b.Size, MaxBatch)
-	if hasMoreMarks && slices.ContainsFunc(b.Changes, func(change batch.Change) bool { return change.Route == r }) {
+	isOfMapping := func(change batch.Change) bool { return change.Route == r }
+	if hasMoreMarks && slices.ContainsFunc(b.Changes, isOfMapping) {
 		return true
 	}
 	if s.pauser.paused[r.Name] || s.waiting.MayInsertLater(r, time.Now()) {
@@ -106,12 +103,15 @@ func (s *Session) hasPendingChanges(b *pendingBatch, r *route.Route) bool {
 	return s.reporter.BacklogOf(r.Name).Entries > 0
 }
 
-// describeWriters summarizes everything that may still insert the parents: this job, other jobs and open transactions.
-// That takes requests, so it is only called for rows that have used up their attempts.
-func (p *parentSearch) describeWriters(ctx context.Context, control ledger.Control) (*meaning.ParentWriters, error) {
+// describeWriters summarizes everything that may still insert the parents: this job, other jobs and open
+// transactions. That takes requests, so it is only called for changes that have used up their attempts.
+func (p *parentSearch) describeWriters(
+	ctx context.Context, control ledger.Control,
+) (*meaning.ParentWriters, error) {
 	if p.writers != nil {
 		return p.writers, nil
 	}
+
 	writers := p.session.reviewer.ReadParentWriters(ctx, control, p.table)
 	if p.hasLongTransaction {
 		writers.AreBehind = true
@@ -121,42 +121,39 @@ func (p *parentSearch) describeWriters(ctx context.Context, control ledger.Contr
 			writers.ScanDelay = max(writers.ScanDelay, r.ScanDelay())
 		}
 	}
-	mapping, err := p.findParkedInserter(ctx)
-	if err != nil {
+	if err := p.addParkedInserter(ctx, &writers); err != nil {
 		return nil, err
 	}
-	if mapping != "" {
-		writers.ParkedBy = "the mapping " + mapping
-	}
+
 	p.writers = &writers
 	return p.writers, nil
 }
 
-// findParkedInserter returns the name of one of the inserters that has a parked key or entry, or "".
-func (p *parentSearch) findParkedInserter(ctx context.Context) (mapping string, err error) {
+// addParkedInserter sets writers.ParkedBy if one of the inserters has a parked key or entry.
+func (p *parentSearch) addParkedInserter(ctx context.Context, writers *meaning.ParentWriters) error {
 	if len(p.inserters) == 0 {
-		return "", nil
+		return nil
 	}
 	names := p.inserters.Names()
-	errFound := errors.New("found a parked key or entry") // only stops the iteration
-	err = p.session.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
+	errStop := errors.New("found a parked key or entry")
+	err := p.session.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		for _, parked := range page {
 			if slices.Contains(names, parked.Table) {
-				mapping = parked.Table
-				return errFound
+				writers.ParkedBy = "the mapping " + parked.Table
+				return errStop
 			}
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errFound) {
-		return "", err
+	if errors.Is(err, errStop) {
+		return nil
 	}
-	return mapping, nil
+	return err
 }
 
-// collectParentKeys derives the names of the Redis keys that would hold a row's missing parents, and saves them for
-// markParents. For example, a missing user with ID 7 gives "user:7". It only considers mappings that rely on scans,
-// and whose Redis key names follow from the primary key.
+// collectParentKeys derives the names of the Redis keys that would hold a change's missing parents, and saves
+// them for markParents. For example, a missing user with ID 7 gives "user:7". It only considers mappings that
+// rely on scans, and whose Redis key names follow from the primary key.
 func (p *parentSearch) collectParentKeys(ctx context.Context, change *batch.Change, missing batch.MissingParents) {
 	db := p.session.sink.SQL
 	for _, r := range p.inserters {
@@ -164,13 +161,17 @@ func (p *parentSearch) collectParentKeys(ctx context.Context, change *batch.Chan
 		if !reliesOnScans || !canDeriveRedisKey(r) {
 			continue
 		}
-		keyColumns := r.Table.Key[:r.Table.ParentWidth] // the primary key columns that come from the Redis key's name
+
+		// These are the primary key columns whose values come from the name of the Redis key.
+		keyColumns := r.Table.Key[:r.Table.ParentWidth]
 		for i, cells := range change.TableRows() {
-			if missing[i] != p.table {
+			if lacksParentInTable := missing[i] == p.table; !lacksParentInTable {
 				continue
 			}
-			if parent := db.Tables.ParentOf(ctx, db.DB, change.Route.Table, cells, p.table, keyColumns); parent != nil {
-				p.parentKeys[r.Mapper.KeyName(parent)] = true
+			primaryKey := db.Tables.ParentOf(ctx, db.DB, change.Route.Table, cells, p.table, keyColumns)
+			if primaryKey != nil {
+				redisKey := r.Mapper.KeyName(primaryKey)
+				p.parentKeys[redisKey] = true
 			}
 		}
 	}

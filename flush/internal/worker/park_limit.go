@@ -7,12 +7,29 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// A wrong mapping would park every key, so each pass limits the keys that an unproven mapping may park. For example,
-// with maxParked at 0.1, parking 30 of 100 keys pauses the mapping. Parking 15 doesn't, because of ParkAllowance.
-// A mapping is proven, and exempt, once its written rows outnumber its parked ones by more than ParkAllowance.
+// ParkAllowance is how many of a mapping's keys a pass may always park, whatever fraction of its keys that is.
+const ParkAllowance = 20
+
+// A parkLimiter pauses a mapping that parks too many keys in one pass, which suggests that the mapping is wrong
+// rather than the values. For example, with maxParked at 0.1, parking 30 of 100 keys pauses the mapping. Parking
+// 15 doesn't, because of ParkAllowance.
+//
+// A mapping is proven once its written changes outnumber its parked ones by more than ParkAllowance. From then
+// on, it is exempt from the limit.
+type parkLimiter struct {
+	job       *job.Job
+	pauser    *autoPauser
+	maxParked float64 // the largest fraction of a mapping's keys that a pass may park
+
+	// All maps are keyed by mapping name.
+	tallies    map[string]*tally
+	proven     map[string]bool
+	netWritten map[string]int // written changes minus parked ones, until the mapping is proven
+}
 
 // A tally counts the keys of one mapping in a pass.
 type tally struct {
@@ -23,69 +40,84 @@ type tally struct {
 	since     time.Time // when the pass read the mapping's first key, by the Redis clock
 }
 
+func newParkLimiter(j *job.Job, pauser *autoPauser, maxParked float64) *parkLimiter {
+	return &parkLimiter{
+		job:        j,
+		pauser:     pauser,
+		maxParked:  maxParked,
+		tallies:    make(map[string]*tally),
+		proven:     make(map[string]bool),
+		netWritten: make(map[string]int),
+	}
+}
+
 // limitInvalidValues counts a batch's keys, and pauses the mappings that have parked too many for invalid values.
-func (ap *autoPauser) limitInvalidValues(ctx context.Context, b *batch.Batch) error {
+func (l *parkLimiter) limitInvalidValues(ctx context.Context, b *batch.Batch) error {
 	// Count all keys first, so that the parked ones are compared with the whole batch.
 	for r, changes := range batch.ByRoute(b.Changes) {
-		ap.countKeys(b.Control, r.Name, len(changes))
+		l.countKeys(b.Control, r.Name, len(changes))
 	}
 	for i := range b.Parks {
-		ap.countKeys(b.Control, b.Parks[i].Table, 1)
+		l.countKeys(b.Control, b.Parks[i].Table, 1)
 	}
 	for i := range b.Parks {
 		p := &b.Parks[i]
-		if p.Table == "" { // the key matches no mapping
+		if matchesNoMapping := p.Table == ""; matchesNoMapping {
 			continue
 		}
-		if err := ap.applyParkLimit(ctx, p); err != nil {
+		if err := l.countAndEnforce(ctx, p); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (ap *autoPauser) countKeys(c ledger.Control, mapping string, n int) {
-	if ap.tallies[mapping] == nil {
-		ap.tallies[mapping] = &tally{since: c.ReadAt()}
+func (l *parkLimiter) countKeys(c ledger.Control, mapping string, n int) {
+	if l.tallies[mapping] == nil {
+		l.tallies[mapping] = &tally{since: c.ReadAt()}
 	}
-	ap.tallies[mapping].keys += n
+	l.tallies[mapping].keys += n
 }
 
-// applyParkLimit counts a parked key, and pauses its mapping if there are too many.
-func (ap *autoPauser) applyParkLimit(ctx context.Context, p *batch.Parking) error {
-	// A row that is parked because its parent may be parked says nothing about its own mapping.
-	causedByOtherMapping := strings.HasPrefix(p.Reason, reasonParkedParent)
-	if ap.proven[p.Table] || causedByOtherMapping {
+// countAndEnforce counts a parked key, and pauses its mapping if there are too many.
+func (l *parkLimiter) countAndEnforce(ctx context.Context, parking *batch.Parking) error {
+	mapping := parking.Table
+	// A change that is parked because its parent may be parked says nothing about its own mapping.
+	causedByOtherMapping := strings.HasPrefix(parking.Reason, reasonParkedParent)
+	if l.proven[mapping] || causedByOtherMapping {
 		return nil
 	}
-	ap.netWritten[p.Table]--
-	t := ap.tallies[p.Table]
-	t.parked++
-	t.unchecked = append(t.unchecked, p.Name())
-	if ap.paused[p.Table] || !ap.exceedsLimit(t) {
+
+	l.netWritten[mapping]--
+	counts := l.tallies[mapping]
+	counts.parked++
+	counts.unchecked = append(counts.unchecked, parking.Name())
+	if l.pauser.paused[mapping] || !l.exceedsLimit(counts) {
 		return nil
 	}
 
 	// Correcting the count takes a request to Redis, so it is only done once the limit appears to be exceeded.
-	if err := ap.discountAlreadyParked(ctx, t); err != nil {
+	if err := l.discountAlreadyParked(ctx, counts); err != nil {
 		return err
 	}
-	if !ap.exceedsLimit(t) {
+	if !l.exceedsLimit(counts) {
 		return nil
 	}
-	reason := fmt.Sprintf("%d of %d keys can't be written, such as %s; is the mapping right?", t.parked, t.keys, p.Describe())
-	return ap.pauseMapping(ctx, p.Table, reason, resumeManually)
+
+	reason := fmt.Sprintf("%d of %d keys can't be written, such as %s; is the mapping right?",
+		counts.parked, counts.keys, parking.Describe())
+	return l.pauser.pauseForOperator(ctx, mapping, reason)
 }
 
-func (ap *autoPauser) exceedsLimit(t *tally) bool {
-	return t.parked > ParkAllowance && float64(t.parked) > ap.maxParked*float64(t.keys)
+func (l *parkLimiter) exceedsLimit(t *tally) bool {
+	return t.parked > ParkAllowance && float64(t.parked) > l.maxParked*float64(t.keys)
 }
 
 // discountAlreadyParked subtracts the keys that were parked before this pass, which say nothing about the mapping.
-func (ap *autoPauser) discountAlreadyParked(ctx context.Context, t *tally) error {
+func (l *parkLimiter) discountAlreadyParked(ctx context.Context, t *tally) error {
 	names := t.unchecked
 	t.unchecked = nil
-	records, err := ap.job.Ledger.GetParked(ctx, names)
+	records, err := l.job.Ledger.GetParked(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -98,21 +130,31 @@ func (ap *autoPauser) discountAlreadyParked(ctx context.Context, t *tally) error
 }
 
 // countWritten counts a written row toward proving its mapping.
-func (ap *autoPauser) countWritten(mapping string) {
-	if !ap.proven[mapping] {
-		ap.netWritten[mapping]++
+func (l *parkLimiter) countWritten(mapping string) {
+	if !l.proven[mapping] {
+		l.netWritten[mapping]++
+	}
+}
+
+// loadProofs adopts the mappings that a worker has recorded as proven with their current settings.
+func (l *parkLimiter) loadProofs(control ledger.Control) {
+	for _, r := range l.job.Routes {
+		if control.IsProved(r.Name, r.Hash) {
+			l.proven[r.Name] = true
+		}
 	}
 }
 
 // recordProofs stores the newly proven mappings in Redis, for later workers.
-func (ap *autoPauser) recordProofs(ctx context.Context) {
-	for _, r := range ap.job.Routes {
-		if ap.proven[r.Name] || ap.paused[r.Name] || ap.netWritten[r.Name] <= ParkAllowance {
+func (l *parkLimiter) recordProofs(ctx context.Context) {
+	for _, r := range l.job.Routes {
+		isNewlyProven := !l.proven[r.Name] && l.netWritten[r.Name] > ParkAllowance
+		if !isNewlyProven || l.pauser.paused[r.Name] {
 			continue
 		}
-		if err := ap.job.Ledger.RecordProof(ctx, r.Name, r.Hash); err != nil {
+		if err := l.job.Ledger.RecordProof(ctx, r.Name, r.Hash); err != nil {
 			continue // the next batch retries
 		}
-		ap.proven[r.Name] = true
+		l.proven[r.Name] = true
 	}
 }

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -10,127 +11,189 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// flushBatches is the main loop. While the database writes one batch, Redis acknowledges the previous batch and then
-// reads the next one:
+// A pipeline keeps Redis and the database busy at the same time. While the database writes one batch, Redis
+// acknowledges the previous batch and then reads the next one:
 //
 //	database:          write 1   write 2         write 3
 //	Redis:     read 1  read 2    ack 1, read 3   ack 2, read 4
-//
-// The loop ends early once shouldStop returns true. A written batch is acknowledged even if another stage has failed.
+type pipeline struct {
+	session    *Session
+	shouldStop func() bool // reports whether to stop reading ahead
+
+	toWrite *pendingBatch // the batch that is read but not yet written, if any
+	toAck   *receipt      // the batch that is written but not yet acknowledged, if any
+}
+
+// flushBatches flushes batches until no changes are pending, or shouldStop returns true.
 func (s *Session) flushBatches(ctx, work context.Context, shouldStop func() bool) error {
-	b, err := s.readAlone(work)
+	first, err := s.readAlone(work)
 	if err != nil {
 		return err
 	}
-	s.unparkRemoved(work, b)
-	if err := s.requeueMarks(work, &b.Page); err != nil {
+	s.unparkRemoved(work, first)
+	if err := s.requeueMarks(work, &first.Page); err != nil {
 		return err
 	}
 
-	var unacked *receipt // the batch before b, or nil if it is already acknowledged
-	for b != nil {
+	p := &pipeline{session: s, shouldStop: shouldStop, toWrite: first}
+	return p.run(ctx, work)
+}
+
+// run is the worker's main loop. A written batch is acknowledged even if another stage has failed.
+func (p *pipeline) run(ctx, work context.Context) error {
+	for p.toWrite != nil {
+		b := p.toWrite
 		// Consumed entries have already left their Redis keys, so they are written even during a shutdown.
 		if ctx.Err() != nil && b.taken.Items == 0 {
 			break
 		}
-		if b.isEmpty() && unacked != nil {
-			// The read-ahead may have missed marks or found that a check is due. Read again with nothing in flight.
-			if err := s.ackBatch(work, unacked); err != nil {
+
+		wasReadAhead := p.toAck != nil
+		switch {
+		case b.isEmpty() && wasReadAhead:
+			// The read-ahead may have missed marks, or found that a check is due.
+			if err := p.ackAndReread(work); err != nil {
 				return err
 			}
-			unacked = nil
-			b, err = s.readAlone(work)
-			if err != nil {
-				return err
-			}
-			continue
-		}
-		if b.isEmpty() || b.stopErr != nil {
-			if err := s.ackBatch(work, unacked); err != nil {
+		case b.isEmpty() || b.stopErr != nil:
+			if err := p.ackWritten(work); err != nil {
 				return err
 			}
 			return b.stopErr
-		}
-
-		readNext := b.hasNext && !shouldStop()
-		// Even with an error, unacked is now the receipt of the batch that was just written, or nil if the write failed.
-		unacked, b, err = s.advancePipeline(ctx, work, unacked, b, readNext)
-		if err != nil {
-			return errors.Join(err, s.ackBatch(work, unacked))
-		}
-		if err := s.requeueDuringBacklog(work, b); err != nil {
-			return errors.Join(err, s.ackBatch(work, unacked))
+		default:
+			if err := p.advance(ctx, work); err != nil {
+				return errors.Join(err, p.ackWritten(work))
+			}
 		}
 	}
-	return s.ackBatch(work, unacked)
+	return p.ackWritten(work)
 }
 
-// advancePipeline writes current. Meanwhile, another goroutine acknowledges previous, which may be nil, and then reads
-// the next batch if readNext is set.
-//
-// If the write succeeds, its receipt is returned even when the other goroutine fails. next is nil if nothing was read.
-func (s *Session) advancePipeline(ctx, work context.Context, previous *receipt, current *pendingBatch, readNext bool) (written *receipt, next *pendingBatch, err error) {
-	size := s.sizer.BatchSize() // read here, because the write updates the sizer concurrently
+// ackAndReread replaces p.toWrite with a batch that is read while nothing is in flight.
+func (p *pipeline) ackAndReread(ctx context.Context) error {
+	if err := p.ackWritten(ctx); err != nil {
+		return err
+	}
+	b, err := p.session.readAlone(ctx)
+	if err != nil {
+		return err
+	}
+	p.toWrite = b
+	return nil
+}
+
+// ackWritten acknowledges the written batch, if there is one.
+func (p *pipeline) ackWritten(ctx context.Context) error {
+	rcpt := p.toAck
+	if rcpt == nil {
+		return nil
+	}
+	p.toAck = nil
+	return p.session.ackBatch(ctx, rcpt)
+}
+
+// advance writes p.toWrite, while another goroutine acknowledges p.toAck and then reads the next batch. If the
+// write succeeds, p.toAck holds its receipt afterward, even if the other goroutine has failed.
+func (p *pipeline) advance(ctx, work context.Context) error {
+	session := p.session
+	previous := p.toAck
+	current := p.toWrite
+	readNext := current.hasNext && !p.shouldStop()
+	// The write updates the sizer, so the other goroutine must not read it.
+	size := session.sizer.BatchSize()
+
+	var next *pendingBatch
 	var ackErr, readErr error
 	var background sync.WaitGroup
 	background.Go(func() {
-		ackErr = s.sendAck(work, previous)
-		if ackErr != nil {
-			return
+		if previous != nil {
+			if ackErr = session.sendAck(work, previous); ackErr != nil {
+				return
+			}
 		}
 		if readNext && ctx.Err() == nil {
-			next, readErr = s.readAhead(work, current.Keys(), size)
+			next, readErr = session.readAhead(work, current.Keys(), size)
 		}
 	})
-	written, writeErr := s.writeBatch(work, current)
+	written, writeErr := session.writeBatch(work, current)
 	background.Wait()
 
-	s.recordAck(previous, ackErr)
-	return written, next, errors.Join(writeErr, ackErr, readErr)
+	if previous != nil {
+		session.recordAck(previous, ackErr)
+	}
+	p.toAck = written
+	p.toWrite = next
+	if err := errors.Join(writeErr, ackErr, readErr); err != nil {
+		return err
+	}
+	return session.requeueDuringBacklog(work, next)
 }
 
-// writeBatch writes the rows of a batch, and returns the receipt to acknowledge it with.
+// writeBatch writes the changes of a batch, and returns the receipt to acknowledge it with.
 func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, error) {
 	if err := s.addDeletes(ctx, b); err != nil {
 		return nil, err
 	}
-	if err := s.pauser.beginBatch(ctx, b.Batch, b.taken.Faults); err != nil {
+	if err := s.updatePauses(ctx, b); err != nil {
 		return nil, err
 	}
 	if s.trace.Read != nil {
 		s.trace.Read(len(b.Marks))
 	}
-	if b.taken.HasSynced { // the consumer has reloaded the waiting entries, and retries them before any newer ones
+
+	if b.taken.HasSynced {
+		// The consumer has reloaded the waiting entries, and retries them before any newer ones.
 		s.waiting.ForgetEntries()
 	}
-	// With no_row: drop, an update that matches no row is discarded. If none of a mapping's updates has ever matched,
-	// it probably has the wrong primary key, so it may drop only a few values.
-	dropsLeft := func(r *route.Route) int { return ParkAllowance - s.dropped[r] }
-	b.LimitDrops(dropsLeft)
-
-	if err := s.writeBatchRows(ctx, b); err != nil {
+	b.LimitDrops(s.dropsLeft)
+	if err := s.writeAllChanges(ctx, b); err != nil {
 		return nil, err
 	}
-	if b.Truncated { // some values didn't fit into the batch
+
+	if b.Truncated {
+		// Some values didn't fit into the batch.
 		s.passIsDue = true
 	}
-	return s.settleBatch(ctx, b)
+	return s.buildReceipt(ctx, b)
 }
 
-// writeBatchRows writes all rows of a batch. Previously locked rows come last, so that they neither delay the others
-// nor distort the timing from which the batch size and the retry quota are derived.
-func (s *Session) writeBatchRows(ctx context.Context, b *pendingBatch) error {
+// updatePauses adopts the pauses in the control hash, and pauses the mappings that turned out to be faulty while b
+// was read: those for which the consumer reported an error, and those with too many invalid values.
+func (s *Session) updatePauses(ctx context.Context, b *pendingBatch) error {
+	s.pauser.addPauses(b.Control)
+	s.parkLimiter.loadProofs(b.Control)
+
+	faults := b.taken.Faults
+	for _, mapping := range slices.Sorted(maps.Keys(faults)) {
+		if err := s.pauser.pauseTemporarily(ctx, mapping, faults[mapping].Error()); err != nil {
+			return err
+		}
+	}
+	return s.parkLimiter.limitInvalidValues(ctx, b.Batch)
+}
+
+// dropsLeft returns how many more updates a mapping with no_row: drop may discard while none of its updates has
+// ever matched a row. Such a mapping probably has the wrong primary key, so it may drop only a few.
+func (s *Session) dropsLeft(r *route.Route) int { return ParkAllowance - s.dropped[r] }
+
+// writeAllChanges writes b.Changes. Those whose rows were locked before come last, so that they neither delay the
+// others nor distort the timing from which the batch size and the retry quota are derived.
+func (s *Session) writeAllChanges(ctx context.Context, b *pendingBatch) error {
 	began := time.Now()
-	retries := s.waiting.ChooseRetries(b.Changes, began) // rows that the database has rejected before
-	others, locked := s.waiting.SplitOffLocked(b.Changes)
-	// This is usually one chunk. Only recovered staged batches can hold more than b.Size consumed entries.
-	markedRows := len(b.Changes) - b.taken.Items // the rows of dirty keys, as opposed to consumed entries
-	for changes := range slices.Chunk(others, markedRows+b.Size) {
+	retries := s.waiting.ChooseRetries(b.Changes, began)
+	unlocked, locked := s.waiting.SplitOffLocked(b.Changes)
+
+	// A batch normally has the changes of its dirty keys and up to b.Size consumed entries, so this loop runs
+	// once. Only recovered staged batches can make it larger.
+	dirtyKeyChanges := len(b.Changes) - b.taken.Items
+	normalSize := dirtyKeyChanges + b.Size
+	for changes := range slices.Chunk(unlocked, normalSize) {
 		if err := s.writeChanges(ctx, b, changes); err != nil {
 			return err
 		}
 	}
 	s.sizer.NoteBatch(b.Size, b.isFull, time.Since(began))
 	s.waiting.NoteRetried(b.Batch, retries, time.Since(began), time.Now())
+
 	return s.writeLockedRows(ctx, b, locked)
 }

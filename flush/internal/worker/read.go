@@ -22,11 +22,17 @@ type pendingBatch struct {
 	stopErr      error // why the batch must not be written, or nil
 	needsCheck   bool  // the batch must be discarded, and read again after a check
 	hasNext      bool  // more changes are probably pending
-	isFull       bool  // the batch size limited the number of rows
+	isFull       bool  // the batch size limited the number of changes
 	ignoresSizer bool  // a deferred constraint may need all rows in one transaction, however long that takes
 }
 
 func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.HasWork }
+
+// requestCheck makes the session discard b, and run a check with the given control hash.
+func (b *pendingBatch) requestCheck(control ledger.Control) {
+	b.Control = control
+	b.needsCheck = true
+}
 
 // A checkPolicy reports whether a check must run before the next batch, given the current control hash.
 type checkPolicy func(ledger.Control) bool
@@ -46,6 +52,7 @@ func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
 			s.publishAnsweredRequest(b)
 			return b, nil
 		}
+
 		if err := s.check(ctx, b.Control); err != nil {
 			return nil, err
 		}
@@ -69,24 +76,21 @@ func (s *Session) readAhead(ctx context.Context, inFlight []string, size int) (*
 
 // readBatch reads marks and then their values, skipping the keys in inFlight. If a value changes between the two
 // reads, no change is lost, because its key is marked again.
-func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, needsCheck checkPolicy) (*pendingBatch, error) {
+func (s *Session) readBatch(
+	ctx context.Context, inFlight []string, size int, needsCheck checkPolicy,
+) (*pendingBatch, error) {
 	if s.consumer != nil {
 		// Queue the consumer's new tasks before reading the control hash, so that each task runs after the operator
 		// requests that preceded it.
 		s.consumer.AcceptTasks()
 	}
+
 	maxMarks := min(size, MaxBatch)
 	page, err := s.job.Ledger.NextPage(ctx, len(inFlight), maxMarks)
 	if err != nil {
 		return nil, err
 	}
-	if s.seenRequests == "" { // this is the first read of the pass
-		s.seenRequests = page.Control.OperatorRequests()
-	}
-	if s.pager.IsOutdated(page.Control) {
-		// An operator has asked for a rewrite, so forget which items of large keys are already written.
-		s.pager = batch.NewPager(page.Control)
-	}
+	s.trackOperatorRequests(page.Control)
 
 	b := &pendingBatch{Batch: batch.New(page, s.pager)}
 	b.Size = size
@@ -101,21 +105,33 @@ func (s *Session) readBatch(ctx context.Context, inFlight []string, size int, ne
 
 	hasMoreMarks := len(page.Marks) == maxMarks
 	b.isFull = b.reachedSize(size, hasMoreMarks)
-	// NextPage skips the in-flight marks by their number, not by name. If the order of the dirty set has changed in the
-	// meantime, it may have skipped other marks instead.
+	// NextPage skips the in-flight marks by their number, not by name. If the order of the dirty set has changed
+	// in the meantime, it may have skipped other marks instead.
 	mayHaveMissedMarks := len(inFlight) > 0
 	b.hasNext = hasMoreMarks || mayHaveMissedMarks || b.Truncated || b.taken.HasWork
 	return b, nil
 }
 
-// reachedSize reports whether a larger batch size would have yielded more rows.
+// trackOperatorRequests remembers which requests the pass started with, and resets the pager if one calls for it.
+func (s *Session) trackOperatorRequests(control ledger.Control) {
+	if s.seenRequests == requestsNotRead {
+		s.seenRequests = control.OperatorRequests()
+	}
+	if s.pager.IsOutdated(control) {
+		// An operator has asked for a rewrite, so forget which items of large keys are already written.
+		s.pager = batch.NewPager(control)
+	}
+}
+
+// reachedSize reports whether a larger batch size would have yielded more changes.
 func (b *pendingBatch) reachedSize(size int, hasMoreMarks bool) bool {
 	if b.taken.Items >= size {
 		return true
 	}
 	if b.Truncated {
 		// A batch that is less than half full was cut short by large values, not by its size.
-		return 2*len(b.Changes) >= min(size, source.MaxItems)
+		capacity := min(size, source.MaxItems)
+		return 2*len(b.Changes) >= capacity
 	}
 	return hasMoreMarks
 }

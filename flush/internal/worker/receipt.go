@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"maps"
 	"slices"
 
@@ -31,115 +32,149 @@ type receipt struct {
 	broken map[string]bool // mappings whose tables rejected all rows in this pass
 }
 
-// settleMarks completes a receipt after its rows are settled. It handles the marks that don't correspond to exactly
-// one written row: those of missing, parked, waiting and paged keys, and of streams.
-func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
-	b := pending.Batch
-	r.pager = b.Pager
-	r.forgottenItems = b.Forgotten
-	r.taken = pending.taken
-	r.broken = maps.Clone(s.broken)
-	r.Commit = s.tracker.LastCommit()
-	r.unwritten = s.findUnwritten(b)
-
-	s.removeMarksWithoutRows(b, r)
-	for _, key := range r.taken.Resolved { // parked Redis keys that can now be consumed
-		const wholeKey = ""
-		r.UnparkEntry(key, wholeKey)
+// buildReceipt builds the receipt for a written batch, without sending it.
+func (s *Session) buildReceipt(ctx context.Context, b *pendingBatch) (*receipt, error) {
+	rcpt := &receipt{
+		Ack:   ledger.NewAck(&b.Page),
+		stats: Stats{Keys: len(b.Marks), Missing: len(b.Skips)},
 	}
-	s.settleParked(b, r)
-	s.deferWaitingMarks(b, r)
-
-	r.Deferred = b.Deferred
-	for _, marks := range b.Deferred {
-		r.stats.Held += len(marks)
+	if err := s.recordOutcomes(ctx, b, rcpt); err != nil {
+		return nil, err
 	}
+
+	rcpt.pager = b.Pager
+	rcpt.forgottenItems = b.Forgotten
+	rcpt.taken = b.taken
+	rcpt.broken = maps.Clone(s.broken)
+	rcpt.Commit = s.tracker.LastCommit()
+	rcpt.unwritten = s.findUnwritten(b.Batch)
+
+	s.addRemainingMarks(b.Batch, rcpt)
+	return rcpt, nil
+}
+
+// addRemainingMarks handles the marks that don't correspond to exactly one written change: those of missing,
+// parked, waiting and paged keys, and of streams.
+func (s *Session) addRemainingMarks(b *batch.Batch, rcpt *receipt) {
+	s.removeMarksWithoutRows(b, rcpt)
+	rcpt.unparkConsumableKeys()
+	s.addParkedKeys(b, rcpt)
+	s.deferWaitingMarks(b, rcpt)
+	rcpt.addDeferredMarks(b)
 
 	// A deferred key isn't fully written, so it keeps its mark and gets no digest.
 	deferred := b.DeferredKeys()
-	for mapping, digests := range b.Digests {
-		b.Digests[mapping] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return deferred[d.Key] })
-	}
-	r.Digests = b.Digests
-	s.settleStreams(b, r, deferred)
+	rcpt.addDigests(b, deferred)
+	s.addStreams(b, rcpt, deferred)
 	for _, page := range b.Pages {
 		if page.IsComplete() && !deferred[page.StartMark.Key] {
-			r.RemoveMark(page.StartMark)
+			rcpt.RemoveMark(page.StartMark)
 		}
 	}
+}
+
+// unparkConsumableKeys unparks the Redis keys of take mappings that can now be consumed.
+func (rcpt *receipt) unparkConsumableKeys() {
+	const wholeKey = ""
+	for _, key := range rcpt.taken.Resolved {
+		rcpt.UnparkEntry(key, wholeKey)
+	}
+}
+
+func (rcpt *receipt) addDeferredMarks(b *batch.Batch) {
+	rcpt.Deferred = b.Deferred
+	for _, marks := range b.Deferred {
+		rcpt.stats.Held += len(marks)
+	}
+}
+
+// addDigests adds the digests of the batch's Redis keys, except the deferred ones.
+func (rcpt *receipt) addDigests(b *batch.Batch, deferred map[string]bool) {
+	isDeferred := func(digest ledger.Digest) bool { return deferred[digest.Key] }
+	for mapping, digests := range b.Digests {
+		b.Digests[mapping] = slices.DeleteFunc(digests, isDeferred)
+	}
+	rcpt.Digests = b.Digests
 }
 
 // removeMarksWithoutRows removes the marks of missing keys whose rows are kept, and of keys passed to the consumer.
-func (s *Session) removeMarksWithoutRows(b *batch.Batch, r *receipt) {
+func (s *Session) removeMarksWithoutRows(b *batch.Batch, rcpt *receipt) {
 	for _, mark := range b.Skips {
-		r.RemoveMark(mark)
+		rcpt.RemoveMark(mark)
 	}
 	for _, mapping := range s.job.Routes {
 		for _, key := range b.MarksToTake[mapping] {
-			r.RemoveMark(key.Mark)
+			rcpt.RemoveMark(key.Mark)
 		}
 	}
 }
 
-// settleParked adds the batch's parked keys to the receipt, and logs them.
-func (s *Session) settleParked(b *batch.Batch, r *receipt) {
-	for _, p := range b.Parks {
-		if s.pauser.paused[p.Table] { // the mapping was paused during this batch
-			b.DeferMark(s.job.Keys.Held(p.Table), p.Mark)
+// addParkedKeys adds the batch's parked keys to the receipt, and logs them.
+func (s *Session) addParkedKeys(b *batch.Batch, rcpt *receipt) {
+	for _, parking := range b.Parks {
+		if s.pauser.paused[parking.Table] { // the mapping was paused during this batch
+			b.DeferMark(s.job.Keys.Held(parking.Table), parking.Mark)
 			continue
 		}
-		s.addParked(r, &p)
+		s.addParked(rcpt, &parking)
 	}
-	for _, p := range r.taken.Reports { // Redis keys that can't be consumed
-		s.addParked(r, &p)
+
+	// The consumer reports the Redis keys that it can't consume.
+	for _, parking := range rcpt.taken.Reports {
+		s.addParked(rcpt, &parking)
 	}
-	for _, p := range r.taken.Parks { // entries that a transaction has already stored in lockkeeper_parked
-		if !p.Waits { // otherwise its mapping is paused, which is already logged
-			s.parkLog.add(s.job.Log, &p)
+
+	// Consumed entries are already stored in lockkeeper_parked, so they only need to be logged. Those that wait
+	// for a paused mapping are left out, because the pause itself was logged.
+	for _, parking := range rcpt.taken.Parks {
+		if !parking.Waits {
+			s.parkLog.add(s.job.Log, &parking)
 		}
 	}
 }
 
-func (s *Session) addParked(r *receipt, p *batch.Parking) {
-	r.Park(p.Mark, p.Cause)
-	r.parksKeys = true
-	if p.Item != nil {
-		r.parkedItems = append(r.parkedItems, p.Item)
+func (s *Session) addParked(rcpt *receipt, parking *batch.Parking) {
+	rcpt.Park(parking.Mark, parking.Cause)
+	rcpt.parksKeys = true
+	if parking.Item != nil {
+		rcpt.parkedItems = append(rcpt.parkedItems, parking.Item)
 	}
-	s.parkLog.add(s.job.Log, p)
+	s.parkLog.add(s.job.Log, parking)
 }
 
-// settleStreams advances the cursors of the batch's streams, and removes the marks of those that are fully written.
+// addStreams advances the cursors of the batch's streams, and removes the marks of those that are fully written.
 // A tail is the part of a stream that the batch has read: the entries after the ID Before, up to and including Last.
-func (s *Session) settleStreams(b *batch.Batch, r *receipt, deferred map[string]bool) {
+func (s *Session) addStreams(b *batch.Batch, rcpt *receipt, deferred map[string]bool) {
 	for _, tail := range b.Tails {
 		if tail.IsAhead() { // an earlier entry is still waiting, and the cursor can't pass it
 			continue
 		}
 		key := tail.Mark.Key
-		if !tail.HasMore && !deferred[key] && !hasWaitingRows(b, key) {
-			r.RemoveMark(tail.Mark)
+		isFullyWritten := !tail.HasMore && !deferred[key] && !hasWaitingChanges(b, key)
+		if isFullyWritten {
+			rcpt.RemoveMark(tail.Mark)
 		}
-		cursor := s.lastSettledEntry(b, &tail)
+
+		cursor := s.lastFinishedEntry(b, &tail)
 		streamIsGone := tail.Last == ""
 		if cursor != tail.Before || streamIsGone {
-			r.MoveCursor(key, tail.Before, cursor)
+			rcpt.MoveCursor(key, tail.Before, cursor)
 		}
 	}
 }
 
-// lastSettledEntry returns the ID up to which all entries of a stream are written or parked.
-func (s *Session) lastSettledEntry(b *batch.Batch, t *batch.Tail) string {
-	if s.pauser.paused[t.Route.Name] {
-		return t.Before
+// lastFinishedEntry returns the ID up to which all entries of a stream are written or parked.
+func (s *Session) lastFinishedEntry(b *batch.Batch, tail *batch.Tail) string {
+	if s.pauser.paused[tail.Route.Name] {
+		return tail.Before
 	}
-	if first, waits := b.Waiting[t.Mark.Key]; waits {
+	if first, waits := b.Waiting[tail.Mark.Key]; waits {
 		return rows.IDBefore(first)
 	}
-	return t.Last
+	return tail.Last
 }
 
-func hasWaitingRows(b *batch.Batch, key string) bool {
+func hasWaitingChanges(b *batch.Batch, key string) bool {
 	_, waits := b.Waiting[key]
 	return waits
 }

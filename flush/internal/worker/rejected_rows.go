@@ -11,44 +11,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 )
 
-// handleFailure handles a transaction error that the rows or their table may have caused. The database doesn't say
-// which row it rejected, so handleFailure finds that row by bisection. A schema error pauses the mapping instead.
-func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, changes []batch.Change, txErr error) error {
-	class := s.classifyError(ctx, changes, txErr)
-	if class == dialect.BadReference {
-		remaining, found, err := s.handleMissingParents(ctx, b, changes, txErr)
-		if err != nil {
-			return err
-		}
-		if found {
-			return s.writeChanges(ctx, b, remaining)
-		}
-	}
-	switch class {
-	case dialect.BadRow, dialect.BadReference, dialect.Unclear:
-		if len(changes) == 1 {
-			return s.handleRejectedChange(ctx, b, &changes[0], class, txErr)
-		}
-		return s.writeHalves(ctx, b, changes)
+// handleFailure handles a transaction error that the changes or their table may have caused.
+func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, tx txResult) error {
+	switch class := s.classifyError(ctx, tx.changes, tx.err); class {
 	case dialect.BadSchema:
-		failure := s.sink.AsTableError(txErr)
-		if failure == nil {
-			return txErr
-		}
-		s.broken[failure.Table] = true
-		if err := s.pauser.pauseMapping(ctx, failure.Table, failure.Err.Error(), resumeAutomatically); err != nil {
-			return err
-		}
-		return s.writeChanges(ctx, b, changes) // this time, the paused mapping's rows are set aside
+		return s.handleSchemaError(ctx, b, tx)
+	case dialect.BadReference:
+		return s.handleMissingParents(ctx, b, tx)
+	case dialect.BadRow, dialect.Unclear:
+		return s.isolateRejected(ctx, b, tx, class)
 	default:
-		return txErr
+		return tx.err
 	}
 }
 
-// classifyError classifies a transaction error. A value that is invalid for its column makes it BadRow, whatever its code.
+// classifyError classifies a transaction error. A value that is invalid for its column makes it BadRow, whatever
+// its code.
 func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txErr error) dialect.Class {
 	class := s.sink.Class(txErr)
 	if class != dialect.BadSchema && class != dialect.Unclear {
@@ -58,6 +38,7 @@ func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txE
 	if failure == nil || s.sink.SQL == nil {
 		return class
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	if s.sink.SQL.HasBadValue(ctx, changes, failure.Table) {
@@ -66,33 +47,82 @@ func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txE
 	return class
 }
 
-// handleRejectedChange handles a row that the database rejected in a transaction of its own.
-func (s *Session) handleRejectedChange(ctx context.Context, b *pendingBatch, change *batch.Change, class dialect.Class, txErr error) error {
-	if !change.IsForTable() {
-		return txErr // the row was only being parked or dropped, so its table can't have rejected it
+// handleSchemaError pauses the mapping whose table rejects every row, and repeats the write, which then sets that
+// mapping's changes aside.
+func (s *Session) handleSchemaError(ctx context.Context, b *pendingBatch, tx txResult) error {
+	failure := s.sink.AsTableError(tx.err)
+	if failure == nil {
+		return tx.err
 	}
-	if class == dialect.Unclear {
-		// The error doesn't show whether the row is at fault, so see whether a transaction succeeds without it.
-		const noPosition = ""
-		if empty := s.runTransaction(ctx, nil, sink.Limits{}, noPosition); empty.err != nil {
-			return txErr // the database rejects even an empty transaction
-		}
-	}
-	if s.tryWaitForDependency(change, class, txErr) {
-		return s.writeLater(ctx, b, change)
-	}
-	rejected := s.explainRejection(ctx, change, class, txErr)
-	needsTx, err := s.parkOrRetry(ctx, b, change, rejected)
-	if err != nil {
+	mapping := failure.Table
+	s.broken[mapping] = true
+	if err := s.pauser.pauseTemporarily(ctx, mapping, failure.Err.Error()); err != nil {
 		return err
 	}
-	if !needsTx {
-		return nil
-	}
-	return s.writeChanges(ctx, b, []batch.Change{*change})
+	return s.writeChanges(ctx, b, tx.changes)
 }
 
-// A rejection says why the database rejected a row.
+// isolateRejected postpones or parks the change that made a transaction fail. The database doesn't say which one
+// it rejected, so the changes are bisected until one fails on its own.
+func (s *Session) isolateRejected(ctx context.Context, b *pendingBatch, tx txResult, class dialect.Class) error {
+	if len(tx.changes) > 1 {
+		return s.writeHalves(ctx, b, tx.changes)
+	}
+
+	change := &tx.changes[0]
+	if !change.IsForTable() {
+		// The change was only being parked or dropped, so its table can't have rejected it.
+		return tx.err
+	}
+	if class == dialect.Unclear {
+		// The change isn't at fault if a transaction fails even without it.
+		if err := s.runEmptyTransaction(ctx); err != nil {
+			return tx.err
+		}
+	}
+	if s.tryWaitForDependency(change, class, tx.err) {
+		return s.writeLater(ctx, b, change)
+	}
+
+	rejected := s.explainRejection(ctx, change, class, tx.err)
+	if change.IsConsumed() {
+		flagForParking(change, rejected)
+		return s.writeChanges(ctx, b, []batch.Change{*change})
+	}
+	return s.retryOrParkDirtyKey(ctx, b, change, rejected)
+}
+
+// flagForParking makes the next transaction with this consumed entry store it in lockkeeper_parked.
+func flagForParking(change *batch.Change, rejected rejection) {
+	parking := rejected.parkingFor(change)
+	change.Taken.Cause = &parking.Cause
+	if rejected.mayBeTemporary() {
+		retry.AllowWhileParked(change)
+	}
+}
+
+// retryOrParkDirtyKey leaves a dirty key's rejected change for a later batch if a retry may help, or else parks it.
+func (s *Session) retryOrParkDirtyKey(
+	ctx context.Context, b *pendingBatch, change *batch.Change, rejected rejection,
+) error {
+	parking := rejected.parkingFor(change)
+	if rejected.mayBeTemporary() {
+		hasAttemptsLeft := s.waiting.NoteRejected(change, time.Now())
+		if hasAttemptsLeft {
+			b.DeferChange(change)
+			return nil
+		}
+	}
+	return s.parkDirtyKey(ctx, b, &parking)
+}
+
+// parkDirtyKey makes the batch's acknowledgment park a dirty key or one of its entries. It may pause the mapping.
+func (s *Session) parkDirtyKey(ctx context.Context, b *pendingBatch, parking *batch.Parking) error {
+	b.Parks = append(b.Parks, *parking)
+	return s.parkLimiter.countAndEnforce(ctx, parking)
+}
+
+// A rejection says why the database rejected a change.
 type rejection struct {
 	class  dialect.Class
 	code   string
@@ -100,7 +130,11 @@ type rejection struct {
 	reason string
 }
 
-// parkingFor returns the record that parks a rejected row. It suggests no_row: drop where that would apply.
+// mayBeTemporary reports whether a retry could succeed. An invalid value stays invalid, but a missing parent row
+// may arrive, and an unclear error may go away.
+func (r rejection) mayBeTemporary() bool { return r.class != dialect.BadRow }
+
+// parkingFor returns the record that parks a rejected change. It suggests no_row: drop where that would apply.
 func (r rejection) parkingFor(change *batch.Change) batch.Parking {
 	reason := r.reason
 	lacksParent := r.class == dialect.BadReference && !change.IsDelete
@@ -113,42 +147,22 @@ func (r rejection) parkingFor(change *batch.Change) batch.Parking {
 	return p
 }
 
-// parkOrRetry parks a rejected row, or defers it if it has attempts left. needsTx is true for a consumed entry, which
-// the caller must pass to another transaction to store it in lockkeeper_parked.
-func (s *Session) parkOrRetry(ctx context.Context, b *pendingBatch, change *batch.Change, rejected rejection) (needsTx bool, err error) {
-	p := rejected.parkingFor(change)
-	// An invalid value stays invalid, but a missing parent row may arrive, and an unclear error may be temporary.
-	maySucceedLater := rejected.class != dialect.BadRow
-	if change.IsConsumed() {
-		change.Taken.Cause = &p.Cause
-		if maySucceedLater {
-			retry.AllowWhileParked(change)
-		}
-		return true, nil
-	}
-	if maySucceedLater {
-		hasAttemptsLeft := s.waiting.NoteRejected(change, time.Now())
-		if hasAttemptsLeft {
-			b.DeferChange(change)
-			return false, nil
-		}
-	}
-	b.Parks = append(b.Parks, p)
-	return false, s.pauser.applyParkLimit(ctx, &p)
-}
-
 // explainRejection describes a rejection, and identifies the offending column if it can.
-func (s *Session) explainRejection(ctx context.Context, change *batch.Change, class dialect.Class, txErr error) rejection {
+func (s *Session) explainRejection(
+	ctx context.Context, change *batch.Change, class dialect.Class, txErr error,
+) rejection {
 	rejected := rejection{class: class, code: s.sink.Code(txErr), reason: s.errorText(txErr)}
 	if class != dialect.BadRow || s.sink.SQL == nil {
 		return rejected
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	bad := s.sink.SQL.FindBadValue(ctx, change, txErr)
 	if bad == nil {
 		return rejected
 	}
+
 	rejected.column = bad.Column
 	if rejected.code == "" { // the error didn't come from the database, so its text adds nothing
 		rejected.reason = bad.Reason

@@ -11,7 +11,7 @@ import (
 // requeueMarks returns deferred marks to the dirty set, where the next pass finds them. There are three kinds:
 //
 //   - Held: the mapping was paused. The mark stays in that mapping's Keys.Held set until the pause ends.
-//   - Waiting: the row couldn't be written yet, for example because it was locked or its parent row was missing. The
+//   - Waiting: a change couldn't be written yet, for example because of a locked row or a missing parent. The
 //     mark stays in Keys.Waiting until isRequeueDue.
 //   - Stranded: the mark is in no set that this worker reads, as happens when a paused mapping is removed. It is
 //     requeued immediately.
@@ -23,16 +23,12 @@ func (s *Session) requeueMarks(ctx context.Context, page *ledger.Page) error {
 		}
 	}
 
-	resumed, err := s.pauser.beginPass(ctx, page.Control)
+	s.pauser.reloadPauses(page.Control)
+	resumed, err := s.pauser.resumeDue(ctx, page.Control)
 	if err != nil {
 		return err
 	}
-	var heldSets []string
-	for _, mapping := range page.HeldMappings {
-		if !s.pauser.paused[mapping] {
-			heldSets = append(heldSets, s.job.Keys.Held(mapping))
-		}
-	}
+	heldSets := s.heldSetsToRequeue(page)
 	if page.HasStranded || resumed || len(heldSets) > 0 {
 		s.passIsDue = true
 	}
@@ -44,6 +40,17 @@ func (s *Session) requeueMarks(ctx context.Context, page *ledger.Page) error {
 		return err
 	}
 	return s.job.Ledger.RequeueMarks(ctx, heldSets...)
+}
+
+// heldSetsToRequeue returns the Redis keys of the sets that still hold marks although their pause has ended.
+func (s *Session) heldSetsToRequeue(page *ledger.Page) []string {
+	var sets []string
+	for _, mapping := range page.HeldMappings {
+		if !s.pauser.paused[mapping] {
+			sets = append(sets, s.job.Keys.Held(mapping))
+		}
+	}
+	return sets
 }
 
 // requeueDuringBacklog requeues waiting marks in the middle of a pass. They are normally requeued when a pass starts,
