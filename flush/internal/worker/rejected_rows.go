@@ -2,15 +2,12 @@ package worker
 
 import (
 	"context"
-	"fmt"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // handleFailure handles a transaction error that the changes or their table may have caused.
@@ -120,69 +117,4 @@ func (s *Session) retryOrParkDirtyKey(
 func (s *Session) parkDirtyKey(ctx context.Context, b *pendingBatch, parking *batch.Parking) error {
 	b.Parks = append(b.Parks, *parking)
 	return s.parkLimiter.countAndEnforce(ctx, parking)
-}
-
-// A rejection says why the database rejected a change.
-type rejection struct {
-	class  dialect.Class
-	code   string
-	column string // "" if unknown
-	reason string
-}
-
-// mayBeTemporary reports whether a retry could succeed. An invalid value stays invalid, but a missing parent row
-// may arrive, and an unclear error may go away.
-func (r rejection) mayBeTemporary() bool { return r.class != dialect.BadRow }
-
-// parkingFor returns the record that parks a rejected change. It suggests no_row: drop where that would apply.
-func (r rejection) parkingFor(change *batch.Change) batch.Parking {
-	reason := r.reason
-	lacksParent := r.class == dialect.BadReference && !change.IsDelete
-	couldEnableDrops := change.Route.InsertsRows() && !change.Route.DropsMissingParents
-	if lacksParent && couldEnableDrops {
-		reason += "; if the row that it refers to is gone for good, set no_row: drop"
-	}
-	p := change.Parking(&rows.BadValue{Column: r.column, Reason: "the database refuses it: " + reason})
-	p.Code = r.code
-	return p
-}
-
-// explainRejection describes a rejection, and identifies the offending column if it can.
-func (s *Session) explainRejection(
-	ctx context.Context, change *batch.Change, class dialect.Class, txErr error,
-) rejection {
-	rejected := rejection{class: class, code: s.sink.Code(txErr), reason: s.errorText(txErr)}
-	if class != dialect.BadRow || s.sink.SQL == nil {
-		return rejected
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-	defer cancel()
-	bad := s.sink.SQL.FindBadValue(ctx, change, txErr)
-	if bad == nil {
-		return rejected
-	}
-
-	rejected.column = bad.Column
-	if rejected.code == "" { // the error didn't come from the database, so its text adds nothing
-		rejected.reason = bad.Reason
-	} else {
-		rejected.reason = fmt.Sprintf("%s (%s)", bad.Reason, rejected.reason)
-	}
-	return rejected
-}
-
-// maxReasonBytes limits the stored text of a database error, which may quote an entire value.
-const maxReasonBytes = 500
-
-// errorText returns the text of the database's own error.
-func (s *Session) errorText(err error) string {
-	if failure := s.sink.AsTableError(err); failure != nil {
-		err = failure.Err
-	}
-	text := err.Error()
-	if len(text) > maxReasonBytes {
-		text = strings.ToValidUTF8(text[:maxReasonBytes], "") + "..."
-	}
-	return text
 }

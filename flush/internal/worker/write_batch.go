@@ -1,0 +1,79 @@
+package worker
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// writeBatch writes the changes of a batch, and returns the receipt to acknowledge it with.
+func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, error) {
+	if err := s.addDeletes(ctx, b); err != nil {
+		return nil, err
+	}
+	if err := s.updatePauses(ctx, b); err != nil {
+		return nil, err
+	}
+	if s.trace.Read != nil {
+		s.trace.Read(len(b.Marks))
+	}
+
+	if b.taken.HasSynced {
+		// The consumer has reloaded the waiting entries, and retries them before any newer ones.
+		s.waiting.ForgetEntries()
+	}
+	b.LimitDrops(s.dropsLeft)
+	if err := s.writeAllChanges(ctx, b); err != nil {
+		return nil, err
+	}
+
+	if b.Truncated {
+		// Some values didn't fit into the batch.
+		s.passIsDue = true
+	}
+	return s.buildReceipt(ctx, b)
+}
+
+// updatePauses adopts the pauses in the control hash, and pauses the mappings that turned out to be faulty while b
+// was read: those for which the consumer reported an error, and those with too many invalid values.
+func (s *Session) updatePauses(ctx context.Context, b *pendingBatch) error {
+	s.pauser.addPauses(b.Control)
+	s.parkLimiter.loadProofs(b.Control)
+
+	faults := b.taken.Faults
+	for _, mapping := range slices.Sorted(maps.Keys(faults)) {
+		if err := s.pauser.pauseTemporarily(ctx, mapping, faults[mapping].Error()); err != nil {
+			return err
+		}
+	}
+	return s.parkLimiter.limitInvalidValues(ctx, b.Batch)
+}
+
+// dropsLeft returns how many more updates a mapping with no_row: drop may discard while none of its updates has
+// ever matched a row. Such a mapping probably has the wrong primary key, so it may drop only a few.
+func (s *Session) dropsLeft(r *route.Route) int { return ParkAllowance - s.dropped[r] }
+
+// writeAllChanges writes b.Changes. Those whose rows were locked before come last, so that they neither delay the
+// others nor distort the timing from which the batch size and the retry quota are derived.
+func (s *Session) writeAllChanges(ctx context.Context, b *pendingBatch) error {
+	began := time.Now()
+	retries := s.waiting.ChooseRetries(b.Changes, began)
+	unlocked, locked := s.waiting.SplitOffLocked(b.Changes)
+
+	// A batch normally has the changes of its dirty keys and up to b.Size consumed entries, so this loop runs
+	// once. Only recovered staged batches can make it larger.
+	dirtyKeyChanges := len(b.Changes) - b.taken.Items
+	normalSize := dirtyKeyChanges + b.Size
+	for changes := range slices.Chunk(unlocked, normalSize) {
+		if err := s.writeChanges(ctx, b, changes); err != nil {
+			return err
+		}
+	}
+	s.sizer.NoteBatch(b.Size, b.isFull, time.Since(began))
+	s.waiting.NoteRetried(b.Batch, retries, time.Since(began), time.Now())
+
+	return s.writeLockedRows(ctx, b, locked)
+}
