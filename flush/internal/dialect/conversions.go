@@ -51,3 +51,17 @@ func (p *plan) findMergeProblem(i int) string {
 	}
 	return ""
 }
+
+// An ambiguity explains why a key column can treat different keys as equal. The zero value means that it can't.
+type ambiguity struct {
+	reason   string
+	change   string // how to fix the column
+	converts bool   // a comparison converts the key, so that the text 7up may find the number 7
+}
+
+func (a ambiguity) exists() bool { return a.reason != "" }
+
+// ambiguousType returns the ambiguity.reason for a column that is ambiguous because of its type.
+func ambiguousType(dbColumn *columnInfo) string {
+	return "has type " + dbColumn.typ + ", which can treat different keys as equal"
+}

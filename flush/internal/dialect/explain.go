@@ -2,73 +2,11 @@ package dialect
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
-
-// Classify says what an error of a transaction means. code returns the database's code of the
-// error as text, or "" if it has none.
-func (db *DB) Classify(err error, code func(error) string) Class {
-	if errors.As(err, &schemaError{}) {
-		return BadSchema
-	}
-	if errors.Is(err, errValue) || explainsItself(err) || db.server.lacksCharacter(err) {
-		return BadRow
-	}
-	if c := code(err); c != "" {
-		return db.server.classify(err, c)
-	}
-	var network net.Error
-	switch {
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errors.As(err, &network):
-		return Transient
-	case errorContains(err, "sql: converting argument", db.server.facts().unsendableMessage):
-		// database/sql or the driver refused to send a value, and would refuse it again in a retry.
-		return BadRow
-	}
-	return Transient
-}
-
-// explainsItself reports whether err is one of this package's row errors, whose message already gives the reason.
-func explainsItself(err error) bool {
-	return errors.Is(err, ErrSkipped) || errors.Is(err, errMerge) || errors.Is(err, errSeveralRows)
-}
-
-// IsBusy reports whether a statement has failed because of another transaction's lock.
-func (db *DB) IsBusy(err error, code func(error) string) bool {
-	return errors.Is(err, ErrBusy) || hasCode(db.server, err, code, db.server.facts().busyCodes)
-}
-
-// IsDuplicate reports whether the database has rejected a value that another row has in a unique index.
-func (db *DB) IsDuplicate(err error, code func(error) string) bool {
-	return hasCode(db.server, err, code, db.server.facts().duplicateCodes)
-}
-
-// IsTimeout reports whether the database has ended a statement because it took too long.
-func (db *DB) IsTimeout(err error, code func(error) string) bool {
-	return hasCode(db.server, err, code, db.server.facts().timeoutCodes)
-}
-
-// hasCode reports whether any error in the chain has one of the codes. It extracts each error's code both with the
-// caller's function and with guessCode, which knows the errors of the common drivers.
-func hasCode(s server, err error, code func(error) string, codes []string) bool {
-	for ; err != nil; err = errors.Unwrap(err) {
-		if slices.Contains(codes, code(err)) || slices.Contains(codes, s.guessCode(err)) {
-			return true
-		}
-	}
-	return false
-}
-
-// LacksPrivilege reports whether the code of an error says that the user lacks a privilege.
-func (db *DB) LacksPrivilege(code string) bool {
-	return slices.Contains(db.server.facts().privilegeCodes, code)
-}
 
 // Cause returns the cause of an error, with a hint, if the database's message does not name it;
 // otherwise "". It uses the code, because the message may be in any language.

@@ -5,38 +5,12 @@ import (
 	"database/sql"
 	"math"
 	"slices"
-	"strings"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A foreign key violation doesn't say which rows caused it, and bisecting would cost three transactions per row.
 // The worker therefore looks up the parent rows, or tries the rows in a transaction that it rolls back.
 //
 // In this file, a parent is the row that a foreign key references.
-
-// A foreignKey says how the parents of a table's rows are looked up.
-type foreignKey struct {
-	name          string
-	parent        *Table // keyed by the referenced columns; nil if they can't be looked up
-	columnIndexes []int  // the index of each referencing column in a row, or notMapped
-}
-
-// notMapped is the index of a column that the mapping doesn't write. It equals what slices.IndexFunc returns when it
-// finds nothing.
-const notMapped = -1
-
-// valuesAt returns the values at the given indexes of a row.
-func valuesAt(row []any, columnIndexes []int) []any {
-	return lists.Map(columnIndexes, func(i int) any { return row[i] })
-}
-
-// isMapped reports whether the mapping writes every column of the foreign key. Otherwise, the Redis entry doesn't
-// determine the parent, so a missing parent is a problem with the table and no reason to drop the entry.
-func (k foreignKey) isMapped() bool { return !slices.Contains(k.columnIndexes, notMapped) }
-
-// canLookUp reports whether the parent rows can be found by reading their table.
-func (k foreignKey) canLookUp() bool { return k.parent != nil }
 
 // UnknownTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
 const UnknownTable = "?"
@@ -59,102 +33,6 @@ func (db *DB) FindMissingParents(ctx context.Context, pool *sql.DB, t *Table, ro
 		}
 	}
 	return missingIn, complete
-}
-
-// HasWriteTrigger reports whether the table is known to have a trigger for inserts or updates.
-func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
-	p, err := db.currentPlan(ctx, q, t)
-	if err != nil {
-		return false
-	}
-	// PostgreSQL enforces foreign keys with built-in triggers, whose functions are named RI_FKey_*. Those don't count.
-	return slices.ContainsFunc(p.traits[writeTrigger], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
-}
-
-// ExcludeStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
-// a deleted parent. If the lookup fails, it clears all of them.
-func (db *DB) ExcludeStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
-	if len(t.Key) == 0 {
-		return
-	}
-	var candidates [][]any
-	var indexes []int
-	for i := range rows {
-		if missingIn[i] != "" {
-			candidates = append(candidates, rows[i])
-			indexes = append(indexes, i)
-		}
-	}
-	if len(candidates) == 0 {
-		return
-	}
-	stored, err := db.LookUp(ctx, q, t, candidates, math.MaxInt)
-	if err != nil {
-		clear(missingIn[:len(rows)])
-		return
-	}
-	// If two rows have the same key, the lookup may match only one of them, so the result is applied by key.
-	exists := make(map[string]bool)
-	for _, row := range splitByStored(candidates, stored).existing {
-		exists[mapKey(row[:len(t.Key)])] = true
-	}
-	for _, i := range indexes {
-		if exists[mapKey(rows[i][:len(t.Key)])] {
-			missingIn[i] = ""
-		}
-	}
-}
-
-// ViolatesMappedForeignKey reports whether an error comes from a foreign key whose columns are all mapped, rather than from
-// another foreign key or a trigger.
-func (db *DB) ViolatesMappedForeignKey(ctx context.Context, q Queryer, t *Table, rejection error) bool {
-	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no entry is blamed
-	return db.namesMappedKey(keys, rejection)
-}
-
-// namesMappedKey reports whether a violation concerns a foreign key whose columns are all mapped. If the database's
-// errors don't name the constraint, that is only certain when every foreign key is mapped.
-func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
-	if db.server.facts().namesNoConstraint {
-		hasUnmapped := slices.ContainsFunc(keys, func(k foreignKey) bool { return !k.isMapped() })
-		return len(keys) > 0 && !hasUnmapped
-	}
-	return slices.ContainsFunc(keys, func(k foreignKey) bool { return k.isMapped() && errorContains(rejection, k.name) })
-}
-
-// ParentOf returns a row's values for the given columns of a parent table, or nil if no foreign key references
-// exactly those columns.
-func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
-	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no parent is known
-	for _, key := range keys {
-		if !key.canLookUp() || key.parent.Name != parent || len(key.columnIndexes) != len(columns) {
-			continue
-		}
-		var values []any
-		for _, wanted := range columns {
-			i := slices.IndexFunc(key.parent.Key, func(c Column) bool {
-				return db.server.isSameColumn(c.Name, wanted.Name) && c.Type.Kind == wanted.Type.Kind
-			})
-			if i >= 0 && hasValue(row[key.columnIndexes[i]]) {
-				values = append(values, row[key.columnIndexes[i]])
-			}
-		}
-		if len(values) == len(columns) {
-			return values
-		}
-	}
-	return nil
-}
-
-// ListWriters identifies other open transactions that have written to a table. It returns nil if foreign key
-// checks wait for those anyway, or if the database can't list them.
-func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string {
-	text := db.server.facts().writersQuery
-	if text == "" || table == UnknownTable {
-		return nil
-	}
-	writers, _ := queryColumn[string](ctx, q, text, newTableInfo(db.server, &Table{Name: table}).quotedName)
-	return writers
 }
 
 // markMissingParents fills in missingIn for one foreign key, and reports whether it could check it. A key that contains
@@ -237,44 +115,47 @@ func (db *DB) withoutUncommitted(ctx context.Context, pool *sql.DB, t *Table, ke
 	return db.findMissing(ctx, tx, t, keys)
 }
 
-// foreignKeysOf returns the table's foreign keys, and caches them in its plan.
-func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreignKey, error) {
-	p, err := db.currentPlan(ctx, q, t)
+// ExcludeStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
+// a deleted parent. If the lookup fails, it clears all of them.
+func (db *DB) ExcludeStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
+	if len(t.Key) == 0 {
+		return
+	}
+	var candidates [][]any
+	var indexes []int
+	for i := range rows {
+		if missingIn[i] != "" {
+			candidates = append(candidates, rows[i])
+			indexes = append(indexes, i)
+		}
+	}
+	if len(candidates) == 0 {
+		return
+	}
+	stored, err := db.LookUp(ctx, q, t, candidates, math.MaxInt)
 	if err != nil {
-		return nil, err
+		clear(missingIn[:len(rows)])
+		return
 	}
-	if known := p.foreignKeys.Load(); known != nil {
-		return *known, nil
+	// If two rows have the same key, the lookup may match only one of them, so the result is applied by key.
+	exists := make(map[string]bool)
+	for _, row := range splitByStored(candidates, stored).existing {
+		exists[mapKey(row[:len(t.Key)])] = true
 	}
-	references, err := p.readReferences(ctx, q)
-	if err != nil {
-		return nil, err
+	for _, i := range indexes {
+		if exists[mapKey(rows[i][:len(t.Key)])] {
+			missingIn[i] = ""
+		}
 	}
-	keys := lists.Map(references, p.foreignKeyOf)
-	p.foreignKeys.Store(&keys)
-	return keys, nil
 }
 
-// foreignKeyOf describes how to look up a reference. No lookup is possible if a column isn't mapped, or if the
-// table references itself, since the parent may then be an earlier row of the same transaction.
-func (p *plan) foreignKeyOf(ref reference) foreignKey {
-	name := strings.TrimPrefix(ref.schema+"."+ref.parent, ".")
-	columnIndexes := p.columnIndexesOf(ref)
-	if slices.Contains(columnIndexes, notMapped) || p.table.HasName(name) {
-		return foreignKey{name: ref.name, columnIndexes: columnIndexes}
+// ListWriters identifies other open transactions that have written to a table. It returns nil if foreign key
+// checks wait for those anyway, or if the database can't list them.
+func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string {
+	text := db.server.facts().writersQuery
+	if text == "" || table == UnknownTable {
+		return nil
 	}
-	// The parent table is never written. It is described as a Table only so that LookUp can read it.
-	parent := &Table{Name: name, ParentWidth: len(columnIndexes), Write: Update, KeepsRows: true}
-	for i, index := range columnIndexes {
-		referencing := p.columns[index]
-		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: referencing.Type, NotNull: true, StoredIn: referencing.StoredIn})
-	}
-	return foreignKey{name: ref.name, parent: parent, columnIndexes: columnIndexes}
-}
-
-// columnIndexesOf returns the index of each column of a foreign key in a row, or notMapped.
-func (p *plan) columnIndexesOf(ref reference) []int {
-	return lists.Map(ref.columns, func(name string) int {
-		return slices.IndexFunc(p.columns, func(c Column) bool { return p.server.isSameColumn(c.Name, name) })
-	})
+	writers, _ := queryColumn[string](ctx, q, text, newTableInfo(db.server, &Table{Name: table}).quotedName)
+	return writers
 }

@@ -1,7 +1,6 @@
 package dialect
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -113,40 +112,6 @@ func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
 	return localZone{name: name, offset: time.Duration(offsetMinutes.Int64) * time.Minute}, nil
 }
 
-// traitsQuery selects these (trait, detail) pairs:
-//
-//   - 'id' and the name of each auto-increment or sequence column, or 'closed' if the user can't both select and
-//     insert it.
-//   - 'update' and the source of each BEFORE UPDATE trigger, and 'trigger' for each BEFORE INSERT trigger. The source
-//     is empty without the TRIGGER privilege.
-//   - On MySQL, 'writes' for each insert or update trigger.
-//
-// MySQL hides triggers entirely from a user without the TRIGGER privilege. The table of a take mapping is then assumed
-// to have one.
-func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
-	text := `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'closed') AS trait, CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
-WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')
-UNION ALL SELECT IF(EVENT_MANIPULATION = 'UPDATE', 'update', 'trigger'), CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
-WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION <> 'DELETE' AND ACTION_TIMING = 'BEFORE'`
-	if s.isMariaDB {
-		return text + highRowLimit, slices.Repeat(s.catalogArgs(info), 2)
-	}
-	text += `
-UNION ALL SELECT 'writes', '' FROM information_schema.TRIGGERS
-WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION <> 'DELETE'`
-	if !info.table.IsTaken {
-		return text + highRowLimit, slices.Repeat(s.catalogArgs(info), 3)
-	}
-	// GRANTEE has the form 'user'@'host', so its quotes, CHAR(39), are removed to compare it with CURRENT_USER(). The
-	// extra argument is the schema for SCHEMA_PRIVILEGES.
-	return text + `
-UNION ALL SELECT 'trigger', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM (SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
-  UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.TABLE_PRIVILEGES WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?
-  UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.SCHEMA_PRIVILEGES WHERE TABLE_SCHEMA = coalesce(?, DATABASE())) AS granted
-  WHERE PRIVILEGE_TYPE = 'TRIGGER' AND HEX(REPLACE(GRANTEE, CHAR(39 USING ascii), '')) = HEX(CURRENT_USER()))` + highRowLimit,
-		append(slices.Repeat(s.catalogArgs(info), 4), s.catalogArgs(info)[0])
-}
-
 // warningQueries select the tables to which deletes cascade, and the first column of each index. Both take args.
 func (s mysql) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
@@ -181,46 +146,6 @@ func (mysql) checkPrivileges(ctx context.Context, q Queryer, text string) error 
 		_, text, _ = strings.Cut(text, " FOR ")
 	}
 	return query(ctx, q, ignoreRow, "EXPLAIN "+text, make([]any, strings.Count(text, "?"))...)
-}
-
-// readLocation identifies the server, and finds the servers that it has replicated from in its GTIDs. A GTID has the
-// form server_uuid:1-42 on MySQL, and domain-server_id-sequence on MariaDB. All nodes of a cluster use the cluster's
-// name as their lineage. See https://dev.mysql.com/doc/refman/8.4/en/replication-gtids-concepts.html and
-// https://mariadb.com/kb/en/gtid/
-func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (location Location, err error) {
-	if err := query(ctx, q, scanInto(&location.Name), "SELECT coalesce(DATABASE(), '')"); err != nil {
-		return location, err
-	}
-	variables, err := queryMap[string, string](ctx, q, `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('hostname', 'port', 'server_id', 'server_uuid', 'gtid_executed', 'gtid_slave_pos',
-  'wsrep_on', 'wsrep_cluster_name', 'group_replication_group_name')`)
-	if err != nil {
-		return location, err
-	}
-	// The lineage is the name under which this server appears in its replicas' GTIDs. MariaDB has no server_uuid.
-	location.Lineage = cmp.Or(variables["server_uuid"], variables["server_id"])
-	location.Server = variables["hostname"] + ":" + variables["port"] + "/" + location.Lineage
-	location.Instance = location.Server
-	for gtid := range strings.SplitSeq(variables["gtid_executed"], ",") {
-		uuid, _, _ := strings.Cut(strings.TrimSpace(gtid), ":")
-		if uuid != "" && uuid != location.Lineage {
-			location.Ancestors = append(location.Ancestors, uuid)
-		}
-	}
-	for gtid := range strings.SplitSeq(variables["gtid_slave_pos"], ",") {
-		if parts := strings.Split(gtid, "-"); len(parts) == 3 {
-			serverID := parts[1]
-			location.Ancestors = append(location.Ancestors, serverID)
-		}
-	}
-	cluster := variables["group_replication_group_name"]
-	if variables["wsrep_on"] == "ON" { // Galera Cluster
-		cluster = variables["wsrep_cluster_name"]
-	}
-	if cluster != "" {
-		location.Lineage = cluster
-		location.Ancestors = append(location.Ancestors, cluster)
-	}
-	return location, nil
 }
 
 // referencesQuery selects one row for each column of each foreign key. The referenced schema is empty if it is the

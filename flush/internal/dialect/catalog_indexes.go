@@ -1,0 +1,59 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"slices"
+)
+
+type indexInfo struct {
+	name    string
+	columns []string
+}
+
+// readIndexes loads the table's unique indexes, and any problems that make it unusable. Only the first call queries
+// the database.
+func (info *tableInfo) readIndexes(ctx context.Context, q Queryer) error {
+	if info.indexesRead {
+		return nil
+	}
+	info.indexesRead = true
+	return info.server.readIndexes(ctx, q, info)
+}
+
+// scanIndexColumn scans a row of (index name, column, is primary key).
+func (info *tableInfo) scanIndexColumn(rows *sql.Rows) error {
+	var index, column string
+	var primary bool
+	if err := rows.Scan(&index, &column, &primary); err != nil {
+		return err
+	}
+	info.addIndexColumn(index, column, primary)
+	return nil
+}
+
+// addIndexColumn notes one column of a unique index. The columns come index by index, in order.
+func (info *tableInfo) addIndexColumn(index, column string, primary bool) {
+	if primary {
+		info.primary = append(info.primary, column)
+		return
+	}
+	if n := len(info.unique); n == 0 || info.unique[n-1].name != index {
+		info.unique = append(info.unique, indexInfo{name: index})
+	}
+	last := &info.unique[len(info.unique)-1]
+	last.columns = append(last.columns, column)
+}
+
+// keyIndexColumns returns the columns of the longest unique index that has only columns of the key, or nil.
+func (info *tableInfo) keyIndexColumns() (columns []string) {
+	for _, index := range slices.Concat([]indexInfo{{columns: info.primary}}, info.unique) {
+		if len(index.columns) > len(columns) && info.hasInKey(index.columns...) {
+			columns = index.columns
+		}
+	}
+	return columns
+}
+
+// hasKeyIndex reports whether a unique index consists only of key columns.
+func (info *tableInfo) hasKeyIndex() bool { return info.keyIndexColumns() != nil }

@@ -1,0 +1,77 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A trait is a property of a table that affects writes, such as a trigger. Each occurrence comes with a string of
+// details, such as the trigger's source, which tableInfo.traits collects.
+type trait string
+
+// The traits, as the catalog queries name them. The comments describe the detail that is selected with each.
+const (
+	idColumn             trait = "id"       // the name of an auto-increment column
+	inaccessibleID       trait = "closed"   // the name of such a column that this user may not read or insert
+	updateTrigger        trait = "update"   // the source of a trigger that can change an update
+	idTrigger            trait = "nextval"  // the name of a BEFORE INSERT trigger that calls nextval
+	rowPolicy            trait = "policy"   // no detail: policies limit the rows of this user
+	otherTrigger         trait = "trigger"  // any detail: another trigger or a rule can skip or change a write
+	deleteTrigger        trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
+	writeTrigger         trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no detail
+	childTables          trait = "children" // no detail: other tables inherit from this one, but not its unique indexes
+	inaccessibleSequence trait = "sequence" // the name of a column whose sequence this user may not use
+)
+
+func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
+	info.traits = make(map[trait][]string)
+	text, args := info.server.traitsQuery(info)
+	return query(ctx, q, func(rows *sql.Rows) error {
+		var name trait
+		var detail string
+		if err := rows.Scan(&name, &detail); err != nil {
+			return err
+		}
+		info.traits[name] = append(info.traits[name], detail)
+		return nil
+	}, text, args...)
+}
+
+func (info *tableInfo) hasTrait(name trait) bool { return len(info.traits[name]) > 0 }
+
+// isAutoIncrement reports whether each insert consumes a generated value for the column.
+func (info *tableInfo) isAutoIncrement(c columnInfo) bool {
+	return slices.Contains(info.traits[idColumn], c.name) || slices.Contains(info.traits[inaccessibleID], c.name)
+}
+
+// hasTriggers reports whether a trigger or a rule can skip or change a write.
+func (info *tableInfo) hasTriggers() bool {
+	return info.hasTrait(updateTrigger) || info.hasTrait(otherTrigger)
+}
+
+// mayReviveRows reports whether triggers appear to implement soft deletes: a delete trigger and a write trigger
+// mention the same unmapped column. Rewriting an unchanged row may then undelete it.
+func (info *tableInfo) mayReviveRows() bool {
+	deletes := strings.Join(info.traits[deleteTrigger], ";")
+	writes := strings.Join(info.traits[writeTrigger], ";")
+	if deletes == "" {
+		return false
+	}
+	return slices.ContainsFunc(info.unmappedColumns(), func(c columnInfo) bool {
+		name := regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(c.name) + `(\W|$)`)
+		return name.MatchString(deletes) && name.MatchString(writes)
+	})
+}
+
+// HasWriteTrigger reports whether the table is known to have a trigger for inserts or updates.
+func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
+	p, err := db.currentPlan(ctx, q, t)
+	if err != nil {
+		return false
+	}
+	// PostgreSQL enforces foreign keys with built-in triggers, whose functions are named RI_FKey_*. Those don't count.
+	return slices.ContainsFunc(p.traits[writeTrigger], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
+}
