@@ -14,13 +14,14 @@ type tableInfo struct {
 	server     server
 	table      *Table
 	quotedName string
+	limits     statementLimits // set by plan.withLimits
 
+	// These are known after readCatalog.
 	readAt      time.Time    // zero while the table has not been found
 	dbColumns   []columnInfo // empty if there is no such table
 	isVersioned bool         // the table has VersionColumn
 	traits      map[trait][]string
 	localZone   localZone
-	limits      statementLimits
 	references  []reference // the foreign keys; only loaded if the flush must lock their parent rows itself
 
 	lacksSkipLocked bool // the server is a MariaDB before 10.6, which has no SKIP LOCKED
@@ -34,6 +35,7 @@ type tableInfo struct {
 	problems         []error     // other reasons why the table is unusable
 }
 
+// A columnInfo is what the catalog says about a column.
 type columnInfo struct {
 	name      string
 	typ       string // the declared type, such as varchar(20)
@@ -51,6 +53,9 @@ type columnInfo struct {
 	isView     bool // it belongs to a view or a foreign table
 }
 
+// isOptional reports whether an INSERT may leave the column out.
+func (c columnInfo) isOptional() bool { return !c.isNotNull || c.hasDefault }
+
 // A localZone is the time zone in which the application's statements run. The flush writes in it too, so that
 // defaults and triggers read the same clock for both. The zero value is UTC.
 type localZone struct {
@@ -60,6 +65,7 @@ type localZone struct {
 
 func (z localZone) isUTC() bool { return z.name == "" }
 
+// newTableInfo returns what can be assumed from the mapping alone. readCatalog fills in the rest.
 func newTableInfo(s server, t *Table) *tableInfo {
 	info := &tableInfo{server: s, table: t, quotedName: s.quote(t.Name)}
 	if schema, name, hasSchema := strings.Cut(t.Name, "."); hasSchema {
@@ -88,17 +94,32 @@ func (info *tableInfo) readCatalog(ctx context.Context, q Queryer) error {
 		return nil
 	}
 	info.isVersioned = info.findColumn(VersionColumn) != nil
+
 	if err := info.readTraits(ctx, q); err != nil {
 		return err
 	}
+	if err := info.readConstraintsForWrites(ctx, q); err != nil {
+		return err
+	}
+	if err := info.readLocalZone(ctx, q); err != nil {
+		return err
+	}
+
+	info.readAt = time.Now()
+	return nil
+}
+
+// readConstraintsForWrites loads the unique indexes and the foreign keys, each only if writes depend on them.
+func (info *tableInfo) readConstraintsForWrites(ctx context.Context, q Queryer) error {
 	// The indexes determine the write strategy. A mirror has none to choose, because it always uses an upsert.
 	if !info.table.IsMirror() {
 		if err := info.readIndexes(ctx, q); err != nil {
 			return err
 		}
 	}
-	// If writes always wait for locks, the rows that they need are first locked with a SELECT. That includes the parent
-	// rows of foreign keys.
+
+	// If writes always wait for locks, the rows that they need are first locked with a SELECT. That includes
+	// the rows that foreign keys refer to.
 	if info.server.writesWait() {
 		references, err := info.readReferences(ctx, q)
 		if err != nil {
@@ -106,19 +127,27 @@ func (info *tableInfo) readCatalog(ctx context.Context, q Queryer) error {
 		}
 		info.references = references
 	}
-	if info.followsApplication() {
-		zone, err := info.server.readZone(ctx, q)
-		if err != nil {
-			return err
-		}
-		if !slices.Contains(utcNames, zone.name) {
-			info.localZone = zone
-		}
-	}
-	info.readAt = time.Now()
 	return nil
 }
 
+var utcNames = []string{"UTC", "Etc/UTC", "GMT", "+00:00"}
+
+// readLocalZone loads the application's time zone, if writes follow it.
+func (info *tableInfo) readLocalZone(ctx context.Context, q Queryer) error {
+	if !info.followsApplication() {
+		return nil
+	}
+	zone, err := info.server.readZone(ctx, q)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(utcNames, zone.name) {
+		info.localZone = zone
+	}
+	return nil
+}
+
+// readCatalogAndIndexes is like readCatalog, but also loads the indexes of a mirror.
 func (info *tableInfo) readCatalogAndIndexes(ctx context.Context, q Queryer) error {
 	if err := info.readCatalog(ctx, q); err != nil {
 		return err
@@ -128,8 +157,6 @@ func (info *tableInfo) readCatalogAndIndexes(ctx context.Context, q Queryer) err
 	}
 	return info.readIndexes(ctx, q)
 }
-
-var utcNames = []string{"UTC", "Etc/UTC", "GMT", "+00:00"}
 
 // findColumn returns the column with this name, or nil.
 func (info *tableInfo) findColumn(name string) *columnInfo {
@@ -158,10 +185,12 @@ func (info *tableInfo) hasInKey(names ...string) bool {
 
 // unmappedColumns returns the columns that are neither written by the mapping nor generated.
 func (info *tableInfo) unmappedColumns() []columnInfo {
-	return slices.DeleteFunc(slices.Clone(info.dbColumns), func(c columnInfo) bool {
-		mapped := info.hasInKey(c.name) || info.hasColumn(info.table.Columns, c.name)
-		return mapped || c.isComputed || info.server.isSameColumn(c.name, VersionColumn)
-	})
+	return slices.DeleteFunc(slices.Clone(info.dbColumns), info.isWrittenOrGenerated)
+}
+
+func (info *tableInfo) isWrittenOrGenerated(c columnInfo) bool {
+	isMapped := info.hasInKey(c.name) || info.hasColumn(info.table.Columns, c.name)
+	return isMapped || c.isComputed || info.server.isSameColumn(c.name, VersionColumn)
 }
 
 // unmappedRequiredColumns returns the columns that every new row has to set, but that are not mapped.
@@ -169,16 +198,17 @@ func (info *tableInfo) unmappedRequiredColumns() []columnInfo {
 	if info.table.Write == Update { // the mapping never inserts rows
 		return nil
 	}
-	return slices.DeleteFunc(info.unmappedColumns(), func(c columnInfo) bool { return !c.isNotNull || c.hasDefault })
+	return slices.DeleteFunc(info.unmappedColumns(), columnInfo.isOptional)
 }
 
 // followsApplication reports whether writes follow the application's conventions, such as its time zone. A mirror
 // with VersionColumn doesn't, because workers of all releases must write it identically.
 func (info *tableInfo) followsApplication() bool { return !info.table.IsMirror() || !info.isVersioned }
 
-// usesApplicationFormat reports whether a column's values are written in the format that web frameworks use. A
-// mirror's keys are also read without the other columns, so their format must not depend on those.
+// usesApplicationFormat reports whether a column's values are written in the format that web frameworks use.
 func (info *tableInfo) usesApplicationFormat(inKey bool) bool {
+	// A mirror's keys are also read without the other columns, so their format must not depend on those.
+	// Table.IsMirror does depend on them, so it can't be used for a key column.
 	mayBeVersionedMirror := info.isVersioned && !info.table.KeepsRows
 	if inKey && mayBeVersionedMirror {
 		return false

@@ -3,9 +3,9 @@ package dialect
 import (
 	"context"
 	"database/sql"
-	"slices"
 )
 
+// An indexInfo describes a unique index.
 type indexInfo struct {
 	name    string
 	columns []string
@@ -32,7 +32,7 @@ func (info *tableInfo) scanIndexColumn(rows *sql.Rows) error {
 	return nil
 }
 
-// addIndexColumn notes one column of a unique index. The columns come index by index, in order.
+// addIndexColumn records one column of a unique index. The columns come index by index, in order.
 func (info *tableInfo) addIndexColumn(index, column string, primary bool) {
 	if primary {
 		info.primary = append(info.primary, column)
@@ -46,13 +46,17 @@ func (info *tableInfo) addIndexColumn(index, column string, primary bool) {
 }
 
 // keyIndexColumns returns the columns of the longest unique index that has only columns of the key, or nil.
-func (info *tableInfo) keyIndexColumns() (columns []string) {
-	for _, index := range slices.Concat([]indexInfo{{columns: info.primary}}, info.unique) {
-		if len(index.columns) > len(columns) && info.hasInKey(index.columns...) {
-			columns = index.columns
+func (info *tableInfo) keyIndexColumns() []string {
+	var longest []string
+	if len(info.primary) > 0 && info.hasInKey(info.primary...) {
+		longest = info.primary
+	}
+	for _, index := range info.unique {
+		if len(index.columns) > len(longest) && info.hasInKey(index.columns...) {
+			longest = index.columns
 		}
 	}
-	return columns
+	return longest
 }
 
 // hasKeyIndex reports whether a unique index consists only of key columns.

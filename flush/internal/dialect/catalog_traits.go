@@ -29,22 +29,26 @@ const (
 func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
 	info.traits = make(map[trait][]string)
 	text, args := info.server.traitsQuery(info)
-	return query(ctx, q, func(rows *sql.Rows) error {
-		var name trait
-		var detail string
-		if err := rows.Scan(&name, &detail); err != nil {
-			return err
-		}
-		info.traits[name] = append(info.traits[name], detail)
-		return nil
-	}, text, args...)
+	return query(ctx, q, info.scanTrait, text, args...)
+}
+
+// scanTrait adds a row of (trait, detail) to info.traits.
+func (info *tableInfo) scanTrait(rows *sql.Rows) error {
+	var name trait
+	var detail string
+	if err := rows.Scan(&name, &detail); err != nil {
+		return err
+	}
+	info.traits[name] = append(info.traits[name], detail)
+	return nil
 }
 
 func (info *tableInfo) hasTrait(name trait) bool { return len(info.traits[name]) > 0 }
 
 // isAutoIncrement reports whether each insert consumes a generated value for the column.
 func (info *tableInfo) isAutoIncrement(c columnInfo) bool {
-	return slices.Contains(info.traits[idColumn], c.name) || slices.Contains(info.traits[inaccessibleID], c.name)
+	return slices.Contains(info.traits[idColumn], c.name) ||
+		slices.Contains(info.traits[inaccessibleID], c.name)
 }
 
 // hasTriggers reports whether a trigger or a rule can skip or change a write.
@@ -53,17 +57,21 @@ func (info *tableInfo) hasTriggers() bool {
 }
 
 // mayReviveRows reports whether triggers appear to implement soft deletes: a delete trigger and a write trigger
-// mention the same unmapped column. Rewriting an unchanged row may then undelete it.
+// mention the same unmapped column, such as deleted_at. Rewriting an unchanged row may then undelete it.
 func (info *tableInfo) mayReviveRows() bool {
-	deletes := strings.Join(info.traits[deleteTrigger], ";")
-	writes := strings.Join(info.traits[writeTrigger], ";")
-	if deletes == "" {
+	deleteSource := strings.Join(info.traits[deleteTrigger], ";")
+	writeSource := strings.Join(info.traits[writeTrigger], ";")
+	if deleteSource == "" {
 		return false
 	}
-	return slices.ContainsFunc(info.unmappedColumns(), func(c columnInfo) bool {
-		name := regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(c.name) + `(\W|$)`)
-		return name.MatchString(deletes) && name.MatchString(writes)
-	})
+
+	for _, column := range info.unmappedColumns() {
+		nameAsWord := regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(column.name) + `(\W|$)`)
+		if nameAsWord.MatchString(deleteSource) && nameAsWord.MatchString(writeSource) {
+			return true
+		}
+	}
+	return false
 }
 
 // HasWriteTrigger reports whether the table is known to have a trigger for inserts or updates.
@@ -72,6 +80,12 @@ func (db *DB) HasWriteTrigger(ctx context.Context, q Queryer, t *Table) bool {
 	if err != nil {
 		return false
 	}
-	// PostgreSQL enforces foreign keys with built-in triggers, whose functions are named RI_FKey_*. Those don't count.
-	return slices.ContainsFunc(p.traits[writeTrigger], func(source string) bool { return !strings.HasPrefix(source, "RI_FKey_") })
+	for _, source := range p.traits[writeTrigger] {
+		// PostgreSQL enforces foreign keys with built-in triggers, whose functions are named RI_FKey_*.
+		isBuiltIn := strings.HasPrefix(source, "RI_FKey_")
+		if !isBuiltIn {
+			return true
+		}
+	}
+	return false
 }

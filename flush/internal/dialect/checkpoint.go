@@ -8,12 +8,20 @@ import (
 )
 
 // A Checkpoint is the database's record of a job's progress. It is stored as a row of lockkeeper_fence, so it
-// needs no migration or extra privilege. Each field's comment starts with its column.
+// needs no migration or extra privilege. That is why the names of the columns don't match the fields.
 type Checkpoint struct {
-	Commit   int64  // fence: the number of the last transaction; it keeps increasing across epochs
-	Position string // owner: the Redis position that the rows reflect
-	Proof    int64  // epoch: the last number written to prove that workers share this database
-	Server   string // claimed_at: identifies the Redis server, its FLUSHDB count, and what FLUSHDB would erase; at most 32 bytes
+	// Commit (column fence) is the number of the last transaction. It keeps increasing across epochs.
+	Commit int64
+
+	// Position (column owner) is the Redis position that the rows reflect.
+	Position string
+
+	// Proof (column epoch) is the last number written to prove that workers share this database.
+	Proof int64
+
+	// Server (column claimed_at) identifies the Redis server, its FLUSHDB count, and what FLUSHDB would erase.
+	// It has at most 32 bytes.
+	Server string
 }
 
 // A CheckpointStep has the arguments of AdvanceCheckpoint for one transaction, and its outcome.
@@ -34,15 +42,18 @@ func (s *CheckpointStep) NoteCommitted() {
 func checkpointResource(job string) string { return "flush-checkpoint:" + job }
 
 // ReadCheckpoint returns the checkpoint of a job, or the zero value if it has none.
-func (db *DB) ReadCheckpoint(ctx context.Context, q Queryer, job string) (c Checkpoint, err error) {
-	text := db.server.rewritePlaceholders("SELECT fence, owner, epoch, claimed_at FROM lockkeeper_fence WHERE resource = ?")
-	err = query(ctx, q, scanInto(&c.Commit, &c.Position, &c.Proof, &c.Server), text, checkpointResource(job))
-	return c, wrapError("read the job's checkpoint in lockkeeper_fence", err)
+func (db *DB) ReadCheckpoint(ctx context.Context, q Queryer, job string) (Checkpoint, error) {
+	const text = "SELECT fence, owner, epoch, claimed_at FROM lockkeeper_fence WHERE resource = ?"
+	var stored Checkpoint
+	scan := scanInto(&stored.Commit, &stored.Position, &stored.Proof, &stored.Server)
+	err := query(ctx, q, scan, db.server.rewritePlaceholders(text), checkpointResource(job))
+	return stored, wrapError("read the job's checkpoint in lockkeeper_fence", err)
 }
 
 // CreateCheckpoint gives a job the zero checkpoint, unless it has one.
 func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error {
-	return wrapError("insert the job's checkpoint into lockkeeper_fence", db.createResource(ctx, q, checkpointResource(job)))
+	err := db.createResource(ctx, q, checkpointResource(job))
+	return wrapError("insert the job's checkpoint into lockkeeper_fence", err)
 }
 
 // createResource inserts an empty row for the resource into lockkeeper_fence, unless one exists.
@@ -56,29 +67,38 @@ func (db *DB) createResource(ctx context.Context, q Queryer, resource string) er
 
 // ErrCheckpointMoved means that the stored commit number is not the expected one. Either the database has lost a
 // commit that the caller knows of, or it has already reached the number that the caller wants to store.
-var ErrCheckpointMoved = errors.New("the job's checkpoint in lockkeeper_fence is not the expected one: the database may have gone back in time")
+var ErrCheckpointMoved = errors.New(
+	"the job's checkpoint in lockkeeper_fence is not the expected one: the database may have gone back in time")
 
 // AdvanceCheckpoint stores the nonzero fields of next. It returns ErrCheckpointMoved unless the stored commit
 // number is at least known and less than next.Commit.
 func (db *DB) AdvanceCheckpoint(ctx context.Context, q Queryer, job string, known int64, next Checkpoint) error {
-	assignments := []string{"fence = ?"}
-	args := []any{next.Commit}
-	if next.Position != "" {
-		assignments = append(assignments, "owner = ?")
-		args = append(args, next.Position)
-	}
-	if next.Proof != 0 {
-		assignments = append(assignments, "epoch = ?")
-		args = append(args, next.Proof)
-	}
-	if next.Server != "" {
-		assignments = append(assignments, "claimed_at = ?")
-		args = append(args, next.Server)
-	}
-	text := "UPDATE lockkeeper_fence SET " + strings.Join(assignments, ", ") + " WHERE resource = ? AND fence >= ? AND fence < ?"
-	err := execExpectingRows(ctx, db.server, q, 1, text, append(args, checkpointResource(job), known, next.Commit))
+	set, args := next.setClause()
+	text := "UPDATE lockkeeper_fence SET " + set + " WHERE resource = ? AND fence >= ? AND fence < ?"
+	args = append(args, checkpointResource(job), known, next.Commit)
+
+	err := execExpectingRows(ctx, db.server, q, 1, text, args)
 	if errors.Is(err, ErrMoved) { // the UPDATE matched no row
 		return ErrCheckpointMoved
 	}
 	return wrapError("update the job's checkpoint in lockkeeper_fence", err)
+}
+
+// setClause returns the assignments that store Commit and the other nonzero fields, and their arguments.
+func (c Checkpoint) setClause() (set string, args []any) {
+	assignments := []string{"fence = ?"}
+	args = []any{c.Commit}
+	if c.Position != "" {
+		assignments = append(assignments, "owner = ?")
+		args = append(args, c.Position)
+	}
+	if c.Proof != 0 {
+		assignments = append(assignments, "epoch = ?")
+		args = append(args, c.Proof)
+	}
+	if c.Server != "" {
+		assignments = append(assignments, "claimed_at = ?")
+		args = append(args, c.Server)
+	}
+	return strings.Join(assignments, ", "), args
 }

@@ -31,12 +31,18 @@ func (db *DB) Classify(err error, code func(error) string) Class {
 	if c := code(err); c != "" {
 		return db.server.classify(err, c)
 	}
+	return db.classifyWithoutCode(err)
+}
+
+// classifyWithoutCode classifies an error that carries no code from the database.
+func (db *DB) classifyWithoutCode(err error) Class {
 	var network net.Error
-	switch {
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errors.As(err, &network):
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) {
 		return Transient
-	case errorContains(err, "sql: converting argument", db.server.facts().unsendableMessage):
-		// database/sql or the driver refused to send a value, and would refuse it again in a retry.
+	}
+
+	// If database/sql or the driver refused to send a value, it would refuse it again in a retry.
+	if errorContains(err, "sql: converting argument", db.server.facts().unsendableMessage) {
 		return BadRow
 	}
 	return Transient

@@ -5,6 +5,8 @@ import (
 	"strings"
 )
 
+// This file builds the SQL fragments that several databases share.
+
 // keyColumns returns the quoted names of the first width key columns.
 func (p *plan) keyColumns(width int) []string { return p.quotedColumns[:width] }
 
@@ -28,39 +30,47 @@ func (p *plan) versionArgs(version int64) []any {
 	return nil
 }
 
-// assignments returns a SET list that assigns set(i) to each mapped column i, and version to VersionColumn.
-func (p *plan) assignments(version string, set func(i int) string) string {
-	var terms []string
+// assignments returns a SET list, such as "score" = ?, "lockkeeper_version" = ?. valueSQL(i) is the expression
+// for mapped column i, and versionSQL is the one for VersionColumn. Key columns are not assigned.
+func (p *plan) assignments(versionSQL string, valueSQL func(i int) string) string {
+	// A plan may omit mapped columns whose values are absent. It may also end with unmapped auto-increment
+	// columns, which must not be assigned.
 	keyWidth := len(p.table.Key)
-	// A plan may omit mapped columns whose values are absent. It may also end with unmapped auto-increment columns,
-	// which must not be assigned.
 	mappedWidth := min(len(p.columns), keyWidth+len(p.table.Columns))
+
+	var terms []string
 	for i := keyWidth; i < mappedWidth; i++ {
-		terms = append(terms, p.quotedColumns[i]+" = "+set(i))
+		terms = append(terms, p.quotedColumns[i]+" = "+valueSQL(i))
 	}
 	if p.isVersioned {
-		terms = append(terms, p.server.quote(VersionColumn)+" = "+version)
+		terms = append(terms, p.server.quote(VersionColumn)+" = "+versionSQL)
 	}
 	return list(terms)
 }
 
 // conflictSQL returns an ON CONFLICT clause that skips or updates an existing row. excluded is the prefix for the
 // columns of the proposed row, including the dot, such as "EXCLUDED.".
-func (p *plan) conflictSQL(existing onConflict, excluded string) string {
-	text := "ON CONFLICT (" + list(p.keyColumns(len(p.table.Key))) + ") DO "
-	set := p.assignments(excluded+p.server.quote(VersionColumn), func(i int) string {
+func (p *plan) conflictSQL(action onConflict, excluded string) string {
+	key := p.keyColumns(len(p.table.Key))
+	prefix := "ON CONFLICT (" + list(key) + ") DO "
+
+	proposedVersion := excluded + p.server.quote(VersionColumn)
+	mergedValue := func(i int) string {
 		return p.server.mergeSQL(p, i, excluded+p.quotedColumns[i])
-	})
-	if existing == skipOnConflict || set == "" {
-		return text + "NOTHING"
 	}
-	return text + "UPDATE SET " + set
+	set := p.assignments(proposedVersion, mergedValue)
+
+	if action == skipOnConflict || set == "" {
+		return prefix + "NOTHING"
+	}
+	return prefix + "UPDATE SET " + set
 }
 
 // whereKeyed excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis key, and
 // would break keyset pagination.
 func (p *plan) whereKeyed() string {
-	return " WHERE " + strings.Join(p.keyColumns(p.table.ParentWidth), " IS NOT NULL AND ") + " IS NOT NULL"
+	parentColumns := p.keyColumns(p.table.ParentWidth)
+	return " WHERE " + strings.Join(parentColumns, " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
 // noVersion makes a read or delete cover all rows. Any other version excludes the rows that have it.

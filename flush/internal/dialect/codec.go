@@ -14,22 +14,26 @@ type columnCodec struct {
 	enforced sqlType     // a copy of column.enforced
 	native   any         // database-specific details
 
+	// These fields describe a mismatch between the mapping's type and the column's.
 	suggestedType string // the mapping type to suggest if the column accepts no value of the current one
 	loss          string // a warning for Losses that doesn't follow from the enforced type
+	roundsSums    bool   // the column stores the mapping's exact numbers as floats
 
 	// equalSQL tests whether the column holds a wanted value. It is set if the column may round or reformat
 	// values, such as 09:30 to 09:30:00.
 	equalSQL string
 
-	encode         func(v any) any // converts a value for the column; nil if none needs converting
-	isHex          bool            // UUIDs are stored without dashes
-	isZoned        bool            // the column interprets times in the session's time zone
-	needsUTC       bool            // writing in any other time zone would alter values
-	storesInstants bool            // the column stores instants, not wall-clock times
-	storedIn       *time.Location  // the time zone of the column's wall-clock times, or nil
-	roundsSums     bool            // the column stores the mapping's exact numbers as floats
+	// These fields describe the format in which values are sent.
+	encode func(v any) any // converts a value for the column; nil if none needs converting
+	isHex  bool            // UUIDs are stored without dashes
 
-	// The database would silently alter values outside these limits.
+	// These fields describe how the column treats time zones.
+	isZoned        bool           // the column interprets times in the session's time zone
+	needsUTC       bool           // writing in any other time zone would alter values
+	storesInstants bool           // the column stores instants, not wall-clock times
+	storedIn       *time.Location // the time zone of the column's wall-clock times, or nil
+
+	// The database would silently alter values outside these limits, so codec_limits.go rejects them.
 	maxChars    int                               // trailing spaces beyond this length are truncated
 	minBytes    int                               // shorter keys are padded
 	trimsSpaces bool                              // keys lose their trailing spaces
@@ -39,27 +43,35 @@ type columnCodec struct {
 }
 
 // newCodec completes the database's codec for a column with the rules that all databases share.
-func newCodec(info *tableInfo, c Column, inKey bool) columnCodec {
-	dbColumn := info.findColumn(c.Name)
+func newCodec(info *tableInfo, mapped Column, inKey bool) columnCodec {
+	dbColumn := info.findColumn(mapped.Name)
 	if dbColumn == nil {
 		return columnCodec{}
 	}
-	codec := info.server.buildCodec(info, c, dbColumn, inKey)
+
+	codec := info.server.buildCodec(info, mapped, dbColumn, inKey)
 	codec.column = dbColumn
 	codec.enforced = dbColumn.enforced
-	codec.rounding = dbColumn.enforced.findRounding(c)
-	if dbColumn.enforced.family == floatFamily && c.Type.Kind != value.Float64 {
+
+	codec.rounding = dbColumn.enforced.findRounding(mapped)
+	if dbColumn.enforced.family == floatFamily && mapped.Type.Kind != value.Float64 {
 		codec.roundsSums = true
 	}
-	// The mapping's time zone only applies to a column of wall-clock times, because an instant is the same in any zone.
-	if c.StoredIn != nil && !codec.storesInstants {
-		codec.storedIn = c.StoredIn
-		codec.encode = func(v any) any { return toLocal(v, c.StoredIn) }
+
+	// An instant is the same in any zone, so the mapping's time zone only applies to wall-clock times.
+	if mapped.StoredIn != nil && !codec.storesInstants {
+		codec.useWallClock(mapped.StoredIn)
 	}
-	if inKey && c.Type.Kind == value.Timestamp {
+	if inKey && mapped.Type.Kind == value.Timestamp {
 		codec.resolution = dbColumn.enforced.resolution()
 	}
 	return codec
+}
+
+// useWallClock makes the codec store times as wall-clock times in zone.
+func (c *columnCodec) useWallClock(zone *time.Location) {
+	c.storedIn = zone
+	c.encode = func(v any) any { return toLocal(v, zone) }
 }
 
 // useHexIfDeclared omits the dashes of UUIDs if the column is declared as char(32) or varchar(32), which only has room
@@ -80,8 +92,11 @@ const (
 
 // encodeValue returns a value in the format that its column needs.
 func (c *columnCodec) encodeValue(v any) any {
-	_, isUnreadable := v.(Unreadable) // such a value came from the column, so it already has the column's format
-	if c.encode == nil || isUnreadable || v == nil {
+	if c.encode == nil || v == nil {
+		return v
+	}
+	// An Unreadable came from the column, so it already has the column's format.
+	if _, isUnreadable := v.(Unreadable); isUnreadable {
 		return v
 	}
 	return c.encode(v)

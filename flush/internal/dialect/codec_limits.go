@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// A database alters some values without reporting an error: a column with two decimal places stores 1.005 as
+// 1.01, for example. plan.checkValues uses the checks in this file to reject such values before they are sent.
+
 // valueChecks each return why a column would change a value without an error, or "".
 var valueChecks = []func(codec *columnCodec, column string, v any) string{
 	(*columnCodec).checkLength,
@@ -35,7 +38,8 @@ func (c *columnCodec) checkLength(column string, v any) string {
 		return fmt.Sprintf("%s has trailing spaces, which column %q would remove", value.Show(v), column)
 	}
 	if key, isBytes := v.([]byte); isBytes && len(key) < c.minBytes {
-		return fmt.Sprintf("%s is shorter than %d bytes, so column %q would pad it", value.Show(key), c.minBytes, column)
+		return fmt.Sprintf("%s is shorter than %d bytes, so column %q would pad it",
+			value.Show(key), c.minBytes, column)
 	}
 	return ""
 }
@@ -44,6 +48,7 @@ func (c *columnCodec) dropsTrailingSpaces(text string) bool {
 	return c.trimsSpaces || (c.maxChars > 0 && utf8.RuneCountInString(text) > c.maxChars)
 }
 
+// checkInterpretation runs the database's own check for values that the column would misinterpret.
 func (c *columnCodec) checkInterpretation(column string, v any) string {
 	if c.checkFormat == nil {
 		return ""
@@ -63,6 +68,7 @@ func (c *columnCodec) checkTime(column string, v any) string {
 	return ""
 }
 
+// checkDigits detects numbers that the column would round.
 func (c *columnCodec) checkDigits(column string, v any) string {
 	if number := c.rounding.findRounded(v); number != "" {
 		return fmt.Sprintf("the column %q would round %s", column, value.Show(number))

@@ -25,63 +25,87 @@ func (db *DB) IgnoreFormatDifferences(ctx context.Context, q Queryer, t *Table, 
 	if err != nil {
 		return err
 	}
+
 	for i := len(t.Key); i < len(p.columns); i++ {
-		if p.codecs[i].equalSQL == "" { // the column doesn't reformat values, so comparing them in Go is enough
+		mayReformat := p.codecs[i].equalSQL != ""
+		if !mayReformat {
 			continue
 		}
-		var differingWant, differingHave [][]any
-		for n, row := range want {
-			expected := row[i]
-			stored := have[n][i]
-			if expected != nil && stored != nil && !value.Equal(expected, stored) {
-				differingWant = append(differingWant, row)
-				differingHave = append(differingHave, have[n])
-			}
-		}
-		if err := db.compareColumn(ctx, q, p, i, differingWant, differingHave); err != nil {
+		differing := rowPairs{want: want, have: have}.differingIn(i)
+		if err := db.adoptEqualValues(ctx, q, p, i, differing); err != nil {
 			return fmt.Errorf("compare with column %q of table %q: %w", p.columns[i].Name, t.Name, err)
 		}
 	}
 	return nil
 }
 
-// compareColumn asks the database which rows already store the expected value in column i, and copies those values
-// from want to have.
-func (db *DB) compareColumn(ctx context.Context, q Queryer, p *plan, i int, want, have [][]any) error {
+// rowPairs pairs each expected row, want[n], with the stored row that has the same key, have[n].
+type rowPairs struct {
+	want, have [][]any
+}
+
+// differingIn returns the pairs whose values in column i are not NULL and differ when compared in Go.
+func (pairs rowPairs) differingIn(i int) rowPairs {
+	var differing rowPairs
+	for n, expected := range pairs.want {
+		stored := pairs.have[n]
+		if expected[i] != nil && stored[i] != nil && !value.Equal(expected[i], stored[i]) {
+			differing.want = append(differing.want, expected)
+			differing.have = append(differing.have, stored)
+		}
+	}
+	return differing
+}
+
+func (pairs rowPairs) halves() (first, second rowPairs) {
+	half := len(pairs.want) / 2
+	first = rowPairs{want: pairs.want[:half], have: pairs.have[:half]}
+	second = rowPairs{want: pairs.want[half:], have: pairs.have[half:]}
+	return first, second
+}
+
+// adoptEqualValues asks the database which rows already store the expected value in column i, and copies those
+// values from pairs.want to pairs.have.
+func (db *DB) adoptEqualValues(ctx context.Context, q Queryer, p *plan, i int, pairs rowPairs) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if len(want) == 0 {
+	if len(pairs.want) == 0 {
 		return nil
 	}
+
 	var equal []bool
 	err := db.WithSettings(ctx, q, func(q Queryer) (err error) {
-		equal, err = p.server.compareValues(ctx, q, p, i, want)
+		equal, err = p.server.compareValues(ctx, q, p, i, pairs.want)
 		return err
 	})
 	if err != nil {
 		if _, inTx := q.(*sql.Tx); inTx {
 			return err // the error may have aborted the transaction, so no retry is possible
 		}
-		return db.compareHalves(ctx, q, p, i, want, have)
+		return db.adoptInHalves(ctx, q, p, i, pairs)
 	}
-	for n := range equal {
-		if equal[n] {
-			have[n][i] = want[n][i]
+
+	for n, isEqual := range equal {
+		if isEqual {
+			pairs.have[n][i] = pairs.want[n][i]
 		}
 	}
 	return nil
 }
 
-// compareHalves bisects a failed comparison. A value that the database rejects can't be the stored one, so it is
-// left as a mismatch.
-func (db *DB) compareHalves(ctx context.Context, q Queryer, p *plan, i int, want, have [][]any) error {
-	if len(want) == 1 {
-		return query(ctx, q, ignoreRow, "SELECT 1") // distinguishes a rejected value from a database outage
+// adoptInHalves bisects a failed adoptEqualValues, because one value that the database rejects fails the
+// whole query.
+func (db *DB) adoptInHalves(ctx context.Context, q Queryer, p *plan, i int, pairs rowPairs) error {
+	if len(pairs.want) == 1 {
+		// If the database still responds, this value caused the failure. A rejected value can't be the stored
+		// one, so it remains a mismatch.
+		return query(ctx, q, ignoreRow, "SELECT 1")
 	}
-	half := len(want) / 2
-	if err := db.compareColumn(ctx, q, p, i, want[:half], have[:half]); err != nil {
+
+	first, second := pairs.halves()
+	if err := db.adoptEqualValues(ctx, q, p, i, first); err != nil {
 		return err
 	}
-	return db.compareColumn(ctx, q, p, i, want[half:], have[half:])
+	return db.adoptEqualValues(ctx, q, p, i, second)
 }

@@ -1,7 +1,7 @@
 package dialect
 
 import (
-	"slices"
+	"fmt"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -14,24 +14,41 @@ func (db *DB) CreateTable(t *Table) string {
 	if err != nil {
 		return ""
 	}
-	var b strings.Builder
-	b.WriteString("CREATE TABLE IF NOT EXISTS " + p.quotedName + " (\n")
-	key := list(p.keyColumns(len(t.Key)))
-	if key == "" { // an append-only mapping has no key, so the table gets an auto-increment one
-		key = db.server.quote("id")
-		if slices.ContainsFunc(t.Columns, func(c Column) bool { return strings.EqualFold(c.Name, "id") }) {
-			key = db.server.quote("lockkeeper_id")
-		}
-		b.WriteString("  " + key + " " + db.server.facts().automaticID + ",\n")
+	body := strings.Join(db.tableElements(p), ",\n  ")
+	options := db.server.facts().tableOptions
+	return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n  %s\n)%s;\n", p.quotedName, body, options)
+}
+
+// tableElements returns the lines within the parentheses of CREATE TABLE: the columns, then the primary key.
+func (db *DB) tableElements(p *plan) []string {
+	var lines []string
+	primaryKey := list(p.keyColumns(len(p.table.Key)))
+
+	// An append-only mapping has no key, so its table gets an auto-increment one.
+	if len(p.table.Key) == 0 {
+		primaryKey = db.server.quote(automaticIDName(p.table))
+		lines = append(lines, primaryKey+" "+db.server.facts().automaticID)
 	}
-	for i, c := range p.columns {
-		b.WriteString("  " + defineColumn(db.server, c, i < len(t.Key)) + db.server.columnConstraint(c) + ",\n")
+
+	for i, column := range p.columns {
+		definition := defineColumn(db.server, column, p.isKeyColumn(i))
+		lines = append(lines, definition+db.server.columnConstraint(column))
 	}
+
 	version := Column{Name: VersionColumn, Type: value.Type{Kind: value.Int64}, NotNull: true}
-	b.WriteString("  " + defineColumn(db.server, version, false) + " DEFAULT 0,\n")
-	b.WriteString("  PRIMARY KEY (" + key + ")\n")
-	b.WriteString(")" + db.server.facts().tableOptions + ";\n")
-	return b.String()
+	lines = append(lines, defineColumn(db.server, version, false)+" DEFAULT 0")
+
+	return append(lines, "PRIMARY KEY ("+primaryKey+")")
+}
+
+// automaticIDName returns the name for an auto-increment primary key: id, unless the mapping uses that name.
+func automaticIDName(t *Table) string {
+	for _, column := range t.Columns {
+		if strings.EqualFold(column.Name, "id") {
+			return "lockkeeper_id"
+		}
+	}
+	return "id"
 }
 
 // defineColumn returns a column definition for CREATE TABLE or ADD COLUMN, such as "score" bigint NOT NULL.

@@ -23,25 +23,33 @@ func (p *plan) scanRow(rows *sql.Rows, width int) ([]any, error) {
 	return row, nil
 }
 
-// decodeValue converts what the driver has returned for column i to the mapping's type, or to an Unreadable.
-func (p *plan) decodeValue(i int, v any) any {
-	t := p.columns[i].Type
+// decodeValue converts what the driver has returned for column i to the mapping's type. If that is impossible,
+// it returns an Unreadable, which keeps the stored value so that a later statement can still find the row.
+func (p *plan) decodeValue(i int, scanned any) any {
+	mappedType := p.columns[i].Type
 	codec := &p.codecs[i]
-	raw := v
-	if b, ok := v.([]byte); ok && t.Kind != value.Bytes {
+
+	// Some drivers return text as bytes.
+	raw := scanned
+	if b, isBytes := scanned.([]byte); isBytes && mappedType.Kind != value.Bytes {
 		raw = string(b)
 	}
-	decoded, err := t.FromDB(v)
+
+	decoded, err := mappedType.FromDB(scanned)
 	if err != nil {
 		return Unreadable{Text: value.Show(raw), raw: raw}
 	}
-	if p.isKeyColumn(i) {
-		if wall, ok := decoded.(time.Time); ok && inDSTGap(wall, codec.storedIn) { // it would convert to another row's key
-			return Unreadable{Text: value.Show(raw), raw: p.server.encodeArgument(localTime{wall})}
-		}
-		if !codec.isCanonicalKey(t.Kind, raw, decoded) {
-			return Unreadable{Text: value.Show(raw), raw: raw}
-		}
+	if !p.isKeyColumn(i) {
+		return value.FromWallClock(decoded, codec.storedIn)
+	}
+
+	// A decoded key must lead back to its own row. A time that the clocks skip, such as 02:30 when they jump
+	// from 02:00 to 03:00, would become the key of another row.
+	if wall, isTime := decoded.(time.Time); isTime && inDSTGap(wall, codec.storedIn) {
+		return Unreadable{Text: value.Show(raw), raw: p.server.encodeArgument(localTime{at: wall})}
+	}
+	if !codec.isCanonicalKey(mappedType.Kind, raw, decoded) {
+		return Unreadable{Text: value.Show(raw), raw: raw}
 	}
 	return value.FromWallClock(decoded, codec.storedIn)
 }
@@ -53,10 +61,13 @@ func (c *columnCodec) isCanonicalKey(kind value.Kind, raw, decoded any) bool {
 	if !ok {
 		return true
 	}
+
+	// These types are never stored in their Redis format, so comparing the texts would prove nothing.
 	binaryUUID := kind == value.UUID && len(text) == uuidBytes
 	if kind == value.Timestamp || kind == value.Bool || binaryUUID {
-		return true // these are never stored in their Redis format
+		return true
 	}
+
 	if c.isHex {
 		decoded = c.encodeValue(decoded)
 	}

@@ -8,23 +8,29 @@ import (
 )
 
 // Rows are deleted for two reasons. If the set tags:7 is deleted in Redis, deleteParents removes all rows of parent 7.
-// If the set only loses members, deleteSurplus removes the rows of those members. The difficulty is that a column or
-// trigger can reformat a key, which makes a wanted row look like surplus.
+// If the set only loses members, deleteSurplus removes the rows of those members. Both end in deleteRows.
 
 // deleteParents deletes all rows of the parents, except rows that were just written for another parent that the
 // database treats as equal, such as Ann and ann.
 func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
-	p := w.plan
 	// A key that its column would alter has no row, and could match the row of another key.
-	parents = slices.DeleteFunc(slices.Clone(parents), func(key []any) bool { return p.checkValues([][]any{key}) != nil })
-	areKeyPrefixes := len(parents) > 0 && len(parents[0]) < len(p.table.Key)
-	if areKeyPrefixes {
+	parents = slices.DeleteFunc(slices.Clone(parents), w.plan.wouldAlterKey)
+	if len(parents) == 0 {
+		return nil
+	}
+
+	// A parent that is only a prefix of the primary key can have any number of rows.
+	if len(parents[0]) < len(w.plan.table.Key) {
 		return w.deleteRows(ctx, parents, math.MaxInt)
 	}
-	// Each parent is a complete key, so it has at most one row, which is deleted regardless of its version.
-	anyVersion := &writer{db: w.db, tx: w.tx, plan: p, version: noVersion}
+
+	// Each parent is a complete primary key, so it has at most one row, which is deleted whatever its version.
+	anyVersion := &writer{db: w.db, tx: w.tx, plan: w.plan, version: noVersion}
 	return anyVersion.deleteRows(ctx, parents, len(parents))
 }
+
+// wouldAlterKey reports whether the database would silently round, pad or otherwise change a key.
+func (p *plan) wouldAlterKey(key []any) bool { return p.checkValues([][]any{key}) != nil }
 
 // deleteRows deletes the rows of the parents, except those just written. maxRows is an upper bound on their
 // number. If fewer are deleted, it checks whether a row-level security policy protected one.
@@ -32,19 +38,21 @@ func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) e
 	if maxRows == 0 {
 		return nil
 	}
-	count, err := w.plan.server.deleteRows(ctx, w.tx, w.plan, parents, w.version)
+
+	deleted, err := w.plan.server.deleteRows(ctx, w.tx, w.plan, parents, w.version)
 	if err != nil {
 		return err
 	}
-	if count >= int64(maxRows) {
+	if deleted >= int64(maxRows) {
 		return nil
 	}
-	left, err := w.plan.server.findUndeletable(ctx, w.tx, w.plan.keyPlan, parents, w.version)
+
+	protectedRow, err := w.plan.server.findUndeletable(ctx, w.tx, w.plan.keyPlan, parents, w.version)
 	if err != nil {
 		return err
 	}
-	if left != nil {
-		return fmt.Errorf("%w: the row %s was not deleted", ErrSkipped, w.plan.showKey(left))
+	if protectedRow != nil {
+		return fmt.Errorf("%w: the row %s was not deleted", ErrSkipped, w.plan.showKey(protectedRow))
 	}
 	return nil
 }

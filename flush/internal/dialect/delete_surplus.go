@@ -6,6 +6,12 @@ import (
 	"slices"
 )
 
+// If the set tags:7 changes from {a, b} to {a, c}, the rows (7, a) and (7, c) are wanted, and (7, b) is surplus.
+// The wanted rows are written first, and the surplus is found by comparing primary keys afterward.
+//
+// The difficulty is that a column or trigger can reformat a key, for example by storing Ann as ann. A wanted row
+// then looks like surplus, and must not be deleted.
+
 // deleteSurplus deletes the rows of entries that were removed from a Redis key, such as former members of a set.
 // replaced lists the parents, and wanted lists all rows that they should keep.
 //
@@ -21,13 +27,17 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 	if len(untouched) == 0 {
 		return nil, nil
 	}
+
 	surplus, err := w.findSurplus(ctx, untouched, wanted)
 	if err != nil {
 		return nil, err
 	}
-	if p.isVersioned && len(surplus) == len(untouched) { // deleting by parent is equivalent, and faster
+
+	// If every row with an old version is surplus, deleting by parent is equivalent, and faster.
+	if p.isVersioned && len(surplus) == len(untouched) {
 		return untouched, w.deleteRows(ctx, replaced, len(surplus))
 	}
+
 	// A row with NULL in its key can't have come from Redis, so it is kept.
 	surplus = slices.DeleteFunc(surplus, func(key []any) bool { return slices.Contains(key, nil) })
 	return untouched, w.deleteRows(ctx, surplus, len(surplus))
@@ -36,49 +46,56 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 // findSurplus returns the untouched keys that match no wanted row. Keys that differ in Go are compared again by the
 // database, because a column may reformat them.
 func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
-	p := w.plan
-	candidates := p.withoutKeysOf(untouched, wanted)
+	candidates := w.plan.withoutKeysOf(untouched, wanted)
 	if len(candidates) == 0 {
 		return nil, nil
 	}
-	if p.isVersioned {
-		// If every wanted row got the new version, the version alone identifies the surplus.
-		allRewritten := !p.hasTriggers() && !w.hasUnchangedRows && len(candidates) == len(untouched)
-		if allRewritten {
-			return untouched, nil
-		}
-		return w.findVersionedSurplus(ctx, untouched, wanted)
+	if !w.plan.isVersioned {
+		unmatched := w.plan.withoutKeysOf(wanted, untouched)
+		return w.withoutReformattedRows(ctx, candidates, unmatched)
 	}
-	// A wanted key that wasn't among those read may be stored in another format. Look it up to get the stored key,
-	// which must not be deleted. findRows returns nil for a key that has no row.
-	reformatted, err := w.findRows(ctx, p.keyPlan, p.withoutKeysOf(wanted, untouched))
+
+	// If every wanted row got the new version, the version alone identifies the surplus.
+	someUntouchedAreWanted := len(candidates) < len(untouched)
+	wantedMayBeOld := w.plan.hasTriggers() || w.hasUnchangedRows || someUntouchedAreWanted
+	if !wantedMayBeOld {
+		return untouched, nil
+	}
+	return w.findVersionedSurplus(ctx, untouched, wanted)
+}
+
+// withoutReformattedRows omits the candidates that are wanted rows whose key is stored in another format. It
+// finds them by looking up unmatched, the wanted rows whose keys equal none of the stored keys in Go.
+func (w *writer) withoutReformattedRows(ctx context.Context, candidates, unmatched [][]any) ([][]any, error) {
+	stored, err := w.findRows(ctx, w.plan.keyPlan, unmatched)
 	if err != nil {
 		return nil, err
 	}
-	reformatted = slices.DeleteFunc(reformatted, func(row []any) bool { return row == nil })
-	return p.withoutKeysOf(candidates, reformatted), nil
+	return w.plan.withoutKeysOf(candidates, keepFoundRows(stored)), nil
 }
 
 // findVersionedSurplus handles the case where a wanted row may still have an old version, because it was unchanged or
 // a trigger skipped its update.
 func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
-	p := w.plan
-	stored, err := w.findRows(ctx, p.versionPlan, wanted)
+	stored, err := w.findRows(ctx, w.plan.versionPlan, wanted)
 	if err != nil {
 		return nil, err
 	}
 	notFound := splitByStored(wanted, stored).missing
-	oldButWanted := slices.DeleteFunc(stored, func(row []any) bool { return row == nil || w.hasVersion(row) })
-	surplus := p.withoutKeysOf(untouched, oldButWanted)
+	oldButWanted := slices.DeleteFunc(keepFoundRows(stored), w.hasVersion)
+	surplus := w.plan.withoutKeysOf(untouched, oldButWanted)
 
-	// A wanted row can have kept its old version if a write was seen to be skipped, or if an update trigger may have
-	// undone it.
-	triggerMaySkip := p.hasTriggers() && (w.hasSkippedRows || p.hasTrait(updateTrigger))
-	mayBeSameRows := len(surplus) > 0 && len(notFound) > 0 // a wanted row may be stored under a normalized key
-	if mayBeSameRows && triggerMaySkip {
+	// A wanted row that wasn't found may be among the surplus, under a key that a trigger has normalized.
+	if len(surplus) > 0 && len(notFound) > 0 && w.triggerMayKeepOldVersion() {
 		return w.withoutNormalizedRows(ctx, surplus, notFound)
 	}
 	return surplus, nil
+}
+
+// triggerMayKeepOldVersion reports whether a write was seen to be skipped in a table with triggers, or an update
+// trigger may have undone one.
+func (w *writer) triggerMayKeepOldVersion() bool {
+	return w.plan.hasTriggers() && (w.hasSkippedRows || w.plan.hasTrait(updateTrigger))
 }
 
 // withoutNormalizedRows removes wanted rows that only look like surplus: one trigger normalized their keys, and
@@ -87,23 +104,38 @@ func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][
 // Only a trial can identify them. It deletes the surplus, writes the rows that weren't found, checks which keys
 // reappear, and rolls back.
 func (w *writer) withoutNormalizedRows(ctx context.Context, surplus, notFound [][]any) ([][]any, error) {
-	p := w.plan
 	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
 		return nil, err
 	}
-	if _, err := p.server.deleteRows(ctx, w.tx, p, surplus, w.version); err != nil {
+
+	if _, err := w.plan.server.deleteRows(ctx, w.tx, w.plan, surplus, w.version); err != nil {
 		return nil, err
 	}
 	if _, err := w.upsertKeepingIDs(ctx, notFound); err != nil {
 		return nil, err
 	}
-	reappeared, err := w.findRows(ctx, p.versionPlan, surplus)
+	reappeared, err := w.findJustWritten(ctx, surplus)
 	if err != nil {
 		return nil, err
 	}
-	reappeared = slices.DeleteFunc(reappeared, func(row []any) bool { return row == nil || !w.hasVersion(row) })
+
 	if err := w.rollBackAttempt(ctx, nil); err != nil {
 		return nil, err
 	}
-	return p.withoutKeysOf(surplus, reappeared), nil
+	return w.plan.withoutKeysOf(surplus, reappeared), nil
+}
+
+// findJustWritten returns the stored rows that have one of the keys and this transaction's version.
+func (w *writer) findJustWritten(ctx context.Context, keys [][]any) ([][]any, error) {
+	stored, err := w.findRows(ctx, w.plan.versionPlan, keys)
+	if err != nil {
+		return nil, err
+	}
+	isOld := func(row []any) bool { return !w.hasVersion(row) }
+	return slices.DeleteFunc(keepFoundRows(stored), isOld), nil
+}
+
+// keepFoundRows removes, in place, the nil elements with which findRows reports keys that have no row.
+func keepFoundRows(stored [][]any) [][]any {
+	return slices.DeleteFunc(stored, func(row []any) bool { return row == nil })
 }

@@ -1,6 +1,9 @@
 package dialect
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Describe returns the statements that write and delete the rows of one key, for display.
 func (db *DB) Describe(t *Table) string {
@@ -8,28 +11,35 @@ func (db *DB) Describe(t *Table) string {
 	if err != nil {
 		return ""
 	}
-	note := ""
-	for _, c := range t.Columns {
+	return keptValueComment(t) + strings.Join(writeStatements(p), ";\n") + ";\n"
+}
+
+// keptValueComment returns a SQL comment about the last merge that keeps a stored value, if the table has one.
+func keptValueComment(t *Table) string {
+	for _, c := range slices.Backward(t.Columns) {
 		if c.Merge.KeepsStored() {
-			note = "-- The UPDATE leaves out a column with merge: " + string(c.Merge) + " unless it is NULL.\n"
+			return "-- The UPDATE leaves out a column with merge: " + string(c.Merge) + " unless it is NULL.\n"
 		}
 	}
-	return note + strings.Join(writeStatements(p), ";\n") + ";\n"
+	return ""
 }
 
 // writeStatements returns the statements that write the rows of one key, followed by the DELETE if there is one.
 func writeStatements(p *plan) (texts []string) {
-	s := p.server
-	t := p.table
-	if !t.IsMirror() && t.Write != Insert && len(t.Columns) > 0 {
-		texts = append(texts, s.updateSQL(p, 1))
+	const rowCount = 1
+	table := p.table
+
+	// A mirror needs no UPDATE, because its INSERT is an upsert.
+	updatesColumns := table.Write != Insert && len(table.Columns) > 0
+	if updatesColumns && !table.IsMirror() {
+		texts = append(texts, p.server.updateSQL(p, rowCount))
 	}
-	if t.Write != Update {
-		texts = append(texts, s.insertSQL(p, 1, expectedConflictAction(p)))
+	if table.Write != Update {
+		texts = append(texts, p.server.insertSQL(p, rowCount, expectedConflictAction(p)))
 	}
-	if t.deletesRows() {
-		excludesVersion := p.isVersioned && t.hasRowSets()
-		texts = append(texts, s.deleteSQL(p, t.ParentWidth, 1, excludesVersion))
+	if table.deletesRows() {
+		excludesVersion := p.isVersioned && table.hasRowSets()
+		texts = append(texts, p.server.deleteSQL(p, table.ParentWidth, rowCount, excludesVersion))
 	}
 	return texts
 }
@@ -39,7 +49,10 @@ func expectedConflictAction(p *plan) onConflict {
 	if p.table.IsMirror() {
 		return updateOnConflict
 	}
-	canSkipExisting := p.canInsertBlindly || p.readAt.IsZero() // assumed until the catalog has been read
+
+	// Until the catalog says otherwise, assume that an INSERT can skip existing rows without a lookup.
+	catalogIsUnread := p.readAt.IsZero()
+	canSkipExisting := p.canInsertBlindly || catalogIsUnread
 	if p.table.onlyInserts() && len(p.table.Key) > 0 && canSkipExisting {
 		return skipOnConflict
 	}

@@ -16,7 +16,9 @@ func (db *DB) Cause(ctx context.Context, q Queryer, err error, code string) stri
 
 // Explain finds out why the database rejected rows. It returns the column at fault and the reason, or "" if
 // neither the column types nor the error reveal one. A reason without a column concerns the whole row.
-func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, rejection error, code func(error) string) (column, reason string) {
+func (db *DB) Explain(
+	ctx context.Context, q Queryer, t *Table, rows [][]any, rejection error, code func(error) string,
+) (column, reason string) {
 	if explainsItself(rejection) {
 		return "", ""
 	}
@@ -24,10 +26,15 @@ func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, re
 	if err != nil {
 		return "", "" // report the database's error for the row instead
 	}
-	if column, reason := findInvalidValue(p, rows); reason != "" {
+
+	// Check the values against the declared types, then interpret the error, and finally have the database
+	// convert the values.
+	column, reason = findInvalidValue(p, rows)
+	if reason != "" {
 		return column, reason
 	}
-	if column, reason := p.server.explainRejection(ctx, q, p, rows, rejection, code(rejection)); reason != "" {
+	column, reason = p.server.explainRejection(ctx, q, p, rows, rejection, code(rejection))
+	if reason != "" {
 		return column, reason
 	}
 	return db.Refused(ctx, q, t, rows, code)
@@ -35,13 +42,16 @@ func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, re
 
 // Refused returns a column whose type rejects a value in rows, and the reason, or "" if there is none. It only
 // works on databases that can convert values without writing them.
-func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, code func(error) string) (column, reason string) {
+func (db *DB) Refused(
+	ctx context.Context, q Queryer, t *Table, rows [][]any, code func(error) string,
+) (column, reason string) {
 	return db.server.findRejectedColumn(ctx, db, q, t, rows, code)
 }
 
 // findInvalidValue returns the first column whose declared type can't hold a value of the rows, and the reason.
 func findInvalidValue(p *plan, rows [][]any) (column, reason string) {
-	for i, c := range p.columns {
+	for i := range p.columns {
+		mapped := &p.columns[i]
 		codec := &p.codecs[i]
 		if codec.column == nil { // the table has no such column
 			continue
@@ -50,33 +60,39 @@ func findInvalidValue(p *plan, rows [][]any) (column, reason string) {
 			if i >= len(row) || isAbsent(row[i]) { // the row of a delete has only key values
 				continue
 			}
-			// Deltas and UUIDs that lose their dashes aren't stored as they are, so their size proves nothing.
-			losesDashes := codec.isHex && row[i] != nil
-			storedAsIs := !c.Merge.Accumulates() && !losesDashes
-			if storedAsIs {
-				if reason := explainInvalidValue(&c, codec.column, row[i]); reason != "" {
-					return c.Name, reason
-				}
-			}
-			if reason := codec.rounding.explainRounding(row[i], codec.column.typ); reason != "" {
-				return c.Name, reason
+			if reason, isInvalid := explainInvalidValue(mapped, codec, row[i]); isInvalid {
+				return mapped.Name, reason
 			}
 		}
 	}
 	return "", ""
 }
 
-// explainInvalidValue returns why a column can't hold a value, or "".
-func explainInvalidValue(mapped *Column, c *columnInfo, v any) string {
-	switch {
-	case v == nil && c.isNotNull && mapped.HasDefault:
-		return "the value is NULL, but the column is NOT NULL: add required: true in the mapping, so that its default also replaces NULL"
-	case v == nil && c.isNotNull:
-		return "the value is NULL, but the column is NOT NULL: provide a value, or set a default in the mapping with required: true"
-	case v != nil && !c.enforced.hasRoomFor(v):
-		return fmt.Sprintf("%s does not fit into %s: fix the value or widen the column", value.Show(v), c.typ)
+// explainInvalidValue returns why a column can't hold a value, if it can't.
+func explainInvalidValue(mapped *Column, codec *columnCodec, v any) (reason string, isInvalid bool) {
+	dbColumn := codec.column
+	isDelta := mapped.Merge.Accumulates()
+	if v == nil && dbColumn.isNotNull && !isDelta {
+		return explainRejectedNull(mapped), true
 	}
-	return ""
+
+	// Deltas and UUIDs that lose their dashes aren't stored as they are, so their size proves nothing.
+	storedAsIs := !isDelta && !codec.isHex
+	if v != nil && storedAsIs && !dbColumn.enforced.hasRoomFor(v) {
+		const format = "%s does not fit into %s: fix the value or widen the column"
+		return fmt.Sprintf(format, value.Show(v), dbColumn.typ), true
+	}
+
+	reason = codec.rounding.explainRounding(v, dbColumn.typ)
+	return reason, reason != ""
+}
+
+func explainRejectedNull(mapped *Column) string {
+	const problem = "the value is NULL, but the column is NOT NULL: "
+	if mapped.HasDefault {
+		return problem + "add required: true in the mapping, so that its default also replaces NULL"
+	}
+	return problem + "provide a value, or set a default in the mapping with required: true"
 }
 
 // explainSum explains an out-of-range error for a single row with deltas. named is the column that the error
@@ -85,23 +101,34 @@ func explainSum(p *plan, rows [][]any, named *columnInfo) (column, reason string
 	if len(rows) != 1 {
 		return "", ""
 	}
-	var sums []string
-	for i, v := range rows[0] {
-		c := p.columns[i]
-		dbColumn := p.codecs[i].column
-		if dbColumn == nil || !c.Merge.Accumulates() || isAbsent(v) {
-			continue
-		}
-		if named == nil || named == dbColumn {
-			column = c.Name
-			sums = append(sums, fmt.Sprintf("%q plus %s does not fit into %s", c.Name, value.Show(v), dbColumn.typ))
-		}
-	}
-	if len(sums) == 0 {
+	row := rows[0]
+	suspects := findOverflowSuspects(p, row, named)
+	if len(suspects) == 0 {
 		return "", ""
 	}
-	if len(sums) > 1 {
-		column = "" // any of these columns may have overflowed
+
+	var sums []string
+	for _, i := range suspects {
+		sums = append(sums, fmt.Sprintf("%q plus %s does not fit into %s",
+			p.columns[i].Name, value.Show(row[i]), p.codecs[i].column.typ))
 	}
-	return column, strings.Join(sums, ", or ") + ": fix the row or widen the column"
+	reason = strings.Join(sums, ", or ") + ": fix the row or widen the column"
+
+	if len(suspects) > 1 {
+		return "", reason // any of these columns may have overflowed
+	}
+	return p.columns[suspects[0]].Name, reason
+}
+
+// findOverflowSuspects returns the indexes of the columns to which row adds a delta. If named is not nil, it
+// considers only that column.
+func findOverflowSuspects(p *plan, row []any, named *columnInfo) (indexes []int) {
+	for i, v := range row {
+		dbColumn := p.codecs[i].column
+		addsDelta := dbColumn != nil && p.columns[i].Merge.Accumulates() && !isAbsent(v)
+		if addsDelta && (named == nil || named == dbColumn) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
 }

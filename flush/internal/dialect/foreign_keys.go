@@ -9,22 +9,26 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// A reference is a foreign key of the table.
+// In this file, a parent is the row that a foreign key references.
+
+// A reference is a foreign key as the catalog describes it.
 type reference struct {
-	name                   string
-	schema, parent         string // schema is "" if the name of the parent is enough to find it
-	columns, parentColumns []string
+	name    string
+	columns []string
+
+	schema        string   // the parent table's schema, or "" if its name is enough to find it
+	parent        string   // the parent table's name
+	parentColumns []string // columns[i] refers to parentColumns[i]
 }
 
-// A foreignKey says how the parents of a table's rows are looked up.
+// A foreignKey is a reference resolved against a mapping. It says how to look up the parent of a row.
 type foreignKey struct {
 	name          string
 	parent        *Table // keyed by the referenced columns; nil if they can't be looked up
 	columnIndexes []int  // the index of each referencing column in a row, or notMapped
 }
 
-// notMapped is the index of a column that the mapping doesn't write. It equals what slices.IndexFunc returns when it
-// finds nothing.
+// notMapped is the index of a column that the mapping doesn't write.
 const notMapped = -1
 
 // isMapped reports whether the mapping writes every column of the foreign key. Otherwise, the Redis entry doesn't
@@ -43,6 +47,7 @@ func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreign
 	if known := p.foreignKeys.Load(); known != nil {
 		return *known, nil
 	}
+
 	references, err := p.readReferences(ctx, q)
 	if err != nil {
 		return nil, err
@@ -62,7 +67,9 @@ func (info *tableInfo) readReferences(ctx context.Context, q Queryer) (found []r
 		if err := rows.Scan(&ref.name, &column, &ref.schema, &ref.parent, &parentColumn); err != nil {
 			return err
 		}
-		if len(found) == 0 || found[len(found)-1].name != ref.name {
+
+		isFirstColumn := len(found) == 0 || found[len(found)-1].name != ref.name
+		if isFirstColumn {
 			found = append(found, ref)
 		}
 		last := &found[len(found)-1]
@@ -76,31 +83,51 @@ func (info *tableInfo) readReferences(ctx context.Context, q Queryer) (found []r
 // foreignKeyOf describes how to look up a reference. No lookup is possible if a column isn't mapped, or if the
 // table references itself, since the parent may then be an earlier row of the same transaction.
 func (p *plan) foreignKeyOf(ref reference) foreignKey {
-	name := strings.TrimPrefix(ref.schema+"."+ref.parent, ".")
-	columnIndexes := p.columnIndexesOf(ref)
-	if slices.Contains(columnIndexes, notMapped) || p.table.HasName(name) {
-		return foreignKey{name: ref.name, columnIndexes: columnIndexes}
+	key := foreignKey{name: ref.name, columnIndexes: p.columnIndexesOf(ref)}
+	parentName := strings.TrimPrefix(ref.schema+"."+ref.parent, ".")
+	if !key.isMapped() || p.table.HasName(parentName) {
+		return key
 	}
+
 	// The parent table is never written. It is described as a Table only so that LookUp can read it.
-	parent := &Table{Name: name, ParentWidth: len(columnIndexes), Write: Update, KeepsRows: true}
-	for i, index := range columnIndexes {
-		referencing := p.columns[index]
-		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: referencing.Type, NotNull: true, StoredIn: referencing.StoredIn})
+	key.parent = &Table{
+		Name:        parentName,
+		ParentWidth: len(key.columnIndexes),
+		Write:       Update,
+		KeepsRows:   true,
 	}
-	return foreignKey{name: ref.name, parent: parent, columnIndexes: columnIndexes}
+	for n, i := range key.columnIndexes {
+		key.parent.Key = append(key.parent.Key, Column{
+			Name:     ref.parentColumns[n],
+			Type:     p.columns[i].Type,
+			NotNull:  true,
+			StoredIn: p.columns[i].StoredIn,
+		})
+	}
+	return key
 }
 
 // columnIndexesOf returns the index of each column of a foreign key in a row, or notMapped.
 func (p *plan) columnIndexesOf(ref reference) []int {
-	return lists.Map(ref.columns, func(name string) int {
-		return slices.IndexFunc(p.columns, func(c Column) bool { return p.server.isSameColumn(c.Name, name) })
-	})
+	return lists.Map(ref.columns, p.mappedIndexOf)
 }
 
-// ViolatesMappedForeignKey reports whether an error comes from a foreign key whose columns are all mapped, rather than from
-// another foreign key or a trigger.
+func (p *plan) mappedIndexOf(name string) int {
+	for i := range p.columns {
+		if p.server.isSameColumn(p.columns[i].Name, name) {
+			return i
+		}
+	}
+	return notMapped
+}
+
+// ViolatesMappedForeignKey reports whether an error comes from a foreign key whose columns are all mapped,
+// rather than from another foreign key or a trigger.
 func (db *DB) ViolatesMappedForeignKey(ctx context.Context, q Queryer, t *Table, rejection error) bool {
-	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no entry is blamed
+	keys, err := db.foreignKeysOf(ctx, q, t)
+	if err != nil {
+		return false
+	}
 	return db.namesMappedKey(keys, rejection)
 }
 
@@ -111,31 +138,57 @@ func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
 		hasUnmapped := slices.ContainsFunc(keys, func(k foreignKey) bool { return !k.isMapped() })
 		return len(keys) > 0 && !hasUnmapped
 	}
-	return slices.ContainsFunc(keys, func(k foreignKey) bool { return k.isMapped() && errorContains(rejection, k.name) })
+
+	for _, key := range keys {
+		if key.isMapped() && errorContains(rejection, key.name) {
+			return true
+		}
+	}
+	return false
 }
 
 // ParentOf returns a row's values for the given columns of a parent table, or nil if no foreign key references
 // exactly those columns.
 func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
-	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no parent is known
+	keys, err := db.foreignKeysOf(ctx, q, t)
+	if err != nil {
+		return nil
+	}
 	for _, key := range keys {
-		if !key.canLookUp() || key.parent.Name != parent || len(key.columnIndexes) != len(columns) {
+		if !key.canLookUp() || key.parent.Name != parent {
 			continue
 		}
-		var values []any
-		for _, wanted := range columns {
-			i := slices.IndexFunc(key.parent.Key, func(c Column) bool {
-				return db.server.isSameColumn(c.Name, wanted.Name) && c.Type.Kind == wanted.Type.Kind
-			})
-			if i >= 0 && hasValue(row[key.columnIndexes[i]]) {
-				values = append(values, row[key.columnIndexes[i]])
-			}
-		}
-		if len(values) == len(columns) {
+		if values, ok := db.referencedValues(key, row, columns); ok {
 			return values
 		}
 	}
 	return nil
+}
+
+// referencedValues returns the values with which row refers to parentColumns, in their order. It fails if the
+// foreign key references other columns, or if a value is NULL or absent.
+func (db *DB) referencedValues(key foreignKey, row []any, parentColumns []Column) (values []any, ok bool) {
+	if len(key.columnIndexes) != len(parentColumns) {
+		return nil, false
+	}
+	for _, parentColumn := range parentColumns {
+		i, found := db.referencingIndex(key, parentColumn)
+		if !found || !hasValue(row[i]) {
+			return nil, false
+		}
+		values = append(values, row[i])
+	}
+	return values, true
+}
+
+// referencingIndex returns the index in a row of the value that refers to parentColumn.
+func (db *DB) referencingIndex(key foreignKey, parentColumn Column) (i int, found bool) {
+	for n, c := range key.parent.Key {
+		if db.server.isSameColumn(c.Name, parentColumn.Name) && c.Type.Kind == parentColumn.Type.Kind {
+			return key.columnIndexes[n], true
+		}
+	}
+	return 0, false
 }
 
 // valuesAt returns the values at the given indexes of a row.

@@ -2,10 +2,14 @@ package dialect
 
 import "context"
 
+// In a mapping, data.sku can be a field with that name, or the path to sku within a field data that holds JSON.
+// Only the data in Redis shows which, so a load into an empty Redis couldn't tell. A flush that has read nested
+// JSON therefore leaves a marker row in lockkeeper_fence.
+
+// openedFieldsResource returns the primary key of a table's marker row.
 func openedFieldsResource(t *Table) string { return "flush-json-fields:" + t.Name }
 
-// RecordOpenedFields records that a table's values came from JSON nested in a field. The mapping doesn't show
-// whether data.sku is a path or a field name, and neither does an empty Redis.
+// RecordOpenedFields records that a table's values came from JSON nested in a field.
 func (db *DB) RecordOpenedFields(ctx context.Context, q Queryer, t *Table) error {
 	return db.createResource(ctx, q, openedFieldsResource(t))
 }

@@ -16,7 +16,7 @@ type localTime struct{ at time.Time }
 // toLocal returns a time as a localTime if zone is not nil, and other values unchanged.
 func toLocal(v any, zone *time.Location) any {
 	if at, isTime := v.(time.Time); isTime && zone != nil {
-		return localTime{at.In(zone)}
+		return localTime{at: at.In(zone)}
 	}
 	return v
 }
@@ -44,12 +44,13 @@ func replaceTimes(columns []Column, rows [][]any, replace func(v any, zone *time
 	if !slices.ContainsFunc(columns, func(c Column) bool { return c.StoredIn != nil }) {
 		return rows
 	}
-	rows = slices.Clone(rows)
-	for n := range rows {
-		rows[n] = slices.Clone(rows[n])
-		for i, v := range rows[n] {
-			rows[n][i] = replace(v, columns[i].StoredIn)
+
+	replaced := slices.Clone(rows)
+	for n, row := range rows {
+		replaced[n] = slices.Clone(row)
+		for i, v := range row {
+			replaced[n][i] = replace(v, columns[i].StoredIn)
 		}
 	}
-	return rows
+	return replaced
 }

@@ -18,60 +18,114 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	if !p.exists() {
 		return nil, nil
 	}
+
 	var losses warnings
-	for i, c := range p.columns {
-		codec := &p.codecs[i]
-		if codec.column == nil || codec.isHex { // the column is missing, or only omits the dashes of UUIDs
-			continue
-		}
-		needsFractions := p.isKeyColumn(i) || !t.KeepsRows // fractional seconds; see describeLoss
-		problems := []string{describeLoss(c.Type, codec, needsFractions), p.describeZone(i)}
-		if !p.isKeyColumn(i) && c.Type.Kind == value.Text {
-			problems = append(problems, describeMisreading(codec.enforced))
-		}
-		for _, what := range problems {
-			if what != "" {
-				losses.addf("column %q of table %q has type %s and %s", c.Name, t.Name, codec.column.typ, what)
-			}
-		}
+	for i := range p.columns {
+		warnOfColumnLosses(&losses, p, i)
 	}
-	for _, err := range checkColumnTypes(p, len(t.Key)) {
-		if isAmbiguousKey(err) {
-			losses = append(losses, err.Error())
-		}
-	}
-	for _, err := range p.ambiguousIndexes {
-		losses = append(losses, err.Error())
-	}
+	warnOfAmbiguousKeys(&losses, p)
 	return losses, nil
 }
 
-// describeLoss describes the precision that a column loses, or returns "". Fractional seconds only matter in a
-// key, where two times would share a row, and in a mirror, whose rows can be loaded back into Redis.
-func describeLoss(t value.Type, codec *columnCodec, needsFractions bool) string {
-	typ := codec.enforced
-	number := typ.fixedPoint()
-	parksRoundedValues := codec.rounding.isFixedPoint()
-	mayBeTime := t.Kind == value.Timestamp || t.Kind == value.Text
-	hasSeconds := typ.family == datetimeFamily || typ.family == timeOfDayFamily
-	dropsFractions := hasSeconds && typ.hasSize() && typ.size < microsecondDigits
-	switch {
-	case codec.resolution > time.Microsecond: // only set for timestamps in a key
-		return fmt.Sprintf("stores times with a resolution of %s: a key with a more precise time is parked", codec.resolution)
-	case t.Kind == value.Timestamp && typ.family == dateFamily:
-		return "drops the time of day: change it to a timestamp type"
-	case mayBeTime && needsFractions && dropsFractions:
-		return fmt.Sprintf("truncates or rounds seconds to %d decimal places: increase its precision to 6", typ.size)
-	case t.Kind == value.Float64 && number.isFixedPoint() && !parksRoundedValues:
-		return fmt.Sprintf("rounds numbers to %d decimal places: increase its scale, or use its type in the mapping", number.scale)
-	case codec.rounding.inJSON:
-		return "stores about 15 digits of numbers other than 64-bit integers: a key with a more precise value is parked"
-	case parksRoundedValues:
-		return fmt.Sprintf("stores at most %d decimal places: a key with a more precise value is parked; %s", number.scale, number.hint())
-	case typ.family == floatFamily && maxDigits(t) > typ.capacity:
-		return fmt.Sprintf("stores only %d significant digits: change it to a more precise type", typ.capacity)
+// warnOfColumnLosses adds a warning for each way in which column i can alter values.
+func warnOfColumnLosses(losses *warnings, p *plan, i int) {
+	mapped := p.columns[i]
+	codec := &p.codecs[i]
+	if codec.column == nil || codec.isHex { // the column is missing, or only omits the dashes of UUIDs
+		return
 	}
-	return codec.loss
+
+	problems := []string{p.describeLoss(i), p.describeZone(i)}
+	if !p.isKeyColumn(i) && mapped.Type.Kind == value.Text {
+		problems = append(problems, describeMisreading(codec.enforced))
+	}
+	for _, problem := range problems {
+		if problem != "" {
+			losses.addf("column %q of table %q has type %s and %s",
+				mapped.Name, p.table.Name, codec.column.typ, problem)
+		}
+	}
+}
+
+// warnOfAmbiguousKeys adds a warning for each key column or index that can treat different keys as equal.
+func warnOfAmbiguousKeys(losses *warnings, p *plan) {
+	for _, err := range checkColumnTypes(p, len(p.table.Key)) {
+		if isAmbiguousKey(err) {
+			*losses = append(*losses, err.Error())
+		}
+	}
+	for _, err := range p.ambiguousIndexes {
+		*losses = append(*losses, err.Error())
+	}
+}
+
+// describeLoss describes the precision that column i loses, or returns "".
+func (p *plan) describeLoss(i int) string {
+	if loss, found := p.describeTimeLoss(i); found {
+		return loss
+	}
+	if loss, found := p.describeNumberLoss(i); found {
+		return loss
+	}
+	return p.codecs[i].loss
+}
+
+func (p *plan) describeTimeLoss(i int) (loss string, found bool) {
+	kind := p.columns[i].Type.Kind
+	codec := &p.codecs[i]
+
+	// Only timestamps in a key have a resolution.
+	if codec.resolution > time.Microsecond {
+		const format = "stores times with a resolution of %s: a key with a more precise time is parked"
+		return fmt.Sprintf(format, codec.resolution), true
+	}
+	if kind == value.Timestamp && codec.enforced.family == dateFamily {
+		return "drops the time of day: change it to a timestamp type", true
+	}
+
+	// Fractional seconds only matter in a key, where two times would share a row, and in a mirror, whose rows
+	// can be loaded back into Redis.
+	needsFractions := p.isKeyColumn(i) || !p.table.KeepsRows
+	mayBeTime := kind == value.Timestamp || kind == value.Text
+	if mayBeTime && needsFractions && dropsMicroseconds(codec.enforced) {
+		const format = "truncates or rounds seconds to %d decimal places: increase its precision to 6"
+		return fmt.Sprintf(format, codec.enforced.size), true
+	}
+	return "", false
+}
+
+// dropsMicroseconds reports whether a type has seconds with too few decimal places, such as datetime(3).
+func dropsMicroseconds(typ sqlType) bool {
+	hasSeconds := typ.family == datetimeFamily || typ.family == timeOfDayFamily
+	return hasSeconds && typ.hasSize() && typ.size < microsecondDigits
+}
+
+func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
+	mappedType := p.columns[i].Type
+	codec := &p.codecs[i]
+	number := codec.enforced.fixedPoint()
+
+	// codec.rounding covers the numbers that the flush parks instead of letting the column round them.
+	parksRoundedValues := codec.rounding.isFixedPoint()
+
+	switch {
+	case mappedType.Kind == value.Float64 && number.isFixedPoint() && !parksRoundedValues:
+		const format = "rounds numbers to %d decimal places: increase its scale, or use its type in the mapping"
+		return fmt.Sprintf(format, number.scale), true
+
+	case codec.rounding.inJSON:
+		return "stores about 15 digits of numbers other than 64-bit integers: " +
+			"a key with a more precise value is parked", true
+
+	case parksRoundedValues:
+		const format = "stores at most %d decimal places: a key with a more precise value is parked; %s"
+		return fmt.Sprintf(format, number.scale, number.hint()), true
+
+	case codec.enforced.family == floatFamily && maxDigits(mappedType) > codec.enforced.capacity:
+		const format = "stores only %d significant digits: change it to a more precise type"
+		return fmt.Sprintf(format, codec.enforced.capacity), true
+	}
+	return "", false
 }
 
 // describeMisreading warns about types that parse text as a date by their own rules, which may ignore a UTC

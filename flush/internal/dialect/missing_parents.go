@@ -17,12 +17,15 @@ const UnknownTable = "?"
 
 // FindMissingParents returns, for each row, the table in which its parent row is missing, or "". It only reads.
 // complete is false if some foreign key couldn't be checked.
-func (db *DB) FindMissingParents(ctx context.Context, pool *sql.DB, t *Table, rows [][]any) (missingIn []string, complete bool) {
+func (db *DB) FindMissingParents(
+	ctx context.Context, pool *sql.DB, t *Table, rows [][]any,
+) (missingIn []string, complete bool) {
 	missingIn = make([]string, len(rows))
 	keys, err := db.foreignKeysOf(ctx, pool, t)
 	if err != nil {
 		return missingIn, false
 	}
+
 	complete = true
 	for _, key := range keys {
 		if !key.isMapped() {
@@ -35,9 +38,10 @@ func (db *DB) FindMissingParents(ctx context.Context, pool *sql.DB, t *Table, ro
 	return missingIn, complete
 }
 
-// markMissingParents fills in missingIn for one foreign key, and reports whether it could check it. A key that contains
-// NULL needs no parent.
-func (db *DB) markMissingParents(ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, missingIn []string) bool {
+// markMissingParents fills in missingIn for one foreign key, and reports whether it could check it.
+func (db *DB) markMissingParents(
+	ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, missingIn []string,
+) (checked bool) {
 	if !key.canLookUp() {
 		return false
 	}
@@ -49,19 +53,15 @@ func (db *DB) markMissingParents(ctx context.Context, pool *sql.DB, key foreignK
 	if !p.exists() || p.hasTrait(rowPolicy) {
 		return false
 	}
-	wanted, rowsOf := groupByParent(p, key, rows)
-	missing, err := db.findMissing(ctx, pool, key.parent, wanted)
+
+	parentKeys, rowsOf := groupByParent(p, key, rows)
+	missing, err := db.findMissingParentKeys(ctx, pool, key.parent, parentKeys)
 	if err != nil {
 		return false
 	}
-	if len(missing) > 0 && db.server.facts().readsUncommitted {
-		missing, err = db.withoutUncommitted(ctx, pool, key.parent, missing)
-		if err != nil {
-			return false
-		}
-	}
-	for _, values := range missing {
-		for _, i := range rowsOf[p.encodeKey(values)] {
+
+	for _, parentKey := range missing {
+		for _, i := range rowsOf[p.encodeKey(parentKey)] {
 			missingIn[i] = key.parent.Name
 		}
 	}
@@ -70,20 +70,41 @@ func (db *DB) markMissingParents(ctx context.Context, pool *sql.DB, key foreignK
 
 // groupByParent returns the distinct parent keys that rows reference, and the indexes of the rows for each encoded
 // key. p is the plan of the parent table.
-func groupByParent(p *plan, key foreignKey, rows [][]any) (wanted [][]any, rowsOf map[string][]int) {
+func groupByParent(p *plan, key foreignKey, rows [][]any) (parentKeys [][]any, rowsOf map[string][]int) {
 	rowsOf = make(map[string][]int)
 	for i, row := range rows {
 		values := valuesAt(row, key.columnIndexes)
+		// A foreign key that contains NULL needs no parent.
 		if slices.ContainsFunc(values, func(v any) bool { return !hasValue(v) }) {
 			continue
 		}
 		id := p.encodeKey(values)
 		if rowsOf[id] == nil {
-			wanted = append(wanted, values)
+			parentKeys = append(parentKeys, values)
 		}
 		rowsOf[id] = append(rowsOf[id], i)
 	}
-	return wanted, rowsOf
+	return parentKeys, rowsOf
+}
+
+// findMissingParentKeys returns the keys that have no row in the parent table t.
+func (db *DB) findMissingParentKeys(ctx context.Context, pool *sql.DB, t *Table, keys [][]any) ([][]any, error) {
+	missing, err := db.findMissing(ctx, pool, t, keys)
+	if err != nil {
+		return nil, err
+	}
+	if len(missing) == 0 || !db.server.facts().readsUncommitted {
+		return missing, nil
+	}
+
+	// A parent that an open transaction has inserted doesn't count as missing, because a foreign key check
+	// would wait for that transaction. Look again, this time including uncommitted rows.
+	tx, err := pool.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback() }() // it has only read
+	return db.findMissing(ctx, tx, t, missing)
 }
 
 // findMissing returns the keys that have no row.
@@ -104,49 +125,49 @@ func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any
 	return keys, nil
 }
 
-// withoutUncommitted omits the keys of rows that an open transaction has inserted. These parents don't count as
-// missing, because a foreign key check would wait for that transaction.
-func (db *DB) withoutUncommitted(ctx context.Context, pool *sql.DB, t *Table, keys [][]any) ([][]any, error) {
-	tx, err := pool.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = tx.Rollback() }() // it has only read
-	return db.findMissing(ctx, tx, t, keys)
-}
-
-// ExcludeStoredRows clears missingIn for rows that already exist, because a rejected update is not a late event for
-// a deleted parent. If the lookup fails, it clears all of them.
+// ExcludeStoredRows clears missingIn, the result of FindMissingParents, for rows that already exist. A new row
+// without a parent may be a late event for a parent that was deleted, but a rejected update is not. If the
+// lookup fails, ExcludeStoredRows clears missingIn for all rows.
 func (db *DB) ExcludeStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
-	if len(t.Key) == 0 {
+	keyWidth := len(t.Key)
+	if keyWidth == 0 {
 		return
 	}
-	var candidates [][]any
-	var indexes []int
-	for i := range rows {
+
+	var withoutParent [][]any
+	for i, row := range rows {
 		if missingIn[i] != "" {
-			candidates = append(candidates, rows[i])
-			indexes = append(indexes, i)
+			withoutParent = append(withoutParent, row)
 		}
 	}
-	if len(candidates) == 0 {
+	if len(withoutParent) == 0 {
 		return
 	}
-	stored, err := db.LookUp(ctx, q, t, candidates, math.MaxInt)
+
+	isStored, err := db.storedKeySet(ctx, q, t, withoutParent)
 	if err != nil {
 		clear(missingIn[:len(rows)])
 		return
 	}
-	// If two rows have the same key, the lookup may match only one of them, so the result is applied by key.
-	exists := make(map[string]bool)
-	for _, row := range splitByStored(candidates, stored).existing {
-		exists[mapKey(row[:len(t.Key)])] = true
-	}
-	for _, i := range indexes {
-		if exists[mapKey(rows[i][:len(t.Key)])] {
+	for i, row := range rows {
+		if missingIn[i] != "" && isStored[mapKey(row[:keyWidth])] {
 			missingIn[i] = ""
 		}
 	}
+}
+
+// storedKeySet returns the primary keys of the rows that exist, encoded with mapKey. It reports keys rather
+// than rows, because a lookup may match only one of two rows with the same key.
+func (db *DB) storedKeySet(ctx context.Context, q Queryer, t *Table, rows [][]any) (map[string]bool, error) {
+	stored, err := db.LookUp(ctx, q, t, rows, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	isStored := make(map[string]bool)
+	for _, row := range splitByStored(rows, stored).existing {
+		isStored[mapKey(row[:len(t.Key)])] = true
+	}
+	return isStored, nil
 }
 
 // ListWriters identifies other open transactions that have written to a table. It returns nil if foreign key
@@ -156,6 +177,7 @@ func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string
 	if text == "" || table == UnknownTable {
 		return nil
 	}
-	writers, _ := queryColumn[string](ctx, q, text, newTableInfo(db.server, &Table{Name: table}).quotedName)
+	quotedName := newTableInfo(db.server, &Table{Name: table}).quotedName
+	writers, _ := queryColumn[string](ctx, q, text, quotedName)
 	return writers
 }

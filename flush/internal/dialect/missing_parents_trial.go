@@ -4,8 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // TryRows finds the rows whose parent row is missing, when FindMissingParents can't look the parents up. It writes
@@ -13,18 +11,33 @@ import (
 //
 // For each row, the result is UnknownTable if a parent is missing, and otherwise "". After an unrelated error,
 // TryRows returns what it has found so far.
-func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (missingIn []string) {
+func (db *DB) TryRows(
+	ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string,
+) (missingIn []string) {
 	keys, _ := db.foreignKeysOf(ctx, pool, t) // if this fails, no parent is reported as missing
 	samples, sampleOfRow := sampleByParents(keys, rows)
-	results := make([]string, len(samples))
-	for done := 0; done < len(samples); {
-		partial, err := db.trySomeRows(ctx, pool, t, keys, samples[done:], code)
-		done += copy(results[done:], partial)
-		if err != nil {
+
+	trial := &parentTrial{
+		db:          db,
+		table:       t,
+		foreignKeys: keys,
+		code:        code,
+		samples:     samples,
+		lacksParent: make([]bool, len(samples)),
+	}
+	for !trial.isDone() {
+		if err := trial.runTransaction(ctx, pool); err != nil {
 			break
 		}
 	}
-	return lists.Map(sampleOfRow, func(n int) string { return results[n] })
+
+	missingIn = make([]string, len(rows))
+	for i, sample := range sampleOfRow {
+		if trial.lacksParent[sample] {
+			missingIn[i] = UnknownTable
+		}
+	}
+	return missingIn
 }
 
 // sampleByParents picks one row for each combination of foreign key values. rows[i] has the same parents as
@@ -36,6 +49,7 @@ func sampleByParents(keys []foreignKey, rows [][]any) (samples [][]any, sampleOf
 			columnIndexes = append(columnIndexes, key.columnIndexes...)
 		}
 	}
+
 	sampleOfRow = make([]int, len(rows))
 	sampleOfParents := make(map[string]int)
 	for i, row := range rows {
@@ -49,55 +63,84 @@ func sampleByParents(keys []foreignKey, rows [][]any) (samples [][]any, sampleOf
 	return samples, sampleOfRow
 }
 
-// trySomeRows tries as many leading rows as fit into one short transaction. It doubles the chunk size after a
-// success, and halves it after a rejection. The results so far are valid even with an error.
-func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []foreignKey, rows [][]any, code func(error) string) (missingIn []string, err error) {
+// A parentTrial writes sample rows in order, to see which of them violate a foreign key. It writes them in
+// chunks, whose size doubles after a success and halves after a rejection, until a rejected row is alone.
+type parentTrial struct {
+	db          *DB
+	table       *Table
+	foreignKeys []foreignKey
+	code        func(error) string // returns the database's code of an error
+
+	samples     [][]any
+	lacksParent []bool // the result for each sample
+	next        int    // the index of the first sample without a result
+	chunkSize   int
+}
+
+func (t *parentTrial) isDone() bool { return t.next == len(t.samples) }
+
+// runTransaction tries as many samples as fit into one short transaction, and rolls it back.
+func (t *parentTrial) runTransaction(ctx context.Context, pool *sql.DB) error {
 	const (
-		savepoint    = "SAVEPOINT lockkeeper_trial"
-		maxDuration  = 200 * time.Millisecond // the written rows stay locked until the rollback
-		trialVersion = 0                      // the rows are never committed
+		savepoint   = "SAVEPOINT lockkeeper_trial"
+		maxDuration = 200 * time.Millisecond // the written rows stay locked until the rollback
 	)
+
 	tx, err := pool.BeginTx(ctx, nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = tx.Rollback() }() // a connection that fails here is closed, which undoes the rows too
-	if err := db.setUpTrial(ctx, tx, t); err != nil {
-		return nil, err
+	if err := t.db.setUpTrial(ctx, tx, t.table); err != nil {
+		return err
 	}
 
-	// missingIn gains one element for each decided row, so its length is also the index of the next row to try.
 	start := time.Now()
-	chunkSize := 1
-	beforeChunk := savepoint // the statement that keeps or undoes the previous chunk
-	for len(missingIn) < len(rows) && time.Since(start) < maxDuration {
-		if _, err := tx.ExecContext(ctx, beforeChunk); err != nil {
-			return missingIn, err
+	t.chunkSize = 1
+	wasRejected := false
+	for !t.isDone() && time.Since(start) < maxDuration {
+		// Each chunk starts at a savepoint: a new one, or the previous one if its chunk must be undone.
+		statement := savepoint
+		if wasRejected {
+			statement = "ROLLBACK TO " + savepoint
 		}
-		remaining := rows[len(missingIn):]
-		chunk := remaining[:min(chunkSize, len(remaining))]
-		_, err := db.Apply(ctx, tx, t, WriteSet{Rows: chunk}, trialVersion, Locking{})
-		if err == nil {
-			missingIn = append(missingIn, make([]string, len(chunk))...)
-			chunkSize *= 2
-			beforeChunk = savepoint
-			continue
+		if _, err := tx.ExecContext(ctx, statement); err != nil {
+			return err
 		}
-		class := db.Classify(err, code)
-		if class != BadReference && class != BadRow {
-			return missingIn, err
-		}
-		beforeChunk = "ROLLBACK TO " + savepoint
-		switch {
-		case len(chunk) > 1:
-			chunkSize = len(chunk) / 2
-		case class == BadReference && db.namesMappedKey(keys, err):
-			missingIn = append(missingIn, UnknownTable)
-		default: // the row was rejected for another reason
-			missingIn = append(missingIn, "")
+
+		wasRejected, err = t.tryNextChunk(ctx, tx)
+		if err != nil {
+			return err
 		}
 	}
-	return missingIn, nil
+	return nil
+}
+
+// tryNextChunk writes one chunk and records the result. It only returns errors that the rows didn't cause.
+func (t *parentTrial) tryNextChunk(ctx context.Context, tx *sql.Tx) (wasRejected bool, err error) {
+	const trialVersion = 0 // the rows are never committed
+
+	end := min(t.next+t.chunkSize, len(t.samples))
+	chunk := t.samples[t.next:end]
+	_, err = t.db.Apply(ctx, tx, t.table, WriteSet{Rows: chunk}, trialVersion, Locking{})
+	if err == nil {
+		t.next = end
+		t.chunkSize *= 2
+		return false, nil
+	}
+
+	class := t.db.Classify(err, t.code)
+	if class != BadReference && class != BadRow {
+		return false, err
+	}
+	if len(chunk) > 1 {
+		t.chunkSize = len(chunk) / 2
+		return true, nil
+	}
+
+	t.lacksParent[t.next] = class == BadReference && t.db.namesMappedKey(t.foreignKeys, err)
+	t.next++
+	return true, nil
 }
 
 // setUpTrial keeps a transaction from waiting for locks. It also makes deferred foreign keys immediate, because the

@@ -40,15 +40,31 @@ var mysqlFacts = facts{
 	insertNewFormat: "INSERT IGNORE %[1]s",
 	addKeyFormat:    "ALTER TABLE %s ADD PRIMARY KEY (%s)",
 
-	countsOnlyChanges:   true,
-	cannotSkipConflicts: true, // skipping rows needs the UPDATE privilege, or IGNORE, which hides other errors too
+	countsOnlyChanges: true,
 
-	// These are server error numbers. 1142 and 1143 deny access to a table and to a column.
-	privilegeCodes:    []string{"1142", "1143"},
-	busyCodes:         []string{"1205", "1213", "3572"},         // a timeout of a lock, a deadlock, NOWAIT
-	duplicateCodes:    []string{"1062", "1586", "1366", "1690"}, // an upsert fails with the last two if it hits another key's row
-	timeoutCodes:      []string{"1969", "3024"},                 // max_statement_time, max_execution_time
-	unsendableMessage: "packet for query is too large",          // go-sql-driver/mysql, for a value above max_allowed_packet
+	// Skipping an existing row needs either the UPDATE privilege or IGNORE, which hides other errors too.
+	cannotSkipConflicts: true,
+
+	privilegeCodes: []string{
+		"1142", // access to a table is denied
+		"1143", // access to a column is denied
+	},
+	busyCodes: []string{
+		"1205", // a lock wait timed out
+		"1213", // a deadlock
+		"3572", // NOWAIT found a lock
+	},
+	duplicateCodes: []string{
+		"1062", "1586", // a duplicate entry
+		mysqlIncorrectValue, mysqlResultOutOfRange, // an upsert hit another key's row; see hitOtherKey
+	},
+	timeoutCodes: []string{
+		"1969", // max_statement_time
+		"3024", // max_execution_time
+	},
+
+	// go-sql-driver/mysql reports this for a value above max_allowed_packet.
+	unsendableMessage: "packet for query is too large",
 
 	agesQuery: `SELECT TABLE_NAME, TIMESTAMPDIFF(SECOND, CREATE_TIME, NOW()) FROM information_schema.TABLES
 WHERE TABLE_SCHEMA = DATABASE() AND CREATE_TIME IS NOT NULL AND TABLE_NAME IN (%s)` + highRowLimit,
@@ -60,19 +76,22 @@ WHERE TABLE_SCHEMA = DATABASE() AND TABLE_TYPE <> 'VIEW' ORDER BY 1` + highRowLi
 // mysqlTypes describes column types by their first word. The capacity is in bits for integers, in decimal digits for
 // floats, and in bytes for TEXT and BLOB types.
 var mysqlTypes = map[string]baseType{
-	"tinyint":    {kind: value.Int64, family: integerFamily, capacity: 8},
-	"smallint":   {kind: value.Int64, family: integerFamily, capacity: 16},
-	"mediumint":  {kind: value.Int64, family: integerFamily, capacity: 24},
-	"int":        {kind: value.Int64, family: integerFamily, capacity: 32},
-	"bigint":     {kind: value.Int64, family: integerFamily, capacity: 64},
-	"year":       {kind: value.Int64},
-	"bit":        {kind: value.Int64, family: bitFamily},
-	"decimal":    {kind: value.Decimal, family: decimalFamily},
-	"float":      {kind: value.Float64, family: floatFamily, capacity: 6},
-	"double":     {kind: value.Float64, family: floatFamily, capacity: 15},
-	"char":       {family: characterFamily},
-	"varchar":    {family: characterFamily},
-	"uuid":       {kind: value.UUID},
+	"tinyint":   {kind: value.Int64, family: integerFamily, capacity: 8},
+	"smallint":  {kind: value.Int64, family: integerFamily, capacity: 16},
+	"mediumint": {kind: value.Int64, family: integerFamily, capacity: 24},
+	"int":       {kind: value.Int64, family: integerFamily, capacity: 32},
+	"bigint":    {kind: value.Int64, family: integerFamily, capacity: 64},
+	"year":      {kind: value.Int64},
+	"bit":       {kind: value.Int64, family: bitFamily},
+
+	"decimal": {kind: value.Decimal, family: decimalFamily},
+	"float":   {kind: value.Float64, family: floatFamily, capacity: 6},
+	"double":  {kind: value.Float64, family: floatFamily, capacity: 15},
+
+	"char":    {family: characterFamily},
+	"varchar": {family: characterFamily},
+	"uuid":    {kind: value.UUID},
+
 	"tinytext":   {kind: value.Text, family: byteFamily, capacity: 1<<8 - 1},
 	"text":       {kind: value.Text, family: byteFamily, capacity: 1<<16 - 1},
 	"mediumtext": {kind: value.Text, family: byteFamily, capacity: 1<<24 - 1},
@@ -82,11 +101,14 @@ var mysqlTypes = map[string]baseType{
 	"longblob":   {kind: value.Bytes},
 	"binary":     {kind: value.Bytes, family: byteFamily},
 	"varbinary":  {kind: value.Bytes, family: byteFamily},
-	"date":       {kind: value.Date, family: dateFamily},
-	"time":       {family: timeOfDayFamily},
-	"datetime":   {kind: value.Timestamp, family: datetimeFamily},
-	"timestamp":  {kind: value.Timestamp, family: datetimeFamily},
-	"json":       {kind: value.JSON, family: floatJSONFamily}, // MySQL only: MariaDB reports JSON columns as longtext
+
+	"date":      {kind: value.Date, family: dateFamily},
+	"time":      {family: timeOfDayFamily},
+	"datetime":  {kind: value.Timestamp, family: datetimeFamily},
+	"timestamp": {kind: value.Timestamp, family: datetimeFamily},
+
+	// Only MySQL has this type. MariaDB reports JSON columns as longtext.
+	"json": {kind: value.JSON, family: floatJSONFamily},
 }
 
 func (mysql) facts() *facts { return &mysqlFacts }
@@ -99,11 +121,12 @@ func (s mysql) quoteEscaped(name string) string { return s.quote(strings.Replace
 // encodeArgument converts a value for the driver. Times are sent as strings, so that no driver or session setting
 // can shift them.
 func (mysql) encodeArgument(v any) any {
+	const layout = "2006-01-02 15:04:05.000000"
 	switch v := v.(type) {
 	case time.Time:
-		return v.UTC().Format("2006-01-02 15:04:05.000000")
+		return v.UTC().Format(layout)
 	case localTime:
-		return v.at.Format("2006-01-02 15:04:05.000000")
+		return v.at.Format(layout)
 	case Unreadable:
 		return v.raw
 	}

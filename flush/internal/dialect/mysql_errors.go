@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -42,47 +43,93 @@ func (mysql) lacksCharacter(err error) bool {
 	return errorContains(err, ",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 ")
 }
 
+// classify looks up a server error number in the lists below.
 func (mysql) classify(err error, code string) Class {
-	switch code {
-	case "1105": // "unknown error", with which MariaDB rejects a value of a prepared statement
-		if errorContains(err, "max_allowed_packet") {
-			return BadRow
-		}
-		return Unclear
-	case "1216", "1217", "1451", "1452": // foreign keys, in both directions
-		return BadReference
-	case "1048", "1263", // NULL
-		"1022", "1062", "1169", "1586", "1761", "1762", // a duplicate
-		"1264", "1265", "1292", "1366", "1367", "1406", "1411", "1441", "1525", "1690", // out of range, truncated, malformed
-		"1300", "1977", "3140", "3141", "3988", "4079", // character sets, JSON
-		"1416",                 // an invalid geometry value
-		"1118", "1153", "1301", // too large: the row, the packet, a result
-		"1526", "1748", // no partition for it
-		"1369", "3819", "4025", // CHECK OPTION, CHECK of MySQL, CHECK of MariaDB
-		"1644": // a trigger's SIGNAL
+	const unknownError = "1105"
+
+	switch {
+	case code == unknownError && errorContains(err, "max_allowed_packet"):
+		// This is how MariaDB rejects an oversized value in a prepared statement.
 		return BadRow
-	case "1044", "1045", "1142", "1143", "1227", "1370", "1698", // privileges
-		"1049", "1051", "1054", "1109", "1146", "1305", "1932", // no such database, column, table, function
-		"1064", "1110", "1136", "1235", "1267", "1270", "1271", "1295", // invalid or unsupported SQL, conflicting collations
-		"1288", "1347", "1348", "1356", "1362", "1364", "1471", "1906", "3105", // a view, a generated column, a column without default
-		"1030", "1031", "1286": // the storage engine
+	case slices.Contains(mysqlReferenceErrors, code):
+		return BadReference
+	case slices.Contains(mysqlRowErrors, code):
+		return BadRow
+	case slices.Contains(mysqlSchemaErrors, code):
 		return BadSchema
-	case "1020", "1205", "1206", "1213", "1223", "1412", "1613", "1614", "1615", "1689", "3101", "3572", // locks, deadlocks, a table that changes
-		"1040", "1043", "1047", "1053", "1077", "1079", "1080", "1129", "1130", "1135", "1152", "1184", "1203", "1226", "1927", "3168", "3169", "4031", // the connection
-		"1154", "1155", "1156", "1157", "1158", "1159", "1160", "1161", // the network
-		"1015", "1021", "1023", "1024", "1026", "1028", "1037", "1038", "1041", "1114", "1461", "1637", "1878", "3019", // disk, memory, limits of the server
-		"1034", "1035", "1194", "1195", "1712", // a damaged file
-		"1180", "1181", "1243", "1402", "3100", // the transaction, a pooler, other nodes
-		"1290", "1792", "1836", // read-only: a failover is going on
-		"1317", "1969", "3024": // interrupted, or out of time
-		return Transient
-	}
-	if len(code) < 4 || code[0] == '2' { // no code, an operating system error (below 1000), or a client error (2xxx)
+	case slices.Contains(mysqlTransientErrors, code), isSystemOrClientCode(code):
 		return Transient
 	}
 	return Unclear // such as a number that a trigger invents
 }
 
+// isSystemOrClientCode reports whether a code is empty, an operating system error (below 1000), or a client
+// error (2xxx).
+func isSystemOrClientCode(code string) bool { return len(code) < 4 || code[0] == '2' }
+
+// mysqlReferenceErrors are foreign key violations: a parent row is missing, or is still referenced.
+var mysqlReferenceErrors = []string{"1216", "1217", "1451", "1452"}
+
+// mysqlRowErrors are caused by the values of a row.
+var mysqlRowErrors = []string{
+	// NULL
+	"1048", "1263",
+	// A duplicate
+	"1022", "1062", "1169", "1586", "1761", "1762",
+	// Out of range, truncated, malformed
+	"1264", "1265", "1292", "1366", "1367", "1406", "1411", "1441", "1525", "1690",
+	// Character sets, JSON
+	"1300", "1977", "3140", "3141", "3988", "4079",
+	// An invalid geometry value
+	"1416",
+	// Too large: the row, the packet, a result
+	"1118", "1153", "1301",
+	// No partition for it
+	"1526", "1748",
+	// CHECK OPTION, CHECK of MySQL, CHECK of MariaDB
+	"1369", "3819", "4025",
+	// A trigger's SIGNAL
+	"1644",
+}
+
+// mysqlSchemaErrors persist until the database is changed.
+var mysqlSchemaErrors = []string{
+	// Privileges
+	"1044", "1045", "1142", "1143", "1227", "1370", "1698",
+	// No such database, column, table, function
+	"1049", "1051", "1054", "1109", "1146", "1305", "1932",
+	// Invalid or unsupported SQL, conflicting collations
+	"1064", "1110", "1136", "1235", "1267", "1270", "1271", "1295",
+	// A view, a generated column, a column without default
+	"1288", "1347", "1348", "1356", "1362", "1364", "1471", "1906", "3105",
+	// The storage engine
+	"1030", "1031", "1286",
+}
+
+// mysqlTransientErrors may be gone when the batch is retried.
+var mysqlTransientErrors = []string{
+	// Locks, deadlocks, a table that changes
+	"1020", "1205", "1206", "1213", "1223", "1412", "1613", "1614", "1615", "1689",
+	"3101", "3572",
+	// The connection
+	"1040", "1043", "1047", "1053", "1077", "1079", "1080", "1129", "1130", "1135",
+	"1152", "1184", "1203", "1226", "1927", "3168", "3169", "4031",
+	// The network
+	"1154", "1155", "1156", "1157", "1158", "1159", "1160", "1161",
+	// Disk, memory, limits of the server
+	"1015", "1021", "1023", "1024", "1026", "1028", "1037", "1038", "1041", "1114",
+	"1461", "1637", "1878", "3019",
+	// A damaged file
+	"1034", "1035", "1194", "1195", "1712",
+	// The transaction, a pooler, other nodes
+	"1180", "1181", "1243", "1402", "3100",
+	// Read-only: a failover is going on
+	"1290", "1792", "1836",
+	// Interrupted, or out of time
+	"1317", "1969", "3024",
+}
+
+// findCause returns readOnlyCause if the server is read-only, and otherwise "".
 func (mysql) findCause(ctx context.Context, q Queryer, err error, code string) string {
 	switch code {
 	case mysqlReadOnlyOption, mysqlReadOnlyTransaction, mysqlReadOnlyMode:

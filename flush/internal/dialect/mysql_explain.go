@@ -10,40 +10,30 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // explainRejection identifies the column that caused an error, and explains why it rejected its value.
-func (s mysql) explainRejection(ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string) (column, reason string) {
+func (s mysql) explainRejection(
+	ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string,
+) (column, reason string) {
 	// An upsert fails on purpose if a unique index leads it to a row with a different key.
 	if hitOtherKey(rejection, code) {
 		return "", s.explainOtherKey(ctx, q, p)
 	}
-	dbColumn, i := findNamedColumn(p, rejection, code)
-	switch code {
-	case mysqlColumnOutOfRange, mysqlResultOutOfRange:
-		if column, reason := explainSum(p, rows, dbColumn); reason != "" {
+
+	blamed, found := findBlamedColumn(p, rows, rejection, code)
+
+	// A delta can be in range even though its sum with the stored value is not.
+	if code == mysqlColumnOutOfRange || code == mysqlResultOutOfRange {
+		if column, reason := explainSum(p, rows, blamed.info); reason != "" {
 			return column, reason
 		}
-	case mysqlImpossibleConversion:
-		dbColumn, i = findUnconvertibleColumn(p, rows, rejection)
 	}
-	if dbColumn == nil {
+	if !found {
 		return "", ""
 	}
-	shown := "a value"
-	if len(rows) == 1 && i < len(rows[0]) {
-		if isAbsent(rows[0][i]) && dbColumn.isNotNull {
-			return p.columns[i].Name, "the value is missing, but the column is NOT NULL: insert the row and retry, or write this field together with the others"
-		}
-		shown = value.Show(rows[0][i])
-	}
-	mayBeCharsetError := code == mysqlIncorrectValue || code == mysqlImpossibleConversion
-	if set := characterSet(dbColumn); mayBeCharsetError && set != "utf8mb4" {
-		return p.columns[i].Name, fmt.Sprintf("%s contains a character that %s can't store: convert the column to utf8mb4", shown, set)
-	}
-	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: fix the value", shown, dbColumn.typ)
+	return p.columns[blamed.index].Name, blamed.explain(rows, code)
 }
 
 // explainOtherKey names the unique indexes in which another row can have the same values.
@@ -53,17 +43,67 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	if err := info.readIndexes(ctx, q); err != nil {
 		return unknownIndex
 	}
-	// Rows with different keys can't conflict in the index on the key itself.
-	info.unique = slices.DeleteFunc(info.unique, func(index indexInfo) bool {
-		return len(index.columns) == len(p.table.Key) && p.hasInKey(index.columns...)
-	})
-	if len(info.unique) == 0 {
+
+	var names []string
+	for _, index := range info.unique {
+		// Rows with different keys can't conflict in the index on the key itself.
+		isOnKey := len(index.columns) == len(p.table.Key) && p.hasInKey(index.columns...)
+		if !isOnKey {
+			names = append(names, fmt.Sprintf("%q on (%s)", index.name, list(index.columns)))
+		}
+	}
+	if len(names) == 0 {
 		return unknownIndex
 	}
-	names := lists.Map(info.unique, func(index indexInfo) string {
-		return fmt.Sprintf("%q on (%s)", index.name, list(index.columns))
-	})
-	return "a row with a different key has the same values in the unique index " + strings.Join(names, " or ") + ": change one of the two"
+	return "a row with a different key has the same values in the unique index " +
+		strings.Join(names, " or ") + ": change one of the two"
+}
+
+// A blamedColumn is the column that caused an error.
+type blamedColumn struct {
+	index int // in plan.columns
+	info  *columnInfo
+}
+
+// explain says why the column rejected its value. It shows the value if only one row was written.
+func (c blamedColumn) explain(rows [][]any, code string) string {
+	shown := "a value"
+	if len(rows) == 1 && c.index < len(rows[0]) {
+		rejected := rows[0][c.index]
+		if isAbsent(rejected) && c.info.isNotNull {
+			return "the value is missing, but the column is NOT NULL: " +
+				"insert the row and retry, or write this field together with the others"
+		}
+		shown = value.Show(rejected)
+	}
+
+	charset := characterSet(c.info)
+	mayBeCharsetError := code == mysqlIncorrectValue || code == mysqlImpossibleConversion
+	if mayBeCharsetError && charset != "utf8mb4" {
+		return fmt.Sprintf("%s contains a character that %s can't store: convert the column to utf8mb4",
+			shown, charset)
+	}
+	return fmt.Sprintf("%s does not fit into %s: fix the value", shown, c.info.typ)
+}
+
+// findBlamedColumn returns the column that caused an error, if it can be identified.
+func findBlamedColumn(p *plan, rows [][]any, rejection error, code string) (blamed blamedColumn, found bool) {
+	if code == mysqlImpossibleConversion {
+		return findUnconvertibleColumn(p, rows, rejection)
+	}
+
+	// The value may have been rejected by this package, before it reached the server.
+	var columnErr columnError
+	if errors.As(rejection, &columnErr) {
+		blamed.info = p.findColumn(columnErr.column)
+		blamed.index = slices.IndexFunc(p.columns, func(c Column) bool { return c.Name == columnErr.column })
+		return blamed, blamed.info != nil
+	}
+
+	if slices.Contains(mysqlColumnErrors, code) {
+		return findNamedColumn(p, rejection.Error())
+	}
+	return blamedColumn{}, false
 }
 
 // mysqlColumnErrors are the errors whose message names a column.
@@ -72,58 +112,65 @@ var mysqlColumnErrors = []string{
 	mysqlIncorrectValue, mysqlDataTooLong, mysqlResultOutOfRange, mysqlInvalidJSON,
 }
 
-// findNamedColumn returns the column that an error names and its index in the plan, or nil. The server's message may
-// be in any language, so it looks for the last quoted column name, as in "Data too long for column 'title' at row 1".
-func findNamedColumn(p *plan, err error, code string) (column *columnInfo, i int) {
-	var columnErr columnError
-	// The value may have been rejected by this package, before it reached the server.
-	if errors.As(err, &columnErr) {
-		return p.findColumn(columnErr.column), slices.IndexFunc(p.columns, func(c Column) bool { return c.Name == columnErr.column })
-	}
-	if !slices.Contains(mysqlColumnErrors, code) {
-		return nil, 0
-	}
-	text := err.Error()
-	last := -1
-	for n, c := range p.columns {
-		at := max(
-			strings.LastIndex(text, "'"+c.Name+"'"),
-			strings.LastIndex(text, "`"+c.Name+"`"),
-			strings.LastIndex(text, strconv.Quote(c.Name)),
-			strings.LastIndex(text, "."+c.Name+"'"), // qualified with its table
-		)
-		if dbColumn := p.codecs[n].column; at > last && dbColumn != nil {
-			column = dbColumn
-			i = n
-			last = at
+// findNamedColumn returns the column that a server's message names. The message may be in any language, so it
+// looks for the last quoted column name, as in "Data too long for column 'title' at row 1".
+func findNamedColumn(p *plan, message string) (blamed blamedColumn, found bool) {
+	lastOffset := -1
+	for i, mapped := range p.columns {
+		dbColumn := p.codecs[i].column
+		offset := lastIndexOfQuoted(message, mapped.Name)
+		if dbColumn != nil && offset > lastOffset {
+			blamed = blamedColumn{index: i, info: dbColumn}
+			found = true
+			lastOffset = offset
 		}
 	}
-	return column, i
+	return blamed, found
 }
 
-// findUnconvertibleColumn returns the only column that can have caused MySQL's error 3988, or nil. The error
-// names the character set into which a text can't be converted, but not the column.
-func findUnconvertibleColumn(p *plan, rows [][]any, err error) (column *columnInfo, i int) {
-	for n := range p.columns {
-		dbColumn := p.codecs[n].column
+// lastIndexOfQuoted is like strings.LastIndex, for a column name in any kind of quotes.
+func lastIndexOfQuoted(message, name string) int {
+	return max(
+		strings.LastIndex(message, "'"+name+"'"),
+		strings.LastIndex(message, "`"+name+"`"),
+		strings.LastIndex(message, strconv.Quote(name)),
+		strings.LastIndex(message, "."+name+"'"), // qualified with its table
+	)
+}
+
+// findUnconvertibleColumn returns the column that caused mysqlImpossibleConversion, if only one can have. The
+// error names the character set into which a text can't be converted, but not the column.
+func findUnconvertibleColumn(p *plan, rows [][]any, rejection error) (blamed blamedColumn, found bool) {
+	var candidates []blamedColumn
+	for i := range p.columns {
+		dbColumn := p.codecs[i].column
+		if dbColumn == nil {
+			continue
+		}
+
 		// The message contains the character set as the prefix of a collation, such as latin1_swedish_ci.
-		if dbColumn == nil || characterSet(dbColumn) == "utf8mb4" || !errorContains(err, " "+characterSet(dbColumn)+"_") {
-			continue
+		charset := characterSet(dbColumn)
+		isNamed := errorContains(rejection, " "+charset+"_")
+		if isNamed && hasRuneAbove(rows, i, maxSafeRune(charset)) {
+			candidates = append(candidates, blamedColumn{index: i, info: dbColumn})
 		}
-		maxSafe := rune(utf8.RuneSelf - 1) // every character set has ASCII
-		if characterSet(dbColumn) == "utf8mb3" {
-			maxSafe = maxBMPRune
-		}
-		if !hasRuneAbove(rows, n, maxSafe) {
-			continue
-		}
-		if column != nil {
-			return nil, 0 // there are several candidates
-		}
-		column = dbColumn
-		i = n
 	}
-	return column, i
+
+	if len(candidates) != 1 {
+		return blamedColumn{}, false
+	}
+	return candidates[0], true
+}
+
+// maxSafeRune returns the rune up to which a character set is known to have every character.
+func maxSafeRune(charset string) rune {
+	switch charset {
+	case "utf8mb4":
+		return utf8.MaxRune
+	case "utf8mb3":
+		return maxBMPRune
+	}
+	return utf8.RuneSelf - 1 // every character set has ASCII
 }
 
 // hasRuneAbove reports whether column i of any row contains a rune above limit.

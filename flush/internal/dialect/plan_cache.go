@@ -7,6 +7,8 @@ import (
 	"time"
 )
 
+// Reading a table's catalog takes several queries, so a DB caches one plan for each Table.
+
 // maxPlans bounds the plan cache, in case a caller creates a new Table for every call.
 const maxPlans = 1024
 
@@ -15,20 +17,30 @@ const maxPlanAge = 10 * time.Second
 
 // withPlan calls f with the table's current plan and with ApplySettings in effect. If f fails in a way that a schema
 // change could explain, the cached plan is discarded. action, such as "write to", starts the error message.
-func (db *DB) withPlan(ctx context.Context, q Queryer, t *Table, action string, f func(q Queryer, p *plan) error) error {
+func (db *DB) withPlan(
+	ctx context.Context, q Queryer, t *Table, action string, f func(q Queryer, p *plan) error,
+) error {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {
 		return err
 	}
-	if err := db.WithSettings(ctx, q, func(q Queryer) error { return f(q, p) }); err != nil {
-		causedByOtherRows := db.IsBusy(err, db.server.guessCode) || db.Classify(err, db.server.guessCode) == BadReference
-		needsSavepoint := errors.Is(err, ErrRepeat)
-		if !causedByOtherRows && !needsSavepoint {
+
+	err = db.WithSettings(ctx, q, func(q Queryer) error { return f(q, p) })
+	if err != nil {
+		if db.mayBeSchemaChange(err) {
 			db.invalidatePlan(t)
 		}
 		return fmt.Errorf("%s the table %q: %w", action, t.Name, err)
 	}
 	return nil
+}
+
+// mayBeSchemaChange reports whether an altered table could explain err. That is assumed of every error except
+// a lock conflict, a foreign key violation and ErrRepeat.
+func (db *DB) mayBeSchemaChange(err error) bool {
+	code := db.server.guessCode
+	causedByOtherRows := db.IsBusy(err, code) || db.Classify(err, code) == BadReference
+	return !causedByOtherRows && !errors.Is(err, ErrRepeat)
 }
 
 // currentPlan returns a plan that reflects the catalog. The table may be altered at any time, so the catalog is
@@ -52,6 +64,7 @@ func (db *DB) cachedPlan(t *Table) (*plan, error) {
 	if p := db.plans[t]; p != nil {
 		return p, nil
 	}
+
 	if err := db.Check(t); err != nil {
 		return nil, err
 	}
@@ -73,17 +86,24 @@ func (db *DB) refreshPlanWithIndexes(ctx context.Context, q Queryer, t *Table) (
 	return db.replacePlan(ctx, q, t, (*tableInfo).readCatalogAndIndexes)
 }
 
+// A catalogReader fills in a tableInfo.
+type catalogReader func(*tableInfo, context.Context, Queryer) error
+
 // replacePlan caches a plan built from what read loads. Goroutines share the plan, so its tableInfo must not change
 // afterward.
-func (db *DB) replacePlan(ctx context.Context, q Queryer, t *Table, read func(*tableInfo, context.Context, Queryer) error) (*plan, error) {
-	if _, err := db.cachedPlan(t); err != nil { // validates t and enforces maxPlans
+func (db *DB) replacePlan(ctx context.Context, q Queryer, t *Table, read catalogReader) (*plan, error) {
+	// A table enters the cache through cachedPlan, which validates it and enforces maxPlans.
+	if _, err := db.cachedPlan(t); err != nil {
 		return nil, err
 	}
+
 	info := newTableInfo(db.server, t)
-	if err := db.WithSettings(ctx, q, func(q Queryer) error { return read(info, ctx, q) }); err != nil {
+	err := db.WithSettings(ctx, q, func(q Queryer) error { return read(info, ctx, q) })
+	if err != nil {
 		return nil, fmt.Errorf("inspect table %q: %w", t.Name, err)
 	}
 	p := newTablePlan(info)
+
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	db.plans[t] = p

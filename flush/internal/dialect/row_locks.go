@@ -10,6 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
+// A write can lock its rows with a SELECT before it changes them. AwaitRow waits for one row, whereas
+// lockFreeRows locks the available rows and reports the rest as Busy. locks.go explains when waiting is allowed.
+
 // A rowLock is the lock that a lookup takes.
 type rowLock string
 
@@ -29,17 +32,21 @@ func (p *plan) canLockRows() bool {
 	return p.exists() && !p.isView() && !p.hasTrait(rowPolicy)
 }
 
-// AwaitRow waits for the lock on the first row that a write would change. rows is Changes.Compared for one entry,
-// or the entry's key. The transaction must not hold any locks yet. AwaitRow returns false if there is no row to
-// lock.
-func (db *DB) AwaitRow(ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, wait time.Duration) (locked bool, err error) {
+// AwaitRow waits for the lock on the first row that a write would change. rows is WriteSet.Compared for one
+// entry, or the entry's key. The transaction must not hold any locks yet. AwaitRow returns false if there is no
+// row to lock.
+func (db *DB) AwaitRow(
+	ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, wait time.Duration,
+) (locked bool, err error) {
 	hasCompleteKey := len(t.Key) > 0 && len(rows) > 0 && len(rows[0]) >= len(t.Key)
 	if !hasCompleteKey {
 		return false, nil
 	}
-	if t.neverUpdates() { // locking a row needs the UPDATE privilege, which the user may then lack
+	// Locking a row needs the UPDATE privilege, which the user may lack if the mapping never updates.
+	if t.neverUpdates() {
 		return false, nil
 	}
+
 	if err := db.server.limitWaits(ctx, tx, wait); err != nil {
 		return false, err
 	}
@@ -48,6 +55,7 @@ func (db *DB) AwaitRow(ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, 
 		locked, err = w.lockFirstChangedRow(ctx, rows, wait)
 		return err
 	})
+
 	// The statement was waiting for a row lock, so a statement timeout also means that the row is busy.
 	if db.IsTimeout(err, db.server.guessCode) {
 		err = fmt.Errorf("%w: %w", ErrBusy, err)
@@ -56,16 +64,21 @@ func (db *DB) AwaitRow(ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, 
 }
 
 // lockFirstChangedRow locks the first of rows that needs a write. A single row is assumed to need one.
-func (w *writer) lockFirstChangedRow(ctx context.Context, rows [][]any, wait time.Duration) (locked bool, err error) {
+func (w *writer) lockFirstChangedRow(
+	ctx context.Context, rows [][]any, wait time.Duration,
+) (locked bool, err error) {
 	if !w.plan.canLockRows() {
 		return false, nil
 	}
-	outcomes := make([]Outcome, len(rows)) // all start as Written, which here means that the row needs a write
+
+	// Every outcome starts as Written, and stays so unless the row already has its values.
+	outcomes := make([]Outcome, len(rows))
 	if len(rows) > 1 {
 		if err := w.markUnchanged(ctx, rows, outcomes); err != nil {
 			return false, err
 		}
 	}
+
 	waitingPlan := w.plan.withLimits(statementLimits{lockWait: wait}).keyPlan
 	first := slices.Index(outcomes, Written)
 	if first < 0 {
@@ -78,56 +91,86 @@ func (w *writer) lockFirstChangedRow(ctx context.Context, rows [][]any, wait tim
 	return locked, err
 }
 
-// lockFreeRows locks the existing rows that are still to be written, which are those with the outcome Written. If
-// SKIP LOCKED omits a row that a plain read finds, another transaction has locked it, and its outcome becomes Busy.
+// lockFreeRows locks the existing rows that are still to be written, which are those with the outcome Written.
+// If another transaction has locked one, its outcome becomes Busy.
 func (w *writer) lockFreeRows(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	_, candidates := filterByOutcome(rows, outcomes, Written)
-	_, skipped, err := w.splitByLookup(ctx, rows, candidates, skipLockedRows)
+	failures, err := w.tryLockRows(ctx, rows, candidates)
 	if err != nil {
 		return err
 	}
-	busy, missing, err := w.splitByLookup(ctx, rows, skipped, noLock)
-	if err != nil {
-		return err
-	}
-	// Of several keys that a column treats as equal, a lookup may match only one. Try again, because this
-	// transaction may hold the lock itself.
-	_, busy, err = w.splitByLookup(ctx, rows, busy, skipLockedRows)
-	if err != nil {
-		return err
-	}
-	for _, i := range busy {
+	for _, i := range failures.busy {
 		outcomes[i] = Busy
 	}
 	if !w.plan.server.writesWait() {
 		return nil
 	}
-	// On this database, the write itself would wait for locks, so acquire the remaining ones now. Locking the missing
-	// rows fails if the application is inserting one of them. lockParents covers the rows that foreign keys refer to.
-	if _, _, err := w.splitByLookup(ctx, rows, missing, updateLock); err != nil {
+
+	// On this database, the write itself would wait for locks, so acquire the remaining ones now. Locking the
+	// missing rows fails if the application is inserting one of them.
+	if _, err := w.splitByLookup(ctx, rows, failures.missing, updateLock); err != nil {
 		return err
 	}
+
+	// The write also needs the rows that its foreign keys refer to.
 	pending, _ := filterByOutcome(rows, outcomes, Written)
 	return w.plan.server.lockParents(ctx, w.tx, w.plan, pending)
 }
 
+// lockFailures holds the indexes of the rows that tryLockRows couldn't lock.
+type lockFailures struct {
+	busy    []int // another transaction has locked them
+	missing []int // they don't exist
+}
+
+// tryLockRows locks the rows at the given indexes without waiting.
+func (w *writer) tryLockRows(ctx context.Context, rows [][]any, indexes []int) (lockFailures, error) {
+	firstTry, err := w.splitByLookup(ctx, rows, indexes, skipLockedRows)
+	if err != nil {
+		return lockFailures{}, err
+	}
+
+	// SKIP LOCKED omits both locked and missing rows. A plain read tells them apart.
+	plainRead, err := w.splitByLookup(ctx, rows, firstTry.notFound, noLock)
+	if err != nil {
+		return lockFailures{}, err
+	}
+
+	// If a column treats Ann and ann as equal, a lookup may match only one of them. The other then looks busy
+	// even though this transaction holds the lock, so try again.
+	secondTry, err := w.splitByLookup(ctx, rows, plainRead.found, skipLockedRows)
+	if err != nil {
+		return lockFailures{}, err
+	}
+	return lockFailures{busy: secondTry.notFound, missing: plainRead.notFound}, nil
+}
+
+// An indexSplit divides the indexes of rows by whether a lookup found them.
+type indexSplit struct {
+	found, notFound []int
+}
+
 // splitByLookup looks up the rows at the given indexes, and divides the indexes by whether a row was found.
-func (w *writer) splitByLookup(ctx context.Context, rows [][]any, indexes []int, lock rowLock) (found, others []int, err error) {
+func (w *writer) splitByLookup(
+	ctx context.Context, rows [][]any, indexes []int, lock rowLock,
+) (indexSplit, error) {
 	matched := make([]bool, len(indexes))
 	selected := lists.Map(indexes, func(i int) []any { return rows[i] })
-	err = matchRows(ctx, w.tx, w.plan.keyPlan, selected, lock, func(n int, _ []any) error {
+	err := matchRows(ctx, w.tx, w.plan.keyPlan, selected, lock, func(n int, _ []any) error {
 		matched[n] = true
 		return nil
 	})
 	if err != nil {
-		return nil, nil, err
+		return indexSplit{}, err
 	}
+
+	var split indexSplit
 	for n, i := range indexes {
 		if matched[n] {
-			found = append(found, i)
+			split.found = append(split.found, i)
 		} else {
-			others = append(others, i)
+			split.notFound = append(split.notFound, i)
 		}
 	}
-	return found, others, nil
+	return split, nil
 }
