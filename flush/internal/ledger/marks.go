@@ -2,20 +2,15 @@ package ledger
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 var (
-	touchScript    = loadScript("touch")
-	markedScript   = loadScript("marked")
-	reportedScript = loadScript("reported")
-	deletesScript  = loadScript("deletes")
-	forgetScript   = loadScript("forget")
+	touchScript  = loadScript("touch")
+	forgetScript = loadScript("forget")
 )
 
 // The operations that a mark can record. touch.lua marks an update only if the key exists, and a delete only if it
@@ -77,106 +72,6 @@ func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []s
 		return nil
 	})
 	return marked, err
-}
-
-// A GonePolicy says what MarkReported does with a key that is gone: it has a digest, but no longer exists.
-type GonePolicy string
-
-// The policies, as reported.lua takes them.
-const (
-	IgnoreGone GonePolicy = "ignore"
-	ReturnGone GonePolicy = "return"
-	MarkGone   GonePolicy = "mark"
-)
-
-// Reported is the result of MarkReported.
-type Reported struct {
-	Marked int
-	Gone   []string // with ReturnGone
-	Known  int      // how many keys of the mapping have a digest
-}
-
-// The layout of the reply of reported.lua.
-const (
-	reportedMarked = iota
-	reportedKnown
-	reportedGone
-	reportedReplyLength
-)
-
-// MarkReported marks the keys that change capture has reported for a mapping. Those that exist get a new version, and
-// policy decides what happens to the rest.
-func (l *Ledger) MarkReported(ctx context.Context, mappingName string, keys []string, policy GonePolicy) (result Reported, err error) {
-	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
-		args := append([]string{string(policy)}, remote...)
-		reply, err := l.redis.EvalList(ctx, reportedScript, reportedReplyLength, append(l.digestKeys(mappingName), local...), args...)
-		if err != nil {
-			return err
-		}
-		result.Marked += parseCount(reply[reportedMarked])
-		result.Known = parseCount(reply[reportedKnown])
-		result.Gone = append(result.Gone, script.Texts(reply[reportedGone])...)
-		return nil
-	})
-	return result, err
-}
-
-// A KeyState is what Redis knows about a key, besides its value.
-type KeyState struct {
-	Exists bool
-	Marked bool // it has changed, and is not flushed yet
-	Parked bool
-}
-
-// The flags that marked.lua returns for each key.
-const (
-	keyExists = 1 << iota
-	keyMarked
-	keyParked
-)
-
-// KeyStates returns the state of each key.
-func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, error) {
-	k := &l.keys
-	states := make([]KeyState, 0, len(keys))
-	err := l.redis.EachRun(ctx, keys, func(local, remote []string) error {
-		scriptKeys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, local...)
-		keyCount := len(local) + len(remote)/2 // each remote key is followed by whether it exists
-		replies, err := l.redis.EvalList(ctx, markedScript, keyCount, scriptKeys, remote...)
-		if err != nil {
-			return err
-		}
-		for _, reply := range replies {
-			flags := script.Number(reply)
-			states = append(states, KeyState{Exists: flags&keyExists != 0, Marked: flags&keyMarked != 0, Parked: flags&keyParked != 0})
-		}
-		return nil
-	})
-	return states, err
-}
-
-// HasApplicationMarks reports whether the application itself has marked a key that is not flushed.
-func (l *Ledger) HasApplicationMarks(ctx context.Context) (bool, error) {
-	errFound := errors.New("one mark is enough")
-	err := l.scanHash(ctx, l.keys.Versions, func(_, versions []string) error {
-		for _, version := range versions {
-			mark := Mark{Version: version}
-			if mark.IsFromApplication() {
-				return errFound
-			}
-		}
-		return nil
-	})
-	if errors.Is(err, errFound) {
-		return true, nil
-	}
-	return false, err
-}
-
-// RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
-func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
-	const argsPerKey = 1
-	return l.evalBools(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, nil, keys, argsPerKey, source.MaxBulkKeys)
 }
 
 // ForgetChanges removes the marks, digests and parked records of some keys of one mapping.

@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
@@ -16,11 +15,7 @@ import (
 // transaction. Those keys get their versions here. Marks that can't be flushed yet are moved to deferred sets: one for
 // waiting rows, and one per paused mapping, called its held set.
 
-var (
-	pageScript    = loadScript("page")
-	intakeScript  = loadScript("intake")
-	requeueScript = loadScript("bring_marks_back")
-)
+var pageScript = loadScript("page")
 
 // A Page is a range of marks, along with the job's state when they were read.
 type Page struct {
@@ -48,32 +43,6 @@ func (p *Page) DropMarks(keys []string) {
 		dropped[key] = true
 	}
 	p.Marks = slices.DeleteFunc(p.Marks, func(m Mark) bool { return dropped[m.Key] })
-}
-
-// maxIntakeKeys is about how many keys get versions in one request.
-const maxIntakeKeys = 1000
-
-// markIntakeChunk moves one chunk of keys from the intake to the dirty set, and returns its size.
-func (l *Ledger) markIntakeChunk(ctx context.Context) (int, error) {
-	k := &l.keys
-	reply, err := l.redis.Eval(ctx, intakeScript, []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, strconv.Itoa(maxIntakeKeys))
-	if err != nil {
-		return 0, err
-	}
-	return parseCount(reply), nil
-}
-
-// MarkIntake marks all keys in the intake.
-func (l *Ledger) MarkIntake(ctx context.Context) error {
-	for {
-		marked, err := l.markIntakeChunk(ctx)
-		if err != nil {
-			return err
-		}
-		if marked < maxIntakeKeys {
-			return nil
-		}
-	}
 }
 
 // NextPage reads a page of the dirty set, after topping it up from the intake.
@@ -187,52 +156,5 @@ func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) erro
 	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error {
 		visit(keys)
 		return nil
-	})
-}
-
-// eachIntake calls visit with the keys in the intake.
-func (l *Ledger) eachIntake(ctx context.Context, visit func(keys []string)) error {
-	return l.redis.WalkPages(ctx, rows.Set, []string{l.keys.Changed, l.keys.Deleted}, func(pages []source.ItemPage) error {
-		for _, page := range pages {
-			visit(lists.Map(page.Items, func(it rows.Item) string { return it.Name }))
-		}
-		return nil
-	})
-}
-
-// RequeueMarks moves all marks from the given deferred sets back to the dirty set.
-func (l *Ledger) RequeueMarks(ctx context.Context, sets ...string) error {
-	for len(sets) > 0 {
-		left, err := l.redis.Eval(ctx, requeueScript, []string{l.keys.Dirty, sets[0]}, strconv.Itoa(source.MaxKeys))
-		if err != nil {
-			return err
-		}
-		if parseCount(left) == 0 {
-			sets = sets[1:]
-		}
-	}
-	return nil
-}
-
-// RequeueStranded requeues keys that have a version but aren't in any set that this ledger reads. Earlier releases leave
-// such marks behind when a mapping is removed from the config.
-func (l *Ledger) RequeueStranded(ctx context.Context) error {
-	anyHeldSet := &rows.Pattern{Literals: []string{l.keys.Held(""), ""}} // the prefix of the held sets, then any mapping name
-	acceptAll := func(string) int { return 0 }                           // the index of the only pattern
-	requeue := func(_ int, sets []string, _ float64) error { return l.RequeueMarks(ctx, sets...) }
-	if err := l.redis.Walk(ctx, []*rows.Pattern{anyHeldSet}, acceptAll, requeue, nil); err != nil {
-		return err
-	}
-	p, err := l.ReadPage(ctx, l.keys.Dirty, 0, 1)
-	if err != nil {
-		return err
-	}
-	if !p.HasStranded {
-		return nil
-	}
-	// The remaining marks were in a sorted set that was deleted or evicted, so only their versions are left.
-	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error {
-		_, err := l.MarkChanged(ctx, keys)
-		return err
 	})
 }

@@ -17,12 +17,6 @@ import (
 // same hash slot, where they stay until they are committed. A slot's staged batches form its staging log. The database
 // stores a checkpoint into that log, so each entry is written once.
 
-var (
-	takeScript       = loadScript("take")
-	stagingLogScript = loadScript("staging_log")
-	untakenScript    = loadScript("untaken")
-)
-
 // A StagedID names a staged batch. It is a generation, a dash, a random text, and the counters of flushstate.StampBatch.
 // The generation changes whenever a loss of data is accepted. An ID has up to 74 bytes, so that it fits its column.
 type StagedID string
@@ -78,21 +72,6 @@ type Mismatch struct {
 	Reason string // for rows.Mapper.ExplainMismatch
 }
 
-func (l *Ledger) stagingLogKey(slot int) string {
-	if slot == source.OwnSlot {
-		return l.keys.StagingLog
-	}
-	return l.redis.KeyInSlot(uint16(slot), "lk-parcels")
-}
-
-// newID returns an ID for the batch that t stages.
-func (t *Take) newID() StagedID {
-	const randomLength = 10
-	generation := max(t.Generation, t.After.Generation()) // generations never decrease within a staging log
-	id := strconv.FormatInt(generation, 10) + "-" + rand.Text()[:randomLength]
-	return StagedID(flushstate.StampBatch(id, string(t.Written), t.Now))
-}
-
 // StageBatches moves items into new staged batches, one per slot, and returns once a failover can't bring them
 // back into their keys. A take whose values exceed the budget does nothing. After an error, the staged batches may exist.
 func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source.Budget) ([]TakeResult, error) {
@@ -118,112 +97,10 @@ func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source
 	return results, nil
 }
 
-// takeCall builds the request for one take. The head of lua/take.lua describes the arguments, which depend on the kind of key.
-func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call {
-	kind := t.Mapper.Kind()
-	mode := kind
-	if t.Mapper.KeepsKeys {
-		mode += " keep" // counters are reset to 0 instead of being deleted
-	}
-	args := []string{string(t.After), string(id), mode, strconv.Itoa(t.MaxItems), share.Argument()}
-	switch kind {
-	case rows.Stream:
-		args = append(args, t.Group)
-	case rows.List:
-		args = append(args, t.OldestEnd)
-	case rows.Hash:
-		fields, keyFieldCount := t.Mapper.TakenFields() // the fields that identify the row come first
-		// The lookups tell the script which fields, or which JSON paths inside them, may hold each column's value.
-		layout := strconv.Itoa(keyFieldCount) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.EncodeLookups(fields)
-		args = append(args, layout)
-		args = append(args, fields...)
-	}
-	keys := []string{l.stagingLogKey(t.Slot)}
-	for _, p := range t.Picks {
-		keys = append(keys, p.Key)
-		if len(p.Names) > 0 {
-			args = append(args, strconv.Itoa(len(p.Names)))
-			args = append(args, p.Names...)
-		}
-	}
-	return source.Call{Keys: keys, Args: args}
-}
-
-// The layout of the reply of take.lua, if it has examined the keys.
-const (
-	takeBatch = iota
-	takeDone
-	takeLeft
-	takeMismatches
-	takeIdle
-	takeLagging
-	takeID
-	_ // the byte count for source.Budget
-	takeReplyLength
-)
-
-// parse reads a reply of take.lua.
-func (t *TakeResult) parse(reply any) (err error) {
-	t.IsOutdated = reply == nil
-	if t.IsOutdated || source.IsOverShare(reply) { // the script has taken nothing
-		return nil
-	}
-	v, _ := reply.([]any)
-	if len(v) != takeReplyLength {
-		return source.UnexpectedReply(reply)
-	}
-	staged, _ := v[takeBatch].(string)
-	id, _ := v[takeID].(string)
-	*t = TakeResult{
-		ID:        StagedID(id),
-		Bytes:     len(staged),
-		PicksDone: parseCount(v[takeDone]),
-		ItemsLeft: parseCount(v[takeLeft]),
-		Idle:      parseCount(v[takeIdle]),
-	}
-	for pairs := script.Texts(v[takeMismatches]); len(pairs) >= 2; pairs = pairs[2:] {
-		t.Mismatches = append(t.Mismatches, Mismatch{Key: pairs[0], Reason: pairs[1]})
-	}
-	if names := script.Texts(v[takeLagging]); len(names) == 2 {
-		t.Lagging = &LaggingGroup{Stream: names[0], Group: names[1]}
-	}
-	if staged == "" {
-		return nil
-	}
-	t.Items, err = parseStaged(staged)
-	return err
-}
-
-// carrierFlags tells take.lua when to consume each hash field, with one letter per field: "a" means always, and "j" only
-// if the field's JSON contains a column's value. The latter kind is called a carrier: the field "data" may carry
-// "data.sku".
-func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
-	for _, field := range fields {
-		if m.IsOnlyCarrier(field) {
-			letters += "j"
-		} else {
-			letters += "a"
-		}
-	}
-	return letters
-}
-
-// Untaken are entries of a stream that a take would move into staged batches.
-type Untaken struct {
-	Items          []rows.Item
-	Next           string // the ID after which more may follow, or ""
-	MismatchReason string // why the key doesn't match its mapping, or ""
-}
-
-// ReadUntaken reads stream entries after an ID, or from the first unconsumed entry if after is "". It writes nothing.
-func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Untaken, error) {
-	const replyLength = 3 // the mismatch reason, the next ID and the entries
-	v, err := l.redis.EvalList(ctx, untakenScript, replyLength, []string{key}, group, after, strconv.Itoa(source.MaxKeys), strconv.Itoa(source.MaxScriptBytes))
-	if err != nil {
-		return Untaken{}, err
-	}
-	mismatch, _ := v[0].(string)
-	next, _ := v[1].(string)
-	items := rows.AppendItems(nil, rows.Stream, key, script.Texts(v[2]))
-	return Untaken{Items: items, Next: next, MismatchReason: mismatch}, nil
+// newID returns an ID for the batch that t stages.
+func (t *Take) newID() StagedID {
+	const randomLength = 10
+	generation := max(t.Generation, t.After.Generation()) // generations never decrease within a staging log
+	id := strconv.FormatInt(generation, 10) + "-" + rand.Text()[:randomLength]
+	return StagedID(flushstate.StampBatch(id, string(t.Written), t.Now))
 }

@@ -2,9 +2,6 @@ package ledger
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -18,6 +15,8 @@ import (
 //
 // Each slot has one hash. Its field "ids" holds the StagingLog, separated by spaces, and each batch is in the field named
 // after its ID.
+
+var stagingLogScript = loadScript("staging_log")
 
 // A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first.
 type StagingLog []StagedID
@@ -52,6 +51,13 @@ func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog
 		stagingLogs[i] = parseStagingLog(ids[0])
 	}
 	return stagingLogs, nil
+}
+
+func (l *Ledger) stagingLogKey(slot int) string {
+	if slot == source.OwnSlot {
+		return l.keys.StagingLog
+	}
+	return l.redis.KeyInSlot(uint16(slot), "lk-parcels")
 }
 
 // A StagedRef names a staged batch in its slot.
@@ -120,49 +126,4 @@ func splitFirstPerSlot(batches []StagedRef) (first, rest []StagedRef) {
 
 func (l *Ledger) readCall(staged StagedRef) source.Call {
 	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{hashGet, string(staged.ID)}}
-}
-
-// parseStaged decodes a staged batch. The first line gives the kind of key, then the length of each string in the body. A
-// negative number, -1-length, denotes a key name, and the strings after it belong to that key. For example,
-// "list -5 1 2\njobsabb" is the key "jobs" with the elements "a" and "bb".
-func parseStaged(staged string) ([]rows.Item, error) {
-	head, body, _ := strings.Cut(staged, "\n")
-	kind, sizes, _ := strings.Cut(head, " ")
-	// These counts are only capacity hints.
-	count := strings.Count(sizes, " ")
-	expected := max(count-strings.Count(sizes, " -"), 1) // excludes key names
-	if kind == rows.Field || kind == rows.SortedSet {
-		expected /= 2 // such an item has two texts: its name and its value
-	}
-	items := make([]rows.Item, 0, min(expected, source.MaxItems))
-	texts := make([]string, 0, count) // of the current key
-	key := ""
-	for word := range strings.SplitSeq(sizes, " ") {
-		size, err := strconv.Atoi(word)
-		if err != nil {
-			return nil, damagedBatchError(staged)
-		}
-		isKey := size < 0
-		if isKey {
-			size = -1 - size
-		}
-		if size > len(body) {
-			return nil, damagedBatchError(staged)
-		}
-		text := body[:size]
-		body = body[size:]
-		if !isKey {
-			texts = append(texts, text)
-			continue
-		}
-		// A key name ends the strings of the previous key.
-		items = rows.AppendItems(items, kind, key, slices.Clip(texts))
-		key = text
-		texts = texts[len(texts):] // not [:0], because items may refer to the earlier elements
-	}
-	return rows.AppendItems(items, kind, key, texts), nil
-}
-
-func damagedBatchError(staged string) error {
-	return fmt.Errorf("flush: a staged batch in Redis is missing or corrupt: %.40q", staged)
 }

@@ -2,21 +2,14 @@ package ledger
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-var (
-	statusScript = loadScript("status")
-	memberScript = loadScript("member")
-)
+var statusScript = loadScript("status")
 
 // A Status is a snapshot of a job's records.
 type Status struct {
@@ -34,12 +27,6 @@ type Status struct {
 type DirtyCount struct {
 	Keys   int
 	Oldest time.Duration // the age of the oldest mark
-}
-
-// A Report is the state that a worker has published about itself.
-type Report struct {
-	Text string
-	Age  time.Duration
 }
 
 // The layout of the reply of status.lua.
@@ -86,33 +73,6 @@ func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
-// HasActiveWorker reports whether a worker has recently reported itself as active.
-func (s *Status) HasActiveWorker() bool {
-	for _, report := range s.Reports {
-		var member struct{ Epoch int64 }
-		if err := json.Unmarshal([]byte(report.Text), &member); err != nil {
-			continue
-		}
-		hasCurrentEpoch := member.Epoch > 0 && member.Epoch >= s.Epoch // a standby has no epoch
-		if hasCurrentEpoch && report.Age < flushstate.MemberTimeout {
-			return true
-		}
-	}
-	return false
-}
-
-// ExchangeReports stores the report of a process, or removes it if text is "". It deletes the reports older than maxAge,
-// and returns the rest. With a maxAge of 0, it neither reads nor deletes the reports of other processes.
-func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge time.Duration) ([]Report, error) {
-	const replyLength = 2 // the server's time and the reports
-	reply, err := l.redis.EvalList(ctx, memberScript, replyLength, []string{l.keys.Members}, id, text, strconv.FormatInt(maxAge.Microseconds(), 10))
-	if err != nil {
-		return nil, err
-	}
-	now := script.Number(reply[0])
-	return parseReports(now, reply[1]), nil
-}
-
 // parseDirtyCount describes a sorted set of marks. A score is the time at which the key became dirty, in microseconds.
 func parseDirtyCount(now int64, size, oldestScore any) DirtyCount {
 	count := DirtyCount{Keys: parseCount(size)}
@@ -120,17 +80,6 @@ func parseDirtyCount(now int64, size, oldestScore any) DirtyCount {
 		count.Oldest = ageAt(now, since)
 	}
 	return count
-}
-
-// parseReports parses the fields and values of the Keys.Members hash. Each value is a time in microseconds, a space and
-// the report.
-func parseReports(now int64, pairs any) []Report {
-	var reports []Report
-	for list := script.Texts(pairs); len(list) >= 2; list = list[2:] {
-		since, text, _ := strings.Cut(list[1], " ")
-		reports = append(reports, Report{Text: text, Age: ageAt(now, script.Number(since))})
-	}
-	return reports
 }
 
 // ageAt returns the time between two timestamps in microseconds, or 0 if since is in the future.
