@@ -28,20 +28,27 @@ const (
 func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, error) {
 	k := &l.keys
 	states := make([]KeyState, 0, len(keys))
-	err := l.redis.EachRun(ctx, keys, func(local, remote []string) error {
-		scriptKeys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, local...)
-		keyCount := len(local) + len(remote)/2 // each remote key is followed by whether it exists
-		replies, err := l.redis.EvalList(ctx, markedScript, keyCount, scriptKeys, remote...)
+	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
+		scriptKeys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, run.local...)
+		replies, err := l.redis.EvalList(ctx, markedScript, run.keyCount(), scriptKeys, run.remoteArgs...)
 		if err != nil {
 			return err
 		}
 		for _, reply := range replies {
-			flags := script.Number(reply)
-			states = append(states, KeyState{Exists: flags&keyExists != 0, Marked: flags&keyMarked != 0, Parked: flags&keyParked != 0})
+			states = append(states, parseKeyState(reply))
 		}
 		return nil
 	})
 	return states, err
+}
+
+func parseKeyState(reply any) KeyState {
+	flags := script.Number(reply)
+	return KeyState{
+		Exists: flags&keyExists != 0,
+		Marked: flags&keyMarked != 0,
+		Parked: flags&keyParked != 0,
+	}
 }
 
 var deletesScript = loadScript("deletes")
@@ -49,11 +56,13 @@ var deletesScript = loadScript("deletes")
 // RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
 func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
 	const argsPerKey = 1
-	return l.evalBools(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, nil, keys, argsPerKey, source.MaxBulkKeys)
+	scriptKeys := []string{l.keys.Versions, l.keys.Deleted}
+	return l.evalBools(ctx, deletesScript, scriptKeys, nil, keys, argsPerKey, source.MaxBulkKeys)
 }
 
 // HasApplicationMarks reports whether the application itself has marked a key that is not flushed.
 func (l *Ledger) HasApplicationMarks(ctx context.Context) (bool, error) {
+	// Returning an error is the only way to end the scan early.
 	errFound := errors.New("one mark is enough")
 	err := l.scanHash(ctx, l.keys.Versions, func(_, versions []string) error {
 		for _, version := range versions {

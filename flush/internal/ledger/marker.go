@@ -24,28 +24,37 @@ const (
 	maxMoveWait  = time.Minute // in total, if the context has no deadline
 )
 
-// RunCommand runs a write command and returns its reply. keys are the script's KEYS. It retries requests that Redis
-// rejects because the slot is migrating.
+// RunCommand runs a write command and returns its reply. keys are the script's KEYS. It retries requests that
+// Redis rejects because the slot is migrating.
 func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, args []string) (any, error) {
-	op := opUpdate
-	switch strings.ToUpper(command) {
-	case "DEL", "UNLINK", "GETDEL":
-		op = opDelete
-	}
-	args = append([]string{op, command}, args...)
+	scriptArgs := append([]string{operationOf(command), command}, args...)
+
 	began := time.Now()
 	for {
-		reply, err := m.Script.Run(ctx, m.Conn, &m.dialect, keys, args)
+		reply, err := m.Script.Run(ctx, m.Conn, &m.dialect, keys, scriptArgs)
 		if !script.IsSlotMoving(err) {
 			return reply, err
 		}
+
 		waited := time.Since(began)
-		if _, hasDeadline := ctx.Deadline(); !hasDeadline && waited >= maxMoveWait {
+		_, hasDeadline := ctx.Deadline()
+		if !hasDeadline && waited >= maxMoveWait {
 			return nil, err
 		}
+
 		delay := min(minMoveDelay+waited/4, maxMoveDelay)
 		if cause := backoff.Sleep(ctx, delay, nil); cause != nil {
 			return nil, fmt.Errorf("%w: %w", cause, err)
 		}
+	}
+}
+
+// operationOf returns the operation that a mark records for a Redis write command.
+func operationOf(command string) string {
+	switch strings.ToUpper(command) {
+	case "DEL", "UNLINK", "GETDEL":
+		return opDelete
+	default:
+		return opUpdate
 	}
 }

@@ -11,8 +11,9 @@ import (
 
 var oldestScript = loadScript("oldest")
 
-// A mark's score is the time of the key's first pending change. If the key changes again while it is being written, the
-// worker advances the score to the time of its read. All releases do this, so scores separate earlier changes from later ones.
+// A drain waits for the changes that were made before it began, but not for later ones. It tells them apart by
+// each mark's score in its sorted set, which is the time of the key's first pending change. If the key changes
+// again while it is being written, workers of all releases advance the score to the time of their read.
 
 // OldMarks are the marks that were made up to a cutoff time. A drain waits for them to be flushed.
 type OldMarks struct {
@@ -30,29 +31,46 @@ type OldMarksOfSet struct {
 // ReadOldMarks atomically reads the marks made up to the given time, or up to now if until is 0.
 func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error) {
 	keys := append([]string{l.keys.Clock, l.keys.Dirty}, l.deferredSets...)
-	reply, err := l.redis.EvalList(ctx, oldestScript, len(keys), keys, strconv.FormatInt(until, 10), strconv.Itoa(source.MaxBulkKeys))
+	cutoff := strconv.FormatInt(until, 10)
+	maxKeysPerSet := strconv.Itoa(source.MaxBulkKeys)
+	reply, err := l.redis.EvalList(ctx, oldestScript, len(keys), keys, cutoff, maxKeysPerSet)
 	if err != nil {
 		return OldMarks{}, err
 	}
-	// The reply is the cutoff time, followed by {count, {key, score, ...}} for each sorted set.
+
+	// The reply is the cutoff time, followed by one element for each sorted set.
 	old := OldMarks{Until: script.Number(reply[0])}
-	for _, set := range reply[1:] {
-		pair, _ := set.([]any)
-		if len(pair) != 2 {
+	for _, setReply := range reply[1:] {
+		set, ok := parseOldMarksOfSet(setReply)
+		if !ok {
 			return OldMarks{}, source.UnexpectedReply(reply)
 		}
-		count := parseCount(pair[0])
-		keysAndScores := script.Texts(pair[1])
-		since := make(map[string]int64)
-		for keyAndScore := range slices.Chunk(keysAndScores, 2) {
-			score, _ := strconv.ParseFloat(keyAndScore[1], 64) // some servers write it with an exponent
-			since[keyAndScore[0]] = int64(score)
-		}
-		old.Sets = append(old.Sets, OldMarksOfSet{Since: since, Unnamed: count - len(since)})
+		old.Sets = append(old.Sets, set)
 	}
-	heldSets := old.Sets[len(old.Sets)-len(l.mappingNames):] // they follow the dirty and waiting sets
+
+	// The held sets follow the dirty set and the waiting set.
+	heldSets := old.Sets[2:]
 	for i, mappingName := range l.mappingNames {
 		heldSets[i].HeldTable = mappingName
 	}
 	return old, nil
+}
+
+// parseOldMarksOfSet parses {count, {key, score, ...}}. The list has only the oldest of the counted marks.
+func parseOldMarksOfSet(reply any) (set OldMarksOfSet, ok bool) {
+	parts, _ := reply.([]any)
+	if len(parts) != 2 {
+		return OldMarksOfSet{}, false
+	}
+	count := parseCount(parts[0])
+	keysAndScores := script.Texts(parts[1])
+
+	since := make(map[string]int64)
+	for pair := range slices.Chunk(keysAndScores, 2) {
+		key := pair[0]
+		// The score is an integer, but some servers write it with an exponent.
+		score, _ := strconv.ParseFloat(pair[1], 64)
+		since[key] = int64(score)
+	}
+	return OldMarksOfSet{Since: since, Unnamed: count - len(since)}, true
 }

@@ -9,11 +9,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A marked key is in the Keys.Dirty sorted set and has a version. This file reads marks one page at a time.
+// This file reads marks one page at a time, oldest first. A dirty key is in one of these places:
 //
-// The intake is the pair of plain sets, Keys.Changed and Keys.Deleted, that an application can add keys to in its own
-// transaction. Those keys get their versions here. Marks that can't be flushed yet are moved to deferred sets: one for
-// waiting rows, and one per paused mapping, called its held set.
+//   - The intake, if the application has added it to a plain set and it has no version yet (intake.go).
+//   - The dirty set, if it is ready to be flushed.
+//   - A deferred set, if its rows are waiting or its mapping is paused (requeue.go).
+//
+// A mark that has a version but is in none of the known sets is stranded.
 
 var pageScript = loadScript("page")
 
@@ -47,23 +49,18 @@ func (p *Page) DropMarks(keys []string) {
 
 // NextPage reads a page of the dirty set, after topping it up from the intake.
 func (l *Ledger) NextPage(ctx context.Context, skip, count int) (Page, error) {
-	p, err := l.ReadPage(ctx, l.keys.Dirty, skip, count)
+	page, err := l.ReadPage(ctx, l.keys.Dirty, skip, count)
 	if err != nil {
 		return Page{}, err
 	}
-	if !p.hasIntake {
-		return p, nil
+	if !page.hasIntake {
+		return page, nil
 	}
-	missing := max(1, count-len(p.Marks)) // at least one chunk, even if the page is full
-	for missing > 0 {
-		marked, err := l.markIntakeChunk(ctx)
-		if err != nil {
-			return p, err
-		}
-		if marked < maxIntakeKeys { // the intake is empty
-			break
-		}
-		missing -= marked
+
+	// Mark enough keys to fill the page, and at least one chunk even if it is full.
+	wanted := max(1, count-len(page.Marks))
+	if err := l.markIntakeAtLeast(ctx, wanted); err != nil {
+		return page, err
 	}
 	return l.ReadPage(ctx, l.keys.Dirty, skip, count)
 }
@@ -85,76 +82,101 @@ const (
 func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Page, error) {
 	k := &l.keys
 	keys := append([]string{set, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, l.deferredSets...)
-	reply, err := l.redis.EvalList(ctx, pageScript, pageReplyLength, keys, strconv.Itoa(skip), strconv.Itoa(count))
+	args := []string{strconv.Itoa(skip), strconv.Itoa(count)}
+	reply, err := l.redis.EvalList(ctx, pageScript, pageReplyLength, keys, args...)
 	if err != nil {
 		return Page{}, err
 	}
-	p, err := l.parsePage(reply)
+
+	page, err := l.parsePage(reply)
 	if err != nil {
 		return Page{}, err
 	}
-	l.rememberControl(p.Control)
-	return p, nil
+	l.rememberControl(page.Control)
+	return page, nil
 }
 
 // parsePage parses a reply of page.lua.
 func (l *Ledger) parsePage(reply []any) (Page, error) {
-	deferred, _ := reply[pageDeferred].([]any)
-	names, _ := reply[pageKeys].([]any)
+	keys, _ := reply[pageKeys].([]any)
 	versions, _ := reply[pageVersions].([]any)
-	if len(names) != len(versions) || len(deferred) != len(l.deferredSets) {
+	deferredSizes, _ := reply[pageDeferred].([]any)
+	if len(keys) != len(versions) || len(deferredSizes) != len(l.deferredSets) {
 		return Page{}, source.UnexpectedReply(reply)
 	}
-	waiting := parseCount(deferred[0])
-	heldByMapping := deferred[1:]
-	p := Page{
-		Marks:      make([]Mark, len(names)),
-		Control:    parseControl(reply[pageTime], reply[pageControl]),
-		HasParked:  parseCount(reply[pageParked]) > 0,
-		HasWaiting: waiting > 0,
-		hasIntake:  parseCount(reply[pageIntake]) > 0,
-	}
-	// A mark is stranded if it is neither in the set that was read nor in a deferred set.
-	stranded := parseCount(reply[pageOtherMarks]) - waiting
-	for i, mappingName := range l.mappingNames {
-		if held := parseCount(heldByMapping[i]); held > 0 {
-			p.HeldMappings = append(p.HeldMappings, mappingName)
-			stranded -= held
-		}
-	}
-	p.HasStranded = stranded > 0
-	for i := range names {
-		p.Marks[i].Key, _ = names[i].(string)
-		p.Marks[i].Version, _ = versions[i].(string)
-	}
-	return p, nil
+
+	waiting := parseCount(deferredSizes[0])
+	heldMappings, held := l.parseHeldSizes(deferredSizes[1:])
+	stranded := parseCount(reply[pageOtherMarks]) - waiting - held
+
+	return Page{
+		Marks:        parseMarks(keys, versions),
+		Control:      parseControl(reply[pageTime], reply[pageControl]),
+		HasParked:    parseCount(reply[pageParked]) > 0,
+		HasWaiting:   waiting > 0,
+		HeldMappings: heldMappings,
+		HasStranded:  stranded > 0,
+		hasIntake:    parseCount(reply[pageIntake]) > 0,
+	}, nil
 }
 
-// EachMarked calls visit with all dirty keys in chunks, including deferred keys and the intake. It may pass a key more than
-// once. It writes nothing.
-func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) error {
-	skip := 0
-	hasVisitedIntake := false
-	for {
-		p, err := l.ReadPage(ctx, l.keys.Dirty, skip, source.MaxKeys)
-		if err != nil {
-			return err
-		}
-		if p.hasIntake && !hasVisitedIntake {
-			hasVisitedIntake = true
-			if err := l.eachIntake(ctx, visit); err != nil {
-				return err
-			}
-		}
-		visit(p.Keys())
-		skip += len(p.Marks)
-		if len(p.Marks) < source.MaxKeys {
-			break
+// parseHeldSizes takes the number of marks that a pause has deferred for each mapping. It returns the mappings
+// that have any, and the total.
+func (l *Ledger) parseHeldSizes(sizes []any) (heldMappings []string, total int) {
+	for i, mappingName := range l.mappingNames {
+		if size := parseCount(sizes[i]); size > 0 {
+			heldMappings = append(heldMappings, mappingName)
+			total += size
 		}
 	}
+	return heldMappings, total
+}
+
+func parseMarks(keys, versions []any) []Mark {
+	marks := make([]Mark, len(keys))
+	for i := range marks {
+		marks[i].Key, _ = keys[i].(string)
+		marks[i].Version, _ = versions[i].(string)
+	}
+	return marks
+}
+
+// EachMarked calls visit with all dirty keys in chunks, including deferred keys and the intake. It may pass a
+// key more than once. It writes nothing.
+func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) error {
+	if err := l.eachInDirtySetOrIntake(ctx, visit); err != nil {
+		return err
+	}
+
 	// Deferred keys have left the dirty set, but still have their versions.
 	return l.scanHash(ctx, l.keys.Versions, func(keys, _ []string) error {
 		visit(keys)
 		return nil
 	})
+}
+
+// eachInDirtySetOrIntake calls visit with each page of the dirty set. It also visits the intake once, as soon as
+// a page reports that the intake has keys.
+func (l *Ledger) eachInDirtySetOrIntake(ctx context.Context, visit func(keys []string)) error {
+	skip := 0
+	hasVisitedIntake := false
+	for {
+		page, err := l.ReadPage(ctx, l.keys.Dirty, skip, source.MaxKeys)
+		if err != nil {
+			return err
+		}
+
+		if page.hasIntake && !hasVisitedIntake {
+			if err := l.eachIntake(ctx, visit); err != nil {
+				return err
+			}
+			hasVisitedIntake = true
+		}
+
+		visit(page.Keys())
+		if len(page.Marks) < source.MaxKeys {
+			return nil
+		}
+		skip += len(page.Marks)
+	}
 }

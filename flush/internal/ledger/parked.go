@@ -12,10 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Parked keys and entries are the job's dead-letter queue. Each has a record in the Keys.Parked hash, which Ack.Park writes.
-// This file reads those records, and retries or drops them.
+// Parked keys and entries are the job's dead-letter queue. Each has a record in the Keys.Parked hash, which
+// Ack.Park writes. This file reads those records.
 
-// A Cause says why a key, or an entry of a stream, is parked. Redis keeps it as JSON.
+// A Cause says why a key, or one of its entries, is parked. Redis keeps it as JSON.
 type Cause struct {
 	Table   string `json:"table,omitempty"` // the name of the mapping
 	Column  string `json:"column,omitempty"`
@@ -28,10 +28,15 @@ type Cause struct {
 	Field string `json:"field,omitempty"`
 	Value string `json:"value,omitempty"`
 
-	Unlisted int `json:"unlisted,omitempty"` // how many entries a summary record represents; see parked_requests.go
+	// Unlisted is set in a summary, a record that stands for this many entries. See parked_requests.go.
+	Unlisted int `json:"unlisted,omitempty"`
 
-	IsInRedis     bool `json:"in_redis,omitempty"`      // removing the key or entry from Redis resolves the cause
-	BlocksDeletes bool `json:"holds_deletes,omitempty"` // the entry's rows are unknown, so no row of its key may be deleted as surplus
+	// IsInRedis means that removing the key or entry from Redis resolves the cause.
+	IsInRedis bool `json:"in_redis,omitempty"`
+
+	// BlocksDeletes means that it is unknown which rows belong to the entry. Any row of its key might, so none
+	// may be deleted for lacking an entry.
+	BlocksDeletes bool `json:"holds_deletes,omitempty"`
 }
 
 func (c *Cause) isWholeKey() bool { return c.Entry == noEntry }
@@ -45,11 +50,11 @@ const noEntry = ""
 const (
 	streamEntry = ""      // an entry that is still in its stream
 	ItemEntry   = "item"  // a field, member or element that is still in its key
-	TakenEntry  = "taken" // an item that is parked in the database
+	TakenEntry  = "taken" // a consumed entry, which is parked in the database
 )
 
-// ReasonRestored is the reason of a taken entry that only an operator may retry. The releases store this text and
-// recognize such entries by it, so it is part of the format and must not change.
+// ReasonRestored is the reason of a taken entry that only an operator may retry. The releases store this text
+// and recognize such entries by it, so it is part of the format and must not change.
 const ReasonRestored = "it was on its way when Redis or the database went back in time, and may be written already: retry or drop it"
 
 // A Parked is one field of the Keys.Parked hash.
@@ -61,58 +66,38 @@ type Parked struct {
 	Stored      string    // the whole value, as it is on Redis
 }
 
-// ParkedName returns the field name in the Keys.Parked hash: "orders" for a whole key (id is ""), or "orders entry 1712"
-// for one of its entries. An ID contains no space, so it is always the last word.
+// EntryName returns the field, member, list index or stream ID of a parked entry that is still in its key. It
+// returns "" for a whole key.
+func (p *Parked) EntryName() string {
+	// An empty name is stored as "%", to tell it from noEntry. That fails to unescape, and so yields "".
+	name, _ := url.PathUnescape(p.Entry)
+	return name
+}
+
+const entrySeparator = " entry "
+
+// ParkedName returns the field name in the Keys.Parked hash: "orders" for a whole key (id is ""), or
+// "orders entry 1712" for one of its entries. An ID contains no space, so it is always the last word.
 func ParkedName(key, id string) string {
 	if id == noEntry {
 		return key
 	}
-	return key + " entry " + id
+	return key + entrySeparator + id
 }
 
-// parseParked parses a field of the Keys.Parked hash. ack.lua writes the number of attempts, the times of the first and
-// last one in microseconds, and the Cause:
-//
-//	3 1767225600000000 1767225660000000 {"table":"players","reason":"..."}
-func parseParked(name, stored string) Parked {
-	p := Parked{Key: name, Stored: stored}
-	parts := strings.SplitN(stored, " ", 4)
-	text := stored
-	isBareJSON := strings.HasPrefix(stored, "{") // a Cause without the three numbers may contain spaces too
-	if len(parts) == 4 && !isBareJSON {
-		p.Attempts = parseCount(parts[0])
-		p.First = time.UnixMicro(script.Number(parts[1])).UTC()
-		p.Last = time.UnixMicro(script.Number(parts[2])).UTC()
-		text = parts[3]
+// keyOfParkedName is the reverse of ParkedName: "orders entry 1712" and "1712" give "orders".
+func keyOfParkedName(name, id string) string {
+	if id == noEntry {
+		return name
 	}
-	if err := json.Unmarshal([]byte(text), &p.Cause); err != nil {
-		p.Reason = text // another program wrote the text
-	}
-	if !p.isWholeKey() {
-		p.Key = strings.TrimSuffix(name, ParkedName("", p.Entry)) // "orders entry 1712" becomes "orders"
-	}
-	return p
+	return strings.TrimSuffix(name, entrySeparator+id)
 }
 
-func parseAllParked(names, values []string) []Parked {
-	list := make([]Parked, len(names))
-	for i := range names {
-		list[i] = parseParked(names[i], values[i])
-	}
-	return list
-}
-
-// EachParked calls f with all parked keys in chunks, until f returns an error. It may pass a key twice.
-func (l *Ledger) EachParked(ctx context.Context, f func([]Parked) error) error {
+// EachParked calls visit with all parked keys in chunks, until visit returns an error. It may pass a key twice.
+func (l *Ledger) EachParked(ctx context.Context, visit func([]Parked) error) error {
 	return l.scanHash(ctx, l.keys.Parked, func(names, values []string) error {
-		return f(parseAllParked(names, values))
+		return visit(parseAllParked(names, values))
 	})
-}
-
-// EntryName returns the field, member, position or ID of a parked entry that is not taken, or "" for a whole key.
-func (p *Parked) EntryName() string {
-	name, _ := url.PathUnescape(p.Entry) // an empty name is stored as "%", which fails to unescape and so yields ""
-	return name
 }
 
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.
@@ -132,23 +117,63 @@ func (l *Ledger) GetParked(ctx context.Context, names []string) ([]Parked, error
 	return found, nil
 }
 
-// AddParkedState adds what the parked records say about a page's keys: Mark.HasParkedDelete and Page.Vanished. The
-// scripts that mark keys don't read those records, so a newer mark would otherwise hide a parked delete.
-func (l *Ledger) AddParkedState(ctx context.Context, p *Page) error {
-	if !p.HasParked {
+// AddParkedState adds what the parked records say about a page's keys: Mark.HasParkedDelete and
+// Page.Vanished. The scripts that mark keys don't read those records, so a newer mark would otherwise hide a
+// parked delete.
+func (l *Ledger) AddParkedState(ctx context.Context, page *Page) error {
+	if !page.HasParked {
 		return nil
 	}
-	found, err := l.GetParked(ctx, p.Keys())
+	records, err := l.GetParked(ctx, page.Keys())
 	if err != nil {
 		return err
 	}
-	deleted := make(map[string]bool, len(found))
-	for _, parked := range found {
-		deleted[ParkedName(parked.Key, parked.Entry)] = strings.HasSuffix(parked.Version, opDelete)
+
+	isParkedDelete := make(map[string]bool, len(records))
+	for _, record := range records {
+		name := ParkedName(record.Key, record.Entry)
+		isParkedDelete[name] = strings.HasSuffix(record.Version, opDelete)
 	}
-	for i := range p.Marks {
-		p.Marks[i].HasParkedDelete = deleted[p.Marks[i].Key]
+	for i := range page.Marks {
+		mark := &page.Marks[i]
+		mark.HasParkedDelete = isParkedDelete[mark.Key]
 	}
-	p.Vanished, _ = l.selectRemoved(ctx, found) // used only for reporting, and the next read would hit the same error
+
+	// The error is ignored because Vanished is used only for reporting, and the next read would hit it again.
+	page.Vanished, _ = l.selectRemoved(ctx, records)
 	return nil
+}
+
+func parseAllParked(names, values []string) []Parked {
+	records := make([]Parked, len(names))
+	for i := range names {
+		records[i] = parseParked(names[i], values[i])
+	}
+	return records
+}
+
+// parseParked parses a field of the Keys.Parked hash. ack.lua writes the number of attempts, the times of the
+// first and last one in microseconds, and the Cause:
+//
+//	3 1767225600000000 1767225660000000 {"table":"players","reason":"..."}
+func parseParked(name, stored string) Parked {
+	record := Parked{Stored: stored}
+
+	// The numbers may be missing. A bare Cause can contain spaces too, so it is recognized by its brace.
+	causeText := stored
+	parts := strings.SplitN(stored, " ", 4)
+	hasNumbers := len(parts) == 4 && !strings.HasPrefix(stored, "{")
+	if hasNumbers {
+		record.Attempts = parseCount(parts[0])
+		record.First = time.UnixMicro(script.Number(parts[1])).UTC()
+		record.Last = time.UnixMicro(script.Number(parts[2])).UTC()
+		causeText = parts[3]
+	}
+
+	if err := json.Unmarshal([]byte(causeText), &record.Cause); err != nil {
+		// Another program wrote the text, so show it as it is.
+		record.Reason = causeText
+	}
+	record.Key = keyOfParkedName(name, record.Entry)
+	return record
 }

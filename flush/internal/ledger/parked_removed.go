@@ -3,57 +3,58 @@ package ledger
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A parked key or entry can expire or be deleted before its value is written. This file finds the records of such keys.
+// A parked key or entry can expire or be deleted before its value is written. This file finds the records of
+// such keys.
 
 var presentScript = loadScript("present")
 
-// FindRemovedParked checks one page of parked keys and entries, and returns those that have been removed from Redis. It
-// skips dirty keys, because their batch knows whether the application deleted them. Pass "" as the first cursor.
-func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (removed []Parked, next string, err error) {
-	names, values, next, err := l.readHashPage(ctx, l.keys.Parked, cmp.Or(cursor, "0"))
+// FindRemovedParked checks one page of parked keys and entries, and returns those that have been removed from
+// Redis. It skips dirty keys, because their batch knows whether the application deleted them. Pass "" as the
+// first cursor.
+func (l *Ledger) FindRemovedParked(
+	ctx context.Context, cursor string,
+) (removed []Parked, next string, err error) {
+	const firstCursor = "0"
+	names, values, next, err := l.readHashPage(ctx, l.keys.Parked, cmp.Or(cursor, firstCursor))
 	if err != nil {
 		return nil, next, err
 	}
-	list, err := l.selectRemoved(ctx, parseAllParked(names, values))
+
+	removed, err = l.selectRemoved(ctx, parseAllParked(names, values))
 	if err != nil {
 		return nil, next, err
 	}
-	if len(list) == 0 {
-		return nil, next, nil
-	}
-	versions, err := l.getFields(ctx, l.keys.Versions, lists.Map(list, func(p Parked) string { return p.Key })...)
-	if err != nil {
-		return nil, next, err
-	}
-	for i, version := range versions {
-		isDirtyKey := list[i].isWholeKey() && version != nil
-		if !isDirtyKey {
-			removed = append(removed, list[i])
-		}
-	}
-	return removed, next, nil
+	removed, err = l.withoutDirtyKeys(ctx, removed)
+	return removed, next, err
 }
 
 // selectRemoved returns the parked keys and entries whose cause has been removed from Redis.
-func (l *Ledger) selectRemoved(ctx context.Context, list []Parked) (removed []Parked, err error) {
-	list = slices.DeleteFunc(slices.Clone(list), func(p Parked) bool { return !p.IsInRedis })
-	if len(list) == 0 {
+func (l *Ledger) selectRemoved(ctx context.Context, records []Parked) ([]Parked, error) {
+	candidates := make([]Parked, 0, len(records))
+	for i := range records {
+		if records[i].IsInRedis {
+			candidates = append(candidates, records[i])
+		}
+	}
+	if len(candidates) == 0 {
 		return nil, nil
 	}
-	replies, err := l.redis.EvalAll(ctx, presentScript, lists.Map(list, presenceCall))
+
+	replies, err := l.redis.EvalAll(ctx, presentScript, lists.Map(candidates, presenceCall))
 	if err != nil {
 		return nil, err
 	}
+
 	const absent int64 = 0
+	var removed []Parked
 	for i, reply := range replies {
 		if reply == absent {
-			removed = append(removed, list[i])
+			removed = append(removed, candidates[i])
 		}
 	}
 	return removed, nil
@@ -65,4 +66,27 @@ func presenceCall(p Parked) source.Call {
 		return source.Call{Keys: []string{p.Key}}
 	}
 	return source.Call{Keys: []string{p.Key}, Args: []string{p.EntryName()}}
+}
+
+// withoutDirtyKeys leaves out the records of whole keys that are dirty. It keeps all records of entries.
+func (l *Ledger) withoutDirtyKeys(ctx context.Context, records []Parked) ([]Parked, error) {
+	if len(records) == 0 {
+		return nil, nil
+	}
+
+	keys := lists.Map(records, func(p Parked) string { return p.Key })
+	versions, err := l.getFields(ctx, l.keys.Versions, keys...)
+	if err != nil {
+		return nil, err
+	}
+
+	var kept []Parked
+	for i, version := range versions {
+		isDirty := version != nil
+		if isDirty && records[i].isWholeKey() {
+			continue
+		}
+		kept = append(kept, records[i])
+	}
+	return kept, nil
 }

@@ -9,12 +9,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Consumed entries are parked in the database. Operators see only copies in the Keys.Parked hash, so they ask the worker
-// to retry or drop them. Only the oldest entries are copied (take.MaxListed). The rest are represented by one summary per
-// mapping, with ID 0. The summary's Version is the ID of the last copied entry.
+// Consumed entries are parked in the database. Operators see only copies in the Keys.Parked hash, so they ask
+// the worker to retry or drop them. Only the oldest entries are copied (take.MaxListed). The rest are
+// represented by one summary per mapping, with ID 0. The summary's Version is the ID of the last copied
+// entry.
 //
-// Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has the action, a random token
-// that distinguishes repeated requests, and the Version if there is one:
+// Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has the action, a
+// random token that distinguishes repeated requests, and the Version if there is one:
 //
 //	"orders entry 1712"  "retry TOKEN"
 //	"orders entry 0"     "drop TOKEN 1950"  drops the entries after the ID 1950
@@ -31,32 +32,41 @@ type Request struct {
 	ID     int64
 	IsDrop bool
 
-	// ListedUpTo is set when a summary is dropped. Entries up to this ID are listed individually, and are not dropped.
+	// ListedUpTo is set when a summary is dropped. Entries up to this ID are listed individually, and are not
+	// dropped.
 	ListedUpTo int64
 
-	name, stored string // the field and its value
+	// name and stored are the hash field and its value. They are empty in a request that the worker has made
+	// itself, which is never stored.
+	name, stored string
 }
 
-// storeRequests asks the worker to retry or drop the consumed entries in list, and returns their number. It ignores the
-// other elements of list.
-func (l *Ledger) storeRequests(ctx context.Context, action string, list []Parked) (int, error) {
-	stored := action + " " + rand.Text()
+func (r *Request) isStored() bool { return r.name != "" }
+
+// requestForConsumed asks the worker to retry or drop the consumed entries among records, and returns their
+// number. It ignores the other records.
+func (l *Ledger) requestForConsumed(ctx context.Context, action string, records []Parked) (int, error) {
+	actionAndToken := action + " " + rand.Text()
+
 	args := []string{hashSet}
 	count := 0
-	for _, p := range list {
-		if p.Kind == TakenEntry {
-			args = append(args, ParkedName(p.Key, p.Entry), strings.TrimSpace(stored+" "+p.Version))
-			count++
+	for _, p := range records {
+		if p.Kind != TakenEntry {
+			continue
 		}
+		value := strings.TrimSpace(actionAndToken + " " + p.Version)
+		args = append(args, ParkedName(p.Key, p.Entry), value)
+		count++
 	}
 	if count == 0 {
 		return 0, nil
 	}
+
 	if _, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Requests}, args...); err != nil {
 		return 0, err
 	}
 	// Changing this field tells the worker that there are requests to read.
-	return count, l.setControl(ctx, fieldRequests, stored)
+	return count, l.setControl(ctx, fieldRequests, actionAndToken)
 }
 
 // LastRequest returns a string that changes when there are new requests.
@@ -73,37 +83,44 @@ func (l *Ledger) ReadRequests(ctx context.Context) (requests []Request, err erro
 	return requests, err
 }
 
-// parseRequest reads a field that storeRequests has written.
+// parseRequest parses a field of the Keys.Requests hash.
 func parseRequest(name, stored string) Request {
-	key, id := splitParkedName(name)
-	request := Request{Key: key, ID: script.Number(id), IsDrop: strings.HasPrefix(stored, actionDrop), name: name, stored: stored}
-	if words := strings.Fields(stored); request.IsDrop && len(words) == 3 { // as in "drop TOKEN 1950"
+	// The ID is the last word of the name, as in "orders entry 1712".
+	id := name[strings.LastIndexByte(name, ' ')+1:]
+	request := Request{
+		Key:    keyOfParkedName(name, id),
+		ID:     script.Number(id),
+		IsDrop: strings.HasPrefix(stored, actionDrop),
+		name:   name,
+		stored: stored,
+	}
+
+	// A request to drop a summary has a third word, as in "drop TOKEN 1950".
+	words := strings.Fields(stored)
+	if request.IsDrop && len(words) == 3 {
 		request.ListedUpTo = script.Number(words[2])
 	}
 	return request
-}
-
-// splitParkedName is the reverse of ParkedName for an entry: "orders entry 1712" gives "orders" and "1712".
-func splitParkedName(name string) (key, id string) {
-	id = name[strings.LastIndexByte(name, ' ')+1:]
-	afterKey := ParkedName("", id) // " entry 1712"
-	return strings.TrimSuffix(name, afterKey), id
 }
 
 // RemoveRequests removes requests that are done, unless they were made again since they were read.
 func (l *Ledger) RemoveRequests(ctx context.Context, done []Request) error {
 	var args []string
 	for _, r := range done {
-		if r.name != "" { // the worker's own requests aren't stored
+		if r.isStored() {
 			args = append(args, r.name, r.stored)
 		}
 	}
+
 	const argsPerRequest = 2
-	_, err := l.evalInChunks(ctx, hashFieldsScript, []string{l.keys.Requests}, []string{hashDeleteIfUnchanged}, args, argsPerRequest*source.MaxKeys)
+	scriptKeys := []string{l.keys.Requests}
+	operation := []string{hashDeleteIfUnchanged}
+	_, err := l.evalInChunks(ctx, hashFieldsScript, scriptKeys, operation, args, argsPerRequest*source.MaxKeys)
 	return err
 }
 
-// RequestRewrite makes the worker forget which fields, members, elements and entries it has written.
+// RequestRewrite makes the worker forget which fields, members, elements and entries it has written, so
+// that it writes them again when their key is next dirty.
 func (l *Ledger) RequestRewrite(ctx context.Context) error {
 	return l.setControl(ctx, fieldRewrite, rand.Text())
 }

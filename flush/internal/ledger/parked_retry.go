@@ -7,45 +7,59 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// RetryParked queues a retry for each name that is still parked, as an update or a delete like before. It returns the
-// number of new marks and retry requests, even after an error.
-func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, err error) {
+// An operator can retry or drop whatever is parked. A key or entry that is still in Redis is retried by marking
+// the key as dirty. A consumed entry is parked in the database, so the worker is asked to retry or drop it (see
+// parked_requests.go).
+
+// RetryParked queues a retry for each name that is still parked, as an update or a delete like before. It
+// returns the number of new marks and retry requests, even after an error.
+func (l *Ledger) RetryParked(ctx context.Context, names []string) (int, error) {
+	total := 0
 	for chunk := range slices.Chunk(names, source.MaxKeys) {
-		list, err := l.GetParked(ctx, chunk)
+		queued, err := l.retryParkedChunk(ctx, chunk)
+		total += queued
 		if err != nil {
-			return marked, err
-		}
-		requested, err := l.storeRequests(ctx, actionRetry, list)
-		marked += requested
-		if err != nil {
-			return marked, err
-		}
-		inRedis := slices.DeleteFunc(list, func(p Parked) bool { return p.Kind == TakenEntry })
-		if err := l.resetEntryProgress(ctx, inRedis); err != nil {
-			return marked, err
-		}
-		n, err := l.markParked(ctx, inRedis)
-		marked += n
-		if err != nil {
-			return marked, err
+			return total, err
 		}
 	}
-	return marked, nil
+	return total, nil
 }
 
-// resetEntryProgress makes the worker read the parked entries in list again. Marking their keys is not enough, because the
-// worker skips entries that it has already handled.
-func (l *Ledger) resetEntryProgress(ctx context.Context, list []Parked) error {
-	var entries []StreamCursor
-	for _, p := range list {
-		if p.isStreamEntry() { // rewinding also rewrites the later entries, which is safe to repeat
-			entries = append(entries, StreamCursor{Stream: p.Key, ID: p.Entry})
+// retryParkedChunk is RetryParked for up to source.MaxKeys names.
+func (l *Ledger) retryParkedChunk(ctx context.Context, names []string) (int, error) {
+	records, err := l.GetParked(ctx, names)
+	if err != nil {
+		return 0, err
+	}
+
+	requested, err := l.requestForConsumed(ctx, actionRetry, records)
+	if err != nil {
+		return requested, err
+	}
+
+	inRedis := slices.DeleteFunc(records, func(p Parked) bool { return p.Kind == TakenEntry })
+	if err := l.resetEntryProgress(ctx, inRedis); err != nil {
+		return requested, err
+	}
+	marked, err := l.markParked(ctx, inRedis)
+	return requested + marked, err
+}
+
+// resetEntryProgress makes the worker read the parked entries in records again. Marking their keys is not
+// enough, because the worker skips entries that it has already handled.
+func (l *Ledger) resetEntryProgress(ctx context.Context, records []Parked) error {
+	// Rewinding a stream also rewrites its later entries, which is safe to repeat.
+	var cursors []StreamCursor
+	for _, p := range records {
+		if p.isStreamEntry() {
+			cursors = append(cursors, StreamCursor{Stream: p.Key, ID: p.Entry})
 		}
 	}
-	if err := l.RewindStreams(ctx, entries...); err != nil {
+	if err := l.RewindStreams(ctx, cursors...); err != nil {
 		return err
 	}
-	hasEntries := slices.ContainsFunc(list, func(p Parked) bool { return !p.isWholeKey() })
+
+	hasEntries := slices.ContainsFunc(records, func(p Parked) bool { return !p.isWholeKey() })
 	if !hasEntries {
 		return nil
 	}
@@ -53,39 +67,58 @@ func (l *Ledger) resetEntryProgress(ctx context.Context, list []Parked) error {
 }
 
 // markParked marks parked keys as dirty with their original operation, and returns the number of new marks.
-func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
-	keys := make([]string, len(list))
-	ops := make([]string, len(list))
-	for i, p := range list {
+func (l *Ledger) markParked(ctx context.Context, records []Parked) (int, error) {
+	keys := make([]string, len(records))
+	ops := make([]string, len(records))
+	for i, p := range records {
 		keys[i] = p.Key
-		ops[i] = opForceUpdate
-		if (Mark{Version: p.Version}).IsDelete() {
-			ops[i] = opForceDelete
-		}
+		ops[i] = retryOperation(p.Version)
 	}
 	return l.markKeys(ctx, noMapping, keys, ops)
 }
 
-// DropParked discards up to source.MaxKeys parked keys and returns how many. It skips any that were parked again after they
-// were read. If an entry is blocking deletes, its key is marked as dirty so that the worker parks it again.
-func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
-	if _, err := l.storeRequests(ctx, actionDrop, list); err != nil {
+// retryOperation returns the operation that repeats a parked mark with this version.
+func retryOperation(version string) string {
+	mark := Mark{Version: version}
+	if mark.IsDelete() {
+		return opForceDelete
+	}
+	return opForceUpdate
+}
+
+// DropParked discards up to source.MaxKeys parked keys and returns how many. It skips any that were parked
+// again after they were read. If an entry is blocking deletes, its key is marked as dirty so that the worker
+// parks it again.
+func (l *Ledger) DropParked(ctx context.Context, records []Parked) (int, error) {
+	if _, err := l.requestForConsumed(ctx, actionDrop, records); err != nil {
 		return 0, err
 	}
-	args := []string{hashDeleteIfUnchanged}
-	var keysToMark []string
-	for _, p := range list {
-		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
+	if err := l.markUnconditionally(ctx, keysWithBlockedDeletes(records)); err != nil {
+		return 0, err
+	}
+	return l.deleteParkedIfUnchanged(ctx, records)
+}
+
+func keysWithBlockedDeletes(records []Parked) []string {
+	var keys []string
+	for _, p := range records {
 		if p.BlocksDeletes {
-			keysToMark = append(keysToMark, p.Key)
+			keys = append(keys, p.Key)
 		}
 	}
-	if err := l.markUnconditionally(ctx, keysToMark); err != nil {
-		return 0, err
+	return keys
+}
+
+// deleteParkedIfUnchanged deletes the records that haven't changed since they were read, and returns how many.
+func (l *Ledger) deleteParkedIfUnchanged(ctx context.Context, records []Parked) (int, error) {
+	args := []string{hashDeleteIfUnchanged}
+	for _, p := range records {
+		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
 	}
-	dropped, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Parked}, args...)
+
+	deleted, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Parked}, args...)
 	if err != nil {
 		return 0, err
 	}
-	return parseCount(dropped), nil
+	return parseCount(deleted), nil
 }

@@ -7,8 +7,11 @@ import (
 	"time"
 )
 
-// An operator can pause the whole job or one mapping, and a worker can pause a mapping automatically. Each pause is a JSON
-// field of the control hash.
+// An operator can pause the whole job or one mapping, and a worker can pause a mapping automatically. Each
+// pause is a JSON field of the control hash.
+//
+// Older releases know pauses but not halts. To stop their workers too, a halt is copied to the field that pauses
+// the whole job.
 
 // wholeJob takes the place of a mapping's name for a pause of the whole job.
 const wholeJob = ""
@@ -22,8 +25,8 @@ type Pause struct {
 	Auto    bool      `json:"auto,omitempty"`    // a worker set the pause
 	Retries bool      `json:"retries,omitempty"` // the worker periodically retries the mapping
 
-	// Change identifies the change of meaning that an operator must accept. Such a pause doesn't set Auto, because earlier
-	// releases end automatic pauses on any config change.
+	// Change identifies the change of meaning that an operator must accept. Such a pause doesn't set Auto,
+	// because earlier releases end automatic pauses on any config change.
 	Change string `json:"change,omitempty"`
 }
 
@@ -32,9 +35,11 @@ func (p Pause) encode() string {
 	return encodeRecord(p)
 }
 
-func parsePause(text string) (p Pause) {
-	if json.Unmarshal([]byte(text), &p) != nil {
-		p.Reason = text // an operator has set it by hand
+func parsePause(text string) Pause {
+	var p Pause
+	if err := json.Unmarshal([]byte(text), &p); err != nil {
+		// An operator has set the field by hand, so its text is the reason.
+		p.Reason = text
 	}
 	return p
 }
@@ -45,10 +50,11 @@ func (p Pause) IsForRemovedTake() bool {
 	return p.Auto && strings.HasPrefix(p.Reason, "the last worker took these keys")
 }
 
-// IsPaused reports whether an operator has paused the whole job. The copy of a halt that beginHalt puts in the pause
-// field doesn't count.
+// IsPaused reports whether an operator has paused the whole job.
 func (c Control) IsPaused() bool {
-	return c.fields[fieldPause] != "" && c.fields[fieldPause] != c.fields[fieldHalt]
+	pause := c.fields[fieldPause]
+	isCopyOfHalt := pause == c.fields[fieldHalt]
+	return pause != "" && !isCopyOfHalt
 }
 
 // Pauses returns each pause by the name of its mapping. The pause of the whole job has the name "".
@@ -81,43 +87,52 @@ func (c Control) IsMappingPaused(mappingName string) bool {
 	return paused
 }
 
-// Pause pauses a mapping, or the whole job if mappingName is "". A mapping's automatic pause never replaces one that only
-// an operator may end.
+// Pause pauses a mapping, or the whole job if mappingName is "". A mapping's automatic pause never replaces
+// one that only an operator may end.
 func (l *Ledger) Pause(ctx context.Context, mappingName string, p Pause) error {
-	if mappingName == wholeJob {
+	switch {
+	case mappingName == wholeJob:
 		return l.setControl(ctx, fieldPause, p.encode())
-	}
-	if !p.Auto {
+	case p.Auto:
+		return l.beginAutoPause(ctx, mappingName, p)
+	default:
 		return l.setControl(ctx, fieldMappingPause+mappingName, p.encode())
 	}
-	c, err := l.ReadControl(ctx)
+}
+
+// beginAutoPause pauses a mapping, unless it already has a pause that only an operator may end.
+func (l *Ledger) beginAutoPause(ctx context.Context, mappingName string, p Pause) error {
+	seen, err := l.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
-	awaitsOperator := c.IsMappingPaused(mappingName) && !c.Pauses()[mappingName].Auto
-	if awaitsOperator {
+	current, isPaused := seen.Pauses()[mappingName]
+	if isPaused && !current.Auto {
 		return nil
 	}
+
 	// The compare-and-set leaves alone a pause that an operator has set since the read.
-	_, err = l.swapChanged(ctx, c, map[string]string{fieldMappingPause + mappingName: p.encode()})
+	_, err = l.swapChanged(ctx, seen, map[string]string{fieldMappingPause + mappingName: p.encode()})
 	return err
 }
 
 // EndAutoPause ends the automatic pause that a mapping has in seen, unless another pause has taken its place.
-func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, name string) error {
-	_, err := l.swapChanged(ctx, seen, map[string]string{fieldMappingPause + name: ""})
+func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, mappingName string) error {
+	_, err := l.swapChanged(ctx, seen, map[string]string{fieldMappingPause + mappingName: ""})
 	return err
 }
 
-// ResumeJob ends an operator's pause of the whole job. During a halt, it puts a copy of the halt in the pause field, so
-// that older releases, which know only pauses, stay stopped.
+// ResumeJob ends an operator's pause of the whole job. A halted job stays halted.
 func (l *Ledger) ResumeJob(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = c.fields[fieldHalt] })
+	_, err := l.update(ctx, func(c Control) {
+		// During a halt, this restores the copy for older releases. Otherwise it empties the field.
+		c.fields[fieldPause] = c.fields[fieldHalt]
+	})
 	return err
 }
 
-// ResumeMapping resumes a mapping and accepts any change that it was paused for. Requeuing the deferred marks is left
-// to the worker, which may defer more before it sees the resume.
+// ResumeMapping resumes a mapping and accepts any change that it was paused for. Requeuing the deferred marks
+// is left to the worker, which may defer more before it sees the resume.
 func (l *Ledger) ResumeMapping(ctx context.Context, mappingName string) error {
 	_, err := l.update(ctx, func(c Control) {
 		if change := c.Pauses()[mappingName].Change; change != "" {

@@ -4,46 +4,54 @@ import (
 	"context"
 	"strings"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// A worker reads the control hash about once a second, either in a pass or by polling between passes. The scanner learns of
-// operator requests from those reads, so it doesn't need to poll.
+// A worker reads the control hash about once a second, either in a pass or by polling between passes. The
+// scanner learns of operator requests from those reads, so it doesn't need to poll.
 
 var pollScript = loadScript("poll")
 
 // requestFields are the control hash fields that hold requests to which even an idle worker must respond.
 var requestFields = []string{fieldPassRequest, fieldStepDown, fieldScan, fieldChallenge}
 
-// OperatorRequests returns a string that is never empty, and changes with each request that an idle worker has to answer.
+// OperatorRequests returns a string that is never empty, and changes with each request that an idle worker
+// has to answer.
 func (c Control) OperatorRequests() string {
-	return strings.Join(lists.Map(requestFields, func(name string) string { return c.fields[name] }), " ")
+	values := make([]string, len(requestFields))
+	for i, field := range requestFields {
+		values[i] = c.fields[field]
+	}
+	return strings.Join(values, " ")
 }
 
-// ReadOperatorRequests reads the control hash and returns its OperatorRequests. It is cheaper than ReadControl, because
-// it doesn't read the server's time.
+// ReadOperatorRequests reads the control hash and returns its OperatorRequests. It is cheaper than
+// ReadControl, because it doesn't read the server's time.
 func (l *Ledger) ReadOperatorRequests(ctx context.Context) (string, error) {
 	pairs, err := l.redis.Eval(ctx, pollScript, []string{l.keys.Control})
 	if err != nil {
 		return "", err
 	}
-	return l.rememberControl(parseControl(nil, pairs)).OperatorRequests(), nil
+
+	c := parseControl(nil, pairs)
+	l.rememberControl(c)
+	return c.OperatorRequests(), nil
 }
 
 // seenRequests is the result of the last read of the control hash.
 type seenRequests struct {
-	text string
-	at   time.Time
+	text string    // from Control.OperatorRequests
+	at   time.Time // when the hash was read
 }
 
 // signalNewRequests signals the NewRequests channel if the requests in c differ from those of the previous read.
+// It also records them for the next comparison.
 func (l *Ledger) signalNewRequests(c Control) {
 	current := &seenRequests{text: c.OperatorRequests(), at: time.Now()}
 	previous := l.seenRequests.Swap(current)
 	if previous == nil || previous.text == current.text {
 		return
 	}
+
 	select {
 	case l.newRequests <- struct{}{}:
 	default: // a signal is already pending
@@ -53,8 +61,8 @@ func (l *Ledger) signalNewRequests(c Control) {
 // NewRequests returns a channel that is signaled when any read finds a new request. It supports one receiver.
 func (l *Ledger) NewRequests() <-chan struct{} { return l.newRequests }
 
-// HasOnlyRequestsOf reports whether the requests in c are still current: this process has read the control hash within
-// maxAge, and found the same ones.
+// HasOnlyRequestsOf reports whether the requests in c are still current: this process has read the control
+// hash within maxAge, and found the same ones.
 func (l *Ledger) HasOnlyRequestsOf(c Control, maxAge time.Duration) bool {
 	seen := l.seenRequests.Load()
 	if c.fields == nil || seen == nil {

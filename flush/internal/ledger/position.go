@@ -12,15 +12,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A position is an increasing timestamp that the worker writes to Redis and commits with its rows. If Redis later has an
-// older position than the database, Redis has lost writes. A position also includes the worker's epoch and a prefix of the
-// server's replication ID, called its stream (the replication stream, not the Redis data type).
+// A position is an increasing timestamp that the worker writes to Redis and commits with its rows. If Redis
+// later has an older position than the database, Redis has lost writes. A position also includes the worker's
+// epoch and a prefix of the server's replication ID, called its stream (the replication stream, not the Redis
+// data type).
 //
-// The job's control hash in Redis has the position of its own server. On a cluster, each primary also has an anchor: a
-// hash in one of its slots, with that primary's position. The control hash records which position each anchor must have.
+// The job's control hash in Redis has the position of its own server. On a cluster, each primary also has an
+// anchor: a hash in one of its slots, with that primary's position. The control hash records which position
+// each anchor must have.
 
-// positionKey returns the hash that has the position for a slot. An anchor's name ends like that of a canary key, so that
-// the same ACL rule covers both.
+// positionKey returns the hash that has the position for a slot. An anchor's name ends like that of a canary
+// key, so that the same ACL rule covers both.
 func (l *Ledger) positionKey(slot int) string {
 	if slot == source.OwnSlot {
 		return l.keys.Control
@@ -44,21 +46,22 @@ func (c Control) Anchors() map[int]flushstate.RedisPosition {
 	return anchors
 }
 
-// anchorFields encodes the anchors' positions as control hash fields. A zero position becomes "", which removes its
-// field.
+// anchorFields encodes the anchors' positions as control hash fields. A zero position becomes "", which
+// removes its field.
 func anchorFields(anchors map[int]flushstate.RedisPosition) (fieldsAndValues []string) {
-	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
+	slots := slices.Sorted(maps.Keys(anchors))
+	for _, slot := range slots {
 		text := ""
-		if anchors[slot] != (flushstate.RedisPosition{}) {
-			text = anchors[slot].String()
+		if position := anchors[slot]; position != (flushstate.RedisPosition{}) {
+			text = position.String()
 		}
 		fieldsAndValues = append(fieldsAndValues, fieldAnchor+strconv.Itoa(slot), text)
 	}
 	return fieldsAndValues
 }
 
-// RecordAnchors records the positions that the anchors in these slots must have. A zero position removes an anchor's
-// record.
+// RecordAnchors records the positions that the anchors in these slots must have. A zero position removes an
+// anchor's record.
 func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.RedisPosition) error {
 	if len(anchors) == 0 {
 		return nil
@@ -72,16 +75,21 @@ func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.RedisPosi
 	if err != nil {
 		return flushstate.RedisPosition{}, err
 	}
-	return flushstate.ParsePosition(script.Texts(values)[0]), nil
+	text, _ := values[0].(string)
+	return flushstate.ParsePosition(text), nil
 }
 
 // AcceptedAt returns when an operator has last accepted that Redis lacks writes, in microseconds, or 0.
 func (c Control) AcceptedAt() int64 {
+	// A generation is numbered by the time at which its loss was accepted.
 	return max(c.Generation(), script.Number(c.fields[fieldAcceptedAt]))
 }
 
-// acceptPositions records that the loss of any write made up to now is accepted. The recorded time is also later than the
-// position that caused the current halt, in case the Redis clock has gone back since.
+// acceptPositions records that the loss of any write made up to now is accepted.
 func (c Control) acceptPositions() {
-	c.fields[fieldAcceptedAt] = strconv.FormatInt(max(c.now, c.AcceptedAt()+1, c.halt().MissingWriteAt+1), 10)
+	// The Redis clock may have gone back, so the current time alone may be too early.
+	afterLastAcceptance := c.AcceptedAt() + 1
+	afterMissingWrite := c.halt().MissingWriteAt + 1
+	acceptedAt := max(c.now, afterLastAcceptance, afterMissingWrite)
+	c.fields[fieldAcceptedAt] = strconv.FormatInt(acceptedAt, 10)
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// Moving a server's position forward (see position.go) would erase the evidence of a rollback. The same script
+// therefore first checks that the server still has the position that the worker expects.
+
 var positionScript = loadScript("position")
 
 // ErrBehind means that a Redis server has an older position than expected, so it may have lost writes.
@@ -21,27 +24,11 @@ type Advance struct {
 	After    int64                    // the new position is later than this time
 	IsForced bool                     // the position moves although the server lacks the expected one
 
-	// Stream is the replication ID that the server must have, or "" for any. A server with another one keeps its position,
-	// and only returns its ID.
+	// Stream is the replication ID that the server must have, or "" for any. A server with another one keeps its
+	// position, and only returns its ID.
 	Stream string
 
 	Anchors map[int]flushstate.RedisPosition // to record in the same step; only for source.OwnSlot
-}
-
-// scriptArgs returns the arguments for position.lua.
-func (a *Advance) scriptArgs() []string {
-	required := a.Expected
-	if a.IsForced {
-		required = flushstate.RedisPosition{} // no position is behind this one
-	}
-	args := []string{
-		strconv.FormatInt(required.Epoch, 10),
-		strconv.FormatInt(required.At, 10),
-		strconv.FormatInt(a.Epoch, 10),
-		strconv.FormatInt(max(a.After, a.Expected.At), 10), // the new position must be later than this
-		a.Stream,
-	}
-	return append(args, anchorFields(a.Anchors)...)
 }
 
 // The layout of the reply of position.lua.
@@ -52,20 +39,47 @@ const (
 	positionReplyLength
 )
 
-// AdvancePosition moves a server's position forward. It returns the resulting position and, for source.OwnSlot, the
-// control hash. It fails with ErrBehind if the server is behind a.Expected, unless the advance is forced.
+// AdvancePosition moves a server's position forward. It returns the resulting position and, for
+// source.OwnSlot, the control hash. It fails with ErrBehind if the server is behind a.Expected, unless the
+// advance is forced.
 func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.RedisPosition, Control, error) {
-	reply, err := l.redis.EvalList(ctx, positionScript, positionReplyLength, []string{l.positionKey(a.Slot)}, a.scriptArgs()...)
+	keys := []string{l.positionKey(a.Slot)}
+	reply, err := l.redis.EvalList(ctx, positionScript, positionReplyLength, keys, a.scriptArgs()...)
 	if err != nil {
 		return a.Expected, Control{}, err
 	}
-	c := l.rememberControl(parseControl(reply[positionTime], reply[positionFields]))
+
+	// An anchor stores its position in the same field as the control hash, so both are parsed alike.
+	c := parseControl(reply[positionTime], reply[positionFields])
+	l.rememberControl(c)
 	found := c.Position()
 	if found.IsBehind(a.Expected) {
 		return a.Expected, c, ErrBehind
 	}
-	stream, _ := reply[positionStream].(string)
-	found.Stream = stream[:min(len(stream), flushstate.StreamLength)]
-	// Then returns found, plus the times of earlier positions (Floor and NextFloor) that it derives from a.Expected.
+
+	// Redis stores only a position's epoch and time. Add the prefix of the replication ID, and let Then carry
+	// over the times of earlier positions from a.Expected.
+	replicationID, _ := reply[positionStream].(string)
+	prefixLength := min(len(replicationID), flushstate.StreamLength)
+	found.Stream = replicationID[:prefixLength]
 	return a.Expected.Then(found), c, nil
+}
+
+// scriptArgs returns the arguments for position.lua.
+func (a *Advance) scriptArgs() []string {
+	required := a.Expected
+	if a.IsForced {
+		// Every server has reached the zero position, so the check always passes.
+		required = flushstate.RedisPosition{}
+	}
+	timeToExceed := max(a.After, a.Expected.At)
+
+	args := []string{
+		strconv.FormatInt(required.Epoch, 10),
+		strconv.FormatInt(required.At, 10),
+		strconv.FormatInt(a.Epoch, 10),
+		strconv.FormatInt(timeToExceed, 10),
+		a.Stream,
+	}
+	return append(args, anchorFields(a.Anchors)...)
 }

@@ -4,7 +4,10 @@ import (
 	"context"
 )
 
-// ReadRegistry returns what each job with the same prefix has registered about its keys, by its name.
+// The registry is a hash that all jobs with the same prefix share. Each job describes its keys there, so that
+// package meaning can compare one job's mappings with those of the others.
+
+// ReadRegistry returns the registry's entries by job name.
 func (l *Ledger) ReadRegistry(ctx context.Context) (map[string]string, error) {
 	entries := make(map[string]string)
 	err := l.scanHash(ctx, l.keys.Registry, func(jobs, texts []string) error {
@@ -21,8 +24,11 @@ func (l *Ledger) Register(ctx context.Context, job, former, text string) error {
 	if text == former {
 		return nil
 	}
+
 	// controlScript is a compare-and-set that works on any hash.
-	args := swapArgs([]string{job, former}, []string{job, text})
+	expected := []string{job, former}
+	updates := []string{job, text}
+	args := swapArgs(expected, updates)
 	_, err := l.redis.Eval(ctx, controlScript, []string{l.keys.Registry}, args...)
 	return err
 }

@@ -6,6 +6,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Change capture reports the names of keys that have changed. Whether a key was updated or deleted is
+// determined here, by checking whether it still exists.
+
 var reportedScript = loadScript("reported")
 
 // A GonePolicy says what MarkReported does with a key that is gone: it has a digest, but no longer exists.
@@ -20,8 +23,8 @@ const (
 
 // Reported is the result of MarkReported.
 type Reported struct {
-	Marked int
-	Gone   []string // with ReturnGone
+	Marked int      // how many keys were marked
+	Gone   []string // the keys that are gone, if the policy is ReturnGone
 	Known  int      // how many keys of the mapping have a digest
 }
 
@@ -33,18 +36,24 @@ const (
 	reportedReplyLength
 )
 
-// MarkReported marks the keys that change capture has reported for a mapping. Those that exist get a new version, and
-// policy decides what happens to the rest.
-func (l *Ledger) MarkReported(ctx context.Context, mappingName string, keys []string, policy GonePolicy) (result Reported, err error) {
-	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
-		args := append([]string{string(policy)}, remote...)
-		reply, err := l.redis.EvalList(ctx, reportedScript, reportedReplyLength, append(l.digestKeys(mappingName), local...), args...)
+// MarkReported marks the keys that change capture has reported for a mapping. Those that exist get a new
+// version, and policy decides what happens to the rest.
+func (l *Ledger) MarkReported(
+	ctx context.Context, mappingName string, keys []string, policy GonePolicy,
+) (Reported, error) {
+	var result Reported
+	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
+		scriptKeys := append(l.digestKeys(mappingName), run.local...)
+		args := append([]string{string(policy)}, run.remoteArgs...)
+		reply, err := l.redis.EvalList(ctx, reportedScript, reportedReplyLength, scriptKeys, args...)
 		if err != nil {
 			return err
 		}
+
 		result.Marked += parseCount(reply[reportedMarked])
-		result.Known = parseCount(reply[reportedKnown])
 		result.Gone = append(result.Gone, script.Texts(reply[reportedGone])...)
+		// Each reply has the total for the whole mapping, so the last one counts.
+		result.Known = parseCount(reply[reportedKnown])
 		return nil
 	})
 	return result, err

@@ -13,12 +13,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A take mapping consumes its entries. A script first moves them from the application's keys into a staged batch in the
-// same hash slot, where they stay until they are committed. A slot's staged batches form its staging log. The database
-// stores a checkpoint into that log, so each entry is written once.
+// A take mapping consumes its entries. A script first moves them from the application's keys into a staged
+// batch in the same hash slot, where they stay until they are committed. A slot's staged batches form its
+// staging log. The database stores a checkpoint into that log, so each entry is written once.
 
-// A StagedID names a staged batch. It is a generation, a dash, a random text, and the counters of flushstate.StampBatch.
-// The generation changes whenever a loss of data is accepted. An ID has up to 74 bytes, so that it fits its column.
+// A StagedID names a staged batch. It has the form GENERATION-RANDOM.STAMP, where the stamp consists of the
+// counters that flushstate.StampBatch adds. The generation changes whenever a loss of data is accepted. An ID
+// has up to 74 bytes, so that it fits the checkpoint's column.
 type StagedID string
 
 // NoStagedBatch comes before the first staged batch of a slot.
@@ -30,7 +31,8 @@ func (id StagedID) Generation() int64 {
 	return script.Number(text)
 }
 
-// A Pick selects a key to consume from. If the mapping consumes individual hash fields or set members, Names lists them.
+// A Pick selects a key to consume from. If the mapping consumes individual hash fields or set members, Names
+// lists them.
 type Pick struct {
 	Key   string
 	Names []string // without duplicates
@@ -38,16 +40,22 @@ type Pick struct {
 
 // A Take is a request for a new staged batch.
 type Take struct {
-	Slot       int
-	After      StagedID // the newest staged batch of the slot
-	Written    StagedID // the batch written to the database before the new one; equals After unless a loss was accepted
+	Slot int
+
+	// After is the slot's newest staged batch. If Redis has another one, nothing is taken.
+	After StagedID
+
+	// Written is the batch that the database gets before the new one. It equals After unless a loss was
+	// accepted. Written, Generation and Now are used to build the new batch's ID.
+	Written    StagedID
 	Generation int64
 	Now        time.Time // by the clock of Redis
-	Mapper     *rows.Mapper
-	OldestEnd  string // for a list: the end that has the oldest element
-	Group      string // the consumer group of a stream whose acknowledged entries are left out
-	Picks      []Pick // at most one per key; all keys must be in Slot
-	MaxItems   int
+
+	Mapper    *rows.Mapper
+	OldestEnd string // for a list: the end that has the oldest element
+	Group     string // for a stream: the consumer group whose acknowledged entries are left out
+	Picks     []Pick // at most one per key; all keys must be in Slot
+	MaxItems  int
 }
 
 // A TakeResult is the result of a Take.
@@ -56,8 +64,12 @@ type TakeResult struct {
 	ID         StagedID
 	Items      []rows.Item // if empty, no batch was staged
 	Bytes      int
-	PicksDone  int           // the number of completed picks
-	ItemsLeft  int           // an upper bound on the items remaining in the next pick; 0 if it wasn't started
+
+	// The script handles the picks in order, until the batch is full. PicksDone counts the completed ones.
+	// If it stopped inside the next pick, ItemsLeft is an upper bound on the items remaining there.
+	PicksDone int
+	ItemsLeft int
+
 	Idle       int           // the number of counters at 0 and of streams without a new entry
 	Lagging    *LaggingGroup // nil if there is none
 	Mismatches []Mismatch
@@ -72,35 +84,44 @@ type Mismatch struct {
 	Reason string // for rows.Mapper.ExplainMismatch
 }
 
-// StageBatches moves items into new staged batches, one per slot, and returns once a failover can't bring them
-// back into their keys. A take whose values exceed the budget does nothing. After an error, the staged batches may exist.
+// StageBatches moves items into new staged batches, one per slot, and returns once a failover can't bring
+// them back into their keys. A take whose values exceed the budget does nothing. After an error, the staged
+// batches may exist.
 func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source.Budget) ([]TakeResult, error) {
 	results := make([]TakeResult, len(takes))
-	// The budget gives each take a share, which limits how many bytes its script may read.
 	replies, err := budget.Send(len(takes), func(shares []source.Share) ([]any, error) {
-		calls := make([]source.Call, len(shares))
-		for i, share := range shares {
-			t := takes[share.Index]
-			calls[i] = l.takeCall(t, t.newID(), share)
-		}
-		// WAIT needs a preceding write. stagingLogScript provides a harmless one when it is run without arguments.
-		return l.redis.EvalReplicated(ctx, takeScript, stagingLogScript, calls)
+		return l.sendTakes(ctx, takes, shares)
 	})
 	if err != nil {
 		return results, err
 	}
+
 	for i := range takes {
-		if err := results[i].parse(replies[i]); err != nil {
+		results[i], err = parseTakeResult(replies[i])
+		if err != nil {
 			return results, err
 		}
 	}
 	return results, nil
 }
 
+// sendTakes runs the takes that have a share of the budget, and waits for the replicas. A share limits how many
+// bytes its take may read.
+func (l *Ledger) sendTakes(ctx context.Context, takes []*Take, shares []source.Share) ([]any, error) {
+	calls := make([]source.Call, len(shares))
+	for i, share := range shares {
+		t := takes[share.Index]
+		calls[i] = l.takeCall(t, t.newID(), share)
+	}
+	return l.evalReplicated(ctx, takeScript, calls)
+}
+
 // newID returns an ID for the batch that t stages.
 func (t *Take) newID() StagedID {
 	const randomLength = 10
-	generation := max(t.Generation, t.After.Generation()) // generations never decrease within a staging log
+
+	// Generations never decrease within a staging log.
+	generation := max(t.Generation, t.After.Generation())
 	id := strconv.FormatInt(generation, 10) + "-" + rand.Text()[:randomLength]
 	return StagedID(flushstate.StampBatch(id, string(t.Written), t.Now))
 }

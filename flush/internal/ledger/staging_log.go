@@ -10,38 +10,47 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Consumed entries stay in Redis as staged batches until they are committed (see staged_batches.go). This file lists a
-// slot's batches, reads them back, and drops the committed ones.
+// Consumed entries stay in Redis as staged batches until they are committed (see staged_batches.go). This
+// file lists a slot's batches, reads them back, and drops the committed ones.
 //
-// Each slot has one hash. Its field "ids" holds the StagingLog, separated by spaces, and each batch is in the field named
-// after its ID.
+// Each slot has one hash. Its field "ids" holds the StagingLog, separated by spaces, and each batch is in the
+// field named after its ID.
 
 var stagingLogScript = loadScript("staging_log")
 
-// A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first.
+// A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first. It is
+// never empty: until a batch is dropped, it begins with NoStagedBatch.
 type StagingLog []StagedID
 
 // HasBatches reports whether Redis still has a staged batch of the slot.
-func (c StagingLog) HasBatches() bool { return len(c) > 1 }
+func (s StagingLog) HasBatches() bool { return len(s) > 1 }
 
 // Newest returns the last ID.
-func (c StagingLog) Newest() StagedID { return c[len(c)-1] }
+func (s StagingLog) Newest() StagedID { return s[len(s)-1] }
 
 func parseStagingLog(reply any) StagingLog {
 	text, _ := reply.(string)
 	if text == "" {
 		return StagingLog{NoStagedBatch}
 	}
-	return lists.Map(strings.Split(text, " "), func(id string) StagedID { return StagedID(id) })
+
+	ids := strings.Split(text, " ")
+	stagingLog := make(StagingLog, len(ids))
+	for i, id := range ids {
+		stagingLog[i] = StagedID(id)
+	}
+	return stagingLog
 }
 
 // ReadStagingLogs returns the staging log of each slot. It writes nothing.
 func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
 	keys := lists.Map(slots, l.stagingLogKey)
-	replies, err := l.redis.EvalEach(ctx, hashFieldsScript, keys, func(int) []string { return []string{hashGet, "ids"} })
+	getIDs := func(int) []string { return []string{hashGet, "ids"} }
+	replies, err := l.redis.EvalEach(ctx, hashFieldsScript, keys, getIDs)
 	if err != nil {
 		return nil, err
 	}
+
 	stagingLogs := make([]StagingLog, len(replies))
 	for i, reply := range replies {
 		ids, _ := reply.([]any)
@@ -66,7 +75,8 @@ type StagedRef struct {
 	ID   StagedID
 }
 
-// DropStaged drops committed batches, one per slot, along with all earlier ones. It returns the resulting staging logs.
+// DropStaged drops committed batches, one per slot, along with all earlier ones. It returns the resulting
+// staging logs.
 func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
 	replies, err := l.redis.EvalAll(ctx, stagingLogScript, lists.Map(written, l.dropCall))
 	if err != nil {
@@ -75,19 +85,28 @@ func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]Staging
 	return lists.Map(replies, parseStagingLog), nil
 }
 
-// ConfirmStagingLogs is like DropStaged, but also waits until the remaining batches would survive a failover. An empty ID
-// drops nothing.
+// ConfirmStagingLogs is like DropStaged, but also waits until the remaining batches would survive a failover.
+// An empty ID drops nothing.
 func (l *Ledger) ConfirmStagingLogs(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
-	// The script is passed twice: to drop the batches, and as the harmless write that WAIT needs before it.
-	replies, err := l.redis.EvalReplicated(ctx, stagingLogScript, stagingLogScript, lists.Map(written, l.dropCall))
+	replies, err := l.evalReplicated(ctx, stagingLogScript, lists.Map(written, l.dropCall))
 	if err != nil {
 		return nil, err
 	}
 	return lists.Map(replies, parseStagingLog), nil
 }
 
+// evalReplicated runs a script whose first key is a staging log, and waits until the replicas have its writes.
+func (l *Ledger) evalReplicated(ctx context.Context, s *script.Script, calls []source.Call) ([]any, error) {
+	// Redis's WAIT needs a preceding write. Without arguments, stagingLogScript writes but changes nothing.
+	harmlessWrite := stagingLogScript
+	return l.redis.EvalReplicated(ctx, s, harmlessWrite, calls)
+}
+
 func (l *Ledger) dropCall(staged StagedRef) source.Call {
-	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{string(staged.ID)}}
+	return source.Call{
+		Keys: []string{l.stagingLogKey(staged.Slot)},
+		Args: []string{string(staged.ID)},
+	}
 }
 
 // ReadStaged returns the items of staged batches.
@@ -99,8 +118,10 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 		if err != nil {
 			return nil, err
 		}
+
 		for i, staged := range thisRound {
-			encoded := strings.Join(script.Texts(replies[i]), "") // the reply is a list with the one requested field
+			// The reply is a list with the one requested field.
+			encoded := strings.Join(script.Texts(replies[i]), "")
 			items[staged], err = parseStaged(encoded)
 			if err != nil {
 				return nil, err
@@ -111,8 +132,8 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 	return items, nil
 }
 
-// splitFirstPerSlot separates the first batch of each slot from the rest. batches must be grouped by slot. A slot's batches
-// may all be large, so a pipeline reads only one of them.
+// splitFirstPerSlot separates the first batch of each slot from the rest. batches must be grouped by slot. A
+// slot's batches may all be large, so a pipeline reads only one of them.
 func splitFirstPerSlot(batches []StagedRef) (first, rest []StagedRef) {
 	for i, staged := range batches {
 		if i > 0 && staged.Slot == batches[i-1].Slot {
@@ -125,5 +146,8 @@ func splitFirstPerSlot(batches []StagedRef) (first, rest []StagedRef) {
 }
 
 func (l *Ledger) readCall(staged StagedRef) source.Call {
-	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{hashGet, string(staged.ID)}}
+	return source.Call{
+		Keys: []string{l.stagingLogKey(staged.Slot)},
+		Args: []string{hashGet, string(staged.ID)},
+	}
 }

@@ -14,7 +14,7 @@ var statusScript = loadScript("status")
 // A Status is a snapshot of a job's records.
 type Status struct {
 	Dirty, Waiting DirtyCount
-	Held           []DirtyCount // in the order of the mappings
+	Held           []DirtyCount // for each mapping in order, the marks that a pause has deferred
 	Intake         int          // keys that an application has put into a set, and that have no version yet
 	Versions       int          // keys that have a version, wherever their marks are
 	Parked         int
@@ -39,7 +39,7 @@ const (
 	statusIntake
 	statusControl
 	statusReports
-	statusDeferred // the size and the oldest score of each deferred set: first Keys.Waiting, then Keys.Held for each mapping
+	statusDeferred
 	statusVersions
 	statusReplyLength
 )
@@ -47,19 +47,30 @@ const (
 // ReadStatus reads the status in one request.
 func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 	k := &l.keys
-	keys := append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, l.deferredSets...)
+	keys := []string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}
+	keys = append(keys, l.deferredSets...)
 	reply, err := l.redis.EvalList(ctx, statusScript, statusReplyLength, keys)
 	if err != nil {
 		return Status{}, err
 	}
+	return l.parseStatus(reply)
+}
+
+// parseStatus parses a reply of status.lua.
+func (l *Ledger) parseStatus(reply []any) (Status, error) {
+	// Each deferred set has a size and an oldest score. The waiting set comes first, then the held sets.
+	const valuesPerSet = 2
 	deferred, _ := reply[statusDeferred].([]any)
-	if len(deferred) != 2*len(l.deferredSets) {
+	if len(deferred) != valuesPerSet*len(l.deferredSets) {
 		return Status{}, source.UnexpectedReply(reply)
 	}
+	waiting := deferred[:valuesPerSet]
+	heldSets := deferred[valuesPerSet:]
+
 	now := script.Number(reply[statusTime])
-	s := Status{
+	status := Status{
 		Dirty:    parseDirtyCount(now, reply[statusDirty], reply[statusOldestDirty]),
-		Waiting:  parseDirtyCount(now, deferred[0], deferred[1]),
+		Waiting:  parseDirtyCount(now, waiting[0], waiting[1]),
 		Intake:   parseCount(reply[statusIntake]),
 		Versions: parseCount(reply[statusVersions]),
 		Parked:   parseCount(reply[statusParked]),
@@ -67,13 +78,14 @@ func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 		Control:  parseControl(reply[statusTime], reply[statusControl]),
 		Reports:  parseReports(now, reply[statusReports]),
 	}
-	for pair := range slices.Chunk(deferred[2:], 2) {
-		s.Held = append(s.Held, parseDirtyCount(now, pair[0], pair[1]))
+	for held := range slices.Chunk(heldSets, valuesPerSet) {
+		status.Held = append(status.Held, parseDirtyCount(now, held[0], held[1]))
 	}
-	return s, nil
+	return status, nil
 }
 
-// parseDirtyCount describes a sorted set of marks. A score is the time at which the key became dirty, in microseconds.
+// parseDirtyCount describes a sorted set of marks. A score is the time at which the key became dirty, in
+// microseconds.
 func parseDirtyCount(now int64, size, oldestScore any) DirtyCount {
 	count := DirtyCount{Keys: parseCount(size)}
 	if since := script.Number(oldestScore); since > 0 {

@@ -8,42 +8,58 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// take.lua stages one batch. This file encodes a Take as its request, and decodes its reply as a TakeResult.
+// The comment at the top of the script specifies both.
+
 var takeScript = loadScript("take")
 
-// takeCall builds the request for one take. The head of lua/take.lua describes the arguments, which depend on the kind of key.
+// takeCall builds the request that stages a batch under the given ID.
 func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call {
-	kind := t.Mapper.Kind()
-	mode := kind
-	if t.Mapper.KeepsKeys {
-		mode += " keep" // counters are reset to 0 instead of being deleted
-	}
-	args := []string{string(t.After), string(id), mode, strconv.Itoa(t.MaxItems), share.Argument()}
-	switch kind {
+	keys := []string{l.stagingLogKey(t.Slot)}
+	args := []string{string(t.After), string(id), takeMode(t.Mapper), strconv.Itoa(t.MaxItems), share.Argument()}
+
+	switch t.Mapper.Kind() {
 	case rows.Stream:
 		args = append(args, t.Group)
 	case rows.List:
 		args = append(args, t.OldestEnd)
 	case rows.Hash:
-		fields, keyFieldCount := t.Mapper.TakenFields() // the fields that identify the row come first
-		// The lookups tell the script which fields, or which JSON paths inside them, may hold each column's value.
-		layout := strconv.Itoa(keyFieldCount) + " " + carrierFlags(t.Mapper, fields) + " " + t.Mapper.EncodeLookups(fields)
-		args = append(args, layout)
-		args = append(args, fields...)
+		args = appendHashArgs(args, t.Mapper)
 	}
-	keys := []string{l.stagingLogKey(t.Slot)}
-	for _, p := range t.Picks {
-		keys = append(keys, p.Key)
-		if len(p.Names) > 0 {
-			args = append(args, strconv.Itoa(len(p.Names)))
-			args = append(args, p.Names...)
+
+	for _, pick := range t.Picks {
+		keys = append(keys, pick.Key)
+		if len(pick.Names) > 0 {
+			args = append(args, strconv.Itoa(len(pick.Names)))
+			args = append(args, pick.Names...)
 		}
 	}
 	return source.Call{Keys: keys, Args: args}
 }
 
-// carrierFlags tells take.lua when to consume each hash field, with one letter per field: "a" means always, and "j" only
-// if the field's JSON contains a column's value. The latter kind is called a carrier: the field "data" may carry
-// "data.sku".
+// takeMode returns the kind of the items, followed by "keep" for counters that are reset to 0, not deleted.
+func takeMode(m *rows.Mapper) string {
+	if m.KeepsKeys {
+		return m.Kind() + " keep"
+	}
+	return m.Kind()
+}
+
+// appendHashArgs appends one argument that describes the hash fields to consume, and then their names.
+func appendHashArgs(args []string, m *rows.Mapper) []string {
+	// The first keyFieldCount fields identify the row.
+	fields, keyFieldCount := m.TakenFields()
+	flags := carrierFlags(m, fields)
+	// The lookups say which fields, or which JSON paths inside them, may hold each column's value.
+	lookups := m.EncodeLookups(fields)
+
+	args = append(args, strconv.Itoa(keyFieldCount)+" "+flags+" "+lookups)
+	return append(args, fields...)
+}
+
+// carrierFlags tells take.lua when to consume each hash field, with one letter per field: "a" means always,
+// and "j" only if the field's JSON contains a column's value. The latter kind is called a carrier: the field
+// "data" may carry "data.sku".
 func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
 	for _, field := range fields {
 		if m.IsOnlyCarrier(field) {
@@ -68,34 +84,55 @@ const (
 	takeReplyLength
 )
 
-// parse reads a reply of take.lua.
-func (t *TakeResult) parse(reply any) (err error) {
-	t.IsOutdated = reply == nil
-	if t.IsOutdated || source.IsOverShare(reply) { // the script has taken nothing
-		return nil
+// parseTakeResult parses a reply of take.lua.
+func parseTakeResult(reply any) (TakeResult, error) {
+	if reply == nil {
+		return TakeResult{IsOutdated: true}, nil
 	}
-	v, _ := reply.([]any)
-	if len(v) != takeReplyLength {
-		return source.UnexpectedReply(reply)
+	if source.IsOverShare(reply) {
+		// The values exceed the take's byte limit, so the script has taken nothing.
+		return TakeResult{}, nil
 	}
-	staged, _ := v[takeBatch].(string)
-	id, _ := v[takeID].(string)
-	*t = TakeResult{
-		ID:        StagedID(id),
-		Bytes:     len(staged),
-		PicksDone: parseCount(v[takeDone]),
-		ItemsLeft: parseCount(v[takeLeft]),
-		Idle:      parseCount(v[takeIdle]),
+	parts, _ := reply.([]any)
+	if len(parts) != takeReplyLength {
+		return TakeResult{}, source.UnexpectedReply(reply)
 	}
-	for pairs := script.Texts(v[takeMismatches]); len(pairs) >= 2; pairs = pairs[2:] {
-		t.Mismatches = append(t.Mismatches, Mismatch{Key: pairs[0], Reason: pairs[1]})
-	}
-	if names := script.Texts(v[takeLagging]); len(names) == 2 {
-		t.Lagging = &LaggingGroup{Stream: names[0], Group: names[1]}
+
+	staged, _ := parts[takeBatch].(string)
+	id, _ := parts[takeID].(string)
+	result := TakeResult{
+		ID:         StagedID(id),
+		Bytes:      len(staged),
+		PicksDone:  parseCount(parts[takeDone]),
+		ItemsLeft:  parseCount(parts[takeLeft]),
+		Idle:       parseCount(parts[takeIdle]),
+		Lagging:    parseLaggingGroup(parts[takeLagging]),
+		Mismatches: parseMismatches(parts[takeMismatches]),
 	}
 	if staged == "" {
+		return result, nil
+	}
+
+	var err error
+	result.Items, err = parseStaged(staged)
+	return result, err
+}
+
+// parseLaggingGroup parses {stream, group}. It returns nil for an empty list.
+func parseLaggingGroup(reply any) *LaggingGroup {
+	names := script.Texts(reply)
+	if len(names) != 2 {
 		return nil
 	}
-	t.Items, err = parseStaged(staged)
-	return err
+	return &LaggingGroup{Stream: names[0], Group: names[1]}
+}
+
+// parseMismatches parses {key, reason, ...}.
+func parseMismatches(reply any) []Mismatch {
+	var mismatches []Mismatch
+	pairs := script.Texts(reply)
+	for i := 0; i+1 < len(pairs); i += 2 {
+		mismatches = append(mismatches, Mismatch{Key: pairs[i], Reason: pairs[i+1]})
+	}
+	return mismatches
 }

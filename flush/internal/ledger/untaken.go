@@ -11,22 +11,28 @@ import (
 
 var untakenScript = loadScript("untaken")
 
-// Untaken are entries of a stream that a take would move into staged batches.
+// Untaken is a page of the stream entries that a take mapping has yet to consume. It is used to preview a flush
+// without staging anything.
 type Untaken struct {
 	Items          []rows.Item
 	Next           string // the ID after which more may follow, or ""
 	MismatchReason string // why the key doesn't match its mapping, or ""
 }
 
-// ReadUntaken reads stream entries after an ID, or from the first unconsumed entry if after is "". It writes nothing.
+// ReadUntaken reads stream entries after an ID, or from the first unconsumed entry if after is "". It writes
+// nothing.
 func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Untaken, error) {
 	const replyLength = 3 // the mismatch reason, the next ID and the entries
-	v, err := l.redis.EvalList(ctx, untakenScript, replyLength, []string{key}, group, after, strconv.Itoa(source.MaxKeys), strconv.Itoa(source.MaxScriptBytes))
+	maxEntries := strconv.Itoa(source.MaxKeys)
+	maxBytes := strconv.Itoa(source.MaxScriptBytes)
+	args := []string{group, after, maxEntries, maxBytes}
+	reply, err := l.redis.EvalList(ctx, untakenScript, replyLength, []string{key}, args...)
 	if err != nil {
 		return Untaken{}, err
 	}
-	mismatch, _ := v[0].(string)
-	next, _ := v[1].(string)
-	items := rows.AppendItems(nil, rows.Stream, key, script.Texts(v[2]))
+
+	mismatch, _ := reply[0].(string)
+	next, _ := reply[1].(string)
+	items := rows.AppendItems(nil, rows.Stream, key, script.Texts(reply[2]))
 	return Untaken{Items: items, Next: next, MismatchReason: mismatch}, nil
 }

@@ -19,25 +19,31 @@ type Report struct {
 	Age  time.Duration
 }
 
-// ExchangeReports stores the report of a process, or removes it if text is "". It deletes the reports older than maxAge,
-// and returns the rest. With a maxAge of 0, it neither reads nor deletes the reports of other processes.
+// ExchangeReports stores the report of a process, or removes it if text is "". It deletes the reports older
+// than maxAge, and returns the rest. With a maxAge of 0, it neither reads nor deletes the reports of other
+// processes.
 func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge time.Duration) ([]Report, error) {
 	const replyLength = 2 // the server's time and the reports
-	reply, err := l.redis.EvalList(ctx, memberScript, replyLength, []string{l.keys.Members}, id, text, strconv.FormatInt(maxAge.Microseconds(), 10))
+	maxAgeMicros := strconv.FormatInt(maxAge.Microseconds(), 10)
+	reply, err := l.redis.EvalList(ctx, memberScript, replyLength, []string{l.keys.Members}, id, text, maxAgeMicros)
 	if err != nil {
 		return nil, err
 	}
+
 	now := script.Number(reply[0])
 	return parseReports(now, reply[1]), nil
 }
 
-// parseReports parses the fields and values of the Keys.Members hash. Each value is a time in microseconds, a space and
-// the report.
-func parseReports(now int64, pairs any) []Report {
+// parseReports parses the fields and values of the Keys.Members hash. Each value is a time in microseconds, a
+// space and the report.
+func parseReports(now int64, reply any) []Report {
 	var reports []Report
-	for list := script.Texts(pairs); len(list) >= 2; list = list[2:] {
-		since, text, _ := strings.Cut(list[1], " ")
-		reports = append(reports, Report{Text: text, Age: ageAt(now, script.Number(since))})
+	pairs := script.Texts(reply)
+	for i := 0; i+1 < len(pairs); i += 2 {
+		value := pairs[i+1]
+		publishedAt, text, _ := strings.Cut(value, " ")
+		age := ageAt(now, script.Number(publishedAt))
+		reports = append(reports, Report{Text: text, Age: age})
 	}
 	return reports
 }
@@ -49,7 +55,9 @@ func (s *Status) HasActiveWorker() bool {
 		if err := json.Unmarshal([]byte(report.Text), &member); err != nil {
 			continue
 		}
-		hasCurrentEpoch := member.Epoch > 0 && member.Epoch >= s.Epoch // a standby has no epoch
+
+		// A standby reports no epoch, and a worker that was replaced reports an old one.
+		hasCurrentEpoch := member.Epoch > 0 && member.Epoch >= s.Epoch
 		if hasCurrentEpoch && report.Age < flushstate.MemberTimeout {
 			return true
 		}

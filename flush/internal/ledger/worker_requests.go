@@ -8,7 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Other processes send requests to the active worker by changing fields of the control hash, which the worker polls.
+// Other processes send requests to the active worker by changing fields of the control hash, which the worker
+// polls.
 
 // RequestPass asks the active worker for an immediate pass.
 func (l *Ledger) RequestPass(ctx context.Context) error {
@@ -25,7 +26,8 @@ func (l *Ledger) RequestStepDown(ctx context.Context, epoch int64) error {
 
 // StepDown returns the epoch that was last asked to end, and false if none was.
 func (c Control) StepDown() (epoch int64, requested bool) {
-	return script.Number(c.fields[fieldStepDown]), c.fields[fieldStepDown] != ""
+	text := c.fields[fieldStepDown]
+	return script.Number(text), text != ""
 }
 
 // ScanRequest returns the number of the last request for a scan, or 0.
