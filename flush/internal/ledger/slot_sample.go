@@ -2,6 +2,8 @@ package ledger
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -30,22 +32,14 @@ const primarySampleSize = 256
 
 // oneSlotPerPrimary returns a slot for routing requests to each primary that the sample reaches.
 func (l *Ledger) oneSlotPerPrimary(ctx context.Context) []uint16 {
-	sample := SpreadSlots(0, primarySampleSize)
-	var slots []uint16
-	for _, indexes := range l.groupByPrimary(ctx, sample) {
-		slots = append(slots, sample[indexes[0]])
-	}
-	return slots
-}
+	primaryOfSlot := l.redis.ReadPrimaries(ctx)
 
-// groupByPrimary groups slots by the primary that serves them. Each group holds indexes into slots, not slot
-// numbers.
-func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string][]int {
-	primaries := l.redis.ReadPrimaries(ctx)
-	groups := make(map[string][]int)
-	for i, slot := range slots {
-		primary := primaries[slot]
-		groups[primary] = append(groups[primary], i)
+	firstSlotOf := make(map[string]uint16)
+	for _, slot := range SpreadSlots(0, primarySampleSize) {
+		primary := primaryOfSlot[slot]
+		if _, found := firstSlotOf[primary]; !found {
+			firstSlotOf[primary] = slot
+		}
 	}
-	return groups
+	return slices.Collect(maps.Values(firstSlotOf))
 }
