@@ -2,7 +2,6 @@ package rows
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -17,7 +16,7 @@ import (
 type carrier struct {
 	field int      // index into Mapper.Fields
 	path  string   // path within the field's JSON, such as "sku"
-	steps pathTree // path, parsed for lookups
+	tree  pathTree // path, parsed for lookups
 }
 
 // firstMember returns the first segment of the carrier's path.
@@ -26,31 +25,46 @@ func (c *carrier) firstMember() string {
 	return name
 }
 
-// addCarriers registers the possible carriers of each column, longest name first: "a.b" and then "a" for "a.b.c".
+// addCarriers registers the possible carriers of each column.
 func (m *Mapper) addCarriers() {
 	for _, column := range m.fieldColumns {
-		c := &m.columns[column]
-		if strings.HasSuffix(c.Field, ".") { // the path would end in an empty segment
+		m.addCarriersOf(&m.columns[column])
+	}
+}
+
+// addCarriersOf splits the column's field at each dot, from right to left. For "a.b.c", it registers the carrier
+// "a.b" with the path "c", and then the carrier "a" with the path "b.c".
+func (m *Mapper) addCarriersOf(c *resolvedColumn) {
+	// After a trailing dot, every path would end in an empty segment.
+	if strings.HasSuffix(c.Field, ".") {
+		return
+	}
+
+	for i := len(c.Field) - 1; i > 0; i-- {
+		if c.Field[i] != '.' {
 			continue
 		}
-		for dot := strings.LastIndexByte(c.Field, '.'); dot > 0; dot = strings.LastIndexByte(c.Field[:dot], '.') {
-			names := []string{c.Field[:dot]}
-			path := c.Field[dot+1:]
-			if m.quoting == Quoted { // a serializer may have quoted the field names too
-				names = append(names, quoteJSON(names[0]))
-			}
-			for _, name := range names {
-				if !slices.Contains(m.Fields, name) {
-					m.Fields = append(m.Fields, name)
-				}
-				c.carriers = append(c.carriers, carrier{
-					field: slices.Index(m.Fields, name),
-					path:  path,
-					steps: newPathTree([]string{path}),
-				})
-			}
+		name := c.Field[:i]
+		path := c.Field[i+1:]
+		m.addCarrier(c, name, path)
+
+		// A serializer may have quoted the field names too.
+		if m.quoting == Quoted {
+			m.addCarrier(c, quoteJSON(name), path)
 		}
 	}
+}
+
+// addCarrier makes the named field a carrier of the column, and adds it to the fields that the mapper reads.
+func (m *Mapper) addCarrier(c *resolvedColumn, name, path string) {
+	if !slices.Contains(m.Fields, name) {
+		m.Fields = append(m.Fields, name)
+	}
+	c.carriers = append(c.carriers, carrier{
+		field: slices.Index(m.Fields, name),
+		path:  path,
+		tree:  newPathTree([]string{path}),
+	})
 }
 
 // IsOnlyCarrier reports whether a field is read only because its JSON may have the value of a column.
@@ -64,40 +78,49 @@ func beginsContainer(text string) bool {
 	return isContainer(strings.TrimPrefix(skipSpace(text), `"`))
 }
 
-// findCarrier returns the carrier from which to read a column, and the carrier's value. It returns nil if there is none.
-// Invalid JSON only qualifies if it mentions the path's first segment, so "[Draft] Hello" remains an ordinary value.
-// A mapping that expands an array makes no such exception.
-func (m *Mapper) findCarrier(it *Item, c *resolvedColumn) (*carrier, string) {
+// findCarrier returns the first of the column's carriers in which the item has JSON.
+func (m *Mapper) findCarrier(it *Item, c *resolvedColumn) (*carrier, bool) {
 	for i := range c.carriers {
-		from := &c.carriers[i]
-		text, _ := m.fieldOf(it, from.field)
-		if !beginsContainer(text) {
-			continue
-		}
-		if m.expandsArray() || strings.Contains(text, `"`+from.firstMember()+`"`) || isJSON(removeJavaTypes(text)) {
-			return from, text
+		candidate := &c.carriers[i]
+		if m.seemsToHoldJSON(it, candidate) {
+			return candidate, true
 		}
 	}
-	return nil, ""
+	return nil, false
+}
+
+// seemsToHoldJSON reports whether the item's value for a carrier is meant as a JSON object or array.
+//
+// Ordinary text can start with a bracket too, as in "[Draft] Hello". Invalid JSON therefore only counts if it
+// mentions the first segment of the path, or if the mapping expands an array.
+func (m *Mapper) seemsToHoldJSON(it *Item, candidate *carrier) bool {
+	text, _ := m.fieldOf(it, candidate.field)
+	if !beginsContainer(text) {
+		return false
+	}
+	if m.expandsArray() || strings.Contains(text, `"`+candidate.firstMember()+`"`) {
+		return true
+	}
+	return isJSON(removeJavaTypes(text))
 }
 
 // isOnlyCarrier reports whether Fields[i] is read only as a carrier, and isn't also a column's own field. Such
 // fields come last in Fields.
 func (m *Mapper) isOnlyCarrier(i int) bool { return i >= m.carriersStart }
 
-// hasNamedField reports whether the item has the field Fields[i], under its plain or quoted name.
-func (m *Mapper) hasNamedField(it *Item, i int) bool {
-	_, exists := m.fieldOf(it, i)
-	if quoted, ok := m.quotedField(i); ok && !exists {
-		_, exists = m.fieldOf(it, quoted)
+// hasOwnField reports whether the item has the field that the column names, with or without quotes.
+func (m *Mapper) hasOwnField(it *Item, c *resolvedColumn) bool {
+	if _, exists := m.fieldOf(it, c.index); exists {
+		return true
 	}
+	_, exists := m.quotedFieldOf(it, c)
 	return exists
 }
 
-// hasFieldOrCarrier reports whether the item has the field Fields[i] or a carrier for it.
-func (m *Mapper) hasFieldOrCarrier(it *Item, i int) bool {
-	found, _ := m.findCarrier(it, &m.columns[m.fieldColumns[i]])
-	return found != nil || m.hasNamedField(it, i)
+// hasFieldOrCarrier reports whether the item has the column's own field or a carrier for it.
+func (m *Mapper) hasFieldOrCarrier(it *Item, c *resolvedColumn) bool {
+	_, hasCarrier := m.findCarrier(it, c)
+	return hasCarrier || m.hasOwnField(it, c)
 }
 
 // LacksField reports whether the hash has neither a field nor a carrier for some column.
@@ -106,8 +129,8 @@ func (m *Mapper) LacksField(hash *Value) bool {
 		return false
 	}
 	it := Item{read: hash}
-	for i := range m.fieldColumns {
-		if !m.hasFieldOrCarrier(&it, i) {
+	for _, column := range m.fieldColumns {
+		if !m.hasFieldOrCarrier(&it, &m.columns[column]) {
 			return true
 		}
 	}
@@ -116,16 +139,18 @@ func (m *Mapper) LacksField(hash *Value) bool {
 
 // usesCarrier reports whether a column gets its value from the JSON in a field.
 func (m *Mapper) usesCarrier(it *Item) bool {
-	for i := range m.fieldColumns {
-		if m.hasFieldOrCarrier(it, i) && !m.hasNamedField(it, i) {
+	for _, column := range m.fieldColumns {
+		c := &m.columns[column]
+		_, hasCarrier := m.findCarrier(it, c)
+		if hasCarrier && !m.hasOwnField(it, c) {
 			return true
 		}
 	}
 	return false
 }
 
-// isArrayColumn reports whether the column holds the array at Path. Its carrier is consumed even if the path is
-// missing, so that the value gets parked. It is an extra column, which follows the Width columns of the row.
+// isArrayColumn reports whether this is the extra column that holds the array at Path (see elements.go). Its
+// carrier is consumed even if the path is missing, so that the value gets parked.
 func (m *Mapper) isArrayColumn(column int) bool { return m.expandsArray() && column == m.Width() }
 
 // EncodeLookups tells carriers.lua where to look for each column that has carriers. fields lists the hash fields that
@@ -136,64 +161,99 @@ func (m *Mapper) isArrayColumn(column int) bool { return m.expandsArray() && col
 // For example, with the fields "data.sku" and "data", the result is "1:2@6;". The column reads field 1 if it exists,
 // and otherwise the JSON in field 2, at the path that starts at byte 6 of "data.sku". Positions are 1-based, and 0
 // means that the field is not consumed.
-func (m *Mapper) EncodeLookups(fields []string) (text string) {
-	luaIndex := func(field int) int { return 1 + slices.Index(fields, m.Fields[field]) }
-	isConsumed := func(field int) bool { return luaIndex(field) > 0 }
-	for i, column := range m.fieldColumns {
+func (m *Mapper) EncodeLookups(fields []string) string {
+	var lookups strings.Builder
+	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
-		named := []string{strconv.Itoa(luaIndex(i))}
-		if quoted, ok := m.quotedField(i); ok {
-			named = append(named, strconv.Itoa(luaIndex(quoted)))
-		}
-		var carriers []string
-		for _, from := range c.carriers {
-			start := len(c.Field) + 1 // past the end, which gives an empty path
-			if !m.isArrayColumn(column) {
-				start -= len(from.path)
-			}
-			if isConsumed(from.field) {
-				carriers = append(carriers, fmt.Sprintf("%d@%d", luaIndex(from.field), start))
-			}
-		}
-		if len(carriers) > 0 && isConsumed(i) {
-			text += strings.Join(named, ",") + ":" + strings.Join(carriers, ",") + ";"
-		}
-	}
-	return text
-}
-
-// takesCarrier predicts, for a plan, whether carriers.lua would consume or report the field.
-func (m *Mapper) takesCarrier(it *Item, field int) bool {
-	for i, column := range m.fieldColumns {
-		carriers := m.columns[column].carriers
-		n := slices.IndexFunc(carriers, func(from carrier) bool { return from.field == field })
-		if n < 0 || m.hasNamedField(it, i) {
+		carriers := m.encodeCarriers(column, fields)
+		if len(carriers) == 0 || !slices.Contains(fields, c.Field) {
 			continue
 		}
-		if m.needsCarrier(it, column, &carriers[n]) {
+		fmt.Fprintf(&lookups, "%s:%s;", m.encodeOwnField(c, fields), strings.Join(carriers, ","))
+	}
+	return lookups.String()
+}
+
+// encodeCarriers returns "<carrier>@<start of path>" for each carrier of the column that is consumed.
+func (m *Mapper) encodeCarriers(column int, consumed []string) []string {
+	c := &m.columns[column]
+	var encoded []string
+	for _, candidate := range c.carriers {
+		name := m.Fields[candidate.field]
+		if !slices.Contains(consumed, name) {
+			continue
+		}
+
+		path := candidate.path
+		if m.isArrayColumn(column) {
+			// With an empty path, the script consumes the carrier whether or not it has the array.
+			path = ""
+		}
+		pathStart := len(c.Field) - len(path) + 1
+		encoded = append(encoded, fmt.Sprintf("%d@%d", luaIndex(consumed, name), pathStart))
+	}
+	return encoded
+}
+
+// encodeOwnField returns the position of the column's field, and that of its quoted form if the mapper reads one.
+func (m *Mapper) encodeOwnField(c *resolvedColumn, consumed []string) string {
+	encoded := strconv.Itoa(luaIndex(consumed, c.Field))
+	if quoted, ok := m.quotedField(c.index); ok {
+		encoded += "," + strconv.Itoa(luaIndex(consumed, m.Fields[quoted]))
+	}
+	return encoded
+}
+
+// luaIndex returns the 1-based position of name in fields, or 0 if it isn't there.
+func luaIndex(fields []string, name string) int { return slices.Index(fields, name) + 1 }
+
+// takesCarrier predicts, for a dry run, whether carriers.lua would consume or report the carrier Fields[field].
+func (m *Mapper) takesCarrier(it *Item, field int) bool {
+	for _, column := range m.fieldColumns {
+		c := &m.columns[column]
+		candidate, isCarrier := c.carrierAt(field)
+		if !isCarrier || m.hasOwnField(it, c) {
+			continue
+		}
+		if m.needsCarrier(it, column, candidate) {
 			return true
 		}
 	}
 	return false
 }
 
+// carrierAt returns the carrier of the column that reads Mapper.Fields[field].
+func (c *resolvedColumn) carrierAt(field int) (*carrier, bool) {
+	for i := range c.carriers {
+		if c.carriers[i].field == field {
+			return &c.carriers[i], true
+		}
+	}
+	return nil, false
+}
+
 // needsCarrier reports whether candidate holds the column's value, or seems to hold it in an unreadable format.
 func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 	text, _ := m.fieldOf(it, candidate.field)
 	member := candidate.firstMember()
-	chosen, _ := m.findCarrier(it, &m.columns[column])
-	if chosen == nil { // none of the column's carriers looks like JSON
+
+	chosen, hasJSON := m.findCarrier(it, &m.columns[column])
+	if !hasJSON {
+		// The value may still be there in another format, such as that of PHP's serializer.
 		isSerialized := value.DetectSerializer(text) != ""
 		return isSerialized && (m.isArrayColumn(column) || hasName(text, member))
 	}
 	if chosen.field != candidate.field {
 		return false
 	}
-	if raw, _ := chosen.find(text, m.quoting); raw != "" || m.isArrayColumn(column) {
+
+	raw, _ := chosen.readPath(text, m.quoting)
+	if raw != "" || m.isArrayColumn(column) {
 		return true
 	}
-	isInInvalidJSON := !isJSON(text) && strings.Contains(text, quoteJSON(member))
-	return isInInvalidJSON
+
+	// A path can't be followed in invalid JSON, so it is enough that the text mentions the member.
+	return !isJSON(text) && strings.Contains(text, quoteJSON(member))
 }
 
 // hasName reports whether a serialized object contains name. A match that continues a word or sentence is ignored.
@@ -204,32 +264,41 @@ func hasName(text, name string) bool {
 
 // refuseCarrier explains why a hash can't be consumed when a column's value is inside a serialized field.
 func refuseCarrier(field, text string) *BadValue {
-	return &BadValue{Reason: fmt.Sprintf("the field %s is %s, so a JSON path can't be read from it: store the field as JSON, then retry",
-		value.Show(field), cmp.Or(value.DetectSerializer(text), "not JSON"))}
+	format := cmp.Or(value.DetectSerializer(text), "not JSON")
+	return rejectf("the field %s is %s, so a JSON path can't be read from it: "+
+		"store the field as JSON, then retry", value.Show(field), format)
 }
 
-// find returns the value at the carrier's path, or "" if the JSON lacks it.
-func (c *carrier) find(text string, q Quoting) (raw string, err error) {
+// readPath returns the JSON at the carrier's path in text. If the path is missing, it returns "", and also an
+// error if there is a near miss.
+func (c *carrier) readPath(text string, q Quoting) (raw string, err error) {
 	text, err = q.readJSON(text)
 	if err != nil {
 		return "", err
 	}
-	reached := make([]string, len(c.steps.steps))             // follow stores the JSON value at each step of the path here
-	c.steps.follow(skipSpace(text), max(q, Evident), reached) // inside a carrier, even a Verbatim mapping unwraps
-	raw = reached[c.steps.ends[0]]                            // the last step of the tree's only path
-	if raw != "" {
+
+	// Inside a carrier, even a Verbatim mapping removes evident wrapping.
+	innerQuoting := q
+	if q == Verbatim {
+		innerQuoting = Evident
+	}
+	reached := make([]string, len(c.tree.steps))
+	c.tree.follow(skipSpace(text), innerQuoting, reached)
+	if raw := c.tree.valueAt(0, reached); raw != "" {
 		return raw, nil
 	}
-	last, rest := c.steps.lastReached(c.path, reached)
-	parent := q.openObject(q.openString(last))
-	const noneFound = false // only this column was looked up, so the others may have values
-	return "", checkMissingPath(parent, c.path, rest, []string{c.path}, noneFound)
+
+	// Other columns may have values, so the check can't assume that no path was found.
+	deepest, rest := c.tree.lastReached(c.path, reached)
+	return "", checkMissingPath(q.unwrapContainer(deepest), c.path, rest, []string{c.path}, false)
 }
 
 // convertCarried converts a value inside the JSON of a field.
-func (m *Mapper) convertCarried(c *resolvedColumn, from *carrier, text string) (any, error) {
+func (m *Mapper) convertCarried(it *Item, c *resolvedColumn, from *carrier) (any, error) {
 	m.hasReadCarrier.Store(true)
-	raw, err := from.find(text, m.quoting)
+
+	text, _ := m.fieldOf(it, from.field)
+	raw, err := from.readPath(text, m.quoting)
 	if err != nil {
 		return nil, err
 	}
@@ -248,43 +317,73 @@ func (m *Mapper) checkCarriersAreJSON(it *Item) *BadValue {
 	if !m.hasCarrierOnlyFields() {
 		return nil
 	}
+
 	var bad *BadValue
 	var anyFound, isInSerialized bool
-	for i := range m.fieldColumns {
-		if m.hasFieldOrCarrier(it, i) {
+	for _, column := range m.fieldColumns {
+		c := &m.columns[column]
+		if m.hasFieldOrCarrier(it, c) {
 			anyFound = true
 			continue
 		}
-		c := &m.columns[m.fieldColumns[i]]
-		for _, from := range c.carriers {
-			text, _ := m.fieldOf(it, from.field)
-			if text == "" || !m.isOnlyCarrier(from.field) || isJSON(text) {
+		for i := range c.carriers {
+			candidate := &c.carriers[i]
+			if !m.holdsNonJSON(it, candidate) {
 				continue
 			}
-			cause := value.RefuseSerialized(text)
-			if cause == nil {
-				cause = checkJSON(text)
-			} else if m.expandsArray() || hasName(text, from.firstMember()) {
-				isInSerialized = true
-			}
-			bad = c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", value.Show(m.Fields[from.field]), cause))
+			cause, hidesValue := m.refuseNonJSON(it, c, candidate)
+			bad = cause
+			isInSerialized = isInSerialized || hidesValue
 		}
 	}
-	if bad != nil {
-		bad.IsWarning = (anyFound || m.quoting == Verbatim) && !isInSerialized
+
+	if bad != nil && !isInSerialized {
+		bad.IsWarning = anyFound || m.quoting == Verbatim
 	}
 	return bad
 }
 
+// holdsNonJSON reports whether a field that is read only as a carrier has a value other than JSON.
+func (m *Mapper) holdsNonJSON(it *Item, candidate *carrier) bool {
+	text, _ := m.fieldOf(it, candidate.field)
+	return text != "" && m.isOnlyCarrier(candidate.field) && !isJSON(text)
+}
+
+// refuseNonJSON explains why the column can't be read from a carrier that isn't JSON. hidesValue reports whether
+// the carrier is a serialized object that seems to contain the column's value.
+func (m *Mapper) refuseNonJSON(it *Item, c *resolvedColumn, from *carrier) (bad *BadValue, hidesValue bool) {
+	text, _ := m.fieldOf(it, from.field)
+	cause := value.RefuseSerialized(text)
+	if isSerialized := cause != nil; isSerialized {
+		hidesValue = m.expandsArray() || hasName(text, from.firstMember())
+	} else {
+		cause = checkJSON(text)
+	}
+
+	name := value.Show(m.Fields[from.field])
+	return c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", name, cause)), hidesValue
+}
+
 // CheckCarriersStored returns an error if a hash whose columns were read from carriers can't be rebuilt from its row.
 func (m *Mapper) CheckCarriersStored() error {
-	for _, i := range m.fieldColumns {
-		c := &m.columns[i]
-		storesCarrier := slices.ContainsFunc(c.carriers, func(from carrier) bool { return !m.isOnlyCarrier(from.field) })
-		if c.carriers != nil && !storesCarrier {
-			outermost, _, _ := strings.Cut(c.Field, ".")
-			return errors.New("the table has only the part " + c.Field + " of the JSON: no column stores the whole field " + outermost)
+	for _, column := range m.fieldColumns {
+		c := &m.columns[column]
+		if len(c.carriers) == 0 || m.storesCarrierOf(c) {
+			continue
 		}
+		outermost, _, _ := strings.Cut(c.Field, ".")
+		return fmt.Errorf("the table has only the part %s of the JSON: no column stores the whole field %s",
+			c.Field, outermost)
 	}
 	return nil
+}
+
+// storesCarrierOf reports whether another column stores one of c's carriers in full.
+func (m *Mapper) storesCarrierOf(c *resolvedColumn) bool {
+	for _, candidate := range c.carriers {
+		if !m.isOnlyCarrier(candidate.field) {
+			return true
+		}
+	}
+	return false
 }

@@ -33,15 +33,22 @@ type Column struct {
 	KeepsAbsent bool // a missing field becomes value.Absent, which leaves the stored value unchanged
 	IsMerged    bool // both a missing field and NULL become value.Absent
 
-	Now         func() time.Time // if set, supplies the default; such a column is never compared
-	IsGenerated bool             // the worker fills the column, so a load does not write it into Redis
+	// Now is set if the column defaults to the current time. Such a column is never compared with its stored value.
+	Now func() time.Time
 
-	omitsClock bool // use value.Absent instead of calling Now, so that the time doesn't make a row look changed
+	// IsGenerated means that the worker fills the column, so a load does not write it into Redis.
+	IsGenerated bool
+
+	// omitsClock replaces the result of Now with value.Absent, so that the time doesn't make a row look changed.
+	omitsClock bool
 
 	// A mapping that writes one row per JSON array element has two mappers (see elements.go), each with its own copy of
 	// every column. isFilledByOther is set on the copy in the mapper that doesn't fill the column.
 	isFilledByOther bool
-	isExplicit      bool // Field is known to be a path, as with "$.id" or ".id" in the config, so it can't mean the part {id}
+
+	// isExplicit means that the config wrote Field as a path, such as "$.id" or ".id". A plain "id" could also
+	// mean the pattern part {id}.
+	isExplicit bool
 }
 
 // NoField is the Field of a column that always gets its default.
@@ -55,9 +62,15 @@ type BadValue struct {
 	// IsWarning means that the value is only suspicious, and the row was still built.
 	IsWarning bool
 
-	// These let mayBeReformattedID judge whether the rejected item may already have a stored row.
-	column *Column // the column that rejected an item's name or a pattern part, if any
-	text   string  // the rejected name or part
+	// If a column rejected an item's name or a pattern part, these hold that column and that text.
+	// mayBeReformattedID uses them to decide whether the item may already have a stored row.
+	column *Column
+	text   string
+}
+
+// rejectf returns a BadValue that is not caused by a single column.
+func rejectf(format string, args ...any) *BadValue {
+	return &BadValue{Reason: fmt.Sprintf(format, args...)}
 }
 
 // IsRejected reports whether the value produced no row. b may be nil.
@@ -73,9 +86,14 @@ func (c *Column) unwrap(text string) string {
 	if !c.removesWrapping() || slices.Contains(c.Nulls, text) {
 		return text
 	}
-	if c.Type.Kind != value.JSON {
-		return c.Quoting.unwrap(text)
+	if c.Type.Kind == value.JSON {
+		return c.unwrapDocument(text)
 	}
+	return c.Quoting.unwrap(text)
+}
+
+// unwrapDocument returns the standard JSON that a json column stores for text.
+func (c *Column) unwrapDocument(text string) string {
 	standard, err := c.Quoting.readJSON(text)
 	if err != nil {
 		return text // the conversion reports the invalid JSON
@@ -101,19 +119,23 @@ func (c *Column) removesWrapping() bool {
 
 // suggestQuoted adds a hint to cause if the column would accept text with "quoted: true".
 func (c *Column) suggestQuoted(text string, cause error) error {
-	if c.Quoting == Quoted {
-		return cause
-	}
-	quoted := *c
-	quoted.Quoting = Quoted
-	plain := quoted.unwrap(text)
-	if plain == c.unwrap(text) {
-		return cause
-	}
-	if _, err := quoted.convertText(plain); err != nil {
+	if c.Quoting == Quoted || !c.worksIfQuoted(text) {
 		return cause
 	}
 	return fmt.Errorf("%w%s", cause, hintQuoted)
+}
+
+// worksIfQuoted reports whether "quoted: true" would unwrap text differently, and yield a valid value.
+func (c *Column) worksIfQuoted(text string) bool {
+	quoted := *c
+	quoted.Quoting = Quoted
+
+	plain := quoted.unwrap(text)
+	if plain == c.unwrap(text) {
+		return false
+	}
+	_, err := quoted.convertText(plain)
+	return err == nil
 }
 
 // checkSerialized rejects a serialized name or value that a text column would otherwise store as is.
@@ -171,11 +193,14 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 	if raw == "" {
 		return c.convertMissing()
 	}
+
+	// Jackson can wrap a value with its class name, as in ["java.lang.Long", 7]. A json column keeps that.
 	text := strings.TrimSpace(raw)
 	kind := c.Type.Kind
 	if q != Verbatim && kind != value.JSON {
 		text = removeClass(text)
 	}
+
 	switch {
 	case text == "null":
 		return c.convertNull("it is null")
@@ -186,7 +211,9 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 	case text[0] == '[' && c.acceptsTimeArray():
 		return c.convertText(text)
 	case isContainer(text):
-		return nil, errors.New("it is an object or array: use the type json; for a PostgreSQL array column, use sql with a json value, as in ARRAY(SELECT json_array_elements_text(:tags::json))")
+		return nil, errors.New("it is an object or array: use the type json; " +
+			"for a PostgreSQL array column, use sql with a json value, " +
+			"as in ARRAY(SELECT json_array_elements_text(:tags::json))")
 	}
 	return c.convertText(text)
 }
@@ -204,8 +231,10 @@ func (c *Column) isInteger() bool { return c.Type.Kind == value.Int64 || c.Type.
 func (c *Column) convertNull(why string) (any, error) {
 	switch {
 	case c.Rules.IsKey:
-		return nil, errors.New(why + ", but it is part of the row's key: write a value, or correct the field in the mapping")
-	case c.Required && c.Default != nil: // NULL isn't allowed, so the default replaces it
+		return nil, errors.New(why + ", but it is part of the row's key: " +
+			"write a value, or correct the field in the mapping")
+	case c.Required && c.Default != nil:
+		// The column doesn't allow NULL, so the default replaces it.
 		return c.convertMissing()
 	case c.Required:
 		return nil, errors.New(why + ", but the column is required: write a value, or remove required")

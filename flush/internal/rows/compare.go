@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -26,31 +25,51 @@ type Difference struct{ Column, Redis, Database string }
 
 // CompareRow returns the differences between the expected row and the stored row. It skips columns that default to the
 // current time.
-func (m *Mapper) CompareRow(want, stored []any) (list []Difference) {
+func (m *Mapper) CompareRow(want, stored []any) []Difference {
+	var differences []Difference
 	for i := range stored {
 		c := m.resolved(i)
 		if c.Now != nil || c.equal(want[i], stored[i]) {
 			continue
 		}
-		d := Difference{Column: c.Name, Redis: value.Show(want[i]), Database: value.Show(stored[i])}
-		if m.hasElementColumn() || m.expandsArray() {
-			d.Column += " of " + m.DescribeRow(want)
-		}
-		if stored[i] == (value.Absent{}) {
-			// A dry run ("flush plan") only simulated inserting this row, so the value of the default is unknown.
-			d.Database = "DEFAULT"
-		}
-		list = append(list, d)
+		differences = append(differences, Difference{
+			Column:   m.describeColumnOfRow(c, want),
+			Redis:    value.Show(want[i]),
+			Database: showStored(stored[i]),
+		})
 	}
-	return list
+	return differences
+}
+
+// describeColumnOfRow names a column. If a Redis key can have several rows, it also says which one is meant, as
+// in `score of member "ann"`.
+func (m *Mapper) describeColumnOfRow(c *resolvedColumn, row []any) string {
+	if m.hasElementColumn() || m.expandsArray() {
+		return c.Name + " of " + m.DescribeRow(row)
+	}
+	return c.Name
+}
+
+// showStored formats a stored value for display.
+func showStored(stored any) string {
+	// A dry run ("flush plan") only simulates its inserts, so it doesn't know the defaults that they would store.
+	if _, isAbsent := stored.(value.Absent); isAbsent {
+		return "DEFAULT"
+	}
+	return value.Show(stored)
 }
 
 // equal reports whether two values of the column are equivalent.
 func (c *resolvedColumn) equal(want, stored any) bool {
-	if value.Equal(value.ToWallClock(want, c.StoredIn), value.ToWallClock(stored, c.StoredIn)) {
+	// Timestamps are compared in the time zone in which the column stores them.
+	localWant := value.ToWallClock(want, c.StoredIn)
+	localStored := value.ToWallClock(stored, c.StoredIn)
+	if value.Equal(localWant, localStored) {
 		return true
 	}
-	if reflect.DeepEqual(want, stored) { // covers the types that value.Equal doesn't, such as value.Absent
+
+	// value.Equal doesn't cover every type, for example value.Absent.
+	if reflect.DeepEqual(want, stored) {
 		return true
 	}
 	return c.origin == fromScore && isSameScore(want, stored)
@@ -75,23 +94,36 @@ func isSameScore(want, stored any) bool {
 // PairRows matches the expected rows of a Redis key with its stored rows. pairs[i] is the stored row for want[i], or
 // nil. surplus holds the stored rows without a match.
 func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
-	if m.expandsArray() && stored != nil { // each row was looked up by its primary key, so stored is aligned with want
+	switch {
+	case m.expandsArray() && stored != nil:
+		// The rows of a JSON array are looked up by their primary keys, so stored is already aligned with want.
 		return stored, nil
-	}
-	if !m.hasElementColumn() && len(stored) > 0 { // the Redis key has only one row
+	case !m.hasElementColumn() && len(stored) > 0:
+		// The Redis key has only one row.
 		return stored[:1], nil
 	}
-	byElement := make(map[string][]any, len(stored))
+	return m.pairByElement(want, stored)
+}
+
+// pairByElement implements PairRows by matching rows that have the same member, list index or stream entry ID.
+func (m *Mapper) pairByElement(want, stored [][]any) (pairs, surplus [][]any) {
+	unpaired := make(map[string][]any, len(stored))
 	for _, row := range stored {
-		byElement[m.elementID(row)] = row
+		unpaired[m.elementID(row)] = row
 	}
+
 	pairs = make([][]any, len(want))
 	for i, row := range want {
 		id := m.elementID(row)
-		pairs[i] = byElement[id]
-		delete(byElement, id)
+		pairs[i] = unpaired[id]
+		delete(unpaired, id)
 	}
-	return pairs, lists.Map(slices.Sorted(maps.Keys(byElement)), func(id string) []any { return byElement[id] })
+
+	surplus = slices.Grow(surplus, len(unpaired))
+	for _, id := range slices.Sorted(maps.Keys(unpaired)) {
+		surplus = append(surplus, unpaired[id])
+	}
+	return pairs, surplus
 }
 
 // elementID identifies a row among the rows of one Redis key.

@@ -12,7 +12,7 @@ import (
 // Mapper.Row converts an item in three steps:
 //
 //  1. convertNames fills the columns that read the item's name or a pattern part, such as 7 in player:7.
-//  2. checkUnmappedFields and checkCarriersAreJSON look for signs that the mapping doesn't match the data.
+//  2. checkFieldsMatch looks for signs that the mapping doesn't match the data.
 //  3. convertValue fills the columns that read a field, a JSON path, the value or the score.
 
 // ParentKey converts the parts of a Redis key to the values of the leading primary key columns. It returns nil unless
@@ -23,8 +23,11 @@ func (m *Mapper) ParentKey(parts []string) ([]any, *BadValue) {
 		return nil, nil
 	}
 	parent := make([]any, 0, m.keyWidth)
-	for i := 0; i < m.keyWidth && m.columns[i].IsParent; i++ {
+	for i := range m.keyWidth {
 		c := &m.columns[i]
+		if !c.IsParent {
+			break
+		}
 		v, err := c.Type.Key(parts[c.index])
 		if err != nil {
 			return nil, &BadValue{Column: c.Name, Reason: fmt.Sprintf("part {%s}: %s", c.Field, err)}
@@ -39,49 +42,77 @@ func (m *Mapper) ValueItem(key string, v *Value) (Item, *BadValue) {
 	it := Item{Kind: v.Type, Key: key}
 	switch {
 	case v.Count > m.Limit:
-		return it, &BadValue{Reason: fmt.Sprintf("it has %d fields: raise the limit of the mapping, which is %d", v.Count, m.Limit)}
+		return it, rejectf("it has %d fields: raise the limit of the mapping, which is %d", v.Count, m.Limit)
 	case m.ReadsAllFields:
 		it.Fields = v.Texts
 	case v.Type == Hash:
-		it.read = v // v.Texts has only the values of m.Fields, without their names
+		// v.Texts has only the values of m.Fields, without their names, so it can't serve as it.Fields.
+		it.read = v
 	default:
 		it.Value = v.Texts[0]
 	}
 	return it, nil
 }
 
-// CollectionRows returns the rows of a whole set, list or sorted set, sorted by their keys.
-func (m *Mapper) CollectionRows(key string, v *Value, parent []any) ([][]any, *BadValue) {
+// CollectionRows returns the rows of a whole set, list or sorted set, sorted by primary key.
+func (m *Mapper) CollectionRows(redisKey string, v *Value, parent []any) ([][]any, *BadValue) {
 	if v.Count > m.Limit {
-		return nil, &BadValue{Reason: fmt.Sprintf("it has %d elements, and the limit is %d", v.Count, m.Limit)}
+		return nil, rejectf("it has %d elements, and the limit is %d", v.Count, m.Limit)
 	}
-	width := m.Width()
-	rows := make([][]any, 0, v.Count)
-	cells := make([]any, v.Count*width) // one allocation, from which each row takes the next width cells
-	for texts := v.Texts; len(texts) > 0; cells = cells[width:] {
-		it := Item{Kind: v.Type, Key: key}
-		texts = it.fill(texts)
-		if it.Kind == List {
-			it.Name = strconv.Itoa(len(rows))
-		}
-		if bad := m.Row(&it, parent, cells[:width]); bad != nil {
-			return nil, bad
-		}
-		rows = append(rows, cells[:width:width])
+	rows, bad := m.convertCollection(redisKey, v, parent)
+	if bad != nil {
+		return nil, bad
 	}
-	slices.SortFunc(rows, func(a, b []any) int { return value.Compare(a[m.elementColumn], b[m.elementColumn]) })
+
+	slices.SortFunc(rows, m.compareElements)
 	if bad := m.checkDistinctElements(rows); bad != nil {
 		return nil, bad
 	}
 	return rows, nil
 }
 
+// convertCollection returns one row for each element of v, in the order in which they were read.
+func (m *Mapper) convertCollection(redisKey string, v *Value, parent []any) ([][]any, *BadValue) {
+	width := m.Width()
+	rows := make([][]any, 0, v.Count)
+
+	// All rows share one allocation.
+	freeCells := make([]any, v.Count*width)
+
+	remaining := v.Texts
+	for len(remaining) > 0 {
+		it := Item{Kind: v.Type, Key: redisKey}
+		remaining = it.fill(remaining)
+		if it.Kind == List {
+			listIndex := len(rows)
+			it.Name = strconv.Itoa(listIndex)
+		}
+
+		row := slices.Clip(freeCells[:width])
+		freeCells = freeCells[width:]
+		if bad := m.Row(&it, parent, row); bad != nil {
+			return nil, bad
+		}
+		rows = append(rows, row)
+	}
+	return rows, nil
+}
+
+// compareElements orders two rows of one Redis key by their member or list index.
+func (m *Mapper) compareElements(a, b []any) int {
+	return value.Compare(a[m.elementColumn], b[m.elementColumn])
+}
+
 // checkDistinctElements rejects sorted rows in which two elements have the same primary key, as 7 and "7" do once the
 // quotes are removed.
 func (m *Mapper) checkDistinctElements(rows [][]any) *BadValue {
 	for i := 1; i < len(rows); i++ {
-		if id := rows[i][m.elementColumn]; value.Compare(rows[i-1][m.elementColumn], id) == 0 {
-			return &BadValue{Column: m.columns[m.elementColumn].Name, Reason: fmt.Sprintf("%s appears twice", value.Show(id))}
+		if m.compareElements(rows[i-1], rows[i]) == 0 {
+			duplicate := rows[i][m.elementColumn]
+			return &BadValue{
+				Column: m.columns[m.elementColumn].Name,
+				Reason: fmt.Sprintf("%s appears twice", value.Show(duplicate)),
+			}
 		}
 	}
 	return nil
@@ -91,29 +122,38 @@ func (m *Mapper) checkDistinctElements(rows [][]any) *BadValue {
 // the result is nil or only a warning; see [BadValue.IsRejected].
 func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	if it.Kind != m.Kind() {
-		return &BadValue{Reason: fmt.Sprintf("it was consumed as a %s, but the mapping now expects a %s", it.Kind, m.Kind())}
+		return rejectf("it was consumed as a %s, but the mapping now expects a %s", it.Kind, m.Kind())
 	}
+
 	payload := it.payload()
 	if bad := m.convertNames(it, payload, parent, row); bad != nil {
 		return bad
 	}
-	warning := m.checkUnmappedFields(it)
-	if warning.IsRejected() {
-		return warning
+
+	mismatch := m.checkFieldsMatch(it)
+	if mismatch.IsRejected() {
+		return mismatch
 	}
-	if bad := m.checkCarriersAreJSON(it); bad != nil {
-		if bad.IsRejected() {
-			return bad
-		}
-		warning = bad
-	}
+
 	if bad := m.convertValue(it, payload, row); bad != nil {
 		if m.hasElementColumn() {
 			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
 		}
 		return bad
 	}
-	return warning
+	return mismatch // nil, or only a warning
+}
+
+// checkFieldsMatch returns a rejection or a warning if the item's fields suggest a mistake in the mapping.
+func (m *Mapper) checkFieldsMatch(it *Item) *BadValue {
+	unmapped := m.checkUnmappedFields(it)
+	if unmapped.IsRejected() {
+		return unmapped
+	}
+	if bad := m.checkCarriersAreJSON(it); bad != nil {
+		return bad
+	}
+	return unmapped
 }
 
 // convertNames converts the columns that read a name, or a part of a pattern.
@@ -125,6 +165,8 @@ func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadV
 		badValue := m.convertParts(fromValuePart, m.Value, payload, row)
 		return cmp.Or(badKey, badName, badValue)
 	}
+
+	// With an exact key, ParentKey has already converted the parts of the Redis key.
 	copy(row, parent)
 	if !m.hasElementColumn() {
 		return nil
@@ -154,11 +196,13 @@ func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *Bad
 			return warning
 		}
 	}
+
 	for i := range m.columns {
+		c := &m.columns[i]
 		var err error
-		switch c := &m.columns[i]; {
+		switch {
 		case c.origin == fromField && !m.IsJSON:
-			row[i], err = m.convertField(it, c)
+			row[i], err = m.convertFieldColumn(it, c)
 		case c.origin == fromPayload:
 			row[i], err = c.convertField(payload)
 		case c.origin == fromScore:
@@ -167,7 +211,7 @@ func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *Bad
 			row[i], err = c.convertMissing()
 		}
 		if err != nil {
-			return m.columns[i].Refuse(err)
+			return c.Refuse(err)
 		}
 	}
 	return warning
@@ -183,18 +227,25 @@ func splitText(from origin, p *Pattern, text string) (parts []string, matches bo
 	return splitBy((*Pattern).MatchStretched, from, p, text)
 }
 
+// A patternMatcher is Pattern.MatchDirectly or Pattern.MatchStretched.
+type patternMatcher func(p *Pattern, text string) (parts []string, matches bool)
+
 // splitBy returns the parts of text. For a quoted name or value, it first tries to match inside the quotes.
-func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Pattern, text string) (parts []string, matches bool) {
+func splitBy(match patternMatcher, from origin, p *Pattern, text string) (parts []string, matches bool) {
 	if p == nil {
 		return nil, true
 	}
-	// Redis keys are never unwrapped. If the pattern is a single part, such as "{id}", its column does the unwrapping.
+
+	// Redis keys are never unwrapped. If the pattern is a single part, such as "{id}", its column unwraps the text.
 	if from == fromKeyPart || p.isWhole() {
 		return match(p, text)
 	}
-	if value.DetectSerializer(text) != "" { // PHP's i:7; would otherwise match "{kind}:{id}"
+
+	// Serialized text can match by accident. PHP writes the number 7 as "i:7;", which matches "{kind}:{id}".
+	if value.DetectSerializer(text) != "" {
 		return nil, false
 	}
+
 	if plain := Evident.unwrap(text); plain != text {
 		if parts, ok := match(p, plain); ok {
 			return parts, true
@@ -205,11 +256,18 @@ func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Patt
 
 // convertName converts the columns that read an item's name or its parts. With nil for row, it only checks them.
 func (m *Mapper) convertName(name string, row []any) *BadValue {
-	const mayBeWrapped = true
 	badPart := m.convertParts(fromNamePart, m.Name, name, row)
-	badName := m.convertTexts(fromName, []string{name}, mayBeWrapped, row)
+	badName := m.convertTexts(fromName, []string{name}, maybeWrapped, row)
 	return cmp.Or(badPart, badName)
 }
+
+// A textForm says whether a text can still have a serializer's wrapping.
+type textForm int
+
+const (
+	bareText     textForm = iota // a part of a Redis key, or a part that was cut out of a name or value
+	maybeWrapped                 // a complete name or value, such as "7" with its quotes
+)
 
 // convertParts splits text with the pattern p, and fills the columns that read its parts. If row is nil, it only
 // validates the parts.
@@ -219,33 +277,35 @@ func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *
 	}
 	parts, matches := splitText(from, p, text)
 	if !matches {
-		if err := value.RefuseSerialized(text); err != nil {
-			return &BadValue{Reason: err.Error()}
-		}
-		return &BadValue{Reason: fmt.Sprintf("%s does not match the pattern %q", value.Show(text), p.Text)}
+		return refuseUnmatched(p, text)
 	}
-	mayBeWrapped := from != fromKeyPart && p.isWhole()
-	return m.convertTexts(from, parts, mayBeWrapped, row)
+
+	// In a pattern such as "{id}", the only part is the complete name or value.
+	if from != fromKeyPart && p.isWhole() {
+		return m.convertTexts(from, parts, maybeWrapped, row)
+	}
+	return m.convertTexts(from, parts, bareText, row)
 }
 
-// convertTexts fills each column whose origin is from with its element of texts. If row is nil, it only validates them.
-// mayBeWrapped means that the text is a complete name or value, which a serializer may have quoted.
-func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, row []any) *BadValue {
+// refuseUnmatched explains why text doesn't match the pattern.
+func refuseUnmatched(p *Pattern, text string) *BadValue {
+	if err := value.RefuseSerialized(text); err != nil {
+		return &BadValue{Reason: err.Error()}
+	}
+	return rejectf("%s does not match the pattern %q", value.Show(text), p.Text)
+}
+
+// convertTexts fills each column that has the given origin with its element of texts. If row is nil, it only
+// validates the texts.
+func (m *Mapper) convertTexts(from origin, texts []string, form textForm, row []any) *BadValue {
 	for i := range m.columns {
 		c := &m.columns[i]
 		if c.origin != from {
 			continue
 		}
-		text := texts[c.index]
-		if mayBeWrapped {
-			text = c.unwrap(text)
-		}
-		// Hourly counters have names such as views:2026010215, whose part must be read as 2026-01-02T15:00.
-		isTimeInName := from != fromValuePart && c.Type == value.Type{Kind: value.Timestamp}
-		if isTimeInName {
-			text = value.NormalizeHour(text)
-		}
-		v, err := c.convertPart(text, mayBeWrapped)
+
+		text := c.normalizePart(texts[c.index], form)
+		v, err := c.convertPart(text, form)
 		if err != nil {
 			bad := c.Refuse(err)
 			bad.column = &c.Column
@@ -259,9 +319,23 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 	return nil
 }
 
+// normalizePart prepares an item's name, or one part of a pattern, for convertPart.
+func (c *resolvedColumn) normalizePart(text string, form textForm) string {
+	if form == maybeWrapped {
+		text = c.unwrap(text)
+	}
+
+	// Hourly counters have names such as views:2026010215, whose part must be read as 2026-01-02T15:00.
+	isInName := c.origin != fromValuePart
+	if isInName && c.Type == (value.Type{Kind: value.Timestamp}) {
+		return value.NormalizeHour(text)
+	}
+	return text
+}
+
 // convertPart converts an item's name, or one part of a pattern.
-func (c *resolvedColumn) convertPart(text string, mayBeWrapped bool) (any, error) {
-	if mayBeWrapped {
+func (c *resolvedColumn) convertPart(text string, form textForm) (any, error) {
+	if form == maybeWrapped {
 		if err := c.checkSerialized(text); err != nil {
 			return nil, err
 		}
@@ -270,8 +344,10 @@ func (c *resolvedColumn) convertPart(text string, mayBeWrapped bool) (any, error
 	if err != nil {
 		return nil, err
 	}
+
 	// In a name, 12e3 may be a hexadecimal ID rather than 12000.
-	if c.isInteger() && c.origin != fromValuePart && hasPointOrExponent(text) {
+	isInName := c.origin != fromValuePart
+	if isInName && c.isInteger() && hasPointOrExponent(text) {
 		return nil, fmt.Errorf("%s is not a plain integer", value.Show(text))
 	}
 	return v, nil

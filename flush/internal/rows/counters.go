@@ -2,7 +2,6 @@ package rows
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 
@@ -22,13 +21,16 @@ func (m *Mapper) HasPlainValues() bool {
 
 // IsCounter reports whether the i-th column reads a value that KeepsKeys leaves at 0.
 func (m *Mapper) IsCounter(i int) bool {
-	switch c := &m.columns[i]; c.origin {
+	c := &m.columns[i]
+	switch c.origin {
 	case fromPayload:
-		return m.Type != SortedSet // a sorted set's payload is the member, and its counter is the score
+		// A sorted set's payload is the member. Its counter is the score.
+		return m.Type != SortedSet
 	case fromScore:
 		return true
 	case fromField:
-		return i >= m.keyWidth && !c.IsGenerated
+		isInPrimaryKey := i < m.keyWidth
+		return !isInPrimaryKey && !c.IsGenerated
 	}
 	return false
 }
@@ -36,26 +38,32 @@ func (m *Mapper) IsCounter(i int) bool {
 // counterFields returns the distinct mapped fields of a hash, with the counters last. fields[firstCounter:] are reset
 // when the hash is consumed, and the fields before them are left unchanged.
 func (m *Mapper) counterFields() (fields []string, firstCounter int) {
-	isCounter := func(n int) bool {
-		if m.isOnlyCarrier(n) {
-			return false
-		}
-		// m.Fields starts with one name for each of fieldColumns, and may then repeat those names in quotes.
-		plain := n % len(m.fieldColumns)
-		return m.IsCounter(m.fieldColumns[plain])
-	}
-	for n, field := range m.Fields {
-		if !isCounter(n) && !slices.Contains(fields, field) {
+	for i, field := range m.Fields {
+		if !m.isCounterField(i) && !slices.Contains(fields, field) {
 			fields = append(fields, field)
 		}
 	}
+
 	firstCounter = len(fields)
-	for n, field := range m.Fields {
-		if isCounter(n) && !slices.Contains(fields, field) {
+	for i, field := range m.Fields {
+		if m.isCounterField(i) && !slices.Contains(fields, field) {
 			fields = append(fields, field)
 		}
 	}
 	return fields, firstCounter
+}
+
+// isCounterField reports whether Fields[i] is the field of a counter column.
+func (m *Mapper) isCounterField(i int) bool {
+	if m.isOnlyCarrier(i) {
+		return false
+	}
+
+	// Fields starts with one name for each of fieldColumns, and may then repeat those names in quotes.
+	if isQuotedName := i >= len(m.fieldColumns); isQuotedName {
+		i -= len(m.fieldColumns)
+	}
+	return m.IsCounter(m.fieldColumns[i])
 }
 
 // maxCounterBytes is the length of the longest value that take.lua accepts as a counter.
@@ -68,36 +76,52 @@ func isCounterValue(text string) bool {
 
 // HasNonzeroCounter reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
 func (m *Mapper) HasNonzeroCounter(it *Item) (hasNonzero bool, bad *BadValue) {
-	counters := []string{it.Name, it.Value} // alternating names and values
 	if it.Kind == Hash {
-		fields, firstCounter := m.counterFields()
-		counters = nil
-		for pair := range slices.Chunk(it.Fields, 2) {
-			if slices.Contains(fields[firstCounter:], pair[0]) {
-				counters = append(counters, pair...)
-			}
-		}
+		return m.hasNonzeroField(it)
 	}
-	for pair := range slices.Chunk(counters, 2) {
+
+	// A sorted set's score is always a number.
+	if it.Kind != SortedSet && !isCounterValue(it.Value) {
+		return false, refuseCounter(it.Name, it.Value)
+	}
+	return isNonzero(it.Value), nil
+}
+
+// hasNonzeroField implements HasNonzeroCounter for a whole hash. It validates every counter, even after it has
+// found one that is nonzero.
+func (m *Mapper) hasNonzeroField(hash *Item) (hasNonzero bool, bad *BadValue) {
+	fields, firstCounter := m.counterFields()
+	counters := fields[firstCounter:]
+
+	for pair := range slices.Chunk(hash.Fields, 2) {
 		name := pair[0]
+		if !slices.Contains(counters, name) {
+			continue
+		}
 		text := pair[1]
-		if it.Kind != SortedSet && !isCounterValue(text) {
+		if !isCounterValue(text) {
 			return false, refuseCounter(name, text)
 		}
-		number, _ := strconv.ParseFloat(text, 64) // a score, or validated above
-		if number != 0 {
+		if isNonzero(text) {
 			hasNonzero = true
 		}
 	}
 	return hasNonzero, nil
 }
 
+// isNonzero reports whether a valid number is different from 0.
+func isNonzero(number string) bool {
+	parsed, _ := strconv.ParseFloat(number, 64)
+	return parsed != 0
+}
+
+// refuseCounter explains that text isn't a counter. field is empty if text is the value of a Redis string.
 func refuseCounter(field, text string) *BadValue {
 	what := "its value"
 	if field != "" {
 		what = "the field " + value.Show(field)
 	}
 	found := cmp.Or(value.DetectSerializer(text), value.Show(text))
-	return &BadValue{Reason: fmt.Sprintf("%s is %s, but keep_keys can only subtract from a plain number: "+
-		"store counters as integers, fix this value, then retry", what, found)}
+	return rejectf("%s is %s, but keep_keys can only subtract from a plain number: "+
+		"store counters as integers, fix this value, then retry", what, found)
 }

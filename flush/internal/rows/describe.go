@@ -33,20 +33,32 @@ func (s *Shape) describeField(field string) string {
 func (m *Mapper) DescribeOrigins() map[string]string {
 	origins := make(map[string]string)
 	for i := range m.Width() {
-		c := &m.columns[i]
-		origins[c.Name] = m.describeOrigin(c)
-		switch {
-		case c.isFilledByOther: // by m.elements, which converts the elements of the JSON array
-			origins[c.Name] = m.elements.describeOrigin(m.resolved(i)) + " of each element of " + m.Path
-		case c.origin == fromField && slices.Contains(m.Keys.Parts, c.Field):
-			origins[c.Name] += ", not the key part {" + c.Field + "}"
-		case c.origin == fromKeyPart && i >= m.keyWidth && m.hasFields():
-			origins[c.Name] += ", not a field of the value"
-		}
+		origins[m.columns[i].Name] = m.describeColumnSource(i)
 	}
 	return origins
 }
 
+// describeColumnSource says what the i-th column reads. If its name could mean either a key part or a field, it
+// also says which of them the column doesn't read.
+func (m *Mapper) describeColumnSource(i int) string {
+	c := &m.columns[i]
+	if c.isFilledByOther {
+		// The column belongs to the inner mapper, which converts the elements of a JSON array.
+		return m.elements.describeOrigin(m.resolved(i)) + " of each element of " + m.Path
+	}
+
+	description := m.describeOrigin(c)
+	isInPrimaryKey := i < m.keyWidth
+	switch {
+	case c.origin == fromField && slices.Contains(m.Keys.Parts, c.Field):
+		return description + ", not the key part {" + c.Field + "}"
+	case c.origin == fromKeyPart && !isInPrimaryKey && m.hasFields():
+		return description + ", not a field of the value"
+	}
+	return description
+}
+
+// describeOrigin returns a phrase for the piece of the item that c reads.
 func (m *Mapper) describeOrigin(c *resolvedColumn) string {
 	switch {
 	case m.isAllFieldsColumn(c):
@@ -63,7 +75,8 @@ func (m *Mapper) describeOrigin(c *resolvedColumn) string {
 		return m.describeField("score")
 	case c.origin == fromField && m.IsJSON:
 		return "JSON " + c.Field
-	case m.Kind() == Field: // each hash field is an item, so c.Field is "name" or "value"
+	case m.Kind() == Field:
+		// Each hash field is an item, so c.Field is "name" or "value".
 		return c.Field + " of the field"
 	}
 	return m.describeField(c.Field)
@@ -81,15 +94,22 @@ func (m *Mapper) ReadFields() (fields []string) {
 
 // NameTypes returns the column type for each part of an item's name. Without a name pattern, the whole name counts as
 // one part. A part that no column reads is "" or omitted, and accepts any value.
-func (m *Mapper) NameTypes() (types []string) {
+func (m *Mapper) NameTypes() []string {
+	nameIsOnePart := m.IsEach && m.Name == nil
+
+	var types []string
 	for _, c := range m.columns {
-		readsWholeName := c.origin == fromName && m.Name == nil && m.IsEach
-		if c.origin == fromNamePart || readsWholeName {
-			for len(types) <= c.index {
-				types = append(types, "")
-			}
-			types[c.index] = c.Type.String()
+		readsPart := c.origin == fromNamePart || (c.origin == fromName && nameIsOnePart)
+		if !readsPart {
+			continue
 		}
+
+		// The columns can be in a different order than the parts, and can skip some.
+		part := c.index
+		for len(types) <= part {
+			types = append(types, "")
+		}
+		types[part] = c.Type.String()
 	}
 	return types
 }
@@ -103,22 +123,37 @@ type Fallback struct {
 
 // Fallbacks returns the columns' fallbacks. It omits columns that default to the current time. In a mapping without
 // take, it also omits columns that keep their stored value.
-func (m *Mapper) Fallbacks() (all []Fallback) {
+func (m *Mapper) Fallbacks() []Fallback {
+	var fallbacks []Fallback
 	for i := m.keyWidth; i < m.Width(); i++ {
 		c := m.resolved(i)
-		v, err := c.convertMissing()
+		fallback, err := c.convertMissing()
 		if err != nil {
-			continue // a missing field parks the item
+			// The column has no fallback: a missing field parks the item.
+			continue
 		}
-		// value.Absent and a merge preserve the stored value. A take mapping can lose data even then, because it
-		// removes the item from Redis.
-		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
-		readsField := c.origin == fromField && c.Now == nil && !c.IsGenerated
-		if losesValue && readsField && !m.isAllFieldsColumn(c) {
-			all = append(all, Fallback{ColumnIndex: i, Field: c.Field, Value: v})
+		if m.expectsField(c) && m.fallbackLosesData(c, fallback) {
+			fallbacks = append(fallbacks, Fallback{ColumnIndex: i, Field: c.Field, Value: fallback})
 		}
 	}
-	return all
+	return fallbacks
+}
+
+// expectsField reports whether the column reads one field or path that the application is expected to write.
+func (m *Mapper) expectsField(c *resolvedColumn) bool {
+	isFilledByWorker := c.Now != nil || c.IsGenerated
+	return c.origin == fromField && !isFilledByWorker && !m.isAllFieldsColumn(c)
+}
+
+// fallbackLosesData reports whether data can be lost if the column gets its fallback by mistake.
+func (m *Mapper) fallbackLosesData(c *resolvedColumn, fallback any) bool {
+	// A take mapping removes the item from Redis, whatever happens to the stored value.
+	if m.IsTaken {
+		return true
+	}
+	_, isAbsent := fallback.(value.Absent)
+	keepsStoredValue := isAbsent || c.IsMerged
+	return !keepsStoredValue
 }
 
 // LeavesUnmapped reports whether a take mapping leaves the data in Redis if this column names the wrong field.
@@ -130,29 +165,59 @@ func (m *Mapper) LeavesUnmapped(column int) bool {
 
 // DescribeTaken describes what a take mapping removes from Redis. It returns "" for other mappings.
 func (m *Mapper) DescribeTaken() string {
-	switch kind := m.Kind(); {
-	case !m.IsTaken:
+	if !m.IsTaken {
 		return ""
-	case m.KeepsKeys && kind == Hash:
-		fields, firstCounter := m.counterFields()
-		return "the amounts of the fields " + strings.Join(fields[firstCounter:], ", ") + ", which stay at 0 with their TTLs"
-	case m.KeepsKeys:
-		return "the amount of each counter, which stays at 0 with its TTL"
-	case kind == Stream:
-		return "each entry, as soon as no other consumer group needs it"
-	case kind == String, kind == Hash && m.ReadsAllFields:
-		return "each key"
-	case kind == List:
-		return "each element"
-	case kind == Hash:
-		fields, keyCount := m.TakenFields() // the first keyCount fields only identify the row
-		text := "the fields " + strings.Join(fields[keyCount:], ", ")
-		if keyCount > 0 {
-			text += "; also " + strings.Join(fields[:keyCount], ", ") + " if the hash has no others"
-		}
-		return text
-	case m.Name != nil:
-		return fmt.Sprintf("each %s that matches %q and the column types", cmp.Or(m.ElementField, Field), m.Name.Text)
 	}
-	return fmt.Sprintf("each %s whose name is valid for the column types", cmp.Or(m.ElementField, Field))
+	if m.KeepsKeys {
+		return m.describeTakenAmounts()
+	}
+
+	switch m.Kind() {
+	case Stream:
+		return "each entry, as soon as no other consumer group needs it"
+	case String:
+		return "each key"
+	case List:
+		return "each element"
+	case Hash:
+		return m.describeTakenHash()
+	default:
+		return m.describeTakenByName()
+	}
+}
+
+// describeTakenAmounts describes a mapping that resets its counters instead of deleting them.
+func (m *Mapper) describeTakenAmounts() string {
+	if m.Kind() != Hash {
+		return "the amount of each counter, which stays at 0 with its TTL"
+	}
+	fields, firstCounter := m.counterFields()
+	counters := strings.Join(fields[firstCounter:], ", ")
+	return "the amounts of the fields " + counters + ", which stay at 0 with their TTLs"
+}
+
+// describeTakenHash describes a mapping whose items are whole hashes.
+func (m *Mapper) describeTakenHash() string {
+	if m.ReadsAllFields {
+		return "each key"
+	}
+
+	fields, keyCount := m.TakenFields()
+	primaryKeyFields := fields[:keyCount]
+	dataFields := fields[keyCount:]
+
+	text := "the fields " + strings.Join(dataFields, ", ")
+	if len(primaryKeyFields) > 0 {
+		text += "; also " + strings.Join(primaryKeyFields, ", ") + " if the hash has no others"
+	}
+	return text
+}
+
+// describeTakenByName describes a mapping whose items are single members or hash fields.
+func (m *Mapper) describeTakenByName() string {
+	noun := cmp.Or(m.ElementField, Field) // "member" or "field"
+	if m.Name != nil {
+		return fmt.Sprintf("each %s that matches %q and the column types", noun, m.Name.Text)
+	}
+	return fmt.Sprintf("each %s whose name is valid for the column types", noun)
 }

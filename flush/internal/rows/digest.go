@@ -11,48 +11,78 @@ import (
 // digestBytes is the length to which the SHA-1 hash is truncated.
 const digestBytes = 10
 
-// Digest returns the digest of an existing key's value. Digests are stored in Redis, so changing the algorithm would
-// cause every key to be flushed again.
+// Digest returns a short fingerprint of an existing Redis key's value, which scans use to detect changes.
+// Digests are stored in Redis, so changing the algorithm would cause every key to be flushed again.
 func (m *Mapper) Digest(v *Value) string {
-	switch {
-	case v.Type != m.Type: // the key is parked when it is read
+	// The contents of a Redis key aren't read if it has the wrong type or is too large, so describe that instead.
+	if v.Type != m.Type {
 		return "a " + v.Type
-	case v.Count > m.Limit:
-		return fmt.Sprint("too many: ", v.Count)
-	case m.ReadsAllFields && m.Source == Hash:
-		return hashTexts(&Value{Texts: sortFields(v.Texts)})
-	case m.hasCarrierOnlyFields() && m.Source == Hash && !m.usesCarrier(&Item{read: v}):
-		// Omit unused carriers, to match the digests stored by releases that don't read carriers.
-		return hashTexts(&Value{Texts: v.Texts[:m.carriersStart], Missing: v.Missing})
-	case m.Source == Set: // a set has no order
-		sorted := Value{Texts: slices.Clone(v.Texts)}
-		slices.Sort(sorted.Texts)
-		return hashTexts(&sorted)
-	case m.Source == SortedSet:
-		// The score format depends on the Redis version. Return a digest for each format, and let the Lua script choose.
-		return hashWithScores(v, shortScore) + "|" + hashWithScores(v, longScore)
 	}
-	return hashTexts(v)
+	if v.Count > m.Limit {
+		return fmt.Sprint("too many: ", v.Count)
+	}
+
+	switch m.Source {
+	case Hash:
+		return m.digestHash(v)
+	case Set:
+		return digestSet(v)
+	case SortedSet:
+		// Redis versions format scores differently. Return a digest for each format, and let the Lua script choose.
+		return digestSortedSet(v, shortScore) + "|" + digestSortedSet(v, longScore)
+	default:
+		return digestTexts(v)
+	}
 }
 
-// hashTexts hashes v.Texts as they are.
-func hashTexts(v *Value) string { return hashWithScores(v, nil) }
+// digestHash returns the digest of the fields that the mapping reads from a Redis hash.
+func (m *Mapper) digestHash(v *Value) string {
+	if m.ReadsAllFields {
+		return digestTexts(&Value{Texts: sortFields(v.Texts)})
+	}
 
-// hashWithScores hashes v.Texts. If formatScore is not nil, the texts are member-score pairs, and each score is
-// reformatted before it is hashed.
-func hashWithScores(v *Value, formatScore func(text string) string) string {
-	all := make([]byte, 0, 256)
+	// Omit unused carriers, to match the digests stored by releases that don't read carriers.
+	if m.hasCarrierOnlyFields() && !m.usesCarrier(&Item{read: v}) {
+		withoutCarriers := Value{Texts: v.Texts[:m.carriersStart], Missing: v.Missing}
+		return digestTexts(&withoutCarriers)
+	}
+	return digestTexts(v)
+}
+
+// digestSet sorts the members first, because Redis returns them in any order.
+func digestSet(v *Value) string {
+	members := slices.Clone(v.Texts)
+	slices.Sort(members)
+	return digestTexts(&Value{Texts: members})
+}
+
+// digestSortedSet returns the digest of alternating members and scores, with the scores in the given format.
+func digestSortedSet(v *Value, formatScore func(text string) string) string {
+	encoded := make([]byte, 0, 256)
 	for i, text := range v.Texts {
-		if !v.Has(i) {
-			all = append(all, '-')
-			continue
-		}
-		if formatScore != nil && i%2 == 1 {
+		if isScore := i%2 == 1; isScore {
 			text = formatScore(text)
 		}
-		all = appendLengthPrefixed(all, text)
+		encoded = appendLengthPrefixed(encoded, text)
 	}
-	sum := sha1.Sum(all)
+	return shortSHA1(encoded)
+}
+
+// digestTexts returns the digest of v.Texts as they are. A missing hash field is encoded as "-".
+func digestTexts(v *Value) string {
+	encoded := make([]byte, 0, 256)
+	for i, text := range v.Texts {
+		if v.Has(i) {
+			encoded = appendLengthPrefixed(encoded, text)
+		} else {
+			encoded = append(encoded, '-')
+		}
+	}
+	return shortSHA1(encoded)
+}
+
+func shortSHA1(data []byte) string {
+	sum := sha1.Sum(data)
 	return hex.EncodeToString(sum[:digestBytes])
 }
 

@@ -17,4 +17,10 @@
 //   - A carrier is a field whose JSON contains a column's value, such as "data" for a column that reads "data.sku".
 //   - Wrapping is what a JSON serializer adds to a value, such as quotes or a Java class name. See [Quoting].
 //   - A near miss is a missing field that seems to exist with a different spelling or nesting.
+//   - An element column completes the primary key if an exact key has several rows. It holds a member, a list index
+//     or a stream entry ID.
+//   - A mapping expands an array if it writes one row per element of a JSON array or map (Layout.Path).
+//   - A take mapping consumes its items: it removes them from Redis instead of copying them.
+//
+// Start reading at [Mapper.Row] for a flush, and at [Mapper.Encode] for a load.
 package rows

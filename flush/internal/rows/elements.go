@@ -31,28 +31,19 @@ type element struct {
 }
 
 // newPathMapper returns the outer mapper for a layout with a Path. Its elements field is the inner mapper.
-func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
-	emptyKey := &Pattern{Literals: []string{""}} // matches "", because an element has no Redis key of its own
-	inner := Layout{Keys: emptyKey, IsEach: true, Name: l.ElementName, IsJSON: true, IsTaken: l.IsTaken}
-	inner.Shape, _ = ShapeOf(Hash)
-	outerColumns, innerColumns := l.divideColumns(slices.Concat(key, columns))
-	array := Column{
-		Field:       l.Path,
-		Type:        value.Type{Kind: value.JSON},
-		Rules:       value.Rules{SyntaxOnly: true}, // the inner columns validate the contents that they read
-		KeepsAbsent: true,                          // lets openArray distinguish a missing path from null
-		isExplicit:  true,
+func newPathMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
+	keyWidth := len(primaryKey)
+	outerColumns, innerColumns := l.divideColumns(slices.Concat(primaryKey, columns))
+	outerColumns = append(outerColumns, l.arrayColumn(outerColumns))
+
+	outer, outerErr := newMapper(l, outerColumns[:keyWidth], outerColumns[keyWidth:])
+	inner, innerErr := newMapper(l.innerLayout(), innerColumns[:keyWidth], innerColumns[keyWidth:])
+
+	outer.elements = inner
+	if outer.WithoutClock != nil {
+		outer.WithoutClock.elements = inner.WithoutClock
 	}
-	if len(outerColumns) > 0 {
-		array.Quoting = outerColumns[0].Quoting // the same for all columns
-	}
-	m, outerErr := newMapper(l, outerColumns[:len(key)], append(outerColumns[len(key):], array))
-	elements, innerErr := newMapper(inner, innerColumns[:len(key)], innerColumns[len(key):])
-	m.elements = elements
-	if m.WithoutClock != nil {
-		m.WithoutClock.elements = elements.WithoutClock
-	}
-	return m, errors.Join(outerErr, innerErr)
+	return outer, errors.Join(outerErr, innerErr)
 }
 
 // divideColumns returns a copy of the columns for each mapper, in which those that the other mapper fills are marked.
@@ -61,93 +52,159 @@ func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
 	inner = slices.Clone(columns)
 	for i, c := range columns {
 		field := cmp.Or(c.Field, c.Name)
-		_, _, isOuter := l.findOrigin(field) // a pattern part or a built-in field belongs to the enclosing item
-		switch path, hasPrefix := strings.CutPrefix(field, OuterPrefix); {
-		case hasPrefix:
+
+		// A pattern part or a built-in field, such as "score", belongs to the enclosing item.
+		_, _, isOuter := l.findOrigin(field)
+
+		// "$.customer" is a path in the enclosing value.
+		if path, ok := strings.CutPrefix(field, OuterPrefix); ok {
 			outer[i].Field = cmp.Or(path, WholeField)
 			outer[i].isExplicit = true
 			isOuter = true
-		case len(field) > 1 && field[0] == '.': // ".sku" always refers to the element
-			inner[i].Field = field[1:]
+		}
+
+		// ".sku" is a path in the element.
+		if path, ok := strings.CutPrefix(field, "."); ok && path != "" {
+			inner[i].Field = path
 			inner[i].isExplicit = true
 		}
+
 		outer[i].isFilledByOther = !isOuter
 		inner[i].isFilledByOther = isOuter
 	}
 	return outer, inner
 }
 
+// arrayColumn returns the extra column in which the outer mapper stores the array. It has the same quoting as
+// the other columns.
+func (l *Layout) arrayColumn(others []Column) Column {
+	array := Column{
+		Field:      l.Path,
+		Type:       value.Type{Kind: value.JSON},
+		isExplicit: true,
+
+		// The inner columns validate the contents that they read.
+		Rules: value.Rules{SyntaxOnly: true},
+
+		// openArray has to distinguish a missing path from null.
+		KeepsAbsent: true,
+	}
+	if len(others) > 0 {
+		array.Quoting = others[0].Quoting
+	}
+	return array
+}
+
+// innerLayout returns the layout of the inner mapper, to which each element is a hash field that contains JSON.
+func (l *Layout) innerLayout() Layout {
+	hash, _ := ShapeOf(Hash)
+
+	// An element has no Redis key of its own, so the pattern matches the empty string.
+	emptyKey := &Pattern{Literals: []string{""}}
+
+	return Layout{
+		Shape:   hash,
+		Keys:    emptyKey,
+		IsEach:  true,
+		Name:    l.ElementName,
+		IsJSON:  true,
+		IsTaken: l.IsTaken,
+	}
+}
+
 // Rows returns one row per element at Path, in order. The slice is nil only if the item is rejected. One invalid element
 // rejects the whole item, so that a retry can't write the other elements twice.
 func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
-	shared := make([]any, len(m.columns))
-	if bad := m.Row(it, nil, shared); bad.IsRejected() {
+	outerRow := make([]any, len(m.columns))
+	if bad := m.Row(it, nil, outerRow); bad.IsRejected() {
 		return nil, bad
 	}
-	arrayCell := shared[m.Width()] // the extra last column
+	sharedCells := outerRow[:m.Width()]
+	arrayCell := outerRow[m.Width()]
+
 	array, bad := m.openArray(arrayCell)
 	if bad != nil {
 		return nil, bad
 	}
-	all := [][]any{}
-	for r := readMembers(array); r.next(); {
-		if len(all) == m.Limit {
-			return nil, &BadValue{Reason: fmt.Sprintf("%s has more than %d elements: raise the limit of the mapping", m.Path, m.Limit)}
+	return m.convertElements(it, array, sharedCells)
+}
+
+// convertElements returns a row for each element of the array. Each row starts as a copy of sharedCells, and
+// the inner mapper completes it.
+func (m *Mapper) convertElements(outer *Item, array string, sharedCells []any) ([][]any, *BadValue) {
+	rows := [][]any{}
+	for member := readMembers(array); member.next(); {
+		if len(rows) == m.Limit {
+			return nil, rejectf("%s has more than %d elements: raise the limit of the mapping", m.Path, m.Limit)
 		}
-		row := slices.Clone(shared[:m.Width()])
-		inner := Item{Kind: Field, Name: r.name, Value: r.value, element: &element{outer: *it, isInMap: r.isObject}}
-		bad := m.elements.Row(&inner, nil, row)
-		if bad.IsRejected() {
-			bad.Reason = fmt.Sprintf("element %s of %s: %s", value.Show(r.name), m.Path, bad.Reason)
+
+		row := slices.Clone(sharedCells)
+		inner := Item{
+			Kind:    Field,
+			Name:    member.name,
+			Value:   member.value,
+			element: &element{outer: *outer, isInMap: member.isObject},
+		}
+		if bad := m.elements.Row(&inner, nil, row); bad.IsRejected() {
+			bad.Reason = fmt.Sprintf("element %s of %s: %s", value.Show(member.name), m.Path, bad.Reason)
 			return nil, bad
 		}
-		all = append(all, row)
+		rows = append(rows, row)
 	}
-	return all, nil
+	return rows, nil
 }
 
 // openArray returns the JSON array or map in cell, which is the outer mapper's extra column. A JSON null counts as an
 // empty array, but a missing path is an error.
 func (m *Mapper) openArray(cell any) (string, *BadValue) {
-	text, isFound := cell.(string) // cell is nil for a JSON null, and value.Absent for a missing path
-	switch {
-	case cell == nil:
+	// The cell is nil for a JSON null, value.Absent for a missing path, and otherwise a string of JSON.
+	if cell == nil {
 		return "[]", nil
-	case !isFound && m.Kind() == Hash:
-		return "", &BadValue{Reason: fmt.Sprintf("it has no %s: correct the path of each, or add value: json if every field holds a JSON document", m.Path)}
-	case !isFound:
-		return "", &BadValue{Reason: fmt.Sprintf("it has no %s: correct the path of each, or have the application write an empty array", m.Path)}
 	}
+	text, isFound := cell.(string)
+	if !isFound {
+		return "", m.refuseMissingArray()
+	}
+
+	// The array may be encoded in a JSON string, or have a class name, as in ["java.util.ArrayList", [1, 2]].
 	text = m.quoting.openString(strings.TrimSpace(text))
 	if inner := removeClass(text); isContainer(inner) {
 		return inner, nil
 	}
-	if !isContainer(text) && text != "null" {
-		return "", &BadValue{Reason: fmt.Sprintf("%s is %s, not an array or map: correct the path of each", m.Path, value.Show(text))}
+	if isContainer(text) || text == "null" {
+		return text, nil
 	}
-	return text, nil
+	return "", rejectf("%s is %s, not an array or map: correct the path of each", m.Path, value.Show(text))
 }
 
-// nameAsValue returns the element's map key or array index as JSON if the column refers to it, and otherwise "". It is
-// called when the element has no member for the column.
-func (it *Item) nameAsValue(c *resolvedColumn) string {
-	if !it.isArrayElement() || c.isExplicit {
-		return ""
+// refuseMissingArray rejects an item that has nothing at Path. In the messages, "each" is the mapping's setting.
+func (m *Mapper) refuseMissingArray() *BadValue {
+	if m.Kind() == Hash {
+		return rejectf("it has no %s: correct the path of each, "+
+			"or add value: json if every field holds a JSON document", m.Path)
 	}
-	var meansName bool
+	return rejectf("it has no %s: correct the path of each, or have the application write an empty array", m.Path)
+}
+
+// isElementNameColumn reports whether the column refers to the element's map key or array index. It assumes that
+// the element has no member for the column.
+func (it *Item) isElementNameColumn(c *resolvedColumn) bool {
+	if !it.isArrayElement() || c.isExplicit {
+		return false
+	}
+
 	switch c.Field {
 	case elementName:
-		meansName = true
+		return true
 	case "position":
-		meansName = !it.element.isInMap
+		return !it.element.isInMap
 	case "name":
-		// In an object, "name" may be an optional member, unless the primary key requires it.
-		meansName = it.element.isInMap && (c.Rules.IsKey || !isContainer(it.Value))
+		// In {"a": {"price": 5}}, "name" could mean "a", or an optional member next to "price". A column of the
+		// primary key is never optional.
+		mayBeOptionalMember := !c.Rules.IsKey && isContainer(it.Value)
+		return it.element.isInMap && !mayBeOptionalMember
 	}
-	if !meansName {
-		return ""
-	}
-	return quoteJSON(it.Name)
+	return false
 }
 
 // checkEnclosingValue returns an error if a field is missing from the element but present in the enclosing value.
@@ -155,18 +212,29 @@ func (it *Item) checkEnclosingValue(c *resolvedColumn) error {
 	if !it.isArrayElement() || c.isExplicit {
 		return nil
 	}
-	outer := &it.element.outer
 	name, _, _ := strings.Cut(c.Field, ".")
-	_, isOutside := lookupField(outer.Fields, name)
-	if text := outer.payload(); isJSON(text) {
-		for r := readMembers(text); r.isObject && r.next(); {
-			if r.name == name {
-				isOutside = true
-			}
-		}
-	}
-	if !isOutside {
+	if !it.element.outer.hasFieldOrMember(name) {
 		return nil
 	}
-	return fmt.Errorf("it is missing from the element, but the enclosing value has it: use field: %s%s to read it from there, or field: .%s to read it from the element", OuterPrefix, c.Field, c.Field)
+	return fmt.Errorf("it is missing from the element, but the enclosing value has it: "+
+		"use field: %s%s to read it from there, or field: .%s to read it from the element",
+		OuterPrefix, c.Field, c.Field)
+}
+
+// hasFieldOrMember reports whether the item has a field, or a top-level JSON member, with this name.
+func (it *Item) hasFieldOrMember(name string) bool {
+	if _, exists := lookupField(it.Fields, name); exists {
+		return true
+	}
+
+	payload := it.payload()
+	if !isJSON(payload) {
+		return false
+	}
+	for member := readMembers(payload); member.isObject && member.next(); {
+		if member.name == name {
+			return true
+		}
+	}
+	return false
 }

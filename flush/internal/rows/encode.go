@@ -20,7 +20,12 @@ import (
 // findColumn returns the index of the first column with the given origin, or noColumn. index selects a pattern part or
 // field, and is 0 for the other origins.
 func (m *Mapper) findColumn(from origin, index int) int {
-	return slices.IndexFunc(m.columns, func(c resolvedColumn) bool { return c.origin == from && c.index == index })
+	for i := range m.columns {
+		if c := &m.columns[i]; c.origin == from && c.index == index {
+			return i
+		}
+	}
+	return noColumn
 }
 
 // scoreColumn returns the index of the column that reads a sorted set score, or noColumn.
@@ -28,36 +33,60 @@ func (m *Mapper) scoreColumn() int { return m.findColumn(fromScore, 0) }
 
 // Constant returns the value that the i-th column has in all rows, or nil.
 func (m *Mapper) Constant(i int) any {
-	if m.ExactKey || m.columns[i].origin != fromDefault || m.columns[i].Now != nil {
+	if m.ExactKey {
 		return nil
 	}
-	v, _ := m.columns[i].convertMissing() // validated with the mapping
+	c := &m.columns[i]
+	if c.origin != fromDefault || c.Now != nil {
+		return nil
+	}
+
+	// The conversion can't fail, because the default was validated with the mapping.
+	v, _ := c.convertMissing()
 	return v
 }
 
 // wholeJSONColumn returns the index of the column with the whole JSON, or noColumn.
 func (m *Mapper) wholeJSONColumn() int {
-	return slices.IndexFunc(m.columns, func(c resolvedColumn) bool {
-		return c.origin == fromField && c.Field == WholeField && (c.Type.Kind == value.JSON || m.isAllFieldsColumn(&c))
-	})
+	for i := range m.columns {
+		c := &m.columns[i]
+		if c.origin != fromField || c.Field != WholeField {
+			continue
+		}
+		if c.Type.Kind == value.JSON || m.isAllFieldsColumn(c) {
+			return i
+		}
+	}
+	return noColumn
 }
 
 // wholeValueColumn returns the index of the column that holds the item's entire value, or noColumn.
 func (m *Mapper) wholeValueColumn() int {
-	return max(m.findColumn(fromPayload, 0), m.wholeJSONColumn()) // noColumn is -1, so max picks the one that exists
+	// noColumn is less than any index, so max picks the column that exists.
+	payloadColumn := m.findColumn(fromPayload, 0)
+	return max(payloadColumn, m.wholeJSONColumn())
 }
 
 // KeyName returns the Redis key that a row belongs to. row may be just the parent key.
-func (m *Mapper) KeyName(row []any) string { return m.composeText(row, noColumn, fromKeyPart) }
+func (m *Mapper) KeyName(row []any) string { return m.fillPattern(row, fromKeyPart) }
 
-// composeText rebuilds a Redis key, an item's name or a value from a row. whole is the index of the column that stores
-// the entire text. If it is noColumn, the text is assembled from the parts of the pattern that from selects.
-func (m *Mapper) composeText(row []any, whole int, from origin) string {
-	p := m.patterns()[from]
-	hasPattern := p.Literals != nil // an unset pattern is the zero Pattern
-	if whole != noColumn || !hasPattern {
-		return m.formatCell(row, whole)
+// composeText rebuilds an item's name or value from a row. It uses wholeColumn, which stores the entire text. If
+// there is no such column, it assembles the text from its parts.
+func (m *Mapper) composeText(row []any, wholeColumn int, from origin) string {
+	if wholeColumn != noColumn {
+		return m.formatCell(row, wholeColumn)
 	}
+	return m.fillPattern(row, from)
+}
+
+// fillPattern replaces the parts of a pattern with the row's values, so that "player:{id}" becomes "player:7".
+// from selects the key, name or value pattern. The result is empty if the mapping doesn't have that pattern.
+func (m *Mapper) fillPattern(row []any, from origin) string {
+	p := m.patterns()[from]
+	if isUnset := p.Literals == nil; isUnset {
+		return ""
+	}
+
 	parts := make([]string, len(p.Parts))
 	for i := range parts {
 		parts[i] = m.formatCell(row, m.findColumn(from, i))
@@ -86,60 +115,83 @@ func (m *Mapper) HasValue(row []any) bool {
 // Encode is the inverse of Row, for a mapper that passes CheckEncoding. The round trip is not guaranteed: call Row on
 // the result to verify it.
 func (m *Mapper) Encode(row []any) *Item {
-	it := &Item{
-		Kind:  m.Kind(),
-		Key:   m.KeyName(row),
-		Name:  m.composeText(row, m.findColumn(fromName, 0), fromNamePart),
-		Value: m.composeText(row, m.wholeValueColumn(), fromValuePart),
-	}
+	it := &Item{Kind: m.Kind(), Key: m.KeyName(row)}
+	name := m.composeText(row, m.findColumn(fromName, 0), fromNamePart)
+	payload := m.composeText(row, m.wholeValueColumn(), fromValuePart)
+
 	switch it.Kind {
 	case SortedSet:
-		it.Name = cmp.Or(it.Name, it.Value) // columns can read the member as either the name or the payload
-		it.Value = ""                       // stays empty if the score can't be represented
-		if score, isExact := parseScore(m.formatCell(row, m.scoreColumn())); isExact {
-			it.Value = formatLongScore(score)
-		}
+		// Columns can read the member as either the name or the payload.
+		it.Name = cmp.Or(name, payload)
+		it.Value = m.encodeScore(row)
 	case Hash:
-		it.Value = ""
-		m.encodeHash(row, it)
+		it.Name = name
+		m.setHashFields(it, row)
+	default:
+		it.Name = name
+		it.Value = payload
 	}
 	return it
 }
 
-// encodeHash sets the item's fields from a row. It omits fields that are contained in another field's JSON.
-func (m *Mapper) encodeHash(row []any, it *Item) {
+// encodeScore formats the row's sorted set score. It returns "" if Redis can't represent the number exactly.
+func (m *Mapper) encodeScore(row []any) string {
+	text := m.formatCell(row, m.scoreColumn())
+	score, isExact := parseScore(text)
+	if !isExact {
+		return ""
+	}
+	return formatLongScore(score)
+}
+
+// setHashFields sets the item's fields from a row. It omits fields that are contained in another field's JSON.
+func (m *Mapper) setHashFields(it *Item, row []any) {
 	if m.ReadsAllFields {
 		it.Fields = decodeFields(row[m.wholeJSONColumn()])
 		return
 	}
-	// A column that reads "data" has fewer carriers than one that reads "data.sku". Adding it first lets the loop skip
-	// "data.sku".
-	outermostFirst := func(a, b int) int { return len(m.columns[a].carriers) - len(m.columns[b].carriers) }
-	for _, i := range slices.SortedStableFunc(slices.Values(m.fieldColumns), outermostFirst) {
-		c := &m.columns[i]
-		if c.IsGenerated || m.hasFieldOrCarrier(it, c.index) {
+
+	// Once the item has the carrier "data", it needs no field "data.sku", so carriers must be added first.
+	for _, column := range m.fieldColumnsOutermostFirst() {
+		c := &m.columns[column]
+		if c.IsGenerated || m.hasFieldOrCarrier(it, c) {
 			continue
 		}
-		needsExplicitNull := c.Default != nil && len(c.Nulls) > 0 // a missing field would become the default
-		if row[i] != nil || needsExplicitNull {
-			it.Fields = append(it.Fields, c.Field, c.format(row[i]))
+
+		// NULL is normally loaded as a missing field, but the next flush would turn that into the default.
+		needsExplicitNull := c.Default != nil && len(c.Nulls) > 0
+		if row[column] != nil || needsExplicitNull {
+			it.Fields = append(it.Fields, c.Field, c.format(row[column]))
 		}
 	}
+}
+
+// fieldColumnsOutermostFirst returns fieldColumns ordered by nesting depth, with "data" before "data.sku". The
+// deeper a field is, the more carriers it has.
+func (m *Mapper) fieldColumnsOutermostFirst() []int {
+	sorted := slices.Clone(m.fieldColumns)
+	slices.SortStableFunc(sorted, func(a, b int) int {
+		return cmp.Compare(len(m.columns[a].carriers), len(m.columns[b].carriers))
+	})
+	return sorted
 }
 
 // EncodeValue rebuilds a Redis key's entire value from its rows, which must be sorted by primary key. It requires
 // ExactKey. If a string or hash would have no data because its columns are NULL, it returns the zero Value.
 func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
-	if !m.hasElementColumn() && !m.HasValue(stored[0]) {
+	hasOneRow := !m.hasElementColumn()
+	if hasOneRow && !m.HasValue(stored[0]) {
 		return Value{}, nil
 	}
+
 	items := make([]*Item, len(stored))
 	for i, row := range stored {
 		items[i] = m.Encode(row)
-		if score := m.scoreColumn(); score != noColumn && items[i].Value == "" { // Encode omits an inexact score
-			return Value{}, fmt.Errorf("the member %s has %s, which can't be represented as a Redis score", value.Show(row[m.elementColumn]), value.Show(row[score]))
+		if err := m.checkScoreEncoded(items[i], row); err != nil {
+			return Value{}, err
 		}
 	}
+
 	switch {
 	case m.ReadsAllFields:
 		return m.wholeHashValue(items[0])
@@ -151,11 +203,22 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 	return m.collectionValue(items), nil
 }
 
+// checkScoreEncoded returns an error if the row has a score that Encode had to leave out of the item.
+func (m *Mapper) checkScoreEncoded(it *Item, row []any) error {
+	scoreColumn := m.scoreColumn()
+	if scoreColumn == noColumn || it.Value != "" {
+		return nil
+	}
+	return fmt.Errorf("the member %s has %s, which can't be represented as a Redis score",
+		value.Show(row[m.elementColumn]), value.Show(row[scoreColumn]))
+}
+
 // wholeHashValue returns the Value of a hash whose fields are all stored in one column.
 func (m *Mapper) wholeHashValue(it *Item) (Value, error) {
 	v := Value{Type: m.Type, Texts: it.Fields, Count: len(it.Fields) / 2}
 	if v.Count == 0 {
-		return v, errors.New("the column that stores the whole hash is not a JSON object of strings, so the fields can't be restored")
+		return v, errors.New("the column that stores the whole hash is not a JSON object of strings, " +
+			"so the fields can't be restored")
 	}
 	return v, nil
 }
@@ -187,12 +250,14 @@ func (m *Mapper) collectionValue(items []*Item) Value {
 	}
 	v := Value{Type: m.Type, Count: len(items)}
 	for _, it := range items {
-		// A set has only members (Name), a list has only values, and a sorted set alternates members and scores.
-		if m.Type != List {
+		switch m.Type {
+		case Set:
 			v.Texts = append(v.Texts, it.Name)
-		}
-		if m.Type != Set {
+		case List:
 			v.Texts = append(v.Texts, it.Value)
+		default:
+			// A sorted set alternates members and scores.
+			v.Texts = append(v.Texts, it.Name, it.Value)
 		}
 	}
 	return v
@@ -200,7 +265,8 @@ func (m *Mapper) collectionValue(items []*Item) Value {
 
 // compareScores orders members as their sorted set does.
 func compareScores(a, b *Item) int {
-	first, _ := strconv.ParseFloat(a.Value, 64) // Encode has written both
+	// Encode has formatted both scores, so they are valid.
+	first, _ := strconv.ParseFloat(a.Value, 64)
 	second, _ := strconv.ParseFloat(b.Value, 64)
 	return cmp.Or(cmp.Compare(first, second), cmp.Compare(a.Name, b.Name))
 }
@@ -210,8 +276,11 @@ func (c *Column) format(v any) string {
 	if v == nil && len(c.Nulls) > 0 {
 		return c.Nulls[0]
 	}
-	if at, isTime := v.(time.Time); isTime && c.Rules.Calendar != nil && c.Rules.Calendar.Zone != nil {
-		return at.In(c.Rules.Calendar.Zone).Format(time.RFC3339Nano)
+
+	calendar := c.Rules.Calendar
+	hasZone := calendar != nil && calendar.Zone != nil
+	if at, isTime := v.(time.Time); isTime && hasZone {
+		return at.In(calendar.Zone).Format(time.RFC3339Nano)
 	}
 	return c.Type.Text(v)
 }
@@ -225,10 +294,12 @@ func parseScore(text string) (score float64, isExact bool) {
 	if math.IsNaN(score) {
 		return 0, false
 	}
+
 	// The long format is how Redis before 7.2 prints a float64, such as 0.10000000000000001 for 0.1.
 	if math.IsInf(score, 0) || text == formatLongScore(score) {
 		return score, true
 	}
+
 	// Compare exact decimal values, so that 1.50 passes, but 9007199254740993, which a float64 rounds, does not.
 	number, isNumber := new(big.Rat).SetString(text)
 	shortest, _ := new(big.Rat).SetString(strconv.FormatFloat(score, 'g', -1, 64))

@@ -26,22 +26,37 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 	for pair := range slices.Chunk(others, 2) {
 		name := pair[0]
 		text := pair[1]
-		isVariant := isVariantOf(field, name, noneFound)
-		if err := value.RefuseSerialized(name); err != nil && (isVariant || noneFound) {
-			return fmt.Errorf("it is missing, and the name of the field %w", err)
+		if err := checkOtherFieldName(field, name, noneFound); err != nil {
+			return err
 		}
-		if isVariant && name == quoteJSON(field) {
-			return fmt.Errorf("it is missing, but there is a field %s: set quoted: true in the mapping", value.Show(name))
-		}
-		if isVariant {
-			return fmt.Errorf("it is missing, but there is a field %s: name that field in the mapping, or change how the application writes it", value.Show(name))
-		}
-		if (noneFound || slices.Contains(envelopes[:], name)) && hasMember(text, field) {
-			return fmt.Errorf("it is missing, but the field %s has it inside %s: write its path, such as field: %s.%s, or change how the application writes it",
+
+		mayWrapField := noneFound || slices.Contains(envelopes[:], name)
+		if mayWrapField && hasMember(text, field) {
+			return fmt.Errorf("it is missing, but the field %s has it inside %s: "+
+				"write its path, such as field: %s.%s, or change how the application writes it",
 				value.Show(name), value.Show(text), name, field)
 		}
 	}
 	return nil
+}
+
+// checkOtherFieldName returns an error if the name of an unmapped field may be another form of the missing one.
+func checkOtherFieldName(missing, name string, noneFound bool) error {
+	isVariant := isVariantOf(missing, name, noneFound)
+	if isVariant || noneFound {
+		if err := value.RefuseSerialized(name); err != nil {
+			return fmt.Errorf("it is missing, and the name of the field %w", err)
+		}
+	}
+	if !isVariant {
+		return nil
+	}
+
+	advice := "name that field in the mapping, or change how the application writes it"
+	if name == quoteJSON(missing) {
+		advice = "set quoted: true in the mapping"
+	}
+	return fmt.Errorf("it is missing, but there is a field %s: %s", value.Show(name), advice)
 }
 
 // checkMissingPath returns an error if a path that is missing from a JSON document seems to exist with a different
@@ -50,63 +65,116 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 //
 // mapped lists the paths of all columns, and noneFound means that all of them are missing.
 func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) error {
-	parent := strings.TrimSuffix(path, rest)
-	name, _, _ := strings.Cut(rest, ".")
-	var inEnvelope [len(envelopes)]bool // one flag per name, so that the last of any duplicate members wins
-	r := readMembers(raw)
-	for r.isObject && r.next() {
-		// A member that the mapping reads is no misspelling. The exception is a name with a dot: the path "a.b" looks
-		// like it reads {"a.b": 1}, but does not.
-		usesMember := func(mappedPath string) bool { return leadsThrough(mappedPath, parent, r.name) }
-		if r.name != rest && slices.ContainsFunc(mapped, usesMember) {
+	parentPath := strings.TrimSuffix(path, rest)
+	missing, _, _ := strings.Cut(rest, ".")
+
+	// JSON can repeat a name, and then the last member wins. Each envelope therefore has its own flag.
+	var inEnvelope [len(envelopes)]bool
+
+	member := readMembers(raw)
+	for member.isObject && member.next() {
+		// The path "a.b" looks as if it reads {"a.b": 1}, but it only reads {"a": {"b": 1}}.
+		if member.name == rest {
+			return similarMemberError(member.name)
+		}
+		// A member that another column reads is not a misspelling.
+		if anyLeadsThrough(mapped, parentPath, member.name) {
 			continue
 		}
-		if r.name == rest || isVariantOf(name, r.name, noneFound) {
-			return fmt.Errorf("it is missing, but the JSON has a member %s: correct the path in the mapping, or change how the application writes it", value.Show(r.name))
+		if isVariantOf(missing, member.name, noneFound) {
+			return similarMemberError(member.name)
 		}
-		if i := slices.Index(envelopes[:], r.name); i >= 0 {
-			inEnvelope[i] = hasMember(r.value, name)
+		if i := slices.Index(envelopes[:], member.name); i >= 0 {
+			inEnvelope[i] = hasMember(member.value, missing)
 		}
 	}
-	// A match at any depth is weak evidence. It counts only if no path was found, or if raw is something other than an
-	// object, such as an array or a string that wraps one.
-	searchNested := noneFound || !r.isObject
-	if slices.Contains(inEnvelope[:], true) || (searchNested && hasMember(raw, name)) {
-		return fmt.Errorf("it is missing, but the JSON has it wrapped in %s: correct the path in the mapping, or change how the application writes it", value.Show(raw))
+	if slices.Contains(inEnvelope[:], true) {
+		return nestedMemberError(raw)
+	}
+
+	// A match at any depth is weak evidence. It counts only if no path was found, or if raw is something other than
+	// an object, such as an array or a string that wraps one.
+	searchNested := noneFound || !member.isObject
+	if searchNested && hasMember(raw, missing) {
+		return nestedMemberError(raw)
 	}
 	return nil
 }
 
-// leadsThrough reports whether a path leads to or through a member. parent is empty or ends with a dot.
-func leadsThrough(path, parent, member string) bool {
-	rest, hasParent := strings.CutPrefix(path, parent)
-	rest, hasMember := strings.CutPrefix(rest, member)
-	return hasParent && hasMember && (rest == "" || rest[0] == '.')
+func similarMemberError(name string) error {
+	return fmt.Errorf("it is missing, but the JSON has a member %s: "+
+		"correct the path in the mapping, or change how the application writes it", value.Show(name))
+}
+
+func nestedMemberError(raw string) error {
+	return fmt.Errorf("it is missing, but the JSON has it wrapped in %s: "+
+		"correct the path in the mapping, or change how the application writes it", value.Show(raw))
+}
+
+// anyLeadsThrough reports whether one of the paths leads to or through a member. For example, "user.address.city"
+// leads through the member "address" of "user.". parentPath is empty or ends with a dot.
+func anyLeadsThrough(paths []string, parentPath, member string) bool {
+	for _, path := range paths {
+		inParent, ok := strings.CutPrefix(path, parentPath)
+		if !ok {
+			continue
+		}
+		afterMember, ok := strings.CutPrefix(inParent, member)
+		if ok && (afterMember == "" || afterMember[0] == '.') {
+			return true
+		}
+	}
+	return false
 }
 
 // isVariantOf reports whether name is the field in another case, with other separators, or inside the quotes or
 // bytes of a serializer. With allowAffixes, it may also have a separate prefix or suffix, as in "user.name" or "_name".
 func isVariantOf(field, name string, allowAffixes bool) bool {
-	field = normalizeName(field)
-	if field == "" {
+	normalField := normalizeName(field)
+	switch {
+	case normalField == "":
 		return false
+	case isRespelling(name, normalField):
+		return true
+	case isWrappedName(name):
+		return kryoNameContains(name, normalField) || nameContains(name, normalField)
+	default:
+		return allowAffixes && nameContains(name, normalField)
 	}
-	isWrapped := !utf8.ValidString(name) || strings.ContainsFunc(name, isQuoteOrUnprintable)
-	if last := len(name) - 1; isWrapped && name[last] >= utf8.RuneSelf {
-		// Kryo terminates a string by setting the high bit of its last byte.
-		decoded := name[:last] + string(name[last]&0x7f)
-		if hasWord(normalizeName(decoded), field) {
-			return true
-		}
-	}
-	if normalizeName(name) == field || normalizeName(strings.ReplaceAll(name, ".", "_")) == field {
+}
+
+// isRespelling reports whether name differs from a normalized field only in case and separators, including dots.
+func isRespelling(name, normalField string) bool {
+	if normalizeName(name) == normalField {
 		return true
 	}
-	if !isWrapped && !allowAffixes {
+	withoutDots := strings.ReplaceAll(name, ".", "_")
+	return normalizeName(withoutDots) == normalField
+}
+
+// isWrappedName reports whether a name has quotes or binary data, which suggests that a serializer wrote it.
+func isWrappedName(name string) bool {
+	return !utf8.ValidString(name) || strings.ContainsFunc(name, isQuoteOrUnprintable)
+}
+
+// nameContains reports whether a normalized field is a separate word in name, which may be UTF-8 or UTF-16.
+func nameContains(name, normalField string) bool {
+	// UTF-16 adds a zero byte to each ASCII character.
+	fromUTF16 := strings.ReplaceAll(name, "\x00", "")
+	return hasWord(normalizeName(name), normalField) || hasWord(normalizeName(fromUTF16), normalField)
+}
+
+// kryoNameContains is like nameContains for a nonempty name written by Kryo. That Java serializer terminates a
+// string by setting the high bit of its last byte.
+func kryoNameContains(name, normalField string) bool {
+	const highBit = 0x80
+
+	last := len(name) - 1
+	if name[last]&highBit == 0 {
 		return false
 	}
-	fromUTF16 := strings.ReplaceAll(name, "\x00", "") // UTF-16 adds a zero byte to each ASCII character
-	return hasWord(normalizeName(name), field) || hasWord(normalizeName(fromUTF16), field)
+	decoded := name[:last] + string(name[last]&^highBit)
+	return hasWord(normalizeName(decoded), normalField)
 }
 
 func isQuoteOrUnprintable(r rune) bool { return r == '"' || r == '\'' || !unicode.IsPrint(r) }
@@ -118,12 +186,13 @@ func normalizeName(name string) string {
 	if !strings.ContainsAny(name, "_- ") {
 		return name
 	}
+
 	var folded strings.Builder
 	previous := rune(0)
 	for i, r := range name {
 		if r == '_' || r == '-' || r == ' ' {
 			next, _ := utf8.DecodeRuneInString(name[i+1:])
-			if isInWord(previous) && isInWord(next) && (unicode.IsLetter(previous) || unicode.IsLetter(next)) {
+			if separatesWords(previous, next) {
 				continue
 			}
 		}
@@ -133,21 +202,34 @@ func normalizeName(name string) string {
 	return folded.String()
 }
 
+// separatesWords reports whether a separator with these neighbors stands between words, as in a_b or a_1, but
+// not in 1_2.
+func separatesWords(before, after rune) bool {
+	if !isInWord(before) || !isInWord(after) {
+		return false
+	}
+	return unicode.IsLetter(before) || unicode.IsLetter(after)
+}
+
 func isInWord(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 
 // hasWord reports whether text has the word with no letter or digit next to it.
 func hasWord(text, word string) bool {
-	for from := 0; ; from++ {
-		i := strings.Index(text[from:], word)
-		if i < 0 {
+	searchFrom := 0
+	for {
+		offset := strings.Index(text[searchFrom:], word)
+		if offset < 0 {
 			return false
 		}
-		from += i
-		before, _ := utf8.DecodeLastRuneInString(text[:from])
-		after, _ := utf8.DecodeRuneInString(text[from+len(word):])
+		start := searchFrom + offset
+		end := start + len(word)
+
+		before, _ := utf8.DecodeLastRuneInString(text[:start])
+		after, _ := utf8.DecodeRuneInString(text[end:])
 		if !isInWord(before) && !isInWord(after) {
 			return true
 		}
+		searchFrom = start + 1
 	}
 }
 
@@ -158,14 +240,16 @@ var memberName = regexp.MustCompile(`"([^"\\]+)\\*"\s*:`)
 func hasMember(text, name string) bool {
 	name = normalizeName(name)
 	for {
-		at := memberName.FindStringSubmatchIndex(text)
-		if at == nil {
+		match := memberName.FindStringSubmatchIndex(text)
+		if match == nil {
 			return false
 		}
-		member := text[at[2]:at[3]] // the capture group
-		if normalizeName(member) == name {
+		matchEnd := match[1]
+		nameStart, nameEnd := match[2], match[3]
+
+		if normalizeName(text[nameStart:nameEnd]) == name {
 			return true
 		}
-		text = text[at[1]:] // continue after the whole match
+		text = text[matchEnd:]
 	}
 }

@@ -2,7 +2,6 @@ package rows
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -13,70 +12,86 @@ import (
 
 // fieldOf returns the value of Fields[i] in a hash or stream entry.
 func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
-	if it.read != nil { // only the mapped fields were read, in the order of m.Fields
+	// If only the mapped fields were read, their values are in the order of m.Fields.
+	if it.read != nil {
 		return it.read.Texts[i], it.read.Has(i)
 	}
 	return lookupField(it.Fields, m.Fields[i])
 }
 
-// convertField finds and converts a column's field in a hash or stream entry.
-func (m *Mapper) convertField(it *Item, c *resolvedColumn) (any, error) {
-	text, exists := m.fieldOf(it, c.index)
-	// With "quoted: true", Fields also lists each name in quotes, and the item may use either form.
-	if quotedIndex, ok := m.quotedField(c.index); ok {
-		quoted, hasQuoted := m.fieldOf(it, quotedIndex)
-		if hasQuoted && exists {
-			return nil, errors.New("it exists both with and without quotes: delete one of the two fields")
-		}
-		if hasQuoted {
-			text = quoted
-			exists = true
-		}
+// quotedFieldOf returns the value of the field that has the column's field name in quotes. The mapper only reads
+// such fields with "quoted: true".
+func (m *Mapper) quotedFieldOf(it *Item, c *resolvedColumn) (text string, exists bool) {
+	quoted, ok := m.quotedField(c.index)
+	if !ok {
+		return "", false
 	}
-	if exists && c.Field != NoField { // NoField selects the default, even if a real field has that name
-		return c.convertField(text)
+	return m.fieldOf(it, quoted)
+}
+
+// convertFieldColumn finds and converts a column's field in a hash or stream entry.
+func (m *Mapper) convertFieldColumn(it *Item, c *resolvedColumn) (any, error) {
+	plain, hasPlain := m.fieldOf(it, c.index)
+	quoted, hasQuoted := m.quotedFieldOf(it, c)
+
+	switch {
+	case hasPlain && hasQuoted:
+		return nil, errors.New("it exists both with and without quotes: delete one of the two fields")
+	case c.Field == NoField:
+		// NoField selects the default, even if a real field has that name.
+		return c.convertMissing()
+	case hasPlain:
+		return c.convertField(plain)
+	case hasQuoted:
+		return c.convertField(quoted)
+	case m.isAllFieldsColumn(c):
+		return c.convertAllFields(it.Fields)
 	}
-	if m.isAllFieldsColumn(c) {
-		object, err := c.encodeFields(it.Fields)
-		if err != nil {
-			return nil, err
-		}
-		return c.convertText(object)
-	}
-	if carrier, carrierJSON := m.findCarrier(it, c); carrier != nil {
-		return m.convertCarried(c, carrier, carrierJSON)
+
+	if from, ok := m.findCarrier(it, c); ok {
+		return m.convertCarried(it, c, from)
 	}
 	return c.convertMissing()
 }
 
+// convertAllFields converts alternating names and values to one JSON object.
+func (c *resolvedColumn) convertAllFields(fields []string) (any, error) {
+	object, err := c.encodeFields(fields)
+	if err != nil {
+		return nil, err
+	}
+	return c.convertText(object)
+}
+
 // checkUnmappedFields checks whether the unmapped fields of a hash or stream entry indicate a mistake in the mapping.
 func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
-	switch {
-	case m.IsJSON || !m.hasFields():
-		return nil
-	case it.Value != "" || len(it.Fields)%2 != 0: // the fields of a parked item could not be decoded; see Item.SetText
-		return &BadValue{Reason: "the value is not a list of fields and values in double quotes"}
-	case m.ReadsAllFields:
+	if m.IsJSON || !m.hasFields() {
 		return nil
 	}
+	if it.hasMalformedFields() {
+		return &BadValue{Reason: "the value is not a list of fields and values in double quotes"}
+	}
+	if m.ReadsAllFields {
+		return nil
+	}
+
 	others := m.unmappedFields(it)
 	if len(others) == 0 {
 		return nil
 	}
-	exists := func(i int) bool { return m.hasFieldOrCarrier(it, i) }
-	checkMissing := func(c *resolvedColumn, noneFound bool) error { return checkMissingField(c.Field, others, noneFound) }
-	if bad := m.findNearMiss(exists, checkMissing); bad != nil {
+	if bad := m.findFieldNearMiss(it, others); bad != nil {
 		return bad
 	}
-	if !m.IsTaken {
-		return nil
+	if m.IsTaken {
+		return m.checkConsumedFields(it, others)
 	}
-	if it.Kind == Stream {
-		return m.checkEntryHasField(it, others)
-	}
-	// Only the mapped fields of a hash are consumed, so the mapping has changed since. The field is gone from Redis,
-	// and ignoring it would lose its value.
-	return &BadValue{Reason: fmt.Sprintf("it was consumed with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))}
+	return nil
+}
+
+// hasMalformedFields reports whether the fields of a hash or stream entry could not be decoded. An operator can
+// edit a parked item, and Item.SetText leaves text that it can't parse in Value.
+func (it *Item) hasMalformedFields() bool {
+	return it.Value != "" || len(it.Fields)%2 != 0
 }
 
 // unmappedFields returns the fields that the mapper doesn't read, as alternating names and values.
@@ -92,6 +107,29 @@ func (m *Mapper) unmappedFields(it *Item) (others []string) {
 	return others
 }
 
+// findFieldNearMiss reports the first missing field that seems to be among others, the unmapped fields.
+func (m *Mapper) findFieldNearMiss(it *Item, others []string) *BadValue {
+	exists := func(c *resolvedColumn) bool {
+		return m.hasFieldOrCarrier(it, c)
+	}
+	checkMissing := func(c *resolvedColumn, noneFound bool) error {
+		return checkMissingField(c.Field, others, noneFound)
+	}
+	return m.findNearMiss(exists, checkMissing)
+}
+
+// checkConsumedFields decides whether a take mapping may drop others, the unmapped fields of an item.
+func (m *Mapper) checkConsumedFields(it *Item, others []string) *BadValue {
+	if it.Kind == Stream {
+		return m.checkEntryHasField(it, others)
+	}
+
+	// Only the mapped fields of a hash are consumed, so this field must have been removed from the mapping
+	// afterward. It is gone from Redis, and ignoring it would lose its value.
+	return rejectf("it was consumed with the field %s, which the mapping no longer has: "+
+		"map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))
+}
+
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
 // It accepts any entry if no column expects a field from the application.
 func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
@@ -99,36 +137,54 @@ func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
 	if hasMappedField || m.allGenerated(m.fieldColumns) {
 		return nil
 	}
-	return &BadValue{Reason: fmt.Sprintf("it has none of the mapped fields, only others such as %s: add them to the mapping, then retry", value.Show(others[0]))}
+	return rejectf("it has none of the mapped fields, only others such as %s: "+
+		"add them to the mapping, then retry", value.Show(others[0]))
 }
 
-// findNearMiss calls check for each column whose field is missing, and returns the first error. noneFound tells check
-// that all fields are missing, not counting WholeField ("."), which stands for the whole value. If the quoting is
-// Verbatim and any field exists, the result is only a warning, because the missing field may be optional.
-func (m *Mapper) findNearMiss(exists func(i int) bool, check func(c *resolvedColumn, noneFound bool) error) *BadValue {
-	noneFound := true
-	anyFound := false // unlike noneFound, this counts WholeField
+// findNearMiss calls checkMissing for each column whose field or path doesn't exist, and returns the first error.
+// noneFound tells checkMissing that the item has none of the fields that the columns name.
+func (m *Mapper) findNearMiss(
+	exists func(c *resolvedColumn) bool,
+	checkMissing func(c *resolvedColumn, noneFound bool) error,
+) *BadValue {
+	found := m.findExistingFields(exists)
+	noneFound := found != foundNamedField
 
-	columnFields := m.Fields[:len(m.fieldColumns)] // without the quoted names and carriers that follow
-	for i, field := range columnFields {
-		if !exists(i) {
+	for _, column := range m.fieldColumns {
+		c := &m.columns[column]
+		if exists(c) {
 			continue
 		}
-		anyFound = true
-		if field != WholeField {
-			noneFound = false
-			break
-		}
-	}
-	for i, column := range m.fieldColumns {
-		if exists(i) {
-			continue
-		}
-		if err := check(&m.columns[column], noneFound); err != nil {
-			bad := m.columns[column].Refuse(err)
-			bad.IsWarning = m.quoting == Verbatim && anyFound
+		if err := checkMissing(c, noneFound); err != nil {
+			// If another column has a value, the missing field may be optional. A Verbatim mapping then only warns.
+			bad := c.Refuse(err)
+			bad.IsWarning = m.quoting == Verbatim && found != foundNothing
 			return bad
 		}
 	}
 	return nil
+}
+
+// foundFields says how much of what the columns read exists in an item.
+type foundFields int
+
+const (
+	foundNothing    foundFields = iota
+	foundOnlyWhole              // only WholeField ("."), which stands for the whole value
+	foundNamedField             // at least one field or path that a column names
+)
+
+func (m *Mapper) findExistingFields(exists func(c *resolvedColumn) bool) foundFields {
+	found := foundNothing
+	for _, column := range m.fieldColumns {
+		c := &m.columns[column]
+		if !exists(c) {
+			continue
+		}
+		if c.Field != WholeField {
+			return foundNamedField
+		}
+		found = foundOnlyWhole
+	}
+	return found
 }
