@@ -54,98 +54,6 @@ type Column struct {
 // NoField is the Field of a column that always gets its default.
 const NoField = "lockkeeper:none"
 
-// A BadValue says why a value can't become a row.
-type BadValue struct {
-	Column string // "" if no single column is the cause
-	Reason string
-
-	// IsWarning means that the value is only suspicious, and the row was still built.
-	IsWarning bool
-
-	// If a column rejected an item's name or a pattern part, these hold that column and that text.
-	// mayBeReformattedID uses them to decide whether the item may already have a stored row.
-	column *Column
-	text   string
-}
-
-// rejectf returns a BadValue that is not caused by a single column.
-func rejectf(format string, args ...any) *BadValue {
-	return &BadValue{Reason: fmt.Sprintf(format, args...)}
-}
-
-// IsRejected reports whether the value produced no row. b may be nil.
-func (b *BadValue) IsRejected() bool { return b != nil && !b.IsWarning }
-
-// Refuse returns a BadValue for the column's field.
-func (c *Column) Refuse(cause error) *BadValue {
-	return &BadValue{Column: c.Name, Reason: fmt.Sprintf("field %q: %s", c.Field, cause)}
-}
-
-// unwrap removes a serializer's wrapping from a complete name or value.
-func (c *Column) unwrap(text string) string {
-	if !c.removesWrapping() || slices.Contains(c.Nulls, text) {
-		return text
-	}
-	if c.Type.Kind == value.JSON {
-		return c.unwrapDocument(text)
-	}
-	return c.Quoting.unwrap(text)
-}
-
-// unwrapDocument returns the standard JSON that a json column stores for text.
-func (c *Column) unwrapDocument(text string) string {
-	standard, err := c.Quoting.readJSON(text)
-	if err != nil {
-		return text // the conversion reports the invalid JSON
-	}
-	if c.Quoting == Quoted {
-		// Undo a double encoding, in which {"id":7} is stored as the JSON string "{\"id\":7}".
-		return storableForm(standard, c.Quoting.openString(standard))
-	}
-	return standard
-}
-
-// removesWrapping reports whether the column unwraps its values. In a text column, quotes may be part of the data, so
-// they are only removed with "quoted: true".
-func (c *Column) removesWrapping() bool {
-	switch c.Type.Kind {
-	case value.Bytes:
-		return false
-	case value.Text:
-		return c.Quoting == Quoted
-	}
-	return c.Quoting != Verbatim
-}
-
-// suggestQuoted adds a hint to cause if the column would accept text with "quoted: true".
-func (c *Column) suggestQuoted(text string, cause error) error {
-	if c.Quoting == Quoted || !c.worksIfQuoted(text) {
-		return cause
-	}
-	return fmt.Errorf("%w%s", cause, hintQuoted)
-}
-
-// worksIfQuoted reports whether "quoted: true" would unwrap text differently, and yield a valid value.
-func (c *Column) worksIfQuoted(text string) bool {
-	quoted := *c
-	quoted.Quoting = Quoted
-
-	plain := quoted.unwrap(text)
-	if plain == c.unwrap(text) {
-		return false
-	}
-	_, err := quoted.convertText(plain)
-	return err == nil
-}
-
-// checkSerialized rejects a serialized name or value that a text column would otherwise store as is.
-func (c *Column) checkSerialized(text string) error {
-	if c.Type.Kind != value.Text || c.KeepsSerialized || slices.Contains(c.Nulls, text) {
-		return nil
-	}
-	return value.RefuseAsText(text)
-}
-
 // convertField converts a field's value as stored in Redis, including any serializer's wrapping.
 func (c *Column) convertField(text string) (any, error) {
 	// A JSON serializer would have put the word "null" in quotes, so a bare null means NULL.
@@ -160,32 +68,6 @@ func (c *Column) convertField(text string) (any, error) {
 		return nil, c.suggestQuoted(text, err)
 	}
 	return v, nil
-}
-
-// convertMissing returns the column's value when its field does not exist.
-func (c *Column) convertMissing() (any, error) {
-	switch {
-	case c.omitsClock:
-		return value.Absent{}, nil
-	case c.Now != nil:
-		return c.Type.FromClock(c.Now(), c.Rules.Calendar), nil
-	case c.Default != nil:
-		return c.Type.Convert(*c.Default, c.Rules)
-	case c.KeepsAbsent && !c.Required:
-		return value.Absent{}, nil
-	}
-	return c.convertNull("it is missing")
-}
-
-// convertText converts a value that is already unwrapped.
-func (c *Column) convertText(text string) (any, error) {
-	switch {
-	case slices.Contains(c.Nulls, text):
-		return c.convertNull("it is NULL")
-	case text == "" && c.ParksEmpty:
-		return nil, errors.New("it is empty: write a value, or remove empty: park")
-	}
-	return c.Type.Convert(text, c.Rules)
 }
 
 // convertJSON converts a value from a valid JSON document. An empty raw means that the value is missing.
@@ -224,7 +106,31 @@ func (c *Column) acceptsTimeArray() bool {
 	return c.Rules.Calendar != nil && (c.Type.Kind == value.Timestamp || c.Type.Kind == value.Date)
 }
 
-func (c *Column) isInteger() bool { return c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64 }
+// convertText converts a value that is already unwrapped.
+func (c *Column) convertText(text string) (any, error) {
+	switch {
+	case slices.Contains(c.Nulls, text):
+		return c.convertNull("it is NULL")
+	case text == "" && c.ParksEmpty:
+		return nil, errors.New("it is empty: write a value, or remove empty: park")
+	}
+	return c.Type.Convert(text, c.Rules)
+}
+
+// convertMissing returns the column's value when its field does not exist.
+func (c *Column) convertMissing() (any, error) {
+	switch {
+	case c.omitsClock:
+		return value.Absent{}, nil
+	case c.Now != nil:
+		return c.Type.FromClock(c.Now(), c.Rules.Calendar), nil
+	case c.Default != nil:
+		return c.Type.Convert(*c.Default, c.Rules)
+	case c.KeepsAbsent && !c.Required:
+		return value.Absent{}, nil
+	}
+	return c.convertNull("it is missing")
+}
 
 // convertNull returns the column's value for a null or missing field, or an error if it needs a value. why starts that
 // error's message.
@@ -243,3 +149,70 @@ func (c *Column) convertNull(why string) (any, error) {
 	}
 	return nil, nil
 }
+
+// checkSerialized rejects a serialized name or value that a text column would otherwise store as is.
+func (c *Column) checkSerialized(text string) error {
+	if c.Type.Kind != value.Text || c.KeepsSerialized || slices.Contains(c.Nulls, text) {
+		return nil
+	}
+	return value.RefuseAsText(text)
+}
+
+// unwrap removes a serializer's wrapping from a complete name or value.
+func (c *Column) unwrap(text string) string {
+	if !c.removesWrapping() || slices.Contains(c.Nulls, text) {
+		return text
+	}
+	if c.Type.Kind == value.JSON {
+		return c.unwrapDocument(text)
+	}
+	return c.Quoting.unwrap(text)
+}
+
+// removesWrapping reports whether the column unwraps its values. In a text column, quotes may be part of the data, so
+// they are only removed with "quoted: true".
+func (c *Column) removesWrapping() bool {
+	switch c.Type.Kind {
+	case value.Bytes:
+		return false
+	case value.Text:
+		return c.Quoting == Quoted
+	}
+	return c.Quoting != Verbatim
+}
+
+// unwrapDocument returns the standard JSON that a json column stores for text.
+func (c *Column) unwrapDocument(text string) string {
+	standard, err := c.Quoting.readJSON(text)
+	if err != nil {
+		return text // the conversion reports the invalid JSON
+	}
+	if c.Quoting == Quoted {
+		// Undo a double encoding, in which {"id":7} is stored as the JSON string "{\"id\":7}".
+		return storableForm(standard, c.Quoting.openString(standard))
+	}
+	return standard
+}
+
+// suggestQuoted adds a hint to cause if the column would accept text with "quoted: true".
+func (c *Column) suggestQuoted(text string, cause error) error {
+	if c.Quoting == Quoted || !c.worksIfQuoted(text) {
+		return cause
+	}
+	return fmt.Errorf("%w%s", cause, hintQuoted)
+}
+
+// worksIfQuoted reports whether "quoted: true" would unwrap text differently, and yield a valid value.
+func (c *Column) worksIfQuoted(text string) bool {
+	quoted := *c
+	quoted.Quoting = Quoted
+
+	plain := quoted.unwrap(text)
+	if plain == c.unwrap(text) {
+		return false
+	}
+	_, err := quoted.convertText(plain)
+	return err == nil
+}
+
+func (c *Column) isInteger() bool { return c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64 }

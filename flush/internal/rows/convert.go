@@ -15,6 +15,105 @@ import (
 //  2. checkFieldsMatch looks for signs that the mapping doesn't match the data.
 //  3. convertValue fills the columns that read a field, a JSON path, the value or the score.
 
+// Row converts an item, and stores one value per column in row. parent is the result of ParentKey. The row is valid if
+// the result is nil or only a warning; see [BadValue.IsRejected].
+func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
+	if it.Kind != m.Kind() {
+		return rejectf("it was consumed as a %s, but the mapping now expects a %s", it.Kind, m.Kind())
+	}
+
+	payload := it.payload()
+	if bad := m.convertNames(it, payload, parent, row); bad != nil {
+		return bad
+	}
+
+	mismatch := m.checkFieldsMatch(it)
+	if mismatch.IsRejected() {
+		return mismatch
+	}
+
+	if bad := m.convertValue(it, payload, row); bad != nil {
+		if m.hasElementColumn() {
+			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
+		}
+		return bad
+	}
+	return mismatch // nil, or only a warning
+}
+
+// checkFieldsMatch returns a rejection or a warning if the item's fields suggest a mistake in the mapping.
+func (m *Mapper) checkFieldsMatch(it *Item) *BadValue {
+	unmapped := m.checkUnmappedFields(it)
+	if unmapped.IsRejected() {
+		return unmapped
+	}
+	if bad := m.checkCarriersAreJSON(it); bad != nil {
+		return bad
+	}
+	return unmapped
+}
+
+// convertNames converts the columns that read a name, or a part of a pattern.
+func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadValue {
+	if !m.ExactKey {
+		// Convert all three even if one fails, so that the row of a rejected item is as complete as possible.
+		badKey := m.convertParts(fromKeyPart, m.Keys, it.Key, row)
+		badName := m.convertName(it.Name, row)
+		badValue := m.convertParts(fromValuePart, m.Value, payload, row)
+		return cmp.Or(badKey, badName, badValue)
+	}
+
+	// With an exact key, ParentKey has already converted the parts of the Redis key.
+	copy(row, parent)
+	if !m.hasElementColumn() {
+		return nil
+	}
+	return m.convertElementID(it, row)
+}
+
+// convertElementID fills the primary key column that holds the item's member, list index or stream entry ID.
+func (m *Mapper) convertElementID(it *Item, row []any) *BadValue {
+	c := &m.columns[m.elementColumn]
+	if err := c.checkSerialized(it.Name); err != nil {
+		return c.Refuse(c.suggestQuoted(it.Name, err))
+	}
+	id, err := c.Type.Key(c.unwrap(it.Name))
+	if err != nil {
+		return c.Refuse(c.suggestQuoted(it.Name, err))
+	}
+	row[m.elementColumn] = id
+	return nil
+}
+
+// convertValue fills the columns that convertNames does not.
+func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *BadValue) {
+	if m.IsJSON {
+		warning = m.convertDocument(it, row)
+		if warning.IsRejected() {
+			return warning
+		}
+	}
+
+	for i := range m.columns {
+		c := &m.columns[i]
+		var err error
+		switch {
+		case c.origin == fromField && !m.IsJSON:
+			row[i], err = m.convertFieldColumn(it, c)
+		case c.origin == fromPayload:
+			row[i], err = c.convertField(payload)
+		case c.origin == fromScore:
+			row[i], err = c.convertText(shortScore(it.Value))
+		case c.origin == fromDefault:
+			row[i], err = c.convertMissing()
+		}
+		if err != nil {
+			return c.Refuse(err)
+		}
+	}
+	return warning
+}
+
 // ParentKey converts the parts of a Redis key to the values of the leading primary key columns. It returns nil unless
 // ExactKey is set. Parts must be in canonical format. Otherwise player:7 and player:07 would share a row, and deleting
 // one key would delete the other's row.
@@ -117,271 +216,3 @@ func (m *Mapper) checkDistinctElements(rows [][]any) *BadValue {
 	}
 	return nil
 }
-
-// Row converts an item, and stores one value per column in row. parent is the result of ParentKey. The row is valid if
-// the result is nil or only a warning; see [BadValue.IsRejected].
-func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
-	if it.Kind != m.Kind() {
-		return rejectf("it was consumed as a %s, but the mapping now expects a %s", it.Kind, m.Kind())
-	}
-
-	payload := it.payload()
-	if bad := m.convertNames(it, payload, parent, row); bad != nil {
-		return bad
-	}
-
-	mismatch := m.checkFieldsMatch(it)
-	if mismatch.IsRejected() {
-		return mismatch
-	}
-
-	if bad := m.convertValue(it, payload, row); bad != nil {
-		if m.hasElementColumn() {
-			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
-		}
-		return bad
-	}
-	return mismatch // nil, or only a warning
-}
-
-// checkFieldsMatch returns a rejection or a warning if the item's fields suggest a mistake in the mapping.
-func (m *Mapper) checkFieldsMatch(it *Item) *BadValue {
-	unmapped := m.checkUnmappedFields(it)
-	if unmapped.IsRejected() {
-		return unmapped
-	}
-	if bad := m.checkCarriersAreJSON(it); bad != nil {
-		return bad
-	}
-	return unmapped
-}
-
-// convertNames converts the columns that read a name, or a part of a pattern.
-func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadValue {
-	if !m.ExactKey {
-		// Convert all three even if one fails, so that the row of a rejected item is as complete as possible.
-		badKey := m.convertParts(fromKeyPart, m.Keys, it.Key, row)
-		badName := m.convertName(it.Name, row)
-		badValue := m.convertParts(fromValuePart, m.Value, payload, row)
-		return cmp.Or(badKey, badName, badValue)
-	}
-
-	// With an exact key, ParentKey has already converted the parts of the Redis key.
-	copy(row, parent)
-	if !m.hasElementColumn() {
-		return nil
-	}
-	return m.convertElementID(it, row)
-}
-
-// convertElementID fills the primary key column that holds the item's member, list index or stream entry ID.
-func (m *Mapper) convertElementID(it *Item, row []any) *BadValue {
-	c := &m.columns[m.elementColumn]
-	if err := c.checkSerialized(it.Name); err != nil {
-		return c.Refuse(c.suggestQuoted(it.Name, err))
-	}
-	id, err := c.Type.Key(c.unwrap(it.Name))
-	if err != nil {
-		return c.Refuse(c.suggestQuoted(it.Name, err))
-	}
-	row[m.elementColumn] = id
-	return nil
-}
-
-// convertValue fills the columns that convertNames does not.
-func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *BadValue) {
-	if m.IsJSON {
-		warning = m.convertDocument(it, row)
-		if warning.IsRejected() {
-			return warning
-		}
-	}
-
-	for i := range m.columns {
-		c := &m.columns[i]
-		var err error
-		switch {
-		case c.origin == fromField && !m.IsJSON:
-			row[i], err = m.convertFieldColumn(it, c)
-		case c.origin == fromPayload:
-			row[i], err = c.convertField(payload)
-		case c.origin == fromScore:
-			row[i], err = c.convertText(shortScore(it.Value))
-		case c.origin == fromDefault:
-			row[i], err = c.convertMissing()
-		}
-		if err != nil {
-			return c.Refuse(err)
-		}
-	}
-	return warning
-}
-
-// splitText matches text against p and returns its parts. Like Pattern.Match, it tries a direct match first. from says
-// whether text is a Redis key, an item's name or a value. A nil pattern matches everything.
-func splitText(from origin, p *Pattern, text string) (parts []string, matches bool) {
-	parts, matches = splitBy((*Pattern).MatchDirectly, from, p, text)
-	if matches {
-		return parts, true
-	}
-	return splitBy((*Pattern).MatchStretched, from, p, text)
-}
-
-// A patternMatcher is Pattern.MatchDirectly or Pattern.MatchStretched.
-type patternMatcher func(p *Pattern, text string) (parts []string, matches bool)
-
-// splitBy returns the parts of text. For a quoted name or value, it first tries to match inside the quotes.
-func splitBy(match patternMatcher, from origin, p *Pattern, text string) (parts []string, matches bool) {
-	if p == nil {
-		return nil, true
-	}
-
-	// Redis keys are never unwrapped. If the pattern is a single part, such as "{id}", its column unwraps the text.
-	if from == fromKeyPart || p.isWhole() {
-		return match(p, text)
-	}
-
-	// Serialized text can match by accident. PHP writes the number 7 as "i:7;", which matches "{kind}:{id}".
-	if value.DetectSerializer(text) != "" {
-		return nil, false
-	}
-
-	if plain := Evident.unwrap(text); plain != text {
-		if parts, ok := match(p, plain); ok {
-			return parts, true
-		}
-	}
-	return match(p, text)
-}
-
-// convertName converts the columns that read an item's name or its parts. With nil for row, it only checks them.
-func (m *Mapper) convertName(name string, row []any) *BadValue {
-	badPart := m.convertParts(fromNamePart, m.Name, name, row)
-	badName := m.convertTexts(fromName, []string{name}, maybeWrapped, row)
-	return cmp.Or(badPart, badName)
-}
-
-// A textForm says whether a text can still have a serializer's wrapping.
-type textForm int
-
-const (
-	bareText     textForm = iota // a part of a Redis key, or a part that was cut out of a name or value
-	maybeWrapped                 // a complete name or value, such as "7" with its quotes
-)
-
-// convertParts splits text with the pattern p, and fills the columns that read its parts. If row is nil, it only
-// validates the parts.
-func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *BadValue {
-	if p == nil {
-		return nil
-	}
-	parts, matches := splitText(from, p, text)
-	if !matches {
-		return refuseUnmatched(p, text)
-	}
-
-	// In a pattern such as "{id}", the only part is the complete name or value.
-	if from != fromKeyPart && p.isWhole() {
-		return m.convertTexts(from, parts, maybeWrapped, row)
-	}
-	return m.convertTexts(from, parts, bareText, row)
-}
-
-// refuseUnmatched explains why text doesn't match the pattern.
-func refuseUnmatched(p *Pattern, text string) *BadValue {
-	if err := value.RefuseSerialized(text); err != nil {
-		return &BadValue{Reason: err.Error()}
-	}
-	return rejectf("%s does not match the pattern %q", value.Show(text), p.Text)
-}
-
-// convertTexts fills each column that has the given origin with its element of texts. If row is nil, it only
-// validates the texts.
-func (m *Mapper) convertTexts(from origin, texts []string, form textForm, row []any) *BadValue {
-	for i := range m.columns {
-		c := &m.columns[i]
-		if c.origin != from {
-			continue
-		}
-
-		text := c.normalizePart(texts[c.index], form)
-		v, err := c.convertPart(text, form)
-		if err != nil {
-			bad := c.Refuse(err)
-			bad.column = &c.Column
-			bad.text = text
-			return bad
-		}
-		if row != nil {
-			row[i] = v
-		}
-	}
-	return nil
-}
-
-// normalizePart prepares an item's name, or one part of a pattern, for convertPart.
-func (c *resolvedColumn) normalizePart(text string, form textForm) string {
-	if form == maybeWrapped {
-		text = c.unwrap(text)
-	}
-
-	// Hourly counters have names such as views:2026010215, whose part must be read as 2026-01-02T15:00.
-	isInName := c.origin != fromValuePart
-	if isInName && c.Type == (value.Type{Kind: value.Timestamp}) {
-		return value.NormalizeHour(text)
-	}
-	return text
-}
-
-// convertPart converts an item's name, or one part of a pattern.
-func (c *resolvedColumn) convertPart(text string, form textForm) (any, error) {
-	if form == maybeWrapped {
-		if err := c.checkSerialized(text); err != nil {
-			return nil, err
-		}
-	}
-	v, err := c.convertText(text)
-	if err != nil {
-		return nil, err
-	}
-
-	// In a name, 12e3 may be a hexadecimal ID rather than 12000.
-	isInName := c.origin != fromValuePart
-	if isInName && c.isInteger() && hasPointOrExponent(text) {
-		return nil, fmt.Errorf("%s is not a plain integer", value.Show(text))
-	}
-	return v, nil
-}
-
-// hasPointOrExponent reports whether a number is written like 12.0 or 12e3. It runs for every item, so it avoids
-// strings.ContainsAny, which is slow for short strings.
-func hasPointOrExponent(number string) bool {
-	for i := range len(number) {
-		switch number[i] {
-		case '.', 'e', 'E':
-			return true
-		}
-	}
-	return false
-}
-
-// MatchesName reports whether the name of an item matches the pattern for names, whatever the types of its parts.
-func (m *Mapper) MatchesName(name string) bool {
-	_, matches := splitText(fromNamePart, m.Name, name)
-	return matches
-}
-
-// MatchesNameDirectly reports whether an item's name matches the name pattern without backtracking. See
-// [Pattern.MatchDirectly].
-func (m *Mapper) MatchesNameDirectly(name string) bool {
-	_, matches := splitBy((*Pattern).MatchDirectly, fromNamePart, m.Name, name)
-	return matches
-}
-
-// CheckKey validates the parts of a Redis key against the types of their columns.
-func (m *Mapper) CheckKey(key string) *BadValue {
-	return m.convertParts(fromKeyPart, m.Keys, key, nil)
-}
-
-// CheckName validates an item's name against its pattern and the types of its columns.
-func (m *Mapper) CheckName(name string) *BadValue { return m.convertName(name, nil) }

@@ -2,8 +2,6 @@ package rows
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"math"
 	"math/big"
 	"slices"
@@ -16,101 +14,6 @@ import (
 // A load reverses a flush: it turns the row (7, "Ann") back into player:7 = {name: "Ann"}. That is only possible if each
 // item has its own row (CheckOwnRows), and the row stores the whole item (CheckEncoding). Encode then rebuilds one item,
 // and EncodeValue an entire Redis key.
-
-// findColumn returns the index of the first column with the given origin, or noColumn. index selects a pattern part or
-// field, and is 0 for the other origins.
-func (m *Mapper) findColumn(from origin, index int) int {
-	for i := range m.columns {
-		if c := &m.columns[i]; c.origin == from && c.index == index {
-			return i
-		}
-	}
-	return noColumn
-}
-
-// scoreColumn returns the index of the column that reads a sorted set score, or noColumn.
-func (m *Mapper) scoreColumn() int { return m.findColumn(fromScore, 0) }
-
-// Constant returns the value that the i-th column has in all rows, or nil.
-func (m *Mapper) Constant(i int) any {
-	if m.ExactKey {
-		return nil
-	}
-	c := &m.columns[i]
-	if c.origin != fromDefault || c.Now != nil {
-		return nil
-	}
-
-	// The conversion can't fail, because the default was validated with the mapping.
-	v, _ := c.convertMissing()
-	return v
-}
-
-// wholeJSONColumn returns the index of the column with the whole JSON, or noColumn.
-func (m *Mapper) wholeJSONColumn() int {
-	for i := range m.columns {
-		c := &m.columns[i]
-		if c.origin != fromField || c.Field != WholeField {
-			continue
-		}
-		if c.Type.Kind == value.JSON || m.isAllFieldsColumn(c) {
-			return i
-		}
-	}
-	return noColumn
-}
-
-// wholeValueColumn returns the index of the column that holds the item's entire value, or noColumn.
-func (m *Mapper) wholeValueColumn() int {
-	// noColumn is less than any index, so max picks the column that exists.
-	payloadColumn := m.findColumn(fromPayload, 0)
-	return max(payloadColumn, m.wholeJSONColumn())
-}
-
-// KeyName returns the Redis key that a row belongs to. row may be just the parent key.
-func (m *Mapper) KeyName(row []any) string { return m.fillPattern(row, fromKeyPart) }
-
-// composeText rebuilds an item's name or value from a row. It uses wholeColumn, which stores the entire text. If
-// there is no such column, it assembles the text from its parts.
-func (m *Mapper) composeText(row []any, wholeColumn int, from origin) string {
-	if wholeColumn != noColumn {
-		return m.formatCell(row, wholeColumn)
-	}
-	return m.fillPattern(row, from)
-}
-
-// fillPattern replaces the parts of a pattern with the row's values, so that "player:{id}" becomes "player:7".
-// from selects the key, name or value pattern. The result is empty if the mapping doesn't have that pattern.
-func (m *Mapper) fillPattern(row []any, from origin) string {
-	p := m.patterns()[from]
-	if isUnset := p.Literals == nil; isUnset {
-		return ""
-	}
-
-	parts := make([]string, len(p.Parts))
-	for i := range parts {
-		parts[i] = m.formatCell(row, m.findColumn(from, i))
-	}
-	return p.Key(parts)
-}
-
-// formatCell formats row[i] for Redis. It returns "" if i is noColumn.
-func (m *Mapper) formatCell(row []any, i int) string {
-	if i == noColumn {
-		return ""
-	}
-	return m.columns[i].format(row[i])
-}
-
-// HasValue reports whether a row has non-key data to load into Redis. If row is nil, it reports whether any row can.
-func (m *Mapper) HasValue(row []any) bool {
-	for i := m.keyWidth; i < m.Width(); i++ {
-		if !m.Column(i).IsGenerated && (row == nil || row[i] != nil) {
-			return true
-		}
-	}
-	return false
-}
 
 // Encode is the inverse of Row, for a mapper that passes CheckEncoding. The round trip is not guaranteed: call Row on
 // the result to verify it.
@@ -176,99 +79,39 @@ func (m *Mapper) fieldColumnsOutermostFirst() []int {
 	return sorted
 }
 
-// EncodeValue rebuilds a Redis key's entire value from its rows, which must be sorted by primary key. It requires
-// ExactKey. If a string or hash would have no data because its columns are NULL, it returns the zero Value.
-func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
-	hasOneRow := !m.hasElementColumn()
-	if hasOneRow && !m.HasValue(stored[0]) {
-		return Value{}, nil
-	}
+// KeyName returns the Redis key that a row belongs to. row may be just the parent key.
+func (m *Mapper) KeyName(row []any) string { return m.fillPattern(row, fromKeyPart) }
 
-	items := make([]*Item, len(stored))
-	for i, row := range stored {
-		items[i] = m.Encode(row)
-		if err := m.checkScoreEncoded(items[i], row); err != nil {
-			return Value{}, err
-		}
+// composeText rebuilds an item's name or value from a row. It uses wholeColumn, which stores the entire text. If
+// there is no such column, it assembles the text from its parts.
+func (m *Mapper) composeText(row []any, wholeColumn int, from origin) string {
+	if wholeColumn != noColumn {
+		return m.formatCell(row, wholeColumn)
 	}
-
-	switch {
-	case m.ReadsAllFields:
-		return m.wholeHashValue(items[0])
-	case m.Type == Hash:
-		return m.hashValue(items[0]), nil
-	case m.Type == String:
-		return m.stringValue(items[0], stored[0])
-	}
-	return m.collectionValue(items), nil
+	return m.fillPattern(row, from)
 }
 
-// checkScoreEncoded returns an error if the row has a score that Encode had to leave out of the item.
-func (m *Mapper) checkScoreEncoded(it *Item, row []any) error {
-	scoreColumn := m.scoreColumn()
-	if scoreColumn == noColumn || it.Value != "" {
-		return nil
+// fillPattern replaces the parts of a pattern with the row's values, so that "player:{id}" becomes "player:7".
+// from selects the key, name or value pattern. The result is empty if the mapping doesn't have that pattern.
+func (m *Mapper) fillPattern(row []any, from origin) string {
+	p := m.patterns()[from]
+	if isUnset := p.Literals == nil; isUnset {
+		return ""
 	}
-	return fmt.Errorf("the member %s has %s, which can't be represented as a Redis score",
-		value.Show(row[m.elementColumn]), value.Show(row[scoreColumn]))
+
+	parts := make([]string, len(p.Parts))
+	for i := range parts {
+		parts[i] = m.formatCell(row, m.findColumn(from, i))
+	}
+	return p.Key(parts)
 }
 
-// wholeHashValue returns the Value of a hash whose fields are all stored in one column.
-func (m *Mapper) wholeHashValue(it *Item) (Value, error) {
-	v := Value{Type: m.Type, Texts: it.Fields, Count: len(it.Fields) / 2}
-	if v.Count == 0 {
-		return v, errors.New("the column that stores the whole hash is not a JSON object of strings, " +
-			"so the fields can't be restored")
+// formatCell formats row[i] for Redis. It returns "" if i is noColumn.
+func (m *Mapper) formatCell(row []any, i int) string {
+	if i == noColumn {
+		return ""
 	}
-	return v, nil
-}
-
-// hashValue returns the Value of a hash, with one text for each of m.Fields.
-func (m *Mapper) hashValue(it *Item) Value {
-	v := Value{Type: Hash}
-	for _, field := range m.Fields {
-		text, exists := lookupField(it.Fields, field)
-		v.Texts = append(v.Texts, text)
-		v.Missing = append(v.Missing, !exists)
-	}
-	return v
-}
-
-// stringValue returns the Value of a string. NULL can only be loaded if the column defines a text for it.
-func (m *Mapper) stringValue(it *Item, row []any) (Value, error) {
-	whole := m.wholeValueColumn()
-	if row[whole] == nil && len(m.columns[whole].Nulls) == 0 {
-		return Value{Type: String}, errors.New("the column with the whole value is NULL, but other columns are not")
-	}
-	return Value{Type: String, Texts: []string{it.Value}}, nil
-}
-
-// collectionValue returns the Value of a set, list or sorted set. It may reorder items.
-func (m *Mapper) collectionValue(items []*Item) Value {
-	if m.Type == SortedSet {
-		slices.SortFunc(items, compareScores)
-	}
-	v := Value{Type: m.Type, Count: len(items)}
-	for _, it := range items {
-		switch m.Type {
-		case Set:
-			v.Texts = append(v.Texts, it.Name)
-		case List:
-			v.Texts = append(v.Texts, it.Value)
-		default:
-			// A sorted set alternates members and scores.
-			v.Texts = append(v.Texts, it.Name, it.Value)
-		}
-	}
-	return v
-}
-
-// compareScores orders members as their sorted set does.
-func compareScores(a, b *Item) int {
-	// Encode has formatted both scores, so they are valid.
-	first, _ := strconv.ParseFloat(a.Value, 64)
-	second, _ := strconv.ParseFloat(b.Value, 64)
-	return cmp.Or(cmp.Compare(first, second), cmp.Compare(a.Name, b.Name))
+	return m.columns[i].format(row[i])
 }
 
 // format returns a string that the column converts back to v.
@@ -304,4 +147,64 @@ func parseScore(text string) (score float64, isExact bool) {
 	number, isNumber := new(big.Rat).SetString(text)
 	shortest, _ := new(big.Rat).SetString(strconv.FormatFloat(score, 'g', -1, 64))
 	return score, isNumber && number.Cmp(shortest) == 0
+}
+
+// HasValue reports whether a row has non-key data to load into Redis. If row is nil, it reports whether any row can.
+func (m *Mapper) HasValue(row []any) bool {
+	for i := m.keyWidth; i < m.Width(); i++ {
+		if !m.Column(i).IsGenerated && (row == nil || row[i] != nil) {
+			return true
+		}
+	}
+	return false
+}
+
+// Constant returns the value that the i-th column has in all rows, or nil.
+func (m *Mapper) Constant(i int) any {
+	if m.ExactKey {
+		return nil
+	}
+	c := &m.columns[i]
+	if c.origin != fromDefault || c.Now != nil {
+		return nil
+	}
+
+	// The conversion can't fail, because the default was validated with the mapping.
+	v, _ := c.convertMissing()
+	return v
+}
+
+// findColumn returns the index of the first column with the given origin, or noColumn. index selects a pattern part or
+// field, and is 0 for the other origins.
+func (m *Mapper) findColumn(from origin, index int) int {
+	for i := range m.columns {
+		if c := &m.columns[i]; c.origin == from && c.index == index {
+			return i
+		}
+	}
+	return noColumn
+}
+
+// scoreColumn returns the index of the column that reads a sorted set score, or noColumn.
+func (m *Mapper) scoreColumn() int { return m.findColumn(fromScore, 0) }
+
+// wholeValueColumn returns the index of the column that holds the item's entire value, or noColumn.
+func (m *Mapper) wholeValueColumn() int {
+	// noColumn is less than any index, so max picks the column that exists.
+	payloadColumn := m.findColumn(fromPayload, 0)
+	return max(payloadColumn, m.wholeJSONColumn())
+}
+
+// wholeJSONColumn returns the index of the column with the whole JSON, or noColumn.
+func (m *Mapper) wholeJSONColumn() int {
+	for i := range m.columns {
+		c := &m.columns[i]
+		if c.origin != fromField || c.Field != WholeField {
+			continue
+		}
+		if c.Type.Kind == value.JSON || m.isAllFieldsColumn(c) {
+			return i
+		}
+	}
+	return noColumn
 }
