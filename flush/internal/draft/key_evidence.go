@@ -37,45 +37,6 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	return e
 }
 
-// findRivalColumn returns a column of a competing key, or "". A key competes if it matches more rows than k. If k isn't
-// named in Redis, or is the table's own ID, any key that may hold the same IDs competes.
-func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
-	isWeak := k.hasOwnID(f.table) || !isNamedKey
-	for _, other := range all {
-		if len(other.ignoredParts(f.parts)) > len(k.ignoredParts(f.parts)) {
-			continue // a key that explains less of the name is no rival
-		}
-		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
-			mayHaveIDs := mayHoldSameIDs(ctx, f, k, isNamedKey, other, c)
-			if other.found > k.found || (mayHaveIDs && isWeak) {
-				return c.name
-			}
-		}
-	}
-	return ""
-}
-
-// mayHoldSameIDs reports whether the sampled IDs may belong in column c of another key instead of in k.
-func mayHoldSameIDs(ctx context.Context, f facts, k rowKey, isNamedKey bool, other rowKey, c column) bool {
-	matchesHalfAsMany := 2*other.found >= max(k.found, 1)
-	if other.isUnchecked || matchesHalfAsMany {
-		return true
-	}
-	// The other key matches few rows now, but more may be inserted. That only counts against the table's own ID.
-	first := k.columns[0]
-	isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInUniqueIndex(c.name))
-	switch {
-	case !k.hasOwnID(f.table) || !isColumnOfIDs:
-		return false
-	case k.found <= equalByChance:
-		return true // k matches so few rows that they may be a coincidence
-	case first.hasTextIDs():
-		return false // text IDs rarely match by chance
-	}
-	// If a name in Redis supports k, the other key competes only if it also identifies one row.
-	return !isNamedKey || explainAmbiguity(ctx, f, other) == ""
-}
-
 // doubtKey returns an objection to a key that the user didn't choose, or "".
 func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
 	if rival := findRivalColumn(ctx, f, k, isNamedKey, all); rival != "" {
@@ -170,26 +131,6 @@ func findIDsInParent(ctx context.Context, f facts, c column, parentName string) 
 		if other.found > other.missing {
 			return id.Name
 		}
-	}
-	return ""
-}
-
-// explainAmbiguity says why a key does not identify one row, or returns "".
-func explainAmbiguity(ctx context.Context, f facts, k rowKey) string {
-	if f.table.isUnique(k.columns) {
-		return ""
-	}
-	names := k.quoteNames()
-	for _, index := range f.table.indexes {
-		if lists.Every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
-			return fmt.Sprintf("%s may match several rows, because the unique index is on %s", names, quoteAll(index))
-		}
-	}
-	if kind := findTypeColumn(f.table, k); kind != "" {
-		return fmt.Sprintf("%s may match one row per %s", names, quote(kind))
-	}
-	if f.table.hasDuplicates(ctx, f.entries, k.columns) {
-		return "several rows have the same " + names
 	}
 	return ""
 }

@@ -1,11 +1,8 @@
 package draft
 
 import (
-	"context"
 	"fmt"
 	"slices"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -55,21 +52,6 @@ func (k rowKey) fingerprint() string {
 	pairs := lists.Map(k.columns, func(c column) string { return fmt.Sprintf("%s %p", c.name, c.from) })
 	slices.Sort(pairs)
 	return fmt.Sprint(pairs)
-}
-
-// findKeysByValues returns the unique columns that already contain values of a field whose name matches no column.
-// Inserting such a value would violate the index.
-func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
-	unnamed := lists.Filter(f.fields, func(p *piece) bool { return p.isField() && closestTo(p.plainName(), f.table.columns) == nil })
-	for _, c := range f.table.freeColumns() {
-		for _, p := range unnamed {
-			if key := []column{p.intoKey(c)}; f.table.isUnique(key) && key[0].hasTextIDs() && canStoreAsKey(f, p, c) {
-				keys = append(keys, rowKey{columns: key})
-			}
-		}
-	}
-	keys = lists.Map(lists.Head(keys, maxLookups), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
-	return lists.Filter(keys, func(k rowKey) bool { return k.found > 0 })
 }
 
 // assignParts returns every assignment of a subset of the parts to distinct columns. For the 7 in cart:7, these could be
@@ -172,96 +154,4 @@ func canIgnorePart(f facts, k rowKey, p *piece) bool {
 		return p.origin == partOfKeyName || p.isNamedByUser || p.isCalendar() || otherPartsSuffice
 	}
 	return p.isCalendar() && f.hasOneValue() && f.soleValue().areTimes()
-}
-
-// findTypeColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
-func findTypeColumn(t *table, k rowKey) string {
-	for _, id := range lists.Filter(k.columns, func(c column) bool { return isReference(c.name) && !t.isOwnID(c.name) }) {
-		for _, c := range t.columns {
-			if strings.HasSuffix(foldName(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
-				return c.Name
-			}
-		}
-	}
-	return ""
-}
-
-// addOwnerTypes handles polymorphic associations. For a key on owner_id, it adds one candidate for each value stored in
-// owner_type, such as (owner_id, owner_type = "Post").
-func addOwnerTypes(ctx context.Context, f facts, keys []rowKey) []rowKey {
-	for _, k := range lists.Filter(keys, func(k rowKey) bool { return findTypeColumn(f.table, k) != "" }) {
-		kind := column{name: findTypeColumn(f.table, k), typ: value.Type{Kind: value.Text}}
-		for _, row := range f.table.listStored(ctx, []column{kind}, maxOffers) {
-			kind.constant = value.PlainText(row[0])
-			if kind.constant != "" && utf8.ValidString(kind.constant) {
-				keys = append(keys, rowKey{columns: append(slices.Clip(k.columns), kind)})
-			}
-		}
-	}
-	return keys
-}
-
-// lookUpKey counts the rows that a key matches. A date such as 20260102 stays unconverted if the rows store it that
-// way.
-func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
-	list, ok := f.table.lookUp(ctx, f.entries, k.columns)
-	k.found = len(lists.Filter(list, func(row sampleRow) bool { return row.stored != nil }))
-	k.missing = len(list) - k.found
-	k.isUnchecked = !ok
-	if !f.As.takes() && k.found > equalByChance {
-		k.hasSimilarTotals = hasSimilarTotals(ctx, f, k)
-	}
-
-	// A column that isn't declared as a date may store either 2026-01-02 or 20260102, so try the second form too.
-	compact := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date })
-	if compact < 0 {
-		return k
-	}
-	verbatim := rowKey{columns: slices.Clone(k.columns)}
-	verbatim.columns[compact].typ = value.Type{Kind: value.Text}
-	verbatim = lookUpKey(ctx, f, verbatim)
-	if verbatim.found > k.found {
-		return verbatim
-	}
-	return k
-}
-
-// hasSimilarTotals reports whether the key's rows hold roughly the numbers in Redis, in a similarly named column.
-func hasSimilarTotals(ctx context.Context, f facts, k rowKey) bool {
-	for _, c := range lists.Filter(f.table.freeColumns(k.columns), isPlainNumber) {
-		for _, p := range f.fields {
-			if resemblance(f, p, c) > unlike && areMostNear(f.table.compare(ctx, f.entries, k.columns, p.into(c))) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// isPlausibleKey reports whether anything besides column types supports a key. Queues don't need a key.
-func isPlausibleKey(f facts, k rowKey) bool {
-	isUnnamedKeyPart := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
-	isID := func(c column) bool {
-		return !c.isFromRedis() || f.isNamed(c) || f.table.isInUniqueIndex(c.name) || isReference(c.name) || c.isPeriod()
-	}
-	isUnique := f.table.isUnique(k.columns)
-	switch {
-	case f.queuesEvents() && !isUnique:
-		return false
-	case lists.Every(k.columns, column.isNamedByUser):
-		return true
-	case len(k.columns) > 1 && k.hasOwnID(f.table): // the ID finds the row alone
-		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) })
-	case k.found > 0: // numbers match by chance, so those in a composite key must also look like IDs
-		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
-	case f.As == Queue: // no row matches, so the entries are probably new rows
-		// There are more entries than Redis keys, so a row key made only from the Redis key's name would merge entries.
-		entriesShareRow := len(f.entries) > len(f.chosen) && lists.Every(k.columns, isUnnamedKeyPart)
-		identifiesEntry := isUnique || f.names.isSet()
-		if entriesShareRow || f.table.isAutoIncrement(k.columns[0].name) || !identifiesEntry {
-			return false
-		}
-	}
-	// No row supports the key, so its columns must look like IDs. If the lookup failed, a required column also qualifies.
-	return lists.Every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
 }

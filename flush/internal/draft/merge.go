@@ -1,8 +1,6 @@
 package draft
 
 import (
-	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -23,91 +21,6 @@ const (
 )
 
 const loweringHint = "check that the right rows are matched, and use --as increments if your old job adds these numbers"
-
-// isMonotonicName reports whether a column is named after a counter that can't decrease, such as view_count.
-func isMonotonicName(column string) bool {
-	name := without(stems(column), plainSuffixes)
-	return len(name) == 1 && slices.Contains(monotonicCounters, name[0])
-}
-
-// storedValues compares the sample with the stored rows, by column name.
-type storedValues struct {
-	rows    map[string][]comparison
-	numbers map[string]*value.Lowering // for columns of amounts: whether writing the sample would lower the stored numbers
-}
-
-func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column) storedValues {
-	s := storedValues{make(map[string][]comparison), make(map[string]*value.Lowering)}
-	for _, c := range lists.Filter(columns, func(c column) bool { return f.table != nil && c.isFromRedis() }) {
-		s.rows[c.name] = f.table.compare(ctx, f.entries, key.columns, c)
-		if c.hasAmounts() {
-			s.numbers[c.name] = &value.Lowering{Column: c.name}
-			for _, row := range s.rows[c.name] {
-				s.numbers[c.name].Compare(row.name, row.stored, row.sent)
-			}
-		}
-	}
-	return s
-}
-
-func (s storedValues) countEqual(c column) int {
-	return len(lists.Filter(s.rows[c.name], comparison.isEqual))
-}
-
-// mayBeCached reports whether a field equals most of its rows, and so may be a cached copy of them.
-func (s storedValues) mayBeCached(c column) bool {
-	equal := s.countEqual(c)
-	return equal > 1 && isMajority(equal, len(s.rows[c.name])) && c.from.isField()
-}
-
-// showsDecrease reports whether a total is slightly below its row. A much lower one may have restarted from zero.
-func (s storedValues) showsDecrease(c column) bool {
-	return s.numbers[c.name].IsAny() && !slices.ContainsFunc(s.rows[c.name], func(row comparison) bool { return row.ratio() < restartRatio })
-}
-
-// countNeverResetKeys returns the number of compared Redis keys if an increase-only counter shows that none was reset.
-// A reset would restart that counter from zero, so the sign is that it exceeds the stored number in every row.
-func (s storedValues) countNeverResetKeys() (count int) {
-	for name, lowering := range s.numbers {
-		if isMonotonicName(name) {
-			count = max(count, lowering.CountIfAllAhead())
-		}
-	}
-	return count
-}
-
-// askForMeaning returns a refusal if --as is missing and the rows don't show what the numbers mean.
-func askForMeaning(f facts, columns []column, s storedValues) *refusal {
-	const question = "Use --as to say what the numbers mean. (Subtracting them or computing other columns requires custom SQL.)"
-	if f.As != unspecified {
-		return nil
-	}
-	hasOnlyNumbers := f.whole != nil && lists.Every(f.fields, func(p *piece) bool { return p.kind().IsNumber() })
-	for _, c := range columns {
-		if hasOnlyNumbers && c.from == f.whole && slices.ContainsFunc(s.rows[c.name], comparison.hasStored) {
-			return refuse("the numbers in Redis would overwrite the JSON in column %s\n%s", quote(c.name), question).suggestMeanings(f.Options, Increments, Copy)
-		}
-	}
-	looksLikeDelta := func(row comparison) bool { return row.ratio() < deltaRatio || row.stored == "0" }
-	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
-		lowering := s.numbers[name]
-		mayBeFlag := lowering.HasCompared() && f.hasOneValue() && !isCountName(name) && lists.Every(s.rows[name], comparison.isBoolean)
-		isFarBelowRows := len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], looksLikeDelta)
-		mayBeCounter := f.hasOneValue() || isCountName(name)
-		// Each case suggests the likeliest meaning first. Printing lowering describes the rows that would decrease.
-		switch {
-		case mayBeFlag:
-			return refuse("%s is always 0 or 1 in the sample, so it may be a flag or a count\n%s", quote(name), question).suggestMeanings(f.Options, Copy, Queue, Increments)
-		case isFarBelowRows:
-			return refuse("%s\n%s", lowering, question).suggestMeanings(f.Options, Increments, Totals, Copy)
-		case lowering.IsAny():
-			return refuse("%s\n%s", lowering, question).suggestMeanings(f.Options, Totals, Increments, Copy)
-		case mayBeCounter && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
-			return refuse("does Redis hold running totals or deltas for column %s?\n%s", quote(name), question).suggestMeanings(f.Options, Totals, Increments, Copy)
-		}
-	}
-	return nil
-}
 
 // proposeMerge lists the merge rules for a column. It asks about times and cached copies that could overwrite newer
 // data, and passes amounts on to proposeTakeMerge or proposeTotalMerge.
