@@ -9,128 +9,192 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// This file weighs the evidence for and against a row key. Most tables count from 1, so the 7 in cart:7 matches both id
-// and user_id. An ID's "owner" is the entity that it refers to: "user" for user_id.
+// This file collects the evidence for and against a row key. Most tables count from 1, so the 7 in cart:7
+// matches rows by both id and user_id. Most of the objections are therefore about the ID's owner: is 7 a cart
+// or a user?
 
-// weighKey returns the evidence for a key. Numeric IDs can match by chance, so at least half of them must have a row.
-func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
-	isExplicit := func(c column) bool { return c.isNamedByUser() || (c.isFromField() && isNamedInRedis(f, c)) }
-	e := evidence{
-		isFromUser: slices.ContainsFunc(k.columns, column.isNamedByUser) && lists.Every(k.columns, isExplicit),
-		isFromName: lists.Every(k.columns, f.isNamed),
+// weighKey returns the evidence for and against one of the candidate keys.
+func weighKey(ctx context.Context, f facts, key rowKey, candidates []rowKey) evidence {
+	support := evidence{
+		isFromUser: isChosenByUser(f, key),
+		isFromName: isNamedKey(f, key),
 	}
-	if lists.Every(k.columns, column.isFromRedis) {
-		e.agreeing = k.found
+	if lists.Every(key.columns, column.isFromRedis) {
+		support.agreeing = key.found
 	}
-	if !slices.ContainsFunc(k.columns, column.hasTextIDs) {
-		e.byChance = max(0, k.missing-1) // rows are evidence if agreeing > byChance, so this requires found >= missing
+
+	// Numeric IDs can match by chance, so at least half of them must have a row. Rows count as evidence if
+	// agreeing > byChance, which here means found >= missing.
+	if !slices.ContainsFunc(key.columns, column.hasTextIDs) {
+		support.byChance = max(0, key.missing-1)
 	}
-	// Ignoring a part adds the deltas of all its values to one row. That is expected for a date, or for a part that the
-	// user named.
-	leftOut := lists.Filter(k.ignoredParts(f.parts), func(p *piece) bool { return !p.isNamedByUser && !p.isCalendar() && f.As == Increments })
-	switch {
-	case len(leftOut) > 0 && !lists.Every(k.columns, column.isFromField):
-		e.doubt = "no column matches the key segment " + quote(leftOut[0].values[0])
-	case !e.isFromUser:
-		e.doubt = doubtKey(ctx, f, k, e.isFromName, all)
+
+	if part, ok := findUnexplainedPart(f, key); ok {
+		support.doubt = "no column matches the key segment " + quote(part.values[0])
+	} else if !support.isFromUser {
+		support.doubt = doubtKey(ctx, f, key, candidates)
 	}
-	return e
+	return support
 }
 
-// doubtKey returns an objection to a key that the user didn't choose, or "".
-func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
-	if rival := findRivalColumn(ctx, f, k, isNamedKey, all); rival != "" {
+// isChosenByUser reports whether the user named placeholders after the key's columns, as in cart:{user_id}.
+// Any remaining column must be filled from a field with a matching name.
+func isChosenByUser(f facts, key rowKey) bool {
+	for _, c := range key.columns {
+		hasMatchingField := c.isFromField() && isNamedInRedis(f, c)
+		if !c.isNamedByUser() && !hasMatchingField {
+			return false
+		}
+	}
+	return slices.ContainsFunc(key.columns, column.isNamedByUser)
+}
+
+// isNamedKey reports whether the user or a name in Redis points to each of the key's columns.
+func isNamedKey(f facts, key rowKey) bool { return lists.Every(key.columns, f.isNamed) }
+
+// findUnexplainedPart returns a part that a key for deltas ignores for no apparent reason. If the key uses only
+// the 7 in views:7:mobile and views:7:web, both deltas are added to one row. That is expected only if the
+// ignored part is a date, or if the user named it.
+func findUnexplainedPart(f facts, key rowKey) (*piece, bool) {
+	if f.As != Increments || lists.Every(key.columns, column.isFromField) {
+		return nil, false
+	}
+	for _, part := range key.ignoredParts(f.parts) {
+		if !part.isNamedByUser && !part.isCalendar() {
+			return part, true
+		}
+	}
+	return nil, false
+}
+
+// doubtKey returns the first objection to a key that the user didn't choose, or "" if there is none.
+func doubtKey(ctx context.Context, f facts, key rowKey, candidates []rowKey) string {
+	if rival := findRivalColumn(ctx, f, key, candidates); rival != "" {
 		return "column " + quote(rival) + " could also match"
 	}
-	first := k.columns[0]
-	// Missing rows count against a key only where the rows should exist already: for the table's own ID in a name, as in
-	// post:7, and for a composite key unless consumed entries or new dates explain them.
-	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
-	expectsRows := (k.hasOwnID(f.table) && first.isFromPartOfName()) || (len(k.columns) > 1 && !mayBeNew)
-	switch {
-	case !f.table.isUnique(k.columns):
+
+	// Check the table's definition and its rows.
+	if !f.table.isUnique(key.columns) {
 		return "no unique index covers the likeliest columns"
-	case findTypeColumn(f.table, k) != "":
-		return "column " + quote(findTypeColumn(f.table, k)) + " may determine what the ID refers to"
-	case f.queuesEvents() && f.table.isAutoIncrement(first.name):
-		return "column " + quote(first.name) + " is auto-incremented, so the entries' IDs may match rows by coincidence"
-	case expectsRows && k.found < k.missing && !f.table.isEmpty(ctx):
+	}
+	if typeColumn := findTypeColumn(f.table, key); typeColumn != "" {
+		return "column " + quote(typeColumn) + " may determine what the ID refers to"
+	}
+	first := key.columns[0].name
+	if f.queuesEvents() && f.table.isAutoIncrement(first) {
+		return "column " + quote(first) + " is auto-incremented, so the entries' IDs may match rows by coincidence"
+	}
+	if expectsExistingRows(f, key) && key.found < key.missing && !f.table.isEmpty(ctx) {
 		return "most of the IDs have no row, so they may refer to something else"
 	}
-	if doubt := doubtKeyNames(f, k); doubt != "" {
-		return doubt
-	}
-	return explainOtherOwner(ctx, f, k)
-}
 
-// doubtKeyNames objects to a numeric ID whose name in Redis suggests another entity than its column, or returns "".
-func doubtKeyNames(f facts, k rowKey) string {
-	for _, c := range k.columns {
-		if !c.isNumericPart() || f.isNamed(c) {
-			continue
-		}
-		word := c.from.wordBefore
-		// For user:7, the table may have a separate user_id column, or may not mention users at all.
-		namesOtherColumn := c.from.origin == partOfKeyName && word != "" && len(f.table.named(word+"_id")) > 0
-		if namesOtherColumn || !f.table.hasWord(word) {
-			return "the word " + quote(word) + " suggests that the IDs may refer to something else"
+	// Check whether the IDs may belong to another entity.
+	for _, c := range key.columns {
+		if wordSuggestsOtherOwner(f, c) {
+			return "the word " + quote(c.from.wordBefore) + " suggests that the IDs may refer to something else"
 		}
 	}
-	for _, c := range lists.Filter(k.columns, column.isFromField) {
-		if !c.hasTextIDs() && !isNamedInRedis(f, c) && namesOtherOwner(f.table, c) {
+	for _, c := range key.columns {
+		if fieldSuggestsOtherOwner(f, c) {
 			return "field " + quote(c.from.name) + " may not hold the same kind of ID as " + quote(c.name)
 		}
 	}
-	return ""
+	return explainOtherOwner(ctx, f, key)
 }
 
-// namesOtherOwner reports whether a piece's name has words that its column doesn't explain, as with parent_id for
-// posts.id.
+// expectsExistingRows reports whether the key's rows should exist already, so that missing ones count against it.
+func expectsExistingRows(f facts, key rowKey) bool {
+	// A name with the table's own ID, such as post:7, refers to an existing row.
+	if key.hasOwnID(f.table) && key.columns[0].isFromPartOfName() {
+		return true
+	}
+
+	// So does a composite key, unless consumed entries or new dates explain the missing rows.
+	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
+	return len(key.columns) > 1 && !mayBeNew
+}
+
+// wordSuggestsOtherOwner reports whether the word before a numeric part points away from the part's column.
+// For user:7 and carts.id, it does so if carts has a separate user_id column, or doesn't mention users at all.
+func wordSuggestsOtherOwner(f facts, c column) bool {
+	if !c.isNumericPart() || f.isNamed(c) {
+		return false
+	}
+	word := c.from.wordBefore
+	namesOtherColumn := c.isFromKeyName() && word != "" && len(f.table.named(word+"_id")) > 0
+	return namesOtherColumn || !f.table.hasWord(word)
+}
+
+// fieldSuggestsOtherOwner reports whether a column's numeric IDs come from a field named after another entity.
+func fieldSuggestsOtherOwner(f facts, c column) bool {
+	if !c.isFromField() || c.hasTextIDs() || isNamedInRedis(f, c) {
+		return false
+	}
+	return namesOtherOwner(f.table, c)
+}
+
+// namesOtherOwner reports whether the name of a column's piece has a word that the column doesn't explain.
+// For posts.id, the name post_id has none, but parent_id has "parent".
 func namesOtherOwner(t *table, c column) bool {
 	owner := cmp.Or(ownerOf(c.name), lastOf(t.words))
 	expected := slices.Concat(fillers, stems(c.name), []string{owner})
-	return len(without(stems(c.from.plainName()), expected)) > 0
+	unexpected := without(stems(c.from.plainName()), expected)
+	return len(unexpected) > 0
 }
 
-// explainOtherOwner explains why a numeric part may refer to a different entity than its column does, or returns "".
-// Matching rows can't rule that out, because two tables that count from 1 share many IDs.
-func explainOtherOwner(ctx context.Context, f facts, k rowKey) string {
-	tables, _ := f.table.db.listTables(ctx) // on error, only the names are checked
-	for _, c := range k.columns {
+// explainOtherOwner explains why a numeric part may refer to a different entity than its column does, or
+// returns "". Matching rows can't rule that out, because two tables that count from 1 share many IDs.
+func explainOtherOwner(ctx context.Context, f facts, key rowKey) string {
+	// If the tables can't be listed, only the names of the placeholders are checked.
+	tables, _ := f.table.db.listTables(ctx)
+
+	for _, c := range key.columns {
 		if !c.isNumericPart() || c.isNamedByUser() {
 			continue
 		}
 		if c.from.isNamedByUser && namesOtherOwner(f.table, c) {
 			return "the placeholder is named " + quote(c.from.name) + ", not " + quote(c.name)
 		}
-		for _, name := range tables {
-			// Find the parent table by the column's name: carts for cart_id.
-			if name == f.table.name || lastOf(stems(name)) != ownerOf(c.name) {
-				continue
-			}
-			if other := findIDsInParent(ctx, f, c, name); other != "" {
-				return fmt.Sprintf("most of the IDs also appear in table %s, column %s", quote(name), quote(other))
+		for _, parent := range parentTablesOf(f.table, c, tables) {
+			if other, ok := findIDsInParent(ctx, f, c, parent); ok {
+				return fmt.Sprintf("most of the IDs also appear in table %s, column %s", quote(parent), quote(other))
 			}
 		}
 	}
 	return ""
 }
 
-// findIDsInParent returns a foreign key column of the parent table that holds most of c's IDs, or "". If the IDs meant
-// for cart_id also appear in carts.user_id, they may be user IDs.
-func findIDsInParent(ctx context.Context, f facts, c column, parentName string) string {
-	parent, _ := f.table.db.readTable(ctx, parentName) // an unreadable table is no evidence
-	if parent == nil {
-		return ""
+// parentTablesOf returns the other tables that a column of child is named after, such as carts for cart_id.
+func parentTablesOf(child *table, c column, tables []string) []string {
+	var parents []string
+	for _, name := range tables {
+		entity := lastOf(stems(name))
+		if name != child.name && entity == ownerOf(c.name) {
+			parents = append(parents, name)
+		}
 	}
-	for _, id := range parent.freeColumns() {
-		if !isReference(id.Name) || ownerOf(id.Name) == ownerOf(c.name) {
+	return parents
+}
+
+// findIDsInParent returns a foreign key column of the parent table that holds most of c's IDs. If the IDs meant
+// for cart_id also appear in carts.user_id, they may be user IDs.
+func findIDsInParent(ctx context.Context, f facts, c column, parentName string) (name string, ok bool) {
+	// A table that can't be read provides no evidence.
+	parent, _ := f.table.db.readTable(ctx, parentName)
+	if parent == nil {
+		return "", false
+	}
+	parentFacts := facts{Request: f.Request, reading: f.reading, table: parent}
+
+	for _, other := range parent.freeColumns() {
+		if !isReference(other.Name) || ownerOf(other.Name) == ownerOf(c.name) {
 			continue
 		}
-		other := lookUpKey(ctx, facts{f.Request, f.reading, parent}, rowKey{columns: []column{c.from.intoKey(id)}})
-		if other.found > other.missing {
-			return id.Name
+		key := rowKey{columns: []column{c.from.intoKey(other)}}
+		key = lookUpKey(ctx, parentFacts, key)
+		if key.found > key.missing {
+			return other.Name, true
 		}
 	}
-	return ""
+	return "", false
 }

@@ -8,36 +8,51 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// lookUpKey counts the rows that a key matches. A date such as 20260102 stays unconverted if the rows store it that
-// way.
-func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
-	list, ok := f.table.lookUp(ctx, f.entries, k.columns)
-	k.found = len(lists.Filter(list, func(row sampleRow) bool { return row.stored != nil }))
-	k.missing = len(list) - k.found
-	k.isUnchecked = !ok
-	if !f.As.takes() && k.found > equalByChance {
-		k.hasSimilarTotals = hasSimilarTotals(ctx, f, k)
-	}
+// This file checks candidate row keys against the table's rows, to find out which are worth offering.
 
-	// A column that isn't declared as a date may store either 2026-01-02 or 20260102, so try the second form too.
-	compact := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date })
-	if compact < 0 {
-		return k
+// lookUpKey returns the key with its counts of found and missing rows.
+//
+// A column that isn't declared as a date may store a day as either 2026-01-02 or 20260102. If Redis has the
+// compact form, lookUpKey tries both, and returns the version of the key that finds more rows.
+func lookUpKey(ctx context.Context, f facts, key rowKey) rowKey {
+	key = withRowCounts(ctx, f, key)
+
+	verbatim, ok := withUnconvertedDate(f.table, key)
+	if !ok {
+		return key
 	}
-	verbatim := rowKey{columns: slices.Clone(k.columns)}
-	verbatim.columns[compact].typ = value.Type{Kind: value.Text}
+	// The recursion handles any further dates in the key.
 	verbatim = lookUpKey(ctx, f, verbatim)
-	if verbatim.found > k.found {
+	if verbatim.found > key.found {
 		return verbatim
 	}
-	return k
+	return key
+}
+
+// withRowCounts queries the rows of the sampled entries, and returns the key with the results filled in.
+func withRowCounts(ctx context.Context, f facts, key rowKey) rowKey {
+	sampled, ok := f.table.lookUp(ctx, f.entries, key.columns)
+	found := lists.Filter(sampled, func(row sampleRow) bool { return row.stored != nil })
+	key.found = len(found)
+	key.missing = len(sampled) - len(found)
+	key.isUnchecked = !ok
+
+	if !f.As.takes() && key.found > equalByChance {
+		key.hasSimilarTotals = hasSimilarTotals(ctx, f, key)
+	}
+	return key
 }
 
 // hasSimilarTotals reports whether the key's rows hold roughly the numbers in Redis, in a similarly named column.
-func hasSimilarTotals(ctx context.Context, f facts, k rowKey) bool {
-	for _, c := range lists.Filter(f.table.freeColumns(k.columns), isPlainNumber) {
-		for _, p := range f.fields {
-			if resemblance(f, p, c) > unlike && areMostNear(f.table.compare(ctx, f.entries, k.columns, p.into(c))) {
+func hasSimilarTotals(ctx context.Context, f facts, key rowKey) bool {
+	numberColumns := lists.Filter(f.table.freeColumns(key.columns), isPlainNumber)
+	for _, c := range numberColumns {
+		for _, field := range f.fields {
+			if resemblance(f, field, c) <= unlike {
+				continue
+			}
+			compared := f.table.compare(ctx, f.entries, key.columns, field.into(c))
+			if areMostNear(compared) {
 				return true
 			}
 		}
@@ -45,45 +60,125 @@ func hasSimilarTotals(ctx context.Context, f facts, k rowKey) bool {
 	return false
 }
 
-// isPlausibleKey reports whether anything besides column types supports a key. Queues don't need a key.
-func isPlausibleKey(f facts, k rowKey) bool {
-	isUnnamedKeyPart := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
-	isID := func(c column) bool {
-		return !c.isFromRedis() || f.isNamed(c) || f.table.isInUniqueIndex(c.name) || isReference(c.name) || c.isPeriod()
+// withUnconvertedDate returns a copy of the key that treats one more compact date as text. It returns false if
+// the key has no compact date, apart from those for columns that are declared as dates.
+func withUnconvertedDate(t *table, key rowKey) (rowKey, bool) {
+	for i, c := range key.columns {
+		if c.typ.IsCompact && t.declared(c).Type.Kind != value.Date {
+			columns := slices.Clone(key.columns)
+			columns[i].typ = value.Type{Kind: value.Text}
+			return rowKey{columns: columns}, true
+		}
 	}
-	isUnique := f.table.isUnique(k.columns)
-	switch {
-	case f.queuesEvents() && !isUnique:
+	return rowKey{}, false
+}
+
+// isPlausibleKey reports whether anything besides column types supports a key that has been looked up.
+func isPlausibleKey(f facts, key rowKey) bool {
+	// Queued events can be inserted without a key, so only a unique one is worth offering.
+	if f.queuesEvents() && !f.table.isUnique(key.columns) {
 		return false
-	case lists.Every(k.columns, column.isNamedByUser):
+	}
+	if lists.Every(key.columns, column.isNamedByUser) {
 		return true
-	case len(k.columns) > 1 && k.hasOwnID(f.table): // the ID finds the row alone
-		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) })
-	case k.found > 0: // numbers match by chance, so those in a composite key must also look like IDs
-		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
-	case f.As == Queue: // no row matches, so the entries are probably new rows
-		// There are more entries than Redis keys, so a row key made only from the Redis key's name would merge entries.
-		entriesShareRow := len(f.entries) > len(f.chosen) && lists.Every(k.columns, isUnnamedKeyPart)
-		identifiesEntry := isUnique || f.names.isSet()
-		if entriesShareRow || f.table.isAutoIncrement(k.columns[0].name) || !identifiesEntry {
+	}
+
+	// The table's own ID is enough to find a row, so further columns need the support of both rows and names.
+	if len(key.columns) > 1 && key.hasOwnID(f.table) {
+		isOwnIDOrNamed := func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) }
+		return key.found > 0 && lists.Every(key.columns, isOwnIDOrNamed)
+	}
+
+	if key.found > 0 {
+		return isPlausibleWithRows(f, key)
+	}
+	return isPlausibleWithoutRows(f, key)
+}
+
+// isPlausibleWithRows checks a key that matches some rows. Numbers can match by chance, so those in a composite
+// key must also look like IDs.
+func isPlausibleWithRows(f facts, key rowKey) bool {
+	if len(key.columns) == 1 {
+		return true
+	}
+	for _, c := range key.columns {
+		if c.typ.Kind.IsNumber() && !looksLikeIDColumn(f, c) {
 			return false
 		}
 	}
-	// No row supports the key, so its columns must look like IDs. If the lookup failed, a required column also qualifies.
-	return lists.Every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
+	return true
 }
 
-// findKeysByValues returns the unique columns that already contain values of a field whose name matches no column.
-// Inserting such a value would violate the index.
-func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
-	unnamed := lists.Filter(f.fields, func(p *piece) bool { return p.isField() && closestTo(p.plainName(), f.table.columns) == nil })
+// isPlausibleWithoutRows checks a key that matches no row. All of its columns must look like IDs. If the lookup
+// failed, a required column also qualifies.
+func isPlausibleWithoutRows(f facts, key rowKey) bool {
+	// Queue entries that match no row are probably new rows.
+	if f.As == Queue && !canIdentifyNewRows(f, key) {
+		return false
+	}
+	for _, c := range key.columns {
+		qualifies := looksLikeIDColumn(f, c) || (key.isUnchecked && f.table.declared(c).IsRequired)
+		if !qualifies {
+			return false
+		}
+	}
+	return true
+}
+
+// canIdentifyNewRows reports whether a key can give each entry of a queue its own new row.
+func canIdentifyNewRows(f facts, key rowKey) bool {
+	// If a Redis key holds several entries, a row key guessed from its name alone would merge them.
+	entriesShareRedisKey := len(f.entries) > len(f.chosen)
+	isGuessedFromRedisKey := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
+	if entriesShareRedisKey && lists.Every(key.columns, isGuessedFromRedisKey) {
+		return false
+	}
+
+	if f.table.isAutoIncrement(key.columns[0].name) {
+		return false
+	}
+	return f.table.isUnique(key.columns) || f.hasNamedEntries()
+}
+
+// looksLikeIDColumn reports whether a name or an index suggests that the column belongs in a key. A constant or
+// the day of the flush always does.
+func looksLikeIDColumn(f facts, c column) bool {
+	if !c.isFromRedis() {
+		return true
+	}
+	return f.isNamed(c) || f.table.isInUniqueIndex(c.name) || isReference(c.name) || c.isPeriod()
+}
+
+// findKeysByValues returns the unique columns that already contain values of a field whose name matches no
+// column, as when users.email holds the values of a field "to". Inserting such a value would violate the index.
+func findKeysByValues(ctx context.Context, f facts) []rowKey {
+	var keys []rowKey
+	for _, candidate := range lists.Head(listKeysForUnmatchedFields(f), maxLookups) {
+		if key := lookUpKey(ctx, f, candidate); key.found > 0 {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// listKeysForUnmatchedFields pairs each unique column with each text field whose name matches no column.
+func listKeysForUnmatchedFields(f facts) []rowKey {
+	var unmatched []*piece
+	for _, field := range f.fields {
+		if field.isField() && len(closestTo(field.plainName(), f.table.columns)) == 0 {
+			unmatched = append(unmatched, field)
+		}
+	}
+
+	var keys []rowKey
 	for _, c := range f.table.freeColumns() {
-		for _, p := range unnamed {
-			if key := []column{p.intoKey(c)}; f.table.isUnique(key) && key[0].hasTextIDs() && canStoreAsKey(f, p, c) {
-				keys = append(keys, rowKey{columns: key})
+		for _, field := range unmatched {
+			id := field.intoKey(c)
+			key := rowKey{columns: []column{id}}
+			if f.table.isUnique(key.columns) && id.hasTextIDs() && canStoreAsKey(f, field, c) {
+				keys = append(keys, key)
 			}
 		}
 	}
-	keys = lists.Map(lists.Head(keys, maxLookups), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
-	return lists.Filter(keys, func(k rowKey) bool { return k.found > 0 })
+	return keys
 }

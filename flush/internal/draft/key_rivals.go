@@ -3,21 +3,28 @@ package draft
 import (
 	"context"
 	"slices"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// findRivalColumn returns a column of a competing key, or "". A key competes if it matches more rows than k. If k isn't
-// named in Redis, or is the table's own ID, any key that may hold the same IDs competes.
-func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
-	isWeak := k.hasOwnID(f.table) || !isNamedKey
-	for _, other := range all {
-		if len(other.ignoredParts(f.parts)) > len(k.ignoredParts(f.parts)) {
-			continue // a key that explains less of the name is no rival
+// findRivalColumn returns the name of a column outside the key that the sampled IDs may refer to instead, or "".
+// For example, the 7 in cart:7 may be carts.user_id instead of carts.id.
+//
+// Another candidate is a rival if it matches more rows. A weak key also has a rival in any candidate that may
+// hold the same IDs. A key is weak if it has the table's own ID, or if the names don't point to it.
+func findRivalColumn(ctx context.Context, f facts, key rowKey, candidates []rowKey) string {
+	isWeak := key.hasOwnID(f.table) || !isNamedKey(f, key)
+	ignoredCount := len(key.ignoredParts(f.parts))
+
+	for _, other := range candidates {
+		// A candidate that explains less of the name in Redis is no rival.
+		if len(other.ignoredParts(f.parts)) > ignoredCount {
+			continue
 		}
-		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
-			mayHaveIDs := mayHoldSameIDs(ctx, f, k, isNamedKey, other, c)
-			if other.found > k.found || (mayHaveIDs && isWeak) {
+		for _, c := range other.columns {
+			if slices.Contains(key.columns, c) {
+				continue
+			}
+			mayHoldIDs := mayHoldSameIDs(ctx, f, key, other, c)
+			if other.found > key.found || (isWeak && mayHoldIDs) {
 				return c.name
 			}
 		}
@@ -25,23 +32,32 @@ func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, al
 	return ""
 }
 
-// mayHoldSameIDs reports whether the sampled IDs may belong in column c of another key instead of in k.
-func mayHoldSameIDs(ctx context.Context, f facts, k rowKey, isNamedKey bool, other rowKey, c column) bool {
-	matchesHalfAsMany := 2*other.found >= max(k.found, 1)
+// mayHoldSameIDs reports whether the sampled IDs may belong in a column of the other key instead of in key.
+func mayHoldSameIDs(ctx context.Context, f facts, key, other rowKey, otherColumn column) bool {
+	matchesHalfAsMany := other.found > 0 && 2*other.found >= key.found
 	if other.isUnchecked || matchesHalfAsMany {
 		return true
 	}
-	// The other key matches few rows now, but more may be inserted. That only counts against the table's own ID.
-	first := k.columns[0]
-	isColumnOfIDs := c.typ == first.typ && (isReference(c.name) || f.table.isInUniqueIndex(c.name))
-	switch {
-	case !k.hasOwnID(f.table) || !isColumnOfIDs:
+
+	// The other key matches few rows now, but more may be inserted. That only counts against the table's own
+	// ID, and only if the other column holds IDs of the same type.
+	if !key.hasOwnID(f.table) {
 		return false
-	case k.found <= equalByChance:
-		return true // k matches so few rows that they may be a coincidence
-	case first.hasTextIDs():
-		return false // text IDs rarely match by chance
 	}
-	// If a name in Redis supports k, the other key competes only if it also identifies one row.
-	return !isNamedKey || explainAmbiguity(ctx, f, other) == ""
+	id := key.columns[0]
+	holdsIDs := isReference(otherColumn.name) || f.table.isInUniqueIndex(otherColumn.name)
+	if !holdsIDs || otherColumn.typ != id.typ {
+		return false
+	}
+
+	// A few matching rows may be a coincidence. More than a few rarely are if the IDs are text.
+	if key.found <= equalByChance {
+		return true
+	}
+	if id.hasTextIDs() {
+		return false
+	}
+
+	// If the names point to the key, the other key competes only if it also identifies one row.
+	return !isNamedKey(f, key) || identifiesOneRow(ctx, f, other)
 }

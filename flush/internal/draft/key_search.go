@@ -10,41 +10,229 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file lists candidate row keys. It pairs each part of a name, such as the 7 in views:7, with each column of a
-// compatible type, and then counts the rows that each combination matches.
+// This file lists candidate row keys. It pairs each part of a name, such as the 7 in views:7, with each column
+// that could hold it. key_lookup.go then counts the rows that each candidate matches.
 
-// listKeys returns every assignment of parts to columns. Fields can complete a unique index.
-func listKeys(f facts) (keys []rowKey) {
-	// Parts of a value, such as 7|42, are candidates only if the entry has no field or member name to identify it.
-	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != partOfValue || !f.names.isSet() })
-	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the IDs
-		ids = append(slices.Clip(ids), f.soleValue())
-	}
-	var candidates [][]column
-	for _, index := range f.table.indexes {
-		columns := lists.Filter(f.table.columns, func(c tableColumn) bool { return slices.Contains(index, c.Name) })
-		if len(columns) != len(index) {
-			continue // the index covers something other than the table's known columns
-		}
-		for _, assigned := range assignParts(f, ids, columns) {
-			candidates = append(candidates, completeIndex(f, assigned, columns))
-		}
-	}
-	candidates = append(candidates, assignParts(f, ids, f.table.columns)...) // a key needs no unique index to be listed
+// listKeys returns the distinct candidate keys, starting with those that fill a unique index.
+func listKeys(f facts) []rowKey {
+	ids := listPossibleIDs(f)
+	forIndexes := assignToIndexes(f, ids)
+	forAnyColumns := assignParts(f, ids, f.table.columns)
 
+	var keys []rowKey
 	seen := make(map[string]bool)
-	for _, columns := range candidates {
-		k := rowKey{columns: columns}
-		id := k.fingerprint()
-		if len(columns) == 0 || seen[id] {
+	for _, columns := range slices.Concat(forIndexes, forAnyColumns) {
+		key := rowKey{columns: columns}
+		fingerprint := key.fingerprint()
+		if len(columns) == 0 || seen[fingerprint] || ignoresNeededPart(f, key) {
 			continue
 		}
-		if lists.Every(k.ignoredParts(f.parts), func(p *piece) bool { return canIgnorePart(f, k, p) }) {
-			seen[id] = true
-			keys = append(keys, k)
-		}
+		seen[fingerprint] = true
+		keys = append(keys, key)
 	}
 	return keys
+}
+
+// listPossibleIDs returns the pieces, other than fields, that may identify an entry's row.
+func listPossibleIDs(f facts) []*piece {
+	var ids []*piece
+	for _, part := range f.parts {
+		// The parts of a value such as 7|42 are used only if the entry has no field or member name to identify it.
+		if part.origin == partOfValue && f.hasNamedEntries() {
+			continue
+		}
+		ids = append(ids, part)
+	}
+
+	// In a list of increments, each element may itself be an ID, as with RPUSH viewed 7.
+	if f.source == rows.List && f.As == Increments && f.hasOneValue() {
+		ids = append(ids, f.soleValue())
+	}
+	return ids
+}
+
+// An assignment is the columns of a candidate key, each paired with its source. It may be incomplete.
+type assignment = []column
+
+// assignToIndexes returns the ways to fill all columns of a unique index.
+func assignToIndexes(f facts, ids []*piece) []assignment {
+	var assignments []assignment
+	for _, index := range f.table.indexes {
+		columns, ok := columnsOfIndex(f.table, index)
+		if !ok {
+			continue
+		}
+		for _, partial := range assignParts(f, ids, columns) {
+			if complete, ok := completeIndex(f, partial, columns); ok {
+				assignments = append(assignments, complete)
+			}
+		}
+	}
+	return assignments
+}
+
+// columnsOfIndex returns an index's columns in table order. ok is false if the index covers something other
+// than the table's known columns.
+func columnsOfIndex(t *table, index []string) (columns []tableColumn, ok bool) {
+	for _, c := range t.columns {
+		if slices.Contains(index, c.Name) {
+			columns = append(columns, c)
+		}
+	}
+	return columns, len(columns) == len(index)
+}
+
+// assignParts returns every assignment of a subset of the parts to distinct columns. For the 7 in cart:7, these
+// could be {id: 7}, {user_id: 7} and the empty assignment.
+func assignParts(f facts, parts []*piece, columns []tableColumn) []assignment {
+	var empty assignment
+	assignments := []assignment{empty}
+	for _, part := range lists.Head(parts, sample.MaxParts) {
+		extended := extendAssignments(f, assignments, part, columns)
+		// The earlier assignments remain too, and leave this part unassigned.
+		assignments = append(extended, assignments...)
+	}
+	return assignments
+}
+
+// extendAssignments returns the ways to add one more part to the assignments, up to maxAssignments.
+func extendAssignments(f facts, assignments []assignment, part *piece, columns []tableColumn) []assignment {
+	var extended []assignment
+	for _, c := range columns {
+		if !canIdentify(f, part, c) {
+			continue
+		}
+		for _, assigned := range assignments {
+			if !hasColumn(assigned, c.Name) {
+				withPart := append(slices.Clip(assigned), part.intoKey(c))
+				extended = append(extended, withPart)
+			}
+		}
+	}
+	return lists.Head(extended, maxAssignments)
+}
+
+// canIdentify reports whether a column could hold a part's values as IDs.
+func canIdentify(f facts, part *piece, c tableColumn) bool {
+	if !canStoreAsKey(f, part, c) {
+		return false
+	}
+	if c.IsComputed && !f.table.isInUniqueIndex(c.Name) {
+		return false
+	}
+
+	// If the user named the part after a column, as in cart:{user_id}, no other column qualifies.
+	if named := f.table.named(part.name); part.isNamedByUser && len(named) > 0 {
+		return slices.Contains(named, c)
+	}
+	return !receivesOtherValue(f, part, c) && isMeantForPart(f, part, c)
+}
+
+// receivesOtherValue reports whether a column is reserved for the value by --column, or for a field with the
+// column's name. A field that just repeats the part, such as id = 7 in post:7, doesn't count.
+func receivesOtherValue(f facts, part *piece, c tableColumn) bool {
+	if c.Name == f.Column {
+		return true
+	}
+	for _, field := range f.fields {
+		hasColumnName := field.isField() && foldName(field.name) == foldName(c.Name)
+		differsFromPart := len(field.values) > 0 && !slices.Contains(part.values, field.values[0])
+		if hasColumnName && differsFromPart {
+			return true
+		}
+	}
+	return false
+}
+
+// isMeantForPart reports whether a column's name, type and indexes fit what the part holds: dates or IDs.
+func isMeantForPart(f facts, part *piece, c tableColumn) bool {
+	if part.allMatch(yearAndMonth) && foldName(c.Name) == "day" {
+		return false
+	}
+	isIndexed := f.table.isInUniqueIndex(c.Name)
+
+	// A date or time column needs dates. created_at and updated_at qualify only as part of a unique index.
+	if isDay(c) || isTime(c) {
+		return part.isCalendar() && (isIndexed || !isRowTimestamp(c))
+	}
+
+	// A unique index accepts any part, except that a date such as 20260102 isn't the table's own ID.
+	if isIndexed {
+		return !part.isCalendar() || !f.table.isOwnID(c.Name)
+	}
+
+	// Any other column needs a type that is used for IDs, and must not hold an amount such as view_count.
+	idKinds := []value.Kind{anyKind, value.Int64, value.Uint64, value.Text, value.UUID}
+	isAmount := isPlainNumber(c) && (isCountName(c.Name) || slices.Contains(f.namedColumns(), c))
+	return slices.Contains(idKinds, c.Type.Kind) && !isAmount
+}
+
+// completeIndex fills the unassigned columns of an index from fields, or with the day of the flush. It returns
+// false if a column is left without a source.
+func completeIndex(f facts, partial assignment, index []tableColumn) (assignment, bool) {
+	assigned := slices.Clone(partial)
+	for _, c := range index {
+		if hasColumn(assigned, c.Name) {
+			continue
+		}
+		if field, ok := findKeyField(f, assigned, c); ok {
+			assigned = append(assigned, field.intoKey(c))
+			continue
+		}
+		if f.As != Increments || !isDay(c) {
+			return nil, false
+		}
+		dayOfFlush := column{name: c.Name, typ: value.Type{Kind: value.Date}, defaultValue: defaultNow}
+		assigned = append(assigned, dayOfFlush)
+	}
+	return assigned, true
+}
+
+// findKeyField returns the unassigned field whose name is closest to that of a key column.
+func findKeyField(f facts, assigned assignment, c tableColumn) (*piece, bool) {
+	var candidates []*piece
+	for _, field := range f.fields {
+		if usesPiece(assigned, field) || !mayBeKeyField(f, field) || !canStoreAsKey(f, field, c) {
+			continue
+		}
+		hasRelatedName := slices.Max(rankKeyField(f, field, c)) > 0
+		if hasRelatedName {
+			candidates = append(candidates, field)
+		}
+	}
+	if len(candidates) == 0 {
+		return nil, false
+	}
+
+	// If the entries are elements of a JSON array, paths outside the array sort first. Taking the last of the
+	// best therefore prefers the element's own field.
+	best := lists.Best(candidates, func(field *piece) []int { return rankKeyField(f, field, c) })
+	return best[len(best)-1], true
+}
+
+// mayBeKeyField reports whether a piece has a name, is present in most entries, and doesn't just repeat a part.
+func mayBeKeyField(f facts, field *piece) bool {
+	// The index of a list element isn't a field, but has the built-in name "position".
+	if !field.isField() && field.name != "position" {
+		return false
+	}
+	for _, part := range f.parts {
+		if slices.Equal(part.values, field.values) {
+			return false
+		}
+	}
+	return isMajority(len(field.values), len(f.entries))
+}
+
+// rankKeyField ranks a field by how well its name fits a key column. Unrelated names score zero throughout.
+func rankKeyField(f facts, field *piece, c tableColumn) []int {
+	// The field task_id fits the column tasks.id.
+	namesTable := foldName(c.Name) == "id" && ownerOf(field.name) == lastOf(f.table.words)
+	return []int{
+		compareNames(field.plainName(), c.Name),
+		oneIf(namesTable),
+		resemblance(f, field, c),
+	}
 }
 
 // fingerprint is equal for keys that pair the same columns and pieces, in any order.
@@ -54,104 +242,42 @@ func (k rowKey) fingerprint() string {
 	return fmt.Sprint(pairs)
 }
 
-// assignParts returns every assignment of a subset of the parts to distinct columns. For the 7 in cart:7, these could be
-// {id: 7}, {user_id: 7} and the empty assignment.
-func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
-	ways := [][]column{nil}
-	for _, p := range lists.Head(parts, sample.MaxParts) {
-		var longer [][]column
-		for _, c := range lists.Filter(columns, func(c tableColumn) bool { return canIdentify(f, p, c) }) {
-			for _, way := range lists.Filter(ways, func(way []column) bool { return !hasColumn(way, c.Name) }) {
-				longer = append(longer, append(slices.Clip(way), p.intoKey(c)))
-			}
+func ignoresNeededPart(f facts, key rowKey) bool {
+	for _, part := range key.ignoredParts(f.parts) {
+		if !canIgnorePart(f, key, part) {
+			return true
 		}
-		ways = append(lists.Head(longer, maxAssignments), ways...) // the earlier ways remain, and leave p unassigned
 	}
-	return ways
+	return false
 }
 
-// canIdentify reports whether a column could hold a part's values as IDs.
-func canIdentify(f facts, p *piece, c tableColumn) bool {
-	// A field with the column's name has priority over the part, unless it just repeats the part's values.
-	claimsColumn := func(field *piece) bool {
-		hasOtherValues := len(field.values) > 0 && !slices.Contains(p.values, field.values[0])
-		return field.isField() && foldName(field.name) == foldName(c.Name) && hasOtherValues
-	}
-	switch named := f.table.named(p.name); {
-	case !canStoreAsKey(f, p, c) || c.IsComputed && !f.table.isInUniqueIndex(c.Name):
+// canIgnorePart reports whether a key may leave out a part. Entries that differ only in that part then write
+// to the same row.
+func canIgnorePart(f facts, key rowKey, part *piece) bool {
+	// The key uses the day of the flush, but the digits may be the real day in a format that init doesn't know.
+	if slices.ContainsFunc(key.columns, column.isFromClock) && part.allMatch(sample.Digits) {
 		return false
-	case p.isNamedByUser && len(named) > 0:
-		return slices.Contains(named, c)
-	case slices.ContainsFunc(f.fields, claimsColumn), c.Name == f.Column: // the column receives another value
-		return false
-	case p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
-		return false
-	case isDay(c) || isTime(c): // created_at and updated_at qualify only as part of a unique index
-		return p.isCalendar() && (f.table.isInUniqueIndex(c.Name) || !isRowTimestamp(c))
-	case f.table.isInUniqueIndex(c.Name): // any part will do, but a date such as 20260102 isn't a surrogate ID
-		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
-	isAmount := isPlainNumber(c) && (isCountName(c.Name) || slices.Contains(f.namedColumns(), c))
-	idKinds := []value.Kind{anyKind, value.Int64, value.Uint64, value.Text, value.UUID}
-	return !isAmount && slices.Contains(idKinds, c.Type.Kind)
-}
+	isInRedisKey := part.origin == partOfKeyName
+	isUnique := f.table.isUnique(key.columns)
 
-// completeIndex fills the other columns of an index from fields, or with the day of the flush. It returns nil if it can't.
-func completeIndex(f facts, key []column, index []tableColumn) []column {
-	key = slices.Clone(key)
-	for _, c := range index {
-		if hasColumn(key, c.Name) {
-			continue
-		}
-		switch field := findKeyField(f, key, c); {
-		case field != nil:
-			key = append(key, field.intoKey(c))
-		case f.As == Increments && isDay(c):
-			key = append(key, column{name: c.Name, typ: value.Type{Kind: value.Date}, defaultValue: defaultNow})
-		default:
-			return nil
-		}
+	// A part that the user named after a column is needed, unless it is in the name of a queue whose entries
+	// are unique without it.
+	if part.isNamedByUser && len(f.table.named(part.name)) > 0 {
+		return f.As == Queue && isInRedisKey && isUnique
 	}
-	return key
-}
 
-// findKeyField returns the unused field whose name is closest to that of a key column, or nil.
-func findKeyField(f facts, key []column, c tableColumn) *piece {
-	likeness := func(p *piece) []int {
-		namesTable := foldName(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for tasks.id
-		return []int{compareNames(p.plainName(), c.Name), oneIf(namesTable), resemblance(f, p, c)}
-	}
-	var candidates []*piece
-	for _, p := range f.fields {
-		hasName := p.isField() || p.name == "position" // the built-in name of a list element's index
-		repeatsPart := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
-		if !hasName || repeatsPart || usesPiece(key, p) {
-			continue
-		}
-		if isMajority(len(p.values), len(f.entries)) && canStoreAsKey(f, p, c) && slices.Max(likeness(p)) > 0 {
-			candidates = append(candidates, p)
-		}
-	}
-	best := lists.Best(candidates, likeness)
-	if len(best) == 0 {
-		return nil
-	}
-	return best[len(best)-1] // prefer an element's own field: paths outside its array sort first
-}
-
-// canIgnorePart reports whether a key may ignore a part. That is safe for deltas, which add up, for times, where the
-// latest wins, and for values that contain their own IDs.
-func canIgnorePart(f facts, k rowKey, p *piece) bool {
-	switch {
-	case slices.ContainsFunc(k.columns, column.isFromClock) && p.allMatch(sample.Digits):
-		return false // the part may be the day, in a format that init does not know
-	case p.isNamedByUser && len(f.table.named(p.name)) > 0: // the user named the part after a column
-		return f.As == Queue && p.origin == partOfKeyName && f.table.isUnique(k.columns)
-	case slices.ContainsFunc(k.columns, column.isFromField):
+	// An entry that carries its own ID in a field doesn't need the part.
+	if slices.ContainsFunc(key.columns, column.isFromField) {
 		return true
-	case f.As == Increments:
-		otherPartsSuffice := f.names.countParts() > 1 && f.table.isUnique(k.columns)
-		return p.origin == partOfKeyName || p.isNamedByUser || p.isCalendar() || otherPartsSuffice
 	}
-	return p.isCalendar() && f.hasOneValue() && f.soleValue().areTimes()
+
+	// Deltas can share a row, because they add up.
+	if f.As == Increments {
+		otherPartsSuffice := f.names.countParts() > 1 && isUnique
+		return isInRedisKey || part.isNamedByUser || part.isCalendar() || otherPartsSuffice
+	}
+
+	// Times from different days can share a row, because the latest wins.
+	return part.isCalendar() && f.hasOneValue() && f.soleValue().areTimes()
 }

@@ -9,11 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
-// This file lists the ways to turn the sampled Redis keys into rows:
-//
-//  1. selectKeys keeps the keys of one Redis type.
-//  2. splitByColumns divides them among several mappings if their names refer to different columns.
-//  3. listLayouts lists what a row could be for each mapping: a whole key, a field, a member or a JSON object.
+// This file lists what a row could be for one mapping: a whole Redis key, a field, a member or a JSON object.
+// selection.go and selection_split.go have already chosen the mapping's Redis keys.
 
 // A layout is one way to split the Redis keys of a selection into entries and pieces.
 type layout struct {
@@ -23,31 +20,124 @@ type layout struct {
 	path   string  // the path of a JSON array whose elements become the rows, or ""
 }
 
-// listLayouts returns the ways to read a selection, the most likely first. A new table takes the first.
-func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
-	for _, names := range listNamePatterns(s, r.As, t) {
-		payloads := listPayloads(s, names, r.As, t)
-		layouts = append(layouts, listJSONLayouts(s, names, payloads, r, t)...)
-		layouts = append(layouts, layout{names: names})
+// listLayouts returns the ways to read a selection, the most likely first. If the table doesn't exist yet, t is
+// nil and only the first is returned.
+func listLayouts(s selection, r *Request, t *table) []layout {
+	search := layoutSearch{selection: s, request: r, table: t}
 
-		hasElements := s.source == rows.List || (s.source == rows.Hash && names.isSet())
-		if !hasElements || areObjects(payloads) || r.mapsWholeValue() {
-			continue
-		}
-		// For 7|42, the literals are "", "|" and "", so literals[1] is the first separator.
-		if literals := sample.LiteralsBetweenParts(payloads); literals != nil && hasNumberPart(payloads[0], literals[1]) {
-			layouts = append(layouts, layout{names: names, values: valuePattern(literals)})
+	var layouts []layout
+	for _, names := range search.namePatterns() {
+		// The values may be read as JSON, used whole, or split at a separator.
+		payloads := search.payloads(names)
+		layouts = append(layouts, search.jsonLayouts(names, payloads)...)
+		layouts = append(layouts, layout{names: names})
+		if delimited, ok := search.delimitedLayout(names, payloads); ok {
+			layouts = append(layouts, delimited)
 		}
 	}
-	if t == nil {
+
+	if search.isForNewTable() {
 		return layouts[:1]
 	}
 	return layouts
 }
 
-// listPayloads returns the strings that may hold several values, as in {"id":7,"views":42} or 7|42.
-func listPayloads(s selection, names pattern, as Meaning, t *table) []string {
-	copiesToNewTable := !as.takes() && t == nil
+// A layoutSearch holds the inputs of listLayouts.
+type layoutSearch struct {
+	selection
+	request *Request
+	table   *table
+}
+
+func (s layoutSearch) isForNewTable() bool { return s.table == nil }
+
+// wholeRedisKey is the unset name pattern. A layout with it doesn't split a Redis key by field or member names.
+var wholeRedisKey pattern
+
+// namePatterns returns the candidates for layout.names, the most likely first.
+func (s layoutSearch) namePatterns() []pattern {
+	switch {
+	case s.each.isSet():
+		return []pattern{s.each}
+	case s.source == rows.Hash:
+		return s.hashPatterns()
+	case s.hasMembers() && !s.canMirrorSet():
+		return guessNamePatterns(sample.ListNames(s.chosen))
+	}
+	return []pattern{wholeRedisKey}
+}
+
+// canMirrorSet reports whether the sets can be copied to a new table by a mirror, which reads each set as a
+// whole. A mirror requires a placeholder in the pattern of the Redis keys, and limits the size of a set.
+func (s layoutSearch) canMirrorSet() bool {
+	if !s.isForNewTable() || !s.request.As.copies() {
+		return false
+	}
+	hasPlaceholder := !s.keys.IsFixed()
+	isTooLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
+	return hasPlaceholder && !isTooLarge
+}
+
+// hashPatterns returns the name patterns for a hash. A hash is either a collection with one row per field, or
+// an object that becomes a single row.
+func (s layoutSearch) hashPatterns() []pattern {
+	fields := sample.ListNames(s.chosen)
+	asCollection := guessNamePatterns(fields)
+	asObject := []pattern{wholeRedisKey}
+
+	// A single Redis key, or IDs in the field names, suggest a collection.
+	if s.keys.IsFixed() || namesContainIDs(fields) {
+		if s.isForNewTable() {
+			return asCollection
+		}
+		return slices.Concat(asCollection, asObject)
+	}
+
+	if !s.isForNewTable() && anyNameMatchesColumn(fields, s.table) {
+		return asObject
+	}
+	return slices.Concat(asObject, asCollection)
+}
+
+// guessNamePatterns returns the distinct patterns that field or member names may have, the most likely first.
+func guessNamePatterns(names []string) []pattern {
+	// Each guess lists the literals around the placeholders, or is nil if it doesn't fit the names. Two empty
+	// literals make the whole name one placeholder.
+	wholeName := []string{"", ""}
+	guesses := [][]string{
+		sample.LiteralsAroundIDs(names, sample.IDOrWord),
+		wholeName,
+		sample.LiteralsBetweenParts(names),
+		sample.LiteralsAroundIDs(names, sample.Digits),
+	}
+
+	var patterns []pattern
+	for _, literals := range guesses {
+		isSame := func(p pattern) bool { return slices.Equal(p.Literals, literals) }
+		if literals != nil && !slices.ContainsFunc(patterns, isSame) {
+			patterns = append(patterns, namePattern(literals))
+		}
+	}
+	return patterns
+}
+
+// namesContainIDs reports whether field names look like 7, post:7 or post-7, or are too many for an object.
+func namesContainIDs(names []string) bool {
+	if sample.LiteralsAroundIDs(names, sample.IDOrWord) != nil {
+		return true
+	}
+	aroundDigits := sample.LiteralsAroundIDs(names, sample.Digits)
+	hasDashBeforeDigits := aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-")
+	return hasDashBeforeDigits || len(lists.Distinct(names)) > maxFields
+}
+
+func anyNameMatchesColumn(names []string, t *table) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return len(closestTo(name, t.columns)) > 0 })
+}
+
+// payloads returns the strings that may hold several values, as in {"id":7,"views":42} or 7|42.
+func (s layoutSearch) payloads(names pattern) []string {
+	copiesToNewTable := !s.request.As.takes() && s.isForNewTable()
 	switch {
 	case s.hasMembers() && names.isSet():
 		return sample.ListNames(s.chosen)
@@ -59,20 +149,24 @@ func listPayloads(s selection, names pattern, as Meaning, t *table) []string {
 	return nil
 }
 
-// listJSONLayouts returns the layouts with one row per JSON object, or per element of an array in the payloads.
-func listJSONLayouts(s selection, names pattern, payloads []string, r *Request, t *table) (layouts []layout) {
-	if t == nil && r.mapsWholeValue() {
+// jsonLayouts returns the layouts with one row per JSON object, or per element of an array in the payloads.
+func (s layoutSearch) jsonLayouts(names pattern, payloads []string) []layout {
+	if s.isForNewTable() && s.request.mapsWholeValue() {
 		return nil
 	}
+
+	var layouts []layout
 	if areObjects(payloads) {
-		asJSON := layout{isJSON: true}
-		if !s.hasMembers() { // a member is the JSON itself, and has no other name
-			asJSON.names = names
+		perObject := layout{isJSON: true}
+		// A member is the JSON itself, so it has no separate name to match.
+		if !s.hasMembers() {
+			perObject.names = names
 		}
-		layouts = append(layouts, asJSON)
+		layouts = append(layouts, perObject)
 	}
+
 	supportsPath := s.source == rows.String || s.source == rows.List
-	if t != nil && supportsPath && !r.mapsWholeValue() {
+	if supportsPath && !s.isForNewTable() && !s.request.mapsWholeValue() {
 		for _, path := range listArrays(payloads) {
 			layouts = append(layouts, layout{isJSON: true, path: path})
 		}
@@ -80,47 +174,29 @@ func listJSONLayouts(s selection, names pattern, payloads []string, r *Request, 
 	return layouts
 }
 
-// hasNumberPart reports whether splitting the text yields a number, as with 7|42. The numbers in a timestamp don't
-// count.
-func hasNumberPart(text, separator string) bool {
-	return !dayAndTime.MatchString(text) && slices.ContainsFunc(strings.Split(text, separator), digitsOnly.MatchString)
+// delimitedLayout returns the layout that splits list elements or hash values such as 7|42 into parts.
+func (s layoutSearch) delimitedLayout(names pattern, payloads []string) (layout, bool) {
+	hasElements := s.source == rows.List || (s.source == rows.Hash && names.isSet())
+	if !hasElements || areObjects(payloads) || s.request.mapsWholeValue() {
+		return layout{}, false
+	}
+
+	// For 7|42, the literals are "", "|" and "".
+	literals := sample.LiteralsBetweenParts(payloads)
+	if literals == nil {
+		return layout{}, false
+	}
+	separator := literals[1]
+	if !hasNumberPart(payloads[0], separator) {
+		return layout{}, false
+	}
+	return layout{names: names, values: valuePattern(literals)}, true
 }
 
-// listNamePatterns returns the patterns that the fields or members may have. The zero value reads a key as a whole.
-func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
-	var wholeKey pattern
-	// A mirror treats a set as a whole and needs no pattern for its members. It requires a placeholder in the key pattern
-	// (IsFixed means that there is none), and limits the size of the set.
-	isLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
-	canMirrorSet := s.hasMembers() && t == nil && !s.keys.IsFixed() && !isLarge && as.copies()
-	switch {
-	case s.each.isSet():
-		return []pattern{s.each}
-	case s.source != rows.Hash && !s.hasMembers():
-		return []pattern{wholeKey}
-	case canMirrorSet:
-		return []pattern{wholeKey}
+// hasNumberPart reports whether splitting the text yields a number. The numbers in a timestamp don't count.
+func hasNumberPart(text, separator string) bool {
+	if dayAndTime.MatchString(text) {
+		return false
 	}
-	names := sample.ListNames(s.chosen)
-	aroundIDs := sample.LiteralsAroundIDs(names, sample.IDOrWord)
-	aroundDigits := sample.LiteralsAroundIDs(names, sample.Digits)
-	wholeName := []string{"", ""} // one placeholder with no text around it
-	for _, literals := range [][]string{aroundIDs, wholeName, sample.LiteralsBetweenParts(names), aroundDigits} {
-		if literals != nil && !slices.ContainsFunc(patterns, func(p pattern) bool { return slices.Equal(p.Literals, literals) }) {
-			patterns = append(patterns, namePattern(literals))
-		}
-	}
-	hasDashedIDs := aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-") // such as post-7
-	hasIDs := aroundIDs != nil || hasDashedIDs || len(lists.Distinct(names)) > maxFields
-	// A hash is either a collection with one row per field, or an object with one row in all (wholeKey). IDs in the field
-	// names or a single Redis key suggest a collection. Fields named after columns suggest an object.
-	switch {
-	case s.hasMembers(), t == nil && (hasIDs || s.keys.IsFixed()):
-		return patterns
-	case hasIDs, s.keys.IsFixed():
-		return append(patterns, wholeKey)
-	case t != nil && slices.ContainsFunc(names, func(name string) bool { return len(closestTo(name, t.columns)) > 0 }):
-		return []pattern{wholeKey}
-	}
-	return slices.Insert(patterns, 0, wholeKey)
+	return slices.ContainsFunc(strings.Split(text, separator), digitsOnly.MatchString)
 }

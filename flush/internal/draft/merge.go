@@ -4,159 +4,296 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file proposes each column's merge rule. It compares the sample with the rows to see which rules could damage
-// data.
+// This file proposes each column's merge rule, which says how a value from Redis is combined with the stored
+// one: it replaces it, is added to it (add), wins if it is larger (max), or leaves an existing one alone (first).
+// The comparison in storedValues shows which rules could damage data.
 
-// mergeReplace is the explicit form of the default merge rule.
-const mergeReplace value.Merge = "replace"
-
-// Thresholds for the ratio of a number in Redis to the stored one.
+// The default merge rule overwrites the stored value. A line can omit it or spell it out.
 const (
-	restartRatio = 0.75 // below this, a total may have restarted from zero
-	deltaRatio   = 0.5  // below this, the number looks like a delta
+	mergeOmitted value.Merge = ""
+	mergeReplace value.Merge = "replace"
 )
 
 const loweringHint = "check that the right rows are matched, and use --as increments if your old job adds these numbers"
 
-// proposeMerge lists the merge rules for a column. It asks about times and cached copies that could overwrite newer
-// data, and passes amounts on to proposeTakeMerge or proposeTotalMerge.
-func proposeMerge(f facts, key rowKey, source option[column], s storedValues) choice[column] {
-	unmerged := choice[column]{options: []option[column]{source}}
-	if key.appends() { // a new row has no stored value
-		return unmerged
-	}
-
+// proposeMerge lists the merge rules for a column. source is the option that pairs the column with its piece.
+func proposeMerge(f facts, key rowKey, source option[column], stored storedValues) choice[column] {
 	c := source.value
-	larger := offerMax(c)
-	keeping := c.withMerge(value.First, "it changes in SQL, or never: keeps an existing value")
-	overwriting := c.withMerge("", "it changes only in Redis: OVERWRITES the stored value, including edits made in SQL")
-	isLastTime := c.holdsTimes() && c.neverDecreases() && !f.As.copies()
-	keysShareRow := !key.isUnknown && len(key.ignoredParts(f.parts)) > 0
-	isFieldAmongCounters := !c.hasAmounts() && f.table != nil && c.isFromField() && f.As.counts()
+	withoutRule := choice[column]{options: []option[column]{source}}
 
-	// A field that equals most rows may be a cache. But a counter equals its row too, until it next changes.
-	// s.rows has one item per column, so its length says whether the mapping writes other columns from Redis too.
-	looksCached := !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1)
-	differing := len(s.rows[c.name]) - s.countEqual(c)
-	changesInRedis := f.As != unspecified && c.hasAmounts() && differing > equalByChance && !f.expires()
-	isCounter := f.As != Copy && c.hasAmounts() && (isCountName(c.name) || changesInRedis)
-
-	switch {
-	case isLastTime, c.holdsTimes() && keysShareRow:
-		larger.isFromName = isLastTime
-		return either(larger, c.withMerge("", "any of the times is acceptable: OVERWRITES the stored value"),
-			"should column "+quote(c.name)+" keep the latest time? Several Redis keys update the same row, and an older one may be written last.")
-	case isFieldAmongCounters:
-		if len(s.numbers) == 0 { // no counter is mapped, so commenting this line out could leave nothing to write
-			return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? The value isn't a counter.")
-		}
-		return only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
-	case looksCached && !isCounter:
-		return either(keeping, overwriting, "should Redis overwrite column "+quote(c.name)+"? Most rows already match, so Redis may just be a cache.").
-			reversedIf(changesInRedis)
-	case c.holdsTimes() && f.As == unspecified && slices.ContainsFunc(s.rows[c.name], comparison.isBehind):
-		return either(larger, overwriting, "should column "+quote(c.name)+" keep the latest time? At least one row is newer than Redis.")
-	case !c.hasAmounts(): // any other string, ID or time overwrites the stored one
-		return unmerged
-	case f.As.takes():
-		return proposeTakeMerge(f, key, c, s.numbers[c.name])
+	// A new row has no stored value to merge with.
+	if key.appends() {
+		return withoutRule
 	}
-	return proposeTotalMerge(f, key, source, s)
+
+	// These are the cases in which Redis could overwrite newer data.
+	switch {
+	case isLastSeenTime(f, c), c.holdsTimes() && redisKeysShareRow(f, key):
+		return proposeLatestTime(f, c)
+	case isFieldAmongCounters(f, c):
+		return proposeNonCounterMerge(c, stored)
+	case looksLikeCachedField(f, source, stored):
+		return proposeCachedMerge(f, c, stored)
+	case c.holdsTimes() && f.As == unspecified && stored.hasNewerRow(c):
+		question := "should column " + quote(c.name) + " keep the latest time? At least one row is newer than Redis."
+		return either(offerMax(c), offerOverwriting(c), question)
+	}
+
+	// Any other string, ID or time overwrites the stored one. Only amounts need a rule.
+	if !c.hasAmounts() {
+		return withoutRule
+	}
+	if f.As.takes() {
+		return proposeTakeMerge(f, key, c, stored.amounts[c.name])
+	}
+	return proposeTotalMerge(f, key, source, stored)
 }
 
 func offerMax(c column) option[column] {
 	return c.withMerge(value.Max, "it only increases: smaller values are ignored")
 }
 
-// proposeTotalMerge lists the merge rules for a number that stays in Redis. A running total has no safe default: max
-// ignores decreases, and without it a recreated Redis key resets the row.
-func proposeTotalMerge(f facts, key rowKey, source option[column], s storedValues) choice[column] {
-	c := source.value
-	lowering := s.numbers[c.name]
-	larger := offerMax(c)
-	replace := c.withMerge(mergeReplace, "it can decrease: OVERWRITES the stored value, even if a lost Redis key restarts from zero")
-	if lowering.IsMost() {
-		return either(larger, replace, lowering.String()+"; "+loweringHint).
-			reversedIf(f.As == Copy && !isCountName(c.name))
-	}
-	looksLikeTotal := f.As == unspecified && key.found > 0 && (isCountName(c.name) || f.expires())
-	if f.As != Totals && !looksLikeTotal {
-		return only(c, source.evidence, source.when)
-	}
-	larger.isFromName = c.neverDecreases()
-	// Likes can decrease, which max would ignore. Replacing is safe if another counter shows that no key was reset.
-	if areEquivalentNames(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 {
-		replace.agreeing = s.countNeverResetKeys()
-		replace.byChance = 1 // it takes at least two Redis keys to count as evidence
-	}
-	return either(larger, replace, "can the total in "+quote(c.name)+" decrease?").
-		reversedIf(!f.expires() && s.showsDecrease(c))
+func offerKeeping(c column) option[column] {
+	return c.withMerge(value.First, "it changes in SQL, or never: keeps an existing value")
 }
 
-// proposeTakeMerge decides whether a consumed number is added. --as increments implies that, unless an entry has
-// several numbers, which may include prices or states. Queue entries overwrite, unless the number may be a delta.
+func offerOverwriting(c column) option[column] {
+	return c.withMerge(mergeOmitted,
+		"it changes only in Redis: OVERWRITES the stored value, including edits made in SQL")
+}
+
+// isLastSeenTime reports whether a column such as last_seen receives times that aren't simply to be copied.
+func isLastSeenTime(f facts, c column) bool {
+	return c.holdsTimes() && c.neverDecreases() && !f.As.copies()
+}
+
+// redisKeysShareRow reports whether the row key ignores a part, such as the date in seen:2026-01-02:7.
+func redisKeysShareRow(f facts, key rowKey) bool {
+	return !key.isUnknown && len(key.ignoredParts(f.parts)) > 0
+}
+
+// proposeLatestTime handles times that may reach their row out of order.
+func proposeLatestTime(f facts, c column) choice[column] {
+	latest := offerMax(c)
+	latest.isFromName = isLastSeenTime(f, c)
+	anyTime := c.withMerge(mergeOmitted, "any of the times is acceptable: OVERWRITES the stored value")
+
+	question := "should column " + quote(c.name) + " keep the latest time? " +
+		"Several Redis keys update the same row, and an older one may be written last."
+	return either(latest, anyTime, question)
+}
+
+// isFieldAmongCounters reports whether an existing column receives a field such as title, although --as says
+// that Redis holds counters.
+func isFieldAmongCounters(f facts, c column) bool {
+	return f.table != nil && f.As.counts() && c.isFromField() && !c.hasAmounts()
+}
+
+// proposeNonCounterMerge offers the column without evidence, so that its line is commented out. If no counter
+// is mapped, that could leave nothing to write, so it asks instead.
+func proposeNonCounterMerge(c column, stored storedValues) choice[column] {
+	if len(stored.amounts) > 0 {
+		return only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
+	}
+	question := "should Redis overwrite column " + quote(c.name) + "? The value isn't a counter."
+	return either(offerKeeping(c), offerOverwriting(c), question)
+}
+
+// looksLikeCachedField reports whether a field that stays in Redis may just be a cached copy of its column.
+func looksLikeCachedField(f facts, source option[column], stored storedValues) bool {
+	c := source.value
+	if f.As.takes() || !stored.mayBeCached(c) {
+		return false
+	}
+
+	// A counter equals its row too, until it next changes.
+	isCounter := c.hasAmounts() && (isCountName(c.name) || amountChangesInRedis(f, c, stored))
+	if isCounter && f.As != Copy {
+		return false
+	}
+
+	mapsSeveralColumns := len(stored.byColumn) > 1
+	return source.isFromName || mapsSeveralColumns
+}
+
+// amountChangesInRedis reports whether the application appears to update a number in Redis: the user gave --as,
+// the Redis keys don't expire, and more than a few of them differ from their rows.
+func amountChangesInRedis(f facts, c column, stored storedValues) bool {
+	if !c.hasAmounts() {
+		return false
+	}
+	return f.As != unspecified && !f.expires() && stored.countDiffering(c) > equalByChance
+}
+
+func proposeCachedMerge(f facts, c column, stored storedValues) choice[column] {
+	question := "should Redis overwrite column " + quote(c.name) +
+		"? Most rows already match, so Redis may just be a cache."
+	if amountChangesInRedis(f, c, stored) {
+		return either(offerOverwriting(c), offerKeeping(c), question)
+	}
+	return either(offerKeeping(c), offerOverwriting(c), question)
+}
+
+// proposeTotalMerge lists the merge rules for a number that stays in Redis. A running total has no safe default:
+// max ignores decreases, and without it a recreated Redis key resets the row.
+func proposeTotalMerge(f facts, key rowKey, source option[column], stored storedValues) choice[column] {
+	c := source.value
+	lowering := stored.amounts[c.name]
+	larger := offerMax(c)
+	replace := c.withMerge(mergeReplace,
+		"it can decrease: OVERWRITES the stored value, even if a lost Redis key restarts from zero")
+
+	// Always ask before lowering most of the rows.
+	if lowering.IsMost() {
+		question := lowering.String() + "; " + loweringHint
+		prefersReplace := f.As == Copy && !isCountName(c.name)
+		return either(larger, replace, question).reversedIf(prefersReplace)
+	}
+
+	// A number that isn't a total is copied without a rule.
+	if !isRunningTotal(f, key, c) {
+		return only(c, source.evidence, source.when)
+	}
+
+	// A name such as views is evidence for max. Likes can decrease, so they need replace. That is safe if
+	// another counter shows, for more than one Redis key, that it was never reset.
+	larger.isFromName = c.neverDecreases()
+	isAheadOfAllRows := lowering.CountIfAllAhead() > 0
+	if areEquivalentNames(c.name, "likes") && !f.expires() && isAheadOfAllRows {
+		replace.agreeing = stored.countNeverResetKeys()
+		replace.byChance = 1
+	}
+
+	question := "can the total in " + quote(c.name) + " decrease?"
+	prefersReplace := !f.expires() && stored.showsDecrease(c)
+	return either(larger, replace, question).reversedIf(prefersReplace)
+}
+
+// isRunningTotal reports whether --as says that a number is a total or, without --as, whether it looks like one.
+func isRunningTotal(f facts, key rowKey, c column) bool {
+	if f.As != unspecified {
+		return f.As == Totals
+	}
+	return key.found > 0 && (isCountName(c.name) || f.expires())
+}
+
+// proposeTakeMerge lists the merge rules for a consumed number, which is either a delta or a current value.
 func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) choice[column] {
+	question := "should the numbers be added to column " + quote(c.name) + "?"
+	add := offerAsDelta(f, c, lowering)
+
+	// The keep_keys setting allows only numbers that add up.
+	if f.keepsKeys(f.As) {
+		return choice[column]{options: []option[column]{add}, question: question}
+	}
+
+	options := []option[column]{offerAsCurrentValue(f, c), add}
+	if isLikelyDelta(f, key, c, lowering) {
+		slices.Reverse(options)
+	}
+
+	// max comes first for a name such as best_score, and last otherwise.
+	larger := c.withMerge(value.Max, "keeps the larger value")
+	if hasAny(peaks, stems(c.name)) {
+		options = slices.Insert(options, 0, larger)
+	} else {
+		options = append(options, larger)
+	}
+	return choice[column]{options: options, question: question}
+}
+
+// offerAsDelta returns the option to add, which --as increments asks for. An entry with several numbers may
+// include prices or states, so the flag then applies only to those that are named like counts.
+func offerAsDelta(f facts, c column, lowering *value.Lowering) option[column] {
 	add := c.withMerge(value.Add, "a delta: added to the stored value")
-	replace := c.withMerge(mergeReplace, "a current value: the last one OVERWRITES the stored value")
+
 	isOnlyNumber := !f.isOneOfSeveral && (!c.isFromRedis() || c.from.origin == wholeValue)
 	add.isFromUser = f.As == Increments && (isOnlyNumber || isCountName(c.name))
+	if lowering.AreMostEqual() {
+		add.doubt = "most sampled rows already equal Redis, so adding may double them; " +
+			"for running totals, use --as totals"
+	}
+	return add
+}
+
+// offerAsCurrentValue returns the option to overwrite, which --as queue asks for.
+func offerAsCurrentValue(f facts, c column) option[column] {
+	replace := c.withMerge(mergeReplace, "a current value: the last one OVERWRITES the stored value")
 	replace.isFromUser = f.As == Queue
 	if !isStateName(c.name) {
 		replace.doubt = "they may be deltas"
 	}
-	if lowering.AreMostEqual() {
-		add.doubt = "most sampled rows already equal Redis, so adding may double them; for running totals, use --as totals"
-	}
-	// Events with a composite key and no rows yet may be meant for a summary table, such as one row per day and URL.
-	mayAggregateEvents := key.found == 0 && f.isSequence() && len(key.columns) > 1
-	mayAddUp := f.As == Increments || lowering.IsMost() || mayAggregateEvents
-	prefersReplace := !mayAddUp || isStateName(c.name) || lowering.AreMostEqual()
-	merges := either(add, replace, "should the numbers be added to column "+quote(c.name)+"?").reversedIf(prefersReplace)
-	larger := c.withMerge(value.Max, "keeps the larger value")
-	if hasAny(peaks, stems(c.name)) {
-		merges.options = slices.Insert(merges.options, 0, larger)
-	} else {
-		merges.options = append(merges.options, larger)
-	}
-	if f.keepsKeys(f.As) { // the mapping gets keep_keys, which allows only numbers that add up
-		merges.options = []option[column]{add}
-	}
-	return merges
+	return replace
 }
 
-// askAboutNulls asks before a JSON null clears a stored value, because it may just mean "no value".
+// isLikelyDelta reports whether a consumed number is more likely a delta than a current value.
+func isLikelyDelta(f facts, key rowKey, c column, lowering *value.Lowering) bool {
+	if isStateName(c.name) || lowering.AreMostEqual() {
+		return false
+	}
+	if f.As == Increments || lowering.IsMost() {
+		return true
+	}
+	// Events with a composite key and no rows yet may be meant for a summary table, such as one with a row per
+	// day and URL.
+	return f.isSequence() && len(key.columns) > 1 && key.found == 0
+}
+
+// askAboutNulls turns the choice of a merge rule into a question if a JSON null would clear a stored value,
+// because the null may just mean "no value".
 func askAboutNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 	c := resolve(merges).assumed()
-	hasNull := c.isFromRedis() && c.from.hasNull
-	ignoresNull := c.merge == value.Add || c.merge == value.Max || c.merge == value.First
-	if f.table == nil || key.appends() || !hasNull || ignoresNull {
+	if f.table == nil || key.appends() || !overwritesWithNull(c) {
 		return merges
 	}
-	keeping := c.withMerge(value.First, "keeps an existing value, even if Redis has a different one")
-	erasing := c.withMerge(c.merge, "Redis is the source of truth: OVERWRITES the stored value, even with null")
-	asking := either(keeping, erasing, "should a JSON null clear column "+quote(c.name)+"?")
-	asking.options = append(asking.options, lists.Filter(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
-	return asking
+
+	options := []option[column]{
+		c.withMerge(value.First, "keeps an existing value, even if Redis has a different one"),
+		c.withMerge(c.merge, "Redis is the source of truth: OVERWRITES the stored value, even with null"),
+	}
+	for _, other := range merges.options {
+		if other.value.merge != c.merge {
+			options = append(options, other)
+		}
+	}
+	return choice[column]{options: options, question: "should a JSON null clear column " + quote(c.name) + "?"}
 }
 
-// withMerges repeats each option of a question for every plausible merge rule.
-func withMerges(f facts, key rowKey, sources []option[column], s storedValues) (options []option[column]) {
+func overwritesWithNull(c column) bool {
+	hasNull := c.isFromRedis() && c.from.hasNull
+	ignoresNull := c.merge == value.Add || c.merge == value.Max || c.merge == value.First
+	return hasNull && !ignoresNull
+}
+
+// withMerges repeats each option of a question for every plausible merge rule, so that one answer decides both.
+func withMerges(f facts, key rowKey, sources []option[column], stored storedValues) []option[column] {
+	var options []option[column]
 	for _, source := range sources {
-		merges := resolve(askAboutNulls(f, key, proposeMerge(f, key, source, s))).options
-		for _, o := range merges {
-			if o.when != source.when {
-				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ") // source.when may be empty
-			}
-			// Without a merge rule, the value replaces the stored one. The option's comment must say so once.
-			if o.value.merge == "" && !key.appends() && !strings.Contains(o.when, "OVERWRITES") {
-				o.when += "; OVERWRITES the stored value"
-			}
-			options = append(options, o)
+		merges := proposeMerge(f, key, source, stored)
+		merges = askAboutNulls(f, key, merges)
+		for _, merged := range resolve(merges).options {
+			merged.when = describeSourceAndMerge(key, source, merged)
+			options = append(options, merged)
 		}
 	}
 	return options
+}
+
+// describeSourceAndMerge joins the comments of a column's source and its merge rule.
+func describeSourceAndMerge(key rowKey, source, merged option[column]) string {
+	comment := merged.when
+	if merged.when != source.when {
+		// The separator is dropped if the source has no comment.
+		comment = strings.TrimPrefix(source.when+"; "+merged.when, "; ")
+	}
+
+	// Without a merge rule, the value replaces the stored one. The comment must say so once.
+	overwrites := merged.value.merge == mergeOmitted && !key.appends()
+	if overwrites && !strings.Contains(comment, "OVERWRITES") {
+		comment += "; OVERWRITES the stored value"
+	}
+	return comment
 }

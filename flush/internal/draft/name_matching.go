@@ -8,7 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// How closely two names agree.
+// This file matches names in Redis to the names of columns, such as views to view_count.
+
+// How closely two names agree, from least to most.
 const (
 	otherName  = iota
 	withSuffix // views and view_count
@@ -16,29 +18,52 @@ const (
 	sameName
 )
 
-// compareNames rates how closely two names match. A state is a value that can't be added up, such as a rating.
-// Counting it changes its meaning, so rating_count doesn't match rating. It does match the plural, ratings.
+// compareNames rates how closely two names match, from otherName to sameName.
 func compareNames(a, b string) int {
+	if a == b {
+		return sameName
+	}
+
 	short := lists.Map(words(a), singular)
 	long := lists.Map(words(b), singular)
 	if len(short) > len(long) {
 		short, long = long, short
 	}
-	bothCounts := slices.Contains(countSuffixes, lastOf(short)) && slices.Contains(countSuffixes, lastOf(long))
-	isState := slices.Contains(states, lastOf(short)) && !strings.HasSuffix(a, "s") && !strings.HasSuffix(b, "s")
 	switch {
-	case a == b:
-		return sameName
 	case len(short) == 0:
 		return otherName
-	case strings.Join(short, "") == strings.Join(long, ""):
+	case haveSameLetters(short, long):
 		return otherStyle
-	case len(short) > 1 && bothCounts && slices.Equal(short[:len(short)-1], long[:len(long)-1]): // view_count and view_cnt
+	case differInCountSuffix(short, long):
 		return withSuffix
-	case slices.Contains(plainSuffixes, lastOf(long)) && !isState && strings.Join(short, "") == strings.Join(long[:len(long)-1], ""):
-		return withSuffix // views and view_count
+	case !addsPlainSuffix(short, long):
+		return otherName
 	}
-	return otherName
+
+	// A suffix changes the meaning of a state, which is a value that can't be added up. So rating_count doesn't
+	// match rating. It does match the plural, ratings.
+	isPlural := strings.HasSuffix(a, "s") || strings.HasSuffix(b, "s")
+	if endsWithOneOf(short, states) && !isPlural {
+		return otherName
+	}
+	return withSuffix
+}
+
+// haveSameLetters compares two names without their word boundaries, so that page_view equals pageview.
+func haveSameLetters(a, b []string) bool { return strings.Join(a, "") == strings.Join(b, "") }
+
+// differInCountSuffix reports whether two names count the same thing, as view_count and view_cnt do.
+func differInCountSuffix(a, b []string) bool {
+	if !endsWithOneOf(a, countSuffixes) || !endsWithOneOf(b, countSuffixes) {
+		return false
+	}
+	counted := dropLastWord(a)
+	return len(counted) > 0 && slices.Equal(counted, dropLastWord(b))
+}
+
+// addsPlainSuffix reports whether long is short followed by a plain suffix, as with view and view_count.
+func addsPlainSuffix(short, long []string) bool {
+	return endsWithOneOf(long, plainSuffixes) && haveSameLetters(short, dropLastWord(long))
 }
 
 // areEquivalentNames reports whether two names differ at most in spelling and a plain suffix.
@@ -53,20 +78,41 @@ func closestTo(name string, columns []tableColumn) []tableColumn {
 // frameworkPrefix matches the key prefixes that Django (":1:") and Laravel ("myapp_database_") add.
 var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 
-// namedByPattern returns the columns named in a pattern, provided that its other words come from the table or its
-// foreign keys. So article:*:views names views. Any extra word may change the meaning, as in daily:views:*.
+// namedByPattern returns the columns that the literals of a pattern name: article:*:views names articles.views.
+// The pattern's other words must be neutral, because an extra word may change the meaning, as in daily:views:*.
 func namedByPattern(literals []string, t *table) []tableColumn {
-	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(columnNames(t.columns), ownerOf))
-	columns := lists.Filter(t.columns, func(c tableColumn) bool { return !isReference(c.Name) && !t.isInUniqueIndex(c.Name) })
-	patternWords := words(frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), ""))
+	unprefixed := frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), "")
+	patternWords := words(unprefixed)
+	neutral := listNeutralWords(t)
+	columns := listNonIDColumns(t)
+
 	// Try each run of consecutive words as the column name, starting from the end of the pattern.
 	for end := len(patternWords); end > 0; end-- {
 		for start := range end {
-			others := lists.Map(slices.Concat(patternWords[:start], patternWords[end:]), singular)
-			if named := closestTo(strings.Join(patternWords[start:end], "_"), columns); named != nil && len(without(others, neutral)) == 0 {
+			otherWords := slices.Concat(patternWords[:start], patternWords[end:])
+			extraWords := without(lists.Map(otherWords, singular), neutral)
+			if len(extraWords) > 0 {
+				continue
+			}
+
+			name := strings.Join(patternWords[start:end], "_")
+			if named := closestTo(name, columns); len(named) > 0 {
 				return named
 			}
 		}
 	}
 	return nil
+}
+
+// listNeutralWords returns the words that don't change what a pattern means: those in the table's name, two
+// generic ones, and the owners of the table's foreign keys.
+func listNeutralWords(t *table) []string {
+	owners := lists.Map(columnNames(t.columns), ownerOf)
+	return slices.Concat(t.words, stems("stats counters"), owners)
+}
+
+func listNonIDColumns(t *table) []tableColumn {
+	return lists.Filter(t.columns, func(c tableColumn) bool {
+		return !isReference(c.Name) && !t.isInUniqueIndex(c.Name)
+	})
 }

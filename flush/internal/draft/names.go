@@ -6,12 +6,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file infers meaning from English names: that views matches view_count, that user_id refers to a user, or that
+// This file infers meaning from English names: that likes is a count, that user_id refers to a user, or that
 // created_at holds a time.
 
 // The words in these two lists can be evidence, so adding one may enable a line without asking the user.
 var (
-	plainSuffixes     = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
+	// plainSuffixes don't change what a name means: views_total means views.
+	plainSuffixes = append(stems("total at"), countSuffixes...)
+
+	// monotonicCounters never decrease.
 	monotonicCounters = append(stems("clicks impressions downloads plays pulls"), views...)
 )
 
@@ -19,39 +22,62 @@ var (
 var (
 	countSuffixes = stems("count cnt num")
 	views         = stems("views pageviews pv visits hits")
-	fillers       = append(stems("id"), plainSuffixes...)
 	timeWords     = stems("at time timestamp ts date datetime seen created updated modified")
 	periods       = stems("day date hour week month year period bucket")
-	milestones    = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
-	states        = stems("avg average mean percent ratio per last latest current first min status state type version level code " +
-		"price rate rating score rank position progress priority limit")
-	actions = stems("action op operation deleted removed")
-	peaks   = stems("max peak best highest highscore longest")
+	actions       = stems("action op operation deleted removed")
+	peaks         = stems("max peak best highest highscore longest")
+
+	// fillers say nothing about the subject of a name.
+	fillers = append(stems("id"), plainSuffixes...)
+
+	// milestones are events in the life of a row, as in deleted_at.
+	milestones = stems("deleted removed archived revoked verified confirmed banned locked " +
+		"canceled cancelled expires published")
+
+	// states are numbers that can't be added up.
+	states = stems("avg average mean percent ratio per last latest current first min status state type " +
+		"version level code price rate rating score rank position progress priority limit")
 )
 
-// isCountName reports whether a name is a plural or has a count suffix, and isn't a state: likes, but not
-// last_likes.
+// isCountName reports whether a name suggests a number that adds up, such as likes or like_count. A word for a
+// state or a peak rules that out, as in last_likes or max_likes.
 func isCountName(name string) bool {
-	all := stems(name)
 	last := lastOf(words(name))
 	if slices.Contains([]string{"count", "cnt", "num", "total", "sum"}, last) {
-		all = all[:max(0, len(all)-2)] // ignore the counted word too: rating is a state, but rating_count is a count
-	} else if singular(last) == last && !slices.Contains(monotonicCounters, last) {
-		return false
+		// Ignore the suffix and the word that it counts: rating is a state, but rating_count is a count.
+		withoutSuffix := dropLastWord(stems(name))
+		qualifiers := dropLastWord(withoutSuffix)
+		return !hasStateOrPeak(qualifiers)
 	}
-	return !hasAny(states, all) && !hasAny(peaks, all)
+
+	isPlural := singular(last) != last
+	if isPlural || slices.Contains(monotonicCounters, last) {
+		return !hasStateOrPeak(stems(name))
+	}
+	return false
+}
+
+func hasStateOrPeak(nameStems []string) bool {
+	return hasAny(states, nameStems) || hasAny(peaks, nameStems)
+}
+
+// isMonotonicName reports whether a column is named after a counter that can't decrease, such as view_count.
+func isMonotonicName(column string) bool {
+	counted := without(stems(column), plainSuffixes)
+	return len(counted) == 1 && slices.Contains(monotonicCounters, counted[0])
 }
 
 // isStateName reports whether a name suggests a number that can't be added up, such as a price or a rating.
 func isStateName(name string) bool { return hasAny(states, stems(name)) && !isCountName(name) }
 
-// ownerOf returns the entity that a foreign key column refers to, such as "user" for user_id, or "" for other columns.
+// ownerOf returns the entity that a foreign key column refers to, such as "user" for user_id. It returns "" for
+// other columns, including a plain id.
 func ownerOf(column string) string {
-	s := stems(column)
+	nameStems := stems(column)
 	switch {
-	case len(s) > 1 && slices.Contains([]string{"id", "uuid"}, lastOf(s)):
-		return s[len(s)-2]
-	case slices.Equal(s, []string{"uid"}):
+	case endsWithOneOf(nameStems, []string{"id", "uuid"}):
+		return lastOf(dropLastWord(nameStems))
+	case slices.Equal(nameStems, []string{"uid"}):
 		return "user"
 	}
 	return ""
@@ -64,32 +90,33 @@ func isReference(column string) bool { return ownerOf(column) != "" }
 func isPlainNumber(c tableColumn) bool {
 	isNumeric := c.Type.Kind == anyKind || c.Type.Kind.IsNumber()
 	isID := isReference(c.Name) || foldName(c.Name) == "id"
-	return isNumeric && !isID && !slices.Contains(timeWords, lastOf(words(c.Name)))
+	return isNumeric && !isID && !endsWithOneOf(words(c.Name), timeWords)
 }
 
-// isTime reports whether a column holds timestamps, even if it is declared as text.
+// isTime reports whether a column holds timestamps. For a text column, the name decides.
 func isTime(c tableColumn) bool {
-	isText := c.Type.Kind == anyKind || c.Type.Kind == value.Text
-	return c.Type.Kind == value.Timestamp || isText && !isDay(c) && slices.Contains(timeWords, lastOf(stems(c.Name)))
+	if isTextOrUntyped(c) {
+		return !isDay(c) && endsWithOneOf(stems(c.Name), timeWords)
+	}
+	return c.Type.Kind == value.Timestamp
 }
 
-// isDay reports whether a column holds dates, even if it is declared as text.
+// isDay reports whether a column holds dates. For a text column, the name decides.
 func isDay(c tableColumn) bool {
-	isText := c.Type.Kind == anyKind || c.Type.Kind == value.Text
-	return c.Type.Kind == value.Date || isText && slices.Contains([]string{"day", "date", "on"}, lastOf(words(c.Name)))
+	if isTextOrUntyped(c) {
+		return endsWithOneOf(words(c.Name), []string{"day", "date", "on"})
+	}
+	return c.Type.Kind == value.Date
 }
+
+func isTextOrUntyped(c tableColumn) bool { return c.Type.Kind == value.Text || c.Type.Kind == anyKind }
 
 // isRowTimestamp reports whether a column looks like created_at or updated_at.
 func isRowTimestamp(c tableColumn) bool {
-	return isTime(c) && (isUpdateTime(c) || hasAny(stems("created create inserted"), stems(c.Name)))
+	isCreationTime := hasAny(stems("created create inserted"), stems(c.Name))
+	return isTime(c) && (isCreationTime || isUpdateTime(c))
 }
 
 func isUpdateTime(c tableColumn) bool {
 	return hasAny(stems("updated update modified"), stems(c.Name))
-}
-
-// isMonotonicName reports whether a column is named after a counter that can't decrease, such as view_count.
-func isMonotonicName(column string) bool {
-	name := without(stems(column), plainSuffixes)
-	return len(name) == 1 && slices.Contains(monotonicCounters, name[0])
 }

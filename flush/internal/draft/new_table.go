@@ -4,47 +4,72 @@ import (
 	"cmp"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// proposeNewTable names a column after every part of the names, and after every field. The hash user:7 with the field
-// firstName gives the key id and the column first_name. The entries of a queue become rows without a key.
-func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
+// proposeNewTable proposes a column for every part and every field. The hash user:7 with the field firstName
+// gives the key id and the column first_name. The entries of a queue become rows without a key.
+func proposeNewTable(f facts) (choice[rowKey], []choice[column]) {
 	f.nameParts(f.fields, f.namesInNewTable)
-	taken := []string{dialect.VersionColumn} // reserved for Lockkeeper's own column
-	named := evidence{isFromName: true}
-	newColumn := func(name string, t value.Type, from *piece) column {
-		name = text.FirstFree(taken, name)
-		taken = append(taken, name)
-		return column{name: name, typ: t, from: from, isKey: from.isPartOfName()}
-	}
-	var k rowKey
-	for _, p := range f.parts {
-		c := newColumn(p.name, p.typeOfNewPart(), p)
+
+	// The name of Lockkeeper's own column is reserved.
+	builder := newColumnBuilder{usedNames: []string{dialect.VersionColumn}}
+	var key rowKey
+	var columns []column
+	for _, part := range f.parts {
+		c := builder.add(part.name, part.typeOfNewPart(), part)
 		if f.queuesEvents() {
-			columns = append(columns, only(c, named, ""))
+			columns = append(columns, c)
 		} else {
-			k.columns = append(k.columns, c)
+			key.columns = append(key.columns, c)
 		}
 	}
-	for _, p := range f.fields {
-		name := cmp.Or(snakeCase(p.name), "field")
-		if p.origin == wholeValue {
-			name = cmp.Or(f.Column, f.nameOfValue(), name)
-		}
-		t := p.typeOfValue(name)
-		switch {
-		case p.origin == elementID && f.source == rows.Stream:
-			name = "entry_id"
-			t = value.Type{Kind: value.Text}
-		case p.origin == wholeValue && f.source == rows.SortedSet && t.Kind != value.Timestamp:
-			t = value.Type{Kind: value.Float64} // scores are floats, even if all the sampled ones are whole numbers
-		}
-		columns = append(columns, only(newColumn(name, t, p), named, ""))
+	for _, field := range f.fields {
+		name, typ := defineNewColumn(f, field)
+		columns = append(columns, builder.add(name, typ, field))
 	}
-	return only(k, named, ""), columns
+
+	return enabledByName(key), lists.Map(columns, enabledByName[column])
+}
+
+// enabledByName returns a choice that needs no question, because its only option is named after the data.
+func enabledByName[T any](proposed T) choice[T] {
+	return only(proposed, evidence{isFromName: true}, "")
+}
+
+// A newColumnBuilder gives the columns of a new table distinct names.
+type newColumnBuilder struct {
+	usedNames []string
+}
+
+// add reserves the name, with a suffix if it is already in use, and returns the column.
+func (b *newColumnBuilder) add(name string, typ value.Type, from *piece) column {
+	name = text.FirstFree(b.usedNames, name)
+	b.usedNames = append(b.usedNames, name)
+	return column{name: name, typ: typ, from: from, isKey: from.isPartOfName()}
+}
+
+// defineNewColumn returns the column name and type for a piece that isn't a part.
+func defineNewColumn(f facts, p *piece) (string, value.Type) {
+	if p.origin == elementID && f.source == rows.Stream {
+		return "entry_id", value.Type{Kind: value.Text}
+	}
+
+	name := cmp.Or(snakeCase(p.name), "field")
+	if p.origin == wholeValue {
+		name = cmp.Or(f.Column, f.nameOfValue(), name)
+	}
+	typ := p.typeOfValue(name)
+
+	// Scores are floats, even if all the sampled ones are whole numbers.
+	isScore := p.origin == wholeValue && f.source == rows.SortedSet
+	if isScore && typ.Kind != value.Timestamp {
+		typ = value.Type{Kind: value.Float64}
+	}
+	return name, typ
 }
 
 func (p *piece) typeOfNewPart() value.Type {
@@ -54,24 +79,30 @@ func (p *piece) typeOfNewPart() value.Type {
 	return p.inferType(acceptsCanonical)
 }
 
-// namesInNewTable returns column names for a part, the best first. The 7 in user:7 becomes id if it identifies the row on
-// its own, and user_id otherwise.
-func (d *reading) namesInNewTable(p *piece) (names []string) {
-	kind := p.typeOfNewPart().Kind
-	// The elements of a list, set or stream share the parts of their Redis key, so a part alone can't identify their rows.
-	hasElements := !d.names.isSet() && d.source != rows.Hash && d.source != rows.String && d.source != rows.JSON
+// namesInNewTable returns column names for a part, the best first. The 7 in user:7 becomes id if it identifies
+// the row on its own, and user_id otherwise.
+func (d *reading) namesInNewTable(part *piece) []string {
+	var names []string
+	kind := part.typeOfNewPart().Kind
 	switch {
 	case kind == value.Date:
 		names = append(names, "day")
-	case p.origin == partOfEntryName && kind == value.Text && p.wordBefore == "":
+	case part.origin == partOfEntryName && kind == value.Text && part.wordBefore == "":
 		names = append(names, "name")
-	case len(d.parts) == 1 && !hasElements:
+	case len(d.parts) == 1 && d.partsIdentifyEntry():
 		names = append(names, "id")
 	}
-	if p.wordBefore != "" {
-		names = append(names, singular(p.wordBefore)+"_id")
+
+	if part.wordBefore != "" {
+		names = append(names, singular(part.wordBefore)+"_id")
 	}
 	return append(names, "id", "id_2", "id_3")
+}
+
+// partsIdentifyEntry reports whether the parts tell all entries apart. They don't for the unnamed elements of a
+// list, set or stream, which share the parts of their Redis key.
+func (d *reading) partsIdentifyEntry() bool {
+	return d.names.isSet() || d.source == rows.Hash || d.source == rows.String || d.source == rows.JSON
 }
 
 // nameOfValue derives a column name from the end of the pattern, as in article:*:views or last_seen, or returns "".
@@ -79,5 +110,6 @@ func (d *reading) nameOfValue() string {
 	if d.source == rows.SortedSet || d.source == rows.List {
 		return ""
 	}
-	return snakeCase(d.keys.Literals[len(d.keys.Parts)]) // the text after the last placeholder
+	afterLastPlaceholder := d.keys.Literals[len(d.keys.Parts)]
+	return snakeCase(afterLastPlaceholder)
 }

@@ -7,84 +7,121 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
+// The notes that can end a mapping. Each %s stands for a list of field or column names.
+const (
+	assumesRPushNote = `WARNING: This file assumes that the application uses RPUSH. ` +
+		`If it uses LPUSH, set "oldest: right", or the entries will be written in reverse order.`
+	keepsRowsNote = "WARNING: Entries that are removed from Redis keep their rows. " +
+		`Deleting them requires "write: upsert" and a key column for every placeholder.`
+	stopOldJobNote = "Stop your old job before the first run, or both may write the same values. " +
+		`If it does more than this mapping, such as subtracting or updating another column, use "sql".`
+	copiesValuesNote = "This mapping copies values and leaves them in Redis. " +
+		"If they are deltas or a queue, run init again with --as."
+
+	keptFieldsNote = `Unmapped fields stay in Redis: %s. To write one, set it as a column's "field".`
+	lostFieldsNote = "These fields are lost unless you map them, because take removes them from Redis: %s."
+
+	unchangedNote  = "Unmapped columns are left unchanged: %s. Add any whose field is missing from the sample."
+	alwaysNullNote = "WARNING: Inserted rows will have NULL in %s. " +
+		"If the application expects a value, map the column or give it a default in the database."
+	sometimesNullNote = "WARNING: Some entries have no value for %s, so rows inserted for them will have NULL there."
+)
+
 // listNotes returns the comments that end a mapping. The command repeats each WARNING on standard error.
 func listNotes(m *mapping) []string {
 	var notes []string
 	if m.table != nil {
-		notes = slices.Concat(noteUnmappedFields(m), noteUnmappedColumns(m))
+		notes = slices.Concat(notesOnUnmappedFields(m), notesOnUnmappedColumns(m))
 	}
-	if m.As == Queue && m.oldest.verdict == suggested { // nothing shows which end of the list is the oldest
-		notes = append(notes, `WARNING: This file assumes that the application uses RPUSH. If it uses LPUSH, set "oldest: right", `+
-			"or the entries will be written in reverse order.")
+
+	// The "oldest" line is commented out if nothing shows which end of the list is the oldest.
+	if m.As == Queue && m.oldest.verdict == suggested {
+		notes = append(notes, assumesRPushNote)
 	}
 	// "missing: keep" is enabled without a question only if the mapping is unable to delete rows.
 	if m.missing.verdict == active && m.missing.assumed() == "keep" {
-		notes = append(notes, "WARNING: Entries that are removed from Redis keep their rows. "+
-			`Deleting them requires "write: upsert" and a key column for every placeholder.`)
+		notes = append(notes, keepsRowsNote)
 	}
 	if m.As.takes() {
-		notes = append(notes, "Stop your old job before the first run, or both may write the same values. "+
-			`If it does more than this mapping, such as subtracting or updating another column, use "sql".`)
+		notes = append(notes, stopOldJobNote)
 	}
 	if m.As == unspecified {
-		notes = append(notes, "This mapping copies values and leaves them in Redis. If they are deltas or a queue, run init again with --as.")
+		notes = append(notes, copiesValuesNote)
 	}
 	return notes
 }
 
-func noteUnmappedFields(m *mapping) []string {
+// notesOnUnmappedFields says what happens to the fields that no column receives.
+func notesOnUnmappedFields(m *mapping) []string {
 	unused := listUnusedPieces(m.facts, m.rowKey(), assumedColumns(m.columns))
 	fields := namesOf(lists.Filter(unused, (*piece).isField))
 	if !m.losesFields() {
-		return noteNames(`Unmapped fields stay in Redis: %s. To write one, set it as a column's "field".`, fields)
+		return formatNote(keptFieldsNote, fields)
 	}
-	if m.isReady() { // a file without questions gets a dry run, which reports the lost fields
+
+	// A file without questions gets a dry run, which already reports the lost fields.
+	if m.isReady() {
 		return nil
 	}
-	return noteNames("These fields are lost unless you map them, because take removes them from Redis: %s.", fields)
+	return formatNote(lostFieldsNote, fields)
 }
 
-// noteUnmappedColumns names the columns that the mapping doesn't write, and those that it leaves NULL in inserted rows.
-func noteUnmappedColumns(m *mapping) []string {
-	const unchanged = "Unmapped columns are left unchanged: %s. Add any whose field is missing from the sample."
-	columns := assumedColumns(m.columns)
-	unmapped := m.table.freeColumns(m.rowKey().columns, columns)
+// notesOnUnmappedColumns names the columns that the mapping doesn't write, and those that it leaves NULL in
+// inserted rows.
+func notesOnUnmappedColumns(m *mapping) []string {
+	mapped := assumedColumns(m.columns)
 	mayInsert := slices.ContainsFunc(m.write.options, func(o option[string]) bool { return o.value != update })
-	if !mayInsert {
-		return noteNames(unchanged, columnNames(unmapped))
-	}
 
-	var alwaysNull, sometimesNull, others []string
-	for _, c := range unmapped {
-		if defaultsToNull(c) {
+	var alwaysNull, unchanged []string
+	for _, c := range m.table.freeColumns(m.rowKey().columns, mapped) {
+		if mayInsert && defaultsToNull(c) {
 			alwaysNull = append(alwaysNull, c.Name)
 		} else {
-			others = append(others, c.Name)
+			unchanged = append(unchanged, c.Name)
 		}
 	}
-	for _, c := range columns {
-		if c.isFromField() && len(c.from.values) < len(m.entries) && defaultsToNull(m.table.declared(c)) {
-			sometimesNull = append(sometimesNull, c.name)
-		}
-	}
-	warning := "WARNING: Inserted rows will have NULL in %s. If the application expects a value, map the column or give it a default in the database."
-	hasUnmappedWholeEntry := m.whole != nil && !usesPiece(columns, m.whole) // no column stores all fields as JSON
-	if m.losesFields() && hasUnmappedWholeEntry {
-		warning += " If the sample missed a rare field for it, take discards that field."
+
+	if !mayInsert {
+		return formatNote(unchangedNote, unchanged)
 	}
 	return slices.Concat(
-		noteNames(warning, alwaysNull),
-		noteNames("WARNING: Some entries have no value for %s, so rows inserted for them will have NULL there.", sometimesNull),
-		noteNames(unchanged, others),
+		notesOnAlwaysNull(m, mapped, alwaysNull),
+		notesOnSometimesNull(m, mapped),
+		formatNote(unchangedNote, unchanged),
 	)
+}
+
+// notesOnAlwaysNull warns about the named columns, which are NULL in every inserted row.
+func notesOnAlwaysNull(m *mapping, mapped []column, names []string) []string {
+	format := alwaysNullNote
+
+	// A field that the sample missed is written only if some column stores the whole entry as JSON.
+	skipsUnknownFields := m.whole != nil && !usesPiece(mapped, m.whole)
+	if m.losesFields() && skipsUnknownFields {
+		format += " If the sample missed a rare field for it, take discards that field."
+	}
+	return formatNote(format, names)
+}
+
+// notesOnSometimesNull warns about the mapped columns whose field is missing from some entries.
+func notesOnSometimesNull(m *mapping, mapped []column) []string {
+	var names []string
+	for _, c := range mapped {
+		isSometimesMissing := c.isFromField() && len(c.from.values) < len(m.entries)
+		if isSometimesMissing && defaultsToNull(m.table.declared(c)) {
+			names = append(names, c.name)
+		}
+	}
+	return formatNote(sometimesNullNote, names)
 }
 
 func defaultsToNull(c tableColumn) bool { return !c.HasDefault && !c.IsRequired }
 
-// noteNames formats a note about the names, or returns nil if there are none.
-func noteNames(format string, names []string) []string {
+// formatNote returns one note about the names, or no note if there are none.
+func formatNote(format string, names []string) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf(format, quoteAll(lists.Head(names, maxFields)))}
+	quoted := quoteAll(lists.Head(names, maxFields))
+	return []string{fmt.Sprintf(format, quoted)}
 }

@@ -9,7 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A pattern matches Redis key names, field or member names, or values.
+// A pattern matches Redis key names, field or member names, or values. Literals and placeholders alternate in
+// it, with a possibly empty literal at each end: views:{id} has the Literals "views:" and "", and its Parts
+// hold the name "id".
 type pattern struct {
 	*rows.Pattern
 	isNamedByUser bool // the user has named its parts
@@ -20,12 +22,14 @@ var (
 	stars          = regexp.MustCompile(`\*+`)
 )
 
-// isGlob reports whether the user typed a glob (views:*) instead of named placeholders (views:{id}). In a glob, braces
-// are literal text, as in a hash tag. Two uses of * aren't wildcards: {id*} is a placeholder that can match colons, and
-// {a}*{b} has * as a separator.
+// isGlob reports whether the user typed a glob (views:*) instead of named placeholders (views:{id}). In a glob,
+// braces are literal text, as in a hash tag.
 func isGlob(typed string) bool {
-	withoutSeparators := strings.ReplaceAll(typed, "}*{", "}{")
-	return strings.Contains(partWithColons.ReplaceAllString(withoutSeparators, ""), "*")
+	// Remove the two uses of * that aren't wildcards: it is a separator in {a}*{b}, and in {id*} it lets the
+	// placeholder match colons.
+	rest := strings.ReplaceAll(typed, "}*{", "}{")
+	rest = partWithColons.ReplaceAllString(rest, "")
+	return strings.Contains(rest, "*")
 }
 
 // globToPattern converts a glob to config file syntax: views:* becomes views:{part1}.
@@ -33,20 +37,20 @@ func globToPattern(typed string) string {
 	if !isGlob(typed) {
 		return typed
 	}
-	return joinPattern(stars.Split(typed, -1), nil)
+	return joinNumberedPattern(stars.Split(typed, -1))
 }
 
 // namePattern returns the pattern for fields or members that has these literals. Its parts must not be adjacent.
 func namePattern(literals []string) pattern {
 	const isValue = false
-	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), isValue)
+	p, _ := rows.ParseItemPattern(joinNumberedPattern(literals), isValue)
 	return pattern{Pattern: p}
 }
 
 // valuePattern is like namePattern, for values.
 func valuePattern(literals []string) pattern {
 	const isValue = true
-	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), isValue)
+	p, _ := rows.ParseItemPattern(joinNumberedPattern(literals), isValue)
 	return pattern{Pattern: p}
 }
 
@@ -59,11 +63,15 @@ func (p pattern) format(names []string) string {
 	return joinPattern(p.Literals, names)
 }
 
-// withLiteral returns the key pattern with its i-th placeholder replaced by a word.
+// withLiteral returns the pattern for Redis keys with its i-th placeholder replaced by a word. For example,
+// post:{id}:{stat} becomes post:{id}:views.
 func (p pattern) withLiteral(i int, word string) pattern {
 	// Placeholder i lies between literals i and i+1, so the three merge into one literal.
-	literals := slices.Replace(slices.Clone(p.Literals), i, i+2, p.Literals[i]+word+p.Literals[i+1])
-	p.Pattern, _ = rows.ParsePattern(joinPattern(literals, slices.Delete(slices.Clone(p.Parts), i, i+1)))
+	merged := p.Literals[i] + word + p.Literals[i+1]
+	literals := slices.Concat(p.Literals[:i], []string{merged}, p.Literals[i+2:])
+	names := slices.Concat(p.Parts[:i], p.Parts[i+1:])
+
+	p.Pattern, _ = rows.ParsePattern(joinPattern(literals, names))
 	return p
 }
 
@@ -82,16 +90,21 @@ func (p pattern) countParts() int {
 	return len(p.Parts)
 }
 
-// joinPattern returns the pattern that has these literals. Without names, the parts are numbered.
+// joinNumberedPattern is like joinPattern, and names the placeholders part1, part2 and so on.
+func joinNumberedPattern(literals []string) string {
+	names := make([]string, len(literals)-1)
+	for i := range names {
+		names[i] = fmt.Sprint("part", i+1)
+	}
+	return joinPattern(literals, names)
+}
+
+// joinPattern returns a pattern in config file syntax, with a named placeholder between each two literals.
 func joinPattern(literals, names []string) string {
-	braces := strings.NewReplacer("{", "{{", "}", "}}")
-	text := braces.Replace(literals[0])
+	escapeBraces := strings.NewReplacer("{", "{{", "}", "}}").Replace
+	text := escapeBraces(literals[0])
 	for i, literal := range literals[1:] {
-		name := fmt.Sprint("part", i+1)
-		if names != nil {
-			name = names[i]
-		}
-		text += "{" + name + "}" + braces.Replace(literal)
+		text += "{" + names[i] + "}" + escapeBraces(literal)
 	}
 	return text
 }

@@ -16,49 +16,38 @@ type selection struct {
 	chosen         []sample.Key // the sampled Redis keys, which all have the same type
 	source         string       // the mapping's "source" setting
 	isQuoted       bool         // the application JSON-encodes its strings
-	isOneOfSeveral bool         // other mappings have other keys or names of the sample
+	isOneOfSeveral bool         // the sample was split into several mappings, one per column
 	column         string       // the column that distinguishes this selection from the others, or ""
-	notes          []string
+	notes          []string     // comments to print with the mapping
 }
 
 func (s selection) isSequence() bool { return s.chosen[0].IsSequence() }
 
 func (s selection) hasMembers() bool { return s.source == rows.Set || s.source == rows.SortedSet }
 
+// quoteExample returns the name of one of the Redis keys, for use in a message.
+func (s selection) quoteExample() string { return quote(s.chosen[0].Name) }
+
 func (s selection) expires() bool {
 	return slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Expires })
 }
 
-// selectKeys keeps the Redis keys of the most common type, and checks that the flags apply to them.
+// selectKeys keeps the Redis keys of the most common type, and checks that they can be flushed as requested.
+// t is nil if the table doesn't exist yet.
 func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error) {
-	s := selection{keys: r.keyPattern, each: r.eachPattern}
-	byType := make(map[string][]sample.Key)
-	for _, k := range sampled.Keys {
-		byType[k.Type] = append(byType[k.Type], k)
-		if len(byType[k.Type]) > len(s.chosen) {
-			s.chosen = byType[k.Type]
-			s.source = k.Type
-		}
-	}
+	redisKeys := keysOfCommonestType(sampled.Keys)
+	s := selection{keys: r.keyPattern, each: r.eachPattern, source: redisKeys[0].Type}
+	s.chosen, s.isQuoted = sample.RemoveQuotes(redisKeys)
 	if sampled.Stray != "" {
-		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are skipped, because a placeholder doesn't match a colon.", quote(sampled.Stray)))
+		const format = "Keys such as %s are skipped, because a placeholder doesn't match a colon."
+		s.notes = append(s.notes, fmt.Sprintf(format, quote(sampled.Stray)))
 	}
-	s.chosen, s.isQuoted = sample.RemoveQuotes(s.chosen)
-	example := quote(s.chosen[0].Name)
-	_, isKnown := rows.ShapeOf(s.source)
-	switch library := sample.FindLibrary(s.chosen); {
-	case !isKnown:
-		return s, refuse("%s has the unsupported type %s: only strings, hashes, sets, sorted sets, lists and streams can be flushed", example, quote(s.source))
-	case library != "" && r.As.takes():
-		return s, refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them", example, library)
-	case s.chosen[0].IsHyperLogLog():
-		limitation := example + " is a HyperLogLog, which a flush job can't count: store the result of PFCOUNT in a separate Redis key"
-		canStoreBytes := t == nil || slices.ContainsFunc(t.columns, func(c tableColumn) bool { return c.Type.Kind == value.Bytes })
-		if !r.As.copies() || !canStoreBytes {
-			return s, refuse("%s", limitation)
-		}
-		s.notes = append(s.notes, limitation+". This mapping copies the raw bytes.")
-		return s, nil
+
+	if err := checkFlushable(r, s); err != nil {
+		return s, err
+	}
+	if s.chosen[0].IsHyperLogLog() {
+		return selectHyperLogLogs(r, s, t)
 	}
 	if err := checkFlags(r, s); err != nil {
 		return s, err
@@ -66,22 +55,82 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 	return s, nil
 }
 
+func keysOfCommonestType(redisKeys []sample.Key) []sample.Key {
+	var commonest []sample.Key
+	byType := make(map[string][]sample.Key)
+	for _, k := range redisKeys {
+		byType[k.Type] = append(byType[k.Type], k)
+		if len(byType[k.Type]) > len(commonest) {
+			commonest = byType[k.Type]
+		}
+	}
+	return commonest
+}
+
+// checkFlushable rejects an unsupported Redis type, and a request to consume another library's data.
+func checkFlushable(r *Request, s selection) error {
+	if _, isSupported := rows.ShapeOf(s.source); !isSupported {
+		return refuse("%s has the unsupported type %s: "+
+			"only strings, hashes, sets, sorted sets, lists and streams can be flushed",
+			s.quoteExample(), quote(s.source))
+	}
+	if library := sample.FindLibrary(s.chosen); library != "" && r.As.takes() {
+		return refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them",
+			s.quoteExample(), library)
+	}
+	return nil
+}
+
+// selectHyperLogLogs accepts HyperLogLogs only if their raw bytes can be copied, and adds a note that says so.
+func selectHyperLogLogs(r *Request, s selection, t *table) (selection, error) {
+	limitation := s.quoteExample() + " is a HyperLogLog, which a flush job can't count: " +
+		"store the result of PFCOUNT in a separate Redis key"
+
+	holdsBytes := func(c tableColumn) bool { return c.Type.Kind == value.Bytes }
+	canStoreBytes := t == nil || slices.ContainsFunc(t.columns, holdsBytes)
+	if !r.As.copies() || !canStoreBytes {
+		return s, refuse("%s", limitation)
+	}
+
+	s.notes = append(s.notes, limitation+". This mapping copies the raw bytes.")
+	return s, nil
+}
+
 // checkFlags rejects flags that don't apply to the selected Redis keys.
 func checkFlags(r *Request, s selection) error {
-	example := quote(s.chosen[0].Name)
-	switch {
-	case s.each.isSet() && (s.isSequence() || s.source == rows.String):
+	example := s.quoteExample()
+	if s.each.isSet() && (s.isSequence() || s.source == rows.String) {
+		removeFlag := func(o *Options) { o.Each = "" }
 		return refuse("--each applies only to hashes, sets and sorted sets, but %s is a %s", example, s.source).
-			suggest(r.Options, "", func(o *Options) { o.Each = "" })
-	case s.isSequence() && r.As == Totals:
-		return refuse("--as totals doesn't apply to %s, which is a %s: use --as queue if your old job removes the entries that it writes, or --as copy if it leaves them", example, s.source)
-	case s.source == rows.Set && r.As.counts():
-		return refuse("--as %s doesn't apply to %s, which is a set: use --as queue if your old job removes the members that it writes, or --as copy if it leaves them\n"+
-			"A mapping can't write the size of a set. For that, store the result of SCARD in a separate Redis key.", r.As, example)
-	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
-		return refuse("--group applies only to a stream with --as queue or --as increments").suggest(r.Options, "", func(o *Options) { o.Group = "" })
-	case r.Group != "" && r.Group != noGroup && !slices.Contains(listGroups(s.chosen), r.Group):
-		return refuse("%s has no consumer group %s", example, quote(r.Group)).suggest(r.Options, "", func(o *Options) { o.Group = "" })
+			suggest(r.Options, "", removeFlag)
+	}
+	if s.isSequence() && r.As == Totals {
+		return refuse("--as totals doesn't apply to %s, which is a %s: "+
+			"use --as queue if your old job removes the entries that it writes, or --as copy if it leaves them",
+			example, s.source)
+	}
+	if s.source == rows.Set && r.As.counts() {
+		return refuse("--as %s doesn't apply to %s, which is a set: "+
+			"use --as queue if your old job removes the members that it writes, or --as copy if it leaves them\n"+
+			"A mapping can't write the size of a set. For that, store the result of SCARD in a separate Redis key.",
+			r.As, example)
+	}
+	return checkGroupFlag(r, s)
+}
+
+func checkGroupFlag(r *Request, s selection) error {
+	if r.Group == "" {
+		return nil
+	}
+
+	removeFlag := func(o *Options) { o.Group = "" }
+	if s.source != rows.Stream || !r.As.takes() {
+		return refuse("--group applies only to a stream with --as queue or --as increments").
+			suggest(r.Options, "", removeFlag)
+	}
+	if r.Group != noGroup && !slices.Contains(listGroups(s.chosen), r.Group) {
+		return refuse("%s has no consumer group %s", s.quoteExample(), quote(r.Group)).
+			suggest(r.Options, "", removeFlag)
 	}
 	return nil
 }

@@ -12,86 +12,137 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
-// splitByColumns returns one selection per column that the names refer to, as with article:7:views and article:7:likes,
-// or the fields 7:views and 7:likes. Otherwise it returns just s.
+// One pattern can match data for several columns, and each column then needs its own mapping. For example,
+// article:*:* matches article:7:views and article:7:likes, and one hash may have the fields 7:views and 7:likes.
+
+// A selectionSplit divides a selection into subsets. It is indexed by the text that tells them apart, such as
+// "views" and "likes".
+type selectionSplit map[string]selection
+
+// splitByColumns returns one selection per column that the names refer to. If they don't refer to columns, it
+// returns just s.
 func splitByColumns(s selection, r *Request, t *table) []selection {
 	if t == nil || r.mapsWholeValue() {
 		return []selection{s}
 	}
-	for _, byName := range listSplits(s) {
-		var perColumn []selection
-		var taken, others []string
-		for _, name := range slices.Sorted(maps.Keys(byName)) {
-			named := lists.Filter(namedByPattern([]string{name}, t), isPlainNumber)
-			// Counters in a framework's cache get the keep_keys setting, which allows only numbers that add up.
-			isState := s.keepsKeys(r.As) && isStateName(name)
-			if len(named) != 1 || isState || slices.Contains(taken, named[0].Name) {
-				others = append(others, name)
-			} else {
-				perColumn = append(perColumn, byName[name])
-				taken = append(taken, named[0].Name)
-			}
-		}
+
+	for _, split := range listSplits(s) {
+		matched, unmatched := matchSplitToColumns(s, split, r.As, t)
+
 		// One match among several unmatched names is too little to conclude that the names refer to columns.
-		if len(perColumn) == 0 || len(perColumn) == 1 && len(others) > 1 {
+		isLoneMatch := len(matched) == 1 && len(unmatched) > 1
+		if len(matched) == 0 || isLoneMatch {
 			continue
 		}
-		for i := range perColumn {
-			perColumn[i].isOneOfSeveral = len(perColumn) > 1
-			perColumn[i].column = taken[i]
+
+		for i := range matched {
+			matched[i].isOneOfSeveral = len(matched) > 1
 		}
-		if others != nil {
-			note := fmt.Sprintf("Names containing %s are not mapped, because they match no suitable numeric column.", quoteAll(lists.Head(others, maxOffers)))
-			perColumn[0].notes = append(slices.Clip(s.notes), note)
+		if len(unmatched) > 0 {
+			matched[0].notes = append(slices.Clip(s.notes), describeUnmatchedNames(unmatched))
 		}
-		return perColumn
+		return matched
 	}
 	return []selection{s}
 }
 
-// listSplits returns the ways to split a selection: by the values of each part, and by the forms of the fields or
-// members. A form is a name with wildcards for its IDs, such as *:views for 7:views. Each split is indexed by those
-// values or forms.
-func listSplits(s selection) (splits []map[string]selection) {
+// listSplits returns the ways to split a selection: by each placeholder in the pattern of its Redis keys, and
+// by the forms of its field or member names.
+func listSplits(s selection) []selectionSplit {
+	var splits []selectionSplit
 	if len(s.keys.Parts) > 1 {
 		for i := range s.keys.Parts {
 			splits = append(splits, splitByPart(s, i))
 		}
 	}
-	if s.each.isSet() || (s.source != rows.Hash && s.source != rows.SortedSet) {
-		return splits
+
+	hasNamedValues := s.source == rows.Hash || s.source == rows.SortedSet
+	if hasNamedValues && !s.each.isSet() {
+		if forms := listNameForms(s); len(forms) > 1 {
+			splits = append(splits, splitByForm(s, forms))
+		}
 	}
+	return splits
+}
+
+// splitByPart groups the Redis keys by the value of their i-th part.
+func splitByPart(s selection, i int) selectionSplit {
+	split := make(selectionSplit)
+	for _, redisKey := range s.chosen {
+		parts, ok := s.keys.Match(redisKey.Name)
+		if !ok || !utf8.ValidString(parts[i]) {
+			continue
+		}
+		word := parts[i]
+
+		subset := s
+		subset.chosen = append(split[word].chosen, redisKey)
+		subset.keys = s.keys.withLiteral(i, word)
+		split[word] = subset
+	}
+	return split
+}
+
+// listNameForms returns the distinct forms of the field or member names. A form is a name with wildcards for
+// its IDs, such as *:views for 7:views.
+func listNameForms(s selection) []string {
 	var forms []string
 	for _, name := range sample.ListNames(s.chosen) {
 		if form := sample.FormOfName(name, sample.IDOrWord); form != "" {
 			forms = append(forms, form)
 		}
 	}
-	forms = lists.Distinct(forms)
-	if len(forms) < 2 {
-		return splits
-	}
-	byForm := make(map[string]selection)
-	for _, form := range forms {
-		s.each = namePattern(strings.Split(form, sample.Wildcard))
-		byForm[sample.GlobOf(form)] = s
-	}
-	return append(splits, byForm)
+	return lists.Distinct(forms)
 }
 
-// splitByPart groups the Redis keys by the value of their i-th part.
-func splitByPart(s selection, i int) map[string]selection {
-	byWord := make(map[string]selection)
-	for _, k := range s.chosen {
-		parts, ok := s.keys.Match(k.Name)
-		if !ok || !utf8.ValidString(parts[i]) {
+// splitByForm gives each subset all of the Redis keys, but only the fields or members of one form.
+func splitByForm(s selection, forms []string) selectionSplit {
+	split := make(selectionSplit)
+	for _, form := range forms {
+		subset := s
+		subset.each = namePattern(strings.Split(form, sample.Wildcard))
+		split[sample.GlobOf(form)] = subset
+	}
+	return split
+}
+
+// matchSplitToColumns returns the subsets of s that each name a different column, and the names of the rest.
+func matchSplitToColumns(s selection, split selectionSplit, as Meaning, t *table) ([]selection, []string) {
+	var matched []selection
+	var unmatched []string
+	isTaken := make(map[string]bool)
+	for _, name := range slices.Sorted(maps.Keys(split)) {
+		columnName, ok := findColumnForSubset(s, name, as, t)
+		if !ok || isTaken[columnName] {
+			unmatched = append(unmatched, name)
 			continue
 		}
-		word := parts[i]
-		subset := s
-		subset.chosen = append(byWord[word].chosen, k)
-		subset.keys = s.keys.withLiteral(i, word)
-		byWord[word] = subset
+		isTaken[columnName] = true
+
+		subset := split[name]
+		subset.column = columnName
+		matched = append(matched, subset)
 	}
-	return byWord
+	return matched, unmatched
+}
+
+// findColumnForSubset returns the only numeric column that a subset's name refers to.
+func findColumnForSubset(s selection, name string, as Meaning, t *table) (string, bool) {
+	// Counters in a framework's cache get the keep_keys setting, which allows only numbers that add up. That
+	// rules out a state such as a rating.
+	if s.keepsKeys(as) && isStateName(name) {
+		return "", false
+	}
+
+	named := namedByPattern([]string{name}, t)
+	numeric := lists.Filter(named, isPlainNumber)
+	if len(numeric) != 1 {
+		return "", false
+	}
+	return numeric[0].Name, true
+}
+
+func describeUnmatchedNames(names []string) string {
+	quoted := quoteAll(lists.Head(names, maxOffers))
+	return fmt.Sprintf("Names containing %s are not mapped, because they match no suitable numeric column.", quoted)
 }

@@ -8,45 +8,82 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// storedValues compares the sample with the stored rows, by column name.
+// storedValues holds a comparison of the sample with the stored rows, which shows what writing the sample would
+// change. Both maps are indexed by column name.
 type storedValues struct {
-	rows    map[string][]comparison
-	numbers map[string]*value.Lowering // for columns of amounts: whether writing the sample would lower the stored numbers
+	// byColumn has the compared values for each column that is filled from Redis.
+	byColumn map[string][]comparison
+
+	// amounts counts the numbers that would decrease, stay or increase, for each column that receives amounts.
+	amounts map[string]*value.Lowering
 }
 
+// compareWithRows queries the values that the columns have in the rows of the sampled entries.
 func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column) storedValues {
-	s := storedValues{make(map[string][]comparison), make(map[string]*value.Lowering)}
-	for _, c := range lists.Filter(columns, func(c column) bool { return f.table != nil && c.isFromRedis() }) {
-		s.rows[c.name] = f.table.compare(ctx, f.entries, key.columns, c)
+	stored := storedValues{
+		byColumn: make(map[string][]comparison),
+		amounts:  make(map[string]*value.Lowering),
+	}
+	if f.table == nil {
+		return stored
+	}
+
+	for _, c := range lists.Filter(columns, column.isFromRedis) {
+		compared := f.table.compare(ctx, f.entries, key.columns, c)
+		stored.byColumn[c.name] = compared
 		if c.hasAmounts() {
-			s.numbers[c.name] = &value.Lowering{Column: c.name}
-			for _, row := range s.rows[c.name] {
-				s.numbers[c.name].Compare(row.name, row.stored, row.sent)
-			}
+			stored.amounts[c.name] = countDecreases(c, compared)
 		}
 	}
-	return s
+	return stored
+}
+
+func countDecreases(c column, compared []comparison) *value.Lowering {
+	lowering := &value.Lowering{Column: c.name}
+	for _, row := range compared {
+		lowering.Compare(row.name, row.stored, row.sent)
+	}
+	return lowering
 }
 
 func (s storedValues) countEqual(c column) int {
-	return len(lists.Filter(s.rows[c.name], comparison.isEqual))
+	return len(lists.Filter(s.byColumn[c.name], comparison.isEqual))
+}
+
+func (s storedValues) countDiffering(c column) int {
+	return len(s.byColumn[c.name]) - s.countEqual(c)
+}
+
+// hasNewerRow reports whether some row has a later time in the column than Redis does.
+func (s storedValues) hasNewerRow(c column) bool {
+	return slices.ContainsFunc(s.byColumn[c.name], comparison.isBehind)
 }
 
 // mayBeCached reports whether a field equals most of its rows, and so may be a cached copy of them.
 func (s storedValues) mayBeCached(c column) bool {
 	equal := s.countEqual(c)
-	return equal > 1 && isMajority(equal, len(s.rows[c.name])) && c.from.isField()
+	return equal > 1 && isMajority(equal, len(s.byColumn[c.name])) && c.from.isField()
 }
 
-// showsDecrease reports whether a total is slightly below its row. A much lower one may have restarted from zero.
+// A total that is below this fraction of the stored number may have restarted from zero.
+const restartRatio = 0.75
+
+// showsDecrease reports whether some total is below its row, and none is so low that it may have restarted.
 func (s storedValues) showsDecrease(c column) bool {
-	return s.numbers[c.name].IsAny() && !slices.ContainsFunc(s.rows[c.name], func(row comparison) bool { return row.ratio() < restartRatio })
+	for _, row := range s.byColumn[c.name] {
+		if row.ratio() < restartRatio {
+			return false
+		}
+	}
+	return s.amounts[c.name].IsAny()
 }
 
-// countNeverResetKeys returns the number of compared Redis keys if an increase-only counter shows that none was reset.
-// A reset would restart that counter from zero, so the sign is that it exceeds the stored number in every row.
-func (s storedValues) countNeverResetKeys() (count int) {
-	for name, lowering := range s.numbers {
+// countNeverResetKeys returns how many Redis keys the sample shows not to have been lost and recreated. That
+// would restart an increase-only counter, such as views, from zero. So if such a counter exceeds the stored
+// number in every row, all of the compared Redis keys count. Otherwise none does.
+func (s storedValues) countNeverResetKeys() int {
+	count := 0
+	for name, lowering := range s.amounts {
 		if isMonotonicName(name) {
 			count = max(count, lowering.CountIfAllAhead())
 		}

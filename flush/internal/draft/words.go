@@ -16,21 +16,32 @@ var (
 
 // words returns the words of a name in lower case: those of viewCount are view and count.
 func words(name string) []string {
-	return word.FindAllString(strings.ToLower(wordBorder.ReplaceAllString(name, "$1 $2")), -1)
+	spaced := wordBorder.ReplaceAllString(name, "$1 $2")
+	return word.FindAllString(strings.ToLower(spaced), -1)
 }
 
-// foldName normalizes case and separators.
+// foldName removes case and separators: viewCount and view_count both become viewcount.
 func foldName(name string) string { return strings.Join(words(name), "") }
 
-// snakeCase returns a name that every database accepts, with room for a suffix, or "".
+// snakeCase converts a name into one that every database accepts. The result is empty if the name has no words.
 func snakeCase(name string) string {
-	const maxBytes = 55 // PostgreSQL allows 63
-	// MySQL allows no character above U+FFFF in a name. U+FFFF isn't a letter, so clamping turns them into word
-	// separators.
+	// MySQL allows no character above U+FFFF in a name, so treat those as word separators.
 	const maxRune = 0xffff
-	name = strings.Map(func(r rune) rune { return min(r, maxRune) }, name)
+	name = strings.Map(func(r rune) rune {
+		if r > maxRune {
+			return ' '
+		}
+		return r
+	}, name)
 	name = strings.Join(words(name), "_")
-	return strings.ToValidUTF8(name[:min(len(name), maxBytes)], "")
+
+	// PostgreSQL allows 63 bytes, and this limit leaves room for a suffix.
+	const maxBytes = 55
+	if len(name) > maxBytes {
+		name = name[:maxBytes]
+	}
+	// Drop any character that was cut in half.
+	return strings.ToValidUTF8(name, "")
 }
 
 // singular strips a plural ending. The result isn't always correct English, which doesn't matter when both sides of a
@@ -45,22 +56,36 @@ func singular(name string) string {
 	return strings.TrimSuffix(name, "s")
 }
 
-// stems returns the words of a name in the singular. Numbers are left out.
+// stems returns the words of a name in the singular, without numbers: those of top_10_posts are top and post.
 func stems(name string) []string {
-	return lists.Map(lists.Filter(words(name), func(w string) bool { return strings.Trim(w, "0123456789") != "" }), singular)
+	isNotNumber := func(word string) bool { return strings.Trim(word, "0123456789") != "" }
+	kept := lists.Filter(words(name), isNotNumber)
+	return lists.Map(kept, singular)
 }
 
+// hasAny reports whether two lists have a word in common.
 func hasAny(list, others []string) bool {
 	return slices.ContainsFunc(others, func(word string) bool { return slices.Contains(list, word) })
 }
 
+// without returns the words of list that aren't in others.
 func without(list, others []string) []string {
 	return lists.Filter(list, func(word string) bool { return !slices.Contains(others, word) })
 }
 
+// lastOf returns the last word, or "" if there is none.
 func lastOf(list []string) string {
 	if len(list) == 0 {
 		return ""
 	}
 	return list[len(list)-1]
 }
+
+func dropLastWord(list []string) []string {
+	if len(list) == 0 {
+		return nil
+	}
+	return list[:len(list)-1]
+}
+
+func endsWithOneOf(list, endings []string) bool { return slices.Contains(endings, lastOf(list)) }
