@@ -5,77 +5,96 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// If a worker detects a mapping's changes by itself, the dirty set doesn't show what is pending. A plan therefore walks
-// the keyspace, and previews all keys of such a mapping.
+// With scans or change capture, it is the worker that marks Redis keys as dirty, so the dirty set doesn't show
+// everything that is pending. A plan therefore walks the keyspace, and previews all keys of such a mapping.
 
 // isWalked reports whether the plan finds a mapping's keys by walking the keyspace, rather than in the dirty set.
 func isWalked(r *route.Route) bool {
-	switch {
-	case r.Follow: // nothing marks its keys unless a worker is running
+	// Change capture marks nothing unless a worker is running.
+	if r.Follow {
 		return true
-	case r.IsPolled && r.IsSearched: // the worker walks the keyspace too
-		return true
-	case r.IsMirror: // its plan covers only dirty keys, even with periodic scans
-		return false
 	}
-	return r.Scan > 0
+
+	searchesWithoutScanSetting := r.IsPolled && r.IsSearched
+	if searchesWithoutScanSetting {
+		return true
+	}
+
+	// The plan of a mirror covers only its dirty keys, even if it has periodic scans.
+	return r.Scan > 0 && !r.IsMirror
 }
 
-// planWalked plans all keys of the mappings that need no marks, and counts the keys that match no mapping.
+// planWalked plans all keys of the walked mappings, and counts the keys that match no mapping.
 func (p *planner) planWalked(ctx context.Context) error {
 	all := p.Job.Routes
+	readers := all.Filter(isWalked).Readers()
 	unmatched := route.NewUnmatchedKeys(all, all)
-	err := p.walkKeys(ctx, all.Filter(isWalked).Readers(), unmatched)
-	for _, r := range all { // also after a walk that ended early
+	walkErr := p.walkKeys(ctx, readers, unmatched)
+
+	// Report the unmatched keys even if the walk ended early.
+	for _, r := range all {
 		p.tables[r.Name].Unmatched = unmatched.Of(r)
 	}
-	return ignoreStop(err)
+	return ignoreStop(walkErr)
 }
 
-// walkKeys plans the keys of the given mappings. It returns errStopWalk once all have reached PlanOptions.Keys.
-func (p *planner) walkKeys(ctx context.Context, walked route.Routes, unmatched *route.UnmatchedKeys) error {
-	reachedLimit := func(r *route.Route) bool { return p.tables[r.Name].HasMore }
-	visit := func(i int, keys []string, _ float64) error {
-		if err := p.planKeys(ctx, walked[i], keys); err != nil {
+// walkKeys plans the keys of the given mappings. It returns errStopWalk once all exceed PlanOptions.Keys.
+func (p *planner) walkKeys(ctx context.Context, readers route.Routes, unmatched *route.UnmatchedKeys) error {
+	visit := func(readerIndex int, keys []string, _ float64) error {
+		if err := p.planKeys(ctx, readers[readerIndex], keys); err != nil {
 			return err
 		}
-		if lists.Every(walked, reachedLimit) {
+		if lists.Every(readers, p.isTruncated) {
 			return errStopWalk
 		}
 		return nil
 	}
-	onlyFixedKeys := lists.Every(walked, func(r *route.Route) bool { return r.Mapper.Keys.IsFixed() })
-	if !onlyFixedKeys {
-		return p.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: p.snapshot(), Unmatched: unmatched}, visit)
+
+	if slices.ContainsFunc(readers, hasPlaceholders) {
+		// A walk starts over after a failover or a slot migration, and must not count any key twice.
+		opts := job.WalkOptions{Restart: p.snapshot(), Unmatched: unmatched}
+		return p.Job.WalkKeysWith(ctx, readers, opts, visit)
 	}
 
 	// Patterns without placeholders name their Redis keys directly, so this needs no SCAN.
-	if err := p.Job.WalkKeys(ctx, walked, visit); err != nil {
+	if err := p.Job.WalkKeys(ctx, readers, visit); err != nil {
 		return err
 	}
-	if isExhaustive := p.opts.Keys == 0; !isExhaustive {
-		return nil
+	if isExhaustive := p.opts.Keys == 0; isExhaustive {
+		return p.tryCountUnmatched(ctx, unmatched)
 	}
-	// This walk only counts unmatched keys. It may fail, because such a job doesn't need the SCAN permission.
+	return nil
+}
+
+// isTruncated reports whether the plan has left out entries of a mapping because of PlanOptions.Keys.
+func (p *planner) isTruncated(r *route.Route) bool { return p.tables[r.Name].HasMore }
+
+func hasPlaceholders(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() }
+
+// tryCountUnmatched walks the keyspace only to count the keys that match no mapping. It ignores Redis errors,
+// because a job that needs no SCAN otherwise may lack the permission for it.
+func (p *planner) tryCountUnmatched(ctx context.Context, unmatched *route.UnmatchedKeys) error {
 	_ = p.Job.WalkKeysWith(ctx, nil, job.WalkOptions{Unmatched: unmatched}, nil)
 	return ctx.Err()
 }
 
-// snapshot returns a function that restores the plan to its current state, so that a walk that has to start over
-// counts no key twice.
-func (p *planner) snapshot() func() error {
+// snapshot returns a function that restores the plan to its current state. It can be called repeatedly.
+func (p *planner) snapshot() (restore func() error) {
 	plan := *p.plan
 	tables := slices.Clone(p.plan.Tables)
 	seen := maps.Clone(p.seen)
 	planned := maps.Clone(p.planned)
 	plannedBytes := p.plannedBytes
+
 	return func() error {
 		*p.plan = plan
+		// Copy in place, because p.tables points into this slice.
 		copy(p.plan.Tables, tables)
 		p.seen = maps.Clone(seen)
 		p.planned = maps.Clone(planned)
@@ -84,39 +103,46 @@ func (p *planner) snapshot() func() error {
 	}
 }
 
-// planKeys plans the entries of some keys, as far as PlanOptions.Keys allows.
+// planKeys plans the entries of some Redis keys, as far as PlanOptions.Keys allows.
 func (p *planner) planKeys(ctx context.Context, r *route.Route, keys []string) error {
-	if p.tables[r.Name].HasMore {
+	if p.isTruncated(r) {
 		return nil
 	}
-	return ignoreStop(p.eachPreview(ctx, r, keys, func(v *preview) error {
+
+	err := p.eachPreview(ctx, r, keys, func(v *preview) error {
+		p.admitEntries(r, v)
 		if err := p.planPreview(ctx, r, v); err != nil {
 			return err
 		}
+
 		p.opts.Progress(Progress{Done: p.plan.Keys + p.plan.Entries, Share: unknownShare})
-		if p.tables[r.Name].HasMore {
+		if p.isTruncated(r) {
 			return errStopWalk
 		}
 		return nil
-	}))
+	})
+	return ignoreStop(err)
 }
 
-// planPreview truncates a preview to PlanOptions.Keys, and adds what remains to the plans of r's family.
-func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) error {
-	rowCount := p.admit(r, len(v.Changes))
-	parkCount := p.admit(r, len(v.Parks))
-	ignoredCount := p.admit(r, len(v.ignored))
-	v.Changes = v.Changes[:rowCount]
-	v.Parks = v.Parks[:parkCount]
-	v.ignored = v.ignored[:ignoredCount]
-	p.countUnwritten(&v.Batch)
-	for _, it := range v.ignored {
-		t := p.tables[it.Table]
-		t.Stay++
-		if len(t.Staying) < p.opts.Changes {
-			t.Staying = append(t.Staying, Staying{Key: it.Mark.Key, Entry: it.Field, Reason: it.Reason})
+// admitEntries counts the entries of a preview as examined, after removing those that exceed PlanOptions.Keys.
+func (p *planner) admitEntries(r *route.Route, v *preview) {
+	room := p.opts.Keys - p.seen[r]
+	if p.opts.hasKeyLimit() && v.entryCount() > room {
+		v.truncate(room)
+		for _, member := range r.Family {
+			p.tables[member.Name].HasMore = true
 		}
 	}
+
+	p.seen[r] += v.entryCount()
+	p.plan.Entries += v.entryCount()
+}
+
+// planPreview adds a preview to the plans of all mappings that share r's Redis keys.
+func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) error {
+	p.countUnwritten(&v.Batch)
+	p.countStaying(v.ignored)
+
 	for _, member := range r.Family {
 		changes := v.changesOf(member)
 		if p.isPausedOrBlocked(member) {
@@ -129,18 +155,16 @@ func (p *planner) planPreview(ctx context.Context, r *route.Route, v *preview) e
 	return nil
 }
 
-// admit counts up to n more entries against PlanOptions.Keys, and returns how many are within that limit. If it cuts
-// any off, it sets HasMore for all mappings that share r's Redis keys.
-func (p *planner) admit(r *route.Route, n int) int {
-	if room := p.opts.Keys - p.seen[r]; p.opts.hasKeyLimit() && n > room {
-		n = room
-		for _, member := range r.Family {
-			p.tables[member.Name].HasMore = true
+// countStaying counts the entries that a worker would leave in Redis, and keeps the first ones as examples.
+func (p *planner) countStaying(ignored []batch.Parking) {
+	for _, entry := range ignored {
+		table := p.tables[entry.Table]
+		table.Stay++
+		if len(table.Staying) < p.opts.Changes {
+			example := Staying{Key: entry.Mark.Key, Entry: entry.Field, Reason: entry.Reason}
+			table.Staying = append(table.Staying, example)
 		}
 	}
-	p.seen[r] += n
-	p.plan.Entries += n
-	return n
 }
 
 // isPausedOrBlocked reports whether a mapping is paused, or has a problem that prevents writes.

@@ -14,202 +14,293 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A preview holds the rows that a worker would build from some keys, or from one page of them.
+// A preview predicts what a worker would do with some Redis keys, or with one page of their entries: write them
+// (Changes), park them (Parks), or leave them in Redis (ignored).
 type preview struct {
 	batch.Batch
-	ignored []batch.Parking   // keys and entries that don't match, and stay in Redis
+	ignored []batch.Parking   // keys and entries that don't match the mapping, each with the reason
 	cursors map[string]string // for each Redis key, the cursor at which its page was read
 }
 
-// eachPreview reads the named Redis keys without changing them, and calls f with one preview at a time. The previews
-// include the rows of all mappings that share these keys with r.
-func (rc *Reconciler) eachPreview(ctx context.Context, r *route.Route, names []string, f func(*preview) error) error {
-	v := &preview{}
-	var keys []batch.DirtyKey
-	for _, name := range lists.Distinct(names) {
-		if r.Take { // a worker leaves a Redis key alone if its name is invalid for the column types
-			if bad := r.Mapper.CheckKey(name); bad != nil {
-				v.ignore(r, &rows.Item{Key: name}, bad)
-				continue
-			}
-		}
-		parts, _ := r.Match(name)
-		if key, ok := v.ParseKey(r, ledger.Mark{Key: name}, parts); ok {
-			keys = append(keys, key)
-		}
+// changesOf returns only the changes of r, leaving out those of other mappings that share its Redis keys.
+func (v *preview) changesOf(r *route.Route) []batch.Change {
+	if len(r.Family) == 1 {
+		return v.Changes
 	}
-	if err := f(v); err != nil { // so far, v has only the keys whose names were rejected
+	isOfOtherMapping := func(change batch.Change) bool { return change.Route != r }
+	return slices.DeleteFunc(slices.Clone(v.Changes), isOfOtherMapping)
+}
+
+func (v *preview) entryCount() int { return len(v.Changes) + len(v.Parks) + len(v.ignored) }
+
+// truncate keeps as many entries as there is room for: first the changes, then the parked and the ignored ones.
+func (v *preview) truncate(room int) {
+	v.Changes = lists.Head(v.Changes, room)
+	room -= len(v.Changes)
+
+	v.Parks = lists.Head(v.Parks, room)
+	room -= len(v.Parks)
+
+	v.ignored = lists.Head(v.ignored, room)
+}
+
+// A previewFunc receives one preview at a time. An error ends the reading, and is returned to the caller.
+type previewFunc func(*preview) error
+
+// eachPreview reads the named Redis keys without changing them, and calls visit with one preview at a time. The
+// previews include the changes of all mappings that share these keys with r.
+func (rc *Reconciler) eachPreview(
+	ctx context.Context, r *route.Route, names []string, visit previewFunc,
+) error {
+	keys, rejected := parseKeyNames(r, names)
+	if err := visit(rejected); err != nil {
 		return err
 	}
+
 	switch {
 	case r.Take && r.Mapper.Type == rows.Stream:
-		return rc.previewUntaken(ctx, r, batch.KeyNames(keys), f)
+		return rc.previewTakeStreams(ctx, r, keys, visit)
 	case !r.IsPaged:
-		return rc.previewValues(ctx, r, keys, f)
+		return rc.previewValues(ctx, r, keys, visit)
 	case r.Take && r.TakesFromRight:
-		for _, key := range keys {
-			if err := rc.previewFromRight(ctx, r, key.Key, f); err != nil {
-				return err
-			}
-		}
-		return nil
+		return rc.previewListsFromRight(ctx, r, keys, visit)
 	default:
-		return rc.previewPages(ctx, r, batch.KeyNames(keys), f)
+		return rc.previewPages(ctx, r, batch.KeyNames(keys), visit)
 	}
 }
 
-// previewValues previews keys whose values are read whole.
-func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []batch.DirtyKey, f func(*preview) error) error {
-	// ReadValues reads only the mapped fields. ReadForRows adds the other fields of a hash that lacks a mapped one.
-	read := rc.Job.Readers[r.Rank].ReadForRows
-	if r.Take {
-		read = rc.Job.Readers[r.Rank].ReadValues
+// parseKeyNames converts the placeholders in the names of Redis keys to column values. It returns the valid keys,
+// and a preview of the others, such as "views:abc" for an integer column.
+func parseKeyNames(r *route.Route, names []string) (valid []batch.DirtyKey, rejected *preview) {
+	rejected = &preview{}
+	for _, name := range lists.Distinct(names) {
+		// A take mapping leaves an invalid key alone, whereas ParseKey would park it.
+		if r.Take {
+			if bad := r.Mapper.CheckKey(name); bad != nil {
+				rejected.ignore(r, &rows.Item{Key: name}, bad)
+				continue
+			}
+		}
+
+		placeholders, _ := r.Match(name)
+		if key, ok := rejected.ParseKey(r, ledger.Mark{Key: name}, placeholders); ok {
+			valid = append(valid, key)
+		}
 	}
+	return valid, rejected
+}
+
+// previewValues previews keys whose values are read whole.
+func (rc *Reconciler) previewValues(
+	ctx context.Context, r *route.Route, keys []batch.DirtyKey, visit previewFunc,
+) error {
 	for len(keys) > 0 {
-		values, err := read(ctx, batch.KeyNames(keys), batch.MaxBytes)
+		values, err := rc.readFirstValues(ctx, r, batch.KeyNames(keys))
 		if err != nil {
 			return err
 		}
+
 		v := &preview{}
 		for i := range values {
-			if r.Take && values[i].Type == r.Mapper.Type {
-				v.addTaken(r, r.Mapper.ItemOf(keys[i].Key, &values[i]))
-			} else if values[i].Exists() {
-				v.AddValue(r, keys[i], &values[i])
-			}
+			v.addWholeKey(r, &keys[i], &values[i])
 		}
-		if err := f(v); err != nil {
+		if err := visit(v); err != nil {
 			return err
 		}
-		keys = keys[len(values):] // a read stops early at its byte limit
+		keys = keys[len(values):]
 	}
 	return nil
 }
 
+// readFirstValues reads the values of as many keys as fit into one batch.
+func (rc *Reconciler) readFirstValues(
+	ctx context.Context, r *route.Route, keys []string,
+) ([]rows.Value, error) {
+	if r.Take {
+		return rc.Job.Readers[r.Rank].ReadValues(ctx, keys, batch.MaxBytes)
+	}
+	// Unlike ReadValues, this also reads the unmapped fields of a hash that lacks a mapped one.
+	return rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
+}
+
 // previewPages previews keys whose fields, members or elements are read in pages.
-func (rc *Reconciler) previewPages(ctx context.Context, r *route.Route, keys []string, f func(*preview) error) error {
-	cursors := make(map[string]string)
+func (rc *Reconciler) previewPages(
+	ctx context.Context, r *route.Route, keys []string, visit previewFunc,
+) error {
+	// A page carries only the cursor of its successor, so remember that until the successor arrives.
+	nextCursors := make(map[string]string)
 	return rc.Job.Redis.WalkPages(ctx, r.Mapper.Type, keys, func(pages []source.ItemPage) error {
 		v := &preview{cursors: make(map[string]string)}
 		for _, page := range pages {
-			v.cursors[page.Key] = cursors[page.Key]
-			cursors[page.Key] = page.Next
+			v.cursors[page.Key] = nextCursors[page.Key]
+			nextCursors[page.Key] = page.Next
 			v.addPage(r, &page)
 		}
-		return f(v)
+		return visit(v)
 	})
 }
 
-// previewFromRight reads a list backward. Redis may return a shorter page than requested, so it adapts the page size.
-func (rc *Reconciler) previewFromRight(ctx context.Context, r *route.Route, key string, f func(*preview) error) error {
-	whole, err := rc.Job.Redis.ReadSize(ctx, rows.List, key)
+// previewListsFromRight previews lists whose oldest element is on the right, in the order of consumption.
+func (rc *Reconciler) previewListsFromRight(
+	ctx context.Context, r *route.Route, keys []batch.DirtyKey, visit previewFunc,
+) error {
+	for _, key := range keys {
+		if err := rc.previewListFromRight(ctx, r, key.Key, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// previewListFromRight moves through a list from its last page to its first, and reverses each page.
+func (rc *Reconciler) previewListFromRight(
+	ctx context.Context, r *route.Route, key string, visit previewFunc,
+) error {
+	list, err := rc.Job.Redis.ReadSize(ctx, rows.List, key)
 	if err != nil {
 		return err
 	}
-	end := max(1, whole.Size) // read at least one page, which reveals a Redis key of the wrong type
+
+	// Read at least one page, which reveals a Redis key of the wrong type.
+	unread := max(1, list.Size)
 	pageSize := source.MaxKeys
-	for end > 0 {
-		start := max(0, end-pageSize)
-		cursors := map[string]string{key: strconv.Itoa(start)}
-		var reader source.PageReader
-		pages, err := reader.Read(ctx, rc.Job.Redis, rows.List, []string{key}, cursors)
+	for unread > 0 {
+		wanted := min(unread, pageSize)
+		page, err := rc.readListPage(ctx, key, unread-wanted)
 		if err != nil {
 			return err
 		}
-		page := &pages[0]
-		truncated := page.Next != "" && len(page.Items) < end-start
-		if truncated { // the page lacks its rightmost elements, which must come first
+
+		// A read goes from left to right. If it stops early, it lacks the very elements that must come first,
+		// so try again with a smaller page.
+		stoppedEarly := page.Next != "" && len(page.Items) < wanted
+		if stoppedEarly {
 			pageSize = max(1, len(page.Items))
 			continue
 		}
-		page.Items = lists.Head(page.Items, end-start)
+
+		page.Items = lists.Head(page.Items, wanted)
 		slices.Reverse(page.Items)
 		v := &preview{}
 		v.addPage(r, page)
-		if err := f(v); err != nil {
+		if err := visit(v); err != nil {
 			return err
 		}
-		end = start
+
+		unread -= wanted
 		pageSize = min(source.MaxKeys, growPageSize(pageSize))
 	}
 	return nil
 }
 
-// previewUntaken calls f for the entries that a worker would take from streams, some at a time.
-func (rc *Reconciler) previewUntaken(ctx context.Context, r *route.Route, keys []string, f func(*preview) error) error {
-	after := ""
-	for len(keys) > 0 {
-		untaken, err := rc.Job.Ledger.ReadUntaken(ctx, keys[0], r.Group, after)
-		if err != nil {
+// readListPage reads as many elements of a list as fit into one page, beginning at the index start.
+func (rc *Reconciler) readListPage(ctx context.Context, key string, start int) (*source.ItemPage, error) {
+	var reader source.PageReader
+	cursors := map[string]string{key: strconv.Itoa(start)}
+	pages, err := reader.Read(ctx, rc.Job.Redis, rows.List, []string{key}, cursors)
+	if err != nil {
+		return nil, err
+	}
+	return &pages[0], nil
+}
+
+// previewTakeStreams previews the stream entries that a take mapping hasn't consumed yet.
+func (rc *Reconciler) previewTakeStreams(
+	ctx context.Context, r *route.Route, keys []batch.DirtyKey, visit previewFunc,
+) error {
+	for _, key := range keys {
+		if err := rc.previewTakeStream(ctx, r, key.Key, visit); err != nil {
 			return err
-		}
-		v := &preview{}
-		if untaken.MismatchReason != "" {
-			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: keys[0]}, "", r.Mapper.ExplainMismatch(untaken.MismatchReason)))
-		}
-		for i := range untaken.Items {
-			v.addTaken(r, &untaken.Items[i])
-		}
-		if err := f(v); err != nil {
-			return err
-		}
-		after = untaken.Next
-		if after == "" { // this stream has no more entries
-			keys = keys[1:]
 		}
 	}
 	return nil
 }
 
-// FindUntaken returns a key from which a worker would take entries now, or "".
-func (rc *Reconciler) FindUntaken(ctx context.Context, takers route.Routes) (key string, err error) {
-	err = rc.Job.WalkKeys(ctx, takers, func(i int, keys []string, _ float64) error {
-		return rc.eachPreview(ctx, takers[i], keys, func(v *preview) error {
-			if len(v.Changes) > 0 {
-				key = v.Changes[0].Mark.Key
-				return errStopWalk
-			}
-			for _, p := range v.Parks {
-				if p.Kind == ledger.TakenEntry { // a retry would write it
-					key = p.Mark.Key
-					return errStopWalk
-				}
-			}
+func (rc *Reconciler) previewTakeStream(
+	ctx context.Context, r *route.Route, key string, visit previewFunc,
+) error {
+	var cursor string
+	for {
+		page, err := rc.Job.Ledger.ReadUntaken(ctx, key, r.Group, cursor)
+		if err != nil {
+			return err
+		}
+
+		v := &preview{}
+		if page.MismatchReason != "" {
+			v.parkKey(r, key, r.Mapper.ExplainMismatch(page.MismatchReason))
+		}
+		for i := range page.Items {
+			v.addTaken(r, &page.Items[i])
+		}
+		if err := visit(v); err != nil {
+			return err
+		}
+
+		if isLastPage := page.Next == ""; isLastPage {
 			return nil
-		})
-	})
-	return key, ignoreStop(err)
+		}
+		cursor = page.Next
+	}
 }
 
-// previewStream calls f for all entries of a stream, some at a time.
-func (rc *Reconciler) previewStream(ctx context.Context, r *route.Route, key batch.DirtyKey, f func(*preview) error) error {
-	after := ""
+// FindUntaken returns a Redis key from which a worker would consume entries now, or "" if there is none.
+func (rc *Reconciler) FindUntaken(ctx context.Context, takers route.Routes) (string, error) {
+	var found string
+	stopAtFirst := func(v *preview) error {
+		key, ok := v.firstConsumedKey()
+		if !ok {
+			return nil
+		}
+		found = key
+		return errStopWalk
+	}
+
+	err := rc.Job.WalkKeys(ctx, takers, func(takerIndex int, keys []string, _ float64) error {
+		return rc.eachPreview(ctx, takers[takerIndex], keys, stopAtFirst)
+	})
+	return found, ignoreStop(err)
+}
+
+// firstConsumedKey returns the Redis key of an entry that a worker would consume. That includes an entry that it
+// would then park, because a retry can still write it.
+func (v *preview) firstConsumedKey() (key string, ok bool) {
+	if len(v.Changes) > 0 {
+		return v.Changes[0].Mark.Key, true
+	}
+	for _, parked := range v.Parks {
+		if parked.Kind == ledger.TakenEntry {
+			return parked.Mark.Key, true
+		}
+	}
+	return "", false
+}
+
+// previewStream previews all entries of a stream, for a mapping without take.
+func (rc *Reconciler) previewStream(
+	ctx context.Context, r *route.Route, key batch.DirtyKey, visit previewFunc,
+) error {
+	var lastID string
 	for {
-		tail, err := rc.Job.Redis.ReadTail(ctx, key.Key, after)
+		tail, err := rc.Job.Redis.ReadTail(ctx, key.Key, lastID)
 		if err != nil {
 			return err
 		}
 		if tail == nil {
 			return nil
 		}
+
 		v := &preview{}
 		v.AddValue(r, key, &rows.Value{Type: rows.Stream, Tail: tail})
-		if err := f(v); err != nil {
+		if err := visit(v); err != nil {
 			return err
 		}
+
 		if !tail.HasMore {
 			return nil
 		}
-		after = tail.LastID()
+		lastID = tail.LastID()
 	}
-}
-
-// changesOf returns only the rows of r, leaving out those of other mappings that share its Redis keys.
-func (v *preview) changesOf(r *route.Route) []batch.Change {
-	if len(r.Family) == 1 {
-		return v.Changes
-	}
-	return slices.DeleteFunc(slices.Clone(v.Changes), func(change batch.Change) bool { return change.Route != r })
 }
 
 // errStopWalk is returned by a callback to end a walk early. It isn't a failure.

@@ -11,82 +11,113 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A preview must predict what a worker would do with each entry, without consuming it: write it (Rows), park it
+// A preview must predict what a worker would do with each entry, without consuming it: write it (Changes), park it
 // (Parks), or leave it in Redis (ignored).
 
-// addPage classifies each item of a page as a worker would: it becomes a row, is parked, or is ignored.
-func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
-	m := ledger.Mark{Key: page.Key}
-	keyExists := page.Type != ""
-	if keyExists && page.Type != r.Mapper.Type {
-		v.Parks = append(v.Parks, batch.NewParking(r.Name, m, "", r.Mapper.RefuseType(page.Type)))
-	}
-	for i := range page.Items {
-		it := &page.Items[i]
-		if !r.Take {
-			if writer := r.WriterOf(it.Name); writer != nil {
-				v.AddItem(writer, batch.DirtyKey{Mark: m}, it, batch.EntryName(it))
-				continue
-			}
-		}
-		// Without Take, only a name that no route writes gets here, and TakerOf supplies the reason for ignoring it.
-		taker, bad := r.TakerOf(it.Name)
-		switch {
-		case bad == nil:
-			v.addTaken(taker, it)
-		case route.IsSerialized(it.Name): // its decoded form might match, so it must be reported
-			v.Parks = append(v.Parks, batch.NewParking(r.Name, m, batch.EntryName(it), bad))
-		default:
-			v.ignore(r, it, bad)
-		}
+// addWholeKey adds a Redis key whose value was read whole, unless the key doesn't exist.
+func (v *preview) addWholeKey(r *route.Route, key *batch.DirtyKey, val *rows.Value) {
+	switch {
+	case r.Take && val.Type == r.Mapper.Type:
+		v.addTaken(r, r.Mapper.ItemOf(key.Key, val))
+	case val.Exists():
+		v.AddValue(r, *key, val)
 	}
 }
 
-// addTaken adds an item that a worker would take, unless it is a hash without a field to take, or a counter at 0.
-func (v *preview) addTaken(r *route.Route, it *rows.Item) {
-	if it.Kind == rows.Hash && !r.Mapper.ReadsAllFields && !hasTakenField(r, it) {
-		v.ignore(r, it, &rows.BadValue{Reason: "the hash has none of the fields that the mapping consumes"})
+// addPage adds one page of a Redis key's fields, members or elements.
+func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
+	keyExists := page.Type != ""
+	if keyExists && page.Type != r.Mapper.Type {
+		v.parkKey(r, page.Key, r.Mapper.RefuseType(page.Type))
+	}
+	for i := range page.Items {
+		v.addPageItem(r, page.Key, &page.Items[i])
+	}
+}
+
+// addPageItem adds an item for the mapping that accepts its name. That need not be r, because several mappings
+// can share a Redis key, for example to write different fields of one hash.
+func (v *preview) addPageItem(r *route.Route, redisKey string, item *rows.Item) {
+	mark := ledger.Mark{Key: redisKey}
+	if !r.Take {
+		if writer := r.WriterOf(item.Name); writer != nil {
+			v.AddItem(writer, batch.DirtyKey{Mark: mark}, item, batch.EntryName(item))
+			return
+		}
+		// No mapping accepts the name. TakerOf rejects it too, and supplies the reason.
+	}
+
+	taker, rejection := r.TakerOf(item.Name)
+	switch {
+	case rejection == nil:
+		v.addTaken(taker, item)
+	case route.IsSerialized(item.Name):
+		// The name might match if it were decoded, so the entry must be reported rather than ignored.
+		v.Parks = append(v.Parks, batch.NewParking(r.Name, mark, batch.EntryName(item), rejection))
+	default:
+		v.ignore(r, item, rejection)
+	}
+}
+
+// addTaken adds an item of a take mapping.
+func (v *preview) addTaken(r *route.Route, item *rows.Item) {
+	takesSomeFields := item.Kind == rows.Hash && !r.Mapper.ReadsAllFields
+	if takesSomeFields && !hasTakenField(r, item) {
+		v.ignore(r, item, &rows.BadValue{Reason: "the hash has none of the fields that the mapping consumes"})
 		return
 	}
-	if r.Mapper.KeepsKeys { // consumed counters stay in Redis at 0
-		isNonzero, bad := r.Mapper.HasNonzeroCounter(it)
+
+	// A mapping that keeps its Redis keys resets the counters that it consumes, so 0 means nothing is pending.
+	if r.Mapper.KeepsKeys {
+		isNonzero, bad := r.Mapper.HasNonzeroCounter(item)
 		if bad != nil {
-			v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: it.Key}, "", bad))
+			v.parkKey(r, item.Key, bad)
 		}
 		if !isNonzero {
 			return
 		}
 	}
-	change := v.EmptyChange(r, ledger.Mark{Key: it.Key}, it)
-	if bad := change.Convert(it, nil); bad != nil {
+
+	change := v.EmptyChange(r, ledger.Mark{Key: item.Key}, item)
+	if bad := change.Convert(item, nil); bad != nil {
 		v.Parks = append(v.Parks, plannedParking(&change, bad))
-	} else {
-		v.Changes = append(v.Changes, change)
+		return
 	}
+	v.Changes = append(v.Changes, change)
 }
 
-func hasTakenField(r *route.Route, it *rows.Item) bool {
-	fields, keyFields := r.Mapper.TakenFields()    // the first keyFields only identify the row
-	for pair := range slices.Chunk(it.Fields, 2) { // names and values alternate
-		if slices.Contains(fields[keyFields:], pair[0]) {
+// hasTakenField reports whether a hash has a value to consume. Fields that only identify the row don't count.
+func hasTakenField(r *route.Route, hash *rows.Item) bool {
+	fields, primaryKeyCount := r.Mapper.TakenFields()
+	valueFields := fields[primaryKeyCount:]
+
+	for nameAndValue := range slices.Chunk(hash.Fields, 2) {
+		if name := nameAndValue[0]; slices.Contains(valueFields, name) {
 			return true
 		}
 	}
 	return false
 }
 
-func (v *preview) ignore(r *route.Route, it *rows.Item, bad *rows.BadValue) {
-	p := batch.NewParking(r.Name, ledger.Mark{Key: it.Key}, "", bad)
-	p.Field = it.Name
-	v.ignored = append(v.ignored, p)
+// parkKey records that a worker would park a whole Redis key.
+func (v *preview) parkKey(r *route.Route, redisKey string, reason *rows.BadValue) {
+	v.Parks = append(v.Parks, batch.NewParking(r.Name, ledger.Mark{Key: redisKey}, "", reason))
 }
 
-// plannedParking describes how a worker would park a row with a bad value. Unlike batch.Row.Parking, it also handles
-// entries of take mappings that haven't been consumed yet.
+// ignore records that a worker would leave an item in Redis.
+func (v *preview) ignore(r *route.Route, item *rows.Item, reason *rows.BadValue) {
+	entry := batch.NewParking(r.Name, ledger.Mark{Key: item.Key}, "", reason)
+	entry.Field = item.Name
+	v.ignored = append(v.ignored, entry)
+}
+
+// plannedParking describes how a worker would park a change with a bad value. Unlike Change.Parking, it also
+// handles entries of take mappings that haven't been consumed yet.
 func plannedParking(c *batch.Change, bad *rows.BadValue) batch.Parking {
 	if !c.Route.Take {
 		return c.Parking(bad)
 	}
+
 	p := batch.ParkingOf(&dialect.ParkedEntry{
 		Mapping: c.Route.Name,
 		Key:     c.Item.Key,
@@ -95,6 +126,7 @@ func plannedParking(c *batch.Change, bad *rows.BadValue) batch.Parking {
 		Column:  bad.Column,
 		Reason:  bad.Reason,
 	})
-	p.Entry = "" // it gets its ID when it is taken
+	// An entry has no ID until it is consumed.
+	p.Entry = ""
 	return p
 }

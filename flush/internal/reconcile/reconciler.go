@@ -21,9 +21,9 @@ func (rc *Reconciler) Database() guard.Database {
 // unknownShare is the value of Progress.Share when the total amount of work is unknown.
 const unknownShare = -1
 
-// A Progress says how far the work on a table has come. It has the fields of the public flush.Progress.
+// A Progress says how far the work on a mapping has come. It has the fields of the public flush.Progress.
 type Progress struct {
-	Table string
-	Done  int
-	Share float64
+	Table string  // the mapping's name
+	Done  int     // the number of Redis keys, entries or rows handled so far
+	Share float64 // the finished fraction from 0 to 1, or unknownShare
 }

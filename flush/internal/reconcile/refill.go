@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -18,63 +17,84 @@ type Refill struct {
 	Example   string // one of them
 }
 
-// EndHaltIfRefilled ends the halt after a loss if every row has its key. All mappings have to be plain mirrors, whose
-// rows are copies of their keys. It stops the workers as a load does, which also notices a second loss.
-func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (result Refill, err error) {
+// EndHaltIfRefilled resumes a job that was halted by a loss of data, provided that every row has its Redis key
+// again. All mappings must be plain mirrors, whose rows are copies of their keys.
+//
+// It uses a loader only to stop the workers, and to detect a second loss during the check.
+func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, opts LoadOptions) (Refill, error) {
 	l := &loader{Reconciler: rc, opts: opts}
 	defer l.releaseWorkers(ctx)
 	if err := l.begin(ctx); err != nil {
-		return result, err
+		return Refill{}, err
 	}
 	if !l.halted {
-		return result, nil
+		return Refill{}, nil
 	}
+
+	var result Refill
 	for _, r := range rc.Job.Routes.Filter((*route.Route).NeedsLoad) {
-		err := rc.eachParentPage(ctx, r, func(parents [][]any) error {
-			if err := l.countMissing(ctx, r, parents, &result); err != nil {
-				return err
-			}
-			// The lease that begin acquired keeps the workers stopped, so it must outlast the check.
-			return l.renewLease(ctx)
-		})
-		if err != nil {
+		if err := l.countMissingInTable(ctx, r, &result); err != nil {
 			return result, err
 		}
 	}
 	if result.Missing > 0 {
 		return result, nil
 	}
+
 	if err := l.endHalt(ctx); err != nil {
-		return result, err
+		return Refill{}, err
 	}
-	result.HaltEnded = true
-	return result, nil
+	return Refill{HaltEnded: true}, nil
 }
 
-// countMissing derives a Redis key from each parent key, and counts those that neither exist nor have a pending delete.
-func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]any, result *Refill) error {
-	var names []string
-	for _, parent := range parents {
-		if slices.ContainsFunc(parent, isUnreadable) { // no Redis key can map to this row
+// countMissingInTable adds to result the Redis keys that are missing for the rows of a mapping's table.
+func (l *loader) countMissingInTable(ctx context.Context, r *route.Route, result *Refill) error {
+	return l.eachParentPage(ctx, r, func(parentKeys [][]any) error {
+		redisKeys := l.expectedRedisKeys(r, parentKeys)
+		if err := l.countMissing(ctx, redisKeys, result); err != nil {
+			return err
+		}
+		// The lease that begin acquired keeps the workers stopped, so it must outlast the check.
+		return l.renewLease(ctx)
+	})
+}
+
+// expectedRedisKeys returns the Redis keys from which r would write the rows with these parent keys. It skips
+// the rows that no Redis key of r can map to.
+func (l *loader) expectedRedisKeys(r *route.Route, parentKeys [][]any) []string {
+	var redisKeys []string
+	for _, parentKey := range parentKeys {
+		if slices.ContainsFunc(parentKey, isUnreadable) {
 			continue
 		}
-		name := r.Mapper.KeyName(parent)
-		if owner, _ := l.Job.Routes.Match(name); owner == r { // another mapping's pattern may take precedence
-			names = append(names, name)
+
+		// Another mapping's pattern may take precedence for this name.
+		redisKey := r.Mapper.KeyName(parentKey)
+		if owner, _ := l.Job.Routes.Match(redisKey); owner == r {
+			redisKeys = append(redisKeys, redisKey)
 		}
 	}
-	isDeleted, err := l.Job.Ledger.RecordedDeletes(ctx, names)
+	return redisKeys
+}
+
+// countMissing adds to result the Redis keys that neither exist nor have a pending delete.
+func (l *loader) countMissing(ctx context.Context, redisKeys []string, result *Refill) error {
+	isDeleted, err := l.Job.Ledger.RecordedDeletes(ctx, redisKeys)
 	if err != nil {
 		return err
 	}
-	states, err := l.Job.Ledger.KeyStates(ctx, names)
+	states, err := l.Job.Ledger.KeyStates(ctx, redisKeys)
 	if err != nil {
 		return err
 	}
+
 	for i, state := range states {
-		if !state.Exists && !isDeleted[i] {
-			result.Missing++
-			result.Example = cmp.Or(result.Example, names[i])
+		if state.Exists || isDeleted[i] {
+			continue
+		}
+		result.Missing++
+		if result.Example == "" {
+			result.Example = redisKeys[i]
 		}
 	}
 	return nil

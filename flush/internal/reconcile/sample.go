@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -16,39 +17,22 @@ const (
 	sampleTime         = 4 * time.Second
 )
 
-// ReadSample implements meaning.Tables. It reads some entries with their stored rows, the first rows of the table, and
-// the names of the columns that have defaults. If one of these reads fails, it still returns the results of the others,
-// along with the first error.
-func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning.Sample, err error) {
-	keys := append(rc.findMarkedKeys(ctx, r), rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)...)
+// ReadSample implements meaning.Tables, which uses the sample to detect unsafe config changes.
+//
+// A sample has three independent parts: some entries with their stored rows, the first rows of the table, and the
+// columns that have defaults. If one fails, ReadSample still returns the others, along with the first error.
+func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (meaning.Sample, error) {
+	keys := rc.findMarkedKeys(ctx, r)
+	keys = append(keys, rc.Job.FindSomeKeys(ctx, r.Reader(), sampleEntries)...)
+
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	entriesErr := rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
-		s.Entries = append(s.Entries, change.Cells)
-		s.Stored = append(s.Stored, stored)
-	})
-	rowsErr := rc.eachRowPage(ctx, r, func(page [][]any) error {
-		s.Rows = append(s.Rows, page...)
-		if len(s.Rows) >= sampleEntries {
-			return errStopWalk
-		}
-		return nil
-	})
-	outline, outlineErr := rc.Sink.Tables.ReadOutline(ctx, rc.Sink.DB, r.Table.Name)
-	if outline != nil {
-		for _, c := range outline.Columns {
-			if c.HasDefault {
-				s.Defaults = append(s.Defaults, c.Name)
-			}
-		}
-	}
-	if entriesErr != nil {
-		return s, entriesErr
-	}
-	if err := ignoreStop(rowsErr); err != nil {
-		return s, err
-	}
-	return s, outlineErr
+
+	var sample meaning.Sample
+	entriesErr := rc.addSampleEntries(ctx, r, keys, &sample)
+	rowsErr := rc.addSampleRows(ctx, r, &sample)
+	defaultsErr := rc.addSampleDefaults(ctx, r, &sample)
+	return sample, cmp.Or(entriesErr, rowsErr, defaultsErr)
 }
 
 // findMarkedKeys reads the oldest keys in the dirty set, and returns those that belong to r. It returns nil if the read
@@ -63,28 +47,75 @@ func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys 
 	return keys
 }
 
-// eachSampledEntry samples the first entries of the given Redis keys, and calls visit with each entry and its stored row.
-// stored is nil if the table has no row for the entry.
-func (rc *Reconciler) eachSampledEntry(ctx context.Context, r *route.Route, keys []string, visit func(change *batch.Change, stored []any)) error {
-	ctx, cancel := context.WithTimeout(ctx, sampleTime)
-	defer cancel()
-	seen := 0
-	err := rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
-		if seen >= sampleEntries {
+// addSampleEntries adds the first entries of the given Redis keys, and their stored rows.
+func (rc *Reconciler) addSampleEntries(
+	ctx context.Context, r *route.Route, keys []string, sample *meaning.Sample,
+) error {
+	return rc.eachSampledEntry(ctx, r, keys, func(change *batch.Change, stored []any) {
+		sample.Entries = append(sample.Entries, change.Cells)
+		sample.Stored = append(sample.Stored, stored)
+	})
+}
+
+// addSampleRows adds the first rows of the table.
+func (rc *Reconciler) addSampleRows(ctx context.Context, r *route.Route, sample *meaning.Sample) error {
+	err := rc.eachRowPage(ctx, r, func(page [][]any) error {
+		sample.Rows = append(sample.Rows, page...)
+		if len(sample.Rows) >= sampleEntries {
 			return errStopWalk
 		}
+		return nil
+	})
+	return ignoreStop(err)
+}
+
+// addSampleDefaults adds the names of the columns that have defaults.
+func (rc *Reconciler) addSampleDefaults(ctx context.Context, r *route.Route, sample *meaning.Sample) error {
+	outline, err := rc.Sink.Tables.ReadOutline(ctx, rc.Sink.DB, r.Table.Name)
+	if err != nil {
+		return err
+	}
+	if tableExists := outline != nil; !tableExists {
+		return nil
+	}
+
+	for _, column := range outline.Columns {
+		if column.HasDefault {
+			sample.Defaults = append(sample.Defaults, column.Name)
+		}
+	}
+	return nil
+}
+
+// eachSampledEntry calls visit with the first entries of the given Redis keys, each with its stored row.
+// stored is nil if the table has no row for the entry.
+func (rc *Reconciler) eachSampledEntry(
+	ctx context.Context, r *route.Route, keys []string, visit func(change *batch.Change, stored []any),
+) error {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+
+	visitFirstRow := func(change *batch.Change, stored [][]any) {
+		var first []any
+		if len(stored) > 0 {
+			first = stored[0]
+		}
+		visit(change, first)
+	}
+
+	sampled := 0
+	err := rc.eachPreview(ctx, r.Reader(), keys, func(v *preview) error {
+		if sampled >= sampleEntries {
+			return errStopWalk
+		}
+
 		changes := v.changesOf(r)
-		if r.HasPath { // each JSON element has its own table row, so it is sampled as an entry
+		if r.HasPath {
+			// Each JSON element has its own table row, so it is sampled as an entry.
 			changes = splitElements(changes)
 		}
-		seen += len(changes)
-		return rc.eachStored(ctx, r.Table, changes, func(change *batch.Change, stored [][]any) {
-			if len(stored) == 0 {
-				visit(change, nil)
-				return
-			}
-			visit(change, stored[0])
-		})
+		sampled += len(changes)
+		return rc.eachStored(ctx, r.Table, changes, visitFirstRow)
 	})
 	return ignoreStop(err)
 }

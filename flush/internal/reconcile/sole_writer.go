@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -13,15 +12,20 @@ import (
 // Verify and load need to know which Redis entry a stored value came from. If two mappings both overwrite users.score,
 // the row holds whichever value was flushed last, and a difference from the other proves nothing.
 
-// whyNotComparable returns why a mapping's rows can't be derived from Redis, or "".
+// whyNotComparable returns why a mapping's rows can't be derived from Redis, or "" if they can.
 func whyNotComparable(all route.Routes, r *route.Route) string {
-	switch {
-	case r.Take:
+	if r.Take {
 		return "a take mapping removes entries from Redis, so there is nothing to compare"
-	case r.Table.Write == dialect.Insert: // it never overwrites a row
+	}
+	// A mapping that only inserts never overwrites a row, so it doesn't matter who else writes to it.
+	if r.Table.Write == dialect.Insert {
 		return ""
 	}
-	return whyNotSoleWriter(all, r, func(other *route.Route) bool { return toleratesOtherWriters(r) && toleratesOtherWriters(other) })
+
+	mayShareRows := func(other *route.Route) bool {
+		return toleratesOtherWriters(r) && toleratesOtherWriters(other)
+	}
+	return whyNotSoleWriter(all, r, mayShareRows)
 }
 
 // toleratesOtherWriters reports whether a mapping's rows can be verified even if several entries write to the same row.
@@ -37,50 +41,49 @@ func toleratesOtherWriters(r *route.Route) bool {
 	return true
 }
 
-// whyNotSoleWriter explains why a stored value of r may have been written by more than one entry, either of r itself or
-// of another mapping. It returns "" if each value has a single source. It skips the mappings for which mayShareRows
-// returns true, including r.
+// whyNotSoleWriter explains why a stored value of r may have been written by more than one entry. It returns ""
+// if each value has a single source.
+//
+// mayShareRows reports whether the caller accepts that a mapping's entries write to the same rows as r's.
 func whyNotSoleWriter(all route.Routes, r *route.Route, mayShareRows func(*route.Route) bool) string {
 	if r.IsCustom() {
 		return "the mapping runs its own statements, so the rows it writes are unknown"
 	}
+
+	// Two entries of r itself may map to the same row.
 	if !mayShareRows(r) {
 		if err := r.Mapper.CheckOwnRows(); err != nil {
 			return err.Error()
 		}
 	}
+
 	for _, other := range all {
-		if column := sharedColumn(r, other); column != "" && !mayShareRows(other) {
+		if other == r || !canUpdateRowsOf(other, r) {
+			continue
+		}
+		if column, ok := sharedColumn(r, other); ok && !mayShareRows(other) {
 			return fmt.Sprintf("the mapping %s also writes the column %q", other.Name, column)
 		}
 	}
 	return ""
 }
 
-// sharedColumn returns a column of r that another mapping can change in the same row, or "".
-func sharedColumn(r, other *route.Route) string {
+// canUpdateRowsOf reports whether other is known to be able to update a row that r writes.
+func canUpdateRowsOf(other, r *route.Route) bool {
 	// The columns that user code writes are unknown, and a mapping that only inserts changes no existing row.
-	if other == r || other.IsCustom() || other.Table.Write == dialect.Insert {
-		return ""
+	if other.IsCustom() || other.Table.Write == dialect.Insert {
+		return false
 	}
-	if !strings.EqualFold(other.Table.Name, r.Table.Name) || haveDisjointRows(r, other) {
-		return ""
-	}
-	for i, c := range r.Table.Columns {
-		cellIndex := len(r.Table.Key) + i                        // the primary key comes first
-		getsCurrentTime := r.Mapper.Column(cellIndex).Now != nil // comparisons skip such a column
-		if !getsCurrentTime && columnIndex(other.Table.Columns, c.Name) >= 0 {
-			return c.Name
-		}
-	}
-	return ""
+	sameTable := strings.EqualFold(other.Table.Name, r.Table.Name)
+	return sameTable && !haveDisjointRows(r, other)
 }
 
-// haveDisjointRows reports whether two mappings set a primary key column to different constants.
+// haveDisjointRows reports whether two mappings set a primary key column to different constants, such as
+// kind = "post" and kind = "video".
 func haveDisjointRows(r, other *route.Route) bool {
 	for i, c := range r.Table.Key {
-		otherIndex := columnIndex(other.Table.Key, c.Name)
-		if otherIndex < 0 {
+		otherIndex, ok := columnIndex(other.Table.Key, c.Name)
+		if !ok {
 			continue
 		}
 		ours := r.Mapper.Constant(i)
@@ -92,6 +95,26 @@ func haveDisjointRows(r, other *route.Route) bool {
 	return false
 }
 
-func columnIndex(columns []dialect.Column, name string) int {
-	return slices.IndexFunc(columns, func(c dialect.Column) bool { return strings.EqualFold(c.Name, name) })
+// sharedColumn returns a column outside the primary key that both mappings write. It leaves out the columns that
+// r sets to the current time, because comparisons skip those.
+func sharedColumn(r, other *route.Route) (name string, ok bool) {
+	for i, column := range r.Table.Columns {
+		cellIndex := len(r.Table.Key) + i
+		if getsCurrentTime := r.Mapper.Column(cellIndex).Now != nil; getsCurrentTime {
+			continue
+		}
+		if _, shared := columnIndex(other.Table.Columns, column.Name); shared {
+			return column.Name, true
+		}
+	}
+	return "", false
+}
+
+func columnIndex(columns []dialect.Column, name string) (index int, ok bool) {
+	for i := range columns {
+		if strings.EqualFold(columns[i].Name, name) {
+			return i, true
+		}
+	}
+	return 0, false
 }

@@ -9,62 +9,80 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// eachStored calls f with each row and the corresponding stored rows. It keeps about one batch in memory, or one key's
-// rows if those are larger.
-func (rc *Reconciler) eachStored(ctx context.Context, t *dialect.Table, changes []batch.Change, f func(change *batch.Change, stored [][]any)) error {
+// maxStoredBytes limits one read. A batch can be somewhat larger than batch.MaxBytes.
+const maxStoredBytes = 2 * batch.MaxBytes
+
+// storedRows holds the rows that the database has for one change.
+type storedRows = [][]any
+
+// eachStored calls visit with each change and its stored rows. All changes must belong to one mapping.
+//
+// If the rows exceed maxStoredBytes, it handles each half of the changes separately. The rows of a single change
+// are read regardless of their size.
+func (rc *Reconciler) eachStored(
+	ctx context.Context, t *dialect.Table, changes []batch.Change, visit func(*batch.Change, storedRows),
+) error {
 	if len(changes) == 0 {
 		return nil
 	}
+
 	stored, err := rc.readStored(ctx, t, changes)
 	if errors.Is(err, dialect.ErrTooLarge) {
 		half := len(changes) / 2
-		if err := rc.eachStored(ctx, t, changes[:half], f); err != nil {
+		if err := rc.eachStored(ctx, t, changes[:half], visit); err != nil {
 			return err
 		}
-		return rc.eachStored(ctx, t, changes[half:], f)
+		return rc.eachStored(ctx, t, changes[half:], visit)
 	}
 	if err != nil {
 		return fmt.Errorf("flush: table %s: %w", t.Name, err)
 	}
+
 	if err := rc.ignoreFormatting(ctx, t, changes, stored); err != nil {
 		return err
 	}
 	for i := range changes {
-		f(&changes[i], stored[i])
+		visit(&changes[i], stored[i])
 	}
 	return nil
 }
 
-// maxStoredBytes limits one read. A batch can be somewhat larger than batch.MaxBytes.
-const maxStoredBytes = 2 * batch.MaxBytes
-
-// readStored returns the stored rows of each entry: element i of the result holds the rows for list[i]. All entries
-// must belong to one mapping.
-func (rc *Reconciler) readStored(ctx context.Context, t *dialect.Table, changes []batch.Change) ([][][]any, error) {
-	hasRowPerElement := changes[0].Set != nil && changes[0].Route.HasPath
+// readStored returns the stored rows of each change, in the order of changes.
+func (rc *Reconciler) readStored(
+	ctx context.Context, t *dialect.Table, changes []batch.Change,
+) ([]storedRows, error) {
+	first := &changes[0]
+	hasRowPerElement := first.Set != nil && first.Route.HasPath
 	if hasRowPerElement {
 		return rc.lookUpElements(ctx, t, changes)
 	}
-	keys := lists.Map(changes, func(change batch.Change) []any { return change.PrimaryKey() })
-	if changes[0].Route.IsMirror { // a Redis key owns all rows under its parent key, so there may be several
-		return rc.readExactMatches(ctx, t, keys)
+
+	primaryKeys := make([][]any, len(changes))
+	for i := range changes {
+		primaryKeys[i] = changes[i].PrimaryKey()
 	}
-	return rc.lookUpRows(ctx, t, keys)
+	if first.Route.IsMirror {
+		// A mirror's Redis key owns all rows under its parent key, so there may be several.
+		return rc.readByPrefix(ctx, t, primaryKeys)
+	}
+	return rc.lookUpRows(ctx, t, primaryKeys)
 }
 
 // lookUpRows returns at most one stored row for each primary key. The database compares the keys, as it does in a
 // write, so a match may be case-insensitive.
-func (rc *Reconciler) lookUpRows(ctx context.Context, t *dialect.Table, keys [][]any) ([][][]any, error) {
-	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, keys, maxStoredBytes)
+func (rc *Reconciler) lookUpRows(
+	ctx context.Context, t *dialect.Table, primaryKeys [][]any,
+) ([]storedRows, error) {
+	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, primaryKeys, maxStoredBytes)
 	if err != nil {
 		return nil, err
 	}
-	found := make([][][]any, len(keys))
+
+	found := make([]storedRows, len(primaryKeys))
 	for i := range stored {
 		if stored[i] != nil {
 			found[i] = stored[i : i+1]
@@ -73,76 +91,102 @@ func (rc *Reconciler) lookUpRows(ctx context.Context, t *dialect.Table, keys [][
 	return found, nil
 }
 
-// readExactMatches returns, for each key, the stored rows whose primary key starts with exactly those values.
-func (rc *Reconciler) readExactMatches(ctx context.Context, t *dialect.Table, keys [][]any) ([][][]any, error) {
-	distinct := slices.SortedFunc(slices.Values(keys), rows.CompareKeys)
-	distinct = slices.CompactFunc(distinct, func(a, b []any) bool { return rows.CompareKeys(a, b) == 0 })
-	stored, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, t, distinct, maxStoredBytes)
+// readByPrefix returns, for each prefix, the stored rows whose primary key starts with exactly those values.
+func (rc *Reconciler) readByPrefix(
+	ctx context.Context, t *dialect.Table, prefixes [][]any,
+) ([]storedRows, error) {
+	sortedRows, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, t, sortedDistinct(prefixes), maxStoredBytes)
 	if err != nil {
 		return nil, err
 	}
-	found := make([][][]any, len(keys))
-	for i, key := range keys {
-		found[i] = rowsWithKey(stored, key)
+
+	found := make([]storedRows, len(prefixes))
+	for i, prefix := range prefixes {
+		found[i] = rowsWithPrefix(sortedRows, prefix)
 	}
 	return found, nil
 }
 
-// rowsWithKey returns the rows that start with key, from rows sorted by primary key.
-func rowsWithKey(sorted [][]any, key []any) [][]any {
-	// CompareKeys needs the shorter argument first, so swap the arguments and negate the result.
-	first, _ := slices.BinarySearchFunc(sorted, key, func(row, key []any) int { return -rows.CompareKeys(key, row) })
-	end := first
-	for end < len(sorted) && rows.CompareKeys(key, sorted[end]) == 0 {
-		end++
-	}
-	return sorted[first:end]
+func sortedDistinct(prefixes [][]any) [][]any {
+	sorted := slices.SortedFunc(slices.Values(prefixes), rows.CompareKeys)
+	equal := func(a, b []any) bool { return rows.CompareKeys(a, b) == 0 }
+	return slices.CompactFunc(sorted, equal)
 }
 
-// lookUpElements reads the stored rows for a mapping with a path, which builds a row from each JSON element. For each
-// entry, the result has one row per element, which is nil if the table has no such row.
-func (rc *Reconciler) lookUpElements(ctx context.Context, t *dialect.Table, changes []batch.Change) ([][][]any, error) {
-	var distinct [][]any
-	indexByID := make(map[string]int) // a database may find a row only for the first of two equal keys
-	for i := range changes {
-		for _, cells := range changes[i].Set {
-			if _, known := indexByID[rowID(t, cells)]; !known {
-				indexByID[rowID(t, cells)] = len(distinct)
-				distinct = append(distinct, cells)
-			}
-		}
+// rowsWithPrefix returns the rows that start with prefix, from rows sorted by primary key.
+func rowsWithPrefix(sorted [][]any, prefix []any) storedRows {
+	start, _ := slices.BinarySearchFunc(sorted, prefix, compareToPrefix)
+	end := start
+	for end < len(sorted) && compareToPrefix(sorted[end], prefix) == 0 {
+		end++
 	}
+	return sorted[start:end]
+}
+
+// compareToPrefix compares the first len(prefix) cells of a row with prefix.
+func compareToPrefix(row, prefix []any) int { return -rows.CompareKeys(prefix, row) }
+
+// lookUpElements reads the stored rows for a mapping with a path, which builds a row from each JSON element. For
+// each change, the result has one row per element, which is nil if the table has no such row.
+func (rc *Reconciler) lookUpElements(
+	ctx context.Context, t *dialect.Table, changes []batch.Change,
+) ([]storedRows, error) {
+	// A single change has no size limit, because eachStored can't split it.
 	maxBytes := maxStoredBytes
-	if len(changes) == 1 { // eachStored can't split a single entry
+	if len(changes) == 1 {
 		maxBytes = math.MaxInt
 	}
+
+	// If a lookup repeats a primary key, a database may find the row only for the first occurrence.
+	distinct, indexByID := distinctElements(t, changes)
 	stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, distinct, maxBytes)
 	if err != nil {
 		return nil, err
 	}
-	found := make([][][]any, len(changes))
+
+	found := make([]storedRows, len(changes))
 	for i := range changes {
-		for _, cells := range changes[i].Set {
-			found[i] = append(found[i], stored[indexByID[rowID(t, cells)]])
+		for _, element := range changes[i].Set {
+			index := indexByID[rowID(t, element)]
+			found[i] = append(found[i], stored[index])
 		}
 	}
 	return found, nil
+}
+
+// distinctElements returns the first table row for each primary key, and its index in that list by rowID.
+func distinctElements(t *dialect.Table, changes []batch.Change) (distinct [][]any, indexByID map[string]int) {
+	indexByID = make(map[string]int)
+	for i := range changes {
+		for _, element := range changes[i].Set {
+			id := rowID(t, element)
+			if _, known := indexByID[id]; !known {
+				indexByID[id] = len(distinct)
+				distinct = append(distinct, element)
+			}
+		}
+	}
+	return distinct, indexByID
 }
 
 // rowID encodes a row's primary key as a map key.
 func rowID(t *dialect.Table, row []any) string { return rows.KeyID(row[:len(t.Key)]) }
 
-// ignoreFormatting keeps formatting from being reported as a difference. If a stored value differs from its Redis counterpart
-// only in how the column's type formats it, ignoreFormatting overwrites it in stored with the Redis value.
-func (rc *Reconciler) ignoreFormatting(ctx context.Context, t *dialect.Table, changes []batch.Change, stored [][][]any) error {
+// ignoreFormatting keeps formatting from being reported as a difference. A database may return a value in a
+// different format than it was written in. If that is the only difference, ignoreFormatting overwrites the value
+// in stored with the one from Redis. stored[i] holds the rows of changes[i].
+func (rc *Reconciler) ignoreFormatting(
+	ctx context.Context, t *dialect.Table, changes []batch.Change, stored []storedRows,
+) error {
 	if t.Write == dialect.Insert || len(t.Columns) == 0 {
 		return nil
 	}
+
 	var fromRedis, fromDatabase [][]any
 	for i := range changes {
-		entryRows := changes[i].TableRows()
-		counterparts, _ := changes[i].Route.Mapper.PairRows(entryRows, stored[i])
-		for n, row := range entryRows {
+		redisRows := changes[i].TableRows()
+		counterparts, _ := changes[i].Route.Mapper.PairRows(redisRows, stored[i])
+		for n, row := range redisRows {
 			if counterparts[n] != nil {
 				fromRedis = append(fromRedis, withOnlyComparableValues(t, row))
 				fromDatabase = append(fromDatabase, counterparts[n])
@@ -157,9 +201,9 @@ func (rc *Reconciler) ignoreFormatting(ctx context.Context, t *dialect.Table, ch
 func withOnlyComparableValues(t *dialect.Table, row []any) []any {
 	row = slices.Clone(row)
 	for n, c := range t.Columns {
-		i := len(t.Key) + n // the primary key comes first
-		if c.Merge.Accumulates() || row[i] == (value.Absent{}) {
-			row[i] = nil
+		cell := len(t.Key) + n
+		if c.Merge.Accumulates() || row[cell] == (value.Absent{}) {
+			row[cell] = nil
 		}
 	}
 	return row

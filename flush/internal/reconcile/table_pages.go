@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// maxPageKeys and maxPageBytes limit the rows that are held at a time, unless one key has more.
+// maxPageKeys and maxPageBytes limit the rows that are held at a time, unless one parent key has more.
 const (
 	maxPageKeys  = 2000
 	maxPageBytes = 1 << 20
@@ -26,49 +26,55 @@ const (
 // growPageSize returns the page size to try after a successful read.
 func growPageSize(size int) int { return size + 1 + size/pageGrowthDivisor }
 
-// eachParentPage pages through a mapping's table, and calls f with each page of parent keys. A parent key is the
-// leading part of a primary key that comes from the Redis key.
-func (rc *Reconciler) eachParentPage(ctx context.Context, r *route.Route, f func(parents [][]any) error) error {
+// eachParentPage pages through a mapping's table, and calls visit with each page of parent keys.
+func (rc *Reconciler) eachParentPage(
+	ctx context.Context, r *route.Route, visit func(parentKeys [][]any) error,
+) error {
 	var after []any
 	for {
-		parents, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, source.MaxKeys)
+		parentKeys, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, source.MaxKeys)
 		if err != nil {
 			return fmt.Errorf("flush: table %s: %w", r.Name, err)
 		}
-		if len(parents) == 0 {
+		if len(parentKeys) == 0 {
 			return nil
 		}
-		after = parents[len(parents)-1]
-		if err := f(parents); err != nil {
+
+		after = parentKeys[len(parentKeys)-1]
+		if err := visit(parentKeys); err != nil {
 			return err
 		}
 	}
 }
 
-// eachRowPage calls f with all rows of a mapping's table, some keys at a time. The rows are sorted by their keys.
-func (rc *Reconciler) eachRowPage(ctx context.Context, r *route.Route, f func(page [][]any) error) error {
+// eachRowPage pages through a mapping's table, and calls visit with each page of rows, sorted by primary key.
+// It lists the parent keys of a page first, and then reads all their rows. If those exceed maxPageBytes, it tries
+// again with fewer parent keys.
+func (rc *Reconciler) eachRowPage(ctx context.Context, r *route.Route, visit func(page [][]any) error) error {
 	var after []any
 	limit := firstPageKeys
 	for {
-		keys, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, limit)
+		parentKeys, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, limit)
 		if err != nil {
 			return err
 		}
-		if len(keys) == 0 {
+		if len(parentKeys) == 0 {
 			return nil
 		}
-		page, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, r.Table, keys, maxPageBytes)
+
+		page, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, r.Table, parentKeys, maxPageBytes)
 		if errors.Is(err, dialect.ErrTooLarge) {
-			limit = max(1, len(keys)/pageShrinkFactor)
+			limit = max(1, len(parentKeys)/pageShrinkFactor)
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		if err := f(page); err != nil {
+
+		if err := visit(page); err != nil {
 			return err
 		}
-		after = keys[len(keys)-1]
+		after = parentKeys[len(parentKeys)-1]
 		limit = min(maxPageKeys, growPageSize(limit))
 	}
 }

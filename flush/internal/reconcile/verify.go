@@ -32,6 +32,8 @@ type VerifyOptions struct {
 	Scanned []string // the mappings whose changes a worker finds by itself
 }
 
+func (o *VerifyOptions) isSampling() bool { return o.Sample > 0 }
+
 // Verified is the result of verifying one mapping.
 type Verified struct {
 	Table       string // the mapping's name
@@ -61,15 +63,16 @@ type verifier struct {
 	route  *route.Route
 	opts   VerifyOptions
 	result *Verified
-	gone   []string // missing Redis keys whose rows a repair may delete
 
 	expect   expectation // what compareRows accepts as a match
 	findings findings    // covers only the keys that are currently being compared
 	activity activity    // cached by isBeingWritten
 
-	sampled []string // a uniform random sample of the mapping's keys
-	seen    int      // number of keys offered to the sample
+	deletableKeys []string  // missing Redis keys whose rows a repair may delete
+	sample        keySample // the Redis keys to compare, if VerifyOptions.Sample is set
 }
+
+func (v *verifier) isStream() bool { return v.route.Mapper.Type == rows.Stream }
 
 // Verify compares the keys of some mappings with their rows, while both may change.
 func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, opts VerifyOptions) ([]Verified, error) {
@@ -78,31 +81,44 @@ func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, opts Veri
 			return nil, err
 		}
 	}
-	all := make([]Verified, len(routes))
+
+	results := make([]Verified, len(routes))
 	var verifiers []*verifier
 	for i, r := range routes {
-		all[i] = Verified{
-			Table:       r.Name,
-			KeepsRows:   !r.OwnsRows && !r.DeletesEntries,
-			NotCompared: whyNotComparable(rc.Job.Routes, r),
+		result := &results[i]
+		result.Table = r.Name
+		result.KeepsRows = !r.OwnsRows && !r.DeletesEntries
+		if reason := whyNotComparable(rc.Job.Routes, r); reason != "" {
+			result.NotCompared = reason
+			continue
 		}
-		if all[i].NotCompared == "" {
-			verifiers = append(verifiers, &verifier{Reconciler: rc, route: r, opts: opts, result: &all[i], expect: afterFlush})
-		}
+		verifiers = append(verifiers, &verifier{
+			Reconciler: rc,
+			route:      r,
+			opts:       opts,
+			result:     result,
+			expect:     afterFlush,
+		})
 	}
-	return all, rc.runVerifiers(ctx, verifiers)
+
+	if err := rc.walkForVerifiers(ctx, verifiers); err != nil {
+		return results, err
+	}
+	return results, finishVerifiers(ctx, verifiers)
 }
 
 // checkRepair refuses a repair that could destroy good rows.
 func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, opts VerifyOptions) error {
 	// If Redis has lost its data, a repair would overwrite or delete rows that are the only remaining copy.
 	emptied, err := rc.Guard.IsEmptied(ctx, rc.Database())
-	if emptied { // conclusive even if part of the check failed
+	if emptied {
+		// This is conclusive even if another part of the check failed.
 		return guard.ErrEmptied
 	}
 	if err != nil {
 		return err
 	}
+
 	for _, r := range routes {
 		if opts.Deletes > 0 && r.OwnsRows {
 			if err := rc.Sink.CheckDeletes(ctx, r); err != nil {
@@ -113,44 +129,61 @@ func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, opts
 	return nil
 }
 
-// runVerifiers walks the keyspace once for all mappings, and then finishes each of them. Each of these two phases
-// accounts for half of the reported progress.
-func (rc *Reconciler) runVerifiers(ctx context.Context, verifiers []*verifier) error {
+// walkForVerifiers walks the keyspace once, and passes each verifier the Redis keys of its mapping.
+func (rc *Reconciler) walkForVerifiers(ctx context.Context, verifiers []*verifier) error {
 	var routes route.Routes
 	for _, v := range verifiers {
 		routes = append(routes, v.route)
 	}
 	readers := routes.Readers()
+
 	restart := func() error {
 		for _, v := range verifiers {
 			v.reset()
 		}
 		return nil
 	}
-	visit := func(readerIndex int, keys []string, share float64) error {
+	visit := func(readerIndex int, keys []string, walkedShare float64) error {
 		for _, v := range verifiers {
 			if v.route.Reader() != readers[readerIndex] {
 				continue
 			}
-			if v.opts.Sample > 0 {
-				v.sample(keys)
-				continue
-			}
-			v.progress(share / 2)
-			if err := v.verifyKeys(ctx, keys); err != nil {
+			if err := v.verifyOrSample(ctx, keys, walkedShare); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	if err := rc.Job.WalkKeysWith(ctx, readers, job.WalkOptions{Restart: restart}, visit); err != nil {
-		return err
-	}
+	return rc.Job.WalkKeysWith(ctx, readers, job.WalkOptions{Restart: restart}, visit)
+}
 
-	for i, v := range verifiers {
-		progress := func(share float64) {
-			finished := (float64(i) + share) / float64(len(verifiers))
-			v.progress((1 + finished) / 2)
+// reset discards the counts when the walk restarts. Repairs have already happened, so they stay counted.
+func (v *verifier) reset() {
+	*v.result = Verified{
+		Table:     v.result.Table,
+		KeepsRows: v.result.KeepsRows,
+		Repaired:  v.result.Repaired,
+	}
+	v.sample = keySample{}
+}
+
+// verifyOrSample verifies keys that the walk has found, or offers them to the sample, which is verified later.
+func (v *verifier) verifyOrSample(ctx context.Context, keys []string, walkedShare float64) error {
+	if v.opts.isSampling() {
+		v.sample.offer(keys, v.opts.Sample)
+		return nil
+	}
+	v.reportProgress(inFirstHalf(walkedShare))
+	return v.verifyKeys(ctx, keys)
+}
+
+// finishVerifiers does the work that follows the walk, one mapping at a time. Each mapping gets an equal part of
+// the remaining progress.
+func finishVerifiers(ctx context.Context, verifiers []*verifier) error {
+	for finished, v := range verifiers {
+		progress := func(shareOfMapping float64) {
+			shareOfAll := (float64(finished) + shareOfMapping) / float64(len(verifiers))
+			v.reportProgress(inSecondHalf(shareOfAll))
 		}
 		if err := v.finish(ctx, progress); err != nil {
 			return err
@@ -159,30 +192,44 @@ func (rc *Reconciler) runVerifiers(ctx context.Context, verifiers []*verifier) e
 	return nil
 }
 
-// reset discards the counts when the walk restarts. Repairs have already happened, so they stay counted.
-func (v *verifier) reset() {
-	*v.result = Verified{Table: v.result.Table, KeepsRows: v.result.KeepsRows, Repaired: v.result.Repaired}
-	v.sampled = nil
-	v.seen = 0
+// finish compares the sample, or looks for rows without a Redis key.
+func (v *verifier) finish(ctx context.Context, progress func(share float64)) error {
+	if v.opts.isSampling() {
+		return v.verifySample(ctx, progress)
+	}
+
+	// Rows may outlive their Redis key if the mapping never deletes any, or if they come from a trimmed stream.
+	if v.result.KeepsRows || v.isStream() {
+		return nil
+	}
+	return v.verifyOrphans(ctx, progress)
 }
 
-func (v *verifier) progress(share float64) {
+// inFirstHalf scales the progress of a step to the range from 0% to 50%.
+func inFirstHalf(share float64) float64 { return share / 2 }
+
+// inSecondHalf scales the progress of a step to the range from 50% to 100%.
+func inSecondHalf(share float64) float64 { return (1 + share) / 2 }
+
+func (v *verifier) reportProgress(share float64) {
 	v.opts.Progress(Progress{Table: v.route.Name, Done: v.result.Keys + v.result.Rows, Share: share})
 }
 
 // addDifferences adds examples to the result, up to VerifyOptions.Differences.
-func (v *verifier) addDifferences(list ...Difference) {
+func (v *verifier) addDifferences(examples ...Difference) {
 	room := max(0, v.opts.Differences-len(v.result.Differences))
-	v.result.Differences = append(v.result.Differences, lists.Head(list, room)...)
+	v.result.Differences = append(v.result.Differences, lists.Head(examples, room)...)
 }
 
-// keyStates returns the state of each key. A key in the mapping's Changed set counts as dirty.
+// keyStates returns the state of each Redis key. A key also counts as dirty while it is in the mapping's
+// Changed set, in which the application lists the keys that it has changed.
 func (v *verifier) keyStates(ctx context.Context, keys []string) ([]ledger.KeyState, error) {
 	if !v.route.HasChangedSet() {
 		return v.Job.Ledger.KeyStates(ctx, keys)
 	}
+
 	// Keys move from the Changed set to the dirty set, so reading in that order can't miss one.
-	listed, err := v.Job.FindListed(ctx, v.route, keys)
+	inChangedSet, err := v.Job.FindListed(ctx, v.route, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -190,8 +237,9 @@ func (v *verifier) keyStates(ctx context.Context, keys []string) ([]ledger.KeySt
 	if err != nil {
 		return nil, err
 	}
-	for i := range min(len(states), len(listed)) {
-		if listed[i] {
+
+	for i := range min(len(states), len(inChangedSet)) {
+		if inChangedSet[i] {
 			states[i].Marked = true
 		}
 	}
@@ -204,6 +252,7 @@ func (v *verifier) findParked(ctx context.Context, names []string) (map[string]b
 	if err != nil {
 		return nil, err
 	}
+
 	parked := make(map[string]bool)
 	for _, p := range entries {
 		parked[ledger.ParkedName(p.Key, p.Entry)] = true
@@ -211,59 +260,74 @@ func (v *verifier) findParked(ctx context.Context, names []string) (map[string]b
 	return parked, nil
 }
 
-// sample adds keys to the mapping's sample by reservoir sampling.
-func (v *verifier) sample(keys []string) {
+// A keySample is a uniform random sample of a mapping's Redis keys. Their number is unknown until the walk ends,
+// so it uses reservoir sampling.
+type keySample struct {
+	keys    []string
+	offered int // the number of keys that the sample was drawn from
+}
+
+// offer adds keys until the sample has the given size. After that, the nth key replaces a random one with a
+// probability of size/n.
+func (s *keySample) offer(keys []string, size int) {
 	for _, key := range keys {
-		v.seen++
-		if len(v.sampled) < v.opts.Sample {
-			v.sampled = append(v.sampled, key)
-		} else if i := rand.IntN(v.seen); i < len(v.sampled) {
-			v.sampled[i] = key
+		s.offered++
+		if len(s.keys) < size {
+			s.keys = append(s.keys, key)
+			continue
+		}
+		if i := rand.IntN(s.offered); i < len(s.keys) {
+			s.keys[i] = key
 		}
 	}
 }
 
-// finish does the work after the walk: it compares the sample, or looks for rows without a key.
-func (v *verifier) finish(ctx context.Context, progress func(share float64)) error {
-	for chunk := range slices.Chunk(v.sampled, source.MaxKeys) {
-		if err := v.verifyKeys(ctx, chunk); err != nil {
+// verifySample compares the sampled keys with their rows.
+func (v *verifier) verifySample(ctx context.Context, progress func(share float64)) error {
+	for keys := range slices.Chunk(v.sample.keys, source.MaxKeys) {
+		if err := v.verifyKeys(ctx, keys); err != nil {
 			return err
 		}
-		progress(min(1, float64(v.result.Keys)/float64(len(v.sampled))))
+
+		// A paged mapping counts entries rather than Redis keys, so the ratio can exceed 1.
+		ratio := float64(v.result.Keys) / float64(len(v.sample.keys))
+		progress(min(1, ratio))
 	}
-	if v.opts.Sample > 0 || v.result.KeepsRows {
-		return nil
-	}
-	if v.route.Mapper.Type == rows.Stream { // trimmed entries stay in the database
-		return nil
-	}
-	return v.verifyOrphans(ctx, progress)
+	return nil
 }
 
-// tallyDropped filters out and counts the rows that a worker drops because of a missing parent row.
+// tallyDropped counts the changes that a worker drops because a foreign key refers to a missing parent row. It
+// returns the others, reduced to the table rows that have their parents.
 func (v *verifier) tallyDropped(ctx context.Context, changes []batch.Change) (kept []batch.Change) {
 	if !v.route.DropsMissingParents || len(changes) == 0 {
 		return changes
 	}
-	// missingParents[i][n] names the table that lacks the parent of the nth table row of list[i]. If a foreign key can't
-	// be checked, the parent is assumed to exist, so the row is compared.
+
+	// If a foreign key can't be checked, the parent is assumed to exist, so the row is compared.
 	missingParents, _ := v.Sink.FindMissingParents(ctx, changes)
 	for i, change := range changes {
-		var withParent [][]any
-		for n, cells := range change.TableRows() {
-			lacksParent := missingParents[i] != nil && missingParents[i][n] != ""
-			if !lacksParent {
-				withParent = append(withParent, cells)
-			}
-		}
-		switch {
-		case len(withParent) == len(change.TableRows()):
+		all := change.TableRows()
+		withParent := rowsWithParents(all, missingParents[i])
+		switch len(withParent) {
+		case len(all):
 			kept = append(kept, change)
-		case len(withParent) == 0:
+		case 0:
 			v.result.Dropped++
-		default: // compare only those of the entry's table rows that have a parent
+		default:
 			change.Set = withParent
 			kept = append(kept, change)
+		}
+	}
+	return kept
+}
+
+// rowsWithParents returns the table rows that aren't known to lack a parent. For each row, missingIn names the
+// table that lacks its parent, if any. It is nil if the rows weren't examined.
+func rowsWithParents(tableRows [][]any, missingIn []string) (kept [][]any) {
+	for i, row := range tableRows {
+		lacksParent := missingIn != nil && missingIn[i] != ""
+		if !lacksParent {
+			kept = append(kept, row)
 		}
 	}
 	return kept

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"hash/maphash"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -36,6 +35,7 @@ func (v *verifier) isBeingWritten(ctx context.Context) (bool, error) {
 	if v.route.Reader().Follow {
 		return true, nil
 	}
+
 	if v.activity == unwatched {
 		observed, err := v.watchKeys(ctx)
 		if err != nil {
@@ -52,6 +52,7 @@ func (v *verifier) watchKeys(ctx context.Context) (activity, error) {
 	if err != nil {
 		return unwatched, err
 	}
+
 	began := time.Now()
 	for time.Since(began) < watchTime {
 		select {
@@ -59,6 +60,7 @@ func (v *verifier) watchKeys(ctx context.Context) (activity, error) {
 			return unwatched, context.Cause(ctx)
 		case <-time.After(watchInterval):
 		}
+
 		current, err := v.checksumKeys(ctx)
 		if err != nil {
 			return unwatched, err
@@ -71,70 +73,103 @@ func (v *verifier) watchKeys(ctx context.Context) (activity, error) {
 }
 
 // checksumKeys returns a checksum over the keys in v.findings and the mapping's other keys, up to watchedKeys.
-func (v *verifier) checksumKeys(ctx context.Context) (sum uint64, err error) {
-	seen := 0
-	add := func(keys []string) error {
-		keys = lists.Distinct(keys)
-		digests, err := v.computeDigests(ctx, keys)
-		if err != nil {
+func (v *verifier) checksumKeys(ctx context.Context) (uint64, error) {
+	var checksum keyChecksum
+	if err := v.addToChecksum(ctx, &checksum, v.findings.keys()); err != nil {
+		return 0, err
+	}
+	if checksum.isFull() {
+		return checksum.sum, nil
+	}
+
+	err := v.Job.WalkKeys(ctx, route.Routes{v.route.Reader()}, func(_ int, keys []string, _ float64) error {
+		if err := v.addToChecksum(ctx, &checksum, keys); err != nil {
 			return err
 		}
-		for i, digest := range digests {
-			// Addition makes the checksum independent of the order in which the walk returns the keys.
-			sum += maphash.Comparable(mismatchSeed, [2]string{keys[i], digest})
-		}
-		seen += len(keys)
-		if seen >= watchedKeys {
+		if checksum.isFull() {
 			return errStopWalk
 		}
 		return nil
-	}
-	if err := add(v.findings.keys()); err != nil {
-		return sum, ignoreStop(err)
-	}
-	err = v.Job.WalkKeys(ctx, route.Routes{v.route.Reader()}, func(_ int, keys []string, _ float64) error {
-		return add(keys)
 	})
-	return sum, ignoreStop(err)
+	return checksum.sum, ignoreStop(err)
 }
 
-// computeDigests returns the digest that a scan would give each key, or for a stream its last ID. It is "" for a missing key.
-func (v *verifier) computeDigests(ctx context.Context, keys []string) (digests []string, err error) {
-	r := v.route.Reader()
-	if r.Mapper.Type == rows.Stream {
+// A keyChecksum sums the hashes of Redis keys and their digests. A sum doesn't depend on the order of the walk.
+type keyChecksum struct {
+	sum      uint64
+	keyCount int
+}
+
+func (c *keyChecksum) isFull() bool { return c.keyCount >= watchedKeys }
+
+func (v *verifier) addToChecksum(ctx context.Context, checksum *keyChecksum, keys []string) error {
+	keys = lists.Distinct(keys)
+	digests, err := v.computeDigests(ctx, keys)
+	if err != nil {
+		return err
+	}
+
+	for i, digest := range digests {
+		checksum.sum += hashPair(keys[i], digest)
+	}
+	checksum.keyCount += len(keys)
+	return nil
+}
+
+// computeDigests returns the digest that a scan would give each Redis key, or "" if the key is missing. For a
+// stream, the ID of its last entry serves as the digest.
+func (v *verifier) computeDigests(ctx context.Context, keys []string) ([]string, error) {
+	reader := v.route.Reader()
+	switch {
+	case reader.Mapper.Type == rows.Stream:
 		return v.Job.Ledger.ReadStreamEnds(ctx, keys)
-	}
-	if r.IsPaged {
+	case reader.IsPaged:
 		return v.computePagedDigests(ctx, keys)
+	default:
+		return v.computeWholeKeyDigests(ctx, keys)
 	}
-	for len(digests) < len(keys) { // a read has a byte limit, so it may cover only the first keys
-		unread := keys[len(digests):]
-		values, err := v.Job.Readers[r.Rank].ReadForScan(ctx, lists.Head(unread, source.MaxKeys))
+}
+
+func (v *verifier) computeWholeKeyDigests(ctx context.Context, keys []string) ([]string, error) {
+	reader := v.route.Reader()
+	var digests []string
+	for len(keys) > 0 {
+		values, err := v.Job.Readers[reader.Rank].ReadForScan(ctx, lists.Head(keys, source.MaxKeys))
 		if err != nil {
 			return nil, err
 		}
 		for i := range values {
 			digest := ""
 			if values[i].Exists() {
-				digest = r.Mapper.Digest(&values[i])
+				digest = reader.Mapper.Digest(&values[i])
 			}
 			digests = append(digests, digest)
 		}
+
+		// A read has a byte limit, so it may cover only the first keys.
+		keys = keys[len(values):]
 	}
 	return digests, nil
 }
 
+// computePagedDigests accumulates each key's digest over its pages.
 func (v *verifier) computePagedDigests(ctx context.Context, keys []string) ([]string, error) {
 	mapper := v.route.Mapper
-	sums := make(map[string]rows.ItemDigest)
+	runningSums := make(map[string]rows.ItemDigest)
 	digests := make(map[string]string)
+
 	err := v.Job.Redis.WalkPages(ctx, mapper.Type, keys, func(pages []source.ItemPage) error {
-		for _, p := range pages {
-			sums[p.Key] = sums[p.Key].Add(p.Items)
-			if p.Type == mapper.Type {
-				digests[p.Key] = sums[p.Key].String()
-			} else if p.Type != "" { // the key exists with the wrong type, so its digest covers only that type
-				digests[p.Key] = mapper.Digest(&rows.Value{Type: p.Type})
+		for _, page := range pages {
+			sum := runningSums[page.Key].Add(page.Items)
+			runningSums[page.Key] = sum
+
+			keyExists := page.Type != ""
+			switch {
+			case page.Type == mapper.Type:
+				digests[page.Key] = sum.String()
+			case keyExists:
+				// The key has the wrong type, so its digest covers only that type.
+				digests[page.Key] = mapper.Digest(&rows.Value{Type: page.Type})
 			}
 		}
 		return nil

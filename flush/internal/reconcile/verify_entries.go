@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -34,112 +35,155 @@ func (v *verifier) verifyPages(ctx context.Context, keys []string) error {
 // verifyPage compares one page of entries. It returns errStopWalk once the sample is complete.
 func (v *verifier) verifyPage(ctx context.Context, page *preview) error {
 	changes := page.changesOf(v.route)
-	if v.opts.Sample > 0 {
-		changes = lists.Head(changes, max(0, v.opts.Sample-v.result.Keys))
+	if v.opts.isSampling() {
+		changes = lists.Head(changes, v.roomInSample())
 	}
 	v.result.Keys += len(changes)
-	mismatches, err := v.tallyEntries(ctx, changes)
+	differing, err := v.tallyEntries(ctx, changes)
 	if err != nil {
 		return err
 	}
-	for _, p := range page.Parks {
-		if p.Table != v.route.Name {
-			continue
-		}
-		v.result.Keys++
-		mismatches = append(mismatches, entryMismatch{
-			key:         p.Mark.Key,
-			parkedName:  p.Name(),
-			differences: []Difference{describeParking(&p)},
-		})
-	}
-	if err := v.recheckMismatches(ctx, mismatches, page.cursors); err != nil {
+
+	unreadable := v.unreadableEntries(page)
+	v.result.Keys += len(unreadable)
+
+	if err := v.recheckMismatches(ctx, differing, unreadable, page.cursors); err != nil {
 		return err
 	}
-	if v.opts.Sample > 0 && v.result.Keys >= v.opts.Sample {
+	if v.opts.isSampling() && v.roomInSample() == 0 {
 		return errStopWalk
 	}
 	return nil
 }
 
+// roomInSample returns how many more entries VerifyOptions.Sample allows to be compared.
+func (v *verifier) roomInSample() int { return max(0, v.opts.Sample-v.result.Keys) }
+
 // tallyEntries returns the entries that differ from their rows, and counts the others.
-func (v *verifier) tallyEntries(ctx context.Context, changes []batch.Change) (mismatches []entryMismatch, err error) {
-	err = v.eachStored(ctx, v.route.Table, v.tallyDropped(ctx, changes), func(change *batch.Change, stored [][]any) {
+func (v *verifier) tallyEntries(ctx context.Context, changes []batch.Change) ([]entryMismatch, error) {
+	changes = v.tallyDropped(ctx, changes)
+
+	var differing []entryMismatch
+	err := v.eachStored(ctx, v.route.Table, changes, func(change *batch.Change, stored [][]any) {
 		differences := compareRows(change, stored, v.expect)
 		if differences == nil {
 			v.countSame(stored)
 			return
 		}
-		mismatches = append(mismatches, entryMismatch{key: change.Mark.Key, parkedName: change.ParkedName(), change: change, differences: differences})
+		differing = append(differing, entryMismatch{
+			key:         change.Mark.Key,
+			parkedName:  change.ParkedName(),
+			change:      change,
+			differences: differences,
+		})
 	})
-	return mismatches, err
+	return differing, err
 }
 
-// stillMismatched reads the rows again, and returns the entries that still differ or can't be converted.
-func (v *verifier) stillMismatched(ctx context.Context, mismatches []entryMismatch) ([]entryMismatch, error) {
-	var changes []batch.Change
-	var unreadable []entryMismatch
-	for _, m := range mismatches {
-		if m.isUnreadable() {
-			unreadable = append(unreadable, m)
-		} else {
-			changes = append(changes, *m.change)
+// unreadableEntries returns the mapping's entries in a page that can't be converted to rows.
+func (v *verifier) unreadableEntries(page *preview) (unreadable []entryMismatch) {
+	for _, parking := range page.Parks {
+		if parking.Table != v.route.Name {
+			continue
 		}
+		unreadable = append(unreadable, entryMismatch{
+			key:         parking.Mark.Key,
+			parkedName:  parking.Name(),
+			differences: []Difference{describeParking(&parking)},
+		})
 	}
-	differing, err := v.tallyEntries(ctx, changes)
-	if err != nil {
-		return nil, err
-	}
-	return append(differing, unreadable...), nil
+	return unreadable
 }
 
 // recheckMismatches turns mismatches into findings, unless they are parked, dirty, or have changed since they were
 // read at the given cursors.
-func (v *verifier) recheckMismatches(ctx context.Context, mismatches []entryMismatch, cursors map[string]string) error {
-	if len(mismatches) == 0 {
+func (v *verifier) recheckMismatches(
+	ctx context.Context, differing, unreadable []entryMismatch, cursors map[string]string,
+) error {
+	if len(differing) == 0 && len(unreadable) == 0 {
 		return nil
 	}
-	keys := lists.Distinct(lists.Map(mismatches, func(m entryMismatch) string { return m.key }))
-	states, err := v.keyStates(ctx, keys)
+	states, err := v.readEntryStates(ctx, append(differing, unreadable...))
 	if err != nil {
 		return err
 	}
-	names := lists.Map(mismatches, func(m entryMismatch) string { return m.parkedName })
-	parked, err := v.findParked(ctx, names)
-	if err != nil {
-		return err
-	}
+
 	// The worker may have written the rows and cleared the marks since the first comparison.
-	mismatches, err = v.stillMismatched(ctx, mismatches)
+	var changes []batch.Change
+	for _, m := range differing {
+		changes = append(changes, *m.change)
+	}
+	stillDiffering, err := v.tallyEntries(ctx, changes)
 	if err != nil {
 		return err
 	}
-	current, err := v.rereadPages(ctx, keys, cursors)
+
+	// The application may have changed the entries, too.
+	current, err := v.rereadPages(ctx, states.sortedKeys, cursors)
 	if err != nil {
 		return err
 	}
-	for _, m := range mismatches {
-		keyIndex, _ := slices.BinarySearch(keys, m.key) // lists.Distinct has sorted the keys
-		switch {
-		case parked[m.parkedName]:
-			v.result.Parked++
-		case states[keyIndex].Marked:
-			v.result.Pending++
-		case m.isUnreadable():
-			f := v.addFinding(m.key, m.differences...)
-			f.unreadable++
-		case current.hasChanged(m.change.Item):
-			v.result.Pending++
-		default:
-			f := v.addFinding(m.key, m.differences...)
-			f.differ++
-		}
+
+	for _, m := range append(stillDiffering, unreadable...) {
+		v.recordMismatch(&m, &states, current)
 	}
 	return nil
 }
 
+// recordMismatch counts a rechecked mismatch as parked or pending, or else adds it to the findings.
+func (v *verifier) recordMismatch(m *entryMismatch, states *entryStates, current itemHashes) {
+	switch {
+	case states.parked[m.parkedName]:
+		v.result.Parked++
+	case states.isDirty(m.key):
+		v.result.Pending++
+	case m.isUnreadable():
+		f := v.addFinding(m.key, m.differences...)
+		f.unreadable++
+	case current.hasChanged(m.change.Item):
+		v.result.Pending++
+	default:
+		f := v.addFinding(m.key, m.differences...)
+		f.differ++
+	}
+}
+
+// entryStates says which of some entries are parked, and which of their Redis keys are dirty.
+type entryStates struct {
+	parked     map[string]bool // by entryMismatch.parkedName
+	sortedKeys []string
+	keyStates  []ledger.KeyState // in the order of sortedKeys
+}
+
+func (s *entryStates) isDirty(redisKey string) bool {
+	i, _ := slices.BinarySearch(s.sortedKeys, redisKey)
+	return s.keyStates[i].Marked
+}
+
+func (v *verifier) readEntryStates(ctx context.Context, mismatches []entryMismatch) (entryStates, error) {
+	keys := make([]string, len(mismatches))
+	names := make([]string, len(mismatches))
+	for i, m := range mismatches {
+		keys[i] = m.key
+		names[i] = m.parkedName
+	}
+
+	sortedKeys := lists.Distinct(keys)
+	keyStates, err := v.keyStates(ctx, sortedKeys)
+	if err != nil {
+		return entryStates{}, err
+	}
+	parked, err := v.findParked(ctx, names)
+	if err != nil {
+		return entryStates{}, err
+	}
+	return entryStates{parked: parked, sortedKeys: sortedKeys, keyStates: keyStates}, nil
+}
+
 // rereadPages reads one page of each key at its cursor, and hashes the items.
-func (v *verifier) rereadPages(ctx context.Context, keys []string, cursors map[string]string) (itemHashes, error) {
+func (v *verifier) rereadPages(
+	ctx context.Context, keys []string, cursors map[string]string,
+) (itemHashes, error) {
 	hashes := make(itemHashes)
 	var reader source.PageReader
 	for len(keys) > 0 {
@@ -153,7 +197,9 @@ func (v *verifier) rereadPages(ctx context.Context, keys []string, cursors map[s
 				hashes[location] = valueHash
 			}
 		}
-		keys = keys[len(pages):] // a read has a byte limit, so it may cover only the first keys
+
+		// A read has a byte limit, so it may cover only the first keys.
+		keys = keys[len(pages):]
 	}
 	return hashes, nil
 }

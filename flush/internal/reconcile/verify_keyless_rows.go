@@ -11,78 +11,110 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// verifyOrphans counts the orphans, which are rows whose Redis key no longer exists, and has them deleted if the
-// options allow it.
+// An orphan is a row whose Redis key doesn't exist. A walk of the keyspace can't find it, so verify pages through
+// the table and derives the Redis key of each row. Every row starts as a candidate, and a series of filters
+// leaves the orphans. A candidate is a batch.Change that holds only the parent key and the Redis key.
+
+// verifyOrphans counts the orphans, and has them deleted if the options allow it.
 func (v *verifier) verifyOrphans(ctx context.Context, progress func(share float64)) error {
 	err := v.eachParentPage(ctx, v.route, func(parentKeys [][]any) error {
 		v.result.Rows += len(parentKeys)
-		// The row count is unknown, so estimate it by the key count, and stay below 100% until the end.
-		const maxEstimate = 0.99
-		share := min(maxEstimate, float64(v.result.Rows)/float64(max(1, v.result.Keys)))
-		defer progress((1 + share) / 2) // reported after the page, on a scale from 50% to 100%
-		return v.recordOrphans(ctx, parentKeys)
+		err := v.recordOrphans(ctx, parentKeys)
+		progress(inSecondHalf(v.estimateTableProgress()))
+		return err
 	})
 	if err != nil {
 		return err
 	}
+
 	progress(1)
 	return v.deleteOrphans(ctx)
 }
 
-// recordOrphans reports the rows with these parent keys that have no Redis key.
+// estimateTableProgress returns the fraction of the table that has been checked. The number of rows is unknown,
+// so it assumes one for each compared key, and stays below 100%.
+func (v *verifier) estimateTableProgress() float64 {
+	const maxEstimate = 0.99
+	expectedRows := max(1, v.result.Keys)
+	return min(maxEstimate, float64(v.result.Rows)/float64(expectedRows))
+}
+
+// recordOrphans counts the orphans among the rows with these parent keys, and adds them to v.deletableKeys.
 func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error {
-	var changes []batch.Change
-	for _, parentKey := range parentKeys {
-		if !v.route.Mapper.HasConstantsOf(parentKey) { // the row may belong to another mapping
-			continue
-		}
-		if slices.ContainsFunc(parentKey, isUnreadable) {
-			v.result.Orphans++ // no Redis key can map to this primary key
-			v.addDifferences(Difference{Key: fmt.Sprint(parentKey), Table: v.route.Name, Redis: "no key", Database: "a row"})
-			continue
-		}
-		changes = append(changes, batch.Change{Route: v.route, Cells: parentKey, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(parentKey)}})
-	}
-	changes, err := v.confirmOrphans(ctx, changes)
+	candidates := v.tallyParentKeys(parentKeys)
+	orphans, err := v.confirmOrphans(ctx, candidates)
 	if err != nil {
 		return err
 	}
-	for i := range changes {
-		name := changes[i].Mark.Key
-		v.result.Orphans++
-		v.addDifferences(Difference{Key: name, Table: v.route.Name, Redis: "no key", Database: "a row"})
+
+	for i := range orphans {
+		redisKey := orphans[i].Mark.Key
+		v.countOrphan(redisKey)
+
 		// Marking a key as deleted would delete the wrong row if its name belongs to another mapping.
-		if owner, _ := v.Job.Routes.Match(name); owner == v.route.Reader() {
-			v.gone = append(v.gone, name)
+		if owner, _ := v.Job.Routes.Match(redisKey); owner == v.route.Reader() {
+			v.deletableKeys = append(v.deletableKeys, redisKey)
 		}
 	}
 	return nil
 }
 
-// confirmOrphans returns the rows that have no Redis key and that no worker is about to delete. It checks twice,
-// because the application may delete a key after its row was read, and the worker then deletes the row too.
-func (v *verifier) confirmOrphans(ctx context.Context, changes []batch.Change) ([]batch.Change, error) {
-	changes, err := v.selectOrphans(ctx, changes)
-	if err != nil {
-		return nil, err
+// tallyParentKeys counts the rows that no Redis key can map to as orphans, and returns the mapping's other rows.
+func (v *verifier) tallyParentKeys(parentKeys [][]any) (candidates []batch.Change) {
+	mapper := v.route.Mapper
+	for _, parentKey := range parentKeys {
+		// If the mapping always writes kind = "post", a row with kind = "video" may belong to another mapping.
+		if !mapper.HasConstantsOf(parentKey) {
+			continue
+		}
+		if slices.ContainsFunc(parentKey, isUnreadable) {
+			v.countOrphan(fmt.Sprint(parentKey))
+			continue
+		}
+		candidates = append(candidates, batch.Change{
+			Route: v.route,
+			Cells: parentKey,
+			Mark:  ledger.Mark{Key: mapper.KeyName(parentKey)},
+		})
 	}
-	changes, err = v.withoutPendingDeletes(ctx, changes)
-	if err != nil {
-		return nil, err
-	}
-	return v.selectOrphans(ctx, changes)
+	return candidates
 }
 
-// selectOrphans returns the rows that are still in the table although their Redis key is missing and isn't dirty.
-func (v *verifier) selectOrphans(ctx context.Context, changes []batch.Change) ([]batch.Change, error) {
-	states, err := v.keyStates(ctx, redisKeysOf(changes))
+func (v *verifier) countOrphan(name string) {
+	v.result.Orphans++
+	v.addDifferences(Difference{
+		Key:      name,
+		Table:    v.route.Name,
+		Redis:    "no key",
+		Database: "a row",
+	})
+}
+
+// confirmOrphans returns the candidates that have no Redis key and that no worker is about to delete. It checks
+// twice, because the application may delete a key after its row was read, and the worker then deletes the row.
+func (v *verifier) confirmOrphans(ctx context.Context, candidates []batch.Change) ([]batch.Change, error) {
+	candidates, err := v.selectOrphans(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}
+	candidates, err = v.withoutPendingDeletes(ctx, candidates)
+	if err != nil {
+		return nil, err
+	}
+	return v.selectOrphans(ctx, candidates)
+}
+
+// selectOrphans returns the candidates whose row still exists, although their Redis key is missing and not dirty.
+func (v *verifier) selectOrphans(ctx context.Context, candidates []batch.Change) ([]batch.Change, error) {
+	states, err := v.keyStates(ctx, redisKeysOf(candidates))
+	if err != nil {
+		return nil, err
+	}
+
 	var missing []batch.Change
 	for i, state := range states {
 		if !state.Exists && !state.Marked {
-			missing = append(missing, changes[i])
+			missing = append(missing, candidates[i])
 		}
 	}
 	return v.selectStored(ctx, missing)
@@ -92,66 +124,91 @@ func redisKeysOf(changes []batch.Change) []string {
 	return lists.Map(changes, func(change batch.Change) string { return change.Mark.Key })
 }
 
-// selectStored returns the rows that the database has.
-func (v *verifier) selectStored(ctx context.Context, changes []batch.Change) ([]batch.Change, error) {
-	var still []batch.Change
-	err := v.eachStored(ctx, v.route.KeysOnly, changes, func(change *batch.Change, stored [][]any) {
+// selectStored returns the candidates that the database has.
+func (v *verifier) selectStored(ctx context.Context, candidates []batch.Change) ([]batch.Change, error) {
+	var inTable []batch.Change
+	err := v.eachStored(ctx, v.route.KeysOnly, candidates, func(change *batch.Change, stored [][]any) {
 		if len(stored) > 0 {
-			still = append(still, *change)
+			inTable = append(inTable, *change)
 		}
 	})
-	return still, err
+	return inTable, err
 }
 
-// withoutPendingDeletes filters out the rows that the next scan will delete, provided that the application is writing.
-// It keeps them if the operator asked for deletes, so that those don't wait for the scan.
-func (v *verifier) withoutPendingDeletes(ctx context.Context, orphans []batch.Change) ([]batch.Change, error) {
-	workerDeletes := v.isScanned() && v.route.DeletableShare() > 0
-	if len(orphans) == 0 || !workerDeletes || v.opts.Deletes > 0 {
-		return orphans, nil
+// withoutPendingDeletes filters out the candidates whose Redis key may just have been deleted, and whose row the
+// worker will delete after its next scan.
+func (v *verifier) withoutPendingDeletes(
+	ctx context.Context, candidates []batch.Change,
+) ([]batch.Change, error) {
+	scansDeleteRows := v.isScanned() && v.route.DeletableShare() > 0
+	if len(candidates) == 0 || !scansDeleteRows {
+		return candidates, nil
 	}
-	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, redisKeysOf(orphans))
+	// Deletes that the operator asked for don't wait for the scan.
+	if v.opts.Deletes > 0 {
+		return candidates, nil
+	}
+
+	unknownToScans, err := v.selectUnknownToScans(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}
-	var untracked []batch.Change // a scan only notices the deletion of a key that has a digest
-	for i, digest := range digests {
-		if digest == "" {
-			untracked = append(untracked, orphans[i])
-		}
+	if len(unknownToScans) == len(candidates) {
+		return candidates, nil
 	}
-	if len(untracked) == len(orphans) {
-		return orphans, nil
-	}
+
+	// Like any unflushed change, a deletion counts as pending only while the application is writing.
 	writing, err := v.isBeingWritten(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if writing {
-		return untracked, nil
+		return unknownToScans, nil
 	}
-	return orphans, nil
+	return candidates, nil
 }
 
-// deleteOrphans marks the Redis keys in v.gone as deleted, so that the worker deletes their rows. It marks none
+// selectUnknownToScans returns the candidates without a recorded digest. A scan can't notice their deletion.
+func (v *verifier) selectUnknownToScans(
+	ctx context.Context, candidates []batch.Change,
+) ([]batch.Change, error) {
+	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Reader().Name, redisKeysOf(candidates))
+	if err != nil {
+		return nil, err
+	}
+
+	var unknown []batch.Change
+	for i, digest := range digests {
+		if digest == "" {
+			unknown = append(unknown, candidates[i])
+		}
+	}
+	return unknown, nil
+}
+
+// deleteOrphans marks v.deletableKeys as deleted, so that the worker deletes their rows. It marks none
 // if they exceed the fraction of rows that VerifyOptions.Deletes allows.
 func (v *verifier) deleteOrphans(ctx context.Context) error {
-	if v.opts.Deletes == 0 || len(v.gone) == 0 {
+	if v.opts.Deletes == 0 || len(v.deletableKeys) == 0 {
 		return nil
 	}
-	if float64(len(v.gone)) > v.opts.Deletes*float64(v.result.Rows) {
+	allowed := v.opts.Deletes * float64(v.result.Rows)
+	if float64(len(v.deletableKeys)) > allowed {
 		v.result.TooMany = true
 		return nil
 	}
-	for chunk := range slices.Chunk(lists.Distinct(v.gone), source.MaxKeys) {
-		n, err := v.Job.Ledger.MarkDeleted(ctx, v.route.Reader().Name, chunk)
-		v.result.Deleted += n
+
+	for chunk := range slices.Chunk(lists.Distinct(v.deletableKeys), source.MaxKeys) {
+		deleted, err := v.Job.Ledger.MarkDeleted(ctx, v.route.Reader().Name, chunk)
+		v.result.Deleted += deleted
 		if err != nil {
 			return err
 		}
-		changed := len(chunk) - n // these keys were marked or recreated after the comparison
-		v.result.Orphans -= changed
-		v.result.Pending += changed
+
+		// MarkDeleted skips the keys that were marked or recreated after the comparison.
+		skipped := len(chunk) - deleted
+		v.result.Orphans -= skipped
+		v.result.Pending += skipped
 	}
 	return nil
 }

@@ -9,12 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
-
-// firstComparisons is how many times a key is compared before checking whether it is dirty. A key that is written
-// between the Redis read and the database read appears to differ once.
-const firstComparisons = 2
 
 // recordFindings compares keys with their rows, and adds to v.findings. It counts entries if the mapping is read in
 // pages, and otherwise keys.
@@ -33,47 +28,75 @@ func (v *verifier) recordFindings(ctx context.Context, keys []string) error {
 // verifyWholeKeys compares keys that aren't read in pages.
 //
 // A single comparison may see a change that the worker is about to write. So a difference counts only if it is seen
-// both before and after a moment at which its key isn't dirty.
+// both before and after a moment at which its key isn't dirty. Each step counts the keys whose outcome it knows,
+// and passes on the rest.
 func (v *verifier) verifyWholeKeys(ctx context.Context, keys []string) error {
 	v.result.Keys += len(keys)
-	var before map[string]*keyMismatch
-	for range firstComparisons {
-		var err error
-		before, err = v.verifyRound(ctx, keys)
-		if err != nil {
-			return err
-		}
-		if len(before) == 0 {
-			return nil
-		}
-		keys = slices.Sorted(maps.Keys(before))
-	}
-	states, err := v.keyStates(ctx, keys)
+
+	before, err := v.verifyFirstRounds(ctx, keys)
 	if err != nil {
 		return err
 	}
-	var unmarked []string
-	for i, key := range keys {
-		if !states[i].Marked {
-			unmarked = append(unmarked, key)
-		}
-	}
-	v.result.Pending += len(keys) - len(unmarked)
-	if len(unmarked) == 0 {
+	if len(before) == 0 {
 		return nil
 	}
-	after, err := v.verifyRound(ctx, unmarked)
+
+	clean, err := v.tallyDirty(ctx, before.keys())
 	if err != nil {
 		return err
 	}
-	v.reportPersistent(before, after)
+	if len(clean) == 0 {
+		return nil
+	}
+
+	after, err := v.verifyRound(ctx, clean)
+	if err != nil {
+		return err
+	}
+	v.recordConfirmed(before, after)
 	return nil
 }
 
-// reportPersistent adds a finding for each key that differed in the same way in both comparisons. The other keys
+// firstComparisons is how many times a key is compared before checking whether it is dirty. A key that is written
+// between the Redis read and the database read appears to differ once.
+const firstComparisons = 2
+
+// verifyFirstRounds returns the keys that differ in each of the first comparisons.
+func (v *verifier) verifyFirstRounds(ctx context.Context, keys []string) (mismatches keyMismatches, err error) {
+	for range firstComparisons {
+		mismatches, err = v.verifyRound(ctx, keys)
+		if err != nil {
+			return nil, err
+		}
+		if len(mismatches) == 0 {
+			break
+		}
+		keys = mismatches.keys()
+	}
+	return mismatches, nil
+}
+
+// tallyDirty counts the dirty keys as pending, and returns the others.
+func (v *verifier) tallyDirty(ctx context.Context, keys []string) (clean []string, err error) {
+	states, err := v.keyStates(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, key := range keys {
+		if states[i].Marked {
+			v.result.Pending++
+		} else {
+			clean = append(clean, key)
+		}
+	}
+	return clean, nil
+}
+
+// recordConfirmed adds a finding for each key that differed in the same way in both comparisons. The other keys
 // changed in between, so they count as pending.
-func (v *verifier) reportPersistent(before, after map[string]*keyMismatch) {
-	for _, key := range slices.Sorted(maps.Keys(after)) {
+func (v *verifier) recordConfirmed(before, after keyMismatches) {
+	for _, key := range after.keys() {
 		m := after[key]
 		if !m.isSameAs(before[key]) {
 			v.result.Pending++
@@ -97,106 +120,147 @@ func (m *keyMismatch) isSameAs(other *keyMismatch) bool {
 	return m.firstEntry == other.firstEntry && m.valuesHash == other.valuesHash
 }
 
+// keyMismatches holds the result of one comparison, by Redis key.
+type keyMismatches map[string]*keyMismatch
+
+func (all keyMismatches) keys() []string { return slices.Sorted(maps.Keys(all)) }
+
+// add adds the differences of a change to the mismatch of its Redis key.
+func (all keyMismatches) add(change *batch.Change, differences []Difference, maxExamples int) {
+	m := all[change.Mark.Key]
+	if m == nil {
+		m = &keyMismatch{firstEntry: change.Entry}
+		all[change.Mark.Key] = m
+	}
+
+	room := maxExamples - len(m.differences)
+	m.differences = append(m.differences, lists.Head(differences, room)...)
+
+	// A stream's mismatch is identified by its first wrong entry, and needs no hash.
+	if m.firstEntry != "" {
+		return
+	}
+	for _, d := range differences {
+		m.valuesHash += hashPair(d.Column, d.Redis)
+	}
+}
+
 // mismatchSeed is shared by all comparisons, so that equal values always have equal hashes.
 var mismatchSeed = maphash.MakeSeed()
 
-// add adds the differences of a row, and keeps at most limit.
-func (m *keyMismatch) add(list []Difference, limit int) {
-	m.differences = append(m.differences, lists.Head(list, limit-len(m.differences))...)
-	if m.firstEntry != "" { // a stream's mismatch is identified by that entry, and needs no hash
-		return
-	}
-	for _, d := range list {
-		m.valuesHash += maphash.Comparable(mismatchSeed, [2]string{d.Column, d.Redis})
-	}
+func hashPair(name, text string) uint64 {
+	return maphash.Comparable(mismatchSeed, [2]string{name, text})
 }
 
-// verifyRound compares keys with their rows, and returns the mismatches by key. It records the outcome of all other
+// A keyRound is one comparison of some whole Redis keys with their rows. verifyWholeKeys runs several rounds,
+// each with the keys that differed in the previous one.
+type keyRound struct {
+	*verifier
+	mismatches keyMismatches
+	unreadable []batch.Parking // the keys whose name or value can't be converted to a row
+}
+
+// verifyRound compares keys with their rows, and returns the mismatches. It records the outcome of all other
 // keys, so the caller must pass only the mismatches to a later round.
-func (v *verifier) verifyRound(ctx context.Context, names []string) (map[string]*keyMismatch, error) {
-	parsed := &batch.Batch{} // its Parks collect the keys that can't be converted to rows
-	keys, err := v.tallyKeyStates(ctx, names, parsed)
+func (v *verifier) verifyRound(ctx context.Context, names []string) (keyMismatches, error) {
+	names, err := v.tallyKeyStates(ctx, names)
 	if err != nil {
 		return nil, err
 	}
-	mismatches := make(map[string]*keyMismatch)
-	if v.route.Mapper.Type == rows.Stream {
-		err = v.verifyStreams(ctx, keys, mismatches)
+	keys, invalid := v.parseKeys(names)
+
+	round := keyRound{
+		verifier:   v,
+		mismatches: make(keyMismatches),
+		unreadable: invalid,
+	}
+	if v.isStream() {
+		err = round.compareStreams(ctx, keys)
 	} else {
-		err = v.previewValues(ctx, v.route, keys, func(read *preview) error {
-			parsed.Parks = append(parsed.Parks, read.Parks...)
-			return v.collectMismatches(ctx, read.Changes, mismatches)
-		})
+		err = round.compareValues(ctx, keys)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := v.reportUnreadable(ctx, parsed.Parks); err != nil {
+
+	if err := v.reportUnreadable(ctx, round.unreadable); err != nil {
 		return nil, err
 	}
-	return mismatches, nil
+	return round.mismatches, nil
 }
 
-// verifyStreams checks that the table has every entry of the streams. Extra rows are expected, because trimming a
-// stream doesn't delete rows.
-func (v *verifier) verifyStreams(ctx context.Context, keys []batch.DirtyKey, mismatches map[string]*keyMismatch) error {
+// tallyKeyStates counts the dirty and the parked keys. It returns the others, unless they have been deleted since
+// the walk. A stream is compared even if it is dirty or parked, because most of its entries predate that.
+func (v *verifier) tallyKeyStates(ctx context.Context, names []string) ([]string, error) {
+	states, err := v.keyStates(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+
+	toCompare := make([]string, 0, len(names))
+	for i, state := range states {
+		switch {
+		case state.Marked && !v.isStream():
+			v.result.Pending++
+		case state.Parked && !v.isStream():
+			v.result.Parked++
+		case state.Exists:
+			toCompare = append(toCompare, names[i])
+		}
+	}
+	return toCompare, nil
+}
+
+// parseKeys converts the placeholders in the names of the mapping's Redis keys to column values.
+func (v *verifier) parseKeys(names []string) (valid []batch.DirtyKey, invalid []batch.Parking) {
+	var scratch batch.Batch
+	for _, name := range names {
+		placeholders, _ := v.route.Match(name)
+		if key, ok := scratch.ParseKey(v.route, ledger.Mark{Key: name}, placeholders); ok {
+			valid = append(valid, key)
+		}
+	}
+	return valid, scratch.Parks
+}
+
+// compareStreams checks that the table has every entry of the streams. Extra rows are expected, because trimming
+// a stream doesn't delete rows.
+func (r *keyRound) compareStreams(ctx context.Context, keys []batch.DirtyKey) error {
 	for _, key := range keys {
-		err := v.previewStream(ctx, v.route, key, func(read *preview) error {
-			return v.collectMismatches(ctx, read.Changes, mismatches)
+		err := r.previewStream(ctx, r.route, key, func(page *preview) error {
+			return r.compareChanges(ctx, page.Changes)
 		})
 		if err != nil {
 			return err
 		}
-		if mismatches[key.Key] == nil {
-			v.result.Same++
+		if r.mismatches[key.Key] == nil {
+			r.result.Same++
 		}
 	}
 	return nil
 }
 
-// collectMismatches adds the rows that differ from the table to mismatches, and counts the others.
-func (v *verifier) collectMismatches(ctx context.Context, changes []batch.Change, mismatches map[string]*keyMismatch) error {
-	changes = v.tallyDropped(ctx, changes)
-	return v.eachStored(ctx, v.route.Table, changes, func(change *batch.Change, stored [][]any) {
-		differences := compareRows(change, stored, v.expect)
-		if differences == nil {
-			if v.route.Mapper.Type != rows.Stream { // a stream is counted once, not per entry
-				v.countSame(stored)
-			}
-			return
-		}
-		key := change.Mark.Key
-		if mismatches[key] == nil {
-			mismatches[key] = &keyMismatch{firstEntry: change.Entry}
-		}
-		mismatches[key].add(differences, v.opts.Differences)
+// compareValues compares Redis keys of any other type.
+func (r *keyRound) compareValues(ctx context.Context, keys []batch.DirtyKey) error {
+	return r.previewValues(ctx, r.route, keys, func(page *preview) error {
+		r.unreadable = append(r.unreadable, page.Parks...)
+		return r.compareChanges(ctx, page.Changes)
 	})
 }
 
-// tallyKeyStates returns the keys whose rows should be up to date, and counts the dirty and parked ones. Streams are
-// always compared, because most of their entries predate the mark. A key whose name can't be converted to column values
-// is added to parsed.Parks instead.
-func (v *verifier) tallyKeyStates(ctx context.Context, names []string, parsed *batch.Batch) (keys []batch.DirtyKey, err error) {
-	states, err := v.keyStates(ctx, names)
-	if err != nil {
-		return nil, err
-	}
-	isStream := v.route.Mapper.Type == rows.Stream
-	for i, state := range states {
-		switch {
-		case state.Marked && !isStream:
-			v.result.Pending++
-		case state.Parked && !isStream:
-			v.result.Parked++
-		case state.Exists: // it may have been deleted since the walk
-			parts, _ := v.route.Match(names[i]) // the walk only returns keys that match
-			key, ok := parsed.ParseKey(v.route, ledger.Mark{Key: names[i]}, parts)
-			if ok {
-				keys = append(keys, key)
-			}
+// compareChanges adds the changes that differ from their stored rows to r.mismatches, and counts the others.
+func (r *keyRound) compareChanges(ctx context.Context, changes []batch.Change) error {
+	changes = r.tallyDropped(ctx, changes)
+	return r.eachStored(ctx, r.route.Table, changes, func(change *batch.Change, stored [][]any) {
+		if differences := compareRows(change, stored, r.expect); differences != nil {
+			r.mismatches.add(change, differences, r.opts.Differences)
+			return
 		}
-	}
-	return keys, nil
+		// A stream has a change for each entry, but compareStreams counts it only once.
+		if !r.isStream() {
+			r.countSame(stored)
+		}
+	})
 }
 
 // reportUnreadable reports keys that can't be converted to rows, unless they have become dirty or parked in the
@@ -207,6 +271,7 @@ func (v *verifier) reportUnreadable(ctx context.Context, unreadable []batch.Park
 	if err != nil {
 		return err
 	}
+
 	for i, state := range states {
 		switch {
 		case state.Marked:
