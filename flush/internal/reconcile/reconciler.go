@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"errors"
+
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
@@ -26,4 +28,14 @@ type Progress struct {
 	Table string  // the mapping's name
 	Done  int     // the number of Redis keys, entries or rows handled so far
 	Share float64 // the finished fraction from 0 to 1, or unknownShare
+}
+
+// errStopWalk is returned by a callback to end a walk early. It isn't a failure.
+var errStopWalk = errors.New("enough entries")
+
+func ignoreStop(err error) error {
+	if errors.Is(err, errStopWalk) {
+		return nil
+	}
+	return err
 }

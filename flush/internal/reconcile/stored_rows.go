@@ -10,7 +10,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // maxStoredBytes limits one read. A batch can be somewhat larger than batch.MaxBytes.
@@ -171,46 +170,3 @@ func distinctElements(t *dialect.Table, changes []batch.Change) (distinct [][]an
 
 // rowID encodes a row's primary key as a map key.
 func rowID(t *dialect.Table, row []any) string { return rows.KeyID(row[:len(t.Key)]) }
-
-// ignoreFormatting keeps formatting from being reported as a difference. A database may return a value in a
-// different format than it was written in. If that is the only difference, ignoreFormatting overwrites the value
-// in stored with the one from Redis. stored[i] holds the rows of changes[i].
-func (rc *Reconciler) ignoreFormatting(
-	ctx context.Context, t *dialect.Table, changes []batch.Change, stored []storedRows,
-) error {
-	if t.Write == dialect.Insert || len(t.Columns) == 0 {
-		return nil
-	}
-
-	var fromRedis, fromDatabase [][]any
-	for i := range changes {
-		redisRows := changes[i].TableRows()
-		counterparts, _ := changes[i].Route.Mapper.PairRows(redisRows, stored[i])
-		for n, row := range redisRows {
-			if counterparts[n] != nil {
-				fromRedis = append(fromRedis, withOnlyComparableValues(t, row))
-				fromDatabase = append(fromDatabase, counterparts[n])
-			}
-		}
-	}
-	return rc.Sink.Tables.IgnoreFormatDifferences(ctx, rc.Sink.DB, t, fromRedis, fromDatabase)
-}
-
-// withOnlyComparableValues returns a copy of a row with NULL for the values that are absent or accumulated.
-// Those don't say what the table should hold, and IgnoreFormatDifferences skips NULLs.
-func withOnlyComparableValues(t *dialect.Table, row []any) []any {
-	row = slices.Clone(row)
-	for n, c := range t.Columns {
-		cell := len(t.Key) + n
-		if c.Merge.Accumulates() || row[cell] == (value.Absent{}) {
-			row[cell] = nil
-		}
-	}
-	return row
-}
-
-// isUnreadable reports whether a stored value couldn't be converted to the type of its mapped column.
-func isUnreadable(v any) bool {
-	_, ok := v.(dialect.Unreadable)
-	return ok
-}

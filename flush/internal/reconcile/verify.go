@@ -2,17 +2,11 @@ package reconcile
 
 import (
 	"context"
-	"math/rand/v2"
-	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // Verify runs while the application and the worker keep writing, so it must confirm each mismatch before reporting it:
@@ -213,132 +207,4 @@ func inSecondHalf(share float64) float64 { return (1 + share) / 2 }
 
 func (v *verifier) reportProgress(share float64) {
 	v.opts.Progress(Progress{Table: v.route.Name, Done: v.result.Keys + v.result.Rows, Share: share})
-}
-
-// addDifferences adds examples to the result, up to VerifyOptions.Differences.
-func (v *verifier) addDifferences(examples ...Difference) {
-	room := max(0, v.opts.Differences-len(v.result.Differences))
-	v.result.Differences = append(v.result.Differences, lists.Head(examples, room)...)
-}
-
-// keyStates returns the state of each Redis key. A key also counts as dirty while it is in the mapping's
-// Changed set, in which the application lists the keys that it has changed.
-func (v *verifier) keyStates(ctx context.Context, keys []string) ([]ledger.KeyState, error) {
-	if !v.route.HasChangedSet() {
-		return v.Job.Ledger.KeyStates(ctx, keys)
-	}
-
-	// Keys move from the Changed set to the dirty set, so reading in that order can't miss one.
-	inChangedSet, err := v.Job.FindListed(ctx, v.route, keys)
-	if err != nil {
-		return nil, err
-	}
-	states, err := v.Job.Ledger.KeyStates(ctx, keys)
-	if err != nil {
-		return nil, err
-	}
-
-	for i := range min(len(states), len(inChangedSet)) {
-		if inChangedSet[i] {
-			states[i].Marked = true
-		}
-	}
-	return states, nil
-}
-
-// findParked returns the set of the given entry names that are parked.
-func (v *verifier) findParked(ctx context.Context, names []string) (map[string]bool, error) {
-	entries, err := v.Job.Ledger.GetParked(ctx, names)
-	if err != nil {
-		return nil, err
-	}
-
-	parked := make(map[string]bool)
-	for _, p := range entries {
-		parked[ledger.ParkedName(p.Key, p.Entry)] = true
-	}
-	return parked, nil
-}
-
-// A keySample is a uniform random sample of a mapping's Redis keys. Their number is unknown until the walk ends,
-// so it uses reservoir sampling.
-type keySample struct {
-	keys    []string
-	offered int // the number of keys that the sample was drawn from
-}
-
-// offer adds keys until the sample has the given size. After that, the nth key replaces a random one with a
-// probability of size/n.
-func (s *keySample) offer(keys []string, size int) {
-	for _, key := range keys {
-		s.offered++
-		if len(s.keys) < size {
-			s.keys = append(s.keys, key)
-			continue
-		}
-		if i := rand.IntN(s.offered); i < len(s.keys) {
-			s.keys[i] = key
-		}
-	}
-}
-
-// verifySample compares the sampled keys with their rows.
-func (v *verifier) verifySample(ctx context.Context, progress func(share float64)) error {
-	for keys := range slices.Chunk(v.sample.keys, source.MaxKeys) {
-		if err := v.verifyKeys(ctx, keys); err != nil {
-			return err
-		}
-
-		// A paged mapping counts entries rather than Redis keys, so the ratio can exceed 1.
-		ratio := float64(v.result.Keys) / float64(len(v.sample.keys))
-		progress(min(1, ratio))
-	}
-	return nil
-}
-
-// tallyDropped counts the changes that a worker drops because a foreign key refers to a missing parent row. It
-// returns the others, reduced to the table rows that have their parents.
-func (v *verifier) tallyDropped(ctx context.Context, changes []batch.Change) (kept []batch.Change) {
-	if !v.route.DropsMissingParents || len(changes) == 0 {
-		return changes
-	}
-
-	// If a foreign key can't be checked, the parent is assumed to exist, so the row is compared.
-	missingParents, _ := v.Sink.FindMissingParents(ctx, changes)
-	for i, change := range changes {
-		all := change.TableRows()
-		withParent := rowsWithParents(all, missingParents[i])
-		switch len(withParent) {
-		case len(all):
-			kept = append(kept, change)
-		case 0:
-			v.result.Dropped++
-		default:
-			change.Set = withParent
-			kept = append(kept, change)
-		}
-	}
-	return kept
-}
-
-// rowsWithParents returns the table rows that aren't known to lack a parent. For each row, missingIn names the
-// table that lacks its parent, if any. It is nil if the rows weren't examined.
-func rowsWithParents(tableRows [][]any, missingIn []string) (kept [][]any) {
-	for i, row := range tableRows {
-		lacksParent := missingIn != nil && missingIn[i] != ""
-		if !lacksParent {
-			kept = append(kept, row)
-		}
-	}
-	return kept
-}
-
-// countSame counts a key or entry that has no difference. If it has no stored row, and its mapping discards updates to
-// missing rows, it counts as dropped instead.
-func (v *verifier) countSame(stored [][]any) {
-	if len(stored) == 0 && v.route.DropsNoRow {
-		v.result.Dropped++
-	} else {
-		v.result.Same++
-	}
 }

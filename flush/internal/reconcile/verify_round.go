@@ -1,0 +1,143 @@
+package reconcile
+
+import (
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+)
+
+// A keyRound is one comparison of some whole Redis keys with their rows. verifyWholeKeys runs several rounds,
+// each with the keys that differed in the previous one.
+type keyRound struct {
+	*verifier
+	mismatches keyMismatches
+	unreadable []batch.Parking // the keys whose name or value can't be converted to a row
+}
+
+// verifyRound compares keys with their rows, and returns the mismatches. It records the outcome of all other
+// keys, so the caller must pass only the mismatches to a later round.
+func (v *verifier) verifyRound(ctx context.Context, names []string) (keyMismatches, error) {
+	names, err := v.tallyKeyStates(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	keys, invalid := v.parseKeys(names)
+
+	round := keyRound{
+		verifier:   v,
+		mismatches: make(keyMismatches),
+		unreadable: invalid,
+	}
+	if v.isStream() {
+		err = round.compareStreams(ctx, keys)
+	} else {
+		err = round.compareValues(ctx, keys)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if err := v.reportUnreadable(ctx, round.unreadable); err != nil {
+		return nil, err
+	}
+	return round.mismatches, nil
+}
+
+// tallyKeyStates counts the dirty and the parked keys. It returns the others, unless they have been deleted since
+// the walk. A stream is compared even if it is dirty or parked, because most of its entries predate that.
+func (v *verifier) tallyKeyStates(ctx context.Context, names []string) ([]string, error) {
+	states, err := v.keyStates(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+
+	toCompare := make([]string, 0, len(names))
+	for i, state := range states {
+		switch {
+		case state.Marked && !v.isStream():
+			v.result.Pending++
+		case state.Parked && !v.isStream():
+			v.result.Parked++
+		case state.Exists:
+			toCompare = append(toCompare, names[i])
+		}
+	}
+	return toCompare, nil
+}
+
+// parseKeys converts the placeholders in the names of the mapping's Redis keys to column values.
+func (v *verifier) parseKeys(names []string) (valid []batch.DirtyKey, invalid []batch.Parking) {
+	var scratch batch.Batch
+	for _, name := range names {
+		placeholders, _ := v.route.Match(name)
+		if key, ok := scratch.ParseKey(v.route, ledger.Mark{Key: name}, placeholders); ok {
+			valid = append(valid, key)
+		}
+	}
+	return valid, scratch.Parks
+}
+
+// compareStreams checks that the table has every entry of the streams. Extra rows are expected, because trimming
+// a stream doesn't delete rows.
+func (r *keyRound) compareStreams(ctx context.Context, keys []batch.DirtyKey) error {
+	for _, key := range keys {
+		err := r.previewStream(ctx, r.route, key, func(page *preview) error {
+			return r.compareChanges(ctx, page.Changes)
+		})
+		if err != nil {
+			return err
+		}
+		if r.mismatches[key.Key] == nil {
+			r.result.Same++
+		}
+	}
+	return nil
+}
+
+// compareValues compares Redis keys of any other type.
+func (r *keyRound) compareValues(ctx context.Context, keys []batch.DirtyKey) error {
+	return r.previewValues(ctx, r.route, keys, func(page *preview) error {
+		r.unreadable = append(r.unreadable, page.Parks...)
+		return r.compareChanges(ctx, page.Changes)
+	})
+}
+
+// compareChanges adds the changes that differ from their stored rows to r.mismatches, and counts the others.
+func (r *keyRound) compareChanges(ctx context.Context, changes []batch.Change) error {
+	changes = r.tallyDropped(ctx, changes)
+	return r.eachStored(ctx, r.route.Table, changes, func(change *batch.Change, stored [][]any) {
+		if differences := compareRows(change, stored, r.expect); differences != nil {
+			r.mismatches.add(change, differences, r.opts.Differences)
+			return
+		}
+		// A stream has a change for each entry, but compareStreams counts it only once.
+		if !r.isStream() {
+			r.countSame(stored)
+		}
+	})
+}
+
+// reportUnreadable reports keys that can't be converted to rows, unless they have become dirty or parked in the
+// meantime.
+func (v *verifier) reportUnreadable(ctx context.Context, unreadable []batch.Parking) error {
+	keys := lists.Map(unreadable, func(p batch.Parking) string { return p.Mark.Key })
+	states, err := v.keyStates(ctx, keys)
+	if err != nil {
+		return err
+	}
+
+	for i, state := range states {
+		switch {
+		case state.Marked:
+			v.result.Pending++
+		case state.Parked:
+			v.result.Parked++
+		default:
+			f := v.addFinding(keys[i], describeParking(&unreadable[i]))
+			f.unreadable++
+		}
+	}
+	return nil
+}
