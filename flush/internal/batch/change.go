@@ -1,11 +1,8 @@
 package batch
 
 import (
-	"cmp"
 	"iter"
-	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -93,18 +90,6 @@ func (c *Change) TableRows() [][]any {
 // DescribeKey formats the row's primary key for a message.
 func (c *Change) DescribeKey() string { return c.Route.Mapper.DescribeKey(c.Cells) }
 
-// sortChanges sorts rows by their first ParentWidth cells, which come from the Redis key's name, so that all transactions
-// acquire their locks in the same order. Only the entries of one stream can tie, and they stay in stream order.
-func sortChanges(changes []Change) {
-	slices.SortFunc(changes, func(a, b Change) int {
-		order := rows.CompareKeys(a.Cells[:a.Route.Table.ParentWidth], b.Cells)
-		if order != 0 || a.Entry == wholeKey {
-			return order
-		}
-		return rows.CompareIDs(a.Entry, b.Entry)
-	})
-}
-
 // ByRoute yields each run of consecutive rows that share a mapping.
 func ByRoute(changes []Change) iter.Seq2[*route.Route, []Change] {
 	return func(yield func(*route.Route, []Change) bool) {
@@ -120,30 +105,4 @@ func ByRoute(changes []Change) iter.Seq2[*route.Route, []Change] {
 			changes = changes[n:]
 		}
 	}
-}
-
-// TakenSources returns the bookkeeping that must commit together with the consumed entries in list: the checkpoints to
-// advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
-func TakenSources(changes []Change) (moves []dialect.Move, unparked []int64) {
-	first := make(map[int]*Taken)
-	last := make(map[int]*Taken)
-	for i := range changes {
-		taken := changes[i].Taken
-		if taken == nil {
-			continue
-		}
-		if taken.Retry != nil { // the checkpoint already moved past this entry when it was parked
-			unparked = append(unparked, taken.ID)
-			continue
-		}
-		if first[taken.Slot] == nil {
-			first[taken.Slot] = taken
-		}
-		last[taken.Slot] = taken
-	}
-	for slot := range first {
-		moves = append(moves, dialect.Move{Slot: slot, From: first[slot].From.String(), To: last[slot].To.String()})
-	}
-	slices.SortFunc(moves, func(a, b dialect.Move) int { return cmp.Compare(a.Slot, b.Slot) })
-	return moves, unparked
 }

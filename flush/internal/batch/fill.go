@@ -2,6 +2,7 @@ package batch
 
 import (
 	"context"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -94,4 +95,16 @@ func routeMarks(j *job.Job, b *Batch) [][]DirtyKey {
 		routed[r.Rank] = append(routed[r.Rank], key)
 	}
 	return routed
+}
+
+// sortChanges sorts rows by their first ParentWidth cells, which come from the Redis key's name, so that all transactions
+// acquire their locks in the same order. Only the entries of one stream can tie, and they stay in stream order.
+func sortChanges(changes []Change) {
+	slices.SortFunc(changes, func(a, b Change) int {
+		order := rows.CompareKeys(a.Cells[:a.Route.Table.ParentWidth], b.Cells)
+		if order != 0 || a.Entry == wholeKey {
+			return order
+		}
+		return rows.CompareIDs(a.Entry, b.Entry)
+	})
 }

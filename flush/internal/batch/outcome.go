@@ -51,12 +51,6 @@ func (t *Taken) divertedOutcome() Outcome {
 	return Parked
 }
 
-// mustPark reports whether the entry goes to lockkeeper_parked instead of its table.
-func (t *Taken) mustPark() bool { return t.Cause != nil }
-
-// isDropRequested reports whether an operator has asked to drop the entry.
-func (t *Taken) isDropRequested() bool { return t.Retry != nil && t.Retry.IsDrop }
-
 // LacksRow reports whether the last transaction parked or dropped the entry because it found no row to update.
 func (c *Change) LacksRow() bool {
 	if !c.IsForTable() {

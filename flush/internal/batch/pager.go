@@ -2,21 +2,12 @@ package batch
 
 import (
 	"context"
-	"net/url"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
-
-// EntryName returns the name under which an item of a Redis key is parked.
-func EntryName(it *rows.Item) string {
-	if it.Name == "" {
-		return "%" // "" means the whole key, and no name escapes to a lone percent sign
-	}
-	return url.PathEscape(it.Name)
-}
 
 // A Pager reads dirty keys whose items each become a row, one page per key and batch. A key stays dirty until its last
 // page is written.

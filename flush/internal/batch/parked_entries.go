@@ -12,6 +12,25 @@ import (
 //  2. The transaction writes the other rows, and may find that some are locked or missing.
 //  3. The same transaction stores the entries of both steps, as the records that ParkedEntries returns.
 
+// ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
+const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"
+
+// CodeBusy identifies an entry that waits for a locked row or a missing parent row. Operators see it as backlog.
+const CodeBusy = "busy"
+
+// CodeProbablyWritten identifies an in-doubt entry that reappeared when Redis was restored from an older snapshot.
+const CodeProbablyWritten = "probably_written"
+
+var busyCause = ledger.Cause{
+	Code:   CodeBusy,
+	Reason: "another transaction has locked its row or table; the worker writes it when that is free",
+}
+
+var parentCause = ledger.Cause{
+	Code:   CodeBusy,
+	Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise parks or drops it",
+}
+
 // Refuse marks a consumed entry as invalid, so that the transaction stores it in lockkeeper_parked instead of its
 // table.
 func (c *Change) Refuse(bad *rows.BadValue) {
@@ -116,4 +135,11 @@ func ParkedEntries(changes []Change) (entries []dialect.ParkedEntry) {
 		}
 	}
 	return entries
+}
+
+// ItemOf returns the item of a parked entry.
+func ItemOf(e *dialect.ParkedEntry) *rows.Item {
+	it := &rows.Item{Kind: e.Kind, Key: e.Key, Name: e.Name}
+	it.SetText(e.Value)
+	return it
 }

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"fmt"
+	"net/url"
 	"strconv"
 	"unicode/utf8"
 
@@ -12,6 +13,14 @@ import (
 
 // wholeKey is the entry name that refers to a Redis key as a whole, rather than to one of its entries.
 const wholeKey = ""
+
+// EntryName returns the name under which an item of a Redis key is parked.
+func EntryName(it *rows.Item) string {
+	if it.Name == "" {
+		return "%" // "" means the whole key, and no name escapes to a lone percent sign
+	}
+	return url.PathEscape(it.Name)
+}
 
 // A Parking describes a Redis key or an entry that is about to be parked.
 type Parking struct {

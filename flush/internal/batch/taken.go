@@ -3,58 +3,14 @@ package batch
 import (
 	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // An entry of a take mapping is always in exactly one place: its Redis key, a staged batch in Redis, or the database,
 // as a row or a parked entry. The transaction that writes or parks entries also advances their checkpoint with a
 // compare-and-swap, so it can't commit twice.
-
-// A StagingOffset is a point in the staging log of a hash slot. A checkpoint stores the offset up to which the
-// database has the entries.
-type StagingOffset struct {
-	StagedID ledger.StagedID // "" before the first staged batch
-	Left     int             // how many entries of that batch come after the offset
-}
-
-// ParseStagingOffset is the inverse of StagingOffset.String.
-func ParseStagingOffset(text string) StagingOffset {
-	id, left, _ := strings.Cut(text, " ")
-	n, _ := strconv.Atoi(left) // a fully written batch has no number, which gives 0
-	return StagingOffset{StagedID: ledger.StagedID(id), Left: n}
-}
-
-// String formats the offset as a checkpoint stores it: "<ID>" if the staged batch is fully written, or "<ID> 3" if
-// three of its entries are left.
-func (o StagingOffset) String() string {
-	if o.Left == 0 {
-		return string(o.StagedID)
-	}
-	return string(o.StagedID) + " " + strconv.Itoa(o.Left)
-}
-
-// BatchID returns the ID to look for in a staging log. Before the first staged batch, that is ledger.NoStagedBatch.
-func (o StagingOffset) BatchID() ledger.StagedID { return cmp.Or(o.StagedID, ledger.NoStagedBatch) }
-
-// Unwritten returns the staged batches that have entries after the offset. If the log doesn't contain the offset, Redis
-// or the database was restored from an older snapshot, and Unwritten returns all staged batches and false.
-func (o StagingOffset) Unwritten(log ledger.StagingLog) (staged []ledger.StagedID, inLog bool) {
-	// The log lists batch IDs from oldest to newest. log[0] is the batch that was last deleted from Redis, so only
-	// log[1:] still have their entries.
-	i := slices.Index(log, o.BatchID())
-	if i >= 0 && o.Left == 0 { // the offset's own batch is fully written
-		return log[i+1:], true
-	}
-	if i > 0 { // the offset's own batch is partly written, and still staged
-		return log[i:], true
-	}
-	return log[1:], false
-}
 
 // Taken is the part of a Row that only consumed entries have.
 type Taken struct {
@@ -75,36 +31,42 @@ type Taken struct {
 	MergedRecord *dialect.ParkedEntry
 }
 
-func (t *Taken) isMerged() bool { return t.MergedRecord != nil }
-
-// ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
-const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"
-
-// CodeBusy identifies an entry that waits for a locked row or a missing parent row. Operators see it as backlog.
-const CodeBusy = "busy"
-
-// CodeProbablyWritten identifies an in-doubt entry that reappeared when Redis was restored from an older snapshot.
-const CodeProbablyWritten = "probably_written"
-
-var busyCause = ledger.Cause{
-	Code:   CodeBusy,
-	Reason: "another transaction has locked its row or table; the worker writes it when that is free",
-}
-
-var parentCause = ledger.Cause{
-	Code:   CodeBusy,
-	Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise parks or drops it",
-}
-
-// ItemOf returns the item of a parked entry.
-func ItemOf(e *dialect.ParkedEntry) *rows.Item {
-	it := &rows.Item{Kind: e.Kind, Key: e.Key, Name: e.Name}
-	it.SetText(e.Value)
-	return it
-}
-
 // A Retry describes the record in lockkeeper_parked that an entry was read from.
 type Retry struct {
 	IsDrop     bool // an operator asked to drop the entry instead of writing it
 	WasWaiting bool // the record was stored as waiting for an automatic retry
+}
+
+// mustPark reports whether the entry goes to lockkeeper_parked instead of its table.
+func (t *Taken) mustPark() bool { return t.Cause != nil }
+
+// isDropRequested reports whether an operator has asked to drop the entry.
+func (t *Taken) isDropRequested() bool { return t.Retry != nil && t.Retry.IsDrop }
+
+func (t *Taken) isMerged() bool { return t.MergedRecord != nil }
+
+// TakenSources returns the bookkeeping that must commit together with the consumed entries in list: the checkpoints to
+// advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
+func TakenSources(changes []Change) (moves []dialect.Move, unparked []int64) {
+	first := make(map[int]*Taken)
+	last := make(map[int]*Taken)
+	for i := range changes {
+		taken := changes[i].Taken
+		if taken == nil {
+			continue
+		}
+		if taken.Retry != nil { // the checkpoint already moved past this entry when it was parked
+			unparked = append(unparked, taken.ID)
+			continue
+		}
+		if first[taken.Slot] == nil {
+			first[taken.Slot] = taken
+		}
+		last[taken.Slot] = taken
+	}
+	for slot := range first {
+		moves = append(moves, dialect.Move{Slot: slot, From: first[slot].From.String(), To: last[slot].To.String()})
+	}
+	slices.SortFunc(moves, func(a, b dialect.Move) int { return cmp.Compare(a.Slot, b.Slot) })
+	return moves, unparked
 }
