@@ -9,58 +9,68 @@ import (
 // MaxBytes limits the total size of a batch's values, which bounds its memory.
 const MaxBytes = 8 << 20
 
-// A Batch is a page of dirty keys and the rows built from them. The zero Batch can only collect Rows and Parks.
+// A Batch is a page of the dirty set and the changes built from its keys. Create one with New, because the zero Batch
+// can only collect Changes and Parks.
 type Batch struct {
 	ledger.Page
 	Size      int  // the limit for dirty keys and, separately, for consumed entries
 	Truncated bool // some values, or the rest of a stream, are left for the next batch
 
-	// What the values were converted to (values.go).
+	// Fill converts the dirty keys and their values to these.
 	Changes       []Change
 	Parks         []Parking
-	SimilarFields []Parking                  // warnings about missing fields that may exist under a similar name
+	SimilarFields []Parking                  // warnings about missing fields that may have a similar name
 	Skips         []ledger.Mark              // missing Redis keys whose rows are kept
-	Tails         []Tail                     // the parts of streams that were read
 	Deferred      map[string][]ledger.Mark   // marks to set aside, by destination sorted set
 	Digests       map[string][]ledger.Digest // digests of the values that were read, by mapping
+	Contents      []Contents                 // Redis keys whose surplus rows must be deleted
 
-	Contents []Contents // Redis keys whose surplus rows must be deleted
+	// MarksToTake holds the dirty keys of take mappings. Fill leaves them for package take to consume.
+	MarksToTake map[*route.Route][]DirtyKey
 
-	// Redis keys that aren't read as one value.
-	Pager       *Pager
-	Pages       []KeyProgress               // the pages that Pager has read for this batch
-	MarksToTake map[*route.Route][]DirtyKey // dirty keys of take mappings, which package take consumes
+	// A large collection is read over several batches, which share one Pager.
+	Pager *Pager
+	Pages []KeyProgress // the pages that Pager has read for this batch
 
-	// The results of the write (deferred.go).
-	Committed     []Change          // the rows whose transactions have committed
-	Forgotten     []*rows.Item      // items to evict from the pager's cache, because their rows are deferred or deleted
-	Waiting       map[string]string // Redis keys with deferred rows; for a stream, the value is the first deferred ID
-	HasLockedRows bool              // some of the deferred rows are locked by another transaction
+	// A stream is read from where its last read ended.
+	Tails                    []Tail           // the parts of streams that were read
+	tailsByKey               map[string]*Tail // index of Tails, built on first use
+	hasDeferredStreamEntries bool
 
-	mayDrop    map[*route.Route]bool // whether a mapping may drop updates that find no row; set by LimitDrops
-	tailsByKey map[string]*Tail      // index of Tails, built on first use
-	hasHolds   bool                  // a stream entry is deferred
+	// mayDrop says whether a mapping may drop updates that find no row. LimitDrops sets it before the write.
+	mayDrop map[*route.Route]bool
 
-	waitingEntries map[string][]string // names of the deferred entries, by Redis key
+	// The remaining fields are the results of the write.
+	Committed     []Change     // the changes whose transactions have committed
+	Forgotten     []*rows.Item // deferred or deleted items, which must leave the pager's cache
+	HasLockedRows bool         // a change was deferred because another transaction has locked its row
+
+	// Waiting has the Redis keys with deferred changes. For a stream, the value is the earliest deferred ID.
+	Waiting map[string]string
+	// deferredEntries has the names of all deferred entries, by Redis key.
+	deferredEntries map[string][]string
 }
 
 // New returns an empty batch for a page of dirty keys.
 func New(page ledger.Page, pager *Pager) *Batch {
 	return &Batch{
-		Page:           page,
-		Pager:          pager,
-		Deferred:       make(map[string][]ledger.Mark),
-		Digests:        make(map[string][]ledger.Digest),
-		Waiting:        make(map[string]string),
-		MarksToTake:    make(map[*route.Route][]DirtyKey),
-		waitingEntries: make(map[string][]string),
+		Page:            page,
+		Pager:           pager,
+		Deferred:        make(map[string][]ledger.Mark),
+		Digests:         make(map[string][]ledger.Digest),
+		Waiting:         make(map[string]string),
+		MarksToTake:     make(map[*route.Route][]DirtyKey),
+		deferredEntries: make(map[string][]string),
 	}
 }
 
-// A DirtyKey is a dirty Redis key.
+// A DirtyKey is a dirty Redis key whose name has been parsed.
 type DirtyKey struct {
 	ledger.Mark
-	Parent []any // the primary key columns parsed from its name, if the mapper has ExactKey
+
+	// Parent holds the primary key values in the name, such as 7 for "player:7". It is nil unless the mapping
+	// identifies rows by the Redis key's name (Mapper.ExactKey).
+	Parent []any
 }
 
 // KeyNames returns the name of each key.

@@ -8,63 +8,71 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A Change is the change to write for one Redis key, or for one of its fields, members, elements or stream entries.
+// A Change is what one Redis key writes, or one of its fields, members, elements or stream entries. It has one of
+// four shapes:
+//
+//	Shape                                              Cells                     Set
+//	one row                                            the row                   nil
+//	a row for each JSON element (Route.HasPath)        the first row             all rows of the item
+//	replace a Redis key's rows (Route.ReplacesSet)     the primary key prefix    the new rows
+//	delete (IsDelete)                                  a primary key or prefix   nil
 type Change struct {
 	Route *route.Route
 	Mark  ledger.Mark // the dirty mark of the Redis key, as the batch read it
-	Entry string      // the name under which the item would be parked; "" for a whole Redis key
+	Entry string      // the name under which the item would be parked, or wholeKey
 
-	// Cells holds the column values. For a delete or with Route.ReplacesSet, it holds only the primary key or its prefix.
-	Cells []any
-	// Set holds the table rows that replace all rows of the Redis key. With Route.HasPath, it holds the rows of one
-	// item, and Cells is the first of them.
+	// These say what to write, as the table above shows.
+	Cells    []any
 	Set      [][]any
-	IsDelete bool // delete the table rows that match Cells
+	IsDelete bool
 
 	// WithoutClock is a copy of the table rows in which value.Absent replaces the current time. It keeps a column such
 	// as updated_at from making an unchanged row look changed. It is nil if no column needs that.
 	WithoutClock [][]any
 
-	Item       *rows.Item // nil if the row comes from a whole key that stays in Redis
+	Item       *rows.Item // nil if the change comes from a whole key that stays in Redis
 	Taken      *Taken     // nil unless the entry was consumed
 	IsRepeated bool       // the same item was already written in this epoch
 
-	LacksParent     bool // the row is dropped because its parent row is missing
+	LacksParent     bool // the change is dropped because a foreign key refers to a missing row
 	SomeLackParents bool // some rows of Set were dropped for that reason
 
 	IfMissing   Outcome // the outcome if an update finds no row: Waiting, Parked or Dropped
-	TableResult Outcome // the result of the last write to the table; Row.Outcome also covers rows that weren't sent
+	TableResult Outcome // the result of the last write, if the change was sent to its table
 }
 
-// IsConsumed reports whether a take mapping has consumed the row's entry. Otherwise, the value is still in its Redis key.
+// IsConsumed reports whether a take mapping has removed the change's entry from its Redis key.
 func (c *Change) IsConsumed() bool { return c.Taken != nil }
 
 // hasSet reports whether the table rows are in Set, which may be empty, rather than in Cells.
 func (c *Change) hasSet() bool { return c.Set != nil }
 
-// Convert fills in the row's values from an item. parent holds the primary key values that were already parsed from
-// the Redis key's name (Key.Parent), and may be nil.
-func (c *Change) Convert(it *rows.Item, parent []any) (bad *rows.BadValue) {
-	if !c.Route.HasPath { // with a path, an item yields a row for each element of a JSON array or object
+// Convert fills in the change's rows from an item. parent holds the primary key values that were already parsed from
+// the Redis key's name (DirtyKey.Parent), and may be nil.
+func (c *Change) Convert(it *rows.Item, parent []any) *rows.BadValue {
+	if !c.Route.HasPath {
 		return c.Route.Mapper.Row(it, parent, c.Cells)
 	}
-	c.Set, bad = c.Route.Mapper.Rows(it)
-	if len(c.Set) > 0 {
-		c.Cells = c.Set[0]
+
+	// With a path, an item yields a row for each element of a JSON array or object.
+	set, bad := c.Route.Mapper.Rows(it)
+	c.Set = set
+	if len(set) > 0 {
+		c.Cells = set[0]
 	}
 	return bad
 }
 
-// IsInSequence reports whether the row comes from a list or a stream, whose entries have an order.
+// IsInSequence reports whether the change comes from a list or a stream, whose entries have an order.
 func (c *Change) IsInSequence() bool {
 	return c.Item != nil && (c.Item.Kind == rows.List || c.Item.Kind == rows.Stream)
 }
 
-// ParkedName returns the name under which the row would be parked.
+// ParkedName returns the name under which the change would be parked.
 func (c *Change) ParkedName() string { return ledger.ParkedName(c.Mark.Key, c.Entry) }
 
-// ItemName returns the field, member, index or stream ID that the row was built from. It returns "" if the row has no
-// item, or if its mapping identifies rows by the Redis key's name (Mapper.ExactKey).
+// ItemName returns the field, member, index or stream ID that the change was built from. It returns "" if the change
+// has no item, or if its mapping identifies rows by the Redis key's name (Mapper.ExactKey).
 func (c *Change) ItemName() string {
 	if c.Item == nil {
 		return ""
@@ -76,8 +84,11 @@ func (c *Change) ItemName() string {
 	return c.Item.Name
 }
 
-// PrimaryKey returns the row's primary key, or the primary key prefix of a set or a delete.
-func (c *Change) PrimaryKey() []any { return c.Cells[:min(len(c.Cells), len(c.Route.Table.Key))] }
+// PrimaryKey returns the change's primary key, or the primary key prefix of a set or a delete.
+func (c *Change) PrimaryKey() []any {
+	width := min(len(c.Cells), len(c.Route.Table.Key))
+	return c.Cells[:width]
+}
 
 // TableRows returns the rows to write to the table.
 func (c *Change) TableRows() [][]any {
@@ -87,22 +98,28 @@ func (c *Change) TableRows() [][]any {
 	return [][]any{c.Cells}
 }
 
-// DescribeKey formats the row's primary key for a message.
+// DescribeKey formats the change's primary key for a message.
 func (c *Change) DescribeKey() string { return c.Route.Mapper.DescribeKey(c.Cells) }
 
-// ByRoute yields each run of consecutive rows that share a mapping.
+// ByRoute yields each run of consecutive changes that share a mapping.
 func ByRoute(changes []Change) iter.Seq2[*route.Route, []Change] {
 	return func(yield func(*route.Route, []Change) bool) {
 		for len(changes) > 0 {
-			r := changes[0].Route
-			n := 1
-			for n < len(changes) && changes[n].Route == r {
-				n++
-			}
-			if !yield(r, changes[:n]) {
+			run := firstRun(changes)
+			if !yield(run[0].Route, run) {
 				return
 			}
-			changes = changes[n:]
+			changes = changes[len(run):]
 		}
 	}
+}
+
+// firstRun returns the leading changes that have the same mapping.
+func firstRun(changes []Change) []Change {
+	for i := range changes {
+		if changes[i].Route != changes[0].Route {
+			return changes[:i]
+		}
+	}
+	return changes
 }

@@ -8,29 +8,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A column such as updated_at gets the current time, so it would make every row look changed. A Row therefore carries
-// a second copy of its table rows without that time (Row.WithoutClock), for the comparison with the stored rows.
+// A column such as updated_at gets the current time, so it would make every row look changed. A Change therefore
+// has a second copy of its rows without that time (Change.WithoutClock), for the comparison with the stored rows.
 
-// ignoresClock reports whether columns that store the current time, such as updated_at, are left out when the row is
-// compared with the stored one. They are then updated only if another column has changed.
+// ignoresClock reports whether columns that store the current time are left out when the change is compared with the
+// stored rows. They are then updated only if another column differs.
 func ignoresClock(change *Change) bool {
 	mapper := change.Route.Mapper
 	if mapper.WithoutClock == nil || change.Route.IsCustom() {
 		return false
 	}
-	if change.Item == nil && change.Mark.IsFromApplication() {
-		return false // the application's mark counts as a change of the whole key, but not of each entry
+
+	// By marking a Redis key, the application says that it has updated the key, so the time is written. The mark
+	// doesn't say which entries were updated, so it has no such effect on a single entry.
+	isWholeKey := change.Item == nil
+	if isWholeKey && change.Mark.IsFromApplication() {
+		return false
 	}
+
+	// A mapping that only records when its keys or entries change has no other column to compare. It must write the
+	// time unless the item is known to be unchanged.
 	if mapper.HasOnlyClock() {
-		// The mapping only records when its keys or entries change, so the time must be written unless the item is
-		// known to be unchanged.
 		return change.IsRepeated
 	}
 	return true
 }
 
-// convertWithoutClock converts an item to table rows that omit the current time, for use as Row.WithoutClock. It
-// ignores bad values, because Row.Convert reports them.
+// convertWithoutClock converts an item to table rows that omit the current time, for use as Change.WithoutClock. It
+// ignores bad values, because Change.Convert reports them.
 func convertWithoutClock(r *route.Route, it *rows.Item, parent []any) [][]any {
 	if r.HasPath {
 		set, _ := r.Mapper.WithoutClock.Rows(it)
@@ -41,23 +46,36 @@ func convertWithoutClock(r *route.Route, it *rows.Item, parent []any) [][]any {
 	return [][]any{cells}
 }
 
-// AppendCompared appends the table rows in the form used to detect changes, which omits the current time.
+// AppendCompared appends the change's rows in the form that is compared with the stored rows: without the current time.
 func (c *Change) AppendCompared(compared [][]any) [][]any {
 	tableRows := c.Set
 	if !c.Route.ReplacesSet && !c.hasSet() {
 		tableRows = [][]any{c.Cells}
 	}
-	if len(c.WithoutClock) != len(tableRows) { // there is nothing to omit, or a flush.Term has edited the set
+
+	// The lengths differ if there is no time to omit, or if user code has edited the set through a flush.Term.
+	if len(c.WithoutClock) != len(tableRows) {
 		return append(compared, tableRows...)
 	}
-	for n, cells := range tableRows {
-		cells = slices.Clone(cells)
-		for i, v := range c.WithoutClock[n] {
-			if _, absent := v.(value.Absent); absent && i < len(cells) {
-				cells[i] = v
-			}
-		}
-		compared = append(compared, cells)
+
+	for i, row := range tableRows {
+		compared = append(compared, maskClock(row, c.WithoutClock[i]))
 	}
 	return compared
+}
+
+// maskClock returns a copy of row with value.Absent in each column where withoutClock has it.
+func maskClock(row, withoutClock []any) []any {
+	masked := slices.Clone(row)
+	for column, cell := range withoutClock {
+		if isAbsent(cell) && column < len(masked) {
+			masked[column] = cell
+		}
+	}
+	return masked
+}
+
+func isAbsent(cell any) bool {
+	_, absent := cell.(value.Absent)
+	return absent
 }

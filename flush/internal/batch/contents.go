@@ -12,88 +12,114 @@ import (
 
 // Contents lists the rows that one mapping builds from a whole Redis key.
 type Contents struct {
-	Route    *route.Route
-	Mark     ledger.Mark
-	Owner    []any   // the primary key prefix that the rows share
-	Keys     [][]any // their primary keys
-	HasPages bool    // reading the Redis key took several requests
+	Route *route.Route
+	Mark  ledger.Mark
+	Owner []any   // the primary key prefix that the rows share, such as 7 for "tags:7"
+	Keys  [][]any // their primary keys
+
+	HasSeveralPages bool // reading the Redis key took several requests
 }
 
 // A seenPage holds the primary keys from one page of a Redis key. Pages form an immutable list, so that a failed batch
 // leaves the earlier pages intact, and its own page can be read again.
 type seenPage struct {
-	previous   *seenPage
-	keys       map[*route.Route][][]any
-	incomplete map[*route.Route]bool // mappings with an entry whose primary keys can't be determined
-	unreadable map[string]bool       // the names of those entries
+	previous    *seenPage
+	primaryKeys map[*route.Route][][]any
+
+	// An entry is unreadable if its primary keys can't be determined. Its rows would look surplus, so a mapping with
+	// such an entry deletes none of the Redis key's rows.
+	unreadableEntries map[string]bool
+	blockedRoutes     map[*route.Route]bool
 }
 
-// appendPage adds a page to the list. It returns nil if no mapping of the Redis key deletes surplus rows.
+// appendPage returns a page with the primary keys of items, linked to the previous page. It returns nil if no mapping
+// of the Redis key deletes surplus rows.
 func appendPage(previous *seenPage, r *route.Route, items []rows.Item) *seenPage {
 	if !r.FamilyDeletesEntries() {
 		return nil
 	}
+
 	page := &seenPage{
-		previous:   previous,
-		keys:       make(map[*route.Route][][]any),
-		incomplete: make(map[*route.Route]bool),
-		unreadable: make(map[string]bool),
+		previous:          previous,
+		primaryKeys:       make(map[*route.Route][][]any),
+		unreadableEntries: make(map[string]bool),
+		blockedRoutes:     make(map[*route.Route]bool),
 	}
 	for i := range items {
-		name := items[i].Name
-		writer := r.WriterOf(name)
-		if writer == nil { // all mappings ignore this entry
-			continue
-		}
-		// A binary or serialized name might match the pattern of any mapping once it is decoded, so none of them can be
-		// sure that it has seen all of its entries.
-		if route.IsSerialized(name) && writer.Mapper.CheckName(name) != nil {
-			page.unreadable[name] = true
-			for _, member := range r.Family {
-				page.incomplete[member] = true
-			}
-		}
-		if writer.DeletesEntries {
-			keys, ok := writer.Mapper.RowKeys(&items[i])
-			page.keys[writer] = append(page.keys[writer], keys...)
-			if !ok {
-				page.incomplete[writer] = true
-				page.unreadable[name] = true
-			}
-		}
+		page.addItem(r, &items[i])
 	}
 	return page
 }
 
+// addItem records an item's primary keys under the member of r's family that writes the item, if there is one.
+func (page *seenPage) addItem(r *route.Route, it *rows.Item) {
+	writer := r.WriterOf(it.Name)
+	if writer == nil {
+		return
+	}
+
+	// A binary or serialized name might match the pattern of any mapping once it is decoded, so none of them can be
+	// sure that it has seen all of its entries.
+	if route.IsSerialized(it.Name) && writer.Mapper.CheckName(it.Name) != nil {
+		page.addUnreadable(it, r.Family...)
+	}
+
+	if !writer.DeletesEntries {
+		return
+	}
+	primaryKeys, ok := writer.Mapper.RowKeys(it)
+	page.primaryKeys[writer] = append(page.primaryKeys[writer], primaryKeys...)
+	if !ok {
+		page.addUnreadable(it, writer)
+	}
+}
+
+// addUnreadable records an item that keeps the given mappings from deleting rows.
+func (page *seenPage) addUnreadable(it *rows.Item, blocked ...*route.Route) {
+	page.unreadableEntries[it.Name] = true
+	for _, r := range blocked {
+		page.blockedRoutes[r] = true
+	}
+}
+
 // blocksDeletes reports whether an entry makes it unsafe to delete the surplus rows of its Redis key. page may be nil.
 func (page *seenPage) blocksDeletes(it *rows.Item) bool {
-	return page != nil && page.unreadable[it.Name]
+	return page != nil && page.unreadableEntries[it.Name]
 }
 
-// collectKeys returns a mapping's primary keys from all pages up to last, or false if some are unknown.
-func collectKeys(last *seenPage, r *route.Route) (keys [][]any, ok bool) {
-	for page := last; page != nil; page = page.previous {
-		if page.incomplete[r] {
-			return nil, false
-		}
-		keys = append(keys, page.keys[r]...)
-	}
-	return keys, true
-}
-
-// addContents records the contents of a fully read Redis key. last is nil if the key doesn't exist.
-func (b *Batch) addContents(r *route.Route, m ledger.Mark, last *seenPage) {
-	hasPages := last != nil && last.previous != nil
+// addContents records the Contents of a fully read Redis key, for each mapping that can delete its surplus rows.
+// lastPage is nil if the key doesn't exist.
+func (b *Batch) addContents(r *route.Route, mark ledger.Mark, lastPage *seenPage) {
+	hasSeveralPages := lastPage != nil && lastPage.previous != nil
 	for _, member := range r.Family {
 		if !member.DeletesEntries {
 			continue
 		}
-		keys, ok := collectKeys(last, member)
+		primaryKeys, ok := collectPrimaryKeys(lastPage, member)
 		if !ok {
 			continue
 		}
-		parts, _ := r.Match(m.Key)                // the key was routed to r, so it matches
-		owner, _ := member.Mapper.OwnerKey(parts) // validated by ParseKey
-		b.Contents = append(b.Contents, Contents{Route: member, Mark: m, Owner: owner, Keys: keys, HasPages: hasPages})
+
+		// Neither call can fail: the Redis key was routed to r, and ParseKey has validated its placeholders.
+		placeholders, _ := r.Match(mark.Key)
+		prefix, _ := member.Mapper.OwnerKey(placeholders)
+		b.Contents = append(b.Contents, Contents{
+			Route:           member,
+			Mark:            mark,
+			Owner:           prefix,
+			Keys:            primaryKeys,
+			HasSeveralPages: hasSeveralPages,
+		})
 	}
+}
+
+// collectPrimaryKeys returns a mapping's primary keys from all pages up to lastPage, or false if some are unknown.
+func collectPrimaryKeys(lastPage *seenPage, r *route.Route) (primaryKeys [][]any, ok bool) {
+	for page := lastPage; page != nil; page = page.previous {
+		if page.blockedRoutes[r] {
+			return nil, false
+		}
+		primaryKeys = append(primaryKeys, page.primaryKeys[r]...)
+	}
+	return primaryKeys, true
 }

@@ -14,32 +14,23 @@ import (
 // CountDeletes returns how many rows a flush of all Redis keys would delete, and how many the mapping has stored. It
 // stops counting stored rows at twice the number of deletes.
 func CountDeletes(ctx context.Context, j *job.Job, db RowFinder, r *route.Route) (deleted, stored int, err error) {
-	stored, err = db.CountRows(ctx, r, 1) // only find out whether there are any rows
+	// Counting to 1 tells whether there is anything to delete.
+	stored, err = db.CountRows(ctx, r, 1)
 	if err != nil {
 		return 0, 0, err
 	}
 	if stored == 0 {
 		return 0, 0, nil
 	}
-	pending, err := findPendingKeys(ctx, j, r)
-	if err != nil {
-		return 0, 0, err
-	}
-	keys, err := KnownKeys(ctx, j, r)
-	if err != nil {
-		return 0, 0, err
-	}
-	keys = append(keys, pending...)
-	slices.Sort(keys)
-	keys = slices.Compact(keys)
 
-	err = EachSurplus(ctx, j, db, r, keys, func(deletes []Change) { deleted += len(deletes) })
+	deleted, err = countSurplusRows(ctx, j, db, r)
 	if err != nil {
 		return 0, 0, err
 	}
 	if deleted == 0 {
 		return 0, stored, nil
 	}
+
 	// Counting to twice the deletes is enough to tell whether more than half of the rows would be deleted.
 	stored, err = db.CountRows(ctx, r, 2*deleted)
 	if err != nil {
@@ -48,13 +39,73 @@ func CountDeletes(ctx context.Context, j *job.Job, db RowFinder, r *route.Route)
 	return deleted, stored, nil
 }
 
-// KnownKeys returns the Redis keys of a mapping that exist or have a stored digest. A mapping's fixed key is always
-// included. These are the keys whose disappearance the worker would detect.
+// countSurplusRows counts the surplus rows of all Redis keys that a flush of the mapping would visit.
+func countSurplusRows(ctx context.Context, j *job.Job, db RowFinder, r *route.Route) (int, error) {
+	pending, err := findPendingKeys(ctx, j, r)
+	if err != nil {
+		return 0, err
+	}
+	known, err := KnownKeys(ctx, j, r)
+	if err != nil {
+		return 0, err
+	}
+	redisKeys := sortUnique(append(known, pending...))
+
+	count := 0
+	err = EachSurplus(ctx, j, db, r, redisKeys, func(deletes []Change) { count += len(deletes) })
+	return count, err
+}
+
+// findPendingKeys returns a mapping's Redis keys that have pending changes, whether or not they exist. It may return
+// duplicates.
+func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
+	reader := r.Reader()
+	if reader.Mapper.Keys.IsFixed() {
+		return nil, nil // KnownKeys always returns a fixed key
+	}
+
+	var pending []string
+	err := walkPendingKeys(ctx, j, reader, func(keys []string) {
+		for _, key := range keys {
+			if matched, _ := j.Routes.Match(key); matched == reader {
+				pending = append(pending, key)
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return pending, nil
+}
+
+// walkPendingKeys visits every place where a pending key of the mapping can be. It also finds other mappings' keys.
+//
+// The application may add a key to Route.ChangedSet, from where it moves to a staging hash and then to the dirty set.
+// Visiting the three in that order misses no key that moves meanwhile.
+func walkPendingKeys(ctx context.Context, j *job.Job, reader *route.Route, visit func(keys []string)) error {
+	if reader.HasChangedSet() {
+		err := j.WalkListed(ctx, reader.ChangedSet, func(page job.Listed) error {
+			visit(page.Keys)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if err := j.Ledger.EachStagedChange(ctx, reader.ChangedSet, visit); err != nil {
+			return err
+		}
+	}
+	return j.Ledger.EachMarked(ctx, visit)
+}
+
+// KnownKeys returns the Redis keys of a mapping whose disappearance the worker would detect: those that exist or have
+// a stored digest. If the mapping's pattern has no placeholders, it always returns that one fixed key.
 func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
 	reader := r.Reader()
 	if reader.Mapper.Keys.IsFixed() {
 		return []string{reader.Mapper.Keys.Key(nil)}, nil
 	}
+
 	var keys []string
 	err := j.WalkKeys(ctx, route.Routes{reader}, func(_ int, found []string, _ float64) error {
 		keys = append(keys, found...)
@@ -63,6 +114,8 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 	if err != nil {
 		return nil, err
 	}
+
+	// A key that was deleted after the last scan still has its digest.
 	err = j.Ledger.EachDigest(ctx, reader.Name, func(scanned, _ []string) error {
 		keys = append(keys, scanned...)
 		return nil
@@ -70,40 +123,11 @@ func KnownKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error
 	if err != nil {
 		return nil, err
 	}
-	slices.Sort(keys)
-	return slices.Compact(keys), nil
+	return sortUnique(keys), nil
 }
 
-// findPendingKeys returns a mapping's Redis keys that have pending changes, whether or not they exist. The application
-// may list such a key in Route.ChangedSet, from where it moves to a staging hash and then to the dirty set. Visiting
-// the three in that order misses no key that moves meanwhile, but may return duplicates.
-func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string, error) {
-	reader := r.Reader()
-	if reader.Mapper.Keys.IsFixed() {
-		return nil, nil // KnownKeys always returns a fixed key
-	}
-	var pending []string
-	add := func(keys []string) {
-		for _, key := range keys {
-			if owner, _ := j.Routes.Match(key); owner == reader {
-				pending = append(pending, key)
-			}
-		}
-	}
-	if reader.ChangedSet != "" {
-		err := j.WalkListed(ctx, reader.ChangedSet, func(listed job.Listed) error {
-			add(listed.Keys)
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-		if err := j.Ledger.EachStagedChange(ctx, reader.ChangedSet, add); err != nil {
-			return nil, err
-		}
-	}
-	if err := j.Ledger.EachMarked(ctx, add); err != nil {
-		return nil, err
-	}
-	return pending, nil
+// sortUnique sorts keys in place, and returns them without duplicates.
+func sortUnique(keys []string) []string {
+	slices.Sort(keys)
+	return slices.Compact(keys)
 }

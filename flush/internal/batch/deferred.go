@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -11,7 +12,7 @@ import (
 //
 //   - Postpone: the batch had no room to read the Redis key, so its mark stays in the dirty set.
 //   - DeferMark: the mark moves to another sorted set, for example while its mapping is paused.
-//   - DeferRow and DeferLockedRow: one row can't be written yet, but the other rows of its Redis key may be.
+//   - DeferChange and DeferLockedChange: one change can't be written yet, but the others of its Redis key may be.
 //
 // Stream entries for the same table row must take effect in order, so a deferred entry places a hold on that row.
 // Later entries are then either deferred too (waitBehind), or written now and once more after it (writeAgain).
@@ -25,7 +26,9 @@ func (b *Batch) Postpone(unread []DirtyKey) {
 }
 
 // DeferMark sets a mark aside in the given sorted set.
-func (b *Batch) DeferMark(set string, m ledger.Mark) { b.Deferred[set] = append(b.Deferred[set], m) }
+func (b *Batch) DeferMark(set string, mark ledger.Mark) {
+	b.Deferred[set] = append(b.Deferred[set], mark)
+}
 
 // DeferredKeys returns the Redis keys whose marks are set aside.
 func (b *Batch) DeferredKeys() map[string]bool {
@@ -38,58 +41,82 @@ func (b *Batch) DeferredKeys() map[string]bool {
 	return keys
 }
 
-// NoteCommitted adds the rows of a transaction to Committed, and defers those that must be written later or again.
+// NoteCommitted adds the changes of a transaction to Committed, and defers those that must be written later or again.
 func (b *Batch) NoteCommitted(changes []Change) {
 	for i := range changes {
-		change := &changes[i]
-		if change.IsConsumed() { // a consumed entry waits in lockkeeper_parked, not in its Redis key
-			continue
-		}
-		if change.TableResult == Waiting {
-			b.DeferLockedChange(change)
-		} else if b.holdOn(change) == writeAgain {
-			b.DeferChange(change)
-		}
+		b.deferIfUnfinished(&changes[i])
 	}
+
+	// Most batches have one transaction, so the first one's changes aren't copied.
 	if b.Committed == nil {
-		b.Committed = slices.Clip(changes) // most batches have one transaction, so avoid the copy
+		b.Committed = slices.Clip(changes)
 	} else {
 		b.Committed = append(b.Committed, changes...)
 	}
 }
 
-// DeferChange leaves a row for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
-func (b *Batch) DeferChange(change *Change) {
-	r := change.Route
-	// User code receives all entries after a deferred one again anyway. Without a primary key, every entry inserts its
-	// own row, so none can overwrite another.
-	orderMatters := !r.IsCustom() && !r.IgnoresOrder && len(r.Table.Key) > 0
-	if orderMatters {
-		b.holdEntry(change, writeAgain)
-	} else {
-		b.holdEntry(change, noHold)
+// deferIfUnfinished defers a change that its transaction skipped, or that overtook a deferred entry for the same row.
+func (b *Batch) deferIfUnfinished(change *Change) {
+	// A consumed entry has left its Redis key, so it waits in lockkeeper_parked instead.
+	if change.IsConsumed() {
+		return
 	}
+	switch {
+	case change.TableResult == Waiting:
+		b.DeferLockedChange(change)
+	case b.holdOn(change) == writeAgain:
+		b.DeferChange(change)
+	}
+}
+
+// DeferChange leaves a change for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
+func (b *Batch) DeferChange(change *Change) {
+	effect := noHold
+	if retryCanOverwrite(change.Route) {
+		effect = writeAgain
+	}
+	b.deferStreamEntry(change, effect)
 	b.keepDirty(change)
 }
 
-// DeferLockedChange is like DeferRow, but later stream entries for the same table row wait behind this one.
+// retryCanOverwrite reports whether the retry of a stream entry could undo what later entries have written.
+func retryCanOverwrite(r *route.Route) bool {
+	// User code receives the later entries again together with the retried one.
+	if r.IsCustom() {
+		return false
+	}
+	// Without a primary key, every entry inserts its own row.
+	return !r.IgnoresOrder && len(r.Table.Key) > 0
+}
+
+// DeferLockedChange is like DeferChange, but later stream entries for the same table row wait behind this one.
 func (b *Batch) DeferLockedChange(change *Change) {
 	b.HasLockedRows = true
-	b.holdEntry(change, waitBehind)
+	b.deferStreamEntry(change, waitBehind)
 	b.keepDirty(change)
 }
 
-// keepDirty records that a row is deferred, so that the acknowledgment doesn't clear the mark of its Redis key.
+// keepDirty records that a change is deferred, so that the acknowledgment doesn't clear the mark of its Redis key.
 func (b *Batch) keepDirty(change *Change) {
 	key := change.Mark.Key
-	b.waitingEntries[key] = append(b.waitingEntries[key], change.Entry)
+	b.deferredEntries[key] = append(b.deferredEntries[key], change.Entry)
+
 	// The pager has cached a repeated item as written, and would skip it in the retry unless it is evicted.
 	if change.IsRepeated {
 		b.Forgotten = append(b.Forgotten, change.Item)
 	}
-	first, alreadyWaiting := b.Waiting[key]
-	isEarlierEntry := alreadyWaiting && change.Entry != wholeKey && rows.CompareIDs(change.Entry, first) < 0
-	if !alreadyWaiting || isEarlierEntry { // a stream's cursor must stay before its earliest deferred entry
+
+	// A stream's cursor must stay before its earliest deferred entry.
+	if b.isEarliestDeferred(change) {
 		b.Waiting[key] = change.Entry
 	}
+}
+
+// isEarliestDeferred reports whether a change comes before all those of its Redis key that were deferred so far.
+func (b *Batch) isEarliestDeferred(change *Change) bool {
+	earliest, ok := b.Waiting[change.Mark.Key]
+	if !ok {
+		return true
+	}
+	return change.Entry != wholeKey && rows.CompareIDs(change.Entry, earliest) < 0
 }

@@ -4,7 +4,9 @@ import (
 	"slices"
 )
 
-// MissingParents has one element for each of Row.TableRows, which names the table that lacks that row's parent. For
+// MissingParents says which rows of a change have a foreign key that refers to a missing row, their parent.
+//
+// It has one element for each of Change.TableRows: the name of the table that lacks the parent, or noMissingParent. For
 // example, {"", "users"} means that only the second row's parent is missing, from the table users.
 type MissingParents []string
 
@@ -26,20 +28,22 @@ func (m MissingParents) affectsRow(i int) bool { return i < len(m) && m[i] != no
 
 // DropMissingParents drops the table rows whose parent rows are missing.
 func (c *Change) DropMissingParents(missing MissingParents) {
-	// A Row that replaces all table rows of its Redis key is written even if it ends up empty, because that write also
+	// A change that replaces all rows of its Redis key is written even if it ends up empty, because that write also
 	// deletes the rows of removed elements.
 	writesEmptySet := c.Route.ReplacesSet
 	if missing.affectsAllRows() && !writesEmptySet {
 		c.LacksParent = true
 		return
 	}
+
 	c.Set = rowsWithParents(c.Set, missing)
 	c.WithoutClock = rowsWithParents(c.WithoutClock, missing)
 	c.SomeLackParents = true
 }
 
 func rowsWithParents(all [][]any, missing MissingParents) [][]any {
-	kept := [][]any{} // not nil, because a Row with a nil Set writes its Cells instead
+	// The result must not be nil, because a change with a nil Set writes its Cells instead.
+	kept := [][]any{}
 	for i, cells := range all {
 		if !missing.affectsRow(i) {
 			kept = append(kept, cells)

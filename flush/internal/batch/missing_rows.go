@@ -7,29 +7,36 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A change may need a row that doesn't exist: the row that it updates, or the parent row of its foreign key. Such a
-// change is parked, unless its mapping has no_row: drop.
+// An update of a row that doesn't exist is parked, unless its mapping has the setting "no_row: drop". Dropping loses
+// data, and a mapping that has never found a row probably has the wrong primary key, so its drops are limited.
 
-// LimitDrops decides whether updates that find no row are dropped or parked, and stores the result in Row.IfMissing.
-//
-// Only mappings with no_row: drop can drop them. If such a mapping has never found a row, its primary key is probably
-// wrong. It may then drop updates only if it has at most allowance(mapping) rows in the batch.
+// LimitDrops decides whether updates that find no row are dropped or parked, and stores that in Change.IfMissing. A
+// mapping that has never found a row may drop them only if it has at most allowance(mapping) changes in the batch.
 func (b *Batch) LimitDrops(allowance func(*route.Route) int) {
-	counts := make(map[*route.Route]int)
-	b.mayDrop = make(map[*route.Route]bool)
-	for r, run := range ByRoute(b.Changes) {
-		// A mapping can have several runs of rows. Its last run sees the total, and overwrites the earlier decisions.
-		counts[r] += len(run)
-		if r.DropsNoRow {
-			b.mayDrop[r] = b.HasFoundRow(r) || counts[r] <= allowance(r)
-		}
-	}
+	b.mayDrop = b.decideDrops(allowance)
+
 	for r, run := range ByRoute(b.Changes) {
 		ifMissing := b.MissingRowOutcome(r)
 		for i := range run {
 			run[i].IfMissing = ifMissing
 		}
 	}
+}
+
+// decideDrops returns which mappings may drop updates in this batch.
+func (b *Batch) decideDrops(allowance func(*route.Route) int) map[*route.Route]bool {
+	changeCounts := make(map[*route.Route]int)
+	for r, run := range ByRoute(b.Changes) {
+		changeCounts[r] += len(run)
+	}
+
+	mayDrop := make(map[*route.Route]bool)
+	for r := range ByRoute(b.Changes) {
+		if r.DropsNoRow {
+			mayDrop[r] = b.HasFoundRow(r) || changeCounts[r] <= allowance(r)
+		}
+	}
+	return mayDrop
 }
 
 // HasFoundRow reports whether this or an earlier worker has written a row for the mapping.
@@ -47,10 +54,11 @@ func (b *Batch) MissingRowOutcome(r *route.Route) Outcome {
 
 // NoRowReason returns the reason for parking an update that found no row.
 func (c *Change) NoRowReason() *rows.BadValue {
+	format := "the table %s has no row with %s: insert the row and retry, set no_row: drop, " +
+		"or set write: upsert if the mapping has all that a new row needs"
 	if c.Route.DropsNoRow {
-		return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s, and the mapping has never found one, so it drops nothing: correct its key and retry",
-			c.Route.Table.Name, c.DescribeKey())}
+		format = "the table %s has no row with %s, and the mapping has never found one, " +
+			"so it drops nothing: correct its key and retry"
 	}
-	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: insert the row and retry, set no_row: drop, or set write: upsert if the mapping has all that a new row needs",
-		c.Route.Table.Name, c.DescribeKey())}
+	return &rows.BadValue{Reason: fmt.Sprintf(format, c.Route.Table.Name, c.DescribeKey())}
 }

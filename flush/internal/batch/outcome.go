@@ -1,5 +1,9 @@
 package batch
 
+import (
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+)
+
 // An Outcome is what happened to an entry. Every entry has exactly one.
 type Outcome uint8
 
@@ -12,11 +16,11 @@ const (
 	Dropped           // by an operator, or by no_row: drop because its row or parent row is missing
 )
 
-// A row's outcome is decided in one of two places. Most rows are sent to their table, and the write sets Row.TableResult.
+// An outcome is decided in one of two places. Most changes are sent to their table, and the write sets TableResult.
 // The others are dropped or parked beforehand, for example because a value is invalid. They still go through a
 // transaction, which advances the checkpoint of a consumed entry and stores it in lockkeeper_parked if necessary.
 
-// Outcome returns the row's outcome after the last transaction.
+// Outcome returns the change's outcome after the last transaction.
 func (c *Change) Outcome() Outcome {
 	if c.IsForTable() {
 		return c.TableResult
@@ -24,10 +28,18 @@ func (c *Change) Outcome() Outcome {
 	if c.LacksParent {
 		return Dropped
 	}
-	return c.Taken.divertedOutcome()
+
+	// What remains is a consumed entry that must be parked, or that an operator has asked to drop.
+	if !c.Taken.mustPark() {
+		return Dropped
+	}
+	if isRetriedAutomatically(c.Taken.Cause) {
+		return Waiting
+	}
+	return Parked
 }
 
-// IsForTable reports whether the row is sent to its mapping's table, rather than parked or dropped beforehand.
+// IsForTable reports whether the change is sent to its mapping's table, rather than parked or dropped beforehand.
 func (c *Change) IsForTable() bool {
 	if c.LacksParent {
 		return false
@@ -38,17 +50,11 @@ func (c *Change) IsForTable() bool {
 	return true
 }
 
-// divertedOutcome returns the outcome of a consumed entry that isn't sent to its table.
-func (t *Taken) divertedOutcome() Outcome {
-	if !t.mustPark() {
-		return Dropped // at an operator's request
-	}
-	waitsForRow := t.Cause.Code == CodeBusy
-	waitsForMapping := t.Cause.Reason == ReasonWaits
-	if waitsForRow || waitsForMapping {
-		return Waiting
-	}
-	return Parked
+// isRetriedAutomatically reports whether an entry is parked only until its row is available or its mapping resumes.
+func isRetriedAutomatically(cause *ledger.Cause) bool {
+	waitsForRow := cause.Code == CodeBusy
+	waitsForMapping := cause.Reason == ReasonWaits
+	return waitsForRow || waitsForMapping
 }
 
 // LacksRow reports whether the last transaction parked or dropped the entry because it found no row to update.
@@ -56,7 +62,8 @@ func (c *Change) LacksRow() bool {
 	if !c.IsForTable() {
 		return false
 	}
-	return c.TableResult == Parked || c.TableResult == Dropped // a write has no other reason for these results
+	// A missing row is the only reason for which a write sets either result.
+	return c.TableResult == Parked || c.TableResult == Dropped
 }
 
 // ClearResult discards the result of the last transaction.

@@ -9,7 +9,7 @@ import (
 // A consumed entry has left its Redis key, so if it can't be written, it must be stored in lockkeeper_parked:
 //
 //  1. Before a transaction, Refuse, Doubt or an Await method gives the entry a cause, which keeps it from its table.
-//  2. The transaction writes the other rows, and may find that some are locked or missing.
+//  2. The transaction writes the other changes, and may find that some of their rows are locked or missing.
 //  3. The same transaction stores the entries of both steps, as the records that ParkedEntries returns.
 
 // ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
@@ -21,12 +21,12 @@ const CodeBusy = "busy"
 // CodeProbablyWritten identifies an in-doubt entry that reappeared when Redis was restored from an older snapshot.
 const CodeProbablyWritten = "probably_written"
 
-var busyCause = ledger.Cause{
+var lockedRowCause = ledger.Cause{
 	Code:   CodeBusy,
 	Reason: "another transaction has locked its row or table; the worker writes it when that is free",
 }
 
-var parentCause = ledger.Cause{
+var missingParentCause = ledger.Cause{
 	Code:   CodeBusy,
 	Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise parks or drops it",
 }
@@ -53,44 +53,56 @@ func (c *Change) AwaitMapping() {
 }
 
 // AwaitRow parks a consumed entry until its row is unlocked.
-func (c *Change) AwaitRow() { c.Taken.Cause = &busyCause }
+func (c *Change) AwaitRow() { c.Taken.Cause = &lockedRowCause }
 
 // AwaitParent parks a consumed entry until the next attempt to find its parent row.
-func (c *Change) AwaitParent() { c.Taken.Cause = &parentCause }
+func (c *Change) AwaitParent() { c.Taken.Cause = &missingParentCause }
 
-// AwaitsParent reports whether the row was parked by AwaitParent.
+// AwaitsParent reports whether the change was parked by AwaitParent.
 func (c *Change) AwaitsParent() bool {
-	return c.IsConsumed() && c.Taken.mustPark() && c.Taken.Cause.Reason == parentCause.Reason
+	return c.IsConsumed() && c.Taken.mustPark() && c.Taken.Cause.Reason == missingParentCause.Reason
 }
 
 // parkingCause returns why a consumed entry is stored in lockkeeper_parked, or nil if it isn't.
 func (c *Change) parkingCause() *ledger.Cause {
-	switch {
-	case !c.IsForTable(): // parked before the write, or dropped
+	// An entry that isn't sent to its table got its cause before the write, or has none because it is dropped.
+	if !c.IsForTable() {
 		return c.Taken.Cause
-	case c.TableResult == Waiting: // the write left the entry for a retry
-		return &busyCause
-	case c.TableResult == Parked: // the update found no row
-		return &ledger.Cause{Reason: c.NoRowReason().Reason}
 	}
-	return nil
+
+	switch c.TableResult {
+	case Waiting:
+		return &lockedRowCause
+	case Parked:
+		return &ledger.Cause{Reason: c.NoRowReason().Reason}
+	default:
+		return nil
+	}
 }
 
-// MayMerge reports whether the transaction parks the row and may merge it into an entry parked for the same reason.
+// MayMerge reports whether the transaction parks the entry, and may merge it into one that is parked for the same
+// reason. For example, all increments of a counter whose row is missing can share one record with their sum.
 func (c *Change) MayMerge() bool {
-	if !c.IsConsumed() {
-		return false
-	}
+	return c.IsConsumed() && c.hasMergeableCause() && AddsUp(c.Route)
+}
+
+// hasMergeableCause reports whether a consumed entry is parked because its row is missing or locked, or because the
+// database rejected it.
+func (c *Change) hasMergeableCause() bool {
 	cause := c.parkingCause()
-	if cause == nil || cause.Code == CodeProbablyWritten {
+	switch {
+	case cause == nil, cause.Code == CodeProbablyWritten:
 		return false
+	case c.AwaitsParent():
+		// The attempts to find a parent are limited, and the entry would inherit the count of the older one.
+		return false
+	case c.IsForTable():
+		// The write found no row to update, or skipped a locked one.
+		return true
+	default:
+		// A rejected entry has the database's error code, and one that waits for a lock has CodeBusy.
+		return cause.Code != ""
 	}
-	if c.AwaitsParent() {
-		return false // it would inherit the attempt count of the older entry
-	}
-	rejectedOrLocked := cause.Code != "" // the code is the database's error code, or CodeBusy
-	parkedByWrite := c.IsForTable()      // the write found no row to update, or skipped a locked one
-	return (parkedByWrite || rejectedOrLocked) && AddsUp(c.Route)
 }
 
 // ParkedEntry returns the lockkeeper_parked record for a consumed entry, or false if the entry isn't parked.
@@ -116,20 +128,24 @@ func (c *Change) ParkedEntry() (dialect.ParkedEntry, bool) {
 	}, true
 }
 
-// ParkedEntries returns the records that a transaction adds to lockkeeper_parked after writing the other rows.
+// ParkedEntries returns the records that a transaction adds to lockkeeper_parked after writing the other changes.
 func ParkedEntries(changes []Change) (entries []dialect.ParkedEntry) {
-	added := make(map[*dialect.ParkedEntry]bool) // merged entries share a record, which must be stored only once
+	added := make(map[*dialect.ParkedEntry]bool)
 	for i := range changes {
 		change := &changes[i]
 		if !change.IsConsumed() {
 			continue
 		}
+
+		// Merged entries share a record, which must be stored only once.
 		if change.Taken.isMerged() {
-			if added[change.Taken.MergedRecord] {
+			shared := change.Taken.MergedRecord
+			if added[shared] {
 				continue
 			}
-			added[change.Taken.MergedRecord] = true
+			added[shared] = true
 		}
+
 		if entry, ok := change.ParkedEntry(); ok {
 			entries = append(entries, entry)
 		}

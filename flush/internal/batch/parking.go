@@ -16,8 +16,9 @@ const wholeKey = ""
 
 // EntryName returns the name under which an item of a Redis key is parked.
 func EntryName(it *rows.Item) string {
+	// A field or member may be empty, which would look like wholeKey. No other name escapes to a lone percent sign.
 	if it.Name == "" {
-		return "%" // "" means the whole key, and no name escapes to a lone percent sign
+		return "%"
 	}
 	return url.PathEscape(it.Name)
 }
@@ -31,7 +32,7 @@ type Parking struct {
 	IsNew bool       // a consumed entry that operators haven't seen before
 }
 
-// NewParking returns the Parking for an existing Redis key or, if entry is set, for one of its entries.
+// NewParking returns the Parking for an existing Redis key if entry is wholeKey, or else for that entry of it.
 func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue) Parking {
 	return Parking{
 		Mark: m,
@@ -46,24 +47,45 @@ func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue)
 	}
 }
 
-// Parking returns the record that parks a row whose value is still in its Redis key.
+// Parking returns the record that parks a change of a mapping without take.
 func (c *Change) Parking(bad *rows.BadValue) Parking {
 	p := NewParking(c.Route.Name, c.Mark, c.Entry, bad)
 	p.IsInRedis = !c.IsDelete
-	// If the whole value is parked, it is unknown which rows the Redis key should keep, so none can be deleted.
-	writesWholeKey := c.Entry == wholeKey && !c.IsDelete
-	deletesSurplusRows := c.Route.ReplacesSet || c.Route.DeletesEntries
-	if writesWholeKey && deletesSurplusRows {
-		p.noteBlockedDeletes()
+	if c.determinesSurplusRows() {
+		p.setBlocksDeletes()
 	}
-	isCollectionItem := c.Item != nil && (c.Route.IsPaged || c.IsDelete) // a delete has an item if its row is surplus
-	if isCollectionItem {                                                // show operators which field, member or element is at fault
-		p.Kind = ledger.ItemEntry
-		p.Item = c.Item
-		p.Field = preview(c.Item.Name)
-		p.Value = preview(c.Item.Value)
+	if c.isCollectionItem() {
+		p.setItem(c.Item)
 	}
 	return p
+}
+
+// determinesSurplusRows reports whether the change says which rows its Redis key keeps. While such a change is
+// parked, none of them can be deleted.
+func (c *Change) determinesSurplusRows() bool {
+	writesWholeKey := c.Entry == wholeKey && !c.IsDelete
+	deletesSurplusRows := c.Route.ReplacesSet || c.Route.DeletesEntries
+	return writesWholeKey && deletesSurplusRows
+}
+
+// setBlocksDeletes records that the bad value also prevents the deletion of its Redis key's surplus rows.
+func (p *Parking) setBlocksDeletes() {
+	p.BlocksDeletes = true
+	p.Reason += "; this prevents the key from deleting rows, so it will be parked again if you drop it: " +
+		"fix or remove the value in Redis"
+}
+
+// isCollectionItem reports whether the change writes an item of a page, or deletes the surplus row of a removed item.
+func (c *Change) isCollectionItem() bool {
+	return c.Item != nil && (c.Route.IsPaged || c.IsDelete)
+}
+
+// setItem shows operators which field, member or element is at fault.
+func (p *Parking) setItem(it *rows.Item) {
+	p.Kind = ledger.ItemEntry
+	p.Item = it
+	p.Field = preview(it.Name)
+	p.Value = preview(it.Value)
 }
 
 // Name returns the name under which the key or entry is parked.
@@ -99,26 +121,24 @@ func ParkingOf(e *dialect.ParkedEntry) Parking {
 // maxPreviewBytes limits the name and the value in the Redis copy of a parked entry.
 const maxPreviewBytes = 1024
 
-// preview truncates a name or value at a character boundary. It quotes invalid UTF-8, which JSON would replace.
+// preview shortens a name or value for display.
 func preview(text string) string {
-	ellipsis := ""
-	if len(text) > maxPreviewBytes {
-		end := maxPreviewBytes
-		// Back up to the start of a character. Binary data may have none, so go back at most one character's length.
-		for end > maxPreviewBytes-utf8.UTFMax && !utf8.RuneStart(text[end]) {
-			end--
-		}
-		text = text[:end]
-		ellipsis = "..."
+	if len(text) <= maxPreviewBytes {
+		return quoteIfBinary(text)
 	}
-	if !utf8.ValidString(text) {
-		text = strconv.Quote(text)
+
+	// Back up to the start of a character. Binary data may have none, so go back at most one character's length.
+	end := maxPreviewBytes
+	for end > maxPreviewBytes-utf8.UTFMax && !utf8.RuneStart(text[end]) {
+		end--
 	}
-	return text + ellipsis
+	return quoteIfBinary(text[:end]) + "..."
 }
 
-// noteBlockedDeletes records that the bad value also prevents the deletion of its Redis key's surplus rows.
-func (p *Parking) noteBlockedDeletes() {
-	p.BlocksDeletes = true
-	p.Reason += "; this prevents the key from deleting rows, so it will be parked again if you drop it: fix or remove the value in Redis"
+// quoteIfBinary quotes invalid UTF-8, whose bytes JSON encoding would replace.
+func quoteIfBinary(text string) string {
+	if utf8.ValidString(text) {
+		return text
+	}
+	return strconv.Quote(text)
 }

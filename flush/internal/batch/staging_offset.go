@@ -9,8 +9,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// A StagingOffset is a point in the staging log of a hash slot. A checkpoint stores the offset up to which the
-// database has the entries.
+// A StagingOffset is a point in a staging log.
+//
+// A take mapping moves the entries that it consumes into staged batches in Redis, and the staging log of a hash slot
+// lists those batches in order. A checkpoint in the database stores the offset up to which the entries are committed.
 type StagingOffset struct {
 	StagedID ledger.StagedID // "" before the first staged batch
 	Left     int             // how many entries of that batch come after the offset
@@ -26,7 +28,7 @@ func ParseStagingOffset(text string) StagingOffset {
 // String formats the offset as a checkpoint stores it: "<ID>" if the staged batch is fully written, or "<ID> 3" if
 // three of its entries are left.
 func (o StagingOffset) String() string {
-	if o.Left == 0 {
+	if o.isAtEndOfBatch() {
 		return string(o.StagedID)
 	}
 	return string(o.StagedID) + " " + strconv.Itoa(o.Left)
@@ -38,14 +40,22 @@ func (o StagingOffset) BatchID() ledger.StagedID { return cmp.Or(o.StagedID, led
 // Unwritten returns the staged batches that have entries after the offset. If the log doesn't contain the offset, Redis
 // or the database was restored from an older snapshot, and Unwritten returns all staged batches and false.
 func (o StagingOffset) Unwritten(log ledger.StagingLog) (staged []ledger.StagedID, inLog bool) {
-	// The log lists batch IDs from oldest to newest. log[0] is the batch that was last deleted from Redis, so only
-	// log[1:] still have their entries.
-	i := slices.Index(log, o.BatchID())
-	if i >= 0 && o.Left == 0 { // the offset's own batch is fully written
-		return log[i+1:], true
+	// The log lists batch IDs from oldest to newest. It starts with the batch that was last deleted from Redis, and
+	// only the others still have their entries.
+	stillStaged := log[1:]
+
+	if o.isAtEndOfBatch() {
+		if i := slices.Index(log, o.BatchID()); i >= 0 {
+			return log[i+1:], true
+		}
+		return stillStaged, false
 	}
-	if i > 0 { // the offset's own batch is partly written, and still staged
+
+	// The offset's own batch is partly written, so it must not be the deleted one.
+	if i := slices.Index(log, o.BatchID()); i > 0 {
 		return log[i:], true
 	}
-	return log[1:], false
+	return stillStaged, false
 }
+
+func (o StagingOffset) isAtEndOfBatch() bool { return o.Left == 0 }

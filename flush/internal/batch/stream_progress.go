@@ -6,50 +6,75 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A streamProgress tracks the entries after a stream's cursor during one epoch.
+// A streamProgress remembers what has become of the entries after a stream's stored cursor, while a deferred entry
+// holds that cursor back. It exists only in memory.
+//
+// The worker reads such a stream in rounds, each from the cursor to the end. A round can span several batches. It
+// retries the deferred entries, and skips those that are done.
 type streamProgress struct {
-	doneUpTo string // entries up to this ID are written or parked, except those in waiting
+	// The entries up to this ID are written or parked, except the deferred ones. It is "" if none is.
+	doneUpTo string
 
-	// waiting keeps the fields of deferred entries by ID, in case the stream is trimmed before they are retried. Once
-	// waitingBytes exceeds MaxBytes, further entries are recorded with nil fields.
-	waiting      map[string][]string
-	waitingBytes int
+	// deferred keeps the fields of deferred entries by ID, in case the stream is trimmed before they are retried. Once
+	// deferredBytes exceeds MaxBytes, further entries are recorded with nil fields.
+	deferred      map[string][]string
+	deferredBytes int
 
-	resumeAfter string          // the ID after which the current round continues; "" between rounds
-	holds       map[string]hold // the current round's holds, by Row.Target
+	resumeAfter string          // the ID after which the current round continues, or betweenRounds
+	holds       map[string]hold // the current round's holds, by Change.Target
 	times       WaitTimes
 }
 
-// isMidRound reports whether the next read continues a round, rather than starting at the stored cursor. s may be nil.
-func (s *streamProgress) isMidRound() bool { return s != nil && s.resumeAfter != "" }
+// betweenRounds is the value of resumeAfter when the next read starts at the stored cursor.
+const betweenRounds = ""
 
-// isDone reports whether an entry was written or parked in this epoch. s may be nil.
-func (s *streamProgress) isDone(id string) bool {
-	if s == nil || s.doneUpTo == "" {
-		return false
+func (s *streamProgress) isMidRound() bool { return s.resumeAfter != betweenRounds }
+
+// progressOfStream returns the progress that earlier batches have left for a stream, if any. p may be nil.
+func (p *Pager) progressOfStream(key string) (*streamProgress, bool) {
+	if p == nil {
+		return nil, false
 	}
-	_, waits := s.waiting[id]
-	return !waits && rows.CompareIDs(id, s.doneUpTo) <= 0
+	progress, ok := p.streams[key]
+	return progress, ok
 }
 
-// withRemoved returns the entries that were read, plus the deferred entries in that range that have left the stream.
-func (s *streamProgress) withRemoved(read *rows.Tail) []rows.Entry {
-	byID := func(a, b rows.Entry) int { return rows.CompareIDs(a.ID, b.ID) }
-	all := slices.Clone(read.Entries)
-	for id, fields := range s.waiting {
-		inEarlierRead := s.isMidRound() && rows.CompareIDs(id, read.After) <= 0
-		inLaterRead := read.HasMore && rows.CompareIDs(id, read.LastID()) >= 0
-		fieldsDiscarded := fields == nil // to stay within MaxBytes
-		if inEarlierRead || inLaterRead || fieldsDiscarded {
-			continue
-		}
-		entry := rows.Entry{ID: id, Fields: fields}
-		if _, found := slices.BinarySearchFunc(read.Entries, entry, byID); !found {
-			all = append(all, entry)
+// pendingEntries returns the entries in the range of a read that still have to be written, in stream order. They
+// include deferred entries that have since been removed from the stream.
+func (s *streamProgress) pendingEntries(read *rows.Tail) []rows.Entry {
+	entries := slices.Clone(read.Entries)
+	for id, fields := range s.deferred {
+		fieldsWereKept := fields != nil
+		if fieldsWereKept && s.isInRange(read, id) && !containsID(read.Entries, id) {
+			entries = append(entries, rows.Entry{ID: id, Fields: fields})
 		}
 	}
-	slices.SortFunc(all, byID)
-	return all
+
+	slices.SortFunc(entries, compareByID)
+	return slices.DeleteFunc(entries, s.isDone)
+}
+
+// isInRange reports whether an ID belongs to this read, rather than to an earlier or later read of the round.
+func (s *streamProgress) isInRange(read *rows.Tail, id string) bool {
+	inEarlierRead := s.isMidRound() && rows.CompareIDs(id, read.After) <= 0
+	inLaterRead := read.HasMore && rows.CompareIDs(id, read.LastID()) >= 0
+	return !inEarlierRead && !inLaterRead
+}
+
+func containsID(sorted []rows.Entry, id string) bool {
+	_, found := slices.BinarySearchFunc(sorted, rows.Entry{ID: id}, compareByID)
+	return found
+}
+
+func compareByID(a, b rows.Entry) int { return rows.CompareIDs(a.ID, b.ID) }
+
+// isDone reports whether an earlier batch has written or parked an entry.
+func (s *streamProgress) isDone(entry rows.Entry) bool {
+	if s.doneUpTo == "" {
+		return false
+	}
+	_, isDeferred := s.deferred[entry.ID]
+	return !isDeferred && rows.CompareIDs(entry.ID, s.doneUpTo) <= 0
 }
 
 // AdvanceStreams records the tails of an acknowledged batch.
@@ -60,39 +85,62 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 			delete(p.streams, tail.Mark.Key)
 			continue
 		}
+
 		progress := tail.progress
 		if progress == nil {
-			progress = &streamProgress{waiting: make(map[string][]string)}
+			progress = &streamProgress{deferred: make(map[string][]string)}
 			p.streams[tail.Mark.Key] = progress
 		}
 		progress.advance(tail)
 	}
 }
 
+// isCaughtUp reports whether the stored cursor has caught up with all entries that were written ahead of it.
+func (t *Tail) isCaughtUp() bool {
+	if t.hasDeferredEntries() {
+		return false
+	}
+	if t.progress == nil {
+		// Nothing was written ahead of the cursor.
+		return true
+	}
+	return !t.HasMore || rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
+}
+
 // advance updates the progress of a stream with the tail that an acknowledged batch has read from it.
 func (s *streamProgress) advance(tail *Tail) {
-	if tail.ContinuesRound() { // depends on s, so it must come before the other updates
+	// ContinuesRound reads s through tail.progress, so it must come before any update.
+	if tail.ContinuesRound() {
 		s.resumeAfter = tail.Last
 		s.holds = tail.holds
 	} else {
-		s.resumeAfter = ""
+		s.resumeAfter = betweenRounds
 		s.holds = nil
 	}
 	s.times = tail.times
 
 	for _, id := range tail.tried {
-		s.waitingBytes -= rows.TextSize(s.waiting[id]...)
-		delete(s.waiting, id)
+		s.removeDeferred(id)
 	}
-	for _, entry := range tail.waiting {
-		if s.waitingBytes > MaxBytes {
-			entry.Fields = nil
-		}
-		s.waiting[entry.ID] = entry.Fields
-		s.waitingBytes += rows.TextSize(entry.Fields...)
+	for _, entry := range tail.deferred {
+		s.addDeferred(entry)
 	}
+
 	// User code receives all entries after the cursor again, so none of them is recorded as done.
 	if !tail.Route.IsCustom() && rows.CompareIDs(tail.Last, s.doneUpTo) > 0 {
 		s.doneUpTo = tail.Last
 	}
+}
+
+func (s *streamProgress) removeDeferred(id string) {
+	s.deferredBytes -= rows.TextSize(s.deferred[id]...)
+	delete(s.deferred, id)
+}
+
+func (s *streamProgress) addDeferred(entry rows.Entry) {
+	if s.deferredBytes > MaxBytes {
+		entry.Fields = nil
+	}
+	s.deferred[entry.ID] = entry.Fields
+	s.deferredBytes += rows.TextSize(entry.Fields...)
 }

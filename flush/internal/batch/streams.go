@@ -3,7 +3,6 @@ package batch
 import (
 	"context"
 	"maps"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -21,7 +20,7 @@ import (
 // Entries that change the same table row, their target, must take effect in order. A deferred entry therefore places a
 // hold on its target for the rest of the round, which makes later entries wait for it or be written again after it.
 
-// A Tail is the part of a stream that a batch has read. Each entry becomes a Row, and they all share one mark.
+// A Tail is the part of a stream that a batch has read. Each entry becomes a Change, and they all share one mark.
 type Tail struct {
 	Mark    ledger.Mark
 	Route   *route.Route
@@ -32,112 +31,117 @@ type Tail struct {
 	times    WaitTimes       // since when the deferred entries have been waiting
 	progress *streamProgress // nil unless an earlier batch deferred an entry
 	tried    []string        // IDs of the entries in this batch; only tracked if progress is set
-	waiting  []rows.Entry    // the entries that this batch deferred
-	holds    map[string]hold // the round's holds so far, by Row.Target
+	deferred []rows.Entry    // the entries that this batch deferred
+	holds    map[string]hold // the round's holds so far, by Change.Target
 }
 
 // maxWaitingEntries is the number of deferred entries at which a round ends early.
 const maxWaitingEntries = 50_000
 
-// addTail builds rows from stream entries. A bad entry doesn't block later ones.
-func (b *Batch) addTail(r *route.Route, key DirtyKey, entries *rows.Tail) {
+// addTail adds a change for each stream entry that has yet to be written. A bad entry doesn't block later ones.
+func (b *Batch) addTail(r *route.Route, key DirtyKey, read *rows.Tail) {
 	tail := Tail{
 		Mark:    key.Mark,
 		Route:   r,
-		Before:  entries.After,
-		Last:    entries.LastID(),
-		HasMore: entries.HasMore,
+		Before:  read.After,
+		Last:    read.LastID(),
+		HasMore: read.HasMore,
 		holds:   make(map[string]hold),
 	}
-	if b.Pager != nil {
-		tail.progress = b.Pager.streams[key.Key]
+
+	entries := read.Entries
+	if progress, ok := b.Pager.progressOfStream(key.Key); ok {
+		entries = progress.pendingEntries(read)
+		tail.resume(progress, entries)
 	}
-	pending := entries.Entries
-	if tail.progress != nil {
-		pending = tail.resume(entries)
+	for _, entry := range entries {
+		it := &rows.Item{Kind: rows.Stream, Key: key.Key, Name: entry.ID, Fields: entry.Fields}
+		b.AddItem(r, key, it, entry.ID)
 	}
-	if tail.IsAhead() {
-		b.hasHolds = true // an earlier batch of this round has deferred an entry
-	}
-	for _, e := range pending {
-		b.AddItem(r, key, &rows.Item{Kind: rows.Stream, Key: key.Key, Name: e.ID, Fields: e.Fields}, e.ID)
-	}
+
 	b.Tails = append(b.Tails, tail)
-	if entries.HasMore {
+	if tail.hasDeferredEntries() {
+		b.hasDeferredStreamEntries = true
+	}
+	if tail.HasMore {
 		b.Truncated = true
 	}
 }
 
-// resume continues from the progress of earlier batches, and returns the entries that still have to be written.
-func (t *Tail) resume(read *rows.Tail) (pending []rows.Entry) {
-	if t.IsAhead() {
-		maps.Copy(t.holds, t.progress.holds)
+// resume continues from the progress of earlier batches. entries are those that this batch tries to write.
+func (t *Tail) resume(progress *streamProgress, entries []rows.Entry) {
+	t.progress = progress
+	t.times = progress.times
+	if progress.isMidRound() {
+		maps.Copy(t.holds, progress.holds)
 	}
-	t.times = t.progress.times
-	all := t.progress.withRemoved(read)
-	pending = slices.DeleteFunc(all, func(e rows.Entry) bool { return t.progress.isDone(e.ID) })
-	for _, e := range pending {
-		t.tried = append(t.tried, e.ID)
+	for _, entry := range entries {
+		t.tried = append(t.tried, entry.ID)
 	}
-	return pending
 }
 
 // IsAhead reports whether the read started beyond a deferred entry, in which case Before isn't the stored cursor.
-func (t *Tail) IsAhead() bool { return t.progress.isMidRound() }
+func (t *Tail) IsAhead() bool { return t.progress != nil && t.progress.isMidRound() }
 
 // ContinuesRound reports whether the next batch continues after this tail even though an entry is deferred.
 func (t *Tail) ContinuesRound() bool {
 	if !t.hasDeferredEntries() || !t.HasMore || t.Route.IsCustom() {
 		return false
 	}
+
+	// If the mapping doesn't say which row an entry changes, all entries have the same target, and one hold applies
+	// to the rest of the stream.
 	if !t.Route.NamesOneRow() && len(t.holds) > 0 {
-		return false // all entries have the same target, so the hold applies to all of them
+		return false
 	}
-	waiting := len(t.waiting)
-	if t.progress != nil {
-		// Add the entries that earlier batches deferred, less those that this batch has tried. The sum is a lower
-		// bound, because tried also includes new entries.
-		waiting += len(t.progress.waiting) - len(t.tried)
+	return t.minDeferredEntries() < maxWaitingEntries
+}
+
+// minDeferredEntries returns a lower bound for the number of the stream's entries that are deferred after this batch.
+func (t *Tail) minDeferredEntries() int {
+	if t.progress == nil {
+		return len(t.deferred)
 	}
-	return waiting < maxWaitingEntries
+	// Assume that every entry that this batch tried was a retry, although some may be new.
+	notRetried := len(t.progress.deferred) - len(t.tried)
+	return notRetried + len(t.deferred)
 }
 
 // hasDeferredEntries reports whether the round has deferred an entry, in this batch or an earlier one.
-func (t *Tail) hasDeferredEntries() bool { return t.IsAhead() || len(t.waiting) > 0 }
+func (t *Tail) hasDeferredEntries() bool { return t.IsAhead() || len(t.deferred) > 0 }
 
-// isCaughtUp reports whether the stored cursor has caught up with all entries that were written ahead of it.
-func (t *Tail) isCaughtUp() bool {
-	if t.hasDeferredEntries() {
-		return false
-	}
-	return t.progress == nil || !t.HasMore || rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
-}
-
-// readAhead adds the next entries of the streams that are in the middle of a round, and returns the other keys.
-func (p *Pager) readAhead(ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []DirtyKey) (others []DirtyKey, err error) {
+// readAhead adds the next entries of the streams that are in the middle of a round, and returns the other keys. p may
+// be nil.
+func (p *Pager) readAhead(
+	ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []DirtyKey,
+) (others []DirtyKey, err error) {
 	if p == nil || len(p.streams) == 0 {
 		return keys, nil
 	}
+
 	for _, key := range keys {
-		progress := p.streams[key.Key]
-		if !progress.isMidRound() {
+		progress, ok := p.streams[key.Key]
+		if !ok || !progress.isMidRound() {
 			others = append(others, key)
 			continue
 		}
-		if b.Truncated { // an earlier read has already reached a size limit
+		if b.Truncated {
+			// An earlier read has already reached a size limit.
 			b.Postpone([]DirtyKey{key})
 			continue
 		}
-		entries, err := redis.ReadTail(ctx, key.Key, progress.resumeAfter)
+
+		read, err := redis.ReadTail(ctx, key.Key, progress.resumeAfter)
 		if err != nil {
 			return nil, err
 		}
-		if entries == nil { // the key is gone or has another type, which ends the round
-			progress.resumeAfter = ""
+		if read == nil {
+			// The key is gone or has another type, which ends the round.
+			progress.resumeAfter = betweenRounds
 			others = append(others, key)
 			continue
 		}
-		b.addTail(r, key, entries)
+		b.addTail(r, key, read)
 	}
 	return others, nil
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// A counter whose row can't be written would park another increment in every pass. Such entries are merged instead.
+// A parked entry stores its text from Redis, not its cells, so the sum has to be turned back into an item.
+
 // AddsUp reports whether two consumed entries of a mapping may be merged if they have the same Redis key and name.
 func AddsUp(r *route.Route) bool {
 	if !r.Take || r.IsCustom() || r.HasPath {
@@ -24,44 +27,65 @@ func AddsUp(r *route.Route) bool {
 // SumItems returns an item that has the same effect as writing older and then newer, or false if it can't build one.
 // For example, the increments "2" and "3" of one counter give "5".
 func SumItems(r *route.Route, older, newer *rows.Item) (*rows.Item, bool) {
-	mapper := r.Mapper
-	olderCells, ok := cellsOf(mapper, older)
+	merge, ok := mergeRows(r, older, newer)
 	if !ok {
 		return nil, false
 	}
-	newerCells, ok := cellsOf(mapper, newer)
+	sum := merge.buildItem(r, older, newer)
+
+	// The item may not produce the merged row, for example if two columns read the same field but merge it
+	// differently.
+	if !convertsTo(r.Mapper, sum, merge.result) {
+		return nil, false
+	}
+	return sum, true
+}
+
+// A rowMerge holds the rows of two items, and the row that results from writing first older and then newer.
+type rowMerge struct {
+	older, newer, result []any
+}
+
+// mergeRows converts two items to rows and merges them. It returns false if that fails or their primary keys differ.
+func mergeRows(r *route.Route, older, newer *rows.Item) (rowMerge, bool) {
+	olderCells, ok := cellsOf(r.Mapper, older)
 	if !ok {
-		return nil, false
+		return rowMerge{}, false
 	}
-	keyWidth := len(r.Table.Key)
-	if !slices.EqualFunc(olderCells[:keyWidth], newerCells[:keyWidth], value.Equal) {
-		return nil, false
-	}
-	// Compute the row that would result if the table stored older, and newer were written to it.
-	merged, err := r.Table.Predict(olderCells, newerCells)
-	if err != nil {
-		return nil, false
+	newerCells, ok := cellsOf(r.Mapper, newer)
+	if !ok {
+		return rowMerge{}, false
 	}
 
-	// Start from the newer item, and replace its text for each column whose merged value differs.
+	keyWidth := len(r.Table.Key)
+	if !slices.EqualFunc(olderCells[:keyWidth], newerCells[:keyWidth], value.Equal) {
+		return rowMerge{}, false
+	}
+
+	result, err := r.Table.Predict(olderCells, newerCells)
+	if err != nil {
+		return rowMerge{}, false
+	}
+	return rowMerge{older: olderCells, newer: newerCells, result: result}, true
+}
+
+// buildItem copies the newer item, and replaces its text for each column in which the result differs from it.
+func (m *rowMerge) buildItem(r *route.Route, older, newer *rows.Item) *rows.Item {
 	sum := *newer
 	sum.Fields = slices.Clone(newer.Fields)
-	for i := keyWidth; i < len(merged); i++ {
-		if IsSameCell(merged[i], newerCells[i]) {
+
+	for column := len(r.Table.Key); column < len(m.result); column++ {
+		want := m.result[column]
+		if IsSameCell(want, m.newer[column]) {
 			continue
 		}
-		if IsSameCell(merged[i], olderCells[i]) {
-			mapper.CopyText(&sum, older, i)
+		if IsSameCell(want, m.older[column]) {
+			r.Mapper.CopyText(&sum, older, column)
 		} else {
-			mapper.SetText(&sum, i, value.PlainText(merged[i]))
+			r.Mapper.SetText(&sum, column, value.PlainText(want))
 		}
 	}
-	// The edited text may not produce the merged row, for example if two columns read the same field but merge it
-	// differently.
-	if !convertsTo(mapper, &sum, merged) {
-		return nil, false
-	}
-	return &sum, true
+	return &sum
 }
 
 // convertsTo reports whether an item yields the wanted cells, ignoring columns that store the current time.
@@ -71,10 +95,8 @@ func convertsTo(mapper *rows.Mapper, it *rows.Item, want []any) bool {
 		return false
 	}
 	for i := range want {
-		if storesCurrentTime := mapper.Column(i).Now != nil; storesCurrentTime {
-			continue
-		}
-		if !IsSameCell(want[i], got[i]) {
+		storesCurrentTime := mapper.Column(i).Now != nil
+		if !storesCurrentTime && !IsSameCell(want[i], got[i]) {
 			return false
 		}
 	}
@@ -89,5 +111,5 @@ func cellsOf(mapper *rows.Mapper, it *rows.Item) (cells []any, ok bool) {
 
 // IsSameCell is like value.Equal, but also treats two value.Absent as equal.
 func IsSameCell(a, b any) bool {
-	return value.Equal(a, b) || (a == value.Absent{} && b == value.Absent{})
+	return value.Equal(a, b) || (isAbsent(a) && isAbsent(b))
 }

@@ -25,31 +25,29 @@ type RowFinder interface {
 	CountRows(ctx context.Context, r *route.Route, enough int) (int, error)
 }
 
-// EachSurplus reads the given Redis keys, which need not exist, and calls f with the rows that a flush would delete.
-func EachSurplus(ctx context.Context, j *job.Job, db RowFinder, r *route.Route, keys []string, f func(deletes []Change)) error {
-	pager := NewPager(ledger.Control{})
-	for chunk := range slices.Chunk(keys, source.MaxKeys) {
-		unread := ledger.Page{}
-		for _, key := range chunk {
-			unread.Marks = append(unread.Marks, ledger.Mark{Key: key})
+// AddDeletes inserts deletes for a mapping's surplus rows into a batch, ahead of the mapping's other changes.
+func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *route.Route) error {
+	contents := b.ContentsOf(r)
+	deletes, err := findDeletes(ctx, db, contents)
+	if err != nil {
+		return err
+	}
+
+	for i := range contents {
+		if !contents[i].HasSeveralPages {
+			continue
 		}
-		// A batch reads at most one page of each key, and drops the keys that it has no room for. Repeat until every
-		// key has been read to its end.
-		for len(unread.Marks) > 0 {
-			b := New(ledger.Page{Marks: slices.Clone(unread.Marks)}, pager)
-			if err := Fill(ctx, j, b); err != nil {
-				return err
-			}
-			deletes, err := findDeletes(ctx, db, b.ContentsOf(r))
-			if err != nil {
-				return err
-			}
-			f(deletes)
-			pager.Advance(b.Pages, nil, nil)
-			finished := slices.DeleteFunc(b.Keys(), pager.hasMorePages)
-			unread.DropMarks(finished)
+		deletes, err = b.dropUnconfirmedDeletes(ctx, j, db, &contents[i], deletes)
+		if err != nil {
+			return err
 		}
 	}
+
+	// Evict the deleted entries from the pager's cache, so that they count as new if they are added again.
+	for i := range deletes {
+		b.Forgotten = append(b.Forgotten, deletes[i].Item)
+	}
+	b.Changes = slices.Insert(b.Changes, b.startOfMapping(r), deletes...)
 	return nil
 }
 
@@ -67,70 +65,68 @@ func findDeletes(ctx context.Context, db RowFinder, contents []Contents) (delete
 	if err != nil {
 		return nil, err
 	}
-	for i, keys := range surplus {
-		c := &contents[i]
-		for _, key := range keys {
-			it := &rows.Item{Kind: c.Route.Mapper.Kind(), Key: c.Mark.Key, Name: c.Route.Mapper.EntryOf(key)}
-			deletes = append(deletes, Change{Route: c.Route, Mark: c.Mark, Entry: EntryName(it), Cells: key, IsDelete: true, Item: it})
+
+	for i, primaryKeys := range surplus {
+		for _, primaryKey := range primaryKeys {
+			deletes = append(deletes, contents[i].newDelete(primaryKey))
 		}
 	}
 	return deletes, nil
 }
 
-// AddDeletes inserts deletes for a mapping's surplus rows into a batch, ahead of the mapping's other rows.
-func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *route.Route) error {
-	contents := b.ContentsOf(r)
-	deletes, err := findDeletes(ctx, db, contents)
-	if err != nil {
-		return err
+// newDelete returns the change that deletes a surplus row. Its item stands for the entry that has left Redis.
+func (c *Contents) newDelete(primaryKey []any) Change {
+	removed := &rows.Item{
+		Kind: c.Route.Mapper.Kind(),
+		Key:  c.Mark.Key,
+		Name: c.Route.Mapper.EntryOf(primaryKey),
 	}
-	for i := range contents {
-		if !contents[i].HasPages {
-			continue
-		}
-		deletes, err = b.confirmDeletes(ctx, j, db, &contents[i], deletes)
-		if err != nil {
-			return err
-		}
+	return Change{
+		Route:    c.Route,
+		Mark:     c.Mark,
+		Entry:    EntryName(removed),
+		Cells:    primaryKey,
+		IsDelete: true,
+		Item:     removed,
 	}
-	// Evict the deleted entries from the pager's cache, so that they count as new if they are added again.
-	for i := range deletes {
-		b.Forgotten = append(b.Forgotten, deletes[i].Item)
-	}
-	// Rows are ordered by mapping, and consumed entries come last.
-	at := slices.IndexFunc(b.Changes, func(change Change) bool { return change.IsConsumed() || change.Route.Rank >= r.Rank })
-	if at < 0 {
-		at = len(b.Changes)
-	}
-	b.Changes = slices.Insert(b.Changes, at, deletes...)
-	return nil
 }
 
-// confirmDeletes rereads a multi-page Redis key, and keeps only the deletes that both reads agree on. A paged read can
-// miss an entry that moves within its list, or if Redis fails over between pages.
-func (b *Batch) confirmDeletes(ctx context.Context, j *job.Job, db RowFinder, c *Contents, deletes []Change) ([]Change, error) {
-	belongsToKey := func(change Change) bool { return change.Mark.Key == c.Mark.Key }
+// dropUnconfirmedDeletes rereads a multi-page Redis key, and removes those of its deletes that the second read doesn't
+// find too. A paged read can miss an entry that moves within its list, or if Redis fails over between pages.
+func (b *Batch) dropUnconfirmedDeletes(
+	ctx context.Context, j *job.Job, db RowFinder, contents *Contents, deletes []Change,
+) ([]Change, error) {
+	belongsToKey := func(change Change) bool { return change.Mark.Key == contents.Mark.Key }
 	if !slices.ContainsFunc(deletes, belongsToKey) {
 		return deletes, nil
 	}
-	confirmed := make(map[string]bool)
-	err := EachSurplus(ctx, j, db, c.Route, []string{c.Mark.Key}, func(surplus []Change) {
-		for i := range surplus {
-			confirmed[rows.KeyID(surplus[i].Cells)] = true
-		}
-	})
-	kept := slices.DeleteFunc(deletes, func(change Change) bool {
+
+	confirmed, readErr := rereadSurplus(ctx, j, db, contents)
+	isUnconfirmed := func(change Change) bool {
 		return belongsToKey(change) && !confirmed[rows.KeyID(change.Cells)]
-	})
+	}
+	kept := slices.DeleteFunc(deletes, isUnconfirmed)
+
 	// An unconfirmed delete may still be needed, so the next scan must revisit the key. That also applies if the second
 	// read failed, because the batch is still acknowledged, with its digests, after a schema error.
 	if len(kept) < len(deletes) {
-		b.invalidateDigest(c)
+		b.invalidateDigest(contents)
 	}
-	if err != nil {
-		return nil, err
+	if readErr != nil {
+		return nil, readErr
 	}
 	return kept, nil
+}
+
+// rereadSurplus reads a Redis key again, and returns the rows.KeyID of each surplus row that it finds before any error.
+func rereadSurplus(ctx context.Context, j *job.Job, db RowFinder, contents *Contents) (map[string]bool, error) {
+	surplus := make(map[string]bool)
+	err := EachSurplus(ctx, j, db, contents.Route, []string{contents.Mark.Key}, func(deletes []Change) {
+		for i := range deletes {
+			surplus[rows.KeyID(deletes[i].Cells)] = true
+		}
+	})
+	return surplus, err
 }
 
 // invalidateDigest makes the next scan mark a Redis key as dirty, because its rows don't match the value that was read.
@@ -138,7 +134,63 @@ func (b *Batch) invalidateDigest(c *Contents) {
 	digests := b.Digests[c.Route.Reader().Name]
 	for i := range digests {
 		if digests[i].Key == c.Mark.Key {
-			digests[i].Sum += "-" // any change keeps it from matching the digest that the scan computes
+			// Any suffix keeps the digest from matching the one that the scan computes.
+			digests[i].Sum += "-"
 		}
 	}
+}
+
+// startOfMapping returns the index in b.Changes at which a mapping's changes start, or would start if it had any.
+// Changes are ordered by the rank of their mapping, except that consumed entries come last.
+func (b *Batch) startOfMapping(r *route.Route) int {
+	for i := range b.Changes {
+		change := &b.Changes[i]
+		if change.IsConsumed() || change.Route.Rank >= r.Rank {
+			return i
+		}
+	}
+	return len(b.Changes)
+}
+
+// EachSurplus reads the given Redis keys, which need not exist, and calls visit with the deletes that a flush would
+// write.
+func EachSurplus(
+	ctx context.Context, j *job.Job, db RowFinder, r *route.Route, redisKeys []string, visit func(deletes []Change),
+) error {
+	return eachBatch(ctx, j, redisKeys, func(b *Batch) error {
+		deletes, err := findDeletes(ctx, db, b.ContentsOf(r))
+		if err != nil {
+			return err
+		}
+		visit(deletes)
+		return nil
+	})
+}
+
+// eachBatch reads Redis keys as if they were dirty, and calls visit with each batch.
+func eachBatch(ctx context.Context, j *job.Job, redisKeys []string, visit func(*Batch) error) error {
+	pager := NewPager(ledger.Control{})
+	for chunk := range slices.Chunk(redisKeys, source.MaxKeys) {
+		var unread ledger.Page
+		for _, key := range chunk {
+			unread.Marks = append(unread.Marks, ledger.Mark{Key: key})
+		}
+
+		// A batch reads at most one page of each key, and drops the keys that it has no room for. Repeat until every
+		// key has been read to its end.
+		for len(unread.Marks) > 0 {
+			b := New(ledger.Page{Marks: slices.Clone(unread.Marks)}, pager)
+			if err := Fill(ctx, j, b); err != nil {
+				return err
+			}
+			if err := visit(b); err != nil {
+				return err
+			}
+
+			pager.Advance(b.Pages, nil, nil)
+			finished := slices.DeleteFunc(b.Keys(), pager.hasMorePages)
+			unread.DropMarks(finished)
+		}
+	}
+	return nil
 }

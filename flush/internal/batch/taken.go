@@ -12,7 +12,7 @@ import (
 // as a row or a parked entry. The transaction that writes or parks entries also advances their checkpoint with a
 // compare-and-swap, so it can't commit twice.
 
-// Taken is the part of a Row that only consumed entries have.
+// Taken is the part of a Change that only consumed entries have.
 type Taken struct {
 	// ID identifies the entry in lockkeeper_parked. IDs count up from Redis time in microseconds, so they give both the
 	// order of entries and roughly when each was consumed.
@@ -23,8 +23,11 @@ type Taken struct {
 
 	Retry *Retry // set if the entry comes from lockkeeper_parked rather than a staged batch
 
-	Cause              *ledger.Cause // why the entry is parked instead of written, or nil
-	RetriesWhileParked bool          // the cause may be temporary, and the entry may be written out of order
+	Cause *ledger.Cause // why the entry is parked instead of written, or nil
+
+	// RetriesWhileParked makes the worker try a parked entry again. It is set if the cause may be temporary, and the
+	// order of the mapping's entries doesn't matter.
+	RetriesWhileParked bool
 
 	// MergedRecord is the parked record that includes this entry, if the mapping's entries can be merged (AddsUp). For
 	// example, the increments 2 and 3 of one counter share a record with the value 5.
@@ -41,32 +44,56 @@ type Retry struct {
 func (t *Taken) mustPark() bool { return t.Cause != nil }
 
 // isDropRequested reports whether an operator has asked to drop the entry.
-func (t *Taken) isDropRequested() bool { return t.Retry != nil && t.Retry.IsDrop }
+func (t *Taken) isDropRequested() bool { return t.isRetry() && t.Retry.IsDrop }
+
+func (t *Taken) isRetry() bool { return t.Retry != nil }
 
 func (t *Taken) isMerged() bool { return t.MergedRecord != nil }
 
-// TakenSources returns the bookkeeping that must commit together with the consumed entries in list: the checkpoints to
-// advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
+// TakenSources returns the bookkeeping that must commit together with the consumed entries among changes: the
+// checkpoints to advance, ordered by hash slot, and the IDs to delete from lockkeeper_parked.
 func TakenSources(changes []Change) (moves []dialect.Move, unparked []int64) {
-	first := make(map[int]*Taken)
-	last := make(map[int]*Taken)
+	return checkpointMoves(changes), retriedIDs(changes)
+}
+
+// checkpointMoves returns, for each hash slot, the move from before its first staged entry to after its last.
+func checkpointMoves(changes []Change) []dialect.Move {
+	type span struct{ first, last *Taken }
+	spansBySlot := make(map[int]span)
 	for i := range changes {
+		// The checkpoint already moved past a retried entry when that entry was parked.
 		taken := changes[i].Taken
-		if taken == nil {
+		if taken == nil || taken.isRetry() {
 			continue
 		}
-		if taken.Retry != nil { // the checkpoint already moved past this entry when it was parked
-			unparked = append(unparked, taken.ID)
-			continue
+
+		entries, ok := spansBySlot[taken.Slot]
+		if !ok {
+			entries.first = taken
 		}
-		if first[taken.Slot] == nil {
-			first[taken.Slot] = taken
-		}
-		last[taken.Slot] = taken
+		entries.last = taken
+		spansBySlot[taken.Slot] = entries
 	}
-	for slot := range first {
-		moves = append(moves, dialect.Move{Slot: slot, From: first[slot].From.String(), To: last[slot].To.String()})
+
+	var moves []dialect.Move
+	for slot, entries := range spansBySlot {
+		moves = append(moves, dialect.Move{
+			Slot: slot,
+			From: entries.first.From.String(),
+			To:   entries.last.To.String(),
+		})
 	}
 	slices.SortFunc(moves, func(a, b dialect.Move) int { return cmp.Compare(a.Slot, b.Slot) })
-	return moves, unparked
+	return moves
+}
+
+// retriedIDs returns the IDs of the entries that were read from lockkeeper_parked.
+func retriedIDs(changes []Change) []int64 {
+	var ids []int64
+	for i := range changes {
+		if taken := changes[i].Taken; taken != nil && taken.isRetry() {
+			ids = append(ids, taken.ID)
+		}
+	}
+	return ids
 }

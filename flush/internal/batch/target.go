@@ -11,51 +11,70 @@ import (
 // mapping doesn't determine a single row, the target is the entry's list or stream, or its field or member.
 func (c *Change) Target() string {
 	parts := []string{c.Route.Name}
-	if !c.Route.NamesOneRow() {
-		parts = append(parts, c.Mark.Key)
-		if !c.IsInSequence() {
-			parts = append(parts, c.ItemName())
+	switch {
+	case c.Route.NamesOneRow():
+		for _, cell := range c.PrimaryKey() {
+			parts = append(parts, FoldKey(value.PlainText(cell)))
 		}
-		return strings.Join(parts, "\x00")
-	}
-	for _, v := range c.PrimaryKey() {
-		parts = append(parts, FoldKey(value.PlainText(v)))
+	case c.IsInSequence():
+		parts = append(parts, c.Mark.Key)
+	default:
+		parts = append(parts, c.Mark.Key, c.ItemName())
 	}
 	return strings.Join(parts, "\x00")
 }
 
-// FoldKey removes the differences that common collations ignore: case, Latin accents and trailing spaces. If a column
-// does distinguish two such keys, the only cost is that one waits for the other.
+// FoldKey removes the differences that common collations ignore: case, Latin accents and trailing spaces. The primary
+// keys "José" and "jose" may name the same row, so they need the same target. If the column does distinguish them, the
+// only cost is that one waits for the other.
 func FoldKey(text string) string {
 	text = strings.TrimRight(text, " ")
 	text = strings.Map(foldLetter, text)
-	return strings.ReplaceAll(text, "ss", "s") // ß equals "s" in some collations and "ss" in others
+
+	// The letter ß equals "s" in some collations and "ss" in others, so all three fold to "s".
+	return strings.ReplaceAll(text, "ss", "s")
 }
 
-// The tables give the unaccented letter for each code point from their start, or a dot if there is none.
-const (
-	latinStart           = 0xC0
-	additionalLatinStart = 0x1E00
-
-	latinLetters = "aaaaaa.ceeeeiiiidnooooo.ouuuuy.saaaaaa.ceeeeiiiidnooooo.ouuuuy.yaaaaaaccccccccddddeeeeeeeeeegggggggghhhhiiiiiiiiii..jjkk.lllllll" +
-		"lllnnnnnn...oooooo..rrrrrrssssssssttttttuuuuuuuuuuuuwwyyyzzzzzzs................................oo.............uu..............." +
-		".............aaiioouuuuuuuuuu.aaaa....ggkkoooo..j...gg..nnaa..ooaaaaeeeeiiiioooorrrruuuusstt..hh......aaeeooooooooyy"
-	additionalLatinLetters = "aabbbbbbccddddddddddeeeeeeeeeeffgghhhhhhhhhhiiiikkkkkkllllllllmmmmmmnnnnnnnnoooooooopppprrrrrrrrssssssssssttttttttuuuuuuuuuuvvvv" +
-		"wwwwwwwwwwxxxxyyzzzzzzhtwy.s..s.aaaaaaaaaaaaaaaaaaaaaaaaeeeeeeeeeeeeeeeeiiiioooooooooooooooooooooooouuuuuuuuuuuuuuyyyyyyyy"
-)
-
+// foldLetter returns a letter in lower case and without its accent. For a combining accent, it returns -1, which makes
+// strings.Map drop it.
 func foldLetter(r rune) rune {
-	plain := byte('.')
-	switch {
-	case unicode.Is(unicode.Mn, r):
-		return -1 // drop combining accents
-	case r >= latinStart && int(r-latinStart) < len(latinLetters):
-		plain = latinLetters[r-latinStart]
-	case r >= additionalLatinStart && int(r-additionalLatinStart) < len(additionalLatinLetters):
-		plain = additionalLatinLetters[r-additionalLatinStart]
+	if unicode.Is(unicode.Mn, r) {
+		return -1
 	}
-	if plain == '.' {
-		return unicode.ToLower(r)
+	if plain, ok := lookUpUnaccented(r, latinLetters, latinStart); ok {
+		return plain
 	}
-	return rune(plain)
+	if plain, ok := lookUpUnaccented(r, additionalLatinLetters, additionalLatinStart); ok {
+		return plain
+	}
+	return unicode.ToLower(r)
 }
+
+// lookUpUnaccented looks r up in a table that begins at the code point start.
+func lookUpUnaccented(r rune, table string, start rune) (plain rune, ok bool) {
+	i := int(r - start)
+	if i < 0 || i >= len(table) || table[i] == '.' {
+		return 0, false
+	}
+	return rune(table[i]), true
+}
+
+// Each table has one byte per code point: the unaccented letter, or a dot if there is none. For example, latinLetters
+// begins with "aaaaaa.c" for ÀÁÂÃÄÅÆÇ.
+const (
+	latinStart   = 0xC0
+	latinLetters = "" +
+		"aaaaaa.ceeeeiiiidnooooo.ouuuuy.saaaaaa.ceeeeiiiidnooooo.ouuuuy.y" + // U+00C0
+		"aaaaaaccccccccddddeeeeeeeeeegggggggghhhhiiiiiiiiii..jjkk.lllllll" + // U+0100
+		"lllnnnnnn...oooooo..rrrrrrssssssssttttttuuuuuuuuuuuuwwyyyzzzzzzs" + // U+0140
+		"................................oo.............uu..............." + // U+0180
+		".............aaiioouuuuuuuuuu.aaaa....ggkkoooo..j...gg..nnaa..oo" + // U+01C0
+		"aaaaeeeeiiiioooorrrruuuusstt..hh......aaeeooooooooyy" // U+0200
+
+	additionalLatinStart   = 0x1E00
+	additionalLatinLetters = "" +
+		"aabbbbbbccddddddddddeeeeeeeeeeffgghhhhhhhhhhiiiikkkkkkllllllllmm" + // U+1E00
+		"mmmmnnnnnnnnoooooooopppprrrrrrrrssssssssssttttttttuuuuuuuuuuvvvv" + // U+1E40
+		"wwwwwwwwwwxxxxyyzzzzzzhtwy.s..s.aaaaaaaaaaaaaaaaaaaaaaaaeeeeeeee" + // U+1E80
+		"eeeeeeeeiiiioooooooooooooooooooooooouuuuuuuuuuuuuuyyyyyyyy" // U+1EC0
+)

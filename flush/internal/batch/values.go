@@ -8,37 +8,38 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A dirty key becomes rows in two steps. ParseKey converts the placeholders in its name, such as 7 in "player:7", and
-// AddValue converts its value. Either step parks what it can't convert.
+// A dirty key becomes changes in two steps. ParseKey converts the placeholders in its name, such as 7 in "player:7",
+// and AddValue converts its value. Either step parks what it can't convert.
 
 // ParseKey converts the placeholder values in a Redis key's name. If one is invalid, it parks the key and returns false.
-func (b *Batch) ParseKey(r *route.Route, m ledger.Mark, parts []string) (key DirtyKey, ok bool) {
-	parent, bad := r.Mapper.ParentKey(parts)
-	key = DirtyKey{Mark: m, Parent: parent}
-	if bad == nil {
-		bad = checkOwnerKeys(r, parts)
-	}
+func (b *Batch) ParseKey(r *route.Route, mark ledger.Mark, placeholders []string) (key DirtyKey, ok bool) {
+	parent, bad := r.Mapper.ParentKey(placeholders)
+	key = DirtyKey{Mark: mark, Parent: parent}
 	if bad != nil {
-		b.Parks = append(b.Parks, NewParking(r.Name, m, wholeKey, bad))
+		b.parkKey(r, mark, bad)
+		return key, false
+	}
+	if bad := checkOwnerKeys(r, placeholders); bad != nil {
+		b.parkKey(r, mark, bad)
 		return key, false
 	}
 	return key, true
 }
 
 // checkOwnerKeys validates the placeholder values for each mapping that uses them to find rows to delete.
-func checkOwnerKeys(r *route.Route, parts []string) *rows.BadValue {
+func checkOwnerKeys(r *route.Route, placeholders []string) *rows.BadValue {
 	for _, member := range r.Family {
 		if !member.DeletesEntries {
 			continue
 		}
-		if _, bad := member.Mapper.OwnerKey(parts); bad != nil {
+		if _, bad := member.Mapper.OwnerKey(placeholders); bad != nil {
 			return bad
 		}
 	}
 	return nil
 }
 
-// addValues builds rows for the first len(values) keys, and leaves the rest for the next batch.
+// addValues builds changes for the first len(values) keys, and leaves the rest for the next batch.
 func (b *Batch) addValues(r *route.Route, keys []DirtyKey, values []rows.Value) {
 	hasDigests := r.HasDigests(b.Control)
 	b.Changes = slices.Grow(b.Changes, len(values))
@@ -51,34 +52,39 @@ func (b *Batch) addValues(r *route.Route, keys []DirtyKey, values []rows.Value) 
 	b.Postpone(keys[len(values):])
 }
 
-// AddValue builds the rows for one Redis key, or parks or skips the key.
+// AddValue builds the changes for one Redis key, or parks or skips the key.
 func (b *Batch) AddValue(r *route.Route, key DirtyKey, v *rows.Value) {
+	isStream := v.Tail != nil
+	hasMappedType := v.Type == r.Mapper.Type
 	switch {
-	case v.Tail != nil: // a stream
+	case isStream:
 		b.addTail(r, key, v.Tail)
-	case v.Type == r.Mapper.Type && r.ReplacesSet:
+	case hasMappedType && r.ReplacesSet:
 		b.addSet(r, key, v)
-	case v.Type == r.Mapper.Type:
+	case hasMappedType:
 		b.addWholeValue(r, key, v)
-	case v.Exists(): // the Redis key has the wrong type; it has no entries, so it doesn't block deletes
-		b.Parks = append(b.Parks, NewParking(r.Name, key.Mark, wholeKey, r.Mapper.RefuseType(v.Type)))
+	case v.Exists():
+		// A Redis key of the wrong type has no entries, so it doesn't block deletes.
+		b.parkKey(r, key.Mark, r.Mapper.RefuseType(v.Type))
 	default:
 		b.addMissingKey(r, key)
 	}
 }
 
-// addSet adds a Row that replaces all table rows of a Redis key.
+// addSet adds a change that replaces all table rows of a Redis key.
 func (b *Batch) addSet(r *route.Route, key DirtyKey, v *rows.Value) {
 	set, bad := r.Mapper.CollectionRows(key.Key, v, key.Parent)
 	change := Change{Route: r, Mark: key.Mark, Cells: key.Parent, Set: set}
+
 	// Keep a copy without the current time, so that a column such as updated_at doesn't make the rows look changed.
+	// This conversion rejects the same values as the first, so its error adds nothing.
 	if ignoresClock(&change) {
-		change.WithoutClock, _ = r.Mapper.WithoutClock.CollectionRows(key.Key, v, key.Parent) // both mappers reject the same values
+		change.WithoutClock, _ = r.Mapper.WithoutClock.CollectionRows(key.Key, v, key.Parent)
 	}
 	b.addOrPark(&change, bad)
 }
 
-// addWholeValue adds the Row for a Redis key whose value is a single item.
+// addWholeValue adds the change for a Redis key whose value is a single item.
 func (b *Batch) addWholeValue(r *route.Route, key DirtyKey, v *rows.Value) {
 	change := Change{Route: r, Mark: key.Mark, Cells: key.Parent}
 	item, bad := r.Mapper.ValueItem(key.Key, v)
@@ -86,11 +92,13 @@ func (b *Batch) addWholeValue(r *route.Route, key DirtyKey, v *rows.Value) {
 		b.addOrPark(&change, bad)
 		return
 	}
+
 	change.Cells = newCells(r)
 	bad = convertItem(&change, &item, key.Parent)
 	if bad == nil && r.DeletesEntries {
 		// Treat the value as a single page, so that any stored rows that it does not yield are found to be surplus.
-		b.addContents(r, key.Mark, appendPage(nil, r, []rows.Item{item}))
+		onlyPage := appendPage(nil, r, []rows.Item{item})
+		b.addContents(r, key.Mark, onlyPage)
 	}
 	b.addOrPark(&change, bad)
 }
@@ -98,7 +106,8 @@ func (b *Batch) addWholeValue(r *route.Route, key DirtyKey, v *rows.Value) {
 // addMissingKey handles a dirty key that doesn't exist in Redis.
 func (b *Batch) addMissingKey(r *route.Route, key DirtyKey) {
 	switch {
-	case r.Mapper.Type == rows.Stream: // keep the rows, and remove only the cursor
+	case r.Mapper.Type == rows.Stream:
+		// The rows of a deleted stream are kept. An empty tail removes only the stream's cursor.
 		b.addTail(r, key, &rows.Tail{})
 	case r.FamilyDeletesEntries():
 		// Treat the key as an empty collection whose last page has been read, which makes all of its rows surplus.
@@ -107,25 +116,35 @@ func (b *Batch) addMissingKey(r *route.Route, key DirtyKey) {
 	case r.DeletesRowsOf(key.Mark):
 		b.Changes = append(b.Changes, Change{Route: r, Mark: key.Mark, Cells: key.Parent, IsDelete: true})
 	case r.ParksMissing && !key.IsDelete():
-		b.parkMark(r.Name, key.Mark, "the key is gone, and its deletion was not recorded")
+		b.parkMark(key.Mark, ledger.Cause{
+			Table:  r.Name,
+			Reason: "the key is gone, and its deletion was not recorded",
+		})
 	default:
 		b.Skips = append(b.Skips, key.Mark)
 	}
 }
 
-// parkMark parks a Redis key for a reason that applies whether or not the key exists.
-func (b *Batch) parkMark(mapping string, m ledger.Mark, reason string) {
-	b.Parks = append(b.Parks, Parking{Mark: m, Cause: ledger.Cause{Table: mapping, Reason: reason, Version: m.Version}})
+// parkKey parks a whole Redis key because of its name or its type.
+func (b *Batch) parkKey(r *route.Route, mark ledger.Mark, bad *rows.BadValue) {
+	b.Parks = append(b.Parks, NewParking(r.Name, mark, wholeKey, bad))
 }
 
-// AddItem builds the row for an item that stays in Redis, or parks the item under the name entry.
+// parkMark parks a Redis key for a cause that applies whether or not the key exists.
+func (b *Batch) parkMark(mark ledger.Mark, cause ledger.Cause) {
+	cause.Version = mark.Version
+	b.Parks = append(b.Parks, Parking{Mark: mark, Cause: cause})
+}
+
+// AddItem builds the change for an item that stays in Redis, or parks the item under the name entry.
 func (b *Batch) AddItem(r *route.Route, key DirtyKey, it *rows.Item, entry string) {
 	change := b.EmptyChange(r, key.Mark, it)
 	change.Entry = entry
-	b.addOrPark(&change, convertItem(&change, it, key.Parent))
+	bad := convertItem(&change, it, key.Parent)
+	b.addOrPark(&change, bad)
 }
 
-// convertItem fills in a row from an item that stays in Redis.
+// convertItem fills in a change from an item that stays in Redis.
 func convertItem(change *Change, it *rows.Item, parent []any) *rows.BadValue {
 	if ignoresClock(change) {
 		change.WithoutClock = convertWithoutClock(change.Route, it, parent)
@@ -133,14 +152,14 @@ func convertItem(change *Change, it *rows.Item, parent []any) *rows.BadValue {
 	return change.Convert(it, parent)
 }
 
-// EmptyChange returns a row for an item, with cells that Row.Convert has yet to fill in.
+// EmptyChange returns a change for an item, with cells that Change.Convert has yet to fill in.
 func (b *Batch) EmptyChange(r *route.Route, m ledger.Mark, it *rows.Item) Change {
 	return Change{Route: r, Mark: m, Cells: newCells(r), Item: it}
 }
 
 func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
 
-// addOrPark parks a row if bad rejects it, and otherwise adds it to the batch.
+// addOrPark parks a change if its conversion rejected a value. If bad is nil or only a warning, it adds the change.
 func (b *Batch) addOrPark(change *Change, bad *rows.BadValue) {
 	if bad.IsRejected() {
 		b.Parks = append(b.Parks, change.Parking(bad))
@@ -149,7 +168,7 @@ func (b *Batch) addOrPark(change *Change, bad *rows.BadValue) {
 	b.addChange(change, bad)
 }
 
-// addChange adds a row to the batch. A non-nil warning says that a missing field may exist under a similar name.
+// addChange adds a change to the batch. A non-nil warning says that a missing field may exist under a similar name.
 func (b *Batch) addChange(change *Change, warning *rows.BadValue) {
 	b.Changes = append(b.Changes, *change)
 	if warning != nil {
@@ -159,12 +178,15 @@ func (b *Batch) addChange(change *Change, warning *rows.BadValue) {
 
 // addDigest records the digest with which later scans compare a Redis key. A missing key has no value to hash, so it
 // gets a marker that says whether its rows are kept (SumKept) or deleted (SumGone).
-func (b *Batch) addDigest(r *route.Route, m ledger.Mark, v *rows.Value) {
-	d := ledger.Digest{Key: m.Key, Version: m.Version, Sum: ledger.SumKept}
-	if v.Exists() {
-		d.Sum = r.Mapper.Digest(v)
-	} else if r.DeletesRowsOf(m) {
-		d.Sum = ledger.SumGone
+func (b *Batch) addDigest(r *route.Route, mark ledger.Mark, v *rows.Value) {
+	digest := ledger.Digest{Key: mark.Key, Version: mark.Version}
+	switch {
+	case v.Exists():
+		digest.Sum = r.Mapper.Digest(v)
+	case r.DeletesRowsOf(mark):
+		digest.Sum = ledger.SumGone
+	default:
+		digest.Sum = ledger.SumKept
 	}
-	b.Digests[r.Name] = append(b.Digests[r.Name], d)
+	b.Digests[r.Name] = append(b.Digests[r.Name], digest)
 }

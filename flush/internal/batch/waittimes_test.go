@@ -24,8 +24,8 @@ func TestWaitTimes(t *testing.T) {
 		{80, []string{""}, true, 0},
 		{90, []string{"g"}, true, 0},
 	} {
-		times.NotePart(round.readAt, nil)
-		times.NotePart(round.readAt+5, round.waiting)
+		times.AddDeferred(round.readAt, nil)
+		times.AddDeferred(round.readAt+5, round.waiting)
 		if got := times.EndRound(round.isWhole); got != round.want {
 			t.Errorf("%+v: got %d", round, got)
 		}

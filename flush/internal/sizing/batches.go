@@ -18,26 +18,36 @@ func (s *Sizer) NoteBatch(size int, full bool, took time.Duration) {
 	if s.fixed {
 		return
 	}
-	const transactionsPerBatch = 4 // the time limit allows for the fixed cost of this many transactions
-	limit := maxBatchTime + transactionsPerBatch*s.overhead.estimate
-	if took > limit {
-		target := int(float64(size) * ratio(limit/2, took))
-		s.batchSize = max(FirstRows, min(s.batchSize, target))
-		return
-	}
-	if took > limit/4 {
-		return // close enough to the target
-	}
-	veryFast := took < limit/10
+
+	// The target is half the time limit. From a quarter of the limit up to the limit, the size stays as it is.
+	timeLimit := s.batchTimeLimit()
+	tooSlow := took > timeLimit
+	fast := took <= timeLimit/4
+	veryFast := took < timeLimit/10
+
 	switch {
-	case full && veryFast:
-		s.batchSize = min(4*s.batchSize, s.maxBatch)
-	case full || s.batchSize < s.defaultBatch:
-		s.batchSize = min(2*s.batchSize, s.maxBatch)
-	default:
+	case tooSlow:
+		sizeAtTarget := int(float64(size) * ratio(timeLimit/2, took))
+		s.shrinkBatchTo(sizeAtTarget)
+	case veryFast && full:
+		s.growBatchBy(4)
+	case fast && (full || s.batchSize < s.defaultBatch):
+		s.growBatchBy(2)
+	case fast:
+		// The batch had room to spare, so go back toward the default size.
 		s.batchSize = max(s.batchSize/2, s.defaultBatch)
 	}
 }
+
+// batchTimeLimit returns the longest acceptable duration of a batch, allowing for the fixed cost of a few transactions.
+func (s *Sizer) batchTimeLimit() time.Duration {
+	const transactionsPerBatch = 4
+	return maxBatchTime + transactionsPerBatch*s.overhead.estimate
+}
+
+func (s *Sizer) shrinkBatchTo(size int) { s.batchSize = max(FirstRows, min(s.batchSize, size)) }
+
+func (s *Sizer) growBatchBy(factor int) { s.batchSize = min(factor*s.batchSize, s.maxBatch) }
 
 // NoteFailedPass undoes any growth of the batch size, because large requests may have caused the failure.
 func (s *Sizer) NoteFailedPass() { s.batchSize = min(s.batchSize, s.defaultBatch) }

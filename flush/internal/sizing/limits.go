@@ -5,69 +5,104 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
+
+// nearlyFull is the fill above which a transaction counts as full: the row limits are what bounded it.
+const nearlyFull = 0.9
 
 // NoteTransaction adjusts the row limits after a commit.
 func (s *Sizer) NoteTransaction(changes []batch.Change, took time.Duration) {
-	const (
-		nearlyFull  = 0.9                   // from this fill on, the limit is what bounded the transaction
-		fastGrowth  = 2                     // minimum growth after a fast, full transaction
-		probeGrowth = 1.15                  // minimum growth after any other full one: if round trips dominate, more rows cost little
-		minScale    = 0.25                  // a partly filled transaction is weak evidence, so it can only shrink the limits this far
-		jitter      = 20 * time.Millisecond // this much of a duration counts as noise, and is not extrapolated
-	)
-	rowCounts, fill := s.measure(changes)
+	size := s.measure(changes)
 	s.overhead.observe(len(changes), took)
-	if s.fixed { // only a timeout can have lowered the limits, so let them recover to well below its duration
-		target := s.lastTimeout / 4
-		s.raiseLimits(rowCounts, ratio(target, took))
-		return
-	}
 
-	ceiling := s.ceiling()
-	toTarget := ratio(ceiling/2, took)               // the factor on the row count that would have met the target duration
-	fast := took-s.overhead.estimate < maxLockTime/4 // twice the rows would still take under maxLockTime/2, apart from overhead
 	switch {
-	case took > ceiling:
-		s.scaleLimits(rowCounts, fill*toTarget)
-	case fill > nearlyFull && fast:
-		s.raiseLimits(rowCounts, max(toTarget, fastGrowth))
-	case fill > nearlyFull:
-		s.raiseLimits(rowCounts, max(toTarget, probeGrowth))
-	default: // a few slow rows can show that a full transaction would take too long
-		// For example, if a fill of 0.2 took half the ceiling, a fill of 0.4 would reach it, so the limits are scaled by
-		// 0.4. They never drop below what this transaction wrote, because it stayed within the ceiling.
-		fillAtCeiling := fill * ratio(ceiling, took-jitter)
-		scale := max(fillAtCeiling, fill, minScale)
-		s.scaleLimits(rowCounts, min(1, scale))
-		s.raiseLimits(rowCounts, toTarget)
+	case s.fixed:
+		s.recoverFromTimeout(size, took)
+	case took > s.ceiling():
+		s.shrinkAfterSlow(size, took)
+	case size.fill > nearlyFull:
+		s.growAfterFull(size, took)
+	default:
+		s.adjustAfterPartial(size, took)
 	}
+}
+
+// recoverFromTimeout raises the limits of a job with a configured batch size. Only a timeout can have lowered them, so
+// it aims for transactions that take a quarter as long as the one that timed out.
+func (s *Sizer) recoverFromTimeout(size transactionSize, took time.Duration) {
+	s.raiseLimits(size, ratio(s.lastTimeout/4, took))
+}
+
+// shrinkAfterSlow scales the limits so that a full transaction would meet the target duration.
+func (s *Sizer) shrinkAfterSlow(size transactionSize, took time.Duration) {
+	fillAtTarget := size.fill * s.factorToTarget(took)
+	s.scaleLimits(size, fillAtTarget)
+}
+
+// growAfterFull raises the limits after a full transaction that stayed within the ceiling. They grow a little even if
+// it took longer than the target, because more rows cost little if round trips dominate.
+func (s *Sizer) growAfterFull(size transactionSize, took time.Duration) {
+	const (
+		probeGrowth = 1.15
+		fastGrowth  = 2
+	)
+
+	minGrowth := probeGrowth
+	timeForRows := took - s.overhead.estimate
+	if timeForRows < maxLockTime/4 {
+		// Twice as many rows would still take less than half of maxLockTime.
+		minGrowth = fastGrowth
+	}
+	s.raiseLimits(size, max(s.factorToTarget(took), minGrowth))
+}
+
+// adjustAfterPartial handles a partly filled transaction that stayed within the ceiling. A few slow rows can show that
+// a full one would take too long. For example, if a fill of 0.2 took half the ceiling, a fill of 0.4 would reach it, so
+// the limits are scaled by 0.4.
+func (s *Sizer) adjustAfterPartial(size transactionSize, took time.Duration) {
+	// This much of a duration counts as noise, and is not extrapolated.
+	const jitter = 20 * time.Millisecond
+	fillAtCeiling := size.fill * ratio(s.ceiling(), took-jitter)
+
+	// A few rows are weak evidence, so the limits shrink to no less than a quarter, or than what was just written.
+	const minScale = 0.25
+	scale := max(fillAtCeiling, size.fill, minScale)
+	s.scaleLimits(size, min(1, scale))
+
+	// If the rows were fast, allow as many as would meet the target.
+	s.raiseLimits(size, s.factorToTarget(took))
 }
 
 // NoteTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.
 func (s *Sizer) NoteTimeout(changes []batch.Change, took time.Duration) {
 	s.lastTimeout = took
+
 	scale := 0.5
 	if !s.fixed {
-		scale = min(scale, ratio(s.ceiling()/2, took))
+		scale = min(scale, s.factorToTarget(took))
 	}
-	rowCounts, _ := s.measure(changes)
-	for r, count := range rowCounts {
-		s.limits[r] = max(1, min(s.limitOf(r), count*scale))
+	for r, count := range s.measure(changes).rowCounts {
+		lowered := min(s.limitOf(r), count*scale)
+		s.limits[r] = max(1, lowered)
 	}
 }
 
-// scaleLimits multiplies the row limit of each mapping in rowCounts by factor.
-func (s *Sizer) scaleLimits(rowCounts map[*route.Route]float64, factor float64) {
-	for r := range rowCounts {
+// factorToTarget returns the factor on a transaction's row count that would have met the target duration.
+func (s *Sizer) factorToTarget(took time.Duration) float64 {
+	target := s.ceiling() / 2
+	return ratio(target, took)
+}
+
+// scaleLimits multiplies the row limit of each mapping in a transaction by factor.
+func (s *Sizer) scaleLimits(size transactionSize, factor float64) {
+	for r := range size.rowCounts {
 		s.limits[r] = max(1, s.limitOf(r)*factor)
 	}
 }
 
 // raiseLimits lets each mapping write at least growth times as many rows as it just did.
-func (s *Sizer) raiseLimits(rowCounts map[*route.Route]float64, growth float64) {
-	for r, count := range rowCounts {
+func (s *Sizer) raiseLimits(size transactionSize, growth float64) {
+	for r, count := range size.rowCounts {
 		s.limits[r] = max(s.limitOf(r), math.Ceil(count*growth))
 	}
 }

@@ -10,9 +10,6 @@ import (
 
 // A Sizer chooses how many keys or entries a batch reads, and how many rows a transaction writes. It is a feedback
 // controller: it multiplies each size by a factor that moves the measured duration toward a target.
-//
-// Each mapping has its own row limit. A transaction's fill is the sum of rows/limit over its mappings, so 1 means full.
-// For example, 50 rows of a mapping with limit 100 and 100 rows of one with limit 400 give a fill of 0.75.
 type Sizer struct {
 	defaultBatch int
 	maxBatch     int
@@ -20,7 +17,7 @@ type Sizer struct {
 
 	batchSize   int
 	limits      map[*route.Route]float64 // table rows per transaction
-	overhead    overhead                 // estimates the part of a transaction's duration that doesn't depend on its size
+	overhead    overhead                 // the fixed cost of a transaction
 	lastTimeout time.Duration            // how long the last timed-out transaction ran
 }
 
@@ -48,34 +45,39 @@ func NewSizer(defaultBatch, maxBatch int, fixed bool) *Sizer {
 	}
 }
 
-// CountFitting returns how many leading rows fit into one transaction. The first row always fits.
+// CountFitting returns how many leading changes fit into one transaction. The first one always fits.
 func (s *Sizer) CountFitting(changes []batch.Change) int {
-	if len(changes) >= manyRows {
-		if _, fill := s.measure(changes); fill <= maxFill {
-			return len(changes)
-		}
+	if len(changes) >= manyRows && s.measure(changes).fill <= maxFill {
+		return len(changes)
 	}
+
 	fill := 0.0
-	n := 0
+	fitting := 0
 	for r, run := range batch.ByRoute(changes) {
-		share := 1 / s.limitOf(r)
+		// A limit can be fractional. Allowing half a row more rounds it to the nearest row.
+		fillPerRow := 1 / s.limitOf(r)
+		allowedFill := 1 + fillPerRow/2
+
 		for i := range run {
-			fill += share * float64(tableRowCount(&run[i]))
-			if n > 0 && fill > 1+share/2 { // round the limit to the nearest row
-				return n
+			fill += fillPerRow * float64(tableRowCount(&run[i]))
+			if fitting > 0 && fill > allowedFill {
+				return fitting
 			}
-			n++
+			fitting++
 		}
 	}
-	return n
+	return fitting
 }
 
 // Deadline returns how long a transaction may run before it is aborted and split, or 0 for no limit.
 func (s *Sizer) Deadline(changes []batch.Change) time.Duration {
-	if s.fixed || len(changes) <= FirstRows { // the user chose the size, or it is no larger than the cautious initial one
+	// Don't split a transaction whose size the user chose, or that is no larger than the cautious first one.
+	if s.fixed || len(changes) <= FirstRows {
 		return 0
 	}
-	const tolerance = 5 // an abort discards the work, so a smaller overrun only shrinks the next transaction
+
+	// An abort discards the work, so a smaller overrun only shrinks the next transaction.
+	const tolerance = 5
 	return tolerance * s.ceiling()
 }
 
@@ -93,18 +95,24 @@ func (s *Sizer) limitOf(r *route.Route) float64 {
 	return FirstRows
 }
 
-// measure returns the number of table rows per mapping, and the fill of a transaction that writes them.
-func (s *Sizer) measure(changes []batch.Change) (rowCounts map[*route.Route]float64, fill float64) {
-	rowCounts = make(map[*route.Route]float64)
+// A transactionSize says how much a transaction writes.
+type transactionSize struct {
+	rowCounts map[*route.Route]float64
+	fill      float64 // 1 means that the rows just reach their limits
+}
+
+// measure returns the size of a transaction that writes changes.
+func (s *Sizer) measure(changes []batch.Change) transactionSize {
+	size := transactionSize{rowCounts: make(map[*route.Route]float64)}
 	for r, run := range batch.ByRoute(changes) {
 		count := 0
 		for i := range run {
 			count += tableRowCount(&run[i])
 		}
-		rowCounts[r] += float64(count)
-		fill += float64(count) / s.limitOf(r)
+		size.rowCounts[r] += float64(count)
+		size.fill += float64(count) / s.limitOf(r)
 	}
-	return rowCounts, fill
+	return size
 }
 
 // tableRowCount returns how many table rows a change writes, and at least 1.
