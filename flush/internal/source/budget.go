@@ -31,14 +31,6 @@ type Budget struct{ width int32 }
 // Width returns how many scripts the next pipeline should have at most.
 func (b *Budget) Width() int { return cmp.Or(int(atomic.LoadInt32(&b.width)), firstWidth) }
 
-// adjustWidth sizes the next pipeline, up to maxWidth, from the bytes that the last n requests needed.
-func (b *Budget) adjustWidth(n, bytes, maxWidth int) {
-	target := n * (maxRoundBytes / 2) / max(1, bytes) // makes each share twice the mean reply size
-	growthLimit := max(b.Width(), maxWidthGrowth*n)   // having few requests to send is no reason to narrow the pipeline
-	width := max(1, min(target, growthLimit, maxWidth))
-	atomic.StoreInt32(&b.width, int32(width))
-}
-
 // A Share is the part of a budget for one script.
 type Share struct {
 	Index int // which of the n scripts of Budget.Send gets this share
@@ -59,15 +51,6 @@ func (s Share) Argument() string {
 func IsOverShare(reply any) bool {
 	_, isNumber := reply.(int64)
 	return isNumber
-}
-
-// bytesNeeded returns the byte count that a script reports, either as its whole reply or as the last element.
-func bytesNeeded(reply any) int {
-	if list, _ := reply.([]any); len(list) > 0 {
-		reply = list[len(list)-1]
-	}
-	needed, _ := reply.(int64)
-	return int(needed)
 }
 
 // Send calls send to run n scripts with equal shares. Scripts that need more are retried once, as many as fit in a second
@@ -118,4 +101,21 @@ func retryShares(replies []any) []Share {
 		}
 	}
 	return retries
+}
+
+// bytesNeeded returns the byte count that a script reports, either as its whole reply or as the last element.
+func bytesNeeded(reply any) int {
+	if list, _ := reply.([]any); len(list) > 0 {
+		reply = list[len(list)-1]
+	}
+	needed, _ := reply.(int64)
+	return int(needed)
+}
+
+// adjustWidth sizes the next pipeline, up to maxWidth, from the bytes that the last n requests needed.
+func (b *Budget) adjustWidth(n, bytes, maxWidth int) {
+	target := n * (maxRoundBytes / 2) / max(1, bytes) // makes each share twice the mean reply size
+	growthLimit := max(b.Width(), maxWidthGrowth*n)   // having few requests to send is no reason to narrow the pipeline
+	width := max(1, min(target, growthLimit, maxWidth))
+	atomic.StoreInt32(&b.width, int32(width))
 }

@@ -1,12 +1,9 @@
 package source
 
 import (
-	"cmp"
 	"context"
-	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A collection may be too large for one request, so its items are read in pages. There are three layers:
@@ -14,8 +11,6 @@ import (
 //   - PageReader reads one round of pages, from cursors that its caller keeps.
 //   - ItemReader keeps the cursors, and returns the next round on each call.
 //   - Redis.WalkPages runs an ItemReader to the end.
-
-var itemsScript = loadScript("items")
 
 // An ItemPage holds some of the items (fields, members or elements) of a key. An item that exists from the first page to
 // the last appears in at least one of them, unless it moves within its list.
@@ -101,21 +96,6 @@ type ItemReader struct {
 	cursors map[string]string
 }
 
-// WalkPages calls visit with all pages of some keys, a few at a time.
-func (r *Redis) WalkPages(ctx context.Context, keyType string, keys []string, visit func([]ItemPage) error) error {
-	unread := ItemReader{Type: keyType, Keys: keys}
-	for len(unread.Keys) > 0 {
-		pages, err := unread.NextPages(ctx, r)
-		if err != nil {
-			return err
-		}
-		if err := visit(pages); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // NextPages reads the next pages. Keys must not be empty. After an error it can be called again.
 func (ir *ItemReader) NextPages(ctx context.Context, r *Redis) ([]ItemPage, error) {
 	pages, err := ir.Pages.Read(ctx, r, ir.Type, ir.Keys, ir.cursors)
@@ -142,81 +122,17 @@ func (ir *ItemReader) advance(pages []ItemPage) {
 	}
 }
 
-// readPages reads pages with a single request, so on a cluster the keys must share a hash slot.
-func (r *Redis) readPages(ctx context.Context, keyType string, keys []string, cursors map[string]string, maxItems int) ([]ItemPage, error) {
-	reply, err := r.Eval(ctx, itemsScript, keys, pageArgs(keyType, keys, cursors, maxItems, strconv.Itoa(MaxScriptBytes))...)
-	if err != nil {
-		return nil, err
-	}
-	return parsePages(reply, keys, cursors, maxItems)
-}
-
-func pageArgs(keyType string, keys []string, cursors map[string]string, maxItems int, maxBytes string) []string {
-	args := []string{keyType, strconv.Itoa(maxItems), maxBytes}
-	for _, key := range keys {
-		args = append(args, cmp.Or(cursors[key], "0"))
-	}
-	return args
-}
-
-// The layout of one page in the reply of items.lua. A missing key or a key of the wrong type has only pageType.
-const (
-	pageType = iota
-	pageSize
-	pageCursor
-	pageItems // the first of any number of item lists
-)
-
-// spareItems is extra capacity for a page, because SCAN commands may return more items than requested.
-const spareItems = 8
-
-// parsePages parses a reply of items.lua. expectedItems is a capacity hint for each page.
-func parsePages(reply any, keys []string, cursors map[string]string, expectedItems int) ([]ItemPage, error) {
-	replies, _ := reply.([]any)
-	if len(replies) < 2 || len(replies) > len(keys)+1 { // expect 1 to len(keys) pages, and a byte count
-		return nil, UnexpectedReply(reply)
-	}
-	replies = replies[:len(replies)-1] // the last element is the byte count for Budget.Send
-	pages := make([]ItemPage, len(replies))
-	for i, reply := range replies {
-		v, _ := reply.([]any)
-		if len(v) == 0 {
-			return nil, UnexpectedReply(reply)
+// WalkPages calls visit with all pages of some keys, a few at a time.
+func (r *Redis) WalkPages(ctx context.Context, keyType string, keys []string, visit func([]ItemPage) error) error {
+	unread := ItemReader{Type: keyType, Keys: keys}
+	for len(unread.Keys) > 0 {
+		pages, err := unread.NextPages(ctx, r)
+		if err != nil {
+			return err
 		}
-		p := &pages[i]
-		p.Key = keys[i]
-		if v[pageType] != "none" {
-			p.Type, _ = v[pageType].(string)
-		}
-		if len(v) < pageItems {
-			continue
-		}
-		p.Size = int(script.Number(v[pageSize]))
-		if v[pageCursor] != "0" {
-			p.Next, _ = v[pageCursor].(string)
-		}
-		p.Items = make([]rows.Item, 0, min(p.Size, expectedItems+spareItems))
-		for _, itemList := range v[pageItems:] {
-			firstPosition := int(script.Number(cursors[p.Key])) // the cursor of a list is an index
-			p.addItems(script.Texts(itemList), firstPosition)
+		if err := visit(pages); err != nil {
+			return err
 		}
 	}
-	return pages, nil
-}
-
-// addItems appends the items of one SCAN or LRANGE reply. List elements are named by their index in the list, where the
-// page starts at firstPosition.
-func (p *ItemPage) addItems(texts []string, firstPosition int) {
-	kind := p.Type
-	if kind == rows.Hash { // each field is an item, not the hash as a whole
-		kind = rows.Field
-	}
-	before := len(p.Items)
-	p.Items = rows.AppendItems(p.Items, kind, p.Key, texts)
-	if kind != rows.List {
-		return
-	}
-	for i := before; i < len(p.Items); i++ {
-		p.Items[i].Name = strconv.Itoa(firstPosition + i)
-	}
+	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"sync"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -165,27 +164,4 @@ func (r *Redis) runPipeline(ctx context.Context, conn lockkeeper.Pipeliner, comm
 		}
 	}
 	return replies, nil
-}
-
-// MaxInFlight is how many remote keys are requested at the same time without a pipeline.
-const MaxInFlight = 32
-
-// MapConcurrently calls ask for each key, up to MaxInFlight concurrently, and returns the results in order.
-func MapConcurrently[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
-	answers := make([]T, len(keys))
-	errs := make([]error, len(keys))
-	for first := 0; first < len(keys); first += MaxInFlight {
-		var requests sync.WaitGroup
-		end := min(first+MaxInFlight, len(keys))
-		for i := first; i < end; i++ {
-			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
-		}
-		requests.Wait()
-		for _, err := range errs[first:end] {
-			if err != nil {
-				return nil, err
-			}
-		}
-	}
-	return answers, nil
 }

@@ -3,8 +3,6 @@ package source
 import (
 	"context"
 	"embed"
-	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -34,9 +32,6 @@ const (
 
 // RequestTimeout is the timeout of one request to Redis.
 const RequestTimeout = 5 * time.Second
-
-// ErrCluster means that the job's mappings or client can't work with Redis Cluster. Package flush exports it.
-var ErrCluster = errors.New("flush: not possible on a Redis Cluster")
 
 // A Job says where the keys of a job are.
 type Job struct {
@@ -150,30 +145,4 @@ func (r *Redis) runScript(ctx context.Context, s *script.Script, keys []string, 
 		return nil, r.wrapError(err)
 	}
 	return reply, nil
-}
-
-func (r *Redis) wrapError(err error) error {
-	return &RequestError{job: r.job.Name, err: err}
-}
-
-// A RequestError wraps the error from a failed Redis request.
-type RequestError struct {
-	job string
-	err error
-}
-
-// Error must include ": Redis: ", which earlier releases match to attribute a worker's error to Redis.
-func (e *RequestError) Error() string { return fmt.Sprintf("flush: job %q: Redis: %v", e.job, e.err) }
-
-func (e *RequestError) Unwrap() error { return e.err }
-
-// UnexpectedReply returns the error for a reply that no script of the flush gives.
-func UnexpectedReply(reply any) error {
-	return fmt.Errorf("flush: unexpected reply from Redis: %v (%T)", reply, reply)
-}
-
-// IsRefusal reports whether err is a Redis error reply that retrying won't fix.
-func IsRefusal(err error) bool {
-	var reply *lockkeeper.ReplyError
-	return errors.As(err, &reply) && !reply.Transient()
 }

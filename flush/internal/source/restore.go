@@ -125,19 +125,6 @@ func fittingArgs(args []string) int {
 	return len(args)
 }
 
-// run runs restore.lua or stage.lua. It prepends the arguments that they share: the write command, the TTL and the mode.
-func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys, args []string) (any, error) {
-	mode := "create"
-	if replace {
-		mode = "replace"
-	} else if !r.Redis.isRemote(keys[0]) { // the script for a remote key can't read DeleteRecords
-		mode = "guard" // like "create", but also skips keys that the application has deleted
-		keys = slices.Concat(keys, r.DeleteRecords)
-	}
-	head := []string{createCommands[r.Mapper.Type], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}
-	return r.Redis.Eval(ctx, s, keys, append(head, args...)...)
-}
-
 // restoreSmall restores as many of the first keys as fit into one request.
 func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	// restore.lua expects lists that each begin with their length: the mapped fields, and then the arguments of each
@@ -194,4 +181,17 @@ func (r *Restorer) restoreLarge(ctx context.Context, key Key, replace bool) (isW
 		step = "next"
 	}
 	return true, nil
+}
+
+// run runs restore.lua or stage.lua. It prepends the arguments that they share: the write command, the TTL and the mode.
+func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys, args []string) (any, error) {
+	mode := "create"
+	if replace {
+		mode = "replace"
+	} else if !r.Redis.isRemote(keys[0]) { // the script for a remote key can't read DeleteRecords
+		mode = "guard" // like "create", but also skips keys that the application has deleted
+		keys = slices.Concat(keys, r.DeleteRecords)
+	}
+	head := []string{createCommands[r.Mapper.Type], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}
+	return r.Redis.Eval(ctx, s, keys, append(head, args...)...)
 }

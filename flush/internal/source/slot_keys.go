@@ -1,0 +1,51 @@
+package source
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
+func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
+	for _, placeholderValue := range []string{"1", "2", "3"} { // try several, because a key may hash to ownKey's slot by chance
+		key := p.Key(slices.Repeat([]string{placeholderValue}, len(p.Parts)))
+		if script.Slot(key) != script.Slot(ownKey) {
+			return key
+		}
+	}
+	return ""
+}
+
+// KeyInSlot returns the name of a job key in the given slot. It starts with a hash tag such as {lockkeeper:4711}, using
+// the smallest number that hashes to the slot. A lock client's ACL permissions cover such keys.
+func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
+	// The prefix goes inside a new hash tag, which braces of its own would cut short.
+	prefix := strings.ReplaceAll(strings.ReplaceAll(r.job.Prefix, "{", ""), "}", "")
+	r.tagsOnce.Do(func() { r.tagNumbers = findTagNumbers(prefix) })
+	return numberedTag(prefix, r.tagNumbers[slot]) + ":flush:" + r.job.Name + ":" + suffix
+}
+
+func numberedTag(prefix string, n int32) string { return "{" + prefix + strconv.Itoa(int(n)) + "}" }
+
+// findTagNumbers returns, for each slot, the smallest positive number whose numberedTag hashes to that slot.
+func findTagNumbers(prefix string) []int32 {
+	numbers := make([]int32, script.Slots)
+	found := 0
+	for n := int32(1); found < script.Slots; n++ {
+		if slot := script.Slot(numberedTag(prefix, n)); numbers[slot] == 0 {
+			numbers[slot] = n
+			found++
+		}
+	}
+	return numbers
+}
+
+// keyOfSlot returns a routing key: a name that directs a request to a hash slot. The key never exists. Its name ends like
+// that of a canary key, so that the same ACL rule covers both.
+func (r *Redis) keyOfSlot(slot uint16) string {
+	return r.KeyInSlot(slot%script.Slots, "walk:lk-witness")
+}
