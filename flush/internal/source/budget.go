@@ -1,7 +1,6 @@
 package source
 
 import (
-	"cmp"
 	"strconv"
 	"sync/atomic"
 )
@@ -29,7 +28,13 @@ const (
 type Budget struct{ width int32 }
 
 // Width returns how many scripts the next pipeline should have at most.
-func (b *Budget) Width() int { return cmp.Or(int(atomic.LoadInt32(&b.width)), firstWidth) }
+func (b *Budget) Width() int {
+	width := atomic.LoadInt32(&b.width)
+	if width == 0 {
+		return firstWidth
+	}
+	return int(width)
+}
 
 // A Share is the part of a budget for one script.
 type Share struct {
@@ -56,51 +61,75 @@ func IsOverShare(reply any) bool {
 // Send calls send to run n scripts with equal shares. Scripts that need more are retried once, as many as fit in a second
 // pipeline. It returns each script's last reply. The replies total at most 4 × maxRoundBytes, plus two values of any size.
 func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
-	shares := make([]Share, n)
-	for i := range shares {
-		shares[i] = Share{Index: i, Bytes: min(MaxScriptBytes, maxRoundBytes/n), isFirst: i == 0}
-	}
-	replies, err := send(shares)
+	replies, err := send(equalShares(n))
 	if err != nil {
 		return nil, err
 	}
-	total := 0
-	for _, reply := range replies {
-		total += bytesNeeded(reply)
-	}
-	b.adjustWidth(n, total, maxLongScripts) // capped even for tiny replies, because Redis may run the scripts back to back
+
+	// The width is capped even for tiny replies, because Redis may run the scripts back to back.
+	b.adjustWidth(n, totalBytesNeeded(replies), maxLongScripts)
+
 	retries := retryShares(replies)
 	if len(retries) == 0 {
 		return replies, nil
 	}
-	retried, err := send(retries)
+	retryReplies, err := send(retries)
 	if err != nil {
 		return nil, err
 	}
-	for i, reply := range retried {
+	for i, reply := range retryReplies {
 		replies[retries[i].Index] = reply
 	}
 	return replies, nil
 }
 
+// equalShares divides the byte limit of a pipeline among n scripts.
+func equalShares(n int) []Share {
+	shares := make([]Share, n)
+	for i := range shares {
+		shares[i] = Share{
+			Index:   i,
+			Bytes:   min(MaxScriptBytes, maxRoundBytes/n),
+			isFirst: i == 0,
+		}
+	}
+	return shares
+}
+
 // retryShares returns larger shares for the scripts that exceeded theirs. The first such script is always retried, and the
 // others only if they fit in the same pipeline.
 func retryShares(replies []any) []Share {
+	const maxHardLimit = hardLimitFactor * MaxScriptBytes
+
 	var retries []Share
-	remaining := maxRoundBytes
+	bytesLeft := maxRoundBytes
 	for i, reply := range replies {
 		if !IsOverShare(reply) {
 			continue
 		}
 		needed := bytesNeeded(reply)
 		isFirst := len(retries) == 0
-		fits := needed <= min(remaining, hardLimitFactor*MaxScriptBytes) // no share has a higher hard limit
-		if isFirst || fits {
-			retries = append(retries, Share{Index: i, Bytes: min(MaxScriptBytes, needed), isFirst: isFirst})
-			remaining -= needed
+		fits := needed <= bytesLeft && needed <= maxHardLimit
+		if !isFirst && !fits {
+			continue
 		}
+
+		retries = append(retries, Share{
+			Index:   i,
+			Bytes:   min(MaxScriptBytes, needed),
+			isFirst: isFirst,
+		})
+		bytesLeft -= needed
 	}
 	return retries
+}
+
+func totalBytesNeeded(replies []any) int {
+	total := 0
+	for _, reply := range replies {
+		total += bytesNeeded(reply)
+	}
+	return total
 }
 
 // bytesNeeded returns the byte count that a script reports, either as its whole reply or as the last element.
@@ -112,10 +141,16 @@ func bytesNeeded(reply any) int {
 	return int(needed)
 }
 
-// adjustWidth sizes the next pipeline, up to maxWidth, from the bytes that the last n requests needed.
-func (b *Budget) adjustWidth(n, bytes, maxWidth int) {
-	target := n * (maxRoundBytes / 2) / max(1, bytes) // makes each share twice the mean reply size
-	growthLimit := max(b.Width(), maxWidthGrowth*n)   // having few requests to send is no reason to narrow the pipeline
-	width := max(1, min(target, growthLimit, maxWidth))
+// adjustWidth sizes the next pipeline, up to maxWidth, from the replies to the last one.
+func (b *Budget) adjustWidth(replyCount, replyBytes, maxWidth int) {
+	// Aim to fill half of the limit, which makes each share twice the mean reply size. For example, replies
+	// of 4 KiB give a width of 64, and shares of 8 KiB.
+	const targetBytes = maxRoundBytes / 2
+	idealWidth := replyCount * targetBytes / max(1, replyBytes)
+
+	// Grow in steps, but don't shrink just because the last pipeline had few requests to send.
+	growthLimit := max(b.Width(), maxWidthGrowth*replyCount)
+
+	width := max(1, min(idealWidth, growthLimit, maxWidth))
 	atomic.StoreInt32(&b.width, int32(width))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -47,13 +48,16 @@ func (r *Redis) RemoteSlots(keys []string) []uint16 {
 	return slices.Compact(slots)
 }
 
-// firstRun returns the longest prefix of keys that is either all remote or all local.
-func (r *Redis) firstRun(keys []string) (run []string, remote bool) {
-	remote = r.isRemote(keys[0])
-	if n := slices.IndexFunc(keys, func(key string) bool { return r.isRemote(key) != remote }); n >= 0 {
-		keys = keys[:n]
+// firstRun returns the leading keys that are either all remote or all local. For keys that are local, local,
+// remote and local, it returns the first two.
+func (r *Redis) firstRun(keys []string) (run []string, isRemote bool) {
+	isRemote = r.isRemote(keys[0])
+	for i, key := range keys {
+		if r.isRemote(key) != isRemote {
+			return keys[:i], isRemote
+		}
 	}
-	return keys, remote
+	return keys, isRemote
 }
 
 // EachRun prepares keys for a script that also uses the job's own keys. It splits them into runs of consecutive local or
@@ -66,8 +70,9 @@ func (r *Redis) EachRun(ctx context.Context, keys []string, f func(local, remote
 	if err := r.detectLayout(ctx); err != nil {
 		return err
 	}
+
 	for len(keys) > 0 {
-		run, isRemote := r.firstRun(keys[:min(len(keys), MaxBulkKeys)])
+		run, isRemote := r.firstRun(lists.Head(keys, MaxBulkKeys))
 		keys = keys[len(run):]
 		if !isRemote {
 			if err := f(run, nil); err != nil {
@@ -75,52 +80,68 @@ func (r *Redis) EachRun(ctx context.Context, keys []string, f func(local, remote
 			}
 			continue
 		}
-		replies, err := r.CommandEach(ctx, "EXISTS", run)
+
+		pairs, err := r.readExistencePairs(ctx, run)
 		if err != nil {
 			return err
 		}
-		var remote []string
-		for i, reply := range replies {
-			remote = append(remote, run[i], strconv.FormatInt(script.Number(reply), 10))
-		}
-		if err := f(nil, remote); err != nil {
+		if err := f(nil, pairs); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// askBySlot passes items with local keys to askLocal and the rest to askRemote. Each returns one result per item, and
-// askBySlot merges them in the original order.
-func askBySlot[K, T any](r *Redis, items []K, keyOf func(K) string, askLocal, askRemote func(items []K) ([]T, error)) ([]T, error) {
-	var local, remote []K
-	for _, item := range items {
-		if r.isRemote(keyOf(item)) {
-			remote = append(remote, item)
+// readExistencePairs returns each key followed by "1" if it exists, or by "0" if it doesn't.
+func (r *Redis) readExistencePairs(ctx context.Context, keys []string) ([]string, error) {
+	replies, err := r.CommandEach(ctx, "EXISTS", keys)
+	if err != nil {
+		return nil, err
+	}
+
+	var pairs []string
+	for i, reply := range replies {
+		exists := strconv.FormatInt(script.Number(reply), 10)
+		pairs = append(pairs, keys[i], exists)
+	}
+	return pairs, nil
+}
+
+// mapByLocality passes the inputs with local keys to mapLocal, and the rest to mapRemote. Each returns one
+// result per input, and mapByLocality merges those in the original order.
+func mapByLocality[In, Out any](
+	r *Redis, inputs []In, keyOf func(In) string, mapLocal, mapRemote func([]In) ([]Out, error),
+) ([]Out, error) {
+	var local, remote []In
+	for _, input := range inputs {
+		if r.isRemote(keyOf(input)) {
+			remote = append(remote, input)
 		} else {
-			local = append(local, item)
+			local = append(local, input)
 		}
 	}
-	localAnswers, err := askLocal(local)
+
+	localResults, err := mapLocal(local)
 	if err != nil {
 		return nil, err
 	}
 	if len(remote) == 0 {
-		return localAnswers, nil
+		return localResults, nil
 	}
-	remoteAnswers, err := askRemote(remote)
+	remoteResults, err := mapRemote(remote)
 	if err != nil {
 		return nil, err
 	}
-	answers := make([]T, len(items))
-	for i, item := range items {
-		if r.isRemote(keyOf(item)) {
-			answers[i] = remoteAnswers[0]
-			remoteAnswers = remoteAnswers[1:]
+
+	merged := make([]Out, len(inputs))
+	for i, input := range inputs {
+		if r.isRemote(keyOf(input)) {
+			merged[i] = remoteResults[0]
+			remoteResults = remoteResults[1:]
 		} else {
-			answers[i] = localAnswers[0]
-			localAnswers = localAnswers[1:]
+			merged[i] = localResults[0]
+			localResults = localResults[1:]
 		}
 	}
-	return answers, nil
+	return merged, nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -52,23 +53,31 @@ func (f *Feed) Run(ctx context.Context) error {
 		return err
 	}
 	probeKeys := f.Redis.probeKeys(ranges)
+
+	// The first failure cancels ctx, which stops all listeners, and is kept as the context's cause.
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	live := make(chan Coverage, len(probeKeys))
 	for _, key := range probeKeys {
 		l := &listener{feed: f, watcher: watcher, probeKey: key, live: live}
-		listeners.Go(func() { cancel(l.listen(ctx)) })
+		listeners.Go(func() {
+			err := l.listen(ctx)
+			cancel(err)
+		})
 	}
+
 	coverage, err := awaitCoverage(ctx, live, len(probeKeys))
 	if err != nil {
 		return err
 	}
 	f.OnLive(coverage)
+
 	err = f.watchSlotRanges(ctx, ranges)
 	cancel(err)
-	return context.Cause(ctx) // a listener may have failed first
+	return context.Cause(ctx)
 }
 
 // awaitCoverage waits until every listener has passed its first probe, and returns their combined coverage.
@@ -86,8 +95,11 @@ func awaitCoverage(ctx context.Context, live <-chan Coverage, listenerCount int)
 			return Coverage{}, context.Cause(ctx)
 		}
 	}
-	slices.Sort(methods)
-	return Coverage{Method: strings.Join(slices.Compact(methods), " and "), MissesExpiredFields: missesExpiredFields}, nil
+
+	return Coverage{
+		Method:              strings.Join(lists.Distinct(methods), " and "),
+		MissesExpiredFields: missesExpiredFields,
+	}, nil
 }
 
 // watchSlotRanges polls the cluster layout until it differs from initial, a request fails or ctx is canceled.
@@ -112,10 +124,15 @@ func (r *Redis) probeKeys(ranges []script.SlotRange) []string {
 	if ranges == nil { // all of the job's keys are on one server
 		return []string{r.job.OwnKey + ":lk-probe"}
 	}
+
 	byPrimary := make(map[string]string)
-	for _, s := range ranges {
-		slot := s.First + rand.Int64N(s.Last-s.First+1)
-		byPrimary[s.Primary] = r.KeyInSlot(uint16(slot), "lk-probe")
+	for _, slots := range ranges {
+		byPrimary[slots.Primary] = r.KeyInSlot(randomSlot(slots), "lk-probe")
 	}
 	return slices.Collect(maps.Values(byPrimary))
+}
+
+func randomSlot(slots script.SlotRange) uint16 {
+	count := slots.Last - slots.First + 1
+	return uint16(slots.First + rand.Int64N(count))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
@@ -29,6 +28,15 @@ func (f *fingerprint) isUnchanged(later *fingerprint) bool {
 	return slices.Equal(f.ranges, later.ranges) && slices.Equal(f.primaries, later.primaries)
 }
 
+// readFingerprint covers the part of the cluster that can hold keys of the patterns. It ignores failed
+// requests, because the scan itself reports a server that is down.
+func (r *Redis) readFingerprint(ctx context.Context, patterns []*rows.Pattern) *fingerprint {
+	if r.areInOwnSlot(patterns) {
+		return r.readOwnFingerprint(ctx)
+	}
+	return r.readClusterFingerprint(ctx)
+}
+
 // areInOwnSlot reports whether all keys of the patterns are in the slot of the job's own keys.
 func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
 	if r.job.usesOneSlot() {
@@ -43,26 +51,39 @@ func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
 	return true
 }
 
-// readOwnFingerprint covers only the job's own slot, so that migrations of other slots don't delay a walk. It detects a
-// migration by requesting two missing keys, which a cluster rejects while their slot is migrating.
+// readOwnFingerprint covers only the job's own slot, so that migrations of other slots don't delay a walk.
 func (r *Redis) readOwnFingerprint(ctx context.Context) *fingerprint {
-	_, err := r.runScript(ctx, slotsScript, []string{r.job.OwnKey + ":lk-probe", r.job.OwnKey + ":other:lk-probe"})
-	info, _ := r.ReadInfo(ctx, r.job.OwnKey, "server") // the scan reports a server that is down
-	primary := flushstate.Migrations{RunID: flushstate.ParseMigrations(info).RunID}
-	return &fingerprint{primaries: []flushstate.Migrations{primary}, isMoving: script.IsSlotMoving(err)}
+	// A cluster rejects a request for two missing keys while their slot is migrating.
+	missingKeys := []string{r.job.OwnKey + ":lk-probe", r.job.OwnKey + ":other:lk-probe"}
+	_, err := r.runScript(ctx, slotsScript, missingKeys)
+	isMoving := script.IsSlotMoving(err)
+
+	info, _ := r.ReadInfo(ctx, r.job.OwnKey, "server")
+	runID := flushstate.ParseMigrations(info).RunID
+
+	return &fingerprint{
+		primaries: []flushstate.Migrations{{RunID: runID}},
+		isMoving:  isMoving,
+	}
 }
 
-// readFingerprint covers all primaries. Without permission for CLUSTER SLOTS, it covers only the one with the job's slot.
-func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
-	f := &fingerprint{}
-	f.ranges, _ = r.readSlotRanges(ctx)
-	keys := lists.Map(script.LastSlots(f.ranges), r.keyOfSlot) // one routing key per primary
-	if len(keys) == 0 {
-		keys = []string{r.job.OwnKey}
+// readClusterFingerprint covers all primaries. Without permission for CLUSTER SLOTS, it covers only the one
+// with the job's slot.
+func (r *Redis) readClusterFingerprint(ctx context.Context) *fingerprint {
+	ranges, _ := r.readSlotRanges(ctx)
+
+	// A client routes requests by key, so it takes a key on each primary to reach them all.
+	var routingKeys []string
+	for _, slot := range script.LastSlots(ranges) {
+		routingKeys = append(routingKeys, r.keyOfSlot(slot))
 	}
-	f.primaries, _ = MapConcurrently(keys, func(key string) (flushstate.Migrations, error) {
-		info, _ := r.ReadInfo(ctx, key, "server", "commandstats") // the scan reports a server that is down
+	if len(routingKeys) == 0 {
+		routingKeys = []string{r.job.OwnKey}
+	}
+
+	primaries, _ := MapConcurrently(routingKeys, func(key string) (flushstate.Migrations, error) {
+		info, _ := r.ReadInfo(ctx, key, "server", "commandstats")
 		return flushstate.ParseMigrations(info), nil
 	})
-	return f
+	return &fingerprint{ranges: ranges, primaries: primaries}
 }

@@ -2,12 +2,16 @@ package source
 
 import (
 	"context"
-	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
+
+// An importer is a cluster node that is receiving its first hash slot. It already holds keys, but clients
+// don't list it as a primary yet, so a scan of the primaries misses those keys.
+//
+// While a slot migrates, its owner redirects requests for missing keys to the receiving node. A made-up key
+// in that slot (a routing key) is therefore the way to reach an importer.
 
 // importerCache holds the result of findImporters for one fingerprint.
 type importerCache struct {
@@ -15,45 +19,63 @@ type importerCache struct {
 	keys        []string
 }
 
-// findImporters returns a routing key for each node that is importing its first slot. Such a node holds keys, but clients
-// don't list it as a primary. Only a redirect for a missing key reveals it, so the search probes every slot. The result
-// is cached until keys migrate again.
-func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, error) {
-	hasMigratedKeys := slices.ContainsFunc(f.primaries, func(m flushstate.Migrations) bool { return m.HasSent })
-	if f.ranges == nil || !hasMigratedKeys {
+// findImporters returns a routing key for each importer. The search probes every slot, so its result is
+// cached until the cluster's fingerprint changes.
+func (r *Redis) findImporters(ctx context.Context, current *fingerprint) ([]string, error) {
+	knowsAllPrimaries := current.ranges != nil
+	if !knowsAllPrimaries || !hasMigratedKeys(current.primaries) {
 		return nil, nil
 	}
-	last := r.importers.Load()
-	if last != nil && last.fingerprint.isUnchanged(f) {
-		return last.keys, nil
+
+	cached := r.importers.Load()
+	if cached != nil && cached.fingerprint.isUnchanged(current) {
+		return cached.keys, nil
 	}
-	keys, err := r.probeImporters(ctx, f.primaries)
+
+	keys, err := r.probeImporters(ctx, current.primaries)
 	if err != nil {
 		return nil, err
 	}
-	r.importers.Store(&importerCache{fingerprint: f, keys: keys})
+	r.importers.Store(&importerCache{fingerprint: current, keys: keys})
 	return keys, nil
+}
+
+// hasMigratedKeys reports whether any primary has sent keys to another node.
+func hasMigratedKeys(primaries []flushstate.Migrations) bool {
+	for _, primary := range primaries {
+		if primary.HasSent {
+			return true
+		}
+	}
+	return false
 }
 
 // probeImporters returns a routing key for each node that is importing a slot and is not one of the primaries.
 func (r *Redis) probeImporters(ctx context.Context, primaries []flushstate.Migrations) ([]string, error) {
-	migrating, err := r.probeMigratingSlots(ctx)
+	routingKeys, err := r.probeMigratingSlots(ctx)
 	if err != nil {
 		return nil, err
 	}
-	knownRunIDs := lists.Map(primaries, func(m flushstate.Migrations) string { return m.RunID })
-	var importers []string
-	for _, key := range migrating {
-		info, err := r.ReadInfo(ctx, key, "server") // the key is missing, so this is redirected to the importing node
+
+	seenRunIDs := make(map[string]bool)
+	for _, primary := range primaries {
+		seenRunIDs[primary.RunID] = true
+	}
+
+	var importerKeys []string
+	for _, key := range routingKeys {
+		// The key is missing, so the node that is receiving its slot responds.
+		info, err := r.ReadInfo(ctx, key, "server")
 		if err != nil {
 			return nil, err
 		}
-		if runID := flushstate.ParseMigrations(info).RunID; !slices.Contains(knownRunIDs, runID) {
-			knownRunIDs = append(knownRunIDs, runID)
-			importers = append(importers, key)
+		runID := flushstate.ParseMigrations(info).RunID
+		if !seenRunIDs[runID] {
+			seenRunIDs[runID] = true
+			importerKeys = append(importerKeys, key)
 		}
 	}
-	return importers, nil
+	return importerKeys, nil
 }
 
 // probeMigratingSlots returns a routing key for each migrating slot. It asks for two missing keys in every slot, which a
@@ -63,11 +85,13 @@ func (r *Redis) probeMigratingSlots(ctx context.Context) ([]string, error) {
 	for slot := range keys {
 		keys[slot] = r.keyOfSlot(uint16(slot))
 	}
-	secondKeyInSlot := func(i int) []string { return []string{keys[i] + ":lk-witness"} }
+
+	secondKeyInSlot := func(slot int) []string { return []string{keys[slot] + ":lk-witness"} }
 	replies, err := r.tryEach(ctx, "EXISTS", keys, secondKeyInSlot)
 	if err != nil {
 		return nil, err
 	}
+
 	var migrating []string
 	for slot, reply := range replies {
 		if refusal, _ := reply.(error); script.IsSlotMoving(refusal) {

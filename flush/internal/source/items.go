@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -35,52 +36,80 @@ type PageReader struct {
 
 // Read reads one page from each of the first few keys: at least one, and as many as its limits allow. A key without a
 // cursor is read from the start.
-func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []string, cursors map[string]string) ([]ItemPage, error) {
+func (p *PageReader) Read(
+	ctx context.Context, r *Redis, keyType string, keys []string, cursors map[string]string,
+) ([]ItemPage, error) {
 	if err := r.detectLayout(ctx); err != nil {
 		return nil, err
 	}
+
 	maxItems := min(max(p.MaxItems, MaxKeys), MaxItems)
-	keys, remote := r.firstRun(keys[:min(len(keys), maxItems, MaxBulkKeys)])
-	if !remote || len(keys) == 1 { // one script can access all of these keys
-		return r.readPages(ctx, keyType, keys, cursors, maxItems)
+	keys = lists.Head(keys, min(maxItems, MaxBulkKeys))
+	keys, isRemote := r.firstRun(keys)
+	request := pageRequest{
+		keyType:  keyType,
+		keys:     keys,
+		cursors:  cursors,
+		maxItems: maxItems,
 	}
-	return p.readRemote(ctx, r, keyType, keys, cursors, maxItems)
+
+	if isRemote && len(keys) > 1 {
+		return p.readRemote(ctx, r, request)
+	}
+	return r.readPages(ctx, request)
 }
 
 // readRemote pipelines one script per key. It returns the pages before the first one that exceeds the budget.
-func (p *PageReader) readRemote(ctx context.Context, r *Redis, keyType string, keys []string, cursors map[string]string, maxItems int,
-) ([]ItemPage, error) {
-	keys = keys[:min(len(keys), p.budget.Width())]
-	replies, err := p.budget.Send(len(keys), func(shares []Share) ([]any, error) {
-		calls := make([]Call, len(shares))
-		for i, share := range shares {
-			key := keys[share.Index : share.Index+1]
-			// Each script gets an equal part of maxItems, but no more items than its bytes pay for.
-			itemShare := max(1, min(share.Bytes/itemCost, maxItems/len(shares)+1))
-			calls[i] = Call{Keys: key, Args: pageArgs(keyType, key, cursors, itemShare, share.Argument())}
-		}
-		return r.EvalAll(ctx, itemsScript, calls)
+func (p *PageReader) readRemote(ctx context.Context, r *Redis, request pageRequest) ([]ItemPage, error) {
+	keyCount := min(len(request.keys), p.budget.Width())
+	replies, err := p.budget.Send(keyCount, func(shares []Share) ([]any, error) {
+		return r.EvalAll(ctx, itemsScript, request.splitIntoCalls(shares))
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	var pages []ItemPage
 	for i, reply := range replies {
 		if IsOverShare(reply) {
 			break
 		}
-		page, err := parsePages(reply, keys[i:i+1], cursors, 0)
+		keyPages, err := request.forKey(i).parseReply(reply)
 		if err != nil {
 			return pages, err
 		}
-		pages = append(pages, page...)
+		pages = append(pages, keyPages...)
 	}
 	return pages, nil
 }
 
+// splitIntoCalls returns one script call per share, each for a single key. A call gets an equal part of
+// maxItems, but no more items than fit into the bytes of its share.
+func (req pageRequest) splitIntoCalls(shares []Share) []Call {
+	calls := make([]Call, len(shares))
+	for i, share := range shares {
+		equalPart := req.maxItems/len(shares) + 1
+		itemsThatFit := share.Bytes / itemCost
+
+		single := req.forKey(share.Index)
+		single.maxItems = max(1, min(equalPart, itemsThatFit))
+		calls[i] = Call{Keys: single.keys, Args: single.args(share.Argument())}
+	}
+	return calls
+}
+
+// forKey returns a request for only the key at index i, with maxItems unset.
+func (req pageRequest) forKey(i int) pageRequest {
+	return pageRequest{
+		keyType: req.keyType,
+		keys:    req.keys[i : i+1],
+		cursors: req.cursors,
+	}
+}
+
 // ReadSize returns a key's type and size, as a page without items.
 func (r *Redis) ReadSize(ctx context.Context, keyType, key string) (ItemPage, error) {
-	pages, err := r.readPages(ctx, keyType, []string{key}, nil, 0)
+	pages, err := r.readPages(ctx, pageRequest{keyType: keyType, keys: []string{key}, maxItems: 0})
 	if err != nil {
 		return ItemPage{}, err
 	}
@@ -108,14 +137,18 @@ func (ir *ItemReader) advance(pages []ItemPage) {
 	if ir.cursors == nil {
 		ir.cursors = make(map[string]string)
 	}
+
 	var unfinished []string
-	for _, p := range pages {
-		delete(ir.cursors, p.Key)
-		if p.Next != "" {
-			ir.cursors[p.Key] = p.Next
-			unfinished = append(unfinished, p.Key)
+	for _, page := range pages {
+		isLastPage := page.Next == ""
+		if isLastPage {
+			delete(ir.cursors, page.Key)
+			continue
 		}
+		ir.cursors[page.Key] = page.Next
+		unfinished = append(unfinished, page.Key)
 	}
+
 	ir.Keys = ir.Keys[len(pages):]
 	if len(unfinished) > 0 {
 		ir.Keys = append(unfinished, ir.Keys...)

@@ -11,19 +11,29 @@ import (
 
 var itemsScript = loadScript("items")
 
-// readPages reads pages with a single request, so on a cluster the keys must share a hash slot.
-func (r *Redis) readPages(ctx context.Context, keyType string, keys []string, cursors map[string]string, maxItems int) ([]ItemPage, error) {
-	reply, err := r.Eval(ctx, itemsScript, keys, pageArgs(keyType, keys, cursors, maxItems, strconv.Itoa(MaxScriptBytes))...)
+// A pageRequest asks items.lua for the next page of each key.
+type pageRequest struct {
+	keyType  string
+	keys     []string
+	cursors  map[string]string // by key; a key without a cursor is read from the start
+	maxItems int               // about how many items to read from all keys together
+}
+
+// readPages reads pages with a single script, so on a cluster the keys must share a hash slot.
+func (r *Redis) readPages(ctx context.Context, req pageRequest) ([]ItemPage, error) {
+	args := req.args(strconv.Itoa(MaxScriptBytes))
+	reply, err := r.Eval(ctx, itemsScript, req.keys, args...)
 	if err != nil {
 		return nil, err
 	}
-	return parsePages(reply, keys, cursors, maxItems)
+	return req.parseReply(reply)
 }
 
-func pageArgs(keyType string, keys []string, cursors map[string]string, maxItems int, maxBytes string) []string {
-	args := []string{keyType, strconv.Itoa(maxItems), maxBytes}
-	for _, key := range keys {
-		args = append(args, cmp.Or(cursors[key], "0"))
+// args returns the script's arguments. byteLimit has the format of [Share.Argument].
+func (req pageRequest) args(byteLimit string) []string {
+	args := []string{req.keyType, strconv.Itoa(req.maxItems), byteLimit}
+	for _, key := range req.keys {
+		args = append(args, cmp.Or(req.cursors[key], "0"))
 	}
 	return args
 }
@@ -39,53 +49,63 @@ const (
 // spareItems is extra capacity for a page, because SCAN commands may return more items than requested.
 const spareItems = 8
 
-// parsePages parses a reply of items.lua. expectedItems is a capacity hint for each page.
-func parsePages(reply any, keys []string, cursors map[string]string, expectedItems int) ([]ItemPage, error) {
-	replies, _ := reply.([]any)
-	if len(replies) < 2 || len(replies) > len(keys)+1 { // expect 1 to len(keys) pages, and a byte count
+// parseReply parses the script's reply: one page for each of the first few keys, and then a byte count, which
+// only a Budget uses.
+func (req pageRequest) parseReply(reply any) ([]ItemPage, error) {
+	elements, _ := reply.([]any)
+	pageCount := len(elements) - 1
+	if pageCount < 1 || pageCount > len(req.keys) {
 		return nil, UnexpectedReply(reply)
 	}
-	replies = replies[:len(replies)-1] // the last element is the byte count for Budget.Send
-	pages := make([]ItemPage, len(replies))
-	for i, reply := range replies {
-		v, _ := reply.([]any)
-		if len(v) == 0 {
-			return nil, UnexpectedReply(reply)
+
+	pages := make([]ItemPage, pageCount)
+	for i := range pages {
+		parts, _ := elements[i].([]any)
+		if len(parts) == 0 {
+			return nil, UnexpectedReply(elements[i])
 		}
-		p := &pages[i]
-		p.Key = keys[i]
-		if v[pageType] != "none" {
-			p.Type, _ = v[pageType].(string)
-		}
-		if len(v) < pageItems {
-			continue
-		}
-		p.Size = int(script.Number(v[pageSize]))
-		if v[pageCursor] != "0" {
-			p.Next, _ = v[pageCursor].(string)
-		}
-		p.Items = make([]rows.Item, 0, min(p.Size, expectedItems+spareItems))
-		for _, itemList := range v[pageItems:] {
-			firstPosition := int(script.Number(cursors[p.Key])) // the cursor of a list is an index
-			p.addItems(script.Texts(itemList), firstPosition)
-		}
+		pages[i] = req.parsePage(req.keys[i], parts)
 	}
 	return pages, nil
 }
 
-// addItems appends the items of one SCAN or LRANGE reply. List elements are named by their index in the list, where the
-// page starts at firstPosition.
-func (p *ItemPage) addItems(texts []string, firstPosition int) {
-	kind := p.Type
-	if kind == rows.Hash { // each field is an item, not the hash as a whole
-		kind = rows.Field
+// parsePage parses the page of one key, such as {"set", 900, "17", {"a", "b"}, {"c"}}.
+func (req pageRequest) parsePage(key string, parts []any) ItemPage {
+	page := ItemPage{Key: key}
+	if parts[pageType] != "none" {
+		page.Type, _ = parts[pageType].(string)
 	}
-	before := len(p.Items)
-	p.Items = rows.AppendItems(p.Items, kind, p.Key, texts)
-	if kind != rows.List {
-		return
+	hasRequestedType := len(parts) >= pageItems
+	if !hasRequestedType {
+		return page
 	}
-	for i := before; i < len(p.Items); i++ {
-		p.Items[i].Name = strconv.Itoa(firstPosition + i)
+
+	page.Size = int(script.Number(parts[pageSize]))
+	if parts[pageCursor] != "0" {
+		page.Next, _ = parts[pageCursor].(string)
+	}
+
+	itemKind := page.Type
+	if page.Type == rows.Hash {
+		// Each field is an item, not the hash as a whole.
+		itemKind = rows.Field
+	}
+	page.Items = make([]rows.Item, 0, min(page.Size, req.maxItems+spareItems))
+	for _, itemList := range parts[pageItems:] {
+		page.Items = rows.AppendItems(page.Items, itemKind, key, script.Texts(itemList))
+	}
+
+	if page.Type == rows.List {
+		nameByIndex(page.Items, req.cursors[key])
+	}
+	return page
+}
+
+// nameByIndex names the elements of a page by their index in the whole list. The cursor of a list is the
+// index at which the page starts.
+func nameByIndex(elements []rows.Item, cursor string) {
+	firstIndex := int(script.Number(cursor))
+	for i := range elements {
+		elements[i].Name = strconv.Itoa(firstIndex + i)
 	}
 }

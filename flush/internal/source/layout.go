@@ -50,6 +50,7 @@ func (r *Redis) detectLayout(ctx context.Context) error {
 		}
 		r.layout.Store(layout)
 	}
+
 	if r.layout.Load() == layoutSingle || r.hasOneAddress() {
 		return nil
 	}
@@ -60,29 +61,38 @@ var slotsScript = loadScript("slots")
 
 // probeSlots detects a cluster by using keys from two slots in one request.
 func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
-	if r.job.usesOneSlot() && !r.hasOneAddress() { // all keys are local in either layout
+	// If the job has only one slot, all of its keys are local in either layout.
+	if r.job.usesOneSlot() && !r.hasOneAddress() {
 		return layoutCluster, nil
 	}
-	// The Redis user may lack permission for a made-up key, so there are two candidates: one that matches a mapping
-	// ("" if no mapping has keys in another slot), and one under Lockkeeper's prefix.
-	for _, key := range []string{r.job.OutsideKey, r.job.Prefix + "flush"} {
-		if key == "" {
-			continue
-		}
+
+	for _, key := range r.job.layoutProbeKeys() {
 		_, err := r.runScript(ctx, slotsScript, []string{r.job.OwnKey, key})
-		if err == nil {
+		switch {
+		case err == nil:
 			return layoutSingle, r.refuseShards(ctx)
-		}
-		if IsCrossSlot(err) {
-			_, err := r.clusterConn() // fails if the Conn lacks the methods that a cluster requires
-			return layoutCluster, err
-		}
-		tryNextKey := r.hasOneAddress() && script.Denied(err.Error())
-		if !tryNextKey {
+		case IsCrossSlot(err):
+			return layoutCluster, r.requireClusterConn()
+		case r.hasOneAddress() && script.Denied(err.Error()):
+			continue
+		default:
 			return layoutUnknown, err
 		}
 	}
-	return layoutSingle, nil // both probes were denied, so trust the client; if it is wrong, reads fail with CROSSSLOT
+
+	// Every probe was denied, so trust the client, which knows only one server. If that is wrong, reads
+	// will fail with CROSSSLOT.
+	return layoutSingle, nil
+}
+
+// layoutProbeKeys returns the keys that probeSlots pairs with the job's own key, in turn. The Redis user may
+// lack permission for a made-up key, so one matches a mapping, and another is under Lockkeeper's prefix.
+func (j *Job) layoutProbeKeys() []string {
+	prefixedKey := j.Prefix + "flush"
+	if j.usesOneSlot() {
+		return []string{prefixedKey}
+	}
+	return []string{j.OutsideKey, prefixedKey}
 }
 
 // CheckShards rejects a sharded setup even before the job has data keys to read, because its marks may be on other
@@ -103,8 +113,10 @@ func (r *Redis) refuseShards(ctx context.Context) error {
 		return r.wrapError(err)
 	}
 	if spread == script.OnSeveralServers {
-		return fmt.Errorf("%w or sharded Redis: a proxy or ring client spreads the keys of job %q across several servers; connect to a single server, "+
-			"or give all keys the hash tag {%s} and configure the proxy to route by hash tag", ErrCluster, r.job.Name, core.HashTag(r.job.OwnKey))
+		return fmt.Errorf("%w or sharded Redis: a proxy or ring client spreads the keys of job %q "+
+			"across several servers; connect to a single server, "+
+			"or give all keys the hash tag {%s} and configure the proxy to route by hash tag",
+			ErrCluster, r.job.Name, core.HashTag(r.job.OwnKey))
 	}
 	return nil
 }
@@ -128,7 +140,14 @@ type clusterConn interface {
 func (r *Redis) clusterConn() (clusterConn, error) {
 	conn, ok := r.conn.(clusterConn)
 	if !ok {
-		return nil, fmt.Errorf("%w: the Conn (%T) must implement lockkeeper.Scanner and lockkeeper.Commander", ErrCluster, r.conn)
+		return nil, fmt.Errorf("%w: the Conn (%T) must implement lockkeeper.Scanner and lockkeeper.Commander",
+			ErrCluster, r.conn)
 	}
 	return conn, nil
+}
+
+// requireClusterConn returns an error if the Conn lacks the methods that a cluster requires.
+func (r *Redis) requireClusterConn() error {
+	_, err := r.clusterConn()
+	return err
 }

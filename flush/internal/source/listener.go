@@ -29,29 +29,32 @@ type listener struct {
 // listen subscribes using the first method that the server supports, and returns the error that ends the subscription.
 // Notifications that omit expired hash fields are the last resort.
 func (l *listener) listen(ctx context.Context) error {
-	var notificationsErr, trackingErr error
+	errByMethod := make(map[string]error)
 	watches := l.watches()
-	for i, w := range watches {
-		err := l.listenBy(ctx, w)
-		switch {
-		case l.isLive: // the method worked until now
+	for i, watch := range watches {
+		err := l.listenBy(ctx, watch)
+		if l.isLive {
+			// The subscription worked before it failed, so there is no need for another method.
 			return err
-		case err == errExpiriesOff: // the method works, but omits expired hash fields
-			return l.listenWithFallback(ctx, watches[i+1:], w)
-		case !isUnsupported(err):
-			return err
-		case methodOf(w) == Tracking:
-			trackingErr = err
-		default:
-			notificationsErr = err
 		}
+		if err == errExpiriesOff {
+			// The subscription works but omits expired hash fields, which another one may report.
+			untried := watches[i+1:]
+			return l.listenWithFallback(ctx, untried, watch)
+		}
+		if !isUnsupported(err) {
+			return err
+		}
+		errByMethod[methodOf(watch)] = err
 	}
-	return fmt.Errorf("%v; CLIENT TRACKING failed: %v", notificationsErr, trackingErr)
+	return fmt.Errorf("%v; CLIENT TRACKING failed: %v", errByMethod[Notifications], errByMethod[Tracking])
 }
 
 // listenWithFallback uses the first of the preferred subscriptions that works. If all fail, for whatever reason, it settles
 // for fallback, which omits expired hash fields.
-func (l *listener) listenWithFallback(ctx context.Context, preferred []lockkeeper.Watch, fallback lockkeeper.Watch) error {
+func (l *listener) listenWithFallback(
+	ctx context.Context, preferred []lockkeeper.Watch, fallback lockkeeper.Watch,
+) error {
 	for _, w := range preferred {
 		err := l.listenBy(ctx, w)
 		if l.isLive {
@@ -76,32 +79,51 @@ func isUnsupported(err error) bool {
 }
 
 // listenBy subscribes, and probes the subscription until something fails.
-func (l *listener) listenBy(ctx context.Context, w lockkeeper.Watch) error {
-	// Without a token or commands, the script does nothing, but the request makes a cluster client refresh which
-	// primary owns the key.
-	if _, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, ""); err != nil {
+func (l *listener) listenBy(ctx context.Context, watch lockkeeper.Watch) error {
+	if err := l.refreshRouting(ctx); err != nil {
 		return err
 	}
-	var watch sync.WaitGroup
-	defer watch.Wait()
+
+	// The subscription runs in the background. When it ends, it cancels ctx, which stops the probes.
+	var subscription sync.WaitGroup
+	defer subscription.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ready := make(chan struct{})
-	onReady := func() { close(ready) }
-	watch.Go(func() {
-		err := script.Catch(func() error { return l.watcher.Watch(ctx, w, onReady, l.receive) })
-		select {
-		case <-ready:
-			err = fmt.Errorf("the subscription has ended: %w", err)
-		default:
-		}
+	subscription.Go(func() {
+		err := l.runSubscription(ctx, watch, ready)
 		cancel(err)
 	})
-	err := l.probeUntilFailure(ctx, ready, methodOf(w))
-	if ctx.Err() != nil { // err is only a consequence of the cancellation
+
+	err := l.probeUntilFailure(ctx, ready, methodOf(watch))
+	if ctx.Err() != nil {
+		// The probe's error is only a consequence of the cancellation.
 		return context.Cause(ctx)
 	}
 	return err
+}
+
+// refreshRouting makes a cluster client find out which primary owns the probe key now, by sending a request
+// for that key. Without a token or commands, the script does nothing.
+func (l *listener) refreshRouting(ctx context.Context) error {
+	_, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, noToken)
+	return err
+}
+
+// runSubscription subscribes, closes ready once the server has confirmed that, and passes messages to
+// l.receive until the subscription ends.
+func (l *listener) runSubscription(ctx context.Context, watch lockkeeper.Watch, ready chan struct{}) error {
+	onReady := func() { close(ready) }
+	err := script.Catch(func() error {
+		return l.watcher.Watch(ctx, watch, onReady, l.receive)
+	})
+
+	select {
+	case <-ready:
+		return fmt.Errorf("the subscription has ended: %w", err)
+	default:
+		return err
+	}
 }
 
 // probeUntilFailure waits until the subscription is ready, then probes it every probeInterval.

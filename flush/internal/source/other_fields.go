@@ -30,33 +30,40 @@ func (r *Reader) addOtherFields(ctx context.Context, keys []string, values []row
 			sparse = append(sparse, sparseHash{key: keys[i], value: &values[i]})
 		}
 	}
+
 	readLocal := func(hashes []sparseHash) ([]any, error) { return r.readLocalOtherFields(ctx, hashes) }
 	readRemote := func(hashes []sparseHash) ([]any, error) { return r.readRemoteOtherFields(ctx, hashes) }
-	replies, err := askBySlot(r.Redis, sparse, sparseHash.name, readLocal, readRemote)
+	replies, err := mapByLocality(r.Redis, sparse, sparseHash.name, readLocal, readRemote)
 	if err != nil {
 		return err
 	}
+
 	for i, reply := range replies {
 		sparse[i].value.OtherFields = script.Texts(reply)
 	}
 	return nil
 }
 
+// readLocalOtherFields returns one reply per hash. It reads many hashes with each script.
 func (r *Reader) readLocalOtherFields(ctx context.Context, hashes []sparseHash) ([]any, error) {
 	var replies []any
 	for len(hashes) > 0 {
-		chunk := hashes[:min(MaxKeys, len(hashes))]
+		chunk := lists.Head(hashes, MaxKeys)
 		keys := lists.Map(chunk, sparseHash.name)
-		read, err := r.Redis.evalUpTo(ctx, othersScript, len(keys), keys, r.otherFieldsArgs(chunk)...)
+		args := r.otherFieldsArgs(chunk)
+		chunkReplies, err := r.Redis.evalUpTo(ctx, othersScript, len(keys), keys, args...)
 		if err != nil {
 			return nil, err
 		}
-		replies = append(replies, read...)
-		hashes = hashes[len(read):] // the script may have stopped at its byte limit
+		replies = append(replies, chunkReplies...)
+
+		// The script may have reached its byte limit before the end of the chunk.
+		hashes = hashes[len(chunkReplies):]
 	}
 	return replies, nil
 }
 
+// readRemoteOtherFields returns one reply per hash. It runs a separate script for each.
 func (r *Reader) readRemoteOtherFields(ctx context.Context, hashes []sparseHash) ([]any, error) {
 	keys := lists.Map(hashes, sparseHash.name)
 	replies, err := r.Redis.EvalEach(ctx, othersScript, keys, func(i int) []string {
@@ -65,9 +72,11 @@ func (r *Reader) readRemoteOtherFields(ctx context.Context, hashes []sparseHash)
 	if err != nil {
 		return nil, err
 	}
+
+	// The script returns a list with one result per key. Each call had a single key, so unwrap its result.
 	for i, reply := range replies {
-		if list, _ := reply.([]any); len(list) == 1 { // the script returns one result per key, and each call had one key
-			replies[i] = list[0]
+		if results, _ := reply.([]any); len(results) == 1 {
+			replies[i] = results[0]
 		}
 	}
 	return replies, nil

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -29,36 +30,49 @@ func (r *Redis) CommandEach(ctx context.Context, name string, keys []string) ([]
 
 // tryEach runs a command on each key. If Redis rejects a command, the error is returned as that key's reply, and tryEach
 // itself succeeds.
-func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf func(index int) []string) ([]any, error) {
+func (r *Redis) tryEach(
+	ctx context.Context, name string, keys []string, argsOf func(index int) []string,
+) ([]any, error) {
 	// A Command's Head is the words before its key, and its Tail is those after it.
 	head := []string{name}
 	commands := make([]lockkeeper.Command, len(keys))
 	for i, key := range keys {
 		commands[i] = lockkeeper.Command{Head: head, Key: key, Tail: argsOf(i)}
 	}
+
 	if pipeliner, ok := r.conn.(lockkeeper.Pipeliner); ok {
 		return r.runPipeline(ctx, pipeliner, commands)
 	}
 	if len(keys) == 0 {
 		return nil, nil
 	}
+
 	conn, err := r.clusterConn()
 	if err != nil {
 		return nil, err
 	}
-	return MapConcurrently(commands, func(c lockkeeper.Command) (any, error) { return r.tryCommand(ctx, conn, name, c.Key, c.Tail) })
+	return MapConcurrently(commands, func(command lockkeeper.Command) (any, error) {
+		return r.tryCommand(ctx, conn, name, command.Key, command.Tail)
+	})
 }
 
 // tryCommand runs a plain command. If the server refuses it, the reply is the error.
-func (r *Redis) tryCommand(ctx context.Context, conn lockkeeper.Commander, name, key string, args []string) (reply any, err error) {
+func (r *Redis) tryCommand(
+	ctx context.Context, conn lockkeeper.Commander, name, key string, args []string,
+) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	err = script.Catch(func() (err error) {
+
+	var reply any
+	err := script.Catch(func() (err error) {
 		reply, err = conn.Command(ctx, name, key, args...)
 		return err
 	})
-	if errors.As(err, new(*lockkeeper.ReplyError)) {
-		return err, nil // an error reply is a result, not a failed request
+
+	var refusal *lockkeeper.ReplyError
+	if errors.As(err, &refusal) {
+		// As in a pipeline, an error reply is a result, not a failed request.
+		return err, nil
 	}
 	if err != nil {
 		return nil, r.wrapError(err)
@@ -68,7 +82,9 @@ func (r *Redis) tryCommand(ctx context.Context, conn lockkeeper.Commander, name,
 
 // EvalEach runs a script once for each key, and returns the replies. argsOf returns the arguments for keys[index]. As
 // with EvalAll, a call may be made twice.
-func (r *Redis) EvalEach(ctx context.Context, s *script.Script, keys []string, argsOf func(index int) []string) ([]any, error) {
+func (r *Redis) EvalEach(
+	ctx context.Context, s *script.Script, keys []string, argsOf func(index int) []string,
+) ([]any, error) {
 	calls := make([]Call, len(keys))
 	for i := range keys {
 		calls[i] = Call{Keys: keys[i : i+1], Args: argsOf(i)}
@@ -84,8 +100,11 @@ type Call struct{ Keys, Args []string }
 func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]any, error) {
 	pipeliner, hasPipelines := r.conn.(lockkeeper.Pipeliner)
 	if !hasPipelines || len(calls) == 1 {
-		return MapConcurrently(calls, func(c Call) (any, error) { return r.Eval(ctx, s, c.Keys, c.Args...) })
+		return MapConcurrently(calls, func(c Call) (any, error) {
+			return r.Eval(ctx, s, c.Keys, c.Args...)
+		})
 	}
+
 	replies := make([]any, 0, len(calls))
 	for chunk := range slices.Chunk(calls, MaxBulkKeys) {
 		answers, err := r.evalInPipeline(ctx, pipeliner, s, chunk)
@@ -97,42 +116,89 @@ func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]
 	return replies, nil
 }
 
-// evalInPipeline pipelines calls and retries those that a server rejects. The first few rejected calls are sent
-// individually, which either loads a missing script or surfaces the error. The rest go into the next pipeline. The number
-// of individual calls quadruples each round, so the loop ends even if every pipeline is rejected.
-func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s *script.Script, calls []Call) ([]any, error) {
-	replies := make([]any, len(calls))
-	pending := make([]int, len(calls)) // indexes into calls
-	for i := range pending {
-		pending[i] = i
+// evalInPipeline pipelines calls, and retries those that a server rejects.
+//
+// A pipeline names the script only by its SHA, which a server may not know yet. The first few rejected calls
+// are therefore sent individually, which either loads the script or surfaces the error. The rest go into the
+// next pipeline. Each round sends more calls individually, so the loop ends even if every pipeline is rejected.
+func (r *Redis) evalInPipeline(
+	ctx context.Context, conn lockkeeper.Pipeliner, s *script.Script, calls []Call,
+) ([]any, error) {
+	group := &callGroup{
+		redis:   r,
+		conn:    conn,
+		script:  s,
+		calls:   calls,
+		replies: make([]any, len(calls)),
 	}
+
+	pending := group.allIndexes()
 	for maxIndividual := 1; len(pending) > 0; maxIndividual *= 4 {
-		commands := make([]lockkeeper.Command, len(pending))
-		for n, callIndex := range pending {
-			commands[n] = r.evalCommand(s, calls[callIndex])
-		}
-		answers, err := r.runPipeline(ctx, conn, commands)
+		rejected, err := group.sendPipelined(ctx, pending)
 		if err != nil {
 			return nil, err
 		}
-		var refused []int
-		for n, callIndex := range pending {
-			replies[callIndex] = answers[n]
-			if _, isRefused := answers[n].(error); isRefused {
-				refused = append(refused, callIndex)
-			}
-		}
-		individual := refused[:min(maxIndividual, len(refused))]
-		answers, err = MapConcurrently(individual, func(i int) (any, error) { return r.Eval(ctx, s, calls[i].Keys, calls[i].Args...) })
-		if err != nil {
+
+		individual := lists.Head(rejected, maxIndividual)
+		if err := group.sendIndividually(ctx, individual); err != nil {
 			return nil, err
 		}
-		for n, callIndex := range individual {
-			replies[callIndex] = answers[n]
-		}
-		pending = refused[len(individual):]
+		pending = rejected[len(individual):]
 	}
-	return replies, nil
+	return group.replies, nil
+}
+
+// A callGroup holds calls of one script, and the latest reply to each. Its methods identify calls by index.
+type callGroup struct {
+	redis   *Redis
+	conn    lockkeeper.Pipeliner
+	script  *script.Script
+	calls   []Call
+	replies []any
+}
+
+func (g *callGroup) allIndexes() []int {
+	indexes := make([]int, len(g.calls))
+	for i := range indexes {
+		indexes[i] = i
+	}
+	return indexes
+}
+
+// sendPipelined sends some of the calls in a pipeline, and returns those that got an error reply.
+func (g *callGroup) sendPipelined(ctx context.Context, indexes []int) (rejected []int, err error) {
+	commands := make([]lockkeeper.Command, 0, len(indexes))
+	for _, callIndex := range indexes {
+		commands = append(commands, g.redis.evalCommand(g.script, g.calls[callIndex]))
+	}
+	replies, err := g.redis.runPipeline(ctx, g.conn, commands)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, callIndex := range indexes {
+		g.replies[callIndex] = replies[i]
+		if _, isError := replies[i].(error); isError {
+			rejected = append(rejected, callIndex)
+		}
+	}
+	return rejected, nil
+}
+
+// sendIndividually sends some of the calls as separate requests, and fails if any of them does.
+func (g *callGroup) sendIndividually(ctx context.Context, indexes []int) error {
+	replies, err := MapConcurrently(indexes, func(callIndex int) (any, error) {
+		call := g.calls[callIndex]
+		return g.redis.Eval(ctx, g.script, call.Keys, call.Args...)
+	})
+	if err != nil {
+		return err
+	}
+
+	for i, callIndex := range indexes {
+		g.replies[callIndex] = replies[i]
+	}
+	return nil
 }
 
 func (r *Redis) evalCommand(s *script.Script, c Call) lockkeeper.Command {
@@ -144,24 +210,34 @@ func (r *Redis) evalCommand(s *script.Script, c Call) lockkeeper.Command {
 }
 
 // runPipeline sends commands, MaxBulkKeys of them at a time.
-func (r *Redis) runPipeline(ctx context.Context, conn lockkeeper.Pipeliner, commands []lockkeeper.Command) (replies []any, err error) {
+func (r *Redis) runPipeline(
+	ctx context.Context, conn lockkeeper.Pipeliner, commands []lockkeeper.Command,
+) ([]any, error) {
+	var replies []any
 	for chunk := range slices.Chunk(commands, MaxBulkKeys) {
-		ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
-		err := script.Catch(func() error {
-			answers, err := conn.Pipeline(ctx, chunk)
-			if err != nil {
-				return err
-			}
-			if len(answers) != len(chunk) {
-				return UnexpectedReply(answers)
-			}
-			replies = append(replies, answers...)
-			return nil
-		})
-		cancel()
+		chunkReplies, err := sendChunk(ctx, conn, chunk)
 		if err != nil {
 			return nil, r.wrapError(err)
 		}
+		replies = append(replies, chunkReplies...)
+	}
+	return replies, nil
+}
+
+// sendChunk sends a single pipeline. It turns a panic of the Redis client into an error.
+func sendChunk(
+	ctx context.Context, conn lockkeeper.Pipeliner, commands []lockkeeper.Command,
+) (replies []any, err error) {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	defer script.Recover(&err)
+
+	replies, err = conn.Pipeline(ctx, commands)
+	if err != nil {
+		return nil, err
+	}
+	if len(replies) != len(commands) {
+		return nil, UnexpectedReply(replies)
 	}
 	return replies, nil
 }

@@ -19,7 +19,12 @@ var probeScript = loadScript("probe")
 
 // probeCommands maps each key type to a command that writes it. The notification has the same name as the command.
 var probeCommands = map[string]string{
-	rows.String: "set", rows.Hash: "hset", rows.Set: "sadd", rows.SortedSet: "zadd", rows.List: "rpush", rows.Stream: "xadd",
+	rows.String:    "set",
+	rows.Hash:      "hset",
+	rows.Set:       "sadd",
+	rows.SortedSet: "zadd",
+	rows.List:      "rpush",
+	rows.Stream:    "xadd",
 }
 
 var (
@@ -39,37 +44,57 @@ func (l *listener) probe(ctx context.Context, method string) error {
 
 // probeNotifications writes the probe key once per mapped key type, because notifications can be enabled per type.
 func (l *listener) probeNotifications(ctx context.Context) error {
-	var commands []string
-	for _, m := range l.feed.Mappers {
-		if command := probeCommands[m.Type]; !slices.Contains(commands, command) {
-			commands = append(commands, command)
-		}
-	}
+	commands := probeCommandsFor(l.feed.Mappers)
 	reply, err := l.sendProbe(ctx, rand.Text(), commands)
 	if err != nil {
 		return err
 	}
-	for _, event := range append(commands, "del") { // the script deletes the key after each write
+
+	// The script deletes the key after each write, so it also causes a "del" event.
+	expectedEvents := append(commands, "del")
+	for _, event := range expectedEvents {
 		if !l.probeState.hasEvent(event) {
 			return errNotificationsOff
 		}
 	}
-	// Valkey 9 reports expired hash fields only if "expired" events are enabled, so there the script also expires a hash.
-	const hasExpiredAHash = 2 // the script's reply in that case
-	missedExpiry := script.Number(reply) == hasExpiredAHash && !l.probeState.hasEvent("expired")
-	if missedExpiry && !l.missesExpiredFields {
+	return l.checkExpiryEvents(reply)
+}
+
+// probeCommandsFor returns one write command for each distinct key type of the mappers.
+func probeCommandsFor(mappers []*rows.Mapper) []string {
+	var commands []string
+	for _, mapper := range mappers {
+		command := probeCommands[mapper.Type]
+		if !slices.Contains(commands, command) {
+			commands = append(commands, command)
+		}
+	}
+	return commands
+}
+
+// checkExpiryEvents returns an error if the last probe contradicts l.missesExpiredFields. Even an improvement
+// ends the subscription, because the Coverage that it has reported is then out of date.
+func (l *listener) checkExpiryEvents(probeReply any) error {
+	// Valkey 9 reports expired hash fields only if "expired" events are enabled. To test that, the script
+	// also lets a hash expire there, and says so with this reply.
+	const hasExpiredAHash = 2
+	missedExpiry := script.Number(probeReply) == hasExpiredAHash && !l.probeState.hasEvent("expired")
+
+	if missedExpiry == l.missesExpiredFields {
+		return nil
+	}
+	if missedExpiry {
 		return errExpiriesOff
 	}
-	if !missedExpiry && l.missesExpiredFields { // end the subscription, because the Coverage that it reported is out of date
-		return errExpiriesOn
-	}
-	return nil
+	return errExpiriesOn
 }
 
 // sendProbe runs the commands on the probe key, waits for the probe's last message, and returns the script's reply.
 func (l *listener) sendProbe(ctx context.Context, token string, commands []string) (any, error) {
 	done := l.probeState.begin(token)
-	reply, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, append([]string{token}, commands...)...)
+
+	args := append([]string{token}, commands...)
+	reply, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, args...)
 	if err != nil {
 		return nil, err
 	}

@@ -28,41 +28,55 @@ func (r *Reader) readCommand() (name string, args []string) {
 	return words[0], words[1:]
 }
 
-// readByCommand reads one key with a plain command. If the key is missing or has another type, the script finds
-// that out.
-func (r *Reader) readByCommand(ctx context.Context, conn lockkeeper.Commander, key string) ([]rows.Value, error) {
-	if !r.isWholeHash() { // clients return a whole hash as a map, so only the script reads it
-		name, args := r.readCommand()
-		reply, err := r.Redis.tryCommand(ctx, conn, name, key, args)
-		if err != nil {
-			return nil, err
-		}
-		if v := r.parseCommandReply(reply); v.Exists() {
-			return []rows.Value{v}, nil
-		}
+// readByCommand reads one key with a plain command. If that yields no value, it runs the script, which tells
+// a missing key from one of another type.
+func (r *Reader) readByCommand(ctx context.Context, conn lockkeeper.Commander, key string) (rows.Value, error) {
+	if r.isWholeHash() {
+		// Clients return the reply to HGETALL as a map, which parseCommandReply doesn't handle.
+		return r.readOneByScript(ctx, key)
 	}
+
+	name, args := r.readCommand()
+	reply, err := r.Redis.tryCommand(ctx, conn, name, key, args)
+	if err != nil {
+		return rows.Value{}, err
+	}
+	if v := r.parseCommandReply(reply); v.Exists() {
+		return v, nil
+	}
+	return r.readOneByScript(ctx, key)
+}
+
+// readOneByScript reads one key with the script, even if it is large.
+func (r *Reader) readOneByScript(ctx context.Context, key string) (rows.Value, error) {
 	const noElementLimit = math.MaxInt32
-	values, _, err := r.readByScript(ctx, []string{key}, oneValueLimit, noElementLimit)
-	return values, err
+	read, err := r.readByScript(ctx, []string{key}, oneValueLimit, noElementLimit)
+	if err != nil {
+		return rows.Value{}, err
+	}
+	return read.values[0], nil
 }
 
 // parseCommandReply parses the reply to readCommand. An error or an empty reply gives a value that does not exist.
 func (r *Reader) parseCommandReply(reply any) rows.Value {
-	var list []any
+	var items []any
 	switch reply := reply.(type) {
 	case []any:
-		list = reply
+		items = reply
 	case string:
-		list = []any{reply}
+		items = []any{reply}
 	}
-	hasValue := slices.ContainsFunc(list, func(item any) bool { return item != nil })
-	switch {
-	case !hasValue:
+
+	// For a missing key, HMGET returns a nil for each field.
+	hasValue := slices.ContainsFunc(items, func(item any) bool { return item != nil })
+	if !hasValue {
 		return rows.Value{}
-	case r.Mapper.IsCollection():
-		return parseElements(r.Mapper.Type, list)
 	}
-	return parseFields(r.Mapper.Type, list)
+
+	if r.Mapper.IsCollection() {
+		return parseElements(r.Mapper.Type, items)
+	}
+	return parseFields(r.Mapper.Type, items)
 }
 
 // parseFields parses a list of texts and numbers, in which nil is a missing field.

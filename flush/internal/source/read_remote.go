@@ -6,48 +6,74 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// readByPipeline reads remote keys in two steps. It first tries plain commands, if the mapping reads strings or selected
-// hash fields. It then runs the script on each key that has no value yet: collections, missing keys and keys of another
-// type.
+// readByPipeline reads remote keys with up to two pipelines. The first has plain commands. The second runs the
+// script on each key that has no value yet: collections, missing keys and keys of another type.
 //
-// If a key has too many elements for the script, readByPipeline returns the values before it and sets nextIsLarge.
-func (r *Reader) readByPipeline(ctx context.Context, keys []string) (values []rows.Value, nextIsLarge bool, err error) {
-	replies := make([]any, len(keys))
-	if r.isStringOrFields() {
-		name, args := r.readCommand()
-		replies, err = r.Redis.tryEach(ctx, name, keys, func(int) []string { return args })
-		if err != nil {
-			return nil, false, err
+// The result ends before the first key that has too many elements for the script.
+func (r *Reader) readByPipeline(ctx context.Context, keys []string) (bulkRead, error) {
+	values, err := r.readEachByCommand(ctx, keys)
+	if err != nil {
+		return bulkRead{}, err
+	}
+
+	var unreadKeys []string
+	for i, key := range keys {
+		if !values[i].Exists() {
+			unreadKeys = append(unreadKeys, key)
 		}
 	}
-	values = make([]rows.Value, len(keys))
-	var unread []string
+
+	args := r.scriptArgs(oneValueLimit, maxScriptElements)
+	replies, err := r.Redis.EvalEach(ctx, readScript, unreadKeys, sameArgs(args))
+	if err != nil {
+		return bulkRead{}, err
+	}
+	return r.fillUnreadValues(values, replies)
+}
+
+// readEachByCommand returns one value per key, which is zero if a plain command can't read it. It doesn't
+// request collections, because their elements have to be counted first.
+func (r *Reader) readEachByCommand(ctx context.Context, keys []string) ([]rows.Value, error) {
+	values := make([]rows.Value, len(keys))
+	if !r.isStringOrFields() {
+		return values, nil
+	}
+
+	name, args := r.readCommand()
+	replies, err := r.Redis.tryEach(ctx, name, keys, sameArgs(args))
+	if err != nil {
+		return nil, err
+	}
 	for i, reply := range replies {
 		values[i] = r.parseCommandReply(reply)
-		if !values[i].Exists() {
-			unread = append(unread, keys[i])
-		}
 	}
-	args := r.scriptArgs(oneValueLimit, maxScriptElements)
-	scriptReplies, err := r.Redis.EvalEach(ctx, readScript, unread, func(int) []string { return args })
-	if err != nil {
-		return nil, false, err
-	}
+	return values, nil
+}
+
+// fillUnreadValues replaces each zero value with the next of the script's replies.
+func (r *Reader) fillUnreadValues(values []rows.Value, replies []any) (bulkRead, error) {
 	for i := range values {
 		if values[i].Exists() {
 			continue
 		}
-		reply := scriptReplies[0] // there is one reply per unread key, in order
-		scriptReplies = scriptReplies[1:]
-		list, _ := reply.([]any)
-		if len(list) != 1 {
-			return nil, false, UnexpectedReply(reply)
+		reply := replies[0]
+		replies = replies[1:]
+
+		// The script returns one result per key, and each call had a single key.
+		results, _ := reply.([]any)
+		if len(results) != 1 {
+			return bulkRead{}, UnexpectedReply(reply)
 		}
-		parsed, isLarge := r.parseScriptReplies(list)
-		if isLarge {
-			return values[:i], true, nil
+		read := r.parseScriptReplies(results)
+		if read.nextIsLarge {
+			return bulkRead{values: values[:i], nextIsLarge: true}, nil
 		}
-		values[i] = parsed[0]
+		values[i] = read.values[0]
 	}
-	return values, false, nil
+	return bulkRead{values: values}, nil
+}
+
+// sameArgs gives every key of a pipeline the same arguments.
+func sameArgs(args []string) func(index int) []string {
+	return func(int) []string { return args }
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -18,47 +19,103 @@ const (
 // oneValueLimit is the byte limit for reading a single key. The script always returns its first value, whatever the size.
 const oneValueLimit = 1
 
-// readValueRound reads the values of the first few keys. It reads small values in bulk, with the script or a pipeline. If
-// that stops at a large value, it reads that one value with a plain command.
+// readValueRound reads the values of the first few keys. It reads small values in bulk. If that stops at a
+// large value, it reads that one value with a plain command.
 func (r *Reader) readValueRound(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
-	keys, remote := r.Redis.firstRun(keys)
-	commander, hasCommands := r.Redis.conn.(lockkeeper.Commander)
-	expectSmall := r.lastWasSmall.Load()
-	usePipeline := remote && expectSmall
-	if remote && !usePipeline { // one script can't read keys from several slots
+	keys, isRemote := r.Redis.firstRun(keys)
+	strategy := r.chooseStrategy(keys[0])
+	if isRemote && strategy != smallByPipeline {
+		// Only a pipeline can read keys from several hash slots.
 		keys = keys[:1]
 	}
-	if !usePipeline && !hasCommands { // the script must read large values too
-		values, _, err := r.readByScript(ctx, keys, maxBytes, r.Mapper.Limit)
-		return values, err
-	}
-	var values []rows.Value
-	var nextIsLarge bool
-	var err error
-	switch {
-	case usePipeline:
-		values, nextIsLarge, err = r.readByPipeline(ctx, keys[:min(len(keys), r.budget.Width())])
-	case expectSmall:
-		values, nextIsLarge, err = r.readByScript(ctx, keys, maxBytes, maxScriptElements)
-	case r.isStringOrFields(): // probably large, and there are no elements to count first
-		nextIsLarge = true
-	default: // probably a large collection
-		const onlyCountElements = 0 // with this limit, the script stops before a collection instead of reading it
-		values, nextIsLarge, err = r.readByScript(ctx, keys, maxBytes, onlyCountElements)
-	}
+
+	bulk, err := r.readBulk(ctx, strategy, keys, maxBytes)
 	if err != nil {
 		return nil, err
 	}
-	if nextIsLarge {
-		large, err := r.readByCommand(ctx, commander, keys[len(values)])
+	values := bulk.values
+	if strategy == allByScript {
+		return values, nil
+	}
+
+	if bulk.nextIsLarge {
+		commander, _ := r.Redis.conn.(lockkeeper.Commander)
+		largeKey := keys[len(values)]
+		large, err := r.readByCommand(ctx, commander, largeKey)
 		if err != nil {
 			return nil, err
 		}
-		values = append(values, large...)
+		values = append(values, large)
 	}
-	r.lastWasSmall.Store(rows.Size(values[len(values)-1]) < largeValueBytes)
-	if remote {
+
+	// The sizes of these values determine the strategy and the width of the next round.
+	lastSize := rows.Size(values[len(values)-1])
+	r.lastWasSmall.Store(lastSize < largeValueBytes)
+	if isRemote {
 		r.budget.adjustWidth(len(values), rows.Size(values...), MaxBulkKeys)
 	}
 	return values, nil
+}
+
+// A readStrategy says which values a round expects, and how it reads them.
+type readStrategy int
+
+const (
+	smallByScript   readStrategy = iota // small values of local keys
+	smallByPipeline                     // small values of remote keys
+	largeByCommand                      // a single large value
+	allByScript                         // values of any size, because the Conn can't send plain commands
+)
+
+// chooseStrategy assumes that the next values are about as large as the last one.
+func (r *Reader) chooseStrategy(firstKey string) readStrategy {
+	_, hasCommands := r.Redis.conn.(lockkeeper.Commander)
+	expectSmall := r.lastWasSmall.Load()
+
+	switch {
+	case expectSmall && r.Redis.isRemote(firstKey):
+		return smallByPipeline
+	case !hasCommands:
+		return allByScript
+	case expectSmall:
+		return smallByScript
+	default:
+		return largeByCommand
+	}
+}
+
+// A bulkRead holds the values of the first few keys of a request.
+type bulkRead struct {
+	values []rows.Value
+
+	// nextIsLarge means that reading stopped at the key after these values, which needs a plain command.
+	nextIsLarge bool
+}
+
+// readBulk reads the values that come before the first large one.
+func (r *Reader) readBulk(
+	ctx context.Context, strategy readStrategy, keys []string, maxBytes int,
+) (bulkRead, error) {
+	switch strategy {
+	case smallByScript:
+		return r.readByScript(ctx, keys, maxBytes, maxScriptElements)
+	case smallByPipeline:
+		return r.readByPipeline(ctx, lists.Head(keys, r.budget.Width()))
+	case largeByCommand:
+		return r.findLargeKey(ctx, keys, maxBytes)
+	default: // allByScript
+		return r.readByScript(ctx, keys, maxBytes, r.Mapper.Limit)
+	}
+}
+
+// findLargeKey stops at the first key to read with a plain command. For collections, the script first counts
+// the elements, so that a key with more than the mapping's limit is not fetched.
+func (r *Reader) findLargeKey(ctx context.Context, keys []string, maxBytes int) (bulkRead, error) {
+	if r.isStringOrFields() {
+		return bulkRead{nextIsLarge: true}, nil
+	}
+
+	// With a limit of zero elements, the script stops before a collection instead of reading it.
+	const onlyCountElements = 0
+	return r.readByScript(ctx, keys, maxBytes, onlyCountElements)
 }

@@ -11,48 +11,67 @@ import (
 
 var readScript = loadScript("read")
 
-// scriptArgs returns the arguments for read.lua: the kind of key, the byte limit and maxElements, followed by either the
-// mapped hash fields or the mapping's own limit on the elements of a key.
-func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
-	m := r.Mapper
-	scriptBytes := MaxScriptBytes
-	if r.isStringOrFields() {
-		scriptBytes = maxFieldBytes // higher, because strings and fields are cheaper to read than elements
-	}
-	kind := m.Type
-	if r.isWholeHash() {
-		kind = "fields" // selects HGETALL, whereas "hash" selects HMGET
-	}
-	args := []string{kind, strconv.Itoa(min(maxBytes, scriptBytes)), strconv.Itoa(maxElements)}
-	if r.readsFields() {
-		return append(args, m.Fields...)
-	}
-	return append(args, strconv.Itoa(m.Limit))
-}
-
 // readByScript reads keys in order with one request, until it reaches the byte limit. It also stops before a key with
 // more than maxElements elements, which it reports as nextIsLarge.
-func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxElements int) (values []rows.Value, nextIsLarge bool, err error) {
-	args := r.scriptArgs(maxBytes, maxElements)
-	// Redis returns a hash's values much faster if the script joins them into one string.
-	joins := r.readsFields() && len(r.Mapper.Fields) > 1 && !r.separatorSeen.Load()
-	if joins {
-		const separatorArg = 2 // replaces maxElements, which doesn't apply to mapped fields
-		args[separatorArg] = fieldSeparator
+func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxElements int) (bulkRead, error) {
+	if r.canJoinFields() {
+		read, err := r.runReadScript(ctx, keys, r.joinedFieldsArgs(maxBytes))
+		if err != nil {
+			return bulkRead{}, err
+		}
+		if ok := splitJoinedFields(read.values, len(r.Mapper.Fields)); ok {
+			return read, nil
+		}
+
+		// A value contains the separator, so read the fields separately, now and in all later calls.
+		r.separatorSeen.Store(true)
 	}
+	return r.runReadScript(ctx, keys, r.scriptArgs(maxBytes, maxElements))
+}
+
+// canJoinFields reports whether the script may join the values of a hash into one string, which Redis returns
+// much faster than a list.
+func (r *Reader) canJoinFields() bool {
+	return r.readsFields() && len(r.Mapper.Fields) > 1 && !r.separatorSeen.Load()
+}
+
+// joinedFieldsArgs returns the arguments that make read.lua join the mapped fields of each hash.
+func (r *Reader) joinedFieldsArgs(maxBytes int) []string {
+	args := []string{r.Mapper.Type, r.byteLimitArg(maxBytes), fieldSeparator}
+	return append(args, r.Mapper.Fields...)
+}
+
+// scriptArgs returns the usual arguments for read.lua: the kind of key, the byte limit and maxElements,
+// followed by either the mapped hash fields or the mapping's own limit on the elements of a key.
+func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
+	kind := r.Mapper.Type
+	if r.isWholeHash() {
+		// The script uses HGETALL for the kind "fields", and HMGET for "hash".
+		kind = "fields"
+	}
+
+	args := []string{kind, r.byteLimitArg(maxBytes), strconv.Itoa(maxElements)}
+	if r.readsFields() {
+		return append(args, r.Mapper.Fields...)
+	}
+	return append(args, strconv.Itoa(r.Mapper.Limit))
+}
+
+// byteLimitArg caps maxBytes at what one script may read. The cap is higher for strings and fields, because
+// they are cheaper to read than elements.
+func (r *Reader) byteLimitArg(maxBytes int) string {
+	if r.isStringOrFields() {
+		return strconv.Itoa(min(maxBytes, maxFieldBytes))
+	}
+	return strconv.Itoa(min(maxBytes, MaxScriptBytes))
+}
+
+func (r *Reader) runReadScript(ctx context.Context, keys, args []string) (bulkRead, error) {
 	replies, err := r.Redis.evalUpTo(ctx, readScript, len(keys), keys, args...)
 	if err != nil {
-		return nil, false, err
+		return bulkRead{}, err
 	}
-	values, nextIsLarge = r.parseScriptReplies(replies)
-	if !joins {
-		return values, nextIsLarge, nil
-	}
-	if ok := splitJoinedFields(values, len(r.Mapper.Fields)); !ok {
-		r.separatorSeen.Store(true) // makes this retry, and all later reads, return separate values
-		return r.readByScript(ctx, keys, maxBytes, maxElements)
-	}
-	return values, nextIsLarge, nil
+	return r.parseScriptReplies(replies), nil
 }
 
 // splitJoinedFields splits, in place, the hash values that the script has joined. It fails if a value itself contains
@@ -60,7 +79,10 @@ func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxE
 func splitJoinedFields(values []rows.Value, fieldCount int) (ok bool) {
 	for i := range values {
 		v := &values[i]
-		if isJoined := len(v.Texts) == 1; !isJoined { // the script only joins hashes that have every mapped field
+
+		// The script only joins hashes that have every mapped field.
+		isJoined := len(v.Texts) == 1
+		if !isJoined {
 			continue
 		}
 		v.Texts = strings.Split(v.Texts[0], fieldSeparator)
@@ -74,25 +96,32 @@ func splitJoinedFields(values []rows.Value, fieldCount int) (ok bool) {
 // fieldSeparator joins hash values in the script. Its bytes are all distinct, so a match can't straddle a value's edge.
 const fieldSeparator = "\xfe\x1f\xc0\x1e"
 
-// parseScriptReplies parses the results of read.lua, one per key. nextIsLarge means that the script stopped at the key
-// after the returned values, because it has too many elements.
-func (r *Reader) parseScriptReplies(replies []any) (values []rows.Value, nextIsLarge bool) {
-	m := r.Mapper
-	values = make([]rows.Value, len(replies))
+// parseScriptReplies parses the results of read.lua, one per key. A missing key has a nil result, and gets
+// the zero Value.
+func (r *Reader) parseScriptReplies(replies []any) bulkRead {
+	values := make([]rows.Value, len(replies))
 	for i, reply := range replies {
 		switch reply := reply.(type) {
 		case int64: // the element count of a large key
-			return values[:i], true
+			return bulkRead{values: values[:i], nextIsLarge: true}
 		case string: // the key has this type instead of the mapped one
 			values[i].Type = reply
 		case []any:
-			if m.IsCollection() || r.isWholeHash() {
-				count, elements := reply[0], reply[1:]
-				values[i] = rows.Value{Type: m.Type, Count: int(script.Number(count)), Texts: script.Texts(elements)}
-				continue
+			if r.Mapper.IsCollection() || r.isWholeHash() {
+				values[i] = parseCountedElements(r.Mapper.Type, reply)
+			} else {
+				values[i] = parseFields(r.Mapper.Type, reply)
 			}
-			values[i] = parseFields(m.Type, reply)
 		}
 	}
-	return values, false
+	return bulkRead{values: values}
+}
+
+// parseCountedElements parses a result of the form {count, element, ...}.
+func parseCountedElements(keyType string, result []any) rows.Value {
+	return rows.Value{
+		Type:  keyType,
+		Count: int(script.Number(result[0])),
+		Texts: script.Texts(result[1:]),
+	}
 }

@@ -24,10 +24,16 @@ func loadScript(name string) *script.Script { return script.New(script.Text(luaF
 const (
 	MaxKeys        = 500
 	MaxBulkKeys    = 1000      // for pipelines and hot-path scripts, whose round trips determine throughput
-	maxLongScripts = 300       // per pipeline of scripts that consume, read pages or wait for replicas; Redis may run them back to back
 	MaxItems       = 2500      // fields, members or elements, which cost less than keys
-	maxArgs        = 2000      // arguments when restoring keys; an even number, which keeps scores with their members
 	MaxScriptBytes = 128 << 10 // the bytes that a script reads or writes; the last value may exceed it
+
+	// maxLongScripts limits a pipeline of scripts that consume entries, read pages or wait for replicas,
+	// because Redis may run them back to back.
+	maxLongScripts = 300
+
+	// maxArgs limits the arguments of a request that restores keys. It is even, so that a score is never
+	// separated from its member.
+	maxArgs = 2000
 )
 
 // RequestTimeout is the timeout of one request to Redis.
@@ -79,7 +85,12 @@ type Redis struct {
 
 // NewRedis returns the Redis of a job. It sends nothing.
 func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
-	r := &Redis{conn: conn, job: job, ownSlot: script.Slot(job.OwnKey), survey: script.NewSurvey(conn, job.samplePrefix(), script.Samples)}
+	r := &Redis{
+		conn:    conn,
+		job:     job,
+		ownSlot: script.Slot(job.OwnKey),
+		survey:  script.NewSurvey(conn, job.samplePrefix(), script.Samples),
+	}
 	r.replicas.Store(replication.NewReplicas(conn))
 	return r
 }
@@ -108,12 +119,16 @@ func (r *Redis) ReadInfo(ctx context.Context, key string, sections ...string) (s
 func (r *Redis) AskEviction(ctx context.Context) flushstate.Eviction {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
-	info, _ := script.PlainInfo(ctx, r.conn, "memory") // EvalReplicated warns of a server without INFO
+
+	// The error is ignored here, because EvalReplicated already warns about a server without INFO.
+	info, _ := script.PlainInfo(ctx, r.conn, "memory")
 	return flushstate.ParseEviction(info)
 }
 
 // EvalList runs a script that returns a list of n values.
-func (r *Redis) EvalList(ctx context.Context, s *script.Script, n int, keys []string, args ...string) ([]any, error) {
+func (r *Redis) EvalList(
+	ctx context.Context, s *script.Script, n int, keys []string, args ...string,
+) ([]any, error) {
 	list, err := r.evalUpTo(ctx, s, n, keys, args...)
 	if err != nil {
 		return nil, err
@@ -125,7 +140,9 @@ func (r *Redis) EvalList(ctx context.Context, s *script.Script, n int, keys []st
 }
 
 // evalUpTo runs a script that returns a list of 1 to n values.
-func (r *Redis) evalUpTo(ctx context.Context, s *script.Script, n int, keys []string, args ...string) ([]any, error) {
+func (r *Redis) evalUpTo(
+	ctx context.Context, s *script.Script, n int, keys []string, args ...string,
+) ([]any, error) {
 	reply, err := r.Eval(ctx, s, keys, args...)
 	if err != nil {
 		return nil, err
@@ -137,6 +154,7 @@ func (r *Redis) evalUpTo(ctx context.Context, s *script.Script, n int, keys []st
 	return list, nil
 }
 
+// runScript is Eval without CheckCluster, which itself has to run a script.
 func (r *Redis) runScript(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()

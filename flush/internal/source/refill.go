@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -37,46 +36,66 @@ func (r *Restorer) Refill(ctx context.Context, items []*rows.Item, mode RefillMo
 	if err := r.Redis.detectLayout(ctx); err != nil {
 		return nil, err
 	}
-	found := make([]Refilled, len(items))
-	bySlot := make(map[int][]*Refilled)
-	for i, it := range items {
-		found[i].Item = *it
-		found[i].Item.Fields = slices.Clone(it.Fields)
-		slot := r.Redis.SlotOf(it.Key)
-		bySlot[slot] = append(bySlot[slot], &found[i])
+
+	// Each result starts as a copy of its item. refillSlot sends the copy's values, and then overwrites them
+	// with those that Redis already had.
+	results := make([]Refilled, len(items))
+	for i, item := range items {
+		results[i].Item = *item
+		results[i].Item.Fields = slices.Clone(item.Fields)
 	}
-	_, err := MapConcurrently(slices.Collect(maps.Values(bySlot)), func(inSlot []*Refilled) (struct{}, error) {
-		return struct{}{}, r.refillSlot(ctx, inSlot, mode)
+
+	_, err := MapConcurrently(r.groupBySlot(results), func(group []*Refilled) (struct{}, error) {
+		return struct{}{}, r.refillSlot(ctx, group, mode)
 	})
-	return found, err
+	return results, err
+}
+
+// groupBySlot returns pointers to the results, in groups whose keys one script can access together.
+func (r *Restorer) groupBySlot(results []Refilled) [][]*Refilled {
+	bySlot := make(map[int][]*Refilled)
+	for i := range results {
+		result := &results[i]
+		slot := r.Redis.SlotOf(result.Item.Key)
+		bySlot[slot] = append(bySlot[slot], result)
+	}
+	return slices.Collect(maps.Values(bySlot))
 }
 
 // refillSlot refills items that share a slot, in as many requests as needed.
 func (r *Restorer) refillSlot(ctx context.Context, items []*Refilled, mode RefillMode) error {
 	for len(items) > 0 {
-		request := refillRequest{args: []string{r.Mapper.Type, strconv.FormatInt(r.TTL.Milliseconds(), 10), string(mode)}}
+		request := refillRequest{args: []string{r.Mapper.Type, r.ttlArg(), string(mode)}}
 		for len(items) > 0 && !request.isFull() {
 			request.addItem(items[0])
 			items = items[1:]
 		}
-		replies, err := r.Redis.EvalList(ctx, refillScript, len(request.keys), request.keys, request.args...)
-		if err != nil {
+
+		if err := r.sendRefill(ctx, &request); err != nil {
 			return err
-		}
-		for i, reply := range replies {
-			request.targets[i].store(script.Texts(reply))
 		}
 	}
 	return nil
 }
 
-// A refillRequest is one call of refill.lua. It has one key and one target per value. args holds the Redis type, the
-// TTL and the mode, and then a name and value for each key.
+// sendRefill runs the script, and stores what Redis had before in the request's targets.
+func (r *Restorer) sendRefill(ctx context.Context, request *refillRequest) error {
+	replies, err := r.Redis.EvalList(ctx, refillScript, len(request.keys), request.keys, request.args...)
+	if err != nil {
+		return err
+	}
+	for i, reply := range replies {
+		request.targets[i].store(script.Texts(reply))
+	}
+	return nil
+}
+
+// A refillRequest is one call of refill.lua.
 type refillRequest struct {
-	keys    []string
-	args    []string
-	targets []refillTarget
-	bytes   int
+	keys    []string       // the Redis key of each value, so a key may repeat
+	args    []string       // the Redis type, the TTL and the mode, and then the name and text of each value
+	targets []refillTarget // where to store the reply for each value
+	bytes   int            // the total size of the names and texts
 }
 
 func (r *refillRequest) isFull() bool {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -22,28 +21,47 @@ const replicatedTimeout = 3 * RequestTimeout
 // may run touch with a call's first key and no arguments. touch must always perform a write that leaves the data unchanged.
 func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, calls []Call) ([]any, error) {
 	replicas := r.replicas.Load()
-	if len(calls) <= 1 || !r.canWaitForPipelines(ctx) {
-		return MapConcurrently(calls, func(c Call) (any, error) {
-			ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
-			defer cancel()
-			reply, err := replicas.Run(ctx, s, c.Keys, c.Args)
-			return reply, r.handleWaitError(err)
-		})
+	if len(calls) > 1 && r.canWaitForPipelines(ctx) {
+		return r.evalAllThenWait(ctx, replicas, s, touch, calls)
 	}
-	// Pipeline the scripts and wait afterward. TellingServer makes each reply identify the server that ran the script.
-	// AwaitAll waits for the replicas of those servers, and unwraps the replies.
-	var replies []any
+	return MapConcurrently(calls, func(call Call) (any, error) {
+		return r.evalAndWait(ctx, replicas, s, call)
+	})
+}
+
+// evalAndWait runs a single call, and waits for the replicas of its server.
+func (r *Redis) evalAndWait(
+	ctx context.Context, replicas *replication.Replicas, s *script.Script, call Call,
+) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
+	defer cancel()
+
+	reply, err := replicas.Run(ctx, s, call.Keys, call.Args)
+	return reply, r.handleWaitError(err)
+}
+
+// evalAllThenWait pipelines the calls, and then waits for the replicas of every server that ran one.
+func (r *Redis) evalAllThenWait(
+	ctx context.Context, replicas *replication.Replicas, s, touch *script.Script, calls []Call,
+) ([]any, error) {
+	// TellingServer wraps each reply so that it identifies its server. AwaitAll unwraps the replies again.
+	var wrappedReplies []any
 	for chunk := range slices.Chunk(calls, maxLongScripts) {
-		answers, err := r.EvalAll(ctx, replication.TellingServer(s), chunk)
+		chunkReplies, err := r.EvalAll(ctx, replication.TellingServer(s), chunk)
 		if err != nil {
 			return nil, err
 		}
-		replies = append(replies, answers...)
+		wrappedReplies = append(wrappedReplies, chunkReplies...)
 	}
-	keys := lists.Map(calls, func(c Call) string { return c.Keys[0] })
+
+	firstKeys := make([]string, len(calls))
+	for i, call := range calls {
+		firstKeys[i] = call.Keys[0]
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 	defer cancel()
-	replies, err := replicas.AwaitAll(ctx, touch, keys, replies)
+	replies, err := replicas.AwaitAll(ctx, touch, firstKeys, wrappedReplies)
 	return replies, r.handleWaitError(err)
 }
 
@@ -64,8 +82,10 @@ func (r *Redis) handleWaitError(err error) error {
 	if !errors.Is(err, replication.ErrCantWait) {
 		return r.wrapError(err)
 	}
+
+	// Keep the reason for MissingWaitPermission, and warn only once until waiting works again.
 	previous := r.cantWait.Swap(&err)
-	if previous == nil { // warn only once until waiting works again
+	if previous == nil {
 		r.job.Log.Warn("a failover can bring back entries that are written; then the job halts", "error", err)
 	}
 	return nil

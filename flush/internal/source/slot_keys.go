@@ -9,10 +9,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A cluster derives a key's hash slot from its name, or only from its hash tag (the part in braces) if it
+// has one. This file works backward: it makes up names that land in a given slot, or outside it.
+
 // KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
 func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
-	for _, placeholderValue := range []string{"1", "2", "3"} { // try several, because a key may hash to ownKey's slot by chance
-		key := p.Key(slices.Repeat([]string{placeholderValue}, len(p.Parts)))
+	// Try several keys, such as player:1 to player:3, because one may hash to ownKey's slot by chance.
+	for _, digit := range []string{"1", "2", "3"} {
+		placeholderValues := slices.Repeat([]string{digit}, len(p.Parts))
+		key := p.Key(placeholderValues)
 		if script.Slot(key) != script.Slot(ownKey) {
 			return key
 		}
@@ -24,7 +29,9 @@ func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
 // the smallest number that hashes to the slot. A lock client's ACL permissions cover such keys.
 func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
 	// The prefix goes inside a new hash tag, which braces of its own would cut short.
-	prefix := strings.ReplaceAll(strings.ReplaceAll(r.job.Prefix, "{", ""), "}", "")
+	prefix := strings.ReplaceAll(r.job.Prefix, "{", "")
+	prefix = strings.ReplaceAll(prefix, "}", "")
+
 	r.tagsOnce.Do(func() { r.tagNumbers = findTagNumbers(prefix) })
 	return numberedTag(prefix, r.tagNumbers[slot]) + ":flush:" + r.job.Name + ":" + suffix
 }

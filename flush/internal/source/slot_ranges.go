@@ -1,7 +1,6 @@
 package source
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,10 +21,16 @@ func (r *Redis) readSlotRanges(ctx context.Context) ([]script.SlotRange, error) 
 	if r.hasOneAddress() {
 		return nil, errors.New("the keys are sharded behind a single address, so the worker can't subscribe on each shard")
 	}
+	return r.queryClusterSlots(ctx)
+}
+
+// queryClusterSlots runs CLUSTER SLOTS and parses its reply.
+func (r *Redis) queryClusterSlots(ctx context.Context) ([]script.SlotRange, error) {
 	conn, err := r.clusterConn()
 	if err != nil {
 		return nil, err
 	}
+
 	// CLUSTER SLOTS is sent as a plain command, because it crashes Valkey 8.0.0 when a script calls it. The Conn routes every
 	// command by a key. Any node can answer this one, so "SLOTS" is passed in the key's place.
 	reply, err := r.tryCommand(ctx, conn, "CLUSTER", "SLOTS", nil)
@@ -49,14 +54,25 @@ const assumedRangeSize = 256
 // ReadPrimaries returns a name for the primary of each hash slot, indexed by slot. If the layout is unavailable, it makes
 // up one name for every assumedRangeSize slots.
 func (r *Redis) ReadPrimaries(ctx context.Context) []string {
-	ranges, _ := r.readSlotRanges(ctx) // fails behind a proxy
 	primaries := make([]string, script.Slots)
 	for slot := range primaries {
 		primaries[slot] = strconv.Itoa(slot / assumedRangeSize)
 	}
-	for _, s := range ranges {
-		for slot := max(0, s.First); slot <= min(s.Last, script.Slots-1); slot++ {
-			primaries[slot] = cmp.Or(s.Primary, primaries[slot])
+
+	ranges, err := r.readSlotRanges(ctx)
+	if err != nil {
+		// This is normal behind a proxy, so keep the made-up names.
+		return primaries
+	}
+
+	for _, slots := range ranges {
+		if slots.Primary == "" {
+			continue
+		}
+		first := max(slots.First, 0)
+		last := min(slots.Last, script.Slots-1)
+		for slot := first; slot <= last; slot++ {
+			primaries[slot] = slots.Primary
 		}
 	}
 	return primaries

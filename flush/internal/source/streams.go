@@ -24,56 +24,86 @@ type Cursors struct {
 // ReadTail reads one request's worth of stream entries after an ID, or from the start if after is "". It returns nil if
 // the key is not a stream.
 func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, error) {
-	// The script needs no stored cursor here, so the stream's own key serves as a placeholder for cursorHash.
-	request := entriesRequest{streams: []string{key}, after: []string{after}, cursorHash: key, maxEntries: MaxEntries, maxBytes: MaxScriptBytes}
-	streams, err := r.readEntries(ctx, request)
+	streams, err := r.readEntries(ctx, entriesAfter(key, after, MaxScriptBytes))
 	if err != nil {
 		return nil, err
 	}
 	return streams[0].Tail, nil
 }
 
-// readTails reads one request's worth of entries after the streams' cursors. The request's byte limit may cut off the
-// last stream that it reaches, so further requests continue that stream, up to maxBytes in total.
-func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, maxBytes int) ([]rows.Value, error) {
-	request := entriesRequest{streams: keys, cursorHash: cursors.Hash, maxEntries: MaxEntries, maxBytes: maxBytes}
-	if r.isRemote(keys[0]) { // remote keys are passed one at a time
-		cursor, err := cursors.Read(ctx, keys[0])
-		if err != nil {
-			return nil, err
-		}
-		request.cursorHash = keys[0] // a placeholder, because the real hash is in another slot
-		request.after = []string{cursor}
+// readLocalTails reads the tails of the first few streams. The script looks up their cursors itself.
+func (r *Redis) readLocalTails(
+	ctx context.Context, cursors Cursors, keys []string, maxBytes int,
+) ([]rows.Value, error) {
+	return r.readTails(ctx, entriesRequest{
+		streams:    keys,
+		cursorHash: cursors.Hash,
+		maxEntries: MaxEntries,
+		maxBytes:   maxBytes,
+	})
+}
+
+// readRemoteTail reads the tail of a remote stream. Its cursor is in another slot, so it needs its own request.
+func (r *Redis) readRemoteTail(
+	ctx context.Context, cursors Cursors, key string, maxBytes int,
+) (rows.Value, error) {
+	cursor, err := cursors.Read(ctx, key)
+	if err != nil {
+		return rows.Value{}, err
 	}
+	streams, err := r.readTails(ctx, entriesAfter(key, cursor, maxBytes))
+	if err != nil {
+		return rows.Value{}, err
+	}
+	return streams[0], nil
+}
+
+// readTails is like readEntries, but isn't limited to the bytes of one script. That limit may cut off the last
+// stream that the script reaches, so further scripts continue that stream, up to request.maxBytes in total.
+func (r *Redis) readTails(ctx context.Context, request entriesRequest) ([]rows.Value, error) {
 	streams, err := r.readEntries(ctx, request)
 	if err != nil {
 		return nil, err
 	}
+
 	last := len(streams) - 1
 	tail := streams[last].Tail
-	if tail == nil { // the key is missing or is not a stream
+	if tail == nil {
+		// The key is missing or is not a stream.
 		return streams, nil
 	}
-	bytesLeft := maxBytes - rows.Size(streams...)
+
+	bytesLeft := request.maxBytes - rows.Size(streams...)
+	if err := r.extendTail(ctx, tail, request.streams[last], request.cursorHash, bytesLeft); err != nil {
+		return nil, err
+	}
+	return streams, nil
+}
+
+// extendTail appends entries to tail until its stream ends, it has MaxEntries, or bytesLeft are used up.
+func (r *Redis) extendTail(ctx context.Context, tail *rows.Tail, key, cursorHash string, bytesLeft int) error {
 	for tail.HasMore && len(tail.Entries) < MaxEntries && bytesLeft > 0 {
-		next, err := r.readEntries(ctx, entriesRequest{
-			streams:    keys[last : last+1],
+		streams, err := r.readEntries(ctx, entriesRequest{
+			streams:    []string{key},
 			after:      []string{tail.LastID()},
-			cursorHash: request.cursorHash,
+			cursorHash: cursorHash,
 			maxEntries: MaxEntries - len(tail.Entries),
 			maxBytes:   bytesLeft,
 		})
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if next[0].Tail == nil { // the key is gone or has another type: the next batch finds that
-			break
+		more := streams[0].Tail
+		if more == nil {
+			// The key has just been deleted or changed its type, which the next batch will detect.
+			return nil
 		}
-		tail.Entries = append(tail.Entries, next[0].Tail.Entries...)
-		tail.HasMore = next[0].Tail.HasMore
-		bytesLeft -= rows.Size(next...)
+
+		tail.Entries = append(tail.Entries, more.Entries...)
+		tail.HasMore = more.HasMore
+		bytesLeft -= rows.Size(streams...)
 	}
-	return streams, nil
+	return nil
 }
 
 // The layout of one stream in the reply of entries.lua.
@@ -95,37 +125,62 @@ type entriesRequest struct {
 	after      []string
 }
 
+// entriesAfter returns a request for the entries of one stream after an ID. It uses no other key.
+func entriesAfter(key, id string, maxBytes int) entriesRequest {
+	return entriesRequest{
+		streams:    []string{key},
+		after:      []string{id},
+		cursorHash: key,
+		maxEntries: MaxEntries,
+		maxBytes:   maxBytes,
+	}
+}
+
 // readEntries returns the tails of the first few streams of a request, and always at least one value.
 func (r *Redis) readEntries(ctx context.Context, request entriesRequest) ([]rows.Value, error) {
 	keys := append([]string{request.cursorHash}, request.streams...)
-	args := append([]string{strconv.Itoa(request.maxEntries), strconv.Itoa(min(request.maxBytes, MaxScriptBytes))}, request.after...)
+	maxBytes := min(request.maxBytes, MaxScriptBytes)
+	args := []string{strconv.Itoa(request.maxEntries), strconv.Itoa(maxBytes)}
+	args = append(args, request.after...)
+
 	replies, err := r.evalUpTo(ctx, entriesScript, len(request.streams), keys, args...)
 	if err != nil {
 		return nil, err
 	}
+
 	streams := make([]rows.Value, len(replies))
 	for i, reply := range replies {
-		list, isStream := reply.([]any)
-		if !isStream {
-			streams[i].Type, _ = reply.(string)
-			continue
+		switch reply := reply.(type) {
+		case string: // the type of a key that is not a stream
+			streams[i].Type = reply
+		case []any:
+			if len(reply) < tailEntries {
+				return nil, UnexpectedReply(reply)
+			}
+			streams[i] = rows.Value{Type: rows.Stream, Tail: parseTail(reply)}
 		}
-		if len(list) < tailEntries {
-			return nil, UnexpectedReply(list)
-		}
-		streams[i] = rows.Value{Type: rows.Stream, Tail: parseTail(list)}
 	}
 	return streams, nil
 }
 
 // parseTail parses one stream in the reply of entries.lua.
-func parseTail(list []any) *rows.Tail {
-	tail := &rows.Tail{After: value.PlainText(list[tailAfter]), Entries: make([]rows.Entry, 0, len(list)-tailEntries)}
-	for _, entry := range list[tailEntries:] {
-		if pair, _ := entry.([]any); len(pair) == 2 {
-			tail.Entries = append(tail.Entries, rows.Entry{ID: value.PlainText(pair[0]), Fields: script.Texts(pair[1])})
+func parseTail(reply []any) *rows.Tail {
+	rawEntries := reply[tailEntries:]
+	entries := make([]rows.Entry, 0, len(rawEntries))
+	for _, raw := range rawEntries {
+		pair, _ := raw.([]any)
+		if len(pair) != 2 {
+			continue
 		}
+		entries = append(entries, rows.Entry{
+			ID:     value.PlainText(pair[0]),
+			Fields: script.Texts(pair[1]),
+		})
 	}
-	tail.HasMore = script.Number(list[tailHasMore]) != 0 && len(tail.Entries) > 0
-	return tail
+
+	return &rows.Tail{
+		After:   value.PlainText(reply[tailAfter]),
+		Entries: entries,
+		HasMore: script.Number(reply[tailHasMore]) != 0 && len(entries) > 0,
+	}
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file defines what a listener can subscribe to, and decodes the resulting messages. Besides the mapped
+// keys, every subscription covers the probe key, which the listener writes to test it (see probe.go).
+
 // The methods by which a server reports changes: keyspace notifications, or CLIENT TRACKING of key prefixes.
 const (
 	Notifications = "notifications"
@@ -22,34 +25,55 @@ const (
 	keyeventChannels = "__keyevent@"
 )
 
-// watches returns the possible subscriptions in order of preference: notifications by key, notifications by event,
-// which the server can't filter, and tracking.
+// watches returns the possible subscriptions in order of preference.
 func (l *listener) watches() []lockkeeper.Watch {
-	// The probe key is also the name of a channel, on which a probe publishes a token after its writes.
-	probe := script.EscapeGlob(l.probeKey)
-	byKey := []string{probe, keyspaceChannels + "*__:" + probe}
-	prefixes := []string{l.probeKey}
-	for _, m := range l.feed.Mappers {
-		byKey = append(byKey, keyspaceChannels+"*__:"+globOf([]*rows.Pattern{m.Keys}))
-		prefixes = append(prefixes, m.Keys.Literals[0]) // the text before the first placeholder
-	}
-	return []lockkeeper.Watch{
-		{Key: l.probeKey, Patterns: byKey},
-		{Key: l.probeKey, Patterns: []string{probe, keyeventChannels + "*"}},
-		{Key: l.probeKey, Prefixes: dropOverlapping(prefixes)},
-	}
+	return []lockkeeper.Watch{l.keyspaceWatch(), l.keyeventWatch(), l.trackingWatch()}
 }
 
-// dropOverlapping removes, in place, each prefix that begins with another one, because CLIENT TRACKING rejects those.
+// keyspaceWatch selects notifications by key, with channel patterns such as __keyspace@*__:player:*.
+func (l *listener) keyspaceWatch() lockkeeper.Watch {
+	const anyDatabase = keyspaceChannels + "*__:"
+
+	channels := []string{l.tokenChannel(), anyDatabase + script.EscapeGlob(l.probeKey)}
+	for _, mapper := range l.feed.Mappers {
+		glob := globOf([]*rows.Pattern{mapper.Keys})
+		channels = append(channels, anyDatabase+glob)
+	}
+	return lockkeeper.Watch{Key: l.probeKey, Patterns: channels}
+}
+
+// keyeventWatch selects notifications by event, which the server can't filter by key.
+func (l *listener) keyeventWatch() lockkeeper.Watch {
+	channels := []string{l.tokenChannel(), keyeventChannels + "*"}
+	return lockkeeper.Watch{Key: l.probeKey, Patterns: channels}
+}
+
+// tokenChannel returns the pattern for the channel on which a probe publishes a token after its writes. The
+// channel has the same name as the probe key.
+func (l *listener) tokenChannel() string { return script.EscapeGlob(l.probeKey) }
+
+// trackingWatch selects CLIENT TRACKING of key prefixes, such as "player:".
+func (l *listener) trackingWatch() lockkeeper.Watch {
+	prefixes := []string{l.probeKey}
+	for _, mapper := range l.feed.Mappers {
+		prefixes = append(prefixes, leadingLiteral(mapper.Keys))
+	}
+	return lockkeeper.Watch{Key: l.probeKey, Prefixes: dropOverlapping(prefixes)}
+}
+
+// dropOverlapping removes each prefix that begins with another one, because CLIENT TRACKING rejects those. Of
+// "user:" and "user:stats:", it keeps "user:". It sorts its argument.
 func dropOverlapping(prefixes []string) []string {
 	slices.Sort(prefixes)
-	distinct := prefixes[:1]
-	for _, prefix := range prefixes {
-		if !strings.HasPrefix(prefix, distinct[len(distinct)-1]) {
-			distinct = append(distinct, prefix)
+
+	kept := []string{prefixes[0]}
+	for _, prefix := range prefixes[1:] {
+		previous := kept[len(kept)-1]
+		if !strings.HasPrefix(prefix, previous) {
+			kept = append(kept, prefix)
 		}
 	}
-	return distinct
+	return kept
 }
 
 func methodOf(w lockkeeper.Watch) string {

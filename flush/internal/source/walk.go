@@ -46,19 +46,25 @@ func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func
 	if err := r.detectLayout(ctx); err != nil {
 		return err
 	}
-	w := &walker{indexOf: indexOf, visit: visit, found: make([][]string, len(patterns))}
+
+	w := &walker{
+		indexOf:       indexOf,
+		visit:         visit,
+		keysByPattern: make([][]string, len(patterns)),
+	}
 	for attempt := 1; ; attempt++ {
 		began := time.Now()
 		err := r.walkOnce(ctx, patterns, w)
-		if err != nil && !errors.Is(err, errIncompleteWalk) {
+		if err == nil {
+			return w.visitAll()
+		}
+		if !errors.Is(err, errIncompleteWalk) {
 			return err
 		}
-		isComplete := err == nil
+
+		// The scan may have missed keys. Deliver those that it has found, and start over.
 		if err := w.visitAll(); err != nil {
 			return err
-		}
-		if isComplete {
-			return nil
 		}
 		if restart != nil {
 			if err := restart(); err != nil {
@@ -68,7 +74,9 @@ func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func
 		if attempt == WarnAtWalk {
 			r.job.Log.Warn(KeysKeepMoving)
 		}
-		if err := backoff.Sleep(ctx, WalkRetryDelay(time.Since(began)), nil); err != nil {
+
+		delay := WalkRetryDelay(time.Since(began))
+		if err := backoff.Sleep(ctx, delay, nil); err != nil {
 			return r.wrapError(fmt.Errorf("%w: %w", errIncompleteWalk, err))
 		}
 	}
@@ -86,23 +94,15 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 // After each step, it checks that no keys have moved since the start. It does so by comparing fingerprints, which are
 // summaries of the cluster's state that change with a slot migration or failover.
 func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
-	readFingerprint := r.readFingerprint
-	if r.areInOwnSlot(patterns) {
-		readFingerprint = r.readOwnFingerprint
-	}
-	before := readFingerprint(ctx)
-	checkNoKeysMoved := func() error {
-		if !before.isUnchanged(readFingerprint(ctx)) {
-			return errIncompleteWalk
-		}
-		return ctx.Err() // after cancellation, the fingerprints may match only because both are empty
-	}
+	before := r.readFingerprint(ctx, patterns)
+
 	if err := r.scanCluster(ctx, globOf(patterns), w); err != nil {
 		return err
 	}
-	if err := checkNoKeysMoved(); err != nil {
+	if err := r.checkNoKeysMoved(ctx, patterns, before); err != nil {
 		return err
 	}
+
 	importers, err := r.findImporters(ctx, before)
 	if err != nil {
 		return err
@@ -115,5 +115,16 @@ func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *wa
 			return err
 		}
 	}
-	return checkNoKeysMoved()
+	return r.checkNoKeysMoved(ctx, patterns, before)
+}
+
+// checkNoKeysMoved returns errIncompleteWalk if the cluster's fingerprint has changed.
+func (r *Redis) checkNoKeysMoved(ctx context.Context, patterns []*rows.Pattern, before *fingerprint) error {
+	now := r.readFingerprint(ctx, patterns)
+	if !before.isUnchanged(now) {
+		return errIncompleteWalk
+	}
+
+	// If ctx is canceled, the fingerprints may match only because both are empty.
+	return ctx.Err()
 }

@@ -7,47 +7,52 @@ import (
 // maxWalkBytes limits the total size of the key names that a walk buffers before it visits them.
 const maxWalkBytes = 2 << 20
 
-// A walker buffers the keys that a walk finds, grouped by pattern.
+// A walker buffers the keys that a walk finds, and passes them to visit in chunks of one pattern.
 type walker struct {
+	// indexOf and visit are the callbacks of [Redis.Walk].
 	indexOf func(key string) int
 	visit   func(index int, keys []string, progress float64) error
 
-	found    [][]string // by pattern index
-	bytes    int        // of the keys in found
-	progress float64
+	keysByPattern [][]string
+	bytes         int     // the total size of the buffered keys
+	progress      float64 // the scan's latest estimate, which is passed on to visit
 }
 
 // addKey buffers a key, and visits the buffered keys once a limit is reached.
 func (w *walker) addKey(key string) error {
-	i := w.indexOf(key)
-	if i <= SkipKey {
+	pattern := w.indexOf(key)
+	if pattern <= SkipKey {
 		return nil
 	}
-	w.found[i] = append(w.found[i], key)
+	w.keysByPattern[pattern] = append(w.keysByPattern[pattern], key)
 	w.bytes += rows.TextSize(key)
-	switch {
-	case len(w.found[i]) == MaxKeys:
-		return w.visitPattern(i)
-	case w.bytes > maxWalkBytes:
+
+	if len(w.keysByPattern[pattern]) == MaxKeys {
+		return w.visitPattern(pattern)
+	}
+	if w.bytes > maxWalkBytes {
 		return w.visitAll()
 	}
 	return nil
 }
 
+// visitAll visits all buffered keys, which empties the buffer.
 func (w *walker) visitAll() error {
-	for i, keys := range w.found {
-		if len(keys) > 0 {
-			if err := w.visitPattern(i); err != nil {
-				return err
-			}
+	for pattern, keys := range w.keysByPattern {
+		if len(keys) == 0 {
+			continue
+		}
+		if err := w.visitPattern(pattern); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func (w *walker) visitPattern(i int) error {
-	keys := w.found[i]
-	w.found[i] = nil
+// visitPattern removes the keys of one pattern from the buffer, and visits them.
+func (w *walker) visitPattern(pattern int) error {
+	keys := w.keysByPattern[pattern]
+	w.keysByPattern[pattern] = nil
 	w.bytes -= rows.TextSize(keys...)
-	return w.visit(i, keys, w.progress)
+	return w.visit(pattern, keys, w.progress)
 }

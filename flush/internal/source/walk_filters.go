@@ -14,19 +14,28 @@ import (
 // SCAN accepts only one glob, but a walk can have several patterns. This file builds server-side filters that pass at least
 // the keys of all patterns. The caller of Walk does the exact matching.
 
-// globOf returns a pattern for SCAN that matches at least the keys of all the patterns. For example, it combines
-// user:*:likes and user:*:views into user:*.
+// globOf returns a glob for SCAN that matches at least the keys of all the patterns:
+//
+//	Patterns                          Glob
+//	user:{id}:likes                   user:*:likes
+//	user:{id}:likes, user:{id}:views  user:*
+//	{app}:user:a, {app}:user:b        *:user:*
 func globOf(patterns []*rows.Pattern) string {
-	literals := patterns[0].Literals
-	if len(patterns) > 1 {
-		literals = []string{commonPrefix(patterns, leadingLiteral), ""}
-		if literals[0] == "" {
-			literals = []string{"", commonPrefix(patterns, firstNonEmptyLiteral), ""}
-		}
+	if len(patterns) == 1 {
+		literals := lists.Map(patterns[0].Literals, script.EscapeGlob)
+		return strings.Join(literals, "*")
 	}
-	return strings.Join(lists.Map(literals, script.EscapeGlob), "*")
+
+	if prefix := commonPrefix(patterns, leadingLiteral); prefix != "" {
+		return script.EscapeGlob(prefix) + "*"
+	}
+
+	infix := commonPrefix(patterns, firstNonEmptyLiteral)
+	return "*" + script.EscapeGlob(infix) + "*"
 }
 
+// leadingLiteral returns the text before the first placeholder, which may be empty. A pattern's literals are
+// the texts around its placeholders: "user:" and ":likes" for user:{id}:likes.
 func leadingLiteral(p *rows.Pattern) string { return p.Literals[0] }
 
 func firstNonEmptyLiteral(p *rows.Pattern) string { return cmp.Or(p.Literals...) }
@@ -42,28 +51,53 @@ func commonPrefix(patterns []*rows.Pattern, textOf func(*rows.Pattern) string) s
 	return prefix
 }
 
-// stepArgs returns the arguments of walk.lua after the cursor. SCAN is given only the patterns' common prefix, because
-// the cost of a full glob would grow with the length of keys that the script never sees, and so can't account for.
+// stepArgs returns the arguments of walk.lua after the cursor.
 //
-// The script then filters the names, with one filter per pattern: its prefix and the longest literal after that. For
-// user:*:likes, SCAN matches user:* and the filter is {"user:", ":likes"}.
+// The script limits its work by counting the bytes of the names that SCAN returns. A full glob would also
+// spend time on long names that it rejects, which the script can't count. So SCAN matches only the patterns'
+// common prefix, and the script filters the names further.
 func stepArgs(patterns []*rows.Pattern) []string {
 	prefix := commonPrefix(patterns, leadingLiteral)
-	args := []string{script.EscapeGlob(prefix) + "*", strconv.Itoa(walkStepKeys), strconv.Itoa(walkStepBytes)}
-	var filters [][]string
-	for _, p := range patterns {
-		longest := ""
-		for _, literal := range p.Literals[1:] {
-			if len(literal) > len(longest) {
-				longest = literal
-			}
-		}
-		if p.Literals[0] == prefix && longest == "" { // all keys that match the glob are wanted
-			return args
-		}
-		filters = append(filters, []string{p.Literals[0], longest})
+	glob := script.EscapeGlob(prefix) + "*"
+
+	args := []string{glob, strconv.Itoa(walkStepKeys), strconv.Itoa(walkStepBytes)}
+	for _, filter := range nameFilters(patterns, prefix) {
+		args = append(args, filter.prefix, filter.infix)
 	}
-	slices.SortFunc(filters, slices.Compare)
-	filters = slices.CompactFunc(filters, slices.Equal)
-	return append(args, slices.Concat(filters...)...)
+	return args
+}
+
+// A nameFilter passes the key names that start with prefix, and contain infix after that. The filter for
+// user:{id}:likes has the prefix "user:" and the infix ":likes".
+type nameFilter struct {
+	prefix string
+	infix  string
+}
+
+// nameFilters returns the distinct filters of the patterns, in sorted order. If one of them would pass every
+// name that starts with scanPrefix, filtering is pointless, and it returns none.
+func nameFilters(patterns []*rows.Pattern, scanPrefix string) []nameFilter {
+	var filters []nameFilter
+	for _, p := range patterns {
+		filter := nameFilter{prefix: leadingLiteral(p), infix: longestText(p.Literals[1:])}
+		if filter.prefix == scanPrefix && filter.infix == "" {
+			return nil
+		}
+		filters = append(filters, filter)
+	}
+
+	slices.SortFunc(filters, func(a, b nameFilter) int {
+		return cmp.Or(cmp.Compare(a.prefix, b.prefix), cmp.Compare(a.infix, b.infix))
+	})
+	return slices.Compact(filters)
+}
+
+func longestText(texts []string) string {
+	longest := ""
+	for _, text := range texts {
+		if len(text) > len(longest) {
+			longest = text
+		}
+	}
+	return longest
 }

@@ -34,46 +34,84 @@ func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
 	return nil
 }
 
-// The layout of the reply of walk.lua.
-const (
-	walkCursor    = iota // the next SCAN cursor, which is "0" at the end
-	walkTotalKeys        // DBSIZE
-	walkKeys             // the key names found
-	walkRunID            // the server's run_id, or "" if it is unavailable or one request covers the whole scan
-	walkExamined         // the sum of the COUNT arguments of the script's SCAN calls
-	walkReplyLength
-)
-
 // scanServer scans the cluster node that routingKeys lead to, or the only server if routingKeys is nil.
-func (r *Redis) scanServer(ctx context.Context, routingKeys []string, patterns []*rows.Pattern, w *walker) error {
-	var runID string
-	var examined int64
-	step := stepArgs(patterns)
+func (r *Redis) scanServer(
+	ctx context.Context, routingKeys []string, patterns []*rows.Pattern, w *walker,
+) error {
+	isOnlyServer := routingKeys == nil
+	args := stepArgs(patterns)
+
 	cursor := "0"
+	var cursorRunID string
+	var examined int64
 	for {
-		reply, err := r.EvalList(ctx, walkScript, walkReplyLength, routingKeys, append([]string{cursor}, step...)...)
+		step, err := r.runScanStep(ctx, routingKeys, cursor, args)
 		if err != nil {
 			return err
 		}
-		server, _ := reply[walkRunID].(string)
-		if cursor != "0" && server != runID { // the cursor came from another server process
+
+		// A cursor is only valid in the server process that returned it. After a restart or a failover,
+		// SCAN still accepts it, but skips keys.
+		isFirstStep := cursor == "0"
+		if !isFirstStep && step.runID != cursorRunID {
 			return errIncompleteWalk
 		}
-		runID = server
-		cursor, _ = reply[walkCursor].(string)
-		examined += script.Number(reply[walkExamined])
-		if isOnlyServer := routingKeys == nil; isOnlyServer {
-			w.progress = estimateProgress(cursor, examined, script.Number(reply[walkTotalKeys]))
+
+		examined += step.examined
+		if isOnlyServer {
+			w.progress = estimateProgress(step.nextCursor, examined, step.totalKeys)
 		}
-		for _, key := range script.Texts(reply[walkKeys]) {
+		for _, key := range step.keys {
 			if err := w.addKey(key); err != nil {
 				return err
 			}
 		}
-		if cursor == "0" {
+
+		if step.nextCursor == "0" {
 			return nil
 		}
+		cursor = step.nextCursor
+		cursorRunID = step.runID
 	}
+}
+
+// A scanStep is the result of one call of walk.lua, which may run SCAN several times.
+type scanStep struct {
+	nextCursor string   // "0" at the end of the scan
+	totalKeys  int64    // DBSIZE
+	keys       []string // the key names found
+	runID      string   // the server's run_id, or "" if it is unavailable or one step covers the whole scan
+	examined   int64    // the sum of the COUNT arguments of the SCAN calls
+}
+
+// The layout of the reply of walk.lua.
+const (
+	walkCursor = iota
+	walkTotalKeys
+	walkKeys
+	walkRunID
+	walkExamined
+	walkReplyLength
+)
+
+func (r *Redis) runScanStep(
+	ctx context.Context, routingKeys []string, cursor string, args []string,
+) (scanStep, error) {
+	args = append([]string{cursor}, args...)
+	reply, err := r.EvalList(ctx, walkScript, walkReplyLength, routingKeys, args...)
+	if err != nil {
+		return scanStep{}, err
+	}
+
+	nextCursor, _ := reply[walkCursor].(string)
+	runID, _ := reply[walkRunID].(string)
+	return scanStep{
+		nextCursor: nextCursor,
+		totalKeys:  script.Number(reply[walkTotalKeys]),
+		keys:       script.Texts(reply[walkKeys]),
+		runID:      runID,
+		examined:   script.Number(reply[walkExamined]),
+	}, nil
 }
 
 // estimateProgress returns the fraction of the server's hash table that has been scanned.
