@@ -10,58 +10,6 @@ import (
 // Before a write, the writer sets aside two kinds of rows: those that already have their values (Unchanged), and those
 // that another transaction has locked (Busy). Every outcome starts as Written, which here means "still to be written".
 
-// screenRows marks the rows to skip as Unchanged or Busy, and locks the others if w.locksAhead is set. It returns an
-// outcome for each row, or nil if neither check applies.
-//
-// compared holds the same rows, with value.Absent for each value that must not cause an update by itself.
-func (w *writer) screenRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
-	p := w.plan
-	skipsUnchanged := !w.rewritesAll && w.mayFindUnchanged(compared)
-	if !skipsUnchanged && !w.locksAhead {
-		return nil, nil
-	}
-	// Changes to the same stored row are combined, so that they all get the same outcome.
-	keys := rows
-	mayShareRows := p.hasAmbiguousKey() && len(rows) > 1
-	if p.needsLookup && mayShareRows {
-		var err error
-		keys, err = w.unifyKeys(ctx, rows)
-		if err != nil {
-			return nil, err
-		}
-	}
-	changes, err := p.combineRows(compared, keys)
-	if err != nil {
-		return nil, err
-	}
-	combined := make([]Outcome, len(changes.rows))
-	if skipsUnchanged {
-		if err := w.markUnchanged(ctx, changes.rows, combined); err != nil {
-			return nil, err
-		}
-	}
-	if w.locksAhead {
-		if err := w.lockBeforeWrite(ctx, changes.rows, combined); err != nil {
-			return nil, err
-		}
-	}
-	outcomes := make([]Outcome, len(rows))
-	for i, index := range changes.indexes {
-		outcomes[i] = combined[index]
-	}
-	return outcomes, nil
-}
-
-// lockBeforeWrite takes the locks that the rows with the outcome Written need.
-func (w *writer) lockBeforeWrite(ctx context.Context, rows [][]any, outcomes []Outcome) error {
-	p := w.plan
-	if p.table.neverUpdates() { // the user may lack the privilege to lock this table's rows
-		toInsert, _ := filterByOutcome(rows, outcomes, Written)
-		return p.server.lockParents(ctx, w.tx, p, toInsert) // locks the rows that their foreign keys refer to
-	}
-	return w.lockFreeRows(ctx, rows, outcomes)
-}
-
 // mayFindUnchanged reports whether reading the table first could avoid a write. It can't if every row has a nonzero
 // delta, which always changes the stored value.
 func (w *writer) mayFindUnchanged(rows [][]any) bool {
@@ -89,6 +37,12 @@ func hasNonzeroDelta(row, zeros []any) bool {
 		}
 	}
 	return false
+}
+
+// A hotColumn is the column in which most rows of a table have differed, with a plan that reads only this column.
+type hotColumn struct {
+	index int
+	plan  *plan
 }
 
 // markUnchanged marks the rows that the table already has as Unchanged. It takes no locks: if the application
@@ -129,28 +83,6 @@ func (w *writer) markUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 		outcomes[n] = found[i]
 	}
 	return nil
-}
-
-// A hotColumn is the column in which most rows of a table have differed, with a plan that reads only this column.
-type hotColumn struct {
-	index int
-	plan  *plan
-}
-
-// updateHotColumn picks the column that differed most often, if it differed in at least half of the rows.
-// differences[i] is the number of rows that differed in column i. A hot column that is already set is kept.
-func (p *plan) updateHotColumn(differences []int, rows int) {
-	const minRows = 100 // smaller batches aren't worth a second query
-	if rows < minRows || len(p.table.Columns) < 2 || p.hotColumn.Load() != nil {
-		return
-	}
-	i := slices.Index(differences, slices.Max(differences))
-	if 2*differences[i] < rows {
-		return
-	}
-	columnPlan := newPlan(p.tableInfo, p.columns[i:i+1])
-	columnPlan.isUnique = p.isUnique
-	p.hotColumn.Store(&hotColumn{index: i, plan: columnPlan})
 }
 
 // markEqualRows reads all mapped columns, and marks the rows that already have their values as Unchanged. It compares
@@ -251,15 +183,18 @@ func (p *plan) compareValue(i int, stored, sent any) comparison {
 	return valueMaybeEqual
 }
 
-// filterByOutcome returns the rows that have an outcome, and their indexes.
-func filterByOutcome(rows [][]any, outcomes []Outcome, wanted Outcome) (selected [][]any, indexes []int) {
-	selected = make([][]any, 0, len(rows))
-	indexes = make([]int, 0, len(rows))
-	for i, outcome := range outcomes {
-		if outcome == wanted {
-			selected = append(selected, rows[i])
-			indexes = append(indexes, i)
-		}
+// updateHotColumn picks the column that differed most often, if it differed in at least half of the rows.
+// differences[i] is the number of rows that differed in column i. A hot column that is already set is kept.
+func (p *plan) updateHotColumn(differences []int, rows int) {
+	const minRows = 100 // smaller batches aren't worth a second query
+	if rows < minRows || len(p.table.Columns) < 2 || p.hotColumn.Load() != nil {
+		return
 	}
-	return selected, indexes
+	i := slices.Index(differences, slices.Max(differences))
+	if 2*differences[i] < rows {
+		return
+	}
+	columnPlan := newPlan(p.tableInfo, p.columns[i:i+1])
+	columnPlan.isUnique = p.isUnique
+	p.hotColumn.Store(&hotColumn{index: i, plan: columnPlan})
 }

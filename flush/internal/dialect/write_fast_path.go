@@ -41,6 +41,38 @@ func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err 
 	return true, nil
 }
 
+// The savepoint ends with the transaction. Releasing it would cost a round trip.
+const (
+	setSavepoint        = "SAVEPOINT lockkeeper_apply"
+	rollbackToSavepoint = "ROLLBACK TO " + setSavepoint
+)
+
+// rollBackAttempt rolls back to the savepoint so that the write can be retried. failure is the attempt's error, if
+// any, and is returned when a retry can't succeed.
+func (w *writer) rollBackAttempt(ctx context.Context, failure error) error {
+	if w.isUnretryable(failure) {
+		return failure
+	}
+	if _, err := w.tx.ExecContext(ctx, rollbackToSavepoint); err != nil {
+		if failure != nil {
+			return failure // it aborted the transaction, so the rollback error is only a symptom
+		}
+		return err
+	}
+	return nil
+}
+
+// isUnretryable reports whether retrying within this transaction would fail in the same way.
+func (w *writer) isUnretryable(failure error) bool {
+	code := w.plan.server.guessCode(failure)
+	if code == "" {
+		return false
+	}
+	class := w.plan.server.classify(failure, code)
+	// A transient error, such as a deadlock, can only be retried in a new transaction.
+	return class == Transient || class == BadSchema
+}
+
 // writeWithoutSavepoint saves a round trip. In exchange, a failed fast path can only be undone by repeating the
 // whole transaction.
 func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows [][]any) error {

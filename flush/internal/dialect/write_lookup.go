@@ -2,13 +2,71 @@ package dialect
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
+
+// writeBySlowPath looks up and writes changes, which is the result of combining rows. If the mapping only updates, it
+// returns the indexes in rows of those that don't exist.
+func (w *writer) writeBySlowPath(ctx context.Context, rows [][]any, changes combinedRows) (noRow []int, err error) {
+	// Keys that differ in Go may still share a row, so combine them again as the database compares them.
+	if w.plan.hasAmbiguousKey() && len(changes.rows) > 1 {
+		keys, err := w.unifyKeys(ctx, rows)
+		if err != nil {
+			return nil, err
+		}
+		changes, err = w.plan.combineRows(rows, keys)
+		if err != nil {
+			return nil, err
+		}
+	}
+	stored, err := w.lookUpAndWrite(ctx, changes.rows)
+	if err != nil {
+		return nil, err
+	}
+	if w.plan.table.Write != Update {
+		return nil, nil
+	}
+	for i, index := range changes.indexes {
+		if stored[index] == nil {
+			noRow = append(noRow, i)
+		}
+	}
+	return noRow, nil
+}
+
+// unifyKeys returns the keys of rows. Values that their column treats as equal, such as Ann and ann, are all
+// replaced by the first of them.
+func (w *writer) unifyKeys(ctx context.Context, rows [][]any) ([][]any, error) {
+	keys := lists.Map(rows, func(row []any) []any { return slices.Clone(row[:len(w.plan.table.Key)]) })
+	for _, i := range w.plan.ambiguousKeys {
+		listed, err := w.plan.server.listKeys(w.plan, i, rows)
+		if err != nil {
+			return nil, err
+		}
+		// For each value that equals an earlier one, the query returns its index and that of the earliest. For Ann,
+		// Bob, ann, the only result is (2, 0).
+		text := "SELECT n, earliest FROM (SELECT n, min(n) OVER (PARTITION BY " + listed.partitionBy + ") AS earliest" +
+			" FROM (" + listed.query + ") AS a) AS b WHERE n <> earliest" + highRowLimit
+		err = query(ctx, w.tx, func(result *sql.Rows) error {
+			var n, earliest int
+			if err := result.Scan(&n, &earliest); err != nil {
+				return err
+			}
+			keys[n][i] = rows[earliest][i]
+			return nil
+		}, text, listed.args...)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return keys, nil
+}
 
 // lookUpAndWrite is the slow path: it locks the existing rows, inserts the missing ones, and then updates the existing
 // ones. It returns the stored row for each of rows, or nil. The caller must have set the savepoint.
@@ -44,18 +102,6 @@ func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, err
 			return nil, err
 		}
 	}
-}
-
-// updateExisting updates the rows that the lookup found, and records whether a fast path would have worked.
-func (w *writer) updateExisting(ctx context.Context, split rowSplit) error {
-	if w.plan.table.onlyInserts() {
-		w.plan.lastBatchMixed.Store(len(split.existing) > 0)
-		return nil
-	}
-	count, err := w.updateLocked(ctx, split.existing, split.before)
-	total := len(split.existing) + len(split.missing)
-	w.plan.lastBatchMixed.Store(count < int64(total))
-	return err
 }
 
 // A rowSplit divides rows by whether the table has their key.
@@ -119,6 +165,18 @@ func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
 	return nil
 }
 
+// updateExisting updates the rows that the lookup found, and records whether a fast path would have worked.
+func (w *writer) updateExisting(ctx context.Context, split rowSplit) error {
+	if w.plan.table.onlyInserts() {
+		w.plan.lastBatchMixed.Store(len(split.existing) > 0)
+		return nil
+	}
+	count, err := w.updateLocked(ctx, split.existing, split.before)
+	total := len(split.existing) + len(split.missing)
+	w.plan.lastBatchMixed.Store(count < int64(total))
+	return err
+}
+
 // updateLocked updates locked rows, whose stored values are in before, and returns the number of affected rows.
 // For consumed entries, it also verifies that no update was lost.
 func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count int64, err error) {
@@ -141,81 +199,4 @@ func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count 
 		return count, nil
 	}
 	return count, w.verifyUpdateCount(ctx, rows, before, count, sent)
-}
-
-// verifyUpdateCount checks that no update was lost, given that count rows were affected out of those sent. It only
-// reads the rows back if the count doesn't prove that all were updated.
-func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, count, sent int64) error {
-	p := w.plan
-	expected := sent
-	countsOnlyChanges := p.server.facts().countsOnlyChanges
-	if countsOnlyChanges && p.isUnique {
-		// This database doesn't count a row that keeps its values, so expect only those that a merge must change.
-		expected = p.countChangedByMerge(rows, before)
-	}
-	// Without a unique index, a higher count could come from duplicates, and hide a skipped row.
-	allCounted := count == expected || (count > expected && p.isUnique)
-	if allCounted && !p.triggers.mayDiscardValues() {
-		return nil
-	}
-	// A whole update may have been skipped if a trigger can return the old row, or if the count is too low although it
-	// includes unchanged rows.
-	maySkipRows := p.triggers.usesOldRow || (count < expected && !countsOnlyChanges)
-	return w.confirmUpdates(ctx, rows, before, maySkipRows)
-}
-
-// confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not. It
-// overwrites non-key values in before.
-//
-// A column that the database merges, as with add or max, is always checked. For other columns, a trigger may
-// legitimately turn the new value into the old one, for example by lowercasing it. They are only checked if a trigger
-// restores their old value, or if the whole row may have been skipped.
-func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySkipRows bool) error {
-	p := w.plan
-	after, err := w.lookUpRows(ctx, rows, updateLock)
-	if err != nil {
-		return err
-	}
-	// want and have collect the sent and stored values of the columns that seem to have missed a change. These may
-	// differ only in formatting, so confirmValues makes the final decision.
-	want := make([][]any, len(rows))
-	have := make([][]any, len(rows))
-	for n, row := range rows {
-		want[n] = slices.Clone(before[n])
-		have[n] = before[n]
-		rowSkipped := maySkipRows && IsSameRow(before[n], after[n])
-		for i := len(p.table.Key); i < len(row); i++ {
-			c := &p.columns[i]
-			keptOldValue := after[n] != nil && isSameStored(before[n][i], after[n][i])
-			missedChange := keptOldValue && c.isChangedBy(before[n][i], row[i])
-			mustChange := c.Merge.Computes() || rowSkipped || slices.Contains(p.triggers.restoredColumns, i)
-			switch {
-			case missedChange && c.Merge.Accumulates():
-				return fmt.Errorf("%w: %s was not added to the column %q of the row %s", ErrSkipped, value.Show(row[i]), c.Name, p.showKey(row))
-			case missedChange && mustChange:
-				want[n][i] = row[i]
-			default:
-				want[n][i] = nil // excludes the column from the comparison
-				have[n][i] = nil
-			}
-		}
-	}
-	return w.confirmValues(ctx, want, have)
-}
-
-// confirmValues returns ErrSkipped unless want and have are equal apart from formatting.
-func (w *writer) confirmValues(ctx context.Context, want, have [][]any) error {
-	p := w.plan
-	if err := w.db.IgnoreFormatDifferences(ctx, w.tx, p.table, want, have); err != nil {
-		return err
-	}
-	for n, row := range want {
-		for i := len(p.table.Key); i < len(row); i++ {
-			if !value.Equal(row[i], have[n][i]) {
-				return fmt.Errorf("%w: the column %q of the row %s still has %s instead of %s",
-					ErrSkipped, p.columns[i].Name, p.showKey(row), value.Show(have[n][i]), value.Show(row[i]))
-			}
-		}
-	}
-	return nil
 }

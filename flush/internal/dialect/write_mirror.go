@@ -3,7 +3,10 @@ package dialect
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // writeMirrorRows upserts the rows of a mirror. If too few rows are affected and no trigger explains it, it checks
@@ -60,3 +63,34 @@ func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, err
 	}
 	return updated + inserted, nil
 }
+
+// findRows returns the stored row for the key of each row, or nil if there is none. It reads the columns of p.
+func (w *writer) findRows(ctx context.Context, p *plan, rows [][]any) ([][]any, error) {
+	keys := make([][]any, len(rows))
+	indexOfKey := make(map[string]int, len(rows))
+	for i, row := range rows {
+		keys[i] = row[:len(p.table.Key)]
+		indexOfKey[p.encodeKey(row)] = i
+	}
+	stored, err := readRows(ctx, w.tx, p, keys, noVersion, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	found := make([][]any, len(rows))
+	for _, row := range stored {
+		i, known := indexOfKey[p.encodeKey(row)]
+		if len(rows) == 1 {
+			i = 0 // the row belongs to the only key, even if the database returns that key in another format
+		} else if !known { // the column reformatted a key, so bisect to find out which
+			return ReadHalves(rows, func(half [][]any) ([][]any, error) { return w.findRows(ctx, p, half) })
+		}
+		if found[i] == nil || w.hasVersion(row) { // child tables can have several rows of one key
+			found[i] = row
+		}
+	}
+	return found, nil
+}
+
+// hasVersion reports whether this transaction has written a row. The row must have been read with plan.versionPlan,
+// whose last column is the version.
+func (w *writer) hasVersion(row []any) bool { return value.Equal(row[len(row)-1], w.version) }
