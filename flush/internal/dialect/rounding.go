@@ -18,25 +18,33 @@ func (rule roundingRule) applies() bool { return rule != roundingRule{} }
 
 func (rule roundingRule) isFixedPoint() bool { return rule.precision > 0 }
 
-// findRounding returns the rounding that the type would silently apply to a column's exact numbers. Floats are
-// inexact anyway, so their rounding only matters when they are added to an exact number.
+// findRounding returns the rounding that the type would silently apply to the values of a mapped column.
 func (t sqlType) findRounding(c Column) roundingRule {
-	rule := t.fixedPoint()
 	switch c.Type.Kind {
 	case value.Float64:
+		// Floats are inexact anyway, so their rounding only matters when they are added to an exact number.
 		if c.Merge.Accumulates() && t.isExactNumber() {
-			return rule
+			return t.fixedPoint()
 		}
 	case value.Text, value.Bytes, value.JSON, value.Decimal:
-		if t.family == floatJSONFamily {
-			return roundingRule{inJSON: true}
-		}
-		// A decimal has at most the mapping's scale, but a string can hold any number of decimal places.
-		if c.Type.Kind != value.Decimal || c.Type.Scale > rule.scale {
-			return rule
-		}
+		return t.findRoundingOfDigits(c.Type)
 	}
 	return roundingRule{}
+}
+
+// findRoundingOfDigits is findRounding for the mapping types that hold a number's exact digits.
+func (t sqlType) findRoundingOfDigits(mapped value.Type) roundingRule {
+	if t.family == floatJSONFamily {
+		return roundingRule{inJSON: true}
+	}
+
+	// A decimal has at most the mapping's scale, whereas a string can hold any number of decimal places.
+	rule := t.fixedPoint()
+	alwaysFits := mapped.Kind == value.Decimal && mapped.Scale <= rule.scale
+	if alwaysFits {
+		return roundingRule{}
+	}
+	return rule
 }
 
 // fixedPoint returns the precision and scale of a fixed-point type, or the zero value for other types.
@@ -78,11 +86,15 @@ func (rule roundingRule) explainRounding(v any, typ string) string {
 	case number == "":
 		return ""
 	case rule.inJSON:
-		return fmt.Sprintf("%s has more digits than %s can store: quote the number as a JSON string", value.Show(number), typ)
+		return fmt.Sprintf("%s has more digits than %s can store: quote the number as a JSON string",
+			value.Show(number), typ)
 	}
 	return fmt.Sprintf("%s has more decimal places than %s can store: %s", value.Show(number), typ, rule.hint())
 }
 
+// hint tells the user how to avoid the rounding, or how to accept it.
 func (rule roundingRule) hint() string {
-	return fmt.Sprintf(`increase the column's scale, or map it as "decimal(%d,%d)" with scale: round`, min(rule.precision, value.MaxPrecision), rule.scale)
+	precision := min(rule.precision, value.MaxPrecision)
+	return fmt.Sprintf(`increase the column's scale, or map it as "decimal(%d,%d)" with scale: round`,
+		precision, rule.scale)
 }

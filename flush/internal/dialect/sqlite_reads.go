@@ -12,34 +12,53 @@ import (
 
 // readSQL qualifies each column, because SQLite treats an unknown quoted name as a string literal.
 func (sqlite) readSQL(p *plan, width, parents int, excludesVersion bool) string {
-	return "SELECT " + p.quotedName + "." + strings.Join(p.quotedColumns, ", "+p.quotedName+".") + " " + p.fromParents(width, parents, excludesVersion)
+	qualifier := p.quotedName + "."
+	columns := qualifier + strings.Join(p.quotedColumns, ", "+qualifier)
+	return "SELECT " + columns + " " + p.fromParents(width, parents, excludesVersion)
 }
 
-// listParents reads up to limit distinct parents that sort after the given one. Timestamps are compared as text, so a
-// subquery finds the format in which the given one is stored. Any other format would skip or repeat rows. If its row
-// is gone, the query falls back to the first format, which has a T and a Z.
-func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
-	key := list(p.keyColumns(p.table.ParentWidth))
-	text := "SELECT DISTINCT " + key + " FROM " + p.quotedName + p.whereKeyed()
+// listParents reads up to limit distinct parents that sort after the given one.
+func (s sqlite) listParents(
+	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
+) error {
+	columns := list(p.keyColumns(p.table.ParentWidth))
+	text := "SELECT DISTINCT " + columns + " FROM " + p.quotedName + p.whereKeyed()
 	if len(after) > 0 {
-		last := make([]string, len(after))
-		for i := range last {
-			last[i] = "?" + strconv.Itoa(i+1)
-			if p.columns[i].Type.Kind == value.Timestamp {
-				all := s.storedFormats(p, i, last[i])
-				last[i] = "coalesce((SELECT max(" + p.quotedColumns[i] + ") FROM " + p.quotedName + " WHERE " + p.quotedColumns[i] + " IN (" + list(all) + ")), " + all[0] + ")"
-			}
+		bounds := make([]string, len(after))
+		for i := range bounds {
+			bounds[i] = s.lowerBoundSQL(p, i)
 		}
-		text += " AND (" + key + ") > (" + list(last) + ")"
+		text += " AND (" + columns + ") > (" + list(bounds) + ")"
 	}
-	return query(ctx, q, scan, text+" ORDER BY "+key+" LIMIT ?", append(p.appendArguments(nil, after), limit)...)
+	text += " ORDER BY " + columns + " LIMIT ?"
+
+	args := append(p.appendArguments(nil, after), limit)
+	return query(ctx, q, scan, text, args...)
+}
+
+// lowerBoundSQL returns the expression for column i of the parent after which listParents continues.
+func (s sqlite) lowerBoundSQL(p *plan, i int) string {
+	parameter := "?" + strconv.Itoa(i+1)
+	if p.columns[i].Type.Kind != value.Timestamp {
+		return parameter
+	}
+
+	// Timestamps are compared as text, so a bound in another format than the stored one would skip or repeat rows. A
+	// subquery finds the stored text. If its row is gone, the bound falls back to the first format.
+	column := p.quotedColumns[i]
+	formats := s.timestampFormats(parameter)
+	storedText := "SELECT max(" + column + ") FROM " + p.quotedName +
+		" WHERE " + column + " IN (" + list(formats) + ")"
+	return "coalesce((" + storedText + "), " + formats[0] + ")"
 }
 
 func (sqlite) lookupLimits(p *plan, _ rowLock) (keys, bytes int) {
 	return sqliteCapacity.rows(len(p.table.Key)), maxStatementBytes / 2
 }
 
-func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, _ rowLock, scan func(*sql.Rows) error) error {
+func (s sqlite) lookUpRows(
+	ctx context.Context, q Queryer, p *plan, keys [][]any, _ rowLock, scan func(*sql.Rows) error,
+) error {
 	return query(ctx, q, scan, s.lookUpSQL(p, len(keys), noLock), p.flattenArguments(keys)...)
 }
 
@@ -51,7 +70,8 @@ func (s sqlite) lookUpSQL(p *plan, keys int, _ rowLock) string {
 	for i := keyWidth; i < len(p.columns); i++ {
 		text += ", " + p.qualifiedColumn(i)
 	}
-	return text + " FROM (" + s.numberedValues(keys, keyWidth) + ") AS lockkeeper_new JOIN " + p.quotedName + " ON " + s.joinCondition(p)
+	return text + " FROM (" + s.numberedValues(keys, keyWidth) + ") AS lockkeeper_new" +
+		" JOIN " + p.quotedName + " ON " + s.joinCondition(p)
 }
 
 // listKeys starts with an empty SELECT of the column, which gives the list the column's collation.
@@ -79,10 +99,12 @@ func (sqlite) sentColumn(i int) string { return "+lockkeeper_new.column" + strco
 func (s sqlite) joinCondition(p *plan) string {
 	terms := make([]string, len(p.table.Key))
 	for i := range terms {
+		stored := p.qualifiedColumn(i)
 		sent := s.sentColumn(i)
-		terms[i] = p.qualifiedColumn(i) + " = " + sent + s.collateKey(p, i)
-		if all := s.storedFormats(p, i, sent); all != nil {
-			terms[i] = p.qualifiedColumn(i) + " IN (" + list(all) + ")"
+		if s.hasSeveralFormats(p, i) {
+			terms[i] = stored + " IN (" + list(s.storedFormats(p, i, sent)) + ")"
+		} else {
+			terms[i] = stored + " = " + sent + s.collateKey(p, i)
 		}
 	}
 	return strings.Join(terms, " AND ")
@@ -97,19 +119,38 @@ func (s sqlite) collateKey(p *plan, i int) string {
 	return " COLLATE " + s.quote(dbColumn.collation)
 }
 
-// storedFormats returns an expression for each format in which column i may store a value, or nil if there is only
-// one. A timestamp may or may not have a T, a zone and a zero fraction. A mirror may have written a UUID with
-// dashes.
-func (sqlite) storedFormats(p *plan, i int, sent string) []string {
-	switch {
-	case p.columns[i].Type.Kind == value.Timestamp:
-		// 26 is the length of 2006-01-02 15:04:05.000000, so this adds a missing fraction and drops a trailing Z.
-		plain := "substr(replace(" + sent + ", 'T', ' ') || '.000000', 1, 26)"
-		zoned := "replace(" + plain + ", ' ', 'T') || 'Z'"
-		return []string{zoned, plain, "replace(" + zoned + ", '.000000', '')", "replace(" + plain + ", '.000000', '')"}
-	case p.codecs[i].isHex && p.table.KeepsRows:
-		// The UUID is sent as 32 hex digits, which printf regroups as 8-4-4-4-12.
-		return []string{sent, strings.ReplaceAll("printf('%.8s-%.4s-%.4s-%.4s-%s', @, substr(@, 9), substr(@, 13), substr(@, 17), substr(@, 21))", "@", sent)}
+// hasSeveralFormats reports whether column i may store the same value as different texts. That is true of timestamps,
+// and of UUIDs that this mapping writes as plain hex digits, but that a mirror may have written with dashes.
+func (sqlite) hasSeveralFormats(p *plan, i int) bool {
+	if p.columns[i].Type.Kind == value.Timestamp {
+		return true
 	}
-	return nil
+	return p.codecs[i].isHex && p.table.KeepsRows
+}
+
+// storedFormats returns SQL that converts the expression sent to each format of a column that has several.
+func (s sqlite) storedFormats(p *plan, i int, sent string) []string {
+	if p.columns[i].Type.Kind == value.Timestamp {
+		return s.timestampFormats(sent)
+	}
+	return s.uuidFormats(sent)
+}
+
+func (sqlite) timestampFormats(sent string) []string {
+	// 26 is the length of 2006-01-02 15:04:05.000000, so this adds a missing fraction and drops a trailing Z.
+	plain := "substr(replace(" + sent + ", 'T', ' ') || '.000000', 1, 26)"
+	zoned := "replace(" + plain + ", ' ', 'T') || 'Z'"
+	return []string{
+		zoned,                                   // 2006-01-02T15:04:05.000000Z
+		plain,                                   // 2006-01-02 15:04:05.000000
+		"replace(" + zoned + ", '.000000', '')", // 2006-01-02T15:04:05Z
+		"replace(" + plain + ", '.000000', '')", // 2006-01-02 15:04:05
+	}
+}
+
+func (sqlite) uuidFormats(sent string) []string {
+	// @ stands for the UUID. It is sent as 32 hex digits, which printf regroups as 8-4-4-4-12.
+	const withDashes = "printf('%.8s-%.4s-%.4s-%.4s-%s', @, " +
+		"substr(@, 9), substr(@, 13), substr(@, 17), substr(@, 21))"
+	return []string{sent, strings.ReplaceAll(withDashes, "@", sent)}
 }

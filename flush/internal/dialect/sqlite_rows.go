@@ -15,8 +15,11 @@ const sqliteMaxArguments = 200
 
 var sqliteCapacity = capacity{arguments: sqliteMaxArguments, bytes: maxStatementBytes}
 
-func (s sqlite) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.insertSQL(p, n, existing) })
+func (s sqlite) insertRows(
+	ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict,
+) (count int64, err error) {
+	text := func(n int) string { return s.insertSQL(p, n, existing) }
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, text)
 }
 
 func (s sqlite) insertSQL(p *plan, rows int, existing onConflict) string {
@@ -25,22 +28,32 @@ func (s sqlite) insertSQL(p *plan, rows int, existing onConflict) string {
 	if len(names) == 0 {
 		return text + " DEFAULT VALUES"
 	}
+
 	text += " (" + list(names) + ") " + p.valuesSQL(rows)
-	if existing != failOnConflict {
-		text += " " + p.conflictSQL(existing, "excluded.")
-	}
-	if existing != updateOnConflict {
+	if existing == failOnConflict {
 		return text
 	}
-	exact := s.exactMerges(p, func(i int) string { return "excluded." + p.quotedColumns[i] })
-	if len(exact) > 0 {
-		text += " WHERE " + strings.Join(exact, " AND ")
+	return text + " " + s.onConflictSQL(p, existing)
+}
+
+// onConflictSQL returns the ON CONFLICT clause of an INSERT. An upsert skips the rows that it can't merge exactly.
+func (s sqlite) onConflictSQL(p *plan, existing onConflict) string {
+	clause := p.conflictSQL(existing, "excluded.")
+	if existing != updateOnConflict {
+		return clause
 	}
-	return text
+
+	sentColumn := func(i int) string { return "excluded." + p.quotedColumns[i] }
+	conditions := s.exactMergeConditions(p, sentColumn)
+	if len(conditions) == 0 {
+		return clause
+	}
+	return clause + " WHERE " + strings.Join(conditions, " AND ")
 }
 
 func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.updateSQL(p, n) })
+	text := func(n int) string { return s.updateSQL(p, n) }
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, text)
 }
 
 // updateSQL returns an UPDATE that joins the table to a VALUES list. The version, if any, is the list's last column.
@@ -48,9 +61,14 @@ func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 //	UPDATE t SET name = +lockkeeper_new.column2
 //	FROM (VALUES (?, ?), (?, ?)) AS lockkeeper_new WHERE t.id = +lockkeeper_new.column1
 func (s sqlite) updateSQL(p *plan, rows int) string {
-	set := p.assignments(s.sentColumn(len(p.columns)), func(i int) string { return s.mergeSQL(p, i, s.sentColumn(i)) })
-	conditions := append([]string{s.joinCondition(p)}, s.exactMerges(p, s.sentColumn)...)
-	return s.statementPrefix(p, "UPDATE") + p.quotedName + " SET " + set +
+	sentVersion := s.sentColumn(len(p.columns))
+	newValue := func(i int) string { return s.mergeSQL(p, i, s.sentColumn(i)) }
+
+	conditions := []string{s.joinCondition(p)}
+	conditions = append(conditions, s.exactMergeConditions(p, s.sentColumn)...)
+
+	return s.statementPrefix(p, "UPDATE") + p.quotedName +
+		" SET " + p.assignments(sentVersion, newValue) +
 		" FROM (" + p.valuesSQL(rows) + ") AS lockkeeper_new" +
 		" WHERE " + strings.Join(conditions, " AND ")
 }
@@ -65,43 +83,65 @@ func (sqlite) statementPrefix(p *plan, verb string) string {
 	return verb + " "
 }
 
-// exactMerges returns the conditions under which SQLite merges numbers exactly. It would otherwise coerce any text
-// to a number, and turn an overflowing sum into a float. Apply notices the skipped rows, and merges them in Go.
-func (s sqlite) exactMerges(p *plan, sent func(i int) string) (terms []string) {
-	for i, c := range p.columns {
-		if c.Merge.Computes() {
-			terms = append(terms, "coalesce("+p.qualifiedColumn(i)+", 0) < ''") // true only for numbers, which sort before all text
+// exactMergeConditions returns the conditions under which SQLite merges numbers exactly. Apply notices the rows that
+// they exclude, and merges those in Go. sent returns the SQL for the value that is sent for column i.
+func (s sqlite) exactMergeConditions(p *plan, sent func(i int) string) (conditions []string) {
+	for i, column := range p.columns {
+		if column.Merge.Computes() {
+			conditions = append(conditions, s.holdsNumberSQL(p.qualifiedColumn(i)))
 		}
-		if !c.Merge.Accumulates() {
-			continue
-		}
-		if c.Type.Kind == value.Int64 {
-			terms = append(terms, "typeof("+s.mergeSQL(p, i, sent(i))+") = 'integer'")
-		} else {
-			terms = append(terms, "abs("+s.mergeSQL(p, i, sent(i))+") < 9e999") // 9e999 is infinity
+		if column.Merge.Accumulates() {
+			sum := s.mergeSQL(p, i, sent(i))
+			conditions = append(conditions, s.noOverflowSQL(sum, column.Type.Kind))
 		}
 	}
-	return terms
+	return conditions
 }
 
-// adjustStrategy has Apply compute the merges that SQLite can't compute exactly. SQLite doesn't report a column's
-// collation, so all text keys count as ambiguous if the table's definition names one.
+// holdsNumberSQL returns the condition that a column holds a number or NULL. Without it, a merge would coerce any text
+// to a number. It relies on SQLite's sort order, in which only numbers come before the empty string.
+func (sqlite) holdsNumberSQL(column string) string {
+	return "coalesce(" + column + ", 0) < ''"
+}
+
+// noOverflowSQL returns the condition that a sum doesn't overflow. SQLite silently turns an overflowing integer into a
+// float, and an overflowing float into infinity, which is written as 9e999.
+func (sqlite) noOverflowSQL(sum string, kind value.Kind) string {
+	if kind == value.Int64 {
+		return "typeof(" + sum + ") = 'integer'"
+	}
+	return "abs(" + sum + ") < 9e999"
+}
+
+// adjustStrategy applies SQLite's rules for comparing keys, and has Apply compute the merges that SQLite can't
+// compute exactly.
 func (s sqlite) adjustStrategy(p *plan) {
-	p.ambiguousKeys = nil
-	for i, c := range p.table.Key {
-		if p.codecs[i].column != nil && c.Type.Kind == value.Text && p.hasTrait(namedCollation) {
-			p.ambiguousKeys = append(p.ambiguousKeys, i)
-		}
-		hasSeveralFormats := s.storedFormats(p, i, "?") != nil
-		if hasSeveralFormats {
-			p.isUnique = false // the index allows one row for each format of a key
+	p.ambiguousKeys = s.findCollatedKeys(p)
+
+	// A unique index compares the stored text, so it allows one row for each format of the same key.
+	for i := range p.table.Key {
+		if s.hasSeveralFormats(p, i) {
+			p.isUnique = false
 		}
 	}
-	p.needsLookup = p.hasAmbiguousKey()
-	if slices.ContainsFunc(p.table.Columns, s.cannotMerge) {
-		p.needsLookup = true
-	}
+
+	p.needsLookup = p.hasAmbiguousKey() || slices.ContainsFunc(p.table.Columns, s.cannotMerge)
 	p.withoutMerges = newPlan(p.tableInfo, removeMerges(p.table.Columns))
+}
+
+// findCollatedKeys returns the indexes of the key columns that may have a collation, such as NOCASE. SQLite doesn't
+// report a column's collation, so all text keys count if the table's definition names one.
+func (sqlite) findCollatedKeys(p *plan) (indexes []int) {
+	if !p.hasTrait(namedCollation) {
+		return nil
+	}
+	for i, column := range p.table.Key {
+		exists := p.codecs[i].column != nil
+		if exists && column.Type.Kind == value.Text {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
 }
 
 // cannotMerge reports whether a column merges values other than SQLite's native integers and floats.
@@ -129,13 +169,18 @@ func (sqlite) readPositionCapacity(context.Context, Queryer) (capacity, error) {
 
 // updatePositions returns an UPDATE that sets each slot's new position, provided that the slot still has its old one.
 func (sqlite) updatePositions(moves [][]any) (text string, args []any) {
-	var to, slots, from []any
-	for _, m := range moves {
-		to = append(to, m[moveSlot], m[moveTo])
-		slots = append(slots, m[moveSlot])
-		from = append(from, m[moveSlot], m[moveFrom])
+	positionBySlot := "CASE slot" + strings.Repeat(" WHEN ? THEN ?", len(moves)) + " END"
+	text = "UPDATE lockkeeper_taken SET position = " + positionBySlot +
+		" WHERE job = ? AND slot IN (" + repeated("?", len(moves)) + ")" +
+		" AND position = " + positionBySlot
+
+	var newPositions, slots, oldPositions []any
+	for _, move := range moves {
+		slot := move[moveSlot]
+		newPositions = append(newPositions, slot, move[moveTo])
+		slots = append(slots, slot)
+		oldPositions = append(oldPositions, slot, move[moveFrom])
 	}
-	bySlot := "CASE slot" + strings.Repeat(" WHEN ? THEN ?", len(moves)) + " END"
-	text = "UPDATE lockkeeper_taken SET position = " + bySlot + " WHERE job = ? AND slot IN (" + repeated("?", len(moves)) + ") AND position = " + bySlot
-	return text, slices.Concat(to, []any{moves[0][moveJob]}, slots, from)
+	job := moves[0][moveJob]
+	return text, slices.Concat(newPositions, []any{job}, slots, oldPositions)
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// In SQLite, a column's declared type normally doesn't restrict its values. It only gives the column an affinity: a
+// preferred type to which values are converted where possible. With numeric affinity, the text 007 is stored as 7.
+
 func (sqlite) checkTable(t *Table) error {
 	if strings.Contains(t.Name, ".") {
 		return errors.New("SQLite has no schemas: use an unqualified table name")
@@ -51,38 +54,48 @@ func (s sqlite) columnConstraint(c Column) string {
 func (sqlite) nearestType(declared string) value.Type {
 	typ := parseType(sqliteTypes, declared)
 	nearest := typ.nearestType()
-	unknownName := typ.kind == 0
-	untyped := declared == "" || strings.EqualFold(declared, "any")
-	switch {
-	case typ.kind == value.Decimal && changesAsNumber(nearest): // it declares more digits than SQLite's floats keep
+
+	// SQLite stores decimals as floats, so a column such as decimal(30,2) can't keep all the digits that it declares.
+	if typ.kind == value.Decimal && changesAsNumber(nearest) {
 		return value.Type{Kind: value.Float64}
-	case unknownName && (untyped || hasNumericAffinity(declared)):
+	}
+	if isKnownName := typ.kind != 0; isKnownName {
+		return nearest
+	}
+
+	untyped := declared == "" || strings.EqualFold(declared, "any")
+	if untyped || hasNumericAffinity(declared) {
 		return value.Type{}
 	}
 	return nearest
 }
 
-// buildCodec never suggests another type, because a column accepts any value unless its table is STRICT. SQLite has
-// no types for times and UUIDs (https://www.sqlite.org/datatype3.html), so their text format matters.
+// buildCodec returns the codec for a mapped column. It never suggests another type, because a column accepts any
+// value unless its table is STRICT.
 func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
-	const hint = ": if the application uses a different format, map the column as text"
 	codec := columnCodec{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(dbColumn.typ)}
 	if checksNumerals(info.table, c) && hasNumericAffinity(dbColumn.typ) {
 		codec.checkFormat = checkNumeral
 	}
+
+	// SQLite has no types for times and UUIDs (https://www.sqlite.org/datatype3.html), so their text format matters.
+	// With stored_in, times are already written like datetime(), and there is no format to choose.
 	typ := parseType(sqliteTypes, dbColumn.typ)
-	isDatetime := c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
-	if c.StoredIn == nil { // with a time zone in the mapping, times are already written like datetime()
-		switch {
-		case isDatetime && info.usesApplicationFormat(inKey):
-			codec.encode = s.formatDatetime
-		case isDatetime:
-			codec.loss = "receives timestamps as text, such as 2006-01-02T15:04:05.000000Z" + hint
-		case c.Type.Kind == value.UUID && typ.size == uuidHexDigits:
-			codec.loss = "receives UUIDs with dashes" + hint
-		}
+	choosesFormat := c.StoredIn == nil
+	isDatetime := choosesFormat && c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
+	isHexUUID := choosesFormat && c.Type.Kind == value.UUID && typ.size == uuidHexDigits
+	usesApplicationFormat := info.usesApplicationFormat(inKey)
+
+	const hint = ": if the application uses a different format, map the column as text"
+	switch {
+	case isDatetime && usesApplicationFormat:
+		codec.encode = s.formatDatetime
+	case isDatetime:
+		codec.loss = "receives timestamps as text, such as 2006-01-02T15:04:05.000000Z" + hint
+	case isHexUUID:
+		codec.loss = "receives UUIDs with dashes" + hint
 	}
-	if info.usesApplicationFormat(inKey) {
+	if usesApplicationFormat {
 		codec.useHexIfDeclared(c.Type, dbColumn)
 	}
 	return codec
@@ -98,15 +111,24 @@ func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, dbColumn *columnInfo) am
 }
 
 // checksNumerals reports whether text may be written to a column with numeric affinity, such as one declared as
-// json or datetime, provided that each value passes checkNumeral. Plain text is limited to take mappings, because
-// drivers read a datetime column as a time, which verify could not compare.
+// json or datetime, provided that each value passes checkNumeral.
 func checksNumerals(t *Table, c Column) bool {
-	return (t.KeepsRows && c.Type.Kind == value.JSON) || (t.IsTaken && c.Type.Kind == value.Text)
+	switch c.Type.Kind {
+	case value.JSON:
+		return t.KeepsRows
+	case value.Text:
+		// Drivers read a datetime column as a time, which verify could not compare with text. Plain text is therefore
+		// limited to take mappings.
+		return t.IsTaken
+	}
+	return false
 }
 
+// numeral matches the text that numeric affinity converts, such as 007, -.5 and 1e3.
 var numeral = regexp.MustCompile(`^[[:space:]]*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?[[:space:]]*$`)
 
-// checkNumeral rejects text that SQLite would alter by converting it to a number, such as 007.
+// checkNumeral returns a reason to reject text that SQLite would alter by converting it to a number, such as 007.
+// It returns "" for all other text.
 func checkNumeral(column string, v any) string {
 	text := value.PlainText(v)
 	if !numeral.MatchString(text) {
@@ -122,15 +144,26 @@ func checkNumeral(column string, v any) string {
 // changesAsNumber reports whether numeric affinity would alter some values of the type. Dates and UUIDs never look
 // like numbers, and numbers of up to 15 digits are preserved.
 func changesAsNumber(t value.Type) bool {
-	return t.Kind == value.Text || t.Kind == value.JSON || t.Kind == value.Uint64 || (t.Kind == value.Decimal && t.Precision > float64Digits)
+	switch t.Kind {
+	case value.Text, value.JSON, value.Uint64:
+		return true
+	case value.Decimal:
+		return t.Precision > float64Digits
+	}
+	return false
 }
 
 // hasNumericAffinity reports whether a column of this declared type converts text that looks like a number. SQLite
 // decides by substrings of the type's name, and INT takes precedence over all others.
 func hasNumericAffinity(declared string) bool {
-	upper := strings.ToUpper(declared)
-	keepsTexts := containsAny(upper, "CHAR", "CLOB", "TEXT", "BLOB") || declared == "" || upper == "ANY"
-	return strings.Contains(upper, "INT") || !keepsTexts
+	name := strings.ToUpper(declared)
+	switch {
+	case strings.Contains(name, "INT"):
+		return true
+	case name == "" || name == "ANY":
+		return false
+	}
+	return !containsAny(name, "CHAR", "CLOB", "TEXT", "BLOB")
 }
 
 // hasRealAffinity reports whether SQLite converts integers to floats in a column of this declared type.

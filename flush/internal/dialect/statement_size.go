@@ -25,29 +25,35 @@ func forEachGroup(items [][]any, maxItems, maxBytes int, f func(group [][]any) e
 	if len(items) == 0 {
 		return nil
 	}
+
 	// MariaDB uses no index for a list with keys on both sides of 2^63. Items are sorted by key, so starting a new
 	// group at the first such large key keeps the two sides apart.
 	firstLarge := slices.IndexFunc(items, startsAboveBigint)
+
 	start := 0
-	total := 0
+	groupBytes := 0
 	for i, item := range items {
-		n := sizeOf(item)
-		full := i-start >= maxItems || total+n > maxBytes
-		if i > start && (full || i == firstLarge) {
-			if err := f(items[start:i]); err != nil {
+		group := items[start:i]
+		itemBytes := sizeOf(item)
+		fits := len(group) < maxItems && groupBytes+itemBytes <= maxBytes
+		startsNewGroup := !fits || i == firstLarge
+		if startsNewGroup && len(group) > 0 {
+			if err := f(group); err != nil {
 				return err
 			}
 			start = i
-			total = 0
+			groupBytes = 0
 		}
-		total += n
+		groupBytes += itemBytes
 	}
 	return f(items[start:])
 }
 
 // sumGroups splits items into groups like forEachGroup, calls exec for each, and returns the total number of affected
 // rows.
-func sumGroups(items [][]any, maxItems, maxBytes int, exec func(group [][]any) (sql.Result, error)) (count int64, err error) {
+func sumGroups(
+	items [][]any, maxItems, maxBytes int, exec func(group [][]any) (sql.Result, error),
+) (count int64, err error) {
 	err = forEachGroup(items, maxItems, maxBytes, func(group [][]any) error {
 		result, err := exec(group)
 		if err != nil {
@@ -98,8 +104,10 @@ func startsAboveBigint(item []any) bool { return len(item) > 0 && exceedsBigint(
 
 // exceedsBigint reports whether any of the values is too large for a signed BIGINT.
 func exceedsBigint(values []any) bool {
-	return slices.ContainsFunc(values, func(v any) bool {
-		n, _ := v.(uint64)
-		return n > math.MaxInt64
-	})
+	for _, v := range values {
+		if n, ok := v.(uint64); ok && n > math.MaxInt64 {
+			return true
+		}
+	}
+	return false
 }

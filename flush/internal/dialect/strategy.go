@@ -40,21 +40,15 @@ type writeHistory struct {
 
 // initStrategy sets p.strategy from the table's indexes, triggers and column types.
 func (p *plan) initStrategy() {
-	t := p.table
-	problems := append(p.checkConversions(), p.problems...)
-	if err := errors.Join(problems...); err != nil {
-		p.schemaErr = schemaError{err}
-	}
-	p.isUnique = p.hasKeyIndex() && !p.hasTrait(childTables) // an index doesn't cover the rows of child tables
-	if t.IsTaken {
-		p.triggers = analyzeUpdateTriggers(t, p.traits[updateTrigger])
+	p.schemaErr = p.joinSchemaProblems()
+
+	// A table's unique index doesn't cover the rows of the tables that inherit from it.
+	p.isUnique = p.hasKeyIndex() && !p.hasTrait(childTables)
+	if p.table.IsTaken {
+		p.triggers = analyzeUpdateTriggers(p.table, p.traits[updateTrigger])
 	}
 	p.canInsertBlindly = p.toleratesDuplicateInserts()
-	for i := range t.Key {
-		if p.findAmbiguity(i).exists() {
-			p.ambiguousKeys = append(p.ambiguousKeys, i)
-		}
-	}
+	p.ambiguousKeys = p.findAmbiguousKeys()
 
 	// The order matters: adjustStrategy may clear needsLookup if the database's fast paths handle ambiguous keys
 	// correctly, but it must not override alwaysNeedsLookup.
@@ -63,6 +57,15 @@ func (p *plan) initStrategy() {
 	if p.alwaysNeedsLookup() {
 		p.needsLookup = true
 	}
+}
+
+// joinSchemaProblems returns a schemaError with every reason why no row may be written, or nil if there is none.
+func (p *plan) joinSchemaProblems() error {
+	problems := append(p.checkConversions(), p.problems...)
+	if err := errors.Join(problems...); err != nil {
+		return schemaError{err}
+	}
+	return nil
 }
 
 // toleratesDuplicateInserts reports whether inserting an existing row causes a key conflict, and has no other effect.
@@ -77,13 +80,25 @@ func (p *plan) toleratesDuplicateInserts() bool {
 
 // alwaysNeedsLookup reports whether the fast paths are unsafe on every database.
 func (p *plan) alwaysNeedsLookup() bool {
-	if p.table.hasMergeFirst() { // merge: first depends on the stored value
+	// With merge: first, the writer must read the stored value to know whether to set the column.
+	if p.table.hasMergeFirst() {
 		return true
 	}
+
 	// A fast path trusts the number of affected rows. That number is misleading if a key can match several rows, or if
 	// a trigger can restore old values in a row that still counts.
 	rowCountProvesWrite := p.isUnique && !p.triggers.mayDiscardValues()
 	return !rowCountProvesWrite
+}
+
+// findAmbiguousKeys returns the indexes of the key columns that can treat different values as equal.
+func (p *plan) findAmbiguousKeys() (indexes []int) {
+	for i := range p.table.Key {
+		if p.findAmbiguity(i).exists() {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
 }
 
 // findAmbiguity returns why key column i can treat different values as equal.

@@ -22,10 +22,17 @@ type Table struct {
 	// replaced together. It is len(Key) if each Redis key has one row.
 	ParentWidth int
 
-	Write         Write
-	DeletesSingly bool // despite KeepsRows, individual rows are deleted by their full key
-	KeepsRows     bool // deleting a Redis key deletes no rows, and ParentWidth is len(Key); with Insert, Key may be empty
-	IsTaken       bool // entries are consumed from Redis, so each must be written exactly once
+	Write Write
+
+	// KeepsRows means that deleting a Redis key deletes no rows. ParentWidth is then len(Key). If Write is Insert,
+	// such a table may have no Key at all, and its rows are only appended.
+	KeepsRows bool
+
+	// DeletesSingly is an exception to KeepsRows: removing one entry from Redis deletes its row, by its full key.
+	DeletesSingly bool
+
+	// IsTaken means that the entries are consumed from Redis, so each must be written exactly once.
+	IsTaken bool
 }
 
 // A Write says whether a mapping inserts rows, updates them, or both. The zero value does both (an upsert). The
@@ -49,10 +56,13 @@ type Column struct {
 	MayBeAbsent bool // a row can have value.Absent for it
 	HasDefault  bool // the mapping gives it a value for a missing field
 
-	StoredIn        *time.Location // the time zone for a column whose type has none; nil means UTC
-	NamesStoredZone bool           // the mapping sets stored_in, even if to UTC
-	AssumesUTC      bool           // its times in Redis may lack a zone, and the mapping names none
-	IneffectiveZone string         // the mapping's zone setting, if the column is only meant to get the current time
+	// StoredIn is the time zone in which times are stored if the column's type has none. nil means UTC.
+	StoredIn *time.Location
+
+	// These fields describe the mapping's time zone settings, for the checks in zone_warnings.go.
+	NamesStoredZone bool   // the mapping sets stored_in, even if to UTC
+	AssumesUTC      bool   // its times in Redis may lack a zone, and the mapping names none
+	IneffectiveZone string // the mapping's zone setting, if the column is only meant to get the current time
 }
 
 // hasMerge reports whether new values are combined with the stored one, instead of overwriting it.
@@ -91,7 +101,13 @@ func (t *Table) hasMergeFirst() bool {
 // onlyInserts reports whether Apply leaves existing rows alone. That includes an upsert of only key columns, which has
 // nothing to update.
 func (t *Table) onlyInserts() bool {
-	return t.Write == Insert || (t.Write != Update && len(t.Columns) == 0)
+	switch t.Write {
+	case Insert:
+		return true
+	case Update:
+		return false
+	}
+	return len(t.Columns) == 0
 }
 
 // neverUpdates reports whether no statement for the table is an update or upsert. The database user may then lack the

@@ -39,6 +39,9 @@ func restoresColumn(source, column string) bool {
 	if source == "" {
 		return false
 	}
+
+	// For the column views, the pattern matches SET NEW.views = OLD.views and THEN NEW."views" := OLD."views" + 1.
+	// Requiring the start of a statement rules out a comparison such as IF NEW.views = OLD.views.
 	const (
 		optionalQuote  = "[\"`]?"
 		statementStart = `(\b(SET|THEN|ELSE|BEGIN)\b|[;,\n])\s*`

@@ -47,18 +47,22 @@ const (
 	nanosecondDigits  = 9  // in the fraction of a second
 )
 
-// A sqlType is a declared type.
+// A sqlType is a column's type as the table declares it, such as decimal(10,2).
 type sqlType struct {
 	baseType
-	size, scale int // the numbers in parentheses; a missing size is -1
-	isUnsigned  bool
+	size       int // the first number in parentheses, or undeclaredSize
+	scale      int // the second number in parentheses, or 0
+	isUnsigned bool
 }
 
-// splitType parses a type such as decimal(10,2) unsigned. A missing size is -1.
+// undeclaredSize is the size of a type without parentheses. It isn't 0, because that is a valid size: datetime(0).
+const undeclaredSize = -1
+
+// splitType parses a type such as decimal(10,2) unsigned. A missing size is undeclaredSize.
 func splitType(typ string) (base string, size, scale int) {
 	base, inside, _ := strings.Cut(typ, "(")
 	base, _, _ = strings.Cut(base, " ")
-	size = -1
+	size = undeclaredSize
 	_, _ = fmt.Sscanf(inside, "%d,%d", &size, &scale) // missing numbers stay as they are
 	return base, size, scale
 }
@@ -98,7 +102,7 @@ func (t sqlType) hasRoomFor(v any) bool {
 	if b, isBytes := v.([]byte); isBytes {
 		text = string(b)
 	}
-	whole, _, _ := strings.Cut(strings.TrimPrefix(text, "-"), ".")
+
 	switch t.family {
 	case characterFamily:
 		return !t.hasSize() || utf8.RuneCountInString(text) <= t.size
@@ -109,17 +113,28 @@ func (t sqlType) hasRoomFor(v any) bool {
 		// The limit is either declared, as in varbinary(16), or implied by the type, as in tinyblob.
 		return len(text) <= max(t.size, t.capacity)
 	case decimalFamily:
-		return !t.hasSize() || len(strings.TrimLeft(whole, "0")) <= t.size-t.scale
+		return !t.hasSize() || t.hasRoomForDecimal(text)
 	case integerFamily:
-		if t.isUnsigned {
-			_, err := strconv.ParseUint(whole, 10, t.capacity)
-			hasSignOrFraction := text != whole
-			return !hasSignOrFraction && err == nil
-		}
-		_, err := strconv.ParseInt(text, 10, t.capacity)
-		return !errors.Is(err, strconv.ErrRange)
+		return t.hasRoomForInteger(text)
 	}
 	return true
+}
+
+// hasRoomForDecimal checks the digits before the decimal point. For example, decimal(5,2) has room for three.
+func (t sqlType) hasRoomForDecimal(number string) bool {
+	whole, _, _ := strings.Cut(strings.TrimPrefix(number, "-"), ".")
+	digits := len(strings.TrimLeft(whole, "0"))
+	return digits <= t.size-t.scale
+}
+
+// hasRoomForInteger checks a number against the type's bits. An unsigned type also rejects a sign or a fraction.
+func (t sqlType) hasRoomForInteger(number string) bool {
+	if t.isUnsigned {
+		_, err := strconv.ParseUint(number, 10, t.capacity)
+		return err == nil
+	}
+	_, err := strconv.ParseInt(number, 10, t.capacity)
+	return !errors.Is(err, strconv.ErrRange)
 }
 
 // resolution returns the step to which the type rounds times, or 0.

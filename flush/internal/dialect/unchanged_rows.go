@@ -7,8 +7,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Before a write, the writer sets aside two kinds of rows: those that already have their values (Unchanged), and those
-// that another transaction has locked (Busy). Every outcome starts as Written, which here means "still to be written".
+// This file finds the rows that already have their values, so that the writer can skip them. It narrows them down in
+// up to three steps:
+//
+//  1. Read only the column that usually changes, and rule out the rows that differ there (filterByHotColumn).
+//  2. Read the remaining rows in full, and compare them in Go (markEqualRows).
+//  3. Have the database compare the values that may differ only in formatting (markEquivalentRows).
 
 // mayFindUnchanged reports whether reading the table first could avoid a write. It can't if every row has a nonzero
 // delta, which always changes the stored value.
@@ -19,17 +23,28 @@ func (w *writer) mayFindUnchanged(rows [][]any) bool {
 		// that must not block on the locks of those rows.
 		return p.table.IsMirror() || w.locksAhead
 	}
+
+	zeros := p.zeroDeltas()
+	for _, row := range rows {
+		if !hasNonzeroDelta(row, zeros) {
+			return true
+		}
+	}
+	return false
+}
+
+// zeroDeltas returns a row with the typed 0 in each column that accumulates, and nil in the other columns.
+func (p *plan) zeroDeltas() []any {
 	zeros := make([]any, len(p.columns))
 	for i := range p.columns {
 		if p.columns[i].Merge.Accumulates() {
 			zeros[i] = p.columns[i].zero()
 		}
 	}
-	return slices.ContainsFunc(rows, func(row []any) bool { return !hasNonzeroDelta(row, zeros) })
+	return zeros
 }
 
-// hasNonzeroDelta reports whether a row adds anything to a sum. zeros holds the typed 0 for each column that
-// accumulates, and nil for the other columns.
+// hasNonzeroDelta reports whether a row adds anything to a sum. zeros is the result of zeroDeltas.
 func hasNonzeroDelta(row, zeros []any) bool {
 	for i, zero := range zeros {
 		if zero != nil && !isAbsent(row[i]) && !value.Equal(row[i], zero) {
@@ -39,48 +54,62 @@ func hasNonzeroDelta(row, zeros []any) bool {
 	return false
 }
 
-// A hotColumn is the column in which most rows of a table have differed, with a plan that reads only this column.
+// A hotColumn is the column in which most rows of a table have differed. Reading whole rows costs a third as much as
+// writing them, so this column is checked by itself first.
 type hotColumn struct {
-	index int
-	plan  *plan
+	index int   // its index in the table's plan
+	plan  *plan // reads the key, followed by only this column
 }
 
 // markUnchanged marks the rows that the table already has as Unchanged. It takes no locks: if the application
-// changes a row afterwards, its change simply counts as the later one.
-//
-// Reading whole rows costs a third as much as writing them. Most changes affect the same column, so that column is
-// checked first.
+// updates a row afterward, its update simply counts as the later one.
 func (w *writer) markUnchanged(ctx context.Context, rows [][]any, outcomes []Outcome) error {
-	p := w.plan
 	hot := w.plan.hotColumn.Load()
 	if hot == nil {
 		return w.markEqualRows(ctx, rows, outcomes)
 	}
-	var similar [][]any // the rows that may be unchanged, judging by the hot column
-	var indexes []int
-	err := matchRows(ctx, w.tx, hot.plan, rows, noLock, func(n int, stored []any) error {
-		storedValue := stored[len(stored)-1] // hot.plan has the key columns, and then only the hot column
-		if p.compareValue(hot.index, storedValue, rows[n][hot.index]) != valueDiffers {
-			similar = append(similar, rows[n])
+
+	candidates, err := w.filterByHotColumn(ctx, hot, rows)
+	if err != nil {
+		return err
+	}
+	if len(candidates) == 0 {
+		return nil
+	}
+
+	// Stop using a hot column that rules out fewer than half of the rows.
+	if 2*len(candidates) > len(rows) {
+		w.plan.hotColumn.Store(nil)
+	}
+	return w.markEqualRowsAt(ctx, candidates, rows, outcomes)
+}
+
+// filterByHotColumn returns the indexes of the rows that may be unchanged, judging by the hot column alone.
+func (w *writer) filterByHotColumn(ctx context.Context, hot *hotColumn, rows [][]any) (indexes []int, err error) {
+	err = matchRows(ctx, w.tx, hot.plan, rows, noLock, func(n int, stored []any) error {
+		storedValue := stored[len(stored)-1]
+		sentValue := rows[n][hot.index]
+		if w.plan.compareValue(hot.index, storedValue, sentValue) != valueDiffers {
 			indexes = append(indexes, n)
 		}
 		return nil
 	})
-	if err != nil {
-		return err
+	return indexes, err
+}
+
+// markEqualRowsAt calls markEqualRows for only the rows at the given indexes.
+func (w *writer) markEqualRowsAt(ctx context.Context, indexes []int, rows [][]any, outcomes []Outcome) error {
+	subset := make([][]any, len(indexes))
+	for i, n := range indexes {
+		subset[i] = rows[n]
 	}
-	if len(similar) == 0 {
-		return nil
-	}
-	if 2*len(similar) > len(rows) {
-		p.hotColumn.Store(nil) // it ruled out fewer than half of the rows
-	}
-	found := make([]Outcome, len(similar))
-	if err := w.markEqualRows(ctx, similar, found); err != nil {
+
+	subsetOutcomes := make([]Outcome, len(subset))
+	if err := w.markEqualRows(ctx, subset, subsetOutcomes); err != nil {
 		return err
 	}
 	for i, n := range indexes {
-		outcomes[n] = found[i]
+		outcomes[n] = subsetOutcomes[i]
 	}
 	return nil
 }
@@ -89,45 +118,78 @@ func (w *writer) markUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 // in Go, and asks the database only about values that may differ just in formatting. It also updates the hot column.
 func (w *writer) markEqualRows(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
-	matches := make([]int, len(rows))
-	differences := make([]int, len(p.columns))
-	var undecided undecidedRows
-	err := matchRows(ctx, w.tx, p.lookupPlan(), rows, noLock, func(n int, stored []any) error {
-		matches[n]++
-		worst := valueEqual
-		for i := len(p.table.Key); i < len(stored); i++ {
-			result := p.compareValue(i, stored[i], rows[n][i])
-			worst = max(worst, result)
-			if result == valueDiffers {
-				differences[i]++
-			}
-		}
-		switch worst {
-		case valueEqual:
-			outcomes[n] = Unchanged
-		case valueMaybeEqual:
-			after, _ := p.table.Predict(stored, rows[n]) // can't fail: the same merges succeeded in compareValue
-			undecided.indexes = append(undecided.indexes, n)
-			undecided.want = append(undecided.want, after)
-			undecided.have = append(undecided.have, slices.Clone(stored))
-		}
-		return nil
-	})
-	p.updateHotColumn(differences, len(rows)) // only a hint, so partial counts after an error are harmless
+	marker := unchangedMarker{
+		plan:        p,
+		rows:        rows,
+		outcomes:    outcomes,
+		matches:     make([]int, len(rows)),
+		differences: make([]int, len(p.columns)),
+	}
+	err := matchRows(ctx, w.tx, p.lookupPlan(), rows, noLock, marker.markIfEqual)
+	// The hot column is only a hint, so partial counts after an error are harmless.
+	p.updateHotColumn(marker.differences, len(rows))
 	if err != nil {
 		return err
 	}
-	hasDuplicates := false
-	for n, count := range matches {
-		if count > 1 { // the write decides what becomes of a key with several rows
-			outcomes[n] = Written
-			hasDuplicates = true
-		}
-	}
-	if hasDuplicates || len(undecided.indexes) == 0 {
+
+	hasDuplicates := marker.unmarkDuplicates()
+	if hasDuplicates || len(marker.undecided.indexes) == 0 {
 		return nil
 	}
-	return w.markEquivalentRows(ctx, undecided, outcomes)
+	return w.markEquivalentRows(ctx, marker.undecided, outcomes)
+}
+
+// An unchangedMarker sets the outcomes of rows while their stored rows are being read.
+type unchangedMarker struct {
+	plan     *plan
+	rows     [][]any
+	outcomes []Outcome
+
+	matches     []int // for each row, how many stored rows have its key
+	differences []int // for each column, how many rows differ in it
+	undecided   undecidedRows
+}
+
+// markIfEqual marks row n as Unchanged if writing it would leave stored as it is. If only the database can tell, it
+// adds the row to m.undecided.
+func (m *unchangedMarker) markIfEqual(n int, stored []any) error {
+	m.matches[n]++
+	switch m.compareAndCount(stored, m.rows[n]) {
+	case valueEqual:
+		m.outcomes[n] = Unchanged
+	case valueMaybeEqual:
+		// Predict can't fail, because the same merges have just succeeded in compareValue.
+		after, _ := m.plan.table.Predict(stored, m.rows[n])
+		m.undecided.indexes = append(m.undecided.indexes, n)
+		m.undecided.want = append(m.undecided.want, after)
+		m.undecided.have = append(m.undecided.have, slices.Clone(stored))
+	}
+	return nil
+}
+
+// compareAndCount compares the non-key columns of a row, and counts those that differ in m.differences.
+func (m *unchangedMarker) compareAndCount(stored, sent []any) comparison {
+	rowResult := valueEqual
+	for i := len(m.plan.table.Key); i < len(stored); i++ {
+		result := m.plan.compareValue(i, stored[i], sent[i])
+		if result == valueDiffers {
+			m.differences[i]++
+		}
+		rowResult = max(rowResult, result)
+	}
+	return rowResult
+}
+
+// unmarkDuplicates resets the outcome of each key that has several stored rows, so that the write decides what
+// becomes of it. It reports whether there was such a key.
+func (m *unchangedMarker) unmarkDuplicates() (found bool) {
+	for n, count := range m.matches {
+		if count > 1 {
+			m.outcomes[n] = Written
+			found = true
+		}
+	}
+	return found
 }
 
 // undecidedRows may differ from their stored rows only in formatting, such as 09:30 and 09:30:00.
@@ -161,26 +223,32 @@ const (
 
 // compareValue determines whether writing sent to column i would change the stored value.
 func (p *plan) compareValue(i int, stored, sent any) comparison {
-	c := &p.columns[i]
-	if isAbsent(sent) || (c.Merge.KeepsStored() && stored != nil) {
+	column := &p.columns[i]
+	if isAbsent(sent) {
 		return valueEqual
 	}
-	if c.hasMerge() {
-		var err error
-		sent, err = c.mergeValues(stored, sent)
+	if column.Merge.KeepsStored() && stored != nil {
+		return valueEqual
+	}
+
+	after := sent
+	if column.hasMerge() {
+		merged, err := column.mergeValues(stored, sent)
 		if err != nil {
 			return valueDiffers
 		}
+		after = merged
 	}
-	switch {
-	case value.Equal(sent, stored):
+	if value.Equal(after, stored) {
 		return valueEqual
-	case p.codecs[i].equalSQL == "" || c.Merge.Accumulates():
-		// The comparison in Go is final: the column has no SQL expression for comparing values, or a delta has changed
-		// its sum.
-		return valueDiffers
 	}
-	return valueMaybeEqual
+
+	// The values differ in Go. That may be just formatting, unless a delta has changed a sum.
+	databaseCanCompare := p.codecs[i].equalSQL != ""
+	if databaseCanCompare && !column.Merge.Accumulates() {
+		return valueMaybeEqual
+	}
+	return valueDiffers
 }
 
 // updateHotColumn picks the column that differed most often, if it differed in at least half of the rows.
@@ -190,10 +258,13 @@ func (p *plan) updateHotColumn(differences []int, rows int) {
 	if rows < minRows || len(p.table.Columns) < 2 || p.hotColumn.Load() != nil {
 		return
 	}
-	i := slices.Index(differences, slices.Max(differences))
-	if 2*differences[i] < rows {
+
+	mostDifferences := slices.Max(differences)
+	if 2*mostDifferences < rows {
 		return
 	}
+
+	i := slices.Index(differences, mostDifferences)
 	columnPlan := newPlan(p.tableInfo, p.columns[i:i+1])
 	columnPlan.isUnique = p.isUnique
 	p.hotColumn.Store(&hotColumn{index: i, plan: columnPlan})

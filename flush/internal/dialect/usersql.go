@@ -24,6 +24,12 @@ func UnusedValues(texts, names []string) []string {
 	if len(texts) == 0 {
 		return nil
 	}
+	used := findUsedParameters(texts, names)
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return used[name] })
+}
+
+// findUsedParameters returns the names that the statements use in the syntax of at least one database.
+func findUsedParameters(texts, names []string) map[string]bool {
 	used := make(map[string]bool)
 	for _, known := range servers {
 		statements, err := usersql.Parse(&known.server.facts().syntax, texts, names)
@@ -36,7 +42,7 @@ func UnusedValues(texts, names []string) []string {
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return used[name] })
+	return used
 }
 
 // CheckStatements returns an error if the statements are invalid in every database's syntax. names lists the
@@ -50,10 +56,11 @@ func CheckStatements(texts, names []string) error {
 		if err == nil {
 			return nil
 		}
-		if hasBackticks && !syntax.BacktickQuotes {
-			continue // the statements were probably written for another database, whose error is more useful
-		}
-		if reported == nil {
+
+		// The most useful error comes from the database that the statements were written for. If they contain
+		// backticks, that is probably one that quotes names with them.
+		mayBeIntended := !hasBackticks || syntax.BacktickQuotes
+		if mayBeIntended && reported == nil {
 			reported = err
 		}
 	}
@@ -136,15 +143,24 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 			return fmt.Errorf("flush: sql: row has %d values, expected %d", len(row), len(s.params))
 		}
 	}
-	rows = replaceTimes(s.params, rows, toLocal) // converts times to each parameter's stored_in zone
-	if b := s.bound.Load(); b != nil && time.Since(b.boundAt) <= maxPlanAge {
-		return b.run(ctx, tx, rows, locking)
-	}
-	b, err := s.bind(ctx, tx)
+
+	// Times are sent in the stored_in zone of their parameter.
+	rows = replaceTimes(s.params, rows, toLocal)
+
+	bound, err := s.bindUnlessCached(ctx, tx)
 	if err != nil {
 		return err
 	}
-	return b.run(ctx, tx, rows, locking)
+	return bound.run(ctx, tx, rows, locking)
+}
+
+// bindUnlessCached returns the cached binding, or a new one if it is missing or has expired.
+func (s *Statements) bindUnlessCached(ctx context.Context, tx *sql.Tx) (binding, error) {
+	cached := s.bound.Load()
+	if cached != nil && time.Since(cached.boundAt) <= maxPlanAge {
+		return cached.binding, nil
+	}
+	return s.bind(ctx, tx)
 }
 
 // bind rewrites the statements for the current schema and session, and caches the result. On PostgreSQL, which uses

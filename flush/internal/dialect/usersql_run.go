@@ -54,9 +54,12 @@ func (r *statementRun) closePrepared() {
 	r.sent = nil
 }
 
-// runRowByRow calls exec for each row and statement. i is the statement's index, and args are the row's values for its
-// placeholders. exec must not retain args.
-func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec func(ctx context.Context, i int, row, args []any) error) error {
+// A rowExecutor runs statement i for one row. args are the row's values for the statement's placeholders, and must
+// not be retained.
+type rowExecutor func(ctx context.Context, i int, row, args []any) error
+
+// runRowByRow runs all statements for the first row, then for the second, and so on.
+func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec rowExecutor) error {
 	var args []any
 	for _, row := range rows {
 		for i, stmt := range r.parsed {
@@ -69,7 +72,7 @@ func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec func(
 	return nil
 }
 
-// execStatement runs the i-th prepared statement. The unused row parameter lets it serve as runRowByRow's exec.
+// execStatement is the rowExecutor that simply runs the prepared statement.
 func (r *statementRun) execStatement(ctx context.Context, i int, _, args []any) error {
 	_, err := r.prepared[i].ExecContext(ctx, args...)
 	return err

@@ -37,15 +37,16 @@ func CheckName(what, name string) error {
 
 // CheckTableName validates a table name, which may be qualified with a schema. It also rejects reserved names.
 func CheckTableName(full string) error {
-	schema, name, found := strings.Cut(full, ".")
-	if !found {
-		schema = "public" // any valid name will do, because it is only passed to CheckName
-		name = full
-	}
+	name := withoutSchema(full)
 	if isReservedTable(name) {
 		return fmt.Errorf("table name %q is reserved", full)
 	}
-	return errors.Join(CheckName("schema", schema), CheckName("table", name))
+
+	var schemaErr error
+	if schema, _, isQualified := strings.Cut(full, "."); isQualified {
+		schemaErr = CheckName("schema", schema)
+	}
+	return errors.Join(schemaErr, CheckName("table", name))
 }
 
 // isReservedTable reports whether a name has the prefix of Lockkeeper's own tables, or of any database's system
@@ -65,41 +66,75 @@ func isReservedTable(name string) bool {
 // methods call it too.
 func (db *DB) Check(t *Table) error {
 	errs := []error{CheckTableName(t.Name), db.server.checkTable(t)}
-	appendOnly := len(t.Key) == 0 && t.Write == Insert
-	if (len(t.Key) == 0 && !appendOnly) || len(t.Key) > maxKeyColumns {
-		errs = append(errs, fmt.Errorf("%d key columns: there must be 1 to %d", len(t.Key), maxKeyColumns))
+	errs = append(errs, t.checkKeyWidth()...)
+	errs = append(errs, t.checkColumns()...)
+	return wrapError(fmt.Sprintf("flush: table %q", t.Name), errors.Join(errs...))
+}
+
+// checkKeyWidth checks the number of key columns, and how many of them come from the Redis key.
+func (t *Table) checkKeyWidth() (errs []error) {
+	keyWidth := len(t.Key)
+	appendOnly := keyWidth == 0 && t.Write == Insert
+
+	lacksKey := keyWidth == 0 && !appendOnly
+	if lacksKey || keyWidth > maxKeyColumns {
+		errs = append(errs, fmt.Errorf("%d key columns: there must be 1 to %d", keyWidth, maxKeyColumns))
 	}
-	if (t.ParentWidth < 1 && !appendOnly) || t.ParentWidth > len(t.Key) {
-		errs = append(errs, fmt.Errorf("%d of %d key columns come from the Redis key: there must be at least 1", t.ParentWidth, len(t.Key)))
+
+	lacksParent := t.ParentWidth < 1 && !appendOnly
+	if lacksParent || t.ParentWidth > keyWidth {
+		errs = append(errs, fmt.Errorf("%d of %d key columns come from the Redis key: there must be at least 1",
+			t.ParentWidth, keyWidth))
 	}
-	seen := map[string]bool{VersionColumn: true}
+	return errs
+}
+
+// checkColumns checks the name and type of each column. The result has nil for the checks that passed.
+func (t *Table) checkColumns() (errs []error) {
+	seen := make(map[string]bool)
 	for i, c := range slices.Concat(t.Key, t.Columns) {
-		errs = append(errs, CheckName("column", c.Name), t.checkType(c, i < len(t.Key)))
+		errs = append(errs, CheckName("column", c.Name))
+		if i < len(t.Key) {
+			errs = append(errs, t.checkKeyType(c))
+		} else {
+			errs = append(errs, c.checkType())
+		}
+
 		// Some databases ignore the case of names.
 		lower := strings.ToLower(c.Name)
 		switch {
 		case lower == VersionColumn:
-			errs = append(errs, fmt.Errorf("column %q is reserved: the worker fills it if the table has it, so remove it from the mapping", c.Name))
+			errs = append(errs, fmt.Errorf("column %q is reserved: "+
+				"the worker fills it if the table has it, so remove it from the mapping", c.Name))
 		case seen[lower]:
 			errs = append(errs, fmt.Errorf("column %q is mapped twice", c.Name))
 		}
 		seen[lower] = true
 	}
-	return wrapError(fmt.Sprintf("flush: table %q", t.Name), errors.Join(errs...))
+	return errs
 }
 
-// checkType checks that a column's type is valid, supports its merge rule, and is allowed in a key if inKey is set.
-func (t *Table) checkType(c Column, inKey bool) error {
+// checkType checks that a column's type is valid, and supports its merge rule.
+func (c *Column) checkType() error {
 	if err := c.Type.Check(); err != nil {
 		return fmt.Errorf("column %q: %w", c.Name, err)
 	}
-	kind := c.Type.Kind
-	if !c.Merge.Accepts(kind) {
+	if !c.Merge.Accepts(c.Type.Kind) {
 		return fmt.Errorf("column %q: merge: %s does not work with %s", c.Name, c.Merge, c.Type)
 	}
-	if !inKey || kind.CanBeKey() {
+	return nil
+}
+
+// checkKeyType checks that a column's type is valid, and allowed in the table's key.
+func (t *Table) checkKeyType(c Column) error {
+	if err := c.checkType(); err != nil {
+		return err
+	}
+	kind := c.Type.Kind
+	if kind.CanBeKey() {
 		return nil
 	}
+
 	// Timestamps and booleans have several formats, so different Redis keys could refer to the same row. That is only
 	// allowed if deleting a Redis key deletes no rows.
 	if t.KeepsRows && (kind == value.Timestamp || kind == value.Bool) {
@@ -112,7 +147,8 @@ func (t *Table) checkType(c Column, inKey bool) error {
 func (t *Table) checkParents(parents [][]any) error {
 	for _, parent := range parents {
 		if len(parent) == 0 || len(parent) > len(t.Key) || len(parent) != len(parents[0]) {
-			return fmt.Errorf("flush: table %q: a key has %d values, but the first key has %d and the table has %d key columns",
+			return fmt.Errorf("flush: table %q: a key has %d values, "+
+				"but the first key has %d and the table has %d key columns",
 				t.Name, len(parent), len(parents[0]), len(t.Key))
 		}
 	}

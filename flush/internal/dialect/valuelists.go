@@ -14,26 +14,51 @@ type valueLists struct{ defaults }
 const maxParents = 100
 
 // sendRows runs a statement that contains plan.valuesSQL, with as many rows at a time as the limit allows.
-func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, text func(rows int) string) (int64, error) {
+func (valueLists) sendRows(
+	ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, text func(rows int) string,
+) (int64, error) {
 	versionArgs := p.versionArgs(version)
-	appendRow := func(args, row []any) []any { return append(p.appendWritten(args, row), versionArgs...) }
+	appendRow := func(args, row []any) []any {
+		args = p.appendWritten(args, row)
+		return append(args, versionArgs...)
+	}
+
 	argsPerRow := len(p.columns) + 1 // the columns, and possibly the version
-	return execGroups(ctx, tx, rows, limit.rows(argsPerRow), limit.bytes, text, appendRow)
+	statement := groupedStatement{
+		text:       text,
+		appendItem: appendRow,
+		maxItems:   limit.rows(argsPerRow),
+		maxBytes:   limit.bytes,
+	}
+	return statement.execAll(ctx, tx, rows)
 }
 
 // deleteRows deletes the rows of the parents, except those that have excludedVersion. noVersion excludes none.
-func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (int64, error) {
+func (valueLists) deleteRows(
+	ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64,
+) (int64, error) {
 	width := len(parents[0])
-	text := func(n int) string { return p.server.deleteSQL(p, width, n, excludedVersion != noVersion) }
-	return execGroups(ctx, tx, parents, maxParents, maxStatementBytes, text, p.appendArguments, appendVersion(nil, excludedVersion)...)
+	excludesVersion := excludedVersion != noVersion
+	statement := groupedStatement{
+		text:       func(n int) string { return p.server.deleteSQL(p, width, n, excludesVersion) },
+		appendItem: p.appendArguments,
+		finalArgs:  appendVersion(nil, excludedVersion),
+		maxItems:   maxParents,
+		maxBytes:   maxStatementBytes,
+	}
+	return statement.execAll(ctx, tx, parents)
 }
 
 // readRows calls scan for each row of the parents, except those that have excludedVersion. noVersion excludes none.
-func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error) error {
+func (valueLists) readRows(
+	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error,
+) error {
 	width := len(parents[0])
-	return forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
-		text := p.server.readSQL(p, width, len(parents), excludedVersion != noVersion)
-		return query(ctx, q, scan, text, appendVersion(p.flattenArguments(parents), excludedVersion)...)
+	excludesVersion := excludedVersion != noVersion
+	return forEachGroup(parents, maxParents, maxStatementBytes, func(group [][]any) error {
+		text := p.server.readSQL(p, width, len(group), excludesVersion)
+		args := appendVersion(p.flattenArguments(group), excludedVersion)
+		return query(ctx, q, scan, text, args...)
 	})
 }
 
@@ -62,9 +87,11 @@ func (p *plan) appendWritten(args, row []any) []any {
 	if p.zone.offset == 0 {
 		return args
 	}
+
+	rowArgs := args[start:]
 	for i := range row {
 		if at, ok := row[i].(time.Time); ok && p.codecs[i].isZoned {
-			args[start+i] = p.server.encodeArgument(at.Add(p.zone.offset))
+			rowArgs[i] = p.server.encodeArgument(at.Add(p.zone.offset))
 		}
 	}
 	return args
@@ -81,12 +108,14 @@ func (p *plan) flattenArguments(keys [][]any) []any {
 
 // valuesSQL returns a VALUES list for the given number of rows, with a parameter for each of insertedNames.
 func (p *plan) valuesSQL(rows int) string {
-	return "VALUES " + repeated("("+repeated("?", len(p.insertedNames()))+")", rows)
+	row := "(" + repeated("?", len(p.insertedNames())) + ")"
+	return "VALUES " + repeated(row, rows)
 }
 
 // fromParents returns the FROM and WHERE clauses for the given number of parents.
 func (p *plan) fromParents(width, parents int, excludesVersion bool) string {
-	return "FROM " + p.quotedName + " WHERE " + p.parentsCondition(width, parents) + p.exceptVersion(excludesVersion, "?")
+	condition := p.parentsCondition(width, parents) + p.exceptVersion(excludesVersion, "?")
+	return "FROM " + p.quotedName + " WHERE " + condition
 }
 
 // parentsCondition returns a condition that matches the given number of parents. It avoids (a, b) IN (...), for which
@@ -104,46 +133,74 @@ func anyKeyCondition(columns []string, n int) string {
 	return strings.Repeat(match+" OR ", n-1) + match
 }
 
-// execGroups runs a statement for each group of items, passing their arguments followed by tail. It returns the
-// number of affected rows.
-//
-// If there are several full groups, their statement is prepared, which is a third faster even though each
-// transaction prepares it again. Preparing it on the *sql.DB instead would need a second connection.
-//
-// The statement for a single oversized item is prepared too, because a driver that interpolates it could exceed
-// the server's size limit.
-func execGroups(ctx context.Context, tx *sql.Tx, items [][]any, maxItems, maxBytes int, text func(items int) string, appendItem func(args, item []any) []any, tail ...any) (int64, error) {
+// A groupedStatement is a statement that takes a variable number of items, which are rows or parents. If they don't
+// all fit, it runs once for each group of them.
+type groupedStatement struct {
+	text       func(items int) string       // returns the SQL for a group of this size
+	appendItem func(args, item []any) []any // appends one item's arguments
+	finalArgs  []any                        // the arguments that follow those of the items
+	maxItems   int                          // per group
+	maxBytes   int                          // per group
+
+	prepared *sql.Stmt // the statement for maxItems items, once execFullGroup has prepared it
+}
+
+// execAll runs the statement for all items, and returns the number of affected rows.
+func (s *groupedStatement) execAll(ctx context.Context, tx *sql.Tx, items [][]any) (int64, error) {
 	if len(items) == 0 {
 		return 0, nil
 	}
-	var prepared *sql.Stmt
-	defer func() {
-		if prepared != nil {
-			_ = prepared.Close() // the transaction's end closes it too
-		}
-	}()
+	defer s.closePrepared()
+
+	// All groups share one buffer for their arguments.
 	argsPerItem := len(items[0]) + 1 // appendItem may add a version
-	args := make([]any, 0, min(len(items), maxItems)*argsPerItem+len(tail))
-	return sumGroups(items, maxItems, maxBytes, func(group [][]any) (_ sql.Result, err error) {
-		args = args[:0]
-		for _, item := range group {
-			args = appendItem(args, item)
+	largestGroup := min(len(items), s.maxItems)
+	args := make([]any, 0, largestGroup*argsPerItem+len(s.finalArgs))
+
+	hasSeveralFullGroups := len(items) >= 2*s.maxItems
+	return sumGroups(items, s.maxItems, s.maxBytes, func(group [][]any) (sql.Result, error) {
+		args = s.appendGroup(args[:0], group)
+		if hasSeveralFullGroups && len(group) == s.maxItems {
+			return s.execFullGroup(ctx, tx, args)
 		}
-		args = append(args, tail...)
-		isFull := len(group) == maxItems
-		worthPreparing := len(items) >= 2*maxItems
-		switch {
-		case isFull && worthPreparing:
-			if prepared == nil {
-				prepared, err = tx.PrepareContext(ctx, text(maxItems))
-				if err != nil {
-					return nil, err
-				}
-			}
-			return prepared.ExecContext(ctx, args...)
-		case len(group) == 1 && sizeOf(group[0]) > maxStatementBytes:
-			return execPrepared(ctx, tx, text(1), args)
-		}
-		return tx.ExecContext(ctx, text(len(group)), args...)
+		return s.execOnce(ctx, tx, group, args)
 	})
+}
+
+// appendGroup appends all arguments of the statement for one group.
+func (s *groupedStatement) appendGroup(args []any, group [][]any) []any {
+	for _, item := range group {
+		args = s.appendItem(args, item)
+	}
+	return append(args, s.finalArgs...)
+}
+
+// execFullGroup runs the prepared statement that all full groups share. That is a third faster, even though each
+// transaction prepares it again. Preparing it on the *sql.DB instead would need a second connection.
+func (s *groupedStatement) execFullGroup(ctx context.Context, tx *sql.Tx, args []any) (sql.Result, error) {
+	if s.prepared == nil {
+		prepared, err := tx.PrepareContext(ctx, s.text(s.maxItems))
+		if err != nil {
+			return nil, err
+		}
+		s.prepared = prepared
+	}
+	return s.prepared.ExecContext(ctx, args...)
+}
+
+// execOnce runs the statement for one group, without keeping it for others.
+func (s *groupedStatement) execOnce(ctx context.Context, tx *sql.Tx, group [][]any, args []any) (sql.Result, error) {
+	text := s.text(len(group))
+
+	// A driver that interpolates an oversized item into the SQL could exceed the server's size limit.
+	if len(group) == 1 && sizeOf(group[0]) > maxStatementBytes {
+		return execPrepared(ctx, tx, text, args)
+	}
+	return tx.ExecContext(ctx, text, args...)
+}
+
+func (s *groupedStatement) closePrepared() {
+	if s.prepared != nil {
+		_ = s.prepared.Close() // the transaction's end closes it too
+	}
 }

@@ -20,46 +20,55 @@ func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, e
 	if !p.exists() {
 		return nil, nil
 	}
+
 	var effects warnings
+	warnOfInaccessibleIDs(&effects, p)
 	warnOfUnmappedColumns(&effects, p)
 	warnOfGeneratedIDs(&effects, p)
 	warnOfRowPolicies(&effects, p)
 	if err := warnOfKey(ctx, q, &effects, p); err != nil {
 		return effects, err
 	}
-	if !t.deletesRows() {
-		return effects, nil
+	err = warnOfCascades(ctx, q, &effects, p)
+	return effects, err
+}
+
+// warnOfInaccessibleIDs adds a warning for each auto-increment column whose values a mirror wastes. Its upsert
+// generates a new ID even for an existing row, unless it can read the stored ID and send it.
+func warnOfInaccessibleIDs(effects *warnings, p *plan) {
+	if !p.table.IsMirror() {
+		return
 	}
-	cascadesQuery, _, args := p.server.warningQueries(p.tableInfo)
-	children, err := queryColumn[string](ctx, q, cascadesQuery, args...)
-	if err != nil {
-		return effects, err
+	for _, c := range p.unmappedColumns() {
+		if slices.Contains(p.traits[inaccessibleID], c.name) {
+			effects.addf("each update of table %q wastes an auto-increment value of column %q: "+
+				"grant the database user SELECT and INSERT on that column", p.table.Name, c.name)
+		}
 	}
-	for _, child := range children {
-		effects.addf("when the flush deletes a row of table %q, ON DELETE CASCADE also deletes rows of table %q", t.Name, strings.ReplaceAll(child, `"`, ""))
-	}
-	return effects, nil
 }
 
 // warnOfUnmappedColumns adds warnings about how writes and deletes affect the columns that the mapping omits.
 func warnOfUnmappedColumns(effects *warnings, p *plan) {
-	t := p.table
 	var unmapped []string
 	for _, c := range p.unmappedColumns() {
-		if !slices.Contains(p.primary, c.name) { // a surrogate key is not data that could be lost
+		// An unmapped primary key is a surrogate, and not data that could be lost.
+		if !slices.Contains(p.primary, c.name) {
 			unmapped = append(unmapped, c.name)
 		}
-		// A mirror's upsert generates a new ID even for an existing row, unless it can read the stored ID and send it.
-		if slices.Contains(p.traits[inaccessibleID], c.name) && t.IsMirror() {
-			effects.addf("each update of table %q wastes an auto-increment value of column %q: grant the database user SELECT and INSERT on that column", t.Name, c.name)
-		}
 	}
-	if len(unmapped) > 0 && !t.KeepsRows {
-		effects.addf("table %q has columns that are not mapped (%s), but the flush inserts and deletes whole rows, so new rows omit these columns and deleted rows lose their data: if the application owns these rows, set write: update",
-			t.Name, list(unmapped))
+	if len(unmapped) == 0 {
+		return
 	}
-	if len(unmapped) > 0 && t.DeletesSingly {
-		effects.addf("table %q has columns that are not mapped (%s): with missing: delete, removing an entry from Redis deletes its whole row, including these columns", t.Name, list(unmapped))
+
+	t := p.table
+	if !t.KeepsRows {
+		effects.addf("table %q has columns that are not mapped (%s), but the flush inserts and deletes whole rows, "+
+			"so new rows omit these columns and deleted rows lose their data: "+
+			"if the application owns these rows, set write: update", t.Name, list(unmapped))
+	}
+	if t.DeletesSingly {
+		effects.addf("table %q has columns that are not mapped (%s): with missing: delete, "+
+			"removing an entry from Redis deletes its whole row, including these columns", t.Name, list(unmapped))
 	}
 }
 
@@ -67,14 +76,16 @@ func warnOfUnmappedColumns(effects *warnings, p *plan) {
 func warnOfGeneratedIDs(effects *warnings, p *plan) {
 	t := p.table
 	insertsApplicationRows := t.KeepsRows && t.Write != Update
-	autoIncrementKey := slices.ContainsFunc(p.traits[idColumn], func(name string) bool { return p.hasInKey(name) })
+	autoIncrementKey := p.hasAnyInKey(p.traits[idColumn])
 	if insertsApplicationRows && autoIncrementKey {
-		effects.addf("table %q has an auto-increment key, but the flush inserts a row for each unknown ID: if the application owns these rows, set write: update", t.Name)
+		effects.addf("table %q has an auto-increment key, but the flush inserts a row for each unknown ID: "+
+			"if the application owns these rows, set write: update", t.Name)
 	}
 	if t.IsMirror() {
 		// A mirror updates rows with an upsert, which fires these BEFORE INSERT triggers even if the row exists.
 		for _, name := range p.traits[idTrigger] {
-			effects.addf("trigger %q on table %q also fires for updates, and can waste sequence values: call nextval in a column default instead", name, t.Name)
+			effects.addf("trigger %q on table %q also fires for updates, and can waste sequence values: "+
+				"call nextval in a column default instead", name, t.Name)
 		}
 	}
 }
@@ -85,9 +96,11 @@ func warnOfRowPolicies(effects *warnings, p *plan) {
 		return
 	}
 	if t.KeepsRows {
-		effects.addf("table %q has row-level security policies: an entry is parked if they reject its row, and a row hidden from SELECT counts as missing", t.Name)
+		effects.addf("table %q has row-level security policies: an entry is parked if they reject its row, "+
+			"and a row hidden from SELECT counts as missing", t.Name)
 	} else {
-		effects.addf("table %q has row-level security policies: a Redis key is parked if they reject its row, and a row hidden from SELECT silently remains when its Redis key is deleted", t.Name)
+		effects.addf("table %q has row-level security policies: a Redis key is parked if they reject its row, "+
+			"and a row hidden from SELECT silently remains when its Redis key is deleted", t.Name)
 	}
 }
 
@@ -97,30 +110,51 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 	if len(t.Key) == 0 {
 		return nil
 	}
-	if !t.IsMirror() && !p.hasKeyIndex() { // Probe rejects a mirror without the index
+
+	// A mirror without a unique index needs no warning, because Probe rejects it.
+	if !t.IsMirror() && !p.hasKeyIndex() {
 		return warnOfMissingIndex(ctx, q, effects, p)
 	}
-	if t.KeepsRows {
-		return nil
+	if !t.KeepsRows {
+		warnOfNarrowIndex(effects, p)
+		warnOfIndexOrder(effects, p)
 	}
-	if index := p.keyIndexColumns(); !t.IsMirror() && len(index) < len(t.Key) {
-		effects.addf("table %q has a unique index on (%s), which is only part of the mapping's key: a second row with the same values there can't be inserted", t.Name, list(index))
-	}
-	warnOfIndexOrder(effects, p)
 	return nil
+}
+
+// warnOfNarrowIndex adds a warning if the unique index has only some of the key's columns.
+func warnOfNarrowIndex(effects *warnings, p *plan) {
+	t := p.table
+	index := p.keyIndexColumns()
+	if !t.IsMirror() && len(index) < len(t.Key) {
+		effects.addf("table %q has a unique index on (%s), which is only part of the mapping's key: "+
+			"a second row with the same values there can't be inserted", t.Name, list(index))
+	}
 }
 
 // warnOfIndexOrder adds a warning if the unique index has the key's columns in a different order, because rows are
 // read and deleted by a prefix of the key.
 func warnOfIndexOrder(effects *warnings, p *plan) {
-	t := p.table
-	key := columnNames(t.Key)
+	key := columnNames(p.table.Key)
 	index := p.keyIndexColumns()
-	isInOrder := func(index indexInfo) bool { return slices.EqualFunc(index.columns, key, p.server.isSameColumn) }
-	hasOrderedIndex := isInOrder(indexInfo{columns: p.primary}) || slices.ContainsFunc(p.unique, isInOrder)
-	if len(index) == len(key) && !hasOrderedIndex {
-		effects.addf("table %q has a unique index on (%s), but the mapping's key is (%s): deletes, verify and load can be slow without an index in the key's order", t.Name, list(index), list(key))
+	if len(index) == len(key) && !p.hasUniqueIndexInOrder(key) {
+		effects.addf("table %q has a unique index on (%s), but the mapping's key is (%s): "+
+			"deletes, verify and load can be slow without an index in the key's order",
+			p.table.Name, list(index), list(key))
 	}
+}
+
+// hasUniqueIndexInOrder reports whether the primary key or a unique index has exactly these columns, in this order.
+func (p *plan) hasUniqueIndexInOrder(columns []string) bool {
+	if slices.EqualFunc(p.primary, columns, p.server.isSameColumn) {
+		return true
+	}
+	for _, index := range p.unique {
+		if slices.EqualFunc(index.columns, columns, p.server.isSameColumn) {
+			return true
+		}
+	}
+	return false
 }
 
 // warnOfMissingIndex adds a warning that the key has no unique index, and another if no index helps to find its rows.
@@ -131,14 +165,42 @@ func warnOfMissingIndex(ctx context.Context, q Queryer, effects *warnings, p *pl
 	if t.Write != Update {
 		risk = "a concurrent insert by the application can create a duplicate row"
 	}
-	effects.addf("table %q has no unique index on (%s): each batch reads its rows before it writes them, and %s", t.Name, list(key), risk)
+	effects.addf("table %q has no unique index on (%s): "+
+		"each batch reads its rows before it writes them, and %s", t.Name, list(key), risk)
+
+	// An index that isn't unique still helps to find rows if its first column is part of the key.
 	_, leadingColumnsQuery, args := p.server.warningQueries(p.tableInfo)
-	leadingColumns, err := queryColumn[string](ctx, q, leadingColumnsQuery, args...) // the first column of each index
+	leadingColumns, err := queryColumn[string](ctx, q, leadingColumnsQuery, args...)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(leadingColumns, func(name string) bool { return p.hasInKey(name) }) {
-		effects.addf("no index on table %q starts with a key column, so each batch scans the whole table: create an index on (%s)", t.Name, list(key))
+	if !p.hasAnyInKey(leadingColumns) {
+		effects.addf("no index on table %q starts with a key column, so each batch scans the whole table: "+
+			"create an index on (%s)", t.Name, list(key))
 	}
 	return nil
+}
+
+// warnOfCascades adds a warning for each table that the mapping's deletes cascade to.
+func warnOfCascades(ctx context.Context, q Queryer, effects *warnings, p *plan) error {
+	if !p.table.deletesRows() {
+		return nil
+	}
+
+	cascadesQuery, _, args := p.server.warningQueries(p.tableInfo)
+	children, err := queryColumn[string](ctx, q, cascadesQuery, args...)
+	if err != nil {
+		return err
+	}
+	for _, child := range children {
+		unquoted := strings.ReplaceAll(child, `"`, "")
+		effects.addf("when the flush deletes a row of table %q, ON DELETE CASCADE also deletes rows of table %q",
+			p.table.Name, unquoted)
+	}
+	return nil
+}
+
+// hasAnyInKey reports whether at least one of the columns is part of the mapping's key.
+func (p *plan) hasAnyInKey(columns []string) bool {
+	return slices.ContainsFunc(columns, func(name string) bool { return p.hasInKey(name) })
 }

@@ -11,25 +11,33 @@ type fastPath func(ctx context.Context, rows [][]any) (done bool, err error)
 
 // tryFastPath writes either all rows or none. If it writes none, it leaves a savepoint for the slow path.
 func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err error) {
-	write := w.chooseFastPath(rows)
-	workedLastTime := w.plan.fastPathWorked.Swap(false) // set again below if this attempt succeeds
-	hasFastPath := write != nil
-	// Without a savepoint, a failure repeats the transaction. Risk that only if it is unlikely, and affects one table.
-	canOmitSavepoint := workedLastTime && w.alone
-	if hasFastPath && canOmitSavepoint {
-		if err := w.writeWithoutSavepoint(ctx, write, rows); err != nil {
-			return false, err
-		}
-		w.plan.fastPathWorked.Store(true)
-		return true, nil
-	}
+	write, hasFastPath := w.chooseFastPath(rows)
 
+	// The flag stays cleared unless this attempt succeeds.
+	workedLastTime := w.plan.fastPathWorked.Swap(false)
+
+	switch {
+	case !hasFastPath:
+		_, err = w.tx.ExecContext(ctx, setSavepoint)
+		return false, err
+	case workedLastTime && w.alone:
+		// Here, a failure repeats the transaction. That is acceptable, because it is unlikely and affects one table.
+		done, err = w.writeWithoutSavepoint(ctx, write, rows)
+	default:
+		done, err = w.writeWithSavepoint(ctx, write, rows)
+	}
+	if done {
+		w.plan.fastPathWorked.Store(true)
+	}
+	return done, err
+}
+
+// writeWithSavepoint runs a fast path, and undoes it unless it wrote every row.
+func (w *writer) writeWithSavepoint(ctx context.Context, write fastPath, rows [][]any) (done bool, err error) {
 	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
 		return false, err
 	}
-	if !hasFastPath {
-		return false, nil
-	}
+
 	done, err = write(ctx, rows)
 	if err != nil {
 		return false, w.rollBackAttempt(ctx, err)
@@ -37,7 +45,6 @@ func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err 
 	if !done {
 		return false, w.rollBackAttempt(ctx, nil)
 	}
-	w.plan.fastPathWorked.Store(true)
 	return true, nil
 }
 
@@ -75,18 +82,18 @@ func (w *writer) isUnretryable(failure error) bool {
 
 // writeWithoutSavepoint saves a round trip. In exchange, a failed fast path can only be undone by repeating the
 // whole transaction.
-func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows [][]any) error {
-	done, err := write(ctx, rows)
+func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows [][]any) (done bool, err error) {
+	done, err = write(ctx, rows)
 	if err != nil {
 		if w.isUnretryable(err) || ctx.Err() != nil {
-			return err
+			return false, err
 		}
-		return w.requestRepeat()
+		return false, w.requestRepeat()
 	}
 	if !done {
-		return w.requestRepeat()
+		return false, w.requestRepeat()
 	}
-	return nil
+	return true, nil
 }
 
 // requestRepeat returns ErrRepeat, which asks the caller to run the transaction again. It also records that the batch
@@ -96,30 +103,40 @@ func (w *writer) requestRepeat() error {
 	return ErrRepeat
 }
 
-// chooseFastPath returns the fast path that is safe for the table and likely to succeed, or nil.
-func (w *writer) chooseFastPath(rows [][]any) fastPath {
+// chooseFastPath returns the fast path that is safe for the table and likely to succeed, if there is one.
+func (w *writer) chooseFastPath(rows [][]any) (write fastPath, ok bool) {
 	p := w.plan
-	if p.needsLookup {
-		return nil
+	switch {
+	case p.needsLookup:
+		return nil, false
+	case p.table.onlyInserts():
+		return w.tryInsert, p.shouldTryInsert()
+	case p.shouldTryUpsert(rows):
+		return w.tryUpsert, true
 	}
-	if p.table.onlyInserts() {
-		// If the last batch had existing rows, this one probably does too, and some databases can't skip them.
-		likelyToFail := p.server.facts().cannotSkipConflicts && p.lastBatchMixed.Load()
-		if !p.canInsertBlindly || likelyToFail {
-			return nil
-		}
-		return w.tryInsert
+	return w.tryUpdate, p.shouldTryUpdate()
+}
+
+func (p *plan) shouldTryInsert() bool {
+	// If the last batch had existing rows, this one probably does too, and some databases can't skip them.
+	likelyToFail := p.server.facts().cannotSkipConflicts && p.lastBatchMixed.Load()
+	return p.canInsertBlindly && !likelyToFail
+}
+
+func (p *plan) shouldTryUpsert(rows [][]any) bool {
+	mayInsert := p.table.Write != Update && p.canInsertBlindly
+	if !mayInsert || p.upsertFailed.Load() {
+		return false
 	}
-	canUpsert := p.table.Write != Update && p.canInsertBlindly
+
 	// An upsert sends one value for both cases, so it can't fill in an absent value for a new row and also leave the
 	// column of an existing row unchanged.
-	if canUpsert && !p.upsertFailed.Load() && !p.hasAbsent(rows) {
-		return w.tryUpsert
-	}
-	if p.lastBatchMixed.Load() { // a plain UPDATE would have missed rows of the last batch
-		return nil
-	}
-	return w.tryUpdate
+	return !p.hasAbsent(rows)
+}
+
+func (p *plan) shouldTryUpdate() bool {
+	// If a plain UPDATE would have missed rows of the last batch, it will probably miss some of this one.
+	return !p.lastBatchMixed.Load()
 }
 
 // tryInsert inserts the missing rows. On a database with facts.cannotSkipConflicts, it fails if any row exists.
@@ -130,7 +147,7 @@ func (w *writer) tryInsert(ctx context.Context, rows [][]any) (bool, error) {
 	return true, nil
 }
 
-// tryUpsert upserts the rows. It fails if a change would be invalid as a new row, such as a negative delta, even
+// tryUpsert upserts the rows. It fails if a value would be invalid in a new row, such as a negative delta, even
 // when the row exists.
 func (w *writer) tryUpsert(ctx context.Context, rows [][]any) (bool, error) {
 	count, err := w.upsertKeepingIDs(ctx, rows)
@@ -147,9 +164,9 @@ func (w *writer) tryUpsert(ctx context.Context, rows [][]any) (bool, error) {
 // tryUpdate updates the rows. The unique index allows one row per key, so all rows existed if the number of affected
 // rows equals the number of keys.
 func (w *writer) tryUpdate(ctx context.Context, rows [][]any) (bool, error) {
-	count, _, err := w.updateRows(ctx, w.plan, rows)
+	count, err := w.updateRows(ctx, w.plan, rows)
 	if err != nil {
 		return false, err
 	}
-	return count == int64(len(rows)), nil
+	return count.affected == int64(len(rows)), nil
 }

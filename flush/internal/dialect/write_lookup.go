@@ -7,65 +7,74 @@ import (
 	"fmt"
 	"math"
 	"slices"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// writeBySlowPath looks up and writes changes, which is the result of combining rows. If the mapping only updates, it
-// returns the indexes in rows of those that don't exist.
-func (w *writer) writeBySlowPath(ctx context.Context, rows [][]any, changes combinedRows) (noRow []int, err error) {
+// writeBySlowPath looks rows up and then writes them. combined holds the same rows, combined by key. If the mapping
+// only updates, noRow has the indexes in rows of those that don't exist.
+func (w *writer) writeBySlowPath(ctx context.Context, rows [][]any, combined combinedRows) (noRow []int, err error) {
 	// Keys that differ in Go may still share a row, so combine them again as the database compares them.
-	if w.plan.hasAmbiguousKey() && len(changes.rows) > 1 {
-		keys, err := w.unifyKeys(ctx, rows)
-		if err != nil {
-			return nil, err
-		}
-		changes, err = w.plan.combineRows(rows, keys)
+	if w.plan.hasAmbiguousKey() && len(combined.rows) > 1 {
+		combined, err = w.combineByUnifiedKeys(ctx, rows, rows)
 		if err != nil {
 			return nil, err
 		}
 	}
-	stored, err := w.lookUpAndWrite(ctx, changes.rows)
+
+	stored, err := w.lookUpAndWrite(ctx, combined.rows)
 	if err != nil {
 		return nil, err
 	}
 	if w.plan.table.Write != Update {
 		return nil, nil
 	}
-	for i, index := range changes.indexes {
-		if stored[index] == nil {
-			noRow = append(noRow, i)
+
+	for n, combinedIndex := range combined.indexes {
+		if stored[combinedIndex] == nil {
+			noRow = append(noRow, n)
 		}
 	}
 	return noRow, nil
 }
 
-// unifyKeys returns the keys of rows. Values that their column treats as equal, such as Ann and ann, are all
-// replaced by the first of them.
-func (w *writer) unifyKeys(ctx context.Context, rows [][]any) ([][]any, error) {
-	keys := lists.Map(rows, func(row []any) []any { return slices.Clone(row[:len(w.plan.table.Key)]) })
-	for _, i := range w.plan.ambiguousKeys {
-		listed, err := w.plan.server.listKeys(w.plan, i, rows)
-		if err != nil {
-			return nil, err
-		}
-		// For each value that equals an earlier one, the query returns its index and that of the earliest. For Ann,
-		// Bob, ann, the only result is (2, 0).
-		text := "SELECT n, earliest FROM (SELECT n, min(n) OVER (PARTITION BY " + listed.partitionBy + ") AS earliest" +
-			" FROM (" + listed.query + ") AS a) AS b WHERE n <> earliest" + highRowLimit
-		err = query(ctx, w.tx, func(result *sql.Rows) error {
-			var n, earliest int
-			if err := result.Scan(&n, &earliest); err != nil {
-				return err
-			}
-			keys[n][i] = rows[earliest][i]
-			return nil
-		}, text, listed.args...)
-		if err != nil {
-			return nil, err
+// combineByUnifiedKeys is like plan.combineRows, but also combines rows whose keys are equal only to the database,
+// such as Ann and ann. keys[n] starts with the key of rows[n].
+func (w *writer) combineByUnifiedKeys(ctx context.Context, rows, keys [][]any) (combinedRows, error) {
+	p := w.plan
+	unified := make([][]any, len(keys))
+	for n, key := range keys {
+		unified[n] = slices.Clone(key[:len(p.table.Key)])
+	}
+	for _, i := range p.ambiguousKeys {
+		if err := w.unifyKeyColumn(ctx, i, keys, unified); err != nil {
+			return combinedRows{}, err
 		}
 	}
-	return keys, nil
+	return p.combineRows(rows, unified)
+}
+
+// unifyKeyColumn asks the database which keys are equal in column i, and gives each of them the earliest one's value
+// in unified. For example, Ann, Bob, ann becomes Ann, Bob, Ann.
+func (w *writer) unifyKeyColumn(ctx context.Context, i int, keys, unified [][]any) error {
+	values, err := w.plan.server.listKeys(w.plan, i, keys)
+	if err != nil {
+		return err
+	}
+
+	// For each value that equals an earlier one, the query returns its index and that of the earliest. In the example,
+	// the only result is (2, 0).
+	withEarliest := "SELECT n, min(n) OVER (PARTITION BY " + values.partitionBy + ") AS earliest" +
+		" FROM (" + values.query + ") AS a"
+	text := "SELECT n, earliest FROM (" + withEarliest + ") AS b WHERE n <> earliest" + highRowLimit
+
+	useEarliest := func(result *sql.Rows) error {
+		var n, earliest int
+		if err := result.Scan(&n, &earliest); err != nil {
+			return err
+		}
+		unified[n][i] = keys[earliest][i]
+		return nil
+	}
+	return query(ctx, w.tx, useEarliest, text, values.args...)
 }
 
 // lookUpAndWrite is the slow path: it locks the existing rows, inserts the missing ones, and then updates the existing
@@ -74,32 +83,34 @@ func (w *writer) unifyKeys(ctx context.Context, rows [][]any) ([][]any, error) {
 // The application may insert a missing row concurrently, so a failed attempt is retried for as long as the number of
 // missing rows decreases.
 func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) ([][]any, error) {
-	var lastErr error
-	lastMissing := math.MaxInt // so that the first attempt always runs
+	lock := w.plan.lookupLock()
+	stored, err := w.lookUpRows(ctx, rows, lock)
+	if err != nil {
+		return nil, err
+	}
+	split := splitByStored(rows, stored)
+
 	for {
-		stored, err := w.lookUpRows(ctx, rows, w.plan.lookupLock())
+		mayRetry, failure := w.insertOrConfirmMissing(ctx, split.missing)
+		if failure == nil {
+			return stored, w.updateExisting(ctx, split)
+		}
+		if !mayRetry {
+			return nil, failure
+		}
+		if err := w.rollBackAttempt(ctx, failure); err != nil {
+			return nil, err
+		}
+
+		// Look again. If no row has appeared, a concurrent insert didn't cause the failure.
+		missingBefore := len(split.missing)
+		stored, err = w.lookUpRows(ctx, rows, lock)
 		if err != nil {
 			return nil, err
 		}
-		split := splitByStored(rows, stored)
-		if len(split.missing) >= lastMissing { // no row has appeared, so a concurrent insert didn't cause the failure
-			return nil, lastErr
-		}
-		lastMissing = len(split.missing)
-
-		if w.plan.table.Write == Update {
-			lastErr = w.confirmMissing(ctx, split.missing)
-		} else {
-			lastErr = w.insertMissing(ctx, split.missing)
-			if errors.Is(lastErr, ErrSkipped) {
-				return nil, lastErr
-			}
-		}
-		if lastErr == nil {
-			return stored, w.updateExisting(ctx, split)
-		}
-		if err := w.rollBackAttempt(ctx, lastErr); err != nil {
-			return nil, err
+		split = splitByStored(rows, stored)
+		if len(split.missing) >= missingBefore {
+			return nil, failure
 		}
 	}
 }
@@ -129,18 +140,30 @@ func (w *writer) lookUpRows(ctx context.Context, rows [][]any, lock rowLock) ([]
 	return lookUpRows(ctx, w.tx, w.plan, rows, lock, math.MaxInt)
 }
 
+// insertOrConfirmMissing inserts the rows that a lookup didn't find. If the mapping only updates, it confirms that
+// they don't exist instead. After an error, mayRetry says whether a concurrent insert could be the cause.
+func (w *writer) insertOrConfirmMissing(ctx context.Context, missing [][]any) (mayRetry bool, err error) {
+	if w.plan.table.Write == Update {
+		return true, w.confirmMissing(ctx, missing)
+	}
+	err = w.insertMissing(ctx, missing)
+	return !errors.Is(err, ErrSkipped), err
+}
+
 // confirmMissing returns ErrSkipped if one of the rows exists, but a row-level security policy hid it from the
 // locking read.
 func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
 	if !w.plan.hasTrait(rowPolicy) {
 		return nil
 	}
+
 	stored, err := w.lookUpRows(ctx, rows, shareLock)
 	if err != nil {
 		return err
 	}
 	if existing := splitByStored(rows, stored).existing; len(existing) > 0 {
-		return fmt.Errorf("%w: the database user can read the row %s, but not update it", ErrSkipped, w.plan.showKey(existing[0]))
+		return fmt.Errorf("%w: the database user can read the row %s, but not update it",
+			ErrSkipped, w.plan.showKey(existing[0]))
 	}
 	return nil
 }
@@ -155,6 +178,7 @@ func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
 	if count >= int64(len(rows)) || !w.plan.table.IsTaken {
 		return nil
 	}
+
 	stored, err := w.lookUpRows(ctx, rows, shareLock)
 	if err != nil {
 		return err
@@ -179,24 +203,30 @@ func (w *writer) updateExisting(ctx context.Context, split rowSplit) error {
 
 // updateLocked updates locked rows, whose stored values are in before, and returns the number of affected rows.
 // For consumed entries, it also verifies that no update was lost.
-func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count int64, err error) {
-	p := w.plan
-	rows = p.omitFilled(rows, before) // with merge: first, a column that has a value keeps it
-	updatePlan := p
-	values := rows
-	if p.mergesInGo() {
-		updatePlan = p.withoutMerges
-		values, err = p.mergeStored(rows, before)
-		if err != nil {
-			return 0, err
-		}
-	}
-	count, sent, err := w.updateRows(ctx, updatePlan, values)
+func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (affected int64, err error) {
+	// With merge: first, a column that already has a value keeps it.
+	rows = w.plan.omitFilled(rows, before)
+
+	count, err := w.mergeAndUpdate(ctx, rows, before)
 	if err != nil {
 		return 0, err
 	}
-	if !p.table.IsTaken {
-		return count, nil
+	if !w.plan.table.IsTaken {
+		return count.affected, nil
 	}
-	return count, w.verifyUpdateCount(ctx, rows, before, count, sent)
+	return count.affected, w.verifyUpdateCount(ctx, rows, before, count)
+}
+
+// mergeAndUpdate updates rows. If the database can't compute their merges exactly, it sends results computed in Go.
+func (w *writer) mergeAndUpdate(ctx context.Context, rows, before [][]any) (updateCount, error) {
+	p := w.plan
+	if !p.mergesInGo() {
+		return w.updateRows(ctx, p, rows)
+	}
+
+	merged, err := p.mergeStored(rows, before)
+	if err != nil {
+		return updateCount{}, err
+	}
+	return w.updateRows(ctx, p.withoutMerges, merged)
 }

@@ -18,18 +18,27 @@ func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 		return err
 	}
 	w.hasSkippedRows = count < int64(len(rows))
-	if !w.hasSkippedRows || p.hasTriggers() {
+	if !w.hasSkippedRows {
 		return nil
 	}
-	if p.server.facts().countsOnlyChanges && !p.isVersioned {
-		return nil // the uncounted rows may simply be unchanged
+
+	// Some databases don't count unchanged rows. In a versioned table there are none, because the version changes.
+	mayBeUnchanged := p.server.facts().countsOnlyChanges && !p.isVersioned
+	if p.hasTriggers() || mayBeUnchanged {
+		return nil
 	}
-	stored, err := w.findRows(ctx, p.keyPlan, rows)
+	return w.confirmRowsExist(ctx, rows)
+}
+
+// confirmRowsExist returns ErrSkipped if the table lacks one of the rows.
+func (w *writer) confirmRowsExist(ctx context.Context, rows [][]any) error {
+	stored, err := w.findRows(ctx, w.plan.keyPlan, rows)
 	if err != nil {
 		return err
 	}
 	if missing := splitByStored(rows, stored).missing; len(missing) > 0 {
-		return fmt.Errorf("%w: the row %s is missing; the database may treat its key as equal to another key", ErrSkipped, p.showKey(missing[0]))
+		return fmt.Errorf("%w: the row %s is missing; the database may treat its key as equal to another key",
+			ErrSkipped, w.plan.showKey(missing[0]))
 	}
 	return nil
 }
@@ -38,57 +47,85 @@ func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 // for an existing row, which would waste sequence values, so existing rows are sent with their stored IDs.
 func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
 	p := w.plan
-	if p.planWithIDs == nil {
-		return p.server.insertRows(ctx, w.tx, p, rows, w.version, updateOnConflict)
+	hasGeneratedIDs := p.planWithIDs != nil
+	if !hasGeneratedIDs {
+		return w.upsertRows(ctx, p, rows)
 	}
-	ids, err := w.findRows(ctx, p.idPlan, rows)
+
+	stored, err := w.findRows(ctx, p.idPlan, rows)
 	if err != nil {
 		return 0, err
 	}
-	var existing, added [][]any
-	for i, row := range rows {
-		if ids[i] == nil {
-			added = append(added, row)
-		} else {
-			existing = append(existing, slices.Concat(row, ids[i][len(p.table.Key):]))
+	var rowsWithIDs, newRows [][]any
+	for n, row := range rows {
+		if stored[n] == nil {
+			newRows = append(newRows, row)
+			continue
 		}
+		ids := stored[n][len(p.table.Key):]
+		rowsWithIDs = append(rowsWithIDs, slices.Concat(row, ids))
 	}
-	updated, err := p.server.insertRows(ctx, w.tx, p.planWithIDs, existing, w.version, updateOnConflict)
+
+	updated, err := w.upsertRows(ctx, p.planWithIDs, rowsWithIDs)
 	if err != nil {
 		return 0, err
 	}
-	inserted, err := p.server.insertRows(ctx, w.tx, p, added, w.version, updateOnConflict)
+	inserted, err := w.upsertRows(ctx, p, newRows)
 	if err != nil {
 		return 0, err
 	}
 	return updated + inserted, nil
 }
 
+// upsertRows upserts rows that have the columns of p, and returns the number of affected rows.
+func (w *writer) upsertRows(ctx context.Context, p *plan, rows [][]any) (int64, error) {
+	return w.plan.server.insertRows(ctx, w.tx, p, rows, w.version, updateOnConflict)
+}
+
 // findRows returns the stored row for the key of each row, or nil if there is none. It reads the columns of p.
 func (w *writer) findRows(ctx context.Context, p *plan, rows [][]any) ([][]any, error) {
 	keys := make([][]any, len(rows))
-	indexOfKey := make(map[string]int, len(rows))
-	for i, row := range rows {
-		keys[i] = row[:len(p.table.Key)]
-		indexOfKey[p.encodeKey(row)] = i
+	for n, row := range rows {
+		keys[n] = row[:len(p.table.Key)]
 	}
 	stored, err := readRows(ctx, w.tx, p, keys, noVersion, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
-	found := make([][]any, len(rows))
+	if found, ok := w.alignByKey(p, rows, stored); ok {
+		return found, nil
+	}
+
+	// The database returned a key in another format than it was sent in. Bisect until that key is read by itself.
+	return ReadHalves(rows, func(half [][]any) ([][]any, error) {
+		return w.findRows(ctx, p, half)
+	})
+}
+
+// alignByKey arranges the stored rows so that found[n] has the key of rows[n], or is nil. It fails if it can't tell
+// which of rows a stored row belongs to.
+func (w *writer) alignByKey(p *plan, rows, stored [][]any) (found [][]any, ok bool) {
+	indexOfKey := make(map[string]int, len(rows))
+	for n, row := range rows {
+		indexOfKey[p.encodeKey(row)] = n
+	}
+
+	found = make([][]any, len(rows))
 	for _, row := range stored {
-		i, known := indexOfKey[p.encodeKey(row)]
+		n, known := indexOfKey[p.encodeKey(row)]
 		if len(rows) == 1 {
-			i = 0 // the row belongs to the only key, even if the database returns that key in another format
-		} else if !known { // the column reformatted a key, so bisect to find out which
-			return ReadHalves(rows, func(half [][]any) ([][]any, error) { return w.findRows(ctx, p, half) })
+			// Only one key was read, so the row belongs to it, whatever its format.
+			n = 0
+		} else if !known {
+			return nil, false
 		}
-		if found[i] == nil || w.hasVersion(row) { // child tables can have several rows of one key
-			found[i] = row
+
+		// With child tables, a key can have several rows. Prefer the one that this transaction has written.
+		if found[n] == nil || w.hasVersion(row) {
+			found[n] = row
 		}
 	}
-	return found, nil
+	return found, true
 }
 
 // hasVersion reports whether this transaction has written a row. The row must have been read with plan.versionPlan,

@@ -6,6 +6,11 @@ import (
 	"slices"
 )
 
+// Before a write, the writer sets aside two kinds of rows: those that already have their values (Unchanged), and those
+// that another transaction has locked (Busy). Every outcome starts as Written, which here means "still to be written".
+//
+// Throughout this file, compared[n] is rows[n] with value.Absent for each value that must not cause an update by itself.
+
 // maxComparedKeys is how many keys the database compares with each other in one query.
 const maxComparedKeys = 1000
 
@@ -16,6 +21,7 @@ func (w *writer) writeRows(ctx context.Context, rows, compared [][]any) ([]Outco
 	if len(rows) > 0 && len(w.plan.table.Key) == 0 {
 		return outcomes, w.appendRows(ctx, rows)
 	}
+
 	chunkSize := len(rows)
 	if w.plan.hasAmbiguousKey() && !w.plan.table.IsMirror() {
 		chunkSize = maxComparedKeys
@@ -25,8 +31,10 @@ func (w *writer) writeRows(ctx context.Context, rows, compared [][]any) ([]Outco
 		if err := w.writeChunk(ctx, rows[start:end], compared[start:end], outcomes[start:end]); err != nil {
 			return nil, err
 		}
-		// A later chunk could find the row unlocked, and write a newer value ahead of the skipped one.
-		if end < len(rows) && slices.Contains(outcomes[start:end], Busy) {
+
+		// A later chunk could find a busy row unlocked, and write a newer value ahead of the skipped one.
+		hasMoreChunks := end < len(rows)
+		if hasMoreChunks && slices.Contains(outcomes[start:end], Busy) {
 			return nil, ErrBusy
 		}
 	}
@@ -50,18 +58,17 @@ func (w *writer) appendRows(ctx context.Context, rows [][]any) error {
 
 // writeChunk writes the rows that are neither unchanged nor busy, and sets the outcomes of all.
 func (w *writer) writeChunk(ctx context.Context, rows, compared [][]any, outcomes []Outcome) error {
-	skippable, err := w.screenRows(ctx, rows, compared)
-	if err != nil {
+	if err := w.markRowsToSkip(ctx, rows, compared, outcomes); err != nil {
 		return err
 	}
-	if w.failsIfBusy && slices.Contains(skippable, Busy) {
+	if w.failsIfBusy && slices.Contains(outcomes, Busy) {
 		return ErrBusy
 	}
-	copy(outcomes, skippable)
-	if slices.Contains(skippable, Unchanged) {
+	if slices.Contains(outcomes, Unchanged) {
 		w.hasUnchangedRows = true
 	}
-	pending, indexes := filterByOutcome(rows, outcomes, Written)
+
+	pending, indexInChunk := filterByOutcome(rows, outcomes, Written)
 	if len(pending) == 0 {
 		return nil
 	}
@@ -69,60 +76,62 @@ func (w *writer) writeChunk(ctx context.Context, rows, compared [][]any, outcome
 	if err != nil {
 		return err
 	}
-	for _, i := range missing {
-		outcomes[indexes[i]] = NoRow
+	for _, n := range missing {
+		outcomes[indexInChunk[n]] = NoRow
 	}
 	return nil
 }
 
-// screenRows marks the rows to skip as Unchanged or Busy, and locks the others if w.locksAhead is set. It returns an
-// outcome for each row, or nil if neither check applies.
-//
-// compared holds the same rows, with value.Absent for each value that must not cause an update by itself.
-func (w *writer) screenRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
-	p := w.plan
+// markRowsToSkip sets the outcomes of the rows that are Unchanged or Busy. With w.locksAhead, it locks the others.
+func (w *writer) markRowsToSkip(ctx context.Context, rows, compared [][]any, outcomes []Outcome) error {
 	skipsUnchanged := !w.rewritesAll && w.mayFindUnchanged(compared)
 	if !skipsUnchanged && !w.locksAhead {
-		return nil, nil
+		return nil
 	}
-	// Changes to the same stored row are combined, so that they all get the same outcome.
-	keys := rows
-	mayShareRows := p.hasAmbiguousKey() && len(rows) > 1
-	if p.needsLookup && mayShareRows {
-		var err error
-		keys, err = w.unifyKeys(ctx, rows)
-		if err != nil {
-			return nil, err
-		}
-	}
-	changes, err := p.combineRows(compared, keys)
+
+	// Rows that target the same stored row are combined, so that they all get the same outcome.
+	combined, err := w.combineCompared(ctx, rows, compared)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	combined := make([]Outcome, len(changes.rows))
+
+	combinedOutcomes := make([]Outcome, len(combined.rows))
 	if skipsUnchanged {
-		if err := w.markUnchanged(ctx, changes.rows, combined); err != nil {
-			return nil, err
+		if err := w.markUnchanged(ctx, combined.rows, combinedOutcomes); err != nil {
+			return err
 		}
 	}
 	if w.locksAhead {
-		if err := w.lockBeforeWrite(ctx, changes.rows, combined); err != nil {
-			return nil, err
+		if err := w.lockBeforeWrite(ctx, combined.rows, combinedOutcomes); err != nil {
+			return err
 		}
 	}
-	outcomes := make([]Outcome, len(rows))
-	for i, index := range changes.indexes {
-		outcomes[i] = combined[index]
+
+	for n, combinedIndex := range combined.indexes {
+		outcomes[n] = combinedOutcomes[combinedIndex]
 	}
-	return outcomes, nil
+	return nil
+}
+
+// combineCompared combines compared by the keys of rows. If the write will have the database compare the keys, it
+// does the same.
+func (w *writer) combineCompared(ctx context.Context, rows, compared [][]any) (combinedRows, error) {
+	p := w.plan
+	keysMayCollide := p.hasAmbiguousKey() && len(rows) > 1
+	if p.needsLookup && keysMayCollide {
+		return w.combineByUnifiedKeys(ctx, compared, rows)
+	}
+	return p.combineRows(compared, rows)
 }
 
 // lockBeforeWrite takes the locks that the rows with the outcome Written need.
 func (w *writer) lockBeforeWrite(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	p := w.plan
-	if p.table.neverUpdates() { // the user may lack the privilege to lock this table's rows
+	if p.table.neverUpdates() {
+		// Locking this table's rows needs the UPDATE privilege, which the database user may lack. Lock only the rows
+		// that their foreign keys refer to.
 		toInsert, _ := filterByOutcome(rows, outcomes, Written)
-		return p.server.lockParents(ctx, w.tx, p, toInsert) // locks the rows that their foreign keys refer to
+		return p.server.lockParents(ctx, w.tx, p, toInsert)
 	}
 	return w.lockFreeRows(ctx, rows, outcomes)
 }
@@ -145,47 +154,58 @@ func filterByOutcome(rows [][]any, outcomes []Outcome, wanted Outcome) (selected
 //
 // If the mapping only updates, noRow has the indexes of the rows that don't exist.
 func (w *writer) applyRows(ctx context.Context, rows [][]any) (noRow []int, err error) {
-	changes, err := w.plan.combineRows(rows, rows)
+	combined, err := w.plan.combineRows(rows, rows)
 	if err != nil {
 		return nil, err
 	}
 	if w.plan.table.IsMirror() {
-		return nil, w.writeMirrorRows(ctx, changes.rows)
+		return nil, w.writeMirrorRows(ctx, combined.rows)
 	}
-	done, err := w.tryFastPath(ctx, changes.rows)
+
+	done, err := w.tryFastPath(ctx, combined.rows)
 	if err != nil {
 		return nil, err
 	}
 	if done {
 		return nil, nil
 	}
-	return w.writeBySlowPath(ctx, rows, changes)
+	return w.writeBySlowPath(ctx, rows, combined)
 }
 
 // insertRows inserts rows, and returns the number of affected rows.
 func (w *writer) insertRows(ctx context.Context, rows [][]any, existing onConflict) (count int64, err error) {
-	for _, g := range w.plan.groupByColumns(w.plan.fillAbsent(rows)) {
-		n, err := w.plan.server.insertRows(ctx, w.tx, g.plan, g.rows, w.version, existing)
+	p := w.plan
+	filled := p.fillAbsent(rows)
+	for _, group := range p.groupByColumns(filled) {
+		affected, err := p.server.insertRows(ctx, w.tx, group.plan, group.rows, w.version, existing)
 		if err != nil {
 			return 0, err
 		}
-		count += n
+		count += affected
 	}
 	return count, nil
 }
 
-// updateRows returns the number of affected rows, and the number sent. Rows with no column to set aren't sent.
-func (w *writer) updateRows(ctx context.Context, p *plan, rows [][]any) (count, sent int64, err error) {
-	for _, g := range p.groupByColumns(rows) {
-		if len(g.plan.columns) == len(p.table.Key) {
+// An updateCount says how many rows were sent in an update, and how many the database reported as affected.
+type updateCount struct {
+	sent     int64
+	affected int64
+}
+
+// updateRows updates the columns of p. A row whose non-key values are all absent has nothing to set, and isn't sent.
+func (w *writer) updateRows(ctx context.Context, p *plan, rows [][]any) (updateCount, error) {
+	var count updateCount
+	for _, group := range p.groupByColumns(rows) {
+		hasOnlyKey := len(group.plan.columns) == len(p.table.Key)
+		if hasOnlyKey {
 			continue
 		}
-		n, err := p.server.updateRows(ctx, w.tx, g.plan, g.rows, w.version)
+		affected, err := p.server.updateRows(ctx, w.tx, group.plan, group.rows, w.version)
 		if err != nil {
-			return 0, 0, err
+			return updateCount{}, err
 		}
-		count += n
-		sent += int64(len(g.rows))
+		count.sent += int64(len(group.rows))
+		count.affected += affected
 	}
-	return count, sent, nil
+	return count, nil
 }

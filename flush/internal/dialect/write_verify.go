@@ -8,64 +8,110 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// verifyUpdateCount checks that no update was lost, given that count rows were affected out of those sent. It only
-// reads the rows back if the count doesn't prove that all were updated.
-func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, count, sent int64) error {
+// An UPDATE can succeed without storing its values, for example if a trigger skips the row. A consumed entry would then
+// be lost, because it is deleted from Redis after the commit. This file detects that, and returns ErrSkipped.
+
+// verifyUpdateCount checks that no update was lost. before holds the stored rows as they were before the update. It
+// only reads the rows back if the count doesn't prove that all were updated.
+func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, count updateCount) error {
 	p := w.plan
-	expected := sent
+	expected := count.sent
 	countsOnlyChanges := p.server.facts().countsOnlyChanges
 	if countsOnlyChanges && p.isUnique {
 		// This database doesn't count a row that keeps its values, so expect only those that a merge must change.
 		expected = p.countChangedByMerge(rows, before)
 	}
+
 	// Without a unique index, a higher count could come from duplicates, and hide a skipped row.
-	allCounted := count == expected || (count > expected && p.isUnique)
+	allCounted := count.affected == expected || (count.affected > expected && p.isUnique)
 	if allCounted && !p.triggers.mayDiscardValues() {
 		return nil
 	}
-	// A whole update may have been skipped if a trigger can return the old row, or if the count is too low although it
-	// includes unchanged rows.
-	maySkipRows := p.triggers.usesOldRow || (count < expected && !countsOnlyChanges)
-	return w.confirmUpdates(ctx, rows, before, maySkipRows)
+
+	// A low count only points to a skipped row if the database counts unchanged rows too.
+	countIsShort := count.affected < expected && !countsOnlyChanges
+	return w.confirmUpdates(ctx, unconfirmedUpdate{
+		sent:        rows,
+		before:      before,
+		maySkipRows: p.triggers.usesOldRow || countIsShort,
+	})
+}
+
+// An unconfirmedUpdate is an update whose number of affected rows doesn't prove that it took effect.
+type unconfirmedUpdate struct {
+	sent        [][]any
+	before      [][]any // the stored row for each of sent, before the update
+	maySkipRows bool    // the database may have skipped whole rows
+}
+
+// An updatedRow is one row of an unconfirmedUpdate that has been read back.
+type updatedRow struct {
+	sent         []any
+	before       []any
+	after        []any // nil if the row wasn't found
+	seemsSkipped bool  // the database may have skipped whole rows, and this one is the same as before
 }
 
 // confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not. It
-// overwrites non-key values in before.
-//
-// A column that the database merges, as with add or max, is always checked. For other columns, a trigger may
-// legitimately turn the new value into the old one, for example by lowercasing it. They are only checked if a trigger
-// restores their old value, or if the whole row may have been skipped.
-func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySkipRows bool) error {
-	p := w.plan
-	after, err := w.lookUpRows(ctx, rows, updateLock)
+// overwrites non-key values in update.before.
+func (w *writer) confirmUpdates(ctx context.Context, update unconfirmedUpdate) error {
+	after, err := w.lookUpRows(ctx, update.sent, updateLock)
 	if err != nil {
 		return err
 	}
-	// want and have collect the sent and stored values of the columns that seem to have missed a change. These may
-	// differ only in formatting, so confirmValues makes the final decision.
-	want := make([][]any, len(rows))
-	have := make([][]any, len(rows))
-	for n, row := range rows {
-		want[n] = slices.Clone(before[n])
-		have[n] = before[n]
-		rowSkipped := maySkipRows && IsSameRow(before[n], after[n])
-		for i := len(p.table.Key); i < len(row); i++ {
-			c := &p.columns[i]
-			keptOldValue := after[n] != nil && isSameStored(before[n][i], after[n][i])
-			missedChange := keptOldValue && c.isChangedBy(before[n][i], row[i])
-			mustChange := c.Merge.Computes() || rowSkipped || slices.Contains(p.triggers.restoredColumns, i)
-			switch {
-			case missedChange && c.Merge.Accumulates():
-				return fmt.Errorf("%w: %s was not added to the column %q of the row %s", ErrSkipped, value.Show(row[i]), c.Name, p.showKey(row))
-			case missedChange && mustChange:
-				want[n][i] = row[i]
-			default:
-				want[n][i] = nil // excludes the column from the comparison
-				have[n][i] = nil
-			}
+
+	want := make([][]any, len(update.sent))
+	have := make([][]any, len(update.sent))
+	for n, sent := range update.sent {
+		before := update.before[n]
+		row := updatedRow{
+			sent:         sent,
+			before:       before,
+			after:        after[n],
+			seemsSkipped: update.maySkipRows && IsSameRow(before, after[n]),
+		}
+		want[n], err = w.plan.reduceToMissedValues(&row)
+		if err != nil {
+			return err
+		}
+		have[n] = row.before
+	}
+
+	// A value that seems to have been missed may differ from the stored one only in formatting.
+	return w.confirmValues(ctx, want, have)
+}
+
+// reduceToMissedValues returns the row's key and the sent values that the update seems to have missed. It sets all
+// other columns to nil, in both the result and row.before, so that they compare as equal.
+//
+// A missed delta needs no comparison, and is reported as ErrSkipped immediately.
+func (p *plan) reduceToMissedValues(row *updatedRow) ([]any, error) {
+	missed := slices.Clone(row.before)
+	for i := len(p.table.Key); i < len(row.sent); i++ {
+		column := &p.columns[i]
+		keptOldValue := row.after != nil && isSameStored(row.before[i], row.after[i])
+		seemsMissed := keptOldValue && column.isChangedBy(row.before[i], row.sent[i])
+
+		switch {
+		case seemsMissed && column.Merge.Accumulates():
+			return nil, fmt.Errorf("%w: %s was not added to the column %q of the row %s",
+				ErrSkipped, value.Show(row.sent[i]), column.Name, p.showKey(row.sent))
+		case seemsMissed && p.mustHaveChanged(row, i):
+			missed[i] = row.sent[i]
+		default:
+			missed[i] = nil
+			row.before[i] = nil
 		}
 	}
-	return w.confirmValues(ctx, want, have)
+	return missed, nil
+}
+
+// mustHaveChanged reports whether an old value in column i indicates a lost update. Usually it doesn't, because a
+// trigger may legitimately turn the new value into the old one, for example by lowercasing it.
+func (p *plan) mustHaveChanged(row *updatedRow, i int) bool {
+	isComputed := p.columns[i].Merge.Computes() // as with add or max
+	isRestoredByTrigger := slices.Contains(p.triggers.restoredColumns, i)
+	return isComputed || isRestoredByTrigger || row.seemsSkipped
 }
 
 // confirmValues returns ErrSkipped unless want and have are equal apart from formatting.

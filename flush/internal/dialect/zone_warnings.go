@@ -9,24 +9,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file finds columns that may get their times in another zone than the application uses.
+// This file finds columns that may get their times in another zone than the application uses. A mapping has two
+// settings for that, and both default to UTC: zone says how to read a time from Redis that names no zone, and stored_in
+// says which zone to write to a column whose type has none.
 
 // describeZone returns a warning if column i may use a different time zone than the application, or "".
 func (p *plan) describeZone(i int) string {
-	c := &p.columns[i]
-	codec := &p.codecs[i]
-	if p.localZone.name == "" || c.Type.Kind != value.Timestamp || c.NamesStoredZone {
+	if !p.mayNeedZoneSetting(i) {
 		return ""
 	}
+
 	switch {
-	case !codec.storesInstants:
-		return fmt.Sprintf("receives times in UTC, but the database's time zone is %s: if the application stores local times there, "+
-			"set their time zone in the mapping, such as stored_in: Asia/Shanghai; otherwise set stored_in: UTC", p.localZone.name)
-	case c.AssumesUTC:
-		return fmt.Sprintf("treats times without a zone as UTC, but the database's time zone is %s: if Redis holds local times, "+
-			"set their time zone in the mapping, such as zone: Asia/Shanghai; otherwise set zone: UTC", p.localZone.name)
+	case !p.codecs[i].storesInstants:
+		return fmt.Sprintf("receives times in UTC, but the database's time zone is %s: "+
+			"if the application stores local times there, set their time zone in the mapping, "+
+			"such as stored_in: Asia/Shanghai; otherwise set stored_in: UTC", p.localZone.name)
+	case p.columns[i].AssumesUTC:
+		return fmt.Sprintf("treats times without a zone as UTC, but the database's time zone is %s: "+
+			"if Redis holds local times, set their time zone in the mapping, "+
+			"such as zone: Asia/Shanghai; otherwise set zone: UTC", p.localZone.name)
 	}
 	return ""
+}
+
+// mayNeedZoneSetting reports whether column i is a timestamp without stored_in, in a database that uses local time.
+func (p *plan) mayNeedZoneSetting(i int) bool {
+	c := &p.columns[i]
+	usesLocalTime := p.localZone.name != ""
+	return usesLocalTime && c.Type.Kind == value.Timestamp && !c.NamesStoredZone
 }
 
 // CheckZones returns an error for each column that is evidently meant to get the current local time, but would get
@@ -36,18 +46,25 @@ func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for i, c := range p.columns {
-		codec := &p.codecs[i]
-		if c.IneffectiveZone == "" || codec.column == nil || codec.storesInstants {
-			continue
-		}
-		if p.describeZone(i) != "" {
-			errs = append(errs, fmt.Errorf("column %q of table %q would receive the current time in UTC, because zone only applies to times read from Redis: "+
-				"set stored_in: %s to store local time, or stored_in: UTC to keep UTC", c.Name, t.Name, c.IneffectiveZone))
+		if p.mistakesZoneForStoredIn(i) {
+			errs = append(errs, fmt.Errorf("column %q of table %q would receive the current time in UTC, "+
+				"because zone only applies to times read from Redis: "+
+				"set stored_in: %s to store local time, or stored_in: UTC to keep UTC",
+				c.Name, t.Name, c.IneffectiveZone))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// mistakesZoneForStoredIn reports whether the mapping sets zone for column i, where only stored_in would take effect.
+func (p *plan) mistakesZoneForStoredIn(i int) bool {
+	codec := &p.codecs[i]
+	setsIneffectiveZone := p.columns[i].IneffectiveZone != ""
+	typeLacksZone := codec.column != nil && !codec.storesInstants
+	return setsIneffectiveZone && typeLacksZone && p.mayNeedZoneSetting(i)
 }
 
 // Losses returns a warning for each parameter with StoredIn that a statement may interpret in the wrong time zone.
@@ -57,14 +74,19 @@ func (s *Statements) Losses(ctx context.Context, q Queryer) (losses []string, er
 			if param.StoredIn == nil || !slices.Contains(stmt.Params, i) {
 				continue
 			}
-			reader, err := s.db.server.findSessionZoneUse(ctx, q, stmt)
+			columnOrFunction, err := s.db.server.findSessionZoneUse(ctx, q, stmt)
 			if err != nil {
 				return nil, err
 			}
-			if reader != "" {
-				losses = append(losses, fmt.Sprintf("statement %d of sql receives :%s as a local time in %s, but %s interprets it in the statement's time zone: "+
-					"if the value is used there, remove its stored_in", n+1, param.Name, param.StoredIn, reader))
+			if columnOrFunction == "" {
+				continue
 			}
+
+			loss := fmt.Sprintf("statement %d of sql receives :%s as a local time in %s, "+
+				"but %s interprets it in the statement's time zone: "+
+				"if the value is used there, remove its stored_in",
+				n+1, param.Name, param.StoredIn, columnOrFunction)
+			losses = append(losses, loss)
 		}
 	}
 	return losses, nil
