@@ -2,7 +2,6 @@ package dialect
 
 import (
 	"math"
-	"slices"
 	"strings"
 )
 
@@ -130,18 +129,4 @@ func (p *plan) hasAscendingIntegers(rows [][]any) bool {
 		previous = key
 	}
 	return true
-}
-
-// keyIndexName returns a unique index on a single-column key that MariaDB accepts in FORCE INDEX, or "" if none is
-// known.
-func (p *plan) keyIndexName() string {
-	if len(p.table.Key) != 1 {
-		return ""
-	}
-	for _, index := range slices.Concat([]indexInfo{{name: "PRIMARY", columns: p.primary}}, p.unique) {
-		if len(index.columns) == 1 && p.hasInKey(index.columns...) && slices.Contains(p.searchable, index.name) {
-			return index.name
-		}
-	}
-	return ""
 }

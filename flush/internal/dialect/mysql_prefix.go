@@ -1,0 +1,82 @@
+package dialect
+
+import (
+	"fmt"
+	"strings"
+)
+
+// statementPrefix returns the start of a statement: its verb, with the settings that the session lacks.
+func (s mysql) statementPrefix(p *plan, verb string) string {
+	if verb == "SELECT" {
+		return s.prefixWithLock(p, verb, noLock)
+	}
+	return s.prefixWithLock(p, verb, updateLock)
+}
+
+// prefixWithLock returns the start of a statement: its verb, the given settings, those that the session lacks, and
+// the timeouts for the lock that the statement takes.
+func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
+	if s.session.needsMode() {
+		settings = append(settings, "sql_mode = '"+s.session.modeOverride+"'")
+	}
+	// Writes run in the application's time zone, so that defaults and triggers see its clock. Otherwise, the zone only
+	// matters for TIMESTAMP columns, whose values are exchanged in UTC.
+	if !p.zone.isUTC() && verb != "SELECT" {
+		settings = append(settings, "time_zone = '"+p.zone.name+"'")
+	} else if s.session.nonUTCZone && p.hasZonedColumn() {
+		settings = append(settings, "time_zone = '+00:00'")
+	}
+	if s.session.limitsRows {
+		settings = append(settings, "sql_select_limit = 9223372036854775807")
+	}
+	var hints []string
+	tableFound := !p.readAt.IsZero()
+	if lock != noLock && tableFound {
+		settings = s.appendTimeouts(settings, p.limits, lock)
+		hints = s.lockHints(p, verb)
+	}
+	prefix, hint := s.formatSettings(settings, hints...)
+	return prefix + verb + hint + " "
+}
+
+// appendTimeouts appends the settings that limit how long a locking statement waits and runs.
+func (s mysql) appendTimeouts(settings []string, limits statementLimits, lock rowLock) []string {
+	if lock == skipLockedRows { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
+		settings = append(settings, s.tableWaitSetting())
+	} else {
+		settings = append(settings, s.waitSettings(limits.lockWait)...)
+	}
+	if s.isMariaDB && limits.maxTime > 0 {
+		settings = append(settings, fmt.Sprint("max_statement_time = ", limits.maxTime.Seconds()))
+	}
+	return settings
+}
+
+// lockHints returns MySQL's optimizer hints for a statement that locks rows.
+func (s mysql) lockHints(p *plan, verb string) (hints []string) {
+	if verb == "SELECT" && p.limits.lockWait > 0 {
+		hints = append(hints, maxExecutionTime(p.limits.lockWait))
+	}
+	if verb != "INSERT" { // without an index hint, the server may scan a small table and block on unrelated rows
+		hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
+	}
+	return hints
+}
+
+// formatSettings applies settings to one statement. MariaDB takes them as a prefix, and MySQL as an optimizer hint
+// after the verb. The extra hints are only used on MySQL.
+//
+//	MariaDB: SET STATEMENT time_zone = '+00:00' FOR UPDATE ...
+//	MySQL:   UPDATE /*+ SET_VAR(time_zone = '+00:00') */ ...
+func (s mysql) formatSettings(settings []string, hints ...string) (prefix, hint string) {
+	switch {
+	case s.isMariaDB && len(settings) > 0:
+		return "SET STATEMENT " + list(settings) + " FOR ", ""
+	case s.isMariaDB || len(settings)+len(hints) == 0:
+		return "", ""
+	}
+	for _, setting := range settings {
+		hints = append(hints, "SET_VAR("+setting+")")
+	}
+	return "", " /*+ " + strings.Join(hints, " ") + " */"
+}
