@@ -8,11 +8,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A mysqlCodec is the MySQL-specific part of a columnCodec.
+// A mysqlCodec is the MySQL-specific part of a columnCodec. The server converts most texts and numbers by itself, so
+// the zero value suits most columns.
+//
+// The main exceptions are ENUM and SET, which accept both labels and numbers. In enum('low','high'), the ordinal 2
+// means the label 'high'. A SET reads a number as a bitmask of its labels.
 type mysqlCodec struct {
 	form      form
 	labels    []string // of an ENUM or SET
@@ -39,159 +42,239 @@ func (mysql) codecOf(p *plan, i int) mysqlCodec {
 // maxOffset is the largest UTC offset that MariaDB accepts for time_zone.
 const maxOffset = 13 * time.Hour
 
+// buildCodec decides how the values of mapped column c are written to dbColumn and read back.
 func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
-	t := c.Type
 	base, size, _ := splitType(strings.ToLower(dbColumn.typ))
-	native, suggestedType := s.chooseConversion(t, dbColumn, base)
-	codec := columnCodec{suggestedType: suggestedType, isZoned: base == "timestamp", trimsSpaces: inKey && base == "char"}
-	codec.storesInstants = codec.isZoned
-	// The server interprets a value for a TIMESTAMP column in the session's zone. A write can only use the
-	// application's zone if the value is a time that can be converted to it, and the server accepts its offset.
-	canShiftToLocalZone := t.Kind == value.Timestamp && info.localZone.offset <= maxOffset
-	codec.needsUTC = codec.isZoned && !canShiftToLocalZone
-	if base == "varchar" {
+	pair := mysqlPairing{
+		kind:     c.Type.Kind,
+		declared: dbColumn.typ,
+		base:     base,
+		inKey:    inKey,
+	}
+	native := pair.newNativeCodec()
+	codec := columnCodec{
+		native:        native,
+		suggestedType: pair.suggestMappingType(),
+		equalSQL:      s.comparisonSQL(c.Type, dbColumn),
+	}
+
+	switch base {
+	case "timestamp":
+		codec.isZoned = true
+		codec.storesInstants = true
+		// The server interprets a value for a TIMESTAMP column in the session's zone. A write can only use the
+		// application's zone if the value is a time that can be converted to it, and the server accepts its offset.
+		canUseLocalZone := c.Type.Kind == value.Timestamp && info.localZone.offset <= maxOffset
+		codec.needsUTC = !canUseLocalZone
+	case "varchar":
 		codec.maxChars = size
+	case "char":
+		// The column drops trailing spaces, which would give two keys the same row.
+		codec.trimsSpaces = inKey
+	case "binary":
+		// The column pads short values, which would also give two keys the same row.
+		if inKey {
+			codec.minBytes = max(size, 1)
+		}
 	}
-	if inKey && base == "binary" {
-		codec.minBytes = max(size, 1)
-	}
-	native = native.adaptToColumn(t, dbColumn, base, inKey)
-	codec.equalSQL = s.comparisonSQL(t, dbColumn)
-	codec.native = native
+
 	if native.form != asIs || native.byOrdinal {
 		codec.encode = native.encodeValue
 	}
 	if native.form == asLabel {
 		codec.checkFormat = func(column string, v any) string {
-			return checkLabel(column, codec.encodeValue(v), native.labels, inKey)
+			return pair.checkLabel(column, codec.encodeValue(v), native.labels)
 		}
 	}
 	if info.usesApplicationFormat(inKey) {
-		codec.useHexIfDeclared(t, dbColumn)
+		codec.useHexIfDeclared(c.Type, dbColumn)
 	}
 	return codec
 }
 
-// chooseConversion returns the form in which values are sent. If the column accepts no value, it also returns
-// the type that the mapping should have. The server itself converts most texts and numbers.
-func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (codec mysqlCodec, suggestedType string) {
-	isTime := t.Kind == value.Timestamp || t.Kind == value.Date
-	switch base {
-	case "enum", "set":
-		switch {
-		case t.Kind == value.Text, t.Kind.IsNumber():
-			return mysqlCodec{form: asLabel, labels: parseLabels(c.typ)}, ""
-		case t.Kind == value.Bool && base == "set" && !isNumeral(parseLabels(c.typ)[0]): // true is the bitmask 1, the first label
-			return mysqlCodec{form: asNumber}, ""
-		case t.Kind == value.Bool:
-			return mysqlCodec{}, "text"
-		}
-	case "bit":
-		switch {
-		case t.Kind.IsNumber():
-			return mysqlCodec{form: asNumber}, ""
-		case t.Kind != value.Bool && t.Kind != value.Bytes: // the column would take the bytes of a text for its bits
-			return mysqlCodec{}, "uint64"
-		}
-	case "binary":
-		if t.Kind == value.UUID && strings.EqualFold(c.typ, "binary(16)") {
-			return mysqlCodec{form: asBytes}, ""
-		}
-	case "tinyint", "smallint", "mediumint", "int", "bigint":
-		if isTime || t.Kind == value.UUID {
-			return mysqlCodec{}, "int64"
-		}
-	case "decimal", "float", "double":
-		if isTime || t.Kind == value.UUID {
-			return mysqlCodec{}, "float64"
-		}
-		if base == "float" && t.Kind == value.Float64 { // reading it as text would return only 6 digits
-			return mysqlCodec{form: asNumber}, ""
-		}
-	case "date", "datetime", "timestamp":
-		if t.Kind == value.Bool || t.Kind == value.UUID {
-			return mysqlCodec{}, "text"
-		}
-	case "json": // only on MySQL, because MariaDB reports JSON columns as longtext
-		switch {
-		case t.Kind.IsNumber():
-			return mysqlCodec{form: asText}, ""
-		case t.Kind != value.Text && t.Kind != value.JSON:
-			return mysqlCodec{}, "json"
-		}
-	case "inet4", "inet6", "uuid":
-		if t.Kind != value.Text && t.Kind != value.Bytes && t.Kind.String() != base { // a uuid column also accepts the kind uuid
-			return mysqlCodec{}, "text"
-		}
-	}
-	return mysqlCodec{}, ""
+// A mysqlPairing is the kind of a mapping's values, together with the type of the column that stores them.
+type mysqlPairing struct {
+	kind     value.Kind
+	declared string // the column's type, such as binary(16)
+	base     string // the same without its size or labels, such as binary
+	inKey    bool
 }
 
-// adaptToColumn adds the rules for numbers in text keys, and for ENUM and SET columns. base is the column's type
-// without its size.
-func (c mysqlCodec) adaptToColumn(t value.Type, dbColumn *columnInfo, base string, inKey bool) mysqlCodec {
-	// Given a number, the server would compare a text column as floats, which rounds the keys and bypasses the index.
-	if inKey && t.Kind.IsNumber() && (base == "char" || base == "varchar") {
-		c.form = asText
+func (p mysqlPairing) newNativeCodec() mysqlCodec {
+	codec := mysqlCodec{form: p.chooseForm(), isSet: p.base == "set"}
+	if p.base != "enum" && p.base != "set" {
+		return codec
 	}
-	if base == "enum" || base == "set" {
-		// Ordinals would be confused with numeric labels. In a text key, an ordinal and its label would share a row.
-		numericLabels := slices.ContainsFunc(parseLabels(dbColumn.typ), isNumeral)
-		textKey := inKey && !t.Kind.IsNumber()
-		c.byOrdinal = !numericLabels && !textKey
+
+	labels := parseLabels(p.declared)
+	if codec.form == asLabel {
+		codec.labels = labels
 	}
-	c.isSet = base == "set"
-	return c
+
+	// Ordinals would be confused with numeric labels. In a text key, an ordinal and its label would share a row.
+	hasNumericLabels := slices.ContainsFunc(labels, isNumeral)
+	isTextKey := p.inKey && !p.kind.IsNumber()
+	codec.byOrdinal = !hasNumericLabels && !isTextKey
+	return codec
+}
+
+func (p mysqlPairing) chooseForm() form {
+	switch p.base {
+	case "enum", "set":
+		if p.kind == value.Text || p.kind.IsNumber() {
+			return asLabel
+		}
+		if p.kind == value.Bool && p.acceptsBoolAsBitmask() {
+			return asNumber
+		}
+	case "bit":
+		if p.kind.IsNumber() {
+			return asNumber
+		}
+	case "binary":
+		if p.kind == value.UUID && strings.EqualFold(p.declared, "binary(16)") {
+			return asBytes
+		}
+	case "float":
+		// Reading a FLOAT as text would return only 6 digits.
+		if p.kind == value.Float64 {
+			return asNumber
+		}
+	case "json":
+		// This only occurs on MySQL, because MariaDB reports JSON columns as longtext.
+		if p.kind.IsNumber() {
+			return asText
+		}
+	case "char", "varchar":
+		// Given a number, the server would compare the column as floats, which rounds the keys and bypasses the index.
+		if p.inKey && p.kind.IsNumber() {
+			return asText
+		}
+	}
+	return asIs
+}
+
+// acceptsBoolAsBitmask reports whether the column is a SET in which true, the bitmask 1, stands for the first label.
+func (p mysqlPairing) acceptsBoolAsBitmask() bool {
+	return p.base == "set" && !isNumeral(parseLabels(p.declared)[0])
+}
+
+// suggestMappingType returns the type that the mapping should have if the column accepts no value of its current
+// kind. It returns "" if the kind is usable.
+func (p mysqlPairing) suggestMappingType() string {
+	kind := p.kind
+	isTimeOrUUID := kind == value.Timestamp || kind == value.Date || kind == value.UUID
+
+	switch p.base {
+	case "enum", "set":
+		if kind == value.Bool && !p.acceptsBoolAsBitmask() {
+			return "text"
+		}
+	case "bit":
+		// Given a text, the column would use its bytes as the bits.
+		if !kind.IsNumber() && kind != value.Bool && kind != value.Bytes {
+			return "uint64"
+		}
+	case "tinyint", "smallint", "mediumint", "int", "bigint":
+		if isTimeOrUUID {
+			return "int64"
+		}
+	case "decimal", "float", "double":
+		if isTimeOrUUID {
+			return "float64"
+		}
+	case "date", "datetime", "timestamp":
+		if kind == value.Bool || kind == value.UUID {
+			return "text"
+		}
+	case "json":
+		if !kind.IsNumber() && kind != value.Text && kind != value.JSON {
+			return "json"
+		}
+	case "inet4", "inet6":
+		if !isTextOrBytes(kind) {
+			return "text"
+		}
+	case "uuid":
+		if !isTextOrBytes(kind) && kind != value.UUID {
+			return "text"
+		}
+	}
+	return ""
+}
+
+// checkLabel returns the reason for rejecting an unknown ENUM or SET label that the server would accept, or "".
+func (p mysqlPairing) checkLabel(column string, encoded any, labels []string) string {
+	label, isLabel := encoded.(string)
+	if !isLabel {
+		// An intended ordinal has already been encoded as a number.
+		return ""
+	}
+
+	// The server reads digits as an ordinal, and ignores trailing spaces.
+	_, err := strconv.ParseInt(strings.TrimSpace(label), 10, 64)
+	looksLikeOrdinal := err == nil
+	isPaddedKey := p.inKey && strings.HasSuffix(label, " ")
+	if (looksLikeOrdinal || isPaddedKey) && !slices.Contains(labels, label) {
+		return fmt.Sprintf("column %q does not allow the value %q", column, label)
+	}
+	return ""
 }
 
 // encodeValue converts a value to the form in which its column expects it.
 func (c mysqlCodec) encodeValue(v any) any {
 	if c.byOrdinal {
-		if ordinal, err := (value.Type{Kind: value.Uint64}).Convert(value.PlainText(v), value.Rules{}); err == nil {
+		unsigned := value.Type{Kind: value.Uint64}
+		if ordinal, err := unsigned.Convert(value.PlainText(v), value.Rules{}); err == nil {
 			return ordinal
 		}
 	}
+
 	switch c.form {
 	case asText:
 		return value.PlainText(v)
 	case asLabel:
-		parts := strings.Split(fmt.Sprint(v), ",")
-		if c.isSet { // a SET stores its labels in the order of their declaration
-			slices.SortStableFunc(parts, func(a, b string) int { return slices.Index(c.labels, a) - slices.Index(c.labels, b) })
+		if c.isSet {
+			return sortSetLabels(fmt.Sprint(v), c.labels)
 		}
-		return strings.Join(parts, ",")
+		return fmt.Sprint(v)
 	case asBytes:
-		text, _ := v.(string)
-		raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
-		if err != nil {
-			return v
-		}
-		if len(raw) == uuidBytes {
+		if raw, ok := packUUID(v); ok {
 			return raw
 		}
 	}
 	return v
 }
 
-// checkLabel rejects unknown ENUM or SET labels that the server would accept: digits, which it reads as an
-// ordinal, and keys with trailing spaces, which it ignores. Intended ordinals are already encoded as numbers, and
-// pass.
-func checkLabel(column string, encoded any, labels []string, inKey bool) string {
-	label, _ := encoded.(string)
-	_, err := strconv.ParseInt(strings.TrimSpace(label), 10, 64)
-	numeric := err == nil
-	isAmbiguous := numeric || (inKey && strings.HasSuffix(label, " "))
-	if isAmbiguous && !slices.Contains(labels, label) {
-		return fmt.Sprintf("column %q does not allow the value %q", column, label)
+// sortSetLabels puts comma-separated labels into the order of their declaration, which is how a SET stores them.
+func sortSetLabels(text string, declared []string) string {
+	labels := strings.Split(text, ",")
+	slices.SortStableFunc(labels, func(a, b string) int {
+		return slices.Index(declared, a) - slices.Index(declared, b)
+	})
+	return strings.Join(labels, ",")
+}
+
+// packUUID converts the text of a UUID to its 16 bytes.
+func packUUID(v any) (raw []byte, ok bool) {
+	text, _ := v.(string)
+	raw, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
+	if err != nil {
+		return nil, false
 	}
-	return ""
+	return raw, len(raw) == uuidBytes
 }
 
 // parseLabels returns the labels of a type such as enum('a','b'), in which a quote is doubled.
 func parseLabels(typ string) []string {
-	_, list, _ := strings.Cut(typ, "('")
-	labels := strings.Split(strings.TrimSuffix(list, "')"), "','")
-	return lists.Map(labels, func(label string) string { return strings.ReplaceAll(label, "''", "'") })
+	_, inside, _ := strings.Cut(typ, "('")
+	inside = strings.TrimSuffix(inside, "')")
+
+	labels := strings.Split(inside, "','")
+	for i, label := range labels {
+		labels[i] = strings.ReplaceAll(label, "''", "'")
+	}
+	return labels
 }
 
 func isNumeral(text string) bool {

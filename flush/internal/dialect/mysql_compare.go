@@ -9,38 +9,59 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// compareValues reports, for each row of want, whether the stored row has the same value in column i. Each query
-// returns a single row, with one boolean subquery for each comparison.
+// compareValues reports, for each row of want, whether the stored row has the same value in column i. The server
+// decides, because a column may round or reformat what it stores. Each query compares several rows:
+//
+//	SELECT (SELECT day = CAST(? AS DATE) FROM t WHERE id IN (?)), (SELECT ...), ...
 func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	codec := &p.codecs[i]
-	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + p.parentsCondition(len(p.table.Key), 1) + ")"
+	keyWidth := len(p.table.Key)
+	hasKey := p.parentsCondition(keyWidth, 1)
+	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + hasKey + ")"
+
 	same := make([]bool, 0, len(want))
-	err := forEachGroup(want, maxParents, maxStatementBytes, func(want [][]any) error {
+	err := forEachGroup(want, maxParents, maxStatementBytes, func(group [][]any) error {
 		var args []any
-		for _, row := range want {
-			v := s.encodeArgument(codec.encodeValue(row[i]))
-			// The server would convert non-numeric text to 0, and find it equal to a stored 0. NULL equals nothing.
-			if text, ok := v.(string); ok && p.codecs[i].enforced.isNumber() && !isNumeral(text) {
-				v = nil
-			}
-			args = p.appendArguments(append(args, v), row[:len(p.table.Key)])
+		for _, row := range group {
+			args = append(args, s.encodeForComparison(codec, row[i]))
+			args = p.appendArguments(args, row[:keyWidth])
 		}
-		return query(ctx, q, func(rows *sql.Rows) error {
-			found := make([]sql.NullBool, len(want))
-			dest := make([]any, len(want))
-			for n := range found {
-				dest[n] = &found[n]
-			}
-			if err := rows.Scan(dest...); err != nil {
-				return err
-			}
-			for _, result := range found {
-				same = append(same, result.Bool)
-			}
-			return nil
-		}, s.statementPrefix(p, "SELECT")+repeated(subquery, len(want)), args...)
+
+		text := s.statementPrefix(p, "SELECT") + repeated(subquery, len(group))
+		scan := func(rows *sql.Rows) (err error) {
+			same, err = appendBoolColumns(same, rows, len(group))
+			return err
+		}
+		return query(ctx, q, scan, text, args...)
 	})
 	return same, err
+}
+
+func (s mysql) encodeForComparison(codec *columnCodec, v any) any {
+	encoded := s.encodeArgument(codec.encodeValue(v))
+
+	// The server would convert non-numeric text to 0, and find it equal to a stored 0. NULL equals nothing.
+	if text, ok := encoded.(string); ok && codec.enforced.isNumber() && !isNumeral(text) {
+		return nil
+	}
+	return encoded
+}
+
+// appendBoolColumns scans the current row, which has count boolean columns, and appends them. NULL counts as false.
+func appendBoolColumns(results []bool, rows *sql.Rows, count int) ([]bool, error) {
+	columns := make([]sql.NullBool, count)
+	dest := make([]any, count)
+	for n := range columns {
+		dest[n] = &columns[n]
+	}
+	if err := rows.Scan(dest...); err != nil {
+		return results, err
+	}
+
+	for _, column := range columns {
+		results = append(results, column.Bool)
+	}
+	return results, nil
 }
 
 // comparisonSQL returns a condition that compares the column with one parameter, the wanted value, or "" if the type
@@ -49,39 +70,51 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
 	base, size, scale := splitType(strings.ToLower(dbColumn.typ))
 	column := s.quote(dbColumn.name)
-	digits := max(size, 0)
+	fractionDigits := max(size, 0)
+
 	switch base {
 	case "enum", "set", "year", "inet4", "inet6", "uuid":
 		return column + " = ?"
 	case "time":
-		return fmt.Sprintf("%s = CAST(? AS TIME(%d))", column, digits)
+		return fmt.Sprintf("%s = CAST(? AS TIME(%d))", column, fractionDigits)
 	case "datetime", "timestamp":
-		return fmt.Sprintf("%s = CAST(? AS DATETIME(%d))", column, digits)
+		return fmt.Sprintf("%s = CAST(? AS DATETIME(%d))", column, fractionDigits)
 	case "date":
 		return column + " = CAST(? AS DATE)"
 	case "json":
 		return column + " = CAST(? AS JSON)"
-	case "char": // it has no trailing spaces, and this collation ignores them
+	case "char":
+		// A CHAR column drops trailing spaces, so compare with a collation that ignores them.
 		return "CONVERT(" + column + " USING utf8mb4) COLLATE utf8mb4_bin = ?"
-	case "binary": // the server pads it
+	case "binary":
+		// A BINARY column pads its values with zero bytes.
 		return "TRIM(TRAILING X'00' FROM " + column + ") = TRIM(TRAILING X'00' FROM ?)"
 	case "decimal":
 		return fmt.Sprintf("%s = CAST(? AS DECIMAL(65,%d))", column, scale)
 	case "float", "double":
-		tolerance := "0"
-		if base == "float" { // a FLOAT has 24 bits of precision, and 6e-8 is just over 2^-24
-			tolerance = "ABS(" + column + ") * 6e-8"
-		}
-		if size >= 0 { // FLOAT(7,2) also rounds to two decimals, so allow just over half of the last digit
-			tolerance += fmt.Sprintf(" + 0.51e-%d", scale)
-		}
-		return "ABS(" + column + " - ?) <= " + tolerance
+		return "ABS(" + column + " - ?) <= " + floatToleranceSQL(column, base, size, scale)
 	}
-	switch {
-	case dbColumn.enforced.family != integerFamily:
+
+	if dbColumn.enforced.family != integerFamily {
 		return ""
-	case t.Kind == value.Float64: // how a half is rounded depends on the driver's protocol
+	}
+	if t.Kind == value.Float64 {
+		// An integer column stores 2.5 as 2 or 3, depending on the driver's protocol, so accept both.
 		return "ABS(" + column + " - ?) <= 0.5"
 	}
 	return column + " = CAST(? AS DECIMAL(65,0))"
+}
+
+// floatToleranceSQL returns the largest rounding error of a FLOAT or DOUBLE column.
+func floatToleranceSQL(column, base string, size, scale int) string {
+	tolerance := "0"
+	if base == "float" {
+		// A FLOAT has 24 bits of precision, and 6e-8 is just over 2^-24.
+		tolerance = "ABS(" + column + ") * 6e-8"
+	}
+	if declaresDigits := size >= 0; declaresDigits {
+		// FLOAT(7,2) also rounds to two decimals, so allow just over half of the last digit.
+		tolerance += fmt.Sprintf(" + 0.51e-%d", scale)
+	}
+	return tolerance
 }

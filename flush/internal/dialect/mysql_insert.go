@@ -8,17 +8,22 @@ import (
 
 // insertRows sends rows in multi-row INSERTs. If the driver uses prepared statements, it keeps them shorter, because
 // preparing one statement for all rows would double the server's time.
-func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error) {
+func (s mysql) insertRows(
+	ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict,
+) (int64, error) {
 	const preparedArguments = 7200
 	limit := s.writeCapacity(p)
 	if s.session.prepares {
 		limit.arguments = min(limit.arguments, preparedArguments)
 	}
-	return s.sendRows(ctx, tx, p, rows, version, limit, func(n int) string { return s.insertSQL(p, n, existing) })
+
+	buildSQL := func(rowCount int) string { return s.insertSQL(p, rowCount, existing) }
+	return s.sendRows(ctx, tx, p, rows, version, limit, buildSQL)
 }
 
 func (s mysql) insertSQL(p *plan, rows int, existing onConflict) string {
-	text := s.statementPrefix(p, "INSERT") + "INTO " + p.quotedName + " (" + list(p.insertedNames()) + ") " + p.valuesSQL(rows)
+	columns := list(p.insertedNames())
+	text := s.statementPrefix(p, "INSERT") + "INTO " + p.quotedName + " (" + columns + ") " + p.valuesSQL(rows)
 	if existing != updateOnConflict {
 		return text
 	}
@@ -26,15 +31,6 @@ func (s mysql) insertSQL(p *plan, rows int, existing onConflict) string {
 		text += " AS lockkeeper_new"
 	}
 	return text + " ON DUPLICATE KEY UPDATE " + s.upsertAssignments(p)
-}
-
-// proposedValue refers to a column of the row being inserted. MySQL has deprecated VALUES(), and MariaDB has no row
-// aliases.
-func (s mysql) proposedValue(column string) string {
-	if s.isMariaDB {
-		return "VALUES(" + column + ")"
-	}
-	return "lockkeeper_new." + column
 }
 
 // upsertAssignments returns the list for ON DUPLICATE KEY UPDATE. That clause fires for any unique index, so it could
@@ -46,26 +42,42 @@ func (s mysql) proposedValue(column string) string {
 //
 // An unversioned table gets the check on its first non-key column, or on the key if no other column is mapped.
 func (s mysql) upsertAssignments(p *plan) string {
-	keyWidth := len(p.table.Key)
-	terms := make([]string, keyWidth)
-	for i := range terms {
-		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.quotedColumns[i])
-	}
-	sameKey := strings.Join(terms, " AND ")
+	sameKey := s.sameKeyCondition(p)
+	newVersion := s.proposedValue(s.quote(VersionColumn))
+	checkedVersion := "IF(" + sameKey + ", " + newVersion + ", '" + otherKey + "')"
 
-	version := "IF(" + sameKey + ", " + s.proposedValue(s.quote(VersionColumn)) + ", '" + otherKey + "')"
-	set := p.assignments(version, func(i int) string {
+	firstNonKey := len(p.table.Key)
+	assignments := p.assignments(checkedVersion, func(i int) string {
 		merged := s.mergeSQL(p, i, s.proposedValue(p.quotedColumns[i]))
-		// Column keyWidth is the first non-key column.
-		if !p.isVersioned && i == keyWidth {
+		if !p.isVersioned && i == firstNonKey {
 			return overflowUnless(sameKey, merged)
 		}
 		return merged
 	})
-	if set == "" {
-		return p.quotedColumns[0] + " = " + overflowUnless(sameKey, p.qualifiedColumn(0))
+	if assignments != "" {
+		return assignments
 	}
-	return set
+
+	// There is nothing to update, so the check assigns the first key column to itself.
+	return p.quotedColumns[0] + " = " + overflowUnless(sameKey, p.qualifiedColumn(0))
+}
+
+// sameKeyCondition returns SQL that is true if the conflicting row has the key of the row being inserted.
+func (s mysql) sameKeyCondition(p *plan) string {
+	terms := make([]string, len(p.table.Key))
+	for i := range terms {
+		terms[i] = p.qualifiedColumn(i) + " = " + s.proposedValue(p.quotedColumns[i])
+	}
+	return strings.Join(terms, " AND ")
+}
+
+// proposedValue refers to a column of the row being inserted. MySQL has deprecated VALUES(), and MariaDB has no row
+// aliases.
+func (s mysql) proposedValue(column string) string {
+	if s.isMariaDB {
+		return "VALUES(" + column + ")"
+	}
+	return "lockkeeper_new." + column
 }
 
 // overflowUnless returns SQL that evaluates to result if condition is true, and fails otherwise.
@@ -86,8 +98,12 @@ const otherKey = "the row of another key"
 // hitOtherKey reports whether an upsert failed the check in upsertAssignments, because it conflicted with a row that
 // has a different key.
 func hitOtherKey(err error, code string) bool {
-	if code == mysqlResultOutOfRange {
+	switch code {
+	case mysqlResultOutOfRange:
+		// The message quotes the addition from overflowUnless.
 		return errorContains(err, maxUnsignedBigint+" + ")
+	case mysqlIncorrectValue:
+		return errorContains(err, "'"+otherKey+"'") && errorContains(err, VersionColumn)
 	}
-	return code == mysqlIncorrectValue && errorContains(err, "'"+otherKey+"'") && errorContains(err, VersionColumn)
+	return false
 }

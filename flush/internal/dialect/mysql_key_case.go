@@ -2,6 +2,7 @@ package dialect
 
 import (
 	"math"
+	"strconv"
 	"strings"
 )
 
@@ -16,12 +17,29 @@ import (
 //
 // Unless the keys are sorted integers, each subtree is selected with id IN (?, ...) instead.
 type keyCase struct {
-	plan        *plan
-	isAscending bool               // the keys are sorted integers, so <= can select a subtree
-	result      func(n int) string // the SQL for key n, or "?" to bind that row's value
-	text        strings.Builder
-	arguments   []caseArgument
+	plan   *plan
+	order  caseOrder
+	result caseResult
+
+	text      strings.Builder
+	arguments []caseArgument // in the order of the placeholders in text
 }
+
+// A caseOrder says what is known about the order of the keys.
+type caseOrder int
+
+const (
+	arbitraryKeys caseOrder = iota
+	ascendingIntegers
+)
+
+// A caseResult says what follows THEN for each key.
+type caseResult int
+
+const (
+	thenNewValue caseResult = iota // a placeholder for the row's new value, for an UPDATE
+	thenKeyIndex                   // 0 for the first key, 1 for the second and so on, for a lookup
+)
 
 // A caseArgument says what to bind at one place in the expression: a row's key, or its new value.
 type caseArgument struct {
@@ -35,9 +53,16 @@ const (
 	keysPerSubtree = 8                // sorted keys need at most one <= argument for this many keys
 )
 
-func newKeyCase(p *plan, keys int, isAscending bool, result func(n int) string) *keyCase {
-	expectedArguments := 2*keys + keys/keysPerSubtree // each key, its value, and the bounds of the subtrees
-	c := &keyCase{plan: p, isAscending: isAscending, result: result, arguments: make([]caseArgument, 0, expectedArguments)}
+// newKeyCase builds the expression for the given number of keys.
+func newKeyCase(p *plan, keys int, order caseOrder, result caseResult) *keyCase {
+	// Leave room for each key, its value, and the bounds of the subtrees.
+	expectedArguments := 2*keys + keys/keysPerSubtree
+	c := &keyCase{
+		plan:      p,
+		order:     order,
+		result:    result,
+		arguments: make([]caseArgument, 0, expectedArguments),
+	}
 	c.writeTree(0, keys)
 	return c
 }
@@ -46,87 +71,134 @@ func newKeyCase(p *plan, keys int, isAscending bool, result func(n int) string) 
 func (c *keyCase) writeTree(start, end int) {
 	// A composite key is never nested, because writeCondition selects a subtree by one column.
 	if end-start <= maxLeafKeys || len(c.plan.table.Key) > 1 {
-		c.writeKeys(start, end)
+		c.writeLeaf(start, end)
 		return
 	}
-	// Choose the smallest power of caseBranches that yields at most maxLeafKeys subtrees. For example, 1,000 keys are
-	// split into subtrees of 144, and those into subtrees of 12.
-	subtreeKeys := caseBranches
-	for subtreeKeys*maxLeafKeys < end-start {
-		subtreeKeys *= caseBranches
-	}
+
+	size := subtreeSize(end - start)
 	c.text.WriteString("CASE")
-	for ; start+subtreeKeys < end; start += subtreeKeys {
-		c.writeCondition(start, start+subtreeKeys)
-		c.writeTree(start, start+subtreeKeys)
+	for end-start > size {
+		c.writeCondition(start, start+size)
+		c.writeTree(start, start+size)
+		start += size
 	}
+
+	// The last subtree needs no condition.
 	c.text.WriteString(" ELSE ")
 	c.writeTree(start, end)
 	c.text.WriteString(" END")
 }
 
+// subtreeSize returns the smallest power of caseBranches that splits the keys into at most maxLeafKeys subtrees.
+// For example, 1,000 keys are split into subtrees of 144, and those into subtrees of 12.
+func subtreeSize(keys int) int {
+	size := caseBranches
+	for size*maxLeafKeys < keys {
+		size *= caseBranches
+	}
+	return size
+}
+
 // writeCondition writes the WHEN clause that selects the subtree for the keys from start to end.
 func (c *keyCase) writeCondition(start, end int) {
-	if c.isAscending {
+	if c.order == ascendingIntegers {
+		largest := end - 1
 		c.text.WriteString(" WHEN " + c.plan.quotedColumns[0] + " <= ? THEN ")
-		start = end - 1 // only the subtree's largest key is bound
-	} else {
-		c.text.WriteString(" WHEN " + c.plan.parentsCondition(1, end-start) + " THEN ")
+		c.bindKey(largest)
+		return
 	}
-	for n := start; n < end; n++ {
-		c.arguments = append(c.arguments, caseArgument{row: n})
+
+	c.text.WriteString(" WHEN " + c.plan.parentsCondition(1, end-start) + " THEN ")
+	for row := start; row < end; row++ {
+		c.bindKey(row)
 	}
 }
 
-// writeKeys writes an innermost CASE, with one branch per key.
-func (c *keyCase) writeKeys(start, end int) {
-	when := " WHEN ? THEN "
-	c.text.WriteString("CASE")
+// writeLeaf writes an innermost CASE, with one branch per key. The second form is for a composite key:
+//
+//	CASE id WHEN ? THEN ... END
+//	CASE WHEN a = ? AND b = ? THEN ... END
+func (c *keyCase) writeLeaf(start, end int) {
+	var when string
 	if keyWidth := len(c.plan.table.Key); keyWidth == 1 {
-		c.text.WriteString(" " + c.plan.quotedColumns[0])
+		c.text.WriteString("CASE ")
+		c.text.WriteString(c.plan.quotedColumns[0])
+		when = " WHEN ? THEN "
 	} else {
+		c.text.WriteString("CASE")
 		when = " WHEN " + strings.Join(c.plan.keyColumns(keyWidth), " = ? AND ") + " = ? THEN "
 	}
-	for n := start; n < end; n++ {
-		result := c.result(n)
+
+	for row := start; row < end; row++ {
 		c.text.WriteString(when)
-		c.text.WriteString(result)
-		c.arguments = append(c.arguments, caseArgument{row: n})
-		if result == "?" {
-			c.arguments = append(c.arguments, caseArgument{row: n, isValue: true})
+		c.bindKey(row)
+
+		switch c.result {
+		case thenNewValue:
+			c.text.WriteString("?")
+			c.bindValue(row)
+		case thenKeyIndex:
+			c.text.WriteString(strconv.Itoa(row))
 		}
 	}
 	c.text.WriteString(" END")
 }
 
-// appendArguments appends the expression's arguments for column i. values is a flattened list of rows of the given
-// width.
-func (c *keyCase) appendArguments(args, values []any, width, i int) []any {
-	for _, a := range c.arguments {
-		row := values[a.row*width:]
-		if a.isValue {
+func (c *keyCase) bindKey(row int) {
+	c.arguments = append(c.arguments, caseArgument{row: row})
+}
+
+func (c *keyCase) bindValue(row int) {
+	c.arguments = append(c.arguments, caseArgument{row: row, isValue: true})
+}
+
+// flatRows holds rows of encoded values back to back in one slice.
+type flatRows struct {
+	values []any
+	width  int // the number of values in each row
+}
+
+func (r flatRows) row(n int) []any { return r.values[n*r.width : (n+1)*r.width] }
+
+// appendUpdateArguments appends the arguments of a thenNewValue expression that sets column i.
+func (c *keyCase) appendUpdateArguments(args []any, rows flatRows, i int) []any {
+	keyWidth := len(c.plan.table.Key)
+	for _, argument := range c.arguments {
+		row := rows.row(argument.row)
+		if argument.isValue {
 			args = append(args, row[i])
 		} else {
-			args = append(args, row[:len(c.plan.table.Key)]...)
+			args = append(args, row[:keyWidth]...)
 		}
 	}
 	return args
 }
 
-// hasAscendingIntegers reports whether the key is a single integer column, and the rows are sorted by it.
-func (p *plan) hasAscendingIntegers(rows [][]any) bool {
-	if len(p.table.Key) != 1 {
-		return false
+// lookupArguments returns the arguments of a thenKeyIndex expression, which binds only keys.
+func (c *keyCase) lookupArguments(keys flatRows) []any {
+	var args []any
+	for _, argument := range c.arguments {
+		args = append(args, keys.row(argument.row)...)
 	}
-	var sent []any
+	return args
+}
+
+// caseOrderOf returns ascendingIntegers if the key is a single integer column, and the rows are sorted by it.
+func (p *plan) caseOrderOf(rows [][]any) caseOrder {
+	if len(p.table.Key) != 1 {
+		return arbitraryKeys
+	}
+
+	// Inspect each key as it will be sent, because a codec may turn an integer into a string.
+	var encoded []any
 	previous := int64(math.MinInt64)
 	for _, row := range rows {
-		sent = p.appendArguments(sent[:0], row[:1])
-		key, isInteger := sent[0].(int64)
+		encoded = p.appendArguments(encoded[:0], row[:1])
+		key, isInteger := encoded[0].(int64)
 		if !isInteger || key < previous {
-			return false
+			return arbitraryKeys
 		}
 		previous = key
 	}
-	return true
+	return ascendingIntegers
 }

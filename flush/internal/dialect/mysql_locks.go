@@ -35,30 +35,39 @@ func maxExecutionTime(limit time.Duration) string {
 	return "MAX_EXECUTION_TIME(" + strconv.FormatInt(limit.Milliseconds(), 10) + ")"
 }
 
-// writesWait is true for MySQL, where an INSERT, UPDATE or DELETE can't have its own timeout for row locks.
+// writesWait reports whether a write blocks on locked rows. It does on MySQL, where an INSERT, UPDATE or DELETE can't
+// have its own timeout for row locks. The worker then takes the locks in advance with a SELECT, which can fail fast.
 func (s mysql) writesWait() bool { return !s.isMariaDB }
 
-// reserveTable takes the table's metadata lock for the rest of the transaction, so that later reads can't block on
-// it. Schema errors, such as a missing SELECT privilege, don't abort the transaction and are left for the write to
-// report.
+// reserveTable takes the table's metadata lock for the rest of the transaction, so that later reads can't block on it.
 func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error {
+	err := query(ctx, tx, ignoreRow, s.reserveTableSQL(quotedName))
+	if err == nil {
+		return nil
+	}
+
+	code := s.guessCode(err)
+	if slices.Contains(mysqlFacts.busyCodes, code) || slices.Contains(mysqlFacts.timeoutCodes, code) {
+		return fmt.Errorf("%w: %w", ErrBusy, err)
+	}
+	// A schema error, such as a missing SELECT privilege, doesn't abort the transaction. It is left for the write to
+	// report.
+	if s.classify(err, code) == BadSchema {
+		return nil
+	}
+	return err
+}
+
+// reserveTableSQL returns a query that takes the metadata lock, but reads and locks no rows.
+func (s mysql) reserveTableSQL(quotedName string) string {
 	const minWait = 50 * time.Millisecond
 	prefix, hint := s.formatSettings(s.waitSettings(0), maxExecutionTime(minWait))
 	text := prefix + "SELECT" + hint + " 1 FROM " + quotedName + " LIMIT 0"
 	if s.writesWait() {
-		text += " FOR UPDATE" // takes the metadata lock that writes need; with LIMIT 0, it locks no rows
+		// FOR UPDATE takes the kind of metadata lock that writes need.
+		text += " FOR UPDATE"
 	}
-	err := query(ctx, tx, ignoreRow, text)
-	if err == nil {
-		return nil
-	}
-	switch code := s.guessCode(err); {
-	case slices.Contains(mysqlFacts.busyCodes, code), slices.Contains(mysqlFacts.timeoutCodes, code):
-		return fmt.Errorf("%w: %w", ErrBusy, err)
-	case s.classify(err, code) == BadSchema:
-		return nil
-	}
-	return err
+	return text
 }
 
 // writtenTables returns the tables that a user's statement writes, so that they can be reserved first. MariaDB needs

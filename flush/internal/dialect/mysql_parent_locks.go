@@ -16,47 +16,64 @@ import (
 //
 // The write would take the same locks to check its foreign keys, but on MySQL it can't limit its wait for them.
 func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error {
+	// Waiting while holding another parent's lock could deadlock, so only the first foreign key may wait. The shuffle
+	// gives each one a chance to be first.
 	refs := slices.Clone(p.references)
 	rand.Shuffle(len(refs), func(a, b int) { refs[a], refs[b] = refs[b], refs[a] })
+
 	for i, ref := range refs {
-		lock := " FOR SHARE NOWAIT"
-		// Waiting while holding another parent's lock could deadlock, so only the first foreign key may wait. The
-		// shuffle gives each one a chance to be first.
-		if i == 0 {
-			lock = s.lockClause(p, shareLock)
-		}
 		// An UPDATE doesn't change the mapping's key columns, so the server doesn't check a foreign key on them.
 		if p.table.Write == Update && p.hasInKey(ref.columns...) {
 			continue
 		}
-		err := s.lockReferencedRows(ctx, tx, p, ref, rows, lock)
-		if err == nil {
-			continue
+
+		lockClause := " FOR SHARE NOWAIT"
+		if i == 0 {
+			lockClause = s.lockClause(p, shareLock)
 		}
-		switch code := s.guessCode(err); {
-		case slices.Contains(mysqlFacts.timeoutCodes, code):
-			return fmt.Errorf("%w: %w", ErrBusy, err)
-		case s.classify(err, code) == Transient:
+		if err := s.lockReferencedRows(ctx, tx, p, ref, rows, lockClause); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// lockReferencedRows selects the parent rows of one foreign key with the given locking clause.
-func (s mysql) lockReferencedRows(ctx context.Context, tx *sql.Tx, p *plan, ref reference, rows [][]any, lock string) error {
-	parent := s.quoteEscaped(ref.parent)
-	if ref.schema != "" {
-		parent = s.quoteEscaped(ref.schema) + "." + parent
-	}
-	return forEachGroup(s.parentKeys(p, ref, rows), maxParents, maxStatementBytes, func(keys [][]any) error {
-		timeout := max(p.limits.lockWait, time.Second)
-		// The index hint avoids a table scan, which would lock other rows.
-		_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
-		condition := anyKeyCondition(lists.Map(ref.parentColumns, s.quoteEscaped), len(keys))
-		text := "SELECT" + hint + " 1 FROM " + parent + " AS parent WHERE " + condition + lock
-		return query(ctx, tx, ignoreRow, text, slices.Concat(keys...)...)
+// lockReferencedRows locks the parent rows of one foreign key. It ignores permanent errors, such as a missing
+// privilege on the parent table.
+func (s mysql) lockReferencedRows(
+	ctx context.Context, tx *sql.Tx, p *plan, ref reference, rows [][]any, lockClause string,
+) error {
+	keys := s.parentKeys(p, ref, rows)
+	err := forEachGroup(keys, maxParents, maxStatementBytes, func(group [][]any) error {
+		text := s.selectReferencedSQL(p, ref, len(group)) + lockClause
+		return query(ctx, tx, ignoreRow, text, slices.Concat(group...)...)
 	})
+	if err == nil {
+		return nil
+	}
+
+	code := s.guessCode(err)
+	if slices.Contains(mysqlFacts.timeoutCodes, code) {
+		return fmt.Errorf("%w: %w", ErrBusy, err)
+	}
+	if s.classify(err, code) == Transient {
+		return err
+	}
+	return nil
+}
+
+// selectReferencedSQL returns a query for the given number of rows in a foreign key's parent table.
+func (s mysql) selectReferencedSQL(p *plan, ref reference, keys int) string {
+	table := s.quoteEscaped(ref.parent)
+	if ref.schema != "" {
+		table = s.quoteEscaped(ref.schema) + "." + table
+	}
+	columns := lists.Map(ref.parentColumns, s.quoteEscaped)
+	timeout := max(p.limits.lockWait, time.Second)
+
+	// The index hint avoids a table scan, which would lock other rows.
+	_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
+	return "SELECT" + hint + " 1 FROM " + table + " AS parent WHERE " + anyKeyCondition(columns, keys)
 }
 
 // parentKeys returns the distinct values that rows have for a foreign key, encoded for the driver.
@@ -65,15 +82,11 @@ func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
 	if slices.Contains(columnIndexes, notMapped) {
 		return nil
 	}
+
 	seen := make(map[string]bool)
 	for _, row := range rows {
-		var key []any
-		for _, i := range columnIndexes {
-			if hasValue(row[i]) {
-				key = append(key, s.encodeArgument(p.codecs[i].encodeValue(row[i])))
-			}
-		}
-		if len(key) < len(columnIndexes) { // a NULL or absent value references no parent
+		key, ok := s.encodeForeignKey(p, columnIndexes, row)
+		if !ok {
 			continue
 		}
 		if text := mapKey(key); !seen[text] {
@@ -82,4 +95,17 @@ func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
 		}
 	}
 	return keys
+}
+
+// encodeForeignKey returns a row's values in the given columns. If one is NULL or absent, the row references no
+// parent, and ok is false.
+func (s mysql) encodeForeignKey(p *plan, columnIndexes []int, row []any) (key []any, ok bool) {
+	for _, i := range columnIndexes {
+		if !hasValue(row[i]) {
+			return nil, false
+		}
+		encoded := p.codecs[i].encodeValue(row[i])
+		key = append(key, s.encodeArgument(encoded))
+	}
+	return key, true
 }

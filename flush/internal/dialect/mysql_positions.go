@@ -19,7 +19,8 @@ func (mysql) readPositionCapacity(ctx context.Context, q Queryer) (capacity, err
 func (mysql) updatePositions(moves [][]any) (text string, args []any) {
 	slots := slotList(moves)
 	bySlot := "ELT(INTERVAL(slot," + slots + "), " + repeated("?", len(moves)) + ")"
-	text = "UPDATE lockkeeper_taken SET position = " + bySlot + " WHERE job = ? AND slot IN (" + slots + ") AND position = " + bySlot
+	text = "UPDATE lockkeeper_taken SET position = " + bySlot +
+		" WHERE job = ? AND slot IN (" + slots + ") AND position = " + bySlot
 
 	args = make([]any, 0, 2*len(moves)+1)
 	for _, m := range moves {

@@ -5,7 +5,10 @@ import (
 	"strings"
 )
 
-// statementPrefix returns the start of a statement: its verb, with the settings that the session lacks.
+// statementPrefix returns the start of a write, or of a SELECT that locks nothing.
+//
+// MySQL and MariaDB have no per-transaction settings, and session settings would leak into the connection pool. Every
+// statement therefore starts with the settings that it needs. See formatSettings for examples.
 func (s mysql) statementPrefix(p *plan, verb string) string {
 	if verb == "SELECT" {
 		return s.prefixWithLock(p, verb, noLock)
@@ -16,32 +19,45 @@ func (s mysql) statementPrefix(p *plan, verb string) string {
 // prefixWithLock returns the start of a statement: its verb, the given settings, those that the session lacks, and
 // the timeouts for the lock that the statement takes.
 func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
-	if s.session.needsMode() {
-		settings = append(settings, "sql_mode = '"+s.session.modeOverride+"'")
-	}
-	// Writes run in the application's time zone, so that defaults and triggers see its clock. Otherwise, the zone only
-	// matters for TIMESTAMP columns, whose values are exchanged in UTC.
-	if !p.zone.isUTC() && verb != "SELECT" {
-		settings = append(settings, "time_zone = '"+p.zone.name+"'")
-	} else if s.session.nonUTCZone && p.hasZonedColumn() {
-		settings = append(settings, "time_zone = '+00:00'")
-	}
-	if s.session.limitsRows {
-		settings = append(settings, "sql_select_limit = 9223372036854775807")
-	}
+	settings = s.appendSessionOverrides(settings, p, verb)
+
 	var hints []string
-	tableFound := !p.readAt.IsZero()
-	if lock != noLock && tableFound {
+	foundInCatalog := !p.readAt.IsZero()
+	if lock != noLock && foundInCatalog {
 		settings = s.appendTimeouts(settings, p.limits, lock)
 		hints = s.lockHints(p, verb)
 	}
+
 	prefix, hint := s.formatSettings(settings, hints...)
 	return prefix + verb + hint + " "
 }
 
+// appendSessionOverrides appends the settings that the statement needs and the session lacks.
+func (s mysql) appendSessionOverrides(settings []string, p *plan, verb string) []string {
+	if s.session.needsMode() {
+		settings = append(settings, "sql_mode = '"+s.session.modeOverride+"'")
+	}
+
+	isWrite := verb != "SELECT"
+	switch {
+	case isWrite && !p.zone.isUTC():
+		// Writes run in the application's time zone, so that defaults and triggers see its clock.
+		settings = append(settings, "time_zone = '"+p.zone.name+"'")
+	case s.session.nonUTCZone && p.hasZonedColumn():
+		// Otherwise, the zone only matters for TIMESTAMP columns, whose values are exchanged in UTC.
+		settings = append(settings, "time_zone = '+00:00'")
+	}
+
+	if s.session.limitsRows {
+		settings = append(settings, "sql_select_limit = 9223372036854775807")
+	}
+	return settings
+}
+
 // appendTimeouts appends the settings that limit how long a locking statement waits and runs.
 func (s mysql) appendTimeouts(settings []string, limits statementLimits, lock rowLock) []string {
-	if lock == skipLockedRows { // MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0
+	if lock == skipLockedRows {
+		// MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0.
 		settings = append(settings, s.tableWaitSetting())
 	} else {
 		settings = append(settings, s.waitSettings(limits.lockWait)...)
@@ -57,7 +73,8 @@ func (s mysql) lockHints(p *plan, verb string) (hints []string) {
 	if verb == "SELECT" && p.limits.lockWait > 0 {
 		hints = append(hints, maxExecutionTime(p.limits.lockWait))
 	}
-	if verb != "INSERT" { // without an index hint, the server may scan a small table and block on unrelated rows
+	if verb != "INSERT" {
+		// Without an index hint, the server may scan a small table and block on unrelated rows.
 		hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
 	}
 	return hints
@@ -69,14 +86,25 @@ func (s mysql) lockHints(p *plan, verb string) (hints []string) {
 //	MariaDB: SET STATEMENT time_zone = '+00:00' FOR UPDATE ...
 //	MySQL:   UPDATE /*+ SET_VAR(time_zone = '+00:00') */ ...
 func (s mysql) formatSettings(settings []string, hints ...string) (prefix, hint string) {
-	switch {
-	case s.isMariaDB && len(settings) > 0:
-		return "SET STATEMENT " + list(settings) + " FOR ", ""
-	case s.isMariaDB || len(settings)+len(hints) == 0:
-		return "", ""
+	if s.isMariaDB {
+		return setStatementPrefix(settings), ""
 	}
+	return "", optimizerComment(settings, hints)
+}
+
+func setStatementPrefix(settings []string) string {
+	if len(settings) == 0 {
+		return ""
+	}
+	return "SET STATEMENT " + list(settings) + " FOR "
+}
+
+func optimizerComment(settings, hints []string) string {
 	for _, setting := range settings {
 		hints = append(hints, "SET_VAR("+setting+")")
 	}
-	return "", " /*+ " + strings.Join(hints, " ") + " */"
+	if len(hints) == 0 {
+		return ""
+	}
+	return " /*+ " + strings.Join(hints, " ") + " */"
 }

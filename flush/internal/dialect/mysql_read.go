@@ -10,57 +10,88 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// readSQL returns a query for the rows of the given number of parents.
 func (s mysql) readSQL(p *plan, width, parents int, excludesVersion bool) string {
-	return s.statementPrefix(p, "SELECT") + list(s.selectedColumns(p)) + " " + p.fromParents(width, parents, excludesVersion)
+	columns := list(s.selectedColumns(p))
+	return s.statementPrefix(p, "SELECT") + columns + " " + p.fromParents(width, parents, excludesVersion)
 }
 
-// selectedColumns returns the select list that reads the plan's columns. Adding 0 makes the server return a number
-// instead of a label or bit string. Casting to BINARY protects dates from conversion by the driver, and text from
-// conversion to the session's character set.
+// selectedColumns returns the select list that reads the plan's columns.
 func (s mysql) selectedColumns(p *plan) []string {
-	names := slices.Clone(p.quotedColumns)
-	for i := range names {
-		codec := s.codecOf(p, i)
-		kind := p.columns[i].Type.Kind
-		readAsNumber := codec.form == asNumber || (codec.byOrdinal && kind.IsNumber())
-		mayLoseCharacters := s.session.narrowCharset && (kind == value.Text || kind == value.JSON)
-		switch {
-		case readAsNumber:
-			names[i] += " + 0"
-		case p.codecs[i].enforced.hasDate(), mayLoseCharacters:
-			names[i] = "CAST(CONVERT(" + names[i] + " USING utf8mb4) AS BINARY)"
-		}
+	expressions := make([]string, len(p.quotedColumns))
+	for i := range expressions {
+		expressions[i] = s.selectExpression(p, i)
 	}
-	return names
+	return expressions
 }
 
-// listParents reads the page of parents that follows after. It uses (a > ?) OR (a = ? AND b > ?), because (a, b) >
-// (?, ?) doesn't use the index. The server sorts an ENUM by ordinal but compares it as a string, so CONCAT makes both
-// use the string.
-func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
-	key := slices.Clone(p.keyColumns(p.table.ParentWidth))
-	for i := range key {
-		if s.codecOf(p, i).byOrdinal {
-			key[i] += " + 0"
-		} else if s.codecOf(p, i).form == asLabel {
-			key[i] = "CONCAT(" + key[i] + ")"
-		}
+func (s mysql) selectExpression(p *plan, i int) string {
+	column := p.quotedColumns[i]
+	codec := s.codecOf(p, i)
+	kind := p.columns[i].Type.Kind
+
+	// Adding 0 makes the server return a number instead of a label or bit string.
+	if codec.form == asNumber || (codec.byOrdinal && kind.IsNumber()) {
+		return column + " + 0"
 	}
-	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + list(key) + " FROM " + p.quotedName + p.whereKeyed()
-	var alternatives []string
+
+	// Casting to BINARY protects dates from conversion by the driver, and text from conversion to the session's
+	// character set.
+	mayLoseCharacters := s.session.narrowCharset && (kind == value.Text || kind == value.JSON)
+	if p.codecs[i].enforced.hasDate() || mayLoseCharacters {
+		return "CAST(CONVERT(" + column + " USING utf8mb4) AS BINARY)"
+	}
+	return column
+}
+
+// listParents reads the page of parents that follows after, or the first page if after is empty.
+func (s mysql) listParents(
+	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
+) error {
+	columns := s.pagingColumns(p)
+	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + list(columns) + " FROM " + p.quotedName + p.whereKeyed()
+
 	var args []any
-	for i := range after {
-		args = p.appendArguments(args, after[:i+1])
-		alternatives = append(alternatives, "("+strings.Join(key[:i+1], " = ? AND ")+" > ?)")
-	}
 	if len(after) > 0 {
-		text += " AND (" + strings.Join(alternatives, " OR ") + ")"
+		var condition string
+		condition, args = s.nextPageCondition(p, columns, after)
+		text += " AND (" + condition + ")"
 	}
-	return query(ctx, q, scan, text+" ORDER BY "+list(key)+" LIMIT ?", append(args, limit)...)
+
+	text += " ORDER BY " + list(columns) + " LIMIT ?"
+	args = append(args, limit)
+	return query(ctx, q, scan, text, args...)
 }
 
-// listKeys groups values by the column's collation. CONVERT turns unsupported characters into question marks, so
-// values that it alters are kept apart from those that it doesn't.
+// pagingColumns returns an expression for each column of the parent. Paging needs ORDER BY and > to agree, but the
+// server sorts an ENUM by ordinal and compares it as a string. With + 0 both use the ordinal, and with CONCAT the
+// string.
+func (s mysql) pagingColumns(p *plan) []string {
+	columns := slices.Clone(p.keyColumns(p.table.ParentWidth))
+	for i, column := range columns {
+		codec := s.codecOf(p, i)
+		if codec.byOrdinal {
+			columns[i] = column + " + 0"
+		} else if codec.form == asLabel {
+			columns[i] = "CONCAT(" + column + ")"
+		}
+	}
+	return columns
+}
+
+// nextPageCondition returns (a > ?) OR (a = ? AND b > ?), because (a, b) > (?, ?) doesn't use the index.
+func (mysql) nextPageCondition(p *plan, columns []string, after []any) (condition string, args []any) {
+	var alternatives []string
+	for width := 1; width <= len(after); width++ {
+		comparison := strings.Join(columns[:width], " = ? AND ") + " > ?"
+		alternatives = append(alternatives, "("+comparison+")")
+		args = p.appendArguments(args, after[:width])
+	}
+	return strings.Join(alternatives, " OR "), args
+}
+
+// listKeys returns the SQL for finding out which rows have equal values in key column i, such as Ann and ann. The
+// query lists each row's index n and value k, and partitionBy groups them by the column's collation.
 func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	var args []any
 	selects := make([]string, len(rows))
@@ -68,9 +99,14 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 		selects[n] = "SELECT " + strconv.Itoa(n) + " AS n, ? AS k"
 		args = append(args, row[i])
 	}
+
+	// A collation's name starts with its character set, as in latin1_swedish_ci.
 	collation := p.codecs[i].column.collation
 	charset, _, _ := strings.Cut(collation, "_")
 	converted := "CONVERT(k USING " + charset + ")"
+
+	// CONVERT turns unsupported characters into question marks, so values that it alters are kept apart from those
+	// that it doesn't.
 	lossless := "HEX(CONVERT(" + converted + " USING utf8mb4)) = HEX(k)"
 	return keyList{
 		query:       strings.Join(selects, " UNION ALL "),

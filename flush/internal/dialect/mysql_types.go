@@ -11,6 +11,7 @@ import (
 // maxIndexBytes is how many bytes a key of an InnoDB index can have.
 const maxIndexBytes = 3072
 
+// checkTable rejects a mapping whose key is too long for an index.
 func (mysql) checkTable(t *Table) error {
 	bytes := 0
 	for _, c := range t.Key {
@@ -19,7 +20,8 @@ func (mysql) checkTable(t *Table) error {
 	// The sum assumes the column types that columnType would create. A mapping with KeepsRows is exempt, because the
 	// key columns of its table may be shorter or unindexed.
 	if bytes > maxIndexBytes && !t.KeepsRows {
-		return fmt.Errorf("the key can take %d bytes, but an index is limited to %d: use at most three text columns", bytes, maxIndexBytes)
+		return fmt.Errorf("the key can take %d bytes, but an index is limited to %d: "+
+			"use at most three text columns", bytes, maxIndexBytes)
 	}
 	return nil
 }
@@ -65,49 +67,68 @@ var mysqlFixedTypes = map[value.Kind]string{
 	value.UUID:      "CHAR(36) CHARACTER SET ascii COLLATE ascii_bin",
 }
 
+// columnType returns the type to use in CREATE TABLE. Key columns get a length, so that they can be indexed.
 func (s mysql) columnType(t value.Type, inKey bool) string {
-	text := "LONGTEXT"
-	bytes := "LONGBLOB"
-	if inKey {
-		text = fmt.Sprintf("VARCHAR(%d)", value.MaxKeyChars)
-		bytes = fmt.Sprintf("VARBINARY(%d)", value.MaxKeyBytes)
-	}
-	switch t.Kind {
-	case value.Bytes:
-		return bytes
-	case value.Decimal:
-		return fmt.Sprintf("DECIMAL(%d,%d)", t.Precision, t.Scale)
-	}
 	if fixed, ok := mysqlFixedTypes[t.Kind]; ok {
 		return fixed
 	}
-	return text + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation()
+
+	switch t.Kind {
+	case value.Decimal:
+		return fmt.Sprintf("DECIMAL(%d,%d)", t.Precision, t.Scale)
+	case value.Bytes:
+		if inKey {
+			return fmt.Sprintf("VARBINARY(%d)", value.MaxKeyBytes)
+		}
+		return "LONGBLOB"
+	}
+
+	textType := "LONGTEXT"
+	if inKey {
+		textType = fmt.Sprintf("VARCHAR(%d)", value.MaxKeyChars)
+	}
+	return textType + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation()
 }
 
-// findAmbiguity detects key types that have several spellings of one value, such as 26 and 2026 in a YEAR column.
-func (s mysql) findAmbiguity(info *tableInfo, t value.Type, c *columnInfo) ambiguity {
-	base, _, _ := splitType(strings.ToLower(c.typ))
-	isText := t.Kind == value.Text || t.Kind == value.Bytes
-	alter := "ALTER TABLE " + info.quotedName + " MODIFY " + s.quote(c.name) + " "
-	// A column that parses text, such as an INT, maps several strings to one value. A string column stores the text
-	// itself, so only its collation matters.
-	isAmbiguous := isText
-	switch base {
-	case "char", "binary", "varchar", "varbinary", "enum", "tinytext", "text", "mediumtext", "longtext", "tinyblob", "blob", "mediumblob", "longblob":
-		isAmbiguous = false
-	case "year", "float", "double":
-		isAmbiguous = true
-	}
-	switch {
-	case isAmbiguous:
-		change := alter + s.columnType(t, true) + " NOT NULL"
-		return ambiguity{reason: ambiguousType(c), change: change, converts: t.Kind != value.Text || c.collation == ""}
-	case isText && !comparesBytes(c.collation):
+// findAmbiguity explains how a key column's type or collation can treat different values as equal, and how to fix
+// that. It returns the zero value if the column keeps all values apart.
+func (s mysql) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
+	alter := "ALTER TABLE " + info.quotedName + " MODIFY " + s.quote(dbColumn.name) + " "
+
+	if s.hasSeveralSpellings(t.Kind, dbColumn) {
 		return ambiguity{
-			reason:   fmt.Sprintf("has collation %s, which can treat keys that differ in case or trailing spaces as equal", c.collation),
-			change:   alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
+			reason:   ambiguousType(dbColumn),
+			change:   alter + s.columnType(t, true) + " NOT NULL",
+			converts: t.Kind != value.Text || dbColumn.collation == "",
+		}
+	}
+
+	if isTextOrBytes(t.Kind) && !comparesBytes(dbColumn.collation) {
+		const reason = "has collation %s, which can treat keys that differ in case or trailing spaces as equal"
+		return ambiguity{
+			reason:   fmt.Sprintf(reason, dbColumn.collation),
+			change:   alter + dbColumn.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binaryCollation() + " NOT NULL",
 			converts: t.Kind == value.Bytes,
 		}
 	}
 	return ambiguity{}
 }
+
+// hasSeveralSpellings reports whether the column's type can turn different values of a kind into the same one.
+func (mysql) hasSeveralSpellings(kind value.Kind, dbColumn *columnInfo) bool {
+	base, _, _ := splitType(strings.ToLower(dbColumn.typ))
+	switch base {
+	case "char", "binary", "varchar", "varbinary", "enum",
+		"tinytext", "text", "mediumtext", "longtext",
+		"tinyblob", "blob", "mediumblob", "longblob":
+		// A string column stores the text itself, so only its collation matters.
+		return false
+	case "year", "float", "double":
+		// A YEAR column stores 26 as 2026, and floats are rounded.
+		return true
+	}
+	// Any other column parses text. An INT, for example, stores both "7" and "07" as 7.
+	return isTextOrBytes(kind)
+}
+
+func isTextOrBytes(kind value.Kind) bool { return kind == value.Text || kind == value.Bytes }

@@ -5,12 +5,29 @@ import (
 	"database/sql"
 )
 
-func (s mysql) updateSQL(p *plan, rows int) string {
-	return s.updateWithCaseSQL(p, rows, newKeyCase(p, rows, false, placeholder))
+// updateRows updates many rows per statement, and returns the number of affected rows.
+func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
+	order := p.caseOrderOf(rows)
+	layout := s.layOutUpdate(p, order)
+
+	return sumGroups(rows, layout.maxRows, layout.maxBytes, func(group [][]any) (sql.Result, error) {
+		newValue := newKeyCase(p, len(group), order, thenNewValue)
+		args := layout.buildArguments(p, newValue, group, version)
+		text := s.updateWithCaseSQL(p, len(group), newValue)
+
+		// An oversized row is alone in its group. Preparing the statement keeps the driver from interpolating its
+		// values, which escaping could double in size.
+		if sizeOf(group[0]) > maxStatementBytes {
+			return execPrepared(ctx, tx, text, args)
+		}
+		return tx.ExecContext(ctx, text, args...)
+	})
 }
 
-// placeholder is the result function for a keyCase that binds each row's new value as an argument.
-func placeholder(int) string { return "?" }
+func (s mysql) updateSQL(p *plan, rows int) string {
+	newValue := newKeyCase(p, rows, arbitraryKeys, thenNewValue)
+	return s.updateWithCaseSQL(p, rows, newValue)
+}
 
 // updateWithCaseSQL returns an UPDATE of several rows, in which the CASE expression newValue picks each row's new value:
 //
@@ -23,71 +40,80 @@ func (s mysql) updateWithCaseSQL(p *plan, rows int, newValue *keyCase) string {
 
 // An updateLayout describes the arguments and size limits of the statement that updateWithCaseSQL returns.
 type updateLayout struct {
-	caseColumns     []int // the column index for each CASE; a merge that uses the new value twice has two
+	caseColumns     []int // the index of the column that each CASE sets
 	argumentsPerRow int   // an upper bound, including the WHERE clause
 	maxRows         int
 	maxBytes        int
 }
 
-// layOutUpdate computes how many rows fit into one UPDATE. isAscending means that their keys are sorted integers.
-func (s mysql) layOutUpdate(p *plan, isAscending bool) updateLayout {
+// layOutUpdate computes how many rows fit into one UPDATE.
+func (s mysql) layOutUpdate(p *plan, order caseOrder) updateLayout {
 	keyWidth := len(p.table.Key)
-	var caseColumns []int
-	for i := keyWidth; i < len(p.columns); i++ {
-		for range p.columns[i].Merge.CountSent() {
-			caseColumns = append(caseColumns, i)
-		}
-	}
+	caseColumns := listCaseColumns(p)
 	cases := len(caseColumns)
 
-	// A nested CASE repeats each key on up to three levels. Sorted integers are selected by range instead, and the
-	// CASE for a composite key isn't nested.
-	keyCopies := 3
-	if isAscending || keyWidth > 1 {
-		keyCopies = 1
-	}
-	caseArguments := cases * (keyCopies*keyWidth + 1) // the copies of the key, and the new value
-	// Each CASE binds at most one range bound per keysPerSubtree rows. This is one row's share, rounded up.
+	// A row's key is sent in every CASE, and once more in the WHERE clause.
+	keyCopies := cases*keyCopiesPerCase(keyWidth, order) + 1
+	keyArguments := keyCopies * keyWidth
+	valueArguments := cases
+	// Each CASE has at most one "id <= ?" per keysPerSubtree rows. This is one row's share, rounded up.
 	subtreeArguments := (cases + keysPerSubtree - 1) / keysPerSubtree
-	argumentsPerRow := caseArguments + subtreeArguments + keyWidth
+	argumentsPerRow := keyArguments + valueArguments + subtreeArguments
+
+	var maxKeys int
+	if order == ascendingIntegers {
+		maxKeys = s.maxIntegerKeys(p, updateLock)
+	} else {
+		maxKeys = s.maxArbitraryKeys(p, updateLock)
+	}
 
 	limit := s.writeCapacity(p)
 	return updateLayout{
 		caseColumns:     caseColumns,
 		argumentsPerRow: argumentsPerRow,
-		maxRows:         min(s.maxKeys(p, updateLock, isAscending), limit.rows(argumentsPerRow)),
-		maxBytes:        limit.bytes / (cases*keyCopies + 1), // a key is repeated in each CASE, and once in the WHERE clause
+		maxRows:         min(maxKeys, limit.rows(argumentsPerRow)),
+		maxBytes:        limit.bytes / keyCopies,
 	}
 }
 
-// updateRows updates many rows per statement. The arguments are those of each CASE, then the version, and then the
-// keys for the WHERE clause.
-func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	keyWidth := len(p.table.Key)
+// listCaseColumns returns the column index for each CASE in the SET clause. A column is listed twice if the SQL of
+// its merge uses the new value twice.
+func listCaseColumns(p *plan) []int {
+	var columns []int
+	for i := len(p.table.Key); i < len(p.columns); i++ {
+		for range p.columns[i].Merge.CountSent() {
+			columns = append(columns, i)
+		}
+	}
+	return columns
+}
+
+// keyCopiesPerCase returns how often one keyCase can bind the same key. A nested CASE repeats each key on up to three
+// levels. Sorted integers are selected by range instead, and the CASE for a composite key isn't nested.
+func keyCopiesPerCase(keyWidth int, order caseOrder) int {
+	if order == ascendingIntegers || keyWidth > 1 {
+		return 1
+	}
+	return 3
+}
+
+// buildArguments returns the arguments of each CASE, then the version, and then the keys for the WHERE clause.
+func (layout updateLayout) buildArguments(p *plan, newValue *keyCase, rows [][]any, version int64) []any {
 	width := len(p.columns)
-	isAscending := p.hasAscendingIntegers(rows)
-	layout := s.layOutUpdate(p, isAscending)
-	return sumGroups(rows, layout.maxRows, layout.maxBytes, func(rows [][]any) (sql.Result, error) {
-		newValue := newKeyCase(p, len(rows), isAscending, placeholder)
-		values := make([]any, 0, len(rows)*width)
-		args := make([]any, 0, len(rows)*layout.argumentsPerRow+1)
-		for _, row := range rows {
-			values = p.appendWritten(values, row)
-		}
-		for _, i := range layout.caseColumns {
-			args = newValue.appendArguments(args, values, width, i)
-		}
-		args = append(args, p.versionArgs(version)...)
-		for n := range rows {
-			rowStart := n * width
-			args = append(args, values[rowStart:rowStart+keyWidth]...)
-		}
-		text := s.updateWithCaseSQL(p, len(rows), newValue)
-		// An oversized row is alone in its group. Preparing the statement keeps the driver from interpolating its
-		// values, which escaping could double in size.
-		if sizeOf(rows[0]) > maxStatementBytes {
-			return execPrepared(ctx, tx, text, args)
-		}
-		return tx.ExecContext(ctx, text, args...)
-	})
+	values := make([]any, 0, len(rows)*width)
+	for _, row := range rows {
+		values = p.appendWritten(values, row)
+	}
+	encoded := flatRows{values: values, width: width}
+
+	args := make([]any, 0, len(rows)*layout.argumentsPerRow+1)
+	for _, i := range layout.caseColumns {
+		args = newValue.appendUpdateArguments(args, encoded, i)
+	}
+	args = append(args, p.versionArgs(version)...)
+	for n := range rows {
+		key := encoded.row(n)[:len(p.table.Key)]
+		args = append(args, key...)
+	}
+	return args
 }

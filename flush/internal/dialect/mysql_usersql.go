@@ -13,45 +13,59 @@ import (
 // connection pool if the transaction were canceled.
 type mysqlBinding struct {
 	mysql
-	user         *Statements
-	settings     [][]string // the settings for each statement, excluding lock timeouts
-	texts        []string   // the SQL of each statement, with the shortest lock timeouts
-	waitingTexts []string   // the same statements, if they may wait for a row
+	user       *Statements
+	statements []mysqlStatement
+	texts      []string // the SQL that is normally sent for each statement, with the shortest lock timeouts
 }
 
-func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements, _ binding) (_ binding, err error) {
+// A mysqlStatement is one of the user's statements.
+type mysqlStatement struct {
+	parsed      *usersql.Statement
+	settings    []string // the settings that it needs, excluding lock timeouts
+	waitingText string   // the SQL to send if it may wait briefly for a locked row
+}
+
+// bindStatements checks the user's statements, and rewrites them for this server and session.
+func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements, _ binding) (binding, error) {
 	b := &mysqlBinding{mysql: s, user: user}
-	b.texts, err = user.bindEach(func(_ int, stmt *usersql.Statement) (string, error) {
-		settings, err := b.inspectStatement(ctx, q, stmt)
-		if err != nil {
-			return "", err
-		}
-		b.settings = append(b.settings, settings)
-		return b.render(stmt, slices.Concat(settings, b.waitSettings(0))), nil
+	texts, err := user.bindEach(func(_ int, stmt *usersql.Statement) (string, error) {
+		return b.addStatement(ctx, q, stmt)
 	})
 	if err != nil {
 		return nil, err
 	}
-	for i, stmt := range user.parsed {
-		b.waitingTexts = append(b.waitingTexts, b.render(stmt, slices.Concat(b.settings[i], b.waitSettings(briefWait))))
-	}
+	b.texts = texts
 	return b, nil
 }
 
-// inspectStatement rejects a statement that can't run safely, and returns the settings that it needs. It also refreshes
-// b.session.
-func (b *mysqlBinding) inspectStatement(ctx context.Context, q Queryer, stmt *usersql.Statement) (settings []string, err error) {
+// addStatement appends stmt to the binding and returns its SQL, or fails if it can't run safely.
+func (b *mysqlBinding) addStatement(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error) {
 	written, _ := findTables(stmt)
-	for _, t := range written {
-		if err := b.checkTransactional(ctx, q, t); err != nil {
-			return nil, err
+	for _, table := range written {
+		if err := b.checkTransactional(ctx, q, table); err != nil {
+			return "", err
 		}
 	}
-	b.session, err = readMySQLSession(ctx, q)
+
+	session, err := readMySQLSession(ctx, q)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	return b.chooseSettings(ctx, q, stmt)
+	b.session = session
+
+	settings, err := b.chooseSettings(ctx, q, stmt)
+	if err != nil {
+		return "", err
+	}
+	noWait := slices.Concat(settings, b.waitSettings(0))
+	withWait := slices.Concat(settings, b.waitSettings(briefWait))
+
+	b.statements = append(b.statements, mysqlStatement{
+		parsed:      stmt,
+		settings:    settings,
+		waitingText: b.render(stmt, withWait),
+	})
+	return b.render(stmt, noWait), nil
 }
 
 // render returns a statement's SQL with the settings applied, and with a placeholder for each :name.
@@ -59,14 +73,18 @@ func (b *mysqlBinding) render(stmt *usersql.Statement, settings []string) string
 	prefix, hint := b.formatSettings(settings)
 	hinted := usersql.Statement{Tokens: slices.Clone(stmt.Tokens)}
 	hinted.Tokens[stmt.Verb].Text += hint
-	text := hinted.Rewrite(func(_ int, t usersql.Token) string {
-		switch typ := b.user.params[t.Param].Type; typ.Kind {
-		case value.Decimal, value.Timestamp, value.Date: // these are sent as strings, which arithmetic would convert to floats
-			return " CAST(? AS " + b.columnType(typ, false) + ")"
-		}
-		return "?"
-	})
-	return prefix + text
+	return prefix + hinted.Rewrite(b.renderParam)
+}
+
+// renderParam returns the placeholder for one :name.
+func (b *mysqlBinding) renderParam(_ int, token usersql.Token) string {
+	typ := b.user.params[token.Param].Type
+	switch typ.Kind {
+	case value.Decimal, value.Timestamp, value.Date:
+		// These are sent as strings, which arithmetic would convert to floats.
+		return " CAST(? AS " + b.columnType(typ, false) + ")"
+	}
+	return "?"
 }
 
 // probe prepares statement i, which makes the server check privileges. It avoids EXPLAIN, which could call functions
@@ -76,26 +94,37 @@ func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 }
 
 // run runs the statements for each row.
-//
-// Waiting for a lock while holding others risks a deadlock, and InnoDB may pick the application's transaction as the
-// victim. A statement may therefore wait only if the earlier ones have locked nothing but their own new rows. The
-// exception is a starving entry, which has been blocked so often that all its statements may wait.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
 	if len(rows) >= minCombinedRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)
 	}
+	return b.runRowByRow(ctx, tx, b.chooseTexts(locking), rows)
+}
+
+// chooseTexts returns the SQL of each statement, with the lock timeouts that locking allows.
+//
+// Waiting for a lock while holding others risks a deadlock, and InnoDB may pick the application's transaction as the
+// victim. A statement may therefore wait only if the earlier ones have locked nothing but their own new rows. The
+// exception is a starving entry, which has been blocked so often that all its statements may wait.
+func (b *mysqlBinding) chooseTexts(locking Locking) []string {
 	if !locking.MayWait {
-		return b.runRowByRow(ctx, tx, b.texts, rows)
+		return b.texts
 	}
+
 	texts := slices.Clone(b.texts)
-	for i, stmt := range b.user.parsed {
-		texts[i] = b.waitingTexts[i]
-		plainInsert := stmt.At(stmt.Verb).Is("INSERT") && !stmt.Has("UPDATE", "SELECT")
-		if !plainInsert && !locking.IsStarving {
+	for i, stmt := range b.statements {
+		texts[i] = stmt.waitingText
+		nextMayWait := locksOnlyNewRows(stmt.parsed) || locking.IsStarving
+		if !nextMayWait {
 			break
 		}
 	}
-	return b.runRowByRow(ctx, tx, texts, rows)
+	return texts
+}
+
+// locksOnlyNewRows reports whether stmt is an INSERT without ON DUPLICATE KEY UPDATE or a SELECT.
+func locksOnlyNewRows(stmt *usersql.Statement) bool {
+	return stmt.At(stmt.Verb).Is("INSERT") && !stmt.Has("UPDATE", "SELECT")
 }
 
 func (b *mysqlBinding) runRowByRow(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any) error {

@@ -9,70 +9,111 @@ import (
 	"time"
 )
 
-// maxBlockStatements limits the size of a block, which is a single request that runs the statements for many rows.
-// Each statement in it uses server memory, and takes as long to prepare as to run.
+// A block is a single request that runs the user's statements for many rows, which saves round trips:
+//
+//	MariaDB: BEGIN NOT ATOMIC <statements for row 1>; <statements for row 2>; END
+//	MySQL:   INSERT INTO t VALUES (<row 1>), (<row 2>)
+//
+// MySQL only allows compound statements in stored programs, so it can combine nothing but an INSERT.
+
+// maxBlockStatements limits the size of a block. Each statement in it uses server memory, and takes as long to prepare
+// as to run.
 const maxBlockStatements = 1000
 
-// supportsBlocks reports whether the statements for many rows can be combined into one request, called a block. On
-// MySQL, that requires a single INSERT whose VALUES list can be repeated.
+// supportsBlocks reports whether the user's statements can be combined into blocks.
 func (b *mysqlBinding) supportsBlocks() bool {
 	if b.isMariaDB {
 		return true
 	}
-	return len(b.texts) == 1 && repeatValues(b.user.parsed[0], 1) != nil
+	if len(b.statements) != 1 {
+		return false
+	}
+	_, ok := findValuesRow(b.statements[0].parsed)
+	return ok
 }
 
 // runBlocks sends the rows in as few blocks as the limits allow. A group of just one row uses the plain statements.
 func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) error {
-	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
-	defer r.closePrepared()
+	run := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
+	defer run.closePrepared()
+	sender := blockSender{binding: b, run: run}
+
+	// A row's arguments are those of all its statements.
 	rowArgs := make([][]any, len(rows))
 	for n, row := range rows {
-		for _, stmt := range r.parsed {
-			rowArgs[n] = r.appendArguments(rowArgs[n], stmt, row)
+		for _, stmt := range run.parsed {
+			rowArgs[n] = run.appendArguments(rowArgs[n], stmt, row)
 		}
 	}
+
 	limit := b.session.capacity()
-	sqlBytesPerRow := len(strings.Join(b.texts, "; "))
-	maxRows := min(maxBlockStatements/len(b.texts), limit.rows(len(rowArgs[0])), limit.bytes/sqlBytesPerRow)
-	done := 0
-	preparedRows := 0 // the size of the block in r.prepared[0], which groups of the same size reuse
-	return forEachGroup(rowArgs, max(1, maxRows), limit.bytes, func(group [][]any) error {
-		done += len(group)
+	maxRows := maxRowsPerBlock(limit, b.texts, len(rowArgs[0]))
+
+	unsent := rows
+	return forEachGroup(rowArgs, maxRows, limit.bytes, func(groupArgs [][]any) error {
+		group := unsent[:len(groupArgs)]
+		unsent = unsent[len(groupArgs):]
 		if len(group) == 1 {
-			return b.runRowByRow(ctx, tx, b.texts, rows[done-1:done])
+			return b.runRowByRow(ctx, tx, b.texts, group)
 		}
-		if len(group) != preparedRows {
-			r.closePrepared()
-			if err := r.prepare(ctx, b.buildBlock(ctx, len(group))); err != nil {
-				return err
-			}
-			preparedRows = len(group)
-		}
-		_, err := r.prepared[0].ExecContext(ctx, slices.Concat(group...)...)
-		return err
+		return sender.send(ctx, groupArgs)
 	})
 }
 
-// buildBlock returns a single statement that processes the given number of rows. On MariaDB it is a compound
-// statement, which stops at the first error. MySQL only allows those in stored programs, so it gets a multi-row
-// INSERT.
-//
-// MariaDB would keep running an abandoned block and holding its locks, so the block gets the deadline of ctx.
-func (b *mysqlBinding) buildBlock(ctx context.Context, rows int) string {
-	settings := b.waitSettings(0)
-	if !b.isMariaDB {
-		return b.render(repeatValues(b.user.parsed[0], rows), slices.Concat(b.settings[0], settings))
+// maxRowsPerBlock returns how many rows fit into a block, given the SQL and the number of arguments of one row.
+func maxRowsPerBlock(limit capacity, texts []string, argumentsPerRow int) int {
+	byStatements := maxBlockStatements / len(texts)
+	byArguments := limit.rows(argumentsPerRow)
+	bySQLBytes := limit.bytes / len(strings.Join(texts, "; "))
+	return max(1, min(byStatements, byArguments, bySQLBytes))
+}
+
+// A blockSender executes blocks. Consecutive blocks with the same number of rows share a prepared statement.
+type blockSender struct {
+	binding      *mysqlBinding
+	run          *statementRun // its only prepared statement is the latest block
+	preparedRows int           // the number of rows in that block
+}
+
+func (s *blockSender) send(ctx context.Context, rowArgs [][]any) error {
+	if rows := len(rowArgs); rows != s.preparedRows {
+		s.run.closePrepared()
+		if err := s.run.prepare(ctx, s.binding.buildBlock(ctx, rows)); err != nil {
+			return err
+		}
+		s.preparedRows = rows
 	}
+
+	_, err := s.run.prepared[0].ExecContext(ctx, slices.Concat(rowArgs...)...)
+	return err
+}
+
+// buildBlock returns the SQL of a block for the given number of rows.
+func (b *mysqlBinding) buildBlock(ctx context.Context, rows int) string {
+	if b.isMariaDB {
+		return b.buildCompoundStatement(ctx, rows)
+	}
+
+	insert := b.statements[0]
+	row, _ := findValuesRow(insert.parsed) // supportsBlocks has found it
+	settings := slices.Concat(insert.settings, b.waitSettings(0))
+	return b.render(row.repeat(rows), settings)
+}
+
+// buildCompoundStatement returns a block for MariaDB, which stops at the first error.
+func (b *mysqlBinding) buildCompoundStatement(ctx context.Context, rows int) string {
+	settings := b.waitSettings(0)
+
+	// MariaDB would keep running an abandoned block and holding its locks, so the block gets the deadline of ctx.
 	if deadline, ok := ctx.Deadline(); ok {
 		const minSeconds = 0.001 // 0 would disable the timeout
 		seconds := max(0, time.Until(deadline).Seconds()) + minSeconds
 		settings = append(settings, fmt.Sprintf("max_statement_time = %.3f", seconds))
 	}
-	row := ""
-	for i, stmt := range b.user.parsed {
-		row += b.render(stmt, b.settings[i]) + "; "
+
+	rowSQL := ""
+	for _, stmt := range b.statements {
+		rowSQL += b.render(stmt.parsed, stmt.settings) + "; "
 	}
-	prefix, _ := b.formatSettings(settings)
-	return prefix + "BEGIN NOT ATOMIC " + strings.Repeat(row, rows) + "END"
+	return setStatementPrefix(settings) + "BEGIN NOT ATOMIC " + strings.Repeat(rowSQL, rows) + "END"
 }

@@ -10,40 +10,64 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// chooseSettings returns the settings that a statement needs and the session lacks: strict mode, and the time zone
-// of the application's NOW(). It rejects a statement that the session would misinterpret.
-func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *usersql.Statement) (settings []string, err error) {
-	session := b.session
-	var mode, serverMode, serverZone string
-	err = query(ctx, q, scanInto(&mode, &serverMode, &serverZone),
-		"SELECT @@sql_mode, @@global.sql_mode, IF(@@global.time_zone = 'SYSTEM' AND @@system_time_zone = 'UTC', '+00:00', @@global.time_zone) LIMIT 1")
-	if err != nil {
+// chooseSettings returns the settings that a user's statement needs and the worker's session lacks: strict mode, and
+// the time zone of the application's NOW(). It rejects a statement that the session would misinterpret.
+func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *usersql.Statement) ([]string, error) {
+	const text = "SELECT @@sql_mode, @@global.sql_mode, " +
+		"IF(@@global.time_zone = 'SYSTEM' AND @@system_time_zone = 'UTC', '+00:00', @@global.time_zone) LIMIT 1"
+	var sessionMode, serverMode, serverZone string
+	if err := query(ctx, q, scanInto(&sessionMode, &serverMode, &serverZone), text); err != nil {
 		return nil, err
 	}
-	if stmt.Has("||") && !strings.Contains(mode, "PIPES_AS_CONCAT") {
-		return nil, fmt.Errorf("|| %w, because this database treats it as a logical OR: use CONCAT(a, b) to join strings, or write OR", errUnusable)
+	if err := checkModeDependentSyntax(stmt, sessionMode, serverMode); err != nil {
+		return nil, err
 	}
-	lacksANSIQuotes := strings.Contains(serverMode, "ANSI_QUOTES") && !strings.Contains(mode, "ANSI_QUOTES")
-	hasDoubleQuotes := func(t usersql.Token) bool { return t.Text[0] == '"' }
-	if lacksANSIQuotes && slices.ContainsFunc(stmt.Tokens, hasDoubleQuotes) {
-		return nil, fmt.Errorf("double quotes %w, because the worker's session lacks the server's ANSI_QUOTES: put names in backticks", errUnusable)
+
+	var settings []string
+	if b.session.needsMode() {
+		settings = append(settings, "sql_mode = '"+b.session.modeOverride+"'")
 	}
-	if session.needsMode() {
-		settings = append(settings, "sql_mode = '"+session.modeOverride+"'")
+	return b.appendZoneSetting(ctx, q, settings, stmt, serverZone)
+}
+
+// checkModeDependentSyntax rejects || and double quotes if the session's sql_mode gives them an unexpected meaning.
+func checkModeDependentSyntax(stmt *usersql.Statement, sessionMode, serverMode string) error {
+	if stmt.Has("||") && !strings.Contains(sessionMode, "PIPES_AS_CONCAT") {
+		return fmt.Errorf("|| %w, because this database treats it as a logical OR: "+
+			"use CONCAT(a, b) to join strings, or write OR", errUnusable)
 	}
-	bothUseUTC := !session.nonUTCZone && serverZone == "+00:00"
-	if bothUseUTC {
+
+	// With ANSI_QUOTES, "x" is a name. Without it, "x" is a string.
+	lacksANSIQuotes := strings.Contains(serverMode, "ANSI_QUOTES") && !strings.Contains(sessionMode, "ANSI_QUOTES")
+	if lacksANSIQuotes && slices.ContainsFunc(stmt.Tokens, isDoubleQuoted) {
+		return fmt.Errorf("double quotes %w, because the worker's session lacks the server's ANSI_QUOTES: "+
+			"put names in backticks", errUnusable)
+	}
+	return nil
+}
+
+func isDoubleQuoted(token usersql.Token) bool { return token.Text[0] == '"' }
+
+// appendZoneSetting appends time_zone, unless the session already has the right zone for the statement.
+//
+// A statement runs in the application's zone, unless it needs UTC. The application's zone is the session's if that
+// isn't UTC, and otherwise the server's default.
+func (b *mysqlBinding) appendZoneSetting(
+	ctx context.Context, q Queryer, settings []string, stmt *usersql.Statement, serverZone string,
+) ([]string, error) {
+	sessionIsUTC := !b.session.nonUTCZone
+	if sessionIsUTC && serverZone == "+00:00" {
 		return settings, nil
 	}
+
 	needsUTC, err := b.needsUTC(ctx, q, stmt)
 	if err != nil {
 		return nil, err
 	}
-	// Unless the statement needs UTC, it runs in the application's zone. That is the session's zone if it isn't UTC,
-	// and otherwise the server's default.
-	if needsUTC && session.nonUTCZone {
+	switch {
+	case needsUTC && !sessionIsUTC:
 		settings = append(settings, "time_zone = '+00:00'")
-	} else if !needsUTC && !session.nonUTCZone {
+	case !needsUTC && sessionIsUTC:
 		settings = append(settings, "time_zone = '"+serverZone+"'")
 	}
 	return settings, nil
@@ -52,18 +76,31 @@ func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *user
 // needsUTC reports whether the server may interpret a UTC parameter in the session's time zone. It does so for
 // TIMESTAMP columns, but not for DATETIME.
 func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, stmt *usersql.Statement) (bool, error) {
-	hasUTCParam := slices.ContainsFunc(stmt.Params, func(i int) bool {
-		return b.user.params[i].Type.Kind == value.Timestamp && b.user.params[i].StoredIn == nil
-	})
-	if !hasUTCParam {
+	if !b.hasUTCParam(stmt) {
 		return false, nil
 	}
+
 	zoneUse, err := b.findSessionZoneUse(ctx, q, stmt)
 	if err != nil {
 		return false, err
 	}
+	if zoneUse != "" {
+		return true, nil
+	}
+
 	// A SELECT can only write through a function, whose body isn't inspected and may use a TIMESTAMP column.
-	return zoneUse != "" || stmt.At(stmt.Verb).Is("SELECT"), nil
+	return stmt.At(stmt.Verb).Is("SELECT"), nil
+}
+
+// hasUTCParam reports whether stmt takes a timestamp for which the mapping names no other time zone.
+func (b *mysqlBinding) hasUTCParam(stmt *usersql.Statement) bool {
+	for _, i := range stmt.Params {
+		param := &b.user.params[i]
+		if param.Type.Kind == value.Timestamp && param.StoredIn == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // findSessionZoneUse describes a function or column in stmt that interprets times in the session's zone, or returns
@@ -72,19 +109,29 @@ func (mysql) findSessionZoneUse(ctx context.Context, q Queryer, stmt *usersql.St
 	if stmt.Has("UNIX_TIMESTAMP") {
 		return "UNIX_TIMESTAMP", nil
 	}
-	_, named := findTables(stmt)
-	for _, t := range named {
-		const text = "SELECT column_name FROM information_schema.columns" + whereTableName + " AND data_type = 'timestamp'" + unlimited
-		columns, err := queryColumn[string](ctx, q, text, t.Schema, t.Name)
+
+	const text = "SELECT column_name FROM information_schema.columns" + whereTableName +
+		" AND data_type = 'timestamp'" + unlimited
+	_, tables := findTables(stmt)
+	for _, table := range tables {
+		timestampColumns, err := queryColumn[string](ctx, q, text, table.Schema, table.Name)
 		if err != nil {
 			return "", err
 		}
-		for _, column := range columns {
-			mentioned := slices.ContainsFunc(stmt.Tokens, func(t usersql.Token) bool { return strings.EqualFold(t.Name(), column) })
-			if mentioned || fillsAllColumns(stmt) {
+		for _, column := range timestampColumns {
+			if hasTokenNamed(stmt, column) || fillsAllColumns(stmt) {
 				return fmt.Sprintf("a TIMESTAMP column such as %q", column), nil
 			}
 		}
 	}
 	return "", nil
+}
+
+func hasTokenNamed(stmt *usersql.Statement, name string) bool {
+	for _, token := range stmt.Tokens {
+		if strings.EqualFold(token.Name(), name) {
+			return true
+		}
+	}
+	return false
 }

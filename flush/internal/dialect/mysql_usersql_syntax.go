@@ -6,70 +6,139 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// repeatValues turns a single-row INSERT into one with n rows. It returns nil if a parameter is outside that row,
-// or if the statement could depend on the results of earlier ones.
-func repeatValues(s *usersql.Statement, n int) *usersql.Statement {
-	open := 1 + slices.IndexFunc(s.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("VALUES") })
-	if !s.At(0).Is("INSERT") || !s.At(open).Is("(") {
-		return nil
+// This file recognizes a few shapes of user SQL from its tokens, without a full parser. A token's Depth is the number
+// of parentheses around it, and Statement.At returns an empty token for an index that is out of range.
+
+// A valuesRow locates the (:a, :b) in INSERT INTO t VALUES (:a, :b).
+type valuesRow struct {
+	insert     *usersql.Statement
+	start, end int // the row is insert.Tokens[start:end], including its parentheses
+}
+
+// findValuesRow returns the row of a single-row INSERT, provided that repeating the row has the same effect as
+// repeating the statement.
+func findValuesRow(stmt *usersql.Statement) (row valuesRow, ok bool) {
+	keyword := slices.IndexFunc(stmt.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("VALUES") })
+	start := keyword + 1
+	if !stmt.At(0).Is("INSERT") || !stmt.At(start).Is("(") {
+		return valuesRow{}, false
 	}
-	if s.Has("SELECT", "TABLE", "SET", "VALUE", "@", "LAST_INSERT_ID", "ROW_COUNT") {
-		return nil
+	// Rule out the other forms of INSERT, and anything that could depend on the results of earlier statements.
+	if stmt.Has("SELECT", "TABLE", "SET", "VALUE", "@", "LAST_INSERT_ID", "ROW_COUNT") {
+		return valuesRow{}, false
 	}
-	insideParens := slices.IndexFunc(s.Tokens[open+1:], func(t usersql.Token) bool { return t.Depth == 0 })
-	closing := open + 1 + insideParens
-	end := closing + 1
-	if s.At(end).Is(",") || slices.ContainsFunc(s.Tokens[end:], func(t usersql.Token) bool { return t.Kind == usersql.Param }) {
-		return nil
+
+	end := closingParenIndex(stmt, start) + 1
+	if hasSecondRow := stmt.At(end).Is(","); hasSecondRow {
+		return valuesRow{}, false
 	}
-	next := append([]usersql.Token{{Kind: usersql.Sign, Text: ","}}, s.Tokens[open:end]...)
+	// A parameter after the row, as in ON DUPLICATE KEY UPDATE n = :n, couldn't have a value for each row.
+	for _, token := range stmt.Tokens[end:] {
+		if token.Kind == usersql.Param {
+			return valuesRow{}, false
+		}
+	}
+	return valuesRow{insert: stmt, start: start, end: end}, true
+}
+
+// closingParenIndex finds the token that closes the top-level parenthesis at index open.
+func closingParenIndex(stmt *usersql.Statement, open int) int {
+	inside := open + 1
+	return inside + slices.IndexFunc(stmt.Tokens[inside:], func(t usersql.Token) bool { return t.Depth == 0 })
+}
+
+// repeat returns the INSERT with n copies of its row.
+func (r valuesRow) repeat(n int) *usersql.Statement {
+	tokens := r.insert.Tokens
+	comma := usersql.Token{Kind: usersql.Sign, Text: ","}
+	commaAndRow := append([]usersql.Token{comma}, tokens[r.start:r.end]...)
+	extraRows := slices.Repeat(commaAndRow, n-1)
 	return &usersql.Statement{
-		Tokens: slices.Concat(s.Tokens[:end], slices.Repeat(next, n-1), s.Tokens[end:]),
-		Params: slices.Repeat(s.Params, n),
+		Tokens: slices.Concat(tokens[:r.end], extraRows, tokens[r.end:]),
+		Params: slices.Repeat(r.insert.Params, n),
 	}
 }
 
 // fillsAllColumns reports whether the statement inserts rows without naming their columns.
-func fillsAllColumns(s *usersql.Statement) bool {
-	source := slices.IndexFunc(s.Tokens, func(t usersql.Token) bool {
-		return t.Is("SELECT") || (t.Depth == 0 && t.Is("VALUES", "VALUE", "SET"))
-	})
-	return s.At(s.Verb).Is("INSERT", "REPLACE") && !s.At(source).Is("SET") && !s.At(source-1).Is(")")
+func fillsAllColumns(stmt *usersql.Statement) bool {
+	if !stmt.At(stmt.Verb).Is("INSERT", "REPLACE") {
+		return false
+	}
+
+	source := slices.IndexFunc(stmt.Tokens, startsInsertedData)
+	hasAssignments := stmt.At(source).Is("SET")  // INSERT INTO t SET a = 1
+	hasColumnList := stmt.At(source - 1).Is(")") // INSERT INTO t (a) VALUES (1)
+	return !hasAssignments && !hasColumnList
+}
+
+func startsInsertedData(token usersql.Token) bool {
+	return token.Is("SELECT") || (token.Depth == 0 && token.Is("VALUES", "VALUE", "SET"))
 }
 
 // findTables returns the tables that a statement may write to, and all that it names. Both lists can have
 // further names, such as aliases.
 //
 // For UPDATE a JOIN b ON ... SET x = (SELECT y FROM c), written has a and b, and named also has c.
-func findTables(s *usersql.Statement) (written, named []usersql.TableName) {
-	modifiers := []string{"LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "INTO", "FROM"}
-	verb := s.At(s.Verb)
-	inTargets := false // the token is in the part of the statement that lists the tables to write
-	subqueryDepth := 0 // the depth of the outermost enclosing subquery, or 0 outside subqueries
-	for i, t := range s.Tokens {
+func findTables(stmt *usersql.Statement) (written, named []usersql.TableName) {
+	verb := stmt.At(stmt.Verb)
+	var cursor clauseCursor
+	for i, token := range stmt.Tokens {
+		if i == stmt.Verb {
+			cursor.inTargets = !verb.Is("SELECT")
+			continue
+		}
+		cursor.advance(token)
+		if !mayBeTableName(token) {
+			continue
+		}
+
 		switch {
-		case i == s.Verb:
-			inTargets = !verb.Is("SELECT")
-			continue
-		case t.Depth == 0 && t.Is("SET", "WHERE", "ORDER", "RETURNING"):
-			inTargets = false
-		case t.Is("SELECT") && subqueryDepth == 0:
-			subqueryDepth = t.Depth
-		case t.Depth < subqueryDepth:
-			subqueryDepth = 0
-		}
-		if (t.Kind != usersql.Word && t.Kind != usersql.Quoted) || t.Is(modifiers...) {
-			continue
-		}
-		previous := s.At(i - 1)
-		isJoined := previous.Is("FROM", "JOIN", "STRAIGHT_JOIN", "USING")
-		startsTable := isJoined || i == s.Verb+1 || previous.Is(modifiers...) || previous.Is(",", "(")
-		if inTargets && subqueryDepth == 0 && startsTable {
-			written = append(written, s.QualifiedName(i))
-			inTargets = verb.Is("UPDATE", "DELETE")
-		} else if isJoined {
-			named = append(named, s.QualifiedName(i))
+		case cursor.inTargets && !cursor.inSubquery() && mayStartTarget(stmt, i):
+			written = append(written, stmt.QualifiedName(i))
+			// Only UPDATE and DELETE can write to more than one table.
+			cursor.inTargets = verb.Is("UPDATE", "DELETE")
+		case followsFromOrJoin(stmt, i):
+			named = append(named, stmt.QualifiedName(i))
 		}
 	}
 	return written, append(named, written...)
+}
+
+// A clauseCursor tracks which part of a statement findTables has reached.
+type clauseCursor struct {
+	inTargets     bool // in the list of the tables to write, such as between UPDATE and SET
+	subqueryDepth int  // the Depth of the outermost enclosing subquery, if there is one
+}
+
+func (c *clauseCursor) inSubquery() bool { return c.subqueryDepth != 0 }
+
+func (c *clauseCursor) advance(token usersql.Token) {
+	switch {
+	case token.Depth == 0 && token.Is("SET", "WHERE", "ORDER", "RETURNING"):
+		c.inTargets = false
+	case token.Is("SELECT") && !c.inSubquery():
+		c.subqueryDepth = token.Depth
+	case token.Depth < c.subqueryDepth:
+		// The subquery has ended.
+		c.subqueryDepth = 0
+	}
+}
+
+// verbModifiers can stand between a verb and its table, as in INSERT IGNORE INTO t.
+var verbModifiers = []string{"LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "INTO", "FROM"}
+
+func mayBeTableName(token usersql.Token) bool {
+	isName := token.Kind == usersql.Word || token.Kind == usersql.Quoted
+	return isName && !token.Is(verbModifiers...)
+}
+
+// mayStartTarget reports whether token i is at a place where the list of the tables to write can name one.
+func mayStartTarget(stmt *usersql.Statement, i int) bool {
+	previous := stmt.At(i - 1)
+	followsVerb := i == stmt.Verb+1 || previous.Is(verbModifiers...)
+	return followsVerb || followsFromOrJoin(stmt, i) || previous.Is(",", "(")
+}
+
+func followsFromOrJoin(stmt *usersql.Statement, i int) bool {
+	return stmt.At(i-1).Is("FROM", "JOIN", "STRAIGHT_JOIN", "USING")
 }

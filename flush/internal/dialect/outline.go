@@ -38,14 +38,18 @@ func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline
 		return nil, fmt.Errorf("inspect table %q: %w", name, err)
 	}
 	if !info.exists() {
-		if other := db.server.findSimilarTable(ctx, q, name); other != "" {
-			return nil, fmt.Errorf("there is no table %q: did you mean %q? Names are case-sensitive", name, other)
+		if similar := db.server.findSimilarTable(ctx, q, name); similar != "" {
+			return nil, fmt.Errorf("there is no table %q: did you mean %q? Names are case-sensitive", name, similar)
 		}
 		return nil, nil
 	}
 	if err := info.readIndexes(ctx, q); err != nil {
 		return nil, fmt.Errorf("inspect table %q: %w", name, err)
 	}
+	return newOutline(info), nil
+}
+
+func newOutline(info *tableInfo) *Outline {
 	outline := &Outline{Primary: info.primary}
 	outline.Unique = lists.Map(info.unique, func(index indexInfo) []string { return index.columns })
 	for _, c := range info.dbColumns {
@@ -58,5 +62,5 @@ func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline
 			HasDefault: c.hasDefault,
 		})
 	}
-	return outline, nil
+	return outline
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
+// Lockkeeper has three tables of its own. lockkeeper_fence holds the fencing claims of package sqlfence. Take mappings
+// also need lockkeeper_taken for their checkpoints (positions.go), and lockkeeper_parked as their dead-letter queue
+// (parked.go).
+
 // maxIDsPerStatement limits the IDs of parked entries in one statement. It is also the number of checkpoints that fit
 // into one statement on any database.
 const maxIDsPerStatement = 100
@@ -19,61 +23,78 @@ const maxIDsPerStatement = 100
 // CreateTaken returns the statements that create lockkeeper_taken and lockkeeper_parked if they do not exist.
 // Names and values are stored as bytes, so no encoding rejects them and no collation confuses them.
 func (db *DB) CreateTaken() []string {
+	return []string{db.createTakenSQL(), db.createParkedSQL()}
+}
+
+func (db *DB) createTakenSQL() string {
 	f := db.server.facts()
-	create := func(table, key string, columns ...string) string {
-		definitions := strings.Join(columns, " NOT NULL,\n  ") + " NOT NULL"
-		return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (\n  %s,\n  PRIMARY KEY (%s)\n)%s;\n", table, definitions, key, f.tableOptions)
-	}
-	parked := []string{"job " + f.jobType, "id BIGINT", "part INTEGER", "size BIGINT", "waits SMALLINT"}
+	columns := []string{"job " + f.jobType, "slot INTEGER", "position " + f.positionType}
+	return db.createOwnTableSQL("lockkeeper_taken", "job, slot", columns)
+}
+
+func (db *DB) createParkedSQL() string {
+	f := db.server.facts()
+	columns := []string{"job " + f.jobType, "id BIGINT", "part INTEGER", "size BIGINT", "waits SMALLINT"}
 	for name := range strings.SplitSeq(parkedTextColumns, ", ") {
-		parked = append(parked, name+" "+f.bytesType)
+		columns = append(columns, name+" "+f.bytesType)
 	}
-	return []string{
-		create("lockkeeper_taken", "job, slot", "job "+f.jobType, "slot INTEGER", "position "+f.positionType),
-		create("lockkeeper_parked", "job, id, part", append(parked, "parked_at "+f.timeType)...),
+	columns = append(columns, "parked_at "+f.timeType)
+	return db.createOwnTableSQL("lockkeeper_parked", "job, id, part", columns)
+}
+
+// createOwnTableSQL returns a CREATE TABLE statement in which every column is NOT NULL.
+func (db *DB) createOwnTableSQL(table, primaryKey string, columns []string) string {
+	text := "CREATE TABLE IF NOT EXISTS " + table + " (\n"
+	for _, column := range columns {
+		text += "  " + column + " NOT NULL,\n"
 	}
+	text += "  PRIMARY KEY (" + primaryKey + ")\n"
+	return text + ")" + db.server.facts().tableOptions + ";\n"
 }
 
 // A takeTable describes how take mappings use one of Lockkeeper's own tables.
 type takeTable struct {
-	name      string
-	columns   string
-	privilege string // needed in addition to SELECT and INSERT
-	change    string // a statement that needs this privilege
-	create    string // the CREATE TABLE statement
+	name         string
+	columns      string
+	privilege    string // needed in addition to SELECT and INSERT
+	privilegeSQL string // a statement that needs this privilege
+	createSQL    string
 }
 
 // ProbeTaken checks that the database user can use lockkeeper_taken and lockkeeper_parked. It writes nothing, and
 // does not wait for a worker's transaction.
 func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
-	create := db.CreateTaken()
-	createTaken, createParked := create[0], create[1]
-	tables := []takeTable{{
-		name:      "lockkeeper_taken",
-		columns:   "job, slot, position",
-		privilege: "UPDATE",
-		change:    "UPDATE lockkeeper_taken SET position = position",
-		create:    createTaken,
-	}, {
-		name:      "lockkeeper_parked",
-		columns:   parkedColumns,
-		privilege: "DELETE",
-		change:    "DELETE FROM lockkeeper_parked",
-		create:    createParked,
-	}}
-	for _, t := range tables {
-		// EXPLAIN checks a statement's columns and privileges without running it. This one needs SELECT and INSERT.
-		insert := fmt.Sprintf("INSERT INTO %[1]s (%[2]s) SELECT %[2]s FROM %[1]s", t.name, t.columns)
-		for _, text := range []string{insert, t.change} {
-			if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
-				return fmt.Errorf("check the table %s: %w", t.name, db.addTakeTableHint(ctx, q, t, err, code))
-			}
-		}
-		if err := db.server.checkTransactional(ctx, q, usersql.TableName{Name: t.name}); err != nil {
-			return err
+	taken := takeTable{
+		name:         "lockkeeper_taken",
+		columns:      "job, slot, position",
+		privilege:    "UPDATE",
+		privilegeSQL: "UPDATE lockkeeper_taken SET position = position",
+		createSQL:    db.createTakenSQL(),
+	}
+	if err := db.probeTakeTable(ctx, q, taken, code); err != nil {
+		return err
+	}
+
+	parked := takeTable{
+		name:         "lockkeeper_parked",
+		columns:      parkedColumns,
+		privilege:    "DELETE",
+		privilegeSQL: "DELETE FROM lockkeeper_parked",
+		createSQL:    db.createParkedSQL(),
+	}
+	return db.probeTakeTable(ctx, q, parked, code)
+}
+
+// probeTakeTable uses EXPLAIN, which checks a statement's columns and privileges without running it.
+func (db *DB) probeTakeTable(ctx context.Context, q Queryer, t takeTable, code func(error) string) error {
+	selectAndInsert := "INSERT INTO " + t.name + " (" + t.columns + ") SELECT " + t.columns + " FROM " + t.name
+	for _, text := range []string{selectAndInsert, t.privilegeSQL} {
+		if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
+			err = db.addTakeTableHint(ctx, q, t, err, code)
+			return fmt.Errorf("check the table %s: %w", t.name, err)
 		}
 	}
-	return nil
+	return db.server.checkTransactional(ctx, q, usersql.TableName{Name: t.name})
 }
 
 // addTakeTableHint adds the likely fix to the error of a failed probe.
@@ -84,11 +105,14 @@ func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t takeTable, err 
 	if db.Classify(err, code) == Transient { // the error says nothing about the table
 		return err
 	}
-	hint := "create it with\n" + t.create
+
+	hint := "create it with\n" + t.createSQL
 	if db.LacksPrivilege(code(err)) {
-		hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.privilege, t.name)
+		hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>",
+			t.privilege, t.name)
 	}
-	return fmt.Errorf("%w; take mappings require this table, with the privileges SELECT, INSERT and %s; %s", err, t.privilege, hint)
+	return fmt.Errorf("%w; take mappings require this table, with the privileges SELECT, INSERT and %s; %s",
+		err, t.privilege, hint)
 }
 
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.
@@ -120,14 +144,20 @@ var ownKeys = map[string][]string{
 // CheckOwnKeys returns an error for each of Lockkeeper's own tables that exists without its primary key.
 func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
 	var errs []error
-	for _, name := range slices.Sorted(maps.Keys(ownKeys)) {
-		key := ownKeys[name]
-		if db.lacksUniqueKey(ctx, q, name, key) {
-			errs = append(errs, fmt.Errorf("table %[1]s has no primary key: if a restore is running, wait for it to finish; otherwise keep only one row for each (%[2]s), "+
-				"and run %[3]s", name, list(key), fmt.Sprintf(db.server.facts().addKeyFormat, name, list(key))))
+	for _, table := range slices.Sorted(maps.Keys(ownKeys)) {
+		primaryKey := ownKeys[table]
+		if db.lacksUniqueKey(ctx, q, table, primaryKey) {
+			errs = append(errs, db.missingOwnKeyError(table, primaryKey))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func (db *DB) missingOwnKeyError(table string, primaryKey []string) error {
+	columns := list(primaryKey)
+	addKeySQL := fmt.Sprintf(db.server.facts().addKeyFormat, table, columns)
+	return fmt.Errorf("table %s has no primary key: if a restore is running, wait for it to finish; "+
+		"otherwise keep only one row for each (%s), and run %s", table, columns, addKeySQL)
 }
 
 // lacksUniqueKey reports whether a table exists without a unique index on key. It returns false if the catalog can't

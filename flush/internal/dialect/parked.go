@@ -7,8 +7,14 @@ import (
 	"slices"
 )
 
-// A parked entry is normally one row with part = 0. A field longer than maxPartBytes continues in the same column
-// of further parts. size is the total length of the entry's fields.
+// A parked entry is normally one row of lockkeeper_parked, with part = 0. It can be larger than a statement may be, so
+// a field longer than maxPartBytes continues in the same column of further rows. For a value of 100 KiB:
+//
+//	id  part  redis_key  value
+//	7   0     events     <the first 64 KiB>
+//	7   1                <the remaining 36 KiB>
+//
+// In every part, size is the total length of the entry's fields.
 const (
 	parkedTextColumns = "mapping, kind, redis_key, name, value, column_name, reason, code"
 	parkedColumns     = "job, id, part, size, waits, " + parkedTextColumns + ", parked_at"
@@ -39,52 +45,68 @@ func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries [
 	for _, e := range entries {
 		parts = appendParts(db.server, parts, job, e)
 	}
-	return forEachGroup(parts, maxParkRows, maxParkBytes, func(parts [][]any) error {
-		row := "(" + repeated("?", len(parts[0])) + ", " + db.server.facts().nowSQL + ")"
-		text := "INSERT INTO lockkeeper_parked (" + parkedColumns + ") VALUES " + repeated(row, len(parts))
-		return wrapError("insert into lockkeeper_parked", execExpectingRows(ctx, db.server, tx, len(parts), text, slices.Concat(parts...)))
+
+	return forEachGroup(parts, maxParkRows, maxParkBytes, func(group [][]any) error {
+		rowSQL := "(" + repeated("?", len(group[0])) + ", " + db.server.facts().nowSQL + ")"
+		text := "INSERT INTO lockkeeper_parked (" + parkedColumns + ") VALUES " + repeated(rowSQL, len(group))
+		err := execExpectingRows(ctx, db.server, tx, len(group), text, slices.Concat(group...))
+		return wrapError("insert into lockkeeper_parked", err)
 	})
 }
 
 // appendParts splits an entry into rows of lockkeeper_parked, and appends them to parts. Each row has a value for all
 // of parkedColumns except parked_at, which the database computes.
-func appendParts(s server, parts [][]any, job string, e ParkedEntry) [][]any {
-	total := 0
-	waits := 0
-	for _, text := range e.texts() {
-		total += len(*text)
+func appendParts(s server, parts [][]any, job string, entry ParkedEntry) [][]any {
+	size := 0
+	longest := 0
+	for _, field := range entry.texts() {
+		size += len(*field)
+		longest = max(longest, len(*field))
 	}
-	if e.Waits {
+	waits := 0
+	if entry.Waits {
 		waits = 1
 	}
-	left := total
-	// Each iteration cuts a piece off the front of every field of e, which is a copy. An empty entry still gets a row.
-	for part := 0; part == 0 || left > 0; part++ {
-		row := []any{s.encodeBytes(job), e.ID, part, total, waits}
-		for _, text := range e.texts() {
-			n := min(len(*text), maxPartBytes)
-			row = append(row, s.encodeBytes((*text)[:n]))
-			*text = (*text)[n:]
-			left -= n
+
+	// The longest field determines the number of parts, rounded up. An empty entry still gets one.
+	partCount := max(1, (longest+maxPartBytes-1)/maxPartBytes)
+	for part := range partCount {
+		row := []any{s.encodeBytes(job), entry.ID, part, size, waits}
+		for _, field := range entry.texts() {
+			row = append(row, s.encodeBytes(partOfField(*field, part)))
 		}
 		parts = append(parts, row)
 	}
 	return parts
 }
 
+// partOfField returns the bytes of a field that belong in the given part. There are none if the field ends before it.
+func partOfField(field string, part int) string {
+	start := min(part*maxPartBytes, len(field))
+	end := min(start+maxPartBytes, len(field))
+	return field[start:end]
+}
+
 // UnparkEntries deletes entries, and returns ErrMoved unless each was there.
 func (db *DB) UnparkEntries(ctx context.Context, tx *sql.Tx, job string, ids []int64) error {
 	for group := range slices.Chunk(ids, maxIDsPerStatement) {
-		from, args := fromParked(db.server, job, group)
-		// Every entry has exactly one part 0, so deleting those first counts the entries. The other parts follow.
-		if err := execExpectingRows(ctx, db.server, tx, len(group), "DELETE"+from+" AND part = 0", args); err != nil {
-			return fmt.Errorf("delete from lockkeeper_parked: %w", err)
-		}
-		if _, err := tx.ExecContext(ctx, db.server.rewritePlaceholders("DELETE"+from), args...); err != nil {
+		if err := db.deleteParked(ctx, tx, job, group); err != nil {
 			return fmt.Errorf("delete from lockkeeper_parked: %w", err)
 		}
 	}
 	return nil
+}
+
+func (db *DB) deleteParked(ctx context.Context, tx *sql.Tx, job string, ids []int64) error {
+	from, args := fromParked(db.server, job, ids)
+	deleteAllParts := "DELETE" + from
+
+	// Every entry has exactly one part 0, so deleting those first counts the entries.
+	if err := execExpectingRows(ctx, db.server, tx, len(ids), deleteAllParts+" AND part = 0", args); err != nil {
+		return err
+	}
+	_, err := tx.ExecContext(ctx, db.server.rewritePlaceholders(deleteAllParts), args...)
+	return err
 }
 
 // fromParked returns the clauses that find all parts of these entries.

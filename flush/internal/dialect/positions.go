@@ -24,7 +24,7 @@ type Move struct {
 	From, To string
 }
 
-// A Move is converted to a []any, so that forEachGroup can batch it like a row. These are the indexes of its values.
+// Moves are sent in multi-row statements, as rows with the values at these indexes.
 const (
 	moveJob = iota
 	moveSlot
@@ -36,34 +36,16 @@ const (
 // MovePositions applies the moves as a compare-and-set: it returns ErrMoved unless every slot was at From. It
 // waits for any other transaction that is moving one of the slots.
 func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves []Move) error {
-	s := db.server
 	limit, err := db.capacityFor(ctx, tx, moves)
 	if err != nil {
 		return fmt.Errorf("read the maximum statement size: %w", err)
 	}
-	var inserts, updates [][]any
-	encodedJob := s.encodeBytes(job)
-	sorted := slices.SortedFunc(slices.Values(moves), func(a, b Move) int { return cmp.Compare(a.Slot, b.Slot) })
-	for _, m := range sorted {
-		row := []any{moveJob: encodedJob, moveSlot: int64(m.Slot), moveTo: m.To, moveFrom: m.From}
-		if m.From == "" {
-			inserts = append(inserts, row)
-		} else {
-			updates = append(updates, row)
-		}
-	}
-	err = forEachGroup(updates, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
-		text, args := s.updatePositions(group)
-		return execExpectingRows(ctx, s, tx, len(group), text, args)
-	})
-	if err != nil {
+
+	inserts, updates := db.encodeMoves(job, moves)
+	if err := db.execPositionUpdates(ctx, tx, updates, limit); err != nil {
 		return fmt.Errorf("update lockkeeper_taken: %w", err)
 	}
-	err = forEachGroup(inserts, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
-		// The INSERT skips a slot that already has a checkpoint, which lowers the row count and results in ErrMoved.
-		into, args := s.insertPositions(group)
-		return execExpectingRows(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewFormat, into, "job, slot"), args)
-	})
+	err = db.execPositionInserts(ctx, tx, inserts, limit)
 	return wrapError("insert into lockkeeper_taken", err)
 }
 
@@ -74,6 +56,47 @@ func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacit
 		return capacity{arguments: maxIDsPerStatement * moveWidth, bytes: maxStatementBytes}, nil
 	}
 	return db.server.readPositionCapacity(ctx, q)
+}
+
+// encodeMoves converts moves to rows, sorted by slot. A slot's first move is an insert, and later ones are updates.
+func (db *DB) encodeMoves(job string, moves []Move) (inserts, updates [][]any) {
+	sorted := slices.Clone(moves)
+	slices.SortFunc(sorted, func(a, b Move) int { return cmp.Compare(a.Slot, b.Slot) })
+
+	encodedJob := db.server.encodeBytes(job)
+	for _, move := range sorted {
+		row := []any{
+			moveJob:  encodedJob,
+			moveSlot: int64(move.Slot),
+			moveTo:   move.To,
+			moveFrom: move.From,
+		}
+		if move.From == "" {
+			inserts = append(inserts, row)
+		} else {
+			updates = append(updates, row)
+		}
+	}
+	return inserts, updates
+}
+
+// execPositionUpdates changes existing checkpoints. The UPDATE skips a slot that isn't at the expected position, which
+// lowers the row count and results in ErrMoved.
+func (db *DB) execPositionUpdates(ctx context.Context, tx *sql.Tx, moves [][]any, limit capacity) error {
+	return forEachGroup(moves, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
+		text, args := db.server.updatePositions(group)
+		return execExpectingRows(ctx, db.server, tx, len(group), text, args)
+	})
+}
+
+// execPositionInserts adds checkpoints. The INSERT skips a slot that already has one, which also results in ErrMoved.
+func (db *DB) execPositionInserts(ctx context.Context, tx *sql.Tx, moves [][]any, limit capacity) error {
+	const primaryKey = "job, slot"
+	return forEachGroup(moves, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
+		into, args := db.server.insertPositions(group)
+		text := fmt.Sprintf(db.server.facts().insertNewFormat, into, primaryKey)
+		return execExpectingRows(ctx, db.server, tx, len(group), text, args)
+	})
 }
 
 // slotList returns the slots of the moves, separated by commas.

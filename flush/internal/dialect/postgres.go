@@ -48,7 +48,7 @@ var postgresFacts = facts{
 	busyCodes:         []string{"55P03", "40P01"}, // lock_not_available, deadlock_detected
 	duplicateCodes:    []string{"23505", "23P01"}, // unique_violation, exclusion_violation
 	timeoutCodes:      []string{"57014"},          // query_canceled
-	unsendableMessage: "failed to encode args[",   // pgx
+	unsendableMessage: "failed to encode args[",   // from the pgx driver
 
 	// A foreign key check neither sees nor waits for an uncommitted parent row, so an open transaction may still
 	// supply it. This query lists the transactions that have written to table $1 or its partitions, by the
@@ -94,16 +94,20 @@ const postgresSettings = `SELECT set_config('client_encoding', 'UTF8', true), se
 
 func (postgres) facts() *facts { return &postgresFacts }
 
-// limitWaits applies postgresSettings and sets the transaction's lock timeout. It always allows a short wait, because
-// lock_timeout also covers the brief locks taken to extend a table.
-//
-// It also makes the commit durable, by turning synchronous_commit on if it is off. Other values are already durable,
-// and specify which replicas to wait for (https://www.postgresql.org/docs/current/runtime-config-wal.html).
+// limitWaits prepares a transaction for writing, in one round trip. It applies postgresSettings, makes the commit
+// durable, and sets the lock timeout.
 func (postgres) limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error {
+	// Only "off" is replaced. The other values are already durable, and specify which replicas to wait for:
+	// https://www.postgresql.org/docs/current/runtime-config-wal.html
+	const durableCommit = "set_config('synchronous_commit', " +
+		"replace(current_setting('synchronous_commit'), 'off', 'on'), true)"
+
+	// Always allow a short wait, because lock_timeout also covers the brief locks taken to extend a table.
 	const minWait = 5 * time.Millisecond
-	_, err := tx.ExecContext(ctx, postgresSettings+`,
-  set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true),
-  set_config('lock_timeout', '`+strconv.FormatInt(max(wait, minWait).Milliseconds(), 10)+`', true)`)
+	milliseconds := max(wait, minWait).Milliseconds()
+	lockTimeout := "set_config('lock_timeout', '" + strconv.FormatInt(milliseconds, 10) + "', true)"
+
+	_, err := tx.ExecContext(ctx, postgresSettings+",\n  "+durableCommit+",\n  "+lockTimeout)
 	return err
 }
 
@@ -123,9 +127,11 @@ func (postgres) encodeArgument(v any) any {
 	switch typed := v.(type) {
 	case nil, string:
 		return v
-	case time.Time: // a fixed width makes the strings sort chronologically
+	case time.Time:
+		// A fixed width makes the strings sort chronologically.
 		return typed.UTC().Format("2006-01-02 15:04:05.000000+00")
-	case localTime: // a type without a zone ignores the offset
+	case localTime:
+		// A timestamptz uses the offset, whereas a type without a zone ignores it and keeps the local time.
 		return typed.at.Format("2006-01-02 15:04:05.000000-07:00:00")
 	case []byte:
 		return `\x` + hex.EncodeToString(typed)

@@ -11,80 +11,125 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// readColumns loads the table's columns, resolving its name through the search path. The recursive subquery follows
-// domains down to their base type.
-//
-// A collation is only reported if it is nondeterministic, because no other kind treats different strings as equal.
-// Materialized views and foreign tables count as views, and only GENERATED ALWAYS counts as an identity.
-func (postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
-	return query(ctx, q, func(rows *sql.Rows) error {
-		var c columnInfo
-		var t postgresType
-		err := rows.Scan(&c.name, &c.typ, &c.collation, &c.isNotNull, &c.isComputed, &c.isIdentity, &c.isView,
-			&t.full, &t.base, &t.category, &t.isCustom, &c.hasDefault)
+// readColumns loads the table's columns into info. Like the other catalog queries, it finds the table with to_regclass,
+// which follows the search path.
+func (s postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
+	scan := func(rows *sql.Rows) error {
+		column, err := s.scanCatalogColumn(rows)
 		if err != nil {
 			return err
 		}
-		c.native = t
-		c.isBinary = t.base == "bytea"
-		c.enforced = parseType(postgresTypes, t.full)
-		c.nearest = c.enforced.nearestType()
-		if t.naturalKind() == value.Text { // such as an array of numbers
-			c.nearest = value.Type{Kind: value.Text}
-		}
-		info.dbColumns = append(info.dbColumns, c)
+		info.dbColumns = append(info.dbColumns, column)
 		return nil
-	}, `SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), CASE WHEN c.collisdeterministic THEN '' ELSE coalesce(c.collname::text, '') END,
-  (a.attnotnull OR t.typnotnull) AND a.attgenerated = '',
-  a.attgenerated <> '', a.attidentity = 'a', r.relkind IN ('v', 'm', 'f'),
-  format_type(b.oid, greatest(a.atttypmod, d.mod)), format_type(b.oid, -1), b.typcategory::text,
-  b.typtype = 'e' OR b.typtype = 'b' AND b.typcategory = 'U' AND b.typnamespace <> 'pg_catalog'::regnamespace,
-  a.atthasdef OR t.typdefault IS NOT NULL OR a.attidentity <> ''
-FROM pg_attribute a JOIN pg_class r ON r.oid = a.attrelid JOIN pg_type t ON t.oid = a.atttypid
-  CROSS JOIN LATERAL (WITH RECURSIVE behind AS (SELECT t.oid, t.typbasetype, t.typtypmod
-    UNION ALL SELECT n.oid, n.typbasetype, n.typtypmod FROM behind JOIN pg_type n ON n.oid = behind.typbasetype)
-    SELECT max(oid) FILTER (WHERE typbasetype = 0) AS base, max(typtypmod) AS mod FROM behind) d JOIN pg_type b ON b.oid = d.base
-  LEFT JOIN pg_collation c ON c.oid = a.attcollation
-WHERE a.attrelid = to_regclass($1::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`, info.quotedName)
+	}
+	return query(ctx, q, scan, postgresColumnsQuery, info.quotedName)
 }
 
-// readIndexes loads the unique indexes that ON CONFLICT can use, which excludes invalid, deferrable and partial ones.
-// The query returns (index, column, is primary) for each indexed column, with "" for an expression. It omits INCLUDE
-// columns, which have no effect on uniqueness.
+// postgresColumnsQuery describes each column a of table r. t is the declared type. If that is a domain, b is the type
+// behind it, and otherwise b is the same as t.
+const postgresColumnsQuery = "SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), " +
+	// collation: only a nondeterministic one can treat different strings as equal.
+	"CASE WHEN c.collisdeterministic THEN '' ELSE coalesce(c.collname::text, '') END,\n" +
+	"  (a.attnotnull OR t.typnotnull) AND a.attgenerated = '',\n" + // isNotNull
+	"  a.attgenerated <> '', " + // isComputed
+	"a.attidentity = 'a', " + // isIdentity: only GENERATED ALWAYS
+	"r.relkind IN ('v', 'm', 'f'),\n" + // isView: includes materialized views and foreign tables
+	"  format_type(b.oid, greatest(a.atttypmod, d.mod)), " + // full
+	"format_type(b.oid, -1), " + // base
+	"b.typcategory::text,\n" + // category
+	// isCustom: an enum, or a type from an extension.
+	"  b.typtype = 'e' " +
+	"OR b.typtype = 'b' AND b.typcategory = 'U' AND b.typnamespace <> 'pg_catalog'::regnamespace,\n" +
+	"  a.atthasdef OR t.typdefault IS NOT NULL OR a.attidentity <> ''\n" + // hasDefault
+	"FROM pg_attribute a JOIN pg_class r ON r.oid = a.attrelid JOIN pg_type t ON t.oid = a.atttypid\n" +
+	// A domain can be based on another one. d follows that chain, and finds the base type and its length.
+	"  CROSS JOIN LATERAL (WITH RECURSIVE behind AS (SELECT t.oid, t.typbasetype, t.typtypmod\n" +
+	"    UNION ALL SELECT n.oid, n.typbasetype, n.typtypmod " +
+	"FROM behind JOIN pg_type n ON n.oid = behind.typbasetype)\n" +
+	"    SELECT max(oid) FILTER (WHERE typbasetype = 0) AS base, max(typtypmod) AS mod FROM behind) d " +
+	"JOIN pg_type b ON b.oid = d.base\n" +
+	"  LEFT JOIN pg_collation c ON c.oid = a.attcollation\n" +
+	"WHERE a.attrelid = to_regclass($1::text) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum"
+
+// scanCatalogColumn reads a row of postgresColumnsQuery.
+func (postgres) scanCatalogColumn(rows *sql.Rows) (columnInfo, error) {
+	var column columnInfo
+	var native postgresType
+	err := rows.Scan(
+		&column.name, &column.typ, &column.collation,
+		&column.isNotNull, &column.isComputed, &column.isIdentity, &column.isView,
+		&native.full, &native.base, &native.category, &native.isCustom,
+		&column.hasDefault,
+	)
+	if err != nil {
+		return columnInfo{}, err
+	}
+
+	column.native = native
+	column.isBinary = native.base == "bytea"
+	column.enforced = parseType(postgresTypes, native.full)
+	column.nearest = column.enforced.nearestType()
+	if native.naturalKind() == value.Text {
+		// An array such as numeric(10,2)[] starts with the name of a number type, but its values are text.
+		column.nearest = value.Type{Kind: value.Text}
+	}
+	return column, nil
+}
+
+// readIndexes loads the unique indexes that ON CONFLICT can use. The query returns (index, column, is primary) for
+// each indexed column.
 func (postgres) readIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
-	return query(ctx, q, info.scanIndexColumn, `SELECT c.relname::text, coalesce(a.attname::text, ''), i.indisprimary
-FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
-  CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY AS k(attnum, n)
-  LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
-WHERE i.indrelid = to_regclass($1::text) AND i.indisunique AND i.indisvalid AND i.indimmediate AND i.indpred IS NULL
-  AND k.n <= i.indnkeyatts ORDER BY c.relname, k.n`, info.quotedName)
+	const text = "SELECT c.relname::text, coalesce(a.attname::text, ''), i.indisprimary\n" +
+		"FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid\n" +
+		"  CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY AS k(attnum, n)\n" +
+		// An expression in an index matches no column, so its name is "".
+		"  LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum\n" +
+		"WHERE i.indrelid = to_regclass($1::text) AND i.indisunique " +
+		// ON CONFLICT can't use invalid, deferrable or partial indexes.
+		"AND i.indisvalid AND i.indimmediate AND i.indpred IS NULL\n" +
+		// Omit INCLUDE columns, which have no effect on uniqueness.
+		"  AND k.n <= i.indnkeyatts " +
+		"ORDER BY c.relname, k.n"
+	return query(ctx, q, info.scanIndexColumn, text, info.quotedName)
 }
 
 // referencesQuery selects (constraint, column, parent schema, parent table, parent column) for the table's foreign
-// keys. The schema is "" if the search path finds the parent. The query omits the constraints that PostgreSQL derives
-// from a foreign key, one for each partition of the parent.
+// keys.
 func (postgres) referencesQuery(info *tableInfo) (string, []any) {
-	return `SELECT c.conname::text, a.attname::text, CASE WHEN pg_table_is_visible(r.oid) THEN '' ELSE n.nspname::text END, r.relname::text, b.attname::text
-FROM pg_constraint c JOIN pg_class r ON r.oid = c.confrelid JOIN pg_namespace n ON n.oid = r.relnamespace
-  CROSS JOIN LATERAL unnest(c.conkey, c.confkey) WITH ORDINALITY AS k(own, theirs, n)
-  JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.own JOIN pg_attribute b ON b.attrelid = r.oid AND b.attnum = k.theirs
-WHERE c.conrelid = to_regclass($1::text) AND c.contype = 'f'
-  AND NOT EXISTS (SELECT FROM pg_constraint o WHERE o.oid = c.conparentid AND o.conrelid = c.conrelid) ORDER BY c.conname, k.n`, []any{info.quotedName}
+	const text = "SELECT c.conname::text, a.attname::text, " +
+		// The schema is "" if the search path finds the parent.
+		"CASE WHEN pg_table_is_visible(r.oid) THEN '' ELSE n.nspname::text END, " +
+		"r.relname::text, b.attname::text\n" +
+		"FROM pg_constraint c JOIN pg_class r ON r.oid = c.confrelid " +
+		"JOIN pg_namespace n ON n.oid = r.relnamespace\n" +
+		// Pair each column a of this table with the parent's column b.
+		"  CROSS JOIN LATERAL unnest(c.conkey, c.confkey) WITH ORDINALITY AS k(own, theirs, n)\n" +
+		"  JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.own " +
+		"JOIN pg_attribute b ON b.attrelid = r.oid AND b.attnum = k.theirs\n" +
+		"WHERE c.conrelid = to_regclass($1::text) AND c.contype = 'f'\n" +
+		// Omit the copies of a foreign key that PostgreSQL creates for each partition of the parent.
+		"  AND NOT EXISTS (SELECT FROM pg_constraint o WHERE o.oid = c.conparentid AND o.conrelid = c.conrelid) " +
+		"ORDER BY c.conname, k.n"
+	return text, []any{info.quotedName}
 }
 
 // readZone returns the session's default time zone. It resets the zone by setting it to NULL, which returns the
 // default, and then switches back to UTC. q must be a transaction.
 func (postgres) readZone(ctx context.Context, q Queryer) (zone localZone, err error) {
-	err = query(ctx, q, scanInto(&zone.name, new(string)), "SELECT set_config('TimeZone', NULL, true), set_config('TimeZone', 'UTC', true)")
+	const text = "SELECT set_config('TimeZone', NULL, true), set_config('TimeZone', 'UTC', true)"
+	var ignored string
+	err = query(ctx, q, scanInto(&zone.name, &ignored), text)
 	return zone, err
 }
 
 // warningQueries select the tables that reference this one with ON DELETE CASCADE, without their partitions, and the
 // first column of each valid index that covers all rows.
 func (postgres) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
-	cascades = `SELECT DISTINCT conrelid::regclass::text FROM pg_constraint WHERE confrelid = to_regclass($1::text) AND confdeltype = 'c' AND conparentid = 0 ORDER BY 1`
-	indexed = `SELECT a.attname::text FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
-WHERE i.indrelid = to_regclass($1::text) AND i.indisvalid AND i.indpred IS NULL`
+	cascades = `SELECT DISTINCT conrelid::regclass::text FROM pg_constraint ` +
+		`WHERE confrelid = to_regclass($1::text) AND confdeltype = 'c' AND conparentid = 0 ORDER BY 1`
+	indexed = `SELECT a.attname::text FROM pg_index i ` +
+		"JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]\n" +
+		`WHERE i.indrelid = to_regclass($1::text) AND i.indisvalid AND i.indpred IS NULL`
 	return cascades, indexed, []any{info.quotedName}
 }
 
@@ -94,14 +139,20 @@ func (postgres) findSimilarTable(ctx context.Context, q Queryer, name string) (s
 	if strings.Contains(name, ".") {
 		return ""
 	}
-	_ = query(ctx, q, scanInto(&similar), // only for a hint
-		`SELECT relname::text FROM pg_class WHERE lower(relname) = lower($1::text) AND relkind IN ('r', 'p') AND pg_table_is_visible(oid)`, name)
+
+	const text = "SELECT relname::text FROM pg_class " +
+		"WHERE lower(relname) = lower($1::text) AND relkind IN ('r', 'p') AND pg_table_is_visible(oid)"
+	// The result only improves a message, so an error is ignored.
+	_ = query(ctx, q, scanInto(&similar), text, name)
 	return similar
 }
 
+// checkTransactional rejects a table that isn't permanent (relpersistence 'p').
 func (postgres) checkTransactional(ctx context.Context, q Queryer, t usersql.TableName) error {
-	unlogged := fmt.Errorf("table %s %w, because it is unlogged and a crash would empty it: ALTER TABLE %[1]s SET LOGGED", t.Name, errUnusable)
-	return query(ctx, q, failWith(unlogged), "SELECT 1 FROM pg_class WHERE oid = to_regclass($1::text) AND relpersistence <> 'p'", t.Name)
+	const text = "SELECT 1 FROM pg_class WHERE oid = to_regclass($1::text) AND relpersistence <> 'p'"
+	unlogged := fmt.Errorf("table %s %w, because it is unlogged and a crash would empty it: "+
+		"ALTER TABLE %[1]s SET LOGGED", t.Name, errUnusable)
+	return query(ctx, q, failWith(unlogged), text, t.Name)
 }
 
 // checkPrivileges runs EXPLAIN on a generated statement, with NULL for each parameter. The parameters can be counted
@@ -111,5 +162,6 @@ func (postgres) checkPrivileges(ctx context.Context, q Queryer, text string) err
 	for strings.Contains(text, "$"+strconv.Itoa(parameters+1)+"::") {
 		parameters++
 	}
-	return query(ctx, q, ignoreRow, "EXPLAIN "+text, make([]any, parameters)...)
+	nulls := make([]any, parameters)
+	return query(ctx, q, ignoreRow, "EXPLAIN "+text, nulls...)
 }
