@@ -3,7 +3,6 @@ package take
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -19,30 +18,6 @@ import (
 
 // A MismatchHandler decides whether mismatches between staging logs and checkpoints halt the job.
 type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error)
-
-// A haltState tracks whether a mismatch has halted the job.
-type haltState struct {
-	isActive    bool
-	generation  int64     // the generation in which the mismatch was found
-	confirmedAt time.Time // when the mismatch was last seen
-	examined    time.Time // the start of the last halt that LookForMismatches examined
-}
-
-func (h *haltState) confirm(generation int64) {
-	h.isActive = true
-	h.generation = generation
-	h.confirmedAt = time.Now()
-}
-
-func (h *haltState) end() { h.isActive = false }
-
-// appliesTo reports whether the job is halted in a generation. Accepting the loss starts a new one.
-func (h *haltState) appliesTo(generation int64) bool { return h.isActive && h.generation == generation }
-
-// isRecentlyConfirmed reports whether it is too early to look for the mismatch again.
-func (h *haltState) isRecentlyConfirmed(generation int64) bool {
-	return h.appliesTo(generation) && time.Since(h.confirmedAt) < job.CheckInterval
-}
 
 // findMismatches returns the mismatches that haven't been accepted, and the checkpoint moves that would resolve them.
 func (c *Consumer) findMismatches(slots []int, logs []ledger.StagingLog, generation int64) (mismatches []flushstate.Mismatch, repairs []dialect.Move) {
