@@ -2,35 +2,36 @@ package take
 
 import (
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// Ack drops the staged batches of a written batch, and completes its requests and tasks. broken has the mappings whose
-// tables reject every row.
+// Ack drops the staged batches of a written batch, and completes its requests and tasks. broken has the
+// mappings whose tables reject every row.
 func (c *Consumer) Ack(ctx context.Context, taken *TakenBatch, broken map[string]bool) error {
-	// Publish the parked and waiting entries before dropping their staged batches, so operators never lose sight of them.
+	// Publish the parked and waiting entries before dropping their staged batches, so that operators never
+	// lose sight of them.
 	if err := c.updateListing(ctx, taken); err != nil {
 		return err
 	}
-	c.settleRetries(taken)
-	if err := c.recordCount(ctx); err != nil {
+	c.finishRetries(taken)
+	if err := c.publishCount(ctx); err != nil {
 		return err
 	}
+
 	if err := c.dropStaged(ctx, taken.stagedBatches); err != nil {
 		return err
 	}
 	if err := c.job.Ledger.RemoveRequests(ctx, taken.Requests); err != nil {
 		return err
 	}
-	for name := range broken {
-		c.notePaused(name)
+
+	for mapping := range broken {
+		c.markPaused(mapping)
 	}
 	for _, task := range taken.finished {
-		c.tasks = slices.DeleteFunc(c.tasks, func(other *Task) bool { return other == task })
-		close(task.Done)
+		c.completeTask(task)
 	}
 	if taken.Items > 0 {
 		c.inFlight--
@@ -38,9 +39,10 @@ func (c *Consumer) Ack(ctx context.Context, taken *TakenBatch, broken map[string
 	return nil
 }
 
-// dropStaged drops each hash slot's staged batches up to the written one, and closes the slots that have none left.
+// dropStaged drops each hash slot's staged batches up to the written one, and closes the slots that have none
+// left.
 func (c *Consumer) dropStaged(ctx context.Context, written map[int]ledger.StagedID) error {
-	slots := slices.SortedFunc(maps.Keys(written), compareSpread)
+	slots := interleavedSlots(written)
 	refs := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
 		refs[i] = ledger.StagedRef{Slot: slot, ID: written[slot]}
@@ -49,10 +51,17 @@ func (c *Consumer) dropStaged(ctx context.Context, written map[int]ledger.Staged
 	if err != nil {
 		return err
 	}
+
 	for i, slot := range slots {
 		if c.logs.isDrained(slot, logs[i]) {
 			delete(c.logs.open, slot)
 		}
 	}
 	return nil
+}
+
+// completeTask removes a task from the queue, and wakes whoever waits for it.
+func (c *Consumer) completeTask(task *Task) {
+	c.tasks = slices.DeleteFunc(c.tasks, func(other *Task) bool { return other == task })
+	close(task.Done)
 }

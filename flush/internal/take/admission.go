@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// An Inspector examines entries before a new or edited mapping writes them. If it doesn't admit them, the worker
-// reviews the mapping before the next batch, and may pause it.
+// An Inspector examines entries before a new or edited mapping writes them. If it doesn't admit them, the
+// worker reviews the mapping before the next batch, and may pause it.
 type Inspector interface {
 	// HasQuestion reports whether the inspector wants to see the entries of a mapping.
 	HasQuestion(r *route.Route) bool
@@ -20,7 +20,7 @@ type Inspector interface {
 	AdmitsTaken(r *route.Route, taken []batch.Change) bool
 }
 
-// admitTask reports whether the inspector allows a task's entries to be consumed.
+// admitTask asks the inspector whether a task's entries may be consumed. An admitted task stays admitted.
 func (c *Consumer) admitTask(ctx context.Context, task *Task) bool {
 	if task.isAdmitted {
 		return true
@@ -34,21 +34,30 @@ func (c *Consumer) admitTask(ctx context.Context, task *Task) bool {
 	return true
 }
 
-// admitTaken inspects consumed entries, because admitTask only samples the Redis keys at one point in time. Entries
-// that aren't admitted are parked until their mapping resumes.
-func (c *Consumer) admitTaken(changes []batch.Change) {
+// parkUnadmitted shows consumed entries to the inspector, because admitTask only samples the Redis keys at
+// one point in time. Entries that aren't admitted are parked until their mapping resumes.
+func (c *Consumer) parkUnadmitted(changes []batch.Change) {
 	for _, r := range c.job.Routes.Filter(c.inspector.HasQuestion) {
-		var pending []batch.Change
-		for _, change := range changes {
-			if change.Route == r && change.IsForTable() {
-				pending = append(pending, change)
-			}
-		}
+		pending := changesToWrite(r, changes)
 		if len(pending) == 0 || c.inspector.AdmitsTaken(r, pending) {
 			continue
 		}
+
+		// pending holds copies, but they share their Taken pointers with the batch, so this updates the batch
+		// too.
 		for i := range pending {
-			pending[i].AwaitMapping() // also affects list, because the copies share Row.Taken
+			pending[i].AwaitMapping()
 		}
 	}
+}
+
+// changesToWrite returns the changes of a mapping that aren't already being parked or dropped.
+func changesToWrite(r *route.Route, changes []batch.Change) []batch.Change {
+	var pending []batch.Change
+	for _, change := range changes {
+		if change.Route == r && change.IsForTable() {
+			pending = append(pending, change)
+		}
+	}
+	return pending
 }

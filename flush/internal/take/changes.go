@@ -9,51 +9,74 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// addStaged adds a row to b for each item, and returns those rows for convertTaken to fill in. items must be the
-// unwritten entries of the staged batch id, up to its end. If r is nil, each item's mapping is looked up by its Redis
-// key.
-func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledger.StagedID, items []rows.Item) []batch.Change {
+// A consumed entry becomes a batch.Change in two steps. addChange appends an empty change to the batch, and
+// convertTaken fills it in. The steps are separate so that the second can run in the background.
+
+// addStaged adds an empty change to b for each item, and returns those changes. items must be the unwritten
+// entries of the staged batch, up to its end. routeOf returns the mapping of an item's Redis key.
+func (c *Consumer) addStaged(
+	b *batchBuilder, staged ledger.StagedRef, items []rows.Item, routeOf func(key string) *route.Route,
+) []batch.Change {
 	if len(items) == 0 {
 		return nil
 	}
-	taken := make([]batch.Taken, len(items))
-	offset := c.logs.checkpoints[slot]
 	b.Changes = slices.Grow(b.Changes, len(items))
+	taken := make([]batch.Taken, len(items))
+
+	// Each entry records how writing it moves the slot's checkpoint.
+	checkpoint := c.logs.checkpoints[staged.Slot]
 	for i := range items {
+		item := &items[i]
+		entriesAfter := len(items) - 1 - i
+		next := batch.StagingOffset{StagedID: staged.ID, Left: entriesAfter}
+
 		c.lastID++
-		// Writing an entry moves the slot's checkpoint from offset to next. Left counts the entries after this one.
-		next := batch.StagingOffset{StagedID: id, Left: len(items) - 1 - i}
-		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: offset, To: next}
-		offset = next
-		c.addTaken(b, r, &items[i], &taken[i])
+		taken[i] = batch.Taken{ID: c.lastID, Slot: staged.Slot, From: checkpoint, To: next}
+		b.addChange(routeOf(item.Key), item, &taken[i])
+		checkpoint = next
 	}
-	c.logs.checkpoints[slot] = offset
-	c.logs.newest[slot] = id
-	b.taken.stagedBatches[slot] = id
+
+	c.logs.checkpoints[staged.Slot] = checkpoint
+	c.logs.newest[staged.Slot] = staged.ID
+	b.taken.stagedBatches[staged.Slot] = staged.ID
 	return b.lastChanges(len(items))
 }
 
-// addTaken adds an empty row for a consumed entry. If r is nil, it looks up the mapping by the entry's Redis key.
-func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, taken *batch.Taken) {
-	if r == nil {
-		r, _ = c.job.Routes.Match(it.Key)
-	}
-	change := batch.Change{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}
+// routeOf returns the mapping that matches a Redis key, or nil if there is none.
+func (c *Consumer) routeOf(key string) *route.Route {
+	r, _ := c.job.Routes.Match(key)
+	return r
+}
+
+// addChange adds an empty change for a consumed entry. r is the mapping of the entry's Redis key. If the config
+// was edited after the entry was consumed, r may be nil or lack take, and the change is then unmapped.
+func (b *batchBuilder) addChange(r *route.Route, item *rows.Item, taken *batch.Taken) {
+	mark := ledger.Mark{Key: item.Key}
+	change := batch.Change{Route: route.Unmapped, Mark: mark, Item: item}
 	if r != nil && r.Take {
-		if len(r.Family) > 1 {
-			r, _ = r.TakerOf(it.Name) // the field or member name selects the mapping; r stays if none matches
-		}
-		change = b.EmptyChange(r, change.Mark, it)
+		change = b.EmptyChange(familyMemberFor(r, item), mark, item)
 	}
 	change.Taken = taken
+
 	b.Changes = append(b.Changes, change)
 	b.taken.Items++
 }
 
-// convertTaken fills in the rows of consumed entries, or gives them a reason to be parked.
+// familyMemberFor chooses among the mappings that share r's Redis keys, by the name of the item's field or
+// member. It returns r if none accepts the name.
+func familyMemberFor(r *route.Route, item *rows.Item) *route.Route {
+	if len(r.Family) <= 1 {
+		return r
+	}
+	member, _ := r.TakerOf(item.Name)
+	return member
+}
+
+// convertTaken fills in the changes of consumed entries, or gives them a reason to be parked.
 //
-// Unless a mapping has Route.HasPath, it only writes to the memory that Row.Cells and Row.Taken point to. Another
-// goroutine may therefore copy the Row structs in the meantime, as happens when the batch grows.
+// Unless a mapping has Route.HasPath, it only writes to the memory that Change.Cells and Change.Taken point
+// to. Another goroutine may therefore copy the Change structs in the meantime, as happens when the batch
+// grows.
 func convertTaken(changes []batch.Change) {
 	for i := range changes {
 		change := &changes[i]
@@ -61,7 +84,9 @@ func convertTaken(changes []batch.Change) {
 		if change.Route != route.Unmapped {
 			bad = change.Convert(change.Item, nil)
 		}
-		if bad != nil && change.IsForTable() { // a row that is already being parked or dropped keeps that outcome
+
+		// A change that is already being parked or dropped keeps that outcome.
+		if bad != nil && change.IsForTable() {
 			change.Refuse(bad)
 		}
 	}

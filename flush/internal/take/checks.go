@@ -9,9 +9,65 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// Consuming removes entries from their Redis keys, so the consumer first checks that they can reach the database. A
-// check returns a fault if the mapping must be paused: its table rejects writes, Redis may evict staged batches, or
-// the worker lacks permission to wait for replicas. It returns an error if a server couldn't be asked.
+// Consuming removes entries from their Redis keys, so the consumer first checks that they can reach the
+// database. The check of a mapping (findFault) has three outcomes:
+//
+//   - It passes. The mapping isn't checked again unless it is paused and resumed.
+//   - It finds a fault. The mapping is paused.
+//   - It times out. The mapping is skipped, and checked again later with a longer timeout.
+
+// ensureReady runs the outstanding checks of all mappings that share r's Redis keys, and pauses those with a
+// fault. It reports whether r's entries may be consumed and written.
+func (c *Consumer) ensureReady(ctx context.Context, b *batchBuilder, r *route.Route) (bool, error) {
+	for _, member := range r.Family {
+		if c.checked[member.Name] || c.isPaused(member) {
+			continue
+		}
+
+		err := c.approveOrPause(ctx, b, member)
+		if errors.Is(err, errCheckIsSlow) {
+			b.unready[member.Name] = true
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return !c.isPaused(r), nil
+}
+
+// approveOrPause checks one mapping, and either records that it passed or pauses it. It returns
+// errCheckIsSlow if the check times out, or if it is too early to repeat one that did.
+func (c *Consumer) approveOrPause(ctx context.Context, b *batchBuilder, r *route.Route) error {
+	backoff := c.slowChecks[r.Name]
+	if b.unready[r.Name] || backoff.isBackingOff() {
+		return errCheckIsSlow
+	}
+
+	fault, err := c.findFault(ctx, r, backoff.nextTimeout())
+	if errors.Is(err, errCheckIsSlow) {
+		c.slowChecks[r.Name] = backoff.afterTimeout()
+	}
+	if err != nil {
+		return err
+	}
+	delete(c.slowChecks, r.Name)
+
+	if fault != nil {
+		c.pauseMapping(b, r, fault)
+		return nil
+	}
+	c.checked[r.Name] = true
+	return nil
+}
+
+// pauseMapping stops consuming a mapping's entries, and adds the fault to the batch so that the worker stores
+// the pause.
+func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
+	c.paused[r.Name] = true
+	b.taken.Faults[r.Name] = fault
+	b.taken.HasWork = true
+}
 
 // A slowCheck is the backoff state of a mapping whose check timed out. Other mappings continue in the meantime.
 type slowCheck struct {
@@ -29,47 +85,9 @@ func (s slowCheck) nextTimeout() time.Duration {
 
 // afterTimeout returns the state after another check has timed out.
 func (s slowCheck) afterTimeout() slowCheck {
-	const delayFactor = 4            // a check blocks the other mappings, so longer checks must be further apart
-	delay := delayFactor * s.timeout // 0 after the first timeout, so the next batch retries immediately
+	// A check blocks the other mappings, so longer checks must be further apart. s.timeout is still 0 when
+	// the first check times out, so the second one isn't delayed.
+	const delayFactor = 4
+	delay := delayFactor * s.timeout
 	return slowCheck{timeout: s.nextTimeout(), notBefore: time.Now().Add(delay)}
-}
-
-// ensureReady runs the outstanding checks of all mappings that share r's Redis keys, and pauses those with a fault. It
-// reports whether r's entries may be consumed and written.
-func (c *Consumer) ensureReady(ctx context.Context, b *batchBuilder, r *route.Route) (bool, error) {
-	for _, member := range r.Family {
-		name := member.Name
-		if c.checked[name] || c.isPaused(member) {
-			continue
-		}
-		last := c.slowChecks[name]
-		if b.unready[name] || last.isBackingOff() {
-			b.unready[name] = true
-			return false, nil
-		}
-		fault, err := findFault(ctx, c.job, c.db, member, last.nextTimeout())
-		if errors.Is(err, errCheckIsSlow) {
-			c.slowChecks[name] = last.afterTimeout()
-			b.unready[name] = true
-			return false, nil
-		}
-		if err != nil {
-			return false, err
-		}
-		delete(c.slowChecks, name)
-		if fault != nil {
-			c.pauseMapping(b, member, fault)
-			continue
-		}
-		c.checked[name] = true
-	}
-	return !c.isPaused(r), nil
-}
-
-// pauseMapping stops consuming a mapping's entries, and adds the fault to the batch so that the worker stores the
-// pause.
-func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
-	c.paused[r.Name] = true
-	b.taken.Faults[r.Name] = fault
-	b.taken.HasWork = true
 }

@@ -17,7 +17,8 @@ var takeCommands = map[string][]string{
 	rows.Stream:    {"XINFO", "XRANGE", "XLEN", "XPENDING", "XGROUP", "XACK", "XTRIM of Redis 6.2 or later"},
 }
 
-// subtractCommands lists the Redis commands for mappings that keep their keys, and reset a consumed counter to 0.
+// subtractCommands lists the Redis commands for mappings that keep their keys, and reset a consumed counter
+// to 0.
 var subtractCommands = map[string][]string{
 	rows.String:    {"GET", "SET"},
 	rows.Hash:      {"HMGET", "HINCRBYFLOAT"},
@@ -25,8 +26,9 @@ var subtractCommands = map[string][]string{
 	rows.SortedSet: {"ZSCAN", "ZSCORE", "ZADD"},
 }
 
-// listCommands lists the Redis commands that a take mapping needs, for the error message when Redis rejects one.
-func listCommands(m *rows.Mapper) string {
+// requiredCommands lists the Redis commands that a take mapping needs, for the error message when Redis
+// rejects one.
+func requiredCommands(m *rows.Mapper) string {
 	if m.ReadsAllFields && m.Type == rows.Hash {
 		return "HGETALL, DEL"
 	}

@@ -1,7 +1,6 @@
 package take
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -11,7 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A Consumer reads and acknowledges the entries of take mappings during one epoch. Only Submit is safe for concurrent use.
+// A Consumer reads and acknowledges the entries of take mappings during one epoch. Only Submit is safe for
+// concurrent use.
 type Consumer struct {
 	job        *job.Job
 	db         Database
@@ -47,8 +47,8 @@ type Consumer struct {
 	reported    map[string]reporter // the Redis keys that are parked because they can't be consumed
 }
 
-// SyncInterval is how often a consumer routinely compares Redis with the database. Nothing else would reveal that a
-// failover lost the copy of a parked entry, or that an idle job's database was restored.
+// SyncInterval is how often a consumer routinely compares Redis with the database. Nothing else would reveal
+// that a failover lost the copy of a parked entry, or that an idle job's database was restored.
 const SyncInterval = 30 * time.Second
 
 // NewConsumer returns the consumer for an epoch.
@@ -69,7 +69,8 @@ func NewConsumer(j *job.Job, db Database, epoch int64, onMismatch MismatchHandle
 	}
 }
 
-// IsHalted reports whether the consumer has stopped because Redis or the database was restored from an older snapshot.
+// IsHalted reports whether the consumer has stopped because Redis or the database was restored from an older
+// snapshot.
 func (c *Consumer) IsHalted() bool { return c.halt.isActive }
 
 // SynchronizeSoon makes the next Fill compare Redis with the database.
@@ -82,30 +83,41 @@ func (c *Consumer) EndPass(hasFailed bool) {
 		c.logs.markOutOfSync()
 		c.inFlight = 0
 	}
+
+	// Ack removes completed tasks and sweeps. Any that remain and count on a batch to complete them must run
+	// again, because that batch will never be acknowledged.
 	for _, task := range c.tasks {
 		task.isInBatch = false
 	}
 	for _, s := range c.sweeps {
-		s.done = false // the batch that would have completed the sweep was never acknowledged
+		s.awaitsAck = false
 	}
 	c.retries.AbandonBatches()
 }
 
-// notePaused records that a mapping is paused, and must be checked again when it resumes.
-func (c *Consumer) notePaused(mapping string) {
+// markPaused records that a mapping is paused, and must be checked again when it resumes.
+func (c *Consumer) markPaused(mapping string) {
 	c.paused[mapping] = true
 	c.checked[mapping] = false
 }
 
 // isPaused reports whether r, or another mapping of the same Redis keys, is paused.
 func (c *Consumer) isPaused(r *route.Route) bool {
-	return slices.ContainsFunc(r.Family, func(r *route.Route) bool { return c.paused[r.Name] })
+	for _, member := range r.Family {
+		if c.paused[member.Name] {
+			return true
+		}
+	}
+	return false
 }
 
 // isHeldUp reports whether new entries should stay in Redis for now, because they would only have to wait:
 // either behind entries in the retry queue, or for a table whose check timed out.
 func (c *Consumer) isHeldUp(r *route.Route) bool {
-	return slices.ContainsFunc(r.Family, func(r *route.Route) bool {
-		return c.retries.Blocks(r.Name) || c.slowChecks[r.Name].isBackingOff()
-	})
+	for _, member := range r.Family {
+		if c.retries.Blocks(member.Name) || c.slowChecks[member.Name].isBackingOff() {
+			return true
+		}
+	}
+	return false
 }

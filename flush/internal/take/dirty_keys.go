@@ -8,32 +8,41 @@ import (
 // maxTasks limits the tasks that a mapping's dirty keys can create. Further keys stay dirty.
 const maxTasks = 16
 
-// submitMarked turns the batch's dirty keys into tasks. The batch may clear their marks before the tasks have run: if
-// the worker crashes, the next one finds the keys with its initial scan.
-func (c *Consumer) submitMarked(b *batchBuilder) {
+// submitDirtyKeys turns the batch's dirty keys into tasks. The batch may clear their marks before the tasks
+// have run: if the worker crashes, the next one finds the keys with its initial scan.
+func (c *Consumer) submitDirtyKeys(b *batchBuilder) {
 	for _, r := range c.job.Routes {
 		keys := b.MarksToTake[r]
 		if len(keys) == 0 {
 			continue
 		}
-		switch {
-		case c.countTasks(r) < maxTasks:
+
+		if c.countTasks(r) < maxTasks {
 			c.Submit(NewTask(r, batch.KeyNames(keys)))
-		case c.isConsuming(r): // the queue is full but moving, so try again in the next batch
-			b.Postpone(keys)
-			delete(b.MarksToTake, r)
-		default: // the tasks are stalled, so set the marks aside where they don't block other mappings
-			for _, key := range keys {
-				b.DeferMark(c.job.Keys.Waiting, key.Mark)
-			}
-			delete(b.MarksToTake, r)
+		} else {
+			c.keepDirty(b, r, keys)
 		}
+
+		// Forget earlier reports, so that a key is reported again if it still can't be consumed.
 		for _, key := range keys {
-			// Forget any earlier report, so that the key is reported again if it still can't be consumed.
-			delete(c.reported, key.Key)
+			c.ForgetReport(key.Key)
 		}
 		b.taken.HasWork = true
 	}
+}
+
+// keepDirty takes a mapping's dirty keys out of the batch, because the mapping has too many tasks.
+func (c *Consumer) keepDirty(b *batchBuilder, r *route.Route, keys []batch.DirtyKey) {
+	if c.isConsuming(r) {
+		// The queue is moving, so try again in the next batch.
+		b.Postpone(keys)
+	} else {
+		// The tasks are stalled, so set the marks aside where they don't block other mappings.
+		for _, key := range keys {
+			b.DeferMark(c.job.Keys.Waiting, key.Mark)
+		}
+	}
+	delete(b.MarksToTake, r)
 }
 
 func (c *Consumer) countTasks(r *route.Route) int {

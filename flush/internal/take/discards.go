@@ -10,11 +10,12 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 const (
-	// Finding unmapped fields parses an entry a second time. So the sample is the first entries of each mapping in a
-	// batch, plus a random fraction of the rest.
+	// Finding unmapped fields parses an entry a second time. So the sample is the first entries of each
+	// mapping in a batch, plus a random fraction of the rest.
 	alwaysSampled = 32
 	sampledOneIn  = 32
 
@@ -23,42 +24,53 @@ const (
 	maxNameLength     = 100 // in characters
 )
 
-// Discards collects the names of the fields that were consumed with their entries but not written to any column.
-// The zero value is ready to use, and it is safe for concurrent use.
+// Discards collects the names of the fields that were consumed with their entries but not written to any
+// column. The zero value is ready to use, and it is safe for concurrent use.
 type Discards struct {
 	mu    sync.Mutex
 	names map[string][]string // by mapping, oldest first; elements are never modified, so Fields needn't copy them
 }
 
-// Sample inspects some rows of a committed batch, and logs the field names that are new.
+// Sample inspects some changes of a committed batch, and logs the field names that are new.
 func (d *Discards) Sample(committed []batch.Change, log *slog.Logger) {
-	counts := make(map[*route.Route]int) // rows seen so far; a mapping can have several runs of consecutive rows
+	// ByRoute yields runs of consecutive changes, so the same mapping can come up several times.
+	seen := make(map[*route.Route]int)
 	for r, run := range batch.ByRoute(committed) {
 		if !r.Take {
 			continue
 		}
-		earlier := counts[r]
-		counts[r] += len(run)
+		seenBefore := seen[r]
 		for i := range run {
-			change := &run[i]
-			isSampled := earlier+i < alwaysSampled || rand.IntN(sampledOneIn) == 0
-			if !isSampled || !isStored(change) {
-				continue
-			}
-			names := d.add(r.Name, r.Mapper.ListUnmapped(change.Item))
-			if len(names) > 0 {
-				log.Warn("take discards unmapped fields; to keep a field, map it to a column", "table", r.Name, "fields", names)
+			if shouldSample(seenBefore+i) && isStored(&run[i]) {
+				d.recordUnmapped(r, run[i].Item, log)
 			}
 		}
+		seen[r] += len(run)
 	}
 }
 
-// isStored reports whether a consumed entry reached its table. A parked or waiting entry still has all its fields.
+// shouldSample decides whether to inspect a change, given its index among its mapping's changes in the batch.
+func shouldSample(index int) bool {
+	return index < alwaysSampled || rand.IntN(sampledOneIn) == 0
+}
+
+// isStored reports whether a consumed entry reached its table. A parked or waiting entry still has all its
+// fields.
 func isStored(change *batch.Change) bool {
 	return change.Taken != nil && (change.Outcome() == batch.Written || change.Outcome() == batch.Unchanged)
 }
 
-// add records field names, and returns those to log. In a full list, a new name evicts the oldest and isn't logged.
+// recordUnmapped records the fields of an entry that no column receives, and warns about new ones.
+func (d *Discards) recordUnmapped(r *route.Route, entry *rows.Item, log *slog.Logger) {
+	unmapped := r.Mapper.ListUnmapped(entry)
+	if toLog := d.add(r.Name, unmapped); len(toLog) > 0 {
+		log.Warn("take discards unmapped fields; to keep a field, map it to a column",
+			"table", r.Name, "fields", toLog)
+	}
+}
+
+// add records field names, and returns those to log. Once a mapping has maxDiscardedNames, a new name evicts
+// the oldest and isn't logged.
 func (d *Discards) add(mapping string, names []string) (toLog []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,11 +85,11 @@ func (d *Discards) add(mapping string, names []string) (toLog []string) {
 			continue
 		}
 		if len(known) < maxDiscardedNames {
+			d.names[mapping] = append(known, name)
 			toLog = append(toLog, name)
 		} else {
-			known = known[1:]
+			d.names[mapping] = append(known[1:], name)
 		}
-		d.names[mapping] = append(known, name)
 	}
 	return toLog
 }

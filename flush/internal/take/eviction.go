@@ -13,14 +13,18 @@ import (
 
 // FindEviction returns a fault if the eviction policy lets Redis evict staged batches. It writes nothing.
 func FindEviction(ctx context.Context, j *job.Job) (fault, err error) {
+	// Each primary of a cluster has its own policy, so ask the owners of several hash slots.
 	slots, err := sampleSlots(ctx, j, 0)
 	if err != nil {
 		return nil, err
 	}
-	faults, err := source.MapConcurrently(slots, func(slot int) (fault, err error) { return checkEviction(ctx, j, slot) })
+	faults, err := source.MapConcurrently(slots, func(slot int) (fault, err error) {
+		return checkEviction(ctx, j, slot)
+	})
 	if err != nil {
 		return nil, err
 	}
+
 	for _, fault := range faults {
 		if fault != nil {
 			return fault, nil
@@ -31,26 +35,25 @@ func FindEviction(ctx context.Context, j *job.Job) (fault, err error) {
 
 // checkEviction checks the eviction policy of the server that owns a hash slot.
 func checkEviction(ctx context.Context, j *job.Job, slot int) (fault, err error) {
-	eviction, visible, err := j.Ledger.ReadEviction(ctx, slot)
+	eviction, isVisibleToScripts, err := j.Ledger.ReadEviction(ctx, slot)
 	if err != nil {
 		return nil, err
 	}
 	if eviction.LosesAnyKey() {
-		return fmt.Errorf("with maxmemory-policy %s, Redis could evict consumed entries before they are written: set it to noeviction or a volatile policy", eviction.Policy), nil
+		fault = fmt.Errorf("with maxmemory-policy %s, Redis could evict consumed entries before they are written: "+
+			"set it to noeviction or a volatile policy", eviction.Policy)
+		return fault, nil
 	}
-	if !visible { // the server hides INFO from scripts, so use a plain command
+
+	// Some servers hide their policy from scripts, and others have a policy that Lockkeeper doesn't know.
+	// Jobs of earlier releases run on such servers and must keep working, so they only get a warning.
+	if !isVisibleToScripts {
 		eviction = j.Redis.AskEviction(ctx)
 	}
-	warnOfEviction(j, eviction)
-	return nil, nil
-}
-
-// warnOfEviction warns once if the eviction policy is unrecognized or can evict any key. The latter only gets here on
-// servers that hide the policy from scripts. Neither case pauses the mapping, because jobs of earlier releases run on
-// such servers and must keep working.
-func warnOfEviction(j *job.Job, eviction flushstate.Eviction) {
-	isUnknown := eviction.Scope == flushstate.EvictsUnknown && eviction.Policy != ""
-	if isUnknown || eviction.LosesAnyKey() {
-		j.WarnOnce("", "Redis may evict entries that are taken and not yet written; turn eviction off", "policy", eviction.Policy)
+	isUnknownPolicy := eviction.Scope == flushstate.EvictsUnknown && eviction.Policy != ""
+	if isUnknownPolicy || eviction.LosesAnyKey() {
+		j.WarnOnce("", "Redis may evict entries that are taken and not yet written; turn eviction off",
+			"policy", eviction.Policy)
 	}
+	return nil, nil
 }

@@ -11,29 +11,38 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// errCheckIsSlow means that the database is up but the check of one table timed out, probably because it is locked.
+// The functions in this file return two kinds of error. A fault means that the mapping must be paused: its
+// table rejects writes, Redis may evict staged batches, or the worker lacks permission to wait for replicas.
+// err means that a server couldn't be asked, so nothing is known about the mapping.
+
+// errCheckIsSlow means that the database is up but the check of one table timed out, probably because it is
+// locked.
 var errCheckIsSlow = errors.New("the check of a mapping takes too long")
 
-// findFault runs all checks for a mapping. It returns errCheckIsSlow if the table doesn't respond within timeout.
-func findFault(ctx context.Context, j *job.Job, db Database, r *route.Route, timeout time.Duration) (fault, err error) {
+// findFault runs all checks for a mapping. It returns errCheckIsSlow if the table doesn't respond within
+// timeout.
+func (c *Consumer) findFault(ctx context.Context, r *route.Route, timeout time.Duration) (fault, err error) {
 	// The first attempt on the table may use up timeout, so allow extra time for the requests that follow it.
 	ctx, cancel := context.WithTimeout(ctx, timeout+job.WriteTimeout)
 	defer cancel()
-	fault, err = checkTable(ctx, db, r, timeout)
+
+	fault, err = checkTable(ctx, c.db, r, timeout)
 	if err != nil {
 		return nil, err
 	}
 	if fault != nil {
 		return fault, nil
 	}
-	fault, err = FindEviction(ctx, j)
+
+	fault, err = FindEviction(ctx, c.job)
 	if err != nil {
 		return nil, err
 	}
 	if fault != nil {
 		return fault, nil
 	}
-	return checkWaitPermission(ctx, j)
+
+	return checkWaitPermission(ctx, c.job)
 }
 
 // checkTable checks that a mapping's table accepts writes.
@@ -44,19 +53,26 @@ func checkTable(ctx context.Context, db Database, r *route.Route, timeout time.D
 	if fault == nil {
 		return nil, nil
 	}
-	slow := firstTry.Err() != nil || db.IsBusy(fault)
-	if err := db.Check(ctx); err != nil { // the whole database is failing, not this mapping
+	isSlow := firstTry.Err() != nil || db.IsBusy(fault)
+
+	// If the whole database is failing, the mapping isn't at fault.
+	if err := db.Check(ctx); err != nil {
 		return nil, err
 	}
-	if slow {
+	if isSlow {
 		return nil, errCheckIsSlow
 	}
-	return db.CheckWrites(ctx, r), nil // try again, in case the first failure was a lost connection
+
+	// Try again, in case the first failure was a lost connection.
+	fault = db.CheckWrites(ctx, r)
+	return fault, nil
 }
 
-// checkWaitPermission sends a no-op request that waits for the replicas, to find out whether Redis permits that.
+// checkWaitPermission sends a no-op request that waits for the replicas, to find out whether Redis permits
+// that.
 func checkWaitPermission(ctx context.Context, j *job.Job) (fault, err error) {
-	if _, err := j.Ledger.ConfirmStagingLogs(ctx, []ledger.StagedRef{{Slot: source.OwnSlot}}); err != nil {
+	dropNothing := []ledger.StagedRef{{Slot: source.OwnSlot}}
+	if _, err := j.Ledger.ConfirmStagingLogs(ctx, dropNothing); err != nil {
 		return nil, err
 	}
 	return j.Redis.MissingWaitPermission(), nil

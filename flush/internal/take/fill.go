@@ -9,11 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
-// A TakenBatch holds the consumer's bookkeeping for one batch, from Fill until Ack. The rows are in the batch.Batch.
+// A TakenBatch holds the consumer's bookkeeping for one batch, from Fill until Ack. The changes
+// themselves are in the batch.Batch.
 type TakenBatch struct {
 	HasWork   bool             // the consumer made progress or has more to do
 	HasSynced bool             // all waiting entries will be retried before any newer entry
-	Items     int              // how many of the batch's last rows are consumed entries
+	Items     int              // how many of the batch's last changes are consumed entries
 	Requests  []ledger.Request // the retries and drops that the batch carries out
 	Retries   retry.Plan
 	Parks     []batch.Parking  // the entries that the batch parked, except those that count as backlog
@@ -37,6 +38,12 @@ type batchBuilder struct {
 	unready map[string]bool
 }
 
+func newBatchBuilder(to *batch.Batch, taken *TakenBatch) *batchBuilder {
+	taken.stagedBatches = make(map[int]ledger.StagedID)
+	taken.Faults = make(map[string]error)
+	return &batchBuilder{Batch: to, taken: taken, unready: make(map[string]bool)}
+}
+
 func (b *batchBuilder) isFull() bool {
 	const maxStagedBytes = batch.MaxBytes / 4
 	return b.taken.Items >= b.Size || b.taken.bytes >= maxStagedBytes
@@ -44,22 +51,16 @@ func (b *batchBuilder) isFull() bool {
 
 func (b *batchBuilder) lastChanges(n int) []batch.Change { return b.Changes[len(b.Changes)-n:] }
 
-// Fill adds consumed entries to a batch. It uses the first of these sources that has any: leftover staged batches,
-// parked entries that are due for a retry, and new entries.
+// Fill adds consumed entries to a batch. It uses the first of these sources that has any: leftover staged
+// batches, parked entries that are due for a retry, and new entries.
 func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch) error {
-	b := &batchBuilder{Batch: to, taken: taken, unready: make(map[string]bool)}
-	b.taken.stagedBatches = make(map[int]ledger.StagedID)
-	b.taken.Faults = make(map[string]error)
-	for name := range b.Control.Pauses() {
-		c.notePaused(name)
-	}
-	// Entry IDs must be unique within the job. Counting up from the Redis time keeps them above those of earlier
-	// workers.
-	c.lastID = max(c.lastID, b.Control.ReadAt().UnixMicro())
-	c.submitMarked(b)
+	b := newBatchBuilder(to, taken)
+	c.applyControl(b.Control)
+	c.submitDirtyKeys(b)
 	c.probeStagingLogs(ctx)
 
-	defer c.finishFill(b) // entries may have been added before an error
+	// addEntries may add some entries before it fails, so the batch is finished either way.
+	defer c.finishFill(b)
 	if err := c.addEntries(ctx, b); err != nil {
 		c.logs.markOutOfSync()
 		return err
@@ -67,9 +68,23 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 	return nil
 }
 
+// applyControl updates the consumer from the job's shared state, which the worker has read from Redis.
+func (c *Consumer) applyControl(control ledger.Control) {
+	for mapping := range control.Pauses() {
+		c.markPaused(mapping)
+	}
+
+	// Entry IDs must be unique within the job. Counting up from the Redis time keeps them above those of
+	// earlier workers.
+	c.lastID = max(c.lastID, control.ReadAt().UnixMicro())
+}
+
+// addEntries tries Fill's three sources in order.
 func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
+	// 1. Leftovers, which synchronize finds and adds.
 	if c.needsSync(b.Control) {
-		if c.inFlight > 0 { // wait, because that batch is about to move the checkpoints
+		if c.inFlight > 0 {
+			// An earlier batch is about to move the checkpoints, so ask for another Fill instead.
 			b.taken.HasWork = true
 			return nil
 		}
@@ -81,6 +96,8 @@ func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
 	if !c.logs.isInSync || hasLeftovers {
 		return nil
 	}
+
+	// 2. Parked entries.
 	if err := c.addRetries(ctx, b); err != nil {
 		return err
 	}
@@ -88,23 +105,25 @@ func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
 	if hasRetries {
 		return nil
 	}
+
+	// 3. New entries.
 	return c.runTasks(ctx, b)
 }
 
-// needsSync reports whether the consumer must reload its state. An operator's new request to retry or drop parked
-// entries is one reason, because requests are read as part of synchronizing.
+// needsSync reports whether the consumer must reload its state. An operator's new request to retry or drop
+// parked entries is one reason, because requests are read as part of synchronizing.
 func (c *Consumer) needsSync(control ledger.Control) bool {
 	hasNewRequests := c.lastRequest != control.LastRequest()
 	return !c.logs.isInSync || hasNewRequests || !time.Now().Before(c.nextSync)
 }
 
-// finishFill counts a batch with consumed entries as in flight. It also submits them to the Inspector, which decides
-// whether a new or edited mapping may write them.
+// finishFill counts a batch with consumed entries as in flight. It also submits them to the Inspector, which
+// decides whether a new or edited mapping may write them.
 func (c *Consumer) finishFill(b *batchBuilder) {
 	if b.taken.Items == 0 {
 		return
 	}
-	c.admitTaken(b.lastChanges(b.taken.Items))
+	c.parkUnadmitted(b.lastChanges(b.taken.Items))
 	c.inFlight++
 	b.taken.HasWork = true
 }

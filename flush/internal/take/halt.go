@@ -6,7 +6,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 )
 
-// A haltState tracks whether a mismatch has halted the job.
+// A haltState tracks whether a mismatch between Redis and the database has halted the job (mismatches.go).
+// The halt lasts until the mismatch is gone or an operator accepts the loss, which starts a new generation.
 type haltState struct {
 	isActive    bool
 	generation  int64     // the generation in which the mismatch was found

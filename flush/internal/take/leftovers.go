@@ -3,67 +3,107 @@ package take
 import (
 	"context"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// Staged batches after a slot's checkpoint are leftovers from a failed pass or an earlier worker, and are written before
-// anything else. For example, if the checkpoint is "B 3", the last three entries of batch B and all later batches remain.
+// A leftover is a staged batch that a failed pass or an earlier worker didn't finish writing. Leftovers are
+// written before anything else.
+//
+// The slot's checkpoint says where to resume. For example, if it names batch B with 3 entries left, the last
+// three entries of B and all later batches remain.
+type leftover struct {
+	ref      ledger.StagedRef
+	presence flushstate.Presence // whether the database may have the entries anyway, after a restore
+}
+
+// waitingMappings has the mappings whose entries are in the retry queue, by what those entries wait for.
+type waitingMappings struct {
+	forResume map[string]bool // the mapping was paused
+	forRow    map[string]bool // a row is locked, or a parent row is missing
+}
 
 // addLeftovers adds the staged entries that come after the slots' checkpoints.
-func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, slots []int, logs []ledger.StagingLog) error {
-	leftovers, presences := c.findLeftovers(slots, logs, b.Control)
-	itemsOf, err := c.job.Ledger.ReadStaged(ctx, leftovers)
+func (c *Consumer) addLeftovers(ctx context.Context, b *batchBuilder, logs []slotLog) error {
+	leftovers := c.findLeftovers(logs, b.Control)
+	refs := lists.Map(leftovers, func(l leftover) ledger.StagedRef { return l.ref })
+	itemsOf, err := c.job.Ledger.ReadStaged(ctx, refs)
 	if err != nil {
 		return err
 	}
 
-	// A leftover must not overtake older entries of its mapping that are still waiting.
-	waitsForPause := c.retries.MappingsWith(retry.PausedMapping)
-	waitsForRow := c.retries.MappingsWith(retry.LockedRow, retry.MissingParent)
+	waiting := waitingMappings{
+		forResume: c.retries.MappingsWith(retry.PausedMapping),
+		forRow:    c.retries.MappingsWith(retry.LockedRow, retry.MissingParent),
+	}
 	for _, staged := range leftovers {
-		items := itemsOf[staged]
-		if checkpoint := c.logs.checkpoints[staged.Slot]; staged.ID == checkpoint.StagedID {
-			written := max(0, len(items)-checkpoint.Left)
-			items = items[written:]
-		}
-		added := c.addStaged(b, nil /* look up the mapping */, staged.Slot, staged.ID, items)
+		items := c.skipWritten(staged.ref, itemsOf[staged.ref])
+		added := c.addStaged(b, staged.ref, items, c.routeOf)
 		convertTaken(added)
-		for i := range added {
-			change := &added[i]
-			ready, err := c.ensureReady(ctx, b, change.Route)
-			if err != nil {
-				return err
-			}
-			switch {
-			case presences[staged] != flushstate.Unwritten:
-				change.Doubt(presences[staged] == flushstate.ProbablyWritten)
-			case !ready || waitsForPause[change.Route.Name]:
-				change.AwaitMapping()
-			case waitsForRow[change.Route.Name] && change.IsForTable():
-				change.AwaitRow()
-			}
+		if err := c.holdBackUnwritable(ctx, b, added, staged.presence, waiting); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// findLeftovers returns the staged batches after the slots' checkpoints. presences says whether the database may
-// already have one of them. Most aren't in that map, which means flushstate.Unwritten.
-func (c *Consumer) findLeftovers(slots []int, logs []ledger.StagingLog, control ledger.Control) (leftovers []ledger.StagedRef, presences map[ledger.StagedRef]flushstate.Presence) {
-	presences = make(map[ledger.StagedRef]flushstate.Presence)
-	for i, slot := range slots {
-		checkpoint := c.logs.checkpoints[slot]
-		ids, inLog := checkpoint.Unwritten(logs[i])
-		for _, id := range ids {
-			staged := ledger.StagedRef{Slot: slot, ID: id}
-			leftovers = append(leftovers, staged)
-			// If a loss was accepted after the batch was staged, the checkpoint doesn't show whether it was written.
-			if !inLog && id.Generation() < control.Generation() {
-				presences[staged] = flushstate.JudgePresence(string(id), string(checkpoint.BatchID()), control.AdoptedAt())
+// findLeftovers returns the staged batches after the slots' checkpoints.
+func (c *Consumer) findLeftovers(logs []slotLog, control ledger.Control) []leftover {
+	var leftovers []leftover
+	for _, log := range logs {
+		checkpoint := c.logs.checkpoints[log.slot]
+		unwritten, checkpointInLog := checkpoint.Unwritten(log.ids)
+		for _, id := range unwritten {
+			// Accepting a loss of data starts a new generation. If a batch is older than that, and the
+			// checkpoint isn't in the log, the checkpoint doesn't show whether the batch was written.
+			presence := flushstate.Unwritten
+			if !checkpointInLog && id.Generation() < control.Generation() {
+				lastWritten := checkpoint.BatchID()
+				presence = flushstate.JudgePresence(string(id), string(lastWritten), control.AdoptedAt())
 			}
+			ref := ledger.StagedRef{Slot: log.slot, ID: id}
+			leftovers = append(leftovers, leftover{ref: ref, presence: presence})
 		}
 	}
-	return leftovers, presences
+	return leftovers
+}
+
+// skipWritten returns the items of a staged batch that come after its slot's checkpoint.
+func (c *Consumer) skipWritten(staged ledger.StagedRef, items []rows.Item) []rows.Item {
+	checkpoint := c.logs.checkpoints[staged.Slot]
+	if staged.ID != checkpoint.StagedID {
+		return items
+	}
+	written := max(0, len(items)-checkpoint.Left)
+	return items[written:]
+}
+
+// holdBackUnwritable diverts the changes of a leftover to lockkeeper_parked if they may already be written,
+// if their mapping isn't ready, or if they would overtake older entries that are still waiting.
+func (c *Consumer) holdBackUnwritable(
+	ctx context.Context, b *batchBuilder, changes []batch.Change,
+	presence flushstate.Presence, waiting waitingMappings,
+) error {
+	for i := range changes {
+		change := &changes[i]
+		ready, err := c.ensureReady(ctx, b, change.Route)
+		if err != nil {
+			return err
+		}
+
+		mapping := change.Route.Name
+		switch {
+		case presence != flushstate.Unwritten:
+			change.Doubt(presence == flushstate.ProbablyWritten)
+		case !ready || waiting.forResume[mapping]:
+			change.AwaitMapping()
+		case waiting.forRow[mapping] && change.IsForTable():
+			change.AwaitRow()
+		}
+	}
+	return nil
 }

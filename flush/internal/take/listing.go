@@ -11,33 +11,33 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Operators see the entries in lockkeeper_parked through copies in Redis. Only the oldest entries are listed that way.
-// One summary record per mapping represents the rest, and a request to retry or drop it applies to all of them.
+// Operators see the entries in lockkeeper_parked through copies in Redis. Only the oldest entries are listed
+// that way. One summary record per mapping represents the rest, and a request to retry or drop it applies to
+// all of them.
 
 // MaxListed is how many parked entries get a copy.
 const MaxListed = 10_000
 
-const (
-	summaryID = 0             // the entry ID of a summary
-	allListed = math.MaxInt64 // listing.lastListed while every entry has a copy
-)
+// allListed is the value of listing.lastListedID while every entry has a copy.
+const allListed = math.MaxInt64
 
 // A listing tracks the copies in Redis.
 type listing struct {
-	copies      int            // how many parked entries have a copy
-	lastListed  int64          // entries with higher IDs have no copy
-	unlisted    map[string]int // the number of those entries, by mapping
-	recorded    string         // the last ledger.EntryCount stored in Redis
-	nextRecount time.Time      // the earliest time to count the entries again
+	copies         int            // how many parked entries have a copy
+	lastListedID   int64          // entries with higher IDs have no copy
+	unlisted       map[string]int // the number of those entries, by mapping
+	publishedCount string         // the last ledger.EntryCount stored in Redis
+	nextRecount    time.Time      // the earliest time to count the entries again
 }
 
 // includes reports whether a parked entry gets a copy. One that waits for an automatic retry always does.
-func (l *listing) includes(id int64, p *batch.Parking) bool { return id <= l.lastListed || p.Waits }
+func (l *listing) includes(id int64, p *batch.Parking) bool { return id <= l.lastListedID || p.Waits }
 
-// add counts a newly parked entry as listed or, if the listing is full, as part of its mapping's summary.
-func (l *listing) add(id int64, p *batch.Parking) {
+// countNew counts a newly parked entry as listed or, if the listing is full, as part of its mapping's summary.
+func (l *listing) countNew(id int64, p *batch.Parking) {
 	if l.copies >= MaxListed && !p.Waits {
-		l.lastListed = min(l.lastListed, id-1)
+		// The listing is full, so it ends before this entry at the latest.
+		l.lastListedID = min(l.lastListedID, id-1)
 	}
 	if l.includes(id, p) {
 		l.copies++
@@ -46,39 +46,12 @@ func (l *listing) add(id int64, p *batch.Parking) {
 	}
 }
 
-// updateListing updates the copies in Redis after a batch is written. It adds copies of the entries that the batch
-// parked, as far as MaxListed allows, and removes those of the entries that it wrote or dropped.
+// updateListing updates the copies in Redis after a batch is written. It adds copies of the entries that the
+// batch parked, as far as MaxListed allows, and removes those of the entries that it wrote or dropped.
 func (c *Consumer) updateListing(ctx context.Context, taken *TakenBatch) error {
-	l := &c.listing
 	ack := ledger.NewParkingAck(ledger.Control{})
-	parked := make(map[int64]bool)
-	summariesChanged := false
-	for _, p := range taken.Parks {
-		id := script.Number(p.Entry)
-		parked[id] = true
-		if p.IsNew {
-			l.add(id, &p)
-		}
-		if l.includes(id, &p) {
-			ack.Park(p.Mark, p.Cause)
-		} else if p.IsNew {
-			summariesChanged = true
-		}
-	}
-
-	for _, request := range taken.Requests {
-		hasCopy := c.retries.Get(request.ID).Reason.IsParked()
-		isParkedAgain := parked[request.ID]
-		if !hasCopy || isParkedAgain {
-			continue
-		}
-		ack.UnparkEntry(request.Key, strconv.FormatInt(request.ID, 10))
-		l.copies--
-		// That makes room for an unlisted entry. Synchronizing will list it, so do that as early as allowed.
-		if len(l.unlisted) > 0 && l.nextRecount.Before(c.nextSync) {
-			c.nextSync = l.nextRecount
-		}
-	}
+	summariesChanged := c.listing.addParked(&ack, taken.Parks)
+	c.removeFinishedCopies(&ack, taken)
 	if summariesChanged {
 		c.addSummaries(&ack)
 	}
@@ -86,19 +59,63 @@ func (c *Consumer) updateListing(ctx context.Context, taken *TakenBatch) error {
 	return err
 }
 
-// recordCount publishes the number of entries without a copy, if it has changed.
-func (c *Consumer) recordCount(ctx context.Context) error {
-	count := ledger.EntryCount{Epoch: c.epoch, Busy: c.retries.Backlog()}
-	summarized, _ := c.countSummarized()
-	for _, entries := range summarized {
-		count.Unlisted += entries - 1 // the summary itself is counted as one parked entry
+// addParked counts the entries that a batch parked, and makes ack write the copies of those that are listed.
+func (l *listing) addParked(ack *ledger.Ack, parks []batch.Parking) (summariesChanged bool) {
+	for _, entry := range parks {
+		id := script.Number(entry.Entry)
+		if entry.IsNew {
+			l.countNew(id, &entry)
+		}
+		if l.includes(id, &entry) {
+			ack.Park(entry.Mark, entry.Cause)
+		} else if entry.IsNew {
+			summariesChanged = true
+		}
 	}
-	if count.Text() == c.listing.recorded {
+	return summariesChanged
+}
+
+// removeFinishedCopies makes ack remove the copies of the parked entries that a batch wrote or dropped.
+func (c *Consumer) removeFinishedCopies(ack *ledger.Ack, taken *TakenBatch) {
+	parkedAgain := make(map[int64]bool)
+	for i := range taken.Parks {
+		id := script.Number(taken.Parks[i].Entry)
+		parkedAgain[id] = true
+	}
+
+	for _, request := range taken.Requests {
+		hasCopy := c.retries.Get(request.ID).Reason.IsParked()
+		if hasCopy && !parkedAgain[request.ID] {
+			ack.UnparkEntry(request.Key, strconv.FormatInt(request.ID, 10))
+			c.listing.copies--
+			c.scheduleRefill()
+		}
+	}
+}
+
+// scheduleRefill brings the next synchronization forward if unlisted entries could take the place of a
+// removed copy, because only synchronizing lists them.
+func (c *Consumer) scheduleRefill() {
+	hasUnlisted := len(c.listing.unlisted) > 0
+	if hasUnlisted && c.listing.nextRecount.Before(c.nextSync) {
+		c.nextSync = c.listing.nextRecount
+	}
+}
+
+// publishCount publishes the number of entries without a copy, if it has changed.
+func (c *Consumer) publishCount(ctx context.Context) error {
+	count := ledger.EntryCount{Epoch: c.epoch, Busy: c.retries.Backlog()}
+	for _, s := range c.summariesByKey() {
+		// Readers of the count already see the summary itself as one parked entry.
+		count.Unlisted += s.entries - 1
+	}
+
+	if count.Text() == c.listing.publishedCount {
 		return nil
 	}
 	if err := c.job.Ledger.RecordEntryCount(ctx, count); err != nil {
 		return err
 	}
-	c.listing.recorded = count.Text()
+	c.listing.publishedCount = count.Text()
 	return nil
 }

@@ -5,86 +5,116 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A task first turns its Redis keys into picks, which say what to consume. A pick names a Redis key. If each field or
-// member of that key is a separate entry, it also lists their names. nextTakes builds Redis requests (ledger.Take) from
-// the first picks, and advance removes what those requests consumed.
+// A task first turns its Redis keys into picks, which say what to consume. A pick names a Redis key. If each
+// field or member of that key is a separate entry, it also lists their names. nextRequests builds Redis
+// requests (ledger.Take) from the first picks, and advance removes what those requests consumed.
 
-// pickNames picks the fields or members that match the mapping.
-func (task *Task) pickNames(pages []source.ItemPage) {
-	r := task.Route
-	for _, page := range pages {
-		exists := page.Type != ""
-		if exists && page.Type != r.Mapper.Type {
-			task.report(page.Key, r.Mapper.RefuseType(page.Type))
+// pickNames adds a pick for the fields or members in a page that should be consumed.
+func (task *Task) pickNames(page *source.ItemPage) {
+	mapper := task.Route.Mapper
+	keyExists := page.Type != ""
+	if keyExists && page.Type != mapper.Type {
+		task.report(page.Key, mapper.RefuseType(page.Type))
+	}
+
+	names := make([]string, 0, len(page.Items))
+	for i := range page.Items {
+		item := &page.Items[i]
+		if _, rejection := task.Route.TakerOf(item.Name); rejection != nil {
+			task.skipName(page.Key, item.Name, rejection)
+			continue
 		}
-		names := make([]string, 0, len(page.Items))
-		for i := range page.Items {
-			name := page.Items[i].Name
-			_, bad := r.TakerOf(name)                                          // bad is nil if any mapping in r.Family accepts the name
-			isResetCounter := r.Mapper.KeepsKeys && page.Items[i].Value == "0" // keep_keys leaves consumed counters at 0
-			switch {
-			case bad == nil && isResetCounter:
-				task.Idle++
-			case bad == nil:
-				names = append(names, name)
-			case route.IsSerialized(name): // the decoded name might match, so the operator needs to know
-				task.report(page.Key, bad)
-			default:
-				task.ignore(page.Key, bad)
-			}
+		// With keep_keys, a consumed counter stays in Redis with the value 0.
+		if mapper.KeepsKeys && item.Value == "0" {
+			task.Idle++
+			continue
 		}
-		slices.Sort(names)
-		if len(names) > 0 {
-			task.picks = append(task.picks, ledger.Pick{Key: page.Key, Names: slices.Compact(names)}) // HSCAN can repeat a name
-		}
+		names = append(names, item.Name)
+	}
+	if len(names) == 0 {
+		return
+	}
+
+	// HSCAN can return a name twice.
+	slices.Sort(names)
+	names = slices.Compact(names)
+	task.picks = append(task.picks, ledger.Pick{Key: page.Key, Names: names})
+}
+
+// skipName records a field or member that no mapping accepts. If the application serialized the name, it
+// might match once decoded, so the Redis key is reported to the operator.
+func (task *Task) skipName(key, name string, rejection *rows.BadValue) {
+	if route.IsSerialized(name) {
+		task.report(key, rejection)
+	} else {
+		task.ignore(key, rejection)
 	}
 }
 
-// groupBySlot sorts the task's keys by hash slot, once. On Redis Cluster, most of the cost is per slot, not per key.
+// groupBySlot sorts the task's keys by hash slot, once. On Redis Cluster, most of the cost is per slot, not
+// per key.
 func (task *Task) groupBySlot(slotOf func(key string) int) {
 	if task.isGrouped {
 		return
 	}
 	task.isGrouped = true
-	// compareSpread interleaves the slots of different primaries, so that they work in parallel.
-	bySlot := func(a, b string) int { return compareSpread(slotOf(a), slotOf(b)) }
+
+	bySlot := func(a, b string) int { return compareInterleaved(slotOf(a), slotOf(b)) }
 	slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
 	slices.SortFunc(task.unread.Keys, bySlot)
 }
 
-// nextTakes builds one request per hash slot from the first picks, up to maxSlots requests and maxItems entries in total.
-func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int) (takes []*ledger.Take) {
-	r := task.Route
-	oldest := "left"
-	if r.TakesFromRight {
-		oldest = "right"
-	}
+// nextRequests builds one request per hash slot from the first picks, up to maxSlots requests and maxItems
+// entries in total.
+func (task *Task) nextRequests(slotOf func(key string) int, maxItems, maxSlots int) []*ledger.Take {
+	var requests []*ledger.Take
 	bySlot := make(map[int]*ledger.Take)
-	for _, pick := range task.picks[:min(len(task.picks), source.MaxBulkKeys)] {
-		slot := slotOf(pick.Key)
-		take := bySlot[slot]
-		exceedsSlots := take == nil && len(takes) == maxSlots
-		if maxItems == 0 || exceedsSlots {
+	capacity := maxItems
+
+	for i, pick := range task.picks {
+		if capacity == 0 || i == source.MaxBulkKeys {
 			break
 		}
-		if take == nil {
-			take = &ledger.Take{Slot: slot, Mapper: r.Mapper, OldestEnd: oldest, Group: r.Group}
-			bySlot[slot] = take
-			takes = append(takes, take)
+
+		slot := slotOf(pick.Key)
+		request, exists := bySlot[slot]
+		if !exists {
+			if len(requests) == maxSlots {
+				break
+			}
+			request = newRequest(task.Route, slot)
+			bySlot[slot] = request
+			requests = append(requests, request)
 		}
-		// Expect one entry per name, or the known remainder of a list or stream, or else a single entry.
-		expected := max(1, len(pick.Names), task.remaining[pick.Key])
-		items := min(expected, maxItems)
-		take.Picks = append(take.Picks, pick)
-		take.MaxItems += items
-		maxItems -= items
+
+		share := min(task.expectedEntries(pick), capacity)
+		request.Picks = append(request.Picks, pick)
+		request.MaxItems += share
+		capacity -= share
 	}
-	// Divide the unused capacity among the requests, because the length of a list or stream is unknown at first.
-	for _, take := range takes {
-		take.MaxItems += maxItems / len(takes)
+
+	// Divide the unused capacity among the requests, because the length of a list or stream is unknown at
+	// first.
+	for _, request := range requests {
+		request.MaxItems += capacity / len(requests)
 	}
-	return takes
+	return requests
+}
+
+func newRequest(r *route.Route, slot int) *ledger.Take {
+	oldestEnd := "left"
+	if r.TakesFromRight {
+		oldestEnd = "right"
+	}
+	return &ledger.Take{Slot: slot, Mapper: r.Mapper, OldestEnd: oldestEnd, Group: r.Group}
+}
+
+// expectedEntries estimates the entries of a pick: one per name, or the known remainder of a list or stream,
+// or else a single entry.
+func (task *Task) expectedEntries(pick ledger.Pick) int {
+	return max(1, len(pick.Names), task.remaining[pick.Key])
 }

@@ -3,10 +3,12 @@ package take
 import (
 	"maps"
 	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// A Redis key that can't be consumed, for example a list where the mapping expects a counter, stays in Redis. The
-// consumer reports it by listing it as parked, and unparks it once a later task has consumed it.
+// A Redis key that can't be consumed, for example a list where the mapping expects a counter, stays in Redis.
+// The consumer reports it by listing it as parked, and unparks it once a later task has consumed it.
 
 // A reporter is the worker that parked a Redis key. Each worker reports a key once.
 type reporter int
@@ -24,21 +26,32 @@ const maxReportedKeys = 1000
 
 // reportBadKeys makes the batch park the Redis keys that a task can't consume.
 func (c *Consumer) reportBadKeys(b *batchBuilder, task *Task) {
-	for _, p := range task.badKeys {
-		if c.reported[p.Mark.Key] != thisWorker && len(c.reported) < maxReportedKeys {
-			c.reported[p.Mark.Key] = thisWorker
-			b.taken.Reports = append(b.taken.Reports, p)
+	for _, report := range task.badKeys {
+		key := report.Mark.Key
+		if c.reported[key] == thisWorker || len(c.reported) >= maxReportedKeys {
+			continue
 		}
+		c.reported[key] = thisWorker
+		b.taken.Reports = append(b.taken.Reports, report)
 	}
 }
 
-// inheritReport tracks a Redis key that an earlier worker parked, so that it is unparked once it can be consumed.
-func (c *Consumer) inheritReport(key string) {
-	if _, known := c.reported[key]; known || len(c.reported) >= maxReportedKeys {
-		return
-	}
-	if r, _ := c.job.Routes.Match(key); r != nil && r.Take {
-		c.reported[key] = earlierWorker
+// inheritReports tracks the Redis keys that earlier workers reported, so that they are unparked once they
+// can be consumed.
+func (c *Consumer) inheritReports(parked []ledger.Parked) {
+	for i := range parked {
+		isWholeKey := parked[i].Entry == ""
+		if !isWholeKey {
+			continue
+		}
+
+		key := parked[i].Key
+		if _, known := c.reported[key]; known || len(c.reported) >= maxReportedKeys {
+			continue
+		}
+		if r := c.routeOf(key); r != nil && r.Take {
+			c.reported[key] = earlierWorker
+		}
 	}
 }
 

@@ -8,107 +8,100 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
-// The retry.Queue holds only the schedule of parked entries, whose values are in lockkeeper_parked. Operator requests
-// and waiting entries are queued, addRetries reads the due ones into a batch, and settleRetries reschedules those
-// that the batch couldn't write.
+// The retry.Queue holds only the schedule of parked entries, whose values are in lockkeeper_parked. Operator
+// requests and waiting entries are queued, addRetries reads the due ones into a batch, and finishRetries
+// reschedules those that the batch couldn't write.
 
 // HasLockedRows reports whether entries wait for rows or tables that another transaction has locked.
 func (c *Consumer) HasLockedRows() bool {
-	hasLockedTable := len(c.slowChecks) > 0 // the likely reason for a check to time out
+	// If the check of a mapping timed out, its table is probably locked.
+	hasLockedTable := len(c.slowChecks) > 0
 	return hasLockedTable || c.retries.Has(retry.LockedRow)
 }
 
 // HasMissingParents reports whether entries wait for their parent rows.
 func (c *Consumer) HasMissingParents() bool { return c.retries.Has(retry.MissingParent) }
 
-// queueRequest queues an operator's request to retry or drop a parked entry. A summary stands for all entries that
-// aren't listed individually, so a request for one starts a sweep.
-func (c *Consumer) queueRequest(request ledger.Request) {
-	if request.ID != summaryID {
-		c.retries.AddRequest(request)
-		return
+// loadRequests queues the operators' requests to retry or drop parked entries. A summary stands for all
+// entries that aren't listed individually, so a request for one starts a sweep.
+func (c *Consumer) loadRequests(ctx context.Context) error {
+	requests, err := c.job.Ledger.ReadRequests(ctx)
+	if err != nil {
+		return err
 	}
-	if !slices.ContainsFunc(c.sweeps, func(s *sweep) bool { return s.Request == request }) {
-		c.sweeps = append(c.sweeps, &sweep{Request: request, afterID: request.ListedUpTo, lastID: c.lastID})
+	for _, request := range requests {
+		if request.ID == summaryID {
+			c.startSweep(request)
+		} else {
+			c.retries.AddRequest(request)
+		}
 	}
+	return nil
 }
 
 // queueWaiting queues an entry from lockkeeper_parked that waits for an automatic retry.
 func (c *Consumer) queueWaiting(record *dialect.ParkedEntry) {
+	// The mapping may have been renamed since the entry was stored. If the Redis key has only one mapping,
+	// use its current name.
 	mapping := record.Mapping
-	if r, _ := c.job.Routes.Match(record.Key); r != nil && len(r.Family) == 1 {
-		mapping = r.Name // the only mapping of this Redis key, which may have been renamed since the entry was stored
+	if r := c.routeOf(record.Key); r != nil && len(r.Family) == 1 {
+		mapping = r.Name
 	}
 	c.retries.AddWaiting(record, mapping)
 }
 
 // addRetries reads the entries that are due from lockkeeper_parked, and adds them to a batch, oldest first.
 func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
-	ids, err := c.chooseRetries(ctx, b)
+	ids, err := c.planRetries(ctx, b)
 	if err != nil {
 		return err
 	}
+
+	// Only when nothing else can be retried do the sweeps queue their next page of entries.
 	if len(ids) == 0 && len(c.sweeps) > 0 {
-		if err := c.advanceSweeps(ctx, b); err != nil { // queues the next page of each sweep
+		if err := c.advanceSweeps(ctx, b); err != nil {
 			return err
 		}
-		ids, err = c.chooseRetries(ctx, b)
+		ids, err = c.planRetries(ctx, b)
 		if err != nil {
 			return err
 		}
 	}
+
 	if len(ids) == 0 {
 		return nil
 	}
-
-	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-	defer cancel()
-	records, idsRead, err := c.db.ReadParked(ctx, c.job.Name, ids)
-	if err != nil {
-		return err
-	}
-	for _, record := range records {
-		entry := c.retries.Get(record.ID)
-		origin := &batch.Retry{IsDrop: entry.IsDrop, WasWaiting: entry.Reason.IsWaiting()}
-		c.addTaken(b, nil /* look up the mapping */, batch.ItemOf(&record), &batch.Taken{ID: record.ID, Retry: origin})
-	}
-	convertTaken(b.lastChanges(len(records)))
-	requests := c.retries.Start(&b.taken.Retries, ids[:idsRead]) // the rest exceeded the byte limit, and stay due
-	b.taken.Requests = append(b.taken.Requests, requests...)
-	if idsRead > 0 {
-		b.taken.HasWork = true
-	}
-	return nil
+	return c.startRetries(ctx, b, ids)
 }
 
-// chooseRetries returns as many due entries as fit into the batch, skipping mappings that aren't ready.
-func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []int64, err error) {
+// planRetries gives the batch a new retry plan, and returns as many due entries as fit into the batch.
+func (c *Consumer) planRetries(ctx context.Context, b *batchBuilder) (ids []int64, err error) {
 	now := time.Now()
 	b.taken.Retries = c.retries.NewPlan(now)
+	plan := &b.taken.Retries
+
 	for _, id := range c.retries.Due(now) {
 		entry := c.retries.Get(id)
+
 		// Entries that keep failing share a quota per batch, so that they leave time for new entries.
 		throttled := entry.IsThrottled(c.job.Routes)
-		if throttled && !b.taken.Retries.HasQuota() {
+		if throttled && !plan.HasQuota() {
 			continue
 		}
-		r, _ := c.job.Routes.Match(entry.Key)
-		if needsTable := r != nil && r.Take && !entry.IsDrop; needsTable {
-			ready, err := c.ensureReady(ctx, b, r)
-			if err != nil {
-				return nil, err
-			}
-			if !ready {
-				continue
-			}
+		ready, err := c.ensureReadyForRetry(ctx, b, &entry)
+		if err != nil {
+			return nil, err
 		}
+		if !ready {
+			continue
+		}
+
 		ids = append(ids, id)
 		if throttled {
-			b.taken.Retries.UseQuota()
+			plan.UseQuota()
 		}
 		if len(ids) == b.Size {
 			break
@@ -117,10 +110,51 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 	return ids, nil
 }
 
-// settleRetries updates the retry queue and the sweeps after a batch is written.
-func (c *Consumer) settleRetries(taken *TakenBatch) {
+// ensureReadyForRetry calls ensureReady for the mapping of a queued entry. An entry that is being dropped, or
+// has no take mapping, isn't written to a mapping's table and is always ready.
+func (c *Consumer) ensureReadyForRetry(ctx context.Context, b *batchBuilder, entry *retry.Entry) (bool, error) {
+	r := c.routeOf(entry.Key)
+	if entry.IsDrop || r == nil || !r.Take {
+		return true, nil
+	}
+	return c.ensureReady(ctx, b, r)
+}
+
+// startRetries reads entries from lockkeeper_parked into the batch, and tells the queue that they are in
+// flight.
+func (c *Consumer) startRetries(ctx context.Context, b *batchBuilder, ids []int64) error {
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	records, countRead, err := c.db.ReadParked(ctx, c.job.Name, ids)
+	if err != nil {
+		return err
+	}
+
+	for _, record := range records {
+		entry := c.retries.Get(record.ID)
+		item := batch.ItemOf(&record)
+		b.addChange(c.routeOf(item.Key), item, &batch.Taken{
+			ID:    record.ID,
+			Retry: &batch.Retry{IsDrop: entry.IsDrop, WasWaiting: entry.Reason.IsWaiting()},
+		})
+	}
+	convertTaken(b.lastChanges(len(records)))
+
+	// ReadParked stops at a byte limit. The entries that it didn't reach stay due.
+	requests := c.retries.Start(&b.taken.Retries, ids[:countRead])
+	b.taken.Requests = append(b.taken.Requests, requests...)
+	if countRead > 0 {
+		b.taken.HasWork = true
+	}
+	return nil
+}
+
+// finishRetries updates the retry queue and the sweeps after a batch is written.
+func (c *Consumer) finishRetries(taken *TakenBatch) {
 	c.retries.Settle(&taken.Retries, len(taken.Parks), time.Now())
-	c.sweeps = slices.DeleteFunc(c.sweeps, func(s *sweep) bool { return slices.Contains(taken.Requests, s.Request) })
+	c.sweeps = slices.DeleteFunc(c.sweeps, func(s *sweep) bool {
+		return slices.Contains(taken.Requests, s.Request)
+	})
 }
 
 func (c *Consumer) isQueued(id int64) bool { return c.retries.Get(id).Reason != retry.None }

@@ -11,9 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// Redis Cluster has 16,384 hash slots, too many to read before every batch. The consumer therefore remembers what each
-// staging log should contain, and samples a few at a time. That is called a probe. If a log differs, the consumer stops
-// until it has synchronized.
+// Redis Cluster has 16,384 hash slots, too many to read before every batch. The consumer therefore remembers
+// what each staging log should contain, and samples a few at a time. That is called a probe. If a log
+// differs, the consumer stops until it has synchronized.
 
 // stagingLogs is the consumer's view of the staged batches. Its maps are keyed by hash slot.
 type stagingLogs struct {
@@ -34,12 +34,26 @@ func (l *stagingLogs) newestOf(slot int) ledger.StagedID {
 	return cmp.Or(l.newest[slot], ledger.NoStagedBatch)
 }
 
-// adopt records the staging logs that were just read, and closes the slots that have nothing left to write.
-func (l *stagingLogs) adopt(slots []int, logs []ledger.StagingLog) {
-	for i, slot := range slots {
-		l.newest[slot] = logs[i].Newest()
-		if unwritten, _ := l.checkpoints[slot].Unwritten(logs[i]); len(unwritten) == 0 {
-			delete(l.open, slot)
+// update records the staging logs that were just read, and closes the slots that have nothing left to write.
+func (l *stagingLogs) update(logs []slotLog) {
+	for _, log := range logs {
+		l.newest[log.slot] = log.ids.Newest()
+		unwritten, _ := l.checkpoints[log.slot].Unwritten(log.ids)
+		if len(unwritten) == 0 {
+			delete(l.open, log.slot)
+		}
+	}
+}
+
+// openChangedSlots looks for staging logs that differ from what the consumer expects. It opens their slots
+// and marks the consumer as out of sync, so that synchronize reloads them.
+func (l *stagingLogs) openChangedSlots(logs []slotLog) {
+	for _, log := range logs {
+		hasUnexpectedBatches := log.ids.HasBatches() && !l.open[log.slot]
+		hasUnexpectedEnd := log.ids.Newest() != l.newestOf(log.slot)
+		if hasUnexpectedBatches || hasUnexpectedEnd {
+			l.open[log.slot] = true
+			l.markOutOfSync()
 		}
 	}
 }
@@ -49,43 +63,37 @@ func (l *stagingLogs) isDrained(slot int, log ledger.StagingLog) bool {
 	return l.isInSync && !log.HasBatches() && log.Newest() == l.newest[slot]
 }
 
-// probeStagingLogs periodically samples the staging logs, in case an earlier worker's request arrived late or Redis was
-// restored. It ignores errors: an unresponsive server only matters to the requests that need it.
+// probeStagingLogs periodically samples the staging logs, in case an earlier worker's request arrived late or
+// Redis was restored. It ignores errors: an unresponsive server only matters to the requests that need it.
 func (c *Consumer) probeStagingLogs(ctx context.Context) {
 	if !c.logs.isInSync || time.Since(c.logs.probedAt) < job.ControlInterval {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
+
 	slots, err := sampleSlots(ctx, c.job, c.logs.probedSlot)
 	if err != nil {
 		slots = []int{source.OwnSlot}
 	}
-	logs, _ := c.job.Ledger.ReadStagingLogs(ctx, slots)
-	c.openChangedSlots(slots, logs)
+	if logs, err := readStagingLogs(ctx, c.job, slots); err == nil {
+		c.logs.openChangedSlots(logs)
+	}
+
 	c.logs.probedAt = time.Now()
-	c.logs.probedSlot = uint16(max(0, slots[len(slots)-1])) // source.OwnSlot is negative
+	if last := slots[len(slots)-1]; last == source.OwnSlot {
+		c.logs.probedSlot = 0
+	} else {
+		c.logs.probedSlot = uint16(last)
+	}
 }
 
 // openAllChangedSlots is like a probe, but reads every staging log and returns errors.
 func (c *Consumer) openAllChangedSlots(ctx context.Context) error {
-	slots, logs, err := readAllStagingLogs(ctx, c.job, c.logs.checkpoints)
+	logs, err := readAllStagingLogs(ctx, c.job, c.logs.checkpoints)
 	if err != nil {
 		return err
 	}
-	c.openChangedSlots(slots, logs)
+	c.logs.openChangedSlots(logs)
 	return nil
-}
-
-// openChangedSlots looks for staging logs that differ from what the consumer expects. It records their slots as
-// open and marks the consumer as out of sync, so that synchronize reloads them.
-func (c *Consumer) openChangedSlots(slots []int, logs []ledger.StagingLog) {
-	for i, log := range logs {
-		slot := slots[i]
-		hasUnexpectedBatches := log.HasBatches() && !c.logs.open[slot]
-		if hasUnexpectedBatches || log.Newest() != c.logs.newestOf(slot) {
-			c.logs.open[slot] = true
-			c.logs.markOutOfSync()
-		}
-	}
 }

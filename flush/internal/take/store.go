@@ -17,7 +17,8 @@ type Store interface {
 	ReadPositions(ctx context.Context, job string) (map[int]string, error)
 	MovePositions(ctx context.Context, job string, moves []dialect.Move) error
 
-	// These methods query lockkeeper_parked. ReadParked stops at a byte limit, and done is how many ids it covered.
+	// These methods query lockkeeper_parked. ReadParked stops at a byte limit, and done is how many ids it
+	// covered.
 	ListParked(ctx context.Context, job string, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error)
 	CountParked(ctx context.Context, job string, afterID int64) (counts map[string]int, lastID int64, err error)
 	ReadParked(ctx context.Context, job string, ids []int64) (entries []dialect.ParkedEntry, done int, err error)

@@ -3,8 +3,6 @@ package take
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -20,62 +18,64 @@ import (
 //  3. Reload the parked entries (listing_sync.go).
 //  4. Add the staged entries that aren't written yet to the batch (leftovers.go).
 
-// synchronize reloads the consumer's state from the database and Redis, and adds leftover staged batches to b. If the
-// two mismatch, the consumer stays out of sync and may halt. No other batch with consumed entries may be in flight.
+// synchronize reloads the consumer's state from the database and Redis, and adds leftover staged batches to
+// b. If the two mismatch, the consumer stays out of sync and may halt. No other batch with consumed entries
+// may be in flight.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	generation := b.Control.Generation()
-	if c.halt.isRecentlyConfirmed(generation) { // the job is halted, and it is too early to check again
+	if c.halt.isRecentlyConfirmed(generation) {
+		// The job is halted, and it is too early to check again.
 		return nil
 	}
+
 	c.logs.markOutOfSync()
-	slots, logs, err := c.reloadOpenStagingLogs(ctx)
+	logs, err := c.reloadOpenStagingLogs(ctx)
 	if err != nil {
 		return err
 	}
-	if mismatches, repairs := c.findMismatches(slots, logs, generation); len(mismatches) > 0 {
-		return c.handleUnlessEmptied(ctx, b, repairs[0].Slot)
-	}
 
-	// Redis and the database agree, so clear the records of earlier incidents.
-	gapErr := c.job.Ledger.RecordGap(ctx, b.Control, nil) // a gap is the stored record of a mismatch
-	failoverErr := c.job.Ledger.EndFailover(ctx, b.Control)
-	if err := errors.Join(gapErr, failoverErr); err != nil {
+	if mismatches := c.findMismatches(logs, generation); len(mismatches) > 0 {
+		return c.handleMismatchInSlot(ctx, b, mismatches[0].slot)
+	}
+	if err := c.clearIncidents(ctx, b.Control); err != nil {
 		return err
 	}
-	c.halt.end()
 
 	b.taken.HasSynced = true
-	hasParked, err := c.syncParked(ctx, b)
+	hasParked, err := c.syncParked(ctx, b.Control)
 	if err != nil {
 		return err
 	}
-	c.logs.adopt(slots, logs)
-	if err := c.addLeftovers(ctx, b, slots, logs); err != nil {
+
+	c.logs.update(logs)
+	if err := c.addLeftovers(ctx, b, logs); err != nil {
 		return err
 	}
+	hasLeftovers := b.taken.Items > 0
 
-	// Record whether staged or parked entries may exist. A later worker then runs a consumer for them, even if its config
-	// has no take mappings.
-	mayHaveEntries := hasParked || b.taken.Items > 0 || c.job.Routes.Takes()
+	// Record whether staged or parked entries may exist. A later worker then runs a consumer for them, even
+	// if its config has no take mappings.
+	mayHaveEntries := hasParked || hasLeftovers || c.job.Routes.Takes()
 	if mayHaveEntries != b.Control.HasTaken() {
 		if err := c.job.Ledger.RecordTaking(ctx, mayHaveEntries); err != nil {
 			return err
 		}
 	}
+
 	c.logs.isInSync = true
 	c.logs.probedAt = time.Now()
 	return nil
 }
 
 // reloadOpenStagingLogs reads the checkpoints, and then the staging logs that may have staged batches.
-func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) (slots []int, logs []ledger.StagingLog, err error) {
+func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) ([]slotLog, error) {
 	if err := c.reloadCheckpoints(ctx); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if err := c.scanAllSlotsOnce(ctx); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return c.confirmOpenLogs(ctx)
+	return c.dropWrittenAndReadLogs(ctx)
 }
 
 // reloadCheckpoints replaces the checkpoints with those of the database, and opens the slots where they differ.
@@ -86,12 +86,15 @@ func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	before := c.logs.checkpoints
-	c.logs.open[source.OwnSlot] = true
 	c.logs.checkpoints = make(map[int]batch.StagingOffset, len(stored))
 	for slot, text := range stored {
 		c.logs.checkpoints[slot] = batch.ParseStagingOffset(text)
 	}
+
+	// The job's own slot is always read again, whether or not its checkpoint differs.
+	c.logs.open[source.OwnSlot] = true
 	for slot, expected := range before {
 		if c.logs.checkpoints[slot] != expected {
 			c.logs.open[slot] = true
@@ -105,10 +108,14 @@ func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
 	if c.logs.hasSeenAll {
 		return nil
 	}
+
+	// If earlier workers left nothing, each staging log ends with its checkpoint's batch. Start from that
+	// expectation, and open the slots where it is wrong.
 	c.logs.newest = make(map[int]ledger.StagedID, len(c.logs.checkpoints))
 	for slot, checkpoint := range c.logs.checkpoints {
 		c.logs.newest[slot] = checkpoint.StagedID
-		if checkpoint.Left > 0 { // that staged batch is only partly written
+		isPartlyWritten := checkpoint.Left > 0
+		if isPartlyWritten {
 			c.logs.open[slot] = true
 		}
 	}
@@ -119,20 +126,36 @@ func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
 	return nil
 }
 
-// confirmOpenLogs drops the fully written batches of the open slots. It returns their staging logs once the remaining
-// batches are replicated, so that a failover can't lose them.
-func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, logs []ledger.StagingLog, err error) {
-	slots = slices.SortedFunc(maps.Keys(c.logs.open), compareSpread) // interleaves the primaries, so they work in parallel
-	written := make([]ledger.StagedRef, len(slots))
+// dropWrittenAndReadLogs drops the fully written batches of the open slots. It returns their staging logs
+// once the remaining batches are replicated, so that a failover can't lose them.
+func (c *Consumer) dropWrittenAndReadLogs(ctx context.Context) ([]slotLog, error) {
+	slots := interleavedSlots(c.logs.open)
+	dropUpTo := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
-		written[i].Slot = slot
-		if checkpoint := c.logs.checkpoints[slot]; checkpoint.Left == 0 { // otherwise the ID stays empty, which drops nothing
-			written[i].ID = checkpoint.StagedID
+		checkpoint := c.logs.checkpoints[slot]
+		if checkpoint.Left == 0 {
+			dropUpTo[i] = ledger.StagedRef{Slot: slot, ID: checkpoint.StagedID}
+		} else {
+			// The checkpoint's batch is only partly written. A reference without an ID drops nothing.
+			dropUpTo[i] = ledger.StagedRef{Slot: slot}
 		}
 	}
-	logs, err = c.job.Ledger.ConfirmStagingLogs(ctx, written)
+
+	logs, err := c.job.Ledger.ConfirmStagingLogs(ctx, dropUpTo)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return slots, logs, nil
+	return pairWithSlots(slots, logs), nil
+}
+
+// clearIncidents ends the halt and clears the stored records of a mismatch (which the ledger calls a gap) and
+// of a failover. Call it once Redis and the database agree.
+func (c *Consumer) clearIncidents(ctx context.Context, control ledger.Control) error {
+	gapErr := c.job.Ledger.RecordGap(ctx, control, nil)
+	failoverErr := c.job.Ledger.EndFailover(ctx, control)
+	if err := errors.Join(gapErr, failoverErr); err != nil {
+		return err
+	}
+	c.halt.end()
+	return nil
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A Task asks the consumer for all entries that some Redis keys of a mapping currently hold. Its methods do no I/O.
+// A Task asks the consumer for all entries that some Redis keys of a mapping currently hold. Its methods do
+// no I/O.
 type Task struct {
 	Route             *route.Route
 	Keys              int           // how many Redis keys the task was given
@@ -22,7 +23,7 @@ type Task struct {
 
 	// The progress of the task.
 	keys       []string          // sorted
-	unread     source.ItemReader // the keys whose fields or members haven't been listed yet
+	unread     source.ItemReader // the keys whose fields or members haven't been read yet
 	picks      []ledger.Pick     // the keys, or their fields or members, that are ready to be consumed
 	remaining  map[string]int    // entries left to consume from each partly consumed list or stream
 	badKeys    []batch.Parking   // keys that can't be consumed
@@ -41,23 +42,39 @@ type Task struct {
 
 // NewTask returns the task for some keys of a mapping.
 func NewTask(r *route.Route, keys []string) *Task {
-	task := &Task{Route: r, Keys: len(keys), Done: make(chan struct{}), remaining: make(map[string]int)}
-	task.unread.Type = r.Mapper.Type
+	task := &Task{
+		Route:     r,
+		Keys:      len(keys),
+		Done:      make(chan struct{}),
+		unread:    source.ItemReader{Type: r.Mapper.Type},
+		remaining: make(map[string]int),
+	}
+
+	// SCAN can return a key twice.
 	slices.Sort(keys)
-	task.keys = slices.Compact(keys) // SCAN can return a key twice
+	task.keys = slices.Compact(keys)
 	for _, key := range task.keys {
-		switch bad := r.Mapper.CheckKey(key); {
-		case bad != nil:
-			task.ignore(key, bad)
-		case r.Mapper.IsEach && r.Mapper.Type != rows.List:
-			// Each field or member is a separate entry that is consumed by name, so the names must be read first. A list is
-			// simply consumed from one end.
-			task.unread.Keys = append(task.unread.Keys, key)
-		default:
-			task.picks = append(task.picks, ledger.Pick{Key: key})
-		}
+		task.queueKey(key)
 	}
 	return task
+}
+
+// queueKey adds a Redis key to the task's work, unless the mapping rejects it.
+func (task *Task) queueKey(key string) {
+	mapper := task.Route.Mapper
+	if bad := mapper.CheckKey(key); bad != nil {
+		task.ignore(key, bad)
+		return
+	}
+
+	// If each field or member is a separate entry, it is consumed by name, so the names must be read first.
+	// A list is simply consumed from one end.
+	isConsumedByName := mapper.IsEach && mapper.Type != rows.List
+	if isConsumedByName {
+		task.unread.Keys = append(task.unread.Keys, key)
+	} else {
+		task.picks = append(task.picks, ledger.Pick{Key: key})
+	}
 }
 
 // Withdraw cancels the task, leaving its unconsumed entries in Redis. It is safe for concurrent use.
@@ -67,7 +84,8 @@ func (task *Task) isDone() bool {
 	return len(task.picks) == 0 && len(task.unread.Keys) == 0 && !task.ChecksStagingLogs
 }
 
-// ignore counts a Redis key, field or member that doesn't match the mapping, and keeps the reason for the first one.
+// ignore counts a Redis key, field or member that doesn't match the mapping, and keeps the reason for the
+// first one.
 func (task *Task) ignore(key string, bad *rows.BadValue) {
 	task.Ignored++
 	if task.Ignored == 1 {
@@ -79,7 +97,8 @@ func (task *Task) ignore(key string, bad *rows.BadValue) {
 func (task *Task) report(key string, bad *rows.BadValue) {
 	task.Found++
 	if len(task.badKeys) < maxReportedKeys {
-		task.badKeys = append(task.badKeys, batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, "", bad))
+		wholeKey := batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, "", bad)
+		task.badKeys = append(task.badKeys, wholeKey)
 	}
 }
 

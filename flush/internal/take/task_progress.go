@@ -6,61 +6,88 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// advance removes the consumed entries from the picks.
-func (task *Task) advance(takes []*ledger.Take, results []ledger.TakeResult) {
+// A task is done when it has no picks left. A busy list or stream may never become empty, so a task doesn't
+// wait for that. It records the length that it first sees in Task.remaining, and drops the pick once that
+// many entries have been consumed. After each round of requests, advance updates the task that sent them, and
+// countDown then updates the remaining counts of all tasks.
+
+// advance removes the consumed entries from the picks. There is one result for each request.
+func (task *Task) advance(requests []*ledger.Take, results []ledger.TakeResult) {
 	var unfinished []ledger.Pick
-	sent := 0
+	finished := 0
 	for i, result := range results {
-		picks := takes[i].Picks
-		sent += len(picks)
-		task.Found += len(result.Items)
-		task.Idle += result.Idle
-		for _, bad := range result.Mismatches {
-			task.report(bad.Key, task.Route.Mapper.ExplainMismatch(bad.Reason))
-		}
-		for _, pick := range picks[:result.PicksDone] {
+		task.countResult(result)
+
+		// A request consumes its picks in order, so only the first of the rest can be partly consumed.
+		done := requests[i].Picks[:result.PicksDone]
+		rest := requests[i].Picks[result.PicksDone:]
+		for _, pick := range done {
 			delete(task.remaining, pick.Key)
 		}
-		// A request consumes its picks in order, so only the one after the completed picks can be partly consumed.
 		if result.ItemsLeft != 0 {
-			task.keepRemainder(&picks[result.PicksDone], result)
+			task.keepRemainder(&rest[0], result)
 		}
-		unfinished = append(unfinished, picks[result.PicksDone:]...)
+
+		finished += len(done)
+		unfinished = append(unfinished, rest...)
 	}
-	// Replace the picks that were sent with the unfinished ones, without moving the rest.
-	task.picks = task.picks[sent-len(unfinished):]
+
+	// The requests were built from the first picks. Replace those with the unfinished ones, without moving
+	// the others. For example, if A, B and C of [A B C D] were sent and only B finished, the slice shrinks to
+	// [B C D] and is then overwritten to give [A C D].
+	task.picks = task.picks[finished:]
 	copy(task.picks, unfinished)
 }
 
-// keepRemainder records what is left of a partly consumed pick. The length of a list or stream is recorded only once,
-// so that the task finishes no matter how fast new entries arrive.
+// countResult adds the outcome of one request to the task's results.
+func (task *Task) countResult(result ledger.TakeResult) {
+	task.Found += len(result.Items)
+	task.Idle += result.Idle
+	for _, bad := range result.Mismatches {
+		task.report(bad.Key, task.Route.Mapper.ExplainMismatch(bad.Reason))
+	}
+}
+
+// keepRemainder records what is left of a partly consumed pick.
 func (task *Task) keepRemainder(pick *ledger.Pick, result ledger.TakeResult) {
-	if listsNames := pick.Names != nil; listsNames {
-		pick.Names = pick.Names[len(pick.Names)-result.ItemsLeft:]
+	isPickedByName := pick.Names != nil
+	if isPickedByName {
+		consumed := len(pick.Names) - result.ItemsLeft
+		pick.Names = pick.Names[consumed:]
 		return
 	}
-	if task.remaining[pick.Key] == 0 {
-		consumed := countItems(result)[pick.Key] // countDown subtracts these again
+
+	// The key is a list or stream. Record its length before this request, because countDown is about to
+	// subtract what the request consumed.
+	isLengthKnown := task.remaining[pick.Key] != 0
+	if !isLengthKnown {
+		consumed := countItems(result)[pick.Key]
 		task.remaining[pick.Key] = consumed + result.ItemsLeft
 	}
 }
 
-// countDown subtracts consumed entries from the remaining counts of all tasks. Tasks that share a list or stream would
-// otherwise each consume its full length.
+// countDown subtracts consumed entries from the remaining counts of all tasks. Tasks that share a list or
+// stream would otherwise each consume its full length.
 func countDown(tasks []*Task, results []ledger.TakeResult) {
-	var counts map[string]int // computed on first use
+	if !slices.ContainsFunc(tasks, (*Task).isCountingDown) {
+		return
+	}
+	consumed := countItems(results...)
 	for _, task := range tasks {
 		for key := range task.remaining {
-			if counts == nil {
-				counts = countItems(results...)
-			}
-			task.remaining[key] -= counts[key]
+			task.remaining[key] -= consumed[key]
 			if task.remaining[key] <= 0 {
-				delete(task.remaining, key)
-				task.picks = slices.DeleteFunc(task.picks, func(pick ledger.Pick) bool { return pick.Key == key })
+				task.dropPick(key)
 			}
 		}
 	}
+}
+
+func (task *Task) isCountingDown() bool { return len(task.remaining) > 0 }
+
+func (task *Task) dropPick(key string) {
+	delete(task.remaining, key)
+	task.picks = slices.DeleteFunc(task.picks, func(pick ledger.Pick) bool { return pick.Key == key })
 }
 
 // countItems returns how many entries were consumed from each key.

@@ -4,8 +4,8 @@ import (
 	"slices"
 )
 
-// Scans and dirty keys submit tasks to an inbox. Before each batch, AcceptTasks moves them to the queue. runTasks then
-// gives each task one step in turn, so that a long list doesn't delay the other mappings.
+// Scans and dirty keys submit tasks to an inbox. Before each batch, AcceptTasks moves them to the queue.
+// runTasks then gives each task one step in turn, so that a long list doesn't delay the other mappings.
 
 // Submit adds a task to the inbox. It is safe for concurrent use.
 func (c *Consumer) Submit(task *Task) {
@@ -14,8 +14,8 @@ func (c *Consumer) Submit(task *Task) {
 	c.inbox = append(c.inbox, task)
 }
 
-// AcceptTasks moves submitted tasks to the queue. Call it before reading the control hash, so that a task runs after
-// all operator requests that preceded it.
+// AcceptTasks moves submitted tasks to the queue. Call it before reading the control hash, so that a task
+// runs after all operator requests that preceded it.
 func (c *Consumer) AcceptTasks() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -24,16 +24,23 @@ func (c *Consumer) AcceptTasks() {
 	c.tasks = slices.DeleteFunc(c.tasks, func(task *Task) bool { return task.isWithdrawn.Load() })
 }
 
-// nextTask returns the next runnable task in round-robin order, or nil. A task that a command is waiting for also gets
-// the turns of its mapping's other tasks.
+// nextTask returns the next runnable task in round-robin order, or nil. A task that a command is waiting for
+// also gets the turns of its mapping's other tasks.
 func (c *Consumer) nextTask() *Task {
 	i := slices.IndexFunc(c.tasks, c.isRunnable)
 	if i < 0 {
 		return nil
 	}
+
+	// Move the task whose turn it is to the back of the queue.
 	task := c.tasks[i]
 	c.tasks = slices.Delete(c.tasks, i, i+1)
 	c.tasks = append(c.tasks, task)
+	return c.preferAwaited(task)
+}
+
+// preferAwaited returns a task of the same mapping that a command is waiting for, or else task itself.
+func (c *Consumer) preferAwaited(task *Task) *Task {
 	if task.IsAwaited {
 		return task
 	}

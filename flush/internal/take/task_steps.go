@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
@@ -12,7 +14,9 @@ const maxTakeSteps = 32
 
 // runTasks consumes entries until the batch is full.
 func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
+	// The steps convert their entries in the background, and the batch is only complete once that is done.
 	defer c.conversions.Wait()
+
 	for range maxTakeSteps {
 		if !c.logs.isInSync || b.isFull() {
 			break
@@ -21,18 +25,19 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 		if task == nil {
 			break
 		}
+
 		b.taken.HasWork = true
 		err := c.stepTask(ctx, b, task)
-		if source.IsRefusal(err) { // retrying won't fix a reply such as NOPERM, but other mappings may still work
-			c.logs.markOutOfSync()
-			c.pauseMapping(b, task.Route, fmt.Errorf("%w; take needs the commands %s", err, listCommands(task.Route.Mapper)))
+		if source.IsRefusal(err) {
+			c.pauseAfterRefusal(b, task.Route, err)
 			return nil
 		}
 		if err != nil {
 			return err
 		}
+
 		if task.isDone() && c.logs.isInSync && !c.isPaused(task.Route) {
-			c.finishTask(b, task)
+			c.completeOnAck(b, task)
 		}
 	}
 	return nil
@@ -40,60 +45,91 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 
 // stepTask advances a task by one round of requests.
 func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) error {
-	r := task.Route
-	ready, err := c.ensureReady(ctx, b, r)
+	ready, err := c.ensureReady(ctx, b, task.Route)
 	if err != nil {
 		return err
 	}
 	if !ready {
 		return nil
 	}
-	if task.ChecksStagingLogs {
-		c.logs.markOutOfSync() // so that the next batch reloads the checkpoints too
-		if err := c.openAllChangedSlots(ctx); err != nil {
-			return err
-		}
-		task.ChecksStagingLogs = false
-		return nil
-	}
-	if !c.admitTask(ctx, task) { // the mapping is new or edited, and the worker must review it first
-		return nil
-	}
 
-	if err := c.preparePicks(ctx, task, b.Size); err != nil {
+	if task.ChecksStagingLogs {
+		return c.lookForLeftovers(ctx, task)
+	}
+	if !c.admitTask(ctx, task) {
+		// The mapping is new or edited, and the worker must review it first.
+		return nil
+	}
+	return c.consumeNext(ctx, b, task)
+}
+
+// lookForLeftovers is the first step of a task with ChecksStagingLogs. It opens the hash slots that have
+// leftovers, and makes the next batch synchronize, which also reloads the checkpoints.
+func (c *Consumer) lookForLeftovers(ctx context.Context, task *Task) error {
+	c.logs.markOutOfSync()
+	if err := c.openAllChangedSlots(ctx); err != nil {
 		return err
 	}
+	task.ChecksStagingLogs = false
+	return nil
+}
+
+// consumeNext stages a task's next entries, and adds them to b.
+func (c *Consumer) consumeNext(ctx context.Context, b *batchBuilder, task *Task) error {
+	task.groupBySlot(c.job.Redis.SlotOf)
+	if err := c.refillPicks(ctx, task, b.Size); err != nil {
+		return err
+	}
+
 	defer c.reportBadKeys(b, task)
 	if err := c.stagePicks(ctx, b, task); err != nil {
 		return err
 	}
+	c.recordFirstMatch(ctx, b.Control, task)
+	return nil
+}
 
-	// Record that the patterns have matched, so that finding no keys later isn't mistaken for a wrong pattern.
-	hasMatched := task.Found > 0 || task.Idle > 0 // an idle key matches but has nothing to consume, like a counter at 0
-	if hasMatched && !b.Control.HasMatched(r.Name, r.Patterns) {
-		_ = c.job.Ledger.RecordMatch(ctx, r.Name, r.Patterns) // on failure, the next step tries again
+// refillPicks reads the names of more fields or members if a task has run out of picks.
+func (c *Consumer) refillPicks(ctx context.Context, task *Task, maxItems int) error {
+	if len(task.picks) > 0 || len(task.unread.Keys) == 0 {
+		return nil
+	}
+
+	task.unread.Pages.MaxItems = maxItems
+	pages, err := task.unread.NextPages(ctx, c.job.Redis)
+	if err != nil {
+		return err
+	}
+	for i := range pages {
+		task.pickNames(&pages[i])
 	}
 	return nil
 }
 
-// preparePicks sorts a task's keys by hash slot. Picks are the keys and names that are ready to be consumed. If none
-// are left, it lists more fields or members.
-func (c *Consumer) preparePicks(ctx context.Context, task *Task, maxItems int) error {
-	task.groupBySlot(c.job.Redis.SlotOf)
-	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {
-		task.unread.Pages.MaxItems = maxItems
-		pages, err := task.unread.NextPages(ctx, c.job.Redis)
-		if err != nil {
-			return err
-		}
-		task.pickNames(pages)
+// recordFirstMatch records that a mapping's patterns have matched something. Consuming removes Redis keys, so
+// without the record, finding none later could be mistaken for a wrong pattern.
+func (c *Consumer) recordFirstMatch(ctx context.Context, control ledger.Control, task *Task) {
+	r := task.Route
+
+	// An idle key matches but has nothing to consume, like a counter at 0.
+	hasMatched := task.Found > 0 || task.Idle > 0
+	if hasMatched && !control.HasMatched(r.Name, r.Patterns) {
+		// If this fails, the next step tries again.
+		_ = c.job.Ledger.RecordMatch(ctx, r.Name, r.Patterns)
 	}
-	return nil
 }
 
-// finishTask records that the batch has a task's last entries, so that Ack completes the task. If the task has
-// consumed Redis keys that were parked earlier, the batch also unparks them.
-func (c *Consumer) finishTask(b *batchBuilder, task *Task) {
+// pauseAfterRefusal pauses a mapping whose command Redis has refused. Retrying won't fix a reply such as
+// NOPERM, but other mappings may still work.
+func (c *Consumer) pauseAfterRefusal(b *batchBuilder, r *route.Route, refusal error) {
+	c.logs.markOutOfSync()
+	fault := fmt.Errorf("%w; take needs the commands %s", refusal, requiredCommands(r.Mapper))
+	c.pauseMapping(b, r, fault)
+}
+
+// completeOnAck records that the batch has a task's last entries, so that Ack completes the task. If the task
+// has consumed Redis keys that were parked earlier, the batch also unparks them.
+func (c *Consumer) completeOnAck(b *batchBuilder, task *Task) {
 	task.isInBatch = true
 	b.taken.finished = append(b.taken.finished, task)
 	c.resolveReports(b, task)
