@@ -1,7 +1,10 @@
 package rows
 
 import (
+	"encoding/json"
 	"strconv"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -91,4 +94,30 @@ func endOfValue(s string) int {
 		}
 	}
 	return len(s)
+}
+
+// checkJSON returns why a text is not JSON. The contents of a string are checked by the column that receives it.
+func checkJSON(text string) error {
+	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{SyntaxOnly: true})
+	return err
+}
+
+func isJSON(text string) bool { return checkJSON(text) == nil }
+
+// isStorableJSON reports whether a json column accepts a text.
+func isStorableJSON(text string) bool {
+	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{})
+	return err == nil
+}
+
+// quoteJSON encodes a name or value as a JSON string.
+func quoteJSON(name string) string {
+	if !utf8.ValidString(name) { // the encoder would hide the invalid bytes from the column that checks them
+		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(name) + `"`
+	}
+	var quoted strings.Builder
+	encoder := json.NewEncoder(&quoted)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(name) // a string can always be encoded
+	return strings.TrimSuffix(quoted.String(), "\n")
 }

@@ -1,8 +1,11 @@
 package rows
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // A Shape describes one kind of source, such as a hash or a JSON string: its Redis type, and the fields that it offers
@@ -93,3 +96,26 @@ func (l *Layout) Kind() string {
 
 // expandsArray reports whether an item produces one row per element of the JSON array or map at Path.
 func (l *Layout) expandsArray() bool { return l.Path != "" }
+
+// hasFields reports whether the items have fields or JSON members that the application names.
+func (l *Layout) hasFields() bool { return l.IsJSON || l.Kind() == Hash || l.Kind() == Stream }
+
+// patterns returns the key, name and value patterns, indexed by fromKeyPart, fromNamePart and fromValuePart. An unset
+// name or value pattern is returned as an empty one.
+func (l *Layout) patterns() []*Pattern {
+	return []*Pattern{l.Keys, cmp.Or(l.Name, &Pattern{}), cmp.Or(l.Value, &Pattern{})}
+}
+
+// checkParts returns an error if two patterns use the same part name.
+func (l *Layout) checkParts() error {
+	var seen []string
+	for _, p := range append(l.patterns(), cmp.Or(l.ElementName, &Pattern{})) {
+		for _, part := range p.Parts {
+			if slices.Contains(seen, part) {
+				return setting.Named("each").Errorf("two patterns have a part {%s}: rename one of them", part)
+			}
+			seen = append(seen, part)
+		}
+	}
+	return nil
+}

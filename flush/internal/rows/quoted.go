@@ -1,10 +1,8 @@
 package rows
 
 import (
-	"encoding/json"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -68,20 +66,6 @@ func looksLikeInteger(text string) bool {
 	return len(text) <= maxIntegerLen && strings.Trim(text, "-0123456789") == ""
 }
 
-// checkJSON returns why a text is not JSON. The contents of a string are checked by the column that receives it.
-func checkJSON(text string) error {
-	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{SyntaxOnly: true})
-	return err
-}
-
-func isJSON(text string) bool { return checkJSON(text) == nil }
-
-// isStorableJSON reports whether a json column accepts a text.
-func isStorableJSON(text string) bool {
-	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{})
-	return err == nil
-}
-
 // readJSON returns text as standard JSON, or an error if it is invalid. Unless q is Verbatim, it accepts and removes
 // Fastjson's extensions.
 func (q Quoting) readJSON(text string) (string, error) {
@@ -93,50 +77,6 @@ func (q Quoting) readJSON(text string) (string, error) {
 		return text, checkJSON(text) // the error must describe the text that Redis has
 	}
 	return standard, nil
-}
-
-// removeJavaTypes removes what Fastjson adds to JSON: the letter in 5L, and the word in Set[5]. It leaves valid
-// JSON unchanged.
-func removeJavaTypes(text string) string {
-	var standard strings.Builder
-	copied := 0 // text[:copied] has been written to standard, without the Java types
-	for i := 0; i < len(text); i++ {
-		skip := 0
-		switch text[i] {
-		case '"':
-			i += endOfString(text[i:]) - 1
-		case 'L', 'D', 'F', 'S', 'B', 'T': // a number suffix, or the first letter of Set or TreeSet
-			skip = javaTypeLength(text, i)
-		}
-		if skip > 0 {
-			standard.WriteString(text[copied:i])
-			copied = i + skip
-			i += skip - 1
-		}
-	}
-	if copied == 0 {
-		return text
-	}
-	return standard.String() + text[copied:]
-}
-
-// javaTypeLength returns the length of the collection name or number suffix that starts with the letter text[i], or 0.
-func javaTypeLength(text string, i int) int {
-	rest := text[i:]
-	switch {
-	case strings.HasPrefix(rest, "Set["), strings.HasPrefix(rest, "TreeSet["):
-		return strings.IndexByte(rest, '[')
-	case rest[0] != 'T' && isNumberSuffix(text, i): // T can only start TreeSet
-		return 1
-	}
-	return 0
-}
-
-// isNumberSuffix reports whether text[i] follows a digit and is the last byte of its value.
-func isNumberSuffix(text string, i int) bool {
-	followsDigit := i > 0 && text[i-1] >= '0' && text[i-1] <= '9'
-	letterAndNext := text[i:min(i+2, len(text))]
-	return followsDigit && endOfValue(letterAndNext) == 1
 }
 
 // openString decodes a JSON string that contains an object or array. It returns any other valid JSON unchanged.
@@ -190,16 +130,4 @@ func isJavaClassName(quoted string) bool {
 	}
 	initial := quoted[lastDot+1]
 	return 'A' <= initial && initial <= 'Z' && !strings.ContainsAny(quoted, " /:@-")
-}
-
-// quoteJSON encodes a name or value as a JSON string.
-func quoteJSON(name string) string {
-	if !utf8.ValidString(name) { // the encoder would hide the invalid bytes from the column that checks them
-		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(name) + `"`
-	}
-	var quoted strings.Builder
-	encoder := json.NewEncoder(&quoted)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(name) // a string can always be encoded
-	return strings.TrimSuffix(quoted.String(), "\n")
 }
