@@ -13,7 +13,7 @@ type BadValue struct {
 	IsWarning bool
 
 	// If a column rejected an item's name or a pattern part, these hold that column and that text.
-	// mayBeReformattedID uses them to decide whether the item may already have a stored row.
+	// isKnownToHaveNoRow uses them to decide whether the item may already have a stored row.
 	column *Column
 	text   string
 }

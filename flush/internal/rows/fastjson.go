@@ -2,46 +2,69 @@ package rows
 
 import "strings"
 
-// removeJavaTypes removes what Fastjson adds to JSON: the letter in 5L, and the word in Set[5]. It leaves valid
-// JSON unchanged.
+// removeJavaTypes converts the output of Fastjson, a Java serializer, to standard JSON. Fastjson marks the types of
+// numbers and sets, so {"ids":Set[5L]} becomes {"ids":[5]}. Valid JSON is returned unchanged, without being copied.
 func removeJavaTypes(text string) string {
-	var standard strings.Builder
-	copied := 0 // text[:copied] has been written to standard, without the Java types
-	for i := 0; i < len(text); i++ {
-		skip := 0
-		switch text[i] {
-		case '"':
-			i += endOfString(text[i:]) - 1
-		case 'L', 'D', 'F', 'S', 'B', 'T': // a number suffix, or the first letter of Set or TreeSet
-			skip = javaTypeLength(text, i)
-		}
-		if skip > 0 {
-			standard.WriteString(text[copied:i])
-			copied = i + skip
-			i += skip - 1
-		}
-	}
-	if copied == 0 {
+	marker, found := findJavaType(text, 0)
+	if !found {
 		return text
 	}
-	return standard.String() + text[copied:]
-}
 
-// javaTypeLength returns the length of the collection name or number suffix that starts with the letter text[i], or 0.
-func javaTypeLength(text string, i int) int {
-	rest := text[i:]
-	switch {
-	case strings.HasPrefix(rest, "Set["), strings.HasPrefix(rest, "TreeSet["):
-		return strings.IndexByte(rest, '[')
-	case rest[0] != 'T' && isNumberSuffix(text, i): // T can only start TreeSet
-		return 1
+	var standard strings.Builder
+	offset := 0
+	for found {
+		standard.WriteString(text[offset:marker.start])
+		offset = marker.end
+		marker, found = findJavaType(text, offset)
 	}
-	return 0
+	return standard.String() + text[offset:]
 }
 
-// isNumberSuffix reports whether text[i] follows a digit and is the last byte of its value.
+// A javaTypeMarker is the range text[start:end] of a marker, such as "Set" or "L".
+type javaTypeMarker struct{ start, end int }
+
+// findJavaType returns the first type marker at or after the offset from.
+func findJavaType(text string, from int) (javaTypeMarker, bool) {
+	for i := from; i < len(text); i++ {
+		if text[i] == '"' {
+			// Jump to the closing quote, because the contents of a string are data.
+			i += endOfString(text[i:]) - 1
+			continue
+		}
+
+		// Every marker starts with a capital letter.
+		if text[i] < 'A' || text[i] > 'Z' {
+			continue
+		}
+		switch {
+		case strings.HasPrefix(text[i:], "Set["):
+			return javaTypeMarker{start: i, end: i + len("Set")}, true
+		case strings.HasPrefix(text[i:], "TreeSet["):
+			return javaTypeMarker{start: i, end: i + len("TreeSet")}, true
+		case isNumberSuffix(text, i):
+			return javaTypeMarker{start: i, end: i + 1}, true
+		}
+	}
+	return javaTypeMarker{}, false
+}
+
+// isNumberSuffix reports whether text[i] is a type letter at the end of a number.
 func isNumberSuffix(text string, i int) bool {
 	followsDigit := i > 0 && text[i-1] >= '0' && text[i-1] <= '9'
-	letterAndNext := text[i:min(i+2, len(text))]
-	return followsDigit && endOfValue(letterAndNext) == 1
+	if !followsDigit || !isJavaTypeLetter(text[i]) {
+		return false
+	}
+
+	const valueDelimiters = ",]} \t\r\n"
+	rest := text[i+1:]
+	return rest == "" || strings.ContainsAny(rest[:1], valueDelimiters)
+}
+
+// isJavaTypeLetter reports whether b is Fastjson's suffix for a long, double, float, short or byte.
+func isJavaTypeLetter(b byte) bool {
+	switch b {
+	case 'L', 'D', 'F', 'S', 'B':
+		return true
+	}
+	return false
 }

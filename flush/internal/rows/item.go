@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"cmp"
 	"strconv"
 	"strings"
 
@@ -14,14 +13,17 @@ const Field = "field"
 // An Item is the data that produces one row: a whole string or hash, one hash field, or one element of another type.
 // It is self-contained, so it can be converted after its Redis key is gone.
 type Item struct {
-	Kind   string
-	Key    string
+	Kind   string   // Field, or a Redis type such as Hash
+	Key    string   // the Redis key
 	Name   string   // field name, member, list index or stream entry ID
 	Value  string   // value of a string, field or list element, or a score
 	Fields []string // alternating names and values of a hash or stream entry
 
-	read    *Value   // replaces Fields for a hash from which only Mapper.Fields were read
-	element *element // set if the item is an element within another item's JSON
+	// read is set instead of Fields if only the mapped fields of a hash (Mapper.Fields) were read.
+	read *Value
+
+	// element is set if the item is an element of an array or map in another item's JSON.
+	element *element
 }
 
 // payload returns the text to which a value pattern or JSON path applies: the member of a set or sorted set, and
@@ -36,7 +38,8 @@ func (it *Item) payload() string {
 // isArrayElement reports whether the item is an element of the array or map at Layout.Path.
 func (it *Item) isArrayElement() bool { return it.element != nil }
 
-// AppendItems appends the items of one key. texts are its values, its members, or pairs of a name and a value.
+// AppendItems appends the items of one Redis key. texts is its data as a flat list. For example, the sorted set
+// ["ann", "12", "bob", "7"] has two items, each with a member and a score.
 func AppendItems(items []Item, kind, key string, texts []string) []Item {
 	for len(texts) > 0 {
 		it := Item{Kind: kind, Key: key}
@@ -49,42 +52,53 @@ func AppendItems(items []Item, kind, key string, texts []string) []Item {
 // fill populates the item from the start of texts, and returns the remainder.
 // A whole hash uses all texts, a hash field or sorted set member uses two, and any other item uses one.
 func (it *Item) fill(texts []string) (rest []string) {
-	switch {
-	case it.Kind == Hash:
+	switch it.Kind {
+	case Hash:
 		it.Fields = texts
 		return nil
-	case it.Kind == Set:
+	case Set:
 		it.Name = texts[0]
-	case it.Kind == Stream:
-		it.fillEntry(texts[0])
-	case (it.Kind == Field || it.Kind == SortedSet) && len(texts) > 1:
-		it.Name = texts[0]
-		it.Value = texts[1]
-		return texts[2:]
-	default:
-		it.Value = texts[0]
+		return texts[1:]
+	case Stream:
+		it.decodeStagedEntry(texts[0])
+		return texts[1:]
+	case Field, SortedSet:
+		if len(texts) >= 2 {
+			it.Name = texts[0]
+			it.Value = texts[1]
+			return texts[2:]
+		}
 	}
+
+	it.Value = texts[0]
 	return texts[1:]
 }
 
-// fillEntry decodes a stream entry from a staged batch: its ID and then its fields, each as "<length>:<text>". A worker
-// that can't consume streams parks entries in this encoding. Malformed input is kept in Value.
-func (it *Item) fillEntry(text string) {
-	var texts []string
-	for rest := text; ; {
-		next, after, ok := cutLengthPrefixed(rest)
-		if !ok {
-			it.Value = text
-			return
-		}
-		texts = append(texts, next)
-		if after == "" {
-			break
-		}
-		rest = after
+// decodeStagedEntry populates the item from a stream entry in a staged batch. The entry's ID, field names and values
+// are each encoded as "<length>:<text>", so "3:1-04:name3:Ann" is the entry 1-0 with the name Ann.
+// Malformed input is kept in Value.
+func (it *Item) decodeStagedEntry(encoded string) {
+	texts, ok := splitLengthPrefixed(encoded)
+	if !ok {
+		it.Value = encoded
+		return
 	}
 	it.Name = texts[0]
 	it.Fields = texts[1:]
+}
+
+// splitLengthPrefixed decodes a sequence of one or more "<length>:<text>".
+func splitLengthPrefixed(s string) ([]string, bool) {
+	var texts []string
+	for s != "" {
+		text, rest, ok := cutLengthPrefixed(s)
+		if !ok {
+			return nil, false
+		}
+		texts = append(texts, text)
+		s = rest
+	}
+	return texts, len(texts) > 0
 }
 
 // cutLengthPrefixed decodes the "<length>:<text>" at the start of s.
@@ -100,30 +114,41 @@ func cutLengthPrefixed(s string) (text, rest string, ok bool) {
 	return after[:size], after[size:], true
 }
 
-// Text encodes the item's data as one string. For a hash or stream entry, that is its quoted names and values, such as
-// `"name" "Ann" "score" "12"`. For other items, it is Value.
+// Text encodes the item's data as one string, so that it can be parked. For a hash or stream entry, that is its quoted
+// names and values, such as `"name" "Ann" "score" "12"`. For other items, it is Value.
 func (it *Item) Text() string {
-	return cmp.Or(strings.Join(lists.Map(it.Fields, strconv.Quote), " "), it.Value)
+	if len(it.Fields) == 0 {
+		return it.Value
+	}
+	quoted := lists.Map(it.Fields, strconv.Quote)
+	return strings.Join(quoted, " ")
 }
 
-// SetText restores the item's data from the result of Text. Kind must already be set.
+// SetText restores the item's data from the result of Text. Kind and Name must already be set.
 func (it *Item) SetText(text string) {
-	isUndecodedEntry := it.Kind == Stream && it.Name == "" // parked in the encoding of a staged batch
-	if isUndecodedEntry {
-		it.fillEntry(text)
-		return
-	}
-	if it.Kind != Hash && it.Kind != Stream {
+	switch {
+	case it.Kind == Stream && it.Name == "":
+		// A worker that can't consume streams parks their entries without decoding them, so the ID is still in text.
+		it.decodeStagedEntry(text)
+	case it.Kind == Stream, it.Kind == Hash:
+		it.decodeQuotedFields(text)
+	default:
 		it.Value = text
-		return
 	}
-	for rest := text; rest != ""; {
+}
+
+// decodeQuotedFields populates Fields from a text such as `"name" "Ann"`. An operator can edit a parked item, so the
+// text may be malformed. It is then kept in Value, and the item is parked again unchanged.
+func (it *Item) decodeQuotedFields(text string) {
+	rest := text
+	for rest != "" {
 		quoted, err := strconv.QuotedPrefix(rest)
-		if err != nil { // an operator has edited the text; the item is parked again as it is
+		if err != nil {
 			it.Value = text
 			it.Fields = nil
 			return
 		}
+
 		nameOrValue, _ := strconv.Unquote(quoted) // QuotedPrefix has validated it
 		it.Fields = append(it.Fields, nameOrValue)
 		rest = strings.TrimLeft(rest[len(quoted):], " ")

@@ -1,18 +1,19 @@
 package rows
 
-import (
-	"slices"
-)
+import "slices"
 
-// An ItemCache remembers the last written or parked value of up to two million items. An evicted item is simply treated
-// as changed, and written again. Each item is stored as a 64-bit stamp, built from [Item.Hashes]:
+// An ItemCache remembers the last written or parked value of up to two million items, so that a change to one
+// field of a large hash doesn't rewrite the rows of all its fields. An evicted item is treated as changed, and
+// written again.
+//
+// Each item is stored as a 64-bit stamp, built from [Item.Hashes]:
 //
 //	bits 44-63  from the identity hash, to find the item within its bucket
 //	bits 1-43   from the content hash plus the Redis key's salt, to detect a changed value
 //	bit 0       parkedBit
 type ItemCache struct {
-	buckets [][]uint64   // the stamps, grouped by the low bits of the identity hash
-	salts   [1024]uint64 // indexed by a hash of the Redis key; see ForgetKey
+	buckets []stampBucket // the stamps, grouped by the low bits of the identity hash
+	salts   [1024]uint64  // indexed by a hash of the Redis key; see ForgetKey
 }
 
 // A Memory is what an ItemCache knows about the present value of an item.
@@ -20,7 +21,7 @@ type Memory int
 
 // The results of ItemCache.Recall.
 const (
-	IsNew Memory = iota
+	IsNew Memory = iota // the item is unknown, or its value has changed
 	WasWritten
 	WasParked
 )
@@ -28,50 +29,52 @@ const (
 const (
 	cacheBuckets   = 1 << 16
 	maxBucketItems = 32
-	contentMask    = 1<<44 - 1 // the bits of a stamp below its identity, including parkedBit
-	parkedBit      = 1
-	saltStep       = parkedBit << 1 // the lowest content bit of a stamp
+)
+
+// The bits of a stamp.
+const (
+	parkedBit    = 1
+	contentMask  = (1<<44 - 1) &^ parkedBit
+	identityMask = ^uint64(contentMask | parkedBit)
+
+	// saltStep is the lowest bit of contentMask, so adding it to a salt always changes a stamp.
+	saltStep = parkedBit << 1
 )
 
 // Recall reports whether the item's current value was written or parked. If the value has changed, the old one is
 // evicted, because the upcoming write may commit without being acknowledged.
 func (c *ItemCache) Recall(it *Item) Memory {
-	bucket, i, stamp := c.find(it)
-	if i < 0 {
+	bucket, stamp := c.locate(it)
+	i, found := bucket.findItem(stamp)
+	if !found {
 		return IsNew
 	}
+
 	switch (*bucket)[i] {
 	case stamp:
 		return WasWritten
 	case stamp | parkedBit:
 		return WasParked
+	default:
+		bucket.remove(i)
+		return IsNew
 	}
-	*bucket = slices.Delete(*bucket, i, i+1)
-	return IsNew
 }
 
-// Remember notes that an item is written or parked.
+// Remember records that the item's current value was written or parked.
 func (c *ItemCache) Remember(it *Item, isParked bool) {
-	bucket, i, stamp := c.find(it)
+	bucket, stamp := c.locate(it)
 	if isParked {
 		stamp |= parkedBit
 	}
-	switch {
-	case i >= 0:
-		(*bucket)[i] = stamp
-	case len(*bucket) < maxBucketItems:
-		*bucket = append(*bucket, stamp)
-	default:
-		// The bucket is full. The content hash, which starts above parkedBit, picks a pseudorandom victim.
-		evicted := (stamp >> 1) % maxBucketItems
-		(*bucket)[evicted] = stamp
-	}
+	bucket.put(stamp)
 }
 
 // Forget evicts an item.
 func (c *ItemCache) Forget(it *Item) {
-	if bucket, i, _ := c.find(it); i >= 0 {
-		*bucket = slices.Delete(*bucket, i, i+1)
+	bucket, stamp := c.locate(it)
+	if i, found := bucket.findItem(stamp); found {
+		bucket.remove(i)
 	}
 }
 
@@ -81,18 +84,49 @@ func (c *ItemCache) ForgetKey(key string) { *c.saltOf(key) += saltStep }
 // saltOf returns the number that is added to the content hashes of a Redis key's items. Changing it makes them all look
 // changed, without having to find them.
 func (c *ItemCache) saltOf(key string) *uint64 {
-	return &c.salts[hashText(0, key)%uint64(len(c.salts))]
+	i := hashText(0, key) % uint64(len(c.salts))
+	return &c.salts[i]
 }
 
-// find returns the item's bucket, its index in that bucket or -1, and the stamp for its current value.
-func (c *ItemCache) find(it *Item) (bucket *[]uint64, index int, stamp uint64) {
+// locate returns the item's bucket, and the stamp for its current value. It allocates the buckets on first use.
+func (c *ItemCache) locate(it *Item) (bucket *stampBucket, stamp uint64) {
 	if c.buckets == nil {
-		c.buckets = make([][]uint64, cacheBuckets)
+		c.buckets = make([]stampBucket, cacheBuckets)
 	}
+
 	identity, content := it.Hashes()
-	bucket = &c.buckets[identity%cacheBuckets]
-	identityBits := identity &^ contentMask
-	contentBits := (content + *c.saltOf(it.Key)) & contentMask &^ parkedBit
-	index = slices.IndexFunc(*bucket, func(other uint64) bool { return other&^contentMask == identityBits })
-	return bucket, index, identityBits | contentBits
+	salted := content + *c.saltOf(it.Key)
+	stamp = (identity & identityMask) | (salted & contentMask)
+	return &c.buckets[identity%cacheBuckets], stamp
 }
+
+// A stampBucket holds the stamps of up to maxBucketItems items.
+type stampBucket []uint64
+
+// findItem returns the index of the stored stamp that belongs to the same item as stamp.
+func (b *stampBucket) findItem(stamp uint64) (index int, found bool) {
+	for i, stored := range *b {
+		if stored&identityMask == stamp&identityMask {
+			return i, true
+		}
+	}
+	return 0, false
+}
+
+// put stores an item's stamp, replacing its previous one.
+func (b *stampBucket) put(stamp uint64) {
+	if i, found := b.findItem(stamp); found {
+		(*b)[i] = stamp
+		return
+	}
+	if len(*b) < maxBucketItems {
+		*b = append(*b, stamp)
+		return
+	}
+
+	// The bucket is full. The content hash, which starts above parkedBit, picks a pseudorandom item to evict.
+	evicted := (stamp >> 1) % maxBucketItems
+	(*b)[evicted] = stamp
+}
+
+func (b *stampBucket) remove(i int) { *b = slices.Delete(*b, i, i+1) }

@@ -15,7 +15,7 @@ func TestItemCache(t *testing.T) {
 	if c.Recall(two) != IsNew || c.Recall(one) != IsNew {
 		t.Error("it misses a value that returns after a write without an answer")
 	}
-	bucket, _, _ := c.find(one)
+	bucket, _ := c.locate(one)
 	*bucket = make([]uint64, maxBucketItems)
 	c.Remember(one, true)
 	if c.Recall(one) != WasParked || len(*bucket) != maxBucketItems {

@@ -1,35 +1,51 @@
 package rows
 
-// SetText overwrites the data that column i reads from a consumed item, if that is a whole value, score or field.
-func (m *Mapper) SetText(it *Item, i int, text string) {
-	switch c := &m.columns[i]; {
-	case c.origin == fromScore, c.origin == fromPayload && it.Kind != SortedSet: // a sorted set's payload is in it.Name
+// SetText overwrites the data that a column reads from a consumed item, if that is a whole value, score or hash field.
+// For any other column, it does nothing.
+func (m *Mapper) SetText(it *Item, column int, text string) {
+	c := &m.columns[column]
+	switch c.origin {
+	case fromScore:
 		it.Value = text
-	case c.origin == fromField && it.Kind == Hash:
-		if n := m.findField(it, c); n >= 0 {
-			it.Fields[n+1] = text
-		} else {
-			it.Fields = append(it.Fields, c.Field, text)
+	case fromPayload:
+		// In a sorted set, Value holds the score instead of the payload.
+		if it.Kind != SortedSet {
+			it.Value = text
+		}
+	case fromField:
+		if it.Kind == Hash {
+			m.setHashField(it, c.Field, text)
 		}
 	}
 }
 
-// CopyText copies the data that column i reads from one consumed item to another.
-func (m *Mapper) CopyText(dst, src *Item, i int) {
+// CopyText copies the data that a column reads from one consumed item to another.
+func (m *Mapper) CopyText(dst, src *Item, column int) {
 	if src.Kind != Hash {
-		m.SetText(dst, i, src.Value)
-	} else if n := m.findField(src, &m.columns[i]); n >= 0 {
-		m.SetText(dst, i, src.Fields[n+1])
+		m.SetText(dst, column, src.Value)
+		return
+	}
+	if i, found := m.indexOfFieldValue(src, m.columns[column].Field); found {
+		m.SetText(dst, column, src.Fields[i])
 	}
 }
 
-// findField returns the index of the column's field name in it.Fields, or -1. Names and values alternate, so the
-// value is at the next index.
-func (m *Mapper) findField(it *Item, c *resolvedColumn) int {
-	for n := 0; n+1 < len(it.Fields); n += 2 {
-		if it.Fields[n] == c.Field || (m.quoting == Quoted && it.Fields[n] == quoteJSON(c.Field)) {
-			return n
+// setHashField overwrites a field of the item, or adds it.
+func (m *Mapper) setHashField(it *Item, field, text string) {
+	if i, found := m.indexOfFieldValue(it, field); found {
+		it.Fields[i] = text
+		return
+	}
+	it.Fields = append(it.Fields, field, text)
+}
+
+// indexOfFieldValue returns the index of a field's value in it.Fields, where names and values alternate.
+func (m *Mapper) indexOfFieldValue(it *Item, field string) (index int, found bool) {
+	for i := 0; i+1 < len(it.Fields); i += 2 {
+		name := it.Fields[i]
+		if name == field || (m.quoting == Quoted && name == quoteJSON(field)) {
+			return i + 1, true
 		}
 	}
-	return -1
+	return 0, false
 }

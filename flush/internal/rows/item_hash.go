@@ -8,10 +8,13 @@ const (
 	goldenRatio    = 0x9e3779b97f4a7c15 // the multiplier of Fibonacci hashing
 )
 
-// Hashes returns a hash of the item's key and name, and one that also covers its value. Both are stable across processes.
+// Hashes returns two hashes that are stable across processes. identity covers the item's Redis key and name, and
+// content also covers its value.
 func (it *Item) Hashes() (identity, content uint64) {
-	identity = hashText(hashText(fnvOffsetBasis, it.Key), it.Name)
-	return identity, hashText(identity, it.Value)
+	keyHash := hashText(fnvOffsetBasis, it.Key)
+	identity = hashText(keyHash, it.Name)
+	content = hashText(identity, it.Value)
+	return identity, content
 }
 
 // hashText adds text to the FNV-1a hash sum. It then mixes the bits further, because ItemDigest adds hashes together,

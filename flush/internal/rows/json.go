@@ -9,10 +9,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A memberReader iterates over the members of a JSON object or the elements of an array. The JSON must be valid.
+// A memberReader iterates over the members of a JSON object or the elements of an array. The JSON must be valid,
+// because the reader doesn't check its syntax:
+//
+//	for member := readMembers(`{"id": 7, "tags": ["a"]}`); member.next(); {
+//		fmt.Println(member.name, member.value) // prints id 7, then tags ["a"]
+//	}
 type memberReader struct {
-	name, value string // of the current member; an element has its index as its name
-	isObject    bool
+	name     string // the current member's decoded name, or its index in an array
+	value    string // the current member's raw JSON
+	isObject bool
 
 	rest      string // begins with the bracket or comma before the next member
 	nextIndex int    // in an array, the index of the next element
@@ -20,7 +26,8 @@ type memberReader struct {
 
 // readMembers returns a reader for the object or array in raw. For any other JSON value, the reader is empty.
 func readMembers(raw string) memberReader {
-	if raw = skipSpace(raw); !isContainer(raw) {
+	raw = skipSpace(raw)
+	if !isContainer(raw) {
 		return memberReader{}
 	}
 	return memberReader{rest: raw, isObject: raw[0] == '{'}
@@ -28,28 +35,40 @@ func readMembers(raw string) memberReader {
 
 // next advances to the next member, and reports whether there is one.
 func (r *memberReader) next() bool {
-	if r.rest == "" || r.rest[0] == '}' || r.rest[0] == ']' {
+	if r.rest == "" || isClosingBracket(r.rest[0]) {
 		return false
 	}
+
+	// Skip the opening bracket or the comma. A closing bracket can only follow in {} or [].
 	rest := skipSpace(r.rest[1:])
-	switch {
-	case rest[0] == '}' || rest[0] == ']': // the object or array is empty
+	if isClosingBracket(rest[0]) {
 		return false
-	case r.isObject:
-		end := endOfString(rest)
-		r.name = value.UnquoteJSON(rest[:end])
-		rest = skipSpace(rest[end:])
-		rest = skipSpace(rest[len(":"):])
-	default:
+	}
+
+	if r.isObject {
+		r.name, rest = cutMemberName(rest)
+	} else {
 		r.name = strconv.Itoa(r.nextIndex)
 		r.nextIndex++
 	}
+
 	end := endOfValue(rest)
 	r.value = rest[:end]
 	r.rest = skipSpace(rest[end:])
 	return true
 }
 
+// cutMemberName decodes the `"name":` at the start of s. rest begins with the member's value.
+func cutMemberName(s string) (name, rest string) {
+	end := endOfString(s)
+	name = value.UnquoteJSON(s[:end])
+	fromColon := skipSpace(s[end:])
+	return name, skipSpace(fromColon[1:])
+}
+
+func isClosingBracket(b byte) bool { return b == '}' || b == ']' }
+
+// isContainer reports whether raw starts like a JSON object or array.
 func isContainer(raw string) bool { return raw != "" && (raw[0] == '{' || raw[0] == '[') }
 
 // skipSpace removes leading whitespace. Valid JSON has no other control characters, so one comparison is enough.
@@ -79,6 +98,7 @@ func endOfValue(s string) int {
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
 		case '"':
+			// Jump to the closing quote, because a string may contain brackets and commas.
 			i += endOfString(s[i:]) - 1
 		case '{', '[':
 			depth++
@@ -111,13 +131,16 @@ func isStorableJSON(text string) bool {
 }
 
 // quoteJSON encodes a name or value as a JSON string.
-func quoteJSON(name string) string {
-	if !utf8.ValidString(name) { // the encoder would hide the invalid bytes from the column that checks them
-		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(name) + `"`
+func quoteJSON(text string) string {
+	// encoding/json replaces invalid UTF-8, which would hide it from the column that has to reject it.
+	if !utf8.ValidString(text) {
+		escaper := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+		return `"` + escaper.Replace(text) + `"`
 	}
+
 	var quoted strings.Builder
 	encoder := json.NewEncoder(&quoted)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(name) // a string can always be encoded
+	_ = encoder.Encode(text) // a string can always be encoded
 	return strings.TrimSuffix(quoted.String(), "\n")
 }

@@ -11,10 +11,15 @@ import (
 // A Shape describes one kind of source, such as a hash or a JSON string: its Redis type, and the fields that it offers
 // to columns.
 type Shape struct {
-	Source       string   // its name, such as "json"
-	Type         string   // the type of its keys on Redis
-	ElementField string   // the field that completes the primary key; "" if a key has one row
-	KnownFields  []string // the fields that columns can take; nil means any
+	Source string // the name in the config, such as "json"
+	Type   string // the Redis type, such as "string"
+
+	// ElementField is the built-in field that distinguishes the elements of one Redis key, such as "member".
+	// It is empty for hashes and strings.
+	ElementField string
+
+	// KnownFields lists the fields that columns can read. It is nil if the application names the fields, as in a hash.
+	KnownFields []string
 }
 
 // The names of the sources. All but JSON are also types on Redis.
@@ -64,26 +69,36 @@ func (s *Shape) offersField(field string) bool {
 // A Layout describes how a mapping's data is arranged in Redis.
 type Layout struct {
 	Shape
-	Keys    *Pattern
-	IsEach  bool     // each field, member or element is an item, and the key is read in pages
-	Name    *Pattern // the pattern for hash field names or members; may be nil
-	Value   *Pattern // the pattern for each item's payload; may be nil
-	IsJSON  bool     // the value is JSON
-	IsTaken bool     // the mapping consumes its items (take: true)
 
-	Path        string   // the JSON path of an array or map with one row per element; "" if an item has one row
-	ElementName *Pattern // the pattern for the keys of that map; may be nil
+	// Patterns split a text into parts that columns can read. Only Keys is required.
+	Keys  *Pattern // matches the Redis key, such as "cart:{user}"
+	Name  *Pattern // matches a hash field's name or a member, such as "{sku}:{size}"
+	Value *Pattern // matches an item's payload, such as "{count}|{price}"
 
-	// KeepsKeys says that the taken values are counters, which stay in Redis at 0.
+	IsEach bool // each field, member or element is an item, and the Redis key is read in pages
+	IsJSON bool // the payload is JSON
+
+	// Path is the JSON path of an array or map that produces one row per element. It is empty if an item has one row.
+	// ElementName is an optional pattern for the keys of that map.
+	Path        string
+	ElementName *Pattern
+
+	// IsTaken means that the mapping consumes its items. With KeepsKeys, they are counters that are reset to 0
+	// instead of being deleted.
+	IsTaken   bool
 	KeepsKeys bool
 
-	OwnsEntries bool // the rows of entries that are gone are deleted
-	OwnerWidth  int  // with OwnsEntries, the number of leading columns that identify a row's Redis key
+	// OwnsEntries means that an item's rows are deleted when it disappears from its Redis key. The first OwnerWidth
+	// columns then identify the Redis key that a row belongs to.
+	OwnsEntries bool
+	OwnerWidth  int
 
-	// ExactKey means that Redis keys and parent keys correspond one to one. The leading columns then read the key parts,
-	// which must be in canonical format, and no other column reads a part.
+	// ExactKey means that Redis keys and parent keys correspond one to one. The leading columns then read the key
+	// parts, which must be in canonical format (7, not 07), and no other column reads a part.
 	ExactKey bool
-	Limit    int // the largest number of elements of a collection that is read whole
+
+	// Limit is the maximum number of elements in a collection that is read whole, or in the array at Path.
+	Limit int
 }
 
 // Kind returns the kind of the items.
@@ -106,10 +121,18 @@ func (l *Layout) patterns() []*Pattern {
 	return []*Pattern{l.Keys, cmp.Or(l.Name, &Pattern{}), cmp.Or(l.Value, &Pattern{})}
 }
 
-// checkParts returns an error if two patterns use the same part name.
-func (l *Layout) checkParts() error {
+// partNames returns the names of one pattern's parts. from is fromKeyPart, fromNamePart or fromValuePart.
+func (l *Layout) partNames(from origin) []string { return l.patterns()[from].Parts }
+
+// checkDistinctParts returns an error if two patterns use the same part name.
+func (l *Layout) checkDistinctParts() error {
+	patterns := l.patterns()
+	if l.ElementName != nil {
+		patterns = append(patterns, l.ElementName)
+	}
+
 	var seen []string
-	for _, p := range append(l.patterns(), cmp.Or(l.ElementName, &Pattern{})) {
+	for _, p := range patterns {
 		for _, part := range p.Parts {
 			if slices.Contains(seen, part) {
 				return setting.Named("each").Errorf("two patterns have a part {%s}: rename one of them", part)

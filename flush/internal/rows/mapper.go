@@ -18,19 +18,21 @@ type Mapper struct {
 	//  1. The field of each column in fieldColumns.
 	//  2. With Quoted, the same field names in quotes. This section ends at carriersStart.
 	//  3. The fields that are only read as carriers.
+	//
+	// For example, if a hash's columns read "name" and "data.sku" without Quoted, Fields is [name, data.sku, data].
 	Fields []string
 
 	// ReadsAllFields says that a column reads all fields of a hash or of a stream entry, whatever their names.
 	ReadsAllFields bool
 
-	// WithoutClock builds the same rows, but with value.Absent instead of the current time in non-key columns. It is nil
-	// if there is no such column, and for take mappings.
+	// A non-key column that defaults to the current time would make every row look changed. WithoutClock builds the
+	// same rows with value.Absent instead of that time. It is nil if there is no such column, and for take mappings.
 	WithoutClock *Mapper
 
 	// The columns of a row.
 	columns       []resolvedColumn // the primary key columns come first
 	keyWidth      int              // number of primary key columns
-	elementColumn int              // with ExactKey, the column that distinguishes the rows of one Redis key; otherwise noColumn
+	elementColumn int              // index of the element column, or noColumn
 	quoting       Quoting
 
 	// The structure of Fields.
@@ -43,7 +45,8 @@ type Mapper struct {
 	elements *Mapper // with Path, fills the columns that read the array's elements
 	keysOnly *Mapper // with OwnsEntries, builds only the primary keys
 
-	hasReadCarrier *atomic.Bool // a column was looked up in a carrier; shared with WithoutClock
+	// hasReadCarrier is set once a column has been looked up in a carrier. WithoutClock shares the flag.
+	hasReadCarrier *atomic.Bool
 }
 
 // noColumn is the index of a column that doesn't exist. It equals what slices.IndexFunc returns if nothing matches.
@@ -51,54 +54,81 @@ const noColumn = -1
 
 // NewMapper resolves the origin of each column. A column with an empty Field is looked up by its name. On error, it
 // also returns the incomplete mapper.
-func NewMapper(l Layout, key, columns []Column) (*Mapper, error) {
+func NewMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
 	build := newMapper
 	if l.expandsArray() {
 		build = newPathMapper
 	}
-	m, err := build(l, key, columns)
+
+	m, err := build(l, primaryKey, columns)
 	if err != nil {
 		return m, err
 	}
 	if !l.OwnsEntries {
 		return m, nil
 	}
-	m.keysOnly, err = build(l, key, nil)
+
+	m.keysOnly, err = build(l, primaryKey, nil)
 	return m, err
 }
 
-func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
-	m := &Mapper{Layout: l, keyWidth: len(key), elementColumn: noColumn, hasReadCarrier: new(atomic.Bool)}
-	var err error
-	m.columns, err = l.resolveColumns(slices.Concat(key, columns), len(key))
-	if m.columns == nil && err != nil {
+// newMapper returns a mapper that converts each item to one row. It continues after an error in a single column,
+// because NewMapper returns the mapper along with the error.
+func newMapper(l Layout, primaryKey, nonKey []Column) (*Mapper, error) {
+	m := &Mapper{
+		Layout:         l,
+		keyWidth:       len(primaryKey),
+		elementColumn:  noColumn,
+		hasReadCarrier: new(atomic.Bool),
+	}
+
+	columns := slices.Concat(primaryKey, nonKey)
+	valueColumn, err := l.guessValueColumn(columns, m.keyWidth)
+	if err != nil {
 		return m, err
 	}
-	// err may still report individual columns. Continue anyway, because NewMapper returns the mapper with the error.
-	for i, c := range m.columns {
+
+	resolved, columnsErr := l.resolveColumns(columns, m.keyWidth, valueColumn)
+	m.setColumns(resolved)
+	m.buildFields()
+	if !l.IsTaken && slices.ContainsFunc(nonKey, defaultsToNow) {
+		m.WithoutClock = m.cloneWithoutClock()
+	}
+
+	if err := m.checkReadsHashField(); err != nil {
+		return m, errors.Join(columnsErr, err)
+	}
+	return m, columnsErr
+}
+
+// setColumns stores the columns, and the settings that follow from them.
+func (m *Mapper) setColumns(columns []resolvedColumn) {
+	m.columns = columns
+	for i, c := range columns {
 		m.quoting = c.Quoting // the same for all columns
-		if c.origin == fromName && l.ExactKey {
+		if c.origin == fromName && m.ExactKey {
 			m.elementColumn = i
 		}
 	}
+}
+
+// buildFields builds the three sections of Fields. If the payload is JSON, only the first is needed.
+func (m *Mapper) buildFields() {
 	m.addColumnFields()
-	if m.quoting == Quoted && !l.IsJSON {
-		// Read each name in both forms, because Redisson quotes field names, while Spring often quotes only values.
-		m.Fields = append(m.Fields, lists.Map(m.Fields, quoteJSON)...)
-	}
-	m.carriersStart = len(m.Fields)
-	if l.IsJSON {
+	if m.IsJSON {
+		m.carriersStart = len(m.Fields)
 		m.paths = newPathTree(m.Fields)
-	} else {
-		m.addCarriers()
+		return
 	}
-	if l.Kind() == Hash && len(m.Fields) == 0 && !l.ExactKey {
-		err = errors.Join(err, setting.Lacking("columns").Errorf("no column reads a field of the hash: add one, or use each to write one row per field"))
+
+	if m.quoting == Quoted {
+		// Read each name in both forms, because Redisson quotes field names, while Spring often quotes only values.
+		quoted := lists.Map(m.Fields, quoteJSON)
+		m.Fields = append(m.Fields, quoted...)
 	}
-	if !l.IsTaken && slices.ContainsFunc(columns, func(c Column) bool { return c.Now != nil }) {
-		m.WithoutClock = m.cloneWithoutClock()
-	}
-	return m, err
+
+	m.carriersStart = len(m.Fields)
+	m.addCarriers()
 }
 
 // addColumnFields builds the first section of Fields, and links each field with its column.
@@ -120,6 +150,29 @@ func (m *Mapper) addColumnFields() {
 	}
 }
 
+func defaultsToNow(c Column) bool { return c.Now != nil }
+
+// cloneWithoutClock returns the mapper for m.WithoutClock.
+func (m *Mapper) cloneWithoutClock() *Mapper {
+	clone := *m
+	clone.columns = slices.Clone(m.columns)
+
+	nonKey := clone.columns[m.keyWidth:]
+	for i := range nonKey {
+		nonKey[i].omitsClock = defaultsToNow(nonKey[i].Column)
+	}
+	return &clone
+}
+
+// checkReadsHashField returns an error if a mapping of whole hashes has no exact key, and reads none of their fields.
+func (m *Mapper) checkReadsHashField() error {
+	if m.Kind() == Hash && !m.ExactKey && len(m.Fields) == 0 {
+		return setting.Lacking("columns").Errorf(
+			"no column reads a field of the hash: add one, or use each to write one row per field")
+	}
+	return nil
+}
+
 // quotedField returns the index in Fields of the quoted form of Fields[i], which must be in the first section. ok is
 // false if the mapper doesn't read quoted names.
 func (m *Mapper) quotedField(i int) (index int, ok bool) {
@@ -130,32 +183,41 @@ func (m *Mapper) quotedField(i int) (index int, ok bool) {
 // hasCarrierOnlyFields reports whether any field is read only as a carrier.
 func (m *Mapper) hasCarrierOnlyFields() bool { return m.carriersStart < len(m.Fields) }
 
-func (m *Mapper) cloneWithoutClock() *Mapper {
-	clone := *m
-	clone.columns = slices.Clone(m.columns)
-	for i := m.keyWidth; i < len(clone.columns); i++ {
-		clone.columns[i].omitsClock = clone.columns[i].Now != nil
-	}
-	return &clone
-}
-
 // hasElementColumn reports whether the mapping has an exact key and writes one row per member, list element or stream
 // entry. This is unrelated to m.elements, which handles the elements of a JSON array.
 func (m *Mapper) hasElementColumn() bool { return m.elementColumn != noColumn }
 
 // allGenerated reports whether the worker generates the values of all the given columns.
 func (m *Mapper) allGenerated(columns []int) bool {
-	return lists.Every(columns, func(i int) bool { return m.columns[i].IsGenerated })
+	for _, i := range columns {
+		if !m.columns[i].IsGenerated {
+			return false
+		}
+	}
+	return true
 }
 
 // readsValue reports whether any column reads the item's value or score.
 func (m *Mapper) readsValue() bool {
-	return slices.ContainsFunc(m.columns, func(c resolvedColumn) bool { return m.isOfValue(c.origin) })
+	for i := range m.columns {
+		if m.isOfValue(m.columns[i].origin) {
+			return true
+		}
+	}
+	return false
 }
 
 // HasOnlyClock reports whether there are non-key columns, and all of them default to the current time.
 func (m *Mapper) HasOnlyClock() bool {
-	return m.WithoutClock != nil && !slices.ContainsFunc(m.columns[m.keyWidth:], func(c resolvedColumn) bool { return c.Now == nil })
+	if m.WithoutClock == nil {
+		return false
+	}
+	for i := m.keyWidth; i < len(m.columns); i++ {
+		if m.columns[i].Now == nil {
+			return false
+		}
+	}
+	return true
 }
 
 // Width returns the number of values in a row.

@@ -17,7 +17,7 @@ import (
 //  1. The column names a pattern part.
 //  2. It names a built-in field, such as "member" or "score".
 //  3. The items have fields, so it reads the one that it names.
-//  4. It is the only column left to read the value.
+//  4. It is the only column left to read the value (see origin_guess.go).
 //  5. It has a default, which every row gets.
 
 // An origin is the piece of an item that a column reads.
@@ -42,41 +42,33 @@ type resolvedColumn struct {
 	origin origin
 	index  int // index into the pattern's parts, or for fromField, into Mapper.Fields
 
-	isGuessed bool      // the column sets no field and its name matches no part, so it is assumed to read the value
-	carriers  []carrier // the fields whose JSON may contain the value
+	// isGuessed means that the column sets no field and its name matches no part, so it is assumed to read the value.
+	isGuessed bool
+
+	// carriers lists the fields whose JSON may contain the column's value.
+	carriers []carrier
 }
 
-// resolveColumns decides which piece of an item each column reads. This is the only place that resolves their names.
-func (l *Layout) resolveColumns(columns []Column, keyWidth int) ([]resolvedColumn, error) {
-	guess, err := l.guessValueColumn(columns, keyWidth)
-	if err != nil {
-		return nil, err
-	}
-	errs := []error{l.checkParts()}
+// resolveColumns decides which piece of an item each column reads. The first keyWidth columns are the primary key, and
+// valueColumn is the result of guessValueColumn. It returns all columns, even if some have errors.
+func (l *Layout) resolveColumns(columns []Column, keyWidth, valueColumn int) ([]resolvedColumn, error) {
+	errs := []error{l.checkDistinctParts()}
+	nonKeyCount := len(columns) - keyWidth
+
 	resolved := make([]resolvedColumn, len(columns))
 	for i := range resolved {
 		c := &resolved[i]
 		c.Column = columns[i]
-		c.isGuessed = i == guess
+		c.isGuessed = i == valueColumn
 		c.Rules.IsKey = i < keyWidth
 		if c.Rules.IsKey {
 			c.Required = true
 		}
-		isArrayColumn := c.Name == "" // the extra column that newPathMapper adds
-		namesStreamID := l.Type == Stream && c.Field == l.ElementField
-		switch {
-		case c.isFilledByOther:
-			c.origin = fromOtherMapper
-		case c.isExplicit && namesStreamID && !isArrayColumn: // "$.id" means the ID of the enclosing stream entry
-			c.origin = fromName
-		case c.isExplicit:
-			c.origin = fromField
-		case l.ExactKey && !c.IsParent:
-			errs = append(errs, l.resolveInValue(c, len(columns)-keyWidth))
-		default:
-			errs = append(errs, l.resolveAnywhere(c))
-		}
-		// Only a field can be missing. With any other origin, the worker supplies the value either always or never.
+
+		errs = append(errs, l.resolveColumn(c, nonKeyCount))
+
+		// A column gets a generated value when its data is missing. That varies only for a field: a column with
+		// fromDefault never has data in Redis, and one with any other origin always does.
 		if c.origin != fromField {
 			c.IsGenerated = c.origin == fromDefault
 		}
@@ -84,61 +76,191 @@ func (l *Layout) resolveColumns(columns []Column, keyWidth int) ([]resolvedColum
 	return resolved, errors.Join(errs...)
 }
 
-// resolveAnywhere sets the origin of a column that may read any piece of the item. A pattern part takes precedence over a
-// field with the same name.
-func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
-	setsField := c.Field != ""
-	if c.isGuessed { // guessValueColumn chose this column
-		c.Field = "value"
-	}
-	c.Field = cmp.Or(c.Field, c.Name)
-	var isKnown bool
-	c.origin, c.index, isKnown = l.findOrigin(c.Field)
-	if isKnown {
-		return nil
-	}
-	if !setsField && !c.IsGenerated {
-		c.isGuessed = true
-	}
+// resolveColumn sets the origin of one column. nonKeyCount is the number of columns outside the primary key.
+func (l *Layout) resolveColumn(c *resolvedColumn, nonKeyCount int) error {
 	switch {
-	case l.hasFields():
-		c.origin = fromField
-	case !setsField && c.Default != nil:
-		c.origin = fromDefault
-	case l.Keys != nil && l.Keys.WildcardHint() != "": // the pattern is like "user:*" instead of "user:{id}"
-		return setting.Named("keys").Errorf("%s", l.Keys.WildcardHint())
+	case c.isFilledByOther:
+		c.origin = fromOtherMapper
+		return nil
+	case c.isExplicit:
+		c.origin = l.originOfPath(c)
+		return nil
+	case l.ExactKey && !c.IsParent:
+		return l.resolveInValue(c, nonKeyCount)
 	default:
-		return setting.OfColumn(c.Name, "field").Errorf("there is no part or field %q: set field to %s", c.Field, strings.Join(l.knownFields(), " or "))
+		return l.resolveAnywhere(c)
+	}
+}
+
+// originOfPath returns the origin of a column whose field was written as a path, such as "$.customer". A path reads
+// a field, except that "$.id" in a stream means the ID of the entry.
+func (l *Layout) originOfPath(c *resolvedColumn) origin {
+	// The unnamed column that newPathMapper adds reads an array, which can't be the ID.
+	isArrayColumn := c.Name == ""
+	if l.Type == Stream && c.Field == l.ElementField && !isArrayColumn {
+		return fromName
+	}
+	return fromField
+}
+
+// resolveInValue sets the origin of a column that must read from the value, even if a pattern part has the same name.
+// With an exact key, that is every column outside the parent key.
+func (l *Layout) resolveInValue(c *resolvedColumn, nonKeyCount int) error {
+	isAmbiguous := l.hasAmbiguousDefault(c, nonKeyCount)
+
+	c.Field = l.fieldInValue(c)
+	if c.Field != NoField && !l.offersField(c.Field) {
+		choices := strings.Join(l.KnownFields, " or ")
+		return setting.OfColumn(c.Name, "field").Errorf("a %s has no %q: %s", l.Source, c.Field, choices)
+	}
+
+	c.origin = fromField
+	if builtin, ok := l.findBuiltinField(c.Field); ok {
+		c.origin = builtin
+	}
+
+	if isAmbiguous {
+		return refuseDefault(c.Name, *c.Default)
 	}
 	return nil
 }
 
-// resolveInValue sets the origin of a column that must read from the value, even if a pattern part has the same name. For
-// a string source, the default is the whole string. valueColumns is the number of columns outside the primary key.
-func (l *Layout) resolveInValue(c *resolvedColumn, valueColumns int) error {
-	ambiguousDefault := false
+// hasAmbiguousDefault reports whether a column's default may be meant as a constant. A column that sets no field reads
+// the whole of a Redis string, but the user may have intended the string for another column.
+func (l *Layout) hasAmbiguousDefault(c *resolvedColumn, nonKeyCount int) bool {
+	if c.Quoting == Verbatim || nonKeyCount <= 1 {
+		return false
+	}
+	readsStringImplicitly := l.Source == String && c.Field == ""
+	hasUserDefault := c.Default != nil && !c.IsGenerated
+	return readsStringImplicitly && hasUserDefault
+}
+
+// fieldInValue returns the field of the value that a column reads.
+func (l *Layout) fieldInValue(c *resolvedColumn) string {
 	switch {
-	case c.IsGenerated && !l.offersField(c.Name): // such as updated_at for a set, which has only members
-		c.Field = NoField
-	case l.Source == String && c.Field == "":
+	case c.IsGenerated && !l.offersField(c.Name):
+		// For example, a set has only members, so there is nothing to read for updated_at.
+		return NoField
+	case c.Field != "":
+		return c.Field
+	case l.Source == String:
+		return "value"
+	default:
+		return c.Name
+	}
+}
+
+// resolveAnywhere sets the origin of a column that may read any piece of the item, by the rules at the top of this file.
+func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
+	setsField := c.Field != ""
+	if c.isGuessed {
 		c.Field = "value"
-		// If another column can hold the string, this default may be meant as a constant.
-		hasUserDefault := c.Default != nil && !c.IsGenerated
-		ambiguousDefault = hasUserDefault && valueColumns > 1 && c.Quoting != Verbatim
+	} else if !setsField {
+		c.Field = c.Name
 	}
-	c.Field = cmp.Or(c.Field, c.Name)
-	if c.Field != NoField && !l.offersField(c.Field) {
-		return setting.OfColumn(c.Name, "field").Errorf("a %s has no %q: %s", l.Source, c.Field, strings.Join(l.KnownFields, " or "))
+
+	if from, index, ok := l.findOrigin(c.Field); ok {
+		c.origin = from
+		c.index = index
+		return nil
 	}
-	var isKnown bool
-	c.origin, c.index, isKnown = l.findBuiltinField(c.Field)
-	if !isKnown {
+
+	// The column names neither a pattern part nor a built-in field.
+	if !setsField && !c.IsGenerated {
+		c.isGuessed = true
+	}
+	if l.hasFields() {
 		c.origin = fromField
+		return nil
 	}
-	if ambiguousDefault {
-		return refuseDefault(c.Name, *c.Default)
+	if !setsField && c.Default != nil {
+		c.origin = fromDefault
+		return nil
 	}
-	return nil
+	return l.refuseUnknownField(c)
+}
+
+// findOrigin looks for a name among the pattern parts first, and then among the built-in fields. For a part, index is
+// its position in its pattern.
+func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool) {
+	for _, pattern := range []origin{fromKeyPart, fromNamePart, fromValuePart} {
+		if i := slices.Index(l.partNames(pattern), field); i >= 0 {
+			return pattern, i, true
+		}
+	}
+	from, isKnown = l.findBuiltinField(field)
+	return from, 0, isKnown
+}
+
+// findBuiltinField resolves a built-in field name, such as "score" or "value". It returns false for any other name.
+func (l *Layout) findBuiltinField(field string) (origin, bool) {
+	switch {
+	case field == NoField && !l.readsNoFieldFromRedis():
+		return fromDefault, true
+	case l.meansScore(field):
+		return fromScore, true
+	case l.meansItemName(field):
+		return fromName, true
+	case field == "value" && !l.hasFields():
+		return fromPayload, true
+	}
+	return 0, false
+}
+
+// readsNoFieldFromRedis reports whether NoField, which marks a column that always gets its default, is read like an
+// ordinary field. The stored digests of such a mapping count it as a missing field, and would otherwise not match.
+func (l *Layout) readsNoFieldFromRedis() bool { return l.ExactKey && l.hasFields() }
+
+// meansScore reports whether field refers to a sorted set's score. "value" does too, unless the member is parsed as
+// JSON or with a value pattern.
+func (l *Layout) meansScore(field string) bool {
+	if l.Kind() != SortedSet {
+		return false
+	}
+	parsesMember := l.IsJSON || l.Value != nil
+	return field == "score" || (field == "value" && !parsesMember)
+}
+
+// meansItemName reports whether field refers to Item.Name.
+func (l *Layout) meansItemName(field string) bool {
+	kind := l.Kind()
+	switch field {
+	case l.ElementField:
+		// The elements that are consumed from a list have no position.
+		return kind != List || !l.IsTaken
+	case "name":
+		// If the items have fields, "name" is one of those.
+		return !l.hasFields() && kind != List && kind != String
+	}
+	return false
+}
+
+// refuseUnknownField returns the error for a column that has nothing to read.
+func (l *Layout) refuseUnknownField(c *resolvedColumn) error {
+	// The part may be missing because the user wrote "user:*" instead of "user:{id}".
+	if hint := l.Keys.WildcardHint(); hint != "" {
+		return setting.Named("keys").Errorf("%s", hint)
+	}
+
+	choices := strings.Join(l.suggestedFields(), " or ")
+	return setting.OfColumn(c.Name, "field").Errorf("there is no part or field %q: set field to %s", c.Field, choices)
+}
+
+// suggestedFields returns the pattern parts and built-in fields that an error message can suggest for a column.
+func (l *Layout) suggestedFields() []string {
+	var fields []string
+	for _, p := range l.patterns() {
+		fields = append(fields, p.Parts...)
+	}
+
+	nameField := cmp.Or(l.ElementField, "name")
+	for _, field := range []string{nameField, "score", "value"} {
+		if _, _, isKnown := l.findOrigin(field); isKnown {
+			fields = append(fields, field)
+		}
+	}
+	return fields
 }
 
 // isOfValue reports whether an origin is the item's value or score, or a piece of it. In a set, the member counts as
@@ -151,54 +273,4 @@ func (l *Layout) isOfValue(from origin) bool {
 		return l.Type == Set
 	}
 	return true
-}
-
-// findOrigin looks for a field among the parts of the patterns first, and then in the value.
-func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool) {
-	for i, p := range l.patterns() {
-		if index := slices.Index(p.Parts, field); index >= 0 {
-			return origin(i), index, true
-		}
-	}
-	return l.findBuiltinField(field)
-}
-
-// findBuiltinField resolves a built-in field name, such as "score" or "value". isKnown is false for any other name.
-func (l *Layout) findBuiltinField(field string) (from origin, index int, isKnown bool) {
-	// NoField marks a column that always gets its default. With an exact key, it is still read like an ordinary field.
-	// The stored digests, with which scans detect changes, count it as a missing field and would otherwise not match.
-	readsNoField := l.ExactKey && l.hasFields()
-	kind := l.Kind()
-	isConsumedList := kind == List && l.IsTaken // its elements have no position
-	switch {
-	case field == NoField && !readsNoField:
-		return fromDefault, 0, true
-	case kind == SortedSet && field == "score":
-		return fromScore, 0, true
-	case field == l.ElementField && !isConsumedList:
-		return fromName, 0, true
-	case l.hasFields(): // "name" and "value" are ordinary fields here
-		return 0, 0, false
-	case field == "name" && kind != List && kind != String:
-		return fromName, 0, true
-	case field == "value" && kind == SortedSet && l.Value == nil:
-		return fromScore, 0, true
-	case field == "value":
-		return fromPayload, 0, true
-	}
-	return 0, 0, false
-}
-
-// knownFields returns the pattern parts and built-in fields that an error message can suggest for a column.
-func (l *Layout) knownFields() []string {
-	var fields []string
-	for _, p := range l.patterns() {
-		fields = append(fields, p.Parts...)
-	}
-	for _, field := range []string{cmp.Or(l.ElementField, "name"), "score", "value"} {
-		if _, _, isKnown := l.findOrigin(field); isKnown {
-			fields = append(fields, field)
-		}
-	}
-	return fields
 }

@@ -8,56 +8,103 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// guessValueColumn returns the column that implicitly reads the value or score, or noColumn. It must be the only non-key
-// column without another source. An ambiguous column is an error. With ExactKey, resolveInValue decides instead.
+// guessValueColumn returns the index of the column that implicitly reads the value or score, or noColumn.
+//
+// With the key pattern "views:{post}" and the columns post and total, the config doesn't have to say that total reads
+// the value, because no other column is left to do so. If the user may have meant something else, it returns an error.
 func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
+	// With an exact key, resolveInValue decides. If the value has fields or parts, columns read those by name.
 	if l.ExactKey || l.hasFields() || l.Value != nil {
 		return noColumn, nil
 	}
-	var withoutDefault, withDefault []int // the candidate columns
-	unused := slices.Concat(l.Keys.Parts, l.patterns()[fromNamePart].Parts)
-	for i, c := range columns {
-		field := cmp.Or(c.Field, c.Name)
-		unused = slices.DeleteFunc(unused, func(part string) bool { return part == field })
-		from, _, isKnown := l.findOrigin(field)
-		if isKnown && l.isOfValue(from) {
-			return noColumn, nil // this column already reads the value
-		}
-		hasOtherSource := isKnown || c.Field != "" || c.IsGenerated
-		if hasOtherSource || i < keyWidth {
+	if slices.ContainsFunc(columns, l.namesValue) {
+		return noColumn, nil
+	}
+
+	withoutDefault, withDefault := l.findValueCandidates(columns, keyWidth)
+	if len(withoutDefault) == 0 && len(withDefault) > 0 {
+		first := &columns[withDefault[0]]
+		return noColumn, refuseDefault(first.Name, *first.Default)
+	}
+	if len(withoutDefault) != 1 {
+		return noColumn, nil
+	}
+	guess := withoutDefault[0]
+	name := columns[guess].Name
+
+	// The column may be meant for an unread part, and the value for a column that has a default.
+	unread := l.partsWithoutColumn(columns)
+	if len(unread) > 0 && len(withDefault) > 0 {
+		return noColumn, refuseGuess(name, unread)
+	}
+
+	// Without a primary key, the columns may be the parameters of custom SQL, where :post_id may be meant for {id}.
+	if keyWidth == 0 && resemblesAnyPart(name, unread) {
+		return noColumn, refuseGuess(name, unread)
+	}
+	return guess, nil
+}
+
+// namesValue reports whether a column's field or name already refers to the value or score.
+func (l *Layout) namesValue(c Column) bool {
+	from, _, isKnown := l.findOrigin(cmp.Or(c.Field, c.Name))
+	return isKnown && l.isOfValue(from)
+}
+
+// findValueCandidates returns the indexes of the non-key columns that have nothing else to read.
+func (l *Layout) findValueCandidates(columns []Column, keyWidth int) (withoutDefault, withDefault []int) {
+	for i := keyWidth; i < len(columns); i++ {
+		c := &columns[i]
+		if c.Field != "" || c.IsGenerated {
 			continue
 		}
+		if _, _, isKnown := l.findOrigin(c.Name); isKnown {
+			continue
+		}
+
 		if c.Default == nil {
 			withoutDefault = append(withoutDefault, i)
 		} else {
 			withDefault = append(withDefault, i)
 		}
 	}
-	if len(withoutDefault) == 0 && len(withDefault) > 0 {
-		c := &columns[withDefault[0]]
-		return noColumn, refuseDefault(c.Name, *c.Default)
+	return withoutDefault, withDefault
+}
+
+// partsWithoutColumn returns the parts of the key and name patterns that no column names.
+func (l *Layout) partsWithoutColumn(columns []Column) []string {
+	var named []string
+	for _, c := range columns {
+		named = append(named, cmp.Or(c.Field, c.Name))
 	}
-	if len(withoutDefault) != 1 {
-		return noColumn, nil
-	}
-	name := columns[withoutDefault[0]].Name
-	// The column may be meant for an unused part if another column could read the value, or if the names are similar.
-	hasOtherCandidate := len(withDefault) > 0
-	hasNoPrimaryKey := keyWidth == 0 // the columns may be the parameters of a custom SQL statement
-	for _, part := range unused {
-		if hasOtherCandidate || (hasNoPrimaryKey && resemblesPart(name, part)) {
-			return noColumn, setting.OfColumn(name).Errorf("it could refer to a pattern part or to the value: set field to %s or value", strings.Join(unused, " or "))
+
+	var unread []string
+	for _, part := range slices.Concat(l.Keys.Parts, l.partNames(fromNamePart)) {
+		if !slices.Contains(named, part) {
+			unread = append(unread, part)
 		}
 	}
-	return withoutDefault[0], nil
+	return unread
 }
 
-// resemblesPart reports whether a column and a pattern part have similar names, such as post_id and {id}.
-func resemblesPart(column, part string) bool {
-	return hasWord(column, part) || hasWord(part, column) || normalizeName(column) == normalizeName(part)
+// resemblesAnyPart reports whether a column and one of the parts have similar names, such as post_id and {id}.
+func resemblesAnyPart(column string, parts []string) bool {
+	for _, part := range parts {
+		if hasWord(column, part) || hasWord(part, column) || normalizeName(column) == normalizeName(part) {
+			return true
+		}
+	}
+	return false
 }
 
-// refuseDefault returns the error for a column that may take the value, or may always get its default.
+// refuseGuess returns the error for a column that may read the value, or one of the parts.
+func refuseGuess(column string, parts []string) error {
+	return setting.OfColumn(column).Errorf(
+		"it could refer to a pattern part or to the value: set field to %s or value", strings.Join(parts, " or "))
+}
+
+// refuseDefault returns the error for a column that may read the value, or may always get its default.
 func refuseDefault(column, text string) error {
-	return setting.OfColumn(column, "default").Errorf("default is ambiguous here: use constant: %q for a fixed value, or field: value to read the value from Redis", text)
+	return setting.OfColumn(column, "default").Errorf("default is ambiguous here: "+
+		"use constant: %q for a fixed value, or field: value to read the value from Redis", text)
 }

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// With Layout.OwnsEntries, the leading primary key columns identify the Redis key that owns a row. Each is a key part
-// or a constant. The remaining primary key columns distinguish the rows of that Redis key.
+// With Layout.OwnsEntries, a flush deletes the stored rows that a Redis key's items don't produce. This file computes
+// the primary keys for that comparison. For example, if each field of the hash "cart:7" has a row with the primary key
+// (user, sku), the hash owns all rows that start with 7 (OwnerKey), and its field "a" keeps the row (7, "a") (RowKeys).
 
 // OwnerKey converts the parts of a Redis key to the primary key prefix that all its rows share. It rejects a part that
 // is not in canonical format, such as 07 for an integer.
@@ -22,64 +22,86 @@ func (m *Mapper) OwnerKey(parts []string) ([]any, *BadValue) {
 			owner[i] = m.Constant(i)
 			continue
 		}
-		var err error
-		owner[i], err = c.Type.Key(parts[c.index])
+
+		converted, err := c.Type.Key(parts[c.index])
 		if err != nil {
 			return nil, &BadValue{Column: c.Name, Reason: fmt.Sprintf("part {%s}: %s", c.Field, err)}
 		}
+		owner[i] = converted
 	}
 	return owner, nil
 }
 
 // RowKeys returns the primary keys of an item's rows, even if its other columns are invalid. areKnown is false if the
 // item may have stored rows whose primary keys can't be derived from it.
-func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
-	keysOnly := m.keysOnly
+func (m *Mapper) RowKeys(it *Item) (primaryKeys [][]any, areKnown bool) {
 	if m.expandsArray() {
-		keys, bad := keysOnly.Rows(it)
-		return keys, bad == nil
+		primaryKeys, bad := m.keysOnly.Rows(it)
+		return primaryKeys, bad == nil
 	}
-	key := make([]any, m.keyWidth)
-	if keysOnly.readsValue() {
-		if bad := keysOnly.Row(it, nil, key); bad.IsRejected() {
-			// A value or score may have been valid earlier, and produced a row whose primary key is now unknown. A member
-			// never changes, so an invalid one has no row, unless it replaced the same ID in another format.
-			keyIsMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.scoreColumn() == noColumn)
-			return nil, keyIsMember && !mayBeReformattedID(it.Name, bad)
-		}
-		return [][]any{key}, true
+	if m.keysOnly.readsValue() {
+		return m.rowKeysFromValue(it)
 	}
-	if bad := m.convertKeyFromNames(it, key); bad != nil {
-		return nil, !mayBeReformattedID(it.Name, bad)
+
+	primaryKey := make([]any, m.keyWidth)
+	if bad := m.convertKeyFromNames(it, primaryKey); bad != nil {
+		return nil, isKnownToHaveNoRow(it.Name, bad)
 	}
-	return [][]any{key}, true
+	return [][]any{primaryKey}, true
+}
+
+// rowKeysFromValue implements RowKeys for a primary key that depends on the item's payload or score.
+func (m *Mapper) rowKeysFromValue(it *Item) (primaryKeys [][]any, areKnown bool) {
+	primaryKey := make([]any, m.keyWidth)
+	bad := m.keysOnly.Row(it, nil, primaryKey)
+	if !bad.IsRejected() {
+		return [][]any{primaryKey}, true
+	}
+
+	// A member is also the item's name, so it has been invalid for as long as the item has existed.
+	readsOnlyMember := it.Kind == Set || (it.Kind == SortedSet && m.keysOnly.scoreColumn() == noColumn)
+	if readsOnlyMember {
+		return nil, isKnownToHaveNoRow(it.Name, bad)
+	}
+
+	// A value or score may have been valid earlier, and produced a row whose primary key is now unknown.
+	return nil, false
 }
 
 // convertKeyFromNames fills a primary key that depends only on constants, the Redis key and the item's name.
-func (m *Mapper) convertKeyFromNames(it *Item, key []any) *BadValue {
-	for i := range key {
-		key[i] = m.Constant(i)
+func (m *Mapper) convertKeyFromNames(it *Item, primaryKey []any) *BadValue {
+	for i := range primaryKey {
+		primaryKey[i] = m.Constant(i)
 	}
-	if bad := m.keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, key); bad != nil {
+	if bad := m.keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, primaryKey); bad != nil {
 		return bad
 	}
-	return m.keysOnly.convertName(it.Name, key)
+	return m.keysOnly.convertName(it.Name, primaryKey)
 }
 
-// mayBeReformattedID reports whether a rejected name could be a new format for an existing row's ID, such as user-7 for 7.
-// That is only ruled out for a sentinel such as __empty__, and for a value that can't represent an integer ID.
-func mayBeReformattedID(name string, bad *BadValue) bool {
-	if c := bad.column; c != nil && c.isInteger() {
-		if textWithoutDigits.MatchString(bad.text) {
-			return false
-		}
-		_, err := c.Type.Convert(bad.text, c.Rules)
-		isFractionOrOutOfRange := err != nil && plainNumber.MatchString(bad.text)
-		if isFractionOrOutOfRange {
-			return false
-		}
+// isKnownToHaveNoRow reports whether an item whose name was rejected can't stand for a stored row. It usually can: if
+// the application starts to write user-7 instead of 7, the row 7 must not be deleted. The exceptions are a text
+// that can't represent an integer ID, and a sentinel such as __empty__.
+func isKnownToHaveNoRow(name string, bad *BadValue) bool {
+	expectsInteger := bad.column != nil && bad.column.isInteger()
+	if expectsInteger && !bad.column.mayContainIntegerID(bad.text) {
+		return true
 	}
-	return !sentinelName.MatchString(name)
+	return sentinelName.MatchString(name)
+}
+
+// mayContainIntegerID reports whether text could be a value of this integer column in another format.
+func (c *Column) mayContainIntegerID(text string) bool {
+	if textWithoutDigits.MatchString(text) {
+		return false
+	}
+	if !plainNumber.MatchString(text) {
+		return true
+	}
+
+	// A number that the column rejects is a fraction or out of range.
+	_, err := c.Type.Convert(text, c.Rules)
+	return err == nil
 }
 
 var (
@@ -92,17 +114,6 @@ var (
 // primary key prefix.
 func (m *Mapper) MayOwn(row []any) bool { return m.HasConstantsOf(row[:m.OwnerWidth]) }
 
-// EntryOf returns the name of the hash field or member that produces the given primary key. If the name can't be
-// derived, it returns a description of the primary key.
-func (m *Mapper) EntryOf(key []any) string {
-	// The name can only be rebuilt if items and rows correspond one to one.
-	if m.expandsArray() || m.CheckOwnRows() != nil {
-		return m.DescribeKey(key)
-	}
-	row := slices.Concat(key, make([]any, m.Width()-len(key)))
-	return cmp.Or(m.composeText(row, m.findColumn(fromName, 0), fromNamePart), m.DescribeKey(key))
-}
-
 // HasConstantsOf reports whether row has the expected value in every primary key column that the mapping sets to a
 // constant. row may be a prefix of the primary key.
 func (m *Mapper) HasConstantsOf(row []any) bool {
@@ -112,4 +123,19 @@ func (m *Mapper) HasConstantsOf(row []any) bool {
 		}
 	}
 	return true
+}
+
+// EntryOf returns the name of the hash field or member that produces the given primary key. If the name can't be
+// derived, it returns a description of the primary key.
+func (m *Mapper) EntryOf(primaryKey []any) string {
+	// The name can only be rebuilt if items and rows correspond one to one.
+	if m.expandsArray() || m.CheckOwnRows() != nil {
+		return m.DescribeKey(primaryKey)
+	}
+
+	row := make([]any, m.Width())
+	copy(row, primaryKey)
+	nameColumn := m.findColumn(fromName, 0)
+	name := m.composeText(row, nameColumn, fromNamePart)
+	return cmp.Or(name, m.DescribeKey(primaryKey))
 }

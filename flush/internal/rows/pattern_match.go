@@ -1,7 +1,7 @@
 package rows
 
 import (
-	"slices"
+	"math"
 	"strings"
 )
 
@@ -21,29 +21,33 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 	if !ok {
 		return nil, false
 	}
+
 	parts := make([]string, len(p.Parts))
-	for i := range p.Parts {
-		literal := p.Literals[i+1]
-		var end int
-		switch isLast := i == len(p.Parts)-1; {
-		case !isLast:
-			end = strings.Index(rest, literal)
-		case strings.HasSuffix(rest, literal):
-			end = len(rest) - len(literal)
-		default:
+	for i := range parts {
+		var part string
+		if p.isLastPart(i) {
+			part, ok = strings.CutSuffix(rest, p.literalAfter(i))
+			rest = ""
+		} else {
+			part, rest, ok = strings.Cut(rest, p.literalAfter(i))
+		}
+
+		if !ok || part == "" {
 			return nil, false
 		}
-		if end <= 0 { // the literal is missing, or the part is empty
+		if !p.rules[i].allowsColon && strings.Contains(part, ":") {
 			return nil, false
 		}
-		if !p.allowsColon[i] && strings.Contains(rest[:end], ":") {
-			return nil, false
-		}
-		parts[i] = rest[:end]
-		rest = rest[end+len(literal):]
+		parts[i] = part
 	}
+
+	// Text can only be left over if the pattern has no parts.
 	return parts, rest == ""
 }
+
+func (p *Pattern) isLastPart(i int) bool { return i == len(p.Parts)-1 }
+
+func (p *Pattern) literalAfter(part int) string { return p.Literals[part+1] }
 
 // MatchStretched extends a {name*} part to later occurrences of the following literal until the rest matches. For
 // example, "{url*}:{day}" splits "a:b:7" into "a:b" and "7", where MatchDirectly fails.
@@ -51,57 +55,117 @@ func (p *Pattern) MatchDirectly(key string) ([]string, bool) {
 // It backtracks only to the most recent such part, and every search moves forward, so it runs in time linear in the
 // key's length.
 func (p *Pattern) MatchStretched(key string) ([]string, bool) {
-	last := len(p.Parts) - 1
-	canStretch := last >= 1 && slices.Contains(p.hasStar[:last], true) // the last part already extends to the end
-	if !canStretch {
+	// The last part already extends to the end, so only an earlier one can be stretched.
+	if _, ok := p.stretchablePartBefore(len(p.Parts) - 1); !ok {
 		return nil, false
 	}
+
 	text, hasPrefix := strings.CutPrefix(key, p.Literals[0])
-	text, hasSuffix := strings.CutSuffix(text, p.Literals[last+1])
+	text, hasSuffix := strings.CutSuffix(text, p.Literals[len(p.Literals)-1])
 	if !hasPrefix || !hasSuffix {
 		return nil, false
 	}
-	parts := make([]string, last+1)
-	starts := make([]int, last+2)                 // for each part, its offset in text; the extra element is never read
-	ends := slices.Repeat([]int{-1}, last+1)      // for each part, the next occurrence of its closing literal
-	nextColon := slices.Repeat([]int{-1}, last+1) // for each part, the next colon
-	lastStar := -1                                // the part to backtrack to
-	for i := 0; i <= last; {
-		start := starts[i]
-		switch {
-		case i == last:
-			ends[i] = len(text)
-		case p.hasStar[i]: // each visit extends the part to the next occurrence
-			lastStar = i
-			ends[i] = indexFrom(text, p.Literals[i+1], max(start, ends[i])+1)
-		case ends[i] < start: // otherwise, the result of the previous search is still valid
-			ends[i] = indexFrom(text, p.Literals[i+1], start)
-		}
-		if nextColon[i] < start {
-			nextColon[i] = indexFrom(text, ":", start)
-		}
-		matches := ends[i] > start && (p.allowsColon[i] || nextColon[i] >= ends[i])
-		lacksLiteral := ends[i] > len(text) // indexFrom found nothing
-		canBacktrack := lastStar >= 0
-		switch {
-		case lacksLiteral, !matches && !canBacktrack:
-			return nil, false
-		case matches:
-			parts[i] = text[start:ends[i]]
-			starts[i+1] = ends[i] + len(p.Literals[i+1])
-			i++
-		default:
-			i = lastStar
-		}
+
+	spans, ok := p.findSpans(text)
+	if !ok {
+		return nil, false
+	}
+	parts := make([]string, len(spans))
+	for i, span := range spans {
+		parts[i] = text[span.start:span.end]
 	}
 	return parts, true
 }
 
-// indexFrom returns the first position of a literal at or after from, or one beyond the end of the text.
+// stretchablePartBefore returns the nearest {name*} part that precedes the given part.
+func (p *Pattern) stretchablePartBefore(part int) (int, bool) {
+	for i := part - 1; i >= 0; i-- {
+		if p.rules[i].hasStar {
+			return i, true
+		}
+	}
+	return 0, false
+}
+
+// A partSpan is the range text[start:end] that a part currently matches. Backtracking only moves a span to the right,
+// so end and nextColon stay valid until start passes them. That saves searching the same text again.
+type partSpan struct {
+	start     int
+	end       int
+	nextColon int // the offset of the first colon at or after start
+}
+
+// Special offsets in a partSpan.
+const (
+	notSearched  = -1          // before every start
+	noOccurrence = math.MaxInt // after every end
+)
+
+// findSpans places the parts from left to right in text, which lacks the pattern's first and last literals. If a part
+// is invalid, it goes back to the previous {name*} part and extends it.
+func (p *Pattern) findSpans(text string) ([]partSpan, bool) {
+	spans := make([]partSpan, len(p.Parts))
+	for i := range spans {
+		spans[i] = partSpan{end: notSearched, nextColon: notSearched}
+	}
+
+	for i := 0; i < len(spans); {
+		span := &spans[i]
+		if i > 0 {
+			span.start = spans[i-1].end + len(p.literalAfter(i-1))
+		}
+		span.end = p.nextEnd(text, i, span)
+		if span.end == noOccurrence {
+			return nil, false
+		}
+		if span.nextColon < span.start {
+			span.nextColon = indexFrom(text, ":", span.start)
+		}
+
+		if p.rules[i].accepts(span) {
+			i++
+			continue
+		}
+		stretchable, ok := p.stretchablePartBefore(i)
+		if !ok {
+			return nil, false
+		}
+		i = stretchable
+	}
+	return spans, true
+}
+
+// nextEnd returns the next offset to try as the end of a part, or noOccurrence if its closing literal is missing.
+func (p *Pattern) nextEnd(text string, part int, span *partSpan) int {
+	literal := p.literalAfter(part)
+	switch {
+	case p.isLastPart(part):
+		return len(text)
+	case p.rules[part].hasStar:
+		// The part must not be empty, and must end later than in the previous attempt.
+		return indexFrom(text, literal, max(span.start, span.end)+1)
+	case span.end < span.start:
+		return indexFrom(text, literal, span.start)
+	default:
+		return span.end
+	}
+}
+
+// accepts reports whether the span is a valid match for a part with this rule.
+func (r partRule) accepts(span *partSpan) bool {
+	isEmpty := span.end <= span.start
+	hasColon := span.nextColon < span.end
+	return !isEmpty && (r.allowsColon || !hasColon)
+}
+
+// indexFrom returns the first offset of a non-empty literal at or after from, or noOccurrence.
 func indexFrom(text, literal string, from int) int {
-	i := strings.Index(text[min(from, len(text)):], literal)
+	if from >= len(text) {
+		return noOccurrence
+	}
+	i := strings.Index(text[from:], literal)
 	if i < 0 {
-		return len(text) + 1
+		return noOccurrence
 	}
 	return from + i
 }

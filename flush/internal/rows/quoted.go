@@ -43,19 +43,37 @@ func (q Quoting) unwrap(text string) string {
 	if q == Verbatim || len(text) < 2 {
 		return text
 	}
-	switch last := len(text) - 1; text[last] {
-	case '"', ']':
-		if (text[0] != '"' && text[0] != '[') || !isStorableJSON(text) {
-			return text
-		}
-		text = removeClass(text)
-		if text[0] == '"' {
-			return value.UnquoteJSON(text)
-		}
-	case 'L', 'D', 'F', 'S', 'B': // Fastjson's suffixes for long, double, float, short and byte
-		if javaNumber.MatchString(text) || (q == Quoted && looksLikeInteger(text[:last])) {
-			return text[:last]
-		}
+
+	last := text[len(text)-1]
+	switch {
+	case last == '"' || last == ']':
+		return removeClassAndQuotes(text)
+	case isJavaTypeLetter(last):
+		return q.removeNumberSuffix(text)
+	}
+	return text
+}
+
+// removeClassAndQuotes returns 5 for both "5" and ["java.lang.Long",5]. It leaves invalid JSON unchanged.
+func removeClassAndQuotes(text string) string {
+	isStringOrArray := text[0] == '"' || text[0] == '['
+	if !isStringOrArray || !isStorableJSON(text) {
+		return text
+	}
+
+	inner := removeClass(text)
+	if inner[0] == '"' {
+		return value.UnquoteJSON(inner)
+	}
+	return inner
+}
+
+// removeNumberSuffix removes the type letter that text ends with, if it follows a number. An ambiguous letter, as in
+// 12B, is only removed with Quoted.
+func (q Quoting) removeNumberSuffix(text string) string {
+	number := text[:len(text)-1]
+	if javaNumber.MatchString(text) || (q == Quoted && looksLikeInteger(number)) {
+		return number
 	}
 	return text
 }
@@ -74,22 +92,30 @@ func (q Quoting) readJSON(text string) (string, error) {
 	}
 	standard := removeJavaTypes(text)
 	if err := checkJSON(standard); err != nil {
-		return text, checkJSON(text) // the error must describe the text that Redis has
+		// Check the original, because the error must describe the text that is in Redis.
+		return text, checkJSON(text)
 	}
 	return standard, nil
 }
 
-// openString decodes a JSON string that contains an object or array. It returns any other valid JSON unchanged.
+// openString undoes a double encoding: it turns the JSON string "{\"id\":7}" into {"id":7}. Valid JSON is returned
+// unchanged unless it is a string that contains an object or array.
 func (q Quoting) openString(raw string) string {
 	if q == Verbatim || raw[0] != '"' {
 		return raw
 	}
-	if inner := skipSpace(value.UnquoteJSON(strings.TrimSpace(raw))); isContainer(inner) {
-		if standard, err := q.readJSON(inner); err == nil {
-			return standard
-		}
+
+	decoded := value.UnquoteJSON(strings.TrimSpace(raw))
+	decoded = skipSpace(decoded)
+	if !isContainer(decoded) {
+		return raw
 	}
-	return raw
+
+	standard, err := q.readJSON(decoded)
+	if err != nil {
+		return raw
+	}
+	return standard
 }
 
 // storableForm chooses what to store for a JSON document that was encoded inside the JSON string raw. It prefers
@@ -104,30 +130,40 @@ func storableForm(raw, opened string) string {
 
 // removeClass returns the value in Jackson's ["java.util.Date", value], and other valid JSON unchanged.
 func removeClass(raw string) string {
-	r := readMembers(raw)
-	if r.isObject || !r.next() || r.value[0] != '"' {
+	array := readMembers(raw)
+	if array.isObject || !array.next() {
 		return raw
 	}
-	if !isJavaClassName(r.value) {
+	if !isJavaClassName(array.value) {
 		return raw
 	}
-	if !r.next() { // no value
+
+	// Exactly one more element must follow the class name.
+	if !array.next() {
 		return raw
 	}
-	wrapped := r.value
-	if r.next() { // more than one value
+	wrapped := array.value
+	if array.next() {
 		return raw
 	}
 	return wrapped
 }
 
-// isJavaClassName reports whether a JSON string, including its quotes, has a package followed by a capitalized name.
-// It excludes the characters that suggest a sentence, URL or email address.
-func isJavaClassName(quoted string) bool {
-	lastDot := strings.LastIndexByte(quoted, '.')
-	if hasPackage := lastDot > 1; !hasPackage { // quoted[0] is the opening quote
+// isJavaClassName reports whether a JSON value is a string such as "java.util.Date": a package, followed by a
+// capitalized name. It excludes the characters that suggest a sentence, URL or email address.
+func isJavaClassName(raw string) bool {
+	name, isString := strings.CutPrefix(raw, `"`)
+	if !isString {
 		return false
 	}
-	initial := quoted[lastDot+1]
-	return 'A' <= initial && initial <= 'Z' && !strings.ContainsAny(quoted, " /:@-")
+
+	packageEnd := strings.LastIndexByte(name, '.')
+	if packageEnd <= 0 {
+		return false
+	}
+
+	// name still has its closing quote, so the dot can't be its last byte.
+	initial := name[packageEnd+1]
+	isCapitalized := 'A' <= initial && initial <= 'Z'
+	return isCapitalized && !strings.ContainsAny(name, " /:@-")
 }

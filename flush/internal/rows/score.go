@@ -19,6 +19,8 @@ func shortScore(text string) string {
 	if math.IsInf(score, -1) {
 		return "-inf"
 	}
+
+	// Keep the notation of the input: decimal, or with an exponent.
 	format := byte('f')
 	if strings.Contains(text, "e") {
 		format = 'e'
@@ -29,7 +31,7 @@ func shortScore(text string) string {
 	return text
 }
 
-// longScore writes a score as Redis before version 7.2 does.
+// longScore is the reverse of shortScore: it turns 0.1 into 0.10000000000000001.
 func longScore(text string) string {
 	score, err := strconv.ParseFloat(text, 64)
 	if err != nil {

@@ -28,29 +28,33 @@ type Entry struct {
 	Fields []string // name, value, name, value
 }
 
-// CompareIDs compares two IDs of entries, such as 1526919030474-55.
+// CompareIDs compares two stream entry IDs, such as 1526919030474-55.
 func CompareIDs(a, b string) int {
-	aMillis, aSeq := parseID(a)
-	bMillis, bSeq := parseID(b)
-	return cmp.Or(cmp.Compare(aMillis, bMillis), cmp.Compare(aSeq, bSeq))
-}
-
-func parseID(id string) (ms, n uint64) {
-	left, right, _ := strings.Cut(id, "-")
-	ms, _ = strconv.ParseUint(left, 10, 64) // the server made the ID, so it is valid
-	n, _ = strconv.ParseUint(right, 10, 64)
-	return ms, n
-}
-
-// IDBefore returns the ID directly before id.
-func IDBefore(id string) string {
-	ms, n := parseID(id)
-	switch {
-	case n > 0:
-		n--
-	case ms > 0:
-		ms--
-		n = math.MaxUint64
+	aMillis, aSequence := parseID(a)
+	bMillis, bSequence := parseID(b)
+	if aMillis != bMillis {
+		return cmp.Compare(aMillis, bMillis)
 	}
-	return strconv.FormatUint(ms, 10) + "-" + strconv.FormatUint(n, 10)
+	return cmp.Compare(aSequence, bSequence)
+}
+
+// IDBefore returns the ID directly before id. The lowest ID, 0-0, is returned unchanged.
+func IDBefore(id string) string {
+	millis, sequence := parseID(id)
+	switch {
+	case sequence > 0:
+		sequence--
+	case millis > 0:
+		millis--
+		sequence = math.MaxUint64
+	}
+	return strconv.FormatUint(millis, 10) + "-" + strconv.FormatUint(sequence, 10)
+}
+
+// parseID splits an ID into its timestamp and sequence number. It ignores errors, because IDs come from Redis.
+func parseID(id string) (millis, sequence uint64) {
+	left, right, _ := strings.Cut(id, "-")
+	millis, _ = strconv.ParseUint(left, 10, 64)
+	sequence, _ = strconv.ParseUint(right, 10, 64)
+	return millis, sequence
 }

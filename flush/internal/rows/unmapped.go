@@ -8,68 +8,109 @@ import (
 )
 
 // ListUnmapped returns the fields, paths and parts of an item's value that no column reads.
-func (m *Mapper) ListUnmapped(it *Item) (names []string) {
-	for _, part := range m.patterns()[fromValuePart].Parts {
-		if !slices.ContainsFunc(m.columns, func(c resolvedColumn) bool { return c.Field == part || c.origin == fromPayload }) {
-			names = append(names, part)
-		}
-	}
-	if m.Type == SortedSet && !slices.ContainsFunc(m.columns, func(c resolvedColumn) bool { return c.origin == fromScore }) {
+func (m *Mapper) ListUnmapped(it *Item) []string {
+	names := m.unmappedValueParts()
+	if m.Type == SortedSet && !anyHasOrigin(m.columns, fromScore) {
 		names = append(names, "score")
 	}
-	if m.ReadsAllFields {
+
+	switch {
+	case m.ReadsAllFields:
 		return names
+	case m.IsJSON:
+		return append(names, m.unmappedInDocument(it.payload())...)
+	default:
+		return append(names, m.unmappedInFields(it.Fields)...)
 	}
-	if m.IsJSON {
-		return append(names, m.listUnmappedOfDocument(it.payload())...)
-	}
-	for pair := range slices.Chunk(it.Fields, 2) { // names and values alternate
-		names = append(names, m.listUnmappedAt(m.quoting.unwrap(pair[0]), pair[len(pair)-1])...)
-	}
-	return names
 }
 
-// listUnmappedOfDocument returns the paths in a JSON document that no column reads.
-func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
-	switch {
-	case m.Path == WholeField: // the document itself is the array whose elements become rows
-		return m.listUnmappedAt(WholeField, text)
-	case slices.ContainsFunc(m.columns, readsDocument):
+// unmappedValueParts returns the parts of the value pattern that no column reads.
+func (m *Mapper) unmappedValueParts() []string {
+	// A column that reads the whole payload covers all of its parts.
+	if anyHasOrigin(m.columns, fromPayload) {
 		return nil
 	}
-	for r := m.readContainer(text); r.next(); {
-		names = append(names, m.listUnmappedAt(r.name, r.value)...)
+	return unreadParts(m.columns, m.partNames(fromValuePart))
+}
+
+// unmappedInFields returns what no column reads of a hash or stream entry. fields has alternating names and values.
+func (m *Mapper) unmappedInFields(fields []string) (paths []string) {
+	for pair := range slices.Chunk(fields, 2) {
+		name := m.quoting.unwrap(pair[0])
+		text := pair[len(pair)-1]
+		paths = append(paths, m.unmappedAt(name, text)...)
 	}
-	return names
+	return paths
+}
+
+// unmappedInDocument returns the paths in a JSON document that no column reads.
+func (m *Mapper) unmappedInDocument(document string) (paths []string) {
+	// The document may itself be the array whose elements become rows.
+	if m.Path == WholeField {
+		return m.unmappedInElements(document)
+	}
+	if slices.ContainsFunc(m.columns, readsDocument) {
+		return nil
+	}
+
+	for member := m.readContainer(document); member.next(); {
+		paths = append(paths, m.unmappedAt(member.name, member.value)...)
+	}
+	return paths
 }
 
 // readsDocument reports whether a column gets a whole JSON text. For a JSON column, the field "value" can mean that too.
 func readsDocument(c resolvedColumn) bool {
-	return c.origin == fromField && (c.Field == WholeField || c.Field == "value" && c.Type.Kind == value.JSON)
+	if c.origin != fromField {
+		return false
+	}
+	return c.Field == WholeField || (c.Field == "value" && c.Type.Kind == value.JSON)
 }
 
-// listUnmappedAt returns the unmapped paths at or below path, whose value is text. For the path "user" and the value
-// {"id": 7, "name": "Ann"}, it returns "user.name" if a column reads "user.id", and "user" if no column reads any of
-// it.
-func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
-	columnFields := m.Fields[:m.carriersStart] // without the fields that are only carriers
-	switch {
-	case m.expandsArray() && path == m.Path: // the array whose elements become rows
-		for r := m.readContainer(text); r.next(); {
-			for _, name := range m.elements.listUnmappedOfDocument(r.value) {
-				names = append(names, strings.TrimPrefix(path+"."+name, "..")) // the root path "." adds no prefix
-			}
-		}
-	case slices.Contains(columnFields, path): // a column reads all of it
+// unmappedAt returns the unmapped paths at or below path, whose value is text. For the path "user" and the value
+// {"id": 7, "name": "Ann"}, it returns "user.name" if a column reads "user.id", and "user" if none of it is read.
+func (m *Mapper) unmappedAt(path, text string) (paths []string) {
+	if m.expandsArray() && path == m.Path {
+		return m.unmappedInElements(text)
+	}
+	if m.readsAllOf(path) {
 		return nil
-	case slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, path+".") }): // a column reads part of it
-		for r := m.readContainer(text); r.next(); {
-			names = append(names, m.listUnmappedAt(path+"."+r.name, r.value)...)
-		}
-	default:
+	}
+	if !m.readsBelow(path) {
 		return []string{path}
 	}
-	return names
+
+	for member := m.readContainer(text); member.next(); {
+		paths = append(paths, m.unmappedAt(path+"."+member.name, member.value)...)
+	}
+	return paths
+}
+
+// unmappedInElements returns the unmapped paths in each element of the array at Path, such as "lines.price".
+func (m *Mapper) unmappedInElements(array string) (paths []string) {
+	for member := m.readContainer(array); member.next(); {
+		for _, name := range m.elements.unmappedInDocument(member.value) {
+			// If Path is the root ".", report "price" instead of "..price".
+			path := strings.TrimPrefix(m.Path+"."+name, "..")
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// readsAllOf reports whether a column reads the whole value at path. Using it as a carrier doesn't count.
+func (m *Mapper) readsAllOf(path string) bool {
+	return slices.Contains(m.Fields[:m.carriersStart], path)
+}
+
+// readsBelow reports whether a column reads something inside the value at path, such as "user.id" inside "user".
+func (m *Mapper) readsBelow(path string) bool {
+	for _, field := range m.Fields {
+		if strings.HasPrefix(field, path+".") {
+			return true
+		}
+	}
+	return false
 }
 
 // readContainer reads the members of an object or array. Any other text has none.
@@ -78,6 +119,29 @@ func (m *Mapper) readContainer(text string) memberReader {
 	if err != nil {
 		return memberReader{}
 	}
+
 	// A serializer may have wrapped the container in a JSON string, or in Jackson's [class, object].
-	return readMembers(m.quoting.openObject(m.quoting.openString(strings.TrimSpace(text))))
+	container := m.quoting.unwrapContainer(strings.TrimSpace(text))
+	return readMembers(container)
+}
+
+// anyHasOrigin reports whether one of the columns has the given origin.
+func anyHasOrigin(columns []resolvedColumn, from origin) bool {
+	for i := range columns {
+		if columns[i].origin == from {
+			return true
+		}
+	}
+	return false
+}
+
+// unreadParts returns the pattern parts that none of the columns has as its field.
+func unreadParts(columns []resolvedColumn, parts []string) (unread []string) {
+	for _, part := range parts {
+		readsPart := func(c resolvedColumn) bool { return c.Field == part }
+		if !slices.ContainsFunc(columns, readsPart) {
+			unread = append(unread, part)
+		}
+	}
+	return unread
 }

@@ -31,16 +31,22 @@ const textOverhead = 16
 func Size(values ...Value) int {
 	size := 0
 	for i := range values {
-		v := &values[i]
-		for n, text := range v.Texts {
-			if v.Has(n) {
-				size += TextSize(text)
-			}
+		size += values[i].size()
+	}
+	return size
+}
+
+func (v *Value) size() int {
+	size := 0
+	for i, text := range v.Texts {
+		if v.Has(i) {
+			size += TextSize(text)
 		}
-		if v.Tail != nil {
-			for _, e := range v.Tail.Entries {
-				size += TextSize(e.ID) + TextSize(e.Fields...)
-			}
+	}
+
+	if v.Tail != nil {
+		for _, entry := range v.Tail.Entries {
+			size += TextSize(entry.ID) + TextSize(entry.Fields...)
 		}
 	}
 	return size

@@ -8,95 +8,197 @@ import (
 
 // Warnings returns likely mistakes in the mapping. replaced lists the columns in which the last write wins. isSQL means
 // that the mapping uses custom SQL, so its columns are statement parameters.
-func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
+func (m *Mapper) Warnings(replaced []string, isSQL bool) []string {
 	if m.ExactKey {
 		return nil
 	}
-	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
-	if advice := m.Keys.WildcardHint(); advice != "" {
-		warn("%s", advice)
-	}
-	key := m.columns[:m.keyWidth]
-	if unused := m.unusedParts(m.columns); unused != "" {
-		for _, c := range key {
-			if c.origin == fromField {
-				warn("the key column %s is looked up in the value, and %s is unused: if you meant that part, set it as the column's field", c.Name, unused)
-			}
-		}
-	}
-	if len(replaced) > 0 {
-		ordered := m.Type == List || m.Type == Stream
-		if notInKey := m.unusedParts(key); notInKey != "" {
-			warn("entries that differ in %s may overwrite %s of the same row in any order: add the part to key, or set merge", notInKey, strings.Join(replaced, ", "))
-		} else if err := m.CheckOwnRows(); err != nil && !ordered {
-			warn("%s, and they are written in any order: set merge if entries can share a row", err)
-		}
-	}
-	if m.IsTaken && !m.readsValue() {
-		warn("take removes values that no column takes: add a column with field: value, unless only the names count")
-	}
+
+	l := linter{Mapper: m, replaced: replaced}
+	l.warnOfWildcard()
+	l.warnOfPrimaryKeyInValue()
+	l.warnOfUnorderedWrites()
+	l.warnOfDiscardedValues()
+
 	if isSQL {
-		return append(warnings, m.parameterWarnings()...)
-	}
-	if !m.IsTaken {
-		return warnings
-	}
-	return m.appendTakeWarnings(warnings, replaced)
-}
-
-// appendTakeWarnings warns about non-key columns whose settings assume that a value stays in Redis after it is consumed.
-func (m *Mapper) appendTakeWarnings(warnings, replaced []string) []string {
-	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
-	for _, c := range m.columns[m.keyWidth:m.Width()] {
-		isHashField := c.origin == fromField && m.Kind() == Hash
-		mayBeCounter := isHashField || c.origin == fromScore || (c.origin == fromPayload && m.Type != Set)
-		isReplaced := slices.Contains(replaced, c.Name)
-		isReplacedImplicitly := isReplaced && !c.Overwrites
-		if mayBeCounter && c.Type.Kind.IsNumber() && isReplacedImplicitly {
-			warn("each consumed value overwrites the column %s, but a consumed counter restarts at 0: set merge: add for deltas, or merge: replace to overwrite on purpose", c.Name)
-		}
-		defaultChangesRow := c.Default != nil && (isReplaced || (c.IsMerged && *c.Default != "0")) // adding 0 changes nothing
-		if isHashField && !c.IsGenerated && (c.Required || defaultChangesRow) {
-			warn("the field %s is missing after it is consumed, so its default or required setting applies when another field changes: remove that setting, unless the application always writes the fields together", c.Field)
+		l.warnOfGuessedParameters()
+		l.warnOfNullParameters()
+	} else if m.IsTaken {
+		for _, c := range m.columns[m.keyWidth:m.Width()] {
+			l.warnOfOverwrittenCounter(&c)
+			l.warnOfConsumedField(&c)
 		}
 	}
-	return warnings
+	return l.warnings
 }
 
-// parameterWarnings returns the warnings about values that may reach a statement as NULL, or from the wrong place.
-func (m *Mapper) parameterWarnings() (warnings []string) {
-	var guessed, optional []string
-	for _, c := range m.columns[m.keyWidth:] {
+// A linter collects the warnings for one mapping. Each warnOf method looks for one mistake.
+type linter struct {
+	*Mapper
+	replaced []string // the names of the columns in which the last write wins
+	warnings []string
+}
+
+func (l *linter) warn(format string, args ...any) {
+	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
+}
+
+// warnOfWildcard looks for a key pattern such as "user:*".
+func (l *linter) warnOfWildcard() {
+	if hint := l.Keys.WildcardHint(); hint != "" {
+		l.warn("%s", hint)
+	}
+}
+
+// warnOfPrimaryKeyInValue looks for a primary key column that was probably meant to read a pattern part. With the
+// pattern "user:{id}", the column user_id reads a field named user_id, and not {id}.
+func (l *linter) warnOfPrimaryKeyInValue() {
+	unused := l.partsUnusedBy(l.columns)
+	if len(unused) == 0 {
+		return
+	}
+
+	for _, c := range l.columns[:l.keyWidth] {
+		if c.origin == fromField {
+			l.warn("the key column %s is looked up in the value, and %s is unused: "+
+				"if you meant that part, set it as the column's field", c.Name, formatPartNames(unused))
+		}
+	}
+}
+
+// warnOfUnorderedWrites looks for items that overwrite the same row, so that the result depends on their order.
+func (l *linter) warnOfUnorderedWrites() {
+	if len(l.replaced) == 0 {
+		return
+	}
+
+	primaryKey := l.columns[:l.keyWidth]
+	if unused := l.partsUnusedBy(primaryKey); len(unused) > 0 {
+		l.warn("entries that differ in %s may overwrite %s of the same row in any order: "+
+			"add the part to key, or set merge", formatPartNames(unused), strings.Join(l.replaced, ", "))
+		return
+	}
+
+	// The items of one list or stream have a defined order.
+	if l.Type == List || l.Type == Stream {
+		return
+	}
+	if err := l.CheckOwnRows(); err != nil {
+		l.warn("%s, and they are written in any order: set merge if entries can share a row", err)
+	}
+}
+
+// warnOfDiscardedValues looks for values that are consumed without being stored.
+func (l *linter) warnOfDiscardedValues() {
+	if l.IsTaken && !l.readsValue() {
+		l.warn("take removes values that no column takes: " +
+			"add a column with field: value, unless only the names count")
+	}
+}
+
+// warnOfGuessedParameters looks for SQL parameters that are assumed to read the value, but may be meant for a part.
+func (l *linter) warnOfGuessedParameters() {
+	var guessed []string
+	for _, c := range l.columns[l.keyWidth:] {
 		if c.isGuessed {
 			guessed = append(guessed, ":"+c.Name)
 		}
-		if c.origin == fromField && c.Type.Kind.IsNumber() && c.Default == nil && !c.Required {
-			optional = append(optional, ":"+c.Name)
-		}
 	}
-	if unused := m.unusedParts(m.columns); unused != "" && guessed != nil {
-		warnings = append(warnings, fmt.Sprintf("the worker looks for %s in the value, and %s is unused: set field to choose between them", strings.Join(guessed, ", "), unused))
+
+	unused := l.partsUnusedBy(l.columns)
+	if len(guessed) > 0 && len(unused) > 0 {
+		l.warn("the worker looks for %s in the value, and %s is unused: set field to choose between them",
+			strings.Join(guessed, ", "), formatPartNames(unused))
 	}
-	// A hash is consumed only if it has a non-key field, so one can be missing only if there are several.
-	nonKeyFields := len(m.fieldColumns) - m.keyFieldCount
-	if m.IsTaken && m.Kind() == Hash && optional != nil && nonKeyFields > 1 {
-		warnings = append(warnings, fmt.Sprintf("a hash contains only the fields written since it was last consumed, so %s can be NULL, which makes a sum NULL: set default: 0, or required: true", strings.Join(optional, ", ")))
-	}
-	return warnings
 }
 
-// unusedParts lists the parts of keys and names that none of the columns reads.
-func (m *Mapper) unusedParts(columns []resolvedColumn) string {
-	var unused []string
-	for i, p := range m.patterns()[:fromValuePart] { // the key pattern and the name pattern, indexed by origin
-		for _, part := range p.Parts {
-			readsPart := func(c resolvedColumn) bool {
-				return c.Field == part || (origin(i) == fromNamePart && c.origin == fromName)
-			}
-			if !slices.ContainsFunc(columns, readsPart) {
-				unused = append(unused, "{"+part+"}")
-			}
+// warnOfNullParameters looks for numeric SQL parameters that are NULL if a consumed hash lacks their field.
+func (l *linter) warnOfNullParameters() {
+	if !l.IsTaken || l.Kind() != Hash {
+		return
+	}
+
+	// A hash is consumed only if it has a non-key field, so one can be missing only if there are several.
+	nonKeyFields := len(l.fieldColumns) - l.keyFieldCount
+	if nonKeyFields <= 1 {
+		return
+	}
+
+	var nullable []string
+	for _, c := range l.columns[l.keyWidth:] {
+		isNumericField := c.origin == fromField && c.Type.Kind.IsNumber()
+		if isNumericField && c.Default == nil && !c.Required {
+			nullable = append(nullable, ":"+c.Name)
 		}
 	}
-	return strings.Join(unused, ", ")
+	if len(nullable) > 0 {
+		l.warn("a hash contains only the fields written since it was last consumed, so %s can be NULL, "+
+			"which makes a sum NULL: set default: 0, or required: true", strings.Join(nullable, ", "))
+	}
 }
+
+// warnOfOverwrittenCounter looks for a consumed delta that replaces the stored total instead of being added to it.
+func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
+	isReplacedImplicitly := slices.Contains(l.replaced, c.Name) && !c.Overwrites
+	if isReplacedImplicitly && l.mayReadCounter(c) {
+		l.warn("each consumed value overwrites the column %s, but a consumed counter restarts at 0: "+
+			"set merge: add for deltas, or merge: replace to overwrite on purpose", c.Name)
+	}
+}
+
+// mayReadCounter reports whether a column reads a number that the application may be incrementing.
+func (l *linter) mayReadCounter(c *resolvedColumn) bool {
+	if !c.Type.Kind.IsNumber() {
+		return false
+	}
+	switch c.origin {
+	case fromScore:
+		return true
+	case fromField:
+		return l.Kind() == Hash
+	case fromPayload:
+		return l.Type != Set
+	}
+	return false
+}
+
+// warnOfConsumedField looks for a column whose settings assume that its hash field stays in Redis.
+func (l *linter) warnOfConsumedField(c *resolvedColumn) {
+	isHashField := c.origin == fromField && l.Kind() == Hash
+	if !isHashField || c.IsGenerated {
+		return
+	}
+
+	if c.Required || l.defaultChangesRow(c) {
+		l.warn("the field %s is missing after it is consumed, "+
+			"so its default or required setting applies when another field changes: "+
+			"remove that setting, unless the application always writes the fields together", c.Field)
+	}
+}
+
+// defaultChangesRow reports whether writing the column's default can alter the stored value.
+func (l *linter) defaultChangesRow(c *resolvedColumn) bool {
+	if c.Default == nil {
+		return false
+	}
+	if slices.Contains(l.replaced, c.Name) {
+		return true
+	}
+
+	// Adding 0 changes nothing.
+	return c.IsMerged && *c.Default != "0"
+}
+
+// partsUnusedBy returns the parts of the key and name patterns that none of the columns reads.
+func (l *linter) partsUnusedBy(columns []resolvedColumn) []string {
+	keyParts := unreadParts(columns, l.partNames(fromKeyPart))
+
+	// A column that reads the whole name covers all of its parts.
+	if anyHasOrigin(columns, fromName) {
+		return keyParts
+	}
+	nameParts := unreadParts(columns, l.partNames(fromNamePart))
+	return append(keyParts, nameParts...)
+}
+
+// formatPartNames formats one or more parts for a message, as in "{post}, {day}".
+func formatPartNames(parts []string) string { return "{" + strings.Join(parts, "}, {") + "}" }

@@ -8,60 +8,84 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// A column can store all fields of a hash or stream entry as one JSON object, such as {"name":"Ann","score":"12"}.
+// This file encodes and decodes that object.
+
 // WholeField is the field of a column that reads a whole JSON text, hash or entry of a stream.
 const WholeField = "."
 
 // isAllFieldsColumn reports whether a column gets all fields of a hash or of a stream entry as a JSON object.
 func (m *Mapper) isAllFieldsColumn(c *resolvedColumn) bool {
-	return c.origin == fromField && !m.IsJSON && c.Field == WholeField && (c.Type.Kind == value.JSON || c.Type.Kind == value.Text)
+	if c.origin != fromField || m.IsJSON || c.Field != WholeField {
+		return false
+	}
+	return c.Type.Kind == value.JSON || c.Type.Kind == value.Text
+}
+
+// encodeFields returns alternating names and values as a JSON object, sorted by name.
+func (c *Column) encodeFields(fields []string) (string, error) {
+	var members []string
+	for pair := range slices.Chunk(sortFields(fields), 2) {
+		name, text := pair[0], pair[1]
+		member, err := c.encodeJSONMember(name, text)
+		if err != nil {
+			return "", fmt.Errorf("in the field %s, %w", value.Show(name), err)
+		}
+		members = append(members, member)
+	}
+	return "{" + strings.Join(members, ",") + "}", nil
 }
 
 // sortFields sorts alternating names and values by name, so that the result doesn't depend on the order in which Redis
 // returned them.
 func sortFields(fields []string) []string {
-	pairs := slices.SortedStableFunc(slices.Chunk(fields, 2), func(a, b []string) int { return strings.Compare(a[0], b[0]) })
+	byName := func(a, b []string) int { return strings.Compare(a[0], b[0]) }
+	pairs := slices.SortedStableFunc(slices.Chunk(fields, 2), byName)
 	return slices.Concat(pairs...)
 }
 
-// encodeFields returns alternating names and values as a JSON object. Each value becomes a JSON string, except that
-// with Quoted, a value that is already JSON is embedded without its Java types.
-func (c *Column) encodeFields(fields []string) (string, error) {
-	var members []string
-	for pair := range slices.Chunk(sortFields(fields), 2) {
-		name := pair[0]
-		text := pair[1]
-		for _, s := range pair {
-			if err := c.checkMember(s); err != nil {
-				return "", fmt.Errorf("in the field %s, %w", value.Show(name), err)
-			}
-		}
-		encoded := quoteJSON(text)
-		if q := c.Quoting; q == Quoted {
-			name = q.unwrap(name)
-			if standard := removeJavaTypes(text); isStorableJSON(standard) {
-				encoded = standard
-			}
-		}
-		members = append(members, quoteJSON(name)+":"+encoded)
+// encodeJSONMember returns one field as `"name":"text"`. With Quoted, a text that is already JSON is embedded without
+// its Java types, instead of becoming a JSON string.
+func (c *Column) encodeJSONMember(name, text string) (string, error) {
+	if err := c.checkStorableText(name); err != nil {
+		return "", err
 	}
-	return "{" + strings.Join(members, ",") + "}", nil
+	if err := c.checkStorableText(text); err != nil {
+		return "", err
+	}
+
+	if c.Quoting == Quoted {
+		name = c.Quoting.unwrap(name)
+		if standard := removeJavaTypes(text); isStorableJSON(standard) {
+			return quoteJSON(name) + ":" + standard, nil
+		}
+	}
+	return quoteJSON(name) + ":" + quoteJSON(text), nil
 }
 
-// checkMember returns an error if text can't be stored in a JSON string, or if it is a serialized PHP or Ruby value
+// checkStorableText returns an error if text can't be stored in a JSON string, or if it is a serialized PHP or Ruby value
 // that the column doesn't accept.
-func (c *Column) checkMember(text string) error {
+func (c *Column) checkStorableText(text string) error {
 	if !c.KeepsSerialized {
 		if err := value.RefuseAsText(text); err != nil {
 			return err
 		}
 	}
-	if _, err := (value.Type{Kind: value.Text}).Convert(text, value.Rules{}); err != nil {
-		if err := value.RefuseSerialized(text); err != nil { // prefer the error that names the serializer
-			return err
-		}
-		return fmt.Errorf("%s is not valid text: store UTF-8 without NUL bytes, or map individual fields with the type bytes", value.Show(text))
+
+	textType := value.Type{Kind: value.Text}
+	if _, err := textType.Convert(text, value.Rules{}); err != nil {
+		return refuseBinaryText(text)
 	}
 	return nil
+}
+
+// refuseBinaryText returns the error for data that isn't valid text. It names the serializer if it recognizes one.
+func refuseBinaryText(text string) error {
+	if err := value.RefuseSerialized(text); err != nil {
+		return err
+	}
+	return fmt.Errorf("%s is not valid text: "+
+		"store UTF-8 without NUL bytes, or map individual fields with the type bytes", value.Show(text))
 }
 
 // decodeFields converts a stored JSON object back to alternating names and values. It returns nil unless stored is an
@@ -71,16 +95,22 @@ func decodeFields(stored any) (fields []string) {
 	if !isStorableJSON(text) {
 		return nil
 	}
-	for r := readMembers(text); r.isObject && r.next(); {
-		if r.value[0] != '"' {
+	member := readMembers(text)
+	if !member.isObject {
+		return nil
+	}
+
+	for member.next() {
+		if isString := member.value[0] == '"'; !isString {
 			return nil
 		}
-		fields = append(fields, r.name, value.UnquoteJSON(r.value))
+		fields = append(fields, member.name, value.UnquoteJSON(member.value))
 	}
 	return fields
 }
 
-// NormalizeWholeHash re-encodes a stored whole-hash column as a flush would write it, because the database may reformat JSON.
+// NormalizeWholeHash re-encodes a stored whole-hash column as a flush would write it. The database may reformat JSON,
+// which would make equal hashes look different.
 func (m *Mapper) NormalizeWholeHash(stored []any) {
 	for i := range stored {
 		if !m.isAllFieldsColumn(&m.columns[i]) {
