@@ -3,7 +3,6 @@ package draft
 import (
 	"context"
 	"database/sql"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -19,14 +18,15 @@ type Database struct {
 	tables map[string]*table // caches the results of readTable
 }
 
-// readTable returns nil if there is no such table.
+// readTable returns the definition of a table, or nil if there is no such table.
 func (db *Database) readTable(ctx context.Context, name string) (*table, error) {
 	if db == nil || name == "" {
 		return nil, nil
 	}
-	if t, isKnown := db.tables[name]; isKnown {
-		return t, nil
+	if cached, ok := db.tables[name]; ok {
+		return cached, nil
 	}
+
 	outline, err := db.Tables.ReadOutline(ctx, db.Pool, name)
 	if err != nil {
 		return nil, err
@@ -34,10 +34,18 @@ func (db *Database) readTable(ctx context.Context, name string) (*table, error) 
 	if outline == nil {
 		return nil, nil
 	}
-	unqualified := name[strings.Index(name, ".")+1:]
-	t := &table{db: db, name: name, words: stems(unqualified), primary: outline.Primary}
-	t.columns = lists.Filter(outline.Columns, func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
-	t.indexes = lists.Filter(slices.Concat([][]string{outline.Primary}, outline.Unique), func(index []string) bool { return len(index) > 0 })
+	t := &table{
+		db:      db,
+		name:    name,
+		words:   stems(withoutSchema(name)),
+		columns: lists.Filter(outline.Columns, isApplicationColumn),
+		primary: outline.Primary,
+	}
+	t.addUniqueIndex(outline.Primary)
+	for _, index := range outline.Unique {
+		t.addUniqueIndex(index)
+	}
+
 	if db.tables == nil {
 		db.tables = make(map[string]*table)
 	}
@@ -45,18 +53,41 @@ func (db *Database) readTable(ctx context.Context, name string) (*table, error) 
 	return t, nil
 }
 
-// listTables returns the names of the application's tables that a config file can refer to. That excludes a name with a
-// dot, which would be read as schema.table.
+// withoutSchema turns public.posts into posts.
+func withoutSchema(name string) string {
+	if _, unqualified, ok := strings.Cut(name, "."); ok {
+		return unqualified
+	}
+	return name
+}
+
+func isApplicationColumn(c tableColumn) bool { return c.Name != dialect.VersionColumn }
+
+// addUniqueIndex records an index unless it has no columns, as when the table lacks a primary key.
+func (t *table) addUniqueIndex(columns []string) {
+	if len(columns) > 0 {
+		t.indexes = append(t.indexes, columns)
+	}
+}
+
+// listTables returns the names of the application's tables that a config file can refer to.
 func (db *Database) listTables(ctx context.Context) ([]string, error) {
-	switch {
-	case db == nil:
+	if db == nil {
 		return nil, nil
-	case db.names != nil:
+	}
+	if db.names != nil {
 		return db.names, nil
 	}
+
 	names, err := db.Tables.ListTables(ctx, db.Pool)
-	db.names = slices.DeleteFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, "lockkeeper_") || strings.Contains(name, ".") || dialect.CheckTableName(name) != nil
-	})
+	db.names = lists.Filter(names, isMappableTable)
 	return db.names, err
+}
+
+func isMappableTable(name string) bool {
+	if strings.HasPrefix(name, "lockkeeper_") {
+		return false
+	}
+	// In a config file, a name with a dot would be read as schema.table.
+	return !strings.Contains(name, ".") && dialect.CheckTableName(name) == nil
 }

@@ -41,8 +41,8 @@ const (
 	namedField                    // a field, or a path
 )
 
-// A piece is a possible source for a column, with its sampled values. It is a field, a whole value, or a part: the text
-// that a placeholder matches, such as the 7 in views:7.
+// A piece is a possible source for a column, with its sampled values. It is a field, a whole value, or a
+// part: the text that a placeholder matches, such as the 7 in views:7.
 type piece struct {
 	name    string
 	origin  origin
@@ -70,8 +70,9 @@ func (p *piece) isPart() bool { return p.isPartOfName() || p.origin == partOfVal
 // hasWordPrefix reports whether a part shares its segment with a word, as in device-{id}.
 func (p *piece) hasWordPrefix() bool { return len(words(p.prefix)) > 0 }
 
-func (p *piece) add(entry int, value string) {
-	p.entries = append(p.entries, entry)
+// add records the piece's value in one entry.
+func (p *piece) add(entryIndex int, value string) {
+	p.entries = append(p.entries, entryIndex)
 	p.values = append(p.values, value)
 }
 
@@ -83,10 +84,18 @@ func (p *piece) plainName() string {
 	return envelope.ReplaceAllString(p.name, "")
 }
 
-// overlaps reports whether two pieces are the same, or one is inside the other.
+// overlaps reports whether two pieces are the same, or one is inside the other, as user.id is inside user.
 func (p *piece) overlaps(other *piece) bool {
-	isInside := p.name == rows.WholeField || strings.HasPrefix(p.name, other.name+".") || strings.HasPrefix(other.name, p.name+".")
-	return p == other || p.isField() && other.isField() && isInside
+	if p == other {
+		return true
+	}
+	if !p.isField() || !other.isField() {
+		return false
+	}
+	if p.name == rows.WholeField {
+		return true
+	}
+	return strings.HasPrefix(p.name, other.name+".") || strings.HasPrefix(other.name, p.name+".")
 }
 
 // describe names a piece for people, with one of its values.

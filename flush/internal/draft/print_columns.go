@@ -1,7 +1,6 @@
 package draft
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,109 +10,155 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-func printKey(p *yamlWriter, m *mapping) {
+// printKey prints the "key" setting: either the columns of the row key, or a question.
+func printKey(w *yamlWriter, m *mapping) {
 	if m.key.verdict.isQuestion() {
-		p.writeLine("    key: {"+blank+"}", "")
-		p.ask(mappingIndent, "{"+blank+"}", formatKey(m.key, m.write.assumed()))
+		const placeholder = "{" + blank + "}"
+		w.writeLine("    key: "+placeholder, "")
+		w.writeQuestion(mappingIndent, placeholder, formatKeyQuestion(m.key, m.write.assumed()))
 		return
 	}
+
 	columns := m.rowKey().columns
 	if len(columns) > 0 {
-		p.writeLine("    key:", "")
+		w.writeLine("    key:", "")
 	}
 	for _, c := range columns {
-		p.writeLine(columnIndent+scalar(c.name)+": "+formatColumn(c), "")
+		w.writeLine(columnIndent+formatKeyColumn(c), "")
 	}
 }
 
-// formatKey returns the options of a question for the key, each on one line.
-func formatKey(key line[rowKey], write string) line[string] {
-	key.options = slices.Clone(lists.Head(key.options, maxOffers))
-	// The "write" setting was chosen for the first option. Say how to change it for an option that needs another.
-	for i, o := range key.options {
+// formatKeyQuestion formats the first few options of a question about the row key.
+func formatKeyQuestion(question line[rowKey], write string) line[string] {
+	var offered []option[rowKey]
+	for _, o := range lists.Head(question.options, maxOffers) {
+		// The "write" setting was chosen for the first option. Say how to change it if this one needs another.
 		if o.value.appends() && write != insert {
-			key.options[i].when += "; also set write: insert and remove the merge settings"
+			o.when += "; also set write: insert and remove the merge settings"
 		} else if !o.value.appends() && write == insert {
-			key.options[i].when += "; also set write: update"
+			o.when += "; also set write: update"
 		}
+		if question.verdict == askedForName {
+			o.value = o.value.withBlanks()
+		}
+		offered = append(offered, o)
 	}
-	return formatLine(key, func(k rowKey) string {
-		if key.verdict == askedForName {
-			k = k.withBlanks()
-		}
-		return "{" + strings.Join(lists.Map(k.columns, func(c column) string { return scalar(c.name) + ": " + formatColumn(c) }), ", ") + "}"
-	})
+
+	question.options = offered
+	return formatLine(question, formatKey)
 }
 
-func printColumns(p *yamlWriter, m *mapping) {
+// formatKey formats a row key on one line, such as {post_id: int64, day: date}.
+func formatKey(key rowKey) string {
+	columns := lists.Map(key.columns, formatKeyColumn)
+	return "{" + strings.Join(columns, ", ") + "}"
+}
+
+func formatKeyColumn(c column) string { return scalar(c.name) + ": " + formatColumn(c) }
+
+// printColumns prints the "columns" setting, which is commented out if all of its lines are.
+func printColumns(w *yamlWriter, m *mapping) {
 	if slices.ContainsFunc(m.columns, line[column].isWritten) {
-		p.writeLine("    columns:", "")
+		w.writeLine("    columns:", "")
 	} else if len(m.columns) > 0 {
-		p.writeLine("    # columns:", "")
+		w.writeLine("    # columns:", "")
 	}
+
 	for _, l := range m.columns {
-		formatted := formatLine(blankGuessedFields(l), m.formatValueColumn)
-		p.writeSetting(columnIndent, scalar(l.options[0].value.name), formatted)
-	}
-}
-
-// blankGuessedFields replaces each option's field with FILL_IN if the user has to name it.
-func blankGuessedFields(l line[column]) line[column] {
-	if !l.differsInNames || l.verdict == asked || l.options[0].hasClue {
-		return l
-	}
-	l.options = lists.Map(l.options, func(o option[column]) option[column] {
-		if from := o.value.from; from != nil {
-			o.value.from = &piece{name: blank, origin: namedField, values: from.values}
-			if !from.isField() || o.when == "" {
-				o.when = quote(from.name) + " holds " + cmp.Or(o.when, from.describe())
-			}
+		name := l.options[0].value.name
+		if userMustNameField(l) {
+			l.options = lists.Map(l.options, withBlankField)
 		}
-		return o
-	})
-	return l
+		// An option that needs custom SQL can't be written as a column's settings.
+		l.options = lists.Filter(l.options, func(o option[column]) bool { return !o.value.needsSQL })
+		w.writeSetting(columnIndent, scalar(name), formatLine(l, m.formatValueColumn))
+	}
 }
 
-// formatValueColumn returns the settings of a non-key column, or "" if it needs custom SQL.
+// userMustNameField reports whether a line's options guess at a field without a clue, so none is safe to copy.
+func userMustNameField(l line[column]) bool {
+	return l.differsInNames && l.verdict != asked && !l.options[0].hasClue
+}
+
+// withBlankField replaces an option's field with FILL_IN, so that only its comment names the field.
+func withBlankField(o option[column]) option[column] {
+	if !o.value.isFromRedis() {
+		return o
+	}
+
+	guessed := o.value.from
+	o.value.from = &piece{name: blank, origin: namedField, values: guessed.values}
+	if o.when == "" {
+		o.when = quote(guessed.name) + " holds " + guessed.describe()
+	} else if !guessed.isField() {
+		o.when = quote(guessed.name) + " holds " + o.when
+	}
+	return o
+}
+
+// formatValueColumn returns the settings of a non-key column.
 func (m *mapping) formatValueColumn(c column) string {
+	if !c.isFromRedis() {
+		return formatColumn(c)
+	}
+
 	write := m.write.assumed()
-	isRequired := m.table != nil && c.isFromRedis() && m.table.declared(c).IsRequired
+	isRequired := m.table != nil && m.table.declared(c).IsRequired
+	addsField := c.merge == value.Add && c.from.isField()
 	switch {
-	case c.needsSQL:
-		return ""
-	case isRequired && write == insert: // so that plan can predict what the database would reject
+	case isRequired && write == insert:
+		// This lets flush plan predict which entries the database would reject.
 		return formatColumn(c, "required: true")
-	case isRequired && write == upsert && c.merge == value.Add && c.from.isField():
-		c.defaultValue = "0" // a missing field adds nothing, and mustn't insert NULL
-	case c.isFromRedis() && c.from.origin == wholeValue && m.source == rows.String:
+	case isRequired && write == upsert && addsField:
+		// A missing field adds nothing, and mustn't insert NULL.
+		c.defaultValue = "0"
+	case c.from.origin == wholeValue && m.source == rows.String:
 		// A string has only one value, so it needs no "field". formatColumn omits that if the names are equal.
 		c.from = &piece{name: c.name, values: c.from.values}
 	}
 	return formatColumn(c)
 }
 
-// formatColumn returns the settings of a column, such as {type: int64, field: views, merge: add}. If the type is the only
-// setting, it returns the short form, int64.
-func formatColumn(c column, more ...string) string {
-	settings := []string{"type: " + scalar(c.typ.String())}
+// formatColumn returns the settings of a column, such as {type: int64, field: views, merge: add}. If the type is
+// the only setting, it returns the short form, int64.
+func formatColumn(c column, extraSettings ...string) string {
+	var settings []string
 	if c.isFromRedis() && c.from.name != c.name {
 		settings = append(settings, "field: "+scalar(c.from.name))
 	}
-	storesEmpty := c.typ.Kind == value.Text || c.typ.Kind == value.Bytes
-	if c.isFromRedis() && !c.isKey && !storesEmpty && slices.Contains(c.from.values, "") {
+	if c.needsNullForEmpty() {
 		settings = append(settings, `empty: "null"`)
 	}
-	if c.isConstant() && c.constant != blank && !c.typ.Kind.IsNumber() {
-		c.constant = strconv.Quote(c.constant)
+	if c.isConstant() {
+		settings = append(settings, "constant: "+formatConstant(c))
 	}
-	for _, setting := range []struct{ name, value string }{{"constant", c.constant}, {"default", c.defaultValue}, {"merge", string(c.merge)}} {
-		if setting.value != "" {
-			settings = append(settings, setting.name+": "+setting.value)
-		}
+	if c.defaultValue != "" {
+		settings = append(settings, "default: "+c.defaultValue)
 	}
-	settings = append(settings, more...)
-	if len(settings) == 1 {
-		return scalar(c.typ.String())
+	if c.merge != "" {
+		settings = append(settings, "merge: "+string(c.merge))
 	}
-	return "{" + strings.Join(settings, ", ") + "}"
+	settings = append(settings, extraSettings...)
+
+	typeName := scalar(c.typ.String())
+	if len(settings) == 0 {
+		return typeName
+	}
+	return "{type: " + typeName + ", " + strings.Join(settings, ", ") + "}"
+}
+
+// needsNullForEmpty reports whether a non-key column receives empty strings that its type can't store.
+func (c column) needsNullForEmpty() bool {
+	if !c.isFromRedis() || c.isKey {
+		return false
+	}
+	storesEmpty := c.typ.Kind == value.Text || c.typ.Kind == value.Bytes
+	return !storesEmpty && slices.Contains(c.from.values, "")
+}
+
+func formatConstant(c column) string {
+	if c.constant == blank || c.typ.Kind.IsNumber() {
+		return c.constant
+	}
+	return strconv.Quote(c.constant)
 }

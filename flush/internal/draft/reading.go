@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
 // A reading holds the entries and pieces that result from applying a layout to the sampled keys.
@@ -19,74 +20,135 @@ type reading struct {
 	whole   *piece   // all fields as JSON, or nil
 }
 
-// applyLayout finds the entries of a layout, and their parts and fields.
+// applyLayout splits the selected Redis keys into entries, and the entries into pieces. It returns a refusal if
+// the result can't be mapped. t is nil if the table doesn't exist yet.
 func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) {
 	d := &reading{selection: s, layout: l}
-	example := quote(s.chosen[0].Name)
+
 	d.addEntries()
 	if len(d.entries) == 0 && d.names.isSet() {
-		return nil, refuse("no field or member of %s matches --each %s: their names look like %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
-			suggest(r.Options, "", func(o *Options) { o.Each = "" })
+		return nil, d.refuseEachPattern(r)
 	}
-	d.addParts(d.keys, partOfKeyName, func(e entry) string { return e.key })
-	d.addParts(d.names, partOfEntryName, func(e entry) string { return e.name })
-	d.addParts(d.values, partOfValue, func(e entry) string { return e.value })
+
+	// The config file calls a string that holds a JSON object "source: json".
 	if d.isJSON && d.source == rows.String {
 		d.source = rows.JSON
 	}
-	isForNewTable := t == nil
-	d.addBuiltInFields(r.As)
-	d.addNamedFields(isForNewTable)
-	if !isForNewTable && (d.isJSON || d.hasFields()) {
-		d.whole = &piece{name: rows.WholeField, origin: namedField}
-		for n, e := range d.entries {
-			d.whole.add(n, d.encodeEntry(e))
-		}
-	}
-	isString := d.source == rows.String || d.source == rows.JSON
-	needsID := isForNewTable && r.As != Queue && (isString || r.As == Increments)
-	hasDataInParts := d.source == rows.Set || d.values.isSet()
-	switch {
-	case needsID && len(d.parts) == 0:
-		return nil, refuse("%s has no ID to identify a row: put a * in place of the ID in --keys", example)
-	case len(d.entries) == 0, len(d.fields) == 0 && !hasDataInParts:
-		return nil, refuse("%s has no fields that can be mapped: run init again after the application has written some data", example)
-	case r.mapsWholeValue() && !d.hasOneValue() && d.whole == nil:
-		return nil, refuse("--column applies only to entries with a single value or score, but %s is a %s", example, d.source).
-			suggest(r.Options, "", func(o *Options) { o.Column = "" })
+	d.addPieces(r.As, t)
+
+	if err := d.checkMappable(r, t); err != nil {
+		return nil, err
 	}
 	return d, nil
 }
 
-// addEntries splits the Redis keys into entries, skipping names that don't match the layout's pattern.
+// addEntries splits the Redis keys into entries.
 func (d *reading) addEntries() {
 	maxPerKey := max(maxEntries/len(d.chosen), 1)
-	for _, k := range d.chosen {
-		first := len(d.entries)
-		// Each pair is a name and a value, such as a field and its value or a member and its score.
-		for pair := range slices.Chunk(k.Pairs, 2) {
-			e := entry{key: k.Name, name: pair[0], value: pair[1]}
-			switch {
-			case d.source == rows.Stream && pair[0] == "": // this pair starts a stream entry, and holds its ID
-				e = entry{key: k.Name, name: pair[1]}
-			case d.hasFields(): // the pair is a field of the current entry
-				if len(d.entries) == first { // the first field of a hash starts its entry
-					d.entries = append(d.entries, entry{key: k.Name})
-				}
-				last := &d.entries[len(d.entries)-1]
-				last.fields = append(last.fields, pair...)
-				continue
-			case d.source == rows.List:
-				e.name = strconv.Itoa(len(d.entries) - first)
-			case d.names.isSet() && !d.names.matches(e.name):
-				continue
-			}
-			// Streams are exempt from the limit, because the fields of a skipped entry would be added to the previous one.
-			if len(d.entries)-first < maxPerKey || d.source == rows.Stream {
-				d.entries = append(d.entries, expand(e, d.path)...)
-			}
+	for _, redisKey := range d.chosen {
+		switch {
+		case d.source == rows.Stream:
+			d.entries = append(d.entries, d.streamEntries(redisKey)...)
+		case d.hasFields():
+			d.entries = append(d.entries, wholeHashEntries(redisKey)...)
+		default:
+			d.entries = append(d.entries, d.elementEntries(redisKey, maxPerKey)...)
 		}
 	}
+}
+
+// streamEntries returns all sampled entries of a stream. In the sample, a pair without a name holds the ID of an
+// entry, and the pairs after it are that entry's fields.
+func (d *reading) streamEntries(stream sample.Key) []entry {
+	var entries []entry
+	for pair := range slices.Chunk(stream.Pairs, 2) {
+		name, content := pair[0], pair[1]
+		if name == "" {
+			next := entry{key: stream.Name, name: content}
+			entries = append(entries, expand(next, d.path)...)
+			continue
+		}
+
+		if len(entries) == 0 {
+			entries = append(entries, entry{key: stream.Name})
+		}
+		current := &entries[len(entries)-1]
+		current.fields = append(current.fields, name, content)
+	}
+	return entries
+}
+
+// wholeHashEntries returns one entry with all fields of a hash, or none if no field was sampled.
+func wholeHashEntries(hash sample.Key) []entry {
+	if len(hash.Pairs) == 0 {
+		return nil
+	}
+	return []entry{{key: hash.Name, fields: slices.Clone(hash.Pairs)}}
+}
+
+// elementEntries returns an entry for a string, or for each field, member or list element, until it reaches the
+// limit. It skips names that don't match the layout's pattern.
+func (d *reading) elementEntries(redisKey sample.Key, limit int) []entry {
+	var entries []entry
+	// Each pair is a name and a value, such as a field and its value or a member and its score.
+	for pair := range slices.Chunk(redisKey.Pairs, 2) {
+		if len(entries) >= limit {
+			break
+		}
+
+		e := entry{key: redisKey.Name, name: pair[0], value: pair[1]}
+		if d.source == rows.List {
+			e.name = strconv.Itoa(len(entries))
+		} else if d.names.isSet() && !d.names.matches(e.name) {
+			continue
+		}
+		entries = append(entries, expand(e, d.path)...)
+	}
+	return entries
+}
+
+// refuseEachPattern reports that --each matches nothing, and suggests the command without it.
+func (d *reading) refuseEachPattern(r *Request) *refusal {
+	firstName := lists.Head(d.chosen[0].Pairs, 1)
+	cause := refuse("no field or member of %s matches --each %s: their names look like %s",
+		d.quoteExample(), quote(r.Each), quoteAll(firstName))
+	return cause.suggest(r.Options, "", func(o *Options) { o.Each = "" })
+}
+
+// checkMappable returns a refusal if the reading lacks an ID, data, or the value that --column refers to.
+func (d *reading) checkMappable(r *Request, t *table) error {
+	example := d.quoteExample()
+
+	if t == nil && d.newTableNeedsID(r.As) && len(d.parts) == 0 {
+		return refuse("%s has no ID to identify a row: put a * in place of the ID in --keys", example)
+	}
+	if !d.hasData() {
+		return refuse("%s has no fields that can be mapped: "+
+			"run init again after the application has written some data", example)
+	}
+	if r.mapsWholeValue() && !d.hasOneValue() && d.whole == nil {
+		cause := refuse("--column applies only to entries with a single value or score, but %s is a %s",
+			example, d.source)
+		return cause.suggest(r.Options, "", func(o *Options) { o.Column = "" })
+	}
+	return nil
+}
+
+// newTableNeedsID reports whether a new table's row key has to come from a part, such as the 7 in views:7.
+func (d *reading) newTableNeedsID(as Meaning) bool {
+	if as == Queue {
+		return false
+	}
+	return as == Increments || d.source == rows.String || d.source == rows.JSON
+}
+
+// hasData reports whether there is anything to write. Set members and split values have their data in parts, so
+// they need no fields.
+func (d *reading) hasData() bool {
+	if len(d.entries) == 0 {
+		return false
+	}
+	return len(d.fields) > 0 || d.source == rows.Set || d.values.isSet()
 }
 
 // literals returns the texts around the parts of the names.

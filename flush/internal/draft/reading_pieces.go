@@ -2,8 +2,8 @@ package draft
 
 import (
 	"encoding/json"
-	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -14,13 +14,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
+// addPieces splits the entries into pieces. For the hash post:7, these are the part 7, the fields title and views,
+// and the whole hash as JSON. t is nil if the table doesn't exist yet.
+func (d *reading) addPieces(as Meaning, t *table) {
+	d.addParts(d.keys, partOfKeyName, redisKeyOfEntry)
+	d.addParts(d.names, partOfEntryName, nameOfEntry)
+	d.addParts(d.values, partOfValue, valueOfEntry)
+	d.addBuiltInFields(as)
+
+	// Each field becomes a column of a new table, which gets only a limited number of top-level fields.
+	if t == nil {
+		d.addNamedFields(fieldLimits{depth: 1, count: maxFields})
+		return
+	}
+
+	d.addNamedFields(fieldLimits{depth: maxDepth, count: math.MaxInt})
+	if d.isJSON || d.hasFields() {
+		d.whole = d.extractPiece(rows.WholeField, namedField, d.encodeEntry)
+	}
+}
+
+func redisKeyOfEntry(e entry) string { return e.key }
+func nameOfEntry(e entry) string     { return e.name }
+func valueOfEntry(e entry) string    { return e.value }
+
+// addParts adds a piece for each placeholder of a pattern. textOf returns the text that the pattern matches.
 func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 	for i := range p.countParts() {
-		part := &piece{name: p.Parts[i], origin: from, isNamedByUser: p.isNamedByUser, wordBefore: lastOf(words(p.Literals[i]))}
-		part.prefix = p.Literals[i][strings.LastIndexByte(p.Literals[i], ':')+1:]
-		for n, e := range d.entries {
+		textBefore := p.Literals[i]
+		part := &piece{
+			name:          p.Parts[i],
+			origin:        from,
+			wordBefore:    lastOf(words(textBefore)),
+			prefix:        lastOf(strings.Split(textBefore, ":")),
+			isNamedByUser: p.isNamedByUser,
+		}
+		for entryIndex, e := range d.entries {
 			if values, ok := p.Match(textOf(e)); ok {
-				part.add(n, values[i])
+				part.add(entryIndex, values[i])
 			}
 		}
 		d.parts = append(d.parts, part)
@@ -29,78 +60,114 @@ func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 
 // addBuiltInFields adds the pieces that the config file has fixed names for, such as "score".
 func (d *reading) addBuiltInFields(as Meaning) {
-	nameOf := func(e entry) string { return e.name }
-	valueOf := func(e entry) string { return e.value }
 	switch {
 	case d.source == rows.Stream:
-		d.addField("id", elementID, nameOf)
+		d.addField("id", elementID, nameOfEntry)
 	case d.source == rows.List && !as.takes() && d.path == "":
-		d.addField("position", elementID, nameOf)
+		d.addField("position", elementID, nameOfEntry)
 	case d.hasMembers() && !d.names.isSet() && !d.isJSON:
-		d.addField("member", elementID, nameOf)
+		d.addField("member", elementID, nameOfEntry)
 	}
+
 	if d.source == rows.SortedSet {
-		d.addField("score", wholeValue, valueOf)
+		d.addField("score", wholeValue, valueOfEntry)
 	} else if d.hasOneValue() {
-		d.addField("value", wholeValue, valueOf)
+		d.addField("value", wholeValue, valueOfEntry)
 	}
 }
 
 // addField adds a piece that every entry has.
 func (d *reading) addField(name string, from origin, textOf func(entry) string) {
-	field := &piece{name: name, origin: from}
-	for n, e := range d.entries {
-		field.add(n, textOf(e))
-	}
-	d.fields = append(d.fields, field)
+	d.fields = append(d.fields, d.extractPiece(name, from, textOf))
 }
 
-// addNamedFields adds the application's own fields and JSON paths, and notes those that can't be mapped.
-func (d *reading) addNamedFields(isForNewTable bool) {
-	fields := d.collectFields(isForNewTable)
-	var leftOut []string
+// extractPiece returns a piece that holds the result of textOf for each entry.
+func (d *reading) extractPiece(name string, from origin, textOf func(entry) string) *piece {
+	p := &piece{name: name, origin: from}
+	for entryIndex, e := range d.entries {
+		p.add(entryIndex, textOf(e))
+	}
+	return p
+}
+
+// fieldLimits restrict which of the application's fields become pieces.
+type fieldLimits struct {
+	depth int // how many levels of nested JSON are read
+	count int // how many fields the reading may have
+}
+
+// addNamedFields adds the application's own fields and JSON paths. Those that can't be mapped get a note instead.
+func (d *reading) addNamedFields(limits fieldLimits) {
+	fields := d.collectFields(limits.depth)
+
+	var skipped []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		// A part that the user didn't name is renamed later, so it doesn't block a field's name.
-		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamedByUser || !p.isPart()) })
-		hasUnusableName := name == "" || len(name) > sample.MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
-		isTableFull := isForNewTable && len(d.fields) >= maxFields
-		if name == "id" && d.source == rows.Stream {
-			d.notes = append(slices.Clip(d.notes), `The entries' own field "id" can't be mapped, because that name refers to the stream entry ID. `+
+		switch {
+		case name == "id" && d.source == rows.Stream:
+			d.addNote(`The entries' own field "id" can't be mapped, ` +
+				"because that name refers to the stream entry ID. " +
 				"To keep it, rename the field in your application.")
-		} else if isTaken || hasUnusableName || isTableFull {
-			leftOut = append(leftOut, strings.TrimSuffix(name, unreachable))
-		} else {
+		case d.isNameTaken(name), !isUsableFieldName(name), len(d.fields) >= limits.count:
+			skipped = append(skipped, strings.TrimSuffix(name, unreachable))
+		default:
 			d.fields = append(d.fields, fields[name])
 		}
 	}
-	if leftOut != nil {
-		note := fmt.Sprintf("Skipped fields: %s. Their names can't be mapped, or there are too many. They are lost if take removes them.", quoteAll(lists.Head(leftOut, maxFields)))
-		d.notes = append(slices.Clip(d.notes), note)
+
+	if len(skipped) > 0 {
+		names := quoteAll(lists.Head(skipped, maxFields))
+		d.addNote("Skipped fields: " + names + ". Their names can't be mapped, or there are too many. " +
+			"They are lost if take removes them.")
 	}
 }
 
-// collectFields returns the fields of the entries, and the paths into their JSON. A new table gets only the top level.
-func (d *reading) collectFields(isForNewTable bool) fieldSet {
+// collectFields returns the fields of the entries, and the paths into their JSON down to depth levels.
+func (d *reading) collectFields(depth int) fieldSet {
 	fields := make(fieldSet)
-	depth := maxDepth
-	if isForNewTable {
-		depth = 1
-	}
-	for n, e := range d.entries {
+	for entryIndex, e := range d.entries {
 		if d.isJSON {
-			fields.addPaths(n, "", d.encodeEntry(e), depth)
+			fields.addPaths(entryIndex, "", d.encodeEntry(e), depth)
 		}
+		// An array element can also use the members of the object around its array.
 		if strings.HasPrefix(e.outer, "{") {
-			fields.addPaths(n, rows.OuterPrefix, e.outer, depth)
+			fields.addPaths(entryIndex, rows.OuterPrefix, e.outer, depth)
 		}
+
 		for pair := range slices.Chunk(e.fields, 2) {
-			fields.findOrAdd(pair[0]).add(n, pair[1])
-			if depth > 1 && areObjects(pair[1:]) {
-				fields.addPaths(n, pair[0]+".", pair[1], depth-1)
+			name, content := pair[0], pair[1]
+			fields.findOrAdd(name).add(entryIndex, content)
+			if depth > 1 && areObjects([]string{content}) {
+				fields.addPaths(entryIndex, name+".", content, depth-1)
 			}
 		}
 	}
 	return fields
+}
+
+// isNameTaken reports whether a piece already has the name. A part that the user didn't name doesn't count,
+// because nameParts renames it later.
+func (d *reading) isNameTaken(name string) bool {
+	for _, p := range slices.Concat(d.parts, d.fields) {
+		keepsName := p.isNamedByUser || !p.isPart()
+		if keepsName && p.name == name {
+			return true
+		}
+	}
+	return false
+}
+
+// isUsableFieldName reports whether the generated file can refer to a field.
+func isUsableFieldName(name string) bool {
+	if name == "" || len(name) > sample.MaxFieldBytes {
+		return false
+	}
+	return utf8.ValidString(name) && !strings.Contains(name, unreachable)
+}
+
+// addNote adds a comment to print below the mapping. All readings of a selection start with the same slice of
+// notes, so it appends to a copy.
+func (d *reading) addNote(note string) {
+	d.notes = append(slices.Clip(d.notes), note)
 }
 
 // encodeEntry returns all fields of an entry as JSON.
@@ -119,20 +186,32 @@ func (d *reading) encodeEntry(e entry) string {
 	return string(object)
 }
 
-// nameParts names the placeholders that the user didn't name. preferred returns candidates, best first. A placeholder
-// shadows a field of the same name, so the names of used fields are avoided.
+// nameParts names the placeholders that the user didn't name. preferred returns candidates, best first.
 func (d *reading) nameParts(usedFields []*piece, preferred func(part *piece) []string) {
-	userNamed := lists.Filter(d.parts, func(p *piece) bool { return p.isNamedByUser })
-	// The config file reserves these names for built-in fields, and "id" for a stream's entry ID.
-	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(userNamed))
-	if d.source == rows.Stream {
-		taken = append(taken, "id")
+	taken := d.reservedNames(usedFields)
+	for _, part := range d.parts {
+		if part.isNamedByUser {
+			continue
+		}
+		candidates := lists.Filter(preferred(part), plainName.MatchString)
+		candidates = append(candidates, "key_part")
+		part.name = text.FirstFree(taken, candidates...)
+		taken = append(taken, part.name)
 	}
-	for _, p := range d.parts {
-		if !p.isNamedByUser {
-			names := slices.DeleteFunc(preferred(p), func(name string) bool { return !plainName.MatchString(name) })
-			p.name = text.FirstFree(taken, append(names, "key_part")...)
-			taken = append(taken, p.name)
+}
+
+// reservedNames returns the names that nameParts must avoid. A placeholder shadows a field of the same name, so
+// they include the built-in fields and the used ones.
+func (d *reading) reservedNames(usedFields []*piece) []string {
+	names := []string{"value", "score", "member", "position"}
+	names = append(names, namesOf(usedFields)...)
+	for _, part := range d.parts {
+		if part.isNamedByUser {
+			names = append(names, part.name)
 		}
 	}
+	if d.source == rows.Stream {
+		names = append(names, "id")
+	}
+	return names
 }

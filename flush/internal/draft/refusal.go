@@ -24,8 +24,10 @@ type refusal struct {
 // An offer is a suggested command.
 type offer struct {
 	Options
-	when string // when it applies; may be ""
+	when string // the condition under which the command applies, if any
 }
+
+func (o offer) isConditional() bool { return o.when != "" }
 
 func refuse(format string, args ...any) *refusal {
 	return &refusal{reason: fmt.Sprintf(format, args...)}
@@ -34,27 +36,37 @@ func refuse(format string, args ...any) *refusal {
 func (*refusal) Is(target error) bool { return target == lockkeeper.ErrInvalid }
 
 func (r *refusal) Error() string {
-	if len(r.offers) == 0 && r.suggestsSQL {
-		return r.reason + "\n" + sqlAdvice
-	}
-	if len(r.offers) == 0 {
-		return r.reason
-	}
 	lines := []string{r.reason}
-	switch {
-	case r.candidates != nil:
-		lines = append(lines, "The sample doesn't show which of these is correct, if any:")
+	if len(r.offers) > 0 {
+		lines = append(lines, r.introduceOffers()...)
+		lines = append(lines, r.formatOffers()...)
+	} else if r.suggestsSQL {
+		lines = append(lines, sqlAdvice)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// introduceOffers returns the lines that tell the user what to do with the suggested commands.
+func (r *refusal) introduceOffers() []string {
+	if r.candidates != nil {
+		lines := []string{"The sample doesn't show which of these is correct, if any:"}
 		for _, candidate := range r.candidates {
 			lines = append(lines, "  "+candidate)
 		}
-		lines = append(lines, "Check your application's code, then replace "+blank+" in this command:")
-	case r.offers[0].when == "":
-		lines = append(lines, "Try:")
-	default:
-		lines = append(lines, "Run a command only if its comment applies:")
+		return append(lines, "Check your application's code, then replace "+blank+" in this command:")
 	}
+
+	if r.offers[0].isConditional() {
+		return []string{"Run a command only if its comment applies:"}
+	}
+	return []string{"Try:"}
+}
+
+// formatOffers returns the suggested commands, each below a comment that says when it applies.
+func (r *refusal) formatOffers() []string {
+	var lines []string
 	for _, o := range r.offers {
-		if o.when != "" {
+		if o.isConditional() {
 			lines = append(lines, "  # "+o.when)
 		}
 		lines = append(lines, "  "+o.commandLine())
@@ -62,37 +74,43 @@ func (r *refusal) Error() string {
 	if r.suggestsSQL {
 		lines = append(lines, `If none applies, write a mapping with "sql": see `+sqlGuide)
 	}
-	return strings.Join(lines, "\n")
+	return lines
 }
 
+// suggestSQL adds the advice to write custom SQL. Like the other suggest methods, it modifies and returns r.
 func (r *refusal) suggestSQL() *refusal {
 	r.suggestsSQL = true
 	return r
 }
 
-// suggest suggests the user's command with a change applied.
-func (r *refusal) suggest(o Options, when string, change func(*Options)) *refusal {
-	change(&o)
-	r.offers = append(r.offers, offer{o, when})
+// suggest adds a command, which has the user's flags with an edit applied.
+func (r *refusal) suggest(flags Options, when string, edit func(*Options)) *refusal {
+	edit(&flags)
+	r.offers = append(r.offers, offer{Options: flags, when: when})
 	return r
 }
+
+// A flagSetter sets one flag, such as --column, to an answer.
+type flagSetter func(o *Options, answer string)
 
 // suggestAnswers adds the commands for a question whose answer is the value of a flag.
-func (r *refusal) suggestAnswers(o Options, question line[string], set func(o *Options, name string)) *refusal {
-	if question.verdict == askedForName { // no answer is safe to copy, so list them and leave FILL_IN in the command
+func (r *refusal) suggestAnswers(flags Options, question line[string], setFlag flagSetter) *refusal {
+	// If no answer is safe to copy, list them all and leave FILL_IN in the command.
+	if question.verdict == askedForName {
 		r.candidates = question.describeOptions()
-		return r.suggest(o, "", func(o *Options) { set(o, blank) })
+		return r.suggest(flags, "", func(o *Options) { setFlag(o, blank) })
 	}
+
 	for _, answer := range question.options {
-		r.suggest(o, answer.when, func(o *Options) { set(o, answer.value) })
+		r.suggest(flags, answer.when, func(o *Options) { setFlag(o, answer.value) })
 	}
 	return r
 }
 
-// suggestMeanings adds a command for each of the meanings.
-func (r *refusal) suggestMeanings(o Options, list ...Meaning) *refusal {
-	for _, as := range list {
-		r.suggest(o, meanings[as], func(o *Options) { o.As = as })
+// suggestMeanings adds a command for each of the possible values of --as.
+func (r *refusal) suggestMeanings(flags Options, possible ...Meaning) *refusal {
+	for _, as := range possible {
+		r.suggest(flags, meanings[as], func(o *Options) { o.As = as })
 	}
 	return r
 }

@@ -25,6 +25,15 @@ const (
 	Copy       Meaning = "copy"       // the present state, which the rows follow
 )
 
+// meanings has the text that helps users choose a value of --as. Their "old job" is the code that the flush job
+// replaces.
+var meanings = map[Meaning]string{
+	Totals:     "your old job sets a column to a running total, and leaves the counter in Redis",
+	Increments: "your old job adds each count to a column, then REMOVES it from Redis",
+	Queue:      "your old job writes each entry to a row, then REMOVES it from Redis",
+	Copy:       "your old job OVERWRITES rows, including edits made in SQL, and leaves the data in Redis",
+}
+
 // takes reports whether flushed values are removed from Redis.
 func (as Meaning) takes() bool { return as == Increments || as == Queue }
 
@@ -36,8 +45,12 @@ func (as Meaning) copies() bool { return as == unspecified || as == Copy }
 
 // Options are the flags of flush init.
 type Options struct {
-	Keys, Each, Table, Column, Group string
-	As                               Meaning
+	Keys   string  // the pattern of the Redis keys, such as views:* or views:{post_id}
+	Each   string  // the pattern of the fields or members that each become a row
+	Table  string  // the table to write to
+	Column string  // the column for an entry's whole value
+	Group  string  // the consumer group of a stream to take over
+	As     Meaning // what the values are
 
 	Command string // the beginning of each suggested command; "lockkeeper flush init" by default
 }
@@ -47,16 +60,21 @@ func (o Options) mapsWholeValue() bool { return o.Column != "" }
 
 // commandLine returns the command that has these options.
 func (o Options) commandLine() string {
-	line := cmp.Or(o.Command, "lockkeeper flush init")
-	flags := []struct{ name, value string }{
-		{"keys", o.Keys}, {"each", o.Each}, {"table", o.Table}, {"column", o.Column}, {"as", string(o.As)}, {"group", o.Group},
+	return cmp.Or(o.Command, "lockkeeper flush init") +
+		formatFlag("keys", o.Keys) +
+		formatFlag("each", o.Each) +
+		formatFlag("table", o.Table) +
+		formatFlag("column", o.Column) +
+		formatFlag("as", string(o.As)) +
+		formatFlag("group", o.Group)
+}
+
+// formatFlag returns " --name value", or nothing for an unset flag.
+func formatFlag(name, value string) string {
+	if value == "" {
+		return ""
 	}
-	for _, flag := range flags {
-		if flag.value != "" {
-			line += " --" + flag.name + " " + text.ShellWord(flag.value)
-		}
-	}
-	return line
+	return " --" + name + " " + text.ShellWord(value)
 }
 
 // A Request holds validated options.
@@ -70,15 +88,10 @@ type Request struct {
 
 // NewRequest checks the options.
 func NewRequest(o Options) (*Request, error) {
-	if !slices.Contains([]Meaning{unspecified, Increments, Totals, Queue, Copy}, o.As) {
-		return nil, refuse("invalid --as %s: use increments, totals, queue or copy", quote(string(o.As)))
+	if err := o.validate(); err != nil {
+		return nil, err
 	}
-	if !utf8.ValidString(o.Keys + o.Each) {
-		return nil, refuse("patterns must be valid UTF-8: use * in place of binary data")
-	}
-	if o.Column == blank || o.Group == blank || strings.Contains(o.Keys+o.Each, "{"+blank+"}") {
-		return nil, refuse("%s is a placeholder: replace it with one of the names that init listed", blank)
-	}
+
 	keys, err := rows.ParsePattern(globToPattern(o.Keys))
 	if err != nil {
 		return nil, refuse("%v", err)
@@ -88,32 +101,50 @@ func NewRequest(o Options) (*Request, error) {
 	if err != nil {
 		return nil, refuse("%v", err)
 	}
-	// article:*:views gives article_views. An unquoted SQL name can't start with a digit.
-	derivedName := strings.TrimLeft(snakeCase(strings.Join(keys.Literals, "_")), "_0123456789")
-	r := &Request{
-		Options:     o,
-		TableName:   cmp.Or(o.Table, derivedName, "redis_keys"),
-		keyPattern:  pattern{Pattern: keys, isNamedByUser: !isGlob(o.Keys)},
-		eachPattern: pattern{Pattern: each, isNamedByUser: !isGlob(o.Each)},
-	}
-	if err := dialect.CheckTableName(r.TableName); err != nil {
+
+	tableName := cmp.Or(o.Table, defaultTableName(keys))
+	if err := dialect.CheckTableName(tableName); err != nil {
 		return nil, refuse("%v: choose another name with --table", err)
 	}
-	return r, nil
+
+	return &Request{
+		Options:     o,
+		TableName:   tableName,
+		keyPattern:  pattern{Pattern: keys, isNamedByUser: !isGlob(o.Keys)},
+		eachPattern: pattern{Pattern: each, isNamedByUser: !isGlob(o.Each)},
+	}, nil
 }
 
-// meanings describes each Meaning by the "old job", the user's own code that the flush job replaces, and says what it
-// removes or overwrites.
-var meanings = map[Meaning]string{
-	Totals:     "your old job sets a column to a running total, and leaves the counter in Redis",
-	Increments: "your old job adds each count to a column, then REMOVES it from Redis",
-	Queue:      "your old job writes each entry to a row, then REMOVES it from Redis",
-	Copy:       "your old job OVERWRITES rows, including edits made in SQL, and leaves the data in Redis",
+// validate makes the checks that don't require parsing the patterns.
+func (o Options) validate() error {
+	if !slices.Contains([]Meaning{unspecified, Increments, Totals, Queue, Copy}, o.As) {
+		return refuse("invalid --as %s: use increments, totals, queue or copy", quote(string(o.As)))
+	}
+
+	patterns := o.Keys + o.Each
+	if !utf8.ValidString(patterns) {
+		return refuse("patterns must be valid UTF-8: use * in place of binary data")
+	}
+
+	// The user may have copied a suggested command without replacing its FILL_IN.
+	if o.Column == blank || o.Group == blank || strings.Contains(patterns, "{"+blank+"}") {
+		return refuse("%s is a placeholder: replace it with one of the names that init listed", blank)
+	}
+	return nil
+}
+
+// defaultTableName names a table after a pattern. For example, article:*:views gives article_views.
+func defaultTableName(keys *rows.Pattern) string {
+	name := snakeCase(strings.Join(keys.Literals, "_"))
+	// An unquoted SQL name can't start with a digit.
+	name = strings.TrimLeft(name, "_0123456789")
+	return cmp.Or(name, "redis_keys")
 }
 
 // Query describes the sample that the request needs.
 func (r *Request) Query() sample.Query {
-	// An application's own set of changed IDs is only useful if one ID identifies a Redis key, and the data is copied.
+	// Some applications record the IDs that they change in a set. A mapping can use that set only if it copies
+	// its data, and one ID identifies a Redis key.
 	mayUseChangedSet := len(r.keyPattern.Parts) == 1 && !r.As.takes()
 	return sample.Query{Pattern: r.keyPattern.Pattern, NeedsChangedSets: mayUseChangedSet}
 }

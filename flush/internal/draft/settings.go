@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
+
+// This file proposes three settings: "write" (whether to insert rows), "missing" (whether to delete rows) and
+// "changed" (where to find dirty keys). An empty choice leaves its setting out of the file.
 
 // The values of the setting write.
 const (
@@ -16,95 +18,193 @@ const (
 	insert = "insert"
 )
 
-// proposeWrite decides whether to insert missing rows. The application may have deleted them, so inserting is enabled
-// only if the table is empty, each row is a combination such as a day and a URL, or there is nothing to update.
+// proposeWrite decides whether to insert missing rows. The application may have deleted them, so inserting is
+// enabled only if the table is empty, each row is a combination such as a day and a URL, or there is nothing to
+// update.
 func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
-	switch {
-	case key.appends() && f.As.takes():
+	if key.appends() && f.As.takes() {
 		return only(insert, evidence{isFromUser: true}, "inserts one row per entry")
-	case f.table == nil:
-		return choice[string]{} // an empty choice omits the setting
 	}
-	isOwnID := key.hasOwnID(f.table)
-	free := f.table.freeColumns(key.columns, columns)
-	isCombination := len(key.columns) > 1 || slices.ContainsFunc(key.columns, func(c column) bool { return !c.isFromRedis() || c.from.isCalendar() })
-	// Redis can supply a whole row if the unmapped columns are only times, numbers or, with take, the table's own ID.
-	isWholeRow := lists.Every(free, func(c tableColumn) bool {
-		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
-	})
-	counts := fmt.Sprintf("%d of %d sampled IDs have no row", key.missing, key.found+key.missing)
-	if key.missing == 0 {
-		counts = "every sampled ID has a row"
-	}
-	inserting := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "inserts missing rows; " + counts}
-	// Rows are evidence if agreeing > byChance, which here means that at least half of the sampled IDs have a row.
-	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "only updates existing rows; values without a row are parked"}
-	if !isOwnID && isWholeRow && key.missing > 0 {
-		keeping.doubt = "your old job may insert them"
-	}
-	inserting.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user chose a table with no rows to update
-	queuesNewRows := f.As == Queue && key.found == 0 && isWholeRow
-	// The application probably inserts the rows itself if it assigns their IDs, or fills columns that Redis can't supply.
-	applicationInserts := (isOwnID && !queuesNewRows) || (!isWholeRow && key.found > 0)
-	// Missing rows count as rare once there are equalByChance existing rows for each of them.
-	manyMissing := key.found < equalByChance*key.missing
-	c := either(keeping, inserting, "should missing rows be inserted ("+counts+")?").reversedIf(manyMissing && !applicationInserts)
-	switch {
-	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
+	if f.table == nil {
 		return choice[string]{}
-	case len(columns) == 0:
-		inserting.isOnlyAnswer = true // there is nothing to update
-		c.options = []option[string]{inserting}
-	case key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns):
-		// With upsert, the Redis keys would own their rows, which requires a unique index on exactly the key columns.
-		c.options = []option[string]{keeping}
-		c.question += " To insert them, add a unique index on " + key.quoteNames() + " and run init again."
 	}
-	return c
+
+	unmapped := f.table.freeColumns(key.columns, columns)
+	inserting := offerUpsert(ctx, f, key)
+	updating := offerUpdate(f, key, unmapped)
+	question := "should missing rows be inserted (" + describeMissingRows(key) + ")?"
+
+	if len(columns) == 0 {
+		valueAwaitsColumn := len(key.columns) == 1 && len(unmapped) > 0
+		if valueAwaitsColumn {
+			return choice[string]{}
+		}
+		// Only the row key is mapped, so there is nothing to update.
+		inserting.isOnlyAnswer = true
+		return choice[string]{options: []option[string]{inserting}, question: question}
+	}
+
+	// If upsert makes the Redis keys own their rows, it requires a unique index on exactly the key columns.
+	if key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns) {
+		question += " To insert them, add a unique index on " + key.quoteNames() + " and run init again."
+		return choice[string]{options: []option[string]{updating}, question: question}
+	}
+
+	// Missing rows count as rare once there are equalByChance existing rows for each of them.
+	fewMissing := key.found >= equalByChance*key.missing
+	if fewMissing || applicationInsertsRows(f, key, unmapped) {
+		return either(updating, inserting, question)
+	}
+	return either(inserting, updating, question)
 }
 
-// proposeDeletes proposes deleting the rows of removed entries, for a copy where Redis clearly holds all the data.
+// offerUpsert returns the option that inserts missing rows.
+func offerUpsert(ctx context.Context, f facts, key rowKey) option[string] {
+	o := option[string]{value: upsert, when: "inserts missing rows; " + describeMissingRows(key)}
+	o.isFromName = !key.hasOwnID(f.table) && key.isCombination()
+	// An empty table has no rows to update, so a user who chooses it is asking for inserts.
+	o.isFromUser = key.found == 0 && f.table.isEmpty(ctx)
+	return o
+}
+
+// isCombination reports whether the key is more than a single ID: it has several columns, a date or a constant.
+func (k rowKey) isCombination() bool {
+	if len(k.columns) > 1 {
+		return true
+	}
+	return slices.ContainsFunc(k.columns, func(c column) bool {
+		return !c.isFromRedis() || c.from.isCalendar()
+	})
+}
+
+func describeMissingRows(key rowKey) string {
+	if key.missing == 0 {
+		return "every sampled ID has a row"
+	}
+	return fmt.Sprintf("%d of %d sampled IDs have no row", key.missing, key.found+key.missing)
+}
+
+// offerUpdate returns the option that never inserts a row.
+func offerUpdate(f facts, key rowKey, unmapped []tableColumn) option[string] {
+	o := option[string]{value: update, when: "only updates existing rows; values without a row are parked"}
+
+	// Rows are evidence if agreeing > byChance. Here, at least half of the sampled IDs must have a row.
+	o.agreeing = key.found
+	o.byChance = max(0, key.missing-1)
+
+	if key.missing > 0 && !key.hasOwnID(f.table) && canSupplyWholeRow(f, unmapped) {
+		o.doubt = "your old job may insert them"
+	}
+	return o
+}
+
+// canSupplyWholeRow reports whether the data in Redis is enough for a new row. It is if the unmapped columns are
+// only times, numbers or, with take, the table's own ID.
+func canSupplyWholeRow(f facts, unmapped []tableColumn) bool {
+	for _, c := range unmapped {
+		isNewID := f.As.takes() && f.table.isOwnID(c.Name)
+		if !isTime(c) && !isPlainNumber(c) && !isNewID {
+			return false
+		}
+	}
+	return true
+}
+
+// applicationInsertsRows guesses whether the application inserts the rows itself.
+func applicationInsertsRows(f facts, key rowKey, unmapped []tableColumn) bool {
+	isWholeRow := canSupplyWholeRow(f, unmapped)
+
+	// An application that knows a row's own ID has probably inserted the row, unless it queues whole new rows.
+	if key.hasOwnID(f.table) {
+		queuesNewRows := f.As == Queue && key.found == 0 && isWholeRow
+		return !queuesNewRows
+	}
+
+	// Existing rows with columns that Redis can't supply must have come from elsewhere.
+	return key.found > 0 && !isWholeRow
+}
+
+// proposeDeletes decides whether to delete a row when its field, member or element is removed from Redis. That is
+// enabled only for a copy where Redis clearly holds all the data.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
-	canDelete := write == upsert
 	if !f.hasRowPerElement() || f.As != Copy || f.isOneOfSeveral {
 		return choice[string]{}
 	}
-	if len(key.columns) == 1 && !canDelete {
+	if len(key.columns) == 1 && write != upsert {
 		return choice[string]{}
 	}
+
 	keeping := option[string]{value: "keep", when: "rows are kept when entries are removed from Redis"}
-	deleting := option[string]{"delete", evidence{isFromUser: true}, "Redis holds every entry: a row is DELETED when its entry is removed or expires"}
-	others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isRowTimestamp(c) })
-	switch {
-	case !canDelete || len(key.ignoredParts(f.parts)) > 0:
-		return only(keeping.value, evidence{isOnlyAnswer: true}, keeping.when) // listNotes adds a warning
-	case f.expires():
-		return only("delete", evidence{}, "the Redis keys have a TTL, so this would delete all of a key's rows when it expires")
-	case len(others) > 0:
-		deleting.doubt = "that would lose " + quoteAll(columnNames(others)) + ", which Redis doesn't store"
-	case f.table.hasMoreRows(ctx, key.columns, key.found):
-		deleting.doubt = "some rows have no entry in the sample"
+	canDelete := write == upsert && len(key.ignoredParts(f.parts)) == 0
+	if !canDelete {
+		// listNotes warns the user about this.
+		return only(keeping.value, evidence{isOnlyAnswer: true}, keeping.when)
 	}
+	if f.expires() {
+		// Without evidence, the line is printed as a comment.
+		return only("delete", evidence{},
+			"the Redis keys have a TTL, so this would delete all of a key's rows when it expires")
+	}
+
+	deleting := offerDelete(ctx, f, key, columns)
 	return either(keeping, deleting, "should a row be deleted when its entry is removed from Redis?")
 }
 
-// proposeChangedSet asks about the application's own dirty set, because the worker would remove IDs from it.
-func proposeChangedSet(f facts, sets []sample.Key) (c choice[string]) {
+// offerDelete returns the option that deletes rows. It has a doubt if the table holds more than Redis does.
+func offerDelete(ctx context.Context, f facts, key rowKey, columns []column) option[string] {
+	o := option[string]{
+		value:    "delete",
+		evidence: evidence{isFromUser: true},
+		when:     "Redis holds every entry: a row is DELETED when its entry is removed or expires",
+	}
+
+	unmapped := f.table.freeColumns(key.columns, columns)
+	lost := slices.DeleteFunc(unmapped, isRowTimestamp)
+	if len(lost) > 0 {
+		o.doubt = "that would lose " + quoteAll(columnNames(lost)) + ", which Redis doesn't store"
+	} else if f.table.hasMoreRows(ctx, key.columns, key.found) {
+		o.doubt = "some rows have no entry in the sample"
+	}
+	return o
+}
+
+// proposeChangedSet looks for a set in which the application records changed IDs, such as dirty_users. It never
+// enables one without asking, because the worker would remove IDs from it.
+func proposeChangedSet(f facts, sets []sample.Key) choice[string] {
 	if f.As.takes() || len(f.keys.Parts) != 1 || f.names.isSet() {
-		return c
+		return choice[string]{}
 	}
+
+	expectedWords := append(f.keyWords(), "dirty")
+	var options []option[string]
 	for _, set := range sets {
-		isMember := func(k sample.Key) bool {
-			parts, _ := f.keys.Match(k.Name)
-			// set.Pairs contains the members, which may be whole Redis key names (user:7) or just IDs (7).
-			return slices.Contains(set.Pairs, k.Name) || slices.Contains(set.Pairs, parts[0])
-		}
-		// A full sample may have missed the Redis keys that the set lists.
-		mayListKeys := slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == sample.MaxKeys
-		if mayListKeys && hasAny(append(f.keyWords(), "dirty"), stems(set.Name)) {
-			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only your old job reads this set: just the IDs in it are flushed, then REMOVED from it"})
-			c.question = "does the application track changed IDs in a set? If not, replace this setting with follow: true."
+		if mayListSampledKeys(f, set) && hasAny(expectedWords, stems(set.Name)) {
+			options = append(options, option[string]{
+				value: scalar(set.Name),
+				when:  "only your old job reads this set: just the IDs in it are flushed, then REMOVED from it",
+			})
 		}
 	}
-	return c
+	if len(options) == 0 {
+		return choice[string]{}
+	}
+
+	return choice[string]{
+		options: options,
+		question: "does the application track changed IDs in a set? " +
+			"If not, replace this setting with follow: true.",
+	}
+}
+
+// mayListSampledKeys reports whether a set's members may refer to the mapping's Redis keys, either by name (user:7)
+// or by ID (7).
+func mayListSampledKeys(f facts, set sample.Key) bool {
+	for _, redisKey := range f.chosen {
+		parts, _ := f.keys.Match(redisKey.Name)
+		if slices.Contains(set.Pairs, redisKey.Name) || slices.Contains(set.Pairs, parts[0]) {
+			return true
+		}
+	}
+	// A sample that reached its size limit may have missed the Redis keys that the set lists.
+	return len(f.chosen) == sample.MaxKeys
 }

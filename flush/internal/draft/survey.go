@@ -34,6 +34,7 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	if _, err := NewRequest(trial); err != nil {
 		return "", err
 	}
+
 	// Report an unusable database now, because guessTable ignores errors.
 	if _, err := db.listTables(ctx); err != nil {
 		return "", err
@@ -42,37 +43,64 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	if err != nil {
 		return "", err
 	}
-	limited, cancel := context.WithTimeout(ctx, maxGuessTime)
+
+	guessCtx, cancel := context.WithTimeout(ctx, maxGuessTime)
 	defer cancel()
-	findings := lists.Map(survey.Groups, func(g sample.Group) finding { return chooseCommand(limited, g, o, db) })
-	return formatSurvey(findings, o.As, survey, db != nil), ctx.Err()
+	report := surveyReport{
+		survey:      survey,
+		hasDatabase: db != nil,
+		hasMeaning:  o.As != unspecified,
+	}
+	for _, group := range survey.Groups {
+		report.findings = append(report.findings, chooseCommand(guessCtx, group, o, db))
+	}
+	return report.format(), ctx.Err()
 }
 
 // chooseCommand suggests --table and --keys for a group of Redis keys.
-func chooseCommand(ctx context.Context, g sample.Group, flags Options, db *Database) finding {
-	t, _ := db.readTable(ctx, flags.Table) // if this fails, the suggested command will report the error
+func chooseCommand(ctx context.Context, group sample.Group, flags Options, db *Database) finding {
+	var t *table
 	if flags.Table == "" {
-		t = guessTable(ctx, g.Form, g.Sample, db)
+		t = guessTable(ctx, group.Form, group.Sample, db)
+	} else {
+		// If this fails, the suggested command will report the error.
+		t, _ = db.readTable(ctx, flags.Table)
 	}
-	// g.Form is the name that the Redis keys share, with sample.Wildcard in place of the text that varies.
-	segments := strings.Split(g.Form, ":")
+
 	if t != nil {
 		flags.Table = t.name
+	}
+	flags.Keys = chooseGlob(group, t)
+	return finding{group: group, flags: flags}
+}
+
+// chooseGlob returns the --keys for a group. t may be nil.
+//
+// It starts from the group's form: the name that its Redis keys share, with sample.Wildcard in place of what looks
+// like an ID. It then corrects wildcards that cover only some of an ID, or something that isn't an ID.
+func chooseGlob(group sample.Group, t *table) string {
+	segments := strings.Split(group.Form, ":")
+	if t != nil {
 		for i := 1; i < len(segments); i++ {
 			if isWholeSegmentID(segments[i], t) {
 				segments[i] = sample.Wildcard
 			}
 		}
 	}
-	if i := slices.Index(segments, sample.Wildcard); i > 0 && isDjangoVersion(g.Sample, segments[:i], segments[i+1:], t) {
-		segments[i] = "1"
+
+	if firstWildcard := slices.Index(segments, sample.Wildcard); firstWildcard > 0 {
+		before := segments[:firstWildcard]
+		after := segments[firstWildcard+1:]
+		if isDjangoVersion(group.Sample, before, after, t) {
+			segments[firstWildcard] = "1"
+		}
 	}
-	flags.Keys = sample.GlobOf(strings.Join(segments, ":"))
-	return finding{group: g, flags: flags}
+	return sample.GlobOf(strings.Join(segments, ":"))
 }
 
-// isWholeSegmentID reports whether the text next to a segment's wildcard belongs to the ID. The survey groups usage:key1
-// under usage:key*. If the table has a text column such as api_key, the ID is probably "key1", so usage:* is better.
+// isWholeSegmentID reports whether the text next to a segment's wildcard belongs to the ID. The survey groups
+// usage:key1 under usage:key*. If the table has a text column such as api_key, the ID is probably "key1", so
+// usage:* is better.
 func isWholeSegmentID(segment string, t *table) bool {
 	if !strings.Contains(segment, sample.Wildcard) || strings.ContainsAny(segment, `{}"`) {
 		return false
@@ -82,17 +110,19 @@ func isWholeSegmentID(segment string, t *table) bool {
 	})
 }
 
-// isDjangoVersion reports whether the number between some segments is the 1 that Django puts after its prefix, as in
-// shop:1:views:7. t may be nil.
+// isDjangoVersion reports whether the wildcard between two lists of segments is a version instead of an ID. Django's
+// cache names its Redis keys prefix:version:key, as in shop:1:views:7. t may be nil.
 func isDjangoVersion(keys []sample.Key, before, after []string, t *table) bool {
 	if mayPrecedeID(singular(lastOf(before)), t) {
 		return false
 	}
+
 	// The application's own key must follow, with both a word and an ID.
 	rest := strings.Join(after, ":")
 	if !strings.Contains(rest, sample.Wildcard) || len(stems(rest)) == 0 {
 		return false
 	}
+
 	prefix := strings.Join(before, ":") + ":1:"
 	return lists.Every(keys, func(k sample.Key) bool { return strings.HasPrefix(k.Name, prefix) })
 }

@@ -11,27 +11,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
-// guessTable returns the table that has the most words in common with a pattern and the fields of its keys, or nil.
-func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Database) *table {
-	if sample.FindLibrary(keys) != "" { // the keys belong to a library, such as a session store
+// guessTable returns the table that has the most words in common with a pattern and the fields of its Redis keys.
+// It returns nil if none is close enough. The survey works without a guess, so database errors are ignored.
+func guessTable(ctx context.Context, pattern string, redisKeys []sample.Key, db *Database) *table {
+	// The Redis keys of a library, such as a session store, have no table.
+	if sample.FindLibrary(redisKeys) != "" {
 		return nil
 	}
-	// A Redis key may be named after people, and its table after their action: "followers" are stored in "follows".
-	asActions := strings.NewReplacer("likers", "likes", "voters", "votes", "ers", "").Replace(pattern)
-	patternWords := slices.Concat(stems(pattern), stems(asActions))
+	patternWords := likelyTableWords(pattern)
+	fields := firstFieldNames(redisKeys[0])
 
-	// Collect field names from the first Redis key, including the member names in its JSON values.
-	content := strings.Join(lists.Head(keys[0].Pairs, 2*sample.FewWords), " ") // Pairs alternates names and values
-	fields := lists.Head(sample.ListNames(keys[:1]), sample.FewWords)
-	fields = lists.Distinct(append(fields, memberName.FindAllString(content, sample.FewWords)...))
-
-	names, _ := db.listTables(ctx) // on error, there is no guess
-	// Time may run out, so start with the tables whose names share a word with the pattern.
-	names = lists.SortByRank(names, func(name string) []int { return rank(hasAny(patternWords, stems(name))) })
-	began := time.Now()
 	var best *table
-	// A table needs at least fieldScore. One shared field isn't enough if the table's name is unrelated, which costs points.
-	highest := fieldScore - 1
+	var bestScore int
+	names := listTablesByRelevance(ctx, db, patternWords)
+	began := time.Now()
 	for _, name := range names {
 		t, _ := db.readTable(ctx, name)
 		if time.Since(began) > maxGuessTime {
@@ -40,16 +33,51 @@ func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Data
 		if t == nil {
 			continue
 		}
-		if score := scoreTable(t, patternWords, fields); score > highest {
+
+		score := scoreTable(t, patternWords, fields)
+		if score >= minTableScore && score > bestScore {
 			best = t
-			highest = score
+			bestScore = score
 		}
 	}
 	return best
 }
 
+// likelyTableWords returns the words of a pattern, and variants that its table may use. A Redis key may be named
+// after people, and its table after their action: "followers" are stored in "follows".
+func likelyTableWords(pattern string) []string {
+	peopleToActions := strings.NewReplacer(
+		"likers", "likes",
+		"voters", "votes",
+		"ers", "",
+	)
+	asActions := peopleToActions.Replace(pattern)
+	return slices.Concat(stems(pattern), stems(asActions))
+}
+
 // memberName matches the name of a JSON member.
 var memberName = regexp.MustCompile(`"\w+":`)
+
+// firstFieldNames returns the names of a Redis key's first few fields, and of the first members in its JSON values.
+func firstFieldNames(redisKey sample.Key) []string {
+	fields := sample.ListNames([]sample.Key{redisKey})
+	fields = lists.Head(fields, sample.FewWords)
+
+	// Pairs alternates names and values, so each field takes two items.
+	firstPairs := lists.Head(redisKey.Pairs, 2*sample.FewWords)
+	members := memberName.FindAllString(strings.Join(firstPairs, " "), sample.FewWords)
+
+	return lists.Distinct(append(fields, members...))
+}
+
+// listTablesByRelevance returns the names of all tables. There may not be time to read every table, so those that
+// share a word with the pattern come first.
+func listTablesByRelevance(ctx context.Context, db *Database, patternWords []string) []string {
+	names, _ := db.listTables(ctx)
+	return lists.SortByRank(names, func(name string) []int {
+		return rank(hasAny(patternWords, stems(name)))
+	})
+}
 
 // The weights of scoreTable. Each word of the table name that the pattern lacks costs one point.
 const (
@@ -58,17 +86,26 @@ const (
 	fieldScore     = 3 // per field that matches a column
 )
 
-// scoreTable rates how well a table matches a pattern and its fields. A field named id earns nothing, since most tables
-// have such a column.
+// minTableScore is the lowest score at which a table is suggested. A table with an unrelated name loses points, so
+// one matching field isn't enough for it.
+const minTableScore = fieldScore
+
+// scoreTable rates how well a table matches a pattern and its fields.
 func scoreTable(t *table, patternWords, fields []string) int {
 	unmatched := len(without(t.words, patternWords))
-	score := tableWordScore*(len(t.words)-unmatched) - unmatched
-	resemblesPattern := func(c tableColumn) bool {
-		return !isReference(c.Name) && guessLikeness(without(patternWords, t.words), stems(c.Name)) > unlike
+	matched := len(t.words) - unmatched
+	score := tableWordScore*matched - unmatched
+
+	// The pattern's other words may name a column, as "views" does in post:*:views for the table posts.
+	otherWords := without(patternWords, t.words)
+	for _, c := range t.columns {
+		if !isReference(c.Name) && guessLikeness(otherWords, stems(c.Name)) > unlike {
+			score += columnScore
+			break
+		}
 	}
-	if slices.ContainsFunc(t.columns, resemblesPattern) {
-		score += columnScore
-	}
+
+	// A field named id earns nothing, since most tables have such a column.
 	for _, field := range fields {
 		if foldName(field) != "id" && closestTo(field, t.columns) != nil {
 			score += fieldScore

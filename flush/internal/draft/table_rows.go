@@ -13,6 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file queries a table's rows, to compare them with the sample. The results are only evidence, so no method
+// returns an error. If an error matters, init's dry run of the generated file reports it.
+
 // The limits of one query that compares sampled entries with stored rows.
 const (
 	maxCompared     = 200 // rows
@@ -27,46 +30,63 @@ type sampleRow struct {
 	stored []any  // the row's values in the same order, or nil if there is no row
 }
 
-// lookUp reads the stored rows for the entries. isKnown is false if the query fails; init's dry run of the generated
-// file reports the error if it matters. It is also false if the query is skipped, because an earlier one has timed out
-// and this row key has no unique index.
-func (t *table) lookUp(ctx context.Context, entries []entry, key []column, others ...column) (list []sampleRow, isKnown bool) {
-	list = listRows(entries, key, others...)
-	if len(key) == 0 || len(list) == 0 {
+// lookUp converts the entries into rows, and reads the stored values of each. It reports false if the stored values
+// are unknown, because the query failed or would be too slow.
+func (t *table) lookUp(ctx context.Context, entries []entry, key []column, others ...column) ([]sampleRow, bool) {
+	sampled := listRows(entries, key, others...)
+	if len(key) == 0 || len(sampled) == 0 {
 		return nil, true
 	}
+	// Once a query has timed out, run only those that can use a unique index.
 	if t.isSlow && !t.isUnique(key) {
-		return list, false
+		return sampled, false
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	stored, err := t.db.Tables.LookUp(ctx, t.db.Pool, t.toDialect(key, others), cellsOf(list), maxCompareBytes)
+	stored, err := t.db.Tables.LookUp(ctx, t.db.Pool, t.toDialect(key, others), cellsOf(sampled), maxCompareBytes)
 	if err != nil {
 		if ctx.Err() != nil {
 			t.isSlow = true
 		}
-		return list, false
+		return sampled, false
 	}
-	for n := range stored {
-		list[n].stored = stored[n]
+
+	for i := range stored {
+		sampled[i].stored = stored[i]
 	}
-	return list, true
+	return sampled, true
 }
 
-// listRows converts entries into at most maxCompared rows. It skips entries whose row key is incomplete or a duplicate.
-func listRows(entries []entry, key []column, others ...column) (list []sampleRow) {
-	byColumn := lists.Map(slices.Concat(key, others), func(c column) []any { return c.cellsByEntry(len(entries)) })
-	isSeen := make(map[string]bool)
-	for n := range entries {
-		cells := lists.Map(byColumn, func(byEntry []any) any { return byEntry[n] })
-		keyCells := cells[:len(key)]
-		id := fmt.Sprintf("%#v", keyCells)
-		if !isSeen[id] && !slices.Contains(keyCells, nil) {
-			isSeen[id] = true
-			list = append(list, sampleRow{name: entries[n].describe(), cells: cells})
+// listRows converts entries into at most maxCompared rows. It skips entries whose row key is incomplete or a
+// duplicate.
+func listRows(entries []entry, key []column, others ...column) []sampleRow {
+	var sampled []sampleRow
+	seenKeys := make(map[string]bool)
+	for _, row := range convertEntries(entries, slices.Concat(key, others)) {
+		keyCells := row.cells[:len(key)]
+		keyText := fmt.Sprintf("%#v", keyCells)
+		if seenKeys[keyText] || slices.Contains(keyCells, nil) {
+			continue
+		}
+		seenKeys[keyText] = true
+		sampled = append(sampled, row)
+	}
+	return lists.Head(sampled, maxCompared)
+}
+
+// convertEntries returns a row for each entry, with the values that it would write to the columns.
+func convertEntries(entries []entry, columns []column) []sampleRow {
+	sampled := make([]sampleRow, len(entries))
+	for i, e := range entries {
+		sampled[i] = sampleRow{name: e.describe(), cells: make([]any, len(columns))}
+	}
+	for columnIndex, c := range columns {
+		for entryIndex, cell := range c.cellsByEntry(len(entries)) {
+			sampled[entryIndex].cells[columnIndex] = cell
 		}
 	}
-	return lists.Head(list, maxCompared)
+	return sampled
 }
 
 // cellsByEntry returns the value that each entry would write to the column, or nil where an entry has none.
@@ -88,39 +108,50 @@ func (c column) cellsByEntry(entryCount int) []any {
 	return cells
 }
 
-func cellsOf(list []sampleRow) [][]any {
-	return lists.Map(list, func(row sampleRow) []any { return row.cells })
+func cellsOf(sampled []sampleRow) [][]any {
+	return lists.Map(sampled, func(row sampleRow) []any { return row.cells })
 }
 
-// toDialect converts a candidate row key and some other columns into the dialect.Table that queries need. The result is
-// only suitable for reading.
+// toDialect converts a candidate row key and some other columns into the dialect.Table that queries need. The
+// result is only suitable for reading.
 func (t *table) toDialect(key, others []column) *dialect.Table {
-	d := &dialect.Table{
+	converted := &dialect.Table{
 		Name:        t.name,
 		ParentWidth: len(key), // rows are looked up by all of the key's columns
 		KeepsRows:   true,
 		Write:       dialect.Update,
 	}
+	// An update needs both a row key and a column to set.
+	if len(key) == 0 || len(others) == 0 {
+		converted.Write = dialect.Insert
+	}
+
 	for _, c := range key {
-		c.typ.IsCompact = false // the date format 20060102 applies only to Redis
-		d.Key = append(d.Key, dialect.Column{Name: c.name, Type: c.typ, NotNull: true})
+		// The compact date format, 20060102, applies only to Redis.
+		c.typ.IsCompact = false
+		converted.Key = append(converted.Key, dialect.Column{Name: c.name, Type: c.typ, NotNull: true})
 	}
 	for _, c := range others {
-		d.Columns = append(d.Columns, dialect.Column{Name: c.name, Type: c.typ, AssumesUTC: c.isFromRedis() && c.typ.Unit == value.RFC3339})
+		converted.Columns = append(converted.Columns, dialect.Column{
+			Name:       c.name,
+			Type:       c.typ,
+			AssumesUTC: c.isFromRedis() && c.typ.Unit == value.RFC3339,
+		})
 	}
-	if len(key) == 0 || len(others) == 0 { // an update needs both a row key and a column to set
-		d.Write = dialect.Insert
-	}
-	return d
+	return converted
 }
 
 // compare returns a comparison for each entry that has both a value and a row.
 func (t *table) compare(ctx context.Context, entries []entry, key []column, c column) []comparison {
-	list, _ := t.lookUp(ctx, entries, key, c)
-	position := len(key) // c follows the key columns
-	list = lists.Filter(list, func(row sampleRow) bool { return row.stored != nil && row.cells[position] != nil })
-	return lists.Map(list, func(row sampleRow) comparison {
-		return compareCells(row.name, row.cells[position], row.stored[position])
+	sampled, _ := t.lookUp(ctx, entries, key, c)
+
+	// In each row, the cell of c follows those of the key.
+	cellIndex := len(key)
+	inBoth := lists.Filter(sampled, func(row sampleRow) bool {
+		return row.stored != nil && row.cells[cellIndex] != nil
+	})
+	return lists.Map(inBoth, func(row sampleRow) comparison {
+		return compareCells(row.name, row.cells[cellIndex], row.stored[cellIndex])
 	})
 }
 
@@ -130,10 +161,12 @@ func (t *table) compareWithAnyRows(ctx context.Context, c column) []comparison {
 	if err != nil {
 		return nil
 	}
-	return lists.Map(t.listStored(ctx, []column{c}, maxOffers), func(row []any) comparison { return compareCells("", sent, row[0]) })
+	stored := t.listStored(ctx, []column{c}, maxOffers)
+	return lists.Map(stored, func(row []any) comparison { return compareCells("", sent, row[0]) })
 }
 
-// listStored returns the key columns of up to limit rows, omitting rows with a NULL in them. It returns none after an error.
+// listStored returns the key columns of up to limit rows, omitting rows with a NULL in them. It returns none
+// after an error.
 func (t *table) listStored(ctx context.Context, key []column, limit int) [][]any {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
@@ -141,13 +174,18 @@ func (t *table) listStored(ctx context.Context, key []column, limit int) [][]any
 	return lists.Filter(stored, func(row []any) bool { return !slices.Contains(row, nil) })
 }
 
-// hasDuplicates reports whether a key finds several rows for one of the entries, or for one of its first stored values.
+// hasDuplicates reports whether some value of a key matches several rows. It tries the values in the sample, and
+// the first ones in the table.
 func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column) bool {
-	keys := slices.Concat(cellsOf(listRows(entries, key)), t.listStored(ctx, key, maxCompared))
+	sampledValues := cellsOf(listRows(entries, key))
+	storedValues := t.listStored(ctx, key, maxCompared)
+	values := slices.Concat(sampledValues, storedValues)
+
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	reasons, _ := t.db.Tables.FindDuplicateRows(ctx, t.db.Pool, t.toDialect(key, nil), keys) // the dry run reports an error
-	return errors.Join(reasons...) != nil
+	// The first result has an error for each value that matches several rows.
+	duplicates, _ := t.db.Tables.FindDuplicateRows(ctx, t.db.Pool, t.toDialect(key, nil), values)
+	return errors.Join(duplicates...) != nil
 }
 
 // isEmpty reports whether the table is known to have no rows. It tries to read one value from a primary key column, or
@@ -161,7 +199,7 @@ func (t *table) isEmpty(ctx context.Context) bool {
 	return !t.hasMoreRows(ctx, []column{probe}, 0)
 }
 
-// hasMoreRows reports whether the table may have more than n values of a key.
+// hasMoreRows reports whether the table may have more than n values of a key. After an error, it assumes so.
 func (t *table) hasMoreRows(ctx context.Context, key []column, n int) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()

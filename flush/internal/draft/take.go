@@ -11,7 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// This file proposes the settings for consuming entries: take, oldest, keep_keys and group.
+// This file proposes the settings for consuming entries: take, oldest and keep_keys. An empty choice leaves its
+// setting out of the file.
 
 // proposeTake asks before consuming values that the application may still need, or whose column is commented out.
 // Neither answer is harmless, so these questions have no option to copy.
@@ -19,68 +20,119 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 	if !f.As.takes() {
 		return choice[string]{}
 	}
-	if sign := explainLikelyReaders(ctx, f, key, assumedColumns(columns)); sign != "" {
-		return choice[string]{question: "does the application read these entries back? It may, because " + sign +
-			". If it does, use --as copy. If it never does, set take: true, which REMOVES entries from Redis as they are flushed."}
+
+	if sign, ok := findSignOfReaders(ctx, f, key, assumedColumns(columns)); ok {
+		question := "does the application read these entries back? It may, because " + sign + ". " +
+			"If it does, use --as copy. " +
+			"If it never does, set take: true, which REMOVES entries from Redis as they are flushed."
+		return choice[string]{question: question}
 	}
-	for _, l := range columns {
-		p := l.options[0].value.from // the piece that the most likely option reads, if any
-		isCommentedOut := l.verdict == suggested
-		if !isCommentedOut || p == nil {
-			continue
-		}
-		if f.discards(p) && !usesPiece(assumedColumns(columns), p) {
-			return choice[string]{question: "is it safe to discard unmapped data (" + p.describe() + ")? Map the columns that you need, then set take: true."}
-		}
+	if discarded, ok := findDiscardedPiece(f, columns); ok {
+		question := "is it safe to discard unmapped data (" + discarded.describe() + ")? " +
+			"Map the columns that you need, then set take: true."
+		return choice[string]{question: question}
 	}
 	return only("true", evidence{isFromUser: true}, "removes flushed values from Redis")
 }
 
-// explainLikelyReaders says why the entries of a queue look like something that the application reads back, or returns "".
-func explainLikelyReaders(ctx context.Context, f facts, key rowKey, columns []column) string {
-	// A named record is a whole string or hash, or a JSON object in a hash field.
-	areNamedRecords := !f.isSequence() && !f.hasMembers() && (!f.names.isSet() || f.isJSON)
+// findSignOfReaders looks for a sign that what the user called a queue is data that the application reads back.
+func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []column) (sign string, ok bool) {
+	if f.As != Queue || f.source == rows.Stream {
+		return "", false
+	}
+
 	switch {
-	case f.As != Queue || f.source == rows.Stream:
-		return ""
-	case areNamedRecords:
-		return "each entry can be read and updated by name"
+	case f.hasNamedRecords():
+		return "each entry can be read and updated by name", true
 	case f.expires():
-		return "the Redis keys have a TTL, like a cache"
+		return "the Redis keys have a TTL, like a cache", true
+	case f.table != nil && areMostEntriesStored(ctx, f, key, columns):
+		return "most entries are already in the table", true
 	}
-	texts := lists.Filter(columns, func(c column) bool { return c.isFromRedis() && !c.from.isPartOfName() && c.typ.Kind == value.Text })
-	if f.table == nil || len(texts) == 0 {
-		return ""
-	}
-	ids := lists.Filter(columns, func(c column) bool { return c.isFromRedis() && c.typ.Kind.IsNumber() && isReference(c.name) })
-	// Look for rows that equal the entries, by treating their IDs and strings as one row key.
-	same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
-	mostRowsExist := same.found > 1 && same.found > same.missing
-	// Duplicates are looked up only once, so a few matches could otherwise speak for a long queue.
-	coversMostEntries := isMajority(same.found, min(len(f.entries), maxCompared))
-	if mostRowsExist && coversMostEntries {
-		return "most entries are already in the table"
-	}
-	return ""
+	return "", false
 }
 
-// proposeOldest infers a list's direction from the times in its entries. If that fails, it asks the user, but only if
-// the order matters because later entries overwrite earlier ones.
-func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
+// hasNamedRecords reports whether each entry is a whole string, a whole hash, or a JSON object in a hash field.
+func (f facts) hasNamedRecords() bool {
+	if f.isSequence() || f.hasMembers() {
+		return false
+	}
+	return !f.hasNamedEntries() || f.isJSON
+}
+
+// areMostEntriesStored reports whether most entries have a row with the same IDs and strings. Numeric IDs match by
+// chance, so it requires at least one string.
+func areMostEntriesStored(ctx context.Context, f facts, key rowKey, columns []column) bool {
+	var ids, texts []column
+	for _, c := range lists.Filter(columns, column.isFromRedis) {
+		switch {
+		case c.typ.Kind.IsNumber() && isReference(c.name):
+			ids = append(ids, c)
+		case c.typ.Kind == value.Text && !c.from.isPartOfName():
+			texts = append(texts, c)
+		}
+	}
+	if len(texts) == 0 {
+		return false
+	}
+
+	// Treating all these columns as one row key finds the rows that equal an entry.
+	equalRows := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
+	mostRowsExist := equalRows.found > 1 && equalRows.found > equalRows.missing
+
+	// Identical entries are looked up only once. A long queue that repeats a few stored values shouldn't count,
+	// so also compare with the number of entries.
+	entryCount := min(len(f.entries), maxCompared)
+	return mostRowsExist && isMajority(equalRows.found, entryCount)
+}
+
+// findDiscardedPiece returns a piece that take would remove unsaved, because its column is commented out.
+func findDiscardedPiece(f facts, columns []line[column]) (*piece, bool) {
+	mapped := assumedColumns(columns)
+	for _, l := range columns {
+		likeliest := l.options[0].value
+		if l.verdict != suggested || !likeliest.isFromRedis() {
+			continue
+		}
+		if f.discards(likeliest.from) && !usesPiece(mapped, likeliest.from) {
+			return likeliest.from, true
+		}
+	}
+	return nil, false
+}
+
+// proposeOldest infers which end of a list is the oldest from the times in its entries. If that fails, it asks the
+// user, but only if the order matters because later entries overwrite earlier ones.
+func proposeOldest(f facts, key rowKey, columns []column) choice[string] {
 	if f.source != rows.List || !f.As.takes() {
-		return c
+		return choice[string]{}
 	}
-	const clearMajority = 4 // one direction must be over this many times as common, so that unordered times don't count
+
+	// Unordered times both rise and fall, so a direction must be over this many times as common as the other.
+	const clearMajority = 4
 	rising, falling := countTimeSteps(f)
-	c.options = []option[string]{
-		{"left", evidence{agreeing: rising, byChance: clearMajority * falling}, "for RPUSH; with LPUSH, use oldest: right"},
-		{"right", evidence{agreeing: falling, byChance: clearMajority * rising}, "for LPUSH"},
+	left := option[string]{
+		value:    "left",
+		evidence: evidence{agreeing: rising, byChance: clearMajority * falling},
+		when:     "for RPUSH; with LPUSH, use oldest: right",
 	}
-	overwrites := func(c column) bool { return c.isFromRedis() && (c.merge == "" || c.merge == mergeReplace) }
-	if len(key.columns) > 0 && slices.ContainsFunc(columns, overwrites) {
-		c.question = "does the application use RPUSH or LPUSH? The last entry written to a row wins."
+	right := option[string]{
+		value:    "right",
+		evidence: evidence{agreeing: falling, byChance: clearMajority * rising},
+		when:     "for LPUSH",
 	}
-	return c
+
+	oldest := choice[string]{options: []option[string]{left, right}}
+	orderMatters := len(key.columns) > 0 && slices.ContainsFunc(columns, column.keepsLastEntry)
+	if orderMatters {
+		oldest.question = "does the application use RPUSH or LPUSH? The last entry written to a row wins."
+	}
+	return oldest
+}
+
+// keepsLastEntry reports whether each entry replaces the column's value, which is the default without a merge rule.
+func (c column) keepsLastEntry() bool {
+	return c.isFromRedis() && (c.merge == "" || c.merge == mergeReplace)
 }
 
 // countTimeSteps counts how often a time increases or decreases from one element of a list to the next.
@@ -89,13 +141,20 @@ func countTimeSteps(f facts) (rising, falling int) {
 		if p.origin == partOfKeyName || !p.areTimes() {
 			continue
 		}
+
 		for i := 1; i < len(p.values); i++ {
-			// p.entries[i] is the index of the entry that p.values[i] came from.
-			inSameList := f.entries[p.entries[i]].key == f.entries[p.entries[i-1]].key
-			if inSameList {
-				order := text.CompareNatural(p.values[i-1], p.values[i])
-				rising += oneIf(order < 0)
-				falling += oneIf(order > 0)
+			// The values of all sampled lists follow each other, so skip the step from one list to the next.
+			previousEntry := f.entries[p.entries[i-1]]
+			currentEntry := f.entries[p.entries[i]]
+			if previousEntry.key != currentEntry.key {
+				continue
+			}
+
+			order := text.CompareNatural(p.values[i-1], p.values[i])
+			if order < 0 {
+				rising++
+			} else if order > 0 {
+				falling++
 			}
 		}
 	}
@@ -106,7 +165,8 @@ func proposeKeepKeys(f facts) choice[string] {
 	if !f.keepsKeys(f.As) {
 		return choice[string]{}
 	}
-	return only("true", evidence{isFromName: true}, "resets counters to 0 instead of deleting them, since the framework may need the key")
+	return only("true", evidence{isFromName: true},
+		"resets counters to 0 instead of deleting them, since the framework may need the key")
 }
 
 // keepsKeys reports whether the keys are counters in the cache of a framework, which may fail on a missing key.

@@ -9,59 +9,122 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
-// This file handles what remains after matching by evidence: unmapped data in Redis, and unmapped columns.
+// This file finds the data in Redis that no column receives, and asks whether it is safe to ignore.
 
-// listUnusedPieces returns the pieces that aren't mapped, even in part. It omits those that only identify an element,
-// such as a list position, and those that only contain other pieces: the whole entry, and the JSON array that it is in.
-func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
-	return lists.Filter(listValues(f, key), func(p *piece) bool {
-		isMapped := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.isFromRedis() && c.from.overlaps(p) })
-		return !isMapped && p != f.whole && p.origin != elementID && p.name != rows.OuterPrefix+f.path
-	})
+// askAboutIgnored asks about unmapped data that may change an entry's meaning. For example, a queue of likes may
+// have a field that says "like" or "unlike". Ignoring it would insert a row for every unlike.
+func askAboutIgnored(f facts, key rowKey, columns []column, write string) choice[string] {
+	var descriptions []string
+	for _, p := range listIgnoredPieces(f, key, columns, write) {
+		if f.mayBeAction(p, columns) {
+			examples := lists.Head(lists.Distinct(p.values), maxOffers)
+			descriptions = append(descriptions, quote(p.name)+" with "+quoteAll(examples))
+		}
+	}
+	if len(descriptions) == 0 {
+		return choice[string]{}
+	}
+
+	question := "is it safe to ignore " + strings.Join(descriptions, " and ") + "? " +
+		"Every entry would be written the same way. " +
+		"If a value means that the row should be deleted or the entry skipped, as with an unlike, " +
+		"use custom SQL: see " + sqlGuide
+	return choice[string]{question: question}
 }
 
-// askAboutIgnored asks about unmapped data that may change an entry's meaning, such as an unlike among likes. It skips
-// fields that stay in Redis if the mapping only updates rows.
-func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c choice[string]) {
+// listIgnoredPieces returns the unmapped pieces that askAboutIgnored considers.
+func listIgnoredPieces(f facts, key rowKey, columns []column, write string) []*piece {
 	var ignored []*piece
+
+	// Fields and values count, unless they stay in Redis and the mapping only updates rows.
 	if write != update || f.losesFields() {
-		ignored = slices.DeleteFunc(listUnusedPieces(f, key, columns), (*piece).isPartOfName)
+		for _, p := range listUnusedPieces(f, key, columns) {
+			if !p.isPartOfName() {
+				ignored = append(ignored, p)
+			}
+		}
 	}
+
+	// Parts of names count, unless they are numbers.
 	for _, p := range key.ignoredParts(f.parts) {
 		if !usesPiece(columns, p) && !p.allMatch(sample.Digits) {
 			ignored = append(ignored, p)
 		}
 	}
-	hasOnlyIDs := lists.Every(columns, func(c column) bool { return !c.isFromRedis() || c.holdsTimes() || isReference(c.name) })
-	ignored = lists.Filter(ignored, func(p *piece) bool { return f.mayBeAction(p, hasOnlyIDs) })
-	texts := lists.Map(ignored, func(p *piece) string {
-		return quote(p.name) + " with " + quoteAll(lists.Head(lists.Distinct(p.values), maxOffers))
-	})
-	if len(texts) > 0 {
-		c.question = "is it safe to ignore " + strings.Join(texts, " and ") + "? Every entry would be written the same way. " +
-			"If a value means that the row should be deleted or the entry skipped, as with an unlike, use custom SQL: see " + sqlGuide
-	}
-	return c
+	return ignored
 }
 
-// mayBeAction reports whether a piece divides the entries into a few kinds, is named like an action, or is their only
-// value. For rows of only IDs and times, one kind is enough, since the old job may have just consumed the others.
-func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
-	// Entries that lack the piece count as one more kind.
-	kinds := len(lists.Distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
-	switch {
-	case hasAny(actions, stems(p.name)):
+// listUnusedPieces returns the pieces that aren't mapped, even in part. It omits those without data of their own:
+// the whole entry, the JSON array that it is in, and an element's ID, such as a list position.
+func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
+	mapped := slices.Concat(key.columns, columns)
+	enclosingArray := rows.OuterPrefix + f.path
+	return lists.Filter(listValues(f, key), func(p *piece) bool {
+		if p == f.whole || p.name == enclosingArray || p.origin == elementID {
+			return false
+		}
+		return !overlapsAnySource(mapped, p)
+	})
+}
+
+// overlapsAnySource reports whether one of the columns receives all or some of a piece.
+func overlapsAnySource(columns []column, p *piece) bool {
+	for _, c := range columns {
+		if c.isFromRedis() && c.from.overlaps(p) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayBeAction reports whether an unmapped piece may say what to do with its entry, as "like" and "unlike" do.
+func (d *reading) mayBeAction(p *piece, mapped []column) bool {
+	isNamedLikeAction := hasAny(actions, stems(p.name))
+	if isNamedLikeAction {
 		return len(p.values) > 0
-	case p.areTimes(), lastOf(words(p.name)) == "id":
+	}
+	if p.areTimes() || lastOf(words(p.name)) == "id" {
 		return false
-	case p.origin == wholeValue && d.hasOneValue():
-		return true
-	case hasOnlyIDs && p.isField() && len(lists.Distinct(p.values)) == 1:
+	}
+	isSoleValue := p.origin == wholeValue && d.hasOneValue()
+	if isSoleValue {
 		return true
 	}
-	// Up to equalByChance kinds always count as few. Up to sample.FewWords do if they average at least two entries each.
-	maxKinds := max(equalByChance, min(sample.FewWords, len(d.entries)/2))
-	return kinds > 1 && kinds <= maxKinds
+
+	// For rows such as likes, even a constant field counts. The old job may have just consumed every "unlike".
+	isConstantField := p.isField() && len(lists.Distinct(p.values)) == 1
+	if isConstantField && receiveOnlyIDsAndTimes(mapped) {
+		return true
+	}
+	return d.dividesIntoFewKinds(p)
+}
+
+func receiveOnlyIDsAndTimes(columns []column) bool {
+	for _, c := range columns {
+		if c.isFromRedis() && !c.holdsTimes() && !isReference(c.name) {
+			return false
+		}
+	}
+	return true
+}
+
+// dividesIntoFewKinds reports whether a piece has a few distinct values, like an enum.
+func (d *reading) dividesIntoFewKinds(p *piece) bool {
+	kinds := len(lists.Distinct(p.values))
+	// Entries that lack the piece count as one more kind.
+	if len(p.values) < len(d.entries) {
+		kinds++
+	}
+	if kinds <= 1 {
+		return false
+	}
+
+	// A very small number always counts as few. A larger one does only if the values repeat.
+	if kinds <= equalByChance {
+		return true
+	}
+	entriesPerKind := len(d.entries) / kinds
+	return kinds <= sample.FewWords && entriesPerKind >= 2
 }
 
 // discards reports whether a take mapping removes the piece from Redis even if it is unmapped.

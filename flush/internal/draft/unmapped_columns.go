@@ -9,43 +9,105 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// proposeOtherColumns fills or asks about the columns that inserted rows require. For optional columns, it suggests the
-// current time or data that take would discard.
-func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
-	inserts := write == upsert || write == insert
-	free := f.table.freeColumns(key.columns, columns)
-	unused := listUnusedPieces(f, key, columns)
-	for _, c := range free {
-		isNeeded := inserts && (c.IsRequired || f.table.isOwnID(c.Name) && !c.HasDefault)
-		candidates := lists.Filter(unused, func(p *piece) bool { return isNeeded || isWorthSaving(f, p, c) })
-		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, free)}
-		for i, o := range next.options {
-			if o.value.convertsUnixTimes() {
-				next.options[i] = matchStoredFormat(ctx, f, key, o)
-			}
+// proposeOtherColumns proposes lines for the columns that are still unmapped after matching by evidence. Each can
+// get an unused piece or a filler, which is a constant or the current time.
+func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) []choice[column] {
+	rest := leftovers{
+		facts:        f,
+		key:          key,
+		insertsRows:  write == upsert || write == insert,
+		freeColumns:  f.table.freeColumns(key.columns, columns),
+		unusedPieces: listUnusedPieces(f, key, columns),
+	}
+
+	var choices []choice[column]
+	for _, c := range rest.freeColumns {
+		var proposal choice[column]
+		if rest.isRequired(c) {
+			proposal = rest.proposeRequired(ctx, c)
+		} else {
+			proposal = rest.proposeOptional(ctx, c)
 		}
-		if isNeeded && suitsStreamID(f, c) {
-			streamID := f.fields[0] // the ID precedes the fields of a stream entry
-			next.options = append(next.options, offerPiece(streamID, c, evidence{hasClue: true}))
+		if len(proposal.options) == 0 {
+			continue
 		}
-		next.differsInNames = len(next.options) > 0
-		if isNeeded {
-			next.question = "what should inserted rows have in the required column " + quote(c.Name) + "?"
-		}
-		wantsClock := isRowTimestamp(c) && (isUpdateTime(c) || (inserts && !c.HasDefault))
-		filler := offerFiller(f, c)
-		if isNeeded || (wantsClock && !filler.value.needsSQL) {
-			filler.isOnlyAnswer = isNeeded && len(next.options) == 0 && hasObviousFiller(ctx, f, key, c)
-			next.options = append(next.options, filler)
-		}
+
 		if !key.appends() {
-			keepStoredValues(next.options, c)
+			keepStoredValues(proposal.options, c)
 		}
-		if len(next.options) > 0 {
-			choices = append(choices, next)
-		}
+		choices = append(choices, proposal)
 	}
 	return choices
+}
+
+// leftovers holds the columns and pieces that a mapping doesn't use yet.
+type leftovers struct {
+	facts
+	key          rowKey
+	insertsRows  bool
+	freeColumns  []tableColumn
+	unusedPieces []*piece
+}
+
+// isRequired reports whether the mapping inserts rows, and has to give them a value for the column.
+func (l leftovers) isRequired(c tableColumn) bool {
+	if !l.insertsRows {
+		return false
+	}
+	return c.IsRequired || (l.table.isOwnID(c.Name) && !c.HasDefault)
+}
+
+// proposeRequired asks what a required column should hold, unless an obvious filler is the only option.
+func (l leftovers) proposeRequired(ctx context.Context, c tableColumn) choice[column] {
+	options := l.offerPieces(ctx, c, l.unusedPieces)
+	if suitsStreamID(l.facts, c) {
+		// The first field of a stream entry is its ID.
+		options = append(options, offerPiece(l.fields[0], c, evidence{hasClue: true}))
+	}
+	hasPieces := len(options) > 0
+
+	filler := offerFiller(l.facts, c)
+	filler.isOnlyAnswer = !hasPieces && hasObviousFiller(ctx, l.facts, l.key, c)
+
+	return choice[column]{
+		options:        append(options, filler),
+		question:       "what should inserted rows have in the required column " + quote(c.Name) + "?",
+		differsInNames: hasPieces,
+	}
+}
+
+// proposeOptional suggests filling an optional column with data that take would discard, or with the current time.
+func (l leftovers) proposeOptional(ctx context.Context, c tableColumn) choice[column] {
+	worthSaving := lists.Filter(l.unusedPieces, func(p *piece) bool { return isWorthSaving(l.facts, p, c) })
+	options := l.offerPieces(ctx, c, worthSaving)
+	hasPieces := len(options) > 0
+
+	if l.wantsCurrentTime(c) {
+		if filler := offerFiller(l.facts, c); !filler.value.needsSQL {
+			options = append(options, filler)
+		}
+	}
+	return choice[column]{options: options, differsInNames: hasPieces}
+}
+
+// offerPieces returns an option for each candidate that may fill the column.
+func (l leftovers) offerPieces(ctx context.Context, c tableColumn, candidates []*piece) []option[column] {
+	options := guessPieces(ctx, l.facts, l.key, c, candidates, l.freeColumns)
+	for i, o := range options {
+		// Unix times stay numeric if the rows store them that way.
+		if o.value.convertsUnixTimes() {
+			options[i] = matchStoredFormat(ctx, l.facts, l.key, o)
+		}
+	}
+	return options
+}
+
+// wantsCurrentTime reports whether the column is like updated_at, or like a created_at that inserts would leave NULL.
+func (l leftovers) wantsCurrentTime(c tableColumn) bool {
+	if !isRowTimestamp(c) {
+		return false
+	}
+	return isUpdateTime(c) || (l.insertsRows && !c.HasDefault)
 }
 
 // isWorthSaving reports whether consuming a queue would discard a piece that the column might hold.
@@ -53,10 +115,15 @@ func isWorthSaving(f facts, p *piece, c tableColumn) bool {
 	if f.As != Queue || !f.discards(p) || foldName(p.name) == "id" {
 		return false
 	}
-	return !isReference(c.Name) || p.isPartOfName() || p.suits(c)
+	// A foreign key such as user_id is offered only the parts of names, and pieces that suit its type.
+	if isReference(c.Name) {
+		return p.isPartOfName() || p.suits(c)
+	}
+	return true
 }
 
-// suitsStreamID reports whether the entries come from a stream, and the column is meant for unique text such as their IDs.
+// suitsStreamID reports whether the entries come from a stream, and the column is meant for unique text such
+// as their IDs.
 func suitsStreamID(f facts, c tableColumn) bool {
 	return f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInUniqueIndex(c.Name)
 }
@@ -95,12 +162,14 @@ func offerFiller(f facts, c tableColumn) option[column] {
 // current time for created_at, or 0 for another counter.
 func hasObviousFiller(ctx context.Context, f facts, key rowKey, c tableColumn) bool {
 	if isRowTimestamp(c) {
+		// The filler for updated_at overwrites, so it is obvious only if no existing row can be affected.
 		return !isUpdateTime(c) || key.appends() || f.table.isEmpty(ctx)
 	}
 	return f.As.counts() && c.Type.Kind.IsNumber() && isPlainNumber(c) && isCountName(c.Name)
 }
 
-// keepStoredValues stops guesses and fillers from overwriting existing values, except the current time in updated_at.
+// keepStoredValues stops guesses and fillers from overwriting existing values, except the current time in
+// updated_at.
 func keepStoredValues(options []option[column], c tableColumn) {
 	for i, o := range options {
 		if o.value.isFromClock() && isUpdateTime(c) {

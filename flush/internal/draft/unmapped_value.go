@@ -8,57 +8,116 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-const renamedFieldHint = `If only the names differ, write the mapping by hand and set each column's "field": see docs/guides/flush.md#common-mappings`
+const renamedFieldHint = `If only the names differ, write the mapping by hand and set each column's "field": ` +
+	"see docs/guides/flush.md#common-mappings"
 
-// askForValue returns a refusal that lists candidate columns if an entry's value is unmapped. If the row key alone
-// makes a complete row, askAboutIgnored handles the value instead.
+// askForValue returns a refusal if the entries' data has no column, such as the count in views:7 when no column is
+// named like "views". Where possible, the refusal suggests values for --column.
+//
+// It returns nil if the data is mapped, or if the row key alone makes a complete row. In the second case,
+// askAboutIgnored handles the data instead.
 func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
+	tableName := quote(f.table.name)
 	free := f.table.freeColumns(key.columns, columns)
-	example := quote(f.chosen[0].Name)
-	// If the sample was split into several mappings, the deltas may be in one of the others.
-	lacksDelta := f.As == Increments && !f.isOneOfSeveral && !slices.ContainsFunc(columns, column.hasAmounts)
-	needsOnlyColumn := f.hasOneValue() && len(columns) == 0 // --column can supply the delta
-	if lacksDelta && !needsOnlyColumn {
-		return refuse("--as increments found no number in %[2]s to add to a column of table %[1]s\n"+
-			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy.\n"+
-			renamedFieldHint+"\nOtherwise:", quote(f.table.name), example).suggestSQL()
-	}
-	isKeyOnlyRow := len(key.columns) > 1 || (len(key.columns) == 1 && len(free) == 0) // such as a like
-	hasColumns := len(columns) > 0
-	isMapped := func(p *piece) bool { return hasColumns && usesPiece(slices.Concat(columns, key.columns), p) }
+
 	switch {
+	case lacksDelta(f, columns):
+		return refuse("--as increments found no number in %s to add to a column of table %s\n"+
+			"If your old job inserts the entries, use --as queue; if it overwrites rows, use --as copy.\n"+
+			renamedFieldHint+"\nOtherwise:", f.quoteExample(), tableName).suggestSQL()
 	case f.hasOneValue():
-		p := f.soleValue()
-		// A table such as likes(user_id, post_id, created_at) has no place for the value, unless that is a time.
-		keySuffices := !f.mapsWholeValue() && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes()
-		if isMapped(p) || keySuffices {
-			return nil
-		}
-		cause := askForColumn(ctx, f, key, p, listColumnsForValue(f, p, free))
-		cause.suggestsSQL = len(cause.offers) == 0
-		return cause
-	case f.whole != nil: // the fields could go into one column as JSON
-		candidates := listColumnsForValue(f, f.whole, free)
-		keySuffices := isKeyOnlyRow && (len(candidates) == 0 || len(listUnusedPieces(f, key, nil)) == 0)
-		needsColumn := f.mapsWholeValue() || (!hasColumns && !keySuffices)
-		if isMapped(f.whole) || !needsColumn {
-			return nil
-		}
-		cause := askForColumn(ctx, f, key, f.whole, candidates)
-		cause.reason += "\n" + renamedFieldHint
-		return cause
-	case !hasColumns && !isKeyOnlyRow:
-		return refuse("no column of table %s matches the data in %s", quote(f.table.name), example).suggestSQL()
+		return askForSoleValue(ctx, f, key, columns, free)
+	case f.whole != nil:
+		return askForWholeEntry(ctx, f, key, columns, free)
+	case len(columns) == 0 && !keyCanBeWholeRow(key, free):
+		return refuse("no column of table %s matches the data in %s", tableName, f.quoteExample()).suggestSQL()
 	}
 	return nil
 }
 
-// listColumnsForValue returns the columns that can store a value, preferring those that are intended for such values.
+// lacksDelta reports whether --as increments has no number to add, and --column wouldn't help.
+func lacksDelta(f facts, columns []column) bool {
+	if f.As != Increments || slices.ContainsFunc(columns, column.hasAmounts) {
+		return false
+	}
+	// If the sample was split into several mappings, the deltas may be in one of the others.
+	if f.isOneOfSeveral {
+		return false
+	}
+	valueAwaitsColumn := f.hasOneValue() && len(columns) == 0
+	return !valueAwaitsColumn
+}
+
+// askForSoleValue is askForValue for entries that have a single value or score.
+func askForSoleValue(ctx context.Context, f facts, key rowKey, columns []column, free []tableColumn) *refusal {
+	sole := f.soleValue()
+	if isValueMapped(sole, key, columns) {
+		return nil
+	}
+
+	// A table such as likes(user_id, post_id, created_at) has no place for the value, unless that is a time.
+	isJoinTable := len(key.columns) > 1 && lists.Every(free, isTime)
+	if isJoinTable && !f.mapsWholeValue() && !sole.areTimes() {
+		return nil
+	}
+
+	cause := askForColumn(ctx, f, key, sole, listColumnsForValue(f, sole, free))
+	if len(cause.offers) == 0 {
+		return cause.suggestSQL()
+	}
+	return cause
+}
+
+// askForWholeEntry is askForValue for entries with fields, which could all go into one column as JSON.
+func askForWholeEntry(ctx context.Context, f facts, key rowKey, columns []column, free []tableColumn) *refusal {
+	if isValueMapped(f.whole, key, columns) {
+		return nil
+	}
+
+	// Unless the user asked for a JSON column with --column, it is a last resort.
+	candidates := listColumnsForValue(f, f.whole, free)
+	if !f.mapsWholeValue() {
+		if len(columns) > 0 {
+			return nil
+		}
+		couldStoreMore := len(candidates) > 0 && len(listUnusedPieces(f, key, nil)) > 0
+		if keyCanBeWholeRow(key, free) && !couldStoreMore {
+			return nil
+		}
+	}
+
+	cause := askForColumn(ctx, f, key, f.whole, candidates)
+	cause.reason += "\n" + renamedFieldHint
+	return cause
+}
+
+// isValueMapped reports whether a column receives the piece. A key column counts only if a non-key column is mapped
+// as well.
+func isValueMapped(p *piece, key rowKey, columns []column) bool {
+	if len(columns) == 0 {
+		return false
+	}
+	return usesPiece(columns, p) || usesPiece(key.columns, p)
+}
+
+// keyCanBeWholeRow reports whether a row makes sense with only its key. It does if the key has several columns, as
+// in likes(user_id, post_id), or if the table has no other column to fill.
+func keyCanBeWholeRow(key rowKey, free []tableColumn) bool {
+	return len(key.columns) > 1 || (len(key.columns) == 1 && len(free) == 0)
+}
+
+// listColumnsForValue returns the free columns that are intended for values like the piece's. If there are none, a
+// single value falls back to any column that can store it, but a whole entry doesn't.
 func listColumnsForValue(f facts, p *piece, free []tableColumn) []tableColumn {
-	isCounted := f.As == Increments || (f.As == Totals && !p.areTimes())
-	candidates := lists.Filter(free, func(c tableColumn) bool { return canStore(p, c) && (!isCounted || isPlainNumber(c)) })
-	if suited := lists.Filter(candidates, p.suits); len(suited) > 0 || p == f.whole {
-		return suited
+	candidates := lists.Filter(free, func(c tableColumn) bool { return canStore(p, c) })
+	isCounter := f.As == Increments || (f.As == Totals && !p.areTimes())
+	if isCounter {
+		candidates = lists.Filter(candidates, isPlainNumber)
+	}
+
+	intended := lists.Filter(candidates, p.suits)
+	if len(intended) > 0 || p == f.whole {
+		return intended
 	}
 	return candidates
 }
@@ -66,22 +125,33 @@ func listColumnsForValue(f facts, p *piece, free []tableColumn) []tableColumn {
 // askForColumn offers the candidates as values of --column.
 func askForColumn(ctx context.Context, f facts, key rowKey, p *piece, candidates []tableColumn) *refusal {
 	cause := explainMissingColumn(f, p)
-	which := resolve(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, candidates), question: cause.reason, differsInNames: true})
+	which := resolve(choice[string]{
+		options:        guessColumnsOfValue(ctx, f, key, p, candidates),
+		question:       cause.reason,
+		differsInNames: true,
+	})
 	return cause.suggestAnswers(f.Options, which, func(o *Options, name string) { o.Column = name })
 }
 
 // explainMissingColumn explains why a value is unmapped.
 func explainMissingColumn(f facts, p *piece) *refusal {
-	named, _ := findNamedColumns(f, p)
-	switch serialized := value.RefuseSerialized(p.values[0]); {
-	case serialized != nil:
-		return refuse("the value %v", serialized)
-	case len(named) > 0 && !canStore(p, named[0]):
-		return refuse("column %s has type %s, which can't store %s", quote(named[0].Name), quote(named[0].Declared), p.describe())
-	case f.mapsWholeValue():
-		return refuse("table %s has no writable non-key column %s", quote(f.table.name), quote(f.Column))
-	case p == f.whole:
-		return refuse("no field of %s matches a column of table %s by name and type", quote(f.chosen[0].Name), quote(f.table.name))
+	if err := value.RefuseSerialized(p.values[0]); err != nil {
+		return refuse("the value %v", err)
 	}
-	return refuse("which column of table %s stores the %s of %s?", quote(f.table.name), p.name, quote(f.entries[0].describe()))
+
+	named, _ := findNamedColumns(f, p)
+	if len(named) > 0 && !canStore(p, named[0]) {
+		c := named[0]
+		return refuse("column %s has type %s, which can't store %s", quote(c.Name), quote(c.Declared), p.describe())
+	}
+
+	tableName := quote(f.table.name)
+	if f.mapsWholeValue() {
+		return refuse("table %s has no writable non-key column %s", tableName, quote(f.Column))
+	}
+	if p == f.whole {
+		return refuse("no field of %s matches a column of table %s by name and type", f.quoteExample(), tableName)
+	}
+	firstEntry := quote(f.entries[0].describe())
+	return refuse("which column of table %s stores the %s of %s?", tableName, p.name, firstEntry)
 }

@@ -25,75 +25,89 @@ type yamlWriter struct {
 }
 
 // writeSetting prints a line according to its verdict.
-func (p *yamlWriter) writeSetting(indent, name string, l line[string]) {
+func (w *yamlWriter) writeSetting(indent, name string, l line[string]) {
 	switch l.verdict {
 	case active:
-		p.writeLine(indent+name+": "+l.options[0].value, l.options[0].when)
+		winner := l.options[0]
+		w.writeLine(indent+name+": "+winner.value, winner.when)
 	case suggested:
-		p.writeLine(indent+"# "+name+": "+l.options[0].value, l.options[0].when)
+		likeliest := l.options[0]
+		w.writeLine(indent+"# "+name+": "+likeliest.value, likeliest.when)
 	case asked, askedForName:
-		p.writeLine(indent+name+": "+blank, "")
-		p.ask(indent, blank, l)
+		w.writeLine(indent+name+": "+blank, "")
+		w.writeQuestion(indent, blank, l)
 	}
 }
 
-// ask prints a question, and the options that can replace its placeholder.
-func (p *yamlWriter) ask(indent, placeholder string, l line[string]) {
-	p.questions = append(p.questions, l.question)
-	p.writeComment(indent, "Question: "+l.question)
+// writeQuestion records and prints a question, with the options that can replace its placeholder.
+func (w *yamlWriter) writeQuestion(indent, placeholder string, l line[string]) {
+	w.questions = append(w.questions, l.question)
+	w.writeComment(indent, "Question: "+l.question)
 	if len(l.options) == 0 {
 		return
 	}
+
+	instruction := "Replace " + placeholder + " with one of these:"
 	if l.verdict == askedForName {
-		p.writeLine(indent+"# The sample doesn't show which is correct, if any. Check your application's code and enter the name:", "")
-	} else {
-		p.writeLine(indent+"# Replace "+placeholder+" with one of these:", "")
+		instruction = "The sample doesn't show which is correct, if any. " +
+			"Check your application's code and enter the name:"
 	}
+	w.writeLine(indent+"# "+instruction, "")
 	for _, o := range l.options {
-		p.writeLine(indent+"#   "+o.value, o.when)
+		w.writeLine(indent+"#   "+o.value, o.when)
 	}
 }
 
-func (p *yamlWriter) writeLine(setting, comment string) {
+// writeLine prints a setting, followed by an aligned comment if there is one.
+func (w *yamlWriter) writeLine(setting, comment string) {
 	if comment != "" {
 		setting = fmt.Sprintf("%-*s  # %s", commentColumn-1, setting, comment)
 	}
-	p.WriteString(setting + "\n")
+	w.WriteString(setting + "\n")
 }
 
-// writeComment wraps the first line of a text. The others are commands, which have to stay whole.
-func (p *yamlWriter) writeComment(indent, text string) {
-	text, commands, _ := strings.Cut(text, "\n")
-	line := indent + "#"
-	for word := range strings.SplitSeq(text, " ") {
-		// Don't break after a colon, so that a setting such as "write: upsert" stays on one line.
-		if len(line)+len(word) > lineWidth && !strings.HasSuffix(line, ":") {
-			p.writeLine(line, "")
-			line = indent + "#  "
-		}
-		line += " " + word
-	}
-	p.writeLine(line, "")
+// writeComment prints a text as comment lines. Its first line is prose, which is wrapped. Any further lines are
+// commands, which have to stay whole.
+func (w *yamlWriter) writeComment(indent, text string) {
+	prose, commands, _ := strings.Cut(text, "\n")
+	w.writeWrapped(indent, prose)
 	for command := range strings.Lines(commands) {
-		p.writeLine(indent+"#     "+strings.TrimSpace(command), "")
+		w.writeLine(indent+"#     "+strings.TrimSpace(command), "")
 	}
 }
 
-// formatLine formats a line's options, and drops those for which format returns "".
+func (w *yamlWriter) writeWrapped(indent, prose string) {
+	current := indent + "#"
+	for word := range strings.SplitSeq(prose, " ") {
+		// Don't break after a colon, so that a setting such as "write: upsert" stays on one line.
+		if len(current)+len(word) > lineWidth && !strings.HasSuffix(current, ":") {
+			w.writeLine(current, "")
+			current = indent + "#  "
+		}
+		current += " " + word
+	}
+	w.writeLine(current, "")
+}
+
+// formatLine converts the value of each option to YAML.
 func formatLine[T any](l line[T], format func(T) string) line[string] {
 	formatted := choice[string]{question: l.question}
 	for _, o := range l.options {
-		if text := format(o.value); text != "" {
-			formatted.options = append(formatted.options, option[string]{text, o.evidence, o.when})
-		}
+		formatted.options = append(formatted.options, option[string]{
+			value:    format(o.value),
+			evidence: o.evidence,
+			when:     o.when,
+		})
 	}
-	return line[string]{formatted, l.verdict}
+	return line[string]{choice: formatted, verdict: l.verdict}
 }
+
+// yamlKeywords are the words that a YAML parser may read as null or as booleans, unless they are quoted.
+var yamlKeywords = []string{"null", "true", "false", "yes", "no", "on", "off", "y", "n"}
 
 // scalar formats valid UTF-8 as a YAML string. YAML supports all of Go's escapes.
 func scalar(text string) string {
-	// Without quotes, a YAML parser may read these words as null or as booleans.
-	if plainName.MatchString(text) && !slices.Contains([]string{"null", "true", "false", "yes", "no", "on", "off", "y", "n"}, strings.ToLower(text)) {
+	if plainName.MatchString(text) && !slices.Contains(yamlKeywords, strings.ToLower(text)) {
 		return text
 	}
 	return strconv.Quote(text)
