@@ -4,8 +4,8 @@
 // generated file damages data, fix the evidence instead of special-casing that data layout. There are four steps:
 //
 //   - Sample. Package sample reads some Redis keys that match a pattern. layouts.go lists their possible
-//     interpretations, and pieces.go splits each into pieces: fields, and parts of names such as the 7 in views:7.
-//     table.go looks these up in the rows.
+//     interpretations, and reading.go splits each into pieces: fields, and parts of names such as the 7 in views:7.
+//     table_rows.go looks these up in the rows.
 //   - Propose. key*.go, column_choices.go, merge.go, take.go and settings.go list the options for each line, with the
 //     evidence for and against each. Guesses (guess.go) only rank them. new_table.go proposes a new table's columns.
 //   - Resolve. The resolve function turns each choice into a line, and is the only code that enables one. mapping.go
